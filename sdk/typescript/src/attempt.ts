@@ -10,7 +10,7 @@ import type { Ending, Observation, Submission } from "./hooks.js";
 import { Journal } from "./journal.js";
 import { encode, type Encoded } from "./json.js";
 import type { Kind } from "./kind.js";
-import { type Late, Linger } from "./linger.js";
+import { type Late, Linger, unnamedCall } from "./linger.js";
 import { Order } from "./order.js";
 import { type Outbox, Output } from "./output.js";
 import { endPath } from "./path.js";
@@ -156,7 +156,7 @@ export class Attempt {
 
   /** The job was woken for a call that has not come again, so that may have been a reaction to the unwinding. */
   get wokenInVain(): boolean {
-    return this.#linger.expecting;
+    return this.#linger.expected !== undefined;
   }
 
   get cleanupSignal(): AbortSignal {
@@ -213,6 +213,7 @@ export class Attempt {
   async #outcomeOf(handler: () => Promise<Encoded>): Promise<wire.Outcome> {
     const { frame, signal } = this.root;
     try {
+      this.reactions.begin();
       const result = await contexts.run(this.root, handler);
       this.#missedCancel = this.cancellation.requested === undefined;
       if (!this.replay.returned(frame)) return release;
@@ -445,7 +446,9 @@ export class Attempt {
 
   /** Notes that the handler has done something, and so was not merely waiting. `path` is that of its call, if any. */
   active(path = ""): void {
-    if (this.unwinding.isCause || (this.wokenInVain && this.unwinding.hasJustStarted)) return;
+    if (this.unwinding.isCause) return;
+    // A call that has woken the job, and comes again only after the unwinding, would do so for ever.
+    if (this.unwinding.hasJustStarted && this.#linger.expected === (path || unnamedCall)) return;
     const late = this.#linger.interrupt(path);
     if (late && this.exchange.suspending) {
       this.#late = late;

@@ -56,8 +56,6 @@ export class Delivery {
   #wakeAt = Infinity;
   /** The calls whose outcomes were delivered late, because they had been withheld. */
   readonly #late: Ticket[] = [];
-  /** The handler has finished reacting, so what it does now has another cause, such as a timer. */
-  idle = false;
 
   constructor(attempt: Attempt) {
     this.#attempt = attempt;
@@ -172,7 +170,6 @@ export class Delivery {
   }
 
   #defer(): void {
-    this.idle = true;
     if (this.#deferred) return;
     this.#deferred = true;
     setImmediate(() => {
@@ -188,8 +185,7 @@ export class Delivery {
 
     const now = performance.now();
     if (this.#attempt.halted) this.#parkBlocked(now);
-    this.idle = !this.#act(now);
-    if (!this.idle) {
+    if (this.#act(now)) {
       this.schedule();
     } else if (this.#wakeAt < Infinity) {
       this.#timer = setTimeout(() => this.schedule(), Math.min(Math.ceil(this.#wakeAt - now), maxTimerMs));
@@ -236,9 +232,9 @@ export class Delivery {
   }
 
   #isReady({ ticket, call, loading, notBefore }: Outcome, now: number): boolean {
-    const { strict, canceled } = this.#attempt.replay.rules;
-    const ordered = strict || (ticket.called !== undefined && !ticket.early && !canceled);
-    if (!ordered && !this.#passed(this.#patience.until(call, now), now)) return false;
+    const { rules, restarts } = this.#attempt.replay;
+    const ordered = rules.strict || (ticket.called !== undefined && !ticket.early && !rules.canceled);
+    if (!ordered && !restarts.isPunctual(ticket) && !this.#passed(this.#patience.until(call, now), now)) return false;
     // A wait that races this one may have been ready before it.
     const races = ticket.known && ticket.live && ticket.overlapped && call.ready_ms !== undefined;
     if (races && this.#attempt.exchange.asking) return false;
@@ -267,7 +263,9 @@ export class Delivery {
       if (this.#holderOf(held, now) && !held.context.signal.aborted) this.#held.push(held);
       else held.resolve();
     }
-    return this.#held.length < before.length;
+    if (this.#held.length === before.length) return false;
+    this.#attempt.reactions.begin();
+    return true;
   }
 
   #holderOf({ order, wait }: Held, now: number): Order | undefined {

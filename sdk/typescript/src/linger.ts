@@ -6,6 +6,8 @@ export interface Late extends wire.LateCall {
   readonly idleMs: number;
 }
 
+/** Stands for a late wait or report. A node takes an empty path for a wake without a call. */
+export const unnamedCall = "work.unnamed";
 /** Stands for a late call that the unwinding of the handler may have prevented. */
 export const disturbedBranch = "work.unwinding";
 
@@ -24,8 +26,8 @@ export class Linger {
     this.#elapsed = elapsed;
   }
 
-  get expecting(): boolean {
-    return this.#expected !== undefined;
+  get expected(): string | undefined {
+    return this.#expected?.path;
   }
 
   expect({ path, at_ms }: wire.LateCall, timeoutMs: number): void {

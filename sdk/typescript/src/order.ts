@@ -9,11 +9,15 @@ import type * as wire from "./wire.js";
 /** How much of a long first run a replay repeats in real time, unless it has to. */
 export const longReplayMs = 60_000;
 
+/** How much of the rest of its attempt a replay may use, so that a divergence does not look like a timeout. */
+export const replayShare = 0.8;
+
 /** What all functions of one run of the handler have in common. */
 export interface Rules {
   readonly trace: Trace;
   readonly delays: Delays;
-  /** When a replay stops waiting, so that the timeout of the attempt does not strike first. */
+  /** When the attempt times out, and after when a replay is neither paced nor restarted. */
+  readonly timeoutAt: number;
   readonly deadline: number;
   /** The job is strict. */
   readonly strict: boolean;
@@ -46,8 +50,6 @@ export interface Ticket extends Opening {
   readonly early: boolean;
   /** It has an outcome, but no `received` of its own, as when a future is awaited again. */
   readonly known: boolean;
-  /** How long it took in the run that got its outcome. */
-  readonly tookMs: number;
   /** It has overlapped another call in this run. */
   overlapped: boolean;
 }
@@ -127,6 +129,11 @@ export class Order {
     return type === "called" && this.eventsOf(path).gave_up !== undefined;
   }
 
+  /** Reports whether another job has missed such a call too. That job may merely have taken another path. */
+  seemsRemoved({ type, path }: Event): boolean {
+    return type === "called" && !this.#rules.strict && this.#rules.waivedNames.has(nameOf(path));
+  }
+
   eventsOf(path: string): PathEvents {
     return this.#history.paths.get(path) ?? {};
   }
@@ -146,9 +153,7 @@ export class Order {
   }
 
   #misses(event: Event): boolean {
-    if (!isExpected(event)) return false;
-    if (this.#happened.has(event) || this.eventsOf(event.path).waived) return false;
-    return this.#rules.strict || !this.#rules.waivedNames.has(nameOf(event.path));
+    return isExpected(event) && !this.#happened.has(event) && !this.eventsOf(event.path).waived;
   }
 
   #receivedIsMissingBefore(position: number): boolean {
@@ -170,9 +175,7 @@ export class Order {
     const untraced = outcome !== undefined && !called && !ended;
     const early = called ? this.#receivedIsMissingBefore(called.position) : !ended && this.missing !== undefined;
     const known = outcome !== undefined && (!ended || this.#happened.has(ended));
-    // The two events may have the clocks of two runs.
-    const tookMs = Math.max(called && ended ? ended.at_ms - called.at_ms : 0, outcome?.took_ms ?? 0);
-    const ticket = { ...opening, order: this, called, ended, untraced, early, known, tookMs, overlapped: this.busy };
+    const ticket = { ...opening, order: this, called, ended, untraced, early, known, overlapped: this.busy };
     // If there are several, they have overlapped each other already.
     if (this.#inProgress.size === 1) for (const other of this.#inProgress) other.overlapped = true;
     this.#inProgress.add(ticket);
@@ -195,18 +198,20 @@ export class Order {
   }
 
   /** Takes note of what the function has done, and records it if it is new. */
-  happen(
-    type: wire.TraceEvent["type"],
-    path: string,
-    now: number,
-    flags: wire.TraceFlags = {},
-    latestMs = Infinity,
-  ): void {
+  happen(type: wire.TraceEvent["type"], path: string, now: number, flags: wire.TraceFlags = {}): void {
+    this.#happenAt(type, path, now, flags, now - this.beganAt);
+  }
+
+  /** Like `happen` for a `received`. Its time continues that of the `called`, even if that is of an earlier run. */
+  receive({ path, called, openedAt }: Ticket, now: number, flags: wire.TraceFlags): void {
+    this.#happenAt("received", path, now, flags, called ? called.at_ms + now - openedAt : now - this.beganAt);
+  }
+
+  #happenAt(type: wire.TraceEvent["type"], path: string, now: number, flags: wire.TraceFlags, atMs: number): void {
     if (this.#returned && type !== "retried") return;
     this.lastEventAt = now;
     this.repeat(type, path);
-    const at_ms = Math.round(Math.min(now - this.beganAt, latestMs));
-    this.#rules.trace.add({ type, step: this.#step, path, at_ms, ...flags });
+    this.#rules.trace.add({ type, step: this.#step, path, at_ms: Math.round(atMs), ...flags });
   }
 
   /** Like `happen`, but it records nothing. */
@@ -232,7 +237,9 @@ export class Order {
     if (!missing || missing.position >= positionOf(ticket)) return 0;
     if (this.#isStrict(missing)) return Infinity;
     const overlapped = waiting ? ticket.overlapped || missing.overlapped : this.#hasOverlapped(ticket);
-    if (ticket.untraced || !overlapped) return 0;
+    // A branch that has lost a race during a delay makes its later calls alone.
+    const mayRace = overlapped || (ticket.early && this.#lastOverlapped >= 0);
+    if (ticket.untraced || !mayRace) return 0;
     if (!ticket.early) return Infinity;
     this.#earlySince ??= now;
     return this.#earlySince + this.#rules.delays.earlyMs + this.#pauseBefore(missing);
@@ -260,11 +267,21 @@ export class Order {
     const { missing } = this;
     if (!missing) return Infinity;
     if (this.#awaited?.event !== missing) this.#awaited = { event: missing, since: now };
-    const previousMs = this.#earlier[this.#next - 1]?.at_ms ?? 0;
-    const waitMs = Math.min(missing.at_ms, longReplayMs + Math.max(0, missing.at_ms - previousMs));
     const { since } = this.#awaited;
-    const { deadline, delays } = this.#rules;
-    return Math.min(since + waitMs + delays.timeoutMs, since < deadline ? deadline : Infinity);
+    return since + Math.min(this.#patienceMs(missing), replayShare * (this.#rules.timeoutAt - since));
+  }
+
+  #patienceMs(missing: Event): number {
+    const { earlyMs, timeoutMs } = this.#rules.delays;
+    if (this.seemsRemoved(missing)) return this.#pauseBefore(missing) + Math.min(earlyMs, timeoutMs);
+    const previousMs = this.#earlier[this.#next - 1]?.at_ms ?? 0;
+    return Math.min(missing.at_ms, longReplayMs + Math.max(0, missing.at_ms - previousMs)) + timeoutMs;
+  }
+
+  /** Gives up all missing calls with the name of this one, so that a loop does not wait for each. */
+  waiveName({ path }: Event, now: number): void {
+    const isLike = (event: Event) => event.type === "called" && nameOf(event.path) === nameOf(path);
+    for (const event of this.#earlier) if (isLike(event) && this.#misses(event)) this.happen("waived", event.path, now);
   }
 
   /** Gives up the events before a position, except those that are replayed strictly, and returns them. */
@@ -282,20 +299,12 @@ function isExpected({ type }: Event): boolean {
   return type === "called" || type === "received";
 }
 
-/**
- * The highest `at_ms` for the `received` of a call. Its `called` may have the clock of an earlier run, and the
- * call must not seem to have taken longer than it has: a timeout around it could then fire unnoticed.
- */
-export function latestMs({ called, openedAt }: Ticket, now: number): number {
-  return called ? called.at_ms + now - openedAt : Infinity;
-}
-
 /** The position in the trace at which the outcome of a call is delivered. */
 export function positionOf({ ended }: Ticket): number {
   return ended?.position ?? Number.MAX_SAFE_INTEGER;
 }
 
 /** When a call has taken as long as it did in the run that got its outcome. */
-export function dueAt({ openedAt, tookMs }: Ticket): number {
-  return openedAt + tookMs;
+export function dueAt({ openedAt, called, ended }: Ticket): number {
+  return openedAt + (called && ended ? Math.max(0, ended.at_ms - called.at_ms) : 0);
 }

@@ -7,6 +7,8 @@ import { afterMicrotasks } from "./time.js";
 export class Reaction {
   /** If it reacts to an outcome, the reaction that has made the call. */
   readonly #cause: Reaction | undefined;
+  /** The worker has not caused it. Something native has, such as a timer. */
+  spontaneous = false;
   hasCalled = false;
 
   constructor(cause?: Reaction) {
@@ -26,9 +28,13 @@ export class Reactions {
   #current: Reaction | undefined;
 
   get current(): Reaction {
-    return this.#current ?? this.begin();
+    if (this.#current) return this.#current;
+    const reaction = this.begin();
+    reaction.spontaneous = true;
+    return reaction;
   }
 
+  /** The worker lets the handler proceed. `cause` has made the call whose outcome it gets, if any. */
   begin(cause?: Reaction): Reaction {
     const reaction = new Reaction(cause);
     this.#current = reaction;

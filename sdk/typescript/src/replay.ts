@@ -3,7 +3,7 @@ import type { Attempt } from "./attempt.js";
 import { type Context, type Frame, handled, Parked } from "./context.js";
 import type { Waiter } from "./delivery.js";
 import { describe, isFinal } from "./failure.js";
-import { latestMs, type Order, type Rules, type Ticket } from "./order.js";
+import { type Order, replayShare, type Rules, type Ticket } from "./order.js";
 import { displayPath, nameOf } from "./path.js";
 import { type Mode, Restarts } from "./restarts.js";
 import type { Event, Trace } from "./trace.js";
@@ -20,7 +20,7 @@ export class Replay {
   readonly restarts: Restarts;
   /** The calls that were waived, and have not been made since. */
   readonly #removed = new Set<string>();
-  /** The calls that were made long after the previous event of their function. */
+  /** The calls that something other than the previous event of their function has led to. */
   readonly #undecided = new Set<string>();
 
   constructor(attempt: Attempt, trace: Trace, mode: Mode | undefined) {
@@ -31,10 +31,11 @@ export class Replay {
     // Waiting for a call that never comes must not use up the attempt.
     const attemptMs = job.timeout_ms || Infinity;
     const delays = { ...host.delays, timeoutMs: Math.min(host.delays.timeoutMs, attemptMs / 8) };
-    const deadline = beganAt + 0.8 * attemptMs;
+    const deadline = beganAt + replayShare * attemptMs;
     this.rules = {
       trace,
       delays,
+      timeoutAt: beganAt + attemptMs,
       deadline,
       strict,
       waivedNames: host.kind.waivedNames,
@@ -94,7 +95,7 @@ export class Replay {
 
   #called(context: Context, order: Order, path: string, overlapped: boolean): void {
     const { frame, signal, foreign } = context;
-    const { delivery, host, steps } = this.#attempt;
+    const { delivery, host, reactions, steps } = this.#attempt;
     const now = performance.now();
     const pauseMs = now - order.lastEventAt;
     this.#removed.delete(path);
@@ -107,7 +108,9 @@ export class Replay {
         foreign: hasLostScope(context) || undefined,
       });
     }
-    if (this.rules.strict && pauseMs > undecidedAfterMs) this.#undecided.add(path);
+    // The timer that has led to this call may have been running since long before the previous event.
+    const undecided = pauseMs > undecidedAfterMs || (reactions.current.spontaneous && frame.callsMade > 1);
+    if (this.rules.strict && undecided) this.#undecided.add(path);
     frame.hasWorked ||= !overlapped && pauseMs > noticeableWorkMs;
     // The call may belong to a step, and a replay does not enter that step once it has finished.
     if (foreign && order.eventsOf(path).called?.foreign && steps.size > 0) order.happen("waived", path, now);
@@ -139,7 +142,7 @@ export class Replay {
     const gaveUp = (signal.aborted || call.interrupted) && !order.eventsOf(path).received;
     const flags = { overlapped: ticket.overlapped || undefined };
     if (gaveUp) order.happen("gave_up", path, now, { ...flags, deadline: timedOut(signal) || undefined });
-    else if (ended?.type !== "gave_up") order.happen("received", path, now, flags, latestMs(ticket, now));
+    else if (ended?.type !== "gave_up") order.receive(ticket, now, flags);
   }
 
   /** The handler receives a cancellation. `early` means that a strict replay has not caught up. */
@@ -168,11 +171,9 @@ export class Replay {
       return;
     }
     if (!missing) return;
-    if (order.skippable(missing)) {
-      order.happen("waived", missing.path, now);
-      return;
-    }
-    if (order.strict) this.#diverge(missing, `called "${displayPath(delivery.firstHeld ?? waiter.path)}"`);
+    if (order.skippable(missing)) order.happen("waived", missing.path, now);
+    else if (order.seemsRemoved(missing)) order.waiveName(missing, now);
+    else if (order.strict) this.#diverge(missing, `called "${displayPath(delivery.firstHeld ?? waiter.path)}"`);
     else this.#waive(order, waiter.position, now);
   }
 
@@ -181,7 +182,8 @@ export class Replay {
     if (this.#attempt.halted) return;
     const expected = `${missing.type === "called" ? "call" : "await"} "${displayPath(missing.path)}"`;
     const subject = missing.step ? `step "${displayPath(missing.step)}"` : "the handler";
-    const message = describe(`${subject} did not ${expected} as it had before, but ${found}`);
+    const hurried = performance.now() >= this.rules.deadline ? "; the replay may need a longer attempt timeout" : "";
+    const message = describe(`${subject} did not ${expected} as it had before, but ${found}${hurried}`);
     this.#attempt.fault({ code: "replay_diverged", message });
   }
 

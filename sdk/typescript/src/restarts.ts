@@ -81,25 +81,23 @@ export class Restarts {
 
   /** A function repeats a recorded call while an event is missing. */
   repeats(order: Order, called: Event): void {
-    const { delivery } = this.#attempt;
+    const { delivery, reactions } = this.#attempt;
     this.reaches(called.position);
     // In the first run, the function had every earlier outcome when it made this call.
-    if (called.overlapped || !delivery.idle) return;
+    if (called.overlapped || !reactions.current.spontaneous) return;
     this.#restartIfLoading(order);
     if (delivery.overdue(order).some((ticket) => !ticket.early)) this.pace();
   }
 
   /** A function has made a new call or returned while an event is missing. */
   leaves(order: Order): void {
-    const { delivery } = this.#attempt;
-    const { strikes } = this.#mode;
-    // A strict function does not proceed anyway, and its divergence says more than a strike.
-    if (strikes < maxRestarts) this.reaches(Infinity);
-    this.#timer = undefined;
+    const { delivery, reactions } = this.#attempt;
+    const { spontaneous } = reactions.current;
+    this.reaches(Infinity);
     const late = delivery.late;
-    if (delivery.idle) this.#restartIfLoading(order);
+    if (spontaneous) this.#restartIfLoading(order);
     // The timeout may also have begun before a delay, or have fired after the outcome.
-    if (delivery.idle && strikes === 1) this.#strike(late.filter((ticket) => ticket.order === order));
+    if (spontaneous && this.#mode.strikes === 1) this.#strike(late.filter((ticket) => ticket.order === order));
     if (late.length > 0) this.pace();
   }
 

@@ -311,6 +311,7 @@ export class Run {
       if (attempt.root.frame.returned) return;
       const progress = attempt.encode("the progress", value);
       await attempt.exchange.record({ progress, progress_number: ++attempt.progressReports });
+      attempt.reactions.begin();
     });
   }
 }

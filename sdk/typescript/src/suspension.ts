@@ -4,7 +4,7 @@ import type { Attempt } from "./attempt.js";
 import type { Logger } from "./connection.js";
 import type { Delays } from "./delays.js";
 import { HoldfastError } from "./errors.js";
-import { disturbedBranch, type Late } from "./linger.js";
+import { disturbedBranch, type Late, unnamedCall } from "./linger.js";
 import { maxPathBytes } from "./path.js";
 import { isPending, isTimeout } from "./timers.js";
 import { isTransient, requestTimeoutMs, type Transport } from "./transport.js";
@@ -14,8 +14,6 @@ import type * as wire from "./wire.js";
 const maxKindLingerMs = 5000;
 const maxRememberedJobs = 1000;
 const unwindCheckMs = 100;
-/** Stands for a late wait or report. A node takes an empty path for a wake without a call. */
-const unnamedCall = "work.unnamed";
 
 /**
  * JavaScript cannot tell whether another branch is still on its way to a step, so every suspension is

@@ -68,9 +68,8 @@ export interface Call {
   send_path?: string;
   winner?: string;
   large_value?: StoredValue;
-  /** When a wait was ready, and how long the function of a step took. */
+  /** When the outcome of a wait was ready. */
   ready_ms?: number;
-  took_ms?: number;
   /** The SDK's own mark for an interruption. A child can fail with the same code. */
   interrupted?: boolean;
   /** The SDK's own copy of a large result that it has just recorded, until the handler gets it. */

@@ -1,4 +1,5 @@
 import { hostname } from "node:os";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { Worker as Thread } from "node:worker_threads";
 import { Attempt, type Host } from "./attempt.js";
 import { copyOf } from "./calls.js";
@@ -140,6 +141,8 @@ export class Worker {
     this.#signal?.removeEventListener("abort", drain);
     for (const attempt of this.#attempts.values()) attempt.gone(lost);
     for (const reply of this.#replies.values()) reply(lost);
+    // The caller may exit next, so the handlers that are still suspended unwind first.
+    await nextTurn();
     if (this.#failure) throw this.#failure;
   }
 

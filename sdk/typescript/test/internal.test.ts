@@ -20,7 +20,7 @@ const { delaysOf } = (await import(
 )) as typeof import("../src/delays.js");
 
 test("a missing call expires after its own delay and a minute of the time before, but within the attempt", () => {
-  const expiry = (deadline: number) => {
+  const expiry = (timeoutAt: number) => {
     const trace = new Trace([
       { type: "received", step: "", path: "long", at_ms: 1_800_000 },
       { type: "called", step: "", path: "removed", at_ms: 1_800_300 },
@@ -28,7 +28,8 @@ test("a missing call expires after its own delay and a minute of the time before
     const rules = {
       trace,
       delays: delaysOf({}),
-      deadline,
+      timeoutAt,
+      deadline: timeoutAt,
       strict: false,
       waivedNames: new Set([]),
       canceled: false,
@@ -38,7 +39,7 @@ test("a missing call expires after its own delay and a minute of the time before
     order.repeat("received", "long");
     return order.expiry(0);
   };
-  assert.deepEqual([expiry(Infinity), expiry(24_000)], [300 + 60_000 + 5000, 24_000]);
+  assert.deepEqual([expiry(Infinity), expiry(30_000)], [300 + 60_000 + 5000, 24_000]);
 });
 
 test("idempotency keys match the test vector of the specification", () => {

@@ -62,6 +62,24 @@ for (const version of [undefined, 1]) {
       assert.deepEqual(seen, ["fast", "fast"]);
     });
 
+    test("has the same winner if the loser made its last call after the race", async (t) => {
+      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+        const booked = deferred();
+        const branch = async (name: string, pause: () => unknown) => {
+          await run.step(`${name} login`, nothing);
+          await pause();
+          return run.step(`${name} quote`, () => name);
+        };
+        const slow = branch("slow", () => run.attempt === 1 && booked.promise);
+        const winner = await Promise.race([slow, branch("fast", () => sleep(100))]);
+        await run.step(`book ${winner}`, nothing);
+        booked.resolve();
+        await slow;
+        return winner;
+      });
+      assert.deepEqual(seen, ["fast", "fast"]);
+    });
+
     test("lets a native timeout fire again", async (t) => {
       const seen = await replayed(new Fixture(t, [node()]), version, (run) => book(run, () => sleep(150, "timeout")));
       assert.deepEqual(seen, ["timeout", "timeout"]);
@@ -226,6 +244,33 @@ void describe("replay", { concurrency: true }, () => {
       warned.push((await recordOf(node(), id)).includes("stopped waiting"));
     }
     assert.deepEqual([warned, f.versionAdvice], [[true, false], 1]);
+  });
+
+  test("a lenient job keeps its winner although another job has skipped that call", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, async (run, skips: boolean) => {
+      const decided = deferred();
+      const slow = run.step("slow", () => decided.promise.then(() => "slow"));
+      const fast = async () => {
+        await sleep(100);
+        await run.step("fast", nothing);
+        return "fast";
+      };
+      const winner = await (skips && run.attempt > 1 ? slow : Promise.race([slow, fast()]));
+      decided.resolve();
+      await slow;
+      await run.waitFor("go");
+      return winner;
+    });
+    f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "300" });
+    const jobs = await job.submitMany([{ input: true }, { input: false }]);
+    const winners = [];
+    for (const { id } of jobs) await suspended(node(), id);
+    for (const { id } of jobs) {
+      await f.app.signal(id, "go");
+      winners.push(await job.result(id));
+    }
+    assert.deepEqual(winners, ["slow", "fast"]);
   });
 
   test("a sequential lenient handler reorders its steps without waiting for them", async (t) => {

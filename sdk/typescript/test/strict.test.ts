@@ -72,7 +72,7 @@ void describe("strict", { concurrency: true }, () => {
     assert.equal(message, 'the handler did not call "refund" as it had before, but returned');
   });
 
-  test("the start of a step is stored before it runs once calls have overlapped", async (t) => {
+  test("the start of a step is stored before it runs once calls have overlapped, or a timer has led to it", async (t) => {
     const stored: string[] = [];
     const watching = await proxy(t, node(), async ({ body, forward }) => {
       const response = await forward();
@@ -80,12 +80,14 @@ void describe("strict", { concurrency: true }, () => {
       return response;
     });
     const f = new Fixture(t, [watching]);
-    const job = f.app.job(f.kind, { version: 1 }, (run) => {
+    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
       const isStored = (name: string) => run.step(name, () => stored.some((body) => body.includes(`"${name}"`)));
-      return Promise.all([isStored("left"), isStored("right")]);
+      await run.step("first", nothing);
+      const fallback = await sleep(1).then(() => isStored("fallback"));
+      return [fallback, ...(await Promise.all([isStored("left"), isStored("right")]))];
     });
     f.work();
-    assert.deepEqual(await job.result((await job.submit(null)).id), [true, true]);
+    assert.deepEqual(await job.result((await job.submit(null)).id), [true, true, true]);
   });
 
   test("the keys of a child's steps derive from its key_id", async (t) => {
@@ -218,6 +220,18 @@ void describe("strict", { concurrency: true }, () => {
     await Promise.all([other.submit(null), job.submit(null)]);
     await unwound.promise;
     await sleep(1); // Node reports unhandled rejections after the microtasks
+  });
+
+  test("a worker that stops unwinds its suspended handlers first", async (t) => {
+    const f = new Fixture(t, [node()]);
+    let unwound = false;
+    const job = f.app.job(f.kind, { version: 1 }, (run) =>
+      run.step("outer", () => run.waitFor("never").finally(() => (unwound = true))),
+    );
+    const stop = f.work();
+    await suspended(node(), (await job.submit(null)).id);
+    await stop();
+    assert.ok(unwound);
   });
 
   test("a handler that has unwound is garbage", async (t) => {

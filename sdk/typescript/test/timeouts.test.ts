@@ -98,7 +98,7 @@ void describe("timeouts", { concurrency: true }, () => {
     assert.deepEqual(seen, ["card", "card"]);
   });
 
-  test("a call that a later run makes later does not seem to have taken longer", async (t) => {
+  test("the trace has the duration of a call, also if a later run gets its outcome", async (t) => {
     const events: TraceEvent[] = [];
     const watching = await proxy(t, node(), ({ method, body, forward }) => {
       const { attempts = [] } =
@@ -120,7 +120,8 @@ void describe("timeouts", { concurrency: true }, () => {
     await f.app.signal(id, "go");
     const tookMs = await job.result(id);
     const timeOf = (type: string) => events.find((event) => event.type === type && event.path === "go")?.at_ms ?? NaN;
-    assert.ok(timeOf("received") - timeOf("called") <= tookMs + 1);
+    const recordedMs = timeOf("received") - timeOf("called");
+    assert.ok(recordedMs >= 0 && recordedMs <= tookMs + 1, `${recordedMs} ms for ${tookMs} ms`);
   });
 
   test("a step does not repeat a timeout on which its last run had not acted", async (t) => {
