@@ -43,6 +43,32 @@ def test_a_race_keeps_a_winner_that_is_slow_after_its_step(
     assert winners == ["a", "a"]
 
 
+def test_a_call_that_came_after_a_race_does_not_win_it(app, kind, replay_once, result, step):
+    @app.job(kind)
+    async def job(run, _):
+        booked = asyncio.Event()
+
+        async def slow_afterwards():
+            await step(run, "a")
+            await asyncio.sleep(0.02)
+            return "a"
+
+        async def loser():
+            await step(run, "other")
+            if run.attempt == 1:
+                await booked.wait()
+            return await step(run, "b")
+
+        winner, tasks = await first(slow_afterwards(), loser())
+        await step(run, "book")
+        booked.set()
+        await asyncio.gather(*tasks)
+        await replay_once(run)
+        return winner
+
+    assert result(job) == "a"
+
+
 async def notify(event):
     event.set()
 
@@ -355,13 +381,19 @@ def test_a_strict_job_stores_the_start_of_a_step_among_branches(cluster, kind):
                 return name in stored
 
             alone = await run.step("alone", is_stored, "alone")
-            await first(asyncio.sleep(0))  # a race needs no calls that overlap
-            raced = await run.step("raced", is_stored, "raced")
+            await asyncio.sleep(0)  # a timeout may fire here
+            paused = await run.step("paused", is_stored, "paused")
+            _, tasks = await first(run.step("winner", is_stored, "winner"))
             branches = await asyncio.gather(*(run.step(name, is_stored, name) for name in "ab"))
-            return alone, raced, branches[1]
+            return alone, paused, tasks[0].result(), branches[1]
 
         with running(app):
-            assert app.sync.result(app.sync.submit(job, None), timeout=10) == [False, True, True]
+            assert app.sync.result(app.sync.submit(job, None), timeout=10) == [
+                False,
+                True,
+                True,
+                True,
+            ]
 
 
 def test_a_trace_that_exceeds_a_request_is_stored_whole(

@@ -351,7 +351,7 @@ def test_a_strict_job_does_not_repeat_a_timeout_beyond_half_of_its_attempt_timeo
     assert result(job, attempt_timeout=3600) == "done"
 
 
-def test_a_call_that_spans_two_runs_takes_no_longer_than_in_the_second():
+def test_a_call_that_spans_two_runs_takes_as_long_as_in_the_second():
     trace = Trace()
     trace.add(Event("called", "", "child", at_ms=10))
     second = Order(trace, "", None, ())

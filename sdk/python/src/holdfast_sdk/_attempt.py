@@ -246,6 +246,7 @@ class Attempt:
             value = function(*args) if is_async(function) else await in_thread(function, *args)
             if inspect.isawaitable(value):
                 frame.task = asyncio.current_task()
+                frame.watch_for_pause()
                 if frame.interrupted:
                     frame.cancel_task()
                 value = await value

@@ -124,8 +124,7 @@ class Call:
     @property
     def took(self) -> float:
         """The seconds that it took in the run that has received its outcome."""
-        recorded: int = self.attempt.journal.calls.get(self.path, {}).get("took_ms", 0)
-        return max(recorded, self.where.frame.order.took_ms(self.path)) / 1000
+        return self.where.frame.order.took_ms(self.path) / 1000
 
     def __enter__(self) -> Self:
         attempt, frame = self.attempt, self.where.frame

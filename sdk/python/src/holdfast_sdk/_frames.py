@@ -72,8 +72,8 @@ class Frame:
     began: float = 0
     active_ms: int = 0
     """The `at_ms` of its latest event."""
-    branched: bool = False
-    """It has started tasks, which may race although their calls do not overlap."""
+    paused: bool = True
+    """The event loop has had a turn since it began or got an outcome, so a timer may have fired."""
     delivered_at: float = 0
     unnoted: dict[str, Event] = field(default_factory=dict)
     """The `gave_up` events to record if it carries on, by the path of the call."""
@@ -106,6 +106,11 @@ class Frame:
         deadline: bool = False,
     ) -> Event:
         return Event(type, self.path, path, self.elapsed_ms(), overlapped, foreign, deadline)
+
+    def watch_for_pause(self) -> None:
+        if self.paused and self.attempt.replay.strict:
+            self.paused = False
+            self.attempt.loop.call_soon(setattr, self, "paused", True)
 
     def count_call(self) -> int:
         self.calls_made += 1

@@ -87,9 +87,10 @@ class Replay:
         return False
 
     def note_call(self, where: Position, path: str, overlapped: bool) -> bool:
-        """Notes that a call begins. Returns whether the function took long to get there."""
+        """Notes that a call begins. Returns whether a clock may have led to it."""
         attempt, frame = self._attempt, where.frame
-        dawdled = self.strict and frame.elapsed_ms() - frame.active_ms > _DAWDLE_MS
+        paused = frame.paused and frame.task is not None  # a thread's calls always pause
+        dawdled = self.strict and (paused or frame.elapsed_ms() - frame.active_ms > _DAWDLE_MS)
         new = (where.foreign or attempt.cancellation.requested) and self.is_new(frame, path)
         if not (new and attempt.cancellation.reaches(where)):
             self.note(frame, "called", path, overlapped=overlapped, foreign=where.foreign)
@@ -104,7 +105,7 @@ class Replay:
         If it is one of several paths, a replay could otherwise not tell which.
         """
         trace, frame = self.trace, call.where.frame
-        branches = self.strict and (call.dawdled or frame.branched or trace.last_overlapped)
+        branches = self.strict and (call.dawdled or trace.last_overlapped)
         if not branches and trace.last_gave_up < trace.stored:
             return 0
         called = trace.find("called", frame.path, call.path)
@@ -124,6 +125,7 @@ class Replay:
         # A `received` would keep later replays from waiting for the caller to give the call up.
         type: EventType = "gave_up" if given_up else "received"
         self.note(frame, type, call.path, call.overlapped)
+        frame.watch_for_pause()
         # The function may be over before another task has a turn.
         self._attempt.cancellation.review()
 

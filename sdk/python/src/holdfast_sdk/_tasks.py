@@ -43,7 +43,6 @@ class Tasks:
         self._frames[task] = frame
         if creator and self._frames.get(creator) is frame:
             self.branches.add(task, creator)
-            frame.branched = True
         task.add_done_callback(self._frames.pop)
 
     def of(self, frame: Frame) -> "Iterator[asyncio.Task[Any]]":

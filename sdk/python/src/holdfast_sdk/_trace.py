@@ -175,12 +175,12 @@ class Order:
             self.disordered = False
 
     def _on_one_clock(self, event: Event) -> Event:
-        """Keeps a call that an earlier run has made from seeming slower than it was in this one."""
+        """Makes a call that an earlier run has made seem to take as long as it did in this one."""
         called = self.earlier("called", event.path)
         if event.type != "received" or called is None or event.path not in self._called_ms:
             return event
         took_ms = event.at_ms - self._called_ms[event.path]
-        return event._replace(at_ms=min(event.at_ms, self[called].at_ms + took_ms))
+        return event._replace(at_ms=self[called].at_ms + took_ms)
 
     def _comes_early(self, position: int | None) -> bool:
         if position is None:
@@ -228,6 +228,8 @@ class Order:
 
     def overlapped(self, path: str, origin: str, now: bool) -> bool:
         """Reports whether an outcome can race. `origin` is the call that it goes back to."""
+        if self.knows(path) and self.is_early(path) and self._last_overlapped() >= 0:
+            return True  # it may have come after a race, which it could now win
         if (place := self.place(path)) < self.end:
             return self[place].overlapped
         called = self.earlier("called", origin)
