@@ -754,3 +754,25 @@ func TestRehearsal_AcceptsAStepThatWasInFlight(t *testing.T) {
 		t.Errorf("the job would resume with %q: %v", report.Next, err)
 	}
 }
+
+func TestReplayOrder_LoserWhoseLastCallCameAloneDoesNotWin(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		winnerDelay, loserDelay := 100*time.Millisecond, time.Minute
+		if s.replaying() {
+			winnerDelay, loserDelay = 300*time.Millisecond, 0
+		}
+		branch := func(name string, delay time.Duration) func() {
+			return func() {
+				_ = s.take(ctx, name+"1", time.Second)
+				time.Sleep(delay)
+				_ = s.take(ctx, name+"2", time.Second)
+			}
+		}
+		return s.bookWinner(ctx, branch("a", winnerDelay), branch("b", loserDelay))
+	}, func(s *scenario) {
+		s.completes("0")
+		if slices.Contains(s.effects, "book-1") {
+			s.Errorf("both offers were booked: %v", s.effects)
+		}
+	})
+}

@@ -459,9 +459,7 @@ type JobCall struct {
 	// Replaces a value over 1 MiB.
 	LargeValue *StoredValue `protobuf:"bytes,13,opt,name=large_value,json=largeValue,proto3" json:"large_value,omitempty"`
 	// When the outcome of a timer, signal wait, question or child was ready, on the cluster's clock.
-	ReadyMs *uint64 `protobuf:"varint,14,opt,name=ready_ms,json=readyMs,proto3,oneof" json:"ready_ms,omitempty"`
-	// How long the last run of a step's function took, if its worker recorded that.
-	TookMs        *uint64 `protobuf:"varint,15,opt,name=took_ms,json=tookMs,proto3,oneof" json:"took_ms,omitempty"`
+	ReadyMs       *uint64 `protobuf:"varint,14,opt,name=ready_ms,json=readyMs,proto3,oneof" json:"ready_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -590,13 +588,6 @@ func (x *JobCall) GetLargeValue() *StoredValue {
 func (x *JobCall) GetReadyMs() uint64 {
 	if x != nil && x.ReadyMs != nil {
 		return *x.ReadyMs
-	}
-	return 0
-}
-
-func (x *JobCall) GetTookMs() uint64 {
-	if x != nil && x.TookMs != nil {
-		return *x.TookMs
 	}
 	return 0
 }
@@ -2898,7 +2889,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rfencing_token\x18\x03 \x01(\x04R\ffencingToken\x12\x1c\n" +
-	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xf8\x04\n" +
+	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xce\x04\n" +
 	"\aJobCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x18.holdfast.v1.JobCallTypeH\x00R\x04type\x88\x01\x01\x12\x1a\n" +
@@ -2916,8 +2907,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06winner\x18\f \x01(\tH\aR\x06winner\x88\x01\x01\x129\n" +
 	"\vlarge_value\x18\r \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
 	"largeValue\x12\x1e\n" +
-	"\bready_ms\x18\x0e \x01(\x04H\bR\areadyMs\x88\x01\x01\x12\x1c\n" +
-	"\atook_ms\x18\x0f \x01(\x04H\tR\x06tookMs\x88\x01\x01B\a\n" +
+	"\bready_ms\x18\x0e \x01(\x04H\bR\areadyMs\x88\x01\x01B\a\n" +
 	"\x05_typeB\b\n" +
 	"\x06_valueB\n" +
 	"\n" +
@@ -2928,9 +2918,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
 	"_send_pathB\t\n" +
 	"\a_winnerB\v\n" +
-	"\t_ready_msB\n" +
-	"\n" +
-	"\b_took_ms\"\xd6\x01\n" +
+	"\t_ready_ms\"\xd6\x01\n" +
 	"\rJobTraceEvent\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.holdfast.v1.JobTraceEventTypeR\x04type\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +

@@ -135,9 +135,6 @@ func (s *Service) callOf(ctx context.Context, job *registry.ProcessRecord, e *jo
 			return nil, err
 		}
 	}
-	if e.TookMs > 0 {
-		call.TookMs = &e.TookMs
-	}
 	if endsWait(e) {
 		j, err := whole()
 		if err != nil {

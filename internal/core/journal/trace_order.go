@@ -210,7 +210,7 @@ type Place struct {
 	Event *Event
 	// Strict is as for a gap.
 	Strict bool
-	// Overlapped means that the call overlapped another in that run.
+	// Overlapped means that the call overlapped another in that run, or is early in a function with branches.
 	Overlapped bool
 	// Disorder numbers the stretch of early calls if the call is one, and is otherwise 0.
 	Disorder int
@@ -227,6 +227,8 @@ func (o *Order) PlaceOf(path Path, outcome *Entry) Place {
 	called, calledAt := o.find(Called, path)
 	if o.early[path] || called == nil && o.disordered {
 		place.Disorder = o.disorder
+		// A loser of a race may have made its last call alone, after the race was decided.
+		place.Overlapped = o.overlapEnd > 0
 	}
 	event, position := o.find(Received, path)
 	if event == nil {
@@ -237,16 +239,13 @@ func (o *Order) PlaceOf(path Path, outcome *Entry) Place {
 	}
 	// Only a group of an SDK is received without being recorded.
 	if event == nil || position >= o.end || outcome == nil && event.Type == GaveUp {
-		place.Overlapped = called != nil && calledAt < o.end && calledAt < o.overlapEnd
+		place.Overlapped = place.Overlapped || called != nil && calledAt < o.end && calledAt < o.overlapEnd
 		return place
 	}
 	place.Position, place.Event = position, event
-	place.Strict, place.Overlapped = o.strictAt(position), event.Overlapped
+	place.Strict, place.Overlapped = o.strictAt(position), place.Overlapped || event.Overlapped
 	if called != nil {
 		place.TookMs = event.AtMs - min(event.AtMs, called.AtMs)
-	}
-	if outcome != nil && event.Type == Received { // the two events may have the clocks of different runs
-		place.TookMs = max(place.TookMs, outcome.TookMs)
 	}
 	if position > 0 && o.events[position-1].Type == Received {
 		place.Previous, place.PauseMs = &o.events[position-1].Event, o.sincePrevious(position)
