@@ -2,12 +2,14 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import time
 
 import pytest
 from support import both_modes, eventually, first, forever, needs_311, pass_time
 
 from holdfast_sdk import StepError
+from holdfast_sdk._delays import Delays
 from holdfast_sdk._trace import Event, Order, Trace
 
 
@@ -314,6 +316,38 @@ def test_a_restart_for_a_timeout_does_not_flip_another_race(app, kind, replay_on
         return winner
 
     assert result(job) == "a"
+
+
+def test_calls_in_another_order_do_not_outrun_a_timeout(
+    app, kind, replay_once, result, step, effects, monkeypatch
+):
+    monkeypatch.setattr(Delays, "from_environment", lambda: dataclasses.replace(Delays(), early=0))
+
+    @app.job(kind)
+    async def job(run, _):
+        acted, waiting = asyncio.Event(), asyncio.Event()
+
+        async def slow():
+            waiting.set()
+            await acted.wait()
+            await asyncio.sleep(0.2)
+
+        async def in_turns():
+            calls = [("quick", asyncio.sleep, 0), ("slow", slow)]
+            for call in calls if run.attempt == 1 else reversed(calls):
+                await run.step(*call)
+
+        working = asyncio.create_task(in_turns())
+        if run.attempt == 1:
+            await waiting.wait()
+        done, _ = await asyncio.wait([working], timeout=0.05)
+        await step(run, "in time" if done else "late")
+        acted.set()
+        await working
+        await replay_once(run)
+
+    result(job)
+    assert effects == ["late"]
 
 
 def test_a_strict_job_diverges_if_it_does_not_cancel_a_step_again(

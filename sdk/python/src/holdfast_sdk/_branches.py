@@ -54,6 +54,9 @@ class Branches:
             origin = self._origins.get(task)
             task = origin.creator if origin else None
 
+    def creators(self, task: Task | None) -> list[Task]:
+        return list(self._lineage(task))[1:]
+
     def may_await(self, branch: Task | None) -> bool:
         """Reports whether the current task, or its thread, may have started a branch."""
         current = asyncio.current_task()

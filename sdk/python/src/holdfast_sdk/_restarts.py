@@ -55,6 +55,8 @@ class Restarts:
         self._overheld: list[Call] = []
         """The calls that are over, and were withheld for longer than they took."""
         self._began_hurried = bool(self.hurried)
+        self._rushed: set[asyncio.Task[Any]] = set()
+        """The tasks whose branches were early, and have got outcomes ahead of a missing event."""
 
     def note_delivery(self, call: Call, given_up: bool) -> None:
         """Notes how an outcome was replayed, and whether the first run has given it up."""
@@ -65,6 +67,10 @@ class Restarts:
         # Nothing is missing after an outcome at the end of the trace.
         if self._is_overheld(call) and frame.order.place(call.path) < frame.order.end:
             self._overheld.append(call)
+        if frame.order.is_early(call.path) and call.was_done:
+            missing = self._replay.missing(frame)
+            if missing is not None and missing < frame.order.place(call.path):
+                self._rushed.update(self._attempt.tasks.branches.creators(call.task))
         if not given_up:
             self._attempt.tasks.branches.vouch()
         elif self.mode is Mode.INSTANT:
@@ -162,6 +168,8 @@ class Restarts:
         self._strike_deserted(frame, overtaken)
         if self._has_paced:
             return
+        if asyncio.current_task() in self._rushed:
+            self._restart(Mode.PACED)
         # A timeout around a poll, an event or a thread leaves no sign. A suspicion costs one run.
         for call in filter(self._is_overheld, overtaken):
             if self._attempt.tasks.branches.may_await(call.task):
@@ -216,6 +224,8 @@ class Restarts:
             self._restart(Mode.WITHHOLDING)
         elif missing and not self._has_paced and self._has_overheld():
             self._hurry_branch(asyncio.current_task())
+            self._restart(Mode.PACED)
+        elif missing and not self._has_paced and asyncio.current_task() in self._rushed:
             self._restart(Mode.PACED)
 
     def _has_overheld(self) -> bool:
