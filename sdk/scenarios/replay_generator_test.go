@@ -125,7 +125,7 @@ func (g *generator) topLevel() []*node {
 		fail := g.node("fail")
 		fail.Limit = g.between(1, 3)
 		return append(g.construct(place{}), fail)
-	case roll < 17:
+	case roll < 17 && !g.released: // 0.3.0 never sends the request
 		return []*node{g.requestInTheBackground()}
 	case roll < 21 && g.cancels:
 		return []*node{g.abandonedStep()}

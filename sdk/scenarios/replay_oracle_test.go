@@ -32,7 +32,11 @@ func violation(what string, n *node, format string, args ...any) finding {
 }
 
 func (h *history) check() []finding {
-	return slices.Concat(h.checkSteps(), h.checkPath(), h.checkKnownChoices(), h.checkHold(), h.checkMaps(), h.checkCleanup(), h.checkEnd())
+	order := h.checkPath()
+	if order == nil { // all that follows a departure is a consequence
+		order = slices.Concat(h.checkWaiting(), h.checkKnownChoices(), h.checkHold())
+	}
+	return slices.Concat(h.checkSteps(), order, h.checkMaps(), h.checkCleanup(), h.checkEnd())
 }
 
 // checkSteps checks that a recorded call does not run again or change its outcome, and that each step
@@ -71,8 +75,7 @@ func (h *history) checkSteps() (found []finding) {
 	return nil
 }
 
-// checkPath returns the first departure from a decision, because all that follows is a consequence,
-// or else the stops and timeouts of replays.
+// checkPath returns the first departure from a decision, or nil.
 func (h *history) checkPath() []finding {
 	var first finding
 	firstAt := len(h.seen) + 1
@@ -88,8 +91,15 @@ func (h *history) checkPath() []finding {
 	if first.what != "" {
 		return []finding{first}
 	}
-	var found []finding
-	if root := h.nodes[""]; h.any(ofType("restarted too often")) && !root.has("timeout") && !root.has("poll") {
+	return nil
+}
+
+// checkWaiting returns the stops and timeouts of replays.
+func (h *history) checkWaiting() (found []finding) {
+	// TypeScript takes a delay that starts together with a step for its timeout. A fan-out has none.
+	root := h.nodes[""]
+	mayRestart := root.has("timeout") || root.has("poll") || h.language == "typescript" && !root.has("wide")
+	if h.any(ofType("restarted too often")) && !mayRestart {
 		found = append(found, violation("a handler without a timeout keeps restarting", nil, "it has ended with replay_restarted"))
 	}
 	for what, note := range map[string]string{"a strict job stops": "stopped", "a replay waits for its timeout": "stalled"} {
