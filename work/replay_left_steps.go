@@ -29,6 +29,7 @@ func (c *call) followCancellation(ctx context.Context, path journal.Path) error 
 	if !order.Left(path) {
 		return nil
 	}
+	c.overlapped = true // it was, although it may be the first call now
 	t := &turn{Place: order.PlaceOf(path, nil), path: path, kind: waitTurn, rank: math.MaxUint64}
 	return c.inTurn(context.WithoutCancel(ctx), t, nil)
 }

@@ -97,3 +97,32 @@ func TestLeftStep_DoesNotStartAgainAfterAKill(t *testing.T) {
 		s.did("charge refund")
 	})
 }
+
+func TestLeftStep_DoesNotStartAgainIfItIsCalledFirst(t *testing.T) {
+	handler := func(ctx context.Context, s script) (any, error) {
+		loser, cancel := context.WithCancel(ctx)
+		defer cancel()
+		go func() {
+			time.Sleep(time.Millisecond)
+			_ = s.takeRegardless(loser, "slow", 10*time.Second)
+		}()
+		if s.replaying() {
+			time.Sleep(2 * time.Millisecond)
+		}
+		if err := s.take(ctx, "fast", time.Second); err != nil {
+			return nil, err
+		}
+		cancel()
+		if err := s.do(ctx, "book", nil); err != nil {
+			return nil, err
+		}
+		if !s.replaying() {
+			s.run.Lease().Close() // as if the worker had died
+		}
+		return "ok", s.nap(ctx)
+	}
+	playBoth(t, handler, func(s *scenario) {
+		s.completes("ok")
+		s.did("fast slow book")
+	})
+}

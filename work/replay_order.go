@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -19,16 +17,9 @@ import (
 const (
 	// earlyGrace is how long the outcomes of early calls are withheld, in all.
 	earlyGrace = 500 * time.Millisecond
-	// Go cannot see when a goroutine has reacted to an outcome. Two outcomes in a row are therefore as
-	// far apart as they were, up to reactionTime, or rankDelay after a failure. reactionBudget bounds the
-	// former in a function with many outcomes.
-	reactionTime   = 5 * time.Millisecond
-	reactionBudget = time.Second
 	// longestDelayOutsideSteps is how long a branch is assumed to sleep while others run steps. Beyond it, a
 	// strict job relies on a paced pass, and a lenient one is not slowed down.
 	longestDelayOutsideSteps = time.Minute
-	// breakJitter bounds the random delay of a recorded outcome under `holdfast break`.
-	breakJitter = 20 * time.Millisecond
 )
 
 // ordering is the part of a stepRun that follows the trace.
@@ -232,89 +223,6 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 }
 
 func timedOut(ctx context.Context) bool { return errors.Is(ctx.Err(), context.DeadlineExceeded) }
-
-// keepTime delays an outcome whose turn has come, as far as the first run and the mode require.
-func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
-	if !replayed && !t.queued {
-		return nil
-	}
-	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
-	c.overdue = c.overdue || t.overdue()
-	if c.mode == paced && t.wasReceived() && c.mayPace(t) {
-		left := durationOf(t.Event.AtMs) - time.Since(c.step.began)
-		if c.step.order.Knows(t.path) { // a call that comes sooner than it did must not outlast a timeout around it
-			left = min(left, durationOf(t.TookMs)-time.Since(t.began))
-		}
-		c.pause(c.root.ctx, left)
-	}
-	pause := c.reactionPause(t)
-	if c.run.worker.kit != "" {
-		pause = max(0, pause) + rand.N(breakJitter)
-	}
-	c.pause(context.Background(), pause)
-	if gaveUp && ctx.Done() != nil {
-		return c.awaitGivingUp(ctx, t)
-	}
-	return nil
-}
-
-// reactionPause returns how much longer the goroutine that got the previous outcome may need.
-func (c *call) reactionPause(t *turn) time.Duration {
-	s, limit := c.step, c.run.worker.delays.scale(reactionTime)
-	if !t.Overlapped && !c.overlapping() {
-		return 0
-	}
-	if t.Event == nil {
-		return limit - time.Since(s.lastEvent)
-	}
-	if t.Previous == nil {
-		return 0
-	}
-	if previous := c.replay.Outcome(t.Previous.Path); previous != nil && previous.Failure() {
-		return min(durationOf(t.PauseMs), c.run.worker.delays.scale(rankDelay)) - time.Since(s.lastEvent)
-	}
-	pause := min(durationOf(t.PauseMs), limit, reactionBudget-s.paused) - time.Since(s.lastEvent)
-	s.paused += max(0, pause)
-	return pause
-}
-
-// awaitGivingUp lets the caller's context end again, as it had before the first run got the outcome.
-func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
-	delays := c.run.worker.delays
-	began, strict, budget := time.Now(), t.Strict && c.strict(), delays.timeout
-	defer func() { c.repeatedTimeouts += time.Since(began) }()
-	limit := durationOf(c.run.process.Policy.AttemptMs)
-	if strict && limit > 0 {
-		budget = limit / 2 // the timeouts of all earlier attempts add up
-	} else if limit > 0 {
-		budget = min(budget, limit/2)
-	}
-	left := budget - c.repeatedTimeouts
-	affordable := durationOf(t.TookMs) < left
-	if c.mode != instant || strict && (limit == 0 || affordable) {
-		c.pause(ctx, durationOf(t.Event.AtMs)+c.run.replayTimeout())
-		if err := c.stopError(); err != nil || ctx.Err() != nil || !t.Strict || c.run.stopRequested() {
-			return err
-		}
-		return c.diverge(fmt.Sprintf("a live context for %q", t.path), "its cancellation or timeout")
-	}
-	// Short timeouts are cheap to repeat. A group's cancellation follows its first error within moments.
-	if affordable {
-		c.pause(ctx, left)
-	} else if !t.Event.Deadline && ctx.Done() != c.step.ctx.Done() {
-		c.pause(ctx, delays.scale(maxRankDelay))
-	}
-	c.instantlyGivenUp = c.instantlyGivenUp || ctx.Err() == nil
-	return nil
-}
-
-// pause returns after d, or when ctx is done or the attempt has to end.
-func (c *call) pause(ctx context.Context, d time.Duration) {
-	d = min(d, c.run.longestWait(0))
-	for until := time.Now().Add(d); d > 0 && ctx.Err() == nil && c.stop == nil && c.run.trouble() == nil; d = time.Until(until) {
-		c.doze(ctx, nil, c.nextChange(), min(d, recheckInterval))
-	}
-}
 
 // inTurn waits for the turn of a call. It then calls first, if that is not nil and the call is ordered,
 // while the later turns still wait.

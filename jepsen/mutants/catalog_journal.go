@@ -27,7 +27,7 @@ func journalRules() []Mutant {
 		rule("cancel_completes", "a canceled job completes without its steps", "work/replay_pass.go", "else if p.canceled {", "else if false {", "TestOnlyCleanUpRunsAfterACancel"),
 		rule("trouble_ignored", "the handler's result overrides a failed registry call", "work/replay_pass.go", "case stop != errReturned:", "case false:", "TestOurOwnTroubleEndsTheAttempt"),
 		rule("wait_cancels", "a wait cancels steps in flight", "work/suspend.go", "if p.named && p.inFlight > 0 {", "if false {", "TestAWaitLetsStepsInOtherGoroutinesFinish"),
-		rule("late_lost", "a slow goroutine's step waits for the wake-up", "work/suspend.go", "len(p.late) == 0 ||", "true ||", "TestAWaitLetsStepsInOtherGoroutinesFinish"),
+		rule("late_lost", "a slow goroutine's step waits for the wake-up", "work/suspend_late_calls.go", "len(p.late) == 0 ||", "true ||", "TestAWaitLetsStepsInOtherGoroutinesFinish"),
 		rule("signal_twice", "a recorded signal is consumed again", replay, "!r.taken[id] && !r.consumed[id]", "!r.consumed[id]", "TestEachSignalIsTakenOnce"),
 		rule("deadline_renewed", "resending a question extends its deadline", "internal/core/journal/waits.go", "return round > 1 &&", "return false &&", "TestAnAnswerThatDoesNotDecodeIsAskedAgain"),
 		rule("version_doubt", "a job whose version is ambiguous gets the latest one", replay, "if !beyond || len(", "if len(", "TestVersion"),

@@ -3,13 +3,14 @@ package mutants
 // replayRules returns the mutants of the rules for the order of a replay (spec 9.11 to 9.15).
 func replayRules() []Mutant {
 	const order, divergence, suspend = "work/replay_order.go", "work/replay_divergence.go", "work/suspend.go"
+	const lateCalls = "work/suspend_late_calls.go"
 	return []Mutant{
 		rule("order_ignored", "outcomes are delivered at once", order, "if order.Replays() && c.stop == nil {", "if false {", "TestReplayOrder_RaceKeepsItsWinner").
 			with("race", "another path [race"),
 		rule("early_waits", "a semaphore's order stalls a lenient replay", order, "case t.Disorder == 0:", "case true:", "TestReplayOrder_LenientJobMayChangeItsOrder").
 			with("all limited", "not strict: a replay waits for its timeout"),
 		rule("removed_waits", "a removed step stalls every job", divergence, "if !p.replay.Reached(path) {", "if false {", "TestReplayOrder_RemovedParallelStepDelaysOnlyOneReplay"),
-		rule("timeout_skipped", "a short native timeout does not fire again", order, "if affordable {", "if false {", "TestReplayOrder_ShortTimeoutFiresAgain").
+		rule("timeout_skipped", "a short native timeout does not fire again", "work/replay_timing.go", "if affordable {", "if false {", "TestReplayOrder_ShortTimeoutFiresAgain").
 			with("step caught", "another path [timeout"),
 		rule("timeout_misleads", "a long native timeout changes the path", divergence, "restartIfMisled() error {\n\tif c.instantlyGivenUp && c.mode == instant {", "restartIfMisled() error {\n\tif false {", "TestReplayOrder_LongTimeoutFiresAgainIfThePathDependsOnIt").
 			with("step caught", "another path [timeout"),
@@ -27,9 +28,9 @@ func replayRules() []Mutant {
 		rule("diverged_counts", "a divergence uses an attempt", "work/failure.go", "failure != nil && rules.ReplayFailure(failure.Code)", "false", "TestStrict_DivergesUntilTheCodeIsRolledBack"),
 		rule("never_paced", "a deadline between steps stops the job", divergence, "if c.mode != paced && !c.run.attemptEndsSoon() {", "if false {", "TestStrict_DeadlineBetweenStepsFiresAgain"),
 		rule("failed_run_binds", "a retried step has to repeat its calls", "work/durable_step.go", "c.noteRetry(s)", "", "TestStrict_RetriedStepMayMakeOtherCalls"),
-		rule("late_ignored", "a late call does not wake the job", suspend, "if !p.awaited[key] && !(p.handlerWaited && inspectStack().handler) {", "if false {", "TestProvisionalSuspension_LateCallWakesTheJob").
+		rule("late_ignored", "a late call does not wake the job", lateCalls, "if !p.awaited[key] && !(p.handlerWaited && inspectStack().handler) {", "if false {", "TestProvisionalSuspension_LateCallWakesTheJob").
 			with("request", "never sent"),
-		rule("late_unawaited", "a replay does not wait for the late call", suspend, `if late == nil || late.Path == "" || p.latePasses > 0 {`, "if true {", "TestProvisionalSuspension_LateCallWakesTheJob").
+		rule("late_unawaited", "a replay does not wait for the late call", lateCalls, `if late == nil || late.Path == "" || p.latePasses > 0 {`, "if true {", "TestProvisionalSuspension_LateCallWakesTheJob").
 			with("request", "never sent"),
 		rule("unconfirmed", "a suspension is never confirmed", "work/suspend_provisional.go", "if s.doubts.Load() > 0 {", "if true {", "TestProvisionalSuspension_IsConfirmedWithoutAReplay"),
 		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/suspend_provisional.go", "if !p.runsOn && !r.stopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").
