@@ -32,6 +32,8 @@ type replaying struct {
 	// instantlyGivenUp means that a context was live although it had been done in the first run, and
 	// overdue that an outcome came later than in that run. Either can change what a native timeout does.
 	instantlyGivenUp, overdue bool
+	// rushed means that an early call has got its outcome ahead of a missing event.
+	rushed bool
 	// repeatedTimeouts is how long the instant mode has waited for contexts to end.
 	repeatedTimeouts time.Duration
 	// waived has the calls whose wait has expired.
@@ -68,7 +70,11 @@ func (c *call) restartIfMisled() error {
 		return err
 	}
 	// A strict job is paced before it diverges, so it can wait and see.
-	if c.mode != paced && !c.strict() && (c.overdue || slices.ContainsFunc(c.step.turns, (*turn).overdue)) {
+	if c.mode == paced || c.strict() {
+		return nil
+	}
+	finishedEarly := c.rushed && c.step.calls <= 1
+	if finishedEarly || c.overdue || slices.ContainsFunc(c.step.turns, (*turn).overdue) {
 		return c.restartIn(paced)
 	}
 	return nil

@@ -64,12 +64,13 @@ type turn struct {
 
 // overdue reports whether an outcome has been withheld for longer than its call took in the first run.
 func (t *turn) overdue() bool {
-	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
-	return t.kind == outcomeTurn && t.withheld && !gaveUp && t.Disorder == 0 && time.Since(t.began) > durationOf(t.TookMs)
+	return t.kind == outcomeTurn && t.withheld && !t.wasGivenUp() && t.Disorder == 0 && time.Since(t.began) > durationOf(t.TookMs)
 }
 
 // wasReceived reports whether an earlier run got the outcome under a live context.
 func (t *turn) wasReceived() bool { return t.Event != nil && t.Event.Type == journal.Received }
+
+func (t *turn) wasGivenUp() bool { return t.Event != nil && t.Event.Type == journal.GaveUp }
 
 type turnKind int
 
@@ -191,10 +192,15 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 	c.leaveRace()
 	ordered := false
 	if order.Replays() && c.stop == nil {
+		hadTurn := false
 		err := c.inTurn(ctx, t, func() error {
-			ordered = t.Event != nil && t.Disorder == 0
+			hadTurn, ordered = true, t.Event != nil && t.Disorder == 0
 			return c.keepTime(ctx, t, replayed)
 		})
+		if err == nil && !hadTurn && t.wasGivenUp() && ctx.Done() != nil { // even out of order, a loser must not win
+			err = c.awaitGivingUp(ctx, t)
+		}
+		c.rushed = c.rushed || t.Disorder != 0 && t.withheld && order.Gap(t.Position) != nil
 		if err == nil && t.wasReceived() && c.wasLive && timedOut(ctx) {
 			err = c.restartAfterStrike(t)
 		}
@@ -313,6 +319,9 @@ func (c *call) patience(t *turn, gap *journal.Gap) time.Duration {
 	if s.disorder != t.Disorder {
 		s.disorder = t.Disorder
 		s.graceUntil = time.Now().Add(c.run.worker.delays.scale(earlyGrace + durationOf(gap.DelayMs)))
+	}
+	if c.mode == paced && t.wasReceived() && c.mayPace(t) { // or it could outrun a timer that had won
+		return max(time.Until(s.graceUntil), durationOf(t.TookMs)-time.Since(t.began))
 	}
 	return time.Until(s.graceUntil)
 }

@@ -776,3 +776,49 @@ func TestReplayOrder_LoserWhoseLastCallCameAloneDoesNotWin(t *testing.T) {
 		}
 	})
 }
+
+// swappedBySemaphore runs two steps one at a time, and in a replay the second goes first.
+func (s script) swappedBySemaphore(ctx context.Context) error {
+	slot := make(chan struct{}, 1)
+	limited := func(name string, first, again time.Duration) func(context.Context) error {
+		return func(ctx context.Context) error {
+			time.Sleep(map[bool]time.Duration{false: first, true: again}[s.replaying()] * time.Millisecond)
+			slot <- struct{}{}
+			defer func() { <-slot }()
+			return s.take(ctx, name, 2*time.Second)
+		}
+	}
+	return group(ctx, limited("a", 1, 2), limited("b", 2, 1))
+}
+
+func TestReplayOrder_SemaphoreInAnotherOrderDoesNotOutrunATimer(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		return s.bookWinner(ctx, func() { time.Sleep(3 * time.Second) }, func() { _ = s.swappedBySemaphore(ctx) })
+	}, func(s *scenario) {
+		s.completes("0")
+		s.did("a b book-0")
+	})
+}
+
+func TestReplayOrder_EarlyLoserStillWaitsForItsCancellation(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if !s.replaying() { // a deploy removes it, so all later calls are early
+			_ = s.do(ctx, "removed", nil)
+		}
+		fail := func(name string, delay, takes time.Duration) func(context.Context) error {
+			return func(ctx context.Context) error {
+				time.Sleep(delay)
+				_, err := work.Do(ctx, s.run, name, func(context.Context) (any, error) {
+					time.Sleep(takes)
+					return nil, work.Fail(name, nil)
+				})
+				return err
+			}
+		}
+		first := group(ctx, fail("first", 2*time.Second, 0), fail("second", 0, 3*time.Second))
+		return nil, errors.Join(s.do(ctx, "after "+codeOf(first), nil), s.shortNap(ctx))
+	}, func(s *scenario) {
+		s.completes("<nil>")
+		s.did("removed after first")
+	})
+}

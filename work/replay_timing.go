@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"time"
-
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
 )
 
 // This file delays an outcome whose turn has come, so that goroutines and native timeouts react to it as
@@ -27,12 +25,14 @@ func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
 	if !replayed && !t.queued {
 		return nil
 	}
-	gaveUp := t.Event != nil && t.Event.Type == journal.GaveUp
 	c.overdue = c.overdue || t.overdue()
 	if c.mode == paced && t.wasReceived() && c.mayPace(t) {
-		left := durationOf(t.Event.AtMs) - time.Since(c.step.began)
-		if c.step.order.Knows(t.path) { // a call that comes sooner than it did must not outlast a timeout around it
-			left = min(left, durationOf(t.TookMs)-time.Since(t.began))
+		left, ofCall := durationOf(t.Event.AtMs)-time.Since(c.step.began), durationOf(t.TookMs)-time.Since(t.began)
+		switch {
+		case c.rushed: // the calls have changed places
+			left = ofCall
+		case c.step.order.Knows(t.path): // a call that comes sooner than it did must not outlast a timeout around it
+			left = min(left, ofCall)
 		}
 		c.pause(c.root.ctx, left)
 	}
@@ -41,7 +41,7 @@ func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
 		pause = max(0, pause) + rand.N(breakJitter)
 	}
 	c.pause(context.Background(), pause)
-	if gaveUp && ctx.Done() != nil {
+	if t.wasGivenUp() && ctx.Done() != nil {
 		return c.awaitGivingUp(ctx, t)
 	}
 	return nil
