@@ -49,7 +49,8 @@ async def in_wait_for(call):
 @both_modes
 @pytest.mark.parametrize("function", ["thread", "coroutine"])
 @pytest.mark.parametrize(
-    ("form", "reaction"), [(directly, "child"), (in_gather, "step"), (in_wait_for, "step")]
+    ("form", "reaction"),
+    [(directly, "child"), (in_gather, "step"), (in_wait_for, "step"), (in_wait_for, "child")],
 )
 def test_a_step_that_is_still_running_at_a_crash_does_not_start_again(
     app, kind, result, version, function, form, reaction

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ._batch import Batcher
 from ._errors import ClusterError, truncate
-from ._frames import Position
+from ._frames import Frame, Position
 from ._io import log, now
 from ._suspension import Certainty
 from ._tasks import start_untracked
@@ -64,6 +64,8 @@ class Advancer:
         self._unsent_waits = False
         self._news = asyncio.Event()
         self._sender: asyncio.Task[None] | None = None
+        self.spawners: set[Frame] = set()
+        """The functions that have queued a spawn beside a call that they may have canceled."""
 
     def record(self, record: Message) -> None:
         """Queues a record. Records are stored in their order."""
@@ -117,6 +119,9 @@ class Advancer:
             while self._queue or (self.waiters and not attempt.suspension.lingering):
                 self._news.clear()
                 suspend = await self._consider_suspension() if self.waiters else None
+                if self.spawners:
+                    await self._note_canceled_steps()
+                    continue  # the handler has run meanwhile
                 batch = self._take()
                 waits = self._waits() if self.waiters and self._may_wait(batch, suspend) else []
                 if batch or waits:
@@ -130,6 +135,17 @@ class Advancer:
             if self._queue:
                 self._discard(lambda record: True)
             self._sender = None
+
+    async def _note_canceled_steps(self) -> None:
+        """Stores a cancellation with the spawn, even if it needs some turns to reach its step."""
+        attempt = self._attempt
+        frames, self.spawners = self.spawners, set()
+        await attempt.tasks.settle()
+        for frame in frames:
+            if frame.unnoted and not frame.returned and not frame.struck and not attempt.halted:
+                attempt.replay.note_give_ups(frame)
+                events = len(attempt.replay.trace.events)
+                self._queue = deque(each._replace(events=events) for each in self._queue)
 
     def _may_wait(self, batch: list[_Pending], suspend: Certainty | None) -> bool:
         due = now() >= self._recheck_at or (suspend is not None and not self._asked_to_suspend)

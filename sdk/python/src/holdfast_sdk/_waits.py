@@ -60,6 +60,7 @@ class Future(Generic[T_co]):
             return
         if where.frame.calls and self._kind == "child":
             attempt.notice_canceled_steps()
+            attempt.advancer.spawners.add(where.frame)
         attempt.carry_on(where.frame)
         if self._kind == "child":
             self._spawned = True
