@@ -69,7 +69,7 @@ These are not errors of calls. They appear on a job, as its last failure or in i
 | Code | Meaning | What happens | What to do |
 |---|---|---|---|
 | ` + "`replay_diverged`" + ` | A strict job did not make a recorded call | It is retried with backoff, without using attempts | [Roll back, or make it lenient](../operations/troubleshooting.md#a-replay-diverges) |
-| ` + "`replay_restarted`" + ` | The handler's timeouts kept firing during its replay | The same | Lengthen them, or reduce the load on the worker |
+| ` + "`replay_restarted`" + ` | The handler's timeouts kept firing during its replay | The same | Move delays into steps, lengthen the timeouts, or reduce the load on the worker |
 | ` + "`replay_timeout`" + ` | A lenient replay stopped waiting for a recorded call | The job proceeds, with a warning | [Check its effects](../operations/troubleshooting.md#a-replay-times-out) |
 `
 

@@ -9,7 +9,7 @@ import { failing } from './words.js'
 export function replayAdvice(record) {
   const code = record.status.state === 'running' && failing(record).attempt?.code
   if (code === 'replay_restarted') {
-    return h('p', {}, 'The handler’s own timeouts keep firing during its replay. Lengthen them, or reduce the load on the worker.')
+    return h('p', {}, 'The handler’s own timeouts keep firing during its replay. Move delays into steps, lengthen the timeouts, or reduce the load on the worker.')
   }
   if (code !== 'replay_diverged' || record.runs.lenient) return false
   return h('p', {}, h('span', {},
