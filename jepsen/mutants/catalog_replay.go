@@ -33,10 +33,9 @@ func replayRules() []Mutant {
 		rule("late_unawaited", "a replay does not wait for the late call", lateCalls, `if late == nil || late.Path == "" || p.latePasses > 0 {`, "if true {", "TestProvisionalSuspension_LateCallWakesTheJob").
 			with("request", "never sent"),
 		rule("unconfirmed", "a suspension is never confirmed", "work/suspend_provisional.go", "if s.doubts.Load() > 0 {", "if true {", "TestProvisionalSuspension_IsConfirmedWithoutAReplay"),
-		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/suspend_provisional.go", "if !p.runsOn && !r.stopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").
-			with("request", "never sent"),
+		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/suspend_provisional.go", "if !p.runsOn && !r.stopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall"),
 		rule("cancel_early", "a strict replay is canceled from the start", "work/job_attempt.go", "case onlyCanceled && r.withholdsCancel:", "case onlyCanceled && false:", "TestCancellation_ReachesAStrictReplayWhereItStopped").
-			with("cleanup", ", strict: a cleanup misses a step"),
+			with("cleanup", ", strict: a replay takes another path [cleanup"),
 		rule("cleanup_unmarked", "the entries of a cleanup have no mark", "work/step_call.go", "c.cleanup && entry.HasEffect()", "false", "TestCancellation_ReachesAStrictReplayWhereItStopped").
 			with("cleanup", "a continue retains a cleanup"),
 		rule("outer_skipped", "a canceled outer step is not entered", "work/durable_step.go", "if err == errCut && resumes() {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").
