@@ -89,6 +89,10 @@ class Journal:
     def interrupted(self, path: str) -> bool:
         return path in self.calls and is_interruption(self.calls[path])
 
+    def hints(self, path: str) -> Message:
+        """Returns what was stored beside the result of a step."""
+        return self.calls.get(path, {}).get("hints") or {}
+
     def reach(self, path: str) -> None:
         self._unreached.pop(path, None)
 

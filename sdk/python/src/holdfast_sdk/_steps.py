@@ -31,7 +31,9 @@ async def step(
     function: Callable[..., object],
     args: tuple[object, ...],
     options: StepOptions,
+    hints: Message | None = None,
 ) -> Any:
+    """`hints` are stored beside the result, if the cluster can store them."""
     check_options(options, StepOptions)
     if not callable(function):
         raise TypeError(f"step {name!r} needs a function and its arguments, not {function!r}")
@@ -46,7 +48,10 @@ async def step(
         attempt.kind.warn_if_unversioned()
 
     def success(value: object) -> Message:
-        return field_for("result", encode(value, returns, large=True))
+        fields = field_for("result", encode(value, returns, large=True))
+        if hints and attempt.replay.traced:
+            fields["hints"] = hints
+        return fields
 
     with Call(attempt, where, path) as call:
         await call.begin()
