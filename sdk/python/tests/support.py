@@ -68,6 +68,12 @@ def cli(*args):
     return done.stdout
 
 
+def warnings_of(cluster, job):
+    """Returns the texts of the last four warnings on a job."""
+    shown = cli("job", "get", job.id, "--output", "json", "--addrs", cluster.addrs[0])
+    return json.loads(shown)["runs"].get("warnings", [])
+
+
 @contextlib.contextmanager
 def running(app, **options):
     """Runs a worker with the app's own connection."""

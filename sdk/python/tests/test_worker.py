@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 import pytest
-from support import forever, proxy, running
+from support import forever, proxy, running, warnings_of
 
 from holdfast_sdk import ClusterError, Holdfast, Submission, Worker, _worker
 
@@ -180,3 +180,18 @@ def test_the_first_program_runs_until_sigterm(holdfast_cluster):
             assert worker.wait(10) == 0
         finally:
             worker.kill()
+
+
+def test_a_warning_is_shown_once_for_each_job_and_place(
+    cluster, app, kind, start, replay_once, caplog
+):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        run._attempt.warn("odd", "from the loop")
+        await run.step("thread", run._attempt.warn, "odd", "from a thread")
+        await replay_once(run)
+
+    submitted = start(job)
+    app.sync.result(submitted, timeout=20)
+    assert warnings_of(cluster, submitted) == ["from the loop", "from a thread"]
+    assert caplog.text.count("odd: from the loop") == 1

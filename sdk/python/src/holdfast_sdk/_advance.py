@@ -62,7 +62,6 @@ class Advancer:
         self._recheck_at = 0.0
         self._asked_to_suspend = False
         self._unsent_waits = False
-        self._warned: set[str] = set()
         self._news = asyncio.Event()
         self._sender: asyncio.Task[None] | None = None
         self.spawners: set[Frame] = set()
@@ -78,15 +77,6 @@ class Advancer:
         size = MAX_VALUE_BYTES if _large_in(record) else len(dumps(record))
         self._queue.append(_Pending(record, size, len(self._attempt.replay.trace.events), sent))
         self._wake()
-
-    def warn(self, code: str, message: str) -> None:
-        """Logs a warning and shows it on the job, once for each message."""
-        if message in self._warned:
-            return
-        self._warned.add(message)
-        log.warning("job %s: %s: %s", self._attempt.lease.job_id, code, message)
-        if self._attempt.replay.traced:  # an older cluster would reject the record
-            self.record({"warning": {"code": code, "message": truncate(message)}})
 
     def store_trace(self) -> None:
         """Queues the events so far, which otherwise wait for the next record."""

@@ -4,8 +4,9 @@ import asyncio
 import functools
 import inspect
 import math
+import threading
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Literal, NoReturn
 
 from . import _divergence
@@ -16,6 +17,7 @@ from ._delays import Delays
 from ._errors import StepError, failure_of, is_final, truncate
 from ._frames import Frame, Position, position
 from ._io import log, now
+from ._job_warnings import JobWarnings
 from ._journal import Journal
 from ._kinds import Kind
 from ._leases import Lease
@@ -60,6 +62,7 @@ class Attempt:
         delays: Delays,
     ) -> None:
         self.loop = asyncio.get_running_loop()
+        self._loop_thread = threading.get_ident()
         self.lease = lease
         self.began = now()
         self.timeout: float = lease.job.get("timeout_ms", 0) / 1000 or math.inf
@@ -74,6 +77,7 @@ class Attempt:
         self.advancer = Advancer(self, batcher)
         self.output = Output(self, sender)
         self.transfers = Transfers(self, transport)
+        self._warnings = JobWarnings(self)
         self.root = Frame(self)
         self.cancellation = Cancellation(self, self.root)
         self.stopped: asyncio.Future[None] | None = None
@@ -115,6 +119,18 @@ class Attempt:
     def short_of_time(self) -> bool:
         return now() >= self.deadline_for(self.began)
 
+    def warn(self, code: str, message: str, place: str = "") -> None:
+        """Logs a warning and shows it on the job, once for each place. Any thread may call it.
+
+        `place` is usually a path, and defaults to the message.
+        """
+        add = functools.partial(self._warnings.add, code, message, place or message)
+        if threading.get_ident() == self._loop_thread:
+            add()
+        else:
+            with suppress(RuntimeError):  # the worker has exited
+                self.loop.call_soon_threadsafe(add)
+
     def observed(
         self, what: Literal["run", "step"], step: str = ""
     ) -> AbstractContextManager[Operation]:
@@ -133,6 +149,7 @@ class Attempt:
         self.root.begin()
         while True:
             outcome = await self._run_once(handler, arguments(), returns)
+            self._warnings.closed = True
             await self.advancer.flush()
             if self._verdict is _RESTART and self.transfers.retain:
                 await self.transfers.finish_downloads()
@@ -140,7 +157,7 @@ class Attempt:
                 return RELEASE
             if self._verdict is not _RESTART:
                 return self._verdict or outcome
-            self._verdict = None
+            self._verdict, self._warnings.closed = None, False
             self.restarts.begin_run()
             self.withholding = Withholding(self)
             self.root = Frame(self)

@@ -8,6 +8,7 @@ from ._io import log
 from ._options import JobDefinition
 
 _MAX_ABSENT_NAMES = 10_000
+_MAX_JOB_WARNINGS = 10_000
 
 
 class Handler(NamedTuple):
@@ -22,6 +23,16 @@ class Kind:
     absent: set[str] = field(default_factory=set)
     """The names of recorded calls that the handler seems to make no longer."""
     _warned: set[str] = field(default_factory=set)
+    _job_warnings: set[tuple[str, str, str]] = field(default_factory=set)
+
+    def is_news(self, job_id: str, code: str, place: str) -> bool:
+        """Reports whether a warning is new, so that not every replay logs it."""
+        if (job_id, code, place) in self._job_warnings:
+            return False
+        if len(self._job_warnings) == _MAX_JOB_WARNINGS:
+            self._job_warnings.clear()
+        self._job_warnings.add((job_id, code, place))
+        return True
 
     def note_absent(self, names: Iterable[str]) -> None:
         if len(self.absent) > _MAX_ABSENT_NAMES:
