@@ -40,9 +40,7 @@ func perform(ctx context.Context, r Registry, call model.Op) (a model.Answer, er
 		report, err := r.PruneTerminalProcesses(ctx, op.CutoffMs)
 		return model.Answer{Pruned: &report}, err
 	case model.EventsAfter:
-		a.Events, err = whole(func(page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-			return r.EventsAfter(ctx, op.ProcessID, op.After, page)
-		})
+		a.Events, err = eventsAfter(ctx, r, op)
 	case model.RecentEvents:
 		a.Events, err = whole(func(page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 			return r.RecentEvents(ctx, op.ProcessID, op.Limit, page)
@@ -80,8 +78,23 @@ func perform(ctx context.Context, r Registry, call model.Op) (a model.Answer, er
 	return a, err
 }
 
-// whole reads a list that must fit into one page. Several pages are not an atomic read and could
-// not be checked as one, so workloads keep their lists short.
+// eventsAfter reads a log of any length. A log only grows, and a page token names its generation,
+// so the pages together are what a single read would have returned at the time of the last one.
+func eventsAfter(ctx context.Context, r Registry, op model.EventsAfter) ([]registry.ProcessEvent, error) {
+	for {
+		events, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+			page.Size = registry.MaxPageSize
+			return r.EventsAfter(ctx, op.ProcessID, op.After, page)
+		})
+		// LifeEnded means that the process was replaced between two pages, which a single read cannot see.
+		if registry.CodeOf(err) != registry.CodeLifeEnded {
+			return events, err
+		}
+	}
+}
+
+// whole reads any other list, which must fit into one page. Several pages are not an atomic read
+// and could not be checked as one.
 func whole[T any](list func(registry.PageRequest) (registry.Page[T], error)) ([]T, error) {
 	page, err := list(registry.PageRequest{Size: registry.MaxPageSize})
 	if err == nil && page.NextToken != "" {
