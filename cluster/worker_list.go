@@ -46,7 +46,10 @@ func (n *Node) ReportWorker(ctx context.Context, report registry.WorkerReport) e
 	if n.serving(ctx) == nil {
 		return n.notLeader()
 	}
-	n.workers.contact(id, kinds, n.config.Clock.BootMs(), func(p *poller) { p.host, p.version, p.slots = report.Host, report.Version, report.Slots })
+	n.workers.contact(id, kinds, n.config.Clock.BootMs(), func(p *poller) {
+		p.host, p.version = report.Host, report.Version
+		p.slots, p.hung = report.Slots, report.Hung
+	})
 	return nil
 }
 
@@ -109,6 +112,9 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 		for _, kind := range w.Kinds {
 			served[kind] = true
 		}
+		if w.Hung > 0 {
+			list.WithHung++
+		}
 		bytes += len(w.Name) + len(w.Host) + len(w.Version) + textBytes(w.Kinds)
 		if list.Total++; list.Total <= uint64(limit) && bytes <= maxWorkerBytes {
 			list.Workers = append(list.Workers, w)
@@ -169,6 +175,7 @@ func describeWorker(id workerID, pollers []poller, running map[string]int, calle
 	}
 	for _, p := range pollers {
 		w.Host, w.Version, w.Slots = cmp.Or(p.host, w.Host), cmp.Or(p.version, w.Version), w.Slots+uint64(p.slots)
+		w.Hung += uint64(p.hung)
 		w.Kinds, w.AllKinds = append(w.Kinds, p.kinds...), w.AllKinds || len(p.kinds) == 0
 		if silentMs := nowMs - min(nowMs, p.lastMs); !p.unheard && (w.LastContactMs == nil || silentMs < *w.LastContactMs) {
 			w.LastContactMs = &silentMs

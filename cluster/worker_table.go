@@ -32,7 +32,7 @@ type poller struct {
 	// kinds is sorted and immutable. Empty means all kinds.
 	kinds         []string
 	host, version string
-	slots         uint32
+	slots, hung   uint32
 	// handlers comes from the latest claim. It is nil if the worker has only reported itself.
 	handlers *handlers
 	// polls counts the claims in flight.

@@ -92,6 +92,10 @@ type ClaimNextRequest struct {
 	// DerivesKeys means that the caller uses [ParentLink.KeyID]. Otherwise it gets no process that has
 	// one. An older cluster ignores it.
 	DerivesKeys bool `json:"derives_keys,omitempty"`
+	// IsolateCrashes gives the owner at most one process at a time whose last two leases were lost, so
+	// that a job which crashes its worker does not use up the attempts of the others. See spec A25. An
+	// older cluster ignores it.
+	IsolateCrashes bool `json:"isolate_crashes,omitempty"`
 }
 
 // HandlerVersion is the version, from 1 to 1,000, of a worker's handler for a kind.

@@ -31,6 +31,9 @@ type WorkerReport struct {
 	Version string `json:"version,omitempty"`
 	// Slots is how many processes the worker can run at once.
 	Slots uint32 `json:"slots,omitempty"`
+	// Hung counts the handlers that have not returned, although their attempts are over. A node of
+	// 0.3.0 rejects it with Unsupported.
+	Hung uint32 `json:"hung,omitempty"`
 }
 
 // WorkerQuery holds the arguments of [Workers.ListWorkers].
@@ -56,6 +59,8 @@ type WorkerList struct {
 	// Unmatched is like Unserved for the kinds that have workers. It counts, in Ready, the processes that
 	// need a higher handler version than any of them has, or a newer client library.
 	Unmatched []WorkCount `json:"unmatched,omitempty"`
+	// WithHung counts the workers that have hung handlers, including those that did not fit.
+	WithHung uint64 `json:"with_hung,omitempty"`
 }
 
 // Worker describes a worker. Workers in one OS process that share an owner ID count as one.
@@ -78,4 +83,6 @@ type Worker struct {
 	// LastContactMs is the time since its last claim, renewal or report. It is nil if the worker is
 	// known only from its leases.
 	LastContactMs *uint64 `json:"last_contact_ms,omitempty"`
+	// Hung is the latest [WorkerReport.Hung].
+	Hung uint64 `json:"hung,omitempty"`
 }

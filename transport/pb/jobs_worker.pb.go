@@ -225,7 +225,10 @@ type JobWorker struct {
 	// The versions that its handlers declare. A cluster before storage format 4 rejects them.
 	HandlerVersions []*JobHandlerVersion `protobuf:"bytes,6,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
 	// It uses JobAttempt.key_id, so it can run the children of strict jobs.
-	DerivesKeys   bool `protobuf:"varint,7,opt,name=derives_keys,json=derivesKeys,proto3" json:"derives_keys,omitempty"`
+	DerivesKeys bool `protobuf:"varint,7,opt,name=derives_keys,json=derivesKeys,proto3" json:"derives_keys,omitempty"`
+	// How many of its handlers have not returned, although their attempts are over. A cluster before
+	// storage format 4 may reject it.
+	Hung          uint32 `protobuf:"varint,8,opt,name=hung,proto3" json:"hung,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -307,6 +310,13 @@ func (x *JobWorker) GetDerivesKeys() bool {
 		return x.DerivesKeys
 	}
 	return false
+}
+
+func (x *JobWorker) GetHung() uint32 {
+	if x != nil {
+		return x.Hung
+	}
+	return 0
 }
 
 // JobHandlerVersion makes the jobs of a kind that a worker starts strict.
@@ -459,7 +469,9 @@ type JobCall struct {
 	// Replaces a value over 1 MiB.
 	LargeValue *StoredValue `protobuf:"bytes,13,opt,name=large_value,json=largeValue,proto3" json:"large_value,omitempty"`
 	// When the outcome of a timer, signal wait, question or child was ready, on the cluster's clock.
-	ReadyMs       *uint64 `protobuf:"varint,14,opt,name=ready_ms,json=readyMs,proto3,oneof" json:"ready_ms,omitempty"`
+	ReadyMs *uint64 `protobuf:"varint,14,opt,name=ready_ms,json=readyMs,proto3,oneof" json:"ready_ms,omitempty"`
+	// JSON: the hints that were recorded with the result of a step. Present only beside a value.
+	Hints         []byte `protobuf:"bytes,15,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -590,6 +602,13 @@ func (x *JobCall) GetReadyMs() uint64 {
 		return *x.ReadyMs
 	}
 	return 0
+}
+
+func (x *JobCall) GetHints() []byte {
+	if x != nil {
+		return x.Hints
+	}
+	return nil
 }
 
 // JobTraceEvent is something that the handler or the function of a step has done. A replay follows
@@ -1823,7 +1842,10 @@ type JobRecord struct {
 	// For a step: how long this run of its function took.
 	TookMs uint64 `protobuf:"varint,15,opt,name=took_ms,json=tookMs,proto3" json:"took_ms,omitempty"`
 	// The call began after the handler had received the job's cancellation. It needs format 4.
-	Cleanup       bool `protobuf:"varint,16,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	Cleanup bool `protobuf:"varint,16,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	// JSON: an object of up to 256 KiB, which is stored beside the result of a step and says what that
+	// cannot, such as its types. It needs format 4.
+	Hints         []byte `protobuf:"bytes,18,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2006,6 +2028,13 @@ func (x *JobRecord) GetCleanup() bool {
 		return x.Cleanup
 	}
 	return false
+}
+
+func (x *JobRecord) GetHints() []byte {
+	if x != nil {
+		return x.Hints
+	}
+	return nil
 }
 
 type isJobRecord_What interface {
@@ -2873,7 +2902,7 @@ var File_holdfast_v1_jobs_worker_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1dholdfast/v1/large_value.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"\xe3\x01\n" +
+	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1dholdfast/v1/large_value.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"\xf7\x01\n" +
 	"\tJobWorker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
@@ -2881,7 +2910,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
 	"\x05slots\x18\x05 \x01(\rR\x05slots\x12I\n" +
 	"\x10handler_versions\x18\x06 \x03(\v2\x1e.holdfast.v1.JobHandlerVersionR\x0fhandlerVersions\x12!\n" +
-	"\fderives_keys\x18\a \x01(\bR\vderivesKeys\"A\n" +
+	"\fderives_keys\x18\a \x01(\bR\vderivesKeys\x12\x12\n" +
+	"\x04hung\x18\b \x01(\rR\x04hung\"A\n" +
 	"\x11JobHandlerVersion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\"z\n" +
@@ -2889,7 +2919,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rfencing_token\x18\x03 \x01(\x04R\ffencingToken\x12\x1c\n" +
-	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xce\x04\n" +
+	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xf3\x04\n" +
 	"\aJobCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x18.holdfast.v1.JobCallTypeH\x00R\x04type\x88\x01\x01\x12\x1a\n" +
@@ -2907,7 +2937,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06winner\x18\f \x01(\tH\aR\x06winner\x88\x01\x01\x129\n" +
 	"\vlarge_value\x18\r \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
 	"largeValue\x12\x1e\n" +
-	"\bready_ms\x18\x0e \x01(\x04H\bR\areadyMs\x88\x01\x01B\a\n" +
+	"\bready_ms\x18\x0e \x01(\x04H\bR\areadyMs\x88\x01\x01\x12\x19\n" +
+	"\x05hints\x18\x0f \x01(\fH\tR\x05hints\x88\x01\x01B\a\n" +
 	"\x05_typeB\b\n" +
 	"\x06_valueB\n" +
 	"\n" +
@@ -2918,7 +2949,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
 	"_send_pathB\t\n" +
 	"\a_winnerB\v\n" +
-	"\t_ready_ms\"\xd6\x01\n" +
+	"\t_ready_msB\b\n" +
+	"\x06_hints\"\xd6\x01\n" +
 	"\rJobTraceEvent\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.holdfast.v1.JobTraceEventTypeR\x04type\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +
@@ -3025,7 +3057,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\tunreached\x18\x02 \x01(\bR\tunreached\x12\x1e\n" +
 	"\n" +
 	"concurrent\x18\x03 \x01(\bR\n" +
-	"concurrent\"\x9e\x05\n" +
+	"concurrent\"\xc3\x05\n" +
 	"\tJobRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x18\n" +
@@ -3044,8 +3076,10 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\awarning\x18\x11 \x01(\v2\x15.holdfast.v1.JobErrorH\x00R\awarning\x12'\n" +
 	"\x0fprogress_number\x18\r \x01(\x04R\x0eprogressNumber\x12\x17\n" +
 	"\atook_ms\x18\x0f \x01(\x04R\x06tookMs\x12\x18\n" +
-	"\acleanup\x18\x10 \x01(\bR\acleanupB\x06\n" +
-	"\x04what\"g\n" +
+	"\acleanup\x18\x10 \x01(\bR\acleanup\x12\x19\n" +
+	"\x05hints\x18\x12 \x01(\fH\x01R\x05hints\x88\x01\x01B\x06\n" +
+	"\x04whatB\b\n" +
+	"\x06_hints\"g\n" +
 	"\bJobOffer\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12\x19\n" +

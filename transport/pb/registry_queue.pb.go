@@ -44,9 +44,12 @@ type ClaimNextRequest struct {
 	// with at least that version. Needs format 4.
 	HandlerVersions []*HandlerVersion `protobuf:"bytes,9,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
 	// The caller uses ParentLink.key_id. Otherwise it gets no process that has one.
-	DerivesKeys   bool `protobuf:"varint,10,opt,name=derives_keys,json=derivesKeys,proto3" json:"derives_keys,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DerivesKeys bool `protobuf:"varint,10,opt,name=derives_keys,json=derivesKeys,proto3" json:"derives_keys,omitempty"`
+	// The owner gets at most one process at a time whose last two leases were lost. Before storage
+	// format 4 it has no effect.
+	IsolateCrashes bool `protobuf:"varint,11,opt,name=isolate_crashes,json=isolateCrashes,proto3" json:"isolate_crashes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ClaimNextRequest) Reset() {
@@ -145,6 +148,13 @@ func (x *ClaimNextRequest) GetHandlerVersions() []*HandlerVersion {
 func (x *ClaimNextRequest) GetDerivesKeys() bool {
 	if x != nil {
 		return x.DerivesKeys
+	}
+	return false
+}
+
+func (x *ClaimNextRequest) GetIsolateCrashes() bool {
+	if x != nil {
+		return x.IsolateCrashes
 	}
 	return false
 }
@@ -1391,7 +1401,7 @@ var File_holdfast_v1_registry_queue_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xf7\x02\n" +
+	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xa0\x03\n" +
 	"\x10ClaimNextRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x14\n" +
@@ -1403,7 +1413,8 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\bprefetch\x18\b \x01(\x03R\bprefetch\x12F\n" +
 	"\x10handler_versions\x18\t \x03(\v2\x1b.holdfast.v1.HandlerVersionR\x0fhandlerVersions\x12!\n" +
 	"\fderives_keys\x18\n" +
-	" \x01(\bR\vderivesKeys\"\xac\x01\n" +
+	" \x01(\bR\vderivesKeys\x12'\n" +
+	"\x0fisolate_crashes\x18\v \x01(\bR\x0eisolateCrashes\"\xac\x01\n" +
 	"\x0eClaimedProcess\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.holdfast.v1.ProcessLeaseR\x05lease\x122\n" +
 	"\x06record\x18\x02 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06record\x12\x18\n" +

@@ -40,6 +40,8 @@ type Worker struct {
 	Running uint64 `protobuf:"varint,8,opt,name=running,proto3" json:"running,omitempty"`
 	// The time since its last claim, renewal or report.
 	LastContactMs *uint64 `protobuf:"varint,9,opt,name=last_contact_ms,json=lastContactMs,proto3,oneof" json:"last_contact_ms,omitempty"`
+	// How many of its handlers have not returned, although their attempts are over.
+	Hung          uint64 `protobuf:"varint,10,opt,name=hung,proto3" json:"hung,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,6 +139,13 @@ func (x *Worker) GetLastContactMs() uint64 {
 	return 0
 }
 
+func (x *Worker) GetHung() uint64 {
+	if x != nil {
+		return x.Hung
+	}
+	return 0
+}
+
 // ListWorkersRequest holds the arguments of ListWorkers.
 type ListWorkersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -213,7 +222,9 @@ type ListWorkersResponse struct {
 	Unserved []*WorkCount `protobuf:"bytes,4,rep,name=unserved,proto3" json:"unserved,omitempty"`
 	// Like unserved for the kinds that have workers. It counts the ready processes that need a higher
 	// handler version than any of them has, or a newer client library.
-	Unmatched     []*WorkCount `protobuf:"bytes,5,rep,name=unmatched,proto3" json:"unmatched,omitempty"`
+	Unmatched []*WorkCount `protobuf:"bytes,5,rep,name=unmatched,proto3" json:"unmatched,omitempty"`
+	// The number of workers with hung handlers, including those that did not fit.
+	WithHung      uint64 `protobuf:"varint,6,opt,name=with_hung,json=withHung,proto3" json:"with_hung,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -283,6 +294,13 @@ func (x *ListWorkersResponse) GetUnmatched() []*WorkCount {
 	return nil
 }
 
+func (x *ListWorkersResponse) GetWithHung() uint64 {
+	if x != nil {
+		return x.WithHung
+	}
+	return 0
+}
+
 // ReportWorkerRequest holds the arguments of ReportWorker.
 type ReportWorkerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -293,7 +311,9 @@ type ReportWorkerRequest struct {
 	// The version of the client library.
 	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	// How many processes the worker can run at once.
-	Slots         uint32 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`
+	Slots uint32 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`
+	// How many of its handlers have not returned, although their attempts are over.
+	Hung          uint32 `protobuf:"varint,6,opt,name=hung,proto3" json:"hung,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -363,6 +383,13 @@ func (x *ReportWorkerRequest) GetSlots() uint32 {
 	return 0
 }
 
+func (x *ReportWorkerRequest) GetHung() uint32 {
+	if x != nil {
+		return x.Hung
+	}
+	return 0
+}
+
 // ReportWorkerResponse is empty.
 type ReportWorkerResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -404,7 +431,7 @@ var File_holdfast_v1_registry_workers_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\n" +
-	"\"holdfast/v1/registry_workers.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"\x80\x02\n" +
+	"\"holdfast/v1/registry_workers.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"\x94\x02\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
@@ -414,25 +441,29 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\x05kinds\x18\x06 \x03(\tR\x05kinds\x12\x1b\n" +
 	"\tall_kinds\x18\a \x01(\bR\ballKinds\x12\x18\n" +
 	"\arunning\x18\b \x01(\x04R\arunning\x12+\n" +
-	"\x0flast_contact_ms\x18\t \x01(\x04H\x00R\rlastContactMs\x88\x01\x01B\x12\n" +
+	"\x0flast_contact_ms\x18\t \x01(\x04H\x00R\rlastContactMs\x88\x01\x01\x12\x12\n" +
+	"\x04hung\x18\n" +
+	" \x01(\x04R\x04hungB\x12\n" +
 	"\x10_last_contact_ms\"u\n" +
 	"\x12ListWorkersRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x125\n" +
 	"\n" +
-	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\xe0\x01\n" +
+	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\xfd\x01\n" +
 	"\x13ListWorkersResponse\x12-\n" +
 	"\aworkers\x18\x01 \x03(\v2\x13.holdfast.v1.WorkerR\aworkers\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12\x1a\n" +
 	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x122\n" +
 	"\bunserved\x18\x04 \x03(\v2\x16.holdfast.v1.WorkCountR\bunserved\x124\n" +
-	"\tunmatched\x18\x05 \x03(\v2\x16.holdfast.v1.WorkCountR\tunmatched\"\xa6\x01\n" +
+	"\tunmatched\x18\x05 \x03(\v2\x16.holdfast.v1.WorkCountR\tunmatched\x12\x1b\n" +
+	"\twith_hung\x18\x06 \x01(\x04R\bwithHung\"\xba\x01\n" +
 	"\x13ReportWorkerRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
 	"\x04host\x18\x03 \x01(\tR\x04host\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\tR\aversion\x12\x14\n" +
-	"\x05slots\x18\x05 \x01(\rR\x05slots\"\x16\n" +
+	"\x05slots\x18\x05 \x01(\rR\x05slots\x12\x12\n" +
+	"\x04hung\x18\x06 \x01(\rR\x04hung\"\x16\n" +
 	"\x14ReportWorkerResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (

@@ -660,6 +660,7 @@ func fillClaimNextRequest(out *pb.ClaimNextRequest, in *registry.ClaimNextReques
 	out.Prefetch = int64(in.Prefetch)
 	out.HandlerVersions = rows(in.HandlerVersions, fillHandlerVersion)
 	out.DerivesKeys = in.DerivesKeys
+	out.IsolateCrashes = in.IsolateCrashes
 }
 
 func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextRequest {
@@ -676,6 +677,7 @@ func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextReq
 		Prefetch:        clampInt(m.Prefetch),
 		HandlerVersions: list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersion),
 		DerivesKeys:     m.DerivesKeys,
+		IsolateCrashes:  m.IsolateCrashes,
 	}
 }
 
@@ -3665,6 +3667,7 @@ func fillWorker(out *pb.Worker, in *registry.Worker) {
 	out.AllKinds = in.AllKinds
 	out.Running = in.Running
 	out.LastContactMs = in.LastContactMs
+	out.Hung = in.Hung
 }
 
 func (d *decoder) worker(m *pb.Worker) registry.Worker {
@@ -3681,6 +3684,7 @@ func (d *decoder) worker(m *pb.Worker) registry.Worker {
 		AllKinds:      m.AllKinds,
 		Running:       m.Running,
 		LastContactMs: m.LastContactMs,
+		Hung:          m.Hung,
 	}
 }
 
@@ -4529,6 +4533,7 @@ func ClaimNextRequest(request registry.ClaimNextRequest) *pb.ClaimNextRequest {
 	out.Prefetch = int64(request.Prefetch)
 	out.HandlerVersions = rows(request.HandlerVersions, fillHandlerVersion)
 	out.DerivesKeys = request.DerivesKeys
+	out.IsolateCrashes = request.IsolateCrashes
 	return out
 }
 
@@ -4543,6 +4548,7 @@ func ClaimNextArguments(m *pb.ClaimNextRequest) (request registry.ClaimNextReque
 	request.Prefetch = clampInt(m.Prefetch)
 	request.HandlerVersions = list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersion)
 	request.DerivesKeys = m.DerivesKeys
+	request.IsolateCrashes = m.IsolateCrashes
 	return request, d.failure()
 }
 
@@ -5375,6 +5381,7 @@ func ListWorkersResponse(answer registry.WorkerList) *pb.ListWorkersResponse {
 	out.Complete = answer.Complete
 	out.Unserved = rows(answer.Unserved, fillWorkCount)
 	out.Unmatched = rows(answer.Unmatched, fillWorkCount)
+	out.WithHung = answer.WithHung
 	return out
 }
 
@@ -5385,6 +5392,7 @@ func ListWorkersResult(m *pb.ListWorkersResponse) (answer registry.WorkerList, e
 	answer.Complete = m.Complete
 	answer.Unserved = list(d, m.Unserved, "unserved", (*decoder).workCount)
 	answer.Unmatched = list(d, m.Unmatched, "unmatched", (*decoder).workCount)
+	answer.WithHung = m.WithHung
 	return answer, d.failure()
 }
 
@@ -5395,6 +5403,7 @@ func ReportWorkerRequest(report registry.WorkerReport) *pb.ReportWorkerRequest {
 	out.Host = report.Host
 	out.Version = report.Version
 	out.Slots = report.Slots
+	out.Hung = report.Hung
 	return out
 }
 
@@ -5405,6 +5414,7 @@ func ReportWorkerArguments(m *pb.ReportWorkerRequest) (report registry.WorkerRep
 	report.Host = m.Host
 	report.Version = m.Version
 	report.Slots = m.Slots
+	report.Hung = m.Hung
 	return report, d.failure()
 }
 

@@ -211,7 +211,7 @@ func (s *Service) HeartbeatJobs(ctx context.Context, in *pb.HeartbeatJobsRequest
 	}
 	err := s.node.ReportWorker(ctx, registry.WorkerReport{
 		Owner: registry.LeaseOwnerIdentity{OwnerID: in.Worker.Id, IncarnationID: "heartbeat"},
-		Kinds: in.Worker.Kinds, Host: in.Worker.Host, Version: in.Worker.Version, Slots: in.Worker.Slots,
+		Kinds: in.Worker.Kinds, Host: in.Worker.Host, Version: in.Worker.Version, Slots: in.Worker.Slots, Hung: in.Worker.Hung,
 	})
 	if err != nil || len(in.Leases) == 0 {
 		return new(pb.HeartbeatJobsResponse), err

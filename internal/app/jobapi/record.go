@@ -1,9 +1,11 @@
 package jobapi
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -63,7 +65,7 @@ func (d *advance) record(ctx context.Context) error {
 		}
 		// A conflict is found only with the journal, so without one the worker has the stored value.
 		if call = cmp.Or(call, &pb.JobCall{Done: true}); d.replay == nil || isResultOf(call, r) {
-			call.Value, call.LargeValue = nil, nil
+			call.Value, call.LargeValue, call.Hints = nil, nil, nil
 		}
 		d.status.Recorded = append(d.status.Recorded, call)
 	}
@@ -73,6 +75,8 @@ func (d *advance) record(ctx context.Context) error {
 // isResultOf reports whether a call has the result that the worker has sent.
 func isResultOf(call *pb.JobCall, r *pb.JobRecord) bool {
 	switch large := call.LargeValue; {
+	case !sameHints(call.Hints, r.Hints):
+		return false
 	case large == nil:
 		return r.GetResult() != nil && registry.EqualJSON(call.Value, r.GetResult())
 	case r.GetResult() != nil:
@@ -81,6 +85,8 @@ func isResultOf(call *pb.JobCall, r *pb.JobRecord) bool {
 		return large.Sha256 == r.GetLargeResult().GetSha256()
 	}
 }
+
+func sameHints(a, b registry.JSON) bool { return a == nil && b == nil || registry.EqualJSON(a, b) }
 
 func (d *advance) reportProgress(ctx context.Context, r *pb.JobRecord) error {
 	if err := d.declareEventTypes(ctx); err != nil {
@@ -122,10 +128,10 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 	tookMs := min(r.TookMs, longestMs)
 	switch what := r.What.(type) {
 	case *pb.JobRecord_Result:
-		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: what.Result, After: after, TookMs: tookMs}
+		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: what.Result, Hints: r.Hints, After: after, TookMs: tookMs}
 		err = checkStorable(w.Entry)
 	case *pb.JobRecord_LargeResult:
-		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, After: after, TookMs: tookMs}
+		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Hints: r.Hints, After: after, TookMs: tookMs}
 		w.Entry.SetLarge(*largeValueOf(what.LargeResult))
 		err = checkStorable(w.Entry)
 	case *pb.JobRecord_Failure:
@@ -165,7 +171,7 @@ func number(n uint64) registry.JSON { return fmt.Append(nil, n) }
 
 // checkStorable keeps a result from failing the batch that it shares with others.
 func checkStorable(result *journal.Entry) error {
-	err := cmp.Or(rules.ValidateLargeValue("large_result", result.Large, result.Value), registry.CheckJSON("result", result.Value))
+	err := cmp.Or(rules.ValidateLargeValue("large_result", result.Large, result.Value), registry.CheckJSON("result", result.Value), checkHints(result.Hints))
 	if err == nil && !result.NeedsValueStore() {
 		request, _ := result.Request() // the value is valid JSON
 		err = registry.CheckJSON("result", request.Payload)
@@ -174,6 +180,21 @@ func checkStorable(result *journal.Entry) error {
 		return fatal(rules.FailureOutput, "the result of step %q cannot be stored: %v", result.Path, err)
 	}
 	return nil
+}
+
+// maxHintBytes leaves an entry room for its trace, once its value has gone to the value store.
+const maxHintBytes = 256 << 10
+
+func checkHints(hints registry.JSON) error {
+	switch {
+	case hints == nil:
+		return nil
+	case len(hints) > maxHintBytes:
+		return fmt.Errorf("its hints have %d bytes, over the limit of %d", len(hints), maxHintBytes)
+	case !bytes.HasPrefix(bytes.TrimSpace(hints), []byte("{")):
+		return errors.New("its hints are not a JSON object")
+	}
+	return registry.CheckJSON("hints", hints)
 }
 
 // afterFailure returns the retry or the final failure of a step.

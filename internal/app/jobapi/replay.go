@@ -125,6 +125,7 @@ func (s *Service) callOf(ctx context.Context, job *registry.ProcessRecord, e *jo
 	case journal.KindResult, journal.KindCounted, journal.KindVersion:
 		if known = e.Value != nil && e.N <= 1 && !e.Overlapped; e.Value != nil {
 			call.Value, call.LargeValue = ownValue(job, e)
+			call.Hints = e.Hints
 		}
 	case journal.KindReceived, journal.KindAnswered, journal.KindJoined:
 		j, err := whole()

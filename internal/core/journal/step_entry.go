@@ -76,6 +76,8 @@ type Entry struct {
 	Kind  Kind          `json:"kind,omitempty"`
 	Value registry.JSON `json:"value,omitempty"`
 	Error *Error        `json:"error,omitempty"`
+	// Hints is an SDK's description of a step's result, such as its types. Only SDKs read it.
+	Hints registry.JSON `json:"hints,omitempty"`
 	// Attempts counts the failed runs of a step so far.
 	Attempts uint64 `json:"attempts,omitempty"`
 	DelayMs  uint64 `json:"delay_ms,omitempty"`
@@ -200,7 +202,7 @@ func (e *Entry) NeedsValueStore() bool {
 	if len(e.Value) > registry.MaxJSONBytes {
 		return true
 	}
-	for len(e.Value) > registry.MaxJSONBytes/2 { // the rest of an entry is far smaller
+	for len(e.Value)+len(e.Hints) > registry.MaxJSONBytes/2 { // the rest of an entry is far smaller
 		if request, err := e.Request(); err != nil || len(request.Payload) <= registry.MaxJSONBytes {
 			break
 		}
