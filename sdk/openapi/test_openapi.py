@@ -139,7 +139,7 @@ def generate(api: Api, name: str, count: int, choice: str | None = None) -> list
     """Returns values of a schema of the document. choice selects a field of its oneOf."""
     schema = copy.deepcopy(api.document["components"]["schemas"][name])
     if choice:
-        for other in {one["required"][0] for one in schema.pop("oneOf")} - {choice}:
+        for other in {one["required"][0] for one in schema.pop("then")["oneOf"]} - {choice}:
             del schema["properties"][other]
         schema["required"] = [*schema.get("required", ()), choice]
     body = {"required": True, "content": {"application/json": {"schema": schema}}}
@@ -164,7 +164,7 @@ def integer_if_whole(text: str) -> float:
 
 def generate_choices(api: Api, name: str, count: int) -> list[list[Json]]:
     """Returns values for each field of a schema's oneOf."""
-    choices = api.document["components"]["schemas"][name]["oneOf"]
+    choices = api.document["components"]["schemas"][name]["then"]["oneOf"]
     return [generate(api, name, count, one["required"][0]) for one in choices]
 
 

@@ -184,7 +184,7 @@ func TestTheDocumentRejectsInvalidRequests(t *testing.T) {
 		{"GetJob", `{}`},
 		{"GetJob", `{"job_id":""}`},
 		{"AwaitJob", `{"job_id":"j","wait_ms":"1"}`},
-		{"AwaitJob", `{"job_id":"j","wait_ms":18446744073709551616}`},
+		{"AwaitJob", `{"job_id":"j","wait_ms":-1}`},
 		{"SubmitJobs", `{"jobs":[]}`},
 		{"SubmitJobs", `{"jobs":[{"kind":"k","labels":[{"key":"a","value":"b"}]}]}`},
 		{"FinishJobs", `{"attempts":[{` + lease + `}]}`},

@@ -21,7 +21,7 @@ const conventions = `Any node accepts any call, and forwards it to the leader if
 * Requests must not have unknown fields. A field that is null counts as absent, unless it takes any JSON value.
 * Clients must ignore unknown fields, error codes and enum values in responses.
 * Match an error on its code, not on the HTTP status. Unless it is definite, the write may have been applied.
-* Integers have up to 64 bits, and are written without a fraction or exponent. JSON values keep their numbers as written.`
+* Integers fit into a signed 64-bit integer, and are written without a fraction or exponent. JSON values keep their numbers as written.`
 
 // generalErrors can be returned by every call. The comment of a call lists its other errors.
 var generalErrors = []registry.Code{
@@ -43,6 +43,7 @@ func documentOf(service protoreflect.ServiceDescriptor) (object, error) {
 		paths = append(paths, entry{httpapi.Prefix + string(method.Name()), object{{"post", operation}}})
 	}
 	components, err := newSchemas(service).components()
+	text, integer := object{{"type", "string"}}, object{{"type", "integer"}, {"format", "int64"}}
 	return object{
 		{"openapi", "3.1.0"},
 		{"info", object{
@@ -59,17 +60,17 @@ func documentOf(service protoreflect.ServiceDescriptor) (object, error) {
 				{"certificate", object{{"type", "mutualTLS"}, {"description", "A client certificate from the cluster's certificate authority."}}},
 			}},
 			{"headers", object{
-				{httpapi.AnswerHeader, header("string", "A JSON object with the revision, the cluster's clock and the leader.")},
-				{"Retry-After", header("integer", "How many seconds to wait before retrying.")},
-				{"WWW-Authenticate", header("string", "The authentication scheme, which is Bearer.")},
+				{httpapi.AnswerHeader, header(text, "A JSON object with the revision, the cluster's clock and the leader.")},
+				{"Retry-After", header(integer, "How many seconds to wait before retrying.")},
+				{"WWW-Authenticate", header(text, "The authentication scheme, which is Bearer.")},
 			}},
 			{"schemas", components},
 		}},
 	}, err
 }
 
-func header(kind, description string) object {
-	return object{{"description", description}, {"schema", object{{"type", kind}}}}
+func header(schema object, description string) object {
+	return object{{"description", description}, {"schema", schema}}
 }
 
 func operationOf(method protoreflect.MethodDescriptor) (object, error) {

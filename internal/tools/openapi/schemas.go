@@ -19,8 +19,9 @@ import (
 const (
 	errorSchema = "Error"
 
-	errorMessage = "holdfast.v1.ErrorDetail"
-	labelMessage = "holdfast.v1.Label"
+	errorMessage    = "holdfast.v1.ErrorDetail"
+	jobErrorMessage = "holdfast.v1.JobError"
+	labelMessage    = "holdfast.v1.Label"
 
 	// The trailing comments that mark a field, which call.proto defines.
 	markRequired = "required"
@@ -96,11 +97,13 @@ func (s *schemas) components() (object, error) {
 func (s *schemas) message(message protoreflect.MessageDescriptor, u *usage) object {
 	var properties object
 	var required []string
+	// JobError was released as a response, so generated clients rely on having its fields.
+	complete := !u.request || message.FullName() == jobErrorMessage
 	for _, field := range all(message.Fields()) {
 		// A response omits only the fields that have presence. A message that is also used in
 		// requests keeps one schema, so that generated clients can send it back.
 		needed := u.request && mark(field) == markRequired
-		if needed || !u.request && (!field.HasPresence() || mark(field) == markAlways) {
+		if needed || complete && (!field.HasPresence() || mark(field) == markAlways) {
 			required = append(required, string(field.Name()))
 		}
 		properties = append(properties, entry{string(field.Name()), append(s.field(field, needed), entry{"description", fieldComment(field)})})
@@ -110,7 +113,8 @@ func (s *schemas) message(message protoreflect.MessageDescriptor, u *usage) obje
 		description = "Error says why a call, or its part for one attempt, has failed."
 	}
 	schema := object{{"type", "object"}, {"description", description}, {"properties", properties}, {"required", required}}
-	if !u.response { // responses may gain fields
+	// Responses may gain fields. Saying so with true would turn their Kotlin classes into maps.
+	if !u.response {
 		schema = append(schema, entry{"additionalProperties", false})
 	}
 	return append(schema, s.oneOf(message)...)
@@ -129,7 +133,8 @@ func (s *schemas) oneOf(message protoreflect.MessageDescriptor) object {
 	for _, field := range all(oneofs[0].Fields()) {
 		choices = append(choices, object{{"required", []protoreflect.Name{field.Name()}}})
 	}
-	return object{{"oneOf", choices}}
+	// Generators skip a condition. A plain oneOf looks like a union of types, whose Kotlin class is empty.
+	return object{{"if", object{{"type", "object"}}}, {"then", object{{"oneOf", choices}}}}
 }
 
 // field returns the schema of a field. A required field must not have its zero value, which the
@@ -166,10 +171,12 @@ func (s *schemas) value(field protoreflect.FieldDescriptor, required bool) objec
 		return object{{"type", "string"}, {"minLength", 1}}
 	case kind == protoreflect.StringKind:
 		return object{{"type", "string"}}
+	// Generators know only int32 and int64, and take any other format for int32. No number in a response
+	// reaches 2^63 unless a request had it. A maximum beyond that would not compile in Java.
 	case kind == protoreflect.Uint32Kind:
-		return object{{"type", "integer"}, {"format", "uint32"}, {"minimum", minimum}, {"maximum", uint32(math.MaxUint32)}}
+		return object{{"type", "integer"}, {"format", "int64"}, {"minimum", minimum}, {"maximum", uint32(math.MaxUint32)}}
 	case kind == protoreflect.Uint64Kind:
-		return object{{"type", "integer"}, {"format", "uint64"}, {"minimum", minimum}, {"maximum", uint64(math.MaxUint64)}}
+		return object{{"type", "integer"}, {"format", "int64"}, {"minimum", minimum}}
 	}
 	s.errs = append(s.errs, fmt.Errorf("%s: its type is not supported", field.FullName()))
 	return nil
