@@ -31,18 +31,29 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 	if options.LargeValues && (!call.Write || call.Grants || name == "Batch") { // no other call can be rejected without it
 		ctx = wire.AcceptLargeValues(ctx)
 	}
-	// An older node would reject the field.
-	if claim, ok := request.(*pb.ClaimNextRequest); ok && claim.DerivesKeys && ctx != nil {
-		claim.DerivesKeys = false
-		ctx = wire.AcceptDerivedKeys(ctx)
-	}
-	// A user's interceptors expect whole claims.
-	if claim, ok := request.(*pb.ClaimNextRequest); ok && claim.Limit > 1 && c.options.pipeline && ctx != nil {
-		ctx = wire.AcceptCompactClaims(ctx)
+	if claim, ok := request.(*pb.ClaimNextRequest); ok && ctx != nil {
+		ctx = c.withClaimMetadata(ctx, claim)
 	}
 	return c.try(ctx, call, request, func(ctx context.Context, conn *grpc.ClientConn, options ...grpc.CallOption) error {
 		return conn.Invoke(ctx, call.Method, request, answer, options...)
 	})
+}
+
+// withClaimMetadata moves the fields that an older node would reject from a claim to the metadata.
+func (c *Client) withClaimMetadata(ctx context.Context, claim *pb.ClaimNextRequest) context.Context {
+	if claim.DerivesKeys {
+		claim.DerivesKeys = false
+		ctx = wire.AcceptDerivedKeys(ctx)
+	}
+	if claim.IsolateCrashes {
+		claim.IsolateCrashes = false
+		ctx = wire.AcceptCrashIsolation(ctx)
+	}
+	// A user's interceptors expect whole claims.
+	if claim.Limit > 1 && c.options.pipeline {
+		ctx = wire.AcceptCompactClaims(ctx)
+	}
+	return ctx
 }
 
 // ask makes a call and decodes its result.

@@ -33,12 +33,16 @@ type waitLists map[ability]*list.List
 type ability struct {
 	version                  uint32
 	largeValues, derivesKeys bool
+	withSuspect              string
 }
 
 // claimant is what the worker behind a call can run. It reaches [Waiting.Await] in the context.
 type claimant struct {
 	versions                 []registry.HandlerVersion
 	largeValues, derivesKeys bool
+	// withSuspect is the worker's ID if it is running a suspect. It can take another only when that very
+	// one has finished, so it shares its wakeups with no other worker.
+	withSuspect string
 }
 
 type claimantKey struct{}
@@ -48,7 +52,7 @@ func withClaimant(ctx context.Context, c claimant) context.Context {
 }
 
 func (c *claimant) ability(kind string) ability {
-	return ability{rules.VersionFor(c.versions, kind), c.largeValues, c.derivesKeys}
+	return ability{rules.VersionFor(c.versions, kind), c.largeValues, c.derivesKeys, c.withSuspect}
 }
 
 // waiter is one long-polling call.

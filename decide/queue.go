@@ -49,11 +49,12 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 			return nil, err
 		}
 	}
+	// An older format has neither derived keys nor suspects, and no fields for them.
+	current := (request.DerivesKeys || request.IsolateCrashes) && r.localFormat(ctx) >= rules.VersionFormat
 	result, err := r.propose(ctx, command(&fsm.ClaimNextLease{
 		Owner: request.Owner, TTLMs: request.TTLMs, Kinds: request.Kinds, LeaseTokens: tokens, Start: request.Start, Prefetch: uint64(request.Prefetch),
 		LargeValues: r.claimsLargeValues(ctx), HandlerVersions: request.HandlerVersions,
-		// An older format has no such children, and no field for saying so.
-		DerivesKeys: request.DerivesKeys && r.localFormat(ctx) >= rules.VersionFormat,
+		DerivesKeys: request.DerivesKeys && current, IsolateCrashes: request.IsolateCrashes && current,
 	}, nil))
 	if err != nil {
 		return nil, err
@@ -85,9 +86,13 @@ func (r *Registry) checkVersionFormat(ctx context.Context, versions []registry.H
 // localFormat returns the storage format that this node has applied. It is 0 if the node cannot read,
 // in which case its writes fail too.
 func (r *Registry) localFormat(ctx context.Context) (format uint32) {
-	local := registry.WithOptions(ctx, registry.CallOptions{ReadLevel: registry.Stale})
-	_ = r.log.Read(local, func(v fsm.View) { format = v.Position().Format })
+	r.readLocal(ctx, func(v fsm.View) { format = v.Position().Format })
 	return format
+}
+
+// readLocal reads the state that this node has applied, if it can.
+func (r *Registry) readLocal(ctx context.Context, read func(fsm.View)) {
+	_ = r.log.Read(registry.WithOptions(ctx, registry.CallOptions{ReadLevel: registry.Stale}), read)
 }
 
 // awaitReady waits until a process is ready or the wait times out. It returns immediately for a
@@ -100,12 +105,21 @@ func (r *Registry) awaitReady(ctx context.Context, request registry.ClaimNextReq
 			return err
 		}
 	}
-	largeValues := registry.OptionsFrom(ctx).LargeValues
-	ctx = withClaimant(ctx, claimant{versions: request.HandlerVersions, largeValues: largeValues, derivesKeys: request.DerivesKeys})
-	return r.log.AwaitReady(ctx, request.Kinds, request.WaitMs, func(v fsm.View) bool {
+	options := registry.OptionsFrom(ctx)
+	runsSuspect := func(v fsm.View) bool { return request.IsolateCrashes && v.RunsSuspect(request.Owner, options.Caller) }
+	who := claimant{versions: request.HandlerVersions, largeValues: options.LargeValues, derivesKeys: request.DerivesKeys}
+	r.readLocal(ctx, func(v fsm.View) {
+		if runsSuspect(v) {
+			who.withSuspect = request.Owner.OwnerID
+		}
+	})
+	return r.log.AwaitReady(withClaimant(ctx, who), request.Kinds, request.WaitMs, func(v fsm.View) bool {
 		v = v.WithHandlers(request.HandlerVersions, request.DerivesKeys)
-		if largeValues {
+		if options.LargeValues {
 			v = v.WithLargeValues()
+		}
+		if runsSuspect(v) {
+			v = v.WithoutSuspects()
 		}
 		return v.AnyReady(request.Kinds) || v.AnyUnserved(request.Kinds) || header != nil && v.Answered(header.ID, header.Sequence)
 	})

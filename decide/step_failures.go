@@ -40,8 +40,8 @@ func stepEffect(records Records, body *fsm.AppendEvent) *fsm.StepEffect {
 				settled = append(settled, step)
 			}
 		}
-		if child := rules.CutText(effect.FailedChild, registry.MaxIDBytes); settled != nil || child != "" {
-			return &fsm.StepEffect{Settled: settled, FailedChild: child}
+		if child := rules.CutText(effect.FailedChild, registry.MaxIDBytes); settled != nil || child != "" || effect.RequiresHints {
+			return &fsm.StepEffect{Settled: settled, FailedChild: child, RequiresHints: effect.RequiresHints}
 		}
 	}
 	return nil

@@ -13,19 +13,21 @@ type demand struct {
 	kinds                                  []string
 	versions                               []registry.HandlerVersion
 	startedFirst, largeValues, derivesKeys bool
+	// noSuspects means that the worker is running a suspect, and takes no other.
+	noSuspects bool
 }
 
 // needs is what a process requires of a worker that asks for its kind.
 type needs struct {
-	version                  uint32
-	largeValues, derivedKeys bool
+	version                           uint32
+	largeValues, derivedKeys, suspect bool
 }
 
-func (id *lineID) needs() needs { return needs{id.Version, id.Large, id.DerivedKeys} }
+func (id *lineID) needs() needs { return needs{id.Version, id.Large, id.DerivedKeys, id.Suspect} }
 
 // meets reports whether the claim may take a process of one of its kinds.
 func (d *demand) meets(kind string, n needs) bool {
-	if n.largeValues && !d.largeValues || n.derivedKeys && !d.derivesKeys {
+	if n.largeValues && !d.largeValues || n.derivedKeys && !d.derivesKeys || n.suspect && d.noSuspects {
 		return false
 	}
 	return n.version == 0 || n.version <= rules.VersionFor(d.versions, kind)
@@ -44,7 +46,7 @@ func (v View) WithHandlers(versions []registry.HandlerVersion, derivesKeys bool)
 }
 
 func (v View) demand(kinds []string) demand {
-	d := demand{kinds: kinds, startedFirst: v.startedFirst, largeValues: v.largeValues, derivesKeys: v.derivesKeys}
+	d := demand{kinds: kinds, startedFirst: v.startedFirst, largeValues: v.largeValues, derivesKeys: v.derivesKeys, noSuspects: v.noSuspects}
 	if v.versions != nil {
 		d.versions = *v.versions
 	}

@@ -22,6 +22,8 @@ type lease struct {
 	// Keys are the process's limit keys at the time of the grant. The lease holds a slot under
 	// each.
 	Keys []string `codec:"8,omitempty,format=2"`
+	// LostBefore is how many leases in a row were lost before this one, up to suspectAfter.
+	LostBefore uint8 `codec:"9,omitempty,format=4"`
 }
 
 // ClaimProcessLease is the command for spec 5.26. LeaseToken is the token to use if a lease is
@@ -108,6 +110,7 @@ func (s *state) takeLease(old *process, c Command, owner registry.LeaseOwnerIden
 	p := *old
 	switch {
 	case s.live(p.lease):
+		s.countLostLease(&p)
 		s.fail(&p, registry.RunFailure{Code: registry.FailureHolderDied})
 	case p.leased():
 		s.runOut(&p)
@@ -164,6 +167,9 @@ func (s *state) extendLease(p *process, ttlMs uint64) Result {
 	next, extended := *p, *p.lease
 	extended.EndMs = addClamped(s.LeaseTimeMs, ttlMs, 0)
 	extended.Over = ttlMs == 0
+	if s.passedProbation(p) {
+		extended.LostBefore = suspectAfter - 1 // another loss makes it a suspect again
+	}
 	next.lease = &extended
 	return s.putLease(p, &next)
 }

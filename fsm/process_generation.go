@@ -198,7 +198,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	old, _ := s.processes.Get(next.ProcessID)
 	p := &process{
 		registrationHash: old.registrationHash, createdAtMs: s.ClockMs, updatedAtMs: s.ClockMs, life: s.Revision + 1, beganMs: s.LeaseTimeMs,
-		fencing: old.fencing, dueMs: old.dueMs,
+		fencing: old.fencing, dueMs: old.dueMs, requiresHints: old.requiresHints && !next.Restart,
 	}
 	if ms := old.runs().NotBeforeMs; ms > 0 {
 		p.setNotBefore(ms)

@@ -42,6 +42,11 @@ type row struct {
 	AncestorKey string `codec:"15,omitempty,format=3"`
 	// InheritsVersion is set if a continue has fixed the handler version, which may be 0.
 	InheritsVersion bool `codec:"16,omitempty,format=4"`
+	// LostLeases is how many leases in a row have been lost, up to suspectAfter. A dispatch moves it
+	// into the lease.
+	LostLeases uint8 `codec:"17,omitempty,format=4"`
+	// RequiresHints is set once a step has had [StepEffect.RequiresHints].
+	RequiresHints bool `codec:"18,omitempty,format=4"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -75,6 +80,8 @@ type process struct {
 	beganMs, dueMs uint64
 	outOfTime      bool
 	queuedBehind   bool
+	lostLeases     uint8
+	requiresHints  bool
 	largeEvents    bool    // not in row: it follows from the events
 	wokenBy        *string // nil for none
 	stop           *stopping
@@ -122,6 +129,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 		createdAtMs: record.CreatedAtMs, updatedAtMs: record.UpdatedAtMs, life: record.Life, revision: record.Revision,
 		firstStarted: record.FirstStarted, abandonRequest: record.AbandonRequest, wait: record.Wait,
 		lease: r.Lease, fencing: r.Fencing, beganMs: r.BeganMs, dueMs: r.DueMs, outOfTime: r.OutOfTime, stop: r.Stop, queuedBehind: r.QueuedBehind,
+		lostLeases: r.LostLeases, requiresHints: r.RequiresHints,
 	}
 	if r.WokenBy != "" {
 		p.wokenBy = new(r.WokenBy) // a copy, or the whole row would stay in memory
@@ -265,6 +273,7 @@ func (p *process) status() registry.ProcessStatus {
 func (p *process) row() row {
 	r := row{Record: p.Record(), Lease: p.lease, Fencing: p.fencing, BeganMs: p.beganMs, DueMs: p.dueMs, OutOfTime: p.outOfTime, Stop: p.stop}
 	r.QueuedBehind, r.AncestorKey = p.queuedBehind, p.ancestorKey()
+	r.LostLeases, r.RequiresHints = p.lostLeases, p.requiresHints
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash

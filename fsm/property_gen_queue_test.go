@@ -24,9 +24,10 @@ func (h *harness) claimNextCall(t *rapid.T, _ string) *call {
 	return claimNextCall(h.withHandlers(t, op))
 }
 
-// withHandlers draws what the worker behind a claim can run. Any format accepts DerivesKeys.
+// withHandlers draws what the worker behind a claim can run. Any format accepts its flags.
 func (h *harness) withHandlers(t *rapid.T, op model.ClaimNext) model.ClaimNext {
 	op.DerivesKeys = !rarely(t, "an older worker")
+	op.IsolateCrashes = op.DerivesKeys
 	for _, kind := range op.Kinds {
 		if version := pick(t, []uint32{0, 2, 1, 2}, "version"); version > 0 && h.model.HasVersions {
 			op.HandlerVersions = append(op.HandlerVersions, registry.HandlerVersion{Kind: kind, Version: version})
@@ -51,7 +52,7 @@ func claimNextCall(op model.ClaimNext) *call {
 	return made(op, func(ctx context.Context, r *decide.Registry) model.Answer {
 		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{
 			Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds, Start: op.Start, Prefetch: op.Prefetch,
-			HandlerVersions: op.HandlerVersions, DerivesKeys: op.DerivesKeys,
+			HandlerVersions: op.HandlerVersions, DerivesKeys: op.DerivesKeys, IsolateCrashes: op.IsolateCrashes,
 		})
 		return answerOf(err, func(a *model.Answer) { a.Claims = claims })
 	})

@@ -27,6 +27,8 @@ type queue struct {
 	held, live int
 	// holders counts the live leases of each worker, by kind.
 	holders tree[holding]
+	// suspects counts the suspects that each worker is running.
+	suspects map[holder]int
 }
 
 // ofKind are the processes of a kind that have not ended.
@@ -37,7 +39,7 @@ type ofKind struct {
 
 func newQueue() queue {
 	return queue{
-		kinds: newOrderedMap[string, *ofKind](), exhausted: newStringSet(), holders: newHolders(),
+		kinds: newOrderedMap[string, *ofKind](), exhausted: newStringSet(), holders: newHolders(), suspects: make(map[holder]int),
 		awaited: make(map[string]stringSet), wokenBy: make(map[string]int), timers: newTimeline(), clockTimers: newTimeline(),
 	}
 }
@@ -96,6 +98,7 @@ func (q *queue) move(old, p *process) {
 	q.held += one(p != nil && p.lease != nil) - one(old != nil && old.lease != nil)
 	q.live += one(p != nil && p.leased()) - one(old != nil && old.leased())
 	q.moveHolder(old, p)
+	q.moveSuspect(old, p)
 	before, after := old.placeInQueue(), p.placeInQueue()
 	if before == after {
 		return
@@ -162,9 +165,10 @@ type ClaimNextLease struct {
 	Prefetch uint64 `codec:"7,omitempty,format=3"`
 	// LargeValues means that the claimant can read them. Otherwise it gets no process that has one.
 	LargeValues bool `codec:"8,omitempty,format=3"`
-	// HandlerVersions and DerivesKeys are those of [registry.ClaimNextRequest].
+	// HandlerVersions, DerivesKeys and IsolateCrashes are those of [registry.ClaimNextRequest].
 	HandlerVersions []registry.HandlerVersion `codec:"9,omitempty,format=4"`
 	DerivesKeys     bool                      `codec:"10,omitempty,format=4"`
+	IsolateCrashes  bool                      `codec:"11,omitempty,format=4"`
 }
 
 func (*ClaimNextLease) Kind() Kind { return KindClaimNextLease }
@@ -190,6 +194,7 @@ const maxClaimedBytes = 1 << 20
 func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	var result Result
 	asked := demand{kinds: c.Kinds, versions: c.HandlerVersions, startedFirst: c.StartedFirst, largeValues: c.LargeValues, derivesKeys: c.DerivesKeys}
+	asked.noSuspects = c.IsolateCrashes && s.queue.suspects[workerOf(&c.Owner, command.Caller.name())] > 0
 	s.lines.markServed(asked)
 	s.changes = slices.Grow(s.changes, 2*min(len(c.LeaseTokens), s.lines.ofKinds(c.Kinds...).ready))
 	started := &registry.ProcessStarted{Owner: c.Owner, StartedAtMs: s.ClockMs}
@@ -215,6 +220,10 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 		}
 		p.setRuns(runs)
 		s.grantLease(&p, command, c.Owner, c.LeaseTokens[len(result.Claims)], c.TTLMs)
+		p.lease.LostBefore, p.lostLeases = old.lostLeases, 0
+		if c.IsolateCrashes && old.suspect() {
+			asked.noSuspects = true
+		}
 		if len(result.Claims) == 0 {
 			s.Revision++
 		}

@@ -25,8 +25,8 @@ type starvationRow struct {
 	Unserved []string `codec:"2,omitempty"`
 	// Examined is the sub-queue that findStarving examined last.
 	Examined *lineID `codec:"3,omitempty"`
-	// Unmatched replaces Unserved for the processes with a handler version or derived keys, which not
-	// every worker of their kind can take. It has the results of [lineID.class].
+	// Unmatched replaces Unserved for suspects and processes with a handler version or derived keys,
+	// which not every worker of their kind can take. It has the results of [lineID.class].
 	Unmatched []lineID `codec:"4,omitempty,format=4"`
 }
 
@@ -179,7 +179,8 @@ func asksFor(kinds []string) func(kind string) bool {
 
 // class returns the kind and the needs of a sub-queue, and false if it has no needs of format 4.
 func (id *lineID) class() (lineID, bool) {
-	return lineID{OfKind: id.OfKind, Large: id.Large, Version: id.Version, DerivedKeys: id.DerivedKeys}, id.Version > 0 || id.DerivedKeys
+	class := lineID{OfKind: id.OfKind, Large: id.Large, Version: id.Version, DerivedKeys: id.DerivedKeys, Suspect: id.Suspect}
+	return class, id.Version > 0 || id.DerivedKeys || id.Suspect
 }
 
 // isUnserved reports whether a sub-queue gets no reservation, because none of its workers may be left.

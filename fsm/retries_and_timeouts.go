@@ -122,6 +122,7 @@ func (s *state) runOut(p *process) {
 	if s.tooLong(p) {
 		code = registry.FailureAttemptTimeout
 	}
+	s.countLostLease(p)
 	s.fail(p, registry.RunFailure{Code: code})
 	s.endLease(p, nil) // fail skips this for a finished process
 }

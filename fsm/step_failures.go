@@ -18,6 +18,8 @@ type StepEffect struct {
 	// FailedChild is the child whose failure the event records. The event is rejected if that child
 	// has been continued in the meantime.
 	FailedChild string `codec:"4,omitempty"`
+	// RequiresHints means that a worker which ignores the event's hints would replay a wrong value.
+	RequiresHints bool `codec:"5,omitempty,format=4"`
 }
 
 // applyEffect copies the lists that it changes, because older versions of the process and records
@@ -37,6 +39,7 @@ func (s *state) applyEffect(p *process, effect *StepEffect) {
 		warnings = appendNewest(warnings, effect.Warning, registry.MaxWarnings)
 	}
 	p.setStepFacts(failing, warnings)
+	p.requiresHints = p.requiresHints || effect.RequiresHints
 }
 
 // withoutSteps returns nil for an empty list, which is also what a restore makes of one.

@@ -55,19 +55,22 @@ type lineID struct {
 	// Large sets apart the processes with large values, which not every claim can take.
 	Large bool `codec:"4,omitempty,format=3"`
 	// Version and DerivedKeys do the same for a handler version and for a [registry.ParentLink.KeyID].
+	// Required hints count as the latter, because both came with the same release of the workers.
 	Version     uint32 `codec:"5,omitempty,format=4"`
 	DerivedKeys bool   `codec:"6,omitempty,format=4"`
+	// Suspect sets apart the processes whose last two leases were lost.
+	Suspect bool `codec:"7,omitempty,format=4"`
 }
 
 func (a *lineID) compare(b *lineID) int {
 	return cmp.Or(cmp.Compare(a.OfKind, b.OfKind), slices.Compare(a.Keys, b.Keys), cmp.Compare(a.Priority, b.Priority), one(a.Large)-one(b.Large),
-		cmp.Compare(a.Version, b.Version), one(a.DerivedKeys)-one(b.DerivedKeys))
+		cmp.Compare(a.Version, b.Version), one(a.DerivedKeys)-one(b.DerivedKeys), one(a.Suspect)-one(b.Suspect))
 }
 
 func (p *process) lineID() lineID {
 	return lineID{
 		OfKind: p.common.Identity.Kind, Keys: p.limitKeys(), Priority: p.common.Policy.Priority,
-		Large: p.hasLargeValues(), Version: p.handlerVersion(), DerivedKeys: p.derivesKeys(),
+		Large: p.hasLargeValues(), Version: p.handlerVersion(), DerivedKeys: p.derivesKeys() || p.requiresHints, Suspect: p.suspect(),
 	}
 }
 
@@ -196,6 +199,9 @@ func (l *lines) move(old, p *process) {
 		l.enter(after.line, p)
 	} else if before.slot && !after.slot {
 		l.wakeIfIdle(before.line.OfKind)
+	}
+	if old.runsAsSuspect() && !p.runsAsSuspect() {
+		l.wakeNext([]string{before.line.OfKind}) // its worker can take another suspect
 	}
 }
 

@@ -114,6 +114,9 @@ func (f *forwarder) send(ctx context.Context, request proto.Message, call *wire.
 	if wire.AcceptsDerivedKeys(ctx) {
 		ctx = wire.AcceptDerivedKeys(ctx)
 	}
+	if wire.AcceptsCrashIsolation(ctx) {
+		ctx = wire.AcceptCrashIsolation(ctx)
+	}
 	err = conn.Invoke(withForwardedPositions(withForwardedCaller(ctx), request), call.Method, request, answer, sent.Option(), grpc.Trailer(&trailer))
 	trailer = answerTrailer(trailer, leaderID, leaderAddr)
 	if err == nil {

@@ -29,6 +29,7 @@ func (s *registryService) ClaimNext(ctx context.Context, in *pb.ClaimNextRequest
 		return nil, err
 	}
 	request.DerivesKeys = request.DerivesKeys || wire.AcceptsDerivedKeys(ctx)
+	request.IsolateCrashes = request.IsolateCrashes || wire.AcceptsCrashIsolation(ctx)
 	claims, err := s.backend.ClaimNext(ctx, request)
 	return wire.ClaimNextResponseFor(ctx, claims), err
 }

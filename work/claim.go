@@ -99,7 +99,7 @@ func (w *Worker) claimWork(ctx context.Context, slots *slotTable, start bool) er
 func (w *Worker) claimRequest(plan claimPlan, kinds []string) registry.ClaimNextRequest {
 	request := registry.ClaimNextRequest{
 		Owner: client.LocalOwner(w.id), TTLMs: uint64(w.leaseTTL.Milliseconds()), Limit: plan.slots + plan.prefetch, Prefetch: plan.prefetch, Kinds: kinds,
-		DerivesKeys: true,
+		DerivesKeys: true, IsolateCrashes: true,
 	}
 	if plan.polls {
 		request.WaitMs = registry.MaxClaimWaitMs

@@ -45,6 +45,11 @@ const (
 	FailureNoAnswer = "no_answer"
 	// FailureChildDeleted means that a [Detached] child was deleted before its parent read its result.
 	FailureChildDeleted = journal.FailureChildDeleted
+	// FailureSpawnDenied means that the worker's token may not use the kind of a child.
+	FailureSpawnDenied = rules.FailureSpawnDenied
+	// FailureRequestTooLarge means that a proxy between the worker and the cluster has rejected an
+	// outcome for its size.
+	FailureRequestTooLarge = "request_too_large"
 )
 
 // Fail returns a non-retryable error. It permanently fails the job whose handler returns it, or the

@@ -213,6 +213,8 @@ func spawnError(err error) error {
 	switch {
 	case journal.NeverStored(err):
 		return Fail(FailureInvalidStep, fmt.Errorf("cannot spawn children: %w", err))
+	case errors.Is(err, registry.ErrPermissionDenied):
+		return Code(FailureSpawnDenied, fmt.Errorf("cannot spawn children: %w: %s", err, journal.SpawnDeniedAdvice))
 	case errors.Is(err, registry.ErrUnsupported):
 		return fmt.Errorf("work.Spawn needs a cluster with storage format 3: upgrade all nodes (%w)", err)
 	}

@@ -224,7 +224,7 @@ type JobWorker struct {
 	Slots   uint32 `protobuf:"varint,5,opt,name=slots,proto3" json:"slots,omitempty"`
 	// The versions that its handlers declare. A cluster before storage format 4 rejects them.
 	HandlerVersions []*JobHandlerVersion `protobuf:"bytes,6,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
-	// It uses JobAttempt.key_id, so it can run the children of strict jobs.
+	// It uses JobAttempt.key_id, so it can run the children of strict jobs, and it reads hints.
 	DerivesKeys bool `protobuf:"varint,7,opt,name=derives_keys,json=derivesKeys,proto3" json:"derives_keys,omitempty"`
 	// How many of its handlers have not returned, although their attempts are over. A cluster before
 	// storage format 4 may reject it.
@@ -1844,7 +1844,8 @@ type JobRecord struct {
 	// The call began after the handler had received the job's cancellation. It needs format 4.
 	Cleanup bool `protobuf:"varint,16,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	// JSON: an object of up to 256 KiB, which is stored beside the result of a step and says what that
-	// cannot, such as its types. It needs format 4.
+	// cannot, such as its types. With "required": true, only a worker with derives_keys gets the job from
+	// then on. It needs format 4.
 	Hints         []byte `protobuf:"bytes,18,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -63,8 +63,9 @@ const ValuePartBytes = 256 << 10
 const AcceptKey = "holdfast-accept"
 
 const (
-	largeValues = "large-values"
-	derivedKeys = "derived-keys"
+	largeValues    = "large-values"
+	derivedKeys    = "derived-keys"
+	crashIsolation = "crash-isolation"
 )
 
 // AcceptLargeValues adds [registry.CallOptions.LargeValues] to the outgoing metadata.
@@ -86,6 +87,17 @@ func AcceptDerivedKeys(ctx context.Context) context.Context {
 // AcceptsDerivedKeys reports whether the incoming call was made with [AcceptDerivedKeys].
 func AcceptsDerivedKeys(ctx context.Context) bool {
 	return slices.Contains(metadata.ValueFromIncomingContext(ctx, AcceptKey), derivedKeys)
+}
+
+// AcceptCrashIsolation adds [registry.ClaimNextRequest.IsolateCrashes] to the outgoing metadata, where
+// an older node ignores it.
+func AcceptCrashIsolation(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, AcceptKey, crashIsolation)
+}
+
+// AcceptsCrashIsolation reports whether the incoming call was made with [AcceptCrashIsolation].
+func AcceptsCrashIsolation(ctx context.Context) bool {
+	return slices.Contains(metadata.ValueFromIncomingContext(ctx, AcceptKey), crashIsolation)
 }
 
 // AuthorKey is the metadata key for [registry.CallOptions.Author], URL-escaped.

@@ -1,6 +1,7 @@
 package jobapi_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -39,4 +40,16 @@ func TestInvalidHintsFailTheJob(t *testing.T) {
 		a.poll().advance(`"records": [{"path": "a", "result": 1, "hints": %s}]`, hints)
 		a.get(id).has(`{"state": "failed", "error": {"code": "output_refused"}}`)
 	}
+}
+
+func TestRequiredHintsKeepAJobFromOlderWorkers(t *testing.T) {
+	a := start(t, 1, nil)
+	for _, required := range []bool{true, false} {
+		a.submit(fmt.Sprint(required), "")
+		x := a.poll()
+		x.advance(`"records": [{"path": "a", "result": 1, "hints": {"required": %t}}]`, required)
+		x.finish(`"release": true`)
+	}
+	a.poll().has(`{"lease": {"job_id": "false"}}`)
+	a.pollAs(`, "derives_keys": true`, 0).has(`{"attempts": [{"lease": {"job_id": "true"}}]}`)
 }

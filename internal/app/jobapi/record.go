@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -24,6 +25,7 @@ func needsJournal(r *pb.JobRecord) bool {
 func (d *advance) record(ctx context.Context) error {
 	var writes []journal.Write
 	var firstInvalid error
+	var unspawned []string
 	entries, children := make([]*journal.Entry, len(d.in.Records)), 0
 	for i, r := range d.in.Records {
 		if r.GetProgress() != nil {
@@ -38,7 +40,16 @@ func (d *advance) record(ctx context.Context) error {
 			continue
 		}
 		w, err := d.writeOf(r, children)
-		if firstInvalid = cmp.Or(firstInvalid, err); err == nil && (w.Child == nil || firstInvalid == nil) {
+		if err == nil && w.Child != nil {
+			err = checkMaySpawn(ctx, w)
+		}
+		firstInvalid = cmp.Or(firstInvalid, err)
+		// A step must not get an outcome without its children, because a replay would not spawn them.
+		encloses := func(child string) bool { return journal.Within(child, r.Path) }
+		switch {
+		case r.GetSpawn() != nil && firstInvalid != nil:
+			unspawned = append(unspawned, r.Path)
+		case err == nil && (r.Path == "" || !slices.ContainsFunc(unspawned, encloses)):
 			w.Entry.Cleanup = r.Cleanup && w.Entry.HasEffect()
 			entries[i], writes = w.Entry, append(writes, w)
 		}
@@ -70,6 +81,17 @@ func (d *advance) record(ctx context.Context) error {
 		d.status.Recorded = append(d.status.Recorded, call)
 	}
 	return nil
+}
+
+// checkMaySpawn keeps a child that the caller may not create from failing the batch that it shares with
+// finished steps. The failure is not final, because a worker with another token may get the job.
+func checkMaySpawn(ctx context.Context, w journal.Write) error {
+	kind := w.Child.Identity.Kind
+	if registry.OptionsFrom(ctx).Caller.MayUse(kind) {
+		return nil
+	}
+	message := fmt.Sprintf("child %q has the kind %q: %s", w.Entry.Path, kind, journal.SpawnDeniedAdvice)
+	return attemptError{&pb.JobFailure{Code: rules.FailureSpawnDenied, Message: message}}
 }
 
 // isResultOf reports whether a call has the result that the worker has sent.

@@ -132,3 +132,6 @@ func DowngradeCompensating(writes []Write) (changed bool) {
 	}
 	return changed
 }
+
+// SpawnDeniedAdvice ends the message of a [rules.FailureSpawnDenied].
+const SpawnDeniedAdvice = "give the worker a token that may use the kinds of its children"

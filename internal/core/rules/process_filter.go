@@ -38,6 +38,7 @@ const (
 	FailureStepChanged = "step_changed"
 	FailureInvalidStep = "invalid_step"
 	FailureInterrupted = "interrupted"
+	FailureSpawnDenied = "spawn_denied"
 )
 
 // Unforeseen distinguishes an unexpected failure from one that the application chose, such as a

@@ -26,6 +26,7 @@ func (s *State) passTime() {
 			if s.tookTooLong(p) {
 				code = "attempt_timeout"
 			}
+			s.loseLease(p)
 			s.fail(p, registry.RunFailure{Code: code})
 			s.endLease(p, registry.RunFailure{})
 		}

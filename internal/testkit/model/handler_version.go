@@ -11,11 +11,12 @@ type Needs struct {
 	Kind        string
 	Version     uint32
 	DerivedKeys bool
+	Suspect     bool
 }
 
 func (p *Process) needs() Needs {
 	link := p.Registration.Parent
-	return Needs{p.Registration.Identity.Kind, p.Runs.HandlerVersion, link != nil && link.KeyID != ""}
+	return Needs{p.Registration.Identity.Kind, p.Runs.HandlerVersion, link != nil && link.KeyID != "", p.LostLeases == 2}
 }
 
 func (op ClaimNext) versionFor(kind string) uint32 {
@@ -27,13 +28,16 @@ func (op ClaimNext) versionFor(kind string) uint32 {
 	return 0
 }
 
-func (op ClaimNext) meets(n Needs) bool {
+func (s *State) meets(op ClaimNext, n Needs) bool {
+	if n.Suspect && s.RunsSuspect(op) {
+		return false
+	}
 	return (len(op.Kinds) == 0 || slices.Contains(op.Kinds, n.Kind)) && op.versionFor(n.Kind) >= n.Version && (op.DerivesKeys || !n.DerivedKeys)
 }
 
 // ReadyFor returns those of the ready processes that a claim may take.
 func (s *State) ReadyFor(op ClaimNext) []*Process {
-	return slices.DeleteFunc(s.Ready(op.Kinds), func(p *Process) bool { return !op.meets(p.needs()) })
+	return slices.DeleteFunc(s.Ready(op.Kinds), func(p *Process) bool { return !s.meets(op, p.needs()) })
 }
 
 // hasItsVersion reports whether the handler version of a process is final, even if it is 0.

@@ -56,6 +56,7 @@ func (op ReclaimProcessLease) step(s *State) Answer {
 			return s.busy(p)
 		}
 		if s.live(p.Lease) {
+			s.loseLease(p)
 			s.fail(p, registry.RunFailure{Code: "holder_died"})
 		}
 		return s.grantLease(p, op.Owner, op.TTLMs, op.Token)
@@ -92,6 +93,7 @@ func (s *State) grantLease(p *Process, owner registry.LeaseOwnerIdentity, ttlMs 
 func (s *State) setLeaseEnd(p *Process, ttlMs uint64) Answer {
 	p.Lease.EndMs = s.LeaseTimeMs + ttlMs
 	p.Lease.Over = ttlMs == 0
+	s.endProbation(p)
 	s.Revision++
 	return Answer{Lease: s.leaseOf(p)}
 }

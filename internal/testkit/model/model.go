@@ -52,8 +52,8 @@ type State struct {
 	Reserves bool
 	// ProtectsCleanup enables the behavior of format 4 and later: only time bounds a cleanup. See spec A34.
 	ProtectsCleanup bool
-	// HasVersions enables the behavior of format 4 and later: a continue keeps the handler version. See
-	// spec 9.13.
+	// HasVersions enables the behavior of format 4 and later: a continue keeps the handler version, and
+	// lost leases are counted. See spec 9.13 and A25.
 	HasVersions bool
 }
 
@@ -102,6 +102,8 @@ type Process struct {
 	PastLives []registry.PastLife
 	// InheritsVersion is true if a continue has made the handler version final. See spec 9.13.
 	InheritsVersion bool
+	// LostLeases counts the leases that were lost in a row, up to 2, until the next dispatch. See spec A25.
+	LostLeases uint8
 	// CleanupEndMs is the lease time at which the time for cleanup elapses, or 0 if it has not begun.
 	// EndRevision is the revision at which the process finished. See spec A34.
 	CleanupEndMs uint64
@@ -134,6 +136,8 @@ type Lease struct {
 	Over bool
 	// Keys are all limit keys of the process at the grant. See spec A31.
 	Keys []string
+	// LostBefore is the process's LostLeases at the dispatch.
+	LostBefore uint8
 }
 
 // Answer is the response to a call. If Code is 0, the field for the method's result is set.

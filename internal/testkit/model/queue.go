@@ -20,6 +20,7 @@ type ClaimNext struct {
 	Prefetch        int                       `json:",omitempty"`
 	HandlerVersions []registry.HandlerVersion `json:",omitempty"`
 	DerivesKeys     bool                      `json:",omitempty"`
+	IsolateCrashes  bool                      `json:",omitempty"`
 }
 
 func (op ClaimNext) step(s *State) Answer {
@@ -39,6 +40,7 @@ func (op ClaimNext) step(s *State) Answer {
 		}
 		lease := s.grantLease(p, op.Owner, op.TTLMs, op.Tokens[i]).Lease
 		s.Revision = before + 1 // one write
+		p.Lease.LostBefore, p.LostLeases = p.LostLeases, 0
 		grant := s.pastGrant(p)
 		s.countStart(p)
 		s.recordGrant(p, grant)

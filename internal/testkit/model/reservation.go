@@ -124,7 +124,7 @@ func (s *State) changePhase(r *Reservation) {
 // UnservedFor returns, in no order, those needs of lapsed reservations that this claim is the first to meet.
 func (s *State) UnservedFor(op ClaimNext) (unserved []Needs) {
 	for needs := range s.Limits.Unserved {
-		if op.meets(needs) {
+		if s.meets(op, needs) {
 			unserved = append(unserved, needs)
 		}
 	}

@@ -23,7 +23,7 @@ func (q SubQueue) keys() []string { return append(slices.Clone(q.LimitKeys), "ki
 
 func (q SubQueue) compare(other SubQueue) int {
 	return cmp.Or(cmp.Compare(q.Kind, other.Kind), slices.Compare(q.LimitKeys, other.LimitKeys), cmp.Compare(q.Priority, other.Priority),
-		cmp.Compare(q.Version, other.Version), compareBools(q.DerivedKeys, other.DerivedKeys))
+		cmp.Compare(q.Version, other.Version), compareBools(q.DerivedKeys, other.DerivedKeys), compareBools(q.Suspect, other.Suspect))
 }
 
 func compareBools(a, b bool) int {

@@ -1,0 +1,78 @@
+package fsm
+
+import "github.com/holdfast-registry/holdfast/registry"
+
+// A job that crashes its worker takes the leases of all jobs beside it along, and after the backoff
+// they would all meet in the next worker again. So a process whose last two leases were lost is a
+// suspect, and a worker that asks for it runs one suspect at a time. See spec A25.
+
+const (
+	suspectAfter = 2
+	// minProbationMs is the least time for which a suspect keeps the others from its worker.
+	minProbationMs = 10 * 60 * 1000
+)
+
+// countLostLease notes that the current lease has expired or that its holder has died. A dispatch moves
+// the count into its lease, so any other end of that lease resets it, but the lease that a sweep takes
+// by ID does not.
+func (s *state) countLostLease(p *process) {
+	if s.Format >= 4 && !p.ended() {
+		p.lostLeases = max(p.lostLeases, min(suspectAfter, p.lease.LostBefore+1))
+	}
+}
+
+func (p *process) suspect() bool { return p.lostLeases >= suspectAfter }
+
+// passedProbation reports whether a suspect has run for longer than in any attempt that it has failed.
+// It must then stop excluding the others, because it may be waiting for one of them.
+func (s *state) passedProbation(p *process) bool {
+	if p.lease.LostBefore < suspectAfter {
+		return false
+	}
+	probationMs := uint64(minProbationMs)
+	for _, past := range p.runs().PastLeases {
+		if past.Code != "" {
+			probationMs = max(probationMs, addClamped(past.EndedAtMs, 0, past.ClaimedAtMs))
+		}
+	}
+	return addClamped(s.ClockMs, 0, p.lease.ClaimedAtMs) > probationMs
+}
+
+// workerOf identifies a worker across its kinds.
+func workerOf(owner *registry.LeaseOwnerIdentity, caller string) holder {
+	return holder{ownerID: owner.OwnerID, hostID: owner.Liveness.HostID, caller: caller, pid: owner.Liveness.PID}
+}
+
+func (p *process) runsAsSuspect() bool {
+	return p != nil && p.leased() && !p.ended() && p.lease.LostBefore >= suspectAfter
+}
+
+// moveSuspect updates the count of suspects that each worker is running.
+func (q *queue) moveSuspect(old, p *process) {
+	if p.runsAsSuspect() {
+		q.suspects[workerOf(&p.lease.Owner, p.lease.Caller)]++
+	}
+	if old.runsAsSuspect() {
+		worker := workerOf(&old.lease.Owner, old.lease.Caller)
+		q.suspects[worker]--
+		if q.suspects[worker] == 0 {
+			delete(q.suspects, worker)
+		}
+	}
+}
+
+// RunsSuspect reports whether a worker is running a process whose two previous leases were lost.
+func (v View) RunsSuspect(owner registry.LeaseOwnerIdentity, caller *registry.Caller) bool {
+	var name string
+	if caller != nil {
+		name = caller.Name
+	}
+	return v.state.queue.suspects[workerOf(&owner, name)] > 0
+}
+
+// WithoutSuspects returns a view whose [View.AnyReady] and [View.AnyUnserved] apply to a
+// [ClaimNextLease] with IsolateCrashes, whose worker is running a suspect.
+func (v View) WithoutSuspects() View {
+	v.noSuspects = true
+	return v
+}

@@ -1,0 +1,93 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// isolatedClaim returns the jobs of the kind "mail" that a worker gets, with leases of a second.
+func (r *rig) isolatedClaim(worker string) (ids string, claims []Claim) {
+	claim := claimFor(9, "mail")
+	claim.Owner, claim.TTLMs, claim.IsolateCrashes = owner(worker, fmt.Sprint(r.stamp)), 1000, true
+	claims = r.must(claim).Claims
+	var all []string
+	for _, claim := range claims {
+		all = append(all, claim.Process.id)
+	}
+	return strings.Join(all, " "), claims
+}
+
+func (r *rig) wantClaimed(worker, ids string) []Claim {
+	r.Helper()
+	got, claims := r.isolatedClaim(worker)
+	want(r, "the jobs of "+worker, got, ids)
+	return claims
+}
+
+// crashTwice lets the leases of the jobs expire twice.
+func crashTwice(t *testing.T, ids ...string) *rig {
+	r := newLimitRig(t)
+	for _, id := range ids {
+		r.submit("mail", id)
+	}
+	for range 2 {
+		r.wantClaimed("crashed", strings.Join(ids, " "))
+		r.tick(1000)
+	}
+	return r
+}
+
+func TestCrashIsolationGivesAWorkerOneSuspect(t *testing.T) {
+	r := crashTwice(t, "a", "b", "c", "d")
+	r.submit("mail", "fresh")
+	a := r.wantClaimed("w1", "a fresh")[0]
+	r.wantClaimed("w1", "")
+	r.replica().wantClaimed("w1", "")
+	r.wantClaimed("w2", "b")
+
+	result := r.entry(r.term, r.term, Command{Body: &ReleaseForRetry{ProcessID: "a", LeaseToken: a.Lease.LeaseToken, NotBefore: registry.Moment{AfterMs: 1}}})
+	want(t, "the end of a suspect's lease wakes a claim", slices.Contains(result.Ready, "mail"), true)
+	r.tick(1)
+	r.wantClaimed("w1", "a c") // an attempt that has ended in any other way clears the job
+}
+
+func TestCrashIsolationIsOptional(t *testing.T) {
+	r := crashTwice(t, "a", "b")
+	want(t, "claims", len(r.must(claimFor(9, "mail")).Claims), 2)
+}
+
+func TestCrashIsolationCountsDeadHoldersAcrossASweep(t *testing.T) {
+	r := newLimitRig(t)
+	r.submit("mail", "a")
+	r.submit("mail", "b")
+	for range 2 {
+		claim := claimFor(9, "mail")
+		claim.Owner = neighbour("crashed", 1)
+		for _, held := range r.must(claim).Claims {
+			id := held.Process.id
+			r.must(&ReclaimProcessLease{ProcessID: id, Owner: neighbour("sweep", 2), TTLMs: 1000, LeaseToken: "s", Observed: *held.Lease, Verdict: registry.VerdictDead})
+			r.must(release(id, "s"))
+		}
+	}
+	r.wantClaimed("w", "a")
+}
+
+func TestCrashIsolationEndsForASuspectThatKeepsRunning(t *testing.T) {
+	r := crashTwice(t, "parent", "child")
+	lease := *r.wantClaimed("w", "parent")[0].Lease
+	for range minProbationMs / 1000 {
+		r.must(renewal(lease, 2000))
+		r.tick(1000)
+	}
+	r.must(renewal(lease, 2000))
+	r.wantClaimed("w", "")
+	r.tick(1000)
+	r.must(renewal(lease, 1000))
+	r.wantClaimed("w", "child")
+	r.tick(1000)
+	r.wantClaimed("next", "parent") // both are suspects again
+}

@@ -1,0 +1,34 @@
+package model
+
+// Spec A25: a suspect is a process whose last two dispatches have lost their leases.
+
+func (s *State) loseLease(p *Process) {
+	if s.HasVersions && p.Output == nil {
+		p.LostLeases = max(p.LostLeases, min(2, p.Lease.LostBefore+1))
+	}
+}
+
+// RunsSuspect reports whether a claim isolates crashes, and its worker is running a suspect.
+func (s *State) RunsSuspect(op ClaimNext) bool {
+	for _, p := range s.Processes {
+		holder := p.Lease.Owner
+		sameWorker := holder.OwnerID == op.Owner.OwnerID && holder.Liveness.HostID == op.Owner.Liveness.HostID && holder.Liveness.PID == op.Owner.Liveness.PID
+		if op.IsolateCrashes && sameWorker && s.live(p.Lease) && p.Lease.LostBefore == 2 && p.Output == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// endProbation is called when a lease is extended.
+func (s *State) endProbation(p *Process) {
+	ranMs := s.ClockMs - p.Lease.ClaimedAtMs
+	for _, past := range p.Runs.PastLeases {
+		if past.Code != "" && past.EndedAtMs-past.ClaimedAtMs >= ranMs {
+			return
+		}
+	}
+	if ranMs > 600_000 {
+		p.Lease.LostBefore = min(1, p.Lease.LostBefore)
+	}
+}
