@@ -5,6 +5,7 @@ package scenarios
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"syscall"
 	"testing"
@@ -32,7 +33,10 @@ func (p *worker) shutDown(t *testing.T) {
 // starter starts a worker of the language under test.
 type starter func(settings ...string) *worker
 
-var faultScenarios = map[string]func(*testing.T, starter, submitter){
+type faultScenario func(*testing.T, starter, submitter)
+
+// In takeoverScenarios, a second worker finishes the job of the first.
+var takeoverScenarios = map[string]faultScenario{
 	"another worker resumes the job of a killed one": func(t *testing.T, start starter, submit submitter) {
 		doomed := start(shortLease)
 		j := submit(ops(step("first"), step("slow")), scripts{"slow": newGate().then(returns("1"))})
@@ -73,6 +77,23 @@ var faultScenarios = map[string]func(*testing.T, starter, submitter){
 		j.completes(`[2, "next"]`)
 		j.had(map[string]int{"slow": 2, "next": 1})
 	},
+	"the drain timeout releases a job, and abandons an at-most-once one": func(t *testing.T, start starter, submit submitter) {
+		draining := start("SCENARIO_DRAIN_MS=100", "SCENARIO_LEASE_MS=600000")
+		j := submit(ops(step("first"), step("slow")), scripts{"slow": newGate().then(returns("1"))})
+		once := submit(ops(step("slow")), scripts{"slow": newGate().then(returns("1"))}, work.Once())
+		j.awaitEffect("slow", 1)
+		once.awaitEffect("slow", 1)
+		draining.shutDown(t)
+		once.ends(registry.StateAbandoned, "")
+		start()
+		if runs := j.completes(`["first", 1]`).Runs; runs.Failures != 0 {
+			t.Errorf("the job took %+v", runs)
+		}
+		j.had(map[string]int{"first": 1, "slow": 2})
+	},
+}
+
+var leaseScenarios = map[string]faultScenario{
 	"a handler that blocks keeps its job": func(t *testing.T, start starter, submit submitter) {
 		start(shortLease)
 		j := submit(ops(step("first"), op{Op: "block", Ms: outlastsLease}, step("last")), nil)
@@ -93,31 +114,18 @@ var faultScenarios = map[string]func(*testing.T, starter, submitter){
 			t.Errorf("the job took %+v", runs)
 		}
 	},
-	"the drain timeout releases a job, and abandons an at-most-once one": func(t *testing.T, start starter, submit submitter) {
-		draining := start("SCENARIO_DRAIN_MS=100", "SCENARIO_LEASE_MS=600000")
-		j := submit(ops(step("first"), step("slow")), scripts{"slow": newGate().then(returns("1"))})
-		once := submit(ops(step("slow")), scripts{"slow": newGate().then(returns("1"))}, work.Once())
-		j.awaitEffect("slow", 1)
-		once.awaitEffect("slow", 1)
-		draining.shutDown(t)
-		once.ends(registry.StateAbandoned, "")
-		start()
-		if runs := j.completes(`["first", 1]`).Runs; runs.Failures != 0 {
-			t.Errorf("the job took %+v", runs)
-		}
-		j.had(map[string]int{"first": 1, "slow": 2})
-	},
 }
 
 func TestWorkerFaults(t *testing.T) {
 	t.Parallel()
 	w, tests := newWorld(t), make(map[string]func(*testing.T))
+	scenarios := maps.Clone(takeoverScenarios)
+	maps.Copy(scenarios, leaseScenarios)
 	for _, language := range languageNames() {
-		for name, scenario := range faultScenarios {
+		for name, scenario := range scenarios {
 			kind := fmt.Sprint(language, len(tests))
 			tests[language+"/"+name] = func(t *testing.T) {
-				scenario(t, func(settings ...string) *worker { return w.start(t, language, kind, settings...) },
-					func(p program, s scripts, options ...work.Option) *job { return w.submit(t, kind, p, s, options...) })
+				scenario(t, func(settings ...string) *worker { return w.start(t, language, kind, settings...) }, w.submitter(t, kind))
 			}
 		}
 	}

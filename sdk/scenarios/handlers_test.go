@@ -26,17 +26,22 @@ func TestHandlers(t *testing.T) {
 	for _, language := range languageNames() {
 		t.Run(language, func(t *testing.T) {
 			w.start(t, language, language)
-			tests := make(map[string]func(*testing.T))
-			for name, scenario := range handlerScenarios(language) {
-				tests[name] = func(t *testing.T) {
-					scenario(t, func(p program, s scripts, options ...work.Option) *job {
-						return w.submit(t, language, p, s, options...)
-					})
-				}
-			}
-			concurrently(t, 8, tests)
+			runHandlerScenarios(t, w, language)
 		})
 	}
+}
+
+func (w *world) submitter(t *testing.T, kind string) submitter {
+	return func(p program, s scripts, options ...work.Option) *job { return w.submit(t, kind, p, s, options...) }
+}
+
+// runHandlerScenarios needs a running worker for the kind.
+func runHandlerScenarios(t *testing.T, w *world, kind string) {
+	tests := make(map[string]func(*testing.T))
+	for name, scenario := range handlerScenarios(kind) {
+		tests[name] = func(t *testing.T) { scenario(t, w.submitter(t, kind)) }
+	}
+	concurrently(t, 8, tests)
 }
 
 func handlerScenarios(kind string) map[string]func(*testing.T, submitter) {

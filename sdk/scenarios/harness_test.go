@@ -72,6 +72,8 @@ type world struct {
 	client  *client.Client
 	url     string
 	jobs    sync.Map
+	// released has the workers of a release, under the names that [released] gives them.
+	released map[string]workerCommand
 }
 
 func holdfastBinary(t *testing.T) string {
@@ -137,11 +139,18 @@ type worker struct {
 	output bytes.Buffer
 }
 
+// workerCommand starts a worker.
+type workerCommand struct{ args, settings []string }
+
 // start starts a worker for a kind. settings override the defaults of its environment.
 func (w *world) start(t *testing.T, language, kind string, settings ...string) *worker {
 	t.Helper()
 	defaults := []string{"SCENARIO_KIND=" + kind, "SCENARIO_URL=" + w.url, "SCENARIO_LEASE_MS=30000", "SCENARIO_DRAIN_MS=10000"}
-	p := w.startCommand(t, languages()[language], append(defaults, settings...))
+	command, found := w.released[language]
+	if !found {
+		command.args = languages()[language]
+	}
+	p := w.startCommand(t, command.args, slices.Concat(defaults, command.settings, settings))
 	t.Cleanup(func() {
 		p.kill()
 		if t.Failed() {

@@ -5,7 +5,6 @@ package scenarios
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -13,9 +12,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
 )
-
-// workerCommand starts a worker of the replay test.
-type workerCommand struct{ args, settings []string }
 
 // workerCommands returns the two workers of the mode.
 func (r *replays) workerCommands() []workerCommand {
@@ -47,17 +43,14 @@ func (r *replays) releasedWorker(today workerCommand) workerCommand {
 			r.copySource(file, filepath.Join(dir, strings.TrimSuffix(file, "_test.go")+".go"))
 		}
 		r.copySource("testdata/released_worker.go", filepath.Join(dir, "main.go"))
-		r.build(dir, "go", "build", "-tags", "slow", "-o", "worker")
+		build(r.t, dir, "go", "build", "-tags", "slow", "-o", "worker")
 		released.args = []string{filepath.Join(dir, "worker")}
 	case "python":
 		released.settings = append(released.settings, "PYTHONPATH="+filepath.Join(source, "sdk/python/src"))
 	case "typescript":
 		dir := filepath.Join(source, "sdk/typescript")
-		modules, err := filepath.Abs(filepath.Join(os.Getenv("SCENARIO_TYPESCRIPT"), "node_modules"))
-		check(r.t, err)
-		check(r.t, os.Symlink(modules, filepath.Join(dir, "node_modules")))
 		r.copySource("../typescript/test/replay-worker.ts", filepath.Join(dir, "test/replay-worker.ts"))
-		r.build(dir, "node", "scripts/build.js")
+		buildTypeScript(r.t, dir)
 		released.args = []string{"node", filepath.Join(dir, "build/test/replay-worker.js")}
 	}
 	return released
@@ -67,12 +60,4 @@ func (r *replays) copySource(from, to string) {
 	text, err := os.ReadFile(from)
 	check(r.t, err)
 	check(r.t, os.WriteFile(to, bytes.Replace(text, []byte("package scenarios"), []byte("package main"), 1), 0o600))
-}
-
-func (r *replays) build(dir string, args ...string) {
-	command := exec.CommandContext(r.t.Context(), args[0], args[1:]...)
-	command.Dir = dir
-	if output, err := command.CombinedOutput(); err != nil {
-		r.t.Fatalf("%s: %v\n%s", command, err, output)
-	}
 }
