@@ -30,6 +30,7 @@ case $line in
 	66) printf 'WARNING: DATA RACE\n--- FAIL: TestOne (1s)\nFAIL\nFAIL\tpkg\t1s\nFAIL\n' ;;
 	*) printf -- '--- FAIL: TestOne (1s)\nFAIL\nFAIL\tpkg\t1s\nFAIL\n' ;;
 	esac ;;
+"check ") echo "versions: ${OLDEST_PYTHON##*/} ${NEWEST_PYTHON##*/} ${OLDEST_NODE##*/} ${NEWEST_NODE##*/}" ;;
 "id -u") echo "${USER_ID:-0}" ;;
 "jepsen mutants"*) echo "caught one, run ${SEEDS:-1}, workload log" ;;
 esac
@@ -67,8 +68,12 @@ func TestRun(t *testing.T) {
 		"installation passes":      {absent: "chromium", prints: "== packages: chromium", ends: passed},
 		"installation fails":       {absent: "chromium", env: []string{"FAIL=apt-get install*", "EXITS=1 1 1 1"}, fails: true},
 		"no root to install":       {absent: "chromium", env: []string{"USER_ID=1000"}, fails: true, prints: "missing: chromium"},
-		"no SeaweedFS":             {absent: "weed", fails: true, prints: "missing: seaweedfs"},
-		"not strict":               {absent: "weed", env: []string{"HOLDFAST_TEST_STRICT="}, prints: "strict=\n", ends: passed},
+		"no SeaweedFS":             {absent: "weed", prints: "== packages: seaweedfs", ends: passed},
+		"other interpreters":       {prints: "versions: python python node node", ends: passed},
+		"given interpreter":        {env: []string{"OLDEST_PYTHON=/mine"}, prints: "versions: mine python node node", ends: passed},
+		"interpreter is refused":   {env: []string{"FAIL=micromamba * nodejs=24", "EXITS=1 1 1 1"}, fails: true},
+		"no micromamba":            {absent: "micromamba", fails: true, prints: "missing: micromamba, or python=3.10"},
+		"not strict":               {absent: "micromamba", env: []string{"HOLDFAST_TEST_STRICT="}, prints: "strict=\n", ends: passed},
 		"quick":                    {args: []string{"quick"}, env: []string{"FAIL=@(jepsen *|go test -race*)", "EXITS=1 1"}, prints: "strict=1", ends: passed},
 		"quick, flaky":             {args: []string{"quick"}, env: []string{"FAIL=go test*", "EXITS=1"}, lists: "FLAKY: go test", ends: passed},
 		"unknown argument":         {args: []string{"fast"}, fails: true, prints: "usage:"},
@@ -113,7 +118,7 @@ func run(t *testing.T, script, absent string, args, env []string) (string, error
 	t.Helper()
 	dir := t.TempDir()
 	bin := filepath.Join(dir, "bin")
-	for _, name := range strings.Fields("go git xargs diff id sleep apt-get chromium python3 node npm make promtool prometheus postgres ip systemd-analyze weed") {
+	for _, name := range strings.Fields("go git xargs diff id sleep apt-get chromium python3 node npm make promtool prometheus postgres ip systemd-analyze weed micromamba") {
 		if name != absent {
 			write(t, filepath.Join(bin, name), fake)
 		}
