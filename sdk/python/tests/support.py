@@ -68,6 +68,13 @@ def cli(*args):
     return done.stdout
 
 
+def history(addr, job_id):
+    output = json.loads(cli("job", "history", job_id, "--addrs", addr, "--output", "json"))
+    entries = [event["payload"] for event in output["events"] if event["event_type"] == "work.step"]
+    # A strict job stores the start of a step if the handler was slow to reach it.
+    return [entry for entry in entries if entry.get("kind") != "trace"]
+
+
 def warnings_of(cluster, job):
     """Returns the texts of the last four warnings on a job."""
     shown = cli("job", "get", job.id, "--output", "json", "--addrs", cluster.addrs[0])

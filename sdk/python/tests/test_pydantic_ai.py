@@ -1,20 +1,30 @@
 import asyncio
-import json
 import runpy
+import threading
 from pathlib import Path
 
 import pytest
 
 pytest.importorskip("pydantic_ai")
 
-from pydantic_ai import Agent, RunContext
+from pydantic_ai import Agent, FunctionToolset, RunContext
 from pydantic_ai.durable_exec.conformance import DurableEngineSuite, EngineRun
-from pydantic_ai.exceptions import ModelHTTPError, ModelRateLimitError
+from pydantic_ai.exceptions import (
+    ModelAuthenticationError,
+    ModelContextWindowExceededError,
+    ModelHTTPError,
+    ModelNotFoundError,
+    ModelQuotaExceededError,
+    ModelRateLimitError,
+)
+from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
+from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.function import DeltaToolCall, FunctionModel
 from pydantic_ai.models.test import TestModel as FakeModel
-from support import cli, running, text_of
+from pydantic_ai.toolsets import DynamicToolset
+from support import cli, eventually, forever, history, running, text_of
 
-from holdfast_sdk import Backoff, JobFailedError, PermanentError
+from holdfast_sdk import Backoff, JobFailedError, PermanentError, Snooze
 from holdfast_sdk.pydantic_ai import HoldfastDurability
 
 
@@ -57,13 +67,6 @@ class Engine:
 
     def holdfast(self, *args):
         return cli("job", *args, "--addrs", self.addr)
-
-
-def history(addr, job_id):
-    output = json.loads(cli("job", "history", job_id, "--addrs", addr, "--output", "json"))
-    entries = [event["payload"] for event in output["events"] if event["event_type"] == "work.step"]
-    # A strict job stores the start of a step if the handler was slow to reach it.
-    return [entry for entry in entries if entry.get("kind") != "trace"]
 
 
 class TestConformance(DurableEngineSuite):
@@ -187,3 +190,126 @@ def test_an_agent_whose_tool_waits_frees_its_slot(app, kind, start):
         return (await agent.run("look it up", deps=run)).output
 
     assert "found" in app.sync.result(start(job, worker={"concurrency": 1}), timeout=8)
+
+
+@pytest.mark.parametrize(
+    ("category", "status", "fallback", "sent"),
+    [
+        (ModelContextWindowExceededError, 400, False, 1),
+        (ModelContextWindowExceededError, 400, True, 1),
+        (ModelNotFoundError, 404, False, 1),
+        (None, 422, False, 1),
+        (None, 500, False, 2),
+        (ModelAuthenticationError, 401, False, 2),
+        (ModelQuotaExceededError, 400, True, 2),
+    ],
+)
+def test_a_rejected_request_is_final(app, kind, result, category, status, fallback, sent):
+    requests = []
+
+    def respond(messages, info):
+        requests.append(messages)
+        raise ModelHTTPError.for_category(category, status_code=status, model_name="fake")
+
+    model = FallbackModel(FunctionModel(respond)) if fallback else FunctionModel(respond)
+    durability = HoldfastDurability(model_steps={"attempts": 2, "backoff": Backoff(0.001)})
+    agent = Agent(model, name="a", capabilities=[durability])
+
+    @app.job(kind)
+    async def job(run, _):
+        await agent.run("Hello.")
+
+    with pytest.raises(JobFailedError):
+        result(job)
+    assert len(requests) == sent
+
+
+def run_sync(agent, run):
+    """Closes the event loop, which `run_sync` would leave to the garbage collector."""
+    with asyncio.Runner() as runner:
+        runner.get_loop()
+        return agent.run_sync("Go.", deps=run).output
+
+
+def register(app, kind, agent, style):
+    """Registers a handler that runs an agent in one of the possible ways."""
+
+    async def in_async_handler(run, _):
+        return (await agent.run("Go.", deps=run)).output
+
+    async def in_step(run, _):
+        return await run.step("agent", run_sync, agent, run)
+
+    handlers = {
+        "async": in_async_handler,
+        "sync": lambda run, _: run_sync(agent, run),
+        "step": in_step,
+    }
+    return app.job(kind, version=1)(handlers[style])
+
+
+@pytest.mark.parametrize("style", ["sync", "step"])
+def test_run_sync_is_durable(app, kind, result, effects, style):
+    loops = set()
+
+    async def respond(messages, info):
+        effects.append("request")
+        loops.add(asyncio.get_running_loop())
+        return ModelResponse([ToolCallPart("pay") if len(messages) == 1 else TextPart("paid")])
+
+    agent = Agent(FunctionModel(respond), name="a", capabilities=[HoldfastDurability()])
+
+    @agent.tool
+    def pay(context: RunContext) -> None:
+        effects.append(context.deps.idempotency_key)
+
+    @agent.output_validator
+    async def fail_once(output: str) -> str:
+        if "failed" not in effects:
+            assert loops == {asyncio.get_running_loop()}
+            effects.append("failed")
+            raise Snooze(0)
+        return output
+
+    assert result(register(app, kind, agent, style)) == "paid"
+    assert len(effects) == 4
+
+
+@pytest.mark.parametrize(
+    ("style", "dynamic"), [("async", False), ("async", True), ("sync", False), ("step", False)]
+)
+def test_a_cancellation_waits_for_a_sync_tool(cluster, app, kind, start, style, dynamic):
+    running = threading.Event()
+
+    def refund(context: RunContext) -> str:
+        running.set()
+        frame = context.deps._where.frame
+        eventually(lambda: frame.interrupted)
+        return "refunded"
+
+    tools = FunctionToolset([refund], id="tools")
+    toolset = DynamicToolset(lambda _: tools, id="dynamic") if dynamic else tools
+    agent = Agent(FakeModel(), name="a", capabilities=[HoldfastDurability()], toolsets=[toolset])
+    job = start(register(app, kind, agent, style), worker={"lease_ttl": 3})
+    assert running.wait(20)
+    app.sync.cancel(job, "stop")
+    with pytest.raises(JobFailedError, match="cancel"):
+        app.sync.result(job, timeout=20)
+    last = history(cluster.addrs[0], job.id)[-1]
+    assert (last["kind"], "call_tool:refund" in last["name"]) == ("result", True)
+
+
+@pytest.mark.parametrize("style", ["async", "sync"])
+def test_a_timeout_interrupts_an_async_tool(app, kind, result, style):
+    durability = HoldfastDurability(tool_steps={"timeout": 0.05, "attempts": 1})
+    agent = Agent(FakeModel(), name="a", capabilities=[durability], tools=[forever])
+    with pytest.raises(JobFailedError, match="step_timeout"):
+        result(register(app, kind, agent, style))
+
+
+def test_the_test_worker_sees_an_override(app, kind, result):
+    agent = Agent(
+        FakeModel(custom_output_text="real"), name="a", capabilities=[HoldfastDurability()]
+    )
+    with agent.override(model=FakeModel(custom_output_text="fake")):
+        assert result(register(app, kind, agent, "async")) == "fake"

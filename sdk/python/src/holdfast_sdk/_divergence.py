@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING
 
 from ._errors import is_final, truncate
 from ._frames import Frame
-from ._io import log
 from ._trace import Event, name_of
 
 if TYPE_CHECKING:
@@ -67,8 +66,7 @@ def waive(frame: Frame, missing: int, before: int) -> bool:
         attempt.replay.note(frame, "waived", path)
     frame.waived.update(paths)
     message = f"the replay has stopped waiting for {paths[0]!r}, and may take another path"
-    log.warning("job %s: replay_timeout: %s", attempt.lease.job_id, message)
-    attempt.advancer.record({"warning": {"code": "replay_timeout", "message": message}})
+    attempt.warn("replay_timeout", message)
     return True
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import codecs
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -30,6 +30,8 @@ class Frame:
     runner: asyncio.Task[None] | None = None
     task: asyncio.Task[Any] | None = None
     """The runner, while canceling it would interrupt the function. A thread has none."""
+    canceler: Callable[[], None] | None = None
+    """Replaces the canceling of `task`, and sets `told` if it interrupts the function."""
     names: dict[str, bool] = field(default_factory=dict)
     """The paths that the function has used, and whether each is that of a scope."""
     calls: int = 0
@@ -130,7 +132,9 @@ class Frame:
             self.cancel_task()
 
     def cancel_task(self) -> None:
-        if self.task:
+        if self.task and self.canceler:
+            self.canceler()
+        elif self.task:
             self.told = True
             self.task.cancel()
 

@@ -3,14 +3,11 @@
 It needs the extra `pydantic-ai`, and Python 3.11 or later.
 """
 
-import hashlib
+import asyncio
 import inspect
 import json
-import re
-from collections import Counter
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, ClassVar
-from weakref import WeakKeyDictionary
 
 from pydantic_ai import RunContext, exceptions
 from pydantic_ai.agent import EventStreamHandler
@@ -21,11 +18,18 @@ from pydantic_ai.durable_exec import (
     DurableOperationId,
     EventStreamHandlerId,
     JournalCallableOperationBackend,
+    ModelRequestId,
     RoleBasedOperationConfig,
     is_non_retryable,
     model_error_retry_after,
 )
-from pydantic_ai.exceptions import ModelAPIError, ModelHTTPError
+from pydantic_ai.exceptions import (
+    FallbackExceptionGroup,
+    ModelAPIError,
+    ModelAuthenticationError,
+    ModelHTTPError,
+    ModelRequestRejectedError,
+)
 from pydantic_ai.messages import (
     AgentStreamEvent,
     PartDeltaEvent,
@@ -33,17 +37,22 @@ from pydantic_ai.messages import (
     TextPart,
     TextPartDelta,
 )
-from pydantic_ai.models import Model
+from pydantic_ai.models import Model, ModelRequestParameters
 from pydantic_ai.tools import AgentDepsT
 
+from . import _steps
+from ._agent_replay import Request, check_renamed, response_in, step_name
+from ._agent_tasks import run_on, sparing_threads
 from ._errors import PermanentError, RetryableError, StepError
-from ._frames import Frame, Position, position
+from ._frames import Position, position
 from ._options import StepOptions
 from ._run import Run
+from ._values import Message
 
 __all__ = ["HoldfastDurability"]
 
 _LONGEST_RETRY_AFTER_SECONDS = 3600
+_REJECTIONS = (400, 404, 413, 422)
 
 # The classes of model errors that can be rebuilt from a model's name and a message.
 _CATEGORIES = {
@@ -52,12 +61,11 @@ _CATEGORIES = {
     if issubclass(each, ModelAPIError) and "message" in list(inspect.signature(each).parameters)[:2]
 }
 
-# How often each name has been used, by scope. A replay has new frames, and so counts from 1.
-_uses: WeakKeyDictionary[Frame, Counter[tuple[str, str]]] = WeakKeyDictionary()
+_Function = Callable[[], Awaitable[object]]
 
 
 class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
-    """The capability for an agent that runs in async handlers. Elsewhere it has no effect.
+    """The capability for an agent that runs in handlers. Elsewhere it has no effect.
 
     Steps are named after the agent and numbered, so concurrent runs of one agent in a job each need
     a `run.scope`.
@@ -96,6 +104,16 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
     @property
     def in_durable_context(self) -> bool:
         return position.get() is not None
+
+    @property
+    def _registered_models(self) -> dict[str, Model]:
+        """Adds the model of `agent.override`, which the base class would reject as unregistered."""
+        models = super()._registered_models
+        variable = getattr(self.agent, "_override_model", None)
+        override = variable.get() if variable else None
+        if override and isinstance(override.value, Model):
+            return {**models, "holdfast-override": override.value}
+        return models
 
     def get_durable_operation_backend(self) -> JournalCallableOperationBackend[StepOptions]:
         backend = _Backend(
@@ -150,28 +168,79 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
         where, is_event = position.get(), isinstance(operation_id, EventStreamHandlerId)
         if where is None or (is_event and not self.records_events):
             return await body()
+        agent_loop = asyncio.get_running_loop()
 
         async def function() -> Any:
-            try:
-                return await body()
-            except Exception as error:
-                code = type(error).__name__
-                message = _describe(error) if isinstance(error, ModelAPIError) else ""
-                if is_non_retryable(error):
-                    raise PermanentError(code, message) from error
-                if message:
-                    after = model_error_retry_after(error, maximum=_LONGEST_RETRY_AFTER_SECONDS)
-                    raise RetryableError(code, message, after) from error
-                raise
+            return await run_on(agent_loop, lambda: _run_body(body))
 
-        run = Run(where.frame.attempt)
+        async def record() -> object:
+            context = _find(RunContext, cache_key)
+            step = step_name(where, name, context)
+            if not isinstance(operation_id, ModelRequestId):
+                return await _step(where, step, function, config, {})
+            request = Request(where, step, context, _find(ModelRequestParameters, cache_key))
+            result = await _request(where, step, function, config, request)
+            return result if operation_id.streaming else response_in(result)
+
         try:
-            return await run.step(_step_name(where, name, cache_key), function, **config)
+            return await run_on(where.frame.attempt.loop, record)
         except StepError as failure:
             # Hooks and ModelFallback expect the model's error, in a replay too.
             if model_error := _rebuild(failure):
                 raise model_error from failure
             raise
+
+
+def _find(wanted: type, cache_key: tuple[object, ...]) -> Any:
+    return next((part for part in cache_key if isinstance(part, wanted)), None)
+
+
+async def _step(
+    where: Position, name: str, function: _Function, options: StepOptions, hints: Message
+) -> Any:
+    await check_renamed(where, name, hints)
+    return await _steps.step(where.frame.attempt, where, name, function, (), options, hints)
+
+
+async def _request(
+    where: Position, name: str, function: _Function, options: StepOptions, request: Request
+) -> Any:
+    async def send() -> Any:
+        result = await function()
+        request.note_response(result)
+        return result
+
+    request.check_prompt()
+    result = await _step(where, name, send, options, request.hints)
+    request.check_tools(result)
+    return result
+
+
+async def _run_body(body: _Function) -> object:
+    inside = position.get()
+    assert inside is not None
+    try:
+        return await sparing_threads(inside.frame, body)
+    except Exception as error:
+        code = type(error).__name__
+        message = _describe(error) if isinstance(error, ModelAPIError) else ""
+        if _is_final(error):
+            raise PermanentError(code, message) from error
+        if message:
+            after = model_error_retry_after(error, maximum=_LONGEST_RETRY_AFTER_SECONDS)
+            raise RetryableError(code, message, after) from error
+        raise
+
+
+def _is_final(error: Exception) -> bool:
+    """Reports whether the same request can never succeed. Credentials and quotas can be renewed."""
+    if isinstance(error, FallbackExceptionGroup):
+        return all(map(_is_final, error.exceptions))
+    if isinstance(error, ModelRequestRejectedError):
+        return not isinstance(error, ModelAuthenticationError)
+    if type(error) is ModelHTTPError:  # its model has given it no category
+        return error.status_code in _REJECTIONS
+    return is_non_retryable(error)
 
 
 def _describe(error: ModelAPIError) -> str:
@@ -198,16 +267,3 @@ def _rebuild(failure: StepError) -> ModelAPIError | None:
         )
     except TypeError:  # not every category has an HTTP form
         return ModelHTTPError(status, model, message)
-
-
-def _step_name(where: Position, name: str, cache_key: tuple[object, ...]) -> str:
-    """Returns a name that is the same in every replay. Jobs in flight depend on its format."""
-    # Parallel tool calls may start in any order, but their IDs are in a recorded model response.
-    context = next((part for part in cache_key if isinstance(part, RunContext)), None)
-    if context and (call := context.tool_call_id):
-        if not re.fullmatch(r"[!-~]{1,64}", call):  # the model chooses it
-            call = hashlib.sha256(call.encode(errors="replace")).hexdigest()[:32]
-        name = f"{name} {call}"
-    uses = _uses.setdefault(where.frame, Counter())
-    uses[where.scope, name] += 1
-    return f"{name} #{uses[where.scope, name]}"

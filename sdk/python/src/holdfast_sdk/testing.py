@@ -1,6 +1,7 @@
 """Real nodes for tests. With pytest, use the fixture `holdfast_cluster`."""
 
 import contextlib
+import contextvars
 import importlib
 import importlib.util
 import os
@@ -107,10 +108,11 @@ class Cluster:
         """Connects an app, and runs its worker in a thread for the block.
 
         `options` are those of `Worker`. By default, handlers are interrupted when the block ends.
+        They see the caller's context variables, such as an enclosing `agent.override`.
         """
         worker = Worker(app, **{"drain_timeout": 0, **options})
         with self.connect(app), ThreadPoolExecutor(1, "holdfast-worker") as thread:
-            running = thread.submit(worker.run)
+            running = thread.submit(contextvars.copy_context().run, worker.run)
             try:
                 yield
             finally:

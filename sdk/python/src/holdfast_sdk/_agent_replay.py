@@ -1,0 +1,191 @@
+"""Names the steps of a Pydantic AI agent, and checks that a replay is the recorded conversation.
+
+The steps are numbered, and a model chooses a new ID for every tool call. A request that misses its
+record therefore repeats the tools under new idempotency keys, and one that hits another's record
+gets a wrong answer. Jobs in flight depend on the format of the names and hints.
+"""
+
+import hashlib
+import math
+import re
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from pydantic_ai import RunContext
+from pydantic_ai.messages import UserPromptPart
+from pydantic_ai.models import ModelRequestParameters
+
+from ._frames import Frame, Position
+from ._io import now
+from ._journal import child_path
+from ._trace import name_of
+from ._values import Message
+
+_REQUEST, _STREAMED_REQUEST = "__model.request", "__model.request_stream"
+# What remains of the name of a first request or a tool call without its agent and its toolset.
+_ROLE = re.compile(r"(__model\.request).* #1$|(\.call_tool.*)")
+
+# How often each name has been used, by scope. A replay has new frames, and so counts from 1.
+_uses: WeakKeyDictionary[Frame, Counter[tuple[str, str]]] = WeakKeyDictionary()
+
+
+def step_name(where: Position, name: str, context: RunContext[Any] | None) -> str:
+    """Returns a name that is the same in every replay."""
+    # Parallel tool calls may start in any order, but their IDs are in a recorded model response.
+    if context and (call := context.tool_call_id):
+        if not re.fullmatch(r"[!-~]{1,64}", call):  # the model chooses it
+            call = hashlib.sha256(call.encode(errors="replace")).hexdigest()[:32]
+        name = f"{name} {call}"
+    uses = _uses.setdefault(where.frame, Counter())
+    chosen = min(_spellings(where, name), key=lambda each: _recorded_at(where, _next(where, each)))
+    numbered = _next(where, chosen)
+    uses[where.scope, chosen] += 1
+    return numbered
+
+
+def _spellings(where: Position, name: str) -> list[str]:
+    """Returns the names under which a step may be recorded. A new one gets the first.
+
+    Pydantic AI names a request after whether it is streamed. A worker of 0.3.0 finds it only under
+    that name, and may resume any job that is not strict.
+    """
+    plain = name.replace(_STREAMED_REQUEST, _REQUEST)
+    streamed = plain.replace(_REQUEST, _STREAMED_REQUEST)
+    first = plain if where.frame.attempt.replay.strict else name
+    return [first, plain, streamed]
+
+
+def _next(where: Position, name: str) -> str:
+    return f"{name} #{_uses[where.frame][where.scope, name] + 1}"
+
+
+def _recorded_at(where: Position, name: str) -> tuple[float, bool]:
+    """Orders steps as they were recorded, then those that were only started, and then new ones."""
+    path = _path(where, name)
+    call = where.frame.attempt.journal.calls.get(path, {})
+    return call.get("sequence", math.inf), not where.frame.order.knows(path)
+
+
+def _path(where: Position, name: str) -> str:
+    try:
+        return child_path(where.scope, name)
+    except ValueError as error:
+        where.frame.attempt.abort(where, "invalid_step", str(error))
+
+
+class Request:
+    """Compares a model request with its record, by the hints beside the response."""
+
+    def __init__(
+        self, where: Position, name: str, context: RunContext[Any], offer: ModelRequestParameters
+    ) -> None:
+        self._where, self._path, self._tools = where, _path(where, name), offer.tool_defs
+        self.hints: Message = {"prompt": _digest(_prompt_of(context))}
+
+    def check_prompt(self) -> None:
+        if not _may_answer(self._where, self._path, self.hints):
+            _diverge(
+                self._where,
+                f"{self._path!r} has the recorded answer to another prompt: give an added agent"
+                " run its own run.scope, keep the old prompt for jobs in flight, and build a"
+                " prompt that varies in a step",
+            )
+
+    def note_response(self, result: Any) -> None:
+        """Notes the tools that the model has invented, which no replay will have either."""
+        if unknown := self._unknown_tools(result):
+            self.hints["unknown_tools"] = unknown
+
+    def check_tools(self, result: Any) -> None:
+        """A model that is told that its tool is gone calls the one that has replaced it."""
+        invented = self._where.frame.attempt.journal.hints(self._path).get("unknown_tools", [])
+        for tool in self._unknown_tools(result):
+            if tool not in invented and tool not in self.hints.get("unknown_tools", []):
+                _diverge(
+                    self._where,
+                    f"the recorded response of {self._path!r} calls the tool {tool!r}, which the"
+                    " agent does not have: if it was renamed, keep the old name for jobs in"
+                    " flight, or it runs again under a new idempotency key",
+                )
+
+    def _unknown_tools(self, result: Any) -> list[str]:
+        calls = (part for part in response_in(result)["parts"] if part["part_kind"] == "tool-call")
+        return sorted({call["tool_name"] for call in calls} - self._tools.keys())
+
+
+def response_in(result: Any) -> Any:
+    """Returns the JSON of a model's response, which a streamed request may have wrapped."""
+    return result.get("response", result)
+
+
+def _prompt_of(context: RunContext[Any]) -> Sequence[object]:
+    prompt = context.prompt
+    if prompt is None:  # the run continues a history
+        parts = (part for message in context.messages for part in message.parts)
+        asked = [part.content for part in parts if isinstance(part, UserPromptPart)]
+        prompt = asked[-1] if asked else []
+    return [prompt] if isinstance(prompt, str) else prompt
+
+
+def _digest(prompt: Sequence[object]) -> str:
+    """Hashes only the content, because the other fields change with Pydantic AI's version."""
+    digest = hashlib.sha256()
+    for item in prompt:
+        fields = (getattr(item, name, None) for name in ("content", "data", "url", "file_id"))
+        content = item if isinstance(item, str) else next(filter(None, fields), None)
+        if content is not None:
+            data = content if isinstance(content, bytes) else content.encode(errors="replace")
+            digest.update(hashlib.sha256(data).digest())
+    return digest.hexdigest()[:16]
+
+
+def _may_answer(where: Position, path: str, hints: Message) -> bool:
+    recorded = where.frame.attempt.journal.hints(path).get("prompt")
+    return recorded is None or recorded == hints.get("prompt")
+
+
+async def check_renamed(where: Position, name: str, hints: Message) -> None:
+    """Precedes a step, which may be recorded under the former name of its agent or toolset."""
+    attempt, path, role = where.frame.attempt, _path(where, name), _role_of(name)
+    if not role or not attempt.replay.is_new(where.frame, path) or attempt.replay.holder(where):
+        return
+
+    def namesakes() -> list[str]:
+        return [
+            other
+            for other in attempt.journal.unreached()
+            if other.rpartition("/")[0] == where.scope
+            and _role_of(name_of(other)) == role
+            and _may_answer(where, other, hints)
+        ]
+
+    # Another agent may be running concurrently, and on its way to that record.
+    deadline = now() + attempt.withholding.expiry
+
+    def awaited_until() -> float | None:
+        awaited = namesakes() and now() < deadline and not attempt.obstacle(where)
+        return deadline if awaited else None
+
+    if awaited_until():
+        await attempt.ordering.wait(attempt.ordering.gate(awaited_until))
+    if (missed := namesakes()) and not attempt.obstacle(where):
+        _diverge(
+            where,
+            f"the replay called {path!r} instead of the recorded {missed[0]!r}: if an agent, model"
+            " or toolset was renamed, keep the old name for jobs in flight, or their tools run"
+            " again under new idempotency keys",
+        )
+
+
+def _role_of(name: str) -> tuple[str, ...] | None:
+    match = _ROLE.search(name)
+    return match.groups() if match else None
+
+
+def _diverge(where: Position, message: str) -> None:
+    attempt = where.frame.attempt
+    if attempt.replay.strict and not attempt.cancellation.requested:  # a cleanup is never blocked
+        attempt.abort(where, "replay_diverged", message)
+    attempt.warn("agent_changed", message)

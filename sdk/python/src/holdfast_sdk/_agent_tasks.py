@@ -1,0 +1,96 @@
+"""Runs the step of a Pydantic AI agent on the agent's event loop, and lets its threads finish."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, TypeVar
+
+from ._frames import Frame
+
+T = TypeVar("T")
+
+# A task waits for a `def` tool in the first of these, or through it in the second. If a release
+# renames one, a cancellation no longer waits for the tool.
+_EXECUTOR_CALL = "pydantic_ai._utils.run_in_executor"
+_ANYIO_CALL = "anyio._backends._asyncio.run_sync_in_worker_thread"
+
+
+async def run_on(
+    loop: asyncio.AbstractEventLoop, function: Callable[[], Coroutine[Any, Any, T]]
+) -> T:
+    """Awaits a function on an event loop. If it is canceled, it waits until that has unwound.
+
+    `run_sync` has a loop of its own, to which the model's connections belong.
+    """
+    here = asyncio.get_running_loop()
+    if loop is here:
+        return await function()
+    task: asyncio.Task[T]
+    done: asyncio.Future[None] = here.create_future()
+
+    def start() -> None:
+        nonlocal task
+        task = loop.create_task(function())
+        task.add_done_callback(finish)
+
+    def finish(_: object) -> None:
+        if not here.is_closed():  # the worker may have exited
+            here.call_soon_threadsafe(done.set_result, None)
+
+    def cancel() -> None:
+        task.cancel()
+
+    loop.call_soon_threadsafe(start)
+    canceled = None
+    while not done.done():
+        try:
+            await asyncio.wait([done])
+        except asyncio.CancelledError as error:
+            if not canceled:  # AnyIO repeats it in every iteration of the loop
+                loop.call_soon_threadsafe(cancel)
+            canceled = error
+    value = task.result()
+    if canceled:
+        raise canceled
+    return value
+
+
+async def sparing_threads(frame: Frame, body: Callable[[], Awaitable[T]]) -> T:
+    """Runs the body of a step, whose interruption waits while a `def` tool is running.
+
+    Canceling the task would leave the thread behind, with an effect that is never recorded.
+    """
+    loop, task = asyncio.get_running_loop(), asyncio.current_task()
+    assert task is not None
+    over = False
+
+    def cancel() -> None:
+        if over:
+            return
+        if thread := _awaited_thread(task):
+            thread.add_done_callback(lambda _: cancel())  # it runs after the task's next turn
+        else:
+            frame.told = True
+            task.cancel()
+
+    def cancel_from_worker() -> None:
+        if not over:
+            loop.call_soon_threadsafe(cancel)
+
+    frame.canceler = cancel if loop is frame.attempt.loop else cancel_from_worker
+    try:
+        if frame.interrupted:
+            raise asyncio.CancelledError
+        return await body()
+    finally:
+        over = True
+
+
+def _awaited_thread(task: "asyncio.Task[Any]") -> "asyncio.Future[Any] | None":
+    calls = []
+    coroutine: Any = task.get_coro()
+    while frame := getattr(coroutine, "cr_frame", None):
+        calls.append(f"{frame.f_globals.get('__name__')}.{frame.f_code.co_name}")
+        coroutine = coroutine.cr_await
+    if _EXECUTOR_CALL in calls and calls[-1] in (_EXECUTOR_CALL, _ANYIO_CALL):
+        return getattr(task, "_fut_waiter", None)
+    return None
