@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ._batch import Batcher
-from ._errors import ClusterError, truncate
+from ._errors import ClusterError, ProxyError, truncate
 from ._frames import Frame, Position
 from ._io import log, now
 from ._suspension import Certainty
@@ -62,6 +62,8 @@ class Advancer:
         self._recheck_at = 0.0
         self._asked_to_suspend = False
         self._unsent_waits = False
+        self._singly = False
+        """A proxy has refused a request, so records and waits no longer share one."""
         self._news = asyncio.Event()
         self._sender: asyncio.Task[None] | None = None
         self.spawners: set[Frame] = set()
@@ -149,6 +151,8 @@ class Advancer:
 
     def _may_wait(self, batch: list[_Pending], suspend: Certainty | None) -> bool:
         due = now() >= self._recheck_at or (suspend is not None and not self._asked_to_suspend)
+        if self._singly and batch:
+            return False
         # A wait must follow the record that starts it, and a request has room for only one large
         # part.
         return due and not self._queue and sum(each.size for each in batch) < MAX_VALUE_BYTES // 8
@@ -186,7 +190,8 @@ class Advancer:
         while self._queue and len(batch) < _MAX_RECORDS:
             record, size = self._queue[0].record, self._queue[0].size
             mixed = batch and ("interrupted" in record) != ("interrupted" in batch[0].record)
-            if mixed or (batch and size > room):
+            alone = self._singly and "interrupted" not in record
+            if mixed or (batch and (alone or size > room)):
                 break
             if "interrupted" in record and not batch and self._handle_overtaken(self._queue):
                 continue
@@ -288,6 +293,14 @@ class Advancer:
                 if waits:
                     delay = (status["recheck_ms"] or 1000) / 1000
                     self._recheck_at = min(self._recheck_at, now() + delay)
+        except ProxyError as error:
+            attempt.suspension.note_response(suspended=False)
+            if not self._singly and len(batch) + bool(waits) > 1:
+                self._singly, self._recheck_at, self._asked_to_suspend = True, 0, False
+                self._queue.extendleft(reversed(batch))
+                batch = []
+            else:
+                attempt.fail(error.failure_code, error.message)
         except ClusterError as error:
             too_large = large and error.code != "InvalidArgument"
             attempt.fail("output_refused" if too_large else "invalid_step", error.message)
@@ -333,7 +346,7 @@ class Advancer:
                 verdict = self._verdicts[offer["path"]] = {"offer_id": offer["offer_id"]}
                 try:
                     decode(offer["value"], waiter.types[member])
-                except Exception as error:  # a validator may raise anything
+                except BaseException as error:  # a validator may raise anything
                     verdict["rejection"] = truncate(f"cannot decode the value: {error}")
                 self._recheck_at = 0
                 return

@@ -9,13 +9,15 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Literal, NoReturn
 
-from . import _divergence
+from . import _divergence, _dropped
 from ._advance import Advancer
 from ._batch import Batcher
 from ._cancellation import Cancellation
 from ._delays import Delays
 from ._errors import StepError, failure_of, is_final, truncate
+from ._exits import pass_to_host
 from ._frames import Frame, Position, position
+from ._hung import warn_unless_stopped
 from ._io import log, now
 from ._job_warnings import JobWarnings
 from ._journal import Journal
@@ -38,8 +40,16 @@ from ._withholding import Withholding
 RELEASE: Message = {"release": True}
 _RESTART: Message = {}
 _MAX_UNREACHED = 100
-# A worker with other code may be able to replay the job, and a store can be repaired.
-_RETRIED_FAILURES = ("step_changed", "value_lost", "replay_diverged", "replay_restarted")
+# A worker with other code may be able to replay the job, and a store or proxy can be repaired.
+_RETRIED_FAILURES = (
+    "handler_failed",
+    "replay_diverged",
+    "replay_restarted",
+    "request_refused",
+    "request_too_large",
+    "step_changed",
+    "value_lost",
+)
 
 
 def is_async(function: Callable[..., object]) -> bool:
@@ -62,7 +72,7 @@ class Attempt:
         delays: Delays,
     ) -> None:
         self.loop = asyncio.get_running_loop()
-        self._loop_thread = threading.get_ident()
+        self.loop_thread = threading.get_ident()
         self.lease = lease
         self.began = now()
         self.timeout: float = lease.job.get("timeout_ms", 0) / 1000 or math.inf
@@ -99,8 +109,8 @@ class Attempt:
         self.replay.trace.inherit(page.pop("trace", []))
 
     def frames(self) -> list[Frame]:
-        """Returns the handler, and the functions of the steps that are running."""
-        return [self.root, *(frame for frame in self._running if frame.caller)]
+        """Returns the handler, and the functions of the steps that are running. Thread-safe."""
+        return [self.root, *(frame for frame in self._running.copy() if frame.caller)]
 
     @property
     def halted(self) -> bool:
@@ -125,7 +135,7 @@ class Attempt:
         `place` is usually a path, and defaults to the message.
         """
         add = functools.partial(self._warnings.add, code, message, place or message)
-        if threading.get_ident() == self._loop_thread:
+        if threading.get_ident() == self.loop_thread:
             add()
         else:
             with suppress(RuntimeError):  # the worker has exited
@@ -148,7 +158,12 @@ class Attempt:
         """Runs the handler, and returns the outcome for FinishJobs."""
         self.root.begin()
         while True:
-            outcome = await self._run_once(handler, arguments(), returns)
+            try:
+                outcome = await self._run_once(handler, arguments(), returns)
+            finally:
+                self.root.drop_outcome()
+            if self.root.succeeded:
+                await self.tasks.settle_leftovers()
             self._warnings.closed = True
             await self.advancer.flush()
             if self._verdict is _RESTART and self.transfers.retain:
@@ -252,6 +267,11 @@ class Attempt:
         frame.finished, frame.runner = True, None
         if task.cancelled():  # by the shutdown of the event loop
             frame.told = True
+        if frame.overdue:
+            frame.overdue.cancel()
+        _dropped.note_end(frame)
+        if not frame.caller and self.suspension.lingering:  # nothing waits for its outcome
+            frame.drop_outcome()
         frame.release_caller()
 
     async def _invoke(
@@ -270,11 +290,13 @@ class Attempt:
             frame.value = value
         except BaseException as error:  # even SystemExit must fail only this job
             frame.error = error
+            frame.told |= pass_to_host(frame, error)
         frame.task = None
         await self._conclude(frame)
         if not frame.caller and self.cancellation.requested:
             await self.cancellation.finish_cleanups()
-        frame.returned = True
+        stopped = frame.told or self.halted or self.cancellation.requested
+        frame.returned, frame.succeeded = True, frame.error is None and not stopped
         self.ordering.reconsider()
         if frame.calls:  # as after a gather that raised its first error
             frame.quiet = asyncio.Event()
@@ -356,15 +378,24 @@ class Attempt:
 
     def interrupt(self, frame: Frame) -> None:
         if not frame.interrupted:
-            frame.interrupt()
+            self._interrupt_function(frame)
             if frame.calls:
                 self.stop_obstructed()
+
+    def _interrupt_function(self, frame: Frame) -> None:
+        if not frame.interrupted:
+            frame.interrupted = True
+            frame.cancel_task()
+            if frame.runner:
+                frame.overdue = warn_unless_stopped(frame)
 
     def stop_obstructed(self) -> None:
         """Interrupts the waits and steps that may not proceed, and that no cancel has reached."""
         for waiter in self.advancer.waiters:
-            if self.obstacle(waiter.where):
-                waiter.over.cancel()
+            if self.obstacle(waiter.where) and waiter.over.cancel():
+                for path in (wait["path"] for wait in waiter.waits):
+                    if self.journal.calls.get(path, {}).get("retries"):
+                        _dropped.note_call(waiter.where, path)
         for frame in self._running:
             # Steps in flight may finish after the function that started them has returned.
             if (
@@ -372,7 +403,7 @@ class Attempt:
                 and self.interrupter(frame.caller)
                 and not self.cancellation.spares(frame)
             ):
-                frame.interrupt()
+                self._interrupt_function(frame)
 
     def interrupter(self, where: Position) -> Frame | None:
         """Returns the outermost frame whose interruption reaches this position, if any."""
@@ -389,12 +420,7 @@ class Attempt:
 
     def obstacle(self, where: Position) -> Frame | None:
         """Returns the frame that prevents new calls, if any. It is thread-safe."""
-        if interrupter := self.interrupter(where):
-            return interrupter
-        frame = where.frame
-        while frame.caller and not frame.returned:
-            frame = frame.caller.frame
-        return frame if frame.returned else None
+        return self.interrupter(where) or where.frame.innermost_returned()
 
     def check(self, where: Position) -> None:
         """Raises CancelledError if the code at this position has to stop. It is thread-safe."""

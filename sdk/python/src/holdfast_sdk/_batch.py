@@ -4,16 +4,16 @@ import asyncio
 from collections import deque
 
 from . import _io
-from ._errors import ClusterError
+from ._errors import ClusterError, ProxyError
 from ._leases import Lease
-from ._transport import MAX_BATCH_BYTES, Transport, backoffs
+from ._transport import MAX_BATCH_BYTES, Refusals, Transport, backoffs
 from ._values import Message, dumps
 
 _MAX_ATTEMPTS = 256
 _MAX_IN_FLIGHT = 4
 _INVALID = ("InvalidArgument", "TooLarge")
 
-_Part = tuple[bytes, "asyncio.Future[Message]"]
+_Part = tuple[bytes, "asyncio.Future[Message | ClusterError]"]
 
 
 class Batcher:
@@ -28,24 +28,28 @@ class Batcher:
     async def send(self, lease: Lease, request: Message) -> Message:
         """Returns the attempt's status, or "lost" if there is none while the lease is trusted.
 
-        Raises ClusterError if the request is invalid.
+        Raises ClusterError if the request is invalid, and ProxyError if it will not get through.
         """
         body, delays = dumps({"lease": lease.message, **request}), backoffs()
+        refusals = Refusals(lease.ttl)
         while True:
-            future: asyncio.Future[Message] = asyncio.get_running_loop().create_future()
-            self._queue.append((body, future))
-            if not self._senders or (len(self._queue) == 1 and len(self._senders) < _MAX_IN_FLIGHT):
-                self._senders.add(asyncio.create_task(self._drain()))
-            status = await future
-            if not (error := status.get("retry")):
-                return status
-            if error["code"] in _INVALID:
-                raise ClusterError(error["code"], error["message"])
-            _io.log.debug("job %s: %s failed: %s", lease.job_id, self._method, error["message"])
+            response = await self._enqueue(body)
+            if not isinstance(response, ClusterError):
+                return response
+            if response.code in _INVALID or (refusals.outlast_lease(response) and lease.trusted()):
+                raise response
+            _io.log.debug("job %s: %s failed: %s", lease.job_id, self._method, response.message)
             if lease.trusted():
                 await asyncio.sleep(next(delays))
             if not lease.persists():
                 return {"state": "lost"}
+
+    def _enqueue(self, body: bytes) -> "asyncio.Future[Message | ClusterError]":
+        future = asyncio.get_running_loop().create_future()
+        self._queue.append((body, future))
+        if not self._senders or (len(self._queue) == 1 and len(self._senders) < _MAX_IN_FLIGHT):
+            self._senders.add(asyncio.create_task(self._drain()))
+        return future
 
     async def _drain(self) -> None:
         try:
@@ -64,13 +68,19 @@ class Batcher:
         body = b'{"attempts":[%b]}' % b",".join(part for part, _ in batch)
         try:
             response = await _io.call(self._transport.send(self._method, body, self._timeout))
-            statuses = response["statuses"]
+            statuses = [_error_in(status) or status for status in response["statuses"]]
         except ClusterError as error:
-            if error.code in _INVALID and len(batch) > 1:  # finds the attempt that is at fault
+            rejected = error.code in _INVALID or isinstance(error, ProxyError)
+            if rejected and len(batch) > 1:  # finds the attempt that is at fault
                 await self._send(batch[: len(batch) // 2])
                 await self._send(batch[len(batch) // 2 :])
                 return
-            statuses = [{"retry": {"code": error.code, "message": error.message}}] * len(batch)
+            statuses = [error] * len(batch)
         for (_, future), status in zip(batch, statuses, strict=True):
             if not future.done():
                 future.set_result(status)
+
+
+def _error_in(status: Message) -> ClusterError | None:
+    retry = status.get("retry")
+    return ClusterError(retry["code"], retry["message"]) if retry else None

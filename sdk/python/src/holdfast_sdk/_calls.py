@@ -7,12 +7,13 @@ from typing import Any
 
 from typing_extensions import Self
 
+from . import _dropped
 from ._advance import Waiter
 from ._attempt import Attempt
 from ._branches import Audience
 from ._errors import InterruptedStepError, StepError
 from ._foreign_calls import identify
-from ._frames import Position
+from ._frames import Frame, Position
 from ._io import now
 from ._journal import child_path, end_path, is_interruption
 from ._values import Large, Message, decode
@@ -20,12 +21,15 @@ from ._values import Large, Message, decode
 
 def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple[Position, str]:
     """Returns the position and path of a new call, or of a scope if that is the type."""
-    attempt.check_halted(where)
     try:
         path = child_path(where.scope, name)
     except ValueError as error:
+        attempt.check_halted(where)
         attempt.abort(where, "invalid_step", str(error))
     is_scope = call_type == "scope"
+    if not is_scope:
+        _dropped.note_call(where, path)
+    attempt.check_halted(where)
     if not is_scope:
         where, path = identify(attempt, where, path)
     if path in where.frame.names and not (is_scope and where.frame.names[path]):
@@ -112,6 +116,8 @@ class Call:
         self.races = False
         """Its turn goes by its time of readiness, because a select has recorded it out of order."""
         self.marks = Message()
+        self.running: Frame | None = None
+        """The latest run of a step's function, until its outcome is no longer needed."""
         self._latest_failure = attempt.journal.latest_failure
         self._joined_others = where.frame.calls > 0
         self._number = where.frame.count_call()
@@ -142,11 +148,17 @@ class Call:
         if kind is not None and issubclass(kind, asyncio.CancelledError):
             self._give_up()
         frame.calls -= 1
+        self.drop_outcome()
         if self.budget:
             self.attempt.withholding.spend_budget(self)
         self.attempt.suspension.note_activity()
         if frame.quiet and not frame.calls:
             frame.quiet.set()
+
+    def drop_outcome(self) -> None:
+        if self.running:
+            self.running.drop_outcome()
+            self.running = None
 
     def note_canceled(self) -> None:
         """Precedes the end of a step's function, which whoever has canceled it may not wait for.

@@ -16,7 +16,7 @@ from typing_extensions import Unpack
 from . import _io, _large
 from ._chunks import StreamChunk, StreamToken
 from ._credentials import Credentials, File
-from ._errors import AnyTimeoutError, ClusterError, JobFailedError
+from ._errors import AnyTimeoutError, ClusterError, JobFailedError, ProxyError
 from ._middleware import Middleware, Operation, surround
 from ._options import In, JobDefinition, JobOptions, Out, definition_of, job_spec
 from ._transport import MAX_BATCH_BYTES, Transport
@@ -186,8 +186,15 @@ class Client:
             batches[-1].append(submission)
             room -= size
         jobs = []
-        for batch in batches:
-            response = await self._submit_batch([each.spec for each in batch])
+        while batches:
+            batch = batches.pop(0)
+            try:
+                response = await self._submit_batch([each.spec for each in batch])
+            except ProxyError as error:
+                if error.code != "TooLarge" or len(batch) == 1:
+                    raise
+                batches[:0] = batch[: len(batch) // 2], batch[len(batch) // 2 :]
+                continue
             for (_, result_type, operation), job in zip(batch, response["jobs"], strict=True):
                 operation.job_id, operation.outcome = job["id"], "completed"
                 jobs.append(_job_of(job, result_type))

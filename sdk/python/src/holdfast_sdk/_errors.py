@@ -25,6 +25,14 @@ class ClusterError(Exception):
         return f"{self.code}: {self.message}"
 
 
+class ProxyError(ClusterError):
+    """A proxy has refused a request, so repeating it unchanged is unlikely to help."""
+
+    @property
+    def failure_code(self) -> str:
+        return "request_too_large" if self.code == "TooLarge" else "request_refused"
+
+
 class JobFailedError(Exception):
     """The job whose result was requested has failed, or was canceled or abandoned."""
 
@@ -136,6 +144,12 @@ def _chain(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
     for inner in (*(members if isinstance(members, tuple) else ()), error.__cause__):
         if isinstance(inner, BaseException):
             yield from _chain(inner, seen)
+
+
+def drop_tracebacks(error: BaseException) -> None:
+    """Lets go of the local variables of every function that an error or its causes have passed."""
+    for link in _chain(error, set()):
+        BaseException.with_traceback(link, None)  # a frozen dataclass would reject an assignment
 
 
 def _text(error: BaseException) -> str:

@@ -10,6 +10,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from ._errors import drop_tracebacks
 from ._io import now
 from ._trace import Event, EventType, Order
 from ._values import Message
@@ -61,6 +62,12 @@ class Frame:
     concluded: bool = False
     """The function is over, but the SDK may still start calls that it has made."""
     returned: bool = False
+    succeeded: bool = False
+    """It has returned a value without being told to stop."""
+    coroutines: list[tuple[str, Any]] = field(default_factory=list)
+    """The calls that it may not have awaited, with their names."""
+    overdue: asyncio.TimerHandle | None = None
+    """Warns if it does not return after its interruption."""
     joined: asyncio.Future[None] | None = None
     """What its caller is waiting for."""
     quiet: asyncio.Event | None = None
@@ -96,6 +103,10 @@ class Frame:
         self.began = now()
         self.order = self.attempt.replay.order_for(self)
 
+    @property
+    def description(self) -> str:
+        return f"step {self.path!r}" if self.path else "the handler"
+
     def elapsed_ms(self) -> int:
         return int((now() - self.began) * 1000)
 
@@ -122,14 +133,22 @@ class Frame:
         """Returns this frame, and then those around it."""
         return (self, *self.caller.frame.chain()) if self.caller else (self,)
 
+    def innermost_returned(self) -> Frame | None:
+        """Returns the first frame of its chain that has returned."""
+        frame = self
+        while frame.caller and not frame.returned:
+            frame = frame.caller.frame
+        return frame if frame.returned else None
+
+    def drop_outcome(self) -> None:
+        """Frees the function's memory now. A frame is in cycles, which are collected rarely."""
+        if self.error is not None:
+            drop_tracebacks(self.error)
+        self.value = self.error = None
+
     def release_caller(self) -> None:
         if self.joined and not self.joined.done():
             self.joined.set_result(None)
-
-    def interrupt(self) -> None:
-        if not self.interrupted:
-            self.interrupted = True
-            self.cancel_task()
 
     def cancel_task(self) -> None:
         if self.task and self.canceler:

@@ -4,6 +4,7 @@ Handlers cannot block its event loop, so heartbeats are sent on time, and a time
 that the node was slow. It also lets sync and async callers share connections.
 """
 
+import _thread as threads
 import asyncio
 import atexit
 import concurrent.futures
@@ -38,17 +39,56 @@ now = _boot_clock()
 """Returns seconds on the boot clock, which keeps running while the machine is suspended."""
 
 
+def run_in_new_thread(
+    loop: asyncio.AbstractEventLoop, function: Callable[..., T], *args: object
+) -> "asyncio.Future[T]":
+    """Replaces the default executor, which stops working when the main thread has ended."""
+    future: concurrent.futures.Future[T] = concurrent.futures.Future()
+    future.set_running_or_notify_cancel()
+
+    def work() -> None:
+        try:
+            future.set_result(function(*args))
+        except BaseException as error:
+            future.set_exception(error)
+
+    try:
+        threads.start_new_thread(work, ())  # Thread.start would wait, and so let greenlets run
+    except RuntimeError:  # the interpreter is shutting down
+        work()
+    return asyncio.wrap_future(future, loop=loop)
+
+
 class _Thread:
     def __init__(self) -> None:
         # A forked child would share an epoll instance with its parent, and could corrupt it.
-        selector = getattr(selectors, "PollSelector", selectors.SelectSelector)()
-        self.loop = asyncio.SelectorEventLoop(selector)
+        selector: Any = getattr(selectors, "PollSelector", selectors.SelectSelector)()
+        self._select, selector.select = selector.select, self._select_unseen
+        self._other_loop: asyncio.AbstractEventLoop | None = None
+        loop: Any = asyncio.SelectorEventLoop(selector)
+        loop.run_in_executor = lambda _, *call: run_in_new_thread(loop, *call)
+        self.loop: asyncio.AbstractEventLoop = loop
         self.session: aiohttp.ClientSession | None = None
         self.thread = threading.Thread(target=self._run, name="holdfast-io", daemon=True)
         self.thread.start()
 
     def _run(self) -> None:
+        self._other_loop = asyncio._get_running_loop()
+        asyncio._set_running_loop(None)
         self.loop.run_forever()
+
+    def _select_unseen(self, timeout: float | None) -> Any:
+        """Hides the loop while it waits.
+
+        With gevent or eventlet, this thread is a greenlet, and the others run meanwhile. They all
+        share asyncio's running loop, and Django refuses to query while it sees one.
+        """
+        asyncio._set_running_loop(self._other_loop)
+        try:
+            return self._select(timeout)
+        finally:
+            self._other_loop = asyncio._get_running_loop()
+            asyncio._set_running_loop(self.loop)
 
 
 _lock = threading.Lock()

@@ -88,6 +88,10 @@ class Leases:
         self._held: set[Lease] = set()
         self._polled = False
         self._warned_at = float("-inf")
+        self._per_heartbeat = _MAX_HEARTBEAT_LEASES
+        self._traced = False
+        """The cluster has storage format 4, so its nodes accept `hung`."""
+        self._reported_hung = self.hung = 0
 
     def forget(self, lease: Lease) -> None:
         lease.on_change = lambda: None
@@ -148,6 +152,7 @@ class Leases:
         leases = [Lease(job, self._ttl, requested_at) for job in response["attempts"]]
         self._held.update(leases)
         self._polled = True
+        self._traced |= any(lease.job.get("traced", False) for lease in leases)
         return leases
 
     async def keep(self) -> None:
@@ -165,10 +170,12 @@ class Leases:
         sent_at, delays = float("-inf"), backoffs(interval)
         while True:
             leases = [lease for lease in self._held.copy() if lease.trusted()]
+            due = now() - sent_at >= _IDLE_HEARTBEAT_SECONDS or self.hung != self._reported_hung
             try:
-                if leases or now() - sent_at >= _IDLE_HEARTBEAT_SECONDS:
-                    for i in range(0, len(leases) or 1, _MAX_HEARTBEAT_LEASES):
-                        await self._heartbeat(leases[i : i + _MAX_HEARTBEAT_LEASES])
+                if leases or due:
+                    size = self._per_heartbeat
+                    for i in range(0, len(leases) or 1, size):
+                        await self._heartbeat(leases[i : i + size])
                     sent_at, delays = now(), backoffs(interval)
                 await asyncio.sleep(interval)
             except ClusterError as error:
@@ -178,12 +185,22 @@ class Leases:
     async def _heartbeat(self, leases: list[Lease]) -> None:
         requested_at = now()
         renew = any(requested_at - lease.renewed_at >= self._ttl / 3 for lease in leases)
+        hung = self.hung
+        shows_hung = hung > 0 and self._traced
         request = {
-            "worker": self._worker,
+            "worker": self._worker | {"hung": hung} if shows_hung else self._worker,
             "leases": [lease.message for lease in leases],
             "lease_ms": milliseconds(self._ttl) if renew else 0,
         }
-        response = await self._transport.send("HeartbeatJobs", dumps(request), self._timeout)
+        try:
+            response = await self._transport.send("HeartbeatJobs", dumps(request), self._timeout)
+        except ClusterError as error:  # the next heartbeat follows at once
+            if error.code == "TooLarge" and len(leases) > 1:
+                self._per_heartbeat = len(leases) // 2
+            elif error.code == "InvalidArgument":
+                self._traced = False
+            raise
+        self._reported_hung = hung
         for lease, status in zip(leases, response["statuses"], strict=True):
             if "retry" in status or lease not in self._held:
                 continue

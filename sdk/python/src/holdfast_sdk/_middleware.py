@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from ._io import log
+from ._signals import raised_by_signal
 from ._values import Message
 
 
@@ -50,9 +51,11 @@ def note_failure(operation: Operation, failure: Message) -> None:
 @contextlib.contextmanager
 def surround(middleware: Sequence[Middleware], operation: Operation) -> Iterator[Operation]:
     """Middleware only observes: it sees no exception, and its own cannot undo a step or a job."""
+    # Only the host's own submit may be ended by sys.exit or Ctrl-C.
+    logged = Exception if operation.type == "submit" and operation.job_id else BaseException
     entered = []
     for each in middleware:
-        with _logging_errors():
+        with _logging_errors(logged):
             manager = each(operation)
             manager.__enter__()
             entered.append(manager)
@@ -60,13 +63,15 @@ def surround(middleware: Sequence[Middleware], operation: Operation) -> Iterator
         yield operation
     finally:
         for manager in reversed(entered):
-            with _logging_errors():
+            with _logging_errors(logged):
                 manager.__exit__(None, None, None)
 
 
 @contextlib.contextmanager
-def _logging_errors() -> Iterator[None]:
+def _logging_errors(logged: type[BaseException]) -> Iterator[None]:
     try:
         yield
-    except Exception:
+    except logged as error:
+        if raised_by_signal(error):
+            raise
         log.exception("middleware failed")

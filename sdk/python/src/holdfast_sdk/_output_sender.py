@@ -7,9 +7,9 @@ import asyncio
 from collections import deque
 
 from . import _io
-from ._errors import ClusterError
+from ._errors import ClusterError, ProxyError
 from ._output import Output
-from ._transport import TRANSIENT, Transport, backoffs
+from ._transport import TRANSIENT, Refusals, Transport, backoffs
 
 _GATHER_SECONDS = 0.05
 _MAX_WRITES = 1000
@@ -22,6 +22,9 @@ class OutputSender:
     def __init__(self, transport: Transport, lease_ttl: float) -> None:
         self._transport = transport
         self._timeout = min(10, max(2, lease_ttl / 3))
+        self._lease_ttl = lease_ttl
+        self._request_bytes = _MAX_REQUEST_BYTES
+        self._refusals = Refusals(lease_ttl)
         self._waiting: deque[Output] = deque()
         self._added, self._hurried = asyncio.Event(), asyncio.Event()
 
@@ -49,10 +52,11 @@ class OutputSender:
                 self._waiting.extendleft(reversed(batch))
                 await asyncio.sleep(next(delays))
             delays = backoffs()
+            self._request_bytes = _MAX_REQUEST_BYTES
 
     def _take(self) -> dict[Output, bytes]:
         batch: dict[Output, bytes] = {}
-        room = _MAX_REQUEST_BYTES
+        room = self._request_bytes
         while self._waiting and len(batch) < _MAX_WRITES:
             if (write := self._waiting[0].next_write()) is None:
                 self._waiting.popleft().settle()
@@ -71,11 +75,18 @@ class OutputSender:
             for each in response["rejected"]:
                 outputs[each["index"]].warn(f"{each['code']}: {each['message']}")
         except Exception as error:  # whatever it is, handlers must not wait for this text for ever
-            if isinstance(error, ClusterError) and error.code in _RETRIED:
+            if isinstance(error, ProxyError) and len(batch) > 1:
+                self._request_bytes = len(body) // 2
+                return False
+            if isinstance(error, ClusterError) and self._may_pass(error):
                 _io.log.debug("WriteStreams failed: %s", error)
                 return False
             for output in outputs:
                 output.warn(str(error))
         for output in outputs:
             output.settle()
+        self._refusals = Refusals(self._lease_ttl)
         return True
+
+    def _may_pass(self, error: ClusterError) -> bool:
+        return error.code in _RETRIED and not self._refusals.outlast_lease(error)

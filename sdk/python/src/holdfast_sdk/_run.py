@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar, overload
 
 from typing_extensions import TypeVarTuple, Unpack, deprecated
 
-from . import _steps, _waits
+from . import _dropped, _steps, _waits
 from ._attempt import Attempt
 from ._calls import claim
 from ._errors import SignalTimeoutError, StepError
@@ -153,6 +153,10 @@ class Run(BaseRun):
     scope. Calls raise asyncio.CancelledError when the job is suspended or canceled, or the worker
     has to give it up.
     """
+
+    def __init__(self, attempt: Attempt) -> None:
+        super().__init__(attempt)
+        _dropped.watch(self, lambda: self._where)
 
     @overload
     async def step(

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
+from . import _dropped
 from ._advance import Waiter
 from ._attempt import RELEASE, Attempt
 from ._calls import Call, claim
@@ -76,7 +77,7 @@ async def _complete(
             return
         retries = journal.calls.get(path, {}).get("retries", 0)
         record: Message = {"path": path, "after": journal.latest_failure, **call.marks}
-        frame = Frame(attempt, path, where, call, cleans_up=cleans_up)
+        frame = call.running = Frame(attempt, path, where, call, cleans_up=cleans_up)
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
         record["took_ms"] = max(1, frame.elapsed_ms())
         if not frame.error and not frame.told:
@@ -100,6 +101,7 @@ async def _complete(
             if backoff := options.get("backoff"):
                 policy["backoff"] = backoff_message(backoff)
             advancer.record(record | {"failure": {"failure": failure, **policy}})
+        call.drop_outcome()
         if canceled:
             raise canceled
         await advancer.flush()
@@ -122,21 +124,26 @@ async def _prepare(call: Call, path: str) -> bool:
         )
     if where.frame.calls > 1:  # it may be the reaction to a cancellation that is on its way
         await attempt.tasks.settle()
-    await attempt.proceed(where, to_step=True)
+    await _proceed(where, path)
     if attempt.journal.calls.get(path, {}).get("retries"):
         await advancer.wait(Waiter(where, [{"path": path}]))
         if attempt.journal.done(path):
             return False
-        await attempt.proceed(where, to_step=True)
+        await _proceed(where, path)
     events = attempt.replay.events_before_start(call)
     if not advancer.flushed:
         await advancer.flush()
-        await attempt.proceed(where, to_step=True)
+        await _proceed(where, path)
     while attempt.replay.trace.stored < events:
         advancer.store_trace()
         await advancer.flush()
-        await attempt.proceed(where, to_step=True)
+        await _proceed(where, path)
     return True
+
+
+async def _proceed(where: Position, path: str) -> None:
+    _dropped.note_call(where, path)
+    await where.frame.attempt.proceed(where, to_step=True)
 
 
 async def _run(
@@ -157,6 +164,7 @@ async def _run(
         if timer:
             timer.cancel()
             if frame.interrupted and (frame.error or frame.told):
+                frame.drop_outcome()
                 frame.error = RetryableError("step_timeout", f"the step timed out after {timeout}")
         if not frame.error and not frame.told:
             operation.outcome = "completed"

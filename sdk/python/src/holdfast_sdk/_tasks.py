@@ -13,6 +13,7 @@ from types import FrameType
 from typing import Any
 
 from ._branches import Branches
+from ._exits import Guarded
 from ._frames import Frame, position
 
 # An outcome takes about two iterations of the event loop to pass each gather or task group.
@@ -117,6 +118,12 @@ class Tasks:
         for _ in range(_SETTLE_ITERATIONS if self.concurrent else 1):
             await asyncio.sleep(0)
 
+    async def settle_leftovers(self) -> None:
+        """Lets the tasks that the handler has left behind get to their next calls."""
+        for _ in range(_SETTLE_ITERATIONS):
+            if self._frames:
+                await asyncio.sleep(0)
+
 
 def _innermost_frame(task: "asyncio.Task[Any]") -> FrameType | None:
     coroutine: Any = task.get_coro()
@@ -136,6 +143,9 @@ class _TaskFactory:
         if where:
             # A task that starts eagerly would get its first outcome before its siblings exist.
             options.pop("eager_start", None)
+            # The task of a function handles exits itself.
+            if where.frame.runner is not None or where.frame.finished:
+                coro = Guarded(coro, where.frame) if asyncio.iscoroutine(coro) else coro
         if self._previous:
             task = self._previous(loop, coro, **options)
         else:

@@ -8,48 +8,68 @@ import threading
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
+from . import _thread_pool
 from ._tasks import Tasks
 
 T = TypeVar("T")
 
-_Inbox = queue.SimpleQueue[Callable[[], None] | None]
+_Inbox = queue.SimpleQueue[_thread_pool.Work | None]
 
 # The inbox of a thread that is blocked in the current call. Its steps run in that thread, because
 # database connections and transactions are often thread-local.
 _inbox: contextvars.ContextVar[_Inbox | None] = contextvars.ContextVar("inbox", default=None)
-# The task that waits for the function which this thread is running.
-_local = threading.local()
+# By thread, the task that waits for the function which it is running.
+_waiting: dict[int, "asyncio.Task[Any] | None"] = {}
+
+
+class _Work:
+    """One call of a function, for the current task."""
+
+    def __init__(self, function: Callable[..., object], args: tuple[object, ...]) -> None:
+        self._function, self._args = function, args
+        self._task = asyncio.current_task()
+        self._context = contextvars.copy_context()
+        self._context.run(_inbox.set, None)
+        self.done: asyncio.Future[None] = asyncio.Future()
+        # A future cannot carry every exception, such as StopIteration.
+        self.value: Any = None
+        self.error: BaseException | None = None
+
+    def run(self) -> bool:
+        thread = threading.get_ident()
+        outer, _waiting[thread] = _waiting.get(thread), self._task
+        try:
+            self.value = self._context.run(self._function, *self._args)
+        except BaseException as error:
+            self.error = error
+        if outer:
+            _waiting[thread] = outer
+        else:
+            del _waiting[thread]
+        return self.error is None
+
+    def report(self) -> None:
+        with contextlib.suppress(RuntimeError):  # the worker has stopped waiting and exited
+            self.done.get_loop().call_soon_threadsafe(self.done.set_result, None)
 
 
 async def in_thread(function: Callable[..., T], *args: object) -> T:
-    loop, task = asyncio.get_running_loop(), asyncio.current_task()
-    # A future cannot carry every exception, such as StopIteration.
-    done: asyncio.Future[tuple[Any, BaseException | None]] = loop.create_future()
-    inbox, context = _inbox.get(), contextvars.copy_context()
-    context.run(_inbox.set, None)
-
-    def work() -> None:
-        outer, _local.task = getattr(_local, "task", None), task
-        outcome: tuple[Any, BaseException | None]
-        try:
-            outcome = context.run(function, *args), None
-        except BaseException as error:
-            outcome = None, error
-        _local.task = outer
-        with contextlib.suppress(RuntimeError):  # the worker has stopped waiting and exited
-            loop.call_soon_threadsafe(done.set_result, outcome)
-
-    if inbox:
+    work = _Work(function, args)
+    if inbox := _inbox.get():
         _inbox.set(None)
         inbox.put(work)
     else:
-        # Unlike those of an executor, a daemon thread that hangs does not prevent a shutdown.
-        threading.Thread(target=work, name="holdfast-handler", daemon=True).start()
-    value: T
-    value, error = await asyncio.shield(done)
-    if error:
-        raise error
+        _thread_pool.start(work)
+    await asyncio.shield(work.done)
+    if work.error is not None:
+        raise work.error
+    value: T = work.value
     return value
+
+
+def thread_of(task: "asyncio.Task[Any]") -> int | None:
+    """Returns the thread whose function a task is waiting for. It is thread-safe."""
+    return next((thread for thread, each in _waiting.copy().items() if each is task), None)
 
 
 async def in_new_thread(function: Callable[..., T], *args: object) -> T:
@@ -61,7 +81,7 @@ async def in_new_thread(function: Callable[..., T], *args: object) -> T:
 def on_loop(loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Awaitable[T]]) -> T:
     """Makes a call on the event loop, and runs its sync steps in this thread until it returns."""
     inbox: _Inbox = queue.SimpleQueue()
-    owner = getattr(_local, "task", None)
+    owner = _waiting.get(threading.get_ident())
     outcome: list[Any] = [None, asyncio.CancelledError("the worker has stopped")]
 
     async def relay() -> None:
@@ -76,7 +96,8 @@ def on_loop(loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Aw
 
     asyncio.run_coroutine_threadsafe(relay(), loop).add_done_callback(lambda _: inbox.put(None))
     while work := inbox.get():
-        work()
+        work.run()
+        work.report()
     value: T
     value, error = outcome
     if error:

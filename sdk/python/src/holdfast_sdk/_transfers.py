@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import _io, _large
 from ._batch import Batcher
-from ._errors import ClusterError
+from ._errors import ClusterError, ProxyError
 from ._tasks import start_untracked
-from ._transport import TRANSIENT, Transport
+from ._transport import TRANSIENT, Refusals, Transport
 from ._values import Large, Message
 
 if TYPE_CHECKING:
@@ -59,7 +59,8 @@ class Transfers:
                     lambda: attempt.verdict is None and not self._closed,
                 )
         except ClusterError as error:
-            attempt.fail("value_lost", f"cannot read {what}: {error}")
+            code = error.failure_code if isinstance(error, ProxyError) else "value_lost"
+            attempt.fail(code, f"cannot read {what}: {error}")
             return None
 
     def fetch(self, paths: Iterable[str]) -> dict[str, asyncio.Future[Large | None]]:
@@ -98,11 +99,12 @@ class Transfers:
         lease = self._attempt.lease
 
         async def repeat() -> T:
+            refusals = Refusals(lease.ttl)
             while True:
                 try:
                     return await transfer()
                 except ClusterError as error:
-                    if error.code not in _RETRIED:
+                    if error.code not in _RETRIED or refusals.outlast_lease(error):
                         raise
                     message = "job %s: failed to %s a large value; will retry: %s"
                     _io.log.warning(message, lease.job_id, verb, error)

@@ -2,8 +2,10 @@
 
 import asyncio
 import json
+import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from http import HTTPStatus
 from typing import TypeVar
 
 import aiohttp
@@ -11,7 +13,7 @@ from yarl import URL
 
 from . import _io
 from ._credentials import Credentials
-from ._errors import ClusterError
+from ._errors import ClusterError, ProxyError
 from ._values import Message, dumps, loads
 
 T = TypeVar("T")
@@ -24,6 +26,7 @@ TRANSIENT = ("Unavailable", "NotLeader", "NoLeader", "Overloaded", "OutcomeUnkno
 PART_BYTES = 1 << 18
 _REQUEST_SECONDS = 5
 _HISTORIES = 8
+_TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_EARLY, HTTPStatus.TOO_MANY_REQUESTS)
 
 
 def backoffs(longest: float = 1) -> Iterator[float]:
@@ -39,6 +42,18 @@ async def parts(data: bytes) -> AsyncIterator[memoryview]:
     for i in range(0, len(data), PART_BYTES):
         yield memoryview(data)[i : i + PART_BYTES]
         await asyncio.sleep(0)
+
+
+class Refusals:
+    """Tells a proxy that refuses one request from one that is down, which would end the lease."""
+
+    def __init__(self, lease_ttl: float) -> None:
+        self._ttl, self._since = lease_ttl, math.inf
+
+    def outlast_lease(self, error: ClusterError) -> bool:
+        """Takes each error of the request in turn."""
+        self._since = min(self._since, _io.now()) if isinstance(error, ProxyError) else math.inf
+        return _io.now() >= self._since + self._ttl
 
 
 class Transport:
@@ -80,7 +95,7 @@ class Transport:
                 retry = strangers < len(self._nodes) if stranger else error.code in TRANSIENT
                 delay = next(delays)
                 if not retry or _io.now() + delay >= deadline:
-                    raise ClusterError(error.code, error.message, definite) from error.__cause__
+                    raise type(error)(error.code, error.message, definite) from error.__cause__
             await asyncio.sleep(delay)
 
     async def send(self, method: str, body: bytes, timeout: float) -> Message:
@@ -115,6 +130,8 @@ class Transport:
                     allow_redirects=False,
                     timeout=limits,
                 ) as response:
+                    if response.status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE:  # never a node's
+                        raise _too_large(node, method, len(body or b""))
                     if response.status != 200:
                         await self.parse(response)  # raises its error
                     return await read(response)
@@ -137,7 +154,10 @@ class Transport:
         except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
             reason = f"unexpected response with HTTP status {response.status}: {text[:80]!r}"
             node = response.url.origin()
-            raise ClusterError("Unavailable", f"{node}: {reason}", False) from error
+            # It may be only this node's proxy, so the code allows for a failover.
+            refused = 300 <= response.status < 500 and response.status not in _TRY_AGAIN
+            error_class = ProxyError if refused else ClusterError
+            raise error_class("Unavailable", f"{node}: {reason}", False) from error
         return message
 
     def _headers(self, method: str) -> dict[str, str]:
@@ -164,6 +184,12 @@ class Transport:
         if isinstance(attempts := response.get("attempts"), list):
             for attempt in attempts:
                 self._fencing_token = max(self._fencing_token, attempt["lease"]["fencing_token"])
+
+
+def _too_large(node: str, method: str, size: int) -> ProxyError:
+    limit = "64 MiB" if method == "UploadValue" else "2 MiB"
+    problem = f"a proxy at {node} rejected {method} with {size} bytes (HTTP 413)"
+    return ProxyError("TooLarge", f"{problem}: raise its limit on request bodies to {limit}")
 
 
 def _node_url(node: str, secure: bool) -> str:

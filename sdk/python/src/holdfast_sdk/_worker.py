@@ -5,17 +5,17 @@ import concurrent.futures
 import contextlib
 import inspect
 import os
-import signal
 import socket
-import threading
 from typing import Any
 
-from . import _io
+from . import _event_loop, _io, _signals, _thread_pool
 from ._app import Holdfast
 from ._attempt import RELEASE, Attempt, is_async
 from ._batch import Batcher
 from ._delays import Delays
-from ._errors import ClusterError, truncate
+from ._errors import ClusterError, ProxyError, truncate
+from ._exits import guard_callbacks, pass_to_host
+from ._hung import HungHandlers
 from ._io import log
 from ._kinds import Kind
 from ._leases import Lease, Leases
@@ -47,6 +47,7 @@ class Worker:
         drain_timeout: Duration = 10,
         id: str | None = None,
         version: str = "",
+        max_hung: int | None = None,
     ) -> None:
         """Configures the worker.
 
@@ -54,6 +55,9 @@ class Worker:
         dead worker wait for another, and the longest outage of the cluster that running handlers
         survive. `drain_timeout` is how long they may keep running during a shutdown. `id`, by
         default "hostname:pid", and `version` are shown by `holdfast worker list`.
+
+        A handler is hung if it has not returned 10 s after its attempt was over. Up to `max_hung`
+        of them, by default `concurrency`, give up their slots.
         """
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1, got {concurrency}")
@@ -61,37 +65,38 @@ class Worker:
             raise ValueError(f"lease_ttl must be between 0.1 s and a day, got {lease_ttl}")
         if seconds(drain_timeout) < 0:
             raise ValueError(f"drain_timeout must not be negative, got {drain_timeout}")
+        if max_hung is not None and max_hung < 0:
+            raise ValueError(f"max_hung must not be negative, got {max_hung}")
         self._app, self._concurrency, self._id, self._version = app, concurrency, id, version
         self._ttl, self._drain_timeout = seconds(lease_ttl), seconds(drain_timeout)
         self._attempts: dict[asyncio.Task[None], Attempt] = {}
+        limit = concurrency if max_hung is None else max_hung
+        self._hung = HungHandlers(concurrency, limit, self._note_hung)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping = False
         self._news = asyncio.Event()
 
     def run(self) -> None:
-        """Serves in a new event loop until SIGTERM or SIGINT. A second signal exits at once."""
-        signals = [signal.SIGTERM, signal.SIGINT]
-        if threading.current_thread() is not threading.main_thread():
-            signals = []
+        """Serves in a new event loop until SIGTERM or SIGINT. A second signal exits at once.
 
-        def on_signal(*_: object) -> None:
-            for number in signals:
-                signal.signal(number, signal.SIG_DFL)
-            self.stop()
-
-        previous = {number: signal.signal(number, on_signal) for number in signals}
-        try:
-            asyncio.run(self.serve())
-        finally:
-            for number, handler in previous.items():
-                signal.signal(number, handler)
+        If the program has a handler of its own for the signal, that is called after the drain.
+        """
+        with _signals.stopping_with(self.stop):
+            _event_loop.run(self.serve())
 
     def stop(self) -> None:
         """Begins a graceful shutdown, and returns at once. Any thread may call it."""
         self._stopping = True
+        self._wake()
+
+    def _wake(self) -> None:
         if self._loop:
             with contextlib.suppress(RuntimeError):  # the loop is already closed
                 self._loop.call_soon_threadsafe(self._news.set)
+
+    def _note_hung(self, count: int) -> None:
+        self._leases.hung = count
+        self._wake()
 
     async def serve(self) -> None:
         """Runs jobs on the current event loop until `stop` or a cancellation, and then drains.
@@ -111,6 +116,7 @@ class Worker:
         self._kinds = {name: Kind(handler) for name, handler in self._app._handlers.items()}
         self._loop = asyncio.get_running_loop()
         track_tasks(self._loop)
+        guard_callbacks(self._loop)
         host = socket.gethostname()
         worker = {
             "id": self._id or f"{host}:{os.getpid()}",
@@ -142,7 +148,9 @@ class Worker:
         keeper = asyncio.wrap_future(_io.start(self._leases.keep()))
         scheduler = asyncio.wrap_future(_io.start(self._declare_schedules(worker["id"])))
         sender = asyncio.wrap_future(_io.start(self._sender.run()))
-        for service in (keeper, scheduler, sender):
+        watchdog = asyncio.wrap_future(_io.start(self._hung.run()))
+        services = keeper, scheduler, sender, watchdog
+        for service in services:
             service.add_done_callback(self._stop_on_error)
         try:
             await self._poll_until_stopped()
@@ -151,10 +159,11 @@ class Worker:
             try:
                 await self._drain()
             finally:
-                keeper.cancel()
-                sender.cancel()
+                for service in services:
+                    service.cancel()
                 await self._leftovers.close()
-        for service in (keeper, scheduler, sender):
+                _thread_pool.end_idle()
+        for service in services:
             if not service.cancelled():
                 service.result()
 
@@ -164,7 +173,7 @@ class Worker:
 
     async def _poll_until_stopped(self) -> None:
         while not self._stopping:
-            if (free := self._concurrency - len(self._attempts)) == 0:
+            if (free := self._hung.free_slots(self._attempts.values())) <= 0:
                 await self._await_news()
                 continue
             abandon: concurrent.futures.Future[None] = concurrent.futures.Future()
@@ -193,6 +202,7 @@ class Worker:
             )
             task = asyncio.create_task(self._work(attempt))
             self._attempts[task] = attempt
+            self._hung.watch(attempt)
             task.add_done_callback(self._free_slot)
 
     async def _await_news(self) -> None:
@@ -202,6 +212,7 @@ class Worker:
     def _free_slot(self, task: "asyncio.Task[None]") -> None:
         attempt = self._attempts.pop(task)
         self._leases.forget(attempt.lease)
+        self._hung.forget(attempt)
         if attempt.suspension.lingering or attempt.suspension.late:
             self._leftovers.adopt(attempt)
             if any(each.lease.job_id == attempt.lease.job_id for each in self._attempts.values()):
@@ -225,9 +236,10 @@ class Worker:
         with attempt.observed("run") as operation:
             try:
                 outcome = await self._handle(attempt)
-            except Exception as error:
-                log.exception("job %s: failed to run the attempt", lease.job_id)
-                outcome = {"failure": {"message": truncate(f"{type(error).__name__}: {error}")}}
+            except asyncio.CancelledError:
+                raise
+            except BaseException as error:  # a validator may raise anything
+                outcome = RELEASE if pass_to_host(attempt.root, error) else _crash(lease, error)
             attempt.transfers.close()
             if attempt.released:
                 _note(operation, RELEASE, attempt.ending)
@@ -248,6 +260,8 @@ class Worker:
             request = {"job_id": lease.job_id, "after": page["journal_after"]}
             try:
                 page = await _io.call(self._transport.call("ReadJournal", request, self._ttl))
+            except ProxyError as error:
+                return _refused(lease, error)
             except ClusterError as error:
                 log.warning("job %s: failed to read the journal: %s", lease.job_id, error)
                 return RELEASE
@@ -278,6 +292,12 @@ class Worker:
         lease.releasing = True
         try:
             status = await attempt.transfers.send(self._finishes, outcome, large)
+        except ProxyError as error:
+            # If even the failure is refused, the lease expires.
+            if outcome.get("failure", {}).get("code") != error.failure_code:
+                cleaning_up = {"cleaning_up": outcome.get("cleaning_up", False)}
+                await self._finish(attempt, _refused(lease, error) | cleaning_up, operation)
+            return
         except ClusterError as error:
             log.warning("job %s: the cluster rejected its outcome: %s", lease.job_id, error)
             if "result" in outcome or large:
@@ -307,6 +327,16 @@ class Worker:
                     raise
                 log.warning("failed to declare schedules; will retry: %s", error)
             await asyncio.sleep(_SCHEDULE_SECONDS)
+
+
+def _refused(lease: Lease, error: ProxyError) -> Message:
+    log.warning("job %s: %s: %s", lease.job_id, error.failure_code, error.message)
+    return {"failure": {"code": error.failure_code, "message": truncate(error.message)}}
+
+
+def _crash(lease: Lease, error: BaseException) -> Message:
+    log.error("job %s: failed to run the attempt", lease.job_id, exc_info=error)
+    return {"failure": {"message": truncate(f"{type(error).__name__}: {error}")}}
 
 
 def _note(operation: Operation, outcome: Message, status: Message) -> None:

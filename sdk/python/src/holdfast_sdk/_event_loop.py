@@ -1,0 +1,60 @@
+"""The event loop of `Worker.run`."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from typing import Any
+
+from . import _io
+
+_CANCEL_SECONDS = 5.0
+
+# Collecting one of these tasks would resume it without a loop.
+_stuck: set["asyncio.Task[Any]"] = set()
+
+
+def run(main: Coroutine[Any, Any, None]) -> None:
+    """Like `asyncio.run`, which would wait for ever for a task that ignores its cancellation."""
+    if asyncio._get_running_loop():
+        main.close()
+        raise RuntimeError("an event loop is already running: use `await worker.serve()`")
+    loop = asyncio.new_event_loop()
+    _outlive_main_thread(loop)
+    asyncio.set_event_loop(loop)
+    try:
+        loop.run_until_complete(main)
+    finally:
+        try:
+            loop.run_until_complete(_shut_down())
+        finally:
+            asyncio.set_event_loop(None)
+            loop.close()
+
+
+async def _shut_down() -> None:
+    loop = asyncio.get_running_loop()
+    tasks = asyncio.all_tasks() - {asyncio.current_task()}
+    for task in tasks:
+        task.cancel()
+    if tasks:
+        _, tasks = await asyncio.wait(tasks, timeout=_CANCEL_SECONDS)
+    if tasks:
+        _stuck.update(tasks)
+        _io.log.warning("%d tasks ignore their cancellation: re-raise CancelledError", len(tasks))
+        return
+    await loop.shutdown_asyncgens()
+    await loop.shutdown_default_executor()
+
+
+def _outlive_main_thread(loop: Any) -> None:
+    """Executors stop with the main thread, but handlers need one for `to_thread` and host names."""
+    original = loop.run_in_executor
+
+    def run_in_executor(executor: object, function: Callable[..., Any], *args: object) -> Any:
+        try:
+            return original(executor, function, *args)
+        except RuntimeError:
+            if executor is not None or loop.is_closed():
+                raise
+            return _io.run_in_new_thread(loop, function, *args)
+
+    loop.run_in_executor = run_in_executor
