@@ -248,7 +248,7 @@ class Attempt:
             try:
                 await joined
             except asyncio.CancelledError as error:
-                canceled = error
+                canceled = error.with_traceback(None)  # which would be a cycle
                 if frame.call:
                     frame.call.note_canceled()
                 if not self.cancellation.spares(frame):

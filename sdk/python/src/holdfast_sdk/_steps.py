@@ -103,7 +103,7 @@ async def _complete(
             advancer.record(record | {"failure": {"failure": failure, **policy}})
         call.drop_outcome()
         if canceled:
-            raise canceled
+            raise asyncio.CancelledError(*canceled.args)  # a local would be in a cycle with it
         await advancer.flush()
 
 

@@ -25,6 +25,7 @@ TRANSIENT = ("Unavailable", "NotLeader", "NoLeader", "Overloaded", "OutcomeUnkno
 
 PART_BYTES = 1 << 18
 _REQUEST_SECONDS = 5
+_REJECTION_SECONDS = 0.25
 _HISTORIES = 8
 _TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_EARLY, HTTPStatus.TOO_MANY_REQUESTS)
 
@@ -66,6 +67,8 @@ class Transport:
         self._credentials = credentials
         self._cluster = cluster
         self._current = 0
+        self._cut_off = False
+        """A long request has lost its connection, so the next one waits for an early response."""
         # With these, a cluster whose data was rolled back can tell that it has lost writes.
         self._revisions: dict[int, int] = {}
         self._fencing_token = 0
@@ -124,7 +127,7 @@ class Transport:
                     "GET" if body is None else "POST",
                     f"{node}/api/v1/{method}",
                     params=query,
-                    data=parts(body) if body and len(body) > PART_BYTES else body,
+                    data=self._stream(body) if body and len(body) > PART_BYTES else body,
                     headers=headers,
                     ssl=self._credentials.tls or True,
                     allow_redirects=False,
@@ -137,12 +140,22 @@ class Transport:
                     return await read(response)
             except (aiohttp.ClientError, OSError, asyncio.TimeoutError) as error:
                 unsent = isinstance(error, aiohttp.ClientConnectorError)
+                self._cut_off |= not unsent and len(body or b"") > PART_BYTES
                 reason = str(error) or f"no response within {limits.total:.1f} s"
                 raise ClusterError("Unavailable", f"{node}: {reason}", unsent) from error
         except ClusterError as error:
             if error.code in (*TRANSIENT, "OtherCluster") and index == self._current:
                 self._current = (index + 1) % len(self._nodes)
             raise
+
+    async def _stream(self, body: bytes) -> AsyncIterator[memoryview]:
+        """A proxy may send its 413 and close, and a write that fails then discards the response."""
+        pause, self._cut_off = self._cut_off, False
+        async for part in parts(body):
+            yield part
+            if pause:
+                pause = False
+                await asyncio.sleep(_REJECTION_SECONDS)
 
     async def parse(self, response: aiohttp.ClientResponse) -> Message:
         text = await response.read()

@@ -1,0 +1,319 @@
+"""The SDK and the program around it leave each other alone."""
+
+import asyncio
+import contextlib
+import gc
+import inspect
+import os
+import subprocess
+import sys
+import textwrap
+import threading
+import weakref
+
+import pytest
+from support import eventually, forever, needs_311
+
+from holdfast_sdk import Backoff, _io, _thread_pool
+
+PRELUDE = """
+import asyncio, os, signal, sys, threading, time
+from holdfast_sdk import Holdfast, Worker
+
+app, kind = Holdfast(), sys.argv[1]
+
+def run_one(handler, serve=lambda worker: worker.run()):
+    worker = Worker(app)
+    job = app.sync.submit(app.job(kind)(handler), None, attempts=1)
+
+    def report():
+        try:
+            print(app.sync.result(job, timeout=30))
+        finally:
+            worker.stop()
+
+    threading.Thread(target=report).start()
+    serve(worker)
+"""
+
+
+@pytest.fixture
+def program(cluster, kind):
+    """Runs code in a process of its own, and returns what it has printed."""
+
+    def program(code, first="", host="127.0.0.1"):
+        source = first + PRELUDE + textwrap.dedent(code)
+        env = os.environ | {"HOLDFAST_HTTP": cluster.urls[0].replace("127.0.0.1", host)}
+        command = [sys.executable, "-c", source, kind]
+        done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=50)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.strip() or done.stderr
+
+    return program
+
+
+TERMINATE_A_CHILD = """
+import multiprocessing
+
+def convert(run, _):
+    child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[20])
+    child.start()
+    child.terminate()
+    child.join()
+    return child.exitcode
+"""
+
+
+def test_a_forked_child_dies_of_sigterm(program):
+    assert program(TERMINATE_A_CHILD + "run_one(convert)") == "-15"
+
+
+def test_a_forked_child_does_not_get_the_signal_handlers_of_a_host(program):
+    code = """
+        async def host(worker):
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, print, "host stops")
+            await worker.serve()
+
+        run_one(convert, lambda worker: asyncio.run(host(worker)))
+    """
+    assert program(TERMINATE_A_CHILD + textwrap.dedent(code)) == "-15"
+
+
+def test_a_forked_child_can_exit(program):
+    code = "run_one(lambda run, _: os.waitpid(os.fork() or sys.exit(), 0)[1])"
+    assert program(code) == "0"
+
+
+def test_the_signal_handler_of_the_host_is_called_after_the_drain(program):
+    code = """
+        signal.signal(signal.SIGTERM, lambda *_: print("host stops"))
+
+        @app.job(kind)
+        async def job(run, _):
+            os.kill(os.getpid(), signal.SIGTERM)
+            await run.step("last", print, "drained")
+
+        app.sync.submit(job, None)
+        Worker(app, drain_timeout=30).run()
+    """
+    assert program(code) == "drained\nhost stops"
+
+
+def test_a_process_that_outlives_sigterm_gets_a_warning(program):
+    code = """
+        import logging
+        from holdfast_sdk import _signals
+
+        _signals._EXIT_SECONDS = 0
+        warned = threading.Event()
+        logging.getLogger("holdfast_sdk").addFilter(
+            lambda record: "still running" in record.msg and warned.set()
+        )
+        app.sync.submit(app.job(kind)(lambda run, _: os.kill(os.getpid(), signal.SIGTERM)), None)
+        Worker(app).run()
+        print(warned.wait(20))
+    """
+    assert program(code) == "True"
+
+
+def test_host_names_and_executors_work_after_the_main_thread_has_ended(program):
+    code = """
+        async def handler(run, _):
+            return await asyncio.to_thread(str, "resolved")
+
+        def later():
+            threading.main_thread().join()
+            run_one(handler)
+
+        threading.Thread(target=later).start()
+    """
+    assert program(code, host="localhost") == "resolved"
+
+
+def test_a_submit_works_at_exit(program):
+    code = """
+        import atexit
+        atexit.register(lambda: print(app.sync.submit(kind, None).state))
+    """
+    assert program(code, host="localhost") == "running"
+
+
+def test_no_greenlet_sees_the_event_loop_of_a_submit(program):
+    code = """
+        import gevent, greenlet
+
+        seen = []
+
+        def watch(event, switch):
+            if switch[1] is gevent.get_hub():
+                seen.append(asyncio._get_running_loop())
+
+        greenlet.settrace(watch)
+        submits = [gevent.spawn(app.sync.submit, kind, None) for _ in range(5)]
+        gevent.joinall(submits, raise_error=True)
+        print(set(seen), asyncio.run(app.submit(kind, None)).state)
+    """
+    patch = "from gevent import monkey; monkey.patch_all()"
+    assert program(code, first=patch, host="localhost") == "{None} running"
+
+
+def test_django_connections_are_reused_but_not_after_the_server_has_closed_them(program, tmp_path):
+    code = f"""
+        from django.conf import settings
+        from django.db import connections
+
+        database = {{"ENGINE": "django.db.backends.sqlite3", "NAME": "{tmp_path}/db"}}
+        kept = database | {{"CONN_MAX_AGE": 600}}
+        settings.configure(DATABASES={{"default": database, "kept": kept}})
+        opened = {{"default": set(), "kept": set()}}
+
+        def query():
+            for alias, used in opened.items():
+                connections[alias].cursor().execute("SELECT 1")
+                used.add(connections[alias].connection)
+
+        def disconnect():
+            connections["kept"].connection.close()
+            connections["kept"].is_usable = lambda: False
+
+        async def handler(run, _):
+            for i, function in enumerate([query, query, disconnect, query]):
+                await run.step(str(i), function, attempts=1)
+            return [len(used) for used in opened.values()]
+
+        run_one(handler)
+    """
+    assert program(code) == "[3, 2]"
+
+
+def test_a_thread_is_reused_unless_its_function_has_failed(app, kind, result):
+    local, seen = threading.local(), []
+
+    def use(fail):
+        seen.append(vars(local).setdefault("connection", len(seen)))
+        if fail:
+            raise ValueError
+
+    @app.job(kind)
+    async def job(run, _):
+        await run.step("first", use, False)
+        await run.step("second", lambda: use(len(seen) == 1), backoff=Backoff(0.001))
+
+    result(job)
+    assert seen == [0, 0, 2]
+
+
+def test_a_reused_thread_has_no_event_loop(app, kind, result):
+    def use_loop():
+        with pytest.raises(RuntimeError):
+            asyncio.get_event_loop()
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            asyncio.set_event_loop(loop)
+
+    @app.job(kind)
+    async def job(run, _):
+        for name in "ab":
+            await run.step(name, use_loop, attempts=1)
+
+    result(job)
+
+
+def test_idle_threads_end(cluster, app, kind, monkeypatch):
+    monkeypatch.setattr(_thread_pool, "_IDLE_SECONDS", 0.01)
+    monkeypatch.setattr(_thread_pool, "_KEPT_THREADS", 1)
+    together, threads = threading.Barrier(4, timeout=20), []
+
+    def meet(_):
+        threads.append(threading.current_thread())
+        together.wait()
+
+    def alive():
+        return sum(thread.is_alive() for thread in threads)
+
+    @app.job(kind)
+    async def job(run, _):
+        await run.map("meet", range(4), lambda i: run.step("meet", meet, i), limit=4)
+
+    with cluster.worker(app):
+        app.sync.result(app.sync.submit(job, None), timeout=20)
+        eventually(lambda: alive() <= 1)
+    eventually(lambda: alive() == 0)
+
+
+class Buffer:
+    def fail(self):
+        raise ValueError
+
+    async def fail_async(self):
+        raise ValueError
+
+    async def wait(self):
+        await forever()
+
+
+def sync_failure(run, buffer):
+    buffer.fail()
+
+
+def sync_step_failure(run, buffer):
+    run.step("fail", buffer.fail, attempts=2, backoff=Backoff(0.001))
+
+
+def sync_suspension(run, buffer):
+    run.wait_for("never", bool)
+
+
+async def async_failure(run, buffer):
+    await asyncio.gather(buffer.fail_async())
+
+
+async def thread_step_failure(run, buffer):
+    await run.step("fail", buffer.fail, attempts=1)
+
+
+async def step_timeout(run, buffer):
+    await run.step("wait", buffer.wait, timeout=0.01, attempts=1)
+
+
+async def canceled_step(run, buffer):
+    with contextlib.suppress(asyncio.TimeoutError):
+        await asyncio.wait_for(run.step("wait", buffer.wait), 0.1)
+
+
+async def suspension(run, buffer):
+    await run.step("outer", lambda: run.wait_for("never", bool))
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        sync_failure,
+        sync_step_failure,
+        sync_suspension,
+        async_failure,
+        thread_step_failure,
+        step_timeout,
+        pytest.param(canceled_step, marks=needs_311),
+        suspension,
+    ],
+)
+def test_memory_is_freed_without_the_garbage_collector(app, kind, start, body, monkeypatch):
+    monkeypatch.setattr(_io.log, "disabled", True)  # pytest keeps the tracebacks of log records
+    freed = threading.Event()
+
+    def allocate():
+        buffer = Buffer()
+        weakref.finalize(buffer, freed.set)
+        return buffer
+
+    async def async_handler(run, _):
+        await body(run, allocate())
+
+    is_async = inspect.iscoroutinefunction(body)
+    job = app.job(kind)(async_handler if is_async else lambda run, _: body(run, allocate()))
+    gc.disable()
+    try:
+        start(job, attempts=1)
+        assert freed.wait(20)
+    finally:
+        gc.enable()
