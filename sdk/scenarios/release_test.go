@@ -38,6 +38,12 @@ func TestAReleasedWorkerSharesJobs(t *testing.T) {
 		for _, language := range languageNames() {
 			addTakeovers(tests, w, released(language), language)
 			addTakeovers(tests, w, language, released(language))
+			if language != "go" { // a Go worker must ask for crash isolation, which 0.3.0 does not
+				kind := "crash-" + language
+				tests[released(language)+" after crashes"] = func(t *testing.T) {
+					crashesSpareOtherJobs(t, w.starter(t, released(language), kind), w.submitter(t, kind))
+				}
+			}
 		}
 		concurrently(t, 5, tests)
 	})
