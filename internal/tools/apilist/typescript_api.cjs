@@ -21,11 +21,11 @@ const producedBySDK = new Set([
   "TestCluster",
 ]);
 
-/** @type {{ name: string, exports: Record<string, string> }} */
+/** @type {{ name: string, exports: Record<string, string | { import: string }> }} */
 const manifest = JSON.parse(readFileSync(`${root}/package.json`, "utf8"));
 const entries = Object.entries(manifest.exports).map(([path, built]) => ({
   module: manifest.name + path.slice(1),
-  file: resolve(root, built.replace("dist", "src").replace(/js$/, "ts")),
+  file: resolve(root, (typeof built === "string" ? built : built.import).replace("dist", "src").replace(/js$/, "ts")),
 }));
 const program = ts.createProgram(
   entries.map((entry) => entry.file),
