@@ -47,6 +47,7 @@ func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan s
 		case <-time.After(first):
 		}
 	}
+	defer run.watchLease()()
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	ctx, cancel := context.WithCancel(ctx)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -20,7 +21,8 @@ import (
 // the context it receives. Do is safe to call from several goroutines.
 //
 // The value is stored as JSON, and Do returns what decodes from that, on the first run too. Unexported
-// fields are lost, and a number in an interface value is a [json.Number]. A value over
+// fields are lost, and a number in an interface value is a [json.Number]. Any other change, such as
+// from invalid UTF-8, fails a strict job with [FailureOutput], and is a warning in others. A value over
 // [registry.MaxJSONBytes] goes to the cluster's value store, up to [registry.MaxValueBytes].
 //
 // If fn fails or panics, it is retried as the options say, or else by the job's policy, without
@@ -43,10 +45,14 @@ func Do[T any](ctx context.Context, run *Run, name string, fn func(ctx context.C
 	if err := cmp.Or(rules.ValidatePresent("fn", fn), rules.ValidateAllPresent("opts", opts)); err != nil {
 		return none, c.end(Fail(FailureInvalidStep, fmt.Errorf("step %q: %w", name, err)))
 	}
-	if err := c.load(ctx); err != nil {
-		return none, err
+	value, err := none, c.load(ctx)
+	if err == nil {
+		value, err = namedStep(ctx, c, c.step.path, c.scope.Child(name), fn, opts)
 	}
-	return namedStep(ctx, c, c.step.path, c.scope.Child(name), fn, opts)
+	if err == errReturned {
+		run.warnOnce("step was dropped, because the handler or step that started it has returned: wait for its goroutines", name)
+	}
+	return value, err
 }
 
 // StepOption changes how [Do] runs a step.
@@ -55,6 +61,7 @@ type StepOption func(*stepOptions)
 type stepOptions struct {
 	journal.RetryPolicy
 	timeout time.Duration
+	result  reflect.Type
 }
 
 // StepAttempts sets how many runs of the step may fail before the failure is final; 0 is no limit.
@@ -155,7 +162,7 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 	outcome, err := c.claim(ctx, owner, path, journal.KindResult)
 	replayed := outcome != nil
 	if outcome == nil && err == nil {
-		o := stepOptions{RetryPolicy: journal.PolicyOf(&c.run.process)}
+		o := stepOptions{RetryPolicy: journal.PolicyOf(&c.run.process), result: reflect.TypeFor[T]()}
 		for _, opt := range opts {
 			opt(&o)
 		}
@@ -307,7 +314,7 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 		return nil, c.end(divergence{misled})
 	case err == nil:
 		entry = &journal.Entry{Kind: journal.KindResult, Path: path}
-		if c.run.journal.unlocked(func() { entry.Value, err = journal.Marshal(value) }); err != nil {
+		if entry.Value, err = c.encodeResult(path, value, o.result); err != nil {
 			return nil, c.end(c.run.cannotKeep(path.String(), err))
 		}
 	default:
@@ -344,6 +351,7 @@ func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Con
 		var stop context.CancelFunc
 		ctx, stop = context.WithTimeout(ctx, timeout)
 		defer stop()
+		defer c.watchTimeout(s, timeout)()
 	}
 	exited := true
 	defer func() {
@@ -360,11 +368,17 @@ func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Con
 		value, err = fn(ctx)
 	})
 	exited, timedOut = false, errors.Is(ctx.Err(), context.DeadlineExceeded)
-	if cancel(); s.calls > 0 {
+	var dropped []string
+	if s.calls > 0 && err == nil {
+		dropped = c.droppedSteps(s)
+	}
+	cancel()
+	if s.calls > 0 {
 		c.land()
 		c.waitUntil(func() bool { return s.calls == 0 })
 		c.inFlight++
 	}
+	c.run.warnOfDropped(dropped)
 	return value, timedOut, err
 }
 

@@ -49,7 +49,7 @@ const (
 	FailureSpawnDenied = rules.FailureSpawnDenied
 	// FailureRequestTooLarge means that a proxy between the worker and the cluster has rejected an
 	// outcome for its size.
-	FailureRequestTooLarge = "request_too_large"
+	FailureRequestTooLarge = rules.FailureRequestTooLarge
 )
 
 // Fail returns a non-retryable error. It permanently fails the job whose handler returns it, or the
@@ -121,6 +121,8 @@ func failureOf(err error) (failure registry.RunFailure, final bool) {
 		failure = registry.RunFailure{Code: FailureHandler, Message: journal.Truncate(err.Error())}
 		if step, ok := errors.AsType[*StepError](err); ok {
 			failure.Code = journal.Truncate(cmp.Or(step.Code, FailureHandler))
+		} else if rules.RejectedByProxy(err) {
+			failure.Code = FailureRequestTooLarge
 		}
 		return failure, false
 	}

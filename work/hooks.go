@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -142,6 +143,8 @@ func (ends runEnds) call(outcome Outcome, code string, err error) {
 // failureCode returns the code of an attempt that had this result, and whose writes led to outcome.
 func (e result) failureCode(outcome Outcome) string {
 	switch {
+	case outcome != e.outcome && rules.RejectedByProxy(e.err):
+		return FailureRequestTooLarge
 	case outcome == OutcomeFailed && e.outcome != OutcomeFailed:
 		return FailureOutput
 	case outcome == OutcomeFailed:

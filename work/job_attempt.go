@@ -71,6 +71,8 @@ type Run struct {
 	cutShort bool
 	// unkept is the error of a step whose result can never be stored.
 	unkept error
+	// hangTimer is set once the attempt is over for the cluster.
+	hangTimer *time.Timer
 }
 
 // ID returns the ID of the job.
@@ -187,6 +189,9 @@ func (r *Run) interrupt(cause error, note func()) {
 	note()
 	if r.cause == nil {
 		r.cause = cause
+	}
+	if r.ended {
+		r.noteOver()
 	}
 	r.deliverCause()
 }
@@ -438,7 +443,9 @@ var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler c
 func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.ProcessAwaitOutput, error) {
 	var output registry.ProcessAwaitOutput
 	var err error
+	run.mu.Lock()
 	run.over = make(chan struct{})
+	run.mu.Unlock()
 	w.awaitEarlierHandler(run)
 	returned := make(chan struct{})
 	go func() {

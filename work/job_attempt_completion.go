@@ -9,6 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -21,7 +22,7 @@ func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end *result) 
 	outcome, err := end.outcome, error(nil)
 	if end.output != nil {
 		outcome, err = w.complete(writeCtx, run, end)
-		if _, released := w.registry.(registry.Batches); released && err == nil {
+		if _, released := w.registry.(registry.Batches); released && err == nil && end.retry == nil {
 			run.lease.Close()
 			return outcome, nil
 		}
@@ -70,13 +71,22 @@ func (w *Worker) complete(writeCtx context.Context, run *Run, end *result) (Outc
 			})
 		}
 	}
-	if journal.NeverStored(err) {
-		output, outcome, end.err = journal.Failed(FailureOutput, err.Error()), OutcomeFailed, errors.Join(end.err, err)
+	code, final := FailureOutput, journal.NeverStored(err)
+	if rules.RejectedByProxy(err) {
+		code, final = FailureRequestTooLarge, run.process.Disposition != registry.Rerunnable
+	}
+	if final {
+		output, outcome, end.err = journal.Failed(code, err.Error()), OutcomeFailed, errors.Join(end.err, err)
 		err = store(inline)
 	}
 	if unknown && errors.Is(err, registry.ErrFenced) && w.hasEnded(writeCtx, run, output.Kind) {
 		// An earlier try, whose response was lost, completed the job and released the lease.
 		err = nil
+	}
+	if rules.RejectedByProxy(err) && !final {
+		failure, _ := failureOf(err)
+		end.retry, end.err = retryOf(err, &failure), err
+		return OutcomeRetried, nil
 	}
 	switch registry.CodeOf(err) {
 	case 0:

@@ -48,6 +48,8 @@ type runJournal struct {
 	waitedInPlace time.Duration
 	// reshaped lists the steps of an earlier generation that have fields which the handler lacks.
 	reshaped []string
+	// warnings counts those of each code.
+	warnings map[string]int
 }
 
 // unlocked runs f without the lock.

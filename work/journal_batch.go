@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -43,6 +44,9 @@ func (r *Run) appendSome(ctx context.Context, writes []journal.Write) (int, erro
 			return err
 		}))
 	})
+	if rules.RejectedByProxy(err) && len(appends) > 1 {
+		return r.appendSome(ctx, writes[:len(appends)/2])
+	}
 	if err != nil {
 		return 0, err
 	}

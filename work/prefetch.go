@@ -44,6 +44,8 @@ type claimPlan struct {
 // slotTable accounts for the handler slots and the leases of a running worker.
 type slotTable struct {
 	concurrency int
+	// maxHung is how many hung handlers may give up their slots.
+	maxHung int
 	// prefetches allows prefetching, and freeing a slot before its job's result is stored.
 	prefetches bool
 	clock      func() time.Duration
@@ -57,6 +59,8 @@ type slotTable struct {
 	changed sync.Cond
 	// running counts the slots in use, and reserved those that claims in flight may fill.
 	running, reserved int
+	// hung counts the hung handlers. Up to maxHung of them are left out of running and leases.
+	hung int
 	// leases counts the jobs held, and those that claims in flight may add.
 	leases int
 	// claims counts the claims in flight, polls the waiting ones among them, and requested the jobs
@@ -106,7 +110,7 @@ func (t *slotTable) nextClaim() (claimPlan, bool) {
 // plan returns the claim that is due now, which is empty if there is none.
 func (t *slotTable) plan() (plan claimPlan) {
 	room := min(registry.MaxClaims, maxExtraLeases-(t.leases-t.concurrency))
-	plan.slots = min(room, t.concurrency-t.running-t.reserved)
+	plan.slots = max(0, min(room, t.concurrency-t.running-t.reserved))
 	// A poll can reserve its slots for a minute, so it must not overlap with jobs that need one.
 	switch window := t.window(); {
 	case window > 0 && t.backlog && t.polls == 0 && t.clock() >= t.pausedUntil:
@@ -211,6 +215,18 @@ func (t *slotTable) freeLease() {
 	defer t.mu.Unlock()
 	t.leases--
 	t.wakeClaimer()
+}
+
+// addHung changes the number of hung handlers, and reports whether that has freed a slot.
+func (t *slotTable) addHung(change int) (hung int, freed bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	gained := min(t.hung+change, t.maxHung) - min(t.hung, t.maxHung)
+	t.hung += change
+	t.running -= gained
+	t.leases -= gained
+	t.advance()
+	return t.hung, gained > 0
 }
 
 func (t *slotTable) hasFreeSlot() bool {

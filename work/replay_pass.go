@@ -51,6 +51,8 @@ type pass struct {
 	handlerText
 	// returned is set once the handler has returned.
 	returned bool
+	// dropped has the steps that were still running when it succeeded.
+	dropped []string
 
 	// named is set once the handler has made a call that is not deprecated. Until then it is
 	// suspended exactly as released versions do it.
@@ -166,6 +168,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	}
 	if p.returned = true; p.stop == nil && err == nil {
 		p.goLive()
+		p.dropped = p.droppedSteps(&p.root)
 	}
 	stop := p.halt(errReturned)
 	p.stopPrelude()
@@ -257,6 +260,46 @@ func (r *Run) warnOnce(message, step string) {
 	}
 }
 
+// maxWarnings keeps a loop from filling the journal with the warnings of one code.
+const maxWarnings = 5
+
+// warn logs a problem of the handler's code, and shows it on the job. It expects the journal's lock.
+func (r *Run) warn(code, message string) {
+	j := &r.journal
+	if j.warnings == nil {
+		j.warnings = make(map[string]int)
+	}
+	j.warnings[code]++
+	if j.warnings[code] <= maxWarnings {
+		r.worker.logger.Warn(message, "job", r.process.ID, "code", code)
+		r.recordWarning(code, message)
+	}
+}
+
+// recordWarning ignores errors, since a warning is no reason to lose a result.
+func (r *Run) recordWarning(code, message string) {
+	if err := r.record(r.lease.Context(), journal.Warning(code, message)); err != nil {
+		r.worker.logger.Debug("failed to record job warning", "job", r.process.ID, "error", err)
+	}
+}
+
+// droppedSteps lists the steps that the return of a function is about to cancel. It leaves out those
+// that have been canceled already, like the losers of a race.
+func (p *pass) droppedSteps(of *stepRun) (names []string) {
+	for s := range p.running {
+		if s.parent == of && s.ctx.Err() == nil {
+			names = append(names, s.source)
+		}
+	}
+	return firstNames(names)
+}
+
+func (r *Run) warnOfDropped(names []string) {
+	if len(names) > 0 {
+		r.warn(journal.WarningStepDropped, fmt.Sprintf("steps were canceled because the function that started them returned: %q: wait for its goroutines", names))
+	}
+}
+
 // unusedSteps lists the recorded steps and waits that the handler has not reached.
 func (p *pass) unusedSteps() (names []string) {
 	if p.run.readJournal(p.run.lease.Context(), 1) != nil {
@@ -294,15 +337,13 @@ func (r *Run) reportUnused() {
 	if j.lastRead == 0 && (r.attempt == 1 && r.keptEvents() == 0 || !slices.ContainsFunc(r.process.EventTypes, hasSteps)) {
 		return
 	}
+	r.warnOfDropped(j.pass.dropped)
 	report := func(message string, names []string) {
 		if len(names) == 0 {
 			return
 		}
 		r.worker.logger.Warn(message, "job", r.process.ID, "steps", names)
-		warning := journal.Warning("", fmt.Sprintf("%s: %q", message, names))
-		if err := r.record(r.lease.Context(), warning); err != nil { // no reason to lose the result
-			r.worker.logger.Debug("failed to record job warning", "job", r.process.ID, "error", err)
-		}
+		r.recordWarning("", fmt.Sprintf("%s: %q", message, names))
 	}
 	report(journal.UnreachedWarning, j.pass.unusedSteps())
 	report("recorded steps have fields that the handler's types lack", firstNames(j.reshaped))

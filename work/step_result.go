@@ -44,41 +44,54 @@ func decodeResult[T any](c *call, entry *journal.Entry) (value T, err error) {
 // decode decodes a recorded value. Named calls keep numbers in interface values exact.
 func (c *call) decode(text registry.JSON, value any) error {
 	// A Decoder allocates 2 KiB for the smallest value.
-	if !c.named || !holdsInterface(reflect.TypeOf(value)) {
+	if !c.named || !traitsOf(reflect.TypeOf(value)).holdsInterface {
 		return json.Unmarshal(text, value)
 	}
+	return decodeExactly(text, value)
+}
+
+func decodeExactly(text registry.JSON, value any) error {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
 	return decoder.Decode(value)
 }
 
-// interfaceHolders caches the results of holdsInterface.
-var interfaceHolders sync.Map
+// traits describe a type, and all types inside it.
+type traits struct{ holdsInterface, mayAlter bool }
 
-// holdsInterface reports whether a value of a type may have an interface value inside it.
-func holdsInterface(t reflect.Type) bool {
-	holds, known := interfaceHolders.Load(t)
-	if !known {
-		holds = reachesInterface(t, make(map[reflect.Type]bool))
-		interfaceHolders.Store(t, holds)
+// knownTraits caches the results of traitsOf.
+var knownTraits sync.Map
+
+func traitsOf(t reflect.Type) traits {
+	if known, ok := knownTraits.Load(t); ok {
+		return known.(traits)
 	}
-	return holds.(bool)
+	isInterface := func(t reflect.Type) bool { return t.Kind() == reflect.Interface }
+	found := traits{
+		holdsInterface: reaches(t, isInterface, make(map[reflect.Type]bool)),
+		mayAlter:       reaches(t, mayAlter, make(map[reflect.Type]bool)),
+	}
+	knownTraits.Store(t, found)
+	return found
 }
 
-func reachesInterface(t reflect.Type, seen map[reflect.Type]bool) bool {
+// reaches reports whether a type, or one inside it, matches.
+func reaches(t reflect.Type, matches func(reflect.Type) bool, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return false
 	}
 	seen[t] = true
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
-		return reachesInterface(t.Elem(), seen)
+		if reaches(t.Elem(), matches, seen) {
+			return true
+		}
 	case reflect.Struct:
 		for field := range t.Fields() {
-			if reachesInterface(field.Type, seen) {
+			if reaches(field.Type, matches, seen) {
 				return true
 			}
 		}
 	}
-	return t.Kind() == reflect.Interface
+	return matches(t)
 }

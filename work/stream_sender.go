@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -213,6 +214,11 @@ func (w *Worker) writeStreams(writeCtx context.Context, outboxes []*outbox, writ
 		}
 		if cancel(); retry.Transient(err) && retry.Sleep(writeCtx, retry.Delay(registry.AsError(err), tries)) {
 			continue
+		}
+		if half := len(writes) / 2; half > 0 && rules.RejectedByProxy(err) {
+			w.writeStreams(writeCtx, outboxes[:half], writes[:half])
+			w.writeStreams(writeCtx, outboxes[half:], writes[half:])
+			return
 		}
 		for i, run := range runs {
 			if err == nil {

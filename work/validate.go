@@ -35,16 +35,21 @@ func encode(field string, value any) (registry.JSON, error) {
 	if err != nil {
 		return nil, invalid(field, "cannot encode %s as JSON: %v", field, err)
 	}
-	at := ""
-	if !utf8.Valid(text) {
-		at = field
-	} else if bytes.Contains(text, []byte(`\ufffd`)) {
-		at = badText(reflect.ValueOf(value), field)
-	}
-	if at != "" {
+	if at := badTextIn(value, text, field); at != "" {
 		return nil, invalid(at, "%s is not valid UTF-8: use []byte for binary data", at)
 	}
 	return text, nil
+}
+
+// badTextIn is badText for a value that has been encoded as text, which usually rules it out.
+func badTextIn(value any, text registry.JSON, at string) string {
+	switch {
+	case !utf8.Valid(text):
+		return at
+	case bytes.Contains(text, []byte(`\ufffd`)):
+		return badText(reflect.ValueOf(value), at)
+	}
+	return ""
 }
 
 // badText returns the path of a string in v that is not valid UTF-8, or "" if there is none. It

@@ -50,6 +50,10 @@ type Worker struct {
 	// warnedFull is when the worker last logged that the cluster's state is full.
 	warnedFull atomic.Pointer[time.Time]
 
+	// hung counts the hung handlers, and reportDue gets a value when that has changed.
+	hung      atomic.Int32
+	reportDue chan struct{}
+
 	mu      sync.Mutex
 	running bool
 	// runs holds the attempts in flight.
@@ -69,7 +73,7 @@ func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 	}
 	w := &Worker{
 		workerOptions: newWorkerOptions(r, opts), registry: r, handlers: make(map[string]handler), versions: make(map[string]uint32), misuse: misuse,
-		runs: make(map[*Run]struct{}), orphans: make(map[string]registry.LeaseOwnerIdentity),
+		runs: make(map[*Run]struct{}), orphans: make(map[string]registry.LeaseOwnerIdentity), reportDue: make(chan struct{}, 1),
 	}
 	w.sweeper.worker = w
 	var err error

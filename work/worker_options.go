@@ -36,6 +36,7 @@ type WorkerOption func(*workerOptions)
 type workerOptions struct {
 	id            string
 	concurrency   int
+	maxHung       *int
 	noPrefetch    bool
 	leaseTTL      time.Duration
 	sweepInterval time.Duration
@@ -47,7 +48,7 @@ type workerOptions struct {
 	// clock measures how long leases are trusted. The worker stops when lifetime is canceled.
 	clock    func() time.Duration
 	lifetime context.Context
-	// stopTimeout is how long a drain waits for handlers after it has canceled their contexts.
+	// stopTimeout is how long a handler has to return, in a drain or when its attempt is over.
 	stopTimeout time.Duration
 	// kit is the URL of the `holdfast break` that started this worker, or empty.
 	kit string
@@ -62,6 +63,12 @@ func WithWorkerID(id string) WorkerOption { return func(o *workerOptions) { o.id
 // WithConcurrency sets the maximum number of handlers that run at once. It must be at least 1. The
 // default is [DefaultConcurrency].
 func WithConcurrency(n int) WorkerOption { return func(o *workerOptions) { o.concurrency = n } }
+
+// WithMaxHung sets how many hung handlers may give their slots to other jobs. A handler is hung if it has
+// not returned 10 s after its lease was lost, for example by [AttemptTimeout], or another client finished
+// its job. Further ones keep their slots. The default is the concurrency. With 0, the concurrency is never
+// exceeded.
+func WithMaxHung(n int) WorkerOption { return func(o *workerOptions) { o.maxHung = &n } }
 
 // WithoutPrefetch makes the worker hold no more jobs than its concurrency. By default, a worker with
 // a backlog of short jobs claims some before it has slots for them, and starts the next job while the
@@ -141,6 +148,8 @@ func (o *workerOptions) check() error {
 	switch {
 	case o.concurrency < 1:
 		return invalid("concurrency", "concurrency must be at least 1, got %d", o.concurrency)
+	case o.maxHung != nil && *o.maxHung < 0:
+		return invalid("max_hung", "the limit of hung handlers must not be negative, got %d", *o.maxHung)
 	case o.leaseTTL < minLeaseTTL || o.leaseTTL > registry.MaxLeaseTTLMs*time.Millisecond:
 		return invalid("ttl", "lease TTL %v is out of range: must be between %v and %v", o.leaseTTL, minLeaseTTL, registry.MaxLeaseTTLMs*time.Millisecond)
 	case o.sweepInterval < time.Millisecond:

@@ -3,6 +3,7 @@ package work
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"math"
 	"os"
@@ -34,13 +35,22 @@ func (w *Worker) reportSelf(ctx context.Context) {
 	}
 	for {
 		report.Owner = client.LocalOwner(w.id)
+		report.Hung = uint32(w.hung.Load())
+		err := c.ReportWorker(ctx, report)
+		if report.Hung > 0 && errors.Is(err, registry.ErrUnsupported) { // 0.3.0 lacks only that field
+			report.Hung = 0
+			err = c.ReportWorker(ctx, report)
+		}
 		wait := reportInterval
 		// Jobs do not depend on a report, and failing claims are logged already.
-		if err := c.ReportWorker(ctx, report); retry.Permanent(err) {
+		if retry.Permanent(err) {
 			wait = retry.UpgradeInterval
 		}
-		if !retry.Sleep(ctx, wait) {
+		select {
+		case <-ctx.Done():
 			return
+		case <-w.reportDue:
+		case <-time.After(wait):
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -61,6 +62,9 @@ func CallError(err error, sent *SentTracker, request proto.Message, write bool) 
 	switch {
 	case status.Code(err) == codes.Unimplemented:
 		return registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the server does not support this call: %s", text)
+	case strings.HasPrefix(text, "unexpected HTTP status code received from server: 413 "): // gRPC has no code for it
+		return registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: rules.FieldProxy},
+			"a proxy has rejected the request for its size (HTTP 413): raise its limit to 2 MiB, or to 64 MiB for large values")
 	case !sent.Sent():
 		return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "nothing was sent: %s", text)
 	case write:

@@ -1,10 +1,13 @@
 package jobapi_test
 
 import (
+	"context"
 	"crypto/tls"
+	"log/slog"
 	"net/http"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -157,8 +160,25 @@ func TestATokenIsLimitedToItsKinds(t *testing.T) {
 	x := a.poll()
 	x.heartbeat(600000).has(`{"state": "running"}`)
 	x.advance(`"records": [{"path": "step", "result": 1}]`).has(`{"state": "running"}`)
-	x.advance(`"records": [{"path": "child", "spawn": {"job": {"kind": "secret"}}}]`)
-	a.call("AwaitJob", `{"job_id": "j", "wait_ms": 30000}`).has(`{"state": "failed"}`)
+	// The finished step beside the child is stored, but not the one around it.
+	x.advance(`"records": [{"path": "outer/child", "spawn": {"job": {"kind": "secret"}}}, {"path": "outer", "result": 2}, {"path": "beside", "result": 3}]`)
+	a.call("AwaitJob", `{"job_id": "j", "wait_ms": 30000}`).has(`{"state": "failed", "failures": 1, "error": {"code": "spawn_denied"}}`)
+	a.call("ReadJournal", `{"job_id": "j"}`).has(`{"journal": [{"path": "step"}, {"path": "beside"}]}`)
+
+	asToken, err := client.Dial(a.nodes.Addrs(), client.WithTLS(client.TLSFiles{CA: ca}), client.WithToken(a.token))
+	check(t, err)
+	defer asToken.Close()
+	w := work.NewWorker(asToken, work.WithLogger(slog.New(slog.DiscardHandler)))
+	work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+		return work.Spawn[any](ctx, run, "child", "secret", nil).Await(ctx)
+	})
+	ctx, stop := context.WithCancel(t.Context())
+	var working sync.WaitGroup
+	working.Go(func() { _ = w.Run(ctx) })
+	a.submit("go", `, "attempts": 1`)
+	a.call("AwaitJob", `{"job_id": "go", "wait_ms": 30000}`).has(`{"state": "failed", "failures": 1, "error": {"code": "spawn_denied"}}`)
+	stop()
+	working.Wait()
 	if counts, err := operator.WorkCounts(t.Context()); err != nil || len(counts) != 1 || counts[0].Ready != 1 {
 		t.Errorf("the unfinished jobs are %+v, %v", counts, err)
 	}

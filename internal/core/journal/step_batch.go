@@ -53,7 +53,7 @@ func Unbatched(err error) error {
 func NeverStored(err error) bool {
 	switch registry.CodeOf(err) {
 	case registry.CodeInvalidArgument, registry.CodeTooLarge, registry.CodePayloadRejected:
-		return true
+		return !rules.RejectedByProxy(err) // another worker may have another route
 	}
 	return false
 }

@@ -67,6 +67,13 @@ func Skipped(note *Entry, why string) *Entry {
 	return note
 }
 
+// The codes of warnings about a handler's code, which are the same in all languages.
+const (
+	WarningValueChanged = "value_changed"
+	WarningStepDropped  = "step_dropped"
+	WarningStepHung     = "step_hung"
+)
+
 // Warning returns the note that shows a problem on the job.
 func Warning(code, message string) *Entry {
 	return &Entry{Kind: KindWarning, Error: &Error{Code: Truncate(code), Message: Truncate(message)}}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -66,4 +67,13 @@ func LargeValueUnsupported(processID string) *registry.Error {
 // UploadExpired reports whether a write was rejected because its value has to be stored again.
 func UploadExpired(err error) bool {
 	return registry.CodeOf(err) == registry.CodeNotFound && registry.AsError(err).Fields.Field == registry.FieldReceipt
+}
+
+// FieldProxy marks a TooLarge that comes from an HTTP proxy, and not from a node.
+const FieldProxy = "proxy"
+
+// RejectedByProxy reports whether a proxy has rejected a request for its size.
+func RejectedByProxy(err error) bool {
+	failed, ok := errors.AsType[*registry.Error](err)
+	return ok && failed.Code == registry.CodeTooLarge && failed.Fields.Field == FieldProxy
 }

@@ -31,14 +31,15 @@ func ValidateQuery(q registry.ProcessQuery) error {
 
 // The failure codes that package work uses when the handler has not chosen one.
 const (
-	FailureHandler     = "handler_failed"
-	FailurePanic       = "panic"
-	FailureOutput      = "output_refused"
-	FailureCannotWait  = "cannot_wait"
-	FailureStepChanged = "step_changed"
-	FailureInvalidStep = "invalid_step"
-	FailureInterrupted = "interrupted"
-	FailureSpawnDenied = "spawn_denied"
+	FailureHandler         = "handler_failed"
+	FailurePanic           = "panic"
+	FailureOutput          = "output_refused"
+	FailureCannotWait      = "cannot_wait"
+	FailureStepChanged     = "step_changed"
+	FailureInvalidStep     = "invalid_step"
+	FailureInterrupted     = "interrupted"
+	FailureSpawnDenied     = "spawn_denied"
+	FailureRequestTooLarge = "request_too_large"
 )
 
 // Unforeseen distinguishes an unexpected failure from one that the application chose, such as a
@@ -51,7 +52,10 @@ func Unforeseen(failure *registry.ProcessAwaitOutput) bool {
 	if ReplayFailure(failure.Code) {
 		return true
 	}
-	return slices.Contains([]string{FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged, FailureInvalidStep, FailureInterrupted}, failure.Code)
+	return slices.Contains([]string{
+		FailureHandler, FailurePanic, FailureOutput, FailureCannotWait, FailureStepChanged, FailureInvalidStep, FailureInterrupted,
+		FailureSpawnDenied, FailureRequestTooLarge,
+	}, failure.Code)
 }
 
 // FailureCode returns the failure code of a finished process, or that of the [CurrentFailure] of a

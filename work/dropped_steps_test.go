@@ -1,0 +1,47 @@
+package work
+
+import (
+	"context"
+	"testing"
+)
+
+// leaveStep returns while a step is running.
+func leaveStep(ctx context.Context, run *Run) {
+	began := make(chan struct{})
+	go func() {
+		_, _ = Do(ctx, run, "ship", func(ctx context.Context) (any, error) {
+			close(began)
+			<-ctx.Done()
+			return nil, ctx.Err()
+		})
+	}()
+	<-began
+}
+
+func TestDroppedStepOfAHandlerIsAWarning(t *testing.T) {
+	job := finishedJob(t, true, func(ctx context.Context, run *Run, _ any) (any, error) {
+		leaveStep(ctx, run)
+		return nil, nil
+	})
+	wantOutcome(t, job, "", `["ship"]`)
+}
+
+func TestDroppedStepOfAStepIsAWarning(t *testing.T) {
+	job := finishedJob(t, false, func(ctx context.Context, run *Run, _ any) (any, error) {
+		return Do(ctx, run, "order", func(ctx context.Context) (any, error) {
+			leaveStep(ctx, run)
+			return nil, nil
+		})
+	})
+	wantOutcome(t, job, "", `["order/ship"]`)
+}
+
+func TestDroppedStepThatTheHandlerCanceledIsNoWarning(t *testing.T) {
+	job := finishedJob(t, true, func(ctx context.Context, run *Run, _ any) (any, error) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		leaveStep(ctx, run)
+		return nil, nil
+	})
+	wantOutcome(t, job, "", "")
+}

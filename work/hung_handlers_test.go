@@ -1,0 +1,108 @@
+package work
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
+)
+
+// hangingWorker has one slot, and a handler that ignores its context until release is closed.
+type hangingWorker struct {
+	*Worker
+	t       *testing.T
+	began   chan string
+	release chan struct{}
+}
+
+func startHangingWorker(t *testing.T, opts ...WorkerOption) *hangingWorker {
+	opts = append(opts, WithConcurrency(1), WithLeaseTTL(3*time.Second), WithLogger(testLogger(t)))
+	w := &hangingWorker{Worker: NewWorker(memory.New(), opts...), t: t, began: make(chan string, 10), release: make(chan struct{})}
+	Handle(w.Worker, "hang", func(ctx context.Context, run *Run, _ any) (any, error) {
+		return Do(ctx, run, "fetch", func(context.Context) (any, error) {
+			w.began <- run.ID()
+			<-w.release
+			return nil, nil
+		}, StepTimeout(time.Second))
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	stopped := make(chan error)
+	go func() { stopped <- w.Run(ctx) }()
+	t.Cleanup(func() {
+		cancel()
+		if err := <-stopped; err != nil {
+			t.Error(err)
+		}
+	})
+	return w
+}
+
+func (w *hangingWorker) submit(id string, opts ...Option) {
+	w.t.Helper()
+	if _, err := Submit(w.t.Context(), w.registry, "hang", nil, append(opts, ID(id), Attempts(1))...); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// after lets time pass, and compares how many handlers have begun and how many are hung.
+func (w *hangingWorker) after(d time.Duration, began, hung int) {
+	w.t.Helper()
+	time.Sleep(d)
+	synctest.Wait()
+	if len(w.began) != began || int(w.hung.Load()) != hung {
+		w.t.Errorf("%d handlers have begun and %d are hung, want %d and %d", len(w.began), w.hung.Load(), began, hung)
+	}
+}
+
+func TestHungHandlersGiveUpALimitedNumberOfSlots(t *testing.T) {
+	for name, test := range map[string]struct {
+		opts  []WorkerOption
+		began int
+	}{
+		"default": {nil, 2},
+		"none":    {[]WorkerOption{WithMaxHung(0)}, 1},
+		"three":   {[]WorkerOption{WithMaxHung(3)}, 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := startHangingWorker(t, test.opts...)
+				for i := range 5 {
+					w.submit(fmt.Sprint(i), AttemptTimeout(time.Second))
+				}
+				w.after(10*time.Second, 1, 0)
+				w.after(10*time.Minute, test.began, test.began)
+				close(w.release)
+				w.after(time.Minute, 5, 0)
+			})
+		})
+	}
+}
+
+func TestHungHandlerOfAFinishedJobGivesUpItsSlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startHangingWorker(t)
+		defer close(w.release)
+		w.submit("first")
+		w.submit("second")
+		w.after(time.Minute, 1, 0) // its lease is still held
+
+		job, err := w.registry.GetProcess(t.Context(), "first")
+		if warnings := job.Runs.Warnings; err != nil || len(warnings) != 1 || !strings.Contains(warnings[0], `"fetch" has not returned after its timeout`) {
+			t.Errorf("the job has the warnings %q, error %v", warnings, err)
+		}
+		if _, err := w.registry.AppendEvent(t.Context(), "first", registry.ForcedCancelRequest("first", nil), nil); err != nil {
+			t.Fatal(err)
+		}
+		w.after(time.Minute, 2, 1)
+	})
+}
+
+func TestHungHandlersLimitMustNotBeNegative(t *testing.T) {
+	w := NewWorker(memory.New(), WithMaxHung(-1), WithLogger(testLogger(t)))
+	mustBe(t, w.Run(t.Context()), registry.CodeInvalidArgument)
+}
