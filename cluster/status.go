@@ -110,6 +110,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 		workers := n.leadersWorkers(ctx, status.Leader)
 		checker.Unserved(workers.Unserved)
 		checker.Unmatched(workers.Unmatched)
+		checker.Hung(workers.WithHung)
 	})
 	inParallel(len(status.Members), func(i int) {
 		m, err := &status.Members[i], error(nil)

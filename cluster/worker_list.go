@@ -196,7 +196,7 @@ type workerLister interface {
 	ListWorkers(ctx context.Context, id string, query registry.WorkerQuery) (registry.WorkerList, error)
 }
 
-// leadersWorkers returns the leader's list for its unserved and unmatched kinds. It returns nothing if
+// leadersWorkers returns the leader's list for its totals. It returns nothing if
 // the leader is unreachable or too old, which other findings report.
 func (n *Node) leadersWorkers(ctx context.Context, leader string) (list registry.WorkerList) {
 	query := registry.WorkerQuery{Limit: 1}

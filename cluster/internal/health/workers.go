@@ -35,3 +35,11 @@ func (c *Checker) Unmatched(kinds []registry.WorkCount) {
 			"start a worker with the current client library and the highest handler version that the kind has had")
 	}
 }
+
+// Hung reports the workers whose handlers have not returned after their attempts were over.
+func (c *Checker) Hung(workers uint64) {
+	if workers > 0 {
+		c.add(registry.SeverityNotice, "workers", "", fmt.Sprintf("workers have hung handlers, and may run out of slots: %d", workers),
+			"find them with holdfast worker list, read their logs, and restart them")
+	}
+}

@@ -33,7 +33,9 @@ seconds, followed by the kinds of jobs that none of them has asked for.
 
 SLOTS shows the jobs that a worker is running, and how many it can run at once. Workers of
 version 0.2.0 or older, and most HTTP workers, report neither their capacity nor their version,
-and may be silent for a minute while they wait for a job.`,
+and may be silent for a minute while they wait for a job. A hung handler has not returned although
+its attempt is over. Restart a worker that has some: it gives only a limited number of their slots
+to other jobs.`,
 		Example: "  holdfast worker list\n  holdfast worker list --kind email --output json",
 		Args:    cobra.NoArgs,
 		RunE: a.calls(func(ctx context.Context, s server, _ []string) error {
@@ -69,6 +71,9 @@ func workerRows(t *table, list *registry.WorkerList) {
 		slots, contact, kinds := "?", "-", strings.Join(w.Kinds, ", ")
 		if w.Slots > 0 {
 			slots = number(w.Slots)
+		}
+		if w.Hung > 0 {
+			slots += " (" + number(w.Hung) + " hung)"
 		}
 		if w.LastContactMs != nil {
 			contact = since(0, *w.LastContactMs) + " ago"

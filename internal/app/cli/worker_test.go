@@ -34,12 +34,12 @@ func TestWorkersAndUnservedKindsAreShown(t *testing.T) {
 
 	d.ctx = context.WithValue(t.Context(), workerListKey{}, registry.WorkerList{
 		Workers: []registry.Worker{
-			{Name: "new", Host: "h", Version: "v1", Slots: 10, Running: 2, Kinds: []string{"email", "sms"}, LastContactMs: new(uint64(3000))},
+			{Name: "new", Host: "h", Version: "v1", Slots: 10, Running: 2, Hung: 3, Kinds: []string{"email", "sms"}, LastContactMs: new(uint64(3000))},
 			{Name: "old", Running: 1, Kinds: []string{"fax"}},
 		},
 		Total: 3, Complete: true, Unserved: []registry.WorkCount{{Kind: "emial", Ready: 1}},
 	})
-	d.shows(t, "worker list", `new h v1 2/10 3s ago email, sms old - - 1/\? - fax showing 2 of 3 workers`)
+	d.shows(t, "worker list", `new h v1 2/10 \(3 hung\) 3s ago email, sms old - - 1/\? - fax showing 2 of 3 workers`)
 	d.shows(t, "process get a", "status queued worker "+noWorkerText)
 	for _, args := range []string{"worker list", "queue", "job list"} {
 		d.shows(t, args, "emial: "+noWorkerText+"$")

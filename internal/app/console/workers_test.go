@@ -21,8 +21,8 @@ func TestWorkersAndCutLists(t *testing.T) {
 	s.submit(t, "email", "email-1")
 	s.submit(t, "emial", "emial-1")
 	s.next(t, "email")
-	check(t, s.ReportWorker(t.Context(), registry.WorkerReport{Owner: worker, Kinds: []string{"email"}, Host: "mail-3", Version: "v9.9.9", Slots: 4}))
-	b.see("worker-7", "mail-3", "v9.9.9", "1 of 4")
+	check(t, s.ReportWorker(t.Context(), registry.WorkerReport{Owner: worker, Kinds: []string{"email"}, Host: "mail-3", Version: "v9.9.9", Slots: 4, Hung: 2}))
+	b.see("worker-7", "mail-3", "v9.9.9", "1 of 4", "Hung handlers", "2: read its log")
 	b.picture()
 
 	// A real leader gives this verdict only after 90 seconds.

@@ -41,7 +41,7 @@ export function show({ workers, total, complete, unserved: kinds = [], unmatched
   ]
 }
 
-function card({ name, host, version, slots, running, kinds = [], all_kinds: all, last_contact_ms: silent }, i) {
+function card({ name, host, version, slots, running, hung, kinds = [], all_kinds: all, last_contact_ms: silent }, i) {
   return h('article', { 'data-key': `${i} ${name}`, 'data-row': true },
     h('h2', {}, short(name)),
     h('dl', {},
@@ -49,5 +49,6 @@ function card({ name, host, version, slots, running, kinds = [], all_kinds: all,
       fact('Kinds', all ? 'all' : kinds.flatMap((kind, i) => [i > 0 && ', ', h('a', { href: `workers?kind=${encodeURIComponent(kind)}` }, short(kind))])),
       fact('Client version', version ? short(version) : 'unknown'),
       fact('Slots in use', slots ? `${number(Math.min(running, slots))} of ${number(slots)}` : number(running)),
+      hung > 0 && fact('Hung handlers', `${number(hung)}: read its log, and restart it`),
       fact('Last contact', silent === undefined ? 'before the election' : ago(0, silent))))
 }
