@@ -1,18 +1,28 @@
 """The application object: a client with handlers and schedules."""
 
+import dataclasses
 import functools
-import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any, Literal, Protocol, overload
 
 from typing_extensions import Unpack
 
+from ._annotations import annotation_of, signature_of
 from ._client import Client
 from ._kinds import Handler
-from ._options import In, JobDefinition, JobOptions, Out, check_options, definition_of, job_spec
+from ._options import (
+    In,
+    JobDefinition,
+    JobOptions,
+    Out,
+    check_input,
+    check_options,
+    definition_of,
+    job_spec,
+)
 from ._run import Run
 from ._sync_run import SyncRun
-from ._values import Message, adapter_for, annotation_of, writer_for
+from ._values import Message, adapter_for, writer_for
 
 _MAX_VERSION = 1000
 
@@ -60,7 +70,7 @@ class Holdfast(Client):
         def register(handler: Callable[..., Any]) -> JobDefinition[Any, Any]:
             if kind in self._handlers:
                 raise ValueError(f"the kind {kind!r} already has a handler")
-            signature = inspect.signature(handler)
+            signature = signature_of(handler)
             try:
                 _, parameter = signature.bind(None, None).arguments
             except (TypeError, ValueError):
@@ -70,6 +80,7 @@ class Holdfast(Client):
             adapter_for(types[0])
             writer_for(types[1])
             definition = JobDefinition(kind, *types, defaults)
+            object.__setattr__(definition, "_strict", version is not None)  # it is frozen
             self._handlers[kind] = Handler(definition, handler, version)
             return definition
 
@@ -92,7 +103,10 @@ class Holdfast(Client):
         Up to `missed` runs are backfilled after an outage. `overlap` says what happens to a run
         that is due while the previous one is unfinished.
         """
-        spec = job_spec(definition_of(job), input, options, large=False)
+        definition = definition_of(job)
+        spec = job_spec(definition, input, options, large=False)
+        # A copy has no handler, so it only warns: an error would stop the whole application.
+        check_input(dataclasses.replace(definition), input, spec)
         self._schedules.append(
             {"name": name, "cron": cron, "job": spec, "missed": missed, "overlap": overlap}
         )

@@ -19,6 +19,7 @@ from ._exits import pass_to_host
 from ._frames import Frame, Position, position
 from ._hung import warn_unless_stopped
 from ._io import log, now
+from ._iterators import drain
 from ._job_warnings import JobWarnings
 from ._journal import Journal
 from ._kinds import Kind
@@ -29,12 +30,13 @@ from ._output import Output
 from ._output_sender import OutputSender
 from ._replay import Replay
 from ._restarts import Restarts
+from ._round_trip import CHANGED, check
 from ._suspension import Suspension
 from ._tasks import Tasks
 from ._threads import in_thread
 from ._transfers import Transfers
 from ._transport import Transport
-from ._values import Message, encode, field_for
+from ._values import Message, encode, field_for, shape_for
 from ._withholding import Withholding
 
 RELEASE: Message = {"release": True}
@@ -182,7 +184,7 @@ class Attempt:
         self, handler: Callable[..., object], args: tuple[object, ...], returns: Any
     ) -> Message:
         root = self.root
-        root.cleans_up = True
+        root.cleans_up, root.returns = True, shape_for(returns)
         self.output.begin_replay()
         await self.lease.report("handler_began")
         self.cancellation.notice(from_start=True)
@@ -199,12 +201,22 @@ class Attempt:
             return {"failure": await self.failure_in(root, root.error)}
         self.carry_on(root)
         try:
-            result = encode(root.value, returns, large=True)
+            result = self._encode_result(root.value, returns)
         except Exception as error:
             self.fail("output_refused", f"cannot store the handler's result: {error}")
             return {}
         unreached = self.journal.unreached()[:_MAX_UNREACHED]
         return field_for("result", result) | {"unreached": unreached}
+
+    def _encode_result(self, value: object, returns: Any) -> Any:
+        data = encode(value, returns, large=True)
+        verdict = check(value, data, returns)
+        # What a validator would change is right for a reader that does not use this type.
+        if verdict.ambiguous or (verdict.problem and self.replay.strict):
+            raise ValueError(verdict.problem)
+        if verdict.problem:
+            self.warn(CHANGED, f"the handler's result changes: {verdict.problem}")
+        return data
 
     async def failure_in(self, frame: Frame, error: BaseException) -> Message:
         """Logs the error of a handler or step, and returns its JobFailure."""
@@ -280,13 +292,16 @@ class Attempt:
         frame = where.frame
         try:
             self.check(Position(frame, where.scope, frame) if frame.cleans_up else where)
-            value = function(*args) if is_async(function) else await in_thread(function, *args)
+            if is_async(function):
+                value = function(*args)
+            else:
+                value = await in_thread(lambda: self._drain(where, function(*args)))
             if inspect.isawaitable(value):
                 frame.task = asyncio.current_task()
                 frame.watch_for_pause()
                 if frame.interrupted:
                     frame.cancel_task()
-                value = await value
+                value = self._drain(where, await value)
             frame.value = value
         except BaseException as error:  # even SystemExit must fail only this job
             frame.error = error
@@ -302,6 +317,11 @@ class Attempt:
             frame.quiet = asyncio.Event()
             self.stop_obstructed()
             await frame.quiet.wait()
+
+    def _drain(self, where: Position, value: object) -> object:
+        """Consumes the iterators in a function's result. It is thread-safe."""
+        shape = where.frame.returns
+        return drain(value, shape, lambda: self.check(where)) if shape else value
 
     async def _conclude(self, frame: Frame) -> None:
         self.suspension.note_return(frame.path)

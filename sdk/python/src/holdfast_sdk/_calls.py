@@ -270,7 +270,7 @@ class Call:
 
     def value_of(self, path: str, data: Any, annotation: Any) -> Any:
         try:
-            return decode(data, annotation)
+            return decode(data, annotation, self.attempt.journal.hints(path).get("python"))
         except Exception as error:
             message = f"the recorded value of {path!r} does not fit its type, so correct the type"
             self.attempt.abort(self.where, "step_changed", f"{message}: {error}")

@@ -18,9 +18,10 @@ from ._chunks import StreamChunk, StreamToken
 from ._credentials import Credentials, File
 from ._errors import AnyTimeoutError, ClusterError, JobFailedError, ProxyError
 from ._middleware import Middleware, Operation, surround
-from ._options import In, JobDefinition, JobOptions, Out, definition_of, job_spec
+from ._options import In, JobDefinition, JobOptions, Out, check_input, definition_of, job_spec
+from ._round_trip import CHANGED, check_foreign, log_once
 from ._transport import MAX_BATCH_BYTES, Transport
-from ._values import Duration, Large, Message, decode, dumps, encode, loads, milliseconds, seconds
+from ._values import Duration, Large, Message, decode, dumps, encode, milliseconds, plain, seconds
 
 _DEV_NODES = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
 _MAX_SUBMISSIONS = 1000
@@ -78,6 +79,7 @@ class Submission(Generic[Out]):
         if definition.input_type is not Any:
             data = self._spec.get("large_input") or self._spec["input"]
             decode(data, definition.input_type)  # or the job would fail in a worker
+        check_input(definition, input, self._spec)
         self._spec["id"] = self._spec.get("id") or _new_id(definition.kind)
 
 
@@ -328,7 +330,7 @@ class Client:
     ) -> None:
         request_id = request_id or secrets.token_hex(16)
         await self._call(
-            method, job_id=_id_of(job), value=encode(value), request_id=request_id, **to
+            method, job_id=_id_of(job), value=_encode_message(value), request_id=request_id, **to
         )
 
     async def _call(self, method: str, **request: object) -> Message:
@@ -367,7 +369,7 @@ class SyncClient:
     def signal(
         self, job: Job[Any] | str, name: str, value: object = None, *, request_id: str | None = None
     ) -> None:
-        _io.block_on(self._client.signal(job, name, encode(value), request_id=request_id))
+        _io.block_on(self._client.signal(job, name, _encode_message(value), request_id=request_id))
 
     def answer(
         self,
@@ -378,8 +380,9 @@ class SyncClient:
         name: str = "",
         request_id: str | None = None,
     ) -> None:
+        data = _encode_message(value)
         _io.block_on(
-            self._client.answer(job, encode(value), number=number, name=name, request_id=request_id)
+            self._client.answer(job, data, number=number, name=name, request_id=request_id)
         )
 
     def cancel(self, job: Job[Any] | str, reason: str = "") -> None:
@@ -393,6 +396,13 @@ class SyncClient:
 
     def stream_token(self, job: Job[Any] | str, name: str, *, ttl: Duration = 300) -> StreamToken:
         return _io.block_on(self._client.stream_token(job, name, ttl=ttl))
+
+
+def _encode_message(value: object) -> Any:
+    data = encode(value)
+    if problem := check_foreign(value, data):
+        log_once(CHANGED, f"a signal or answer changes: {problem}")
+    return data
 
 
 def _env(name: str) -> str | None:
@@ -427,7 +437,6 @@ def _time_of(epoch_ms: int) -> datetime | None:
 
 
 def _job_of(job: Message, result_type: Any) -> Job[Any]:
-    data = job.get("input")
     return Job(
         id=job["id"],
         kind=job["kind"],
@@ -441,7 +450,7 @@ def _job_of(job: Message, result_type: Any) -> Job[Any]:
         attempts=job["attempts"],
         failures=job["failures"],
         duplicate=job["duplicate"],
-        input=loads(data.text) if isinstance(data, Large) else data,
+        input=plain(job.get("input")),
         progress=job.get("progress"),
         questions=[
             Question(each["name"], each["number"], _time_of(each["deadline_ms"]))

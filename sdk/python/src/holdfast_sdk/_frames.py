@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ._errors import drop_tracebacks
 from ._io import now
+from ._shapes import Shape
 from ._trace import Event, EventType, Order
 from ._values import Message
 
@@ -28,6 +29,8 @@ class Frame:
     path: str = ""
     caller: Position | None = None
     call: Call | None = None
+    returns: Shape | None = None
+    """The type of its result, unless that is not stored."""
     runner: asyncio.Task[None] | None = None
     task: asyncio.Task[Any] | None = None
     """The runner, while canceling it would interrupt the function. A thread has none."""

@@ -18,7 +18,7 @@ def child_path(scope: str, name: str) -> str:
         raise ValueError(f"the name {name!r} is not a non-empty string without control characters")
     if not scope and name.startswith("work."):
         raise ValueError(f"the name {name!r} begins with 'work.', which is reserved")
-    path = _join(scope, name.replace("%", "%25").replace("/", "%2F"))
+    path = _join(scope, _escape(name))
     if len(path.encode()) > _MAX_PATH_BYTES:
         raise ValueError(f"the path {path[:80]!r}… is longer than {_MAX_PATH_BYTES} bytes")
     return path
@@ -37,6 +37,10 @@ def await_path(path: str, number: int) -> str:
 def end_path(step: str) -> str:
     """Returns the path that stands for the end of a step's function, or of the handler."""
     return _join(step, END)
+
+
+def _escape(name: str) -> str:
+    return name.replace("%", "%25").replace("/", "%2F")
 
 
 def _join(scope: str, name: str) -> str:
@@ -79,6 +83,10 @@ class Journal:
             latest = self.calls.get(self.latest_failure)
             if latest is None or call["sequence"] >= latest["sequence"]:
                 self.latest_failure = path
+
+    def has(self, scope: str, name: str) -> bool:
+        """Reports whether a call is recorded. Its name need not be valid."""
+        return _join(scope, _escape(str(name))) in self.calls
 
     def done(self, path: str) -> bool:
         return path in self.calls and bool(self.calls[path]["done"])

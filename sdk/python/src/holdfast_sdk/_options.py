@@ -1,12 +1,13 @@
 """Job definitions, and the options of jobs and steps."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Generic
 
 from typing_extensions import TypedDict, TypeVar
 
+from ._round_trip import CHANGED, check, check_foreign, log_once
 from ._values import Duration, Message, encode, field_for, milliseconds
 
 In = TypeVar("In", default=Any)
@@ -82,6 +83,8 @@ class JobDefinition(Generic[In, Out]):
     input_type: type[In]
     result_type: type[Out]
     options: JobOptions = field(default_factory=JobOptions)
+    _strict: bool | None = field(default=None, init=False, repr=False, compare=False)
+    """Whether its handler has a version, or None if that handler is in another application."""
 
 
 def definition_of(job: JobDefinition[In, Out] | str) -> JobDefinition[In, Out]:
@@ -100,6 +103,25 @@ def backoff_message(backoff: Backoff) -> Message:
         "factor_percent": round(backoff.factor * 100),
         "longest_ms": milliseconds(backoff.longest),
     }
+
+
+def check_input(
+    job: JobDefinition[Any, Any],
+    input: object,
+    spec: Message,
+    warn: Callable[[str, str], None] = log_once,
+) -> None:
+    """Raises ValueError, or warns, if the handler would not get the input as it is."""
+    data, what = spec.get("large_input") or spec["input"], f"the input of {job.kind!r} changes"
+    if job._strict is None:
+        problem = check_foreign(input, data, job.input_type)
+    else:
+        verdict = check(input, data, job.input_type)
+        problem = verdict.problem
+        if verdict.refused(job._strict):
+            raise ValueError(f"{what}: {problem}")
+    if problem:
+        warn(CHANGED, f"{what}: {problem}")
 
 
 def job_spec(

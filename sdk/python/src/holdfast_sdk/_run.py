@@ -15,7 +15,16 @@ from ._errors import SignalTimeoutError, StepError
 from ._frames import Frame, Position, at
 from ._journal import idempotency_key
 from ._map import map_items
-from ._options import In, JobDefinition, JobOptions, Out, StepOptions, definition_of, job_spec
+from ._options import (
+    In,
+    JobDefinition,
+    JobOptions,
+    Out,
+    StepOptions,
+    check_input,
+    definition_of,
+    job_spec,
+)
 from ._output import Stream
 from ._values import Duration, encode, milliseconds
 from ._waits import Future
@@ -257,8 +266,11 @@ class Run(BaseRun):
         A `compensating` child undoes other work, so the cancellation of this job does not reach it.
         """
         attempt, where, definition = self._attempt, self._where, definition_of(job)
+        spec = job_spec(definition, input, options)
+        if not attempt.journal.has(where.scope, name):  # an older worker may have spawned it
+            check_input(definition, input, spec, attempt.warn)
         spawn = {
-            "job": job_spec(definition, input, options),
+            "job": spec,
             "detached": detached,
             "cleanup": compensating or (bool(where.cleanup) and attempt.cancellation.requested),
             **({"compensating": True} if compensating and attempt.replay.traced else {}),

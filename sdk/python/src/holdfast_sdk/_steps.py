@@ -6,21 +6,24 @@ from typing import Any
 
 from . import _dropped
 from ._advance import Waiter
+from ._annotations import annotation_of
 from ._attempt import RELEASE, Attempt
 from ._calls import Call, claim
 from ._errors import RetryableError, failure_of, is_final
 from ._frames import Frame, Position
 from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
+from ._round_trip import CHANGED, check
+from ._shapes import Shape
 from ._values import (
     Duration,
     Message,
     adapter_for,
-    annotation_of,
     encode,
     field_for,
     milliseconds,
     seconds,
+    shape_for,
     writer_for,
 )
 
@@ -49,14 +52,20 @@ async def step(
         attempt.kind.warn_if_unversioned()
 
     def success(value: object) -> Message:
-        fields = field_for("result", encode(value, returns, large=True))
-        if hints and attempt.replay.traced:
-            fields["hints"] = hints
+        data = encode(value, returns, large=True)
+        verdict = check(value, data, returns, hinted=attempt.replay.traced)
+        if verdict.refused(attempt.replay.strict):
+            raise ValueError(verdict.problem)
+        if verdict.problem:
+            attempt.warn(CHANGED, f"the result of {path!r} changes: {verdict.problem}", path)
+        fields = field_for("result", data)
+        if attempt.replay.traced and (hints or verdict.hints):
+            fields["hints"] = (hints or {}) | (verdict.hints or {})
         return fields
 
     with Call(attempt, where, path) as call:
         await call.begin()
-        await _complete(call, path, function, args, options, success)
+        await _complete(call, path, function, args, options, success, shape_for(returns))
         return await call.outcome(returns)
 
 
@@ -67,6 +76,7 @@ async def _complete(
     args: tuple[object, ...],
     options: StepOptions,
     success: Callable[[object], Message],
+    returns: Shape | None = None,
 ) -> None:
     """Runs the function, with retries, until the step is done."""
     attempt, where = call.attempt, call.where
@@ -77,7 +87,8 @@ async def _complete(
             return
         retries = journal.calls.get(path, {}).get("retries", 0)
         record: Message = {"path": path, "after": journal.latest_failure, **call.marks}
-        frame = call.running = Frame(attempt, path, where, call, cleans_up=cleans_up)
+        frame = Frame(attempt, path, where, call, cleans_up=cleans_up, returns=returns)
+        call.running = frame
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
         record["took_ms"] = max(1, frame.elapsed_ms())
         if not frame.error and not frame.told:

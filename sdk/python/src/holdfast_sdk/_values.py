@@ -1,11 +1,10 @@
 """Converts between Python values and the JSON of the job API."""
 
 import functools
-import inspect
 import json
 import math
-import typing
-from collections.abc import Awaitable, Callable, Coroutine
+from collections import deque
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import timedelta
 from decimal import Decimal
@@ -14,6 +13,8 @@ from typing import Any
 from pydantic import TypeAdapter
 
 from ._aliases import check_aliases
+from ._hints import restore, unpack
+from ._shapes import Shape
 
 Message = dict[str, Any]
 """A message of the job API."""
@@ -97,25 +98,31 @@ def _reject_lost(data: object, masked: bool) -> None:
         raise ValueError(f"JSON cannot represent {data}")
     if masked and hasattr(data, "get_secret_value"):
         raise ValueError("a secret would be stored as asterisks: store a reference to it instead")
-    if isinstance(data, dict | list | tuple | set | frozenset):
+    if isinstance(data, dict | list | tuple | set | frozenset | deque | Iterator):
         for item in data.values() if isinstance(data, dict) else data:
             _reject_lost(item, masked)
 
 
-def decode(data: Any, annotation: Any) -> Any:
+def plain(data: Any) -> Any:
+    """Returns plain JSON data, also for a Large."""
+    return loads(data.text) if isinstance(data, Large) else data
+
+
+def decode(data: Any, annotation: Any, hint: Message | None = None) -> Any:
     """Validates plain JSON data or a Large as the type. Raises ValueError if it does not fit."""
     # A model has its own strictness. A bare bool would otherwise accept "yes", unlike in Go.
     strict = True if annotation in (bool, int, float, str) else None
     adapter = adapter_for(annotation)
     try:
-        return adapter.validate_json(
+        value = adapter.validate_json(
             data.text if isinstance(data, Large) else dumps(data), strict=strict
         )
+        shape = _shape_of(adapter)
+        if hint or shape.has_sets:
+            return restore(value, plain(data), shape, unpack(hint or {}))
+        return value
     except (TypeError, RecursionError) as error:
         raise ValueError(str(error)) from error
-
-
-_cached_adapter = functools.lru_cache(maxsize=1024)(TypeAdapter)
 
 
 def adapter_for(annotation: Any) -> TypeAdapter[Any]:
@@ -124,7 +131,23 @@ def adapter_for(annotation: Any) -> TypeAdapter[Any]:
         hash(annotation)
     except TypeError:
         return TypeAdapter(annotation)
-    return _cached_adapter(annotation)
+    # `A | B` equals `B | A` but decodes differently, whichever this process has used first.
+    spelling = repr(annotation) if hasattr(annotation, "__args__") else ""
+    return _cached_adapter(annotation, spelling)
+
+
+@functools.lru_cache(maxsize=1024)
+def _cached_adapter(annotation: Any, spelling: str) -> TypeAdapter[Any]:
+    return TypeAdapter(annotation)
+
+
+def shape_for(annotation: Any) -> Shape:
+    return _shape_of(adapter_for(annotation))
+
+
+@functools.lru_cache(maxsize=1024)
+def _shape_of(adapter: TypeAdapter[Any]) -> Shape:
+    return Shape([adapter.core_schema])
 
 
 def writer_for(annotation: Any) -> TypeAdapter[Any]:
@@ -136,25 +159,3 @@ def writer_for(annotation: Any) -> TypeAdapter[Any]:
 def _checked(adapter: TypeAdapter[Any]) -> TypeAdapter[Any]:
     check_aliases(adapter.core_schema)
     return adapter
-
-
-def annotation_of(function: Callable[..., object], name: str) -> Any:
-    """Returns the type of a parameter or of "return", or Any if it has no annotation."""
-    while isinstance(function, functools.partial):
-        function = function.func
-    if isinstance(function, type):
-        return function
-    function = inspect.unwrap(function if inspect.isroutine(function) else type(function).__call__)
-    written = getattr(function, "__annotations__", {}).get(name, Any)
-    if written is Any or (isinstance(written, type) and not hasattr(written, "__origin__")):
-        return written  # which spares most steps the cost of get_type_hints
-
-    # The function's other annotations may name types that are imported only for type checking.
-    def holder() -> None: ...
-
-    holder.__annotations__ = {name: written}
-    namespace = getattr(function, "__globals__", {})
-    annotation = typing.get_type_hints(holder, namespace, include_extras=True)[name]
-    if typing.get_origin(annotation) in (Awaitable, Coroutine):
-        return typing.get_args(annotation)[-1]
-    return type(None) if annotation is typing.NoReturn else annotation

@@ -1,0 +1,50 @@
+"""Reads the types of handlers and steps from their annotations.
+
+It evaluates only those that it needs, because the others may name types that are imported only for
+type checking.
+"""
+
+import functools
+import inspect
+import sys
+import typing
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any
+
+if sys.version_info >= (3, 14):
+    import annotationlib
+
+    def _annotations_of(function: Callable[..., object]) -> dict[str, Any]:
+        return annotationlib.get_annotations(function, format=annotationlib.Format.FORWARDREF)
+
+    def signature_of(function: Callable[..., object]) -> inspect.Signature:
+        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
+
+else:
+
+    def _annotations_of(function: Callable[..., object]) -> dict[str, Any]:
+        return getattr(function, "__annotations__", {})
+
+    def signature_of(function: Callable[..., object]) -> inspect.Signature:
+        return inspect.signature(function)
+
+
+def annotation_of(function: Callable[..., object], name: str) -> Any:
+    """Returns the type of a parameter or of "return", or Any if it has no annotation."""
+    while isinstance(function, functools.partial):
+        function = function.func
+    if isinstance(function, type):
+        return function
+    function = inspect.unwrap(function if inspect.isroutine(function) else type(function).__call__)
+    written = _annotations_of(function).get(name, Any)
+    if written is Any or (isinstance(written, type) and not hasattr(written, "__origin__")):
+        return written  # which spares most steps the cost of get_type_hints
+
+    def holder() -> None: ...
+
+    holder.__annotations__ = {name: written}
+    namespace = getattr(function, "__globals__", {})
+    annotation = typing.get_type_hints(holder, namespace, include_extras=True)[name]
+    if typing.get_origin(annotation) in (Awaitable, Coroutine):
+        return typing.get_args(annotation)[-1]
+    return type(None) if annotation is typing.NoReturn else annotation

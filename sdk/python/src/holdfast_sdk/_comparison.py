@@ -1,0 +1,225 @@
+"""Compares a value with what its JSON decodes to, and finds the hint that restores it."""
+
+import marshal
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from enum import Enum
+from typing import Any, NamedTuple
+from zoneinfo import ZoneInfo
+
+from pydantic import BaseModel
+
+from ._hints import Hint, in_stored_order, names_of, read_as, restore
+from ._iterators import Drained
+from ._parts import SCALARS, Parts, is_record, locate, parts_of, private_of
+from ._sets import class_of
+from ._shapes import ABSENT, Shape
+
+
+class Place(NamedTuple):
+    data: Any
+    """The stored JSON."""
+    shape: Shape
+    name: str = "the value"
+    """The innermost field, for messages. They have no values, which may be confidential."""
+    validated: bool = False
+    """It is inside an instance, whose validators have already had their turn."""
+
+
+@dataclass
+class Comparison:
+    """Each field describes one difference of its sort, or is empty."""
+
+    wrong: str = ""
+    """No hint can repair it."""
+    lost: str = ""
+    """It is not stored."""
+    altered: str = ""
+    """It is stored differently."""
+    # The hint repairs the following.
+    flipped: str = ""
+    flipped_to_equal: str = ""
+    revalidated: str = ""
+
+    def compare(self, original: Any, decoded: Any, place: Place) -> Hint:
+        if not place.shape.has_sets and _is_identical(original, decoded):
+            return {}
+        if isinstance(original, Iterator) and not isinstance(original, Drained):
+            return {}  # encoding has consumed it
+        hint: Hint = {}
+        if class_of(original) is not class_of(decoded):
+            decoded = self._choose_member(original, decoded, place, hint)
+        same_class = class_of(original) is class_of(decoded)
+        if is_record(decoded) and isinstance(original, type(decoded)):
+            self._compare_records(original, decoded, hint)
+            return hint | self._compare_parts(original, decoded, place._replace(validated=True))
+        if is_record(original) and not is_record(decoded):
+            return hint  # no class is declared for it
+        if not place.validated or not same_class:
+            if place.shape.converts:
+                return hint  # the validator runs for the first time, so its result is the right one
+            place = place._replace(validated=same_class and place.shape.serializes)
+        if place.validated and not _is_alike(original, decoded):
+            decoded = self._skip_validators(original, decoded, place, hint)
+        if same_class and isinstance(decoded, datetime):
+            return hint | _zone_hint(original, decoded)
+        return hint | self._compare_parts(original, decoded, place)
+
+    def _choose_member(self, original: Any, decoded: Any, place: Place, hint: Hint) -> Any:
+        """Returns the JSON as the member of a union that the original was, if it was one."""
+        found = class_of(decoded)
+        members = {class_of(each) for each in place.shape.read_choices(place.data)}
+        if not place.validated and found not in members:
+            members.clear()  # a validator has converted it
+        wanted = next((cls for cls in type(original).__mro__ if cls in members | {found}), None)
+        # Its own member may be unable to read it, for example without an excluded field.
+        taken = place.shape.declares(decoded) or not place.shape.converts
+        if wanted is found or not (wanted or (taken and place.shape.declares(original))):
+            return decoded
+        classes = f"is of type {class_of(original).__name__}, but decodes as {found.__name__}"
+        change = f"{place.name} {classes}: make the members of its union differ in JSON"
+        again = _read_again(wanted, place, hint) if wanted else ABSENT
+        if again is ABSENT:
+            self.wrong = change
+            return decoded
+        if _is_equal(original, decoded) and not hasattr(original, "_fields"):  # as tuples are
+            self.flipped_to_equal = change
+        else:
+            self.flipped = change
+        return again
+
+    def _skip_validators(self, original: Any, decoded: Any, place: Place, hint: Hint) -> Any:
+        again = _read_again(class_of(original), place, hint)
+        if again is ABSENT or not _is_alike(original, again):
+            hint.pop("as", None)
+            self.altered = f"{place.name} is stored as another value: check its serializer"
+            return decoded
+        advice = "let it accept its own result unchanged"
+        self.revalidated = f"a validator changes {place.name} again when it is decoded: {advice}"
+        return again
+
+    def _compare_records(self, original: Any, decoded: Any, hint: Hint) -> None:
+        name = type(decoded).__name__
+        if type(original) is not type(decoded):
+            subclass = type(original).__name__
+            self.lost = f"{subclass} decodes as its base class {name}: declare the subclass"
+        kept = private_of(decoded)
+        for key, value in private_of(original).items():
+            if not _is_equal(value, kept.get(key, ABSENT)):
+                self.lost = f"{name}.{key} is not stored: make it a field, or leave it unchanged"
+        if isinstance(decoded, BaseModel) and (
+            unset := decoded.model_fields_set - original.model_fields_set
+        ):
+            hint["unset"] = sorted(unset)
+
+    def _compare_parts(self, original: Any, decoded: Any, place: Place) -> Hint:
+        hint: Hint = {}
+        if isinstance(decoded, set | frozenset):
+            original, decoded = self._align_sets(original, decoded, place, hint)
+        before, after = parts_of(original), parts_of(decoded)
+        if before is None or after is None:
+            return hint
+        if isinstance(original, dict):
+            self._compare_keys(original, decoded, before, place)
+            if is_record(decoded):
+                before = {key: value for key, (_, value) in before.items()}
+        elif isinstance(decoded, dict):
+            return hint
+        hints = self._hints_of_parts(before, after, decoded, place)
+        if hints and (is_record(decoded) or (place.shape.has_typed_dict and type(decoded) is dict)):
+            hint["parts"] = hints
+        elif hints:
+            hint["parts"] = [hints.get(key, {}) for key in after]
+        return hint
+
+    def _hints_of_parts(self, before: Parts, after: Parts, decoded: Any, place: Place) -> Parts:
+        hints, owner = {}, type(decoded).__name__ if is_record(decoded) else ""
+        for key, item in before.items():
+            other = after.get(key, ABSENT)
+            if type(item) is type(other) and type(item) in SCALARS and item == other:
+                continue  # as `compare` would find, but much sooner
+            part, data = locate(decoded, key, place.data, place.shape)
+            name = f"{owner}.{key}" if owner else place.name
+            if part.excluded and not _is_equal(item, other):
+                self.lost = f"{name} is excluded, and so is not stored: remove `exclude=True`"
+            elif part.excluded or other is ABSENT:
+                continue
+            elif hint := self.compare(item, other, Place(data, part.shape, name, place.validated)):
+                hints[key] = hint
+        return hints
+
+    def _compare_keys(self, original: Parts, decoded: Any, pairs: Parts, place: Place) -> None:
+        if len(pairs) < len(original):
+            self.wrong = f"two keys in {place.name} are the same in JSON: use keys of one type"
+        elif isinstance(decoded, dict) and len(decoded) < len(original) and not place.validated:
+            self.lost = f"{place.name} has keys that its type drops: declare them"
+
+    def _align_sets(self, original: Any, decoded: Any, place: Place, hint: Hint) -> tuple[Any, Any]:
+        """Returns two sequences in which each member has the position of its JSON."""
+        members = in_stored_order(decoded, place.data, place.shape)
+        if list(members) != list(decoded):
+            hint["ordered"] = True
+        if not isinstance(original, set | frozenset):
+            return original if len(members) == len(place.data) else None, members
+        if original == decoded:  # a serializer may have sorted it
+            twins = {member: member for member in original}
+            return [twins[member] for member in members], members
+        if len(members) == len(original):
+            return original, members
+        if {type(member) for member in original} - {type(member) for member in members}:
+            self.wrong = f"two members of {place.name} are the same in JSON: use one type"
+        return None, members
+
+
+def _is_identical(original: object, decoded: object) -> bool:
+    """Reports quickly whether two values are the same plain data, unlike 1 and 1.0."""
+    if type(original) not in (dict, list, tuple, *SCALARS):
+        return False
+    try:  # Later versions of the format depend on which objects are shared.
+        return marshal.dumps(original, 2) == marshal.dumps(decoded, 2)  # type: ignore[arg-type]
+    except ValueError:
+        return False
+
+
+def _read_again(cls: type, place: Place, hint: Hint) -> Any:
+    """Returns what the hint "as" gives a reader, and adds that hint. Returns ABSENT otherwise."""
+    for name in names_of(cls):
+        again = read_as(name, place.data, place.shape)
+        if class_of(again) is cls:
+            hint["as"] = name
+            return restore(again, place.data, place.shape, {})
+    return ABSENT
+
+
+def _is_alike(original: Any, decoded: Any) -> bool:
+    """Reports whether two values of one class are equal, except perhaps in their parts."""
+    if isinstance(original, list | tuple | set | frozenset):
+        return len(original) == len(decoded)
+    if isinstance(original, datetime):  # == ignores the offset, and fails when clocks go back
+        return bool(original.isoformat() == decoded.isoformat())
+    before, after = parts_of(original), parts_of(decoded)
+    if before is None or after is None:
+        return _is_equal(original, decoded)
+    return before.keys() == after.keys()
+
+
+def _is_equal(original: Any, decoded: Any) -> bool:
+    """Two objects of a class that cannot compare them, such as locks, count as equal."""
+    cls: Any = type(original)
+    same_class = cls is type(decoded)
+    if same_class and cls.__eq__ is object.__eq__ and not isinstance(original, Enum):
+        return True
+    try:
+        return bool(original == decoded) or (same_class and repr(original) == repr(decoded))
+    except (TypeError, ValueError):  # as for an array
+        return same_class
+
+
+def _zone_hint(original: datetime, decoded: datetime) -> Hint:
+    """JSON has only the offset, with which adding a day would be wrong when clocks change."""
+    zone = original.tzinfo
+    if not isinstance(zone, ZoneInfo) or not zone.key or decoded.tzinfo is zone:
+        return {}
+    restored = decoded.astimezone(zone)
+    return {"zone": zone.key} if restored.isoformat() == original.isoformat() else {}

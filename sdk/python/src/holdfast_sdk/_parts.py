@@ -1,0 +1,125 @@
+"""Takes values apart, finds the stored JSON of their parts, and puts them together again."""
+
+import copy
+import dataclasses
+import marshal
+from collections import deque
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from pydantic import BaseModel, RootModel
+from pydantic_core import to_jsonable_python
+
+from ._sets import ordered
+from ._shapes import ABSENT, Part, Shape
+
+Parts = dict[Any, Any]
+
+SCALARS = frozenset({str, int, float, bool, type(None)})
+
+
+def is_record(value: object) -> bool:
+    """Reports whether a value is an instance of a model or a dataclass."""
+    cls = type(value)
+    return hasattr(cls, "__pydantic_fields_set__") or hasattr(cls, "__dataclass_fields__")
+
+
+def is_plain(value: Any) -> bool:
+    """Reports whether a value has only built-in classes, much sooner than a loop could."""
+    try:
+        marshal.dumps(value)
+    except ValueError:
+        return False
+    return True
+
+
+def parts_of(value: Any) -> Parts | None:
+    """Returns fields by name, items by index, or pairs of a key and a value by the key's JSON.
+
+    It returns None for a value without parts, and consumes an iterator.
+    """
+    if isinstance(value, dict):
+        return {_json_key(pair[0]): pair for pair in value.items()}
+    if is_record(value):
+        return _fields_of(value)
+    if isinstance(value, (list, tuple, set, frozenset, deque, Iterator)):
+        return dict(enumerate(value))
+    return None
+
+
+def _json_key(key: object) -> str:
+    if type(key) is str:
+        return key
+    try:
+        return str(*to_jsonable_python({key: None}))
+    except ValueError:  # only its own serializer can write it
+        return repr(key)
+
+
+def _fields_of(record: Any) -> Parts:
+    if isinstance(record, BaseModel):
+        # Unlike getattr, this neither warns of a deprecated field nor loads one from a database.
+        stored = vars(record)
+        fields = {name: stored[name] for name in type(record).model_fields if name in stored}
+        return fields | (getattr(record, "__pydantic_extra__", None) or {})
+    names = [field.name for field in dataclasses.fields(record)]
+    return {name: getattr(record, name) for name in names if hasattr(record, name)}
+
+
+def private_of(record: Any) -> Parts:
+    """Returns the attributes of a record that are not fields."""
+    if isinstance(record, BaseModel):
+        return getattr(record, "__pydantic_private__", None) or {}
+    cls = type(record)
+    return {
+        name: value
+        for name, value in getattr(record, "__dict__", {}).items()
+        # What the class has too is a cached property.
+        if name not in cls.__dataclass_fields__ and not hasattr(cls, name) and name[:2] != "__"
+    }
+
+
+def locate(value: object, key: Any, data: Any, shape: Shape) -> tuple[Part, Any]:
+    """Returns the declaration and the JSON of a part, given those of the value."""
+    if isinstance(key, int):
+        present = isinstance(data, list) and key < len(data)
+        return shape.part(list, key), data[key] if present else ABSENT
+    is_mapping = isinstance(value, dict)
+    part = shape.part(dict if is_mapping else type(value), key)
+    if key == "root" and isinstance(value, RootModel):
+        return part, data
+    found = data.get(part.alias or key, ABSENT) if isinstance(data, dict) else ABSENT
+    return part, [key, found] if is_mapping and found is not ABSENT else found
+
+
+def rebuild(value: Any, parts: Parts) -> Any:
+    """Returns a copy with other parts. The value itself may be shared, as a default is."""
+    if is_record(value):
+        return _with_fields(value, parts)
+    items: Iterable[Any] = parts.values()
+    if isinstance(value, Iterator):
+        return iter(items)
+    if isinstance(value, tuple):
+        return tuple.__new__(type(value), items)
+    if isinstance(value, set | frozenset):
+        return ordered(frozenset(items) if isinstance(value, frozenset) else set(items), items)
+    rebuilt = copy.copy(value)  # which keeps the factory of a defaultdict, for example
+    rebuilt.clear()
+    if isinstance(value, dict):
+        rebuilt.update(dict(items))
+    else:
+        rebuilt.extend(items)
+    return rebuilt
+
+
+def _with_fields(record: Any, fields: Parts) -> Any:
+    rebuilt = copy.copy(record)
+    extra = getattr(rebuilt, "__pydantic_extra__", None) or {}
+    for name, value in fields.items():
+        if name in extra:
+            extra[name] = value
+        elif isinstance(rebuilt, BaseModel):
+            vars(rebuilt)[name] = value
+        else:
+            object.__setattr__(rebuilt, name, value)  # it may be frozen
+    return rebuilt

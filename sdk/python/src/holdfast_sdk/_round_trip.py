@@ -1,0 +1,124 @@
+"""Checks, where a value is written, that its readers will get the same value back."""
+
+import contextlib
+import functools
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+from ._comparison import Comparison, Place
+from ._hints import pack
+from ._io import log
+from ._parts import SCALARS, is_plain, is_record, parts_of
+from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps, encode, plain, shape_for
+
+CHANGED = "value_changed"
+"""The code of the warnings."""
+
+# A journal entry has 256 KiB for hints. The rest is left for other keys and fields.
+_MAX_HINT_BYTES = 250 << 10
+_ENTRY_OVERHEAD_BYTES = 4 << 10
+
+
+class Verdict(NamedTuple):
+    problem: str = ""
+    """How a reader's value differs, and what to do about it."""
+    wrong: bool = False
+    """The reader gets another value."""
+    ambiguous: bool = False
+    """It is wrong because its JSON is also that of another value, whoever reads it."""
+    lossy: bool = False
+    """The reader gets less of the value, which a program may intend."""
+    hints: Message | None = None
+    """What to store beside the value."""
+
+    def refused(self, strict: bool) -> bool:
+        """Reports whether a warning is not enough."""
+        return self.wrong or (self.lossy and strict)
+
+
+_SAME = Verdict()
+
+
+def check(value: object, data: Any, annotation: Any, hinted: bool = False) -> Verdict:
+    """Compares a value with what `data`, its encoding, decodes to.
+
+    If `hinted` is set, the verdict has hints instead of the problems that those repair.
+    """
+    if type(value) in SCALARS and (annotation is Any or annotation is type(value)):
+        return _SAME
+    found = Comparison()
+    try:
+        decoded, hint = _compare(found, value, data, annotation)
+    except Exception:
+        # Its reader reports a value that does not decode, and a deploy can then correct the type.
+        log.debug("cannot compare a value with its JSON", exc_info=True)
+        return _SAME
+    hints = _hints_for(hint, found, data) if hint and hinted else None
+    if hints:
+        found.flipped = found.flipped_to_equal = found.revalidated = ""
+    changed = found.altered or found.revalidated
+    if problem := found.wrong or found.flipped:
+        return Verdict(problem, wrong=True, ambiguous=True)
+    if changed and _keeps_changing(decoded, annotation):
+        return Verdict(changed, wrong=True)
+    if problem := changed or found.lost or found.flipped_to_equal:
+        return Verdict(problem, lossy=True, hints=hints)
+    if hint and hinted and not hints:
+        return Verdict("there is no room for its unset fields and time zones: split the step")
+    return Verdict(hints=hints)
+
+
+def _compare(found: Comparison, value: object, data: Any, annotation: Any) -> tuple[Any, Message]:
+    """Returns the decoded value and its hint."""
+    stored = plain(data)
+    decoded = stored if annotation is Any else decode(data, annotation)
+    return decoded, found.compare(value, decoded, Place(stored, shape_for(annotation)))
+
+
+def _hints_for(hint: Message, found: Comparison, data: Any) -> Message | None:
+    """Returns None if they do not fit into the journal entry."""
+    hints: Message = {"python": pack(hint)}
+    room = _MAX_HINT_BYTES
+    if found.flipped or found.flipped_to_equal or found.revalidated:
+        hints["required"] = True  # which keeps the job from workers that would ignore them
+    elif not isinstance(data, Large):  # they must not be the reason to need a value store
+        room = min(room, MAX_VALUE_BYTES - _ENTRY_OVERHEAD_BYTES - len(dumps(data)))
+    return hints if len(dumps(hints)) <= room else None
+
+
+def _keeps_changing(decoded: object, annotation: Any) -> bool:
+    """Tells a conversion that is applied twice from one that only rounds, masks or normalizes."""
+    found = Comparison()
+    with contextlib.suppress(Exception):
+        _compare(found, decoded, encode(decoded, annotation, large=True), annotation)
+    return bool(found.altered or found.revalidated)
+
+
+def check_foreign(value: object, data: Any, annotation: Any = Any) -> str:
+    """Returns the problem of a value whose reader is unknown, and may be in another language.
+
+    Without a type, it assumes that the reader declares the classes which the value has.
+    """
+    problem = check(value, data, annotation).problem
+    if problem or annotation is not Any:
+        return problem
+    for record in _records_in(value):
+        with contextlib.suppress(Exception):  # pydantic can write more classes than it can read
+            verdict = check(record, encode(record, type(record), large=True), type(record))
+            if verdict.wrong:
+                return verdict.problem
+    return ""
+
+
+def _records_in(value: object) -> Iterator[object]:
+    if is_record(value):
+        yield value
+    elif not isinstance(value, Iterator) and not is_plain(value):
+        for part in (parts_of(value) or {}).values():
+            yield from _records_in(part)
+
+
+@functools.lru_cache(maxsize=1024)
+def log_once(code: str, message: str) -> None:
+    """Logs the warning of a client, which has no job to show it on."""
+    log.warning("%s: %s", code, message)

@@ -1,0 +1,298 @@
+"""What happens to a job whose values change in their round trip through JSON."""
+
+import json
+import sys
+import threading
+import time
+from collections.abc import Generator, Iterable
+from dataclasses import dataclass
+
+import pytest
+from pydantic import BaseModel, field_validator
+from support import both_modes, proxy, running, warnings_of
+
+from holdfast_sdk import Backoff, Holdfast, JobDefinition, JobFailedError, _run
+
+
+@dataclass
+class Approved:
+    by: str
+
+
+@dataclass
+class Rejected:
+    by: str
+
+
+class Price(BaseModel):
+    cents: int
+    note: str = ""
+
+    @field_validator("cents")
+    @classmethod
+    def from_euros(cls, euros):
+        return euros * 100
+
+
+class Payment(BaseModel):
+    total: int
+
+
+class CardPayment(Payment):
+    last4: str
+
+
+def review() -> tuple[Approved | Rejected, Price, set[str]]:
+    return Rejected("ann"), Price(cents=5), {f"user{i}" for i in range(20)}
+
+
+@both_modes
+def test_a_step_result_is_corrected_in_the_first_run_and_the_replay(
+    app, cluster, kind, start, replay_once, effects, version
+):
+    @app.job(kind, version=version)
+    async def job(run, _):
+        decision, price, users = await run.step("review", review)
+        effects.append((decision, price.model_dump(exclude_unset=True), list(users)))
+        await replay_once(run)
+        return run._attempt.journal.calls["review"]["value"]
+
+    submitted = start(job)
+    *stored, users = app.sync.result(submitted, timeout=20)
+    assert stored == [{"by": "ann"}, {"cents": 500, "note": ""}]
+    assert effects == [(Rejected("ann"), {"cents": 500}, users)] * 2
+    assert not warnings_of(cluster, submitted)
+
+
+def test_a_cluster_without_hints_refuses_what_it_cannot_correct(cluster, kind, effects):
+    requests = []
+    with proxy(cluster.urls[0], intercept=lambda _, request: requests.append(request)) as url:
+        app = Holdfast(url)
+
+        @app.job(kind)
+        async def job(run, _):
+            run._attempt.replay.traced = False
+            effects.append(await run.step("unset", lambda: Price(cents=0), returns=Price))
+            await run.step("review", review)
+
+        with running(app), pytest.raises(JobFailedError, match=r"output_refused.*Rejected"):
+            app.sync.result(app.sync.submit(job, None), timeout=20)
+    assert [price.cents for price in effects] == [0]
+    assert b'"hints"' not in b"".join(requests)
+
+
+@both_modes
+@pytest.mark.parametrize("place", ["step", "handler"])
+def test_lost_fields_fail_a_strict_job_and_warn_another(app, cluster, kind, start, version, place):
+    def pay() -> Payment:
+        return CardPayment(total=5, last4="0000")
+
+    @app.job(kind, version=version)
+    async def job(run, _) -> Payment:
+        return await run.step("pay", pay) if place == "step" else pay()
+
+    submitted = start(job)
+    if version:
+        with pytest.raises(JobFailedError, match=r"output_refused.*CardPayment"):
+            app.sync.result(submitted, timeout=20)
+    else:
+        assert app.sync.result(submitted, timeout=20) == Payment(total=5)
+        [warning] = warnings_of(cluster, submitted)
+        assert "CardPayment" in warning
+
+
+def test_a_handler_result_of_an_ambiguous_union_fails_every_job(app, kind, result):
+    @app.job(kind)
+    async def job(run, _) -> Approved | Rejected:
+        return Rejected("ann")
+
+    with pytest.raises(JobFailedError, match=r"output_refused.*Rejected"):
+        result(job)
+
+
+def test_a_handler_result_that_a_validator_changes_gets_a_warning(app, cluster, kind, start):
+    @app.job(kind)
+    async def job(run, _) -> Price:
+        return Price(cents=5)
+
+    submitted = start(job)
+    assert app.sync.result(submitted.id, timeout=20)["cents"] == 500
+    [warning] = warnings_of(cluster, submitted)
+    assert "Price.cents" in warning
+
+
+def test_a_result_that_does_not_decode_is_kept_for_the_next_deploy(app, kind, result, effects):
+    def charge():
+        effects.append("charged")
+        return "ok"
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        return await run.step("charge", charge, returns=int if run.attempt == 1 else str)
+
+    assert result(job, backoff=Backoff(0.001)) == "ok"
+    assert effects == ["charged"]
+
+
+def test_an_input_that_would_be_wrong_is_rejected(app, kind, result):
+    @app.job(f"{kind}-child")
+    async def child(run, price: Price):
+        return price.cents
+
+    @app.job(kind)
+    async def parent(run, _):
+        with pytest.raises(ValueError, match=r"Price\.cents"):
+            run.spawn("instance", child, Price(cents=5))
+        return await run.spawn("fields", child, {"cents": 5})
+
+    with pytest.raises(ValueError, match=r"Price\.cents"):
+        app.sync.submit(child, Price(cents=5))
+    assert result(parent) == 500
+
+
+def test_a_recorded_spawn_is_not_checked_again(app, kind, result, replay_once, monkeypatch):
+    @app.job(f"{kind}-child")
+    async def child(run, decision: Approved | Rejected):
+        pass
+
+    @app.job(kind)
+    async def parent(run, _):
+        with monkeypatch.context() as patch:
+            if run.attempt == 1:  # on an older worker
+                patch.setattr(_run, "check_input", lambda *_: None)
+            run.spawn("a/b", child, Rejected("ann"))
+        await replay_once(run)
+
+    result(parent, attempts=1)
+
+
+def test_a_value_for_an_unknown_reader_is_sent_with_a_warning(app, kind, caplog):
+    class Fee(Price):
+        pass
+
+    @app.job(kind)
+    async def job(run, fee: Fee):
+        pass
+
+    app.sync.submit(JobDefinition(f"{kind}-typed", Approved | Rejected, str), Rejected("ann"))
+    app.schedule("nightly", "0 3 * * *", job, Fee(cents=5))
+    for _ in range(2):
+        submitted = app.sync.submit(f"{kind}-bare", {"fees": [Fee(cents=5)]})
+        app.sync.signal(submitted, "fee", Fee(cents=5))
+        app.sync.signal(submitted, "payment", CardPayment(total=5, last4="0000"))
+    messages = [each for each in caplog.messages if each.startswith("value_changed")]
+    assert ["Fee.cents" in each for each in messages] == [False, True, True, True]
+
+
+def test_a_set_in_an_input_or_a_signal_has_its_stored_order(app, kind, start):
+    @app.job(kind)
+    async def job(run, users: set[str]):
+        return [list(users), list(await run.wait_for("more", frozenset[str]))]
+
+    users = [f"user{i}" for i in range(20)]
+    submitted = start(job, users)
+    app.sync.signal(submitted, "more", users)
+    assert app.sync.result(submitted, timeout=20) == [users, users]
+
+
+@dataclass
+class Page:
+    rows: Iterable[int]
+
+
+@pytest.mark.parametrize(
+    ("wrap", "returns", "find"),
+    [
+        (lambda rows: rows, list[int], lambda found: found),
+        (
+            lambda rows: map(int, rows),
+            Generator[int, None, None],
+            lambda found: [next(found), *found],
+        ),
+        (lambda rows: {"pages": [rows]}, dict, lambda found: found["pages"][0]),
+        (Page, Page, lambda found: list(found.rows)),
+    ],
+    ids=["generator", "map", "nested", "field"],
+)
+def test_an_iterator_runs_as_part_of_its_step(app, kind, result, effects, wrap, returns, find):
+    def rows(run):
+        effects.append((threading.current_thread(), run.idempotency_key))
+        yield 1
+        if len(effects) == 1:
+            raise ConnectionError
+        yield 2
+
+    @app.job(kind)
+    async def job(run, _):
+        def read():
+            return wrap(rows(run))
+
+        found = await run.step("read", read, returns=returns, backoff=Backoff(0.001))
+        assert threading.current_thread() not in [thread for thread, _ in effects]
+        return find(found)
+
+    assert result(job, attempts=2) == [1, 2]
+
+
+def test_an_iterator_of_an_async_step_is_retried_and_corrected(app, kind, result, effects):
+    def decisions():
+        effects.append("ran")
+        if len(effects) == 1:
+            raise ConnectionError
+        yield Rejected("ann")
+
+    async def read() -> Iterable[Approved | Rejected]:
+        return decisions()
+
+    @app.job(kind)
+    async def job(run, _):
+        return list(await run.step("read", read, backoff=Backoff(0.001))) == [Rejected("ann")]
+
+    assert result(job) is True
+
+
+def test_an_endless_generator_times_out(app, kind, result):
+    def poll():
+        while True:
+            yield time.sleep(0.01)
+
+    @app.job(kind)
+    async def job(run, _):
+        await run.step("poll", poll, timeout=0.05, attempts=1)
+
+    with pytest.raises(JobFailedError, match="step_timeout"):
+        result(job)
+
+
+def test_a_generator_handler_makes_its_steps(app, kind, result):
+    @app.job(kind)
+    def job(run, _):
+        yield run.step("one", lambda: 1)
+
+    assert result(job, attempts=1) == [1]
+
+
+def test_nan_in_an_iterator_is_refused(app, kind, result):
+    @app.job(kind)
+    async def job(run, _):
+        await run.step("read", lambda: iter([float("nan")]))
+
+    with pytest.raises(JobFailedError, match=r"output_refused.*nan"):
+        result(job)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="needs deferred annotations")
+def test_unneeded_annotations_may_name_missing_types(app, kind, result):
+    @dataclass
+    class Local:
+        total: int
+
+    def load(db: Missing | None, mode: json.Missing) -> list[Local]:  # noqa: F821
+        return [Local(1)]
+
+    @app.job(kind)
+    async def job(run: Missing, payment: Payment) -> int:  # noqa: F821
+        [found] = await run.step("load", load, None, None)
+        return found.total + payment.total
+
+    assert result(job, Payment(total=2), attempts=1) == 3
