@@ -79,6 +79,20 @@ def test_a_forked_child_does_not_get_the_signal_handlers_of_a_host(program):
     assert program(TERMINATE_A_CHILD + textwrap.dedent(code)) == "-15"
 
 
+def test_a_forked_child_passes_its_own_signal_handler_on(program):
+    code = """
+        def fork(child):
+            return os.waitstatus_to_exitcode(os.waitpid(os.fork() or os._exit(child()), 0)[1])
+
+        def server():
+            signal.signal(signal.SIGTERM, print)
+            return fork(lambda: signal.getsignal(signal.SIGTERM) is print)
+
+        run_one(lambda run, _: fork(server))
+    """
+    assert program(code) == "1"
+
+
 def test_a_forked_child_can_exit(program):
     code = "run_one(lambda run, _: os.waitpid(os.fork() or sys.exit(), 0)[1])"
     assert program(code) == "0"

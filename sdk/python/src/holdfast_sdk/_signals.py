@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ._frames import position
+from ._frames import Position, position
 from ._io import log
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
@@ -17,6 +17,8 @@ _EXIT_SECONDS = 5.0
 _replaced: dict[int, Any] = {}
 """The host's handlers, while those of a worker are installed."""
 _forking = threading.local()
+_inherited: Position | None = None
+"""Where a job has forked this process, which may install handlers for children of its own."""
 
 
 @contextlib.contextmanager
@@ -83,9 +85,13 @@ def raised_by_signal(error: BaseException) -> bool:
 # A forked child must die of SIGTERM, or multiprocessing waits for it for ever.
 
 
+def _in_job() -> bool:
+    return position.get() is not None and position.get() is not _inherited
+
+
 def _before_fork() -> None:
     _forking.mask = None
-    if _replaced or position.get():
+    if _replaced or _in_job():
         # Python discards a signal that arrives before the child has run its hooks.
         _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
 
@@ -96,8 +102,10 @@ def _after_fork() -> None:
 
 
 def _in_child() -> None:
+    global _inherited
     _restore()
-    if position.get():  # a job's child is no copy of the host, whose loop must not get its signals
+    if _in_job():  # a job's child is no copy of the host, whose loop must not get its signals
+        _inherited = position.get()
         signal.set_wakeup_fd(-1)
         if callable(signal.getsignal(signal.SIGTERM)):
             signal.signal(signal.SIGTERM, signal.SIG_DFL)

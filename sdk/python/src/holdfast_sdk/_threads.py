@@ -91,10 +91,12 @@ def on_loop(loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Aw
             with tasks.parked(owner, loop.create_future()):
                 outcome[:] = await call(), None
         except BaseException as error:
-            # A concurrent future would turn CancelledError into a class that is an Exception.
             outcome[1] = error
 
-    asyncio.run_coroutine_threadsafe(relay(), loop).add_done_callback(lambda _: inbox.put(None))
+    def start() -> None:
+        loop.create_task(relay()).add_done_callback(lambda _: inbox.put(None))
+
+    loop.call_soon_threadsafe(start)
     while work := inbox.get():
         work.run()
         work.report()
