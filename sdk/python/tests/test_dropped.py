@@ -25,10 +25,13 @@ def dropped(cluster, app, start):
 def test_a_task_that_starts_after_the_return(app, kind, step, effects, dropped, version):
     tasks = []
 
+    async def nest(run, depth):
+        await asyncio.gather(nest(run, depth - 1) if depth else step(run, "nested"))
+
     @app.job(kind, version=version)
     async def job(run, _):
         tasks.append(asyncio.create_task(step(run, "mail")))
-        tasks.append(asyncio.create_task(asyncio.wait_for(step(run, "nested"), 60)))
+        tasks.append(asyncio.create_task(nest(run, 5)))
 
     assert (dropped(job), effects) == (["'mail'", "'nested'"], [])
 

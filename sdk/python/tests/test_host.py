@@ -93,8 +93,8 @@ def test_a_forked_child_passes_its_own_signal_handler_on(program):
     assert program(code) == "1"
 
 
-def test_a_forked_child_can_exit(program):
-    code = "run_one(lambda run, _: os.waitpid(os.fork() or sys.exit(), 0)[1])"
+def test_a_forked_child_can_return(program):
+    code = "run_one(lambda run, _: (pid := os.fork()) and os.waitpid(pid, 0)[1])"
     assert program(code) == "0"
 
 
