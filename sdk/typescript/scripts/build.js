@@ -1,7 +1,8 @@
 // Builds the package into dist/, and the tests and examples into build/.
 import { execFileSync } from "node:child_process";
-import { rmSync, writeFileSync } from "node:fs";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { basename } from "node:path";
 import { execPath } from "node:process";
 import { buildSync } from "esbuild";
 
@@ -13,8 +14,16 @@ execFileSync(execPath, [tsc, "--project", "tsconfig.build.json"], { stdio: "inhe
 // The worker thread ships as a string, because an application's bundler would leave a file behind.
 const node = { platform: "node", target: "node20" };
 const thread = buildSync({ ...node, entryPoints: ["src/thread/main.ts"], bundle: true, format: "cjs", write: false });
-rmSync("dist/thread", { recursive: true });
+for (const directory of ["dist/thread", "dist/cjs/thread"]) rmSync(directory, { recursive: true });
 writeFileSync("dist/thread-source.js", `export const threadSource = ${JSON.stringify(thread.outputFiles[0].text)};\n`);
+
+// Jest and older versions of Node cannot require an ES module. The types exist once, as CommonJS, which both kinds
+// of modules can import. Two declarations of a class with private fields would be incompatible.
+buildSync({ ...node, entryPoints: ["dist/*.js"], format: "cjs", outdir: "dist/cjs" });
+writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
+for (const entry of Object.values(JSON.parse(readFileSync("package.json", "utf8")).exports)) {
+  writeFileSync(entry.import.replace(/js$/, "d.ts"), `export * from "./cjs/${basename(entry.import)}";\n`);
+}
 
 buildSync({ ...node, entryPoints: ["test/*.ts"], format: "esm", outdir: "build/test" });
 buildSync({ ...node, entryPoints: ["../../examples/typescript/*.ts"], format: "esm", outdir: "build/examples" });
