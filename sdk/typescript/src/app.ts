@@ -1,6 +1,7 @@
 import { type CallOptions, Client } from "./client.js";
 import { type Job, type JobOptions, jobSpec, type ScheduleOptions, type SubmitOptions } from "./job.js";
-import { encode, maxLargeBytes, parse, type Stored, stringify } from "./json.js";
+import { encode, maxLargeBytes, type Stored, stringify } from "./json.js";
+import { changeOf, changeThrough } from "./roundtrip.js";
 import type { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
 import { type Registration, Worker, type WorkerOptions } from "./worker.js";
@@ -81,10 +82,11 @@ export class Holdfast extends Client {
       }
       this.#handlers.set(kind, { handler, input, result, version });
     }
+    const what = `the input of a "${kind}" job`;
     // The schema sees the input as the worker will, after JSON.
     const checked = async (input: unknown) => {
       const encoded = encode(input, maxLargeBytes);
-      if (options.input) await validate(options.input, parse(encoded.text));
+      this.accept(what, options.input ? await changeThrough(options.input, input, encoded) : changeOf(input));
       return encoded;
     };
     return {
@@ -97,7 +99,7 @@ export class Holdfast extends Client {
       },
       result: async (id, call) => validate(options.result, await this.result(id, call)),
       schedule: (name, cron, input, own = {}) => {
-        const job = jobSpec(kind, encode(input), { ...options, ...own });
+        const job = jobSpec(kind, this.encode(what, input), { ...options, ...own });
         this.#schedules.push(stringify({ name, cron, job, missed: own.missed, overlap: own.overlap }));
       },
     };

@@ -15,7 +15,10 @@ import { Order } from "./order.js";
 import { type Outbox, Output } from "./output.js";
 import { endPath } from "./path.js";
 import { Reactions, unwatchTimers, watchTimers } from "./reactions.js";
+import { filterRejections, own } from "./rejections.js";
 import { Replay } from "./replay.js";
+import type { Change } from "./roundtrip.js";
+import { joinStatuses, splitAdvance } from "./proxies.js";
 import { warnOfRepeatedWork } from "./step.js";
 import { Streams } from "./stream.js";
 import type { Trust } from "./time.js";
@@ -24,6 +27,7 @@ import { Transfers } from "./transfers.js";
 import type { Transport } from "./transport.js";
 import { Unwinding } from "./unwinding.js";
 import { Upload } from "./values.js";
+import { Warnings } from "./warnings.js";
 import type * as wire from "./wire.js";
 
 /** What an attempt needs from its worker. */
@@ -35,6 +39,7 @@ export interface Host {
   readonly delays: Delays;
   /** How long the handler must have been idle before the job is suspended. */
   readonly lingerMs: number;
+  readonly leaseMs: number;
   request(method: Method, fields: object): Promise<Reply>;
   /** Reports an event to `holdfast break`, if that started the worker. */
   report(event: string, step?: string): Promise<void> | undefined;
@@ -42,6 +47,8 @@ export interface Host {
   observeChild(child: { kind: string; labels: Record<string, string> }): Submission;
   /** The handler was still active after it had seemed idle, so the job must not stay suspended. */
   wake(late: Late): void;
+  /** The attempt is over for the cluster, and the handler has been told to stop. */
+  gone(): void;
 }
 
 const release: wire.Outcome = { release: true };
@@ -64,6 +71,7 @@ export class Attempt {
   readonly exchange: Exchange;
   readonly reactions = new Reactions();
   readonly streams = new Streams(this);
+  readonly warnings = new Warnings(this);
   readonly output: Output;
   readonly transfers: Transfers;
   readonly root: Context;
@@ -168,6 +176,11 @@ export class Attempt {
     return this.#state === "running" && this.#trust.valid;
   }
 
+  /** The attempt can still store a record. */
+  get recording(): boolean {
+    return this.#state === "running" && !this.#finishing;
+  }
+
   /** Reports whether to repeat a request that has failed. Once the attempt has halted, each node gets one try. */
   persists(tries: number): boolean {
     return this.held && (!this.#halt || tries < this.host.transport.connection.nodes.length);
@@ -186,16 +199,20 @@ export class Attempt {
       const { frame } = this.root;
       // Without calls that have overlapped, no outcome is withheld.
       if (this.replay.trace.overlapped) watchTimers(frame, ({ order }) => this.replay.restarts.timerStarts(order));
-      void this.#outcomeOf(handler).then(async (own) => {
-        outcome = own;
+      void this.#outcomeOf(handler).then(async (returned) => {
+        outcome = returned;
         // Promise.all rejects after the first branch, while the others may still be cleaning up.
         if (this.toldOfCancel && !this.halted) await this.until(() => this.halted || frame.calls + this.cleanups === 0);
-        frame.end();
+        frame.end("result" in returned && !this.unwinding.started);
         this.delivery.schedule();
         this.active(endPath(frame.path));
       });
       const blocked = () => this.#halt !== undefined && frame.calls > 0 && this.delivery.empty;
-      await this.until(() => (frame.returned || blocked()) && !this.stepInFlight(frame) && this.exchange.flushed);
+      await this.until(() => {
+        if (!(frame.returned || blocked()) || this.stepInFlight(frame)) return false;
+        if (frame.succeeded) this.warnings.reportUnhandled();
+        return this.exchange.flushed;
+      });
     }
     this.#finishing = true;
     unwatchTimers(this.root.frame);
@@ -271,7 +288,10 @@ export class Attempt {
     const reply = await this.#request("FinishJobs", held ? fields : release);
     if ("rejected" in reply) {
       this.warn("failed to finish job attempt", { error: reply.rejected });
-      if ("result" in outcome) return this.#finish({ failure: fatal("output_refused", reply.rejected) });
+      const failure = failureFor(reply.proxyFault ?? "output_refused", reply.rejected);
+      // A proxy may accept a failure with another message.
+      const replaceable = reply.proxyFault && "failure" in outcome && outcome.failure.code !== failure.code;
+      if ("result" in outcome || replaceable) return this.#finish({ failure });
       return { outcome: "lost" };
     }
     if (reply.upload_expired) return this.#finish(outcome);
@@ -322,7 +342,9 @@ export class Attempt {
     if (this.#state !== "running") return undefined;
     const reply = await this.#request("AdvanceJobs", request);
     if ("rejected" in reply) {
-      this.fault(fatal("invalid_step", reply.rejected));
+      const parts = reply.proxyFault ? splitAdvance(request) : undefined;
+      if (parts) return this.#advanceInParts(...parts);
+      this.fault(failureFor(reply.proxyFault ?? "invalid_step", reply.rejected));
     } else if (reply.upload_expired) {
       for (const upload of uploads) upload.expire();
       return this.#advance(request);
@@ -336,6 +358,17 @@ export class Attempt {
     return undefined;
   }
 
+  async #advanceInParts(first: Request, second: Request): Promise<wire.Status | undefined> {
+    const before = await this.#advance(first);
+    if (before) {
+      const after = await this.#advance(second);
+      return after && joinStatuses(before, after);
+    }
+    // The effects of the other records have happened. No entry may be stored before the events that led to it.
+    if (first.records.length > 0 && second.records.length > 0) await this.#advance({ records: second.records });
+    return undefined;
+  }
+
   /** Lets no further call proceed. */
   pause(outcome: wire.Outcome = release): void {
     this.#halt ??= outcome;
@@ -346,7 +379,12 @@ export class Attempt {
   /** Like `pause`, but it also interrupts the steps in flight. */
   halt(outcome: wire.Outcome = release, why = "the attempt has ended"): void {
     this.pause(outcome);
-    for (const controller of [this.#stop, this.#interrupt]) controller.abort(new DOMException(why, "AbortError"));
+    for (const controller of [this.#stop, this.#interrupt]) controller.abort(own(new DOMException(why, "AbortError")));
+  }
+
+  /** The signals have been aborted, but the worker keeps the lease until the functions return. */
+  expectStop(after: string): void {
+    for (const frame of [this.root.frame, ...this.steps]) this.warnings.expectStop(frame, after);
   }
 
   /** The worker no longer holds the lease. */
@@ -363,18 +401,22 @@ export class Attempt {
       if (state === "lost") void this.host.report("lease_lost");
       this.halt(release, state === "lost" ? "the lease was lost" : undefined);
     }
+    this.host.gone();
     this.#wakeIfLate();
   }
 
   /** Ends the attempt with a failure that replaces the handler's outcome. */
   fault(failure: wire.Failure): void {
-    if (!this.#halt) this.warn("job attempt failed", { code: failure.code, error: failure.message });
+    if (!this.#halt) {
+      this.warn("job attempt failed", { code: failure.code, error: failure.message });
+      this.expectStop(`the failure ${failure.code}`);
+    }
     this.halt({ failure });
   }
 
   /** Ends the attempt for a mistake in the handler's code or a lost value, in a way that the handler cannot catch. */
-  fail(code: "invalid_step" | "output_refused" | "step_changed" | "value_lost", message: string): never {
-    this.fault({ ...fatal(code, message), final: code === "invalid_step" || code === "output_refused" });
+  fail(code: FaultCode, message: string): never {
+    this.fault(failureFor(code, message));
     throw new Parked();
   }
 
@@ -385,6 +427,16 @@ export class Attempt {
     } catch (error) {
       return this.fail("output_refused", `${what} cannot be stored: ${describe(error)}`);
     }
+  }
+
+  /** Fails the job if a value that is about to be stored would change, or warns if the handler may not mind. */
+  accept(what: string, change: Change | undefined): void {
+    if (!change) return;
+    const message = `${what} ${change.message}`;
+    if (change.kind === "wrong" || (change.kind === "lost" && this.replay.rules.strict)) {
+      this.fail("output_refused", message);
+    }
+    this.warnings.add("value_changed", message);
   }
 
   failureOf(error: unknown): wire.Failure {
@@ -480,6 +532,7 @@ export class Attempt {
 
   #tick(): void {
     this.#tickScheduled = false;
+    filterRejections();
     // The handler reacts to waits that have ended before anything else is decided.
     if (this.exchange.sweep(this.#halt !== undefined)) {
       this.changed();
@@ -503,6 +556,10 @@ export class Attempt {
   }
 }
 
-function fatal(code: string, message: string): wire.Failure {
-  return { code, message: describe(message), final: true };
+type FaultCode =
+  "invalid_step" | "output_refused" | "step_changed" | "value_lost" | "request_too_large" | "request_refused";
+
+/** Only a mistake in the handler's code is final. A deploy or an operator can fix the others. */
+function failureFor(code: FaultCode, message: string): wire.Failure {
+  return { code, message: describe(message), final: code === "invalid_step" || code === "output_refused" };
 }

@@ -3,8 +3,10 @@ import type { Attempt } from "./attempt.js";
 import { type Context, Parked } from "./context.js";
 import { StepError } from "./errors.js";
 import { describe } from "./failure.js";
+import { copyOf } from "./json.js";
 import type { Order, Ticket } from "./order.js";
 import { childPath, nameFault, scopesOf } from "./path.js";
+import { own } from "./rejections.js";
 import { timedOut } from "./replay.js";
 import { type Schema, validate } from "./schema.js";
 import type { Upload } from "./values.js";
@@ -56,6 +58,7 @@ export function enterNamed<T>(
 ): Promise<T> {
   const site = locate(attempt, name);
   const { context, order, path } = site;
+  attempt.warnings.ifDropped(context.frame, path, "did not run");
   const call = async () => {
     claim(attempt, site, type);
     const ticket = open(attempt, order, path, path, attempt.journal.outcome(path));
@@ -91,7 +94,7 @@ export function checkFrame({ frame }: Context): void {
   if (!frame.returned) return;
   // Branches that outlive the handler are common after Promise.all has rejected, and simply stop.
   if (!frame.parent) throw new Parked();
-  throw new Error(`a call was made inside step "${frame.path}" after its function had returned: await it there`);
+  throw own(new Error(`a call was made inside step "${frame.path}" after its function had returned: await it there`));
 }
 
 export function checkName(attempt: Attempt, scope: string, name: string): void {
@@ -187,8 +190,9 @@ export async function valueOf<T>(
   large: Promise<unknown> | undefined,
   schema?: Schema<unknown, T>,
 ): Promise<T> {
-  if (call.error) throw new StepError(call.path, call.error.code, call.error.message);
+  if (call.error) throw stepError(attempt, call.path, call.error);
   if (large) attempt.transfers.delivered(call);
+  // The handler may change the value, and a step that is retried gets those of its inner calls again.
   const value = large ? await large : copyOf(call.value);
   try {
     return await validate(schema, value);
@@ -200,7 +204,6 @@ export async function valueOf<T>(
   }
 }
 
-/** The handler may change the value, and a step that is retried gets those of its inner calls again. */
-export function copyOf(value: unknown): unknown {
-  return typeof value === "object" ? structuredClone(value) : (value ?? null);
+export function stepError(attempt: Attempt, path: string, error: wire.JobError | undefined): StepError {
+  return own(new StepError(path, error?.code ?? "", error?.message ?? ""), attempt.warnings.unhandled);
 }

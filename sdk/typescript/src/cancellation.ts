@@ -1,5 +1,6 @@
 import type { Attempt } from "./attempt.js";
 import { type Order, positionOf, type Ticket } from "./order.js";
+import { own } from "./rejections.js";
 
 /** Decides when the handler receives a cancel request. A strict replay gets it where its first run did. Spec 9.15. */
 export class Cancellation {
@@ -58,7 +59,8 @@ export class Cancellation {
     const early = this.awaited().length > 0;
     this.reason = reason;
     this.#attempt.replay.canceled(early);
-    this.#interrupt.abort(new DOMException(`the job was canceled${reason && `: ${reason}`}`, "AbortError"));
+    this.#interrupt.abort(own(new DOMException(`the job was canceled${reason && `: ${reason}`}`, "AbortError")));
+    this.#attempt.expectStop("the cancellation");
     this.#attempt.changed();
   }
 }

@@ -1,6 +1,7 @@
 // The messages between a worker and its thread. The thread makes all of the worker's calls, so that no
 // handler can delay them by blocking the event loop.
 import type { Connection } from "./connection.js";
+import type { HoldfastError } from "./errors.js";
 import type * as wire from "./wire.js";
 
 export interface ThreadConfig {
@@ -14,6 +15,9 @@ export interface ThreadConfig {
     handler_versions: { kind: string; version: number }[] | undefined;
   };
   leaseMs: number;
+  maxHung: number;
+  /** The CA certificates that the main thread trusts by default. */
+  certificates: string[] | undefined;
   /** Encoded JobSchedule messages. */
   schedules: string[];
 }
@@ -21,12 +25,14 @@ export interface ThreadConfig {
 export type Method = "AdvanceJobs" | "FinishJobs";
 
 /** The response for one attempt, or why the node will never accept its request. */
-export type Reply = wire.Status | { rejected: string };
+export type Reply = wire.Status | { rejected: string; proxyFault: HoldfastError["proxyFault"] };
 
 /** `key` identifies an attempt, which has at most one request in flight. */
 export type ToThread =
   | { type: "request"; key: number; method: Method; body: string }
   | { type: "free"; key: number }
+  | { type: "hung"; count: number }
+  | { type: "trust"; certificates: string[] }
   | { type: "drain" }
   | { type: "hurry" };
 

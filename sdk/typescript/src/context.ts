@@ -26,6 +26,8 @@ export class Frame {
   /** For each stream: the source that it has last written as, and half a character that it has held back. */
   readonly streams = new Map<string, { source: string; half: string }>();
   returned = false;
+  /** It has returned a result, so a call that its branches still make was not awaited. */
+  succeeded = false;
   /** A replay has held one of its calls. */
   hasHeld = false;
   /** It has spent noticeable time outside of calls. */
@@ -40,8 +42,9 @@ export class Frame {
   }
 
   /** Its function has returned. */
-  end(): void {
+  end(succeeded: boolean): void {
     this.returned = true;
+    this.succeeded = succeeded;
     this.order.end();
   }
 
@@ -67,7 +70,7 @@ export interface Context {
   readonly signal: AbortSignal;
   readonly cleanup: boolean;
   /** The timeout of a step that is the first to abort the signal. */
-  readonly timeout?: { readonly at: number; fire(): void };
+  readonly timeout?: { readonly at: number; readonly fire?: () => void };
   /** The caller runs in another job's async context, or in none, and so has lost its scope. */
   readonly foreign?: boolean;
   /** The context has passed through another job, so it may be that of another call of its own job. */

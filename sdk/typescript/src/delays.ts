@@ -16,6 +16,8 @@ export interface Delays {
   readonly reactionMs: number;
   /** The most that is added at random before a recorded outcome is delivered. */
   readonly jitterMs: number;
+  /** How long a function has to return after its signal was aborted, before it counts as hung. */
+  readonly graceMs: number;
 }
 
 export function delaysOf(env: NodeJS.ProcessEnv): Delays {
@@ -33,5 +35,6 @@ export function delaysOf(env: NodeJS.ProcessEnv): Delays {
     confirmMs: 20_000 * scale,
     reactionMs: 1000 * scale,
     jitterMs: env.HOLDFAST_BREAK ? 20 : 0,
+    graceMs: Number(env.HOLDFAST_TEST_GRACE_MS || 10_000),
   };
 }

@@ -1,4 +1,5 @@
 import type { Job } from "./job.js";
+import { brandErrors } from "./realm.js";
 
 /** A call that a node has rejected, or that reached no node in time. */
 export class HoldfastError extends Error {
@@ -11,6 +12,8 @@ export class HoldfastError extends Error {
   retryAfterMs = 0;
   /** @internal The argument that the error is about. */
   field: string | undefined;
+  /** @internal A proxy has rejected the request. It is the failure of an attempt that cannot do without that. */
+  proxyFault: "request_too_large" | "request_refused" | undefined;
 
   constructor(code: string, message: string, options: ErrorOptions & { definite: boolean }) {
     super(message, options);
@@ -94,3 +97,10 @@ export class Snooze extends Error {
     this.afterMs = afterMs;
   }
 }
+
+brandErrors(HoldfastError, "HoldfastError", ["code", "definite"]);
+brandErrors(JobFailedError, "JobFailedError", ["code", "job"]);
+brandErrors(StepError, "StepError", ["path", "code"]);
+brandErrors(PermanentError, "PermanentError", ["code"]);
+brandErrors(RetryableError, "RetryableError", ["code", "afterMs"]);
+brandErrors(Snooze, "Snooze", ["afterMs"]);

@@ -2,6 +2,7 @@
 import { inspect } from "node:util";
 import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
 import type { Ending } from "./hooks.js";
+import { isError } from "./realm.js";
 import type * as wire from "./wire.js";
 
 const maxTextBytes = 4000;
@@ -17,7 +18,7 @@ export function failureOf(thrown: unknown, recorded: (path: string) => boolean):
   // Causes also rule out a retry. Without `final`, the node can tell that one of them ran out of attempts.
   const final = errors.some((error) => error instanceof PermanentError);
   return {
-    code: truncate((coded ?? steps[0])?.code ?? "handler_failed"),
+    code: truncate(textOf((coded ?? steps[0])?.code ?? "handler_failed")),
     message: describe(thrown),
     final,
     causes,
@@ -41,15 +42,17 @@ export function endingOf(failure: wire.Failure, final = isFinal(failure)): Endin
 
 /** Returns the messages of an error and of those that it wraps, cut to what a node accepts. */
 export function describe(thrown: unknown): string {
-  const messages = errorTree(thrown).map((error) => {
-    if (error instanceof Error) return error.message || error.name;
-    return typeof error === "string" ? error : inspect(error);
-  });
+  const messages = errorTree(thrown).map((error) => textOf(isError(error) ? error.message || error.name : error));
   let text = "";
   for (const message of messages) {
     if (text.length < maxTextBytes && !text.includes(message)) text += text ? `: ${message}` : message;
   }
   return truncate(text);
+}
+
+/** Whatever the types say, JavaScript can put anything into a code or message. */
+function textOf(value: unknown): string {
+  return typeof value === "string" ? value : inspect(value);
 }
 
 function hasCode(error: unknown): error is { code: string } {
@@ -60,10 +63,15 @@ export function errorTree(root: unknown): unknown[] {
   // Iterating over a set visits what is added meanwhile, and ends even if the causes form a cycle.
   const errors = new Set([root]);
   for (const error of errors) {
-    if (error instanceof AggregateError) for (const inner of error.errors) errors.add(inner);
-    if (error instanceof Error && error.cause !== undefined) errors.add(error.cause);
+    if (!isError(error)) continue;
+    if (isAggregate(error) && Array.isArray(error.errors)) for (const inner of error.errors) errors.add(inner);
+    if (error.cause !== undefined) errors.add(error.cause);
   }
   return [...errors];
+}
+
+function isAggregate(error: Error): error is AggregateError {
+  return error instanceof AggregateError || error.name === "AggregateError";
 }
 
 /** Passing through UTF-8 also replaces unpaired surrogates, which a node would reject. */

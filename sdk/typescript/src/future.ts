@@ -43,6 +43,7 @@ export class Future<T> implements PromiseLike<T> {
     const { context, order, path } = site;
     context.frame.callsMade++;
     attempt.active(path);
+    attempt.warnings.ifDropped(context.frame, path, "did not run");
     try {
       attempt.proceed();
       checkFrame(context);

@@ -1,6 +1,6 @@
 // Waits for several futures as one call. Spec 9.10.
 import type { Attempt } from "./attempt.js";
-import { clearance, deliver, knownOutcome, openWait, valueOf } from "./calls.js";
+import { clearance, deliver, knownOutcome, openWait, stepError, valueOf } from "./calls.js";
 import type { Context } from "./context.js";
 import { StepError, withCauses } from "./errors.js";
 import { awaitOutcome, Future, Wait } from "./future.js";
@@ -82,7 +82,7 @@ export async function join(
   await attempt.delivery.turn(context, ticket, outcome, loading);
   attempt.active();
   if (!failure || failure.interrupted) for (const wait of waits) wait.end(knownOutcome(attempt, context, wait.path));
-  if (failure) throw errorOf(failure, others);
+  if (failure) throw errorOf(attempt, failure, others);
 
   const values = calls.map((call, i) => valueOf(attempt, call, large[i], futures[i]?.schema));
   return Promise.all(group.settle ? values.map(settled) : values);
@@ -108,9 +108,9 @@ async function complete(attempt: Attempt, waits: Wait[], group: { group: number;
   attempt.changed();
 }
 
-function errorOf({ path, error }: wire.Call, others: wire.Call[] = []): StepError {
-  const first = new StepError(path, error?.code ?? "", error?.message ?? "");
-  const causes = others.filter((call) => call.sequence < Number.MAX_SAFE_INTEGER).map((call) => errorOf(call));
+function errorOf(attempt: Attempt, { path, error }: wire.Call, others: wire.Call[] = []): StepError {
+  const first = stepError(attempt, path, error);
+  const causes = others.filter((call) => call.sequence < Number.MAX_SAFE_INTEGER).map((call) => errorOf(attempt, call));
   return withCauses(first, causes);
 }
 

@@ -1,5 +1,6 @@
 // The options and snapshots of jobs, and their forms in the job API.
 import { randomBytes } from "node:crypto";
+import { types } from "node:util";
 import type { Encoded } from "./json.js";
 import { duration } from "./time.js";
 import { Upload } from "./values.js";
@@ -101,10 +102,9 @@ export function jobSpec(kind: string, input: Encoded | Upload, options: SubmitOp
     attempt_timeout_ms: duration("attemptTimeoutMs", options.attemptTimeoutMs),
     timeout_ms: duration("timeoutMs", options.timeoutMs),
     cleanup_timeout_ms: duration("cleanupTimeoutMs", options.cleanupTimeoutMs),
-    not_before:
-      notBefore instanceof Date
-        ? { at_ms: notBefore.getTime() }
-        : notBefore && { after_ms: duration("notBefore.afterMs", notBefore.afterMs) },
+    not_before: types.isDate(notBefore)
+      ? { at_ms: notBefore.getTime() }
+      : notBefore && { after_ms: duration("notBefore.afterMs", notBefore.afterMs) },
     once: options.once,
     labels: options.labels,
     limit_keys: options.limitKeys,

@@ -1,6 +1,7 @@
 // JSON that keeps every integer exact. Node 20 has neither JSON.rawJSON nor source access in
 // JSON.parse, so such numbers pass through the built-in functions as marked strings.
 import { randomUUID } from "node:crypto";
+import { types } from "node:util";
 
 type Plain = string | number | boolean | null | readonly Plain[] | { readonly [key: string]: Plain };
 type Callable = (...args: never[]) => unknown;
@@ -76,12 +77,16 @@ export function stringify(root: unknown): string {
     if (typeof original === "bigint") return literal(original.toString());
     if (typeof value === "bigint") return literal(value.toString());
     if (value instanceof Encoded) return literal(value.text);
+    if (typeof value === "object" && types.isNumberObject(value)) value = value.valueOf();
     if (typeof value === "number") {
       if (!Number.isFinite(value)) throw new TypeError(`${value} cannot be stored as JSON`);
       // With an exponent, it is read back as a number and not as a bigint.
       if (Math.abs(value) > Number.MAX_SAFE_INTEGER) return literal(value.toExponential());
     }
-    if (isOpaque(value)) throw new TypeError(`a ${String(value[Symbol.toStringTag])} cannot be stored as JSON`);
+    if (isOpaque(value)) {
+      const type = String(value[Symbol.toStringTag]);
+      throw new TypeError(`a ${type} cannot be stored as JSON: await it, or convert it to an array or a plain object`);
+    }
     return value;
   }) as string | undefined;
   if (text === undefined) return "null";
@@ -91,6 +96,15 @@ export function stringify(root: unknown): string {
 /** Recognizes built-in classes that JSON.stringify turns into `{}`, such as Map, Promise, Response and Blob. */
 function isOpaque(value: unknown): value is { [Symbol.toStringTag]: unknown } {
   return typeof value === "object" && value !== null && Symbol.toStringTag in value && Object.keys(value).length === 0;
+}
+
+/** Copies parsed JSON. Under Jest, structuredClone would return the arrays and objects of another realm. */
+export function copyOf(value: unknown): unknown {
+  if (typeof value !== "object" || value === null) return value ?? null;
+  if (Array.isArray(value)) return Array.from(value, copyOf);
+  const copy: Record<string, unknown> = { ...value };
+  for (const key of Object.keys(copy)) copy[key] = copyOf(copy[key]);
+  return copy;
 }
 
 /** Encodes an input, result, signal or other value of the application, and checks its size. */

@@ -1,5 +1,5 @@
 import type { Attempt } from "./attempt.js";
-import { enter } from "./calls.js";
+import { enter, stepError } from "./calls.js";
 import { StepError, withCauses } from "./errors.js";
 import { describe } from "./failure.js";
 import { childPath } from "./path.js";
@@ -21,7 +21,7 @@ export async function mapItems<Result>(
     // An item with recorded calls runs in spite of a cancellation, because it may have to clean up.
     if (!context.signal.aborted || attempt.journal.enclosing.has(path)) return runItem(index);
     attempt.toldOfCancel ||= attempt.cancellation.reason !== undefined;
-    throw new StepError(path, "interrupted", describe(context.signal.reason));
+    throw stepError(attempt, path, { code: "interrupted", message: describe(context.signal.reason) });
   };
   const lane = async () => {
     while (next < count) {

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { Attempt } from "./attempt.js";
 import { HoldfastError } from "./errors.js";
 import { describe } from "./failure.js";
+import { isOverProxyLimit, Refusals } from "./proxies.js";
 import { retryDelay } from "./time.js";
 import { isTransient, requestTimeoutMs, type Transport } from "./transport.js";
 import type * as wire from "./wire.js";
@@ -15,6 +16,8 @@ const maxItems = 1000;
 /** Counts JSON, which can have six times the bytes of its text. A request may have 2 MiB. */
 const maxRequestBytes = 1 << 20;
 const maxPieceBytes = 64 << 10;
+/** A proxy that rejects a write of this size lets no worker run. */
+const minSplitBytes = 256;
 
 interface Piece {
   text: wire.StreamText;
@@ -30,6 +33,8 @@ export class Output {
   #added = 0;
   #settled = 0;
   #sequence: number;
+  /** The limit of a write's JSON, which a proxy may have lowered. */
+  #maxSize = maxRequestBytes;
   #waiters: { until: number; resolve: () => void }[] = [];
   readonly #warned = new Set<string>();
   /** The attempt had to give up text that a later one can write, so it must record nothing more. */
@@ -45,6 +50,10 @@ export class Output {
     return this.#settled === this.#added;
   }
 
+  get #maxPieceBytes(): number {
+    return Math.min(maxPieceBytes, this.#maxSize);
+  }
+
   /** Queues text, and reports whether there was room for it. */
   add(to: Omit<wire.StreamText, "text">, text: string): boolean {
     if (this.abandoned || !this.#attempt.held) return false;
@@ -52,22 +61,18 @@ export class Output {
       this.warnOnce("stream text dropped: it is written faster than it is stored; await write", { stream: to.stream });
       return false;
     }
-    // Passing through UTF-8 also replaces unpaired surrogates.
-    const bytes = Buffer.from(text);
-    for (let start = 0, end; start < bytes.length; start = end) {
-      end = Math.min(start + maxPieceBytes, bytes.length);
-      while (((bytes[end] ?? 0) & 0xc0) === 0x80) end--;
-      this.#push({ ...to, first: to.first && start === 0, text: bytes.toString("utf8", start, end) }, end - start);
+    for (const piece of cut({ ...to, text }, this.#maxPieceBytes)) {
+      this.#push(piece);
+      this.#added += piece.bytes;
     }
-    this.#added += bytes.length;
     this.#outbox.schedule(this, this.#added - this.#settled >= maxWriteBytes);
     return true;
   }
 
-  #push(text: wire.StreamText, bytes: number): void {
+  #push({ text, bytes }: Piece): void {
     const last = this.#pieces.at(-1);
     const follows = !text.first && last?.text.stream === text.stream && last.text.source === text.source;
-    if (follows && last.bytes + bytes <= maxPieceBytes) {
+    if (follows && last.bytes + bytes <= this.#maxPieceBytes) {
       last.text.text += text.text;
       last.bytes += bytes;
     } else {
@@ -97,12 +102,23 @@ export class Output {
     for (const piece of this.#pieces) {
       const more = Buffer.byteLength(JSON.stringify(piece.text));
       if (count === maxItems || bytes + piece.bytes > maxWriteBytes || size + more > room) break;
+      if (count > 0 && size + more > this.#maxSize) break;
       [count, bytes, size] = [count + 1, bytes + piece.bytes, size + more];
     }
     if (count === 0) return undefined;
     const texts = this.#pieces.splice(0, count).map((piece) => piece.text);
     const body = { lease: this.#attempt.job.lease, sequence: ++this.#sequence, texts };
     return { output: this, body, bytes, size: size + JSON.stringify(body.lease).length };
+  }
+
+  /** Queues the text of a write again, for smaller writes. It reports false if the write is small already. */
+  putBack({ body, bytes, size }: Write): boolean {
+    if (body.texts.length === 1 && bytes <= minSplitBytes) return false;
+    this.#maxSize = Math.max(minSplitBytes, Math.floor(Math.min(size, this.#maxSize) / 2));
+    const texts = [...body.texts, ...this.#pieces.map((piece) => piece.text)];
+    this.#pieces = texts.flatMap((text) => cut(text, this.#maxPieceBytes));
+    this.#outbox.schedule(this, true);
+    return true;
   }
 
   get queued(): boolean {
@@ -135,9 +151,22 @@ export class Output {
   }
 }
 
+/** Cuts a text between its characters. Passing through UTF-8 also replaces unpaired surrogates. */
+function cut({ text, first, ...to }: wire.StreamText, maxBytes: number): Piece[] {
+  const pieces: Piece[] = [];
+  const bytes = Buffer.from(text);
+  for (let start = 0, end; start < bytes.length; start = end) {
+    end = Math.min(start + maxBytes, bytes.length);
+    while (((bytes[end] ?? 0) & 0xc0) === 0x80) end--;
+    const part = { ...to, first: first && start === 0, text: bytes.toString("utf8", start, end) };
+    pieces.push({ text: part, bytes: end - start });
+  }
+  return pieces;
+}
+
 interface Write {
   output: Output;
-  body: object;
+  body: { lease: wire.Lease; sequence: number; texts: wire.StreamText[] };
   /** The bytes of its text, and roughly those of its JSON. */
   bytes: number;
   size: number;
@@ -146,12 +175,14 @@ interface Write {
 /** Sends the text of all attempts together, with one request in flight. */
 export class Outbox {
   readonly #transport: Transport;
+  readonly #leaseMs: number;
   readonly #queued = new Set<Output>();
   #timer: NodeJS.Timeout | undefined;
   #due = false;
   #sending = false;
 
-  constructor(transport: Transport) {
+  constructor(transport: Transport, leaseMs: number) {
+    this.#leaseMs = leaseMs;
     this.#transport = transport;
   }
 
@@ -198,6 +229,12 @@ export class Outbox {
   async #send(writes: Write[]): Promise<void> {
     const drop = (write: Write | undefined, code: string, error: string) =>
       write?.output.warnOnce(`stream text dropped: ${code}`, { error });
+    const refusals = new Refusals(this.#leaseMs);
+    const mayPass = (error: HoldfastError) => {
+      if (error.proxyFault === "request_refused") return writes.length === 1 && !refusals.outlastLease(error);
+      // An operator can replace an expired token while the worker runs.
+      return isTransient(error) || error.code === "Unauthenticated";
+    };
     for (let tries = 1; writes.length > 0; tries++) {
       try {
         const request = { writes: writes.map((write) => write.body) };
@@ -205,8 +242,7 @@ export class Outbox {
         for (const { index, code, message } of response.rejected) drop(writes[index], code, message);
         break;
       } catch (error) {
-        // An operator can replace an expired token while the worker runs.
-        if (!(error instanceof HoldfastError) || isTransient(error) || error.code === "Unauthenticated") {
+        if (!(error instanceof HoldfastError) || mayPass(error)) {
           writes = writes.filter(({ output }) => output.persists(tries, error));
           if (writes.length > 0)
             await sleep(retryDelay(tries, error instanceof HoldfastError ? error.retryAfterMs : 0));
@@ -214,6 +250,7 @@ export class Outbox {
           // One attempt's mistake must not cost the others their text.
           for (const write of writes.splice(0)) await this.#send([write]);
         } else {
+          if (isOverProxyLimit(error)) writes = writes.filter((write) => !write.output.putBack(write));
           for (const write of writes) drop(write, error.code, error.message);
           break;
         }

@@ -138,7 +138,7 @@ export class Replay {
     order.close(ticket);
     if (this.#attempt.halted) return;
     // The timeout of a step is the worker's own timer, so a replay does not have to wait for it.
-    if (ended?.type === "gave_up" && ended.deadline && order.stands(ended)) timeout?.fire();
+    if (ended?.type === "gave_up" && ended.deadline && order.stands(ended)) timeout?.fire?.();
     const gaveUp = (signal.aborted || call.interrupted) && !order.eventsOf(path).received;
     const flags = { overlapped: ticket.overlapped || undefined };
     if (gaveUp) order.happen("gave_up", path, now, { ...flags, deadline: timedOut(signal) || undefined });

@@ -8,6 +8,7 @@ import { jobSpec, type SpawnOptions } from "./job.js";
 import { maxLargeBytes, type Stored } from "./json.js";
 import { mapItems } from "./map.js";
 import { childPath } from "./path.js";
+import { changeOf } from "./roundtrip.js";
 import { type Schema, validate } from "./schema.js";
 import { runStep, type Step, type StepOptions } from "./step.js";
 import type { Stream } from "./stream.js";
@@ -47,7 +48,7 @@ export class Run {
     this.id = job.lease.job_id;
     this.kind = job.kind;
     this.attempt = job.attempt;
-    this.labels = job.labels;
+    this.labels = { ...job.labels };
     this.fencingToken = job.lease.fencing_token;
     this.handlerVersion = job.handler_version ?? 0;
   }
@@ -133,7 +134,9 @@ export class Run {
       if (!write) return;
       // The hooks see the labels that the child inherits too, because those count against its limit.
       const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
-      const encoded = attempt.encode(`the input of child "${path}"`, input, maxLargeBytes);
+      const what = `the input of child "${path}"`;
+      const encoded = attempt.encode(what, input, maxLargeBytes);
+      attempt.accept(what, changeOf(input));
       const upload = Upload.of(encoded);
       const spec = jobSpec(kind, upload ?? encoded, { ...defaults, ...options, labels });
       const submission = attempt.host.observeChild({ kind, labels });
@@ -310,6 +313,8 @@ export class Run {
     return attempt.call(context, async () => {
       if (attempt.root.frame.returned) return;
       const progress = attempt.encode("the progress", value);
+      const change = changeOf(value);
+      if (change) attempt.warnings.add("value_changed", `the progress ${change.message}`);
       await attempt.exchange.record({ progress, progress_number: ++attempt.progressReports });
       attempt.reactions.begin();
     });

@@ -8,7 +8,9 @@ import { type Backoff, backoffSpec } from "./job.js";
 import { type Encoded, maxLargeBytes, parse } from "./json.js";
 import { Order, type Ticket } from "./order.js";
 import { displayPath, endPath, idempotencyKey } from "./path.js";
-import { type Schema, validate } from "./schema.js";
+import { own } from "./rejections.js";
+import { changeOf, changeThrough } from "./roundtrip.js";
+import type { Schema } from "./schema.js";
 import { duration, maxTimerMs } from "./time.js";
 import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
@@ -130,7 +132,8 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     cleanup,
     failure: { failure, retries, attempts, backoff },
   });
-  if (!call.done && !failure.snooze) {
+  attempt.warnings.ifDropped(context.frame, path, "failed");
+  if (!call.done && !failure.snooze && !context.frame.succeeded) {
     attempt.warn("step failed; will retry", { step: path, code: failure.code, error: run.error });
   }
   return endingOf(failure, call.done);
@@ -140,7 +143,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
 async function endRun(attempt: Attempt, context: Context, frame: Frame, failure?: wire.Failure): Promise<void> {
   if (attempt.exchange.suspending && !attempt.unwinding.isCause) warnOfRepeatedWork(attempt, frame);
   const counts = attempt.replay.returned(frame, failure);
-  frame.end();
+  frame.end(failure === undefined);
   attempt.delivery.schedule();
   attempt.active(endPath(frame.path));
   if (!counts) throw new Parked();
@@ -165,7 +168,7 @@ async function callFunction(
 ): Promise<{ result: Encoded } | { error: unknown; timedOut: boolean }> {
   const timeout = timeoutMs ? withTimeout(attempt, outer.signal, frame, timeoutMs) : undefined;
   const signal = timeout?.signal ?? outer.signal;
-  const first = timeout && timeout.at < (outer.timeout?.at ?? Infinity) ? timeout : outer.timeout;
+  const first = timeout && timeout.trigger.at < (outer.timeout?.at ?? Infinity) ? timeout.trigger : outer.timeout;
   const context = { frame, scope: path, signal, cleanup: outer.cleanup, timeout: first };
   const { lease, key_id, epoch } = attempt.job;
   const step = { signal, idempotencyKey: idempotencyKey(key_id || lease.job_id, epoch, path) };
@@ -174,13 +177,10 @@ async function callFunction(
     attempt.proceed(); // a report can take longer than the lease lasts
     frame.order.lastEventAt = performance.now();
     const value = await contexts.run(context, fn, step);
-    const result = attempt.encode(`the result of step "${path}"`, value, maxLargeBytes);
+    const what = `the result of step "${path}"`;
+    const result = attempt.encode(what, value, maxLargeBytes);
     // Once recorded, a result that the schema rejects would fail every replay.
-    if (schema) {
-      await validate(schema, parse(result.text)).catch((error: unknown) => {
-        throw new RetryableError("invalid_result", describe(error));
-      });
-    }
+    attempt.accept(what, schema ? await changeThrough(schema, value, result).catch(invalidResult) : changeOf(value));
     return { result };
   } catch (error) {
     if (error instanceof Parked) throw error;
@@ -191,9 +191,12 @@ async function callFunction(
   }
 }
 
+function invalidResult(error: unknown): never {
+  throw new RetryableError("invalid_result", describe(error));
+}
+
 interface Timeout {
-  at: number;
-  fire: () => void;
+  trigger: { at: number; fire?: () => void };
   signal: AbortSignal;
   dispose: () => void;
 }
@@ -203,7 +206,8 @@ function withTimeout(attempt: Attempt, outer: AbortSignal, frame: Frame, ms: num
   const controller = sharedController();
   const follow = () => controller.abort(outer.reason);
   const fire = () => {
-    controller.abort(new DOMException(`the step timed out after ${ms} ms`, "TimeoutError"));
+    controller.abort(own(new DOMException(`the step timed out after ${ms} ms`, "TimeoutError")));
+    attempt.warnings.expectStop(frame, "its timeout");
     attempt.delivery.schedule();
     attempt.changed();
   };
@@ -213,7 +217,10 @@ function withTimeout(attempt: Attempt, outer: AbortSignal, frame: Frame, ms: num
     else fire();
   };
   const timer = setTimeout(expire, Math.min(ms, maxTimerMs));
+  const trigger: Timeout["trigger"] = { at: performance.now() + ms, fire };
   const dispose = () => {
+    // A connection that the function has opened retains its context, which must not lead to the attempt.
+    trigger.fire = undefined;
     clearTimeout(timer);
     outer.removeEventListener("abort", follow);
     attempt.timeouts.delete(dispose);
@@ -221,5 +228,5 @@ function withTimeout(attempt: Attempt, outer: AbortSignal, frame: Frame, ms: num
   if (outer.aborted) follow();
   outer.addEventListener("abort", follow);
   attempt.timeouts.add(dispose);
-  return { at: performance.now() + ms, fire, signal: controller.signal, dispose };
+  return { trigger, signal: controller.signal, dispose };
 }

@@ -2,6 +2,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import type { Holdfast } from "./app.js";
+import { realProcess } from "./realm.js";
 import type { WorkerOptions } from "./worker.js";
 
 export interface TestClusterOptions {
@@ -60,7 +61,7 @@ function clusterOf(child: ChildProcess, nodes: string[]): TestCluster {
   const exited = new Promise((resolve) => child.once("close", resolve));
   const kill = () => child.kill();
   // A test runner that calls process.exit must not leave the nodes running.
-  process.once("exit", kill);
+  realProcess().once("exit", kill);
   const workers = new Set<() => Promise<void>>();
   return {
     nodes,
@@ -79,7 +80,7 @@ function clusterOf(child: ChildProcess, nodes: string[]): TestCluster {
     },
     async stop() {
       const results = await Promise.allSettled([...workers].map((stop) => stop()));
-      process.off("exit", kill);
+      realProcess().off("exit", kill);
       kill();
       await exited;
       for (const result of results) if (result.status === "rejected") throw result.reason;

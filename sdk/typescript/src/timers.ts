@@ -13,19 +13,20 @@ const minPruneLength = 64;
 
 /** The timers that one function has started. */
 export class Timers {
-  #timers: Timer[] = [];
+  /** Node retains a timer while it is pending. Afterwards, its callback must not keep the attempt in memory. */
+  #timers: WeakRef<Timer>[] = [];
   #pruneAt = minPruneLength;
 
   add(timer: Timer): void {
     if (this.#timers.length >= this.#pruneAt) {
-      this.#timers = this.#timers.filter(isPending);
+      this.#timers = this.pending.map((pending) => new WeakRef(pending));
       this.#pruneAt = Math.max(minPruneLength, 2 * this.#timers.length);
     }
-    this.#timers.push(timer);
+    this.#timers.push(new WeakRef(timer));
   }
 
   get pending(): Timer[] {
-    return this.#timers.filter(isPending);
+    return this.#timers.flatMap((timer) => timer.deref() ?? []).filter(isPending);
   }
 }
 

@@ -2,7 +2,8 @@ import type { Attempt } from "./attempt.js";
 import { Parked, sharedController } from "./context.js";
 import { HoldfastError } from "./errors.js";
 import { describe } from "./failure.js";
-import { parse } from "./json.js";
+import { copyOf, parse } from "./json.js";
+import { Refusals } from "./proxies.js";
 import type { Retry } from "./transport.js";
 import { download, type Upload } from "./values.js";
 import type * as wire from "./wire.js";
@@ -41,7 +42,7 @@ export class Transfers {
     if (!large_value) return undefined;
     call.recorded = undefined;
     if (recorded) return Promise.resolve(parse(recorded.text));
-    if (this.#kept.has(path)) return Promise.resolve(structuredClone(this.#kept.get(path)));
+    if (this.#kept.has(path)) return Promise.resolve(copyOf(this.#kept.get(path)));
     const loading = this.download(`the value of "${path}"`, large_value);
     this.#loading.set(path, loading);
     return loading;
@@ -74,8 +75,10 @@ export class Transfers {
 
   async #run<T>(code: "output_refused" | "value_lost", what: string, run: (retry: Retry) => Promise<T>): Promise<T> {
     const attempt = this.#attempt;
+    const refusals = new Refusals(attempt.host.leaseMs);
+    const isFinal = (error: HoldfastError) => finalCodes.has(error.code) || refusals.outlastLease(error);
     const persists = (tries: number, error: HoldfastError) => {
-      if (finalCodes.has(error.code) || !attempt.persists(tries)) return false;
+      if (isFinal(error) || !attempt.persists(tries)) return false;
       // That is about every ten seconds.
       if (tries % 25 === 1) attempt.warn(`${what} yet; will retry`, { error: describe(error) });
       return true;
@@ -83,8 +86,9 @@ export class Transfers {
     try {
       if (attempt.held) return await run({ signal: (this.#controller ??= sharedController()).signal, persists });
     } catch (error) {
-      const final = !(error instanceof HoldfastError) || finalCodes.has(error.code);
-      if (final && attempt.held) attempt.fail(code, `${what}: ${describe(error)}`);
+      const known = error instanceof HoldfastError ? error : undefined;
+      if ((!known || isFinal(known)) && attempt.held)
+        attempt.fail(known?.proxyFault ?? code, `${what}: ${describe(error)}`);
     }
     attempt.proceed();
     attempt.halt();

@@ -8,6 +8,7 @@ import { HoldfastError } from "./errors.js";
 import { describe } from "./failure.js";
 import { parse, stringify } from "./json.js";
 import { Positions } from "./positions.js";
+import { proxyError } from "./proxies.js";
 import { patientTimeout, retryDelay } from "./time.js";
 import type * as wire from "./wire.js";
 
@@ -73,7 +74,8 @@ export class Transport {
         const inTime = performance.now() < giveUpAt || tries + 1 < this.connection.nodes.length;
         if (!(persists?.(tries + 1, error) ?? (isTransient(error) && inTime))) {
           if (definite === error.definite) throw error;
-          throw Object.assign(new HoldfastError(error.code, error.message, { definite }), { field: error.field });
+          const { code, message, field, proxyFault } = error;
+          throw Object.assign(new HoldfastError(code, message, { definite }), { field, proxyFault });
         }
         // If the signal ends the sleep, the next try throws its reason.
         await sleep(retryDelay(tries, error.retryAfterMs), undefined, { signal }).catch(() => undefined);
@@ -112,7 +114,11 @@ export class Transport {
     const cancelTimeout = patientTimeout(timeoutMs, abort);
     try {
       const reply = await (this.#tls ? this.#sendTls(url, sent, this.#tls()) : sendPlain(url, sent));
-      if (reply.status !== 200) throw errorOf(reply.status, (await reply.body()).toString());
+      if (reply.status !== 200) {
+        // A proxy may close the connection before its error page is complete.
+        const text = await reply.body().then(String, () => "");
+        throw nodeError(text) ?? proxyError(url, body, reply.status ?? 0, text);
+      }
       if (typeof reply.answer === "string") this.positions.observe(reply.answer);
       const bytes = await reply.body().catch((error: unknown) => {
         // The reader of a value has to count the responses that were cut short.
@@ -150,17 +156,19 @@ export class Transport {
 }
 
 async function sendPlain(url: string, sent: Request): Promise<Reply> {
-  const response = await fetch(url, { ...sent, redirect: "error" });
+  const response = await fetch(url, { ...sent, redirect: "manual" });
   const body = async () => Buffer.from(await response.arrayBuffer());
   return { status: response.status, answer: response.headers.get("holdfast-answer"), body };
 }
 
-function errorOf(status: number | undefined, text: string): Error {
-  const detail = (text.startsWith("{") ? parse(text) : {}) as Partial<wire.ErrorDetail>;
-  // Anything else is the error page of a proxy, which says nothing about the outcome.
-  if (typeof detail.code !== "string" || detail.definite === undefined) {
-    return new Error(`HTTP status ${String(status)}: ${text.slice(0, 200).trim()}`);
+function nodeError(text: string): HoldfastError | undefined {
+  let detail: Partial<wire.ErrorDetail> | null;
+  try {
+    detail = parse(text) as typeof detail;
+  } catch {
+    return undefined;
   }
+  if (typeof detail?.code !== "string" || detail.definite === undefined) return undefined;
   const error = new HoldfastError(detail.code, detail.message ?? "", { definite: detail.definite });
   error.retryAfterMs = detail.retry_after_ms ?? 0;
   error.field = detail.field;

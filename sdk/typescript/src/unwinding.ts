@@ -4,6 +4,7 @@ import { promiseHooks } from "node:v8";
 import { contexts, type Frame, Parked } from "./context.js";
 import type { Delays } from "./delays.js";
 import { errorTree } from "./failure.js";
+import { own } from "./rejections.js";
 import { afterMicrotasks } from "./time.js";
 
 /** What the pending calls of an attempt throw when it unwinds. Nothing that the handler does then is recorded. */
@@ -74,7 +75,7 @@ export class Unwinding {
       installHooks();
       react(this.#root);
       const error = new AttemptEnded("the attempt has ended: rethrow this error, and the job resumes in a replay");
-      for (const reject of this.#parked.splice(0)) reject(error);
+      for (const reject of this.#parked.splice(0)) reject(own(error));
     });
   }
 }
@@ -120,8 +121,8 @@ function markReaction(): void {
 /** The handler's own promises reject too, and one that it has not awaited yet would crash the process. */
 function guardRejection(promise: Promise<unknown>): void {
   const root = contexts.getStore()?.frame.root;
-  const own = root && unwindings.get(root);
+  const unwinding = root && unwindings.get(root);
   // The task of a shared queue can have the context of any job.
-  if ((reacting.size === 0 && !own?.hasJustStarted) || guards.has(promise)) return;
-  guards.add(promise.then(undefined, (reason: unknown) => own?.noteRejection(reason)));
+  if ((reacting.size === 0 && !unwinding?.hasJustStarted) || guards.has(promise)) return;
+  guards.add(promise.then(undefined, (reason: unknown) => unwinding?.noteRejection(reason)));
 }

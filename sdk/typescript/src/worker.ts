@@ -2,7 +2,7 @@ import { hostname } from "node:os";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Worker as Thread } from "node:worker_threads";
 import { Attempt, type Host } from "./attempt.js";
-import { copyOf } from "./calls.js";
+import { defaultCertificates, watchCertificates } from "./certificates.js";
 import { type FromThread, lost, perTurn, type Reply, type ThreadConfig, type ToThread } from "./channel.js";
 import { chaosReporter } from "./chaos.js";
 import type { Logger } from "./connection.js";
@@ -11,12 +11,15 @@ import { type Delays, delaysOf } from "./delays.js";
 import { HoldfastError, PermanentError } from "./errors.js";
 import { describe } from "./failure.js";
 import { type Hooks, Observation } from "./hooks.js";
-import { encode, type Encoded, maxLargeBytes, parse, stringify } from "./json.js";
+import { HungHandlers } from "./hung.js";
+import { copyOf, encode, type Encoded, maxLargeBytes, stringify } from "./json.js";
 import { Kind } from "./kind.js";
 import { Outbox } from "./output.js";
 import { displayPath } from "./path.js";
+import { changeOf, changeThrough } from "./roundtrip.js";
 import { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
+import { ProcessSignals } from "./signals.js";
 import { Suspensions } from "./suspension.js";
 import { threadSource } from "./thread-source.js";
 import { duration, maxTimerMs, Trust } from "./time.js";
@@ -37,6 +40,16 @@ export interface WorkerOptions {
   drainTimeoutMs?: number;
   /** Starts a graceful shutdown. Without it, SIGTERM and SIGINT do. */
   signal?: AbortSignal;
+  /**
+   * Ends the process after the shutdown that SIGTERM or SIGINT has started, as that signal would have. Use it
+   * beside a server. If it is not set, a process that keeps running gets a warning. It excludes `signal`.
+   */
+  exit?: boolean;
+  /**
+   * How many hung handlers give up their slots. A handler is hung if it is still running 10 seconds after its
+   * attempt has timed out or lost its lease. The default is the concurrency.
+   */
+  maxHung?: number;
   /** Shown by `holdfast worker list`. The default ID is `hostname:pid`. */
   id?: string;
   version?: string;
@@ -53,7 +66,6 @@ export interface Registration {
 const minLeaseTtlMs = 200;
 /** With the default drain timeout, it stays below the 30 s grace period of most process supervisors. */
 const stopTimeoutMs = 10_000;
-const processSignals = ["SIGTERM", "SIGINT"] as const;
 
 /** @internal Runs handlers for the jobs that its thread leases. */
 export class Worker {
@@ -65,7 +77,10 @@ export class Worker {
   readonly #kinds = new Map<string, Kind>();
   readonly #delays: Delays = delaysOf(process.env);
   readonly #signal: AbortSignal | undefined;
+  readonly #exit: boolean | undefined;
+  readonly #leaseMs: number;
   readonly #drainTimeoutMs: number;
+  readonly #hung: HungHandlers;
   readonly #suspensions: Suspensions;
   readonly #report: ReturnType<typeof chaosReporter>;
   readonly #thread: Thread;
@@ -86,17 +101,23 @@ export class Worker {
     schedules: string[],
     options: WorkerOptions,
   ) {
-    const { concurrency: slots = 10, id = `${hostname()}:${process.pid}`, version } = options;
+    const { concurrency: slots = 10, maxHung = slots, id = `${hostname()}:${process.pid}`, version } = options;
     const leaseMs = duration("leaseTtlMs", options.leaseTtlMs ?? 30_000);
     if (handlers.size === 0) throw new TypeError("a worker needs at least one job kind with a handler");
     if (!Number.isInteger(slots) || slots < 1) throw new RangeError(`concurrency must be at least 1, got ${slots}`);
     if (leaseMs < minLeaseTtlMs) throw new RangeError(`leaseTtlMs must be at least ${minLeaseTtlMs}, got ${leaseMs}`);
+    if (!(maxHung >= 0) || Math.floor(maxHung) !== maxHung)
+      throw new RangeError(`maxHung must be at least 0, got ${maxHung}`);
+    if (options.exit && options.signal) throw new TypeError("exit acts on SIGTERM and SIGINT, so it excludes signal");
     this.#transport = transport;
-    this.#outbox = new Outbox(transport);
+    this.#outbox = new Outbox(transport, leaseMs);
+    this.#leaseMs = leaseMs;
     this.#logger = logger;
     this.#hooks = hooks;
     this.#handlers = handlers;
     this.#signal = options.signal;
+    this.#exit = options.exit;
+    this.#hung = new HungHandlers(logger, slots, maxHung, (count) => this.#post({ type: "hung", count }));
     this.#drainTimeoutMs = Math.min(duration("drainTimeoutMs", options.drainTimeoutMs ?? 10_000), maxTimerMs);
     this.#suspensions = new Suspensions(transport, logger, this.#delays);
     this.#report = chaosReporter(logger);
@@ -109,20 +130,21 @@ export class Worker {
     // A node of 0.3.0 rejects the field even if it is empty.
     const handler_versions = declared.length > 0 ? declared : undefined;
     const worker = { id, kinds: [...handlers.keys()], host: hostname(), version, slots, handler_versions };
-    const workerData: ThreadConfig = { connection: transport.connection, worker, leaseMs, schedules };
+    const { connection } = transport;
+    const certificates = defaultCertificates(connection);
+    const workerData: ThreadConfig = { connection, worker, leaseMs, maxHung, certificates, schedules };
     // The application's flags, such as loaders and --input-type, are not meant for this script.
     this.#thread = new Thread(threadSource, { eval: true, execArgv: [], workerData });
   }
 
   async run(): Promise<void> {
-    const drain = () => {
-      // A second signal gets its default action, which exits.
-      for (const name of processSignals) process.off(name, drain);
-      this.#drain();
-    };
-    if (!this.#signal) for (const name of processSignals) process.on(name, drain);
-    else if (this.#signal.aborted) drain();
-    else this.#signal.addEventListener("abort", drain);
+    const drain = () => this.#drain();
+    const processSignals = this.#signal ? undefined : new ProcessSignals(drain);
+    if (this.#signal?.aborted) drain();
+    this.#signal?.addEventListener("abort", drain);
+    const stopWatching = watchCertificates(this.#transport.connection, (certificates) =>
+      this.#post({ type: "trust", certificates }),
+    );
 
     this.#thread.on("message", (messages: FromThread[]) => {
       for (const message of messages) this.#receive(message);
@@ -137,12 +159,14 @@ export class Worker {
     stopTracking?.();
     this.#suspensions.stop();
     clearTimeout(this.#timer);
-    for (const name of processSignals) process.off(name, drain);
+    stopWatching();
     this.#signal?.removeEventListener("abort", drain);
     for (const attempt of this.#attempts.values()) attempt.gone(lost);
     for (const reply of this.#replies.values()) reply(lost);
+    this.#hung.stop();
     // The caller may exit next, so the handlers that are still suspended unwind first.
     await nextTurn();
+    processSignals?.close(this.#exit, this.#logger, this.#delays.graceMs);
     if (this.#failure) throw this.#failure;
   }
 
@@ -183,7 +207,9 @@ export class Worker {
       kind: this.#kinds.get(job.kind) as Kind,
       delays: this.#delays,
       lingerMs: this.#suspensions.lingerMs(job),
+      leaseMs: this.#leaseMs,
       wake: (late) => void this.#suspensions.wake(job, late),
+      gone: () => this.#hung.watch(key, attempt),
       report: (event, step) => this.#report?.(job.lease, event, step),
       observeStep: (path) =>
         new Observation(this.#hooks, this.#logger, (hooks) => hooks.step?.(run, displayPath(path))),
@@ -210,6 +236,7 @@ export class Worker {
     observation.end(await observation.around(runToEnd));
     if (attempt.suspended) this.#afterSuspension(attempt);
     this.#attempts.delete(key);
+    this.#hung.remove(key);
     this.#post({ type: "free", key });
     this.#stopIfDrained();
   }
@@ -232,13 +259,9 @@ export class Worker {
       throw new TypeError(`the input does not match its schema: ${describe(error)}`);
     });
     const value = await handler(run, decoded as never);
-    try {
-      const encoded = encode(value, maxLargeBytes);
-      if (result) await validate(result, parse(encoded.text));
-      return encoded;
-    } catch (cause) {
-      throw new PermanentError("output_refused", "the handler's result cannot be stored", { cause });
-    }
+    const { encoded, change } = await encodeResult(value, result);
+    attempt.accept("the handler's result", change);
+    return encoded;
   }
 
   #drain(): void {
@@ -258,5 +281,14 @@ export class Worker {
 
   #stopIfDrained(): void {
     if (!this.#polling && this.#attempts.size === 0) void this.#thread.terminate();
+  }
+}
+
+async function encodeResult(value: unknown, schema: Schema | undefined) {
+  try {
+    const encoded = encode(value, maxLargeBytes);
+    return { encoded, change: schema ? await changeThrough(schema, value, encoded) : changeOf(value) };
+  } catch (cause) {
+    throw new PermanentError("output_refused", "the handler's result cannot be stored", { cause });
   }
 }

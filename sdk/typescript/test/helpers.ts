@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { randomInt, randomUUID } from "node:crypto";
 import { once } from "node:events";
@@ -125,14 +126,43 @@ export async function collected(object: WeakRef<object> | undefined): Promise<vo
   });
 }
 
-/** Returns the JSON of the job's record in the registry. */
-export async function recordOf(node: string, id: string): Promise<string> {
+/** Makes a call that the SDK does not offer, and returns the JSON of its response. */
+export async function call(node: string, method: string, body: object): Promise<string> {
   const request = {
     method: "POST",
     headers: { "content-type": "application/json", "holdfast-accept": "large-values" },
-    body: JSON.stringify({ process_id: id }),
+    body: JSON.stringify(body),
   };
-  return (await fetch(`${node}/api/v1/GetProcess`, request)).text();
+  return (await fetch(`${node}/api/v1/${method}`, request)).text();
+}
+
+/** Returns the JSON of the job's record in the registry. */
+export function recordOf(node: string, id: string): Promise<string> {
+  return call(node, "GetProcess", { process_id: id });
+}
+
+/** Finishes the job of a running handler behind its worker's back. */
+export async function finishElsewhere(node: string, id: string): Promise<void> {
+  const lease = JSON.parse(await call(node, "GetProcessLease", { process_id: id })) as Record<string, unknown>;
+  const fence = { lease_token: lease.lease_token, fencing_token: lease.fencing_token };
+  const output = { type: "success", value: null };
+  assert.match(await call(node, "CompleteProcess", { process_id: id, output, fence }), /"state":"completed"/);
+}
+
+/** Returns the warnings on a job, each as its code and message. */
+export async function warningsOf(node: string, id: string): Promise<string[]> {
+  const { events } = JSON.parse(await call(node, "EventsAfter", { process_id: id })) as {
+    events: { payload: { kind?: string; error?: { code: string; message: string } } | null }[];
+  };
+  const errors = events.flatMap(({ payload }) => (payload?.kind === "warning" && payload.error) || []);
+  return errors.map(({ code, message }) => `${code}: ${message}`);
+}
+
+/** Creates a directory for one test. */
+export async function temporaryDirectory(t: TestContext): Promise<string> {
+  const directory = await mkdtemp(join(tmpdir(), "holdfast-test-"));
+  t.after(() => rm(directory, { recursive: true }));
+  return directory;
 }
 
 export async function suspended(node: string, id: string): Promise<void> {

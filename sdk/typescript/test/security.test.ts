@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
+import tls from "node:tls";
 import { promisify } from "node:util";
 import { Holdfast, type HoldfastOptions } from "holdfast-sdk";
 import { binary, eventually } from "./helpers.js";
@@ -99,6 +100,27 @@ test("a token authenticates, and a worker for other kinds than its own stops", a
   await assert.rejects(other.work({ leaseTtlMs: 2000 }), { code: "PermissionDenied" });
   await assert.rejects(connect({ HOLDFAST_TLS_CA: ca }).get("any"), { code: "Unauthenticated" });
 });
+
+// Node has these functions from 22.19 and 24.5.
+const trust = tls as { getCACertificates?: () => string[]; setDefaultCACertificates?: (pems: string[]) => void };
+
+for (const when of ["before", "after"]) {
+  test(`a worker trusts the default CA certificates that are set ${when} its start`, async (t) => {
+    const { getCACertificates, setDefaultCACertificates } = trust;
+    if (!getCACertificates || !setDefaultCACertificates) return;
+    const initial = getCACertificates();
+    t.after(() => setDefaultCACertificates(initial));
+    const setCA = () => setDefaultCACertificates([readFileSync(ca, "utf8")]);
+    const app = connect({ HOLDFAST_HTTP: `https://${http}`, HOLDFAST_TOKEN: await createToken(when, when) });
+    const job = app.job(when, () => "trusted");
+    const shutdown = new AbortController();
+    if (when === "before") setCA();
+    const worker = app.work({ signal: shutdown.signal });
+    t.after(() => (shutdown.abort(), worker));
+    if (when === "after") setCA();
+    assert.equal(await job.result((await job.submit(null)).id), "trusted");
+  });
+}
 
 test("a token file is read again", async () => {
   writeFileSync(file("token"), `${await createToken("old", "old")}\n`);

@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -10,7 +9,7 @@ import { promisify } from "node:util";
 import { build } from "esbuild";
 import { Holdfast } from "holdfast-sdk";
 import { startCluster } from "holdfast-sdk/testing";
-import { block, deferred, eventually, Fixture, proxy, sharedNode } from "./helpers.js";
+import { block, deferred, eventually, Fixture, proxy, sharedNode, temporaryDirectory } from "./helpers.js";
 
 const node = sharedNode();
 
@@ -156,9 +155,7 @@ test("a test cluster takes over an application, whatever its environment says", 
 });
 
 test("the first program runs as a minified bundle, and exits", async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), "holdfast-bundle-"));
-  t.after(() => rm(directory, { recursive: true }));
-  const outfile = join(directory, "order.mjs");
+  const outfile = join(await temporaryDirectory(t), "order.mjs");
   const entry = fileURLToPath(new URL("../examples/order.js", import.meta.url));
   await build({
     entryPoints: [entry],

@@ -1,4 +1,5 @@
 import { lost } from "../channel.js";
+import { halves, isOverProxyLimit } from "../proxies.js";
 import { bootClock, Trust } from "../time.js";
 import type * as wire from "../wire.js";
 import type { Link } from "./link.js";
@@ -46,6 +47,11 @@ export class Leases {
     this.#held.delete(key);
   }
 
+  /** Sends the next heartbeat without the usual pause. */
+  beatSoon(): void {
+    this.#beatAt = -Infinity;
+  }
+
   #lose(key: number, status: wire.Status): void {
     this.drop(key);
     this.#link.post({ type: "gone", key, status });
@@ -72,7 +78,7 @@ export class Leases {
   async #beat(leases: HeldLease[], leaseMs: number): Promise<void> {
     const link = this.#link;
     const sentAt = bootClock();
-    const request = { worker: link.config.worker, leases: leases.map((held) => held.lease), lease_ms: leaseMs };
+    const request = { worker: link.worker, leases: leases.map((held) => held.lease), lease_ms: leaseMs };
     try {
       const { statuses } = await link.send<{ statuses: wire.Status[] }>("HeartbeatJobs", request, link.timeoutMs);
       for (const [i, held] of leases.entries()) {
@@ -88,7 +94,11 @@ export class Leases {
           link.post({ type: "cancel", key: held.key, reason: status.cancel_reason });
       }
     } catch (error) {
-      if (leases.length > 0) link.retrying("HeartbeatJobs", error);
+      if (isOverProxyLimit(error) && leases.length > 1) {
+        await Promise.all(halves(leases).map((half) => this.#beat(half, leaseMs)));
+      } else if (leases.length > 0) {
+        link.retrying("HeartbeatJobs", error);
+      }
     }
   }
 }

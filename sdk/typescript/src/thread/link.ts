@@ -16,17 +16,33 @@ export class Link implements Logger {
   readonly timeoutMs = Math.min(Math.ceil(this.config.leaseMs / 4), requestTimeoutMs);
   /** The drain timeout has passed, so a request gets only one try on each node. */
   hurried = false;
+  /** How many handlers are hung. */
+  hung = 0;
+  /** The latest attempt has come from a cluster with storage format 4, whose nodes know the field `hung`. */
+  traced = false;
   readonly #warnedAt = new Map<string, number>();
   readonly #accepted = new Set<string>();
+
+  /** The worker, as its polls and heartbeats describe it. */
+  get worker(): object {
+    return { ...this.config.worker, hung: (this.traced && this.hung) || undefined };
+  }
 
   warn(message: string, fields: Record<string, unknown>): void {
     this.post({ type: "warn", message, fields });
   }
 
   async send<T>(method: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<T> {
-    const response = await this.transport.send<T>(method, body, timeoutMs, signal);
-    this.#accepted.add(method);
-    return response;
+    try {
+      const response = await this.transport.send<T>(method, body, timeoutMs, signal);
+      this.#accepted.add(method);
+      return response;
+    } catch (error) {
+      // The next try must pass even if the node is an old one after all.
+      if (error instanceof HoldfastError && error.code === "InvalidArgument" && error.message.includes("hung"))
+        this.traced = false;
+      throw error;
+    }
   }
 
   /** Logs the error of a call that will be repeated, but not every time. */

@@ -1,8 +1,10 @@
 // The entry point of a worker's thread. It runs until the worker terminates it.
 import { setTimeout as sleep } from "node:timers/promises";
-import { parentPort } from "node:worker_threads";
-import type { ToThread } from "../channel.js";
+import { parentPort, workerData } from "node:worker_threads";
+import { trustCertificates } from "../certificates.js";
+import type { ThreadConfig, ToThread } from "../channel.js";
 import { Encoded, fitting } from "../json.js";
+import { halves, isOverProxyLimit } from "../proxies.js";
 import { requestTimeoutMs } from "../transport.js";
 import { Leases } from "./leases.js";
 import { Link } from "./link.js";
@@ -12,6 +14,8 @@ import { Requests } from "./requests.js";
 const maxSchedulesPerRequest = 256;
 const scheduleIntervalMs = 10_000;
 const scheduleRetryMs = 1000;
+
+trustCertificates((workerData as ThreadConfig).certificates);
 
 const link = new Link();
 const leases = new Leases(link);
@@ -29,6 +33,10 @@ parentPort?.on("message", (messages: ToThread[]) => {
       void requests[method].request(key, body).then((reply) => link.post({ type: "reply", key, reply }));
     } else if (message.type === "free") {
       poller.free(message.key);
+    } else if (message.type === "hung") {
+      poller.setHung(message.count);
+    } else if (message.type === "trust") {
+      trustCertificates(message.certificates);
     } else if (message.type === "drain") {
       drain.abort();
     } else {
@@ -53,6 +61,10 @@ async function declare(schedules: Encoded[]): Promise<void> {
       known = warnings;
       await sleep(scheduleIntervalMs);
     } catch (error) {
+      if (isOverProxyLimit(error) && schedules.length > 1) {
+        await Promise.all(halves(schedules).map(declare));
+        return;
+      }
       link.failed("ScheduleJobs", error);
       await sleep(scheduleRetryMs);
     }

@@ -17,20 +17,30 @@ export class Poller {
   readonly #link: Link;
   readonly #leases: Leases;
   readonly #finishes: Requests;
-  #free: number;
+  #busy = 0;
   #wake: () => void = () => undefined;
 
   constructor(link: Link, leases: Leases, finishes: Requests) {
     this.#link = link;
     this.#leases = leases;
     this.#finishes = finishes;
-    this.#free = link.config.worker.slots;
+  }
+
+  get #free(): number {
+    const { config, hung } = this.#link;
+    return config.worker.slots + Math.min(hung, config.maxHung) - this.#busy;
+  }
+
+  setHung(count: number): void {
+    this.#link.hung = count;
+    this.#leases.beatSoon();
+    this.#wake();
   }
 
   /** Frees the slot of an attempt that is over. */
   free(key: number): void {
     this.#leases.drop(key);
-    this.#free++;
+    this.#busy--;
     this.#wake();
   }
 
@@ -39,13 +49,14 @@ export class Poller {
     stop.addEventListener("abort", () => this.#wake());
     const handovers = new Set<Promise<void>>();
     while (!stop.aborted) {
-      if (this.#free === 0) {
+      if (this.#free <= 0) {
         await new Promise<void>((resolve) => (this.#wake = resolve));
         continue;
       }
       const { attempts, sentAt } = await this.#poll(stop);
       for (const job of attempts) {
-        this.#free--;
+        this.#busy++;
+        this.#link.traced = job.traced === true;
         const handover = this.#handOver(this.#leases.add(job.lease, sentAt), job, stop);
         handovers.add(handover);
         void handover.then(() => handovers.delete(handover));
@@ -56,11 +67,11 @@ export class Poller {
 
   async #poll(stop: AbortSignal): Promise<{ attempts: wire.Attempt[]; sentAt: number }> {
     const link = this.#link;
-    const { worker, leaseMs, connection } = link.config;
-    const poll = { worker, poll_id: randomUUID(), lease_ms: leaseMs };
+    const { leaseMs, connection } = link.config;
+    const poll = { poll_id: randomUUID(), lease_ms: leaseMs };
     const send = async (limit: number, waitMs: number, tries: number, signal?: AbortSignal) => {
       const sentAt = bootClock();
-      const request = { ...poll, limit, wait_ms: waitMs, repeat: tries > 0 };
+      const request = { ...poll, worker: link.worker, limit, wait_ms: waitMs, repeat: tries > 0 };
       const timeoutMs = waitMs + link.timeoutMs * Math.min(1 + tries, 2);
       return { ...(await link.send<{ attempts: wire.Attempt[] }>("PollJobs", request, timeoutMs, signal)), sentAt };
     };

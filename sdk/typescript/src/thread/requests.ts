@@ -2,6 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { lost, type Method, perTurn, type Reply } from "../channel.js";
 import { HoldfastError } from "../errors.js";
 import { Encoded, fitting } from "../json.js";
+import { halves, Refusals } from "../proxies.js";
 import { retryDelay } from "../time.js";
 import type * as wire from "../wire.js";
 import type { Leases } from "./leases.js";
@@ -14,7 +15,7 @@ const contentErrors = new Set(["InvalidArgument", "TooLarge", "PayloadRejected",
 class Part extends Encoded {
   tries = 0;
   /** No reply means that the part has to be repeated. */
-  settle: (reply?: Reply, retryAfterMs?: number) => void = () => undefined;
+  settle: (reply?: Reply, retryAfterMs?: number, error?: HoldfastError) => void = () => undefined;
 }
 
 /** Sends AdvanceJobs or FinishJobs for all the attempts that are ready at the same time. */
@@ -36,11 +37,14 @@ export class Requests {
   async request(key: number, body: string): Promise<Reply> {
     const held = this.#leases.get(key);
     if (held) held.requesting = true;
+    const refusals = new Refusals(this.#link.config.leaseMs);
     for (const part = new Part(body); ; part.tries++) {
-      const [reply, retryAfterMs] = await new Promise<Parameters<Part["settle"]>>((resolve) => {
+      const [response, retryAfterMs, error] = await new Promise<Parameters<Part["settle"]>>((resolve) => {
         part.settle = (...outcome) => resolve(outcome);
         this.#enqueue(part);
       });
+      const refused = refusals.outlastLease(error) && held?.trust.valid;
+      const reply = error && refused ? rejectionOf(error) : response;
       if (reply) {
         if (held) held.requesting = false;
         if ("state" in reply && reply.state !== "running" && !reply.upload_expired) this.#leases.drop(key);
@@ -68,15 +72,20 @@ export class Requests {
       }
     } catch (error) {
       const known = error instanceof HoldfastError ? error : undefined;
-      if (!known || !contentErrors.has(known.code)) {
-        this.#link.retrying(this.#method, error);
-        for (const part of parts) part.settle(undefined, known?.retryAfterMs);
-      } else if (parts.length > 1) {
+      const rejected = known !== undefined && contentErrors.has(known.code);
+      if ((rejected || known?.proxyFault) && parts.length > 1) {
         // One attempt's mistake must not fail the others.
-        await Promise.all(parts.map((part) => this.#send([part])));
+        await Promise.all(halves(parts).map((half) => this.#send(half)));
+      } else if (rejected) {
+        parts[0]?.settle(rejectionOf(known));
       } else {
-        parts[0]?.settle({ rejected: known.message });
+        this.#link.retrying(this.#method, error);
+        for (const part of parts) part.settle(undefined, known?.retryAfterMs, known);
       }
     }
   }
+}
+
+function rejectionOf({ message, proxyFault }: HoldfastError): Reply {
+  return { rejected: message, proxyFault };
 }

@@ -1,0 +1,37 @@
+// `tls.setDefaultCACertificates` affects only the thread that calls it, so a worker passes the list to its own.
+import tls from "node:tls";
+import type { Connection } from "./connection.js";
+
+/** Node has both functions from 22.19 and 24.5. */
+const defaults = tls as {
+  getCACertificates?: () => string[];
+  setDefaultCACertificates?: (certificates: string[]) => void;
+};
+
+const checkIntervalMs = 1000;
+
+/** Returns the CA certificates that this thread trusts by default, if they matter and can have been changed. */
+export function defaultCertificates(connection: Connection): string[] | undefined {
+  const used = connection.tls?.ca === undefined && connection.nodes.some((node) => node.startsWith("https:"));
+  return used && defaults.setDefaultCACertificates ? defaults.getCACertificates?.() : undefined;
+}
+
+/** Reports each change of the list, until the returned function is called. Node has no event for that. */
+export function watchCertificates(connection: Connection, changed: (certificates: string[]) => void): () => void {
+  let known = defaultCertificates(connection);
+  const check = () => {
+    // Node returns the same array until the list is set.
+    const current = defaultCertificates(connection);
+    if (current && current !== known) changed(current);
+    known = current;
+  };
+  const timer = known && setInterval(check, checkIntervalMs).unref();
+  return () => clearInterval(timer);
+}
+
+export function trustCertificates(certificates: string[] | undefined): void {
+  // The initial list omits what OpenSSL's own store has, so to set it again would trust less.
+  if (certificates && certificates.join() !== defaults.getCACertificates?.().join()) {
+    defaults.setDefaultCACertificates?.(certificates);
+  }
+}

@@ -1,0 +1,64 @@
+// Keeps the errors that the SDK throws into handlers from ending the process. A branch that the handler has not
+// awaited yet is an unhandled rejection to Node, and would end every worker that replays the job.
+//
+// A listener for `unhandledRejection` cannot do this: it turns off Node's default for the application's own
+// rejections, and the application's listeners, which usually exit, would still get ours. So this module wraps
+// `process.emit`, and passes every other event on unchanged.
+import { errorTree } from "./failure.js";
+import { realProcess, shared } from "./realm.js";
+
+/** The promises that have rejected without a handler, and have not got one since, with the SDK's error in each. */
+export type Unhandled = Map<object, Error>;
+
+type Emit = (event: string, ...args: unknown[]) => boolean;
+
+interface Filter {
+  readonly process: { emit: Emit };
+  /** The SDK's errors, and the promises that they have rejected, with where to list those. */
+  readonly owners: WeakMap<object, Unhandled | undefined>;
+  emit?: Emit;
+}
+
+let filter: Filter | undefined;
+
+/** Marks an error that a handler is about to get. */
+export function own<T extends Error>(error: T, unhandled?: Unhandled): T {
+  filterRejections().owners.set(error, unhandled);
+  return error;
+}
+
+/** Installs the wrapper, unless it is in place. Packages such as signal-exit remove it when they install theirs. */
+export function filterRejections(): Filter {
+  filter ??= shared("rejections", () => ({ process: realProcess() as Filter["process"], owners: new WeakMap() }));
+  const { process, owners } = filter;
+  if (process.emit === filter.emit) return filter;
+  const next = process.emit;
+  filter.emit = function (this: unknown, event, ...args) {
+    return absorbs(owners, event, args) || next.call(this, event, ...args);
+  };
+  process.emit = filter.emit;
+  return filter;
+}
+
+function absorbs(owners: Filter["owners"], event: string, [first, second]: unknown[]): boolean {
+  const ownError = () => errorTree(first).find((error) => owners.has(error as object)) as Error | undefined;
+  switch (event) {
+    case "unhandledRejection": {
+      const error = ownError();
+      if (!error) return false;
+      const unhandled = owners.get(error);
+      unhandled?.set(second as object, error);
+      owners.set(second as object, unhandled);
+      return true;
+    }
+    case "rejectionHandled":
+      owners.get(first as object)?.delete(first as object);
+      return owners.delete(first as object);
+    // With --unhandled-rejections=strict, these come first.
+    case "uncaughtExceptionMonitor":
+    case "uncaughtException":
+      return second === "unhandledRejection" && ownError() !== undefined;
+    default:
+      return false;
+  }
+}

@@ -1,0 +1,70 @@
+// The warnings of an attempt that also appear on its job.
+import type { Attempt } from "./attempt.js";
+import type { Frame } from "./context.js";
+import { StepError } from "./errors.js";
+import { describe } from "./failure.js";
+import { displayPath } from "./path.js";
+import type { Unhandled } from "./rejections.js";
+
+type Code = "step_dropped" | "step_hung" | "value_changed";
+
+/** A loop must not fill the journal. */
+const maxPlacesPerCode = 5;
+
+export class Warnings {
+  readonly #attempt: Attempt;
+  readonly #places = new Map<Code, Set<string>>();
+  readonly unhandled: Unhandled = new Map();
+
+  constructor(attempt: Attempt) {
+    this.#attempt = attempt;
+  }
+
+  /** Logs a warning once for each place, and records it if that is still possible. */
+  add(code: Code, message: string, place = message): void {
+    const attempt = this.#attempt;
+    const places = this.#places.get(code) ?? new Set();
+    if (places.has(place) || places.size === maxPlacesPerCode) return;
+    this.#places.set(code, places.add(place));
+    attempt.warn(message, { code });
+    if (attempt.job.traced && attempt.recording)
+      void attempt.exchange.record({ warning: { code, message: describe(message) } });
+  }
+
+  /** Warns if the function that has made a call has succeeded without waiting for it. */
+  ifDropped(frame: Frame, path: string, what: "did not run" | "failed"): void {
+    if (!frame.succeeded || this.#attempt.unwinding.isCause) return;
+    const message = `"${displayPath(path)}" ${what} after ${subjectOf(frame)} had returned`;
+    this.add("step_dropped", `${message}: await it, for example with Promise.all instead of forEach`, path);
+  }
+
+  /** Warns of the failures in branches that the handler has never awaited. */
+  reportUnhandled(): void {
+    for (const error of this.unhandled.values()) {
+      if (!(error instanceof StepError) || error.code === "interrupted") continue;
+      const message = `"${displayPath(error.path)}" failed in a branch that the handler did not wait for: await it`;
+      this.add("step_dropped", message, error.path);
+    }
+  }
+
+  /** Warns later if a function whose signal has been aborted is still running. Its job holds a slot meanwhile. */
+  expectStop(frame: Frame, after: string): void {
+    const attempt = this.#attempt;
+    const { graceMs } = attempt.host.delays;
+    const { callsMade } = frame;
+    if (!attempt.recording) return;
+    const check = () => {
+      attempt.timeouts.delete(cancel);
+      if (frame.returned || !frame.inFlight || frame.callsMade > callsMade || !attempt.held) return;
+      const advice = "pass its signal on, and give the job an attempt_timeout (attemptTimeoutMs) to free its slot";
+      this.add("step_hung", `${subjectOf(frame)} is still running ${graceMs / 1000} s after ${after}: ${advice}`);
+    };
+    const timer = setTimeout(check, graceMs).unref();
+    const cancel = () => clearTimeout(timer);
+    attempt.timeouts.add(cancel);
+  }
+}
+
+function subjectOf({ parent, path }: Frame): string {
+  return parent ? `step "${displayPath(path)}"` : "the handler";
+}

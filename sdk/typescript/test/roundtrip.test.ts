@@ -1,0 +1,150 @@
+import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
+import { Readable } from "node:stream";
+import { describe, test } from "node:test";
+import { runInNewContext } from "node:vm";
+import type { Run } from "holdfast-sdk";
+import { z } from "zod";
+import { Fixture, replayed, sharedNode, warningsOf } from "./helpers.js";
+
+const node = sharedNode();
+
+class Point {
+  x = 1;
+
+  norm(): number {
+    return this.x;
+  }
+}
+
+class Circle extends Point {
+  get area(): number {
+    return this.x;
+  }
+}
+
+class Account {
+  readonly #balance = 5;
+
+  balance(): number {
+    return this.#balance;
+  }
+}
+
+class Money {
+  readonly #cents: number;
+
+  constructor(cents: number) {
+    this.#cents = cents;
+  }
+
+  toJSON(): number {
+    return this.#cents;
+  }
+}
+
+const lossy: [unknown, RegExp][] = [
+  [{ shapes: [new Point(), new (class extends Circle {})()] }, /field "shapes.1" .* loses its getter "area"/],
+  [new Account(), /instance of Account, and loses its private field "#balance"/],
+  [[{ status: "rejected", reason: new RangeError("no") }], /field "0.reason" .* RangeError, and loses its message/],
+  [/a+/, /loses its pattern/],
+  [new Uint8Array([1]), /Uint8Array, and loses its type/],
+  [Object.assign(new Map([[1, 2]]), { name: "m" }), /Map, and loses its items/],
+  [{ [Symbol.asyncIterator]: () => Readable.from([]).iterator() }, /loses its items/],
+  [Object.assign([1], { count: 1 }), /loses its property "count"/],
+  [{ toJSON: () => ({ at: new Date(NaN) }) }, /field "at" that is an invalid Date/],
+  [() => 1, /is a function/],
+];
+
+void describe("the round trip of a value", { concurrency: true }, () => {
+  for (const version of [undefined, 1]) {
+    test(`a loss ${version ? "fails a strict job" : "is a warning on another job"}`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const writers = [
+        (run: Run, value: unknown) => run.step("s", () => value).catch(() => "swallowed"),
+        (run: Run, value: unknown) => void run.spawn("child", "unhandled", value),
+        (_run: Run, value: unknown) => value,
+      ];
+      const job = f.app.job(f.kind, { version }, (run, i: number) => writers[i % 3]?.(run, lossy[i]?.[0]));
+      f.work();
+      const jobs = await job.submitMany(lossy.map((_, input) => ({ input })));
+      for (const [i, [, expected]] of lossy.entries()) {
+        const { id, error } = await f.app.wait(jobs[i]?.id ?? "");
+        const report = error ? `${error.code}: ${error.message}` : (await warningsOf(node(), id)).join();
+        assert.match(report, version ? /^output_refused: / : /^value_changed: /);
+        assert.match(report, expected);
+      }
+    });
+  }
+
+  test("a client logs a loss once", async (t) => {
+    const { app, kind, warnings } = new Fixture(t, [node()]);
+    const { id } = await app.job(kind).submit(new Account());
+    await app.submit(kind, new Account());
+    await app.submit(kind, new Circle());
+    await app.signal(id, "go", /a/);
+    assert.deepEqual(
+      warnings.map((warning) => /loses its (\w+)/.exec(warning)?.[1]),
+      ["private", "getter", "pattern"],
+    );
+  });
+
+  test("the documented conversions are silent, and the same in a replay", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const value = {
+      classes: [new Point(), new Money(5), new Date(0), Buffer.from("a"), new URL("a:b")],
+      absent: [undefined, new Array(1), { gone: undefined, method: () => 1 }],
+      numbers: [-0, 5n, Object(1e20), Object("s"), Object(true)],
+      bare: [Object.create(null), runInNewContext("({ a: [1] })"), JSON.parse('{"__proto__": {"b": 1}}')],
+    };
+    const stored = {
+      classes: [{ x: 1 }, 5, "1970-01-01T00:00:00.000Z", { type: "Buffer", data: [97] }, "a:b"],
+      absent: [null, [null], {}],
+      numbers: [0, 5, 1e20, "s", true],
+      bare: [{}, { a: [1] }, JSON.parse('{"__proto__": {"b": 1}}')],
+    };
+    const seen = await replayed(f, 1, (run) => run.step("s", () => value));
+    assert.deepEqual([seen, f.warnings], [[stored, stored], []]);
+    assert.equal(JSON.stringify(seen[1]), JSON.stringify(stored), "the keys keep their order");
+  });
+
+  test("a wrong value fails every job", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const schema = z.object({ at: z.coerce.date() });
+    const steps = [
+      (run: Run) => run.step("s", () => ({ at: new Date(NaN) }), { schema }),
+      (run: Run) => run.step("s", () => Object(NaN) as unknown),
+      (run: Run) => run.step("s", () => [1].values()),
+    ];
+    const job = f.app.job(f.kind, (run, i: number) => steps[i]?.(run));
+    f.work();
+    for (const i of steps.keys())
+      await assert.rejects(job.result((await job.submit(i)).id), { code: "output_refused" });
+    await assert.rejects(f.app.job("dated", { input: schema }).submit({ at: new Date(NaN) }), /invalid Date/);
+  });
+
+  test("a schema may restore a class or omit a field, but not change its own output", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const circle = z.object({ circle: z.unknown().transform(() => new Circle()) });
+    const dollars = z.number().transform((amount) => new Money(100 * amount));
+    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+      await run.step("restored", () => ({ circle: new Circle(), omitted: /a/ }), { schema: circle });
+      await run.step("once", () => 5, { schema: dollars });
+      await run.step("twice", () => dollars.parse(5), { schema: dollars });
+    });
+    f.work();
+    const message = /step "twice" is an instance of Money that its schema changes again/;
+    await assert.rejects(job.result((await job.submit(null)).id), { code: "output_refused", message });
+  });
+
+  test("a schema with a random default gets a warning", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const schema = z.object({ id: z.string().default(() => randomUUID()) });
+    const job = f.app.job(f.kind, { version: 1, input: schema }, (run) => run.step("s", () => ({}), { schema }));
+    f.work();
+    const { id } = await job.submit({});
+    assert.match(f.warnings.join(), /^the input .* is different each time/);
+    await job.result(id);
+    assert.match((await warningsOf(node(), id)).join(), /^value_changed: the result of step "s"/);
+  });
+});
