@@ -64,6 +64,20 @@ def test_a_step_result_is_corrected_in_the_first_run_and_the_replay(
     assert not warnings_of(cluster, submitted)
 
 
+@pytest.mark.parametrize("size", [1, 2**20], ids=["small", "large"])
+def test_hints_find_their_keys_in_the_replay(app, kind, result, replay_once, effects, size):
+    value = {"z": Rejected("a" * size), "10": 1.0, "2": Approved("b")}
+
+    @app.job(kind)
+    async def job(run, _):
+        returns = dict[str, Approved | Rejected | int | float]
+        effects.append(repr(await run.step("review", lambda: value, returns=returns)))
+        await replay_once(run)
+
+    result(job)
+    assert effects == [repr(value)] * 2
+
+
 def test_a_cluster_without_hints_refuses_what_it_cannot_correct(cluster, kind, effects):
     requests = []
     with proxy(cluster.urls[0], intercept=lambda _, request: requests.append(request)) as url:

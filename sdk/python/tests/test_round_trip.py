@@ -7,6 +7,7 @@ import json
 import pickle
 import random
 import threading
+import weakref
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -351,10 +352,22 @@ def test_lost_information_is_refused_only_in_a_strict_job(annotation, value):
     assert "secret" not in str(verdict)
 
 
-def test_a_validator_that_only_normalizes_is_never_wrong():
-    annotation, value = defaulted(Annotated[str, AfterValidator(lambda v: v.lower())], "A")
+@cases(
+    lowered=defaulted(Annotated[str, AfterValidator(lambda v: v.lower())], "A"),
+    filled_in=defaulted(Annotated[int | None, AfterValidator(lambda v: v or 1)], None),
+)
+def test_a_validator_that_only_normalizes_is_never_wrong(annotation, value):
     assert round_trip(annotation, value)[0] == value
     assert round_trip(annotation, value, hinted=False)[1].lossy
+
+
+def test_a_corrected_instance_keeps_its_identity():
+    class Parent(Patch):
+        def model_post_init(self, _):
+            self.__dict__["owner"] = weakref.ref(self)  # as SQLAlchemy has
+
+    decoded, _ = round_trip(Parent, Parent())
+    assert decoded.__dict__["owner"]() is decoded
 
 
 def test_a_value_with_lost_fields_is_still_corrected():
@@ -366,6 +379,7 @@ def test_a_value_with_lost_fields_is_still_corrected():
 @cases(
     colliding_keys=(Any, [{1: "a", "1": "b"}]),
     colliding_members=(set[Decision], {Approved("a"), Rejected("a")}),
+    colliding_nested_members=(set[tuple[Decision]], {(Approved("a"),), (Rejected("a"),)}),
     serializer=held(Annotated[int, PlainSerializer(lambda cents: cents // 100)], 500),
     serializer_without_model=(Annotated[int, PlainSerializer(cents)], 5),
     validator_behind_serializer=(Enveloped, Enveloped(cents=5)),

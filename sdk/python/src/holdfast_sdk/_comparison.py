@@ -12,7 +12,16 @@ from pydantic import BaseModel
 
 from ._hints import Hint, in_stored_order, names_of, read_as, restore
 from ._iterators import Drained
-from ._parts import SCALARS, Parts, is_record, locate, parts_of, private_of
+from ._parts import (
+    SCALARS,
+    Parts,
+    has_colliding_keys,
+    is_record,
+    locate,
+    objects_in,
+    parts_of,
+    private_of,
+)
 from ._sets import class_of
 from ._shapes import ABSENT, Shape
 
@@ -47,6 +56,10 @@ class Comparison:
             return {}
         if isinstance(original, Iterator) and not isinstance(original, Drained):
             return {}  # encoding has consumed it
+        if place.shape.is_untyped and not place.validated:
+            for each in objects_in(original):  # all else that can happen to it is documented
+                self._check_keys(each, place)
+            return {}
         hint: Hint = {}
         if class_of(original) is not class_of(decoded):
             decoded = self._choose_member(original, decoded, place, hint)
@@ -83,7 +96,9 @@ class Comparison:
         if again is ABSENT:
             self.wrong = change
             return decoded
-        if _is_equal(original, decoded) and not hasattr(original, "_fields"):  # as tuples are
+        if found not in members:
+            self.revalidated = f"{place.name} {classes}: check its validators"
+        elif _is_equal(original, decoded) and not hasattr(original, "_fields"):  # as tuples are
             self.flipped_to_equal = change
         else:
             self.flipped = change
@@ -121,7 +136,9 @@ class Comparison:
         if before is None or after is None:
             return hint
         if isinstance(original, dict):
-            self._compare_keys(original, decoded, before, place)
+            self._check_keys(original, place)
+            if isinstance(decoded, dict) and len(after) < len(before) and not place.validated:
+                self.lost = f"{place.name} has keys that its type drops: declare them"
             if is_record(decoded):
                 before = {key: value for key, (_, value) in before.items()}
         elif isinstance(decoded, dict):
@@ -149,11 +166,9 @@ class Comparison:
                 hints[key] = hint
         return hints
 
-    def _compare_keys(self, original: Parts, decoded: Any, pairs: Parts, place: Place) -> None:
-        if len(pairs) < len(original):
+    def _check_keys(self, original: object, place: Place) -> None:
+        if isinstance(original, dict) and has_colliding_keys(original):
             self.wrong = f"two keys in {place.name} are the same in JSON: use keys of one type"
-        elif isinstance(decoded, dict) and len(decoded) < len(original) and not place.validated:
-            self.lost = f"{place.name} has keys that its type drops: declare them"
 
     def _align_sets(self, original: Any, decoded: Any, place: Place, hint: Hint) -> tuple[Any, Any]:
         """Returns two sequences in which each member has the position of its JSON."""
@@ -167,8 +182,8 @@ class Comparison:
             return [twins[member] for member in members], members
         if len(members) == len(original):
             return original, members
-        if {type(member) for member in original} - {type(member) for member in members}:
-            self.wrong = f"two members of {place.name} are the same in JSON: use one type"
+        if not all(type(member) is str for member in original):  # those may just be normalized
+            self.wrong = f"two members of {place.name} decode to the same one: use a list"
         return None, members
 
 

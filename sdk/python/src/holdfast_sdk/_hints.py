@@ -73,7 +73,6 @@ def restore(value: Any, data: Any, shape: Shape, hint: Hint) -> Any:
         value = in_stored_order(value, data, shape)
     value = _restore_parts(value, data, shape, hint.get("parts", {}))
     if "unset" in hint and isinstance(value, BaseModel):
-        value = value.__copy__()
         value.model_fields_set.difference_update(hint["unset"])
     return value
 

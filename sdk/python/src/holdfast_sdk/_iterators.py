@@ -6,7 +6,7 @@ Otherwise encoding would run their code: on the event loop, and without a timeou
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from ._parts import SCALARS, is_plain, is_record, locate, parts_of, rebuild
+from ._parts import SCALARS, is_record, locate, objects_in, parts_of, rebuild
 from ._shapes import ABSENT, Shape
 
 
@@ -28,29 +28,27 @@ class Drained(Iterator[Any]):
         return item
 
 
-def drain(value: Any, shape: Shape, check: Callable[[], None], outer: tuple[int, ...] = ()) -> Any:
-    """Returns the value, or a copy with Drained iterators. It calls `check` after each item."""
-    if not _may_be_lazy(value, shape) or id(value) in outer:  # encoding rejects a cycle
+def drain(value: Any, shape: Shape, check: Callable[[], None]) -> Any:
+    """Returns the value with its iterators Drained. It calls `check` after each item."""
+    # A serializer may expect the object itself, such as a file.
+    if type(value) in SCALARS or shape.serializes or not _may_be_lazy(value, shape):
         return value
-    outer = (*outer, id(value))
-    if isinstance(value, Iterator):
-        items = []
+    if isinstance(value, Iterator) and not is_record(value):
+        items, inner = [], shape.part(list, None).shape
         for item in value:
-            items.append(drain(item, shape.part(list, None).shape, check, outer))
+            items.append(drain(item, inner, check))
             check()
         return Drained(items)
     parts, changed = parts_of(value) or {}, False
     for key, item in parts.items():
-        if type(item) not in SCALARS:
-            part, _ = locate(value, key, ABSENT, shape)
-            parts[key] = item if part.excluded else drain(item, part.shape, check, outer)
+        part, _ = locate(value, key, ABSENT, shape)
+        if not part.excluded:
+            parts[key] = drain(item, part.shape, check)
             changed |= parts[key] is not item
     return rebuild(value, parts) if changed else value
 
 
-def _may_be_lazy(value: Any, shape: Shape) -> bool:
-    if type(value) in SCALARS or shape.serializes:
-        return False  # a serializer may expect the object itself, such as a file
-    if is_record(value):
-        return "generator" in shape.kinds
-    return isinstance(value, dict | list | tuple | Iterator) and not is_plain(value)
+def _may_be_lazy(value: object, shape: Shape) -> bool:
+    """Looks into a model or a dataclass only if its type declares an iterator."""
+    classes = set(map(type, objects_in(value)))
+    return "generator" in shape.kinds or any(hasattr(cls, "__next__") for cls in classes)

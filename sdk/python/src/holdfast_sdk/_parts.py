@@ -2,7 +2,7 @@
 
 import copy
 import dataclasses
-import marshal
+import functools
 from collections import deque
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -16,6 +16,7 @@ from ._shapes import ABSENT, Part, Shape
 Parts = dict[Any, Any]
 
 SCALARS = frozenset({str, int, float, bool, type(None)})
+_CONTAINERS = (dict, list, tuple)
 
 
 def is_record(value: object) -> bool:
@@ -24,13 +25,24 @@ def is_record(value: object) -> bool:
     return hasattr(cls, "__pydantic_fields_set__") or hasattr(cls, "__dataclass_fields__")
 
 
-def is_plain(value: Any) -> bool:
-    """Reports whether a value has only built-in classes, much sooner than a loop could."""
-    try:
-        marshal.dumps(value)
-    except ValueError:
-        return False
-    return True
+def objects_in(value: object) -> Iterator[Any]:
+    """Yields a value and all that its dicts, lists and tuples hold, except scalars.
+
+    It is much faster than a walk with `parts_of`, because it needs no declarations.
+    """
+    pending, seen = [value], set()
+    while pending:
+        each = pending.pop()
+        yield each
+        if isinstance(each, _CONTAINERS) and id(each) not in seen:
+            seen.add(id(each))
+            items = each.values() if isinstance(each, dict) else each
+            pending += [item for item in items if type(item) not in SCALARS]
+
+
+def has_colliding_keys(mapping: dict[Any, Any]) -> bool:
+    """Reports whether two keys are the same in JSON, like 1 and "1"."""
+    return len(set(map(type, mapping))) > 1 and len(set(map(_json_key, mapping))) < len(mapping)
 
 
 def parts_of(value: Any) -> Parts | None:
@@ -57,13 +69,20 @@ def _json_key(key: object) -> str:
 
 
 def _fields_of(record: Any) -> Parts:
-    if isinstance(record, BaseModel):
-        # Unlike getattr, this neither warns of a deprecated field nor loads one from a database.
-        stored = vars(record)
-        fields = {name: stored[name] for name in type(record).model_fields if name in stored}
-        return fields | (getattr(record, "__pydantic_extra__", None) or {})
-    names = [field.name for field in dataclasses.fields(record)]
-    return {name: getattr(record, name) for name in names if hasattr(record, name)}
+    names = _field_names(record.__class__)
+    if not isinstance(record, BaseModel):
+        return {name: getattr(record, name) for name in names if hasattr(record, name)}
+    # Unlike getattr, this neither warns of a deprecated field nor loads one from a database.
+    stored = vars(record)
+    fields = {name: stored[name] for name in names if name in stored}
+    return fields | (getattr(record, "__pydantic_extra__", None) or {})
+
+
+@functools.lru_cache(maxsize=1024)
+def _field_names(cls: Any) -> list[str]:
+    if issubclass(cls, BaseModel):
+        return list(cls.model_fields)
+    return [field.name for field in dataclasses.fields(cls)]
 
 
 def private_of(record: Any) -> Parts:
@@ -93,9 +112,10 @@ def locate(value: object, key: Any, data: Any, shape: Shape) -> tuple[Part, Any]
 
 
 def rebuild(value: Any, parts: Parts) -> Any:
-    """Returns a copy with other parts. The value itself may be shared, as a default is."""
+    """Returns the value with other parts."""
     if is_record(value):
-        return _with_fields(value, parts)
+        _set_fields(value, parts)  # in place, because its parts or an ORM may refer to it
+        return value
     items: Iterable[Any] = parts.values()
     if isinstance(value, Iterator):
         return iter(items)
@@ -112,14 +132,12 @@ def rebuild(value: Any, parts: Parts) -> Any:
     return rebuilt
 
 
-def _with_fields(record: Any, fields: Parts) -> Any:
-    rebuilt = copy.copy(record)
-    extra = getattr(rebuilt, "__pydantic_extra__", None) or {}
+def _set_fields(record: Any, fields: Parts) -> None:
+    extra = getattr(record, "__pydantic_extra__", None) or {}
     for name, value in fields.items():
         if name in extra:
             extra[name] = value
-        elif isinstance(rebuilt, BaseModel):
-            vars(rebuilt)[name] = value
+        elif isinstance(record, BaseModel):
+            vars(record)[name] = value
         else:
-            object.__setattr__(rebuilt, name, value)  # it may be frozen
-    return rebuilt
+            object.__setattr__(record, name, value)  # it may be frozen

@@ -2,13 +2,12 @@
 
 import contextlib
 import functools
-from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from ._comparison import Comparison, Place
 from ._hints import pack
 from ._io import log
-from ._parts import SCALARS, is_plain, is_record, parts_of
+from ._parts import SCALARS, is_record, objects_in
 from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps, encode, plain, shape_for
 
 CHANGED = "value_changed"
@@ -102,20 +101,12 @@ def check_foreign(value: object, data: Any, annotation: Any = Any) -> str:
     problem = check(value, data, annotation).problem
     if problem or annotation is not Any:
         return problem
-    for record in _records_in(value):
+    for record in filter(is_record, objects_in(value)):
         with contextlib.suppress(Exception):  # pydantic can write more classes than it can read
             verdict = check(record, encode(record, type(record), large=True), type(record))
             if verdict.wrong:
                 return verdict.problem
     return ""
-
-
-def _records_in(value: object) -> Iterator[object]:
-    if is_record(value):
-        yield value
-    elif not isinstance(value, Iterator) and not is_plain(value):
-        for part in (parts_of(value) or {}).values():
-            yield from _records_in(part)
 
 
 @functools.lru_cache(maxsize=1024)

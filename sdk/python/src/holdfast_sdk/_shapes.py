@@ -104,6 +104,10 @@ class Shape:
         return not self.kinds.isdisjoint(("set", "frozenset"))
 
     @functools.cached_property
+    def is_untyped(self) -> bool:
+        return self.kinds == {"any"}
+
+    @functools.cached_property
     def has_typed_dict(self) -> bool:
         return any(member["type"] == "typed-dict" for member in self._members)
 

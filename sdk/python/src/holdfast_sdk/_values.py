@@ -4,7 +4,6 @@ import functools
 import json
 import math
 from collections import deque
-from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import timedelta
 from decimal import Decimal
@@ -24,6 +23,7 @@ Duration = float | timedelta
 
 MAX_VALUE_BYTES = 1 << 20
 _MAX_LARGE_BYTES = 64 << 20
+_COLLECTIONS = (dict, list, tuple, set, frozenset, deque)
 
 
 @dataclass(eq=False, repr=False)
@@ -93,12 +93,12 @@ def encode(value: object, annotation: Any = Any, large: bool = False) -> Any:
     return data if len(text) <= MAX_VALUE_BYTES else Large(text)
 
 
-def _reject_lost(data: object, masked: bool) -> None:
+def _reject_lost(data: Any, masked: bool) -> None:
     if isinstance(data, float) and not math.isfinite(data):
         raise ValueError(f"JSON cannot represent {data}")
     if masked and hasattr(data, "get_secret_value"):
         raise ValueError("a secret would be stored as asterisks: store a reference to it instead")
-    if isinstance(data, dict | list | tuple | set | frozenset | deque | Iterator):
+    if isinstance(data, _COLLECTIONS) or hasattr(data, "__next__"):
         for item in data.values() if isinstance(data, dict) else data:
             _reject_lost(item, masked)
 
