@@ -12,6 +12,7 @@ from pydantic import BaseModel, field_validator
 from support import both_modes, proxy, running, warnings_of
 
 from holdfast_sdk import Backoff, Holdfast, JobDefinition, JobFailedError, _run
+from holdfast_sdk._round_trip import log_once
 
 
 @dataclass
@@ -177,7 +178,7 @@ def test_a_recorded_spawn_is_not_checked_again(app, kind, result, replay_once, m
             run.spawn("a/b", child, Rejected("ann"))
         await replay_once(run)
 
-    result(parent, attempts=1)
+    result(parent)
 
 
 def test_a_value_for_an_unknown_reader_is_sent_with_a_warning(app, kind, caplog):
@@ -188,6 +189,7 @@ def test_a_value_for_an_unknown_reader_is_sent_with_a_warning(app, kind, caplog)
     async def job(run, fee: Fee):
         pass
 
+    log_once.cache_clear()
     app.sync.submit(JobDefinition(f"{kind}-typed", Approved | Rejected, str), Rejected("ann"))
     app.schedule("nightly", "0 3 * * *", job, Fee(cents=5))
     for _ in range(2):

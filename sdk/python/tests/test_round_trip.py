@@ -160,6 +160,11 @@ class Enveloped(Price):
         return {"cents": fields["data"]} if "data" in fields else fields
 
 
+class Signed(BaseModel):
+    by: str
+    key: str = Field(exclude=True)
+
+
 class Opaque:
     """It has no __eq__."""
 
@@ -240,6 +245,7 @@ def round_trip(annotation, value, hinted=True):
         Annotated[dict[str, int], AfterValidator(lambda v: {f"x{k}": v[k] for k in v})], {"a": 1}
     ),
     validator_in_union=(Approved | Price, Price(cents=5)),
+    validator_beside_another=(Scaled | list[Price], [Price(cents=5)]),
     validator_in_set=(frozenset[Price], frozenset({Price(cents=5)})),
 )
 def test_hints_correct_what_is_wrong_without_them(annotation, value):
@@ -286,6 +292,7 @@ def test_a_time_zone_is_restored(fold):
         (Price, {"cents": 5, "unknown": 1}, Price(cents=5)),
         (Scaled, {"size": 1}, Scaled(size=1)),
         (Order, {"unitPrice": {"cents": 5}}, Order(unitPrice=Price(cents=5))),
+        (Order, {"unitPrice": Price(cents=5)}, Order(unitPrice=Price(cents=5))),
         (Box[Price], {"content": Price(cents=5)}, Box(Price(cents=5))),
         (list[Price], (Price(cents=5),), [Price(cents=5)]),
         (Annotated[int, AfterValidator(cents)], 5, 500),
@@ -380,12 +387,18 @@ def test_a_value_with_lost_fields_is_still_corrected():
     colliding_keys=(Any, [{1: "a", "1": "b"}]),
     colliding_members=(set[Decision], {Approved("a"), Rejected("a")}),
     colliding_nested_members=(set[tuple[Decision]], {(Approved("a"),), (Rejected("a"),)}),
+    unreadable_member=(Approved | Signed, Signed(by="a", key="b")),
     serializer=held(Annotated[int, PlainSerializer(lambda cents: cents // 100)], 500),
     serializer_without_model=(Annotated[int, PlainSerializer(cents)], 5),
     validator_behind_serializer=(Enveloped, Enveloped(cents=5)),
 )
 def test_what_cannot_be_corrected_is_wrong(annotation, value):
     assert round_trip(annotation, value)[1].wrong
+
+
+def test_an_enum_that_another_member_writes_is_never_changed_silently():
+    decoded, verdict = round_trip(Path | Size, Size.BIG)  # pydantic may write "Size.BIG"
+    assert decoded is Size.BIG or verdict.wrong
 
 
 def test_the_hints_of_a_long_list_are_short():

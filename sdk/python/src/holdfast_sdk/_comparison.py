@@ -1,7 +1,7 @@
 """Compares a value with what its JSON decodes to, and finds the hint that restores it."""
 
 import marshal
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from enum import Enum
@@ -70,7 +70,7 @@ class Comparison:
         if is_record(original) and not is_record(decoded):
             return hint  # no class is declared for it
         if not place.validated or not same_class:
-            if place.shape.converts:
+            if place.shape.converts_to(decoded):
                 return hint  # the validator runs for the first time, so its result is the right one
             place = place._replace(validated=same_class and place.shape.serializes)
         if place.validated and not _is_alike(original, decoded):
@@ -86,9 +86,7 @@ class Comparison:
         if not place.validated and found not in members:
             members.clear()  # a validator has converted it
         wanted = next((cls for cls in type(original).__mro__ if cls in members | {found}), None)
-        # Its own member may be unable to read it, for example without an excluded field.
-        taken = place.shape.declares(decoded) or not place.shape.converts
-        if wanted is found or not (wanted or (taken and place.shape.declares(original))):
+        if wanted is found or (not wanted and _is_conversion(original, decoded, place.shape)):
             return decoded
         classes = f"is of type {class_of(original).__name__}, but decodes as {found.__name__}"
         change = f"{place.name} {classes}: make the members of its union differ in JSON"
@@ -98,7 +96,7 @@ class Comparison:
             return decoded
         if found not in members:
             self.revalidated = f"{place.name} {classes}: check its validators"
-        elif _is_equal(original, decoded) and not hasattr(original, "_fields"):  # as tuples are
+        elif _is_equal(original, decoded) and not hasattr(original, "_fields"):  # a NamedTuple
             self.flipped_to_equal = change
         else:
             self.flipped = change
@@ -140,7 +138,7 @@ class Comparison:
             if isinstance(decoded, dict) and len(after) < len(before) and not place.validated:
                 self.lost = f"{place.name} has keys that its type drops: declare them"
             if is_record(decoded):
-                before = {key: value for key, (_, value) in before.items()}
+                before = _by_field(original, decoded, after, place.shape)
         elif isinstance(decoded, dict):
             return hint
         hints = self._hints_of_parts(before, after, decoded, place)
@@ -185,6 +183,22 @@ class Comparison:
         if not all(type(member) is str for member in original):  # those may just be normalized
             self.wrong = f"two members of {place.name} decode to the same one: use a list"
         return None, members
+
+
+def _is_conversion(original: object, decoded: object, shape: Shape) -> bool:
+    """Reports whether it is intended that the JSON does not decode as the original's class.
+
+    Otherwise its member of a union cannot read it, for example without an excluded field.
+    """
+    if isinstance(original, Enum) and _is_equal(original.value, decoded):
+        return True  # by use_enum_values
+    return not shape.declares(original) or (shape.converts and not shape.declares(decoded))
+
+
+def _by_field(original: Parts, record: object, names: Iterable[str], shape: Shape) -> Parts:
+    """Returns the values of a dict by the names of the fields that they have become."""
+    keys = {shape.part(type(record), name).alias: name for name in names}
+    return {keys.get(key, key): value for key, value in original.items()}
 
 
 def _is_identical(original: object, decoded: object) -> bool:

@@ -60,8 +60,8 @@ class Shape:
         self._layers: list[Schema] = []
         """Each member, and then that member with more and more of its validators."""
         self._validators: dict[int, Callable[[bytes], Any]] = {}
-        self.converts = False
-        """A validator of the program's gets the value."""
+        self._converted: list[Schema] = []
+        """The members that have a validator of the program's."""
         self.serializes = False
         """A serializer of the program's gets the value."""
         self._choices = [choice for each in self._schemas for choice in self._unwrap(each)]
@@ -71,20 +71,21 @@ class Shape:
         kind = schema["type"]
         self._definitions.update({each["ref"]: each for each in schema.get("definitions", ())})
         self.serializes |= _is_programs(schema.get("serialization", {}).get("function"))
-        self.converts |= _runs_program(schema)
         if kind == "definition-ref":
             return self._unwrap(self._definitions[schema["schema_ref"]])
         if kind in _TRANSPARENT:
             return self._unwrap(schema[_TRANSPARENT[kind]])
         if branches := _branches_of(schema):
             return [choice for branch in branches for choice in self._unwrap(branch)]
-        choices = [schema]
+        choices, first = [schema], len(self._members)
         if inner := _inner_of(schema):
             inner_choices = self._unwrap(inner)
             choices = inner_choices if len(inner_choices) > 1 else choices
         else:
             self._members.append(schema)
         self._layers.append(schema)
+        if _runs_program(schema):
+            self._converted += self._members[first:]
         return choices
 
     @functools.cached_property
@@ -111,12 +112,19 @@ class Shape:
     def has_typed_dict(self) -> bool:
         return any(member["type"] == "typed-dict" for member in self._members)
 
-    def declares(self, value: object) -> bool:
-        return any(isinstance(value, member.get("cls", ())) for member in self._records)
+    @property
+    def converts(self) -> bool:
+        """Whether a validator of the program's may get the value here."""
+        return bool(self._converted)
 
-    @functools.cached_property
-    def _records(self) -> list[Schema]:
-        return [member for member in self._members if member["type"] in ("model", "dataclass")]
+    def converts_to(self, value: object) -> bool:
+        """Like `converts`, but ignores the validators of classes that the value does not have."""
+        return any(isinstance(value, member.get("cls", object)) for member in self._converted)
+
+    def declares(self, value: object) -> bool:
+        """Reports whether the value is an instance of a model, dataclass or enum that is here."""
+        named = (each for each in self._members if each["type"] in ("model", "dataclass", "enum"))
+        return any(isinstance(value, member["cls"]) for member in named)
 
     def part(self, owner: type, key: object) -> Part:
         """Returns the declaration of a part. That of a mapping is a pair of a key and a value."""
