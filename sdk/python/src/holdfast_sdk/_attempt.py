@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Literal, NoReturn
 
-from . import _divergence, _dropped
+from . import _divergence, _dropped, _transactions
 from ._advance import Advancer
 from ._batch import Batcher
 from ._cancellation import Cancellation
@@ -186,6 +186,7 @@ class Attempt:
         root = self.root
         root.cleans_up, root.returns = True, shape_for(returns)
         self.output.begin_replay()
+        _transactions.begin_handler()
         await self.lease.report("handler_began")
         self.cancellation.notice(from_start=True)
         if await self.execute(Position(root), handler, args):

@@ -7,7 +7,7 @@ from typing import Any
 
 from typing_extensions import Self
 
-from . import _dropped
+from . import _dropped, _transactions
 from ._advance import Waiter
 from ._attempt import Attempt
 from ._branches import Audience
@@ -209,6 +209,7 @@ class Call:
         attempt = self.attempt
         await attempt.ordering.admit_wait(self)
         await attempt.proceed(self.where)
+        await _transactions.check_call(self.where, self.origin)
         await attempt.advancer.wait(Waiter(self.where, waits, types, fail_fast))
 
     async def await_rivals(self) -> None:

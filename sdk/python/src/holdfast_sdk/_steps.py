@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Any
 
-from . import _dropped
+from . import _dropped, _transactions
 from ._advance import Waiter
 from ._annotations import annotation_of
 from ._attempt import RELEASE, Attempt
@@ -85,6 +85,7 @@ async def _complete(
         cleans_up = _may_clean_up(call, path)
         if not cleans_up and not await _prepare(call, path):
             return
+        await _transactions.check_call(where, path)
         retries = journal.calls.get(path, {}).get("retries", 0)
         record: Message = {"path": path, "after": journal.latest_failure, **call.marks}
         frame = Frame(attempt, path, where, call, cleans_up=cleans_up, returns=returns)
@@ -92,6 +93,7 @@ async def _complete(
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
         record["took_ms"] = max(1, frame.elapsed_ms())
         if not frame.error and not frame.told:
+            await _transactions.check_return(where, frame)
             # A thread that could not be interrupted has had its effect, so its result is recorded.
             try:
                 record |= success(frame.value)

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable
 from typing import Protocol
 
+from . import _databases
 from ._io import log
 
 _NAME = "holdfast-handler"
@@ -89,7 +90,8 @@ def _reset_thread() -> bool:
     if asyncio._get_running_loop():
         return False
     asyncio.set_event_loop(None)  # the next function would get a closed loop
-    return _with_django(_check_connections)
+    # The next job must not continue a transaction of a thread-local session.
+    return _with_django(_check_connections) and _databases.thread_is_clean()
 
 
 def _with_django(action: Callable[[], None]) -> bool:

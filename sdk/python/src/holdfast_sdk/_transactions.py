@@ -1,0 +1,63 @@
+"""Notices a database transaction around steps.
+
+A suspension, an error or a crash rolls it back, but the steps inside it stay recorded as done.
+"""
+
+import asyncio
+
+from . import _databases
+from ._databases import Transaction
+from ._frames import Frame, Position
+
+_ADVICE = "begin and commit each transaction inside one step, with no step or wait inside it"
+
+
+def begin_handler() -> None:
+    _databases.watch()
+    _databases.in_context.set(())  # the worker may have been started in a transaction
+
+
+async def check_call(where: Position, path: str) -> None:
+    """Precedes the function of a step, and a wait that can suspend the job."""
+    _databases.watch()  # a handler may import its library
+    if where.foreign:
+        return
+    for transaction in filter(Transaction.is_open, _databases.in_context.get()):
+        if transaction.is_explicit() or _holds_writes(where, transaction):
+            problem = f"{path!r} is called in an open transaction of {transaction.name}"
+            await _report(
+                where, path, transaction, f"{problem}, which a suspension would roll back"
+            )
+
+
+async def check_return(where: Position, step: Frame) -> None:
+    """Precedes the record of a step's result, because a statement can begin a transaction too."""
+    if not _databases.of_step and not _databases.in_context.get():
+        return
+    own = filter(Transaction.is_open, list(_databases.of_step.pop(step, {})))
+    callers = filter(Transaction.is_open, _databases.in_context.get())
+    uncommitted = [each for each in own if each.has_writes()]
+    uncommitted += [each for each in callers if _holds_writes(where, each)]
+    for transaction in uncommitted:
+        problem = f"step {step.path!r} returned with uncommitted writes in {transaction.name}"
+        await _report(where, step.path, transaction, f"{problem}, which may still be rolled back")
+
+
+def _holds_writes(where: Position, transaction: Transaction) -> bool:
+    """Reports whether it has writes that no concurrent step can be about to commit."""
+    frames = where.frame.attempt.frames()
+    return set(frames) <= set(where.frame.chain()) and transaction.has_writes()
+
+
+async def _report(where: Position, path: str, transaction: Transaction, problem: str) -> None:
+    attempt, message = where.frame.attempt, f"{problem}: {_ADVICE}"
+    # A job must not fail because another one has opened a transaction on a shared connection.
+    foreign = transaction.job_id not in (None, attempt.lease.job_id) and transaction.is_explicit()
+    if attempt.replay.strict and not foreign:
+        attempt.fail("invalid_step", message)
+        # `abort` would raise before the handler is canceled, which would then cut off its rollback.
+        await asyncio.sleep(0)
+        attempt.check_halted(where)
+    if not transaction.reported:
+        transaction.reported = True
+        attempt.warn("open_transaction", message, path)

@@ -1,0 +1,99 @@
+"""Transactions of Django and SQLAlchemy around steps. The cases are in transaction_worker.py."""
+
+import contextlib
+import os
+import sqlite3
+import subprocess
+import sys
+import uuid
+from pathlib import Path
+
+import pytest
+from support import history, warnings_of
+
+from holdfast_sdk import JobFailedError
+
+AROUND_A_CALL = [
+    "django_atomic",
+    "django_second_database",
+    "django_autocommit_turned_off",
+    "django_atomic_in_outer_step",
+    "django_async_atomic",
+    "django_atomic_without_autocommit",
+    "django_wait",
+    "session_begin",
+    "session_with_pending_object",
+    "engine_begin",
+    "connection_begin",
+    "async_session_begin",
+    "async_engine_begin",
+]
+LEFT_OPEN = [
+    "django_late_commit",
+    "django_no_commit_in_thread",
+    "session_late_commit",
+    "session_late_flush",
+    "session_changed_object",
+    "async_session_late_commit",
+]
+HARMLESS = [
+    "django_atomic_in_each_step",
+    "django_atomic_in_each_async_step",
+    "django_commit_in_each_step",
+    "session_commit_in_each_step",
+    "session_in_each_async_step",
+    "thread_local_session",
+    "engine_with_autocommit",
+    "beside_a_branch",
+    "beside_a_step",
+    "beside_a_job",
+    "in_the_hosts_transaction",
+]
+PREFIX = f"test-{uuid.uuid4().hex[:8]}"
+
+
+@pytest.fixture(scope="module")
+def ledger(cluster, tmp_path_factory):
+    """Runs the worker, and yields a function that returns the committed entries of a job."""
+    directory = tmp_path_factory.mktemp("databases")
+
+    def entries(job):
+        with contextlib.closing(sqlite3.connect(directory / "ledger.db")) as database:
+            rows = database.execute("select entry from ledger where job = ?", [job.id])
+            return [entry for (entry,) in rows]
+
+    command = [sys.executable, Path(__file__).with_name("transaction_worker.py"), directory, PREFIX]
+    with subprocess.Popen(command, env=os.environ | {"HOLDFAST_HTTP": cluster.urls[0]}) as worker:
+        try:
+            yield entries
+        finally:
+            worker.kill()
+
+
+def message_for(case):
+    return "uncommitted writes" if case in LEFT_OPEN else "called in an open transaction"
+
+
+@pytest.mark.parametrize("case", AROUND_A_CALL + LEFT_OPEN)
+def test_a_strict_job_fails_before_a_write_counts_as_done(cluster, app, ledger, case):
+    job = app.sync.submit(f"{PREFIX}-strict-{case}", None)
+    with pytest.raises(JobFailedError, match=f"invalid_step: .*{message_for(case)}"):
+        app.sync.result(job, timeout=30)
+    assert ledger(job) == []
+    assert not any("debit" in entry["name"] for entry in history(cluster.addrs[0], job.id))
+
+
+@pytest.mark.parametrize("case", AROUND_A_CALL + LEFT_OPEN)
+def test_a_lenient_job_gets_one_warning(cluster, app, ledger, case):
+    job = app.sync.submit(f"{PREFIX}-lenient-{case}", None)
+    app.sync.result(job, timeout=30)
+    [warning] = warnings_of(cluster, job)
+    assert message_for(case) in warning
+
+
+@pytest.mark.parametrize("case", HARMLESS)
+def test_other_transactions_are_no_alarm(cluster, app, ledger, case):
+    job = app.sync.submit(f"{PREFIX}-strict-{case}", None)
+    app.sync.result(job, timeout=30)
+    assert ledger(job) == ["debit", "credit"]
+    assert warnings_of(cluster, job) == []
