@@ -1,0 +1,18 @@
+from django.db import models
+
+
+class Transfer(models.Model):
+    source = models.CharField(max_length=100)
+    target = models.CharField(max_length=100)
+    amount = models.PositiveIntegerField()
+
+
+class Account(models.Model):
+    name = models.CharField(max_length=100, primary_key=True)
+    balance = models.IntegerField(default=0)
+
+
+class Booking(models.Model):
+    """Records that a step has changed a balance."""
+
+    key = models.UUIDField(primary_key=True)

@@ -1,0 +1,17 @@
+from django.test import TransactionTestCase
+
+from holdfast_sdk.testing import Cluster
+
+from .jobs import app
+from .models import Account
+
+
+# The worker has its own connections, which cannot see the uncommitted rows of a TestCase.
+class TransferTests(TransactionTestCase):
+    def test_a_rejected_transfer_is_refunded(self) -> None:
+        with Cluster() as cluster, cluster.worker(app):
+            form = {"source": "ann", "target": "bob", "amount": 20}
+            job = self.client.post("/transfers", form).json()["job"]
+            app.sync.signal(job, "approve", False)
+            app.sync.result(job, timeout=30)
+        self.assertEqual(list(Account.objects.values_list()), [("ann", 0)])

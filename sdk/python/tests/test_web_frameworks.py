@@ -1,0 +1,163 @@
+"""Runs the Django and FastAPI examples as their users would, each in its own processes."""
+
+import contextlib
+import http.server
+import json
+import os
+import signal
+import socket
+import sqlite3
+import subprocess
+import sys
+import threading
+import urllib.request
+from pathlib import Path
+
+import pytest
+from support import eventually, warnings_of
+
+from holdfast_sdk.testing import _free_ports
+
+EXAMPLES = Path(__file__).parents[3] / "examples/python"
+MANAGE = EXAMPLES / "django_bank/manage.py"
+
+TEST_CASE = """
+from django.db import connection
+from django.test import TestCase
+from holdfast_sdk import Holdfast
+from holdfast_sdk.testing import Cluster
+
+app = Holdfast()
+
+
+@app.job("count", version=1)
+def count(run, _):
+    return run.step("count", lambda: connection.cursor().execute("select 1").fetchone()[0])
+
+
+class Tests(TestCase):
+    def test_first(self):
+        assert connection.in_atomic_block
+        with Cluster() as cluster, cluster.worker(app):
+            assert app.sync.result(app.sync.submit(count, None), timeout=30) == 1
+
+
+class LaterTests(Tests):
+    "Its transaction begins after a worker has started to follow them."
+"""
+
+
+@pytest.fixture
+def python(cluster, tmp_path):
+    """Starts Python in a temporary directory, with its output in a pipe."""
+    with contextlib.ExitStack() as processes:
+
+        def python(*args, **variables):
+            variables |= {"HOLDFAST_HTTP": cluster.urls[0], "PYTHONDONTWRITEBYTECODE": "1"}
+            process = subprocess.Popen(
+                [sys.executable, "-u", *args],
+                cwd=tmp_path,
+                env=os.environ | variables,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                text=True,
+            )
+            processes.enter_context(process)
+            processes.callback(process.kill)
+            return process
+
+        yield python
+
+
+def assert_exits(process, status=0):
+    output = process.stdout.read()
+    assert process.wait() == status, output
+    return output
+
+
+def await_line(process, text):
+    output = ""
+    while text not in output:
+        line = process.stdout.readline()
+        assert line, output
+        output += line
+    return line
+
+
+def request(method, url, body=None, content_type="application/x-www-form-urlencoded"):
+    message = urllib.request.Request(url, body, {"Content-Type": content_type}, method=method)
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with direct.open(message) as response:
+        return json.load(response)
+
+
+def listens(port):
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def test_django_finishes_a_transfer_on_another_worker(cluster, app, python, tmp_path):
+    def balances():
+        with contextlib.closing(sqlite3.connect(tmp_path / "bank.sqlite3", timeout=30)) as database:
+            return dict(database.execute("select name, balance from bank_account"))
+
+    assert_exits(python(MANAGE, "migrate", "--run-syncdb"))
+    [port] = _free_ports(1)
+    worker = python(MANAGE, "worker")
+    await_line(python(MANAGE, "runserver", "--noreload", str(port)), "Starting")
+    eventually(lambda: listens(port))
+    form = b"source=ann&target=bob&amount=20"
+    job = app.sync.get(request("POST", f"http://127.0.0.1:{port}/transfers", form)["job"])
+    eventually(lambda: balances() == {"ann": -20})
+
+    worker.terminate()
+    assert_exits(worker)
+    app.sync.signal(job, "approve", True)
+    python(MANAGE, "worker")
+    app.sync.result(job, timeout=30)
+    assert balances() == {"ann": -20, "bob": 20}
+    assert warnings_of(cluster, job) == []
+
+
+def test_django_runs_the_test_worker_in_its_test_cases(python, tmp_path):
+    (tmp_path / "test_case.py").write_text(TEST_CASE)
+    assert "Ran 3 tests" in assert_exits(python(MANAGE, "test", "bank", "."))
+
+
+@pytest.fixture
+def receiver():
+    """A server for webhooks, which responds when `may_respond` is set."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            server.bodies.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            server.may_respond.wait()
+            self.send_response(204)
+            self.end_headers()
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        server.bodies, server.may_respond = [], threading.Event()
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        yield server
+        server.may_respond.set()
+        server.shutdown()
+
+
+def test_fastapi_drains_its_worker_and_exits_on_sigterm(app, kind, python, receiver):
+    server = python(
+        *("-m", "uvicorn", "--app-dir", EXAMPLES, "--port", "0", "fastapi_webhooks:api"),
+        WEBHOOK_URL=f"http://127.0.0.1:{receiver.server_port}",
+    )
+    address = await_line(server, "Uvicorn running on").split()[4]
+    url = f"{address}/events/{kind}"
+    for _ in range(2):
+        request("PUT", url, b'{"text": "hello"}', "application/json")
+    eventually(lambda: receiver.bodies)
+    assert request("GET", url) == "running"
+
+    server.terminate()
+    await_line(server, "Waiting for application shutdown")
+    receiver.may_respond.set()
+    assert "Application shutdown complete" in assert_exits(server, -signal.SIGTERM)
+    assert app.sync.result(f"webhook-{kind}", timeout=5) == 204
+    assert receiver.bodies == [{"text": "hello"}]
