@@ -4,8 +4,8 @@ import contextlib
 import http.server
 import json
 import os
+import re
 import signal
-import socket
 import sqlite3
 import subprocess
 import sys
@@ -15,8 +15,6 @@ from pathlib import Path
 
 import pytest
 from support import eventually, warnings_of
-
-from holdfast_sdk.testing import _free_ports
 
 EXAMPLES = Path(__file__).parents[3] / "examples/python"
 MANAGE = EXAMPLES / "django_bank/manage.py"
@@ -84,16 +82,15 @@ def await_line(process, text):
     return line
 
 
+def await_address(server):
+    return re.search(r"http://[\d.:]+", await_line(server, "http://127.0.0.1:")).group()
+
+
 def request(method, url, body=None, content_type="application/x-www-form-urlencoded"):
     message = urllib.request.Request(url, body, {"Content-Type": content_type}, method=method)
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with direct.open(message) as response:
         return json.load(response)
-
-
-def listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 def test_django_finishes_a_transfer_on_another_worker(cluster, app, python, tmp_path):
@@ -102,12 +99,10 @@ def test_django_finishes_a_transfer_on_another_worker(cluster, app, python, tmp_
             return dict(database.execute("select name, balance from bank_account"))
 
     assert_exits(python(MANAGE, "migrate", "--run-syncdb"))
-    [port] = _free_ports(1)
     worker = python(MANAGE, "worker")
-    await_line(python(MANAGE, "runserver", "--noreload", str(port)), "Starting")
-    eventually(lambda: listens(port))
+    address = await_address(python(MANAGE, "runserver", "--noreload", "0"))
     form = b"source=ann&target=bob&amount=20"
-    job = app.sync.get(request("POST", f"http://127.0.0.1:{port}/transfers", form)["job"])
+    job = app.sync.get(request("POST", f"{address}/transfers", form)["job"])
     eventually(lambda: balances() == {"ann": -20})
 
     worker.terminate()
@@ -148,8 +143,7 @@ def test_fastapi_drains_its_worker_and_exits_on_sigterm(app, kind, python, recei
         *("-m", "uvicorn", "--app-dir", EXAMPLES, "--port", "0", "fastapi_webhooks:api"),
         WEBHOOK_URL=f"http://127.0.0.1:{receiver.server_port}",
     )
-    address = await_line(server, "Uvicorn running on").split()[4]
-    url = f"{address}/events/{kind}"
+    url = f"{await_address(server)}/events/{kind}"
     for _ in range(2):
         request("PUT", url, b'{"text": "hello"}', "application/json")
     eventually(lambda: receiver.bodies)

@@ -14,4 +14,4 @@ class TransferTests(TransactionTestCase):
             job = self.client.post("/transfers", form).json()["job"]
             app.sync.signal(job, "approve", False)
             app.sync.result(job, timeout=30)
-        self.assertEqual(list(Account.objects.values_list()), [("ann", 0)])
+        assert list(Account.objects.values_list()) == [("ann", 0)]
