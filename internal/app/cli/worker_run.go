@@ -169,7 +169,7 @@ func (a *app) runWorker(ctx context.Context, f *workerFlags, kind string, comman
 	}
 	logger := log.Logger()
 	options := []work.WorkerOption{
-		work.WithConcurrency(f.concurrency), work.WithLeaseTTL(time.Duration(f.ttlMs) * time.Millisecond), work.WithDrainTimeout(f.drain),
+		work.WithConcurrency(f.concurrency), work.WithMaxHung(0), work.WithLeaseTTL(time.Duration(f.ttlMs) * time.Millisecond), work.WithDrainTimeout(f.drain),
 		// Starting a process takes longer than a claim, so prefetching would gain little.
 		work.WithoutPrefetch(), work.WithLogger(logger), work.WithObserver(func(s work.Settled) {
 			switch s.Outcome {
