@@ -8,8 +8,9 @@ import "github.com/holdfast-registry/holdfast/registry"
 
 const (
 	suspectAfter = 2
-	// minProbationMs is the least time for which a suspect keeps the others from its worker.
+	// These bound the time for which a suspect keeps the others from its worker.
 	minProbationMs = 10 * 60 * 1000
+	maxProbationMs = 60 * 60 * 1000
 )
 
 // countLostLease notes that the current lease has expired or that its holder has died. A dispatch moves
@@ -21,10 +22,11 @@ func (s *state) countLostLease(p *process) {
 	}
 }
 
-func (p *process) suspect() bool { return p.lostLeases >= suspectAfter }
+// suspect is false during a cleanup, whose time would run out while it waits.
+func (p *process) suspect() bool { return p.lostLeases >= suspectAfter && !p.cleaningUp() }
 
 // passedProbation reports whether a suspect has run for longer than in any attempt that it has failed.
-// It must then stop excluding the others, because it may be waiting for one of them.
+// It must then stop excluding the others, because it may never finish, or be waiting for one of them.
 func (s *state) passedProbation(p *process) bool {
 	if p.lease.LostBefore < suspectAfter {
 		return false
@@ -35,7 +37,7 @@ func (s *state) passedProbation(p *process) bool {
 			probationMs = max(probationMs, addClamped(past.EndedAtMs, 0, past.ClaimedAtMs))
 		}
 	}
-	return addClamped(s.ClockMs, 0, p.lease.ClaimedAtMs) > probationMs
+	return addClamped(s.ClockMs, 0, p.lease.ClaimedAtMs) > min(probationMs, maxProbationMs)
 }
 
 // workerOf identifies a worker across its kinds.

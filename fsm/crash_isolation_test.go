@@ -76,18 +76,39 @@ func TestCrashIsolationCountsDeadHoldersAcrossASweep(t *testing.T) {
 	r.wantClaimed("w", "a")
 }
 
-func TestCrashIsolationEndsForASuspectThatKeepsRunning(t *testing.T) {
-	r := crashTwice(t, "parent", "child")
-	lease := *r.wantClaimed("w", "parent")[0].Lease
-	for range minProbationMs / 1000 {
-		r.must(renewal(lease, 2000))
+// keepRenewing renews a lease every second for this long.
+func (r *rig) keepRenewing(lease *registry.ProcessLease, ms uint64) {
+	for range ms / 1000 {
+		r.must(renewal(*lease, 2000))
 		r.tick(1000)
 	}
-	r.must(renewal(lease, 2000))
-	r.wantClaimed("w", "")
-	r.tick(1000)
-	r.must(renewal(lease, 1000))
-	r.wantClaimed("w", "child")
-	r.tick(1000)
-	r.wantClaimed("next", "parent") // both are suspects again
+	r.must(renewal(*lease, 2000))
+}
+
+func TestCrashIsolationEndsForASuspectThatKeepsRunning(t *testing.T) {
+	for ranMs, probationMs := range map[uint64]uint64{0: minProbationMs, 1_000_000: 1_002_000, 2 * maxProbationMs: maxProbationMs} {
+		r := newLimitRig(t)
+		r.submit("mail", "parent")
+		r.keepRenewing(r.wantClaimed("crashed", "parent")[0].Lease, ranMs)
+		r.submit("mail", "child")
+		r.tick(1000)
+		r.wantClaimed("crashed", "child")
+		r.tick(1000)
+		r.wantClaimed("crashed", "parent child")
+		r.tick(1000)
+
+		lease := r.wantClaimed("w", "parent")[0].Lease
+		r.keepRenewing(lease, probationMs)
+		r.wantClaimed("w", "")
+		r.keepRenewing(lease, 1000)
+		r.wantClaimed("w", "child")
+		r.tick(2000)
+		r.wantClaimed("next", "parent") // both are suspects again
+	}
+}
+
+func TestCrashIsolationSparesAJobThatAnOperatorReleases(t *testing.T) {
+	r := crashTwice(t, "a", "b", "c")
+	r.must(&UpdateProcess{ProcessID: "c", NotBefore: new(registry.Moment)})
+	r.wantClaimed("w", "a c")
 }

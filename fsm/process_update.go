@@ -211,6 +211,7 @@ func (c *UpdateProcess) apply(s *state, command Command) Result {
 		if c.NotBefore != nil {
 			s.waitFor(p, *c.NotBefore)
 			p.setLateCall(nil) // it would hide from the next attempt that an operator wants a retry
+			p.lostLeases = min(p.lostLeases, suspectAfter-1)
 		}
 		if c.Lenient {
 			runs := p.runs()

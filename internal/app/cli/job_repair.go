@@ -103,6 +103,7 @@ func (a *app) jobRelease(n subject) *cobra.Command {
 		Short: "Make a delayed or suspended {job} ready now",
 		Long: `Cuts short the delay, retry backoff or suspension of a {job}. If the handler is still waiting
 for a signal or a timer, the {job} is suspended again. Limits and pauses still apply.
+A {job} that has lost two leases in a row no longer waits for others that have.
 
 --lenient is for a {job} that fails with replay_diverged, if no code that makes its recorded
 calls can be deployed. The {job} then follows the current code, even if that repeats or skips

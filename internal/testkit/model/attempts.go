@@ -238,6 +238,7 @@ func (s *State) updateProcess(op UpdateProcess) Answer {
 		if op.Change.NotBefore != nil {
 			s.waitUntil(p, *op.Change.NotBefore)
 			p.Runs.LateCall = nil
+			p.LostLeases = min(1, p.LostLeases)
 		}
 		p.Runs.Lenient = p.Runs.Lenient || op.Change.Lenient
 		s.changed(p)

@@ -24,7 +24,7 @@ func (s *State) RunsSuspect(op ClaimNext) bool {
 func (s *State) endProbation(p *Process) {
 	ranMs := s.ClockMs - p.Lease.ClaimedAtMs
 	for _, past := range p.Runs.PastLeases {
-		if past.Code != "" && past.EndedAtMs-past.ClaimedAtMs >= ranMs {
+		if past.Code != "" && past.EndedAtMs-past.ClaimedAtMs >= ranMs && ranMs <= 3_600_000 {
 			return
 		}
 	}
