@@ -296,7 +296,11 @@ def test_a_time_zone_is_restored(fold):
         (Box[Price], {"content": Price(cents=5)}, Box(Price(cents=5))),
         (list[Price], (Price(cents=5),), [Price(cents=5)]),
         (Annotated[int, AfterValidator(cents)], 5, 500),
-        (Annotated[list[Point], AfterValidator(sorted)], [Point(2), Point(1)], [(1,), (2,)]),
+        (
+            Annotated[list[Approved], AfterValidator(lambda found: found[::-1])],
+            [Approved("a"), Approved("b")],
+            [Approved("b"), Approved("a")],
+        ),
         (Annotated[Payment, AfterValidator(lambda p: p.total)], Payment(total=1), 1),
         (Annotated[str | int, AfterValidator(lambda v: Path(v))], "a", Path("a")),
         (Path | None, "a", Path("a")),
