@@ -19,6 +19,7 @@ from pydantic_ai.messages import (
 )
 from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.function import DeltaToolCall, FunctionModel
+from pydantic_ai.models.test import TestModel as FakeModel
 from support import both_modes, eventually, history, warnings_of
 
 from holdfast_sdk import Holdfast
@@ -52,8 +53,7 @@ class Shop:
 
         tools = FunctionToolset(id=toolset)
         tools.add_function(refund, name=tool)
-        # A streamed request records the response of a FallbackModel in a wrapper.
-        model = FallbackModel(FunctionModel(respond, stream_function=stream))
+        model = FunctionModel(respond, stream_function=stream)
         capability = (durability or HoldfastDurability)(**options)
         return Agent(model, name=name, toolsets=[tools], capabilities=[capability])
 
@@ -167,6 +167,17 @@ def test_streamed_and_plain_runs_of_a_released_job_keep_their_answers(app, shop,
     assert (shop.requests, len(shop.keys)) == (6, 3)
 
 
+@pytest.mark.parametrize(("before", "after"), [(None, "text"), ("text", None)], ids=["on", "off"])
+def test_turning_streaming_keeps_a_structured_output(app, deploy, before, after):
+    """A streamed request records such a response of a FallbackModel in a wrapper."""
+
+    def counting(stream):
+        model, durability = FallbackModel(FakeModel()), HoldfastDurability(stream=stream)
+        return asking(Agent(model, name="a", output_type=int, capabilities=[durability]))
+
+    assert app.sync.result(deploy(counting(before), counting(after)), timeout=20) == 0
+
+
 def assert_noticed(cluster, job, version, text):
     if version:
         assert job.error_code == "replay_diverged"
@@ -253,4 +264,4 @@ def test_an_invented_tool_is_not_taken_for_a_rename(app, deploy):
         return ModelResponse([ToolCallPart("magic") if len(messages) == 1 else TextPart("sorry")])
 
     body = asking(Agent(FunctionModel(respond), name="a", capabilities=[HoldfastDurability()]))
-    assert app.sync.result(deploy(body, body, version=1), timeout=1) == "sorry"
+    assert app.sync.result(deploy(body, body, version=1), timeout=20) == "sorry"

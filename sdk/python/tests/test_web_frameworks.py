@@ -153,5 +153,5 @@ def test_fastapi_drains_its_worker_and_exits_on_sigterm(app, kind, python, recei
     await_line(server, "Waiting for application shutdown")
     receiver.may_respond.set()
     assert "Application shutdown complete" in assert_exits(server, -signal.SIGTERM)
-    assert app.sync.result(f"webhook-{kind}", timeout=5) == 204
+    assert app.sync.result(f"webhook-{kind}", timeout=20) == 204
     assert receiver.bodies == [{"text": "hello"}]

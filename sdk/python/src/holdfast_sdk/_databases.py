@@ -188,6 +188,8 @@ def _note_statement(
 def _watch_sqlalchemy_orm() -> None:
     listen = importlib.import_module("sqlalchemy.event").listen
     session = importlib.import_module("sqlalchemy.orm").Session
+    if not hasattr(session, "in_transaction"):  # before version 1.4
+        return
     listen(session, "after_transaction_create", _note_session_begin)
     listen(session, "after_attach", _note_attach)
     listen(session, "do_orm_execute", _note_query)
