@@ -3,6 +3,7 @@
 import copy
 import dataclasses
 import functools
+import itertools
 import json
 import pickle
 import random
@@ -165,6 +166,25 @@ class Signed(BaseModel):
     key: str = Field(exclude=True)
 
 
+class Labeled(Price, frozen=False):
+    _label: str
+
+    def model_post_init(self, _):
+        self._label = f"{self.cents} cents"
+
+
+@dataclass
+class Reviewed:
+    decision: Decision
+
+    def __post_init__(self):
+        self.approved = isinstance(self.decision, Approved)
+
+
+class Page(BaseModel, Generic[T]):
+    items: list[T]
+
+
 class Opaque:
     """It has no __eq__."""
 
@@ -240,7 +260,6 @@ def round_trip(annotation, value, hinted=True):
     post_init=(Doubled, Doubled(1)),
     validator_of_items=held(list[Annotated[int, AfterValidator(cents)]], [1, 2]),
     validator_that_appends=held(Annotated[list[int], AfterValidator(lambda v: [*v, 0])], [1]),
-    validator_that_reverses=held(Annotated[list[int], AfterValidator(lambda v: v[::-1])], [1, 2]),
     validator_of_keys=held(
         Annotated[dict[str, int], AfterValidator(lambda v: {f"x{k}": v[k] for k in v})], {"a": 1}
     ),
@@ -253,15 +272,58 @@ def test_hints_correct_what_is_wrong_without_them(annotation, value):
     assert (repr(decoded), decoded, verdict.problem) == (repr(value), value, "")
     decoded, unhinted = round_trip(annotation, value, hinted=False)
     # Which member of a union wins depends on the version of pydantic.
-    assert (
-        unhinted.wrong == ((repr(decoded), decoded) != (repr(value), value)) == bool(verdict.hints)
-    )
-    assert not verdict.hints or verdict.hints["required"]
+    differs = (repr(decoded), decoded) != (repr(value), value)
+    assert unhinted.refused(strict=True) == differs
+    assert differs == (verdict.hints or {}).get("required", False)
 
 
-@cases(str_enum=(str | Color, Color.RED), int=(float | int, 1), float=(int | float, 1.0))
-def test_an_equal_member_of_a_union_is_corrected_but_never_wrong(annotation, value):
+@cases(classes=(Decision, Rejected("a")), validator=(Price, Price(cents=5)))
+def test_another_class_or_amount_is_wrong_without_hints(annotation, value):
+    assert round_trip(annotation, value, hinted=False)[1].wrong
+
+
+@cases(
+    str_enum=(str | Color, Color.RED),
+    int=(float | int, 1),
+    float=(int | float, 1.0),
+    path=(str | Path, Path("a")),
+    tuple=(list[int] | tuple[int, ...], (1,)),
+    model=(dict | Payment, Payment(total=1)),
+)
+def test_another_form_of_a_value_is_corrected_but_never_wrong(annotation, value):
     assert type(round_trip(annotation, value)[0]) is type(value)
+    assert not round_trip(annotation, value, hinted=False)[1].wrong
+
+
+@pytest.mark.parametrize("writer", [0, 1], ids=["unchanged", "changed"])
+@pytest.mark.parametrize("level", ["field", "model"])
+def test_a_validator_may_reorder_differently_in_each_process(writer, level):
+    orders = [[0, 1, 2], [0, 2, 1], [2, 0, 1]]
+    process = 0
+
+    def reorder(items):
+        return [items[index] for index in orders[process]]
+
+    class Team(BaseModel):
+        users: Annotated[list[str], AfterValidator(lambda v: reorder(v) if level == "field" else v)]
+
+        if level == "model":
+
+            def model_post_init(self, _):
+                self.users = reorder(self.users)
+
+    team, process = Team(users=["a", "b", "c"]), writer
+    data = encode(team, Team)
+    assert not check(team, data, Team).problem
+    hint, process = check(team, data, Team, hinted=True).hints["python"], 2
+    assert decode(data, Team, hint) == team
+
+
+def test_a_validator_that_sets_a_timestamp_is_never_wrong():
+    clock = itertools.count()
+    annotation, value = held(Annotated[float, AfterValidator(lambda _: next(clock))], 0)
+    decoded, verdict = round_trip(annotation, value)
+    assert (decoded, verdict.problem) == (value, "")
     assert not round_trip(annotation, value, hinted=False)[1].wrong
 
 
@@ -334,6 +396,16 @@ def test_documented_conversions_are_silent(annotation, value, expected):
     opaque=held(
         Annotated[Opaque, PlainValidator(lambda _: Opaque()), PlainSerializer(lambda _: 1)], 1
     ),
+    generic=(Page, Page[int](items=[1])),
+    parsed_items=held(Annotated[list[Any], AfterValidator(lambda v: [*map(Path, v)])], ["a", "b"]),
+    scaled_items=held(
+        Annotated[
+            list[int],
+            AfterValidator(lambda v: [*map(cents, v)]),
+            PlainSerializer(lambda v: [each // 100 for each in v]),
+        ],
+        [1, 2],
+    ),
     sorted_set=held(Annotated[set[str], PlainSerializer(sorted)], set("abcdef")),
     default_of_another_type=defaulted(float | None, 0),
     default_enum=defaulted(Size | None, Size.BIG, use_enum_values=True),
@@ -354,6 +426,7 @@ def test_ordinary_values_are_silent(annotation, value, hinted, caplog):
     private=(Session, changed(Session(user="a"), _visits=1)),
     attribute=(Box[int], changed(Box(1), note="secret")),
     undeclared_key=(Review, {"decision": Approved("a"), "note": "secret"}),
+    none_as_key=(dict[str | None, int], {None: 1}),
     masked=held(Annotated[str, PlainSerializer(lambda _: "***")], "secret"),
     rounded=held(Annotated[datetime, PlainSerializer(lambda at: f"{at:%F %T}Z")], NOON),
 )
@@ -392,6 +465,8 @@ def test_a_value_with_lost_fields_is_still_corrected():
     colliding_members=(set[Decision], {Approved("a"), Rejected("a")}),
     colliding_nested_members=(set[tuple[Decision]], {(Approved("a"),), (Rejected("a"),)}),
     unreadable_member=(Approved | Signed, Signed(by="a", key="b")),
+    derived_from_validated=(Labeled, Labeled(cents=5)),
+    derived_from_union=(Reviewed, Reviewed(Rejected("a"))),
     serializer=held(Annotated[int, PlainSerializer(lambda cents: cents // 100)], 500),
     serializer_without_model=(Annotated[int, PlainSerializer(cents)], 5),
     validator_behind_serializer=(Enveloped, Enveloped(cents=5)),

@@ -2,7 +2,7 @@
 
 import marshal
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 from typing import Any, NamedTuple
@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel
 
-from ._hints import Hint, in_stored_order, names_of, read_as, restore
+from ._hints import Hint, in_stored_order, names_of, read_as, read_bare, restore
 from ._iterators import Drained
 from ._parts import (
     SCALARS,
@@ -34,25 +34,30 @@ class Place(NamedTuple):
     """The innermost field, for messages. They have no values, which may be confidential."""
     validated: bool = False
     """It is inside an instance, whose validators have already had their turn."""
+    exposed: bool = False
+    """A validator further out has had access to it during decoding."""
 
 
 @dataclass
 class Comparison:
-    """Each field describes one difference of its sort, or is empty."""
+    """Each field describes the differences of one sort."""
 
-    wrong: str = ""
-    """No hint can repair it."""
-    lost: str = ""
-    """It is not stored."""
-    altered: str = ""
-    """It is stored differently."""
+    wrong: list[str] = field(default_factory=list)
+    """No hint can repair them."""
+    lost: list[str] = field(default_factory=list)
+    """They are not stored."""
+    altered: list[str] = field(default_factory=list)
+    """They are stored differently."""
     # The hint repairs the following.
-    flipped: str = ""
-    flipped_to_equal: str = ""
-    revalidated: str = ""
+    flipped: list[str] = field(default_factory=list)
+    """One of the program's classes has become another."""
+    recast: list[str] = field(default_factory=list)
+    """Another member of a union such as `UUID | str`, whose reader may well accept either."""
+    revalidated: list[str] = field(default_factory=list)
 
     def compare(self, original: Any, decoded: Any, place: Place) -> Hint:
-        if not place.shape.has_sets and _is_identical(original, decoded):
+        exposed = place.validated and (place.exposed or place.shape.converts)
+        if not exposed and not place.shape.has_sets and _is_identical(original, decoded):
             return {}
         if isinstance(original, Iterator) and not isinstance(original, Drained):
             return {}  # encoding has consumed it
@@ -65,8 +70,7 @@ class Comparison:
             decoded = self._choose_member(original, decoded, place, hint)
         same_class = class_of(original) is class_of(decoded)
         if is_record(decoded) and isinstance(original, type(decoded)):
-            self._compare_records(original, decoded, hint)
-            return hint | self._compare_parts(original, decoded, place._replace(validated=True))
+            return hint | self._compare_records(original, decoded, place)
         if is_record(original) and not is_record(decoded):
             return hint  # no class is declared for it
         if not place.validated or not same_class:
@@ -75,8 +79,12 @@ class Comparison:
             place = place._replace(validated=same_class and place.shape.serializes)
         if place.validated and not _is_alike(original, decoded):
             decoded = self._skip_validators(original, decoded, place, hint)
+        elif place.validated and exposed:
+            decoded = self._fix_positions(original, decoded, place, hint)
         if same_class and isinstance(decoded, datetime):
             return hint | _zone_hint(original, decoded)
+        if "bare" in hint:
+            place = place._replace(exposed=False)
         return hint | self._compare_parts(original, decoded, place)
 
     def _choose_member(self, original: Any, decoded: Any, place: Place, hint: Hint) -> Any:
@@ -92,39 +100,75 @@ class Comparison:
         change = f"{place.name} {classes}: make the members of its union differ in JSON"
         again = _read_again(wanted, place, hint) if wanted else ABSENT
         if again is ABSENT:
-            self.wrong = change
+            (self.lost if original is None else self.wrong).append(change)
             return decoded
         if found not in members:
-            self.revalidated = f"{place.name} {classes}: check its validators"
-        elif _is_equal(original, decoded) and not hasattr(original, "_fields"):  # a NamedTuple
-            self.flipped_to_equal = change
+            self.revalidated.append(f"{place.name} {classes}: check its validators")
+        elif _has_own_class(original) and _has_own_class(decoded):
+            self.flipped.append(change)
         else:
-            self.flipped = change
+            self.recast.append(change)
         return again
 
     def _skip_validators(self, original: Any, decoded: Any, place: Place, hint: Hint) -> Any:
-        again = _read_again(class_of(original), place, hint)
-        if again is ABSENT or not _is_alike(original, again):
-            hint.pop("as", None)
-            self.altered = f"{place.name} is stored as another value: check its serializer"
+        bare = _read_bare(decoded, place)
+        if not _is_alike(original, bare):
+            self.altered.append(f"{place.name} is stored as another value: check its serializer")
             return decoded
-        advice = "let it accept its own result unchanged"
-        self.revalidated = f"a validator changes {place.name} again when it is decoded: {advice}"
-        return again
+        hint["bare"] = True
+        self._note_revalidation(place)
+        return bare
 
-    def _compare_records(self, original: Any, decoded: Any, hint: Hint) -> None:
+    def _fix_positions(self, original: Any, decoded: Any, place: Place, hint: Hint) -> Any:
+        """Keeps validators from a container, even if they have not changed it this time.
+
+        One such as `list(set(items))` has another result in the next process, where the hints of
+        the items would then reach the wrong ones.
+        """
+        if not isinstance(decoded, list | tuple | dict) or len(decoded) < 2:
+            return decoded
+        bare = _read_bare(decoded, place)
+        if not _is_alike(original, bare) or _classes_in(bare) != _classes_in(decoded):
+            return decoded  # the validator is needed to read it
+        if _is_equal(bare, decoded):
+            hint["bare"] = True
+            return bare
+        if _is_equal(original, decoded):
+            return decoded  # the validator undoes a serializer
+        hint["bare"] = True
+        if isinstance(bare, dict) or sorted(map(repr, bare)) != sorted(map(repr, decoded)):
+            self._note_revalidation(place)
+        return bare
+
+    def _note_revalidation(self, place: Place) -> None:
+        advice = "a validator must accept its own result unchanged"
+        self.revalidated.append(f"decoding changes {place.name}: {advice}")
+
+    def _compare_records(self, original: Any, decoded: Any, place: Place) -> Hint:
         name = type(decoded).__name__
-        if type(original) is not type(decoded):
+        flips, revalidations = len(self.flipped), len(self.revalidated)
+        exposed = place.exposed or place.shape.converts_to(decoded)
+        inside = place._replace(validated=True, exposed=exposed)
+        hint = self._compare_parts(original, decoded, inside)
+        if _origin_of(original) is not _origin_of(decoded):
             subclass = type(original).__name__
-            self.lost = f"{subclass} decodes as its base class {name}: declare the subclass"
+            self.lost.append(f"{subclass} decodes as its base class {name}: declare the subclass")
         kept = private_of(decoded)
         for key, value in private_of(original).items():
-            if not _is_equal(value, kept.get(key, ABSENT)):
-                self.lost = f"{name}.{key} is not stored: make it a field, or leave it unchanged"
+            if _is_equal(value, kept.get(key, ABSENT)):
+                continue
+            # Decoding may have derived it from a field before the hint has repaired that.
+            if len(self.flipped) > flips:
+                self.wrong.append(f"{self.flipped[-1]}, as {name}.{key} cannot be corrected")
+            elif len(self.revalidated) > revalidations:
+                self.altered.append(f"{self.revalidated[-1]}, as {name}.{key} cannot be corrected")
+            else:
+                self.lost.append(f"{name}.{key} is not stored: make it a field or a property")
         if isinstance(decoded, BaseModel) and (
             unset := decoded.model_fields_set - original.model_fields_set
         ):
             hint["unset"] = sorted(unset)
+        return hint
 
     def _compare_parts(self, original: Any, decoded: Any, place: Place) -> Hint:
         hint: Hint = {}
@@ -136,7 +180,7 @@ class Comparison:
         if isinstance(original, dict):
             self._check_keys(original, place)
             if isinstance(decoded, dict) and len(after) < len(before) and not place.validated:
-                self.lost = f"{place.name} has keys that its type drops: declare them"
+                self.lost.append(f"{place.name} has keys that its type drops: declare them")
             if is_record(decoded):
                 before = _by_field(original, decoded, after, place.shape)
         elif isinstance(decoded, dict):
@@ -157,16 +201,20 @@ class Comparison:
             part, data = locate(decoded, key, place.data, place.shape)
             name = f"{owner}.{key}" if owner else place.name
             if part.excluded and not _is_equal(item, other):
-                self.lost = f"{name} is excluded, and so is not stored: remove `exclude=True`"
+                self.lost.append(f"{name} is excluded, and so is not stored: remove `exclude=True`")
             elif part.excluded or other is ABSENT:
                 continue
-            elif hint := self.compare(item, other, Place(data, part.shape, name, place.validated)):
-                hints[key] = hint
+            else:
+                inner = Place(data, part.shape, name, place.validated, place.exposed)
+                if hint := self.compare(item, other, inner):
+                    hints[key] = hint
         return hints
 
     def _check_keys(self, original: object, place: Place) -> None:
         if isinstance(original, dict) and has_colliding_keys(original):
-            self.wrong = f"two keys in {place.name} are the same in JSON: use keys of one type"
+            self.wrong.append(
+                f"two keys in {place.name} are the same in JSON: use keys of one type"
+            )
 
     def _align_sets(self, original: Any, decoded: Any, place: Place, hint: Hint) -> tuple[Any, Any]:
         """Returns two sequences in which each member has the position of its JSON."""
@@ -181,7 +229,7 @@ class Comparison:
         if len(members) == len(original):
             return original, members
         if not all(type(member) is str for member in original):  # those may just be normalized
-            self.wrong = f"two members of {place.name} decode to the same one: use a list"
+            self.wrong.append(f"two members of {place.name} decode to the same one: use a list")
         return None, members
 
 
@@ -221,8 +269,28 @@ def _read_again(cls: type, place: Place, hint: Hint) -> Any:
     return ABSENT
 
 
+def _read_bare(decoded: object, place: Place) -> Any:
+    """Returns what the hint "bare" gives a reader."""
+    return restore(read_bare(decoded, place.data, place.shape), place.data, place.shape, {})
+
+
+def _has_own_class(value: object) -> bool:
+    return is_record(value) or isinstance(value, Enum) or hasattr(value, "_fields")  # a NamedTuple
+
+
+def _origin_of(record: object) -> object:
+    """Returns the class of a record, without the arguments of a generic model."""
+    return getattr(record, "__pydantic_generic_metadata__", {}).get("origin") or type(record)
+
+
+def _classes_in(container: Any) -> set[type]:
+    return set(map(class_of, container.values() if isinstance(container, dict) else container))
+
+
 def _is_alike(original: Any, decoded: Any) -> bool:
-    """Reports whether two values of one class are equal, except perhaps in their parts."""
+    """Reports whether two values are equal, except perhaps in their parts."""
+    if class_of(original) is not class_of(decoded):
+        return _is_equal(original, decoded)
     if isinstance(original, list | tuple | set | frozenset):
         return len(original) == len(decoded)
     if isinstance(original, datetime):  # == ignores the offset, and fails when clocks go back

@@ -2,7 +2,8 @@
 
 A hint is a JSON object that describes one place in the value. Journals have these keys:
 
-    as       Read the JSON here as the class of this name, without the validators around it.
+    as       Read the JSON here as the class of this name, with as few validators as that needs.
+    bare     Read the JSON here again, without the program's validators around it.
     ordered  This set of numbers iterates in its stored order.
     unset    These fields of this model were not set.
     zone     This datetime is in the IANA time zone of this name.
@@ -51,6 +52,13 @@ def read_as(name: str, data: Any, shape: Shape) -> Any:
     return next((value for value in values if name in names_of(class_of(value))), ABSENT)
 
 
+def read_bare(value: Any, data: Any, shape: Shape) -> Any:
+    """Returns what the JSON is before the validators that have made the value of it."""
+    found = list(shape.read_layers(data, bare=True))
+    same_class = [each for each in found if class_of(each) is class_of(value)]
+    return [*same_class, *found, value][0]
+
+
 def in_stored_order(members: set[Any] | frozenset[Any], data: Any, shape: Shape) -> Any:
     return ordered(members, shape.read_members(data))
 
@@ -64,6 +72,8 @@ def restore(value: Any, data: Any, shape: Shape, hint: Hint) -> Any:
         value = read_as(hint["as"], data, shape)
         if value is ABSENT:
             raise ValueError(f"it has a {hint['as']} where the type no longer accepts one")
+    if "bare" in hint:
+        value = read_bare(value, data, shape)
     if "zone" in hint and isinstance(value, datetime):
         return value.astimezone(ZoneInfo(hint["zone"]))
     if isinstance(value, set | frozenset):

@@ -54,14 +54,14 @@ def check(value: object, data: Any, annotation: Any, hinted: bool = False) -> Ve
         return _SAME
     hints = _hints_for(hint, found, data) if hint and hinted else None
     if hints:
-        found.flipped = found.flipped_to_equal = found.revalidated = ""
+        found.flipped = found.recast = found.revalidated = []
     changed = found.altered or found.revalidated
-    if problem := found.wrong or found.flipped:
-        return Verdict(problem, wrong=True, ambiguous=True)
-    if changed and _keeps_changing(decoded, annotation):
-        return Verdict(changed, wrong=True)
-    if problem := changed or found.lost or found.flipped_to_equal:
-        return Verdict(problem, lossy=True, hints=hints)
+    if problems := found.wrong or found.flipped:
+        return Verdict(problems[0], wrong=True, ambiguous=True)
+    if changed and _keeps_changing(decoded, data, annotation):
+        return Verdict(changed[0], wrong=True)
+    if problems := changed or found.lost or found.recast:
+        return Verdict(problems[0], lossy=True, hints=hints)
     if hint and hinted and not hints:
         return Verdict("there is no room for its unset fields and time zones: split the step")
     return Verdict(hints=hints)
@@ -78,19 +78,25 @@ def _hints_for(hint: Message, found: Comparison, data: Any) -> Message | None:
     """Returns None if they do not fit into the journal entry."""
     hints: Message = {"python": pack(hint)}
     room = _MAX_HINT_BYTES
-    if found.flipped or found.flipped_to_equal or found.revalidated:
+    if found.flipped or found.recast or found.revalidated:
         hints["required"] = True  # which keeps the job from workers that would ignore them
     elif not isinstance(data, Large):  # they must not be the reason to need a value store
         room = min(room, MAX_VALUE_BYTES - _ENTRY_OVERHEAD_BYTES - len(dumps(data)))
     return hints if len(dumps(hints)) <= room else None
 
 
-def _keeps_changing(decoded: object, annotation: Any) -> bool:
-    """Tells a conversion that is applied twice from one that only rounds, masks or normalizes."""
-    found = Comparison()
+def _keeps_changing(decoded: object, data: Any, annotation: Any) -> bool:
+    """Reports whether a conversion is applied twice.
+
+    One that rounds, masks or normalizes changes nothing in a second round trip. One that sets a
+    timestamp has another result even for the same JSON.
+    """
+    second, repeated = Comparison(), Comparison()
     with contextlib.suppress(Exception):
-        _compare(found, decoded, encode(decoded, annotation, large=True), annotation)
-    return bool(found.altered or found.revalidated)
+        _compare(second, decoded, encode(decoded, annotation, large=True), annotation)
+        _compare(repeated, decoded, data, annotation)
+    changes, varies = (each.altered or each.revalidated for each in (second, repeated))
+    return bool(changes and not varies)
 
 
 def check_foreign(value: object, data: Any, annotation: Any = Any) -> str:

@@ -122,7 +122,9 @@ class Shape:
         return any(isinstance(value, member.get("cls", object)) for member in self._converted)
 
     def declares(self, value: object) -> bool:
-        """Reports whether the value is an instance of a model, dataclass or enum that is here."""
+        """Reports whether the value is None, a model, a dataclass or an enum that may be here."""
+        if value is None:
+            return any(member["type"] == "none" for member in self._members)
         named = (each for each in self._members if each["type"] in ("model", "dataclass", "enum"))
         return any(isinstance(value, member["cls"]) for member in named)
 
@@ -150,9 +152,13 @@ class Shape:
         """Yields what each alternative makes of the JSON, if it accepts it."""
         return self._read(self._choices, data)
 
-    def read_layers(self, data: Any) -> Iterator[Any]:
-        """Like `read_choices`, but first tries each alternative without its validators."""
-        return self._read(self._layers, data)
+    def read_layers(self, data: Any, bare: bool = False) -> Iterator[Any]:
+        """Like `read_choices`, but first tries each alternative without its validators.
+
+        If `bare` is set, it tries none of the program's validators.
+        """
+        layers = [layer for layer in self._layers if not (bare and _runs_program(layer))]
+        return self._read(layers, data)
 
     def read_members(self, data: Any) -> list[Any]:
         """Returns the members of a set in their stored order, or none if that is unknown."""
