@@ -431,12 +431,8 @@ export class Attempt {
 
   /** Fails the job if a value that is about to be stored would change, or warns if the handler may not mind. */
   accept(what: string, change: Change | undefined): void {
-    if (!change) return;
-    const message = `${what} ${change.message}`;
-    if (change.kind === "wrong" || (change.kind === "lost" && this.replay.rules.strict)) {
-      this.fail("output_refused", message);
-    }
-    this.warnings.add("value_changed", message);
+    const refusal = this.warnings.check(what, change);
+    if (refusal) this.fail("output_refused", refusal);
   }
 
   failureOf(error: unknown): wire.Failure {

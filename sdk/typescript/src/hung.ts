@@ -1,5 +1,6 @@
 import type { Attempt } from "./attempt.js";
 import type { Logger } from "./connection.js";
+import type { Observation } from "./hooks.js";
 import { displayPath } from "./path.js";
 
 const reminderMs = 60_000;
@@ -23,8 +24,8 @@ export class HungHandlers {
   }
 
   /** The worker no longer has the lease of an attempt. */
-  watch(key: number, attempt: Attempt): void {
-    const timer = setTimeout(() => this.#add(key, attempt), attempt.host.delays.graceMs);
+  watch(key: number, attempt: Attempt, observation: Observation): void {
+    const timer = setTimeout(() => this.#add(key, attempt, observation), attempt.host.delays.graceMs);
     this.#timers.set(key, timer);
   }
 
@@ -41,13 +42,14 @@ export class HungHandlers {
     this.#hung.clear();
   }
 
-  #add(key: number, attempt: Attempt): void {
+  #add(key: number, attempt: Attempt, observation: Observation): void {
     this.#hung.add(key);
     const steps = [...attempt.steps].filter((step) => step.inFlight).map((step) => displayPath(step.path));
     attempt.warn("handler is hung: it is still running after its attempt has ended; pass its signal on", {
       steps,
       slotFreed: this.#hung.size <= this.#maxHung,
     });
+    for (const each of [...attempt.observations, observation]) each.end({ outcome: "lost" });
     this.#update();
   }
 

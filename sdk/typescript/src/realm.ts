@@ -40,7 +40,7 @@ export function brandErrors(type: { prototype: Error }, name: string, fields: st
 /** A subclass may have replaced the error's name, and a minifier that of its class. */
 function hasName(error: Error, name: string): boolean {
   for (let link: object | null = error; link; link = Reflect.getPrototypeOf(link)) {
-    if (link.constructor.name === name) return true;
+    if ((link as { constructor?: { name: string } }).constructor?.name === name) return true;
   }
   return error.name === name;
 }

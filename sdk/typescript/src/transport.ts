@@ -117,7 +117,7 @@ export class Transport {
       if (reply.status !== 200) {
         // A proxy may close the connection before its error page is complete.
         const text = await reply.body().then(String, () => "");
-        throw nodeError(text) ?? proxyError(url, body, reply.status ?? 0, text);
+        throw nodeError(text) ?? proxyError(url.replace(/\?.*/, ""), body, reply.status ?? 0, text);
       }
       if (typeof reply.answer === "string") this.positions.observe(reply.answer);
       const bytes = await reply.body().catch((error: unknown) => {

@@ -5,6 +5,7 @@ import { StepError } from "./errors.js";
 import { describe } from "./failure.js";
 import { displayPath } from "./path.js";
 import type { Unhandled } from "./rejections.js";
+import type { Change } from "./roundtrip.js";
 
 type Code = "step_dropped" | "step_hung" | "value_changed";
 
@@ -29,6 +30,15 @@ export class Warnings {
     attempt.warn(message, { code });
     if (attempt.job.traced && attempt.recording)
       void attempt.exchange.record({ warning: { code, message: describe(message) } });
+  }
+
+  /** Returns why a value must not be stored. If the handler may not mind its change, it only warns. */
+  check(what: string, change: Change | undefined): string | undefined {
+    if (!change) return undefined;
+    const message = `${what} ${change.message}`;
+    if (change.kind === "wrong" || (change.kind === "lost" && this.#attempt.replay.rules.strict)) return message;
+    this.add("value_changed", message);
+    return undefined;
   }
 
   /** Warns if the function that has made a call has succeeded without waiting for it. */

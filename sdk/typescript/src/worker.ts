@@ -209,7 +209,7 @@ export class Worker {
       lingerMs: this.#suspensions.lingerMs(job),
       leaseMs: this.#leaseMs,
       wake: (late) => void this.#suspensions.wake(job, late),
-      gone: () => this.#hung.watch(key, attempt),
+      gone: () => this.#hung.watch(key, attempt, observation),
       report: (event, step) => this.#report?.(job.lease, event, step),
       observeStep: (path) =>
         new Observation(this.#hooks, this.#logger, (hooks) => hooks.step?.(run, displayPath(path))),
@@ -234,9 +234,9 @@ export class Worker {
     };
     const observation = new Observation(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(run));
     observation.end(await observation.around(runToEnd));
+    this.#hung.remove(key);
     if (attempt.suspended) this.#afterSuspension(attempt);
     this.#attempts.delete(key);
-    this.#hung.remove(key);
     this.#post({ type: "free", key });
     this.#stopIfDrained();
   }
@@ -260,7 +260,8 @@ export class Worker {
     });
     const value = await handler(run, decoded as never);
     const { encoded, change } = await encodeResult(value, result);
-    attempt.accept("the handler's result", change);
+    const refusal = attempt.warnings.check("the handler's result", change);
+    if (refusal) throw new PermanentError("output_refused", refusal);
     return encoded;
   }
 

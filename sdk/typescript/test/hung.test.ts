@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
+import type { Ending } from "holdfast-sdk";
 import { call, deferred, eventually, finishElsewhere, Fixture, proxy, sharedNode, warningsOf } from "./helpers.js";
 
 const node = sharedNode();
@@ -13,7 +14,9 @@ async function hungOf(worker: string): Promise<number> {
 
 /** Starts a worker with one slot, whose jobs with the input `true` hang until the test lets them return. */
 function hanging(t: TestContext, maxHung?: number, url = node()) {
-  const f = new Fixture(t, [url]);
+  const endings: string[] = [];
+  const observe = () => ({ end: ({ outcome }: Ending) => endings.push(outcome) });
+  const f = new Fixture(t, [url], [{ attempt: observe, step: observe }]);
   const stuck: (() => void)[] = [];
   const job = f.app.job(f.kind, async (run, hangs: boolean) => {
     if (hangs) await run.step("call", () => new Promise<void>((resolve) => stuck.push(resolve)));
@@ -28,13 +31,14 @@ function hanging(t: TestContext, maxHung?: number, url = node()) {
     await finishElsewhere(node(), id);
     await eventually(() => reports() === count);
   };
-  return { f, job, stuck, hang };
+  return { f, job, stuck, hang, endings };
 }
 
 void describe("a hung handler", { concurrency: true }, () => {
   test("gives up its slot, and is counted until it returns", async (t) => {
-    const { f, job, stuck, hang } = hanging(t);
+    const { f, job, stuck, hang, endings } = hanging(t);
     await hang();
+    assert.deepEqual(endings, ["lost", "lost"]);
     await job.result((await job.submit(false)).id);
     await eventually(async () => (await hungOf(f.kind)) === 1);
     stuck[0]?.();

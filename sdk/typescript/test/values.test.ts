@@ -102,14 +102,14 @@ test("anything can be thrown", async (t) => {
   const f = new Fixture(t, [node()]);
   const cyclic = new Error("outer", { cause: new PermanentError("inner_code", "\ud800" + "é".repeat(5000)) });
   (cyclic.cause as Error).cause = cyclic;
-  const thrown: unknown[] = [cyclic, undefined, Object.create(null)];
+  const thrown: unknown[] = [cyclic, undefined, Object.create(null), new PermanentError(404 as never)];
   const job = f.app.job(f.kind, { attempts: 1 }, (_run, i: number) => {
     throw thrown[i];
   });
   f.work();
   const jobs = await job.submitMany(thrown.map((_, input) => ({ input })));
   const codes = await Promise.all(jobs.map(async ({ id }) => (await f.app.wait(id)).error?.code));
-  assert.deepEqual(codes, ["inner_code", "handler_failed", "handler_failed"]);
+  assert.deepEqual(codes, ["inner_code", "handler_failed", "handler_failed", "404"]);
 });
 
 test("large submissions and results are split into several requests", async (t) => {
