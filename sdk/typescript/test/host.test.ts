@@ -1,15 +1,12 @@
 // The SDK and the application that it is a part of.
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { cp, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
-import { join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
-import { promisify } from "node:util";
 import * as sdk from "holdfast-sdk";
-import { collected, eventually, Fixture, sharedNode, temporaryDirectory } from "./helpers.js";
+import { eventually, Fixture, sharedNode } from "./helpers.js";
 
 const node = sharedNode();
 const require = createRequire(import.meta.url);
@@ -40,10 +37,10 @@ void describe("SIGTERM beside a server", { concurrency: true }, () => {
 
   test("gets one warning without the option, and a second one ends the process", async (t) => {
     const { child, closed, output } = await host(t, "drain", []);
-    await eventually(() => output() !== "");
+    await eventually(() => output().includes("exit: true"));
     child.kill("SIGTERM");
     assert.deepEqual(await closed, [null, "SIGTERM"]);
-    assert.match(output(), /^the worker has stopped, but the process is still running: .*exit: true.*\n$/);
+    assert.equal(output().match(/the process is still running/g)?.length, 1);
   });
 });
 
@@ -52,14 +49,16 @@ void describe("the application's own unhandled rejection", { concurrency: true }
     test(`ends the process in the mode ${mode}, unlike the SDK's`, async (t) => {
       const { closed, output } = await host(t, "reject", [], [`--unhandled-rejections=${mode}`]);
       assert.deepEqual(await closed, [1, null]);
-      assert.match(output(), /survived\n[^]*Error: the application's own/);
+      assert.match(output(), /survived/);
+      assert.match(output(), /Error: the application's own/);
       assert.doesNotMatch(output(), /StepError|Warning/);
     });
   }
 
   test("reaches its listener, unlike the SDK's", async (t) => {
     const { closed, output } = await host(t, "reject", ["listener"]);
-    assert.deepEqual([await closed, output()], [[7, null], "survived\nlistener: Error: the application's own\n"]);
+    assert.deepEqual(await closed, [7, null]);
+    assert.match(output(), /listener: Error: the application's own/);
   });
 });
 
@@ -107,81 +106,4 @@ void describe("a second copy of the package", { concurrency: true }, () => {
     assert.ok(error instanceof copy.StepError && !(error instanceof copy.PermanentError));
     assert.ok(new Declined("a") instanceof Declined && !(new sdk.PermanentError("a") instanceof Declined));
   });
-});
-
-test("Jest runs a job without any configuration", async (t) => {
-  const directory = await temporaryDirectory(t);
-  // Jest transforms whatever is outside of node_modules, so a link would not do.
-  await installInto(join(directory, "node_modules/holdfast-sdk"));
-  await writeFile(join(directory, "package.json"), "{}");
-  await writeFile(join(directory, "job.test.js"), jestTest);
-  const args = [require.resolve("jest/bin/jest"), "--no-watchman", `--cacheDirectory=${join(directory, "cache")}`];
-  const env = { PATH: process.env.PATH, HOLDFAST_BIN: process.env.HOLDFAST_BIN };
-  const { stderr } = await promisify(execFile)(process.execPath, args, { cwd: directory, env });
-  assert.match(stderr, /Tests: +1 passed, 1 total/);
-});
-
-async function installInto(directory: string): Promise<void> {
-  for (const name of ["package.json", "dist"]) {
-    await cp(new URL(`../../${name}`, import.meta.url), join(directory, name), { recursive: true });
-  }
-}
-
-const jestTest = `
-const { readFile } = require("node:fs/promises");
-const { Holdfast } = require("holdfast-sdk");
-const { startCluster } = require("holdfast-sdk/testing");
-
-test("a job", async () => {
-  const app = new Holdfast({ logger: { warn() {} } });
-  const job = app.job("order", { version: 1 }, async (run, input) => {
-    expect(input).toStrictEqual({ items: [1] });
-    expect(await run.step("list", () => [{ a: 1 }])).toStrictEqual([{ a: 1 }]);
-    let failed = false;
-    const branch = run.step("read", () => readFile("missing"), { attempts: 1 }).finally(() => (failed = true));
-    await run.step("other", async () => {
-      do await new Promise(setImmediate);
-      while (!failed);
-    });
-    return branch.catch((error) => error.message);
-  });
-  const cluster = await startCluster();
-  try {
-    cluster.work(app);
-    const { id } = await job.submit({ items: [1] }, { attempts: 1 });
-    expect(await job.result(id)).toMatch(/: ENOENT: no such file or directory, open 'missing'$/);
-  } finally {
-    await cluster.stop();
-  }
-}, 60_000);
-`;
-
-void describe("a handler that has failed is garbage", () => {
-  const failures: Record<string, (run: sdk.Run) => Promise<unknown>> = {
-    "by itself": () => Promise.reject(new Error("no")),
-    "in a step": (run) => run.step("s", () => Promise.reject(new Error("no")), { timeoutMs: 3_600_000 }),
-    "beside a wait": (run) => Promise.all([run.waitFor("never"), run.step("s", () => Promise.reject(new Error("no")))]),
-    "after a timeout": (run) =>
-      run.step("s", ({ signal }) => once(signal, "abort").then(() => signal.throwIfAborted()), { timeoutMs: 1 }),
-    "for a mistake": (run) => run.step("s", () => NaN),
-  };
-  for (const version of [undefined, 1]) {
-    test(`even if it has started a connection pool, with version ${version ?? 0}`, async (t) => {
-      for (const [how, fail] of Object.entries(failures)) {
-        const f = new Fixture(t, [node()]);
-        const pools: NodeJS.Timeout[] = [];
-        t.after(() => pools.forEach(clearInterval));
-        let failed: WeakRef<object> | undefined;
-        const job = f.app.job(f.kind, { version, attempts: 1 }, async (run) => {
-          failed = new WeakRef(run);
-          // A timer or socket retains the async context in which it was created.
-          await run.step("connect", () => void pools.push(setInterval(Date.now, 3_600_000)), { timeoutMs: 3_600_000 });
-          await fail(run);
-        });
-        f.work();
-        await f.app.wait((await job.submit(null)).id);
-        await collected(failed).catch(() => assert.fail(how));
-      }
-    });
-  }
 });

@@ -107,7 +107,10 @@ const trust = tls as { getCACertificates?: () => string[]; setDefaultCACertifica
 for (const when of ["before", "after"]) {
   test(`a worker trusts the default CA certificates that are set ${when} its start`, async (t) => {
     const { getCACertificates, setDefaultCACertificates } = trust;
-    if (!getCACertificates || !setDefaultCACertificates) return;
+    if (!getCACertificates || !setDefaultCACertificates) {
+      t.skip("this version of Node cannot set them");
+      return;
+    }
     const initial = getCACertificates();
     t.after(() => setDefaultCACertificates(initial));
     const setCA = () => setDefaultCACertificates([readFileSync(ca, "utf8")]);
