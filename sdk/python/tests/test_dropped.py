@@ -88,6 +88,7 @@ def test_a_call_that_is_never_awaited(app, kind, step, dropped):
     @app.job(kind)
     async def job(run, _):
         assert inspect.iscoroutinefunction(run.step)
+        assert run.step.__name__ == "step"
         step(run, "mail")
         await step(run, "awaited")
         run.sleep("pause", 1)

@@ -100,7 +100,7 @@ def test_a_forked_child_can_return(program):
 
 def test_the_signal_handler_of_the_host_is_called_after_the_drain(program):
     code = """
-        signal.signal(signal.SIGTERM, lambda *_: print("host stops"))
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(print("host stops")))
 
         @app.job(kind)
         async def job(run, _):
@@ -109,8 +109,27 @@ def test_the_signal_handler_of_the_host_is_called_after_the_drain(program):
 
         app.sync.submit(job, None)
         Worker(app, drain_timeout=30).run()
+        print("returned")
     """
-    assert program(code) == "drained\nhost stops"
+    assert program(code) == "drained\nhost stops\nreturned"
+
+
+def test_sigterm_for_the_whole_group_costs_no_attempt(program):
+    code = """
+        import multiprocessing
+        from concurrent.futures import ProcessPoolExecutor
+
+        def convert():
+            with ProcessPoolExecutor(1, multiprocessing.get_context("fork")) as pool:
+                pool.submit(os.killpg, os.getpid(), signal.SIGTERM).result()
+
+        os.setpgid(0, 0)
+        job = app.job(kind)(lambda run, _: run.step("convert", convert))
+        submitted = app.sync.submit(job, None, attempts=1)
+        Worker(app, drain_timeout=30).run()
+        print(app.sync.get(submitted).state)
+    """
+    assert program(code) == "running"
 
 
 def test_a_process_that_outlives_sigterm_gets_a_warning(program):
@@ -133,7 +152,7 @@ def test_a_process_that_outlives_sigterm_gets_a_warning(program):
 def test_host_names_and_executors_work_after_the_main_thread_has_ended(program):
     code = """
         async def handler(run, _):
-            return await asyncio.to_thread(str, "resolved")
+            return await asyncio.get_running_loop().run_in_executor(None, func=lambda: "resolved")
 
         def later():
             threading.main_thread().join()

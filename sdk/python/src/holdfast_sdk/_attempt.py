@@ -31,6 +31,7 @@ from ._output_sender import OutputSender
 from ._replay import Replay
 from ._restarts import Restarts
 from ._round_trip import CHANGED, check
+from ._signals import may_have_killed_children
 from ._suspension import Suspension
 from ._tasks import Tasks
 from ._threads import in_thread
@@ -307,6 +308,8 @@ class Attempt:
         except BaseException as error:  # even SystemExit must fail only this job
             frame.error = error
             frame.told |= pass_to_host(frame, error)
+            if may_have_killed_children() and isinstance(error, Exception) and not is_final(error):
+                self.stop()  # the shutdown must not cost the job an attempt
         frame.task = None
         await self._conclude(frame)
         if not frame.caller and self.cancellation.requested:

@@ -40,6 +40,11 @@ class Watched(functools.partial[Any]):
 
     locate: Callable[[], Position]
 
+    def __getattr__(self, name: str) -> Any:
+        if name not in functools.WRAPPER_ASSIGNMENTS:
+            raise AttributeError(name)
+        return getattr(self.func, name)
+
     def __call__(self, /, *args: Any, **options: Any) -> Any:
         coroutine = self.func(*args, **options)
         where, name = self.locate(), args[0] if args else options.get("name")

@@ -15,8 +15,8 @@ _stuck: set["asyncio.Task[Any]"] = set()
 def run(main: Coroutine[Any, Any, None]) -> None:
     """Like `asyncio.run`, which would wait for ever for a task that ignores its cancellation."""
     if asyncio._get_running_loop():
-        main.close()
-        raise RuntimeError("an event loop is already running: use `await worker.serve()`")
+        asyncio.run(main)  # raises, unless nest_asyncio has replaced it
+        return
     loop = asyncio.new_event_loop()
     _outlive_main_thread(loop)
     asyncio.set_event_loop(loop)
@@ -49,12 +49,12 @@ def _outlive_main_thread(loop: Any) -> None:
     """Executors stop with the main thread, but handlers need one for `to_thread` and host names."""
     original = loop.run_in_executor
 
-    def run_in_executor(executor: object, function: Callable[..., Any], *args: object) -> Any:
+    def run_in_executor(executor: object, func: Callable[..., Any], *args: object) -> Any:
         try:
-            return original(executor, function, *args)
+            return original(executor, func, *args)
         except RuntimeError:
             if executor is not None or loop.is_closed():
                 raise
-            return _io.run_in_new_thread(loop, function, *args)
+            return _io.run_in_new_thread(loop, func, *args)
 
     loop.run_in_executor = run_in_executor

@@ -16,6 +16,8 @@ _EXIT_SECONDS = 5.0
 
 _replaced: dict[int, Any] = {}
 """The host's handlers, while those of a worker are installed."""
+_received: list[signal.Signals] = []
+_forked = False
 _forking = threading.local()
 _inherited: Position | None = None
 """Where a job has forked this process, which may install handlers for children of its own."""
@@ -27,12 +29,11 @@ def stopping_with(stop: Callable[[], None]) -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    received: list[signal.Signals] = []
 
     def on_signal(number: int, _: object) -> None:
         for each in _SIGNALS:
             signal.signal(each, signal.SIG_DFL)
-        received.append(signal.Signals(number))
+        _received.append(signal.Signals(number))
         stop()
 
     for number in _SIGNALS:
@@ -43,8 +44,8 @@ def stopping_with(stop: Callable[[], None]) -> Iterator[None]:
         yield
     finally:
         _restore()
-        if received:
-            _pass_on(received[0])
+        if _received:
+            _pass_on(_received.pop())
 
 
 def _restore() -> None:
@@ -53,10 +54,9 @@ def _restore() -> None:
 
 
 def _pass_on(number: signal.Signals) -> None:
-    handler = signal.getsignal(number)
-    if callable(handler) and handler is not signal.default_int_handler:
-        signal.raise_signal(number)
-        return
+    if callable(signal.getsignal(number)):
+        with contextlib.suppress(SystemExit, KeyboardInterrupt):  # the code after `run` still runs
+            signal.raise_signal(number)
     message = (
         "the worker has stopped on %s, but the process is still running:"
         " stop its servers and threads when Worker.run returns"
@@ -64,6 +64,11 @@ def _pass_on(number: signal.Signals) -> None:
     timer = threading.Timer(_EXIT_SECONDS, log.warning, [message, number.name])
     timer.name, timer.daemon = "holdfast-exit", True
     timer.start()
+
+
+def may_have_killed_children() -> bool:
+    """A supervisor or terminal signals the whole group, in which forked children do not drain."""
+    return _forked and bool(_received)
 
 
 def raised_by_signal(error: BaseException) -> bool:
@@ -90,8 +95,10 @@ def _in_job() -> bool:
 
 
 def _before_fork() -> None:
+    global _forked
     _forking.mask = None
     if _replaced or _in_job():
+        _forked = True
         # Python discards a signal that arrives before the child has run its hooks.
         _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
 

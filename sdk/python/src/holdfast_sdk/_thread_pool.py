@@ -87,11 +87,18 @@ class _Pool:
 def _reset_thread() -> bool:
     """Undoes what a function has left in its thread, and returns whether that was possible."""
     threading.current_thread().name = _NAME
-    if asyncio._get_running_loop():
+    if _has_event_loop():  # the next function may find it closed, or replace it
         return False
-    asyncio.set_event_loop(None)  # the next function would get a closed loop
     # The next job must not continue a transaction of a thread-local session.
     return _with_django(_check_connections) and _databases.thread_is_clean()
+
+
+def _has_event_loop() -> bool:
+    try:
+        asyncio.get_event_loop()
+    except RuntimeError:
+        return False
+    return True
 
 
 def _with_django(action: Callable[[], None]) -> bool:
