@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/holdfast-registry/holdfast/registry"
+import (
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
 
 // A job that crashes its worker takes the leases of all jobs beside it along, and after the backoff
 // they would all meet in the next worker again. So a process whose last two leases were lost is a
@@ -61,6 +65,17 @@ func (q *queue) moveSuspect(old, p *process) {
 			delete(q.suspects, worker)
 		}
 	}
+}
+
+// wakeForSuspects wakes the long-polling claims that can take a suspect, now that one has stopped running.
+func (l *lines) wakeForSuspects() {
+	before := len(l.gained)
+	for _, b := range l.root.children {
+		if b.needs.suspect && b.own.ready > 0 {
+			l.gained = append(l.gained, b.own.next.line.id.OfKind)
+		}
+	}
+	slices.Sort(l.gained[before:]) // the order of the branches differs between replicas
 }
 
 // RunsSuspect reports whether a worker is running a process whose two previous leases were lost.

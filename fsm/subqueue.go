@@ -201,7 +201,7 @@ func (l *lines) move(old, p *process) {
 		l.wakeIfIdle(before.line.OfKind)
 	}
 	if old.runsAsSuspect() && !p.runsAsSuspect() {
-		l.wakeNext([]string{before.line.OfKind}) // its worker can take another suspect
+		l.wakeForSuspects()
 	}
 }
 

@@ -45,3 +45,27 @@ func TestDroppedStepThatTheHandlerCanceledIsNoWarning(t *testing.T) {
 	})
 	wantOutcome(t, job, "", "")
 }
+
+func TestDroppedCallsAfterTheirStepHasReturnedAreWarnings(t *testing.T) {
+	for name, warning := range map[string]string{"step": `["order/late"]`, "spawn": `["order/late"]`, "canceled": ""} {
+		job := finishedJob(t, false, func(ctx context.Context, run *Run, _ any) (any, error) {
+			var inner context.Context
+			_, err := Do(ctx, run, "order", func(ctx context.Context) (any, error) {
+				inner = ctx
+				if name == "canceled" {
+					canceled, cancel := context.WithCancel(ctx)
+					defer cancel()
+					inner = canceled
+				}
+				return nil, nil
+			})
+			if name == "spawn" {
+				Spawn[any](inner, run, "late", "child", nil)
+			} else {
+				_, _ = Do(inner, run, "late", func(context.Context) (any, error) { return nil, nil })
+			}
+			return nil, err
+		})
+		wantOutcome(t, job, "", warning)
+	}
+}

@@ -264,6 +264,9 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 	c := run.enter(ctx, namedCall)
 	defer c.leave()
 	f.run, f.path = run, c.scope.Child(name)
+	if kind == journal.KindSpawn {
+		defer func() { c.noteDropped(ctx, name, f.err) }()
+	}
 	if f.err = c.load(ctx); f.err != nil {
 		return f
 	}

@@ -49,9 +49,7 @@ func Do[T any](ctx context.Context, run *Run, name string, fn func(ctx context.C
 	if err == nil {
 		value, err = namedStep(ctx, c, c.step.path, c.scope.Child(name), fn, opts)
 	}
-	if err == errReturned {
-		run.warnOnce("step was dropped, because the handler or step that started it has returned: wait for its goroutines", name)
-	}
+	c.noteDropped(ctx, name, err)
 	return value, err
 }
 
@@ -369,7 +367,8 @@ func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Con
 	})
 	exited, timedOut = false, errors.Is(ctx.Err(), context.DeadlineExceeded)
 	var dropped []string
-	if s.calls > 0 && err == nil {
+	s.succeeded = err == nil
+	if s.calls > 0 && s.succeeded {
 		dropped = c.droppedSteps(s)
 	}
 	cancel()

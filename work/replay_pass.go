@@ -168,7 +168,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	}
 	if p.returned = true; p.stop == nil && err == nil {
 		p.goLive()
-		p.dropped = p.droppedSteps(&p.root)
+		p.root.succeeded, p.dropped = true, p.droppedSteps(&p.root)
 	}
 	stop := p.halt(errReturned)
 	p.stopPrelude()
@@ -280,23 +280,6 @@ func (r *Run) warn(code, message string) {
 func (r *Run) recordWarning(code, message string) {
 	if err := r.record(r.lease.Context(), journal.Warning(code, message)); err != nil {
 		r.worker.logger.Debug("failed to record job warning", "job", r.process.ID, "error", err)
-	}
-}
-
-// droppedSteps lists the steps that the return of a function is about to cancel. It leaves out those
-// that have been canceled already, like the losers of a race.
-func (p *pass) droppedSteps(of *stepRun) (names []string) {
-	for s := range p.running {
-		if s.parent == of && s.ctx.Err() == nil {
-			names = append(names, s.source)
-		}
-	}
-	return firstNames(names)
-}
-
-func (r *Run) warnOfDropped(names []string) {
-	if len(names) > 0 {
-		r.warn(journal.WarningStepDropped, fmt.Sprintf("steps were canceled because the function that started them returned: %q: wait for its goroutines", names))
 	}
 }
 

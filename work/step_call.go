@@ -67,6 +67,8 @@ type stepRun struct {
 	// calls counts the inner calls in progress.
 	calls    int
 	returned bool
+	// succeeded means that it has returned without an error.
+	succeeded bool
 	// stopped is set when an inner call has returned the pass's stop error.
 	stopped bool
 	// interrupted has the inner interruptions that are not recorded yet.

@@ -1,6 +1,7 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -46,6 +47,23 @@ func (s *intSet) UnmarshalJSON(text []byte) error {
 	return err
 }
 
+// withDefaults fills in and limits its port, and writes a field that it does not have.
+type withDefaults struct {
+	Port  int
+	Extra map[string]any
+}
+
+func (w withDefaults) MarshalJSON() ([]byte, error) {
+	return json.Marshal(map[string]any{"Port": w.Port, "Extra": w.Extra, "Valid": w.Port > 0})
+}
+
+func (w *withDefaults) UnmarshalJSON(text []byte) error {
+	type plain withDefaults
+	err := json.Unmarshal(text, (*plain)(w))
+	w.Port = min(65_535, cmp.Or(w.Port, 443))
+	return err
+}
+
 type panicsInDecoding struct{}
 
 func (*panicsInDecoding) UnmarshalJSON([]byte) error { panic("no") }
@@ -53,6 +71,7 @@ func (*panicsInDecoding) UnmarshalJSON([]byte) error { panic("no") }
 type (
 	buyer  struct{ ID, Name string }
 	seller struct{ ID string }
+	other  struct{ Since time.Time }
 	deal   struct {
 		buyer
 		seller
@@ -88,10 +107,20 @@ func TestRoundTripOfResults(t *testing.T) {
 		{value: struct{ Any any }{cents(5)}},
 		{value: (*deal)(nil)},
 		{value: panicsInDecoding{}},
+		{value: withDefaults{Extra: map[string]any{"price": json.Number("10.50")}}},
+		{value: struct {
+			buyer
+			Name string
+		}{buyer{"1", "hidden on purpose"}, ""}},
+		{value: withDefaults{Port: 70_000}, at: "result.Port"},
+		{value: struct {
+			timedNote
+			other
+		}{other: other{time.Now()}}, at: "result.other.Since"},
 		{value: map[string][]string{"k": {"\xff"}}, at: "result"},
 		{value: []deal{{buyer{"1", "b"}, seller{"2"}}}, at: "result[0].buyer.ID"},
 		{value: map[int]*timedNote{1: {time.Now(), "text"}}, at: "result[…].Text"},
-		{value: writeOnly{5}, at: "result.sum"},
+		{value: writeOnly{5}, at: "result"},
 		{value: struct{ Prices []cents }{[]cents{500}}, at: "result.Prices[0]", wrong: true},
 	} {
 		text, err := journal.Marshal(test.value)

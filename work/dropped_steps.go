@@ -1,0 +1,46 @@
+package work
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+)
+
+// This file warns about the goroutines that a handler or step has not waited for. One that the
+// function has canceled, like the loser of a race, is no mistake.
+
+// droppedSteps lists the steps that the return of a function is about to cancel.
+func (p *pass) droppedSteps(of *stepRun) (names []string) {
+	for s := range p.running {
+		if s.parent == of && s.ctx.Err() == nil {
+			names = append(names, s.source)
+		}
+	}
+	return firstNames(names)
+}
+
+func (r *Run) warnOfDropped(names []string) {
+	if len(names) > 0 {
+		r.warn(journal.WarningStepDropped, fmt.Sprintf("calls were dropped because the function that started them returned: %q: wait for its goroutines", names))
+	}
+}
+
+// noteDropped is called for a step or spawn that has failed with err.
+func (c *call) noteDropped(ctx context.Context, name string, err error) {
+	if err != errReturned {
+		return
+	}
+	s := scopeOf(ctx).step
+	if s == nil {
+		s = &c.root
+	}
+	if derived := ctx.Err() != nil && ctx.Done() != s.ctx.Done(); derived || !s.succeeded {
+		return
+	}
+	if c.pass.returned { // the job may have finished
+		c.run.warnOnce("call was dropped because its handler has returned: wait for its goroutines", name)
+		return
+	}
+	c.run.warnOfDropped([]string{string(s.path.Child(name))})
+}
