@@ -169,6 +169,7 @@ var rebuilt = map[string]string{
 	"ProcessRecord.HeldBackBy":  "follows from the limits",
 	"ProcessRecord.Descendants": "counted from the processes",
 	"ProcessRecord.SerialWait":  "follows from the index of keys",
+	"ProcessRecord.Suspect":     "follows from the lost leases",
 	"ProcessRecord.Merged":      "counted from the merged IDs",
 	"state.keyed":               "made from the processes",
 	"state.merges":              "frames of their own",

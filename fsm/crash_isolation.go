@@ -17,17 +17,39 @@ const (
 	maxProbationMs = 60 * 60 * 1000
 )
 
-// countLostLease notes that the current lease has expired or that its holder has died. A dispatch moves
-// the count into its lease, so any other end of that lease resets it, but the lease that a sweep takes
-// by ID does not.
-func (s *state) countLostLease(p *process) {
-	if s.Format >= 4 && !p.ended() {
-		p.lostLeases = max(p.lostLeases, min(suspectAfter, p.lease.LostBefore+1))
+// isolate moves the count of lost leases into a new lease, so that the end of that lease resets it. The
+// lease that a sweep takes by ID does not.
+func (p *process) isolate() {
+	p.lease.Isolated, p.lease.LostBefore = true, p.lostLeases
+	p.lostLeases = 0
+}
+
+// countLostLease notes that the current lease has expired or that its holder has died.
+func (p *process) countLostLease() {
+	if p.lease.Isolated && !p.ended() {
+		p.lostLeases = min(suspectAfter, p.lease.LostBefore+1)
 	}
 }
 
-// suspect is false during a cleanup, whose time would run out while it waits.
-func (p *process) suspect() bool { return p.lostLeases >= suspectAfter && !p.cleaningUp() }
+// keepSuspicion is called for a release that says nothing about the process, as in a shutdown.
+func (s *state) keepSuspicion(p *process) {
+	if p.runsAsSuspect() && !s.tooLong(p) {
+		p.lostLeases = suspectAfter
+	}
+}
+
+// suspect is false for the first attempt at a cleanup, whose time would run out while it waits.
+func (p *process) suspect() bool {
+	if p.lostLeases < suspectAfter || p.ended() {
+		return false
+	}
+	if !p.cleaningUp() {
+		return true
+	}
+	return slices.ContainsFunc(p.runs().PastLeases, func(past registry.PastLease) bool {
+		return past.Code != "" && past.ClaimedAtMs >= p.cancellation().AtMs
+	})
+}
 
 // passedProbation reports whether a suspect has run for longer than in any attempt that it has failed.
 // It must then stop excluding the others, because it may never finish, or be waiting for one of them.

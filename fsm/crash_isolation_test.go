@@ -13,6 +13,7 @@ import (
 func (r *rig) isolatedClaim(worker string) (ids string, claims []Claim) {
 	claim := claimFor(9, "mail")
 	claim.Owner, claim.TTLMs, claim.IsolateCrashes = owner(worker, fmt.Sprint(r.stamp)), 1000, true
+	claim.Start = true
 	claims = r.must(claim).Claims
 	var all []string
 	for _, claim := range claims {
@@ -66,7 +67,7 @@ func TestCrashIsolationCountsDeadHoldersAcrossASweep(t *testing.T) {
 	r.submit("mail", "b")
 	for range 2 {
 		claim := claimFor(9, "mail")
-		claim.Owner = neighbour("crashed", 1)
+		claim.Owner, claim.IsolateCrashes = neighbour("crashed", 1), true
 		for _, held := range r.must(claim).Claims {
 			id := held.Process.id
 			r.must(&ReclaimProcessLease{ProcessID: id, Owner: neighbour("sweep", 2), TTLMs: 1000, LeaseToken: "s", Observed: *held.Lease, Verdict: registry.VerdictDead})
@@ -111,4 +112,19 @@ func TestCrashIsolationSparesAJobThatAnOperatorReleases(t *testing.T) {
 	r := crashTwice(t, "a", "b", "c")
 	r.must(&UpdateProcess{ProcessID: "c", NotBefore: new(registry.Moment)})
 	r.wantClaimed("w", "a c")
+}
+
+func TestCrashIsolationSurvivesAShutdown(t *testing.T) {
+	r := crashTwice(t, "a", "b")
+	r.must(release("a", r.wantClaimed("stopping", "a")[0].Lease.LeaseToken))
+	r.wantClaimed("w", "a")
+}
+
+func TestCrashIsolationSparesOnlyTheFirstAttemptAtACleanup(t *testing.T) {
+	r := crashTwice(t, "a", "b")
+	r.must(&UpdateProcess{ProcessID: "b", Policy: &registry.ProcessPolicy{CleanupMs: 60_000}})
+	r.must(cancellation("b", false))
+	r.wantClaimed("crashed", "a b")
+	r.tick(1000)
+	r.wantClaimed("w", "a")
 }

@@ -22,8 +22,10 @@ type lease struct {
 	// Keys are the process's limit keys at the time of the grant. The lease holds a slot under
 	// each.
 	Keys []string `codec:"8,omitempty,format=2"`
-	// LostBefore is how many leases in a row were lost before this one, up to suspectAfter.
+	// Isolated means that it was granted by a claim with IsolateCrashes. LostBefore is then how many such
+	// leases in a row were lost before it, up to suspectAfter.
 	LostBefore uint8 `codec:"9,omitempty,format=4"`
+	Isolated   bool  `codec:"10,omitempty,format=4"`
 }
 
 // ClaimProcessLease is the command for spec 5.26. LeaseToken is the token to use if a lease is
@@ -110,7 +112,7 @@ func (s *state) takeLease(old *process, c Command, owner registry.LeaseOwnerIden
 	p := *old
 	switch {
 	case s.live(p.lease):
-		s.countLostLease(&p)
+		p.countLostLease()
 		s.fail(&p, registry.RunFailure{Code: registry.FailureHolderDied})
 	case p.leased():
 		s.runOut(&p)
@@ -220,6 +222,7 @@ func (c *CompleteProcessLease) apply(s *state, _ Command) Result {
 // giveBack releases the lease and stores the process.
 func (s *state) giveBack(old *process) {
 	p := *old
+	s.keepSuspicion(&p)
 	s.release(&p)
 	s.changed(&p, registry.ChangeLease, 0)
 	s.put(old, &p)

@@ -220,9 +220,9 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 		}
 		p.setRuns(runs)
 		s.grantLease(&p, command, c.Owner, c.LeaseTokens[len(result.Claims)], c.TTLMs)
-		p.lease.LostBefore, p.lostLeases = old.lostLeases, 0
-		if c.IsolateCrashes && p.runsAsSuspect() {
-			asked.noSuspects = true
+		if c.IsolateCrashes {
+			p.isolate()
+			asked.noSuspects = asked.noSuspects || p.runsAsSuspect()
 		}
 		if len(result.Claims) == 0 {
 			s.Revision++

@@ -122,7 +122,7 @@ func (s *state) runOut(p *process) {
 	if s.tooLong(p) {
 		code = registry.FailureAttemptTimeout
 	}
-	s.countLostLease(p)
+	p.countLostLease()
 	s.fail(p, registry.RunFailure{Code: code})
 	s.endLease(p, nil) // fail skips this for a finished process
 }
@@ -242,6 +242,8 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 	}
 	if c.Failure != nil {
 		s.recordFailure(&p, *c.Failure, !c.Uncounted)
+	} else if c.NotBefore == (registry.Moment{}) {
+		s.keepSuspicion(&p)
 	}
 	if runs := p.runs(); c.Unstarted && runs.Attempts == 1 && len(runs.PastLeases) == 0 {
 		runs.Attempts, p.lease = 0, nil

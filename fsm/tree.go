@@ -292,6 +292,7 @@ func (v View) HasOrphans() bool { return v.state.trees.orphaned.Len() > 0 }
 // annotate fills in the fields of a record that depend on other rows.
 func (s *state) annotate(record *registry.ProcessRecord, p *process) {
 	record.HeldBackBy = s.heldBackBy(p)
+	record.Suspect = p.suspect()
 	s.annotateKeys(record, p)
 	if counts, ok := s.trees.descendants[p.firstLife()]; ok {
 		record.Descendants = new(counts)

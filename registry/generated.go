@@ -804,6 +804,7 @@ func (x *ProcessRecord) members(e *encoder) {
 	encodeOptional(e, "descendants", x.Descendants)
 	encodeOptional(e, "serial_wait", x.SerialWait)
 	e.optU64("merged", uint64(x.Merged))
+	e.optBool("suspect", x.Suspect)
 	if len(x.PastLives) > 0 {
 		encodeList(e, "past_lives", x.PastLives)
 	}
@@ -827,6 +828,7 @@ func readProcessRecordMembers(o *object) ProcessRecord {
 		Descendants:    optional(o, "descendants", readTreeCounts),
 		SerialWait:     optional(o, "serial_wait", readSerialWait),
 		Merged:         o.optU64("merged"),
+		Suspect:        o.optBool("suspect"),
 		PastLives:      orDefault(o, "past_lives", nil, listOf(readPastLife)),
 		LargeResult:    optional(o, "large_result", readLargeValue),
 	}

@@ -169,6 +169,9 @@ type ProcessRecord struct {
 	// the registrations that were merged into it. Both are filled in like HeldBackBy.
 	SerialWait *SerialWait `codec:"-" form:"serial_wait"`
 	Merged     uint64      `codec:"-" form:"merged,omitempty"`
+	// Suspect means that the process has lost two leases in a row, and so goes only to a worker that is
+	// running no other such process. It is filled in like HeldBackBy. See spec A25.
+	Suspect bool `codec:"-" form:"suspect,omitempty"`
 	// PastLives lists the most recent earlier generations, newest last.
 	PastLives []PastLife `codec:"12,omitempty,format=2" form:"past_lives,omitempty"`
 	// LargeResult is the value of the output, if Status has only its placeholder.

@@ -2210,7 +2210,10 @@ type ProcessRecord struct {
 	// Counts the registrations that were merged into the process. Filled in like descendants.
 	Merged uint64 `protobuf:"varint,18,opt,name=merged,proto3" json:"merged,omitempty"`
 	// The value of the output, which then holds a placeholder.
-	LargeResult   *LargeValue `protobuf:"bytes,19,opt,name=large_result,json=largeResult,proto3" json:"large_result,omitempty"`
+	LargeResult *LargeValue `protobuf:"bytes,19,opt,name=large_result,json=largeResult,proto3" json:"large_result,omitempty"`
+	// The process has lost two leases in a row, and so goes only to a worker that is running no other
+	// such process. Filled in like descendants.
+	Suspect       bool `protobuf:"varint,20,opt,name=suspect,proto3" json:"suspect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2376,6 +2379,13 @@ func (x *ProcessRecord) GetLargeResult() *LargeValue {
 		return x.LargeResult
 	}
 	return nil
+}
+
+func (x *ProcessRecord) GetSuspect() bool {
+	if x != nil {
+		return x.Suspect
+	}
+	return false
 }
 
 // PastLife records how a previous generation finished and who continued the process.
@@ -4044,7 +4054,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"event_type\x18\x03 \x01(\tR\teventType\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\x12\x18\n" +
 	"\aordinal\x18\x05 \x01(\x04R\aordinal\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\x95\a\n" +
+	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xaf\a\n" +
 	"\rProcessRecord\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x12+\n" +
 	"\x11registration_hash\x18\x02 \x01(\tR\x10registrationHash\x12\"\n" +
@@ -4068,7 +4078,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\vserial_wait\x18\x11 \x01(\v2\x17.holdfast.v1.SerialWaitR\n" +
 	"serialWait\x12\x16\n" +
 	"\x06merged\x18\x12 \x01(\x04R\x06merged\x12:\n" +
-	"\flarge_result\x18\x13 \x01(\v2\x17.holdfast.v1.LargeValueR\vlargeResult\"\xcd\x02\n" +
+	"\flarge_result\x18\x13 \x01(\v2\x17.holdfast.v1.LargeValueR\vlargeResult\x12\x18\n" +
+	"\asuspect\x18\x14 \x01(\bR\asuspect\"\xcd\x02\n" +
 	"\bPastLife\x12\x12\n" +
 	"\x04life\x18\x01 \x01(\x04R\x04life\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\x12\x12\n" +

@@ -2628,6 +2628,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.Descendants = pointer(in.Descendants, treeCountsToPB)
 	out.SerialWait = pointer(in.SerialWait, serialWaitToPB)
 	out.Merged = in.Merged
+	out.Suspect = in.Suspect
 	out.PastLives = rows(in.PastLives, fillPastLife)
 	out.LargeResult = pointer(in.LargeResult, largeValueToPB)
 }
@@ -2654,6 +2655,7 @@ func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecor
 		Descendants:         optional(d, m.Descendants, "descendants", (*decoder).treeCounts),
 		SerialWait:          optional(d, m.SerialWait, "serial_wait", (*decoder).serialWait),
 		Merged:              m.Merged,
+		Suspect:             m.Suspect,
 		PastLives:           list(d, m.PastLives, "past_lives", (*decoder).pastLife),
 		LargeResult:         optional(d, m.LargeResult, "large_result", (*decoder).largeValue),
 	}

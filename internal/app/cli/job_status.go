@@ -115,6 +115,9 @@ func liveRows(ctx context.Context, t *table, s server, r *registry.ProcessRecord
 	status, holder := readStatus(ctx, s, r)
 	t.row("status", status)
 	t.fact("worker", holder)
+	if r.Suspect {
+		t.row("crash isolation", "it has lost two leases in a row, and each worker runs one such job at a time; if it was not at fault, release it")
+	}
 	if status != statusRunning {
 		list, err := listWorkers(ctx, s, registry.WorkerQuery{Kind: r.Identity.Kind, Limit: 1})
 		if len(list.Unserved) > 0 {

@@ -264,6 +264,9 @@ func waitsFor(r *registry.ProcessRecord) string {
 	if r.SerialWait != nil {
 		things = append(things, "its turn after "+r.SerialWait.Ahead)
 	}
+	if r.Suspect {
+		things = append(things, "crash isolation")
+	}
 	for _, key := range r.HeldBackBy {
 		things = append(things, "limit "+key)
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -112,4 +113,19 @@ func TestQueueSaysThatItIsCut(t *testing.T) {
 			t.Errorf("%s: exit code %d, stderr %q", output, got.code, got.stderr)
 		}
 	}
+}
+
+func TestGetAndListExplainCrashIsolation(t *testing.T) {
+	d := newDesk(t)
+	d.work("p", "email")
+	for range 2 {
+		claim := registry.ClaimNextRequest{Owner: client.LocalOwner("w"), TTLMs: 1, Limit: 1, IsolateCrashes: true}
+		if claims, err := d.ClaimNext(t.Context(), claim); err != nil || len(claims) != 1 {
+			t.Fatalf("claimed %v, error %v", claims, err)
+		}
+		d.nowMs += 1000
+	}
+	d.work("q", "sms") // time passes with a write
+	d.shows(t, "job get p", "crash isolation it has lost two leases in a row")
+	d.shows(t, "job list", "crash isolation")
 }

@@ -151,6 +151,8 @@ func (s *State) releaseForRetry(op ReleaseForRetry) Answer {
 	}
 	if op.Retry.Failure != nil {
 		s.failAs(p, *op.Retry.Failure, op.Retry.Uncounted)
+	} else if op.Retry.NotBefore == (registry.Moment{}) {
+		s.releaseUnproven(p)
 	}
 	if op.Retry.Unstarted && p.Runs.Attempts == 1 && len(p.Runs.PastLeases) == 0 {
 		p.Runs.Attempts, p.Lease.Over = 0, true

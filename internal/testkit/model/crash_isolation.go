@@ -3,9 +3,24 @@ package model
 // Spec A25: a suspect is a process whose last two dispatches have lost their leases.
 
 func (s *State) loseLease(p *Process) {
-	if s.HasVersions && p.Output == nil {
-		p.LostLeases = max(p.LostLeases, min(2, p.Lease.LostBefore+1))
+	if p.Lease.Isolated && p.Output == nil {
+		p.LostLeases = min(2, p.Lease.LostBefore+1)
 	}
+}
+
+// releaseUnproven precedes a release without a failure, a delay or a suspension.
+func (s *State) releaseUnproven(p *Process) {
+	if s.live(p.Lease) && p.Lease.LostBefore == 2 && p.Output == nil && !s.tookTooLong(p) {
+		p.LostLeases = 2
+	}
+}
+
+func (p *Process) isSuspect() bool {
+	firstCleanup := p.CleanupEndMs > 0
+	for _, past := range p.Runs.PastLeases {
+		firstCleanup = firstCleanup && (past.Code == "" || past.ClaimedAtMs < p.Runs.Cancellation.AtMs)
+	}
+	return p.LostLeases == 2 && p.Output == nil && !firstCleanup
 }
 
 // RunsSuspect reports whether a claim isolates crashes, and its worker is running a suspect.

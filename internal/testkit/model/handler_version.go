@@ -16,7 +16,7 @@ type Needs struct {
 
 func (p *Process) needs() Needs {
 	link := p.Registration.Parent
-	return Needs{p.Registration.Identity.Kind, p.Runs.HandlerVersion, link != nil && link.KeyID != "", p.LostLeases == 2 && p.CleanupEndMs == 0}
+	return Needs{p.Registration.Identity.Kind, p.Runs.HandlerVersion, link != nil && link.KeyID != "", p.isSuspect()}
 }
 
 func (op ClaimNext) versionFor(kind string) uint32 {

@@ -133,6 +133,7 @@ func (op GetProcessLease) step(s *State) Answer {
 func (s *State) completeProcessLease(op CompleteProcessLease) Answer {
 	p := s.Processes[op.Completion.ProcessID]
 	if p != nil && p.isHeldUnder(op.Completion) {
+		s.releaseUnproven(p)
 		s.release(p)
 	}
 	return Answer{}

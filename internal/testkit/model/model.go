@@ -136,7 +136,8 @@ type Lease struct {
 	Over bool
 	// Keys are all limit keys of the process at the grant. See spec A31.
 	Keys []string
-	// LostBefore is the process's LostLeases at the dispatch.
+	// Isolated is true if its claim isolated crashes, and LostBefore is then the process's LostLeases.
+	Isolated   bool
 	LostBefore uint8
 }
 

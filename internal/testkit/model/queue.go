@@ -40,7 +40,9 @@ func (op ClaimNext) step(s *State) Answer {
 		}
 		lease := s.grantLease(p, op.Owner, op.TTLMs, op.Tokens[i]).Lease
 		s.Revision = before + 1 // one write
-		p.Lease.LostBefore, p.LostLeases = p.LostLeases, 0
+		if op.IsolateCrashes && s.HasVersions {
+			p.Lease.Isolated, p.Lease.LostBefore, p.LostLeases = true, p.LostLeases, 0
+		}
 		grant := s.pastGrant(p)
 		s.countStart(p)
 		s.recordGrant(p, grant)

@@ -323,6 +323,7 @@ function facts({ record, grants, moreGrants, childCount }) {
     fact('Debounce key', record.debounce && `${record.debounce.key}, for ${span(record.debounce.period_ms)}`),
     fact('Merged submissions', record.merged && number(record.merged)),
     fact('Serial key', record.serial?.key),
+    fact('Crash isolation', record.suspect && 'It has lost two leases in a row, and each worker runs one such job at a time.'),
     fact('Queued behind', record.serial_wait && processLink(record.serial_wait.ahead)),
     fact('Key held by', record.serial_wait && processLink(record.serial_wait.holder)),
     fact('Priority', policy.priority),
