@@ -1,7 +1,7 @@
 import { type CallOptions, Client } from "./client.js";
 import { type Job, type JobOptions, jobSpec, type ScheduleOptions, type SubmitOptions } from "./job.js";
 import { encode, maxLargeBytes, type Stored, stringify } from "./json.js";
-import { changeOf, changeThrough } from "./roundtrip.js";
+import { changeOf, changeThrough, reportChange } from "./roundtrip.js";
 import type { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
 import { type Registration, Worker, type WorkerOptions } from "./worker.js";
@@ -86,7 +86,8 @@ export class Holdfast extends Client {
     // The schema sees the input as the worker will, after JSON.
     const checked = async (input: unknown) => {
       const encoded = encode(input, maxLargeBytes);
-      this.accept(what, options.input ? await changeThrough(options.input, input, encoded) : changeOf(input));
+      const change = options.input ? await changeThrough(options.input, input, encoded) : changeOf(input);
+      reportChange(this.logger, what, change);
       return encoded;
     };
     return {
@@ -99,7 +100,9 @@ export class Holdfast extends Client {
       },
       result: async (id, call) => validate(options.result, await this.result(id, call)),
       schedule: (name, cron, input, own = {}) => {
-        const job = jobSpec(kind, this.encode(what, input), { ...options, ...own });
+        const job = jobSpec(kind, encode(input), { ...options, ...own });
+        // A schema may restore what JSON loses.
+        if (!options.input) reportChange(this.logger, what, changeOf(input));
         this.#schedules.push(stringify({ name, cron, job, missed: own.missed, overlap: own.overlap }));
       },
     };

@@ -384,7 +384,10 @@ export class Attempt {
 
   /** The signals have been aborted, but the worker keeps the lease until the functions return. */
   expectStop(after: string): void {
-    for (const frame of [this.root.frame, ...this.steps]) this.warnings.expectStop(frame, after);
+    const frames = [this.root.frame, ...this.steps];
+    const cleansUp = (frame: Frame) => (frame.parent ? frame.cleanup : this.cleanups > 0);
+    for (const frame of frames)
+      if (this.#stop.signal.aborted || !cleansUp(frame)) this.warnings.expectStop(frame, after);
   }
 
   /** The worker no longer holds the lease. */
@@ -407,11 +410,10 @@ export class Attempt {
 
   /** Ends the attempt with a failure that replaces the handler's outcome. */
   fault(failure: wire.Failure): void {
-    if (!this.#halt) {
-      this.warn("job attempt failed", { code: failure.code, error: failure.message });
-      this.expectStop(`the failure ${failure.code}`);
-    }
+    const first = !this.#halt;
+    if (first) this.warn("job attempt failed", { code: failure.code, error: failure.message });
     this.halt({ failure });
+    if (first) this.expectStop(`the failure ${failure.code}`);
   }
 
   /** Ends the attempt for a mistake in the handler's code or a lost value, in a way that the handler cannot catch. */

@@ -5,7 +5,7 @@ import { type Hooks, Observation, type Submission } from "./hooks.js";
 import { type Job, jobOf, jobSpec, newJobId, type SubmitOptions } from "./job.js";
 import { encode, Encoded, fitting, maxLargeBytes } from "./json.js";
 import { isOverProxyLimit } from "./proxies.js";
-import { type Change, changeOf } from "./roundtrip.js";
+import { changeOf, reportChange } from "./roundtrip.js";
 import { duration } from "./time.js";
 import type { StreamChunk } from "./transcript.js";
 import { Transport } from "./transport.js";
@@ -31,7 +31,6 @@ export interface MessageOptions extends CallOptions {
 
 const maxJobsPerRequest = 1000;
 const maxUploadRounds = 3;
-const maxWarnings = 100;
 /** Short enough for the idle timeouts of common proxies. */
 const longPollMs = 25_000;
 
@@ -43,7 +42,6 @@ export class Client {
   protected readonly hooks: readonly Hooks[];
   #options: ConnectionOptions;
   #transport: Transport | undefined;
-  readonly #warned = new Set<string>();
 
   /** Nothing is read or opened before the first call, so a module can create its instance when it is loaded. */
   constructor(options: HoldfastOptions = {}) {
@@ -63,22 +61,11 @@ export class Client {
     return (this.#transport ??= new Transport(resolveConnection(this.#options, this.logger), this.logger));
   }
 
-  /** @internal Encodes a value of the application, and warns if its reader will get less. */
-  protected encode(what: string, value: unknown, maxBytes?: number): Encoded {
+  #encode(what: string, value: unknown, maxBytes?: number): Encoded {
     if (value instanceof Encoded) return value;
     const encoded = encode(value, maxBytes);
-    this.accept(what, changeOf(value));
+    reportChange(this.logger, what, changeOf(value));
     return encoded;
-  }
-
-  /** @internal */
-  protected accept(what: string, change: Change | undefined): void {
-    if (!change) return;
-    const message = `${what} ${change.message}`;
-    if (change.kind === "wrong") throw new TypeError(message);
-    if (this.#warned.has(message) || this.#warned.size === maxWarnings) return;
-    this.#warned.add(message);
-    this.logger.warn(message, { code: "value_changed" });
   }
 
   /** Enqueues a job, and returns when it is stored. */
@@ -100,7 +87,7 @@ export class Client {
         submissions.push(new Observation(this.hooks, this.logger, (hooks) => hooks.submit?.({ kind, labels })));
         // Without an ID, a retry could create a job twice.
         const id = options.id || newJobId(kind);
-        const encoded = this.encode(`the input of a "${kind}" job`, input, maxLargeBytes);
+        const encoded = this.#encode(`the input of a "${kind}" job`, input, maxLargeBytes);
         const upload = Upload.of(encoded);
         return new Item(jobSpec(kind, upload ?? encoded, { ...options, id, labels }), upload);
       });
@@ -203,7 +190,7 @@ export class Client {
 
   /** Sends a named value, which is buffered until the job waits for it. */
   async signal(id: string, name: string, value?: unknown, options: MessageOptions = {}): Promise<void> {
-    const encoded = this.encode(`the signal "${name}"`, value);
+    const encoded = this.#encode(`the signal "${name}"`, value);
     const request = { job_id: id, name, value: encoded, request_id: options.requestId || randomUUID() };
     await this.transport.call("SignalJob", request, options.signal);
   }
@@ -215,7 +202,7 @@ export class Client {
     options: MessageOptions & { number?: number; name?: string } = {},
   ): Promise<void> {
     const { number, name, requestId, signal } = options;
-    const encoded = this.encode("an answer", value);
+    const encoded = this.#encode("an answer", value);
     const request = { job_id: id, value: encoded, number, name, request_id: requestId || randomUUID() };
     await this.transport.call("AnswerJob", request, signal);
   }

@@ -28,6 +28,8 @@ export class Frame {
   returned = false;
   /** It has returned a result, so a call that its branches still make was not awaited. */
   succeeded = false;
+  /** It runs inside of `Run.cleanup`, so a cancellation does not abort its signal. */
+  cleanup = false;
   /** A replay has held one of its calls. */
   hasHeld = false;
   /** It has spent noticeable time outside of calls. */

@@ -98,9 +98,11 @@ export class Snooze extends Error {
   }
 }
 
-brandErrors(HoldfastError, "HoldfastError", ["code", "definite"]);
-brandErrors(JobFailedError, "JobFailedError", ["code", "job"]);
-brandErrors(StepError, "StepError", ["path", "code"]);
-brandErrors(PermanentError, "PermanentError", ["code"]);
-brandErrors(RetryableError, "RetryableError", ["code", "afterMs"]);
-brandErrors(Snooze, "Snooze", ["afterMs"]);
+// The patterns also match minified code.
+const messageDefaultsToCode = /constructor\(([\w$]+), ?[\w$]+ ?= ?\1, ?[\w$]+\)/;
+brandErrors(HoldfastError, "HoldfastError", /\.definite\b/);
+brandErrors(JobFailedError, "JobFailedError", /\} finished as \$/);
+brandErrors(StepError, "StepError", /step "\$\{[\w$]+\}" failed/);
+brandErrors(PermanentError, "PermanentError", messageDefaultsToCode);
+brandErrors(RetryableError, "RetryableError", messageDefaultsToCode);
+brandErrors(Snooze, "Snooze", /snoozed for \$/);

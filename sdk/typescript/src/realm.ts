@@ -22,25 +22,23 @@ export function shared<T>(name: string, create: () => T): T {
 
 /**
  * Makes `instanceof` accept the errors of the same class in other copies of the package. Those of 0.3.0 have no
- * brand, and are recognized by their name and fields.
+ * brand, and an application may have a class of the same name, so they are recognized by the `source` of theirs.
  */
-export function brandErrors(type: { prototype: Error }, name: string, fields: string[]): void {
+export function brandErrors(type: { prototype: Error }, name: string, source: RegExp): void {
   const brand = Symbol.for(`holdfast-sdk.${name}`);
-  const isUnbranded = (error: Error) => hasName(error, name) && fields.every((field) => Object.hasOwn(error, field));
+  const isReleased = (text: string) => text.includes(`"${name}"`) && source.test(text);
   Object.defineProperty(type.prototype, brand, { value: true });
   Object.defineProperty(type, Symbol.hasInstance, {
     value(this: unknown, value: unknown) {
       // The application's subclasses inherit this method.
       if (this !== type) return Function.prototype[Symbol.hasInstance].call(this, value);
-      return isError(value) && (brand in value || isUnbranded(value));
+      return isError(value) && (brand in value || sourcesOf(value).some(isReleased));
     },
   });
 }
 
-/** A subclass may have replaced the error's name, and a minifier that of its class. */
-function hasName(error: Error, name: string): boolean {
-  for (let link: object | null = error; link; link = Reflect.getPrototypeOf(link)) {
-    if ((link as { constructor?: { name: string } }).constructor?.name === name) return true;
-  }
-  return error.name === name;
+/** Returns the source of an object's class, and of those that it extends. */
+function sourcesOf(value: object): string[] {
+  const prototype = Reflect.getPrototypeOf(value);
+  return prototype ? [String(prototype.constructor), ...sourcesOf(prototype)] : [];
 }

@@ -1,8 +1,9 @@
-// Finds what a value loses when it is stored as JSON and read back, apart from the conversions that `Stored`
+// Finds how a value changes when it is stored as JSON and read back, apart from the conversions that `Stored`
 // describes. What JSON cannot hold at all is rejected earlier, by `stringify`.
 import { types } from "node:util";
+import type { Logger } from "./connection.js";
 import { type Encoded, parse, stringify } from "./json.js";
-import { isError } from "./realm.js";
+import { isInstance, lossOf } from "./losses.js";
 import { type Schema, validate } from "./schema.js";
 
 /** A difference between a value and what its reader gets. */
@@ -13,134 +14,150 @@ export interface Change {
   readonly message: string;
 }
 
-interface Difference {
-  readonly kind: Change["kind"];
-  readonly path: string[];
+/**
+ * A part of a value that may have changed. It is `lossy` as JSON, or a schema has `coerced` the null that stands for
+ * it, or has `revived` it as an object of the same class with other content.
+ */
+interface Suspect {
+  readonly how: "lossy" | "coerced" | "revived";
+  readonly path: readonly string[];
   readonly problem: string;
 }
 
 /** Stands for the output of a schema, if there is none. */
-const unchecked = Symbol();
-const plainData = "convert it to plain data, or give it a toJSON method";
+const none = Symbol();
+const maxWarningsPerLogger = 100;
+const warned = new WeakMap<Logger, Set<string>>();
 
 /** Returns the first thing that a value loses. */
-export function changeOf(value: unknown, decoded: unknown = unchecked): Change | undefined {
-  let found: Difference | undefined;
-  try {
-    found = compare(value, decoded);
-  } catch {
-    // A getter or proxy that fails now has not kept the value from being encoded.
-  }
-  if (!found) return undefined;
-  const where = found.path.length > 0 ? `has a field "${found.path.join(".")}" that ` : "";
-  return { kind: found.kind, message: where + found.problem };
+export function changeOf(value: unknown): Change | undefined {
+  const [suspect] = suspectsOf(value, none);
+  return suspect && changeFor(suspect);
 }
 
 /** Like `changeOf`, for the reader that has a schema. It throws if the schema rejects the stored value. */
 export async function changeThrough(schema: Schema, value: unknown, encoded: Encoded): Promise<Change | undefined> {
   const decoded = await validate(schema, parse(encoded.text));
-  const change = changeOf(value, decoded);
+  const suspects = suspectsOf(value, decoded);
   const text = textOf(decoded);
-  if (change || text === encoded.text) return change;
+  if (suspects.length > 0) {
+    const direct = await outputOf(schema, value);
+    const again = text === undefined ? none : await outputOf(schema, parse(text));
+    const confirmed = suspects.filter((suspect) => isConfirmed(suspect, decoded, direct, again));
+    const worst = confirmed.find(({ how }) => how === "coerced") ?? confirmed[0];
+    if (worst) return changeFor(worst);
+  }
+  // Most schemas only put the keys into another order.
+  if (text?.length === encoded.text.length) return undefined;
   if (text === textOf(await validate(schema, parse(encoded.text)))) return undefined;
   const message = "is different each time that its schema reads it: set random and time-based defaults yourself";
   return { kind: "unstable", message };
 }
 
-function compare(value: unknown, decoded: unknown): Difference | undefined {
-  if (typeof value === "function" || typeof value === "symbol")
-    return lost(`is a ${typeof value}, and becomes null: use data instead`);
-  if (typeof value !== "object" || value === null) return undefined;
-  if (types.isDate(value)) return compareDate(value, decoded);
+/** Acts on the change of a value outside of a job: it throws if the value is wrong, and otherwise warns once. */
+export function reportChange(logger: Logger, what: string, change: Change | undefined): void {
+  if (!change) return;
+  const message = `${what} ${change.message}`;
+  if (change.kind === "wrong") throw new TypeError(message);
+  const messages = warned.get(logger) ?? new Set();
+  if (messages.has(message) || messages.size === maxWarningsPerLogger) return;
+  warned.set(logger, messages.add(message));
+  logger.warn(message, { code: "value_changed" });
+}
 
-  const prototype = Reflect.getPrototypeOf(value);
-  const revived = isInstance(decoded) && Reflect.getPrototypeOf(decoded) === prototype;
-  if (revived && textOf(decoded) !== textOf(value)) {
-    return lost(`is ${nameOf(value)} that its schema changes again: use the schema's input instead of its output`);
+/** `direct` is the schema's output for the value itself, and `again` that for its own stored output. */
+function isConfirmed({ how, path }: Suspect, decoded: unknown, direct: unknown, again: unknown): boolean {
+  const [got, expected] = [partOf(decoded, path), partOf(direct, path)];
+  switch (how) {
+    case "lossy":
+      // A schema may leave out what is lost anyway.
+      return expected !== none && (isInstance(expected) || textOf(expected) !== textOf(got));
+    case "coerced":
+      // A default is the same with and without JSON.
+      return expected === none ? types.isDate(got) && got.getTime() === 0 : (expected ?? null) === null;
+    case "revived":
+      // To strip, sort or normalize a second time does no harm.
+      return again !== none && textOf(partOf(again, path)) !== textOf(got);
   }
-  // The JSON of a Buffer is long, and has only numbers.
-  if (revived || Buffer.isBuffer(value)) return undefined;
-  if ("toJSON" in value && typeof value.toJSON === "function") {
-    const json = (value as { toJSON(): unknown }).toJSON();
-    return typeof json === "object" && json !== null ? compareContent(json, decoded) : undefined;
+}
+
+function suspectsOf(root: unknown, decodedRoot: unknown): Suspect[] {
+  const suspects: Suspect[] = [];
+  const path: string[] = [];
+  const suspect = (how: Suspect["how"], problem: string) => suspects.push({ how, path: [...path], problem });
+
+  function visit(value: unknown, decoded: unknown): void {
+    const nulled = nameIfNulled(value);
+    if (nulled) {
+      if (decoded !== none && decoded != null) {
+        suspect("coerced", `is ${nulled}, which its schema reads as a value: use null, and a nullable schema`);
+      }
+      if (value !== undefined) suspect("lossy", `is ${nulled}, and becomes null: use valid data, or null`);
+    }
+    if (typeof value !== "object" || value === null || types.isDate(value) || Buffer.isBuffer(value)) return;
+    if (isInstance(decoded) && Reflect.getPrototypeOf(decoded) === Reflect.getPrototypeOf(value)) {
+      if (textOf(decoded) === textOf(value)) return;
+      suspect("revived", `is ${nameOf(value)} that its schema changes again: use the schema's input, not its output`);
+      return;
+    }
+    const json =
+      "toJSON" in value && typeof value.toJSON === "function" ? (value as { toJSON(): unknown }).toJSON() : value;
+    if (typeof json === "object" && json !== null) visitContent(json, decoded);
   }
-  return compareContent(value, decoded);
-}
 
-function compareDate(date: Date, decoded: unknown): Difference | undefined {
-  if (!Number.isNaN(date.getTime())) return undefined;
-  if (!types.isDate(decoded)) return lost("is an invalid Date, and becomes null: use a valid one, or null");
-  return { kind: "wrong", path: [], problem: "is an invalid Date, which its schema reads as a valid one" };
-}
-
-function compareContent(value: object, decoded: unknown): Difference | undefined {
-  const isArray = Array.isArray(value);
-  const keys = Object.keys(value);
-  const loss = isArray ? lossOfArray(keys) : lossOfObject(value);
-  if (loss) return lost(`is ${nameOf(value)}, and loses ${loss}: ${plainData}`);
-
-  const fields = typeof decoded === "object" && decoded !== null ? decoded : undefined;
-  for (const key of keys) {
-    const field = (value as Record<string, unknown>)[key];
-    // `Stored` omits methods, and a schema leaves out what its reader does not need.
-    if ((typeof field === "function" && !isArray) || (fields && !(key in fields))) continue;
-    const found = compare(field, fields ? Reflect.get(fields, key) : unchecked);
-    found?.path.unshift(key);
-    if (found) return found;
+  function visitContent(value: object, decoded: unknown): void {
+    const keys = Object.keys(value);
+    const loss = lossOf(value, keys);
+    if (loss) suspect("lossy", `is ${nameOf(value)}, and loses ${loss}: use plain data, or add a toJSON method`);
+    const isArray = Array.isArray(value);
+    const fields = typeof decoded === "object" && decoded !== null ? decoded : undefined;
+    for (const key of keys) {
+      // Without a schema, the first suspect is the answer.
+      if (decodedRoot === none && suspects.length > 0) return;
+      const field = (value as Record<string, unknown>)[key];
+      const omitted = !isArray && (field === undefined || typeof field === "function");
+      if (omitted || (fields && !(key in fields))) continue;
+      path.push(key);
+      visit(field, fields ? Reflect.get(fields, key) : none);
+      path.pop();
+    }
   }
-  return undefined;
-}
 
-/** The indexes of an array come before its other keys. */
-function lossOfArray(keys: string[]): string | undefined {
-  const last = keys.at(-1);
-  return last === undefined || /^\d+$/.test(last) ? undefined : `its property "${last}"`;
-}
-
-function lossOfObject(value: object): string | undefined {
-  if (Symbol.iterator in value || Symbol.asyncIterator in value) {
-    if (types.isStringObject(value)) return undefined;
-    return types.isTypedArray(value) ? "its type and length" : "its items";
+  try {
+    visit(root, decodedRoot);
+  } catch {
+    // A getter or proxy that fails now has not kept the value from being encoded.
   }
-  if (!isInstance(value)) return undefined;
-  if (isError(value)) return Object.keys(value).includes("message") ? undefined : "its message";
-  if (types.isRegExp(value)) return "its pattern";
-  return lossOfClass(Reflect.getPrototypeOf(value));
+  return suspects;
 }
 
-const lossesByClass = new WeakMap<object, string | undefined>();
-
-function lossOfClass(prototype: object | null): string | undefined {
-  if (!prototype || !Reflect.getPrototypeOf(prototype)) return undefined;
-  if (!lossesByClass.has(prototype)) {
-    lossesByClass.set(prototype, lossOfMembers(prototype) ?? lossOfClass(Reflect.getPrototypeOf(prototype)));
-  }
-  return lossesByClass.get(prototype);
-}
-
-function lossOfMembers(prototype: object): string | undefined {
-  for (const [key, member] of Object.entries(Object.getOwnPropertyDescriptors(prototype))) {
-    if (member.get) return `its getter "${key}"`;
-  }
-  // Only the source of a class shows its private fields.
-  const field = /\bthis\.(#\w+)\b(?!\()/.exec(String(prototype.constructor));
-  return field ? `its private field "${field[1] ?? ""}"` : undefined;
-}
-
-/** Reports whether a value is an object of a class. It also knows the plain objects of other realms. */
-function isInstance(value: unknown): value is object {
-  if (typeof value !== "object" || value === null || Array.isArray(value)) return false;
-  const prototype = Reflect.getPrototypeOf(value);
-  return prototype !== null && Reflect.getPrototypeOf(prototype) !== null;
+/** Names a value that is stored as null. */
+function nameIfNulled(value: unknown): string | undefined {
+  if (value === undefined) return "undefined";
+  if (typeof value === "function" || typeof value === "symbol") return `a ${typeof value}`;
+  return typeof value === "object" && types.isDate(value) && Number.isNaN(value.getTime())
+    ? "an invalid Date"
+    : undefined;
 }
 
 function nameOf(value: object): string {
   const name = (value as { constructor?: { name?: string } }).constructor?.name;
-  return name ? `an instance of ${name}` : "an object";
+  return name && name !== "Object" ? `an instance of ${name}` : "an object";
 }
 
-function lost(problem: string): Difference {
-  return { kind: "lost", path: [], problem };
+function changeFor({ how, path, problem }: Suspect): Change {
+  const where = path.length > 0 ? `has a field "${path.join(".")}" that ` : "";
+  return { kind: how === "coerced" ? "wrong" : "lost", message: where + problem };
+}
+
+function outputOf(schema: Schema, value: unknown): Promise<unknown> {
+  return validate(schema, value).catch(() => none);
+}
+
+function partOf(value: unknown, path: readonly string[]): unknown {
+  let part = value;
+  for (const key of path) part = typeof part === "object" && part !== null ? Reflect.get(part, key) : none;
+  return part;
 }
 
 /** The output of a schema need not have a JSON form. */

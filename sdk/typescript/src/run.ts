@@ -8,7 +8,7 @@ import { jobSpec, type SpawnOptions } from "./job.js";
 import { maxLargeBytes, type Stored } from "./json.js";
 import { mapItems } from "./map.js";
 import { childPath } from "./path.js";
-import { changeOf } from "./roundtrip.js";
+import { changeOf, changeThrough } from "./roundtrip.js";
 import { type Schema, validate } from "./schema.js";
 import { runStep, type Step, type StepOptions } from "./step.js";
 import type { Stream } from "./stream.js";
@@ -136,7 +136,8 @@ export class Run {
       const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
       const what = `the input of child "${path}"`;
       const encoded = attempt.encode(what, input, maxLargeBytes);
-      attempt.accept(what, changeOf(input));
+      if (defaults?.input) attempt.warnings.checkLater(what, changeThrough(defaults.input, input, encoded));
+      else attempt.accept(what, changeOf(input));
       const upload = Upload.of(encoded);
       const spec = jobSpec(kind, upload ?? encoded, { ...defaults, ...options, labels });
       const submission = attempt.host.observeChild({ kind, labels });

@@ -63,6 +63,7 @@ export async function runStep(attempt: Attempt, context: Context, spec: StepSpec
 
     const order = new Order(replay.rules, path, ticket, performance.now());
     const frame = new Frame(context.frame, path, order, replay.rules.strict);
+    frame.cleanup = context.cleanup;
     attempt.steps.add(frame);
     try {
       await prepare(attempt, context, spec);

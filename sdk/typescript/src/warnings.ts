@@ -1,6 +1,6 @@
 // The warnings of an attempt that also appear on its job.
 import type { Attempt } from "./attempt.js";
-import type { Frame } from "./context.js";
+import { type Frame, handled } from "./context.js";
 import { StepError } from "./errors.js";
 import { describe } from "./failure.js";
 import { displayPath } from "./path.js";
@@ -41,11 +41,16 @@ export class Warnings {
     return undefined;
   }
 
+  /** Warns of the change of a value that cannot wait for its schema. If that rejects it, its reader says so. */
+  checkLater(what: string, checked: Promise<Change | undefined>): void {
+    void handled(checked.then((change) => change && this.add("value_changed", `${what} ${change.message}`)));
+  }
+
   /** Warns if the function that has made a call has succeeded without waiting for it. */
   ifDropped(frame: Frame, path: string, what: "did not run" | "failed"): void {
     if (!frame.succeeded || this.#attempt.unwinding.isCause) return;
     const message = `"${displayPath(path)}" ${what} after ${subjectOf(frame)} had returned`;
-    this.add("step_dropped", `${message}: await it, for example with Promise.all instead of forEach`, path);
+    this.add("step_dropped", `${message}: await it, unless its branch has lost a race and is not needed`, path);
   }
 
   /** Warns of the failures in branches that the handler has never awaited. */

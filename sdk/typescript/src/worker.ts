@@ -19,7 +19,7 @@ import { displayPath } from "./path.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
-import { ProcessSignals } from "./signals.js";
+import { Shutdown } from "./shutdown.js";
 import { Suspensions } from "./suspension.js";
 import { threadSource } from "./thread-source.js";
 import { duration, maxTimerMs, Trust } from "./time.js";
@@ -138,10 +138,7 @@ export class Worker {
   }
 
   async run(): Promise<void> {
-    const drain = () => this.#drain();
-    const processSignals = this.#signal ? undefined : new ProcessSignals(drain);
-    if (this.#signal?.aborted) drain();
-    this.#signal?.addEventListener("abort", drain);
+    const shutdown = new Shutdown(this.#signal, () => this.#drain());
     const stopWatching = watchCertificates(this.#transport.connection, (certificates) =>
       this.#post({ type: "trust", certificates }),
     );
@@ -160,13 +157,12 @@ export class Worker {
     this.#suspensions.stop();
     clearTimeout(this.#timer);
     stopWatching();
-    this.#signal?.removeEventListener("abort", drain);
     for (const attempt of this.#attempts.values()) attempt.gone(lost);
     for (const reply of this.#replies.values()) reply(lost);
     this.#hung.stop();
     // The caller may exit next, so the handlers that are still suspended unwind first.
     await nextTurn();
-    processSignals?.close(this.#exit, this.#logger, this.#delays.graceMs);
+    shutdown.end(this.#exit, this.#logger, this.#delays.graceMs);
     if (this.#failure) throw this.#failure;
   }
 

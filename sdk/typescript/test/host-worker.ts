@@ -34,7 +34,13 @@ app.job(kind, { version: 1 }, async (run, action: string) => {
 
 const exit = features.includes("exit") || undefined;
 const idleStopped = idle.work({ exit });
-void app.work({ exit });
+if (features.includes("own signal")) {
+  const shutdown = new AbortController();
+  process.once("SIGTERM", () => shutdown.abort());
+  void app.work({ signal: shutdown.signal });
+} else {
+  void app.work({ exit });
+}
 createServer().listen(0, "127.0.0.1");
 
 if (features.includes("signal-exit")) {

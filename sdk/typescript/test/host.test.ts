@@ -35,6 +35,11 @@ void describe("SIGTERM beside a server", { concurrency: true }, () => {
     assert.deepEqual([await closed, (await job()).state], [[143, null], "completed"]);
   });
 
+  test("waits for a worker that drains through a signal of its own", async (t) => {
+    const { closed, job } = await host(t, "drain", ["exit", "own signal"]);
+    assert.deepEqual([await closed, (await job()).state], [[null, "SIGTERM"], "completed"]);
+  });
+
   test("gets one warning without the option, and a second one ends the process", async (t) => {
     const { child, closed, output } = await host(t, "drain", []);
     await eventually(() => output().includes("exit: true"));
@@ -69,18 +74,27 @@ void describe("a second copy of the package", { concurrency: true }, () => {
     /** As in 0.3.0, whose errors have no brand. */
     class PermanentError extends Error {
       override name = "PermanentError";
-      code = "old";
+      readonly code: string;
+
+      constructor(code: string, message: string = code, options?: ErrorOptions) {
+        super(message, options);
+        this.code = code;
+      }
     }
+    const Foreign = class PermanentError extends Error {
+      override name = "PermanentError";
+      code = "foreign";
+    };
     class Declined extends PermanentError {
       override name = "Declined";
     }
     const f = new Fixture(t, [node()]);
     const thrown = [
       new copy.PermanentError("new"),
-      new Declined(),
+      new Declined("old"),
       new copy.RetryableError("busy", "busy", { afterMs: 1 }),
       new copy.Snooze(1),
-      Object.assign(new Error("another library's"), { name: "RetryableError", code: "foreign" }),
+      new Foreign(),
     ];
     const job = f.app.job(f.kind, { attempts: 2, backoff: { firstMs: 1 } }, (run, i: number) => {
       if (run.attempt < 4) throw thrown[i] as Error;

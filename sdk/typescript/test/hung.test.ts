@@ -71,6 +71,18 @@ void describe("a hung handler", { concurrency: true }, () => {
     assert.ok(!bodies.join().includes('"hung"'));
   });
 
+  test("is not reported for a cleanup step that a cancellation finds running", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, (run) => {
+      const reported = () => eventually(() => f.warnings.some((warning) => warning.includes('"stubborn"')));
+      const cleanup = run.cleanup(() => run.step("release", reported));
+      return Promise.all([cleanup, run.step("stubborn", () => f.app.cancel(run.id).then(reported))]);
+    });
+    f.work({}, shortGrace);
+    const { id } = await f.app.wait((await job.submit(null)).id);
+    assert.doesNotMatch((await warningsOf(node(), id)).join(), /release/);
+  });
+
   for (const after of ["its timeout", "the cancellation"]) {
     test(`that has its lease gets a warning after ${after}`, async (t) => {
       const f = new Fixture(t, [node()]);

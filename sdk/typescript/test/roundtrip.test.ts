@@ -54,6 +54,7 @@ const lossy: [unknown, RegExp][] = [
   [Object.assign([1], { count: 1 }), /loses its property "count"/],
   [{ toJSON: () => ({ at: new Date(NaN) }) }, /field "at" that is an invalid Date/],
   [() => 1, /is a function/],
+  [{ user: { then: () => undefined } }, /field "user" .* awaited/],
 ];
 
 void describe("the round trip of a value", { concurrency: true }, () => {
@@ -93,12 +94,14 @@ void describe("the round trip of a value", { concurrency: true }, () => {
     const f = new Fixture(t, [node()]);
     const value = {
       classes: [new Point(), new Money(5), new Date(0), Buffer.from("a"), new URL("a:b")],
+      page: { data: [1], [Symbol.iterator]: () => [1].values() },
       absent: [undefined, new Array(1), { gone: undefined, method: () => 1 }],
       numbers: [-0, 5n, Object(1e20), Object("s"), Object(true)],
       bare: [Object.create(null), runInNewContext("({ a: [1] })"), JSON.parse('{"__proto__": {"b": 1}}')],
     };
     const stored = {
       classes: [{ x: 1 }, 5, "1970-01-01T00:00:00.000Z", { type: "Buffer", data: [97] }, "a:b"],
+      page: { data: [1] },
       absent: [null, [null], {}],
       numbers: [0, 5, 1e20, "s", true],
       bare: [{}, { a: [1] }, JSON.parse('{"__proto__": {"b": 1}}')],
@@ -113,6 +116,8 @@ void describe("the round trip of a value", { concurrency: true }, () => {
     const schema = z.object({ at: z.coerce.date() });
     const steps = [
       (run: Run) => run.step("s", () => ({ at: new Date(NaN) }), { schema }),
+      (run: Run) => run.step("s", () => undefined, { schema: z.coerce.date().optional() }),
+      (run: Run) => run.step("s", () => [1, undefined], { schema: z.array(z.coerce.number().optional()) }),
       (run: Run) => run.step("s", () => Object(NaN) as unknown),
       (run: Run) => run.step("s", () => [1].values()),
     ];
@@ -127,7 +132,15 @@ void describe("the round trip of a value", { concurrency: true }, () => {
     const f = new Fixture(t, [node()]);
     const circle = z.object({ circle: z.unknown().transform(() => new Circle()) });
     const dollars = z.number().transform((amount) => new Money(100 * amount));
+    const point = z
+      .object({ y: z.number().default(2), x: z.number() })
+      .transform((fields) => Object.assign(new Point(), fields));
+    const child = f.app.job(`${f.kind}-child`, { input: circle });
     const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+      run.spawn("child", child, { circle: new Circle() });
+      await run.step("normalized", () => Object.assign(new Point(), { stripped: 1 }), { schema: point });
+      await run.step("no getter", () => new Circle(), { schema: z.object({ x: z.number() }) });
+      await run.step("default", () => undefined, { schema: z.number().default(0) });
       await run.step("restored", () => ({ circle: new Circle(), omitted: /a/ }), { schema: circle });
       await run.step("once", () => 5, { schema: dollars });
       await run.step("twice", () => dollars.parse(5), { schema: dollars });
@@ -135,6 +148,19 @@ void describe("the round trip of a value", { concurrency: true }, () => {
     f.work();
     const message = /step "twice" is an instance of Money that its schema changes again/;
     await assert.rejects(job.result((await job.submit(null)).id), { code: "output_refused", message });
+    assert.deepEqual(f.warnings, ["job attempt failed"]);
+  });
+
+  test("a schema does not hide the loss of what it would pass on", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const child = f.app.job(`${f.kind}-child`, { input: z.unknown() });
+    const job = f.app.job(f.kind, async (run) => {
+      run.spawn("child", child, new Circle());
+      await run.step("s", () => new Circle(), { schema: z.object({ area: z.number().optional() }) });
+    });
+    f.work();
+    const { id } = await f.app.wait((await job.submit(null)).id);
+    assert.equal((await warningsOf(node(), id)).filter((warning) => warning.includes('"area"')).length, 2);
   });
 
   test("a schema with a random default gets a warning", async (t) => {
