@@ -14,9 +14,22 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// crashesSpareOtherJobs has four jobs with three attempts each, whose worker dies three times. Twice
+func TestAJobThatKillsItsWorkerSparesTheOthers(t *testing.T) {
+	t.Parallel()
+	for _, language := range languageNames() {
+		t.Run(language, func(t *testing.T) {
+			t.Parallel()
+			crashThreeTimes(t, newWorldOf(t, 1), language)
+		})
+	}
+}
+
+// crashThreeTimes has four jobs with three attempts each, whose worker dies three times. Twice
 // it takes all of them along. The third time it runs only one, which plays the job that kills it.
-func crashesSpareOtherJobs(t *testing.T, start starter, submit submitter) {
+// It needs a cluster of its own, because the Go workers of other tests would recover its jobs.
+func crashThreeTimes(t *testing.T, w *world, language string) {
+	const kind = "crash"
+	submit := w.submitter(t, kind)
 	var repaired atomic.Bool
 	untilTheCrash := func(ctx context.Context, _ int) response {
 		if !repaired.Load() {
@@ -29,7 +42,7 @@ func crashesSpareOtherJobs(t *testing.T, start starter, submit submitter) {
 		jobs = append(jobs, submit(ops(step("work")), scripts{"work": untilTheCrash}, work.Attempts(3)))
 	}
 	for crash := 1; crash <= 2; crash++ {
-		doomed := start(shortLease)
+		doomed := w.start(t, language, kind, shortLease)
 		for _, j := range jobs {
 			j.awaitEffect("work", crash)
 		}
@@ -39,13 +52,13 @@ func crashesSpareOtherJobs(t *testing.T, start starter, submit submitter) {
 		j.await("it has lost its second lease", func(r *registry.ProcessRecord) bool { return r.Runs.Failures == 2 })
 	}
 
-	doomed := start(shortLease)
+	doomed := w.start(t, language, kind, shortLease)
 	killer := awaitThirdRun(t, jobs)
 	submit(ops(step("new")), nil).completes(`["new"]`) // the worker still takes other jobs
 	doomed.kill()
 	repaired.Store(true)
 
-	start()
+	w.start(t, language, kind)
 	jobs[killer].await("it has failed", func(r *registry.ProcessRecord) bool { return r.Status.State == registry.StateFailed })
 	for _, j := range slices.Delete(jobs, killer, killer+1) {
 		j.completes("[1]")

@@ -33,10 +33,6 @@ func (p *worker) shutDown(t *testing.T) {
 // starter starts a worker of the language under test.
 type starter func(settings ...string) *worker
 
-func (w *world) starter(t *testing.T, language, kind string) starter {
-	return func(settings ...string) *worker { return w.start(t, language, kind, settings...) }
-}
-
 type faultScenario func(*testing.T, starter, submitter)
 
 // In takeoverScenarios, a second worker finishes the job of the first.
@@ -98,7 +94,6 @@ var takeoverScenarios = map[string]faultScenario{
 }
 
 var leaseScenarios = map[string]faultScenario{
-	"a job that kills its worker spares the others": crashesSpareOtherJobs,
 	"a handler that blocks keeps its job": func(t *testing.T, start starter, submit submitter) {
 		start(shortLease)
 		j := submit(ops(step("first"), op{Op: "block", Ms: outlastsLease}, step("last")), nil)
@@ -130,7 +125,7 @@ func TestWorkerFaults(t *testing.T) {
 		for name, scenario := range scenarios {
 			kind := fmt.Sprint(language, len(tests))
 			tests[language+"/"+name] = func(t *testing.T) {
-				scenario(t, w.starter(t, language, kind), w.submitter(t, kind))
+				scenario(t, func(settings ...string) *worker { return w.start(t, language, kind, settings...) }, w.submitter(t, kind))
 			}
 		}
 	}

@@ -38,15 +38,20 @@ func TestAReleasedWorkerSharesJobs(t *testing.T) {
 		for _, language := range languageNames() {
 			addTakeovers(tests, w, released(language), language)
 			addTakeovers(tests, w, language, released(language))
-			if language != "go" { // a Go worker must ask for crash isolation, which 0.3.0 does not
-				kind := "crash-" + language
-				tests[released(language)+" after crashes"] = func(t *testing.T) {
-					crashesSpareOtherJobs(t, w.starter(t, released(language), kind), w.submitter(t, kind))
-				}
-			}
 		}
 		concurrently(t, 5, tests)
 	})
+	for _, language := range languageNames() {
+		if language == "go" {
+			continue // a Go worker must ask for crash isolation, which 0.3.0 does not
+		}
+		t.Run("crashes of "+released(language), func(t *testing.T) {
+			t.Parallel()
+			w := newWorldOf(t, 1)
+			w.released = workers
+			crashThreeTimes(t, w, released(language))
+		})
+	}
 }
 
 // addTakeovers adds the scenarios in which one worker begins a job, and another finishes it.
