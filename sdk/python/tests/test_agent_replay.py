@@ -22,7 +22,7 @@ from pydantic_ai.models.function import DeltaToolCall, FunctionModel
 from pydantic_ai.models.test import TestModel as FakeModel
 from support import both_modes, eventually, history, warnings_of
 
-from holdfast_sdk import Holdfast
+from holdfast_sdk import Backoff, Holdfast
 from holdfast_sdk.pydantic_ai import HoldfastDurability
 
 
@@ -265,3 +265,19 @@ def test_an_invented_tool_is_not_taken_for_a_rename(app, deploy):
 
     body = asking(Agent(FunctionModel(respond), name="a", capabilities=[HoldfastDurability()]))
     assert app.sync.result(deploy(body, body, version=1), timeout=20) == "sorry"
+
+
+def test_the_retry_of_a_step_may_have_another_prompt(cluster, app, kind, start, shop, effects):
+    async def consult(run):
+        effects.append("run")
+        await asking(shop.agent(), f"try {len(effects)}")(run)
+        if len(effects) == 1:
+            raise ConnectionError
+
+    @app.job(kind, version=1)
+    async def handler(run, _):
+        await run.step("consult", consult, run, backoff=Backoff(0.001))
+
+    job = start(handler)
+    app.sync.result(job, timeout=20)
+    assert "another prompt" in warnings_of(cluster, job)[0]

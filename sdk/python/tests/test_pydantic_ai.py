@@ -197,7 +197,7 @@ def test_an_agent_whose_tool_waits_frees_its_slot(app, kind, start):
     [
         (ModelContextWindowExceededError, 400, False, 1),
         (ModelContextWindowExceededError, 400, True, 1),
-        (ModelNotFoundError, 404, False, 1),
+        (ModelNotFoundError, 404, False, 2),
         (None, 422, False, 1),
         (None, 500, False, 2),
         (ModelAuthenticationError, 401, False, 2),

@@ -30,10 +30,12 @@ AROUND_A_CALL = [
 ]
 LEFT_OPEN = [
     "django_late_commit",
-    "django_no_commit_in_thread",
+    "django_async_no_commit",
     "session_late_commit",
     "session_late_flush",
     "session_changed_object",
+    "session_changed_earlier_object",
+    "session_write_in_query",
     "async_session_late_commit",
 ]
 HARMLESS = [
@@ -42,11 +44,16 @@ HARMLESS = [
     "django_commit_in_each_step",
     "session_commit_in_each_step",
     "session_in_each_async_step",
-    "thread_local_session",
+    "session_without_effect",
+    "driver_commit_in_each_step",
+    "async_race_in_step",
+    "django_failed_rollback",
+    "django_async_reconnect",
+    "async_thread_local_session",
     "engine_with_autocommit",
-    "beside_a_branch",
-    "beside_a_step",
-    "beside_a_job",
+    "async_beside_a_branch",
+    "async_beside_a_step",
+    "async_beside_a_job",
     "in_the_hosts_transaction",
 ]
 PREFIX = f"test-{uuid.uuid4().hex[:8]}"
@@ -70,13 +77,18 @@ def ledger(cluster, tmp_path_factory):
             worker.kill()
 
 
+def submit(app, mode, case):
+    style = "async" if "async" in case else "sync"
+    return app.sync.submit(f"{PREFIX}-{mode}-{style}", case)
+
+
 def message_for(case):
     return "uncommitted writes" if case in LEFT_OPEN else "called in an open transaction"
 
 
 @pytest.mark.parametrize("case", AROUND_A_CALL + LEFT_OPEN)
 def test_a_strict_job_fails_before_a_write_counts_as_done(cluster, app, ledger, case):
-    job = app.sync.submit(f"{PREFIX}-strict-{case}", None)
+    job = submit(app, "strict", case)
     with pytest.raises(JobFailedError, match=f"invalid_step: .*{message_for(case)}"):
         app.sync.result(job, timeout=30)
     assert ledger(job) == []
@@ -85,7 +97,7 @@ def test_a_strict_job_fails_before_a_write_counts_as_done(cluster, app, ledger, 
 
 @pytest.mark.parametrize("case", AROUND_A_CALL + LEFT_OPEN)
 def test_a_lenient_job_gets_one_warning(cluster, app, ledger, case):
-    job = app.sync.submit(f"{PREFIX}-lenient-{case}", None)
+    job = submit(app, "lenient", case)
     app.sync.result(job, timeout=30)
     [warning] = warnings_of(cluster, job)
     assert message_for(case) in warning
@@ -93,7 +105,7 @@ def test_a_lenient_job_gets_one_warning(cluster, app, ledger, case):
 
 @pytest.mark.parametrize("case", HARMLESS)
 def test_other_transactions_are_no_alarm(cluster, app, ledger, case):
-    job = app.sync.submit(f"{PREFIX}-strict-{case}", None)
+    job = submit(app, "strict", case)
     app.sync.result(job, timeout=30)
     assert ledger(job) == ["debit", "credit"]
     assert warnings_of(cluster, job) == []

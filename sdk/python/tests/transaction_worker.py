@@ -14,7 +14,7 @@ import django
 import sqlalchemy
 from asgiref.sync import sync_to_async
 from django.conf import settings
-from django.db import connections, transaction
+from django.db import Error, connections, transaction
 from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
@@ -45,6 +45,7 @@ class Entry(Base):
 
 
 def case(function):
+    assert inspect.iscoroutinefunction(function) == ("async" in function.__name__)
     cases[function.__name__] = function
 
 
@@ -135,7 +136,7 @@ def django_late_commit(run):
 
 
 @case
-async def django_no_commit_in_thread(run):
+async def django_async_no_commit(run):
     await run.step("debit", execute_manually, INSERT.format(run.job_id, "debit"))
 
 
@@ -163,6 +164,36 @@ async def django_atomic_in_each_async_step(run):
             await sync_to_async(execute)(sql)
 
     await async_transfer(run, write)
+
+
+def break_connection():
+    """Makes SQLite behave like a server that has closed the connection."""
+    connection = connections["default"]
+    connection.ensure_connection()
+    broken = connection.connection
+    broken.close()
+    connection.is_usable = lambda: connection.connection is not broken
+
+
+@case
+def django_failed_rollback(run):
+    def audit():
+        with contextlib.suppress(Error), transaction.atomic():
+            execute(INSERT.format("", "audit"))
+            break_connection()
+            execute("select 1")
+        connections.close_all()
+
+    run.step("audit", audit)
+    transfer(run, execute)
+
+
+@case
+async def django_async_reconnect(run):
+    await sync_to_async(break_connection)()
+    with contextlib.suppress(Error):
+        await sync_to_async(execute)("select 1")
+    await async_transfer(run, sync_to_async(execute))
 
 
 # SQLAlchemy.
@@ -252,6 +283,66 @@ def session_changed_object(run):
 
 
 @case
+def session_changed_earlier_object(run):
+    with orm.Session(engine) as session:
+        loaded = []
+        run.step("look", lambda: loaded.append(session.get(Entry, 1)))
+        run.step("debit", lambda: setattr(loaded[0], "entry", run.job_id))
+        session.commit()
+
+
+@case
+def session_write_in_query(run):
+    with orm.Session(engine) as session:
+        on(session)("begin")  # SQLite's driver would commit such a statement at once
+        transfer(run, lambda sql: on(session)(f"-- a\n/* b */ with x as (select 1) {sql}"))
+        session.commit()
+
+
+@case
+def session_without_effect(run):
+    def change_nothing():
+        on(session)("delete from ledger where id < 0")
+        with contextlib.suppress(LookupError), session.begin_nested():
+            on(session)(INSERT.format(run.job_id, "undone"))
+            raise LookupError
+        first.entry = str(first.entry)
+
+    with orm.Session(engine) as session:
+        first = session.get(Entry, 1)
+        run.step("nothing", change_nothing)
+        transfer(run, committing(session))
+
+
+@case
+def driver_commit_in_each_step(run):
+    def write(sql):
+        on(connection)(sql)
+        connection.connection.commit()
+
+    with engine.connect() as connection:
+        transfer(run, write)
+
+
+@case
+async def async_race_in_step(run):
+    async def lose(written):
+        async with AsyncSession(async_engine) as session:
+            await on(session)(INSERT.format(run.job_id, "loser"))
+            written.set()
+            await asyncio.Event().wait()
+
+    async def race():
+        written = asyncio.Event()
+        loser = asyncio.create_task(lose(written))
+        await written.wait()
+        loser.cancel()
+
+    await run.step("race", race)
+    await async_transfer(run, async_write)
+
+
+@case
 def session_commit_in_each_step(run):
     with orm.Session(engine) as session:
         session.get(Entry, 1)
@@ -278,7 +369,7 @@ thread_session = orm.scoped_session(orm.sessionmaker(engine))
 
 
 @case
-async def thread_local_session(run):
+async def async_thread_local_session(run):
     def write(sql):
         assert not thread_session().in_transaction(), "it got the thread of an earlier step"
         committing(thread_session)(sql)
@@ -307,17 +398,17 @@ async def beside(run, start):
 
 
 @case
-async def beside_a_branch(run):
+async def async_beside_a_branch(run):
     await beside(run, lambda hold: hold())
 
 
 @case
-async def beside_a_step(run):
+async def async_beside_a_step(run):
     await beside(run, lambda hold: run.step("hold", hold))
 
 
 @case
-async def beside_a_job(run):
+async def async_beside_a_job(run):
     async def in_another_job(hold):
         holds[run.job_id] = hold
         await app.result(await app.submit(f"{prefix}-hold", run.job_id))
@@ -337,17 +428,18 @@ def in_the_hosts_transaction(run):
     transfer(run, write)
 
 
-def handler_for(function):
-    async def async_handler(run, _):
-        await function(run)
+def sync_handler(run, name):
+    cases[name](run)
 
-    return async_handler if inspect.iscoroutinefunction(function) else lambda run, _: function(run)
+
+async def async_handler(run, name):
+    await cases[name](run)
 
 
 app = Holdfast()
-for name, function in cases.items():
-    app.job(f"{prefix}-lenient-{name}")(handler_for(function))
-    app.job(f"{prefix}-strict-{name}", version=1)(handler_for(function))
+for mode, version in (("lenient", None), ("strict", 1)):
+    app.job(f"{prefix}-{mode}-sync", version=version)(sync_handler)
+    app.job(f"{prefix}-{mode}-async", version=version)(async_handler)
 
 
 @app.job(f"{prefix}-hold")

@@ -90,7 +90,7 @@ class Request:
                 self._where,
                 f"{self._path!r} has the recorded answer to another prompt: give an added agent"
                 " run its own run.scope, keep the old prompt for jobs in flight, and build a"
-                " prompt that varies in a step",
+                " prompt that varies in a step of its own",
             )
 
     def note_response(self, result: Any) -> None:
@@ -186,6 +186,9 @@ def _role_of(name: str) -> tuple[str, ...] | None:
 
 def _diverge(where: Position, message: str) -> None:
     attempt = where.frame.attempt
-    if attempt.replay.strict and not attempt.cancellation.requested:  # a cleanup is never blocked
+    # The retry of a step need not repeat its failed run, and a cleanup is never blocked.
+    steps = (frame.path for frame in where.frame.chain() if frame.caller)
+    retried = any(path in attempt.replay.trace.last_retried for path in steps)
+    if attempt.replay.strict and not retried and not attempt.cancellation.requested:
         attempt.abort(where, "replay_diverged", message)
     attempt.warn("agent_changed", message)

@@ -4,6 +4,7 @@ It notes who begins one and who writes in it. Looking at a thread's connections 
 async handler's are in other threads, which it shares with other jobs and with the host program.
 """
 
+import asyncio
 import functools
 import importlib
 import re
@@ -16,7 +17,17 @@ from typing import Any
 
 from ._frames import Frame, position
 
-_WRITE = re.compile(r"\s*(/\*.*?\*/\s*)?(insert|update|delete|merge|replace)\b", re.I | re.S)
+_COMMENTS = r"(?:\s|--[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
+_STATEMENT = re.compile(
+    _COMMENTS
+    + r"""(?:(?P<write>insert|update|delete|merge|replace)\b
+    | (?P<writing_query>with\b.*?\b(?:(?:insert|merge)\s+into|delete\s+from
+                                   | update\s+\S+\s+set)\b)
+    | savepoint\s+(?P<savepoint>\S+)
+    | rollback\s+to\s+(?:savepoint\s+)?(?P<restored>\S+)
+    | (?P<end>commit|rollback)\b)""",
+    re.IGNORECASE | re.DOTALL | re.VERBOSE,
+)
 
 
 class Transaction:
@@ -27,12 +38,17 @@ class Transaction:
         self.name = name
         self.resource: Callable[[], Any] = weakref.ref(resource)
         self.job_id = where.frame.attempt.lease.job_id if where else None
+        self.step = where.frame.path if where else None
+        self.user: weakref.ref[asyncio.Task[Any]] | None = None
+        self._savepoints: dict[str, bool] = {}
         self.queried = self.written = self.reported = False
         _latest[resource] = self
         _thread.begun = [*_open_in_thread(), self]
         self.note_use()
 
     def note_use(self) -> None:
+        task = asyncio.current_task() if asyncio._get_running_loop() else None
+        self.user = weakref.ref(task) if task else None
         if self not in (earlier := in_context.get()):
             in_context.set((*(each for each in earlier if each.is_open()), self))
         if (where := position.get()) and where.frame.caller:
@@ -48,6 +64,30 @@ class Transaction:
         if self.job_id:  # the host's may be that of a test, which is never meant to be committed
             self.note_use()
 
+    def note_statement(self, sql: object, cursor: Any) -> None:
+        """Follows a statement that has succeeded."""
+        match = _STATEMENT.match(sql) if isinstance(sql, str) else None
+        if not match:
+            return
+        if match["savepoint"]:
+            self._savepoints[match["savepoint"]] = self.written
+        elif match["restored"]:
+            self.written = self._savepoints.get(match["restored"], self.written)
+        elif match["end"]:
+            self.written = False
+        # The number of rows may be unknown until they are fetched, and SQLite's is 0 after a WITH.
+        elif match["writing_query"] or cursor.description or cursor.rowcount != 0:
+            self.note_write()
+
+    def in_use(self) -> bool:
+        """Reports whether the task that has last used it is still running, and so may end it."""
+        task = self.user() if self.user else None
+        return task is not None and not task.done()
+
+    def in_block(self) -> bool:
+        """Reports whether a `with` block is going to end it."""
+        return bool(getattr(self.resource(), "_trans_context_manager", None))
+
     def is_open(self) -> bool:
         resource = self.resource()
         return resource is not None and _latest.get(resource) is self and self._is_active(resource)
@@ -61,6 +101,12 @@ class Transaction:
 
     def has_writes(self) -> bool:
         return self.written
+
+
+def _is_idle(driver: Any) -> bool:
+    """Reports whether SQLite or Psycopg has no transaction, as after a commit of its own."""
+    status = getattr(getattr(driver, "info", None), "transaction_status", None)
+    return status == 0 or getattr(driver, "in_transaction", None) is False
 
 
 _latest: weakref.WeakKeyDictionary[object, Transaction] = weakref.WeakKeyDictionary()
@@ -80,7 +126,7 @@ def thread_is_clean() -> bool:
     return not _open_in_thread()
 
 
-# Django has no signals for transactions, so this wraps three public methods of its connections.
+# Django has no signals for transactions, so this wraps public methods of its connections.
 
 
 class _DjangoTransaction(Transaction):
@@ -92,11 +138,12 @@ class _DjangoTransaction(Transaction):
         uncommitted = self.written and not resource.closed_in_transaction
         return resource.connection is not None or uncommitted
 
+    def in_block(self) -> bool:
+        return bool(getattr(self.resource(), "in_atomic_block", False))
+
     def is_explicit(self) -> bool:
         connection = self.resource()
-        return bool(
-            connection and (connection.in_atomic_block or connection.settings_dict["AUTOCOMMIT"])
-        )
+        return self.in_block() or bool(connection and connection.settings_dict["AUTOCOMMIT"])
 
 
 def _watch_django() -> None:
@@ -104,16 +151,36 @@ def _watch_django() -> None:
     wrapper.commit = _followed_by(wrapper.commit, _note_django_end)
     wrapper.rollback = _followed_by(wrapper.rollback, _note_django_end)
     wrapper.set_autocommit = _followed_by(wrapper.set_autocommit, _note_django_mode)
+    wrapper.ensure_connection = _reconnecting(wrapper.ensure_connection)
 
 
 def _followed_by(method: Callable[..., object], note: Callable[[Any], None]) -> object:
     @functools.wraps(method)
     def followed(connection: object, *args: object, **options: object) -> object:
-        result = method(connection, *args, **options)
-        note(connection)
-        return result
+        try:
+            return method(connection, *args, **options)
+        finally:  # a transaction also ends if its connection is lost
+            note(connection)
 
     return followed
+
+
+def _reconnecting(ensure_connection: Callable[[Any], None]) -> object:
+    """Replaces a broken connection of a job, which Django does only between requests.
+
+    The thread of the async ORM would otherwise keep it, and fail every later step.
+    """
+
+    @functools.wraps(ensure_connection)
+    def ensure(connection: Any) -> None:
+        suspect = connection.errors_occurred and connection.connection is not None
+        if suspect and connection.autocommit and position.get():
+            connection.errors_occurred = False
+            if not connection.is_usable():
+                connection.close()
+        ensure_connection(connection)
+
+    return ensure
 
 
 def _note_django_end(connection: Any) -> None:
@@ -135,11 +202,12 @@ def _note_django_statement(
     execute: Callable[..., object], sql: object, params: object, many: bool, context: Any
 ) -> object:
     connection = context["connection"]
-    if not connection.autocommit:
-        transaction = _latest.get(connection) or _DjangoTransaction(connection)
-        if isinstance(sql, str) and _WRITE.match(sql):
-            transaction.note_write()
-    return execute(sql, params, many, context)
+    if connection.autocommit:
+        return execute(sql, params, many, context)
+    transaction = _latest.get(connection) or _DjangoTransaction(connection)
+    result = execute(sql, params, many, context)
+    transaction.note_statement(sql, context["cursor"])
+    return result
 
 
 # SQLAlchemy has events, also for its async classes, which wrap these.
@@ -147,7 +215,15 @@ def _note_django_statement(
 
 class _ConnectionTransaction(Transaction):
     def is_explicit(self) -> bool:
-        return not self.queried or bool(getattr(self.resource(), "_trans_context_manager", None))
+        return not self.queried or self.in_block()
+
+    def has_writes(self) -> bool:
+        connection = self.resource()
+        if not self.written or connection is None or connection.closed:
+            return False
+        if connection.invalidated:
+            return True
+        return not _is_idle(getattr(connection.connection, "driver_connection", None))
 
 
 class _SessionTransaction(Transaction):
@@ -160,14 +236,17 @@ class _SessionTransaction(Transaction):
 
     def has_writes(self) -> bool:
         session = self.resource()
-        return session is not None and bool(session.new or session.deleted or session.dirty)
+        if session is None:
+            return False
+        return bool(session.new or session.deleted) or any(map(session.is_modified, session.dirty))
 
 
 def _watch_sqlalchemy() -> None:
     sqlalchemy = importlib.import_module("sqlalchemy")
     sqlalchemy.event.listen(sqlalchemy.engine.Engine, "begin", _note_begin)
     sqlalchemy.event.listen(sqlalchemy.engine.Engine, "begin_twophase", _note_begin)
-    sqlalchemy.event.listen(sqlalchemy.engine.Engine, "before_cursor_execute", _note_statement)
+    sqlalchemy.event.listen(sqlalchemy.engine.Engine, "before_cursor_execute", _note_try)
+    sqlalchemy.event.listen(sqlalchemy.engine.Engine, "after_cursor_execute", _note_statement)
 
 
 def _note_begin(connection: Any, *_: object) -> None:
@@ -176,13 +255,14 @@ def _note_begin(connection: Any, *_: object) -> None:
         _ConnectionTransaction(connection, "a SQLAlchemy connection")
 
 
-def _note_statement(
-    connection: Any, cursor: object, sql: str, parameters: object, context: Any, many: bool
-) -> None:
+def _note_try(connection: Any, *_: object) -> None:
     if transaction := _latest.get(connection):
         transaction.queried = True
-        if getattr(context, "is_crud", False) or _WRITE.match(sql):
-            transaction.note_write()
+
+
+def _note_statement(connection: Any, cursor: object, sql: str, *_: object) -> None:
+    if transaction := _latest.get(connection):
+        transaction.note_statement(sql, cursor)
 
 
 def _watch_sqlalchemy_orm() -> None:

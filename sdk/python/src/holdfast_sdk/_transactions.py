@@ -34,13 +34,25 @@ async def check_return(where: Position, step: Frame) -> None:
     """Precedes the record of a step's result, because a statement can begin a transaction too."""
     if not _databases.of_step and not _databases.in_context.get():
         return
-    own = filter(Transaction.is_open, list(_databases.of_step.pop(step, {})))
-    callers = filter(Transaction.is_open, _databases.in_context.get())
-    uncommitted = [each for each in own if each.has_writes()]
-    uncommitted += [each for each in callers if _holds_writes(where, each)]
+    root = step.attempt.root
+    own = list(filter(Transaction.is_open, list(_databases.of_step.pop(step, {}))))
+    # It may have changed an object that an earlier step has loaded, which causes no event.
+    earlier = list(filter(Transaction.is_open, _databases.of_step.pop(root, {})))
+    if own or earlier:
+        _databases.of_step[root] = dict.fromkeys(own + earlier)
+    shared = [each for each in earlier if _is_left(each, each.step)]
+    shared += filter(Transaction.is_open, _databases.in_context.get())
+    uncommitted = [each for each in own if _is_left(each, step.path) and each.has_writes()]
+    uncommitted += [each for each in shared if _holds_writes(where, each)]
     for transaction in uncommitted:
         problem = f"step {step.path!r} returned with uncommitted writes in {transaction.name}"
         await _report(where, step.path, transaction, f"{problem}, which may still be rolled back")
+
+
+def _is_left(transaction: Transaction, step: str | None) -> bool:
+    """Reports whether no branch of a step, such as the loser of a race, is going to end it."""
+    own_block = transaction.step == step and transaction.in_block()
+    return not own_block and not transaction.in_use()
 
 
 def _holds_writes(where: Position, transaction: Transaction) -> bool:

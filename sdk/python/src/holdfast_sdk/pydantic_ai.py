@@ -28,6 +28,7 @@ from pydantic_ai.exceptions import (
     ModelAPIError,
     ModelAuthenticationError,
     ModelHTTPError,
+    ModelNotFoundError,
     ModelRequestRejectedError,
 )
 from pydantic_ai.messages import (
@@ -52,7 +53,7 @@ from ._values import Message
 __all__ = ["HoldfastDurability"]
 
 _LONGEST_RETRY_AFTER_SECONDS = 3600
-_REJECTIONS = (400, 404, 413, 422)
+_REJECTIONS = (400, 413, 422)
 
 # The classes of model errors that can be rebuilt from a model's name and a message.
 _CATEGORIES = {
@@ -233,11 +234,11 @@ async def _run_body(body: _Function) -> object:
 
 
 def _is_final(error: Exception) -> bool:
-    """Reports whether the same request can never succeed. Credentials and quotas can be renewed."""
+    """Reports whether the request is at fault. Credentials, quotas and models can come back."""
     if isinstance(error, FallbackExceptionGroup):
         return all(map(_is_final, error.exceptions))
     if isinstance(error, ModelRequestRejectedError):
-        return not isinstance(error, ModelAuthenticationError)
+        return not isinstance(error, ModelAuthenticationError | ModelNotFoundError)
     if type(error) is ModelHTTPError:  # its model has given it no category
         return error.status_code in _REJECTIONS
     return is_non_retryable(error)
