@@ -267,6 +267,21 @@ def test_an_iterator_of_an_async_step_is_retried_and_corrected(app, kind, result
     assert result(job) is True
 
 
+def test_a_generator_may_yield_one_object_repeatedly(app, kind, result):
+    def totals():
+        row = {"payments": [], "sum": Payment(total=0)}
+        for amount in 1, 2:
+            row["payments"].append(amount)
+            row["sum"].total += amount
+            yield row
+
+    @app.job(kind)
+    async def job(run, _):
+        return [(row["payments"], row["sum"]["total"]) for row in await run.step("sum", totals)]
+
+    assert result(job) == [[[1], 1], [[1, 2], 3]]
+
+
 def test_an_endless_generator_times_out(app, kind, result):
     def poll():
         while True:

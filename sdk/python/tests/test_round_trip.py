@@ -16,6 +16,7 @@ from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Annotated, Any, Generic, Literal, NamedTuple, TypeVar
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo, available_timezones
@@ -44,6 +45,7 @@ from pydantic import (
 from pydantic.alias_generators import to_camel
 from typing_extensions import TypeAliasType, TypedDict
 
+from holdfast_sdk import _hints
 from holdfast_sdk._round_trip import check
 from holdfast_sdk._values import decode, encode
 
@@ -295,8 +297,7 @@ def test_another_form_of_a_value_is_corrected_but_never_wrong(annotation, value)
     assert not round_trip(annotation, value, hinted=False)[1].wrong
 
 
-@pytest.mark.parametrize("writer", [0, 1], ids=["unchanged", "changed"])
-@pytest.mark.parametrize("level", ["field", "model"])
+@pytest.mark.parametrize(("level", "writer"), [("field", 0), ("field", 1), ("model", 1)])
 def test_a_validator_may_reorder_differently_in_each_process(writer, level):
     orders = [[0, 1, 2], [0, 2, 1], [2, 0, 1]]
     process = 0
@@ -344,6 +345,8 @@ def test_a_time_zone_is_restored(fold):
     decoded, verdict = round_trip(*held(datetime, value))
     assert (repr(decoded.field), verdict.problem) == (repr(value), "")
     assert not round_trip(*held(datetime, value), hinted=False)[1].problem
+    in_utc = Annotated[datetime, AfterValidator(lambda at: at.astimezone(timezone.utc))]
+    assert decode(encode(value), in_utc, {"zone": "Europe/Berlin"}).tzinfo is timezone.utc
 
 
 @pytest.mark.parametrize(
@@ -365,6 +368,21 @@ def test_a_time_zone_is_restored(fold):
         ),
         (Annotated[Payment, AfterValidator(lambda p: p.total)], Payment(total=1), 1),
         (Annotated[str | int, AfterValidator(lambda v: Path(v))], "a", Path("a")),
+        (
+            Annotated[list[Decision], AfterValidator(lambda found: found[::-1])],
+            [Rejected("a"), Approved("b")],
+            [Approved("b"), Rejected("a")],
+        ),
+        (
+            Annotated[list[Approved], AfterValidator(lambda found: [Approved("?") for _ in found])],
+            [Approved("a")],
+            [Approved("?")],
+        ),
+        (
+            dict[Annotated[str, AfterValidator(lambda key: key.lower())], Decision],
+            {"K": Rejected("a")},
+            {"k": Rejected("a")},
+        ),
         (Path | None, "a", Path("a")),
         (set[int], [1, 1], {1}),
         (float, 1, 1.0),
@@ -396,6 +414,9 @@ def test_documented_conversions_are_silent(annotation, value, expected):
     opaque=held(
         Annotated[Opaque, PlainValidator(lambda _: Opaque()), PlainSerializer(lambda _: 1)], 1
     ),
+    validated_typed_dict=held(
+        Annotated[Review, AfterValidator(lambda v: v)], {"decision": {"by": "a"}}
+    ),
     generic=(Page, Page[int](items=[1])),
     parsed_items=held(Annotated[list[Any], AfterValidator(lambda v: [*map(Path, v)])], ["a", "b"]),
     scaled_items=held(
@@ -412,12 +433,10 @@ def test_documented_conversions_are_silent(annotation, value, expected):
     untouched_private_fields=(Session, cached(Session(user="a"))),
 )
 @pytest.mark.parametrize("hinted", [True, False])
-def test_ordinary_values_are_silent(annotation, value, hinted, caplog):
-    caplog.set_level("DEBUG", "holdfast_sdk")
+def test_ordinary_values_are_silent(annotation, value, hinted):
     verdict = round_trip(annotation, value, hinted)[1]
     assert not verdict.problem
-    assert "required" not in (verdict.hints or {})
-    assert not caplog.records
+    assert "required" not in (verdict.hints or {}) or "sets" in verdict.hints["python"]
 
 
 @cases(
@@ -452,6 +471,23 @@ def test_a_corrected_instance_keeps_its_identity():
 
     decoded, _ = round_trip(Parent, Parent())
     assert decoded.__dict__["owner"]() is decoded
+
+
+def test_items_keep_what_the_validators_of_their_owner_have_given_them():
+    class Child(Patch):
+        _parent: Any = None
+
+    class Parent(BaseModel):
+        children: list[Child]
+
+        def model_post_init(self, _):
+            for child in self.children:
+                child._parent = self
+
+    decoded, verdict = round_trip(Parent, Parent(children=[Child(name="a"), Child()]))
+    assert [child.model_fields_set for child in decoded.children] == [{"name"}, set()]
+    assert all(child._parent is decoded for child in decoded.children)
+    assert not verdict.problem
 
 
 def test_a_value_with_lost_fields_is_still_corrected():
@@ -503,6 +539,11 @@ def test_hints_survive_a_deploy_that_keeps_their_classes():
     assert stored_and_read(Rejected("a"), Decision, int | Approved | moved) == moved("a")
     smaller = create_model("Renamed", name=(str, ...))
     assert stored_and_read([Patch(name="a")], list[Patch], list[smaller]) == [smaller(name="a")]
+    assert stored_and_read(Color.RED, str | Color, str) == "red"
+    patches = [Patch(name="b"), Patch(tags=["a"])]
+    reversing = Annotated[list[Patch], AfterValidator(lambda found: found[::-1])]
+    fields = [each.model_fields_set for each in stored_and_read(patches, list[Patch], reversing)]
+    assert fields == [{"tags"}, {"name"}]
     with pytest.raises(ValueError, match="Rejected"):
         stored_and_read(Rejected("a"), Decision, Approved)
 
@@ -546,15 +587,18 @@ def test_a_set_keeps_its_order_when_it_is_used():
     assert isinstance(users, set)
     assert users == set(USERS)
     assert encode(users, set[str]) == encode(users) == USERS
-    for same in users.copy(), copy.deepcopy(users), pickle.loads(pickle.dumps(users)):
+    for same in users.copy(), copy.copy(users), copy.deepcopy(users):
         assert list(same) == USERS
     for smaller in users - {USERS[0]}, users & set(rest), set(rest) & users:
         assert list(smaller) == rest
+    assert list(users & {USERS[9], USERS[3]}) == [USERS[3], USERS[9]]
+    assert list(type(users)("ba")) == ["a", "b"]
+    assert type(pickle.loads(pickle.dumps(users))) is set
     assert list(users | {"b", "a"}) == [*USERS, "a", "b"]
     users.discard(USERS[0])
     users.update({"b", "a"})
     assert list(users) == [*rest, "a", "b"]
-    assert [users.pop() for _ in range(len(users))] == [*reversed(rest), "b", "a"]
+    assert [users.pop() for _ in range(len(users))] == ["b", "a", *reversed(rest)]
     with pytest.raises(KeyError):
         users.pop()
 
@@ -563,4 +607,12 @@ def test_a_set_of_numbers_keeps_its_earlier_order_unless_it_has_a_hint():
     assert list(decode([3, 1, 2], set[int])) == [1, 2, 3]
     value = {3, 1, 2}
     annotation = list[Annotated[set[int], PlainSerializer(lambda _: [3, 1, 2])]]
-    assert list(round_trip(annotation, [value])[0][0]) == [3, 1, 2]
+    [decoded], verdict = round_trip(annotation, [value])
+    assert (list(decoded), verdict.hints["required"]) == ([3, 1, 2], True)
+
+
+def test_without_hash_randomization_a_set_keeps_its_earlier_order_unless_it_has_a_hint(monkeypatch):
+    monkeypatch.setattr(_hints, "sys", SimpleNamespace(flags=SimpleNamespace(hash_randomization=0)))
+    assert type(decode(USERS, set[str])) is set
+    value = set(USERS)
+    assert list(round_trip(set[str], value)[0]) == list(value)

@@ -214,7 +214,7 @@ class Attempt:
         data = encode(value, returns, large=True)
         verdict = check(value, data, returns)
         # What a validator would change is right for a reader that does not use this type.
-        if verdict.ambiguous or (verdict.problem and self.replay.strict):
+        if verdict.ambiguous or (self.replay.strict and verdict.refused(strict=True)):
             raise ValueError(verdict.problem)
         if verdict.problem:
             self.warn(CHANGED, f"the handler's result changes: {verdict.problem}")

@@ -10,12 +10,24 @@ from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel
 
-from ._hints import Hint, in_stored_order, names_of, read_as, read_bare, restore
+from ._hints import (
+    Hint,
+    Source,
+    in_zone,
+    inside,
+    names_of,
+    read_as,
+    read_bare,
+    restore,
+    stored_keys,
+    stored_parts,
+)
 from ._iterators import Drained
 from ._parts import (
     SCALARS,
     Parts,
     has_colliding_keys,
+    has_fixed_hash,
     is_record,
     locate,
     objects_in,
@@ -27,15 +39,11 @@ from ._shapes import ABSENT, Shape
 
 
 class Place(NamedTuple):
-    data: Any
-    """The stored JSON."""
-    shape: Shape
+    source: Source
     name: str = "the value"
     """The innermost field, for messages. They have no values, which may be confidential."""
     validated: bool = False
     """It is inside an instance, whose validators have already had their turn."""
-    exposed: bool = False
-    """A validator further out has had access to it during decoding."""
 
 
 @dataclass
@@ -54,16 +62,19 @@ class Comparison:
     recast: list[str] = field(default_factory=list)
     """Another member of a union such as `UUID | str`, whose reader may well accept either."""
     revalidated: list[str] = field(default_factory=list)
+    required: bool = False
+    """A worker that ignored the hint would take another path."""
+    sets: bool = False
+    """A set has another order without a hint, at least in another process."""
 
     def compare(self, original: Any, decoded: Any, place: Place) -> Hint:
-        exposed = place.validated and (place.exposed or place.shape.converts)
-        if not exposed and not place.shape.has_sets and _is_identical(original, decoded):
+        shape = place.source.shape
+        if not shape.has_sets and not shape.converts and _is_identical(original, decoded):
             return {}
         if isinstance(original, Iterator) and not isinstance(original, Drained):
             return {}  # encoding has consumed it
-        if place.shape.is_untyped and not place.validated:
-            for each in objects_in(original):  # all else that can happen to it is documented
-                self._check_keys(each, place)
+        if shape.is_plain and not place.validated:
+            self.check_keys(objects_in(original), place.name)  # all else is documented
             return {}
         hint: Hint = {}
         if class_of(original) is not class_of(decoded):
@@ -74,88 +85,68 @@ class Comparison:
         if is_record(original) and not is_record(decoded):
             return hint  # no class is declared for it
         if not place.validated or not same_class:
-            if place.shape.converts_to(decoded):
-                return hint  # the validator runs for the first time, so its result is the right one
-            place = place._replace(validated=same_class and place.shape.serializes)
-        if place.validated and not _is_alike(original, decoded):
+            # A validator runs for the first time, so its result is the right one.
+            converts = shape.converts_to(decoded)
+            if converts and not isinstance(decoded, list | tuple):
+                return hint
+            place = place._replace(validated=same_class and shape.serializes and not converts)
+        if place.validated and not _is_intact(original, decoded, place.source):
             decoded = self._skip_validators(original, decoded, place, hint)
-        elif place.validated and exposed:
-            decoded = self._fix_positions(original, decoded, place, hint)
         if same_class and isinstance(decoded, datetime):
             return hint | _zone_hint(original, decoded)
-        if "bare" in hint:
-            place = place._replace(exposed=False)
-        return hint | self._compare_parts(original, decoded, place)
+        self._compare_parts(original, decoded, place, hint)
+        return hint
+
+    def check_keys(self, values: Iterable[object], name: str = "the value") -> None:
+        if any(isinstance(each, dict) and has_colliding_keys(each) for each in values):
+            self.wrong.append(f"two keys in {name} are the same in JSON: use keys of one type")
 
     def _choose_member(self, original: Any, decoded: Any, place: Place, hint: Hint) -> Any:
         """Returns the JSON as the member of a union that the original was, if it was one."""
-        found = class_of(decoded)
-        members = {class_of(each) for each in place.shape.read_choices(place.data)}
+        found, source = class_of(decoded), place.source
+        members = {class_of(each) for each in source.shape.read_choices(source.data)}
         if not place.validated and found not in members:
             members.clear()  # a validator has converted it
         wanted = next((cls for cls in type(original).__mro__ if cls in members | {found}), None)
-        if wanted is found or (not wanted and _is_conversion(original, decoded, place.shape)):
+        if wanted is found or (not wanted and _is_conversion(original, decoded, source.shape)):
             return decoded
         classes = f"is of type {class_of(original).__name__}, but decodes as {found.__name__}"
         change = f"{place.name} {classes}: make the members of its union differ in JSON"
-        again = _read_again(wanted, place, hint) if wanted else ABSENT
-        if again is ABSENT:
+        name, member = _read_member(wanted, source) if wanted else ("", ABSENT)
+        if member is ABSENT:
             (self.lost if original is None else self.wrong).append(change)
             return decoded
-        if found not in members:
-            self.revalidated.append(f"{place.name} {classes}: check its validators")
-        elif _has_own_class(original) and _has_own_class(decoded):
+        flipped = found in members and _has_own_class(original) and _has_own_class(decoded)
+        if flipped:
             self.flipped.append(change)
-        else:
+        elif found in members:
             self.recast.append(change)
-        return again
+        else:
+            self.revalidated.append(f"{place.name} {classes}: check its validators")
+        hint["as" if flipped else "prefer"] = name
+        self.required |= flipped or not _is_equal(original, decoded)
+        return member
 
     def _skip_validators(self, original: Any, decoded: Any, place: Place, hint: Hint) -> Any:
-        bare = _read_bare(decoded, place)
+        source = place.source
+        bare = restore(read_bare(decoded, source.data, source.shape), source, {})
         if not _is_alike(original, bare):
             self.altered.append(f"{place.name} is stored as another value: check its serializer")
             return decoded
-        hint["bare"] = True
-        self._note_revalidation(place)
-        return bare
-
-    def _fix_positions(self, original: Any, decoded: Any, place: Place, hint: Hint) -> Any:
-        """Keeps validators from a container, even if they have not changed it this time.
-
-        One such as `list(set(items))` has another result in the next process, where the hints of
-        the items would then reach the wrong ones.
-        """
-        if not isinstance(decoded, list | tuple | dict) or len(decoded) < 2:
-            return decoded
-        bare = _read_bare(decoded, place)
-        if not _is_alike(original, bare) or _classes_in(bare) != _classes_in(decoded):
-            return decoded  # the validator is needed to read it
-        if _is_equal(bare, decoded):
-            hint["bare"] = True
-            return bare
-        if _is_equal(original, decoded):
-            return decoded  # the validator undoes a serializer
-        hint["bare"] = True
-        if isinstance(bare, dict) or sorted(map(repr, bare)) != sorted(map(repr, decoded)):
-            self._note_revalidation(place)
-        return bare
-
-    def _note_revalidation(self, place: Place) -> None:
+        hint["bare"] = self.required = True
         advice = "a validator must accept its own result unchanged"
         self.revalidated.append(f"decoding changes {place.name}: {advice}")
+        return bare
 
     def _compare_records(self, original: Any, decoded: Any, place: Place) -> Hint:
-        name = type(decoded).__name__
+        name, hint = type(decoded).__name__, Hint()
         flips, revalidations = len(self.flipped), len(self.revalidated)
-        exposed = place.exposed or place.shape.converts_to(decoded)
-        inside = place._replace(validated=True, exposed=exposed)
-        hint = self._compare_parts(original, decoded, inside)
-        if _origin_of(original) is not _origin_of(decoded):
+        self._compare_parts(original, decoded, Place(place.source, place.name, True), hint)
+        if type(original) is not type(decoded) and _origin_of(original) is not _origin_of(decoded):
             subclass = type(original).__name__
             self.lost.append(f"{subclass} decodes as its base class {name}: declare the subclass")
-        kept = private_of(decoded)
         for key, value in private_of(original).items():
-            if _is_equal(value, kept.get(key, ABSENT)):
+            if _is_equal(value, private_of(decoded).get(key, ABSENT)):
                 continue
             # Decoding may have derived it from a field before the hint has repaired that.
             if len(self.flipped) > flips:
@@ -170,67 +161,65 @@ class Comparison:
             hint["unset"] = sorted(unset)
         return hint
 
-    def _compare_parts(self, original: Any, decoded: Any, place: Place) -> Hint:
-        hint: Hint = {}
+    def _compare_parts(self, original: Any, decoded: Any, place: Place, hint: Hint) -> None:
+        source = inside(decoded, place.source, hint)
         if isinstance(decoded, set | frozenset):
-            original, decoded = self._align_sets(original, decoded, place, hint)
-        before, after = parts_of(original), parts_of(decoded)
+            original = self._align_members(original, decoded, place)
+        before, (after, guessed) = parts_of(original), stored_parts(decoded, source)
         if before is None or after is None:
-            return hint
+            return
         if isinstance(original, dict):
-            self._check_keys(original, place)
+            self.check_keys([original], place.name)
             if isinstance(decoded, dict) and len(after) < len(before) and not place.validated:
                 self.lost.append(f"{place.name} has keys that its type drops: declare them")
             if is_record(decoded):
-                before = _by_field(original, decoded, after, place.shape)
+                before = _by_field(original, decoded, after, source.shape)
         elif isinstance(decoded, dict):
-            return hint
-        hints = self._hints_of_parts(before, after, decoded, place)
-        if hints and (is_record(decoded) or (place.shape.has_typed_dict and type(decoded) is dict)):
-            hint["parts"] = hints
-        elif hints:
-            hint["parts"] = [hints.get(key, {}) for key in after]
-        return hint
+            return
+        elif isinstance(decoded, list | tuple) and not place.validated:
+            before = {key: item for key, item in before.items() if key not in guessed}
+        elif isinstance(decoded, list | tuple) and _may_be_moved(after, source):
+            hint["ordered"] = True
+        inner = Place(source, place.name, place.validated)
+        if hints := self._hints_of_parts(before, after, decoded, inner):
+            named = is_record(decoded) or (source.shape.has_typed_dict and type(decoded) is dict)
+            keys = stored_keys(source.data, after)
+            hint["parts"] = hints if named else [hints.get(key, {}) for key in keys]
 
     def _hints_of_parts(self, before: Parts, after: Parts, decoded: Any, place: Place) -> Parts:
-        hints, owner = {}, type(decoded).__name__ if is_record(decoded) else ""
+        source, hints = place.source, {}
+        owner = type(decoded).__name__ if is_record(decoded) else ""
         for key, item in before.items():
             other = after.get(key, ABSENT)
             if type(item) is type(other) and type(item) in SCALARS and item == other:
                 continue  # as `compare` would find, but much sooner
-            part, data = locate(decoded, key, place.data, place.shape)
+            part, data = locate(decoded, key, source.data, source.shape)
             name = f"{owner}.{key}" if owner else place.name
             if part.excluded and not _is_equal(item, other):
                 self.lost.append(f"{name} is excluded, and so is not stored: remove `exclude=True`")
-            elif part.excluded or other is ABSENT:
-                continue
-            else:
-                inner = Place(data, part.shape, name, place.validated, place.exposed)
+            elif not part.excluded and other is not ABSENT:
+                inner = Place(Source(data, part.shape, source.exposed), name, place.validated)
                 if hint := self.compare(item, other, inner):
                     hints[key] = hint
         return hints
 
-    def _check_keys(self, original: object, place: Place) -> None:
-        if isinstance(original, dict) and has_colliding_keys(original):
-            self.wrong.append(
-                f"two keys in {place.name} are the same in JSON: use keys of one type"
-            )
-
-    def _align_sets(self, original: Any, decoded: Any, place: Place, hint: Hint) -> tuple[Any, Any]:
-        """Returns two sequences in which each member has the position of its JSON."""
-        members = in_stored_order(decoded, place.data, place.shape)
-        if list(members) != list(decoded):
-            hint["ordered"] = True
+    def _align_members(self, original: Any, decoded: Any, place: Place) -> Any:
+        """Returns the original's members in the order of the decoded set, or None."""
+        members = list(decoded)
+        if len(members) > 1 and not self.sets:
+            self.sets = not all(map(has_fixed_hash, members)) or members != list(set(members))
         if not isinstance(original, set | frozenset):
-            return original if len(members) == len(place.data) else None, members
+            return (
+                original if isinstance(original, list) and len(original) == len(members) else None
+            )
         if original == decoded:  # a serializer may have sorted it
             twins = {member: member for member in original}
-            return [twins[member] for member in members], members
+            return [twins[member] for member in members]
         if len(members) == len(original):
-            return original, members
+            return original
         if not all(type(member) is str for member in original):  # those may just be normalized
             self.wrong.append(f"two members of {place.name} decode to the same one: use a list")
-        return None, members
+        return None
 
 
 def _is_conversion(original: object, decoded: object, shape: Shape) -> bool:
@@ -259,19 +248,13 @@ def _is_identical(original: object, decoded: object) -> bool:
         return False
 
 
-def _read_again(cls: type, place: Place, hint: Hint) -> Any:
-    """Returns what the hint "as" gives a reader, and adds that hint. Returns ABSENT otherwise."""
+def _read_member(cls: type, source: Source) -> tuple[str, Any]:
+    """Returns the name for a hint that gives a reader this class, and what it gets, or ABSENT."""
     for name in names_of(cls):
-        again = read_as(name, place.data, place.shape)
-        if class_of(again) is cls:
-            hint["as"] = name
-            return restore(again, place.data, place.shape, {})
-    return ABSENT
-
-
-def _read_bare(decoded: object, place: Place) -> Any:
-    """Returns what the hint "bare" gives a reader."""
-    return restore(read_bare(decoded, place.data, place.shape), place.data, place.shape, {})
+        member = read_as(name, source.data, source.shape)
+        if class_of(member) is cls:
+            return name, restore(member, source, {})
+    return "", ABSENT
 
 
 def _has_own_class(value: object) -> bool:
@@ -283,8 +266,19 @@ def _origin_of(record: object) -> object:
     return getattr(record, "__pydantic_generic_metadata__", {}).get("origin") or type(record)
 
 
-def _classes_in(container: Any) -> set[type]:
-    return set(map(class_of, container.values() if isinstance(container, dict) else container))
+def _may_be_moved(items: Parts, source: Source) -> bool:
+    """A validator such as `list(set(items))` may move them only in the next process."""
+    return len(items) > 1 and (source.shape.converts or list(items) != sorted(items))
+
+
+def _is_intact(original: Any, decoded: Any, source: Source) -> bool:
+    """Reports whether the validators around a value have at most moved its items."""
+    if not _is_alike(original, decoded):
+        return False
+    if not isinstance(decoded, list | tuple):
+        return True
+    _, guessed = stored_parts(decoded, inside(decoded, source, {}))
+    return not guessed or _is_equal(original, decoded)  # or the validator undoes a serializer
 
 
 def _is_alike(original: Any, decoded: Any) -> bool:
@@ -309,7 +303,7 @@ def _is_equal(original: Any, decoded: Any) -> bool:
         return True
     try:
         return bool(original == decoded) or (same_class and repr(original) == repr(decoded))
-    except (TypeError, ValueError):  # as for an array
+    except Exception:  # as for an array, or for objects that refer to each other
         return same_class
 
 
@@ -318,5 +312,4 @@ def _zone_hint(original: datetime, decoded: datetime) -> Hint:
     zone = original.tzinfo
     if not isinstance(zone, ZoneInfo) or not zone.key or decoded.tzinfo is zone:
         return {}
-    restored = decoded.astimezone(zone)
-    return {"zone": zone.key} if restored.isoformat() == original.isoformat() else {}
+    return {"zone": zone.key} if in_zone(decoded, zone).tzinfo is zone else {}

@@ -3,25 +3,33 @@
 A hint is a JSON object that describes one place in the value. Journals have these keys:
 
     as       Read the JSON here as the class of this name, with as few validators as that needs.
+    prefer   The same, unless the type no longer has that class.
     bare     Read the JSON here again, without the program's validators around it.
-    ordered  This set of numbers iterates in its stored order.
+    ordered  This list has its stored order, whatever a validator does.
     unset    These fields of this model were not set.
     zone     This datetime is in the IANA time zone of this name.
-    parts    The hints of its parts: an object by name, or a list by position.
+    parts    The hints of its parts: an object by name, or a list by stored position.
+
+Only the outermost hint has these:
+
+    sets     Every set iterates in its stored order.
     zlib     The hint itself, compressed and in base64.
 """
 
 import base64
 import json
+import sys
 import zlib
+from collections import defaultdict, deque
+from collections.abc import Iterator
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel
 
-from ._parts import SCALARS, locate, parts_of, rebuild
-from ._sets import class_of, has_fixed_hash, ordered
+from ._parts import SCALARS, Parts, has_fixed_hash, is_record, locate, parts_of, rebuild
+from ._sets import class_of, ordered
 from ._shapes import ABSENT, Shape
 
 Hint = dict[str, Any]
@@ -59,44 +67,126 @@ def read_bare(value: Any, data: Any, shape: Shape) -> Any:
     return [*same_class, *found, value][0]
 
 
-def in_stored_order(members: set[Any] | frozenset[Any], data: Any, shape: Shape) -> Any:
-    return ordered(members, shape.read_members(data))
+class Source(NamedTuple):
+    """What a part of a value was decoded from."""
+
+    data: Any
+    shape: Shape
+    exposed: bool = False
+    """A validator further out has had access to it."""
+    all_sets: bool = True
+    """Even a set whose own order is the same in every process gets its stored order."""
 
 
-def restore(value: Any, data: Any, shape: Shape, hint: Hint) -> Any:
-    """Raises ValueError if a hint names a class that the type no longer has at that place.
+def stored_parts(value: Any, source: Source) -> tuple[Parts | None, set[Any]]:
+    """Like `parts_of`, but with each item's key or index in the JSON, even if it has been moved.
+
+    It also returns those keys that are a guess, because a validator has changed the item.
+    """
+    data, parts = source.data, parts_of(value)
+    if not parts or is_record(value) or source.shape.has_typed_dict:
+        return parts, set()
+    if isinstance(value, dict) and isinstance(data, dict):
+        stored, found = list(data), [key if key in data else None for key in parts]
+    elif isinstance(value, list | tuple) and isinstance(data, list) and source.exposed:
+        stored, found = list(range(len(data))), _find_items(value, source)
+    else:
+        return parts, set()
+    taken = set(found)
+    guesses = [key for key in stored if key not in taken]
+    if len(guesses) != found.count(None):  # it has added or removed items too
+        guesses = list(range(len(stored), len(stored) + found.count(None)))
+    remaining = iter(guesses)
+    keys = [next(remaining) if key is None else key for key in found]
+    return dict(zip(keys, parts.values(), strict=True)), set(guesses)
+
+
+def _find_items(items: Any, source: Source) -> list[Any]:
+    """Returns the stored position of each item, or None for one that a validator has changed."""
+    bare = read_bare(items, source.data, source.shape)
+    positions: dict[object, deque[int]] = defaultdict(deque)
+    for position, item in enumerate(bare if isinstance(bare, list | tuple) else ()):
+        positions[_fingerprint(item)].append(position)
+    matches = (positions[_fingerprint(item)] for item in items)
+    return [each.popleft() if each else None for each in matches]
+
+
+def _fingerprint(value: Any) -> object:
+    """Unlike the value, it is hashable, and depends on neither private attributes nor set order."""
+    parts = None if isinstance(value, Iterator) else parts_of(value)
+    if parts is None:
+        return repr(value)
+    collect = frozenset if isinstance(value, set | frozenset) else tuple
+    return class_of(value), collect(map(_fingerprint, parts.values()))
+
+
+def restore(value: Any, source: Source, hint: Hint) -> Any:
+    """Raises ValueError if a hint needs a class that the type no longer has at that place.
 
     It ignores the hints of parts that are gone, because a deploy may remove fields.
     """
-    if "as" in hint:
-        value = read_as(hint["as"], data, shape)
-        if value is ABSENT:
-            raise ValueError(f"it has a {hint['as']} where the type no longer accepts one")
+    data, shape = source.data, source.shape
+    if name := hint.get("as") or hint.get("prefer"):
+        member = read_as(name, data, shape)
+        if member is ABSENT and "as" in hint:
+            raise ValueError(f"it has a {name} where the type no longer accepts one")
+        value = value if member is ABSENT else member
     if "bare" in hint:
         value = read_bare(value, data, shape)
     if "zone" in hint and isinstance(value, datetime):
-        return value.astimezone(ZoneInfo(hint["zone"]))
+        return in_zone(value, ZoneInfo(hint["zone"]))
     if isinstance(value, set | frozenset):
-        # Numbers have the same order in every process, and jobs from 0.3.0 have relied on it.
-        if not hint and all(map(has_fixed_hash, value)):
-            return value
-        value = in_stored_order(value, data, shape)
-    value = _restore_parts(value, data, shape, hint.get("parts", {}))
+        value = _order_set(value, source)
+    if "parts" in hint or "ordered" in hint or shape.has_inner_sets:
+        value = _restore_parts(value, inside(value, source, hint), hint)
     if "unset" in hint and isinstance(value, BaseModel):
         value.model_fields_set.difference_update(hint["unset"])
     return value
 
 
-def _restore_parts(value: Any, data: Any, shape: Shape, hints: Hint | list[Hint]) -> Any:
-    parts = parts_of(value) if hints or shape.has_sets else None
+def inside(value: object, source: Source, hint: Hint) -> Source:
+    """Returns the source with `exposed` as it is for the parts of the value."""
+    exposed = "bare" not in hint and (source.exposed or source.shape.converts_to(value))
+    return source if exposed == source.exposed else source._replace(exposed=exposed)
+
+
+def in_zone(value: datetime, zone: ZoneInfo) -> datetime:
+    """Leaves a value alone that has another offset, as after a validator that converts to UTC."""
+    restored = value.astimezone(zone)
+    return restored if restored.utcoffset() == value.utcoffset() else value
+
+
+def _order_set(members: set[Any] | frozenset[Any], source: Source) -> Any:
+    if len(members) < 2:
+        return members
+    # A job from 0.3.0 may have relied on an order that is the same in every process.
+    if not source.all_sets and (
+        not sys.flags.hash_randomization or all(map(has_fixed_hash, members))
+    ):
+        return members
+    return ordered(members, source.shape.read_members(source.data))
+
+
+def _restore_parts(value: Any, source: Source, hint: Hint) -> Any:
+    hints = hint.get("parts", {})
+    parts = stored_parts(value, source)[0] if hint else parts_of(value)
     if not parts:
         return value
-    by_key = dict(zip(parts, hints, strict=False)) if isinstance(hints, list) else hints
+    if isinstance(hints, list):
+        hints = dict(zip(stored_keys(source.data, parts), hints, strict=False))
     for key, item in parts.items():
-        hint = by_key.get(key, {})
-        if not hint and type(item) in SCALARS:
-            continue
-        part, stored = locate(value, key, data, shape)
-        if hint or part.shape.has_sets:
-            parts[key] = restore(item, stored, part.shape, hint)
+        if key in hints or type(item) not in SCALARS:
+            part, data = locate(value, key, source.data, source.shape)
+            if hints.get(key) or part.shape.has_sets:
+                inner = Source(data, part.shape, source.exposed, source.all_sets)
+                parts[key] = restore(item, inner, hints.get(key, {}))
+    if "ordered" in hint and isinstance(value, list | tuple):
+        parts = dict(sorted(parts.items()))
     return rebuild(value, parts)
+
+
+def stored_keys(data: Any, parts: Parts) -> list[Any]:
+    """Returns the keys or indexes that a list of hints is for."""
+    if isinstance(data, dict | list):
+        return list(data if isinstance(data, dict) else range(len(data)))
+    return list(parts)

@@ -3,10 +3,13 @@
 Otherwise encoding would run their code: on the event loop, and without a timeout or a retry.
 """
 
+import copy
+from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any
 
 from ._parts import SCALARS, is_record, locate, objects_in, parts_of, rebuild
+from ._sets import ordered
 from ._shapes import ABSENT, Shape
 
 
@@ -36,7 +39,7 @@ def drain(value: Any, shape: Shape, check: Callable[[], None]) -> Any:
     if isinstance(value, Iterator) and not is_record(value):
         items, inner = [], shape.part(list, None).shape
         for item in value:
-            items.append(drain(item, inner, check))
+            items.append(_snapshot(drain(item, inner, check)))
             check()
         return Drained(items)
     parts, changed = parts_of(value) or {}, False
@@ -46,6 +49,23 @@ def drain(value: Any, shape: Shape, check: Callable[[], None]) -> Any:
             parts[key] = drain(item, part.shape, check)
             changed |= parts[key] is not item
     return rebuild(value, parts) if changed else value
+
+
+def _snapshot(item: Any, outer: tuple[int, ...] = ()) -> Any:
+    """Copies what a generator may change before it yields the same object again."""
+    if type(item) in SCALARS or id(item) in outer:  # encoding rejects a cycle
+        return item
+    outer = (*outer, id(item))
+    if type(item) in (list, tuple):
+        return type(item)(_snapshot(each, outer) for each in item)
+    if isinstance(item, dict):
+        return {key: _snapshot(each, outer) for key, each in item.items()}
+    if isinstance(item, set):
+        return ordered(item, item)
+    if is_record(item):
+        fields = (parts_of(item) or {}).items()
+        return rebuild(copy.copy(item), {name: _snapshot(each, outer) for name, each in fields})
+    return copy.copy(item) if isinstance(item, list | deque | bytearray) else item
 
 
 def _may_be_lazy(value: object, shape: Shape) -> bool:

@@ -3,9 +3,12 @@
 import copy
 import dataclasses
 import functools
+import sys
 from collections import deque
 from collections.abc import Iterable, Iterator
+from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 from pydantic import BaseModel, RootModel
 from pydantic_core import to_jsonable_python
@@ -60,8 +63,8 @@ def parts_of(value: Any) -> Parts | None:
 
 
 def _json_key(key: object) -> str:
-    if type(key) is str:
-        return key
+    if type(key) in (str, int):
+        return str(key)
     try:
         return str(*to_jsonable_python({key: None}))
     except ValueError:  # only its own serializer can write it
@@ -83,6 +86,15 @@ def _field_names(cls: Any) -> list[str]:
     if issubclass(cls, BaseModel):
         return list(cls.model_fields)
     return [field.name for field in dataclasses.fields(cls)]
+
+
+def has_fixed_hash(value: object) -> bool:
+    """Reports whether a value has the same hash in every process, unlike a string."""
+    if isinstance(value, tuple) or (is_record(value) and type(value).__hash__ != object.__hash__):
+        return all(map(has_fixed_hash, (parts_of(value) or {}).values()))
+    if value is None:
+        return sys.version_info >= (3, 12)
+    return isinstance(value, int | float | Decimal | UUID)
 
 
 def private_of(record: Any) -> Parts:

@@ -5,7 +5,7 @@ import functools
 from typing import Any, NamedTuple
 
 from ._comparison import Comparison, Place
-from ._hints import pack
+from ._hints import Source, pack
 from ._io import log
 from ._parts import SCALARS, is_record, objects_in
 from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps, encode, plain, shape_for
@@ -45,13 +45,20 @@ def check(value: object, data: Any, annotation: Any, hinted: bool = False) -> Ve
     """
     if type(value) in SCALARS and (annotation is Any or annotation is type(value)):
         return _SAME
-    found = Comparison()
+    found, shape = Comparison(), shape_for(annotation)
+    if shape.is_plain:  # which spares it the decoding
+        found.check_keys(objects_in(value))
+        return Verdict(found.wrong[0], wrong=True, ambiguous=True) if found.wrong else _SAME
     try:
-        decoded, hint = _compare(found, value, data, annotation)
+        decoded = _decode(data, annotation)
     except Exception:
-        # Its reader reports a value that does not decode, and a deploy can then correct the type.
-        log.debug("cannot compare a value with its JSON", exc_info=True)
-        return _SAME
+        return _SAME  # its reader reports that, and a deploy can then correct the type
+    try:
+        hint = found.compare(value, decoded, Place(Source(plain(data), shape)))
+    except Exception as error:
+        return Verdict(f"it cannot be compared with its JSON: {error!r}")
+    if found.sets:
+        hint["sets"] = found.required = True
     hints = _hints_for(hint, found, data) if hint and hinted else None
     if hints:
         found.flipped = found.recast = found.revalidated = []
@@ -67,18 +74,15 @@ def check(value: object, data: Any, annotation: Any, hinted: bool = False) -> Ve
     return Verdict(hints=hints)
 
 
-def _compare(found: Comparison, value: object, data: Any, annotation: Any) -> tuple[Any, Message]:
-    """Returns the decoded value and its hint."""
-    stored = plain(data)
-    decoded = stored if annotation is Any else decode(data, annotation)
-    return decoded, found.compare(value, decoded, Place(stored, shape_for(annotation)))
+def _decode(data: Any, annotation: Any) -> Any:
+    return decode(data, annotation, {"sets": True} if shape_for(annotation).has_sets else None)
 
 
 def _hints_for(hint: Message, found: Comparison, data: Any) -> Message | None:
     """Returns None if they do not fit into the journal entry."""
     hints: Message = {"python": pack(hint)}
     room = _MAX_HINT_BYTES
-    if found.flipped or found.recast or found.revalidated:
+    if found.required:
         hints["required"] = True  # which keeps the job from workers that would ignore them
     elif not isinstance(data, Large):  # they must not be the reason to need a value store
         room = min(room, MAX_VALUE_BYTES - _ENTRY_OVERHEAD_BYTES - len(dumps(data)))
@@ -91,12 +95,15 @@ def _keeps_changing(decoded: object, data: Any, annotation: Any) -> bool:
     One that rounds, masks or normalizes changes nothing in a second round trip. One that sets a
     timestamp has another result even for the same JSON.
     """
-    second, repeated = Comparison(), Comparison()
+
+    def differs(data: Any) -> bool:
+        found, source = Comparison(), Source(plain(data), shape_for(annotation))
+        found.compare(decoded, _decode(data, annotation), Place(source))
+        return bool(found.altered or found.revalidated)
+
     with contextlib.suppress(Exception):
-        _compare(second, decoded, encode(decoded, annotation, large=True), annotation)
-        _compare(repeated, decoded, data, annotation)
-    changes, varies = (each.altered or each.revalidated for each in (second, repeated))
-    return bool(changes and not varies)
+        return differs(encode(decoded, annotation, large=True)) and not differs(data)
+    return False
 
 
 def check_foreign(value: object, data: Any, annotation: Any = Any) -> str:

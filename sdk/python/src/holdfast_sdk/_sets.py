@@ -4,10 +4,13 @@ The hash of a string differs between processes, so a replay would visit a plain 
 order than the first run.
 """
 
-from collections.abc import Callable, Iterable, Iterator
-from decimal import Decimal
+import copy
+import itertools
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
-from uuid import UUID
+
+# A set with this many times fewer members than were stored is faster to sort than to filter.
+_SPARSE = 8
 
 
 def _deriving(name: str) -> Callable[..., Any]:
@@ -17,7 +20,7 @@ def _deriving(name: str) -> Callable[..., Any]:
         members = getattr(super(_Ordered, self), name)(*others)
         if members is NotImplemented:
             return members
-        return ordered(members, self._order)
+        return _ranked(members, self._ranks)
 
     return derive
 
@@ -25,16 +28,27 @@ def _deriving(name: str) -> Callable[..., Any]:
 class _Ordered:
     """Members that are added later come last."""
 
-    _order: dict[Any, None]
+    _ranks: Mapping[Any, int] = {}
+    """The positions of the stored members. Derived sets share it, so it never changes."""
 
     def __iter__(self) -> Iterator[Any]:
-        yield from filter(self.__contains__, self._order)  # type: ignore[operator]
-        members = super().__iter__()  # type: ignore[misc]
-        yield from sorted((member for member in members if member not in self._order), key=repr)
+        ranks, members = self._ranks, super().__iter__()  # type: ignore[misc]
+        if len(self) * _SPARSE < len(ranks):  # type: ignore[arg-type]
+            yield from sorted(filter(ranks.__contains__, members), key=ranks.__getitem__)
+        else:
+            yield from filter(self.__contains__, ranks)  # type: ignore[operator]
+        added = itertools.filterfalse(ranks.__contains__, super().__iter__())  # type: ignore[misc]
+        yield from sorted(added, key=repr)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        members = list(self)
-        return _restored, (isinstance(self, frozenset), members)
+        return class_of(self), (list(self),)  # a pickle must not depend on a private class
+
+    def __copy__(self) -> Any:
+        return self.copy()
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Any:
+        members = [copy.deepcopy(member, memo) for member in self]
+        return ordered(class_of(self)(members), members)
 
     copy = _deriving("copy")
     difference = _deriving("difference")
@@ -56,14 +70,14 @@ class OrderedSet(_Ordered, set[Any]):
         return f"{{{', '.join(map(repr, self))}}}" if self else "set()"
 
     def pop(self) -> Any:
-        # From the end, so that emptying the set takes linear time.
-        while self._order:
-            member, _ = self._order.popitem()
-            if member in self:
-                self.remove(member)
-                return member
-        self._order = dict.fromkeys(self)
-        return self.pop() if self else super().pop()
+        stack = vars(self).setdefault("_stack", [])  # so that emptying the set takes linear time
+        while stack and stack[-1] not in self:
+            stack.pop()
+        if not stack:
+            stack.extend(self)
+        member = stack.pop() if stack else super().pop()
+        self.discard(member)
+        return member
 
 
 class OrderedFrozenSet(_Ordered, frozenset[Any]):
@@ -73,13 +87,13 @@ class OrderedFrozenSet(_Ordered, frozenset[Any]):
 
 def ordered(members: set[Any] | frozenset[Any], order: Iterable[Any]) -> Any:
     """Returns an equal set, which iterates first over those members that are in `order`."""
+    return _ranked(members, dict(zip(dict.fromkeys(order), itertools.count())))
+
+
+def _ranked(members: set[Any] | frozenset[Any], ranks: Mapping[Any, int]) -> Any:
     result = OrderedFrozenSet(members) if isinstance(members, frozenset) else OrderedSet(members)
-    result._order = dict.fromkeys(order)
+    result._ranks = ranks
     return result
-
-
-def _restored(frozen: bool, members: list[Any]) -> Any:
-    return ordered(frozenset(members) if frozen else set(members), members)
 
 
 def class_of(value: object) -> type:
@@ -87,9 +101,3 @@ def class_of(value: object) -> type:
     if isinstance(value, _Ordered):
         return frozenset if isinstance(value, frozenset) else set
     return type(value)
-
-
-def has_fixed_hash(member: object) -> bool:
-    if isinstance(member, tuple):
-        return all(map(has_fixed_hash, member))
-    return isinstance(member, int | float | Decimal | UUID)

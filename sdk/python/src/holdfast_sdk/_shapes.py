@@ -25,6 +25,7 @@ _TRANSPARENT = {
     "json-or-python": "json_schema",
     "lax-or-strict": "lax_schema",
 }
+_RECORDS = ("model", "dataclass")
 _SEQUENCES = ("list", "set", "frozenset", "deque", "generator")
 _MAPPINGS = ("dict", "ordered-dict", "counter", "frozendict")
 
@@ -90,14 +91,19 @@ class Shape:
 
     @functools.cached_property
     def kinds(self) -> set[str]:
-        """The types of the core schemas at this place and inside it."""
+        """The types of the members here and inside, and whether there are unions or serializers."""
         kinds, seen, pending = set(), set(), [self]
         while pending:
             shape = pending.pop()
-            if shape not in seen:
-                seen.add(shape)
-                kinds |= {member["type"] for member in shape._members}
-                pending += (part.shape for part in shape._parts.values())
+            if shape in seen:
+                continue
+            seen.add(shape)
+            kinds |= {member["type"] for member in shape._members}
+            if len(shape._members) > 1:
+                kinds.add("union")
+            if shape.serializes:
+                kinds.add("serializer")
+            pending += (part.shape for part in shape._parts.values())
         return kinds
 
     @functools.cached_property
@@ -105,8 +111,13 @@ class Shape:
         return not self.kinds.isdisjoint(("set", "frozenset"))
 
     @functools.cached_property
-    def is_untyped(self) -> bool:
-        return self.kinds == {"any"}
+    def has_inner_sets(self) -> bool:
+        return any(part.shape.has_sets for part in self._parts.values())
+
+    @functools.cached_property
+    def is_plain(self) -> bool:
+        """Whether it has only the types of JSON, with one for each place."""
+        return self.kinds <= {"any", "none", "bool", "int", "float", "str", "list", "tuple", "dict"}
 
     @functools.cached_property
     def has_typed_dict(self) -> bool:
@@ -119,13 +130,14 @@ class Shape:
 
     def converts_to(self, value: object) -> bool:
         """Like `converts`, but ignores the validators of classes that the value does not have."""
-        return any(isinstance(value, member.get("cls", object)) for member in self._converted)
+        classes = (each["cls"] if each["type"] in _RECORDS else object for each in self._converted)
+        return self.converts and isinstance(value, tuple(classes))
 
     def declares(self, value: object) -> bool:
         """Reports whether the value is None, a model, a dataclass or an enum that may be here."""
         if value is None:
             return any(member["type"] == "none" for member in self._members)
-        named = (each for each in self._members if each["type"] in ("model", "dataclass", "enum"))
+        named = (each for each in self._members if each["type"] in (*_RECORDS, "enum"))
         return any(isinstance(value, member["cls"]) for member in named)
 
     def part(self, owner: type, key: object) -> Part:
@@ -216,7 +228,7 @@ def _inner_of(schema: Schema) -> Schema | None:
 
 def _runs_program(schema: Schema) -> bool:
     """Reports whether validation calls a function other than pydantic's own."""
-    if schema["type"] in ("model", "dataclass"):
+    if schema["type"] in _RECORDS:
         hooks = schema.get("post_init") or schema.get("custom_init")
         return bool(hooks) or _runs_program(schema["schema"])
     return schema["type"] in _VALIDATORS and _is_programs(schema["function"]["function"])
@@ -251,7 +263,7 @@ def _slots_of(member: Schema) -> Iterator[_Slot]:
             yield slot._replace(schema=_pair({"type": "str"}, slot.schema))
     elif member.get("root_model"):
         yield _Slot(member["cls"], "root", member["schema"])
-    elif kind in ("model", "dataclass"):
+    elif kind in _RECORDS:
         yield from _fields_of(member["cls"], member["schema"])
 
 

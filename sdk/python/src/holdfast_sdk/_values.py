@@ -12,7 +12,7 @@ from typing import Any
 from pydantic import TypeAdapter
 
 from ._aliases import check_aliases
-from ._hints import restore, unpack
+from ._hints import Source, restore, unpack
 from ._shapes import Shape
 
 Message = dict[str, Any]
@@ -119,7 +119,8 @@ def decode(data: Any, annotation: Any, hint: Message | None = None) -> Any:
         )
         shape = _shape_of(adapter)
         if hint or shape.has_sets:
-            return restore(value, plain(data), shape, unpack(hint or {}))
+            hint = unpack(hint or {})
+            return restore(value, Source(plain(data), shape, all_sets="sets" in hint), hint)
         return value
     except (TypeError, RecursionError) as error:
         raise ValueError(str(error)) from error
