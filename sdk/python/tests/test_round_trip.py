@@ -279,7 +279,13 @@ def test_hints_correct_what_is_wrong_without_them(annotation, value):
     assert differs == (verdict.hints or {}).get("required", False)
 
 
-@cases(classes=(Decision, Rejected("a")), validator=(Price, Price(cents=5)))
+@cases(
+    classes=(Decision, Rejected("a")),
+    validator=(Price, Price(cents=5)),
+    moved=held(
+        Annotated[list[Price], AfterValidator(lambda v: v[::-1])], [{"cents": 1}, {"cents": 2}]
+    ),
+)
 def test_another_class_or_amount_is_wrong_without_hints(annotation, value):
     assert round_trip(annotation, value, hinted=False)[1].wrong
 

@@ -95,15 +95,14 @@ def _keeps_changing(decoded: object, data: Any, annotation: Any) -> bool:
     One that rounds, masks or normalizes changes nothing in a second round trip. One that sets a
     timestamp has another result even for the same JSON.
     """
-
-    def differs(data: Any) -> bool:
-        found, source = Comparison(), Source(plain(data), shape_for(annotation))
-        found.compare(decoded, _decode(data, annotation), Place(source))
-        return bool(found.altered or found.revalidated)
-
+    second = Comparison()
     with contextlib.suppress(Exception):
-        return differs(encode(decoded, annotation, large=True)) and not differs(data)
-    return False
+        twice = (decoded, _decode(data, annotation))
+        again, repeated = (plain(encode(each, annotation, large=True)) for each in twice)
+        if again == repeated:
+            source = Source(again, shape_for(annotation))
+            second.compare(decoded, _decode(again, annotation), Place(source))
+    return bool(second.altered or second.revalidated)
 
 
 def check_foreign(value: object, data: Any, annotation: Any = Any) -> str:
