@@ -98,20 +98,29 @@ def test_a_forked_child_can_return(program):
     assert program(code) == "0"
 
 
-def test_the_signal_handler_of_the_host_is_called_after_the_drain(program):
+def test_a_handler_with_a_bare_except_does_not_keep_the_process_alive(program):
     code = """
-        signal.signal(signal.SIGTERM, lambda *_: sys.exit(print("host stops")))
+        from holdfast_sdk import _event_loop, _worker
+
+        _worker._STOP_SECONDS = _event_loop._CANCEL_SECONDS = 0.05
+        worker = Worker(app, drain_timeout=0)
 
         @app.job(kind)
         async def job(run, _):
-            os.kill(os.getpid(), signal.SIGTERM)
-            await run.step("last", print, "drained")
+            worker.stop()
+            while True:
+                try:
+                    await asyncio.sleep(60)
+                except:
+                    pass
 
         app.sync.submit(job, None)
-        Worker(app, drain_timeout=30).run()
-        print("returned")
+        try:
+            worker.run()
+        except TimeoutError:
+            print("gave up")
     """
-    assert program(code) == "drained\nhost stops\nreturned"
+    assert program(code) == "gave up"
 
 
 def test_sigterm_for_the_whole_group_costs_no_attempt(program):

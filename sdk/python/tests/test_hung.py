@@ -7,7 +7,7 @@ import threading
 import pytest
 from support import cli, error, eventually, proxy, running, warnings_of
 
-from holdfast_sdk import Holdfast, Worker, _event_loop, _hung, _worker
+from holdfast_sdk import Holdfast, _hung
 
 
 @pytest.fixture(autouse=True)
@@ -127,18 +127,3 @@ def test_a_step_that_outlasts_its_timeout_gets_a_warning(cluster, app, kind, sta
         (warning,) = eventually(lambda: warnings_of(cluster, job))
     assert warning.startswith("step 'fetch' still runs")
     assert "attempt_timeout" in warning
-
-
-def test_a_handler_that_swallows_cancellations_does_not_prevent_a_shutdown(app, kind, monkeypatch):
-    monkeypatch.setattr(_worker, "_STOP_SECONDS", 0.05)
-    monkeypatch.setattr(_event_loop, "_CANCEL_SECONDS", 0.05)
-    worker = Worker(app, drain_timeout=0)
-
-    @app.job(kind)
-    async def job(run, _):
-        worker.stop()
-        await Blocker().swallows()
-
-    submitted = app.sync.submit(job, None)
-    with pytest.raises(TimeoutError, match=submitted.id):
-        worker.run()

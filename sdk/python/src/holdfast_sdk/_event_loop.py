@@ -1,15 +1,13 @@
 """The event loop of `Worker.run`."""
 
 import asyncio
+import threading
 from collections.abc import Callable, Coroutine
 from typing import Any
 
 from . import _io
 
 _CANCEL_SECONDS = 5.0
-
-# Collecting one of these tasks would resume it without a loop.
-_stuck: set["asyncio.Task[Any]"] = set()
 
 
 def run(main: Coroutine[Any, Any, None]) -> None:
@@ -38,11 +36,16 @@ async def _shut_down() -> None:
     if tasks:
         _, tasks = await asyncio.wait(tasks, timeout=_CANCEL_SECONDS)
     if tasks:
-        _stuck.update(tasks)
+        threading.Thread(target=_hold, args=[tasks], name="holdfast-stuck", daemon=True).start()
         _io.log.warning("%d tasks ignore their cancellation: re-raise CancelledError", len(tasks))
         return
     await loop.shutdown_asyncgens()
     await loop.shutdown_default_executor()
+
+
+def _hold(tasks: object) -> None:
+    """Collecting a task would resume it without a loop. Unlike a global, this outlasts the exit."""
+    threading.Event().wait()
 
 
 def _outlive_main_thread(loop: Any) -> None:

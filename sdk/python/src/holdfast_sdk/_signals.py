@@ -1,4 +1,4 @@
-"""Stops a worker on SIGTERM and SIGINT, without taking them from the host or its children."""
+"""Stops a worker on SIGTERM and SIGINT, and keeps its handlers out of forked children."""
 
 import contextlib
 import dis
@@ -25,7 +25,7 @@ _inherited: Position | None = None
 
 @contextlib.contextmanager
 def stopping_with(stop: Callable[[], None]) -> Iterator[None]:
-    """Calls `stop` on the first signal, and the host's handler for it after the block."""
+    """Calls `stop` on the first signal in the block. A second one ends the process."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -45,7 +45,7 @@ def stopping_with(stop: Callable[[], None]) -> Iterator[None]:
     finally:
         _restore()
         if _received:
-            _pass_on(_received.pop())
+            _expect_exit(_received.pop())
 
 
 def _restore() -> None:
@@ -53,10 +53,7 @@ def _restore() -> None:
         signal.signal(*_replaced.popitem())
 
 
-def _pass_on(number: signal.Signals) -> None:
-    if callable(signal.getsignal(number)):
-        with contextlib.suppress(SystemExit, KeyboardInterrupt):  # the code after `run` still runs
-            signal.raise_signal(number)
+def _expect_exit(number: signal.Signals) -> None:
     message = (
         "the worker has stopped on %s, but the process is still running:"
         " stop its servers and threads when Worker.run returns"

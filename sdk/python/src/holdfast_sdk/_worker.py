@@ -79,7 +79,7 @@ class Worker:
     def run(self) -> None:
         """Serves in a new event loop until SIGTERM or SIGINT. A second signal exits at once.
 
-        If the program has a handler of its own for the signal, that is called after the drain.
+        It replaces the program's own handlers for them until it returns.
         """
         with _signals.stopping_with(self.stop):
             _event_loop.run(self.serve())
