@@ -11,7 +11,7 @@ import pytest
 from pydantic import BaseModel, field_validator
 from support import both_modes, proxy, running, warnings_of
 
-from holdfast_sdk import Backoff, Holdfast, JobDefinition, JobFailedError, _run
+from holdfast_sdk import Backoff, Holdfast, JobDefinition, JobFailedError, _hints, _run
 from holdfast_sdk._round_trip import log_once
 
 
@@ -200,7 +200,9 @@ def test_a_value_for_an_unknown_reader_is_sent_with_a_warning(app, kind, caplog)
     assert ["Fee.cents" in each for each in messages] == [False, True, True, True]
 
 
-def test_a_set_in_an_input_or_a_signal_has_its_stored_order(app, kind, start):
+def test_a_set_in_an_input_or_a_signal_has_its_stored_order(app, kind, start, monkeypatch):
+    monkeypatch.setattr(_hints, "_FIXED_HASHES", False)  # whatever PYTHONHASHSEED is
+
     @app.job(kind)
     async def job(run, users: set[str]):
         return [list(users), list(await run.wait_for("more", frozenset[str]))]

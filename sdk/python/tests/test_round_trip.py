@@ -16,7 +16,6 @@ from datetime import date, datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Annotated, Any, Generic, Literal, NamedTuple, TypeVar
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo, available_timezones
@@ -189,6 +188,11 @@ class Page(BaseModel, Generic[T]):
 
 class Opaque:
     """It has no __eq__."""
+
+
+@pytest.fixture(autouse=True)
+def _random_hashes(monkeypatch):
+    monkeypatch.setattr(_hints, "_FIXED_HASHES", False)  # whatever PYTHONHASHSEED is
 
 
 def held(annotation, value, **config):
@@ -618,7 +622,7 @@ def test_a_set_of_numbers_keeps_its_earlier_order_unless_it_has_a_hint():
 
 
 def test_without_hash_randomization_a_set_keeps_its_earlier_order_unless_it_has_a_hint(monkeypatch):
-    monkeypatch.setattr(_hints, "sys", SimpleNamespace(flags=SimpleNamespace(hash_randomization=0)))
+    monkeypatch.setattr(_hints, "_FIXED_HASHES", True)
     assert type(decode(USERS, set[str])) is set
     value = set(USERS)
     assert list(round_trip(set[str], value)[0]) == list(value)

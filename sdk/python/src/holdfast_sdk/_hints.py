@@ -35,6 +35,7 @@ from ._shapes import ABSENT, Shape
 Hint = dict[str, Any]
 
 _COMPRESS_BYTES = 1024
+_FIXED_HASHES = not sys.flags.hash_randomization
 
 
 def pack(hint: Hint) -> Hint:
@@ -160,9 +161,7 @@ def _order_set(members: set[Any] | frozenset[Any], source: Source) -> Any:
     if len(members) < 2:
         return members
     # A job from 0.3.0 may have relied on an order that is the same in every process.
-    if not source.all_sets and (
-        not sys.flags.hash_randomization or all(map(has_fixed_hash, members))
-    ):
+    if not source.all_sets and (_FIXED_HASHES or all(map(has_fixed_hash, members))):
         return members
     return ordered(members, source.shape.read_members(source.data))
 
