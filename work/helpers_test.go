@@ -125,6 +125,13 @@ func (b *workbench) ClaimProcessLease(ctx context.Context, processID string, own
 	return b.Registry.ClaimProcessLease(ctx, processID, owner, ttlMs)
 }
 
+func (b *workbench) ReclaimProcessLease(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, observed registry.ProcessLease, verdict registry.HolderVerdict, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
+	if owner.OwnerID == "me" {
+		b.asked.Add(1)
+	}
+	return b.Registry.ReclaimProcessLease(ctx, processID, owner, observed, verdict, ttlMs)
+}
+
 func (b *workbench) Batch(ctx context.Context, operations []registry.Operation) ([]registry.OperationAnswer, error) {
 	answers, err := b.Registry.Batch(ctx, operations)
 	if err == nil && b.afterBatch != nil {

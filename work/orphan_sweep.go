@@ -123,10 +123,16 @@ func (s *sweeper) sweepRow(ctx context.Context, record registry.ProcessRecord, s
 	if first == ignoreRow {
 		return false, nil
 	}
-	free, dead, err := s.leaseState(ctx, record.ID, self)
-	if err != nil || !free && !dead || free && first == requeueWork {
-		// The holder may be alive, or ClaimNext will dispatch the job anyway.
+	held, err := s.liveLease(ctx, record.ID)
+	switch {
+	case err != nil:
 		return true, err
+	case held != nil && client.JudgeHolder(held.Owner, self) != registry.VerdictDead:
+		return true, nil
+	case held == nil && first == requeueWork: // ClaimNext will dispatch it anyway
+		return true, nil
+	case first == requeueWork:
+		return true, ignoreOvertaken(s.requeue(ctx, &record, *held, self))
 	}
 	lease, err := w.claim(ctx, record.ID, self, client.WithReclaim())
 	if err != nil {
@@ -140,17 +146,27 @@ func (s *sweeper) sweepRow(ctx context.Context, record registry.ProcessRecord, s
 	return true, ignoreOvertaken(err)
 }
 
-func (s *sweeper) leaseState(ctx context.Context, processID string, self registry.LeaseOwnerIdentity) (free, dead bool, err error) {
+// liveLease returns nil if the lease is free.
+func (s *sweeper) liveLease(ctx context.Context, processID string) (*registry.ProcessLease, error) {
 	var info registry.AnswerInfo
 	ctx = registry.WithAnswerInfo(registry.WithReadLevel(ctx, registry.Stale), &info)
 	lease, err := s.worker.registry.GetProcessLease(ctx, processID)
-	if err != nil {
-		return false, false, err
+	if err != nil || lease == nil || lease.ExpiresAtMs <= info.ClockMs {
+		return nil, err
 	}
-	if lease == nil || lease.ExpiresAtMs <= info.ClockMs {
-		return true, false, nil
+	return lease, nil
+}
+
+// requeue ends the lease of a dead holder. Its own has no TTL, or the job would lose another attempt
+// if this worker died before the release.
+func (s *sweeper) requeue(ctx context.Context, job *registry.ProcessRecord, dead registry.ProcessLease, self registry.LeaseOwnerIdentity) error {
+	w := s.worker
+	outcome, err := w.registry.ReclaimProcessLease(ctx, job.ID, self, dead, registry.VerdictDead, 0)
+	if err != nil || outcome.Acquired == nil {
+		return err
 	}
-	return false, client.JudgeHolder(lease.Owner, self) == registry.VerdictDead, nil
+	w.report(Settled{JobID: job.ID, Kind: job.Identity.Kind, Outcome: OutcomeReleased}, nil)
+	return w.registry.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: job.ID, LeaseToken: outcome.Acquired.LeaseToken})
 }
 
 // actOn rereads the job and its lease while holding the lease, and applies the action that is still

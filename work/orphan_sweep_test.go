@@ -167,6 +167,25 @@ func TestTheSweep(t *testing.T) {
 	}
 }
 
+// diesAfterReclaim never releases a lease.
+type diesAfterReclaim struct{ *workbench }
+
+func (diesAfterReclaim) CompleteProcessLease(context.Context, registry.ProcessLeaseCompletion) error {
+	return nil
+}
+
+func TestSweepThatDiesCostsTheJobNoAttempt(t *testing.T) {
+	b := newWorkbench(t)
+	b.register("p", registry.Rerunnable)
+	b.holdAs("dead", "p")
+	b.sweep(b.workerOver(diesAfterReclaim{b}, nil))
+	b.pass(2 * ttl)
+	b.holdAs("next", "p")
+	if runs := b.get("p").Runs; runs.Failures != 1 {
+		t.Errorf("the job has %d failures: %+v", runs.Failures, runs.PastLeases)
+	}
+}
+
 // lastToken is the last fencing token that was granted for a process.
 func (b *workbench) lastToken(id string) uint64 {
 	b.t.Helper()
