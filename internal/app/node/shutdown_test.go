@@ -425,6 +425,7 @@ func TestANodeWhoseDiskHangsCanBeStopped(t *testing.T) {
 	c, gates := gatedCluster(t, 1, func(config *node.Config) { config.Limits = cluster.Limits{Append: 200 * time.Millisecond} })
 	g := gates["n1"]
 	g.hold()
+	defer c.Nodes[0].Node.Close() // or the stuck append could write while its directory is removed
 	defer g.release()
 	ctx, cancel := context.WithTimeout(t.Context(), nodetest.Patience)
 	defer cancel()
