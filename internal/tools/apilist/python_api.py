@@ -124,6 +124,7 @@ class Lister:
     def fields(self, title: str, module: Module, node: ast.ClassDef) -> Iterator[str]:
         """Lists what it takes to construct a dataclass or a TypedDict."""
         fields = [member for member in node.body if isinstance(member, ast.AnnAssign)]
+        fields = [field for field in fields if "init=False" not in ast.unparse(field)]
         if is_dataclass(node) and all(is_public(name_of(field)) for field in fields):
             for position, field in enumerate(fields, 1):
                 parameter = ast.arg(name_of(field), field.annotation)

@@ -145,7 +145,8 @@ func missingTests(document string, tests map[string]bool) []string {
 			missing = append(missing, "there is no test "+full)
 		}
 	}
-	if all := len(anyTestName.FindAllString(runTest.ReplaceAllString(document, ""), -1)); all != named {
+	withoutDjango := strings.ReplaceAll(document, "`TestCase`", "")
+	if all := len(anyTestName.FindAllString(runTest.ReplaceAllString(withoutDjango, ""), -1)); all != named {
 		missing = append(missing, fmt.Sprintf("%d tests are named, %d of them in the form `folder.Test`", all, named))
 	}
 	return missing
