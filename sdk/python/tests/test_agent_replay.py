@@ -117,6 +117,10 @@ def asking(agent, prompt="refund", **options):
     return body
 
 
+async def drain(context, events):
+    pass
+
+
 def requests_of(cluster, job):
     return [e["name"] for e in history(cluster.addrs[0], job.id) if "model" in e["name"]]
 
@@ -151,9 +155,6 @@ def test_a_job_moves_between_releases(app, shop, deploy, writer, reader, stream)
 
 @pytest.mark.parametrize("stream", [None, "text"])
 def test_streamed_and_plain_runs_of_a_released_job_keep_their_answers(app, shop, deploy, stream):
-    async def drain(context, events):
-        pass
-
     def both(agent):
         streamed, plain = asking(agent, "a", event_stream_handler=drain), asking(agent, "b")
 
@@ -176,6 +177,28 @@ def test_turning_streaming_keeps_a_structured_output(app, deploy, before, after)
         return asking(Agent(model, name="a", output_type=int, capabilities=[durability]))
 
     assert app.sync.result(deploy(counting(before), counting(after)), timeout=20) == 0
+
+
+@pytest.mark.parametrize(("before", "after"), [(None, "text"), ("text", None)], ids=["on", "off"])
+def test_a_job_keeps_the_names_with_which_it_has_begun(cluster, shop, deploy, before, after):
+    old, new = shop.agent(stream=before), shop.agent(stream=after)
+    job = deploy(asking(old), asking(new), then=asking(new))
+    name = "support__model.request_stream" if before else "support__model.request"
+    assert requests_of(cluster, job) == [f"{name} #{n}" for n in (1, 2, 3, 4)]
+
+
+@pytest.mark.parametrize("writer", [Released, None], ids=["0.3.0", "lenient"])
+def test_a_streamed_run_that_overtakes_a_plain_one_keeps_its_answer(app, shop, deploy, writer):
+    def both(agent, order):
+        bodies = {"a": asking(agent, "a", event_stream_handler=drain), "b": asking(agent, "b")}
+
+        async def body(run):
+            return {prompt: await bodies[prompt](run) for prompt in order}
+
+        return body
+
+    job = deploy(both(shop.agent(durability=writer), "ba"), both(shop.agent(), "ab"))
+    assert app.sync.result(job) == {"a": "re: a", "b": "re: b"}
 
 
 def assert_noticed(cluster, job, version, text):

@@ -307,6 +307,32 @@ def test_a_timeout_interrupts_an_async_tool(app, kind, result, style):
         result(register(app, kind, agent, style))
 
 
+@pytest.mark.parametrize("by", ["step", "handler"])
+def test_a_timeout_does_not_wait_for_a_sync_tool(app, kind, result, by):
+    started, released = threading.Event(), threading.Event()
+    options = {"timeout": 0.2, "attempts": 1} if by == "step" else {}
+    agent = Agent(FakeModel(), name="a", capabilities=[HoldfastDurability(tool_steps=options)])
+
+    @agent.tool_plain
+    def hang() -> None:
+        started.set()
+        released.wait()
+
+    @app.job(kind)
+    async def job(run, _):
+        task = asyncio.create_task(agent.run("Go."))
+        if by == "handler":
+            await asyncio.to_thread(started.wait)
+            task.cancel()
+        [outcome] = await asyncio.gather(task, return_exceptions=True)
+        return type(outcome).__name__
+
+    try:
+        assert result(job) == ("StepError" if by == "step" else "CancelledError")
+    finally:
+        released.set()
+
+
 def test_the_test_worker_sees_an_override(app, kind, result):
     agent = Agent(
         FakeModel(custom_output_text="real"), name="a", capabilities=[HoldfastDurability()]

@@ -10,6 +10,7 @@ import math
 import re
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import dataclass, field
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -27,45 +28,68 @@ _REQUEST, _STREAMED_REQUEST = "__model.request", "__model.request_stream"
 # What remains of the name of a first request or a tool call without its agent and its toolset.
 _ROLE = re.compile(r"(__model\.request).* #1$|(\.call_tool.*)")
 
-# How often each name has been used, by scope. A replay has new frames, and so counts from 1.
-_uses: WeakKeyDictionary[Frame, Counter[tuple[str, str]]] = WeakKeyDictionary()
+
+@dataclass
+class _Names:
+    uses: Counter[str] = field(default_factory=Counter)
+    inherited: dict[str, str] = field(default_factory=dict)
+    """The other name under which a request's predecessors were recorded."""
+
+    def peek(self, name: str) -> str:
+        return f"{name} #{self.uses[name] + 1}"
+
+    def take(self, name: str) -> str:
+        self.uses[name] += 1
+        return f"{name} #{self.uses[name]}"
+
+
+# A replay has new frames, and so counts from 1.
+_scopes: WeakKeyDictionary[Frame, dict[str, _Names]] = WeakKeyDictionary()
+
+
+def _names_in(where: Position) -> _Names:
+    return _scopes.setdefault(where.frame, {}).setdefault(where.scope, _Names())
 
 
 def step_name(where: Position, name: str, context: RunContext[Any] | None) -> str:
     """Returns a name that is the same in every replay."""
-    # Parallel tool calls may start in any order, but their IDs are in a recorded model response.
-    if context and (call := context.tool_call_id):
-        if not re.fullmatch(r"[!-~]{1,64}", call):  # the model chooses it
-            call = hashlib.sha256(call.encode(errors="replace")).hexdigest()[:32]
-        name = f"{name} {call}"
-    uses = _uses.setdefault(where.frame, Counter())
-    chosen = min(_spellings(where, name), key=lambda each: _recorded_at(where, _next(where, each)))
-    numbered = _next(where, chosen)
-    uses[where.scope, chosen] += 1
-    return numbered
+    return _names_in(where).take(_with_tool_call(name, context))
 
 
-def _spellings(where: Position, name: str) -> list[str]:
-    """Returns the names under which a step may be recorded. A new one gets the first.
+def _with_tool_call(name: str, context: RunContext[Any] | None) -> str:
+    """Parallel tool calls may start in any order, but their IDs are in a recorded response."""
+    call = context.tool_call_id if context else None
+    if not call:
+        return name
+    if not re.fullmatch(r"[!-~]{1,64}", call):  # the model chooses it
+        call = hashlib.sha256(call.encode(errors="replace")).hexdigest()[:32]
+    return f"{name} {call}"
 
-    Pydantic AI names a request after whether it is streamed. A worker of 0.3.0 finds it only under
-    that name, and may resume any job that is not strict.
+
+def _request_name(where: Position, own: str, hints: Message, always_streams: bool) -> str:
+    """Pydantic AI names a request after whether it is streamed, so it has two possible records.
+
+    A worker of 0.3.0 counts each name apart, and may resume any job that is not strict. Such a job
+    therefore keeps the names with which it has begun.
     """
-    plain = name.replace(_STREAMED_REQUEST, _REQUEST)
-    streamed = plain.replace(_REQUEST, _STREAMED_REQUEST)
-    first = plain if where.frame.attempt.replay.strict else name
-    return [first, plain, streamed]
+    names, attempt = _names_in(where), where.frame.attempt
+    plain = own.replace(_STREAMED_REQUEST, _REQUEST)
+    spellings = (plain, plain.replace(_REQUEST, _STREAMED_REQUEST))
+    paths = {name: _path(where, names.peek(name)) for name in spellings}
+    recorded = [name for name in paths if not attempt.replay.is_new(where.frame, paths[name])]
+    if not recorded:
+        return names.take(plain if attempt.replay.strict else names.inherited.get(own, own))
 
+    def misfit(name: str) -> tuple[bool, bool, float]:
+        """A handler with `run` and `run_stream` has both. `stream=` hides which one it called."""
+        sequence = attempt.journal.calls.get(paths[name], {}).get("sequence", math.inf)
+        other_mode = name != own and not always_streams
+        return not _may_answer(where, paths[name], hints), other_mode, sequence
 
-def _next(where: Position, name: str) -> str:
-    return f"{name} #{_uses[where.frame][where.scope, name] + 1}"
-
-
-def _recorded_at(where: Position, name: str) -> tuple[float, bool]:
-    """Orders steps as they were recorded, then those that were only started, and then new ones."""
-    path = _path(where, name)
-    call = where.frame.attempt.journal.calls.get(path, {})
-    return call.get("sequence", math.inf), not where.frame.order.knows(path)
+    chosen = min(recorded, key=misfit)
+    if chosen != own:
+        names.inherited[own] = chosen
+    return names.take(chosen)
 
 
 def _path(where: Position, name: str) -> str:
@@ -79,10 +103,16 @@ class Request:
     """Compares a model request with its record, by the hints beside the response."""
 
     def __init__(
-        self, where: Position, name: str, context: RunContext[Any], offer: ModelRequestParameters
+        self,
+        where: Position,
+        name: str,
+        context: RunContext[Any],
+        offer: ModelRequestParameters,
+        always_streams: bool,
     ) -> None:
-        self._where, self._path, self._tools = where, _path(where, name), offer.tool_defs
         self.hints: Message = {"prompt": _digest(_prompt_of(context))}
+        self.name = _request_name(where, _with_tool_call(name, context), self.hints, always_streams)
+        self._where, self._path, self._tools = where, _path(where, self.name), offer.tool_defs
 
     def check_prompt(self) -> None:
         if not _may_answer(self._where, self._path, self.hints):

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
-from ._frames import Frame
+from ._frames import Frame, Position
 
 T = TypeVar("T")
 
@@ -55,9 +55,10 @@ async def run_on(
 
 
 async def sparing_threads(frame: Frame, body: Callable[[], Awaitable[T]]) -> T:
-    """Runs the body of a step, whose interruption waits while a `def` tool is running.
+    """Runs the body of a step. If the job has to stop, that waits while a `def` tool is running.
 
-    Canceling the task would leave the thread behind, with an effect that is never recorded.
+    Canceling the task leaves the thread behind, with an effect that is never recorded. A timeout
+    still does so: with the tool's result, the agent would carry on past its deadline.
     """
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
@@ -66,7 +67,8 @@ async def sparing_threads(frame: Frame, body: Callable[[], Awaitable[T]]) -> T:
     def cancel() -> None:
         if over:
             return
-        if thread := _awaited_thread(task):
+        stopping = frame.attempt.interrupter(Position(frame.attempt.root))
+        if stopping and (thread := _awaited_thread(task)):
             thread.add_done_callback(lambda _: cancel())  # it runs after the task's next turn
         else:
             frame.told = True

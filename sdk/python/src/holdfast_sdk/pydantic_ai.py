@@ -121,6 +121,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
             agent_name=self.name, default_model_id=self.default_model_id, config=self._step_options
         )
         backend.records_events = self._has_own_handler
+        backend.always_streams = self.has_wrap_run_event_stream
         return backend
 
 
@@ -156,6 +157,7 @@ def _streaming(
 class _Backend(JournalCallableOperationBackend[StepOptions]):
     records_events = True
     """Without a handler of the user's, the delivery of an event has no effect to record."""
+    always_streams = False
 
     async def execute(
         self,
@@ -176,11 +178,11 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
 
         async def record() -> object:
             context = _find(RunContext, cache_key)
-            step = step_name(where, name, context)
             if not isinstance(operation_id, ModelRequestId):
-                return await _step(where, step, function, config, {})
-            request = Request(where, step, context, _find(ModelRequestParameters, cache_key))
-            result = await _request(where, step, function, config, request)
+                return await _step(where, step_name(where, name, context), function, config, {})
+            offer = _find(ModelRequestParameters, cache_key)
+            request = Request(where, name, context, offer, self.always_streams)
+            result = await _request(where, function, config, request)
             return result if operation_id.streaming else response_in(result)
 
         try:
@@ -204,7 +206,7 @@ async def _step(
 
 
 async def _request(
-    where: Position, name: str, function: _Function, options: StepOptions, request: Request
+    where: Position, function: _Function, options: StepOptions, request: Request
 ) -> Any:
     async def send() -> Any:
         result = await function()
@@ -212,7 +214,7 @@ async def _request(
         return result
 
     request.check_prompt()
-    result = await _step(where, name, send, options, request.hints)
+    result = await _step(where, request.name, send, options, request.hints)
     request.check_tools(result)
     return result
 
