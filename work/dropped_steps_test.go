@@ -3,6 +3,9 @@ package work
 import (
 	"context"
 	"testing"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
 )
 
 // leaveStep returns while a step is running.
@@ -67,5 +70,23 @@ func TestDroppedCallsAfterTheirStepHasReturnedAreWarnings(t *testing.T) {
 			return nil, err
 		})
 		wantOutcome(t, job, "", warning)
+	}
+}
+
+// fullRegistry has no room for events.
+type fullRegistry struct{ *memory.Registry }
+
+func (fullRegistry) AppendEvent(context.Context, string, registry.ProcessEventAppendRequest, *registry.Fence) (none registry.ProcessEventAppendResult, err error) {
+	return none, registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "state", Limit: new(uint64(1))}, "the state is full")
+}
+
+func TestWarningDoesNotWaitForRoom(t *testing.T) {
+	full := func() Registry { return fullRegistry{memory.New()} }
+	job := finishedJobIn(t, full, false, func(ctx context.Context, run *Run, _ any) (any, error) {
+		leaveStep(ctx, run)
+		return nil, nil
+	})
+	if job.UpdatedAtMs-job.CreatedAtMs > 1000 {
+		t.Errorf("the job took %d ms", job.UpdatedAtMs-job.CreatedAtMs)
 	}
 }

@@ -188,10 +188,14 @@ func (r *Run) append(ctx context.Context, entry *journal.Entry) error {
 		}
 		r.flushText(0)
 		ctx := r.whileLeased(ctx)
-		return r.store(ctx, func(ctx context.Context) (err error) {
+		write := func(ctx context.Context) (err error) {
 			stored, err = r.lease.Append(ctx, request)
 			return err
-		})
+		}
+		if entry.Kind == journal.KindWarning { // it must not wait for room, which the job's end may free
+			return retryWhileTrusted(ctx, r.lease, write)
+		}
+		return r.store(ctx, write)
 	})
 	if err == nil {
 		r.journal.stored(entry, stored.Sequence, stored.OccurredAtMs)

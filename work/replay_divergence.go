@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -185,7 +186,10 @@ func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
 	if err := c.run.storeTrace(c.step.ctx, c.run.journal.trace.Len()); err != nil {
 		return c.end(err)
 	}
-	return c.ours(c.run.record(c.step.ctx, journal.Warning(rules.WarningReplayTimeout, message)))
+	if err := c.run.record(c.step.ctx, journal.Warning(rules.WarningReplayTimeout, message)); !retry.StateFull(err) {
+		return c.ours(err)
+	}
+	return nil
 }
 
 // heldCall describes what a function has done instead of a missing call.

@@ -135,9 +135,13 @@ func TestRoundTripOfResults(t *testing.T) {
 }
 
 // finishedJob runs one job to its end.
-func finishedJob(t *testing.T, strict bool, handler func(context.Context, *Run, any) (any, error)) (job registry.ProcessRecord) {
+func finishedJob(t *testing.T, strict bool, handler func(context.Context, *Run, any) (any, error)) registry.ProcessRecord {
+	return finishedJobIn(t, func() Registry { return memory.New() }, strict, handler)
+}
+
+func finishedJobIn(t *testing.T, newRegistry func() Registry, strict bool, handler func(context.Context, *Run, any) (any, error)) (job registry.ProcessRecord) {
 	synctest.Test(t, func(t *testing.T) {
-		r := memory.New()
+		r := newRegistry()
 		w := NewWorker(r, WithLogger(testLogger(t)))
 		if strict {
 			HandleWith(w, "job", handler, HandlerVersion(1))

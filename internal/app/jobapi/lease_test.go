@@ -162,6 +162,9 @@ func TestAFullStateDelaysAStepUntilItsJobIsCanceled(t *testing.T) {
 	}
 	a.call("SubmitJobs", `{"jobs": [{"kind": "job"}]}`).has(`{"code": "QuotaExceeded"}`)
 	x.heartbeat(600000).has(`{"state": "running"}`)
+	for i := range 100 { // together they exceed the room that is left
+		x.advance(`"records": [{"warning": {"message": "%d %s"}}]`, i, large[:4000]).has(`{"state": "running", "retry": null}`)
+	}
 	a.call("CancelJob", `{"job_id": "j"}`).has(`{"code": null}`)
 	x.advance(`"records": [{"path": "last", "result": %q}]`, large).has(`{"state": "ended"}`)
 	a.get("j").has(`{"state": "cancelled"}`)

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -66,7 +67,12 @@ func (d *advance) record(ctx context.Context) error {
 			journal.DowngradeCompensating(writes)
 		}
 	}
-	if err := cmp.Or(d.store(ctx, writes), firstInvalid); err != nil {
+	err := d.store(ctx, writes)
+	// Warnings must not keep a job from finishing, which may be what frees memory.
+	if retry.StateFull(err) && !slices.ContainsFunc(writes, isNoWarning) && !d.in.StoreTrace {
+		err = nil
+	}
+	if err := cmp.Or(err, firstInvalid); err != nil {
 		return err
 	}
 	for i, r := range d.in.Records {
@@ -82,6 +88,8 @@ func (d *advance) record(ctx context.Context) error {
 	}
 	return nil
 }
+
+func isNoWarning(w journal.Write) bool { return w.Entry.Kind != journal.KindWarning }
 
 // checkMaySpawn keeps a child that the caller may not create from failing the batch that it shares with
 // finished steps. The failure is not final, because a worker with another token may get the job.
