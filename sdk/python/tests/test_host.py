@@ -141,6 +141,21 @@ def test_sigterm_for_the_whole_group_costs_no_attempt(program):
     assert program(code) == "running"
 
 
+def test_another_failure_during_the_drain_counts(program):
+    code = """
+        def charge():
+            os.waitpid(os.fork() or os._exit(0), 0)
+            signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
+            raise ConnectionError
+
+        job = app.job(kind)(lambda run, _: run.step("charge", charge, attempts=1))
+        submitted = app.sync.submit(job, None)
+        Worker(app, drain_timeout=30).run()
+        print(app.sync.get(submitted).state)
+    """
+    assert program(code) == "failed"
+
+
 def test_a_process_that_outlives_sigterm_gets_a_warning(program):
     code = """
         import logging

@@ -157,6 +157,13 @@ def test_an_at_most_once_job(app, kind, result):
     assert result(app.job(kind)(lambda run, _: run.step("s", lambda: 1)), once=True) == 1
 
 
+def test_a_worker_with_too_many_kinds_fails_on_startup(app, kind):
+    for i in range(65):
+        app.job(f"{kind}-{i}", version=1)(lambda run, _: None)
+    with pytest.raises(ClusterError, match="TooLarge"):
+        Worker(app).run()
+
+
 def test_schedules(app, kind):
     ran = threading.Event()
     job = app.job(kind)(lambda run, input: input == 7 and ran.set())

@@ -31,7 +31,7 @@ from ._output_sender import OutputSender
 from ._replay import Replay
 from ._restarts import Restarts
 from ._round_trip import CHANGED, check
-from ._signals import may_have_killed_children
+from ._signals import broke_pool
 from ._suspension import Suspension
 from ._tasks import Tasks
 from ._threads import in_thread
@@ -308,7 +308,7 @@ class Attempt:
         except BaseException as error:  # even SystemExit must fail only this job
             frame.error = error
             frame.told |= pass_to_host(frame, error)
-            if may_have_killed_children() and isinstance(error, Exception) and not is_final(error):
+            if broke_pool(error) and not self.lease.job["confirm_start"]:
                 self.stop()  # the shutdown must not cost the job an attempt
         frame.task = None
         await self._conclude(frame)

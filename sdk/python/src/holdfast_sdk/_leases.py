@@ -20,7 +20,7 @@ _MAX_HEARTBEAT_LEASES = 1000
 _IDLE_HEARTBEAT_SECONDS = 15
 _WARNING_SECONDS = 10
 _RECALL_TRIES = 3
-_MISCONFIGURED = ("InvalidArgument", "Unauthenticated", "PermissionDenied")
+_MISCONFIGURED = ("InvalidArgument", "Unauthenticated", "PermissionDenied", "TooLarge")
 
 
 class Lease:

@@ -6,6 +6,7 @@ import os
 import signal
 import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import BrokenExecutor
 from typing import Any
 
 from ._frames import Position, position
@@ -17,7 +18,6 @@ _EXIT_SECONDS = 5.0
 _replaced: dict[int, Any] = {}
 """The host's handlers, while those of a worker are installed."""
 _received: list[signal.Signals] = []
-_forked = False
 _forking = threading.local()
 _inherited: Position | None = None
 """Where a job has forked this process, which may install handlers for children of its own."""
@@ -63,9 +63,9 @@ def _expect_exit(number: signal.Signals) -> None:
     timer.start()
 
 
-def may_have_killed_children() -> bool:
-    """A supervisor or terminal signals the whole group, in which forked children do not drain."""
-    return _forked and bool(_received)
+def broke_pool(error: BaseException) -> bool:
+    """Reports whether the signal that stops the worker has also killed a pool of processes."""
+    return bool(_received) and isinstance(error, BrokenExecutor)
 
 
 def raised_by_signal(error: BaseException) -> bool:
@@ -92,10 +92,8 @@ def _in_job() -> bool:
 
 
 def _before_fork() -> None:
-    global _forked
     _forking.mask = None
     if _replaced or _in_job():
-        _forked = True
         # Python discards a signal that arrives before the child has run its hooks.
         _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
 
