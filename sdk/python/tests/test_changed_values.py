@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import pytest
 from pydantic import BaseModel, field_validator
-from support import both_modes, proxy, running, warnings_of
+from support import both_modes, eventually, proxy, running, warnings_of
 
 from holdfast_sdk import Backoff, Holdfast, JobDefinition, JobFailedError, _hints, _run
 from holdfast_sdk._round_trip import log_once
@@ -295,6 +295,18 @@ def test_an_endless_generator_times_out(app, kind, result):
 
     with pytest.raises(JobFailedError, match="step_timeout"):
         result(job)
+
+
+def test_an_iterator_that_a_thread_returns_after_its_timeout_is_recorded(app, kind, result):
+    def late(run):
+        eventually(lambda: run._where.frame.interrupted)
+        return map(str, range(2))
+
+    @app.job(kind)
+    async def job(run, _):
+        return await run.step("late", late, run, timeout=0.05, attempts=1)
+
+    assert result(job) == ["0", "1"]
 
 
 def test_a_generator_handler_makes_its_steps(app, kind, result):

@@ -28,6 +28,7 @@ from ._middleware import Middleware, Operation, surround
 from ._ordering import Ordering
 from ._output import Output
 from ._output_sender import OutputSender
+from ._parts import SCALARS
 from ._replay import Replay
 from ._restarts import Restarts
 from ._round_trip import CHANGED, check
@@ -297,13 +298,13 @@ class Attempt:
             if is_async(function):
                 value = function(*args)
             else:
-                value = await in_thread(lambda: self._drain(where, function(*args)))
+                value = await in_thread(lambda: self._drain(where, function, function(*args)))
             if inspect.isawaitable(value):
                 frame.task = asyncio.current_task()
                 frame.watch_for_pause()
                 if frame.interrupted:
                     frame.cancel_task()
-                value = self._drain(where, await value)
+                value = self._drain(where, function, await value)
             frame.value = value
         except BaseException as error:  # even SystemExit must fail only this job
             frame.error = error
@@ -322,10 +323,15 @@ class Attempt:
             self.stop_obstructed()
             await frame.quiet.wait()
 
-    def _drain(self, where: Position, value: object) -> object:
+    def _drain(self, where: Position, function: object, value: object) -> object:
         """Consumes the iterators in a function's result. It is thread-safe."""
         shape = where.frame.returns
-        return drain(value, shape, lambda: self.check(where)) if shape else value
+        if shape is None or type(value) in SCALARS:
+            return value
+        # A function that has outlasted its interruption has had its effect, so its result counts.
+        if self.obstacle(where) and not inspect.isgeneratorfunction(function):
+            return drain(value, shape, lambda: None)
+        return drain(value, shape, lambda: self.check(where))
 
     async def _conclude(self, frame: Frame) -> None:
         self.suspension.note_return(frame.path)
