@@ -35,6 +35,7 @@ from pydantic import (
     PlainValidator,
     PrivateAttr,
     RootModel,
+    SerializeAsAny,
     WrapValidator,
     computed_field,
     create_model,
@@ -45,8 +46,9 @@ from pydantic.alias_generators import to_camel
 from typing_extensions import TypeAliasType, TypedDict
 
 from holdfast_sdk import _hints
+from holdfast_sdk._iterators import drain
 from holdfast_sdk._round_trip import check
-from holdfast_sdk._values import decode, encode
+from holdfast_sdk._values import decode, encode, shape_for
 
 T = TypeVar("T")
 NOON = datetime(2030, 1, 1, 12, 0, 0, 5, tzinfo=timezone.utc)
@@ -186,6 +188,31 @@ class Page(BaseModel, Generic[T]):
     items: list[T]
 
 
+class Node(BaseModel):
+    children: list["Node"] = []
+    tags: set[str] = set()
+    decision: Decision | None = None
+    parent: "Node | None" = Field(None, exclude=True, repr=False)
+
+    def model_post_init(self, _):
+        for child in self.children:
+            child.parent = self
+
+
+class Refund(Payment):
+    decision: Decision
+    tags: set[str] = set()
+    notes: dict[str, Any] = {}
+
+
+def as_refunds(items):
+    return [Refund(**item) if isinstance(item, dict) else item for item in items]
+
+
+Refunds = Annotated[list[SerializeAsAny[Payment]], BeforeValidator(as_refunds)]
+CHECKED = AfterValidator(lambda value: value)
+
+
 class Opaque:
     """It has no __eq__."""
 
@@ -269,6 +296,10 @@ def round_trip(annotation, value, hinted=True):
     validator_of_keys=held(
         Annotated[dict[str, int], AfterValidator(lambda v: {f"x{k}": v[k] for k in v})], {"a": 1}
     ),
+    validator_of_each_key=held(dict[Annotated[int, AfterValidator(cents)], int], {1: 1, 100: 2}),
+    union_in_checked_dict=(Annotated[dict[str, Decision], CHECKED], {"a": Rejected("a")}),
+    validator_in_checked_dict=(Annotated[dict[str, Price], CHECKED], {"a": Price(cents=5)}),
+    union_in_undeclared_class=held(Refunds, [Refund(total=1, decision=Rejected("a"))]),
     validator_in_union=(Approved | Price, Price(cents=5)),
     validator_beside_another=(Scaled | list[Price], [Price(cents=5)]),
     validator_in_set=(frozenset[Price], frozenset({Price(cents=5)})),
@@ -307,7 +338,9 @@ def test_another_form_of_a_value_is_corrected_but_never_wrong(annotation, value)
     assert not round_trip(annotation, value, hinted=False)[1].wrong
 
 
-@pytest.mark.parametrize(("level", "writer"), [("field", 0), ("field", 1), ("model", 1)])
+@pytest.mark.parametrize(
+    ("level", "writer"), [("field", 0), ("field", 1), ("model", 0), ("model", 1)]
+)
 def test_a_validator_may_reorder_differently_in_each_process(writer, level):
     orders = [[0, 1, 2], [0, 2, 1], [2, 0, 1]]
     process = 0
@@ -355,6 +388,7 @@ def test_a_time_zone_is_restored(fold):
     decoded, verdict = round_trip(*held(datetime, value))
     assert (repr(decoded.field), verdict.problem) == (repr(value), "")
     assert not round_trip(*held(datetime, value), hinted=False)[1].problem
+    assert repr(round_trip(Annotated[datetime, CHECKED], value)[0]) == repr(value)
     in_utc = Annotated[datetime, AfterValidator(lambda at: at.astimezone(timezone.utc))]
     assert decode(encode(value), in_utc, {"zone": "Europe/Berlin"}).tzinfo is timezone.utc
 
@@ -393,6 +427,13 @@ def test_a_time_zone_is_restored(fold):
             {"K": Rejected("a")},
             {"k": Rejected("a")},
         ),
+        (Annotated[Review, CHECKED], {"decision": Rejected("a")}, {"decision": Rejected("a")}),
+        (
+            Annotated[Review, AfterValidator(lambda _: {"decision": Approved("?")})],
+            {"decision": Rejected("a")},
+            {"decision": Approved("?")},
+        ),
+        (Annotated[set[int], AfterValidator(lambda found: found - {1})], {1, 2}, {2}),
         (Path | None, "a", Path("a")),
         (set[int], [1, 1], {1}),
         (float, 1, 1.0),
@@ -410,6 +451,10 @@ def test_documented_conversions_are_silent(annotation, value, expected):
     scalars=held(tuple[Decimal, bytes, timedelta, UUID], (Decimal("1.10"), b"a", 1.5, uuid4())),
     url=held(HttpUrl, "https://example.com"),
     time=held(datetime, NOON),
+    timestamp=held(
+        Annotated[datetime, PlainSerializer(lambda at: at.timestamp())],
+        datetime(2030, 1, 1, tzinfo=timezone(timedelta(hours=1))),
+    ),
     mappings=held(
         tuple[defaultdict[str, int], OrderedDict[int, int], Mapping[UUID, int]],
         ({"a": 1}, {2: 1, 1: 2}, {uuid4(): 1}),
@@ -498,6 +543,55 @@ def test_items_keep_what_the_validators_of_their_owner_have_given_them():
     assert [child.model_fields_set for child in decoded.children] == [{"name"}, set()]
     assert all(child._parent is decoded for child in decoded.children)
     assert not verdict.problem
+
+
+def test_an_excluded_link_to_the_parent_is_not_followed():
+    tree = Node(children=[Node(decision=Rejected("a"), tags=set("ab")), Node()])
+    decoded, verdict = round_trip(Node, tree)
+    assert (decoded.children[0].decision, verdict.problem) == (Rejected("a"), "")
+    assert decoded.children[0].parent is decoded
+
+
+def test_a_cycle_that_a_validator_makes_can_be_read():
+    class Linked(Node):
+        children: list["Linked"] = []
+        parent: "Linked | None" = None
+
+    decoded = decode({"children": [{}]}, Linked)
+    assert decoded.children[0].parent is decoded
+
+
+def test_a_class_that_a_validator_chooses_keeps_its_fields_and_the_order_of_its_sets():
+    refund = Refund(total=1, decision=Approved("a"), tags=set(USERS), notes={"at": NOON})
+    decoded, verdict = round_trip(*held(Refunds, [refund]))
+    assert (type(decoded.field[0]), verdict.problem) == (Refund, "")
+    assert type(decoded.field[0].tags) is not set
+    assert list(decoded.field[0].tags) == list(refund.tags)
+
+
+def test_items_that_a_serializer_has_moved_get_no_hints():
+    annotation = Annotated[list[Patch], PlainSerializer(lambda v: sorted(v, key=lambda p: p.tags))]
+    verdict = round_trip(*held(annotation, [Patch(tags=["b"]), Patch(name="a")]))[1]
+    assert (verdict.hints, verdict.lossy) == (None, True)
+
+
+def test_a_generator_may_reuse_a_list_inside_an_immutable_item():
+    class Pair(NamedTuple):
+        rows: list[int]
+
+    @dataclass(frozen=True)
+    class Slotted:
+        __slots__ = ("rows",)
+        rows: list[int]
+
+    def pages():
+        rows = []
+        for number in 1, 2:
+            rows[:] = [number]
+            yield Pair(rows), Slotted(rows)
+
+    drained = drain(pages(), shape_for(Any), lambda: None)
+    assert encode(drained) == [[[[1]], {"rows": [1]}], [[[2]], {"rows": [2]}]]
 
 
 def test_a_value_with_lost_fields_is_still_corrected():

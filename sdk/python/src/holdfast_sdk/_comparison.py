@@ -1,7 +1,7 @@
 """Compares a value with what its JSON decodes to, and finds the hint that restores it."""
 
 import marshal
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
@@ -9,10 +9,12 @@ from typing import Any, NamedTuple
 from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel
+from pydantic_core import TzInfo
 
 from ._hints import (
     Hint,
     Source,
+    fingerprint,
     in_zone,
     inside,
     names_of,
@@ -45,6 +47,11 @@ class Place(NamedTuple):
     validated: bool = False
     """It is inside an instance, whose validators have already had their turn."""
 
+    @property
+    def converted(self) -> bool:
+        """Whether a validator has had it for the first time, so that its changes are right."""
+        return self.source.exposed and not self.validated
+
 
 @dataclass
 class Comparison:
@@ -66,15 +73,20 @@ class Comparison:
     """A worker that ignored the hint would take another path."""
     sets: bool = False
     """A set has another order without a hint, at least in another process."""
+    twins: set[tuple[int, int]] = field(default_factory=set)
+    """The ids of the records that it has compared, to which their parts may link back."""
 
     def compare(self, original: Any, decoded: Any, place: Place) -> Hint:
         shape = place.source.shape
         if not shape.has_sets and not shape.converts and _is_identical(original, decoded):
-            return {}
+            shuffled = place.validated and _may_be_shuffled(decoded, place.source)
+            return {"ordered": True} if shuffled else {}
         if isinstance(original, Iterator) and not isinstance(original, Drained):
             return {}  # encoding has consumed it
         if shape.is_plain and not place.validated:
             self.check_keys(objects_in(original), place.name)  # all else is documented
+            return {}
+        if place.converted and _is_replaced(original, decoded, place.source):
             return {}
         hint: Hint = {}
         if class_of(original) is not class_of(decoded):
@@ -85,12 +97,9 @@ class Comparison:
         if is_record(original) and not is_record(decoded):
             return hint  # no class is declared for it
         if not place.validated or not same_class:
-            # A validator runs for the first time, so its result is the right one.
             converts = shape.converts_to(decoded)
-            if converts and not isinstance(decoded, list | tuple):
-                return hint
             place = place._replace(validated=same_class and shape.serializes and not converts)
-        if place.validated and not _is_intact(original, decoded, place.source):
+        if place.validated and not _is_alike(original, decoded):
             decoded = self._skip_validators(original, decoded, place, hint)
         if same_class and isinstance(decoded, datetime):
             return hint | _zone_hint(original, decoded)
@@ -130,8 +139,12 @@ class Comparison:
     def _skip_validators(self, original: Any, decoded: Any, place: Place, hint: Hint) -> Any:
         source = place.source
         bare = restore(read_bare(decoded, source.data, source.shape), source, {})
-        if not _is_alike(original, bare):
-            self.altered.append(f"{place.name} is stored as another value: check its serializer")
+        # The validators of a dict's keys are skipped when its parts are compared.
+        stored = stored_parts(bare, source._replace(exposed=False)) if type(bare) is dict else None
+        if not _is_alike(original, stored or bare):
+            if not _is_same_instant(original, decoded):
+                change = f"{place.name} is stored as another value"
+                self.altered.append(f"{change}: check its serializer")
             return decoded
         hint["bare"] = self.required = True
         advice = "a validator must accept its own result unchanged"
@@ -140,13 +153,14 @@ class Comparison:
 
     def _compare_records(self, original: Any, decoded: Any, place: Place) -> Hint:
         name, hint = type(decoded).__name__, Hint()
+        self.twins.add((id(original), id(decoded)))
         flips, revalidations = len(self.flipped), len(self.revalidated)
         self._compare_parts(original, decoded, Place(place.source, place.name, True), hint)
         if type(original) is not type(decoded) and _origin_of(original) is not _origin_of(decoded):
             subclass = type(original).__name__
             self.lost.append(f"{subclass} decodes as its base class {name}: declare the subclass")
         for key, value in private_of(original).items():
-            if _is_equal(value, private_of(decoded).get(key, ABSENT)):
+            if self._is_kept(value, private_of(decoded).get(key, ABSENT)):
                 continue
             # Decoding may have derived it from a field before the hint has repaired that.
             if len(self.flipped) > flips:
@@ -161,27 +175,33 @@ class Comparison:
             hint["unset"] = sorted(unset)
         return hint
 
+    def _is_kept(self, original: object, decoded: object) -> bool:
+        return (id(original), id(decoded)) in self.twins or _is_equal(original, decoded)
+
     def _compare_parts(self, original: Any, decoded: Any, place: Place, hint: Hint) -> None:
         source = inside(decoded, place.source, hint)
+        place = place._replace(source=source)
         if isinstance(decoded, set | frozenset):
+            if source.exposed and not all(map(has_fixed_hash, decoded)):  # it may be undeclared
+                decoded, hint["ordered"] = restore(decoded, source, {}), True
             original = self._align_members(original, decoded, place)
-        before, (after, guessed) = parts_of(original), stored_parts(decoded, source)
+        before, after = parts_of(original), stored_parts(decoded, source)
         if before is None or after is None:
             return
         if isinstance(original, dict):
             self.check_keys([original], place.name)
-            if isinstance(decoded, dict) and len(after) < len(before) and not place.validated:
+            dropped = isinstance(decoded, dict) and len(after) < len(before)
+            if dropped and not place.validated and not source.exposed:
                 self.lost.append(f"{place.name} has keys that its type drops: declare them")
             if is_record(decoded):
                 before = _by_field(original, decoded, after, source.shape)
         elif isinstance(decoded, dict):
             return
-        elif isinstance(decoded, list | tuple) and not place.validated:
-            before = {key: item for key, item in before.items() if key not in guessed}
-        elif isinstance(decoded, list | tuple) and _may_be_moved(after, source):
-            hint["ordered"] = True
-        inner = Place(source, place.name, place.validated)
-        if hints := self._hints_of_parts(before, after, decoded, inner):
+        elif isinstance(decoded, list | tuple) and place.validated and len(after) > 1:
+            moved = list(after) != sorted(after) or _may_be_shuffled(decoded, source)
+            if moved or source.shape.converts:
+                hint["ordered"] = True
+        if hints := self._hints_of_parts(before, after, decoded, place):
             named = is_record(decoded) or (source.shape.has_typed_dict and type(decoded) is dict)
             keys = stored_keys(source.data, after)
             hint["parts"] = hints if named else [hints.get(key, {}) for key in keys]
@@ -195,7 +215,7 @@ class Comparison:
                 continue  # as `compare` would find, but much sooner
             part, data = locate(decoded, key, source.data, source.shape)
             name = f"{owner}.{key}" if owner else place.name
-            if part.excluded and not _is_equal(item, other):
+            if part.excluded and not place.converted and not self._is_kept(item, other):
                 self.lost.append(f"{name} is excluded, and so is not stored: remove `exclude=True`")
             elif not part.excluded and other is not ABSENT:
                 inner = Place(Source(data, part.shape, source.exposed), name, place.validated)
@@ -209,15 +229,15 @@ class Comparison:
         if len(members) > 1 and not self.sets:
             self.sets = not all(map(has_fixed_hash, members)) or members != list(set(members))
         if not isinstance(original, set | frozenset):
-            return (
-                original if isinstance(original, list) and len(original) == len(members) else None
-            )
+            aligned = isinstance(original, list | tuple) and len(original) == len(members)
+            return original if aligned else None
         if original == decoded:  # a serializer may have sorted it
             twins = {member: member for member in original}
             return [twins[member] for member in members]
         if len(members) == len(original):
             return original
-        if not all(type(member) is str for member in original):  # those may just be normalized
+        # Strings may just be normalized.
+        if not place.converted and not all(type(member) is str for member in original):
             self.wrong.append(f"two members of {place.name} decode to the same one: use a list")
         return None
 
@@ -266,19 +286,25 @@ def _origin_of(record: object) -> object:
     return getattr(record, "__pydantic_generic_metadata__", {}).get("origin") or type(record)
 
 
-def _may_be_moved(items: Parts, source: Source) -> bool:
+def _may_be_shuffled(items: object, source: Source) -> bool:
     """A validator such as `list(set(items))` may move them only in the next process."""
-    return len(items) > 1 and (source.shape.converts or list(items) != sorted(items))
-
-
-def _is_intact(original: Any, decoded: Any, source: Source) -> bool:
-    """Reports whether the validators around a value have at most moved its items."""
-    if not _is_alike(original, decoded):
+    if not source.exposed or not isinstance(items, list | tuple) or len(items) < 2:
         return False
-    if not isinstance(decoded, list | tuple):
-        return True
-    _, guessed = stored_parts(decoded, inside(decoded, source, {}))
-    return not guessed or _is_equal(original, decoded)  # or the validator undoes a serializer
+    return isinstance(items[0], Hashable) and not has_fixed_hash(items[0])
+
+
+def _is_replaced(original: Any, decoded: Any, source: Source) -> bool:
+    """Reports whether a validator further out has changed it, other than in its items."""
+    if type(original) in (dict, list, tuple) and type(decoded) is type(original):
+        return False
+    found = (fingerprint(each, source.shape) for each in source.shape.read_layers(source.data))
+    return fingerprint(decoded, source.shape) not in found
+
+
+def _is_same_instant(*values: object) -> bool:
+    """A serializer may write a timestamp, or convert to UTC."""
+    times = [each.timestamp() for each in values if isinstance(each, datetime) and each.tzinfo]
+    return len(times) == 2 and times[0] == times[1]
 
 
 def _is_alike(original: Any, decoded: Any) -> bool:
@@ -310,6 +336,6 @@ def _is_equal(original: Any, decoded: Any) -> bool:
 def _zone_hint(original: datetime, decoded: datetime) -> Hint:
     """JSON has only the offset, with which adding a day would be wrong when clocks change."""
     zone = original.tzinfo
-    if not isinstance(zone, ZoneInfo) or not zone.key or decoded.tzinfo is zone:
+    if not isinstance(zone, ZoneInfo) or not zone.key or not isinstance(decoded.tzinfo, TzInfo):
         return {}
     return {"zone": zone.key} if in_zone(decoded, zone).tzinfo is zone else {}

@@ -5,7 +5,7 @@ A hint is a JSON object that describes one place in the value. Journals have the
     as       Read the JSON here as the class of this name, with as few validators as that needs.
     prefer   The same, unless the type no longer has that class.
     bare     Read the JSON here again, without the program's validators around it.
-    ordered  This list has its stored order, whatever a validator does.
+    ordered  This list or set has its stored order, whatever a validator does.
     unset    These fields of this model were not set.
     zone     This datetime is in the IANA time zone of this name.
     parts    The hints of its parts: an object by name, or a list by stored position.
@@ -79,46 +79,49 @@ class Source(NamedTuple):
     """Even a set whose own order is the same in every process gets its stored order."""
 
 
-def stored_parts(value: Any, source: Source) -> tuple[Parts | None, set[Any]]:
+def stored_parts(value: Any, source: Source) -> Parts | None:
     """Like `parts_of`, but with each item's key or index in the JSON, even if it has been moved.
 
-    It also returns those keys that are a guess, because a validator has changed the item.
+    The items that a validator has changed get the remaining keys in their order.
     """
     data, parts = source.data, parts_of(value)
     if not parts or is_record(value) or source.shape.has_typed_dict:
-        return parts, set()
+        return parts
     if isinstance(value, dict) and isinstance(data, dict):
+        if not source.exposed and len(data) == len(parts):
+            return dict(zip(data, parts.values(), strict=True))
         stored, found = list(data), [key if key in data else None for key in parts]
     elif isinstance(value, list | tuple) and isinstance(data, list) and source.exposed:
         stored, found = list(range(len(data))), _find_items(value, source)
     else:
-        return parts, set()
+        return parts
     taken = set(found)
     guesses = [key for key in stored if key not in taken]
     if len(guesses) != found.count(None):  # it has added or removed items too
         guesses = list(range(len(stored), len(stored) + found.count(None)))
     remaining = iter(guesses)
     keys = [next(remaining) if key is None else key for key in found]
-    return dict(zip(keys, parts.values(), strict=True)), set(guesses)
+    return dict(zip(keys, parts.values(), strict=True))
 
 
 def _find_items(items: Any, source: Source) -> list[Any]:
     """Returns the stored position of each item, or None for one that a validator has changed."""
-    bare = read_bare(items, source.data, source.shape)
+    bare, shape = read_bare(items, source.data, source.shape), source.shape.part(list, None).shape
     positions: dict[object, deque[int]] = defaultdict(deque)
     for position, item in enumerate(bare if isinstance(bare, list | tuple) else ()):
-        positions[_fingerprint(item)].append(position)
-    matches = (positions[_fingerprint(item)] for item in items)
+        positions[fingerprint(item, shape)].append(position)
+    matches = (positions[fingerprint(item, shape)] for item in items)
     return [each.popleft() if each else None for each in matches]
 
 
-def _fingerprint(value: Any) -> object:
-    """Unlike the value, it is hashable, and depends on neither private attributes nor set order."""
-    parts = None if isinstance(value, Iterator) else parts_of(value)
+def fingerprint(value: Any, shape: Shape) -> object:
+    """It is hashable, and ignores set order and what is not stored, such as a link to a parent."""
+    parts = None if type(value) in SCALARS or isinstance(value, Iterator) else parts_of(value)
     if parts is None:
         return repr(value)
-    collect = frozenset if isinstance(value, set | frozenset) else tuple
-    return class_of(value), collect(map(_fingerprint, parts.values()))
+    declared = ((item, locate(value, key, ABSENT, shape)[0]) for key, item in parts.items())
+    found = [fingerprint(item, part.shape) for item, part in declared if not part.excluded]
+    return class_of(value), frozenset(found) if isinstance(value, set | frozenset) else tuple(found)
 
 
 def restore(value: Any, source: Source, hint: Hint) -> Any:
@@ -168,7 +171,7 @@ def _order_set(members: set[Any] | frozenset[Any], source: Source) -> Any:
 
 def _restore_parts(value: Any, source: Source, hint: Hint) -> Any:
     hints = hint.get("parts", {})
-    parts = stored_parts(value, source)[0] if hint else parts_of(value)
+    parts = stored_parts(value, source) if hint else parts_of(value)
     if not parts:
         return value
     if isinstance(hints, list):
@@ -176,6 +179,8 @@ def _restore_parts(value: Any, source: Source, hint: Hint) -> Any:
     for key, item in parts.items():
         if key in hints or type(item) not in SCALARS:
             part, data = locate(value, key, source.data, source.shape)
+            if part.excluded and not isinstance(item, set | frozenset):
+                continue  # it may lead back to the value
             if hints.get(key) or part.shape.has_sets:
                 inner = Source(data, part.shape, source.exposed, source.all_sets)
                 parts[key] = restore(item, inner, hints.get(key, {}))

@@ -56,16 +56,17 @@ def _snapshot(item: Any, outer: tuple[int, ...] = ()) -> Any:
     if type(item) in SCALARS or id(item) in outer:  # encoding rejects a cycle
         return item
     outer = (*outer, id(item))
-    if type(item) in (list, tuple):
-        return type(item)(_snapshot(each, outer) for each in item)
     if isinstance(item, dict):
         return {key: _snapshot(each, outer) for key, each in item.items()}
     if isinstance(item, set):
         return ordered(item, item)
-    if is_record(item):
-        fields = (parts_of(item) or {}).items()
-        return rebuild(copy.copy(item), {name: _snapshot(each, outer) for name, each in fields})
-    return copy.copy(item) if isinstance(item, list | deque | bytearray) else item
+    if not is_record(item) and not isinstance(item, list | tuple | deque):
+        return copy.copy(item) if isinstance(item, bytearray) else item
+    parts = {key: _snapshot(each, outer) for key, each in (parts_of(item) or {}).items()}
+    try:
+        return rebuild(copy.copy(item) if is_record(item) else item, parts)
+    except (AttributeError, TypeError):  # a frozen dataclass with __slots__, or a built-in tuple
+        return rebuild(object.__new__(type(item)), parts) if is_record(item) else item
 
 
 def _may_be_lazy(value: object, shape: Shape) -> bool:

@@ -59,7 +59,8 @@ def check(value: object, data: Any, annotation: Any, hinted: bool = False) -> Ve
         return Verdict(f"it cannot be compared with its JSON: {error!r}")
     if found.sets:
         hint["sets"] = found.required = True
-    hints = _hints_for(hint, found, data) if hint and hinted else None
+    # If the JSON has other values, as from a serializer that sorts, hints may hit the wrong ones.
+    hints = _hints_for(hint, found, data) if hint and hinted and not found.altered else None
     if hints:
         found.flipped = found.recast = found.revalidated = []
     changed = found.altered or found.revalidated

@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from pydantic import TypeAdapter
 from pydantic_core import SchemaValidator, to_json
 
 Schema = Mapping[str, Any]
@@ -142,7 +143,10 @@ class Shape:
 
     def part(self, owner: type, key: object) -> Part:
         """Returns the declaration of a part. That of a mapping is a pair of a key and a value."""
-        return self._parts.get((owner, key)) or self._parts.get((owner, None)) or _UNDECLARED
+        parts = self._parts
+        if owner not in (list, dict) and (owner, key) not in parts and (owner, None) not in parts:
+            parts = _parts_of_class(owner)  # a validator may return any class
+        return parts.get((owner, key)) or parts.get((owner, None)) or _UNDECLARED
 
     @functools.cached_property
     def _parts(self) -> dict[tuple[type, object], Part]:
@@ -203,6 +207,14 @@ class Shape:
                 validator = SchemaValidator(whole)
             self._validators[id(schema)] = validator.validate_json
         return self._validators[id(schema)]
+
+
+@functools.lru_cache(maxsize=1024)
+def _parts_of_class(cls: type) -> dict[tuple[type, object], Part]:
+    try:
+        return Shape([TypeAdapter(cls).core_schema])._parts
+    except Exception:  # pydantic does not support it
+        return {}
 
 
 def _branches_of(schema: Schema) -> list[Schema]:

@@ -120,7 +120,11 @@ def decode(data: Any, annotation: Any, hint: Message | None = None) -> Any:
         shape = _shape_of(adapter)
         if hint or shape.has_sets:
             hint = unpack(hint or {})
-            return restore(value, Source(plain(data), shape, all_sets="sets" in hint), hint)
+            try:
+                return restore(value, Source(plain(data), shape, all_sets="sets" in hint), hint)
+            except RecursionError:  # a validator has made a cycle
+                if hint:
+                    raise
         return value
     except (TypeError, RecursionError) as error:
         raise ValueError(str(error)) from error
