@@ -56,21 +56,7 @@ func (l *Lease) keepRenewed(lifetime context.Context, ended <-chan struct{}) {
 	}()
 
 	due, failures := l.firstDue(), 0
-	timer := time.NewTimer(0)
-	defer timer.Stop()
 	for {
-		select {
-		case <-timer.C:
-		case answer := <-answers:
-			underWay = false
-			if failures = l.recordRenewal(answer, failures); failures == 0 {
-				due = answer.sent + l.renewEvery
-			} else {
-				due = l.clock() + min(retry.Delay(l.lastFailure(), failures), l.renewEvery)
-			}
-		case <-ended:
-			return
-		}
 		now := l.lockAndCheckTime()
 		over, wait := l.end != nil, min(clockCheckInterval, l.sent+l.workTime()-now)
 		l.mu.Unlock()
@@ -84,7 +70,20 @@ func (l *Lease) keepRenewed(lifetime context.Context, ended <-chan struct{}) {
 		default:
 			wait = min(wait, due-now)
 		}
-		timer.Reset(wait)
+		// The wait comes last, and so is never zero. In a synctest bubble of Go 1.26, a select on a
+		// timer that is already due can crash the race detector.
+		select {
+		case <-time.After(wait):
+		case answer := <-answers:
+			underWay = false
+			if failures = l.recordRenewal(answer, failures); failures == 0 {
+				due = answer.sent + l.renewEvery
+			} else {
+				due = l.clock() + min(retry.Delay(l.lastFailure(), failures), l.renewEvery)
+			}
+		case <-ended:
+			return
+		}
 	}
 }
 

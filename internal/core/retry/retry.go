@@ -58,6 +58,9 @@ func StateFull(err error) bool {
 
 // Sleep waits for the duration, and returns false if ctx is done first.
 func Sleep(ctx context.Context, wait time.Duration) bool {
+	if wait <= 0 { // in a synctest bubble of Go 1.26, a timer that is due can crash the race detector
+		return ctx.Err() == nil
+	}
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	select {
