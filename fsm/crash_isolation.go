@@ -13,7 +13,7 @@ import (
 const (
 	suspectAfter = 2
 	// These bound the time for which a suspect keeps the others from its worker.
-	minProbationMs = 10 * 60 * 1000
+	minProbationMs = 60 * 1000
 	maxProbationMs = 60 * 60 * 1000
 )
 
@@ -31,14 +31,19 @@ func (p *process) countLostLease() {
 	}
 }
 
-// keepSuspicion is called for a release that says nothing about the process, as in a shutdown.
+// keepSuspicion is called for a release that says nothing about the process, as in a shutdown. The second
+// in a row ends the suspicion, or frequent restarts would give every turn to the same suspect.
 func (s *state) keepSuspicion(p *process) {
-	if p.runsAsSuspect() && !s.tooLong(p) {
-		p.lostLeases = suspectAfter
+	if !p.runsAsSuspect() || s.tooLong(p) {
+		return
+	}
+	p.lostLeases = suspectAfter
+	if past := p.runs().PastLeases; len(past) > 0 && past[len(past)-1].Code == "" {
+		p.lostLeases--
 	}
 }
 
-// suspect is false for the first attempt at a cleanup, whose time would run out while it waits.
+// suspect counts the losses of a cleanup anew, because its time runs out while it waits.
 func (p *process) suspect() bool {
 	if p.lostLeases < suspectAfter || p.ended() {
 		return false
@@ -46,24 +51,32 @@ func (p *process) suspect() bool {
 	if !p.cleaningUp() {
 		return true
 	}
-	return slices.ContainsFunc(p.runs().PastLeases, func(past registry.PastLease) bool {
-		return past.Code != "" && past.ClaimedAtMs >= p.cancellation().AtMs
-	})
+	failures := 0
+	for _, past := range p.runs().PastLeases {
+		if past.Code != "" && past.ClaimedAtMs >= p.cancellation().AtMs {
+			failures++
+		}
+	}
+	return failures >= suspectAfter
 }
 
-// passedProbation reports whether a suspect has run for longer than in any attempt that it has failed.
-// It must then stop excluding the others, because it may never finish, or be waiting for one of them.
+// passedProbation reports whether a running suspect must stop excluding the others. It may be waiting for
+// a child that is one of them, and otherwise has outlived the crash by far, and may never finish.
 func (s *state) passedProbation(p *process) bool {
 	if p.lease.LostBefore < suspectAfter {
 		return false
 	}
-	probationMs := uint64(minProbationMs)
+	if s.trees.descendants[p.firstLife()].Running > 0 {
+		return true
+	}
+	var lastFailedMs uint64
 	for _, past := range p.runs().PastLeases {
 		if past.Code != "" {
-			probationMs = max(probationMs, addClamped(past.EndedAtMs, 0, past.ClaimedAtMs))
+			lastFailedMs = addClamped(past.EndedAtMs, 0, past.ClaimedAtMs)
 		}
 	}
-	return addClamped(s.ClockMs, 0, p.lease.ClaimedAtMs) > min(probationMs, maxProbationMs)
+	probationMs := min(max(2*lastFailedMs, minProbationMs), maxProbationMs)
+	return addClamped(s.ClockMs, 0, p.lease.ClaimedAtMs) > probationMs
 }
 
 // workerOf identifies a worker across its kinds.

@@ -87,25 +87,35 @@ func (r *rig) keepRenewing(lease *registry.ProcessLease, ms uint64) {
 }
 
 func TestCrashIsolationEndsForASuspectThatKeepsRunning(t *testing.T) {
-	for ranMs, probationMs := range map[uint64]uint64{0: minProbationMs, 1_000_000: 1_002_000, 2 * maxProbationMs: maxProbationMs} {
+	for ranMs, probationMs := range map[uint64]uint64{0: minProbationMs, 100_000: 206_000, maxProbationMs: maxProbationMs} {
 		r := newLimitRig(t)
-		r.submit("mail", "parent")
-		r.keepRenewing(r.wantClaimed("crashed", "parent")[0].Lease, ranMs)
-		r.submit("mail", "child")
+		r.submit("mail", "long")
+		r.submit("mail", "other")
+		r.wantClaimed("crashed", "long other")
 		r.tick(1000)
-		r.wantClaimed("crashed", "child")
-		r.tick(1000)
-		r.wantClaimed("crashed", "parent child")
-		r.tick(1000)
+		claims := r.wantClaimed("crashed", "long other")
+		r.must(renewal(*claims[1].Lease, ranMs+3000))
+		r.keepRenewing(claims[0].Lease, ranMs)
+		r.tick(3000)
 
-		lease := r.wantClaimed("w", "parent")[0].Lease
+		lease := r.wantClaimed("w", "long")[0].Lease
 		r.keepRenewing(lease, probationMs)
 		r.wantClaimed("w", "")
 		r.keepRenewing(lease, 1000)
-		r.wantClaimed("w", "child")
+		r.wantClaimed("w", "other")
 		r.tick(2000)
-		r.wantClaimed("next", "parent") // both are suspects again
+		r.wantClaimed("next", "long") // both are suspects again
 	}
+}
+
+func TestCrashIsolationEndsForASuspectWithAnUnfinishedChild(t *testing.T) {
+	r := crashTwice(t, "parent", "other")
+	lease := r.wantClaimed("w", "parent")[0].Lease
+	r.must(renewal(*lease, 1000))
+	r.wantClaimed("w", "")
+	r.must(child("child", "parent"))
+	r.must(renewal(*lease, 1000))
+	r.wantClaimed("w", "other")
 }
 
 func TestCrashIsolationSparesAJobThatAnOperatorReleases(t *testing.T) {
@@ -114,17 +124,21 @@ func TestCrashIsolationSparesAJobThatAnOperatorReleases(t *testing.T) {
 	r.wantClaimed("w", "a c")
 }
 
-func TestCrashIsolationSurvivesAShutdown(t *testing.T) {
+func TestCrashIsolationSurvivesOnlyOneShutdown(t *testing.T) {
 	r := crashTwice(t, "a", "b")
-	r.must(release("a", r.wantClaimed("stopping", "a")[0].Lease.LeaseToken))
-	r.wantClaimed("w", "a")
+	for range 2 {
+		r.must(release("a", r.wantClaimed("stopping", "a")[0].Lease.LeaseToken))
+	}
+	r.wantClaimed("w", "a b")
 }
 
-func TestCrashIsolationSparesOnlyTheFirstAttemptAtACleanup(t *testing.T) {
+func TestCrashIsolationCountsTheLossesOfACleanupAnew(t *testing.T) {
 	r := crashTwice(t, "a", "b")
 	r.must(&UpdateProcess{ProcessID: "b", Policy: &registry.ProcessPolicy{CleanupMs: 60_000}})
 	r.must(cancellation("b", false))
-	r.wantClaimed("crashed", "a b")
-	r.tick(1000)
+	for range 2 {
+		r.wantClaimed("crashed", "a b")
+		r.tick(1000)
+	}
 	r.wantClaimed("w", "a")
 }

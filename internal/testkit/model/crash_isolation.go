@@ -12,15 +12,20 @@ func (s *State) loseLease(p *Process) {
 func (s *State) releaseUnproven(p *Process) {
 	if s.live(p.Lease) && p.Lease.LostBefore == 2 && p.Output == nil && !s.tookTooLong(p) {
 		p.LostLeases = 2
+		if past := p.Runs.PastLeases; len(past) > 0 && past[len(past)-1].Code == "" {
+			p.LostLeases = 1
+		}
 	}
 }
 
 func (p *Process) isSuspect() bool {
-	firstCleanup := p.CleanupEndMs > 0
+	failedCleanups := 0
 	for _, past := range p.Runs.PastLeases {
-		firstCleanup = firstCleanup && (past.Code == "" || past.ClaimedAtMs < p.Runs.Cancellation.AtMs)
+		if p.CleanupEndMs > 0 && past.Code != "" && past.ClaimedAtMs >= p.Runs.Cancellation.AtMs {
+			failedCleanups++
+		}
 	}
-	return p.LostLeases == 2 && p.Output == nil && !firstCleanup
+	return p.LostLeases == 2 && p.Output == nil && (p.CleanupEndMs == 0 || failedCleanups >= 2)
 }
 
 // RunsSuspect reports whether a claim isolates crashes, and its worker is running a suspect.
@@ -38,12 +43,13 @@ func (s *State) RunsSuspect(op ClaimNext) bool {
 // endProbation is called when a lease is extended.
 func (s *State) endProbation(p *Process) {
 	ranMs := s.ClockMs - p.Lease.ClaimedAtMs
+	outlived := true
 	for _, past := range p.Runs.PastLeases {
-		if past.Code != "" && past.EndedAtMs-past.ClaimedAtMs >= ranMs && ranMs <= 3_600_000 {
-			return
+		if past.Code != "" {
+			outlived = ranMs > 2*(past.EndedAtMs-past.ClaimedAtMs)
 		}
 	}
-	if ranMs > 600_000 {
+	if outlived && ranMs > 60_000 || ranMs > 3_600_000 || s.descendants(p).Running > 0 {
 		p.Lease.LostBefore = min(1, p.Lease.LostBefore)
 	}
 }
