@@ -336,6 +336,20 @@ def test_an_invalid_name_fails_the_job(app, kind, result, names):
         result(job)
 
 
+def test_an_invalid_call_lets_an_awaiting_finally_finish(app, kind, result, effects):
+    @app.job(kind)
+    async def job(run, _):
+        try:
+            await run.step("", lambda: None)
+        finally:
+            await asyncio.sleep(0.05)
+            effects.append("closed")
+
+    with pytest.raises(JobFailedError, match="invalid_step"):
+        result(job)
+    assert effects == ["closed"]
+
+
 def test_every_branch_cleans_up_even_after_a_deploy(app, kind, start):
     refunds, suspended = [], threading.Event()
 

@@ -378,6 +378,9 @@ class Attempt:
 
     def abort(self, where: Position, code: str, message: str) -> NoReturn:
         self.fail(code, message)
+        frame = where.frame
+        if threading.get_ident() == self.loop_thread and frame.task is asyncio.current_task():
+            frame.canceler = lambda: None  # a second CancelledError would cut off its `finally`
         self.tell(where, self.root)
 
     def accept(self, status: Message) -> bool:
