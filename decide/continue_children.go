@@ -216,6 +216,9 @@ func (p *plan) checkParent(child *fsm.Life) *lifeRefusal {
 	}
 	switch {
 	case parent == nil:
+		if !p.careful && child.Parent.Compensating { // a deleted parent does not stop it
+			return nil
+		}
 	case parent.Status.State.Terminal():
 		if !p.careful || parent.ID == p.childrenOf {
 			return nil

@@ -211,6 +211,25 @@ func TestABulkDoesNotContinueAChildWhoseParentFinishesMeanwhile(t *testing.T) {
 	f.bulk("card", "0 [{parent_finished 1}]")
 }
 
+func TestContinue_ACompensatingChildWhoseParentWasDeleted(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f.add("order", "order", "", nil)
+	f.add("payment", "payment", "order", new(registry.ParentLink))
+	f.fail("order")
+	f.log.stamp++
+	f.must(f.PruneTerminalProcesses(t.Context(), f.log.stamp))
+	f.add("refund", "refund", "payment", &registry.ParentLink{Compensating: true})
+	f.fail("payment")
+	f.log.stamp++
+	f.must(f.PruneTerminalProcesses(t.Context(), f.log.stamp))
+	if _, err := f.GetProcess(t.Context(), "payment"); !errors.Is(err, registry.ErrNotFound) {
+		t.Fatalf("the parent is still there: %v", err)
+	}
+
+	f.fail("refund")
+	f.must(f.ContinueProcess(t.Context(), "refund", registry.Continuation{}))
+}
+
 func TestContinue_LeavesAForgedChildAlone(t *testing.T) {
 	f := newFamily(t, fsm.RaiseFormat{Format: 3})
 	f.add("parent", "p", "", nil)
