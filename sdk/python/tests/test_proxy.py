@@ -9,6 +9,7 @@ from support import eventually, proxy, running, text_of
 from holdfast_sdk import Backoff, ClusterError, Holdfast, JobFailedError, Submission, _output_sender
 
 LIMIT = 20_000
+LOST = "[text lost: a proxy rejected it]"
 
 
 def limit_bodies(method, request):
@@ -110,6 +111,61 @@ def test_413_splits_the_writes_of_streams(behind, kind, monkeypatch):
     jobs = app.sync.submit_many(Submission(job, None) for _ in range(2))
     with running(app):
         assert [text_of(app.sync.follow(each, "log")) for each in jobs] == [text, text]
+
+
+def test_413_splits_a_lone_write_of_a_stream(behind, kind):
+    app, text = behind(limit_bodies), "é\x01".join(map(str, range(LIMIT // 2)))
+
+    @app.job(kind)
+    def job(run, _):
+        run.stream("other").write("short")
+        run.stream("log").write(text)
+
+    with running(app):
+        submitted = app.sync.submit(job, None)
+        texts = [text_of(app.sync.follow(submitted, name)) for name in ("other", "log")]
+    assert texts == ["short", text]
+
+
+@pytest.mark.parametrize("stored", [True, False], ids=["stored", "not_stored"])
+def test_413_after_a_lost_response_neither_repeats_text_nor_hides_its_loss(cluster, kind, stored):
+    text, writes = "x" * LIMIT, []
+
+    def intercept(method, request):
+        if method == "WriteStreams":
+            writes.append(request)
+            if len(writes) == 2:
+                return None if stored else (502, "bad gateway")
+        return limit_bodies(method, request)
+
+    def tamper(method, *_):
+        return "html" if method == "WriteStreams" and len(writes) == 2 else None
+
+    def talk(stream):
+        stream.write("start")  # a repeat of a step's first write would hide behind its reset
+        eventually(lambda: writes)
+        stream.write(text)
+
+    with proxy(cluster.urls[0], tamper, intercept) as url:
+        app = Holdfast(url)
+
+        @app.job(kind)
+        def job(run, _):
+            run.step("long", lambda: talk(run.stream("log")))
+            run.stream("log").write("end")
+
+        with running(app):
+            read = text_of(app.sync.follow(app.sync.submit(job, None), "log"))
+    assert read == f"start{text if stored else LOST}end"
+
+
+def test_a_reader_sees_that_a_firewall_has_refused_text(behind, kind):
+    app = behind(lambda _, request: (403, "forbidden") if b"DROP TABLE" in request else None)
+    job = app.job(kind)(lambda run, _: run.stream("log").write("DROP TABLE"))
+    # A starved machine may lose such a short lease, which costs an attempt.
+    submitted = app.sync.submit(job, None, attempts=100, backoff=Backoff(0.001))
+    with running(app, lease_ttl=2):
+        assert text_of(app.sync.follow(submitted, "log")) == LOST
 
 
 def test_a_request_that_a_firewall_keeps_refusing_is_a_counted_failure(behind, kind):

@@ -18,6 +18,7 @@ const maxRequestBytes = 1 << 20;
 const maxPieceBytes = 64 << 10;
 /** A proxy that rejects a write of this size lets no worker run. */
 const minSplitBytes = 256;
+const lossNotice = "[text lost: a proxy rejected it]";
 
 interface Piece {
   text: wire.StreamText;
@@ -108,12 +109,13 @@ export class Output {
     if (count === 0) return undefined;
     const texts = this.#pieces.splice(0, count).map((piece) => piece.text);
     const body = { lease: this.#attempt.job.lease, sequence: ++this.#sequence, texts };
-    return { output: this, body, bytes, size: size + JSON.stringify(body.lease).length };
+    return { output: this, body, bytes, size: size + JSON.stringify(body.lease).length, maybeStored: false };
   }
 
-  /** Queues the text of a write again, for smaller writes. It reports false if the write is small already. */
-  putBack({ body, bytes, size }: Write): boolean {
-    if (body.texts.length === 1 && bytes <= minSplitBytes) return false;
+  /** Queues the text of a write again, for smaller writes, and reports whether it could. */
+  putBack({ body, bytes, size, maybeStored }: Write): boolean {
+    // A node recognizes a repeat only by its sequence number, and the smaller writes get new ones.
+    if (maybeStored || (body.texts.length === 1 && bytes <= minSplitBytes)) return false;
     this.#maxSize = Math.max(minSplitBytes, Math.floor(Math.min(size, this.#maxSize) / 2));
     const texts = [...body.texts, ...this.#pieces.map((piece) => piece.text)];
     this.#pieces = texts.flatMap((text) => cut(text, this.#maxPieceBytes));
@@ -170,6 +172,25 @@ interface Write {
   /** The bytes of its text, and roughly those of its JSON. */
   bytes: number;
   size: number;
+  /** A request with it has had an unknown outcome. */
+  maybeStored: boolean;
+}
+
+/**
+ * Replaces the text of a write with notices for its readers, and reports whether that has changed it.
+ * The write keeps its sequence number, so a node that has stored the text ignores them.
+ */
+function replaceWithNotices({ body }: Write): boolean {
+  const replaced = body.texts.every(({ text }) => text === lossNotice);
+  const notices = new Map<string, wire.StreamText>();
+  for (const text of body.texts) {
+    // If a notice for each source was too much as well, each stream gets only one.
+    const key = replaced ? text.stream : `${text.stream}\n${text.source}`;
+    if (!notices.has(key)) notices.set(key, { ...text, text: lossNotice });
+  }
+  if (replaced && notices.size === body.texts.length) return false;
+  body.texts = [...notices.values()];
+  return true;
 }
 
 /** Sends the text of all attempts together, with one request in flight. */
@@ -242,6 +263,7 @@ export class Outbox {
         for (const { index, code, message } of response.rejected) drop(writes[index], code, message);
         break;
       } catch (error) {
+        for (const write of writes) write.maybeStored ||= !(error instanceof HoldfastError && error.definite);
         if (!(error instanceof HoldfastError) || mayPass(error)) {
           writes = writes.filter(({ output }) => output.persists(tries, error));
           if (writes.length > 0)
@@ -252,7 +274,7 @@ export class Outbox {
         } else {
           if (isOverProxyLimit(error)) writes = writes.filter((write) => !write.output.putBack(write));
           for (const write of writes) drop(write, error.code, error.message);
-          break;
+          if (!error.proxyFault || !writes.some(replaceWithNotices)) break;
         }
       }
     }

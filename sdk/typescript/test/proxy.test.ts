@@ -5,6 +5,7 @@ import { deferred, eventually, Fixture, proxy, sharedNode } from "./helpers.js";
 
 const node = sharedNode();
 const limit = 3000;
+const lost = "[text lost: a proxy rejected it]";
 const range = (length: number) => Array.from({ length }, (_, i) => i);
 
 /** Returns an application behind a proxy that limits request bodies. */
@@ -15,6 +16,12 @@ async function limited(t: TestContext, seen?: (method: string, body: string) => 
     return forward();
   });
   return new Fixture(t, [url]);
+}
+
+async function textOf({ app }: Fixture, id: string): Promise<string> {
+  const transcript = new Transcript();
+  for await (const chunk of app.follow(id, "out")) transcript.add(chunk);
+  return transcript.toString();
 }
 
 void describe("a proxy's 413", { concurrency: true }, () => {
@@ -79,10 +86,36 @@ void describe("a proxy's 413", { concurrency: true }, () => {
     const text = range(3000).join("é\u0001");
     const job = f.app.job(f.kind, (run) => run.step("talk", () => run.stream("out").write(text)));
     f.work();
-    const transcript = new Transcript();
-    for await (const chunk of f.app.follow((await job.submit(null)).id, "out")) transcript.add(chunk);
-    assert.deepEqual([transcript.toString() === text, f.warnings], [true, []]);
+    const read = await textOf(f, (await job.submit(null)).id);
+    assert.deepEqual([read === text, f.warnings], [true, []]);
   });
+
+  for (const stored of [true, false]) {
+    test(`after a lost response ${stored ? "does not repeat text" : "shows a reader the loss of text"}`, async (t) => {
+      let writes = 0;
+      const started = deferred();
+      const url = await proxy(t, node(), async ({ method, body, forward }) => {
+        if (method === "WriteStreams") started.resolve();
+        if (method === "WriteStreams" && ++writes === 2) {
+          if (stored) await forward();
+          return new Response("Bad Gateway", { status: 502 });
+        }
+        return Buffer.byteLength(body) > limit ? new Response("", { status: 413 }) : forward();
+      });
+      const f = new Fixture(t, [url]);
+      const job = f.app.job(f.kind, async (run) => {
+        await run.step("long", async () => {
+          // A repeat of a step's first write would hide behind its reset.
+          await run.stream("out").write("start");
+          await started.promise;
+          await run.stream("out").write(large);
+        });
+        await run.stream("out").write("end");
+      });
+      f.work();
+      assert.equal(await textOf(f, (await job.submit(null)).id), `start${stored ? large : lost}end`);
+    });
+  }
 
   test("splits heartbeats, schedules and the outcomes of several attempts", async (t) => {
     const renewed = new Set<string>();
@@ -118,18 +151,18 @@ void describe("a firewall's 403", { concurrency: true }, () => {
     const job = f.app.job(f.kind, { attempts: 0, backoff: { firstMs: 1 } }, handler);
     f.work({ leaseTtlMs: 1000 });
     const { id } = await job.submit(null);
-    return () => f.app.get(id);
+    return { f, id };
   }
 
   for (const [what, handler] of Object.entries(handlers)) {
     test(`that outlasts the lease TTL is a counted failure for ${what}`, async (t) => {
-      const get = await firewalled(t, handler);
-      await eventually(async () => (await get()).error?.code === "request_refused");
+      const { f, id } = await firewalled(t, handler);
+      await eventually(async () => (await f.app.get(id)).error?.code === "request_refused");
     });
   }
 
-  test("costs a stream its text, but does not stop the job", async (t) => {
-    const get = await firewalled(t, (run) => run.stream("out").write("DROP TABLE"));
-    await eventually(async () => (await get()).state === "completed");
+  test("replaces the text of a stream with a notice, but does not stop the job", async (t) => {
+    const { f, id } = await firewalled(t, (run) => run.stream("out").write("DROP TABLE"));
+    assert.deepEqual([await textOf(f, id), (await f.app.wait(id)).state], [lost, "completed"]);
   });
 });

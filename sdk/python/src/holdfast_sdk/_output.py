@@ -9,6 +9,7 @@ import io
 import threading
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, NamedTuple
 
 from . import _io
@@ -26,7 +27,10 @@ _MAX_PENDING_BYTES = 1 << 20
 _MAX_WRITE_BYTES = 256 << 10
 _MAX_WRITE_TEXTS = 1000
 _MAX_PIECE_CHARACTERS = _MAX_WRITE_BYTES // 8
+_MIN_SPLIT_BYTES = 256
+"""A proxy that rejects a write of this size lets no worker run."""
 _LEASE_CHECK_SECONDS = 0.1
+_LOSS_NOTICE = "[text lost: a proxy rejected it]"
 
 _Decoder = codecs.getincrementaldecoder("utf-16-le")
 
@@ -60,6 +64,24 @@ class _Piece(NamedTuple):
     size: int
 
 
+@dataclass
+class _Write:
+    texts: list[Message]
+    size: int
+    """The bytes that the handler has written for it."""
+    maybe_stored: bool = False
+    """A request with it has had an unknown outcome."""
+
+
+def _halves(texts: list[Message]) -> tuple[list[Message], list[Message]]:
+    if len(texts) > 1:
+        return texts[: len(texts) // 2], texts[len(texts) // 2 :]
+    whole = texts[0]
+    middle = len(whole["text"]) // 2
+    head, tail = whole["text"][:middle], whole["text"][middle:]
+    return [whole | {"text": head}], [whole | {"text": tail, "first": False}]
+
+
 class Output:
     def __init__(self, attempt: Attempt, sender: OutputSender) -> None:
         self._attempt, self._sender = attempt, sender
@@ -77,9 +99,9 @@ class Output:
         self._held_bytes = 0
 
         self._pending: deque[_Piece] = deque()
-        self._write: tuple[bytes, int] | None = None
-        """The StreamWrite to send until it is settled, and the size of its text."""
-        self._sequence = 0
+        self._writes: deque[_Write] = deque()
+        """The write to send until it is settled, and those that were split off it."""
+        self._sequence = 1
         self._written_bytes = self._settled_bytes = 0
         self._flushes: deque[tuple[int, concurrent.futures.Future[None]]] = deque()
 
@@ -186,25 +208,24 @@ class Output:
 
     @property
     def urgent(self) -> bool:
-        return bool(self._flushes) or self._written_bytes - self._settled_bytes >= _MAX_WRITE_BYTES
+        unsent = self._written_bytes - self._settled_bytes
+        return bool(self._flushes or self._writes) or unsent >= _MAX_WRITE_BYTES
 
     def next_write(self) -> bytes | None:
-        """Returns the same StreamWrite until `settle`, or None if the text has become useless."""
+        """Returns the current StreamWrite, or None if the text has become useless."""
         lease = self._attempt.lease
         useless = self._attempt.released or not lease.persists()
         with self._lock:
             if useless:
                 self._pending.clear()
-                self._write = b"", self._written_bytes - self._settled_bytes
+                self._writes = deque([_Write([], self._written_bytes - self._settled_bytes)])
                 return None
-            if not self._write:
-                self._sequence += 1
-                texts, size = self._take()
-                write = {"lease": lease.message, "sequence": self._sequence, "texts": texts}
-                self._write = dumps(write), size
-            return self._write[0]
+            if not self._writes:
+                self._writes.append(self._take())
+        texts = self._writes[0].texts
+        return dumps({"lease": lease.message, "sequence": self._sequence, "texts": texts})
 
-    def _take(self) -> tuple[list[Message], int]:
+    def _take(self) -> _Write:
         groups: list[list[_Piece]] = []
         room = _MAX_WRITE_BYTES
         while self._pending:
@@ -223,16 +244,45 @@ class Output:
             first, run.sources[stream] = run.sources.get(stream) != source, source
             text = "".join(piece.text for piece in group)
             texts.append({"stream": stream, "source": source, "first": first, "text": text})
-        return texts, sum(piece.size for group in groups for piece in group)
+        return _Write(texts, sum(piece.size for group in groups for piece in group))
+
+    def note_unknown_outcome(self) -> None:
+        self._writes[0].maybe_stored = True
+
+    def split(self) -> bool:
+        """Replaces the current write with its halves, and returns whether it could."""
+        write = self._writes[0]
+        # A node recognizes a repeat only by its sequence number, and one half gets a new one.
+        if write.maybe_stored or (len(write.texts) == 1 and write.size <= _MIN_SPLIT_BYTES):
+            return False
+        first, second = _halves(write.texts)
+        size = sum(len(text["text"].encode()) for text in first)
+        self._writes[0] = _Write(second, write.size - size)
+        self._writes.appendleft(_Write(first, size))
+        return True
+
+    def replace_with_notices(self) -> bool:
+        """Replaces the text of the current write with notices, and returns whether it has changed.
+
+        The write keeps its sequence number, so a node that has stored the text ignores them.
+        """
+        write = self._writes[0]
+        replaced = all(text["text"] == _LOSS_NOTICE for text in write.texts)
+        notices: dict[tuple[str, str], Message] = {}
+        for text in write.texts:
+            # If a notice for each source was too much as well, each stream gets only one.
+            key = text["stream"], "" if replaced else text["source"]
+            notices.setdefault(key, text | {"text": _LOSS_NOTICE})
+        before, write.texts = write.texts, list(notices.values())
+        return write.texts != before
 
     def settle(self) -> None:
         """Ends the current write, whether it was stored or not."""
         with self._lock:
-            assert self._write
-            self._settled_bytes += self._write[1]
-            self._write = None
+            self._settled_bytes += self._writes.popleft().size
+            self._sequence += 1
             while self._flushes and self._flushes[0][0] <= self._settled_bytes:
                 self._flushes.popleft()[1].set_result(None)
             self._lock.notify_all()
-            if self._pending:
+            if self._writes or self._pending:
                 self._sender.add(self)

@@ -5,6 +5,7 @@ It runs on the I/O thread, so text flows while a handler blocks the worker's eve
 
 import asyncio
 from collections import deque
+from collections.abc import Iterator
 
 from . import _io
 from ._errors import ClusterError, ProxyError
@@ -37,7 +38,6 @@ class OutputSender:
         _io.soon(self._hurried.set)
 
     async def run(self) -> None:
-        delays = backoffs()
         while True:
             self._added.clear()
             if not self._waiting:
@@ -48,10 +48,9 @@ class OutputSender:
                 timer = asyncio.get_running_loop().call_later(_GATHER_SECONDS, self._hurried.set)
                 await self._hurried.wait()
                 timer.cancel()
-            while (batch := self._take()) and not await self._send(batch):
-                self._waiting.extendleft(reversed(batch))
-                await asyncio.sleep(next(delays))
             delays = backoffs()
+            while (batch := self._take()) and not await self._send(batch, delays):
+                self._waiting.extendleft(reversed(batch))
             self._request_bytes = _MAX_REQUEST_BYTES
 
     def _take(self) -> dict[Output, bytes]:
@@ -67,7 +66,7 @@ class OutputSender:
                 room -= len(write)
         return batch
 
-    async def _send(self, batch: dict[Output, bytes]) -> bool:
+    async def _send(self, batch: dict[Output, bytes], delays: Iterator[float]) -> bool:
         """Returns false if the writes have to be repeated."""
         outputs, body = list(batch), b'{"writes":[%b]}' % b",".join(batch.values())
         try:
@@ -75,14 +74,22 @@ class OutputSender:
             for each in response["rejected"]:
                 outputs[each["index"]].warn(f"{each['code']}: {each['message']}")
         except Exception as error:  # whatever it is, handlers must not wait for this text for ever
+            if not (isinstance(error, ClusterError) and error.definite):
+                for output in outputs:
+                    output.note_unknown_outcome()
             if isinstance(error, ProxyError) and len(batch) > 1:
                 self._request_bytes = len(body) // 2
                 return False
+            if isinstance(error, ProxyError) and error.code == "TooLarge" and outputs[0].split():
+                return False
             if isinstance(error, ClusterError) and self._may_pass(error):
                 _io.log.debug("WriteStreams failed: %s", error)
+                await asyncio.sleep(next(delays))
                 return False
             for output in outputs:
                 output.warn(str(error))
+            if isinstance(error, ProxyError) and outputs[0].replace_with_notices():
+                return False
         for output in outputs:
             output.settle()
         self._refusals = Refusals(self._lease_ttl)
