@@ -84,6 +84,10 @@ func (v View) ReadStream(caller *registry.Caller, q registry.StreamQuery, nowMs 
 	gap := q.Cursor != "" && !(resumes && row.has(at, end))
 	if !resumes || gap {
 		at = streamCursor{life: p.life, offset: min(max(first, row.Start), end)}
+		// The cursor has to stay valid when another restart moves Base.
+		if at.offset > row.Start {
+			at.fencing = row.Marks[row.markAt(at.offset-1)].Fencing
+		}
 		gap = gap || row.Start > first && end > first
 	}
 	page.Chunks, at = row.read(at, end)

@@ -185,6 +185,20 @@ func TestStreamsInTheNextGeneration(t *testing.T) {
 	}
 }
 
+func TestReadStream_CursorSurvivesRestart(t *testing.T) {
+	r := newStreamRig(t)
+	restart := func(text string) {
+		r.write(begins("a", text))
+		r.must(release("p", "t"))
+		r.continued(NextLife{ProcessID: "p", Restart: true})
+		r.lease()
+	}
+	restart("first")
+	cursor := r.reads("", "running")
+	restart("second")
+	r.reads(cursor, "a:second cancelled")
+}
+
 func TestACursorFromALostHistoryGetsAGap(t *testing.T) {
 	r := newStreamRig(t)
 	r.write(begins("a", "12"))
