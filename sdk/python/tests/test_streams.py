@@ -220,6 +220,25 @@ def test_the_text_of_a_fenced_worker_is_dropped(cluster, app, kind):
     assert rejected.is_set()
 
 
+def test_a_step_is_not_recorded_without_the_text_that_an_outage_cost(cluster, kind):
+    runs = []
+
+    def outage(method, _):
+        fails = method.startswith(("WriteStreams", "Heartbeat")) and len(runs) == 1
+        return error(503, "NoLeader") if fails else None
+
+    def write(stream):
+        runs.append(None)
+        stream.write("text")
+
+    with proxy(cluster.urls[0], intercept=outage) as url:
+        app = Holdfast(url)
+        job = app.job(kind)(lambda run, _: run.step("write", lambda: write(run.stream("log"))))
+        submitted = app.sync.submit(job, None, attempts=0, backoff=SOON)
+        with running(app, lease_ttl=1, concurrency=1):
+            assert text_of(app.sync.follow(submitted, "log")) == "text"
+
+
 def test_a_reader_and_a_writer_survive_the_loss_of_each_node(tmp_path):
     with Nodes(tmp_path, 3) as nodes:
         app, reader, read = Holdfast(nodes.http), Holdfast(nodes.http), threading.Semaphore(0)

@@ -57,6 +57,8 @@ export class Output {
 
   /** Queues text, and reports whether there was room for it. */
   add(to: Omit<wire.StreamText, "text">, text: string): boolean {
+    // A node accepts an expired lease until it is superseded, so the step could be recorded without its text.
+    if (this.#attempt.recording && !this.#attempt.held) this.abandoned = true;
     if (this.abandoned || !this.#attempt.held) return false;
     if (this.#added - this.#settled >= maxPendingBytes) {
       this.warnOnce("stream text dropped: it is written faster than it is stored; await write", { stream: to.stream });

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
+import { execSync, spawn } from "node:child_process";
 import { EventEmitter } from "node:events";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
@@ -204,6 +204,21 @@ test("a superseded worker adds no text", async (t) => {
   f.work();
   assert.equal((await read(f.app, id)).raw, "fresh");
   assert.match(await answered.promise, /Fenced/);
+});
+
+test("a step is not recorded without the text that it wrote after a pause", async (t) => {
+  const f = new Fixture(t, [node()]);
+  // A signal also stops the thread that renews leases.
+  const pause = () => execSync(`kill -STOP ${process.pid}; sleep 1; kill -CONT ${process.pid}`);
+  let runs = 0;
+  const job = f.app.job(f.kind, { attempts: 0, backoff: { firstMs: 1 } }, (run) =>
+    run.step("s", () => {
+      if (++runs === 1) pause();
+      void run.stream("out").write("text");
+    }),
+  );
+  f.work({ leaseTtlMs: 1000, concurrency: 1 });
+  assert.equal((await read(f.app, (await job.submit(null)).id)).text, "text");
 });
 
 test("text is whole in spite of split characters, its size and lost responses", async (t) => {

@@ -88,6 +88,8 @@ class Output:
         self._lock = threading.Condition()
         self._names: set[str] = set()
         self._warned = False
+        self.abandoned = False
+        """It has given up text that a later attempt can write, so this one must record nothing."""
 
         # The current run of the handler.
         self._calls = 0
@@ -155,6 +157,7 @@ class Output:
         with self._lock:
             # A step that outlasts the handler may still be recorded, and then needs all its text.
             stopped = attempt.released or attempt.lease.lost if frame.caller else attempt.halted
+            self.abandoned |= stopped and attempt.lease.lost
             if stopped or frame.finished:
                 return
             if self._diverged:
@@ -217,6 +220,7 @@ class Output:
         useless = self._attempt.released or not lease.persists()
         with self._lock:
             if useless:
+                self.abandoned |= lease.lost
                 self._pending.clear()
                 self._writes = deque([_Write([], self._written_bytes - self._settled_bytes)])
                 return None

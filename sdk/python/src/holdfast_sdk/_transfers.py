@@ -38,6 +38,9 @@ class Transfers:
         """Like `Batcher.send`, but first stores the text so far and the request's large value."""
         attempt = self._attempt
         await attempt.output.flush()
+        # A node accepts an expired lease until it is superseded.
+        if attempt.output.abandoned and not request.get("release"):
+            return {"state": "lost"}
         while True:
             if value:
                 upload = functools.partial(_large.upload, self._transport, value, _WARNING_SECONDS)
