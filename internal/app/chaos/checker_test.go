@@ -143,6 +143,13 @@ func TestTheJudge(t *testing.T) {
 		}},
 		{name: "a handler that goes on", want: checkWentOn, happens: func(s *story) { s.loseLease(grace + time.Second) }},
 		{name: "a handler that stops", happens: func(s *story) { s.loseLease(grace / 2) }},
+		{name: "a handler that never began", happens: func(s *story) { s.tell(s.a, probe.LeaseLost, 1, ""); s.now += time.Minute }},
+		{name: "a restarted handler that goes on", want: checkWentOn, happens: func(s *story) {
+			for _, event := range []probe.Event{probe.HandlerBegan, probe.HandlerReturned, probe.HandlerBegan, probe.LeaseLost} {
+				s.tell(s.a, event, 1, "")
+			}
+			s.now += time.Minute
+		}},
 		{name: "a pause does not count", happens: func(s *story) { s.a.pauses = []span{{s.now, s.now + time.Minute}}; s.loseLease(time.Minute) }},
 		{name: "a late answer does not count", happens: func(s *story) { s.payments[0].spoiled = answerLate; s.loseLease(lateBy) }},
 		{name: "a late payment of a worker that tells nothing", want: checkWentOn, happens: func(s *story) {

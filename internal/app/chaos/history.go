@@ -187,11 +187,14 @@ func (a *attempt) record(now time.Duration, report probe.Report) {
 			a.released = now
 		}
 	case probe.HandlerBegan:
-		a.handler.from = now
+		a.handler = span{from: now} // a replay may restart it within an attempt
 	case probe.HandlerReturned:
 		a.handler.to = now
 	case probe.LeaseLost:
-		a.lost = now
+		// A worker may also lose a lease before it starts the handler.
+		if a.handler.from != 0 {
+			a.lost = now
+		}
 	case probe.StepBegan:
 		a.steps = append(a.steps, &step{report.Name, report.Index, span{from: now}})
 	case probe.StepReturned:
