@@ -35,7 +35,8 @@ func (c *jobComparison) latency(ctx context.Context, s, prober jobSystem, perSec
 			for end := time.Now().Add(c.o.time); len(ms) == 0 || time.Now().Before(end); time.Sleep(pollInterval) {
 				begin := time.Now()
 				await, err := prober.Submit(ctx, jobs)
-				if submitMs = append(submitMs, millisSince(begin)); err == nil {
+				submitMs = append(submitMs, millisSince(begin))
+				if err == nil {
 					err = await()
 				}
 				if err != nil {

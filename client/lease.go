@@ -259,7 +259,8 @@ func (l *Lease) finish(why *leaseError, barred bool) {
 // the renewal goroutine to exit. It is idempotent, and [Lease.Release] still works after it.
 func (l *Lease) Close() {
 	l.mu.Lock()
-	if l.writesBarred = true; l.end == nil {
+	l.writesBarred = true
+	if l.end == nil {
 		l.finish(&leaseError{reason: ErrLeaseClosed, processID: l.lease.ProcessID}, true)
 	}
 	l.mu.Unlock()

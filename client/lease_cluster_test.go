@@ -120,11 +120,13 @@ func TestALeaseOnACluster(t *testing.T) {
 		t.Fatalf("a claim of a lease that is kept: %v", err)
 	}
 	status, err := c.CheckFence(t.Context(), "p", mine.FencingToken)
-	if check(t, err); !status.Current || !status.Live || status.LeaseTimeLeftMs == 0 || status.LeaseTimeLeftMs > uint64(ttl.Milliseconds()) {
+	check(t, err)
+	if !status.Current || !status.Live || status.LeaseTimeLeftMs == 0 || status.LeaseTimeLeftMs > uint64(ttl.Milliseconds()) {
 		t.Errorf("%+v", status)
 	}
 	record, err := lease.RecordFirstStarted(t.Context(), 1)
-	if check(t, err); record.FirstStarted == nil || record.FirstStarted.Owner != me {
+	check(t, err)
+	if record.FirstStarted == nil || record.FirstStarted.Owner != me {
 		t.Errorf("first started: %+v", record.FirstStarted)
 	}
 	check(t, note(t.Context(), lease))
@@ -152,7 +154,8 @@ func TestALeaseOnACluster(t *testing.T) {
 	}
 	check(t, again.Release(t.Context()))
 	status, err = restarted.CheckFence(t.Context(), "p", mine.FencingToken)
-	if check(t, err); status.Current || status.Live || status.FencingToken != next.Lease().FencingToken {
+	check(t, err)
+	if status.Current || status.Live || status.FencingToken != next.Lease().FencingToken {
 		t.Errorf("of the old token: %+v", status)
 	}
 	_, err = next.CompleteProcess(t.Context(), registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")})

@@ -60,7 +60,8 @@ func TestClaimOrReclaim(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone, err := liveness.Of(uint32(child.Process.Pid))
-	if stdin.Close(); err != nil {
+	stdin.Close()
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := child.Wait(); err != nil {

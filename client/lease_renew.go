@@ -33,7 +33,8 @@ func (l *Lease) startKeeper(lifetime context.Context) (*Lease, error) {
 	forget := context.AfterFunc(lifetime, l.Close)
 	l.stopKeeper = func() {
 		forget()
-		if close(ended); timer.Stop() {
+		close(ended)
+		if timer.Stop() {
 			close(l.keeperDone)
 		}
 	}

@@ -42,7 +42,8 @@ func TestTrustCountsFromBeforeTheFirstSending(t *testing.T) {
 			tries := 0
 			n.on(&pb.ClaimProcessLeaseRequest{}, func(_ context.Context, request proto.Message) (proto.Message, registry.AnswerInfo, error) {
 				n.clock.pass(slow)
-				if tries++; tries == 1 {
+				tries++
+				if tries == 1 {
 					return nil, registry.AnswerInfo{}, failure(c.first)
 				}
 				return n.agree(request), registry.AnswerInfo{}, nil
@@ -72,7 +73,8 @@ func TestTrustCountsFromBeforeTheFirstSending(t *testing.T) {
 		l := n.claimBy(t, n.client(t, WithRetryTimeout(0)))
 		tries := 0
 		n.on(&pb.RenewProcessLeaseRequest{}, func(_ context.Context, request proto.Message) (proto.Message, registry.AnswerInfo, error) {
-			if tries++; tries == 1 {
+			tries++
+			if tries == 1 {
 				n.clock.pass(slow)
 				return nil, registry.AnswerInfo{}, failure(registry.CodeOutcomeUnknown)
 			}

@@ -73,7 +73,8 @@ func (q *sharedQueue[T, R]) write(ctx context.Context, item T) (none R, err erro
 		q.mu.Unlock()
 		return none, errSendAlone
 	}
-	if q.waiting = append(q.waiting, own); q.senders < maxSenders {
+	q.waiting = append(q.waiting, own)
+	if q.senders < maxSenders {
 		q.senders++
 		go q.sendAll()
 	}
@@ -140,7 +141,8 @@ func groupContext[T, R any](lifetime context.Context, group []*sharedWrite[T, R]
 	leave := func() { cancel(errCallerLeft) }
 	stops := make([]func() bool, len(group))
 	for i, write := range group {
-		if stops[i] = context.AfterFunc(write.caller, leave); write.caller.Err() != nil {
+		stops[i] = context.AfterFunc(write.caller, leave)
+		if write.caller.Err() != nil {
 			leave()
 		}
 	}
@@ -170,7 +172,8 @@ func (q *sharedQueue[T, R]) take() []*sharedWrite[T, R] {
 	defer q.mu.Unlock()
 	n := min(len(q.waiting), q.limit)
 	group := q.waiting[:n:n]
-	if q.waiting = q.waiting[n:]; n == 0 {
+	q.waiting = q.waiting[n:]
+	if n == 0 {
 		q.waiting = nil
 		q.senders--
 	}

@@ -64,7 +64,8 @@ func TestWritesShareACallOnlyWhileOthersAreInFlight(t *testing.T) {
 			}
 		}
 		sizes := []int{<-q.sizes, <-q.sizes, <-q.sizes, <-q.sizes}
-		if slices.Sort(sizes); !slices.Equal(sizes, []int{1, 1, 1, maxGroup}) {
+		slices.Sort(sizes)
+		if !slices.Equal(sizes, []int{1, 1, 1, maxGroup}) {
 			t.Errorf("the calls have the sizes %v", sizes)
 		}
 	})

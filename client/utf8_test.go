@@ -142,7 +142,8 @@ func arguments(method reflect.Type, variant, bad int) (args []reflect.Value, whe
 		arg := reflect.New(method.In(i)).Elem()
 		fill(arg, variant)
 		texts(arg, fmt.Sprintf("argument %d", i), func(at string, text reflect.Value) {
-			if bad--; bad == -1 {
+			bad--
+			if bad == -1 {
 				where = at
 				if text.Kind() == reflect.String {
 					text.SetString(badText)

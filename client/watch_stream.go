@@ -121,7 +121,8 @@ func (s *watchStream) next(w *EventWatch) (event registry.ProcessEvent, ok bool,
 	if w.pages[0] = w.pages[0][1:]; len(w.pages[0]) == 0 {
 		w.pages[0] = nil
 		w.pages = w.pages[1:]
-		if w.creditDue++; w.creditDue == 1 && w.id != 0 && w.err == nil {
+		w.creditDue++
+		if w.creditDue == 1 && w.id != 0 && w.err == nil {
 			s.toCredit = append(s.toCredit, w)
 			signal(s.hasWork)
 		}

@@ -265,7 +265,8 @@ func (e *FolderEntry) Names() string {
 	var names []string
 	counts := make(map[string]int)
 	for _, c := range e.Commands {
-		if counts[c.Name]++; counts[c.Name] == 1 {
+		counts[c.Name]++
+		if counts[c.Name] == 1 {
 			names = append(names, c.Name)
 		}
 	}

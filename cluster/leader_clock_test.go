@@ -381,7 +381,8 @@ func TestTicksAreWrittenWhileALeaseLives(t *testing.T) {
 			t.Fatal(err)
 		}
 		before := index()
-		if idle(t.Context(), 2*tookForTicks); index() != before {
+		idle(t.Context(), 2*tookForTicks)
+		if index() != before {
 			t.Errorf("%s: %d entries were written in %v, 30 ticks took %v", what, index()-before, 2*tookForTicks, tookForTicks)
 		}
 	}

@@ -22,11 +22,13 @@ func (n *Node) whileLeading(task func(context.Context) (time.Duration, error), f
 			continue
 		}
 		next, err := task(ctx)
-		if wait = next; err == nil {
+		wait = next
+		if err == nil {
 			failures = 0
 			continue
 		}
-		if failures++; n.leadership.Load() == led && ctx.Err() == nil {
+		failures++
+		if n.leadership.Load() == led && ctx.Err() == nil {
 			wait = max(time.Second, retry.Delay(registry.AsError(err), failures))
 			n.logger.Warn(failure, "error", err)
 		}

@@ -146,7 +146,8 @@ func (n *Node) awaitCaughtUp(ctx context.Context, id string) error {
 	var last error
 	for {
 		status, err := n.config.Peers.NodeStatus(ctx, id)
-		if last = err; err == nil {
+		last = err
+		if err == nil {
 			commit := n.raft.CommitIndex()
 			if status.AppliedIndex+catchUpGap >= commit && status.AppliedIndex > 0 {
 				return nil

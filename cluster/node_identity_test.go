@@ -73,7 +73,8 @@ func TestIdentity(t *testing.T) {
 		if err != nil || shown() != clusterIDOf("c") {
 			t.Errorf("%q, %v", shown(), err)
 		}
-		if i.opened(nil); shown() != "" {
+		i.opened(nil)
+		if shown() != "" {
 			t.Error("it is shown while raft does not run")
 		}
 	})

@@ -258,7 +258,8 @@ func (p *proposer) gather(next *proposal) {
 		if !next.take() {
 			continue
 		}
-		if bytes += len(next.command); len(p.batch) > 0 && (next.alone || bytes > fsm.MaxEntryBytes) {
+		bytes += len(next.command)
+		if len(p.batch) > 0 && (next.alone || bytes > fsm.MaxEntryBytes) {
 			p.held = next
 			break
 		}

@@ -95,7 +95,8 @@ func (n *Node) expireStreams(ctx context.Context) (next time.Duration, err error
 	}
 	nowMs, due := n.NowMs(), false
 	beforeMs := nowMs - min(nowMs, uint64(retention.Milliseconds()))
-	if n.replica.machine.Read(func(v fsm.View) { due = v.HasExpiredStreams(beforeMs) }); !due {
+	n.replica.machine.Read(func(v fsm.View) { due = v.HasExpiredStreams(beforeMs) })
+	if !due {
 		return time.Second, nil
 	}
 	_, err = n.Propose(ctx, func(decide.Records) (fsm.Command, error) {

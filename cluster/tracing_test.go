@@ -16,7 +16,8 @@ func TestOnlyAFailedProposalIsAnErrorOfItsSpan(t *testing.T) {
 		exporter, n := tracetest.NewInMemoryExporter(), new(Node)
 		n.config.Tracer = sdktrace.NewTracerProvider(sdktrace.WithSyncer(exporter)).Tracer("test")
 		_, end := n.traceProposal(t.Context())
-		if end(err); exporter.GetSpans()[0].Status.Code != want {
+		end(err)
+		if exporter.GetSpans()[0].Status.Code != want {
 			t.Errorf("after %v, the status is %v", err, exporter.GetSpans()[0].Status)
 		}
 	}

@@ -116,7 +116,8 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 			list.WithHung++
 		}
 		bytes += len(w.Name) + len(w.Host) + len(w.Version) + textBytes(w.Kinds)
-		if list.Total++; list.Total <= uint64(limit) && bytes <= maxWorkerBytes {
+		list.Total++
+		if list.Total <= uint64(limit) && bytes <= maxWorkerBytes {
 			list.Workers = append(list.Workers, w)
 		}
 	}

@@ -22,7 +22,8 @@ func (r *Registry) FinishProcesses(ctx context.Context, ends []registry.ProcessE
 		fenced.Complete.ProcessID, fenced.LeaseToken, fenced.FencingToken = end.ProcessID, end.Fence.LeaseToken, end.Fence.FencingToken
 		err := cmp.Or(rules.ValidateID("process_id", end.ProcessID), rules.ValidateOutput(end.Output), rules.ValidateFence(&end.Fence),
 			rules.ValidateLargeValue("large_result", end.LargeResult, end.Output.Value))
-		if fenced.Complete.Large = end.LargeResult; err == nil {
+		fenced.Complete.Large = end.LargeResult
+		if err == nil {
 			fenced.Complete.Ending, err = ending(end.ProcessID, end.Output)
 		}
 		if err != nil {

@@ -134,7 +134,8 @@ func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm
 	add := func(item fsm.BulkItem) bool {
 		// A parent that was continued first would read its child's old failure.
 		var childFirst bool
-		if machine.Read(func(v fsm.View) { childFirst = v.HasPendingChild(row.ID, item.ProcessID) }); childFirst {
+		machine.Read(func(v fsm.View) { childFirst = v.HasPendingChild(row.ID, item.ProcessID) })
+		if childFirst {
 			return false
 		}
 		var refusal *lifeRefusal
@@ -192,7 +193,8 @@ func (r *Registry) planRunning(ctx context.Context, machine *fsm.Machine, row *f
 	}
 	eachPending(machine, row, step, func(item fsm.BulkItem) bool {
 		var recovered bool
-		switch machine.Read(func(v fsm.View) { recovered = v.Recovered(row, item) }); {
+		machine.Read(func(v fsm.View) { recovered = v.Recovered(row, item) })
+		switch {
 		case recovered:
 			step.Refuse = append(step.Refuse, fsm.BulkItem{ProcessID: item.ProcessID, Refusal: refusedRecovered})
 			return true

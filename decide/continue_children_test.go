@@ -71,7 +71,8 @@ func (f family) bulk(kind, want string) {
 	}
 	f.must(nil, err)
 	bulk, err = f.GetBulk(f.Context(), bulk.ID)
-	if f.must(nil, err); fmt.Sprint(bulk.Done, bulk.Refused) != want {
+	f.must(nil, err)
+	if fmt.Sprint(bulk.Done, bulk.Refused) != want {
 		f.Errorf("the bulk operation did %d %v, want %s", bulk.Done, bulk.Refused, want)
 	}
 }
@@ -240,7 +241,8 @@ func TestContinue_LeavesAForgedChildAlone(t *testing.T) {
 	f.fail("parent")
 	f.must(f.ContinueProcess(t.Context(), "parent", registry.Continuation{From: "c"}))
 	stranger, err := f.GetProcess(t.Context(), "stranger")
-	if f.must(nil, err); stranger.Status.State != registry.StateFailed {
+	f.must(nil, err)
+	if stranger.Status.State != registry.StateFailed {
 		t.Errorf("the other job is %s", stranger.Status.State)
 	}
 }

@@ -132,7 +132,8 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	next.Discards = p.epochs && how.From != "" && how.From != journal.FromEnd
 	p.read(func(v fsm.View) { next.Serial = missingOverlapKey(v, life) })
 	for sequence, kept := range j.Events {
-		if next.eventsSoFar = sequence; kept {
+		next.eventsSoFar = sequence
+		if kept {
 			next.Keep(sequence)
 		}
 	}

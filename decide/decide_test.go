@@ -312,7 +312,8 @@ func TestAnAppendIsDecidedAgainForAnotherLife(t *testing.T) {
 func TestAProcessThatNeverKeepsStillIsOverloaded(t *testing.T) {
 	log := &lostLife{}
 	_, err := NewRegistry(log, registry.TierDurable, rand.Reader).AppendEvent(t.Context(), "p", appendNote(`1`, ""), nil)
-	if wantCode(t, err, registry.CodeOverloaded); !registry.IsDefinite(err) || log.proposals != 3 {
+	wantCode(t, err, registry.CodeOverloaded)
+	if !registry.IsDefinite(err) || log.proposals != 3 {
 		t.Errorf("%d proposals, definite %v", log.proposals, registry.IsDefinite(err))
 	}
 }

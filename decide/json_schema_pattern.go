@@ -43,7 +43,8 @@ func (p *patterns) compile(text string) (jsonschema.Regexp, error) {
 		return nil, err
 	}
 	size := sizeOf(parsed)
-	if p.size += size; p.size > maxPatternSize {
+	p.size += size
+	if p.size > maxPatternSize {
 		return nil, fmt.Errorf("the patterns of a schema have a size of %d together, over the limit of %d", p.size, maxPatternSize)
 	}
 	if !p.work.Spend(100 * size) {

@@ -34,7 +34,8 @@ func (r *Registry) ContinueProcess(ctx context.Context, processID string, how re
 			plan.known = known
 			root := plan.look(processID)
 			_, refusal := plan.add(root)
-			if known = plan.known; refusal != nil {
+			known = plan.known
+			if refusal != nil {
 				body.Lives, body.Refusal = []fsm.NextLife{{ProcessID: processID}}, refusal.asError(processID)
 				if root != nil {
 					body.Lives[0].Revision = root.Revision

@@ -170,7 +170,8 @@ func TestARetryThatIsBuiltAgain(t *testing.T) {
 		registration := job("external-"+rand.Text(), `{}`, registry.EventSemanticsSpec{})
 		registration.NotBefore.AtMs = uint64(20_000 + i)
 		record, err := r.RegisterProcess(ctx, registration)
-		if ids[i] = record.ID; err != nil {
+		ids[i] = record.ID
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -56,7 +56,8 @@ func TestAnInterruptedPruneIsNotDefinite(t *testing.T) {
 	log.fail = nil
 	log.between = func() { log.fail = lost }
 	report, err := r.PruneTerminalProcesses(t.Context(), ^uint64(0))
-	if wantCode(t, err, registry.CodeOutcomeUnknown); registry.IsDefinite(err) || report != (registry.ProcessPruneReport{}) {
+	wantCode(t, err, registry.CodeOutcomeUnknown)
+	if registry.IsDefinite(err) || report != (registry.ProcessPruneReport{}) {
 		t.Errorf("%+v (%v)", report, err)
 	}
 	log.fail, log.between = nil, nil

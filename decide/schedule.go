@@ -260,7 +260,8 @@ func (r *Registry) changeSchedule(ctx context.Context, key registry.ScheduleKey,
 		s.full = full
 		err = change(s, records)
 		var format uint32
-		if machine.Read(func(v fsm.View) { format = v.Position().Format }); format < firstTokenFormat {
+		machine.Read(func(v fsm.View) { format = v.Position().Format })
+		if format < firstTokenFormat {
 			s.DeclaredWith = ""
 		}
 		if err == nil && !s.isChanged() {
@@ -321,7 +322,8 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 		}
 		s.stalled, s.submitted = isStalled(v, s.Spec()), lastSubmitted(v, key)
 	})
-	if s.before = s.Schedule; s.Declared != nil {
+	s.before = s.Schedule
+	if s.Declared != nil {
 		s.declared = fsm.TextOf(s.Declared)
 	}
 	var declarations []declaration
@@ -335,7 +337,8 @@ func (s *schedule) command(records Records) (fsm.Command, error) {
 	body := &fsm.ChangeSchedule{Row: s.Schedule, ClockMs: s.nowMs}
 	for _, job := range s.jobs {
 		registration := *job.registration
-		if registration.ID = job.id; job.id == "" {
+		registration.ID = job.id
+		if job.id == "" {
 			registration.ID = s.jobID(records, job.atMs)
 		}
 		registration.Serial = cmp.Or(registration.Serial, job.serial)
@@ -431,11 +434,13 @@ const runsAtOnce = 64
 func (r *Registry) runSchedule(ctx context.Context, key registry.ScheduleKey) (more bool, err error) {
 	for problem := ""; ; problem = err.Error() {
 		_, err = r.changeSchedule(ctx, key, "", func(s *schedule, _ Records) error {
-			if more = false; s.Spec() == nil {
+			more = false
+			if s.Spec() == nil {
 				return errUnchanged
 			}
 			s.run()
-			if more = s.more; problem != "" {
+			more = s.more
+			if problem != "" {
 				s.jobs, s.Problem = nil, problem
 			}
 			return nil

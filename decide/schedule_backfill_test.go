@@ -88,7 +88,8 @@ func (p *plainSchedule) chooseSpec() {
 	if len(p.living) > 0 {
 		p.dropped = !p.isDeclared()
 	}
-	if p.counts = p.set; p.set == nil {
+	p.counts = p.set
+	if p.set == nil {
 		p.counts = p.declared
 	}
 	for len(p.open) > 0 && !p.counts.has(p.open[0]) {
@@ -259,7 +260,8 @@ func (s *scheduleStory) happen() string {
 		return fmt.Sprintf("set %+v", release)
 	case n >= 12 && n < 15 && p.set != nil:
 		s.must(nil, s.RemoveSchedule(ctx, rigKey))
-		if p.set = nil; !p.isDeclared() {
+		p.set = nil
+		if !p.isDeclared() {
 			*p = plainSchedule{living: p.living, busy: p.busy, keyed: p.keyed}
 		}
 		return "remove"
@@ -293,7 +295,8 @@ func (s *scheduleStory) compare(minutes int) {
 			}
 		}
 		for before := -1; before < len(jobs); {
-			if before = len(jobs); len(p.living) > 0 {
+			before = len(jobs)
+			if len(p.living) > 0 {
 				s.work(p.busy)
 			}
 			s.run()

@@ -85,13 +85,15 @@ func (h *heard) forget(rows []*fsm.Schedule, nowMs uint64) {
 
 // count adds a declaration to the leader's view of the workers.
 func (w *workers) count(d declaration, nowMs uint64) {
-	if w.endMs = max(w.endMs, d.untilMs); d.untilMs+rememberedMs <= nowMs {
+	w.endMs = max(w.endMs, d.untilMs)
+	if d.untilMs+rememberedMs <= nowMs {
 		return
 	}
 	if w.recent == nil {
 		w.recent, w.texts = make(map[uint64]uint64), make(map[uint64]uint64)
 	}
-	if w.recent[d.text] = max(w.recent[d.text], d.untilMs); d.untilMs > nowMs {
+	w.recent[d.text] = max(w.recent[d.text], d.untilMs)
+	if d.untilMs > nowMs {
 		w.texts[d.text] = w.recent[d.text]
 	}
 }
@@ -113,7 +115,8 @@ func (s *schedule) countValid(v fsm.View, declarations []declaration) {
 			s.count(d, s.nowMs)
 		}
 		if d.text == s.declared {
-			if latest = d.token; valid && (heir == nil || d.untilMs > heir.untilMs) {
+			latest = d.token
+			if valid && (heir == nil || d.untilMs > heir.untilMs) {
 				heir = &declarations[i]
 			}
 		}
@@ -123,7 +126,8 @@ func (s *schedule) countValid(v fsm.View, declarations []declaration) {
 	case heir != nil && (!orphaned || heir.untilMs > s.nowMs):
 		s.DeclaredWith, s.TTLMs = heir.token, heir.ttlMs
 	default:
-		if s.DeclaredWith, s.TTLMs, s.Dropped = "", 0, true; s.Set == nil {
+		s.DeclaredWith, s.TTLMs, s.Dropped = "", 0, true
+		if s.Set == nil {
 			s.Problem = revokedProblem
 		}
 	}

@@ -134,7 +134,8 @@ func TestADeclarationEndsWithItsToken(t *testing.T) {
 		for range 3 * maxTokensOfText {
 			caller := d.token(day)
 			written := d.log.index
-			if d.declare(caller, rightful, 30_000); d.log.index != written {
+			d.declare(caller, rightful, 30_000)
+			if d.log.index != written {
 				t.Fatal("a renewal was written")
 			}
 		}

@@ -41,7 +41,8 @@ func TestAJobThatIsRefused(t *testing.T) {
 	}
 	run := func(code registry.Code) (registry.ScheduleRecord, error) {
 		log.stamp += 1000
-		if refusing.refusal = nil; code != 0 {
+		refusing.refusal = nil
+		if code != 0 {
 			refusing.refusal = registry.Errorf(code, registry.Fields{}, "no room")
 		}
 		_, err := r.RunSchedules(t.Context())

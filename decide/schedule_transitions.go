@@ -195,7 +195,8 @@ func (s *schedule) change(apply func()) {
 	}
 	zones := zoneNames(s.Spec())
 	apply()
-	if s.storeZones(zones); s.Spec() != nil {
+	s.storeZones(zones)
+	if s.Spec() != nil {
 		s.moveOn(s.times(), from)
 	}
 }
@@ -225,7 +226,8 @@ func (s *schedule) remove() error {
 			"workers declare schedule `%s`, and it has no operator override to remove: pause it, or remove it from the workers' code", s.Key.Name)
 	}
 	s.change(func() {
-		if s.Set, s.SetBy = nil, (registry.Author{}); !living {
+		s.Set, s.SetBy = nil, (registry.Author{})
+		if !living {
 			s.Declared = nil
 		}
 	})

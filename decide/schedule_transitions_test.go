@@ -193,7 +193,8 @@ func TestNoTimeIsLostOrHasTwoJobs(t *testing.T) {
 		pass := func(ms uint64) {
 			for end := log.stamp + ms; log.stamp < end; {
 				step := min(end-log.stamp, 30_000)
-				if log.stamp += step; log.stamp/3_600_000 > (log.stamp-step)/3_600_000 && pausedMs == 0 {
+				log.stamp += step
+				if log.stamp/3_600_000 > (log.stamp-step)/3_600_000 && pausedMs == 0 {
 					want = append(want, cron.JobID("s", time.UnixMilli(int64(log.stamp/3_600_000*3_600_000))))
 				}
 				if live {

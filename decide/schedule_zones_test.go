@@ -146,7 +146,8 @@ func TestRulesThatNeverAgreeAreAdoptedAtOnce(t *testing.T) {
 		r.newLeaderWith(zonesAt("2099a", 0))
 		r.declare(*specOf("TZ=Test/Zone " + times))
 		r.newLeaderWith(zonesAt("2099b", 150*time.Minute))
-		if r.run(); r.record().TZData != "2099b" {
+		r.run()
+		if r.record().TZData != "2099b" {
 			t.Errorf("%s: %+v", times, r.record())
 		}
 	}

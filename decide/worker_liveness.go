@@ -53,7 +53,8 @@ func (h *heard) asks(kinds []string, nowMs, waitMs uint64) {
 			known.sinceMs = nowMs
 		}
 		known.lastMs = max(known.lastMs, nowMs)
-		if known.untilMs = max(known.untilMs, nowMs+waitMs+unknownMs); h.asked == nil {
+		known.untilMs = max(known.untilMs, nowMs+waitMs+unknownMs)
+		if h.asked == nil {
 			return // this node is not the leader
 		}
 		if len(h.asked) >= maxAsked {

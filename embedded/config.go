@@ -68,7 +68,8 @@ func (c Config) resolve() (node.Config, error) {
 	if err := c.fixPaths(); err != nil {
 		return node.Config{}, err
 	}
-	if c.ID = cmp.Or(c.ID, "n1"); c.alone() {
+	c.ID = cmp.Or(c.ID, "n1")
+	if c.alone() {
 		if strings.ContainsAny(c.ID, ",=") {
 			return node.Config{}, fmt.Errorf("--id %q contains a comma or an equals sign", c.ID)
 		}

@@ -80,7 +80,8 @@ func runs(t *testing.T, c *client.Client, id string) {
 	stopped := make(chan error)
 	go func() { stopped <- w.Run(ctx) }()
 	result, err := work.Await[string](ctx, c, id)
-	if stop(); errors.Join(err, <-stopped) != nil || result != id {
+	stop()
+	if errors.Join(err, <-stopped) != nil || result != id {
 		t.Fatalf("job %s returned %q, %v", id, result, err)
 	}
 }
@@ -103,7 +104,8 @@ func TestOneNodeKeepsItsJobsAcrossRestarts(t *testing.T) {
 	runs(t, n.Client(), "job")
 	for path, want := range map[string]int{"/readyz": http.StatusOK, "/ui/": http.StatusOK, "/debug/pprof/": http.StatusNotFound} {
 		response, err := http.Get("http://" + n.HTTPAddr() + path)
-		if check(t, err); response.Body.Close() != nil || response.StatusCode != want {
+		check(t, err)
+		if response.Body.Close() != nil || response.StatusCode != want {
 			t.Errorf("%s: %s", path, response.Status)
 		}
 	}

@@ -129,7 +129,8 @@ func (n *Node) supervise() {
 		}
 		n.config.Logger.Warn("restarting node", "node", n.config.ID)
 		restarted, err := node.Start(n.ctx, n.config)
-		if n.err = nil; err != nil {
+		n.err = nil
+		if err != nil {
 			if n.ctx.Err() == nil {
 				n.err = err
 			}

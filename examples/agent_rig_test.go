@@ -78,7 +78,8 @@ func (r *agentRig) spawn(args ...string) (kill func()) {
 		command.Wait()
 	})
 	r.t.Cleanup(func() {
-		if kill(); r.t.Failed() {
+		kill()
+		if r.t.Failed() {
 			r.t.Logf("output of agent %s:\n%s", args[0], &output)
 		}
 	})

@@ -39,7 +39,8 @@ func (v View) ReadBacklog(after registry.ArchiveCursor, afterEvent, nowMs uint64
 		p, item := s.generationOf(f), registry.Finish{Cursor: f.Cursor, Revision: f.Revision}
 		if afterEvent == 0 {
 			item.Record = new(p.Record())
-			if item.Record.EventTypes = nil; !fits(recordSize(item.Record)) {
+			item.Record.EventTypes = nil
+			if !fits(recordSize(item.Record)) {
 				return false
 			}
 		}

@@ -60,7 +60,8 @@ func (s *Snapshot) WriteBackup(w io.Writer, readsFormat uint32) error {
 		if err := parts.Flush(); err != nil {
 			return err
 		}
-		if f.end(); f.err != nil {
+		f.end()
+		if f.err != nil {
 			return f.err
 		}
 		return w.Flush()

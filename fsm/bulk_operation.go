@@ -221,7 +221,8 @@ func (c *StepBulk) apply(s *state, _ Command) Result {
 	}
 	s.bulks.items += b.items()
 	b.Cursor = c.Cursor
-	if b.Steps++; b.Cursor.Listed && b.pending.Len() == 0 {
+	b.Steps++
+	if b.Cursor.Listed && b.pending.Len() == 0 {
 		b.State = registry.BulkDone
 		b.end(s.ClockMs)
 	}

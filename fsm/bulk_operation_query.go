@@ -148,7 +148,8 @@ func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 			}
 			items = append(items, item)
 		}
-		if examined++; examined == registry.MaxPageExamined || len(items) == most {
+		examined++
+		if examined == registry.MaxPageExamined || len(items) == most {
 			next = BulkCursor{After: id}
 		}
 		return next.Listed

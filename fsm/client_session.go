@@ -119,7 +119,8 @@ func (t *sessions) remove(id SessionID) {
 	}
 	t.all.remove(old)
 	owned := t.ofOwner[old.Owner]
-	if owned.remove(old); owned.ends.Len() == 0 {
+	owned.remove(old)
+	if owned.ends.Len() == 0 {
 		delete(t.ofOwner, old.Owner)
 	}
 }

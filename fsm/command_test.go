@@ -46,7 +46,8 @@ func stored() map[string]uint32 {
 		seen[t] = format
 		for number, since := range wordsOf(t) {
 			word := reflect.New(t).Elem()
-			if word.SetUint(uint64(number)); number > 0 {
+			word.SetUint(uint64(number))
+			if number > 0 {
 				note(max(format, since), t.Name(), number, word)
 			}
 		}
@@ -358,7 +359,8 @@ func TestEveryFieldOfACommandComesBack(t *testing.T) {
 		if d := difference(reflect.ValueOf(c), reflect.ValueOf(entry.Commands[0])); d != "" {
 			t.Errorf("%T%s", body, d)
 		}
-		if c.Session = nil; kinds[kind].batchable {
+		c.Session = nil
+		if kinds[kind].batchable {
 			operations = append(operations, c)
 		}
 	}

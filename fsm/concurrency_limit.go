@@ -131,7 +131,8 @@ func (*PauseLimit) Kind() Kind { return KindPauseLimit }
 
 func (c *SetLimit) apply(s *state, _ Command) Result {
 	row := s.lines.row(c.Target)
-	if row.Limit, row.SetBy, row.SetAtMs = c.Limit, c.By, 0; c.Limit != nil {
+	row.Limit, row.SetBy, row.SetAtMs = c.Limit, c.By, 0
+	if c.Limit != nil {
 		row.SetAtMs = s.ClockMs
 	}
 	return s.putLimit(row)
@@ -144,7 +145,8 @@ func (c *PauseLimit) apply(s *state, _ Command) Result {
 	if row.Paused != nil {
 		sinceMs = row.Paused.AtMs
 	}
-	if row.Paused = nil; c.Pause != nil {
+	row.Paused = nil
+	if c.Pause != nil {
 		row.Paused = &registry.Pause{By: c.Pause.By, AtMs: sinceMs, Reason: c.Pause.Reason}
 	}
 	return s.putLimit(row)

@@ -109,7 +109,8 @@ func TestNoWindowHasMoreStartsThanTheRate(t *testing.T) {
 	r.must(limitOf("api", registry.Limit{Starts: starts, PerMs: perMs}))
 	var times []uint64
 	for len(times) < 3*starts {
-		if r.pass(37); r.granted(1) != "" {
+		r.pass(37)
+		if r.granted(1) != "" {
 			times = append(times, r.stamp)
 		}
 	}
@@ -182,7 +183,8 @@ func TestTheNumberOfLimitsIsBounded(t *testing.T) {
 func (r *rig) applyAlone(body Body) Result {
 	data, _ := EncodeEntry(Entry{Term: r.term, StampMs: r.stamp, Commands: []Command{{Body: body}}})
 	result, err := r.m.Apply(r.index+1, r.term, data)
-	if r.index++; err != nil {
+	r.index++
+	if err != nil {
 		r.Fatal(err)
 	}
 	return result.Results[0]

@@ -281,7 +281,8 @@ func (c *consistency) events(p *process) {
 	}
 	c.want(terminal == p.terminal, "%q: state %s does not follow from its events", id, p.status().State)
 	c.want(p.acks == nil || p.acks.Len() > 0, "%q: an empty set of acks", id)
-	if c.want((p.index != nil) == (len(p.events) > maxUnindexed), "%q: %d events, index: %v", id, len(p.events), p.index != nil); p.index == nil {
+	c.want((p.index != nil) == (len(p.events) > maxUnindexed), "%q: %d events, index: %v", id, len(p.events), p.index != nil)
+	if p.index == nil {
 		return
 	}
 	c.want(slices.Equal(again.wakes.Keys(), p.index.wakes.Keys()), "%q: wakes %v, want %v", id, p.index.wakes.Keys(), again.wakes.Keys())

@@ -93,7 +93,8 @@ func (t *grantTable) remove(g *grant) {
 	t.byProcess.Delete(g)
 	t.bytes -= g.memory()
 	session := g.Scope.SessionID
-	if t.ofSession[session]--; t.ofSession[session] == 0 {
+	t.ofSession[session]--
+	if t.ofSession[session] == 0 {
 		delete(t.ofSession, session)
 	}
 }

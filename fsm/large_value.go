@@ -63,7 +63,8 @@ func (t *values) replace(old, row *Value) {
 		t.uploads, t.bytes = t.uploads-one(old.Secret != ""), t.bytes-valueBytes
 	}
 	if row != nil {
-		if t.rows.Set(row.ID, row); row.ProcessID != "" {
+		t.rows.Set(row.ID, row)
+		if row.ProcessID != "" {
 			t.owned.Set(row)
 		} else {
 			t.unowned.Set(moment{row.SinceMs, row.ID})

@@ -48,7 +48,8 @@ func (q *queue) moveHolder(old, p *process) {
 	}
 	if was {
 		entry, _ := q.holders.Get(holding{holder: before})
-		if *entry.leases--; *entry.leases == 0 {
+		*entry.leases--
+		if *entry.leases == 0 {
 			q.holders.Delete(entry)
 		}
 	}

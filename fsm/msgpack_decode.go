@@ -226,7 +226,8 @@ func (d *decoder) fields(v reflect.Value, m *memo) {
 			return
 		}
 		d.leaveOut(v, m, next, place)
-		if next = place + 1; m.fields == nil {
+		next = place + 1
+		if m.fields == nil {
 			d.field(v, &m.stored[place], nil)
 		} else {
 			d.fieldIfChanged(v, &m.stored[place], &m.fields[place])
@@ -274,7 +275,8 @@ func (d *decoder) leaveOut(v reflect.Value, m *memo, from, to int) {
 			d.fail(errNotCanonical)
 		}
 		if m.fields != nil {
-			if m.fields[i].forget(); m.fields[i].changed {
+			m.fields[i].forget()
+			if m.fields[i].changed {
 				m.stored[i].of(v).SetZero()
 			}
 		}

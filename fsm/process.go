@@ -61,7 +61,8 @@ func (c *RegisterProcess) apply(s *state, _ Command) Result {
 	s.waitFor(p, r.NotBefore)
 	r.NotBefore = registry.Moment{}
 	s.register(p, r, ancestorKey)
-	if s.enqueue(p); r.Debounce != nil {
+	s.enqueue(p)
+	if r.Debounce != nil {
 		s.debounce(p)
 	}
 	p.revision = s.changed(p, registry.ChangeRegistered, 0)

@@ -274,7 +274,8 @@ func (v View) WatchEvents(watch registry.EventWatch) (registry.WatchedEvents, er
 			break
 		}
 		if e.Large != nil && !watch.LargeValues {
-			if page.More = true; len(page.Events) == 0 {
+			page.More = true
+			if len(page.Events) == 0 {
 				return registry.WatchedEvents{}, rules.LargeValueUnsupported(p.id)
 			}
 			break

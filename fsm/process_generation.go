@@ -181,7 +181,8 @@ func (s *state) mayBegin(lives []NextLife) bool {
 				return false
 			}
 		}
-		if named[p.id] = true; p.keyed.staysUnique() {
+		named[p.id] = true
+		if p.keyed.staysUnique() {
 			if taken[p.mergeName()] {
 				return false
 			}
@@ -211,7 +212,8 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 		registration.Parent.KeyEpoch = p.life
 	}
 	s.register(p, registration, old.ancestorKey())
-	if s.enqueue(p); !next.Restart {
+	s.enqueue(p)
+	if !next.Restart {
 		p.externalRef = old.externalRef
 	}
 	for _, e := range old.events {
@@ -228,7 +230,8 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	told.Message = strings.Clone(rules.CutText(end.AwaitOutput.Message, registry.MaxPastLeaseMessageBytes))
 	told.ContinuedAtMs, told.KeptEvents = s.ClockMs, uint64(len(p.events))
 	if s.Format >= 3 {
-		if told.Epoch = old.epoch(); next.Discards || next.Restart {
+		told.Epoch = old.epoch()
+		if next.Discards || next.Restart {
 			told.Epoch = p.life
 		}
 	}

@@ -140,7 +140,8 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 	var text [2 * sha256.Size]byte
 	copy(text[:], record.RegistrationHash)
 	_, _ = hex.Decode(p.registrationHash[:], text[:]) // re-encoding detects errors and upper case
-	if hex.Encode(text[:], p.registrationHash[:]); string(text[:]) != record.RegistrationHash {
+	hex.Encode(text[:], p.registrationHash[:])
+	if string(text[:]) != record.RegistrationHash {
 		return nil, errors.New("invalid registration hash")
 	}
 	if r.Lease != nil && r.Lease.Owner == (registry.LeaseOwnerIdentity{}) {
@@ -189,7 +190,8 @@ func (s *state) split(p *process, whole *registry.ProcessRegistration, ancestorK
 		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.Parent, r.WakeTarget, keyed, r.LargeInput}
 	}
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = "", nil, nil, registry.Provenance{}, nil, nil
-	if p.keys = nil; len(r.LimitKeys) > 0 {
+	p.keys = nil
+	if len(r.LimitKeys) > 0 {
 		p.keys = new(r.LimitKeys)
 	}
 	p.texts, r.LimitKeys, r.Parent, r.LargeInput = nil, nil, nil, nil
@@ -250,13 +252,16 @@ func (p *process) read(r *registry.ProcessRecord) {
 	p.readRegistration(&r.ProcessRegistration)
 	r.CreatedAtMs, r.UpdatedAtMs, r.Life, r.Revision = p.createdAtMs, p.updatedAtMs, p.life, p.revision
 	r.FirstStarted, r.AbandonRequest, r.Wait, r.Runs, r.Status = p.firstStarted, p.abandonRequest, p.wait, p.runs(), p.status()
-	if r.ExternalRef = nil; p.externalRef != nil {
+	r.ExternalRef = nil
+	if p.externalRef != nil {
 		r.ExternalRef = &p.externalRef.ProcessExternalRef
 	}
-	if r.PastLives = nil; p.past != nil {
+	r.PastLives = nil
+	if p.past != nil {
 		r.PastLives = p.past.lives
 	}
-	if r.EndedAtMs, r.LargeResult = p.endedAtMs(), nil; p.ended() {
+	r.EndedAtMs, r.LargeResult = p.endedAtMs(), nil
+	if p.ended() {
 		r.LargeResult = p.terminal.Large
 	}
 }

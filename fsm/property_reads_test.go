@@ -107,7 +107,8 @@ func listed[T any](h *harness, t *rapid.T, op model.Op, size int, put func(*mode
 	list func(context.Context, registry.PageRequest) (registry.Page[T], error)) {
 	pages := 0
 	items, err := registry.Collect(context.Background(), func(ctx context.Context, page registry.PageRequest) (registry.Page[T], error) {
-		if pages++; pages > 1000 {
+		pages++
+		if pages > 1000 {
 			t.Fatalf("%T does not end", op)
 		}
 		page.Size = size

@@ -186,7 +186,8 @@ func TestOvertakingIsBounded(t *testing.T) {
 			// bounds their grants. Both bounds are three times the worst of 1,000 runs.
 			most, deadlineMs := 15*s.slots["slow"], s.nowMs.Load()+15*longestMs
 			for !started {
-				if s.step(); overtaken > most || s.nowMs.Load() > deadlineMs {
+				s.step()
+				if overtaken > most || s.nowMs.Load() > deadlineMs {
 					t.Fatalf("the job has not started after %d ms, and %d later jobs have under its slowest key", s.nowMs.Load()-job.CreatedAtMs, overtaken)
 				}
 			}

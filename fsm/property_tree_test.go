@@ -241,7 +241,8 @@ func (h *harness) runTreeCalls(t *rapid.T, calls []*call) {
 func (h *harness) settle(t *rapid.T) {
 	for range 4 * len(h.ids) {
 		var dueMs uint64
-		if h.log.machine.Read(func(v fsm.View) { _, dueMs = v.NeedsTime() }); dueMs > 0 {
+		h.log.machine.Read(func(v fsm.View) { _, dueMs = v.NeedsTime() })
+		if dueMs > 0 {
 			return
 		}
 		h.runBatch(t, []*call{h.upkeepCall(t, "")})
@@ -264,7 +265,8 @@ func (h *harness) checkTrees(t *rapid.T) {
 			got = append(got, child.ProcessID)
 		}
 	})
-	if slices.Sort(got); !slices.Equal(got, h.model.ChildrenToCancel()) {
+	slices.Sort(got)
+	if !slices.Equal(got, h.model.ChildrenToCancel()) {
 		t.Fatalf("the leader would cancel %q, the model %q", got, h.model.ChildrenToCancel())
 	}
 	h.checkTime(t)
@@ -279,7 +281,8 @@ func (r *reach) countTrees(before, after *model.State) {
 	count("an orphan that finishes", len(after.Orphans()) > 0)
 	for id, old := range before.Processes {
 		p := after.Processes[id]
-		if count("a deleted child", p == nil && old.IsAttached()); p == nil {
+		count("a deleted child", p == nil && old.IsAttached())
+		if p == nil {
 			continue
 		}
 		ends, request := unfinished(old) && !unfinished(p), p.Runs.Cancellation

@@ -111,7 +111,8 @@ func (q *queue) move(old, p *process) {
 			q.wokenBy[after.wokenBy]++
 		}
 		if before.wokenBy != "" {
-			if q.wokenBy[before.wokenBy]--; q.wokenBy[before.wokenBy] == 0 {
+			q.wokenBy[before.wokenBy]--
+			if q.wokenBy[before.wokenBy] == 0 {
 				delete(q.wokenBy, before.wokenBy)
 			}
 		}
@@ -209,7 +210,8 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 		}
 		var record registry.ProcessRecord
 		old.read(&record)
-		if bytes += recordSize(&record); len(result.Claims) > 0 && bytes > maxClaimedBytes {
+		bytes += recordSize(&record)
+		if len(result.Claims) > 0 && bytes > maxClaimedBytes {
 			break
 		}
 		p := *old

@@ -99,7 +99,8 @@ func TestManyLeasesThatEndAtOnceAreReadyInSteps(t *testing.T) {
 	total := 0
 	for entry := 1; total < leases; entry++ {
 		ready := step(1)
-		if total += ready; ready == 0 || ready > maxDueSteps {
+		total += ready
+		if ready == 0 || ready > maxDueSteps {
 			t.Fatalf("entry %d made %d of %d leases ready", entry, ready, leases)
 		}
 		r.m.Read(func(v View) {

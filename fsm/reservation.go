@@ -73,7 +73,8 @@ func (l *lines) reservationUnder(key string) *reservation {
 func (l *lines) capacity(of lineID) (limited, full []string, stopped bool) {
 	for _, name := range keysOf(of.OfKind, of.Keys) {
 		key, _ := l.keys.Get(name)
-		if stopped = stopped || key.stopped; key.limited {
+		stopped = stopped || key.stopped
+		if key.limited {
 			limited = append(limited, name)
 		}
 		if key.closed {

@@ -207,7 +207,8 @@ func (v View) ListSchedules(request registry.PageRequest) (registry.Page[registr
 func (v View) LastProcess(kind, prefix, before string, createdByMs uint64) (last string) {
 	looked := 0
 	v.state.processes.Descend(before, func(id string, p *process) bool {
-		if looked++; !strings.HasPrefix(id, prefix) || looked > registry.MaxPageExamined {
+		looked++
+		if !strings.HasPrefix(id, prefix) || looked > registry.MaxPageExamined {
 			return false
 		}
 		if id < before && (kind == "" || p.common.Identity.Kind == kind) && p.createdAtMs <= createdByMs {

@@ -56,7 +56,8 @@ func BenchmarkSearchAMillion(b *testing.B) {
 	r.fill(count, func(i int, p *process) {
 		p.id, p.details = rowID(order[i]), &details{labels: []registry.Label{{Key: "customer", Value: rowID(i % 100)}}}
 		p.firstStarted = &registry.ProcessStarted{StartedAtMs: uint64(i)}
-		if p.setRuns(registry.ProcessRuns{Attempts: uint64(i % 7)}); i%10 != 0 {
+		p.setRuns(registry.ProcessRuns{Attempts: uint64(i % 7)})
+		if i%10 != 0 {
 			end := &event{}
 			end.OccurredAtMs, end.Semantics.Terminal = uint64(i+order[i]), &registry.EventTerminal{State: registry.StateCompleted}
 			p.end(end)

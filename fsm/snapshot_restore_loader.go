@@ -124,7 +124,8 @@ const processesInTask = 2048
 
 func (l *stateLoader) putDecoded() {
 	task, s := l.decoded, l.state
-	if l.decoded = nil; len(task) == 0 {
+	l.decoded = nil
+	if len(task) == 0 {
 		return
 	}
 	l.helper.Wait()
@@ -506,7 +507,8 @@ func (l *stateLoader) loadStream(payload []byte) error {
 		row.marksSize += row.Marks[i].size()
 	}
 	row.ProcessID = p.id
-	if table.put(row); p.ended() && len(row.Text) > 0 {
+	table.put(row)
+	if p.ended() && len(row.Text) > 0 {
 		table.expiring.Set(p.finishedAt())
 	}
 	return nil

@@ -55,7 +55,8 @@ func (s *state) noteGrant(p *process, keys []string, turn turnRow, mayReserve bo
 	filled := false
 	for _, name := range keys {
 		key, _ := l.keys.Get(name)
-		if filled = filled || key.closed; key.closed {
+		filled = filled || key.closed
+		if key.closed {
 			// Its holder is now waiting for a higher priority, which may take any time.
 			if r := l.reservationUnder(name); r != nil {
 				l.cancelReservation(r)
@@ -118,7 +119,8 @@ func (s *state) findStarving() {
 func (l *lines) starves(its *line, life uint64) bool {
 	waits := false
 	for b := its.leaf.parent; b != &l.root; b = b.parent {
-		if waits = waits || b.key.closed; b.key.stopped {
+		waits = waits || b.key.closed
+		if b.key.stopped {
 			return false
 		}
 	}

@@ -130,7 +130,8 @@ func (t *streams) remove(processID string) {
 func (t *streams) beginLife(next NextLife) {
 	for _, old := range t.of(next.ProcessID) {
 		row := *old
-		switch row.EarlierEnd = row.end(); {
+		row.EarlierEnd = row.end()
+		switch {
 		case next.Restart:
 			row.Base = row.end()
 		case next.Discards: // some of the text is from steps that may never run again
@@ -300,7 +301,8 @@ func (r *stream) trim() {
 		for n < first && !utf8.RuneStart(r.Text[n]) {
 			n++
 		}
-		if r.Text, r.Start = r.Text[n:], r.Start+uint64(n); n == first {
+		r.Text, r.Start = r.Text[n:], r.Start+uint64(n)
+		if n == first {
 			r.Marks, r.marksSize = r.Marks[1:], r.marksSize-r.Marks[0].size()
 		}
 	}

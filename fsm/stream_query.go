@@ -91,13 +91,15 @@ func (v View) ReadStream(caller *registry.Caller, q registry.StreamQuery, nowMs 
 		gap = gap || row.Start > first && end > first
 	}
 	page.Chunks, at = row.read(at, end)
-	if page.Cursor = at.String(); gap {
+	page.Cursor = at.String()
+	if gap {
 		if len(page.Chunks) == 0 {
 			page.Chunks = []registry.StreamChunk{{Cursor: page.Cursor}}
 		}
 		page.Chunks[0].Gap = true
 	}
-	if page.State = registry.StateRunning; at.offset == end {
+	page.State = registry.StateRunning
+	if at.offset == end {
 		page.State = p.status().State
 	}
 	return page, nil

@@ -263,7 +263,8 @@ func TestReadersOfAStreamAgreeWithItsWriters(t *testing.T) {
 				if c.Reset {
 					delete(reader.texts, c.Source)
 				}
-				if reader.texts[c.Source] += c.Text; !utf8.ValidString(c.Text) {
+				reader.texts[c.Source] += c.Text
+				if !utf8.ValidString(c.Text) {
 					rt.Fatalf("a chunk splits a character")
 				}
 			}
@@ -277,7 +278,8 @@ func TestReadersOfAStreamAgreeWithItsWriters(t *testing.T) {
 				runs++
 				text := strings.Repeat(fmt.Sprint("é€", runs), rapid.SampledFrom([]int{1, 3, 30_000}).Draw(rt, "size"))
 				body := r.next(registry.StreamText{Stream: "out", Source: s, First: !started[s], Text: text})
-				if body.Discard = rapid.IntRange(0, 20).Draw(rt, "discard") == 20; !started[s] {
+				body.Discard = rapid.IntRange(0, 20).Draw(rt, "discard") == 20
+				if !started[s] {
 					latest[s] = ""
 				}
 				latest[s], started[s] = latest[s]+text, true

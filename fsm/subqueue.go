@@ -235,7 +235,8 @@ func (l *lines) leave(id lineID, life uint64) {
 	if its.started != nil {
 		its.started.Delete(life)
 	}
-	if its.byLife.Delete(life); its.byLife.Len() > 0 {
+	its.byLife.Delete(life)
+	if its.byLife.Len() > 0 {
 		l.updateLine(its)
 		return
 	}
@@ -456,7 +457,8 @@ func (l *lines) reviewSome() {
 		l.review(next)
 		return true
 	})
-	if l.gained = l.gained[:before]; l.cursor != nil {
+	l.gained = l.gained[:before]
+	if l.cursor != nil {
 		return
 	}
 	// Wake the claims that were blocked by the review.

@@ -106,7 +106,8 @@ func (s *state) link(r *registry.ProcessRegistration) *registry.Error {
 		link.KeyID = parent.keyFor(link.KeyID)
 	}
 	if !link.Detached {
-		if link.Depth = 1; parent.parent != nil {
+		link.Depth = 1
+		if parent.parent != nil {
 			link.Depth += parent.parent.Depth
 		}
 	}
@@ -178,7 +179,8 @@ func (s *state) restoreTrees() {
 	var family uint64
 	s.trees.children.Scan(func(key childKey) bool {
 		p, _ := s.processes.Get(key.id)
-		if s.countDescendant(nil, p); key.family != family {
+		s.countDescendant(nil, p)
+		if key.family != family {
 			family = key.family
 			s.reviewFamily(family)
 		}
@@ -201,7 +203,8 @@ func (s *state) countDescendant(old, p *process) {
 		if p != nil {
 			*countOf(&counts, p.status().State)++
 		}
-		if s.trees.descendants[ancestor.firstLife()] = counts; counts == (registry.TreeCounts{}) {
+		s.trees.descendants[ancestor.firstLife()] = counts
+		if counts == (registry.TreeCounts{}) {
 			delete(s.trees.descendants, ancestor.firstLife())
 		}
 		if old.compensates() {

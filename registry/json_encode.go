@@ -143,7 +143,8 @@ func (e *encoder) unlessEmpty(name string, value encodable) {
 	before := len(e.buf)
 	e.key(name)
 	start := len(e.buf)
-	if value.encode(e); string(e.buf[start:]) == "{}" {
+	value.encode(e)
+	if string(e.buf[start:]) == "{}" {
 		e.buf = e.buf[:before]
 	}
 }

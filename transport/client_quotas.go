@@ -129,7 +129,8 @@ func (q *quota) give(caller string, n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.all -= n
-	if q.byCaller[caller] -= n; q.byCaller[caller] <= 0 {
+	q.byCaller[caller] -= n
+	if q.byCaller[caller] <= 0 {
 		delete(q.byCaller, caller)
 	}
 }

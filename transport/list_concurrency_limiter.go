@@ -99,7 +99,8 @@ func (l *pageLimiter) take(ctx context.Context, caller string) (done func(), err
 	leave := func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if pages.calls--; pages.calls == 0 {
+		pages.calls--
+		if pages.calls == 0 {
 			delete(l.callers, caller)
 		}
 	}

@@ -53,7 +53,8 @@ func TestListener(t *testing.T) {
 				t.Fatal(err)
 			}
 			text, err := io.ReadAll(answer.Body)
-			if answer.Body.Close(); err != nil || answer.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "--http-addr") {
+			answer.Body.Close()
+			if err != nil || answer.StatusCode != http.StatusBadRequest || !strings.Contains(string(text), "--http-addr") {
 				t.Errorf("%s: %q, %v", answer.Status, text, err)
 			}
 		}

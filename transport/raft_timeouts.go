@@ -86,7 +86,8 @@ type outboundRaftConn struct {
 // Write implements net.Conn.
 func (s *outboundRaftConn) Write(p []byte) (int, error) {
 	before := s.sent
-	if s.sent += len(p); before <= longRequest && s.sent > longRequest {
+	s.sent += len(p)
+	if before <= longRequest && s.sent > longRequest {
 		setTCPUserTimeout(tcpOf(s.Conn), maxPause)
 	}
 	return s.nodeStream.Write(p)

@@ -68,7 +68,8 @@ func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
 	if err != nil {
 		return err
 	}
-	if cache.gets, cache.listed = cache.gets+len(unknown), cache.listed || list; cache.finished == nil {
+	cache.gets, cache.listed = cache.gets+len(unknown), cache.listed || list
+	if cache.finished == nil {
 		cache.finished = make(map[string]finishedChild)
 	}
 	for id, child := range found {
@@ -100,7 +101,8 @@ func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[s
 		if stuck == nil && record.SerialWait != nil && record.Parent.Detached && slices.Contains(ids, record.ID) {
 			stuck = r.checkNotBehind(ctx, record)
 		}
-		if found[record.ID] = nil; record.Status.AwaitOutput != nil {
+		found[record.ID] = nil
+		if record.Status.AwaitOutput != nil {
 			request := record.Runs.Cancellation
 			found[record.ID] = &finishedChild{*record.Status.AwaitOutput, record.LargeResult, record.EndedAtMs, request != nil && request.ByParent}
 		}

@@ -88,7 +88,8 @@ func TestACleanupIsCutShort(t *testing.T) {
 			playTree(t, trip, func(s *treeScenario) {
 				s.suspends()
 				s.cancel()
-				if time.Sleep(10 * time.Second); name == "by force" {
+				time.Sleep(10 * time.Second)
+				if name == "by force" {
 					s.force()
 				}
 				s.isCanceled()
@@ -103,7 +104,8 @@ func TestACleanupIsCutShort(t *testing.T) {
 func (s *scenario) force() {
 	s.Helper()
 	_, err := s.r.AppendEvent(s.Context(), "job", registry.ForcedCancelRequest("job", nil), nil)
-	if check(s.T, err); s.record().Status.State != registry.StateCancelled {
+	check(s.T, err)
+	if s.record().Status.State != registry.StateCancelled {
 		s.Error("a forced request did not finish the job at once")
 	}
 }
@@ -124,7 +126,8 @@ func TestAParentLearnsOfItsCancellationBeforeThatOfItsChildren(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		_, err := work.All(ctx, s.spawn(ctx, task{Name: "queued"}, work.After(time.Hour)))
 		_, canceled := s.run.CancelRequested()
-		if s.note(codeOf(err)); !canceled {
+		s.note(codeOf(err))
+		if !canceled {
 			s.note("fallback")
 		}
 		return nil, err

@@ -149,7 +149,8 @@ func TestThreeWorkersRunEveryProcessOnce(t *testing.T) {
 					begun.Wait()
 					mu.Lock()
 					runs[run.Process().ID]++
-					if total++; total == test.stopAt {
+					total++
+					if total == test.stopAt {
 						close(stopLeader)
 					}
 					if total == processes {
@@ -440,7 +441,8 @@ func startHelper(t *testing.T, nodes *nodetest.Cluster, ttl time.Duration, runs 
 	reports := json.NewDecoder(out)
 	for range runs {
 		var report helperReport
-		if check(t, reports.Decode(&report)); report.Began == "" {
+		check(t, reports.Decode(&report))
+		if report.Began == "" {
 			t.Fatalf("the helper says %+v", report)
 		}
 	}

@@ -155,7 +155,8 @@ func (s *shop) runFor(d time.Duration) {
 func (s *shop) wantState(name string, want registry.ProcessState) {
 	s.Helper()
 	record, err := s.GetProcess(s.Context(), s.id(name))
-	if s.must(err); record.Status.State != want {
+	s.must(err)
+	if record.Status.State != want {
 		s.Fatalf("%s is %s, want %s: %+v", name, record.Status.State, want, record.Status.AwaitOutput)
 	}
 }
@@ -180,7 +181,8 @@ func (s *shop) continues(name string, how registry.Continuation, children uint64
 	s.must(err)
 	before := running()
 	_, err = s.ContinueProcess(s.Context(), s.id(name), how)
-	if s.must(err); preview.Children != children || running() != before+children+1 {
+	s.must(err)
+	if preview.Children != children || running() != before+children+1 {
 		s.Fatalf("the dry run has %d children and the call continued %d, want %d", preview.Children, running()-before-1, children)
 	}
 	return preview
@@ -201,7 +203,8 @@ func (s *shop) bulk(filter registry.ProcessListFilter, want string) {
 	bulk, err := s.StartBulk(s.Context(), registry.BulkSpec{Action: registry.BulkContinue, Filter: filter})
 	s.must(err)
 	bulk, err = s.GetBulk(s.Context(), bulk.ID)
-	if s.must(err); fmt.Sprint(bulk.Done+bulk.Children, bulk.Refused) != want {
+	s.must(err)
+	if fmt.Sprint(bulk.Done+bulk.Children, bulk.Refused) != want {
 		s.Fatalf("the bulk operation did %v %v, want %s", bulk.Done+bulk.Children, bulk.Refused, want)
 	}
 }

@@ -101,7 +101,8 @@ func TestAWakeUpReadsTheJournalOnce(t *testing.T) {
 		s.suspends()
 		r.reads.Store(0)
 		s.signal("go", nil)
-		if s.completes("<nil>"); r.reads.Load() != 1 {
+		s.completes("<nil>")
+		if r.reads.Load() != 1 {
 			s.Errorf("the wake-up made %d reads", r.reads.Load())
 		}
 	})

@@ -277,7 +277,8 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 	if err == nil && outcome == nil {
 		err = f.adopt(c, start(c))
 	}
-	if f.err = err; err == errCut {
+	f.err = err
+	if err == errCut {
 		f.err = c.interrupt(ctx, &journal.Entry{Path: f.path}, false)
 	}
 	return f

@@ -80,7 +80,8 @@ func TestEachSignalIsTakenOnce(t *testing.T) {
 			approval, err := work.Do(ctx, s.run, "clear "+part, func(ctx context.Context) (string, error) {
 				return work.OnSignal[string](ctx, s.run, "approve").Await(ctx)
 			})
-			if got = append(got, approval); err != nil {
+			got = append(got, approval)
+			if err != nil {
 				return nil, err
 			}
 			_ = s.do(ctx, "pay "+part, nil)
@@ -201,7 +202,8 @@ func TestVersion(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			play(t, func(ctx context.Context, s script) (version any, _ error) {
-				if _ = test.before(ctx, s); s.deployed.Load() {
+				_ = test.before(ctx, s)
+				if s.deployed.Load() {
 					version, _ = work.Version(ctx, s.run, "change", 2)
 				}
 				return version, errors.Join(test.after(ctx, s), s.nap(ctx))

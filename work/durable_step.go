@@ -321,7 +321,8 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 		}
 		entry = c.replay.AfterSetback(path, o.RetryPolicy, setback)
 	}
-	if entry.After, entry.TookMs = after, s.tookMs; entry.Kind == journal.KindRetry {
+	entry.After, entry.TookMs = after, s.tookMs
+	if entry.Kind == journal.KindRetry {
 		c.replay.Rewind(s.frame)
 		c.noteRetry(s)
 		c.failedStep = "" // the function did not carry on

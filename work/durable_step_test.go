@@ -38,7 +38,8 @@ func TestScopesKeepALoopApart(t *testing.T) {
 		for _, customer := range []string{"a", "b", "c"} {
 			ctx := work.Scope(ctx, customer)
 			receipt, _ := work.Do(ctx, s.run, "charge", s.effect(customer, map[string]error{"a": errDeclined}[customer]))
-			if receipts = append(receipts, receipt); s.nap(ctx) != nil {
+			receipts = append(receipts, receipt)
+			if s.nap(ctx) != nil {
 				break
 			}
 		}

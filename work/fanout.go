@@ -49,11 +49,13 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 		if i == len(submissions)-1 {
 			working.Wait()
 		}
-		if slots <- struct{}{}; failed.Load() {
+		slots <- struct{}{}
+		if failed.Load() {
 			break
 		}
 		registration, err := newRegistration(s.Kind, s.Input, s.Options)
-		if errs[i] = err; err != nil {
+		errs[i] = err
+		if err != nil {
 			break
 		}
 		done := make(chan struct{})
@@ -67,7 +69,8 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 		working.Go(func() {
 			defer func() { close(done); <-slots }()
 			for _, before := range earlier {
-				if <-before; failed.Load() {
+				<-before
+				if failed.Load() {
 					return
 				}
 			}
@@ -102,7 +105,8 @@ func AwaitChildren[T any](ctx context.Context, run *Run, ids ...string) ([]T, er
 		if err != nil && !errors.As(err, &failure) {
 			return nil, err
 		}
-		if results[i] = result; failure != nil {
+		results[i] = result
+		if failure != nil {
 			failures = append(failures, failure)
 		}
 	}

@@ -26,7 +26,8 @@ func TestAJobTellsOfItself(t *testing.T) {
 	b.pass(time.Minute)
 	attempts := 0
 	b.start(b.worker(map[string]handler{"charge": func(context.Context, *Run) (any, error) {
-		if attempts++; attempts == 1 {
+		attempts++
+		if attempts == 1 {
 			return nil, Code("bank_closed", errors.New("it is Sunday"))
 		}
 		return nil, Fail("no_money", nil)
@@ -42,7 +43,8 @@ func TestAJobTellsOfItself(t *testing.T) {
 		found := 0
 		for _, other := range []string{"bank_closed", "no_money"} {
 			for listed, err := range List(t.Context(), b, registry.ProcessListFilter{Status: status, Code: other}) {
-				if found++; err != nil || other != code || !reflect.DeepEqual(listed, want) {
+				found++
+				if err != nil || other != code || !reflect.DeepEqual(listed, want) {
 					t.Errorf("code %s lists %+v, %v", other, listed, err)
 				}
 			}

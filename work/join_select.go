@@ -79,7 +79,8 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 		members[i] = member
 	}
 	g := f.group(ctx, kind, members)
-	if g.failFast = kind == journal.GroupAll; f.empty {
+	g.failFast = kind == journal.GroupAll
+	if f.empty {
 		for _, member := range futures {
 			f.emptyValue = append(f.emptyValue, member.emptyValue)
 		}
@@ -221,7 +222,8 @@ func (g *group) checkAll(c *call) progress {
 		p := m.progress(c)
 		switch {
 		case p.done:
-			if all.atMs = max(all.atMs, p.atMs); p.failed {
+			all.atMs = max(all.atMs, p.atMs)
+			if p.failed {
 				all.failed, firstFailureMs = true, min(firstFailureMs, p.atMs)
 			}
 			all.actionable = all.actionable || m.child == nil && m.recorded(c) == nil && !m.empty && m.err == nil
@@ -238,7 +240,8 @@ func (g *group) checkAll(c *call) progress {
 	if all.failed && g.failFast {
 		return progress{done: true, failed: true, atMs: firstFailureMs}
 	}
-	if all.add(condition{untilMs: timersMs}); len(children.ProcessIDs) > 0 {
+	all.add(condition{untilMs: timersMs})
+	if len(children.ProcessIDs) > 0 {
 		all.children = append(all.children, children)
 	}
 	return all

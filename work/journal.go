@@ -128,7 +128,8 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 		}
 		j.observeClock(info.ClockMs)
 		r.addEvents(events)
-		if j.lastRead, j.readAt = j.reads, time.Now(); first {
+		j.lastRead, j.readAt = j.reads, time.Now()
+		if first {
 			j.inherited = j.read
 			r.loadTrace()
 		}
@@ -207,7 +208,8 @@ func (r *Run) append(ctx context.Context, entry *journal.Entry) error {
 func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
 	entry.Sequence, entry.AtMs = sequence, atMs
 	j.progressed = j.progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning
-	if j.observeClock(entry.AtMs); j.learn(entry.Sequence) {
+	j.observeClock(entry.AtMs)
+	if j.learn(entry.Sequence) {
 		j.entries.Add(entry)
 	}
 }

@@ -58,7 +58,8 @@ func (e *effects) echo(takes time.Duration) func(*work.Worker) {
 func submitEcho(t *testing.T, r work.Registry, input string, duplicate bool, opts ...work.Option) work.Job {
 	t.Helper()
 	job, err := work.Submit(t.Context(), r, "echo", input, opts...)
-	if check(t, err); job.Duplicate != duplicate {
+	check(t, err)
+	if job.Duplicate != duplicate {
 		t.Errorf("%s became %s with Duplicate %v", input, job.ID, job.Duplicate)
 	}
 	return job
@@ -93,7 +94,8 @@ func TestAChangeDuringTheRunGetsAJobOfItsOwn(t *testing.T) {
 		submitEcho(t, r, "b", false, keys...)
 		time.Sleep(time.Second)
 		second, err := work.Status(t.Context(), r, submitEcho(t, r, "c", true, keys...).ID)
-		if check(t, err); second.SerialWait == nil || second.SerialWait.Ahead != first.ID {
+		check(t, err)
+		if second.SerialWait == nil || second.SerialWait.Ahead != first.ID {
 			t.Errorf("the second job waits for %+v, want %s", second.SerialWait, first.ID)
 		}
 		mustResult(t, r, second.ID, "b")
@@ -161,7 +163,8 @@ func TestSerialJobsKeepTheirOrderThroughRetriesAndWaits(t *testing.T) {
 			if _, err := work.Timer(ctx, run, "think", time.Minute).Await(ctx); err != nil {
 				return 0, err
 			}
-			if ran.add("end", n); n == 1 {
+			ran.add("end", n)
+			if n == 1 {
 				return 0, work.Fail("bad", nil)
 			}
 			return n, nil
@@ -284,7 +287,8 @@ func TestAJobThatWouldWaitForItselfFails(t *testing.T) {
 					})
 				}, func(t *testing.T, r work.Registry) {
 					registry = r
-					if submit(t, r, root, nil, work.Serial("k")); c.code == "" {
+					submit(t, r, root, nil, work.Serial("k"))
+					if c.code == "" {
 						mustResult(t, r, root, 1)
 					} else {
 						mustFail(t, r, root, c.code)

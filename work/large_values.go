@@ -124,7 +124,8 @@ func (r *Run) input() (registry.JSON, error) {
 
 // download is [Run.download] for a call, and ends the attempt after an error.
 func (c *call) download(at registry.ValueLocation) (value registry.JSON, err error) {
-	if c.run.journal.unlocked(func() { value, err = c.run.download(at) }); err != nil {
+	c.run.journal.unlocked(func() { value, err = c.run.download(at) })
+	if err != nil {
 		return nil, c.end(err)
 	}
 	return value, nil

@@ -123,7 +123,8 @@ func TestWhateverFitsStaysInline(t *testing.T) {
 			value := strings.Repeat("x", size)
 			playWithStore(t, func(ctx context.Context, s script) (any, error) { return s.fetch(ctx, value) }, func(s *scenario, store *faultyStore) {
 				submit(s.T, s.r, "job", value)
-				if s.returns(value); store.uploads.Load() != uploads {
+				s.returns(value)
+				if store.uploads.Load() != uploads {
 					s.Errorf("%d uploads, want %d", store.uploads.Load(), uploads)
 				}
 			})
@@ -135,7 +136,8 @@ func TestALargeInputIsSubmittedOnce(t *testing.T) {
 	playWithStore(t, nil, func(s *scenario, _ *faultyStore) {
 		submit(s.T, s.r, "echo", document)
 		job, err := work.Submit(s.Context(), s.r, "echo", document, work.ID("echo"), work.Priority(1))
-		if check(s.T, err); job.Input != nil || job.LargeInput.Size != uint64(len(document)+2) {
+		check(s.T, err)
+		if job.Input != nil || job.LargeInput.Size != uint64(len(document)+2) {
 			s.Errorf("the job has the input %s, %+v", job.Input, job.LargeInput)
 		}
 		if _, err = work.Submit(s.Context(), s.r, "echo", document+"!", work.ID("echo")); !errors.Is(err, registry.ErrAlreadyExists) {

@@ -96,7 +96,8 @@ type failingQueue struct {
 }
 
 func (q *failingQueue) ClaimNext(ctx context.Context, request registry.ClaimNextRequest) ([]registry.ClaimedProcess, error) {
-	if q.left--; q.left >= 0 {
+	q.left--
+	if q.left >= 0 {
 		return nil, failure(registry.CodeNoLeader)
 	}
 	return q.Registry.ClaimNext(ctx, request)

@@ -202,7 +202,8 @@ func (t *slotTable) setExpiry() {
 func (t *slotTable) freeSlot(used time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.running--; t.meanRun == 0 {
+	t.running--
+	if t.meanRun == 0 {
 		t.meanRun = used
 	}
 	t.meanRun = max(1, t.meanRun+(used-t.meanRun)/16)

@@ -137,7 +137,8 @@ func TestADrainCostsPrefetchedJobsNoAttempt(t *testing.T) {
 	}
 	for _, job := range jobs {
 		runs := awaitState(t, c, job.ID, registry.StateCompleted).Runs
-		if attempts += runs.Attempts; runs.Failures != 0 {
+		attempts += runs.Attempts
+		if runs.Failures != 0 {
 			t.Errorf("%s has the runs %+v", job.ID, runs)
 		}
 	}

@@ -84,7 +84,8 @@ func (s *slotSimulation) start(job heldJob) {
 			s.table.freeSlot(takes)
 		}
 		time.Sleep(s.finishTime)
-		if s.add(&s.ended, 1); !s.table.prefetches {
+		s.add(&s.ended, 1)
+		if !s.table.prefetches {
 			s.table.freeSlot(takes + s.finishTime)
 		}
 		s.table.freeLease()

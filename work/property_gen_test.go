@@ -186,7 +186,8 @@ func (g *generator) fill(op *statement, at site) {
 		mayFail = g.fillGroup(op, at)
 	case opLoop:
 		op.mode, op.count = oneOf(g, modeScoped, modeSuffixed), 2+g.IntN(2)
-		if inner.repeats *= op.count; op.mode == modeScoped {
+		inner.repeats *= op.count
+		if op.mode == modeScoped {
 			inner.names = new(int)
 		}
 		op.body = g.block(inner, 1)
@@ -391,7 +392,8 @@ func (m *interpreter) step(path string, op *statement) (trace string, err *model
 		m.verdicts[path] = op.attempts
 		return "", &modelError{step: path, code: "busy", message: fmt.Sprint("try ", op.attempts)}
 	}
-	if m.verdicts[path] = op.count + 1; op.mode == modeFails {
+	m.verdicts[path] = op.count + 1
+	if op.mode == modeFails {
 		return "", &modelError{step: path, code: "declined", message: path}
 	}
 	return path + "=" + trace, nil

@@ -149,11 +149,13 @@ func runProgram(t *testing.T, p *program, f fault) *experiment {
 			result = "job did not finish: " + err.Error()
 		}
 		job, err = work.Status(t.Context(), e.registry, programJob)
-		if check(t, err); p.trees {
+		check(t, err)
+		if p.trees {
 			e.collectChildren(t)
 		}
 	})
-	if e.checkChildren(job); job.State == registry.StateCancelled {
+	e.checkChildren(job)
+	if job.State == registry.StateCancelled {
 		e.checkCleanup()
 	} else {
 		e.compare(result, job.Runs)
@@ -217,7 +219,8 @@ func (e *experiment) sendSignals() {
 			if i > count {
 				continue
 			}
-			if more = true; e.garbled && i%2 == 1 {
+			more = true
+			if e.garbled && i%2 == 1 {
 				_ = work.Signal(e.ctx, e.registry, programJob, name, i)
 			}
 			_ = work.Signal(e.ctx, e.registry, programJob, name, fmt.Sprint(name, "#", i))
@@ -335,7 +338,8 @@ func (m *mortal) Propose(ctx context.Context, decision decide.Decision) (fsm.Res
 
 // observe takes note of a stored write.
 func (e *experiment) observe(write fsm.Command) {
-	if e.writes++; e.writes == e.cancelAfter {
+	e.writes++
+	if e.writes == e.cancelAfter {
 		e.goroutines.Go(e.cancel)
 	}
 	fmt.Fprintf(&e.history, "%s write %d: ", time.Now().Format("04:05.000"), e.writes)
@@ -482,7 +486,8 @@ func (x execution) version(ctx context.Context, name, path string) (int, error) 
 	}
 	return version, x.ifAlive(func() {
 		x.e.constant("the version of "+path, version)
-		if x.e.versions[path] = version; x.run.Attempt() == 1 && version != latestVersion {
+		x.e.versions[path] = version
+		if x.run.Attempt() == 1 && version != latestVersion {
 			x.e.problemf("the first attempt got version %d of %s", version, path)
 		}
 	})
@@ -514,7 +519,8 @@ func (x execution) startWait(ctx context.Context, name, path string, op *stateme
 			return "", err
 		}
 		return "", x.ifAlive(func() {
-			if x.e.constant("the due time of "+path, due); time.Now().Before(due) {
+			x.e.constant("the due time of "+path, due)
+			if time.Now().Before(due) {
 				x.e.problemf("timer %s fired %v early", path, time.Until(due))
 			}
 		})
@@ -613,7 +619,8 @@ func (x execution) deprecatedStep(ctx context.Context, path string, op *statemen
 	value, err := work.Step(ctx, x.run, op.shared, func(ctx context.Context) (trace string, err error) {
 		fails := op.mode == modeSkipped || try < op.count
 		err = x.ifAlive(func() {
-			if x.e.beginStep(ctx, call); flaky {
+			x.e.beginStep(ctx, call)
+			if flaky {
 				x.e.verdicts[call]++
 				fails = x.e.verdicts[call] <= op.count
 			}

@@ -166,7 +166,8 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	if p.stop == nil && p.replay != nil {
 		p.checkReturn(ctx, err)
 	}
-	if p.returned = true; p.stop == nil && err == nil {
+	p.returned = true
+	if p.stop == nil && err == nil {
 		p.goLive()
 		p.root.succeeded, p.dropped = true, p.droppedSteps(&p.root)
 	}

@@ -99,7 +99,8 @@ func (s *scenario) note(effect string) (times int) {
 // effect returns a step's function that has an effect, and returns its name or err.
 func (s *scenario) effect(name string, err error) func(context.Context) (string, error) {
 	return func(context.Context) (string, error) {
-		if s.note(name); err != nil {
+		s.note(name)
+		if err != nil {
 			return "", err
 		}
 		return name, nil

@@ -192,7 +192,8 @@ func (w *Worker) runSchedules(ctx context.Context) {
 	for failures := 0; len(w.schedules) > 0; {
 		err := w.declareSchedules(ctx)
 		wait := w.declareInterval()/2 + rand.N(w.declareInterval())
-		if failures++; !retry.Transient(err) {
+		failures++
+		if !retry.Transient(err) {
 			failures = 0
 		} else {
 			wait = min(wait, retry.Delay(registry.AsError(err), failures))

@@ -164,7 +164,8 @@ func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegis
 	f.child = journal.Spawn(f.path, &child, c.replay.LastFailure(), c.run.stopRequested())
 	f.child.Cleanup = c.cleanup
 	c.pending = append(c.pending, journal.Write{Entry: f.child, Child: &child})
-	if c.pendingBytes += len(child.Input.Metadata); c.pendingBytes > maxPendingBytes {
+	c.pendingBytes += len(child.Input.Metadata)
+	if c.pendingBytes > maxPendingBytes {
 		return c.registerPending(ctx)
 	}
 	if p := c.pass; p.timer == nil {
@@ -196,7 +197,8 @@ func (p *pass) registerPending(ctx context.Context) error {
 				continue
 			}
 			p.endSpawns(p.pending[:written], nil)
-			if p.pending, p.pendingBytes = p.pending[written:], 0; err != nil {
+			p.pending, p.pendingBytes = p.pending[written:], 0
+			if err != nil {
 				p.lost = spawnError(err)
 				p.halt(p.lost)
 			}

@@ -106,7 +106,8 @@ func (f *fanOutCluster) fanOut(n int) (requests, bytes int64) {
 		}
 	}
 	job, err = work.AwaitTree(f.Context(), f.c, job.ID)
-	if f.must(err); job.Runs.Attempts > 3 || *job.Descendants != (registry.TreeCounts{Completed: uint64(n)}) {
+	f.must(err)
+	if job.Runs.Attempts > 3 || *job.Descendants != (registry.TreeCounts{Completed: uint64(n)}) {
 		f.Errorf("a parent of %d children started %d times, and has the descendants %+v", n, job.Runs.Attempts, job.Descendants)
 	}
 	return f.parents.requests.Swap(0), f.parents.bytes.Swap(0)
@@ -214,7 +215,8 @@ func TestACleanupWaitsForRoomInAFullState(t *testing.T) {
 		check(t, work.Cancel(t.Context(), f.c, id, ""))
 	}
 	prune()
-	if awaitState(t, f.c, job, registry.StateCancelled); !cleaned.Load() {
+	awaitState(t, f.c, job, registry.StateCancelled)
+	if !cleaned.Load() {
 		t.Error("the cleanup is incomplete")
 	}
 }

@@ -168,7 +168,8 @@ func (s *treeScenario) has(states string) {
 	for name, child := range s.children() {
 		got = append(got, fmt.Sprint(name, ":", child.Status.State))
 	}
-	if slices.Sort(got); strings.Join(got, " ") != states {
+	slices.Sort(got)
+	if strings.Join(got, " ") != states {
 		s.Errorf("the children are %q, want %q", got, states)
 	}
 }
@@ -325,7 +326,8 @@ func TestTheEndOfAParentCancelsItsAttachedChildren(t *testing.T) {
 				s.suspends()
 				end(s)
 				job, err := work.AwaitTree(s.Context(), s.r, "job")
-				if check(t, err); *job.Descendants != (registry.TreeCounts{Cancelled: 3}) || job.State.String() != name && job.Code != name {
+				check(t, err)
+				if *job.Descendants != (registry.TreeCounts{Cancelled: 3}) || job.State.String() != name && job.Code != name {
 					s.Errorf("the job is %s (%s), with the descendants %+v", job.State, job.Code, job.Descendants)
 				}
 				s.has("detached:running middle:cancelled queued:cancelled")

@@ -107,7 +107,8 @@ func (f *fullCluster) drain(tend func(registry.ProcessRecord)) {
 			}
 			tend(job)
 		}
-		if _, err = f.c.PruneProcesses(f.Context(), 1<<62, registry.ProcessListFilter{Status: registry.StatusCompleted}); len(page.Items) > 0 {
+		_, err = f.c.PruneProcesses(f.Context(), 1<<62, registry.ProcessListFilter{Status: registry.StatusCompleted})
+		if len(page.Items) > 0 {
 			return errors.Join(err, fmt.Errorf("%d jobs are left", len(page.Items)))
 		}
 		return nil
@@ -180,7 +181,8 @@ func TestAJobThatWaitsForRoomCanBeStopped(t *testing.T) {
 			}
 			stop()
 			record, err := f.c.GetProcess(t.Context(), f.jobs[0])
-			if check(t, err); record.Runs.Failures > 0 || len(record.Runs.PastLeases) != 1 {
+			check(t, err)
+			if record.Runs.Failures > 0 || len(record.Runs.PastLeases) != 1 {
 				t.Errorf("the lease was not released without a failure: %+v", record.Runs)
 			}
 		})

@@ -107,7 +107,8 @@ func (r *Run) enter(ctx context.Context, named bool) *call {
 	}
 	c.overlapsBefore = c.step.overlaps
 	// An inner call is in flight instead of the step that makes it.
-	if c.step.calls++; c.step.calls > 1 || c.step.parent == nil {
+	c.step.calls++
+	if c.step.calls > 1 || c.step.parent == nil {
 		c.inFlight++
 	}
 	return c
@@ -116,7 +117,8 @@ func (r *Run) enter(ctx context.Context, named bool) *call {
 // place corrects or rejects a call whose context does not lead to the step that makes it.
 func (c *call) place() {
 	for c.step.returned {
-		if c.step, c.scope = c.step.parent, c.step.parent.path; c.named {
+		c.step, c.scope = c.step.parent, c.step.parent.path
+		if c.named {
 			c.misuse = errReturned
 		}
 	}
@@ -141,7 +143,8 @@ func (c *call) leave() {
 	c.leaveRace()
 	c.over = true
 	s := c.step
-	if s.calls--; s.calls > 0 || s.parent == nil || s.returned {
+	s.calls--
+	if s.calls > 0 || s.parent == nil || s.returned {
 		c.land()
 	}
 	if s.calls == 0 && (s.returned || c.stop != nil) {
@@ -406,7 +409,8 @@ func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint6
 	s.began = time.Now()
 	defer func() {
 		s.tookMs = uint64(time.Since(s.began).Milliseconds())
-		if s.returned = true; s.calls > 0 {
+		s.returned = true
+		if s.calls > 0 {
 			c.inFlight++ // the inner calls no longer stand in for this one
 		}
 		delete(c.running, s)

@@ -67,7 +67,8 @@ func TestAReplaySkipsWhatWasUsedInsideAStep(t *testing.T) {
 				}
 				return s.step(ctx, "charge", customer+approval, nil)
 			})
-			if receipts = append(receipts, receipt); err != nil || s.sleep(ctx) != nil {
+			receipts = append(receipts, receipt)
+			if err != nil || s.sleep(ctx) != nil {
 				return nil, err
 			}
 		}

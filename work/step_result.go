@@ -32,7 +32,8 @@ func decodeResult[T any](c *call, entry *journal.Entry) (value T, err error) {
 		return value, nil
 	}
 	var none T
-	switch err = fmt.Errorf("cannot decode the recorded result of step %q into %v: %w", entry.Name, reflect.TypeFor[T](), err); {
+	err = fmt.Errorf("cannot decode the recorded result of step %q into %v: %w", entry.Name, reflect.TypeFor[T](), err)
+	switch {
 	case inherited: // an operator is watching, and every further attempt would say the same
 		err = Fail(FailureStepChanged, fmt.Errorf("%w. To run the step again, continue the job with --from", err))
 	case c.named:

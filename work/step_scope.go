@@ -32,7 +32,8 @@ func scopeOf(ctx context.Context) scope {
 // The name must be the same in every replay, and must differ from the names of the steps beside it.
 func Scope(ctx context.Context, name string) context.Context {
 	s := scopeOf(ctx)
-	if s.path = s.path.Child(name); name == "" {
+	s.path = s.path.Child(name)
+	if name == "" {
 		s.path += "/" // an invalid path, which the first call in the scope reports
 	}
 	return context.WithValue(ctx, scopeKey{}, s)

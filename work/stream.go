@@ -90,7 +90,8 @@ func (w *streamWriter) write(data []byte) error {
 	}
 	data = append(w.partial, data...)
 	whole := completeRunes(data)
-	if w.partial = slices.Clone(data[whole:]); whole > 0 {
+	w.partial = slices.Clone(data[whole:])
+	if whole > 0 {
 		p.emit(s, scopeOf(w.ctx).path, w.name, strings.ToValidUTF8(string(data[:whole]), "\uFFFD"))
 	}
 	return nil
@@ -101,7 +102,8 @@ func (w *streamWriter) loadJournal() error {
 	r := w.run
 	r.journal.mu.Lock()
 	known := w.step.pass.replay != nil || r.journal.entries == nil && r.attempt == 1 && r.keptEvents() == 0
-	if r.journal.mu.Unlock(); known {
+	r.journal.mu.Unlock()
+	if known {
 		return nil
 	}
 	c := r.enter(w.ctx, namedCall)
@@ -184,7 +186,8 @@ func (p *pass) emit(s *stepRun, scope journal.Path, stream, text string) {
 		p.run.queueText(t.StreamText)
 		return
 	}
-	if p.held, p.heldBytes = append(p.held, t), p.heldBytes+len(text); p.live || p.replay == nil || !p.replay.Replaying() {
+	p.held, p.heldBytes = append(p.held, t), p.heldBytes+len(text)
+	if p.live || p.replay == nil || !p.replay.Replaying() {
 		p.sendHeld()
 	} else if p.heldBytes > registry.MaxStreamBytes {
 		p.goLive()

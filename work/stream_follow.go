@@ -38,7 +38,8 @@ func Follow(ctx context.Context, r registry.Registry, id, name, cursor string) i
 				return
 			}
 			// The in-memory registry does not wait.
-			if tries, query.Cursor = 0, page.Cursor; err == nil && len(page.Chunks) == 0 && query.WaitMs > 0 && !retry.Sleep(ctx, gatherTime) {
+			tries, query.Cursor = 0, page.Cursor
+			if err == nil && len(page.Chunks) == 0 && query.WaitMs > 0 && !retry.Sleep(ctx, gatherTime) {
 				err = ctx.Err()
 			}
 		}

@@ -212,7 +212,8 @@ func (w *Worker) writeStreams(writeCtx context.Context, outboxes []*outbox, writ
 		if err == nil {
 			rejected, err = streams.WriteStreams(ctx, leased)
 		}
-		if cancel(); retry.Transient(err) && retry.Sleep(writeCtx, retry.Delay(registry.AsError(err), tries)) {
+		cancel()
+		if retry.Transient(err) && retry.Sleep(writeCtx, retry.Delay(registry.AsError(err), tries)) {
 			continue
 		}
 		if half := len(writes) / 2; half > 0 && rules.RejectedByProxy(err) {

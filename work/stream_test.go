@@ -28,7 +28,8 @@ func (s script) say(ctx context.Context, text string) {
 func (s script) speak(ctx context.Context, name string, failures int) error {
 	_, err := work.Do(ctx, s.run, name, func(ctx context.Context) (any, error) {
 		run := s.note(name)
-		if s.say(ctx, fmt.Sprint(name, run, " ")); run <= failures {
+		s.say(ctx, fmt.Sprint(name, run, " "))
+		if run <= failures {
 			return nil, errors.New("overloaded")
 		}
 		return nil, nil
@@ -164,7 +165,8 @@ func TestAnotherRunReplacesItsText(t *testing.T) {
 			if err := s.speak(ctx, "plan", 0); err != nil {
 				return nil, err
 			}
-			if s.say(ctx, fmt.Sprint("try", s.run.Attempt())); s.run.Attempt() == 1 {
+			s.say(ctx, fmt.Sprint("try", s.run.Attempt()))
+			if s.run.Attempt() == 1 {
 				return nil, errors.New("overloaded")
 			}
 			return nil, nil
@@ -175,7 +177,8 @@ func TestAnotherRunReplacesItsText(t *testing.T) {
 			for range 3 {
 				if _, err := work.Step(ctx, s.run, "turn", func(ctx context.Context) (any, error) {
 					run := s.note("turn")
-					if s.say(ctx, fmt.Sprint(run)); run == 2 {
+					s.say(ctx, fmt.Sprint(run))
+					if run == 2 {
 						return nil, errors.New("overloaded")
 					}
 					return nil, nil

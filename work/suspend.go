@@ -89,7 +89,8 @@ type wait struct {
 
 // land takes a call out of flight.
 func (p *pass) land() {
-	if p.inFlight--; p.inFlight == 0 {
+	p.inFlight--
+	if p.inFlight == 0 {
 		p.quietSince = time.Now()
 		p.notify()
 	}
@@ -238,7 +239,8 @@ func (p *pass) suspendIfQuiet() time.Duration {
 		if p.named && (w.ready() || w.ctx.Err() != nil) {
 			return time.Millisecond // its goroutine is about to proceed
 		}
-		if plain.add(w.condition); w.siblings != nil {
+		plain.add(w.condition)
+		if w.siblings != nil {
 			siblings.children = append(siblings.children, registry.ChildWait{ProcessIDs: w.siblings})
 		}
 		child, backoffs = max(child, w.child), backoffs || w.backoff

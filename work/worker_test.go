@@ -344,7 +344,8 @@ func TestAnEndWhoseAnswerIsLostIsWrittenAgain(t *testing.T) {
 			b.register("p", registry.OwnerBound)
 			left := test.lost
 			r := test.over(b, func() error {
-				if left--; left >= 0 {
+				left--
+				if left >= 0 {
 					return failure(registry.CodeOutcomeUnknown)
 				}
 				return nil

@@ -130,7 +130,8 @@ func (c *Cluster) close() {
 			})
 		}
 	}
-	if closing.Wait(); len(c.failures) > 0 {
+	closing.Wait()
+	if len(c.failures) > 0 {
 		c.t.Errorf("embeddedtest: %v", <-c.failures)
 	}
 }

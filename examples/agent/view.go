@@ -37,10 +37,14 @@ func viewOf(ctx context.Context, c *client.Client, job work.Job) (view runView, 
 		view.Approval = json.RawMessage(job.Progress)
 	case registry.StateCompleted, registry.StateFailed:
 		var failure *work.Failure
-		if outcome, err := work.Await[string](ctx, c, job.ID); errors.As(err, &failure) {
+		outcome, err := work.Await[string](ctx, c, job.ID)
+		switch {
+		case errors.As(err, &failure):
 			view.Error = failure.Message
-		} else if view.State = outcome; err != nil {
+		case err != nil:
 			return view, err
+		default:
+			view.State = outcome
 		}
 	}
 	for tool, err := range work.List(ctx, c, registry.ProcessListFilter{CausedBy: job.ID, Status: registry.StatusAny}) {

@@ -72,7 +72,8 @@ type flakyBank struct {
 
 func (b *flakyBank) Charge(_ context.Context, key string, cents int) (string, error) {
 	b.charges[key] = cents
-	if b.requests++; b.requests == 1 {
+	b.requests++
+	if b.requests == 1 {
 		return "", errors.New("connection reset")
 	}
 	return "paid", nil

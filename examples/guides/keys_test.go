@@ -45,7 +45,8 @@ func Example_serial() {
 	var last work.Job
 	for _, message := range []string{"hello", "how are you?", "bye"} {
 		turn, err := work.Submit(ctx, c, "turn", message, work.Serial("chat/"+chat.ID))
-		if last = turn; err != nil {
+		last = turn
+		if err != nil {
 			fmt.Println(err)
 		}
 	}

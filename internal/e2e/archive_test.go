@@ -62,7 +62,8 @@ func startArchiverOf(t *testing.T, binary string, addrs []string, args ...string
 	noError(t, localcluster.Spawn(a.Cmd))
 	t.Cleanup(func() {
 		a.Process.Kill()
-		if a.Wait(); t.Failed() {
+		a.Wait()
+		if t.Failed() {
 			t.Logf("an archiver's log:\n%s", a.output())
 		}
 	})
@@ -214,7 +215,8 @@ func startArchiveLoad(t *testing.T, c *client.Client, total, faults int) *archiv
 	w := work.NewWorker(c, work.WithConcurrency(256), work.WithLogger(slog.New(slog.DiscardHandler)))
 	work.Handle(w, "child", func(_ context.Context, _ *work.Run, n int) (int, error) { return n, nil })
 	work.Handle(w, "job", func(ctx context.Context, run *work.Run, n int) (result int, err error) {
-		if result = n; n%10 == 0 {
+		result = n
+		if n%10 == 0 {
 			result, err = work.Do(ctx, run, "step", func(context.Context) (int, error) { return n, nil })
 		}
 		if n%100 == 0 && err == nil {

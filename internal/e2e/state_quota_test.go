@@ -73,7 +73,8 @@ func drainAfterUpgrade(t *testing.T, r release.Release) {
 	var completed uint64
 	nodetest.Eventually(t, "all jobs have completed", func() error {
 		report, err := c.PruneProcesses(ctx, 1<<62, registry.ProcessListFilter{Status: registry.StatusCompleted})
-		if completed += report.PrunedProcesses; completed < uint64(jobs) {
+		completed += report.PrunedProcesses
+		if completed < uint64(jobs) {
 			return errors.Join(err, fmt.Errorf("%d of %d", completed, jobs))
 		}
 		return nil

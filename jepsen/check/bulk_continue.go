@@ -55,7 +55,8 @@ func judgeBulk(b registry.BulkRecord, r *registry.ProcessRecord) (violations []V
 		if life.Bulk != b.ID {
 			continue
 		}
-		if continued++; continued > 1 || life.Code != history.ProviderDown || life.EndedAtMs > b.BeganAtMs {
+		continued++
+		if continued > 1 || life.Code != history.ProviderDown || life.EndedAtMs > b.BeganAtMs {
 			violations = append(violations, violated(ContinuedOnce, "%s had the generations %+v; bulk operation: %s", r.ID, r.PastLives, jsonText(b)))
 		}
 	}

@@ -155,7 +155,8 @@ func (l *limits) violated(sentence Sentence, format string, args ...any) {
 }
 
 func (l *limits) replay(w history.LimitWrite) {
-	switch l.now = w; {
+	l.now = w
+	switch {
 	case w.Change != nil && w.Change.Paused != nil:
 		l.paused[w.Change.Target] = *w.Change.Paused
 	case w.Change != nil && w.Change.Running == nil:

@@ -115,7 +115,8 @@ func TestARateThatDidNotHoldIsFound(t *testing.T) {
 				w.Claim.TTLMs = 2 * window
 			}
 			last := &h.LimitWrites[4]
-			if last.LeaseTimeMs = test.atMs; !test.granted {
+			last.LeaseTimeMs = test.atMs
+			if !test.granted {
 				last.Claim.Grants = nil
 			}
 			violations, _, _ := checkLimits(newView(h, Options{}))

@@ -23,7 +23,8 @@ func (w *workers) judgeSchedule(v *view) {
 	var jobs []history.Job
 	var endMs int64
 	for _, j := range v.Jobs {
-		if endMs = max(endMs, j.TimeMs); j.TimeMs > 0 && j.Record != nil {
+		endMs = max(endMs, j.TimeMs)
+		if j.TimeMs > 0 && j.Record != nil {
 			jobs = append(jobs, j)
 		}
 	}

@@ -276,7 +276,8 @@ func (r *replay) mayInterfere(w *world, id string, from, to uint64) (open []*his
 
 // leads reports whether o's response is possible after some of the unknown operations in open.
 func (r *replay) leads(row *world, o *history.Op, id string, open []*history.Op, budget *int) bool {
-	if *budget--; *budget < 0 || row.agrees(o, id) || !onlyLooks(o) && row.makes(o, id) {
+	*budget--
+	if *budget < 0 || row.agrees(o, id) || !onlyLooks(o) && row.makes(o, id) {
 		return true
 	}
 	for _, u := range open {

@@ -101,7 +101,8 @@ func (j *job) readyTimes(ops []*history.Op, healed int64, last *history.Op, dead
 		if grants(o) != nil && o.InvokeNs > readyNs {
 			all = append(all, readyTime{b.since, o, o.ReturnNs - readyNs})
 		}
-		if b.take(o, busyUntil(o, max(healed, o.ReturnNs)), deadlines); b.readyNs() != readyNs {
+		b.take(o, busyUntil(o, max(healed, o.ReturnNs)), deadlines)
+		if b.readyNs() != readyNs {
 			b.since = o
 		}
 	}

@@ -49,7 +49,8 @@ func checkQuota(v *view) (violations []Violation, checked, _ string) {
 		if !v.mayBeFull(a.BeganNs, a.ReturnNs) || !v.isSteady(a, calms) {
 			continue
 		}
-		if steady++; a.Rejected != nil {
+		steady++
+		if a.Rejected != nil {
 			rejected++
 		}
 		if a.NoRoom {

@@ -79,7 +79,8 @@ func (c *trees) checkIdentities(all []history.Tree) {
 		if other, taken := ids[key]; taken {
 			c.violated(OneChildAName, atNs, "both %s and %s are %s", other, id, jsonText(place))
 		}
-		if ids[key], places[id] = id, place; stale[place.SpawnToken] {
+		ids[key], places[id] = id, place
+		if stale[place.SpawnToken] {
 			c.violated(StaleSpawnsNothing, atNs, "%s was spawned under a released lease: %s", id, jsonText(place))
 		}
 	}
@@ -176,7 +177,8 @@ func (c *trees) checkLateSteps(t history.Tree) {
 			if a.Root != t.Root || atNs < t.CanceledNs {
 				continue
 			}
-			if late[a.Job]++; late[a.Job] == maxLateSteps+1 {
+			late[a.Job]++
+			if late[a.Job] == maxLateSteps+1 {
 				c.violated(NothingRunsOnBelow, atNs, "%s (%s) started over %d steps after its root was canceled", a.Job, jsonText(a.TreePlace), maxLateSteps)
 			}
 		}

@@ -186,7 +186,8 @@ func TestAFailureMayHaveLeftAFullListOfLeases(t *testing.T) {
 		job := history.Job{Record: new(registry.ProcessRecord)}
 		job.Record.Runs = registry.ProcessRuns{Attempts: 2, Failures: 1, PastLeases: make([]registry.PastLease, listed)}
 		var w workers
-		if w.checkFailureCount(&job); len(w.found) != violations {
+		w.checkFailureCount(&job)
+		if len(w.found) != violations {
 			t.Errorf("with %d listed leases: found %v, want %d violations", listed, w.found, violations)
 		}
 	}

@@ -20,7 +20,8 @@ func (h *History) CountFromOne() {
 		}
 	}
 	const step = 1024
-	if first -= first % step; first < 1<<50 || first > 1<<53 {
+	first -= first % step
+	if first < 1<<50 || first > 1<<53 {
 		return // counted from 1, or nothing was answered
 	}
 	shift(reflect.ValueOf(h.Ops), first)

@@ -150,7 +150,8 @@ func (s *Stream) Describe() string {
 	default:
 		text += fmt.Sprintf("events of %s after sequence %d of generation %d", s.Process, s.Sequence, s.Life)
 	}
-	if text += fmt.Sprintf(": %d items", len(s.Items)); s.Code != 0 {
+	text += fmt.Sprintf(": %d items", len(s.Items))
+	if s.Code != 0 {
 		text += ", ended with " + s.Code.String()
 	}
 	return text

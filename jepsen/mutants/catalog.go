@@ -256,7 +256,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "result_lost", Breaks: "the next generation lacks the last step's result",
-			Edits: []variant.Edit{{File: "internal/core/journal/continue_children.go", Old: `if stepFollows = true;`, New: `if stepFollows, event.discarded = true, true;`}},
+			Edits: []variant.Edit{{File: "internal/core/journal/continue_children.go", Old: `stepFollows = true`, New: `stepFollows, event.discarded = true, true`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{

@@ -92,7 +92,8 @@ func (d *disk) truncate(f *file, size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	shorter := size < f.now.size
-	if f.now.size = size; shorter {
+	f.now.size = size
+	if shorter {
 		f.cut()
 	}
 }

@@ -39,7 +39,8 @@ func (ws *Workers) finishRepair(ctx context.Context) {
 		} else if read, err := registry.Collect(ctx, ws.outside.ListBulks); err == nil {
 			bulks, ended = read, true
 			for _, b := range bulks {
-				if ended = ended && b.State.Ended(); b.State == registry.BulkPaused && ws.Quota > 0 {
+				ended = ended && b.State.Ended()
+				if b.State == registry.BulkPaused && ws.Quota > 0 {
 					// It paused itself at the quota. After an error, the next pass tries again.
 					_, _ = ws.outside.SetBulkState(ctx, b.ID, registry.BulkRunning, "")
 				}

@@ -201,7 +201,8 @@ func (ws *Workers) Finish(ctx context.Context) error {
 	}
 	for _, id := range children {
 		child := history.Job{ID: id}
-		if err = errors.Join(err, ws.look(ctx, &child)); child.Record != nil {
+		err = errors.Join(err, ws.look(ctx, &child))
+		if child.Record != nil {
 			ws.recorder.Job(child)
 		}
 	}

@@ -28,7 +28,8 @@ func (r *Registry) ReadValue(ctx context.Context, at registry.ValueLocation) (va
 		return nil, err
 	}
 	var row fsm.Value
-	if r.log.machine.Read(func(v fsm.View) { row, err = v.ValueAt(nil, at) }); err != nil {
+	r.log.machine.Read(func(v fsm.View) { row, err = v.ValueAt(nil, at) })
+	if err != nil {
 		return nil, err
 	}
 	stored, _ := r.log.values.Load(row.ID)

@@ -198,7 +198,8 @@ func (l *log) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, don
 		if err := l.waiting.Await(ctx, kinds, step, nil, read, func(v fsm.View) bool { ready = done(v); return ready }); err != nil {
 			return registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call was canceled while waiting for work: %v", err)
 		}
-		if waitMs -= step; ready || waitMs == 0 {
+		waitMs -= step
+		if ready || waitMs == 0 {
 			return nil
 		}
 	}

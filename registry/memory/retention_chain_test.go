@@ -40,7 +40,8 @@ func TestOneRetentionPassDeletesAChainOfFailedJobs(t *testing.T) {
 				slices.Reverse(ids)
 			}
 			for _, id := range ids {
-				if f.nowMs++; !f.record(id).Status.State.Terminal() { // or else its parent's end has canceled it
+				f.nowMs++
+				if !f.record(id).Status.State.Terminal() { // or else its parent's end has canceled it
 					f.end(id)
 				}
 			}

@@ -54,7 +54,8 @@ func (w *watches) add(processID string, changed chan struct{}) (remove func()) {
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if delete(w.byProcess[processID], changed); len(w.byProcess[processID]) == 0 {
+		delete(w.byProcess[processID], changed)
+		if len(w.byProcess[processID]) == 0 {
 			delete(w.byProcess, processID)
 		}
 	}

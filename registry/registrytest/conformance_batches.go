@@ -404,7 +404,8 @@ var batchChecks = []Check{
 				}
 				for read == nil && !over.Load() {
 					page, err := s.ListHandleGrants(s.ctx, scope, registry.PageRequest{})
-					if read = err; err == nil && s.form(page.Items[0].Record.Wait) != s.form(page.Items[1].Record.Wait) {
+					read = err
+					if err == nil && s.form(page.Items[0].Record.Wait) != s.form(page.Items[1].Record.Wait) {
 						read = errors.New("one operation of a batch was seen without the other")
 					}
 				}

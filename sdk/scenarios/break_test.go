@@ -61,7 +61,8 @@ func wantFaults(t *testing.T, want []string, args ...string) string {
 			got = append(got, string(finding.Check))
 		}
 	}
-	if slices.Sort(got); !slices.Equal(slices.Compact(got), want) || verdict.Faults == 0 {
+	slices.Sort(got)
+	if !slices.Equal(slices.Compact(got), want) || verdict.Faults == 0 {
 		t.Fatalf("want the faults %v: %s%s", want, stdout, &stderr)
 	}
 	page, err := os.ReadFile(verdict.Report)

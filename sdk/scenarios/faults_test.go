@@ -25,7 +25,8 @@ const (
 func (p *worker) shutDown(t *testing.T) {
 	t.Helper()
 	check(t, p.Process.Signal(syscall.SIGTERM))
-	if receive(t, p.exited, "the worker exits"); !p.ProcessState.Success() {
+	receive(t, p.exited, "the worker exits")
+	if !p.ProcessState.Success() {
 		t.Errorf("the worker ended with %v", p.ProcessState)
 	}
 }
@@ -46,7 +47,8 @@ var takeoverScenarios = map[string]faultScenario{
 		check(t, doomed.Process.Kill())
 		start()
 		j.completes(`["first", 1]`)
-		if j.had(map[string]int{"first": 1, "slow": 2}); j.made("slow")[1].Key != key {
+		j.had(map[string]int{"first": 1, "slow": 2})
+		if j.made("slow")[1].Key != key {
 			t.Error("the idempotency key has changed")
 		}
 		once.had(map[string]int{"slow": 1})
@@ -55,7 +57,8 @@ var takeoverScenarios = map[string]faultScenario{
 		doomed := start(shortLease)
 		j := submit(ops(write("a"), step("first", write("b")), step("outer", write("c"), step("slow"), write("d"))), scripts{"slow": newGate().then(returns("1"))})
 		for chunk, err := range work.Follow(t.Context(), j.client, j.id, "out", "") {
-			if check(t, err); chunk.Text == "c" {
+			check(t, err)
+			if chunk.Text == "c" {
 				break
 			}
 		}
@@ -186,7 +189,8 @@ func TestJobsSurviveTheLossOfTheLeader(t *testing.T) {
 	check(t, w.cluster.Node(leader).Kill())
 	for _, j := range jobs {
 		record := j.completes(`["0","1","2","3","4","5","6","7","8","9","10","11","12","13","14","15","16","17","18","19",null]`)
-		if j.had(want); record.Runs.Failures > 0 {
+		j.had(want)
+		if record.Runs.Failures > 0 {
 			t.Errorf("an attempt has failed: %s", j.describe())
 		}
 	}

@@ -383,7 +383,8 @@ func handOverLargeValues(t *testing.T, w *world, from, to string) {
 	w.start(t, to, kind)
 	j.signal("go", true)
 	got, err := work.Await[json.RawMessage](t.Context(), j.client, j.id)
-	if check(t, err); !registry.EqualJSON(registry.JSON(got), registry.JSON(`[null,`+large+`,[[`+large+`]],"ready",true,null]`)) {
+	check(t, err)
+	if !registry.EqualJSON(registry.JSON(got), registry.JSON(`[null,`+large+`,[[`+large+`]],"ready",true,null]`)) {
 		t.Errorf("the result has %d bytes: %.100s", len(got), got)
 	}
 	j.had(map[string]int{"fetch": 1, "ready": 1})

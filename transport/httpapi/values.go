@@ -57,7 +57,8 @@ func (h *handler) uploadValue(ctx context.Context, w http.ResponseWriter, r *htt
 		return err
 	})
 	cancel()
-	if <-drained; err != nil {
+	<-drained
+	if err != nil {
 		h.refuse(w, err)
 		return
 	}

@@ -399,7 +399,8 @@ func TestWhoDoesNotReadIsNotReadEither(t *testing.T) {
 	stream := openStream(t, n)
 	calls := 0
 	for waits := false; !waits; {
-		if calls++; calls > 100 {
+		calls++
+		if calls > 100 {
 			t.Fatal("a node goes on for a client that does not read")
 		}
 		send(t, stream, &pb.CarriedCall{Id: uint64(calls), TimeoutMs: 9000})

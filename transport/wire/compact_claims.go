@@ -37,7 +37,8 @@ func ClaimNextResponseFor(ctx context.Context, answer []registry.ClaimedProcess)
 		if whole != nil {
 			compact := compactOf(claim, len(out.Claims)-1)
 			// Comparing the result keeps this correct when records get new fields.
-			if expand(expanded, whole, compact); reflect.DeepEqual(expanded, claim) {
+			expand(expanded, whole, compact)
+			if reflect.DeepEqual(expanded, claim) {
 				out.Compact.Claims = append(out.Compact.Claims, compact)
 				continue
 			}

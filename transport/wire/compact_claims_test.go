@@ -58,7 +58,8 @@ func TestCompactClaimsDecodeLikeWholeOnes(t *testing.T) {
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Fatalf("got %+v, %v\nwant %+v", got, err, want)
 	}
-	if got[1].Record.LimitKeys[0] = "changed"; got[0].Record.LimitKeys[0] != "b" {
+	got[1].Record.LimitKeys[0] = "changed"
+	if got[0].Record.LimitKeys[0] != "b" {
 		t.Error("two records share a list")
 	}
 }

@@ -62,7 +62,8 @@ func SeenFrom(ctx context.Context) (*registry.Seen, error) {
 		}
 	}
 	for _, value := range metadata.ValueFromIncomingContext(ctx, FencingKey) {
-		if seen.FencingToken = max(seen.FencingToken, number(value, &err)); err != nil {
+		seen.FencingToken = max(seen.FencingToken, number(value, &err))
+		if err != nil {
 			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: FencingKey}, "%s must be a number", FencingKey)
 		}
 	}

@@ -119,7 +119,8 @@ func fail(span trace.Span, code string) {
 // propagator, because workers in other languages read exactly this format.
 func inject(ctx context.Context, labels map[string]string) {
 	carrier := propagation.MapCarrier{}
-	if (propagation.TraceContext{}).Inject(ctx, carrier); len(carrier) == 0 {
+	(propagation.TraceContext{}).Inject(ctx, carrier)
+	if len(carrier) == 0 {
 		return
 	}
 	// A child has inherited its parent's.

@@ -64,7 +64,8 @@ func historyAfter(t *testing.T, d time.Duration, cancel bool, names ...string) (
 	worktest.Run(t, research(new(int), names...), func(t *testing.T, r work.Registry) {
 		ctx := t.Context()
 		must[work.Job](t)(work.Submit(ctx, r, "research", nil, work.ID("run"), work.CleanupTimeout(time.Hour)))
-		if time.Sleep(d); cancel {
+		time.Sleep(d)
+		if cancel {
 			must[any](t)(nil, work.Cancel(ctx, r, "run", "enough"))
 			must[work.Job](t)(work.AwaitTree(ctx, r, "run"))
 		}

@@ -97,7 +97,8 @@ func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...wo
 		err = w.Run(ctx)
 		handlers.Wait()
 		synctest.Wait()
-		if report = r.report; err != nil || !r.returned {
+		report = r.report
+		if err != nil || !r.returned {
 			t.Fatalf("no handler for kind %q has returned: %v", h.Record.Identity.Kind, errors.Join(err, ctx.Err()))
 		}
 	})
@@ -137,7 +138,8 @@ func newRehearsal(ctx context.Context, h *journal.History) (*rehearsal, error) {
 			continue
 		}
 		request := registry.ProcessEventAppendRequest{EventType: event.EventType, Payload: event.Payload}
-		if baseMs = event.OccurredAtMs; event.ReplayKey != "" {
+		baseMs = event.OccurredAtMs
+		if event.ReplayKey != "" {
 			request.Replay = &registry.Replay{Key: event.ReplayKey}
 		}
 		_, err = r.AppendEvent(ctx, h.Record.ID, request, nil)

@@ -260,7 +260,8 @@ func (c *Checker) pauses() {
 		if r.Paused == nil {
 			continue
 		}
-		if count++; count > maxPauseFindings {
+		count++
+		if count > maxPauseFindings {
 			continue
 		}
 		by, resume := cmp.Or(r.Paused.By.Name, "an unknown caller"), "to resume: holdfast limit resume "

@@ -54,7 +54,8 @@ func (s *sink) Write(p []byte) (n int, err error) {
 		}
 	}
 	rest, err := s.write(p[n:])
-	if n += rest; err != nil {
+	n += rest
+	if err != nil {
 		return n, err
 	}
 	if _, err := s.pipe.Write(p); err != nil {

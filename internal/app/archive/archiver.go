@@ -178,7 +178,8 @@ func (a *archiver) advance(ctx context.Context, stored cursor) error {
 	case registry.CodeNotFound, registry.CodeInvalidArgument:
 		return errChanged
 	}
-	if a.renewed = (time.Time{}); err == nil {
+	a.renewed = (time.Time{})
+	if err == nil {
 		a.renewed, a.confirmed = sent, max(a.confirmed, stored.Position)
 	}
 	return err
@@ -272,7 +273,8 @@ func (a *archiver) expire(ctx context.Context) (more bool) {
 		more, err = a.Database.expire(ctx, tx, before)
 		return err
 	})
-	if a.expiryProblem = ""; err != nil {
+	a.expiryProblem = ""
+	if err != nil {
 		a.expiryProblem = journal.Truncate("delete expired rows: " + err.Error())
 		a.Logger.Warn("deleting expired rows failed; will retry", "error", err)
 	}

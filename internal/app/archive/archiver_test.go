@@ -279,7 +279,8 @@ func TestALongQueryHoldsUpOnlyExpiry(t *testing.T) {
 	a.Keep = week
 	s.must(a.catchUp(t.Context()))
 	s.wantJobs("new old")
-	if s.must(a.advance(t.Context(), cursor{})); !strings.Contains(s.status().Problem, "lock timeout") {
+	s.must(a.advance(t.Context(), cursor{}))
+	if !strings.Contains(s.status().Problem, "lock timeout") {
 		t.Errorf("the status has the problem %q", s.status().Problem)
 	}
 	a.nextExpiry = time.Time{}

@@ -43,7 +43,8 @@ func (a *archiver) readBatch(ctx context.Context, after cursor) (batch registry.
 		}
 		batch.Archive = page.Archive
 		for _, f := range page.Finishes {
-			if weeks[weekOf(timestamp(f.Record.EndedAtMs))] = true; len(weeks) > batchWeeks {
+			weeks[weekOf(timestamp(f.Record.EndedAtMs))] = true
+			if len(weeks) > batchWeeks {
 				return batch, nil
 			}
 			if err := a.readRest(ctx, after, &f); err != nil {

@@ -65,7 +65,8 @@ func (d *Database) Close() error { return d.db.Close() }
 // reconnect closes the idle connections, which may lead to a server that has become read-only.
 func (d *Database) reconnect() {
 	// An idle connection to SQLite would keep writing to a file that has been deleted or replaced.
-	if d.db.SetMaxIdleConns(0); d.file == "" {
+	d.db.SetMaxIdleConns(0)
+	if d.file == "" {
 		d.db.SetMaxIdleConns(1)
 	}
 }

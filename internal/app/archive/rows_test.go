@@ -72,7 +72,8 @@ func TestAJobIsStoredWithItsParts(t *testing.T) {
 		s.want(`SELECT parent_id || ':' || (details->'parent'->>'name') FROM jobs WHERE kind = 'mail'`, "order-17:receipt")
 
 		left, err := s.cluster.ListProcesses(s.Context(), registry.ProcessListFilter{Status: registry.StatusAny}, registry.PageRequest{})
-		if s.must(err); len(left.Items) != 1 || left.Items[0].ID != "order-18" {
+		s.must(err)
+		if len(left.Items) != 1 || left.Items[0].ID != "order-18" {
 			s.Errorf("%d jobs remain in the cluster, want only the failed one", len(left.Items))
 		}
 	})

@@ -47,7 +47,8 @@ func storableJSON(text string) string {
 	replace := func(from, to int, with string) { out, copied = append(append(out, text[copied:from]...), with...), to }
 	for i, inString := 0, false; i < len(text); {
 		start, c := i, text[i]
-		switch i++; {
+		i++
+		switch {
 		case c == '"':
 			inString = !inString
 		case c == '\\' && strings.HasPrefix(text[start:], `\u0000`):

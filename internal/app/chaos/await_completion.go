@@ -57,7 +57,8 @@ func (d *round) awaitJobs(ctx context.Context, p *progress) error {
 			continue
 		}
 		if err == nil && now != last {
-			if changed = d.now(); now.open() != last.open() {
+			changed = d.now()
+			if now.open() != last.open() {
 				openChanged = changed
 			}
 			last = now

@@ -91,7 +91,8 @@ func newExpectations(h *history) expectations {
 			if j.Status.State == registry.StateCompleted && (!u.states[registry.StateCompleted] || len(paid[j.ID]) < u.fewest) {
 				u.fewest = len(paid[j.ID])
 			}
-			switch u.states[j.Status.State] = true; {
+			u.states[j.Status.State] = true
+			switch {
 			case j.Parent != nil:
 				u.spawned++
 			case offspring[j.ID]:

@@ -11,7 +11,8 @@ import (
 func (s *story) spawn(name string, state registry.ProcessState) *job {
 	j := s.addJob(fmt.Sprint("search-", s.number, name), "3", state)
 	j.Identity.Kind, j.Parent, j.Provenance.CausedBy = "search", &registry.ParentLink{Name: name}, &registry.CausalRef{ProcessID: "j"}
-	if s.byWorker[j.ID] = (write{}); state == registry.StateCancelled {
+	s.byWorker[j.ID] = (write{})
+	if state == registry.StateCancelled {
 		j.Runs.Cancellation = &registry.Cancellation{ByParent: true}
 	}
 	return j
@@ -48,7 +49,8 @@ func TestSpawnedChildrenAreComparedByTheirNames(t *testing.T) {
 				round.fail()
 			}
 			v := verdictOf(Options{StrictResults: true}, baseline, round)
-			if wantLine(t, v, c.want); v.Failed() != c.fails {
+			wantLine(t, v, c.want)
+			if v.Failed() != c.fails {
 				t.Errorf("%+v", v.Lines())
 			}
 		})

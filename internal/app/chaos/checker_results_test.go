@@ -44,7 +44,8 @@ func TestResultsAreComparedWithTheBaseline(t *testing.T) {
 			for _, strict := range []bool{false, true} {
 				v := verdictOf(Options{StrictResults: strict}, baseline, round)
 				reported := slices.ContainsFunc(v.Lines(), func(l Line) bool { return strings.Contains(l.Text, "in the baseline") })
-				if wantLine(t, v, c.want); reported != c.differs || v.Failed() != (strict && c.differs) {
+				wantLine(t, v, c.want)
+				if reported != c.differs || v.Failed() != (strict && c.differs) {
 					t.Errorf("strict %v: %+v", strict, v.Lines())
 				}
 			}
@@ -66,7 +67,8 @@ func TestACheckThatIsOffSaysSo(t *testing.T) {
 		round := plain(1)
 		c.happens(round)
 		v := verdictOf(Options{}, plain(0), round)
-		if wantLine(t, v, want); !slices.ContainsFunc(v.Cases(), func(got junit.Case) bool { return got.Name == string(c.check) && got.Skipped != nil }) {
+		wantLine(t, v, want)
+		if !slices.ContainsFunc(v.Cases(), func(got junit.Case) bool { return got.Name == string(c.check) && got.Skipped != nil }) {
 			t.Errorf("%q: JUnit does not skip %s", want, c.check)
 		}
 	}

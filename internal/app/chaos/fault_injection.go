@@ -57,7 +57,8 @@ func (d *round) injectFaults(ctx context.Context, p *progress) {
 		case t != nil && d.plan.moments[next.fault] != nil:
 			healing.Go(d.strikeWorker(ctx, next, t))
 			// Short jobs are all done in the first moments of a round, so the first faults come at once.
-			if struck++; struck >= d.Copies {
+			struck++
+			if struck >= d.Copies {
 				retry.Sleep(ctx, faultGap)
 			}
 		case t != nil:

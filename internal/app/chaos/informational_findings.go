@@ -40,7 +40,8 @@ func repeatedSteps(rounds []*history, jobs int) (found []Finding) {
 		for job, attempts := range h.byJob {
 			for name, keys := range keysOfRepeats(attempts, requests[job]) {
 				t := tallies[name]
-				if t.jobs++; keys != noRequests {
+				t.jobs++
+				if keys != noRequests {
 					t.paying++
 				}
 				if keys == otherKeys {

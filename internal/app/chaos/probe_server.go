@@ -118,7 +118,8 @@ func (d *round) awaitMoment(ctx context.Context, m moment, limit time.Duration, 
 	case <-idle:
 	case <-ctx.Done():
 	}
-	if d.locked(func(*history) { d.trap = nil }); !isClosed(t.sprung) {
+	d.locked(func(*history) { d.trap = nil })
+	if !isClosed(t.sprung) {
 		return nil
 	}
 	return t

@@ -18,7 +18,8 @@ func TestScheduledJobsAreRecognizedByKindAndID(t *testing.T) {
 		{"mail", "nightly-20260131T030000Z"}:          false,
 	} {
 		var record registry.ProcessRecord
-		if record.Identity.Kind, record.ID = job[0], job[1]; s.created(&record) != want {
+		record.Identity.Kind, record.ID = job[0], job[1]
+		if s.created(&record) != want {
 			t.Errorf("%v: want %v", job, want)
 		}
 	}
@@ -69,7 +70,8 @@ func TestSchedulesExcludeOnlyTheirOwnJobs(t *testing.T) {
 			baseline, round := plain(0), plain(1)
 			c.happens(baseline, round)
 			v := verdictOf(Options{}, baseline, round)
-			if wantLine(t, v, c.want); v.Failed() != c.fails {
+			wantLine(t, v, c.want)
+			if v.Failed() != c.fails {
 				t.Errorf("failed is %v: %+v", v.Failed(), v.Lines())
 			}
 		})

@@ -120,7 +120,8 @@ func (v *Verdict) Lines() (lines []Line) {
 			if size == 0 {
 				continue
 			}
-			if sizes[g] = 0; size > 1 {
+			sizes[g] = 0
+			if size > 1 {
 				line.Text += fmt.Sprintf(" (%d similar)", size-1)
 			}
 		}
@@ -163,7 +164,8 @@ func (v *Verdict) Cases() (cases []junit.Case) {
 				c.Skipped = &junit.Message{Summary: f.Text}
 			}
 		}
-		if c.Output = all.String(); c.Failure != nil {
+		c.Output = all.String()
+		if c.Failure != nil {
 			c.Failure.Text, c.Output = c.Output, ""
 		}
 		cases = append(cases, c)

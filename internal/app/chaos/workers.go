@@ -79,7 +79,8 @@ func (d *round) supervise(ctx context.Context, index int) {
 		_ = w.wait(ctx)
 		exit, early := w.command.ProcessState.String(), false
 		d.locked(func(h *history) {
-			if w.to = d.now(); !w.stopped && ctx.Err() == nil {
+			w.to = d.now()
+			if !w.stopped && ctx.Err() == nil {
 				w.exit, early = exit, len(h.attempts) == 0 && (!w.command.ProcessState.Success() && start > 2)
 			}
 		})

@@ -41,7 +41,8 @@ func TestArchiveCommands(t *testing.T) {
 		}
 		return nil
 	})
-	if stop(); (<-exited).code != exitOK {
+	stop()
+	if (<-exited).code != exitOK {
 		t.Error("the archiver did not exit with 0")
 	}
 

@@ -37,7 +37,8 @@ func TestTheBackupUnitKeepsSoMany(t *testing.T) {
 	}
 	s.must(strings.Fields(strings.Replace(string(start[1]), folder, dir, 1))...)
 	files, err := os.ReadDir(dir)
-	if s.check(err); len(files) != 48 {
+	s.check(err)
+	if len(files) != 48 {
 		t.Fatalf("%d backups are left", len(files))
 	}
 	s.must("backup", "inspect", filepath.Join(dir, files[47].Name()))

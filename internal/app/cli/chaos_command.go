@@ -193,7 +193,8 @@ func (f *breakFlags) readEnv(lookup func(string) (string, bool)) error {
 		}
 		for _, entry := range entries {
 			name, value, set := strings.Cut(entry, "=")
-			if name = strings.TrimSpace(name); !set {
+			name = strings.TrimSpace(name)
+			if !set {
 				value, set = lookup(name)
 			}
 			switch {

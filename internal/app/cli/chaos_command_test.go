@@ -49,7 +49,8 @@ func wantFaults(t *testing.T, want []string, args ...string) (report string) {
 			got = append(got, string(f.Check))
 		}
 	}
-	if slices.Sort(got); !slices.Equal(slices.Compact(got), want) || out.code != min(1, len(want)) || verdict.Faults == 0 {
+	slices.Sort(got)
+	if !slices.Equal(slices.Compact(got), want) || out.code != min(1, len(want)) || verdict.Faults == 0 {
 		t.Fatalf("want the faults %v: %+v", want, out)
 	}
 	junit, _ := os.ReadFile(filepath.Join(dir, "junit.xml"))

@@ -29,7 +29,8 @@ func TestADeadOwnersLeaseIsTakenOverAtOnce(t *testing.T) {
 		}
 	}()
 	code, first, err := s.claim("p", "a", "--ttl", "1h", "--pid", fmt.Sprint(owner.Process.Pid))
-	if s.check(err); code != exitOK || first.Owner.Liveness.Kind != registry.LivenessLocalProcess || first.Owner.Liveness.PID != uint32(owner.Process.Pid) {
+	s.check(err)
+	if code != exitOK || first.Owner.Liveness.Kind != registry.LivenessLocalProcess || first.Owner.Liveness.PID != uint32(owner.Process.Pid) {
 		t.Fatalf("exit code %d, %+v", code, first)
 	}
 	reclaim := []string{"lease", "reclaim", "p", "--owner", "b", "--incarnation", "b1", "--ttl", "1h", "--pid", fmt.Sprint(os.Getpid())}

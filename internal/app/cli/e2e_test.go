@@ -184,7 +184,8 @@ func TestLeasesOutliveTheirLeader(t *testing.T) {
 	s := newSite(t, 3)
 	s.register("p")
 	code, first, err := s.claim("p", "a", "--incarnation", "a1", "--ttl", "5m")
-	if s.check(err); code != exitOK {
+	s.check(err)
+	if code != exitOK {
 		t.Fatalf("the first claim: exit code %d", code)
 	}
 	underFirst := []string{"--lease-token", first.LeaseToken, "--fencing-token", number(first.FencingToken)}
@@ -207,7 +208,8 @@ func TestLeasesOutliveTheirLeader(t *testing.T) {
 
 	s.must("lease", "release", "p", "--lease-token", first.LeaseToken)
 	code, second, err := s.claim("p", "b", "--ttl", "5m")
-	if s.check(err); code != exitOK || second.FencingToken <= first.FencingToken {
+	s.check(err)
+	if code != exitOK || second.FencingToken <= first.FencingToken {
 		t.Fatalf("after the release: exit code %d, fencing token %d after %d", code, second.FencingToken, first.FencingToken)
 	}
 
@@ -234,7 +236,8 @@ func TestLeasesOutliveTheirLeader(t *testing.T) {
 	s.check(err)
 	defer alone.Close()
 	stored, err := alone.GetProcess(registry.WithReadLevel(t.Context(), registry.Stale), "p")
-	if s.check(err); jsonText(stored)+"\n" != record {
+	s.check(err)
+	if jsonText(stored)+"\n" != record {
 		t.Errorf("the restarted node has %s\nnot %s", jsonText(stored), record)
 	}
 	for i := range s.cluster.Len() {
@@ -284,7 +287,8 @@ func (s *site) pauseUnderLease() *pausedLease {
 	var answer registry.AnswerInfo
 	began := time.Now() // lease time runs from the claim's timestamp, not from its response
 	claimed, err := s.client.ClaimProcessLease(registry.WithAnswerInfo(s.t.Context(), &answer), "p", single("a"), pausedTTLMs)
-	if s.check(err); claimed.Acquired == nil {
+	s.check(err)
+	if claimed.Acquired == nil {
 		s.t.Fatal("the first claim was not granted")
 	}
 	l := &pausedLease{site: s, first: claimed.Acquired, startedMs: answer.LeaseTimeMs}
@@ -320,7 +324,8 @@ func (l *pausedLease) awaitEnd() {
 		if err != nil {
 			return err
 		}
-		if answers++; answers == 1 {
+		answers++
+		if answers == 1 {
 			l.checkFirstAnswer(outcome, answer.LeaseTimeMs-l.startedMs)
 		}
 		if second = outcome.Acquired; second != nil {
@@ -342,7 +347,8 @@ func (l *pausedLease) awaitEnd() {
 		l.t.Errorf("fencing token %d follows %d", second.FencingToken, l.first.FencingToken)
 	}
 	lease, err := l.client.GetProcessLease(ctx, "p")
-	if l.check(err); lease == nil || lease.LeaseToken != second.LeaseToken {
+	l.check(err)
+	if lease == nil || lease.LeaseToken != second.LeaseToken {
 		l.t.Errorf("the lease is %+v afterwards", lease)
 	}
 }

@@ -44,7 +44,8 @@ func TestWorkersOutliveTheirLeader(t *testing.T) {
 	handler := func(ctx context.Context, run *work.Run, _ any) (uint64, error) {
 		mu.Lock()
 		runs[run.Process().ID]++
-		if total++; total == killAt {
+		total++
+		if total == killAt {
 			close(kill)
 		}
 		last := total > 2*killAt

@@ -67,7 +67,8 @@ func readHistory(ctx context.Context, r registry.Registry, id string) (journal.H
 			return journal.History{}, readErr
 		}
 		after, err := r.GetProcess(ctx, id)
-		switch events = append(events, more...); {
+		events = append(events, more...)
+		switch {
 		case err != nil:
 			return journal.History{}, err
 		case readErr != nil || after.Life != record.Life:
@@ -113,7 +114,8 @@ const (
 func historyRows(t *table, history *journal.History) {
 	rows := 0
 	row := func(atMs uint64, what, name, detail string) {
-		if rows++; rows == 1 {
+		rows++
+		if rows == 1 {
 			t.row("TIME", "WHAT", "NAME", "DETAIL")
 		}
 		t.row(atTime(atMs), shorten(what, maxNameBytes), cmp.Or(shorten(name, maxNameBytes), "-"), cmp.Or(detail, "-"))

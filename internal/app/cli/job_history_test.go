@@ -133,7 +133,8 @@ func TestHistoryIsOfOneLife(t *testing.T) {
 			d, reads := newDesk(t), 0
 			d.job("p", result("old", "1"))
 			history, err := readHistory(t.Context(), meddler{d.Registry, func() {
-				if reads++; reads <= c.times {
+				reads++
+				if reads <= c.times {
 					c.change(d, reads)
 				}
 			}}, "p")

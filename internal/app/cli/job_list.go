@@ -79,7 +79,8 @@ that is safe to open in a spreadsheet). Both print as they read, and have no tim
 					return err
 				}
 				if a.output == outputText { // the table does not show these, and they may be large
-					if record.Input = (registry.ProcessInput{}); record.Status.State == registry.StateCompleted {
+					record.Input = (registry.ProcessInput{})
+					if record.Status.State == registry.StateCompleted {
 						record.Status.AwaitOutput = &registry.ProcessAwaitOutput{Kind: registry.OutputSuccess}
 					}
 				}
@@ -101,7 +102,8 @@ func eachRecord(ctx context.Context, s server, filter registry.ProcessListFilter
 			}
 			return s.ListProcesses(ctx, filter, page)
 		}) {
-			if count++; !yield(record, err) || count == limit {
+			count++
+			if !yield(record, err) || count == limit {
 				return
 			}
 		}

@@ -46,7 +46,8 @@ func TestJobLogs(t *testing.T) {
 	seen, runs := make(chan struct{}), 0
 	runHandler(s, "write", func(ctx context.Context, run *work.Run, _ any) (any, error) {
 		_, err := work.Do(ctx, run, "draft", func(ctx context.Context) (int, error) {
-			if runs++; runs > 1 {
+			runs++
+			if runs > 1 {
 				return io.WriteString(work.Stream(ctx, run, "answer"), "right\x1b")
 			}
 			_, _ = io.WriteString(work.Stream(ctx, run, "answer"), "wrong")

@@ -169,7 +169,8 @@ func (a *app) repairs(n subject, cmd *cobra.Command, spec *registry.BulkSpec, si
 		if len(args) > 0 {
 			return single(ctx, s, args[0], dryRun)
 		}
-		if spec.Filter = f.read(); dryRun {
+		spec.Filter = f.read()
+		if dryRun {
 			return a.previewBulk(ctx, s, *spec)
 		}
 		bulk, err := s.StartBulk(ctx, *spec)

@@ -267,7 +267,8 @@ func readPlain[T any](raw registry.JSON, into *T, expected string) error {
 func readID(raw registry.JSON, into **string) error {
 	var id string
 	err := readPlain(raw, &id, "a string")
-	if *into = nil; id != "" {
+	*into = nil
+	if id != "" {
 		*into = &id
 	}
 	return err

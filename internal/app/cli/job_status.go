@@ -83,7 +83,8 @@ func readStatuses(ctx context.Context, s server, records []registry.ProcessRecor
 		case statuses[i] != statusUnfinished:
 		case r.Runs.Attempts == 0 && r.FirstStarted == nil && r.AbandonRequest == nil:
 			// Only a claim by ID leaves no trace in the record, so this holds unless the lease is read.
-			if statuses[i] = statusQueued; !idle[r.Identity.Kind] {
+			statuses[i] = statusQueued
+			if !idle[r.Identity.Kind] {
 				fresh = append(fresh, i)
 			}
 		case idle[r.Identity.Kind] && r.AbandonRequest == nil:

@@ -390,7 +390,8 @@ func partlySubmitted(source string, specs []*jobSpec, done []submitted, err erro
 	}
 	lines := make([]string, len(ranges))
 	for i, r := range ranges {
-		if lines[i] = fmt.Sprint(r[0]); r[1] != r[0] {
+		lines[i] = fmt.Sprint(r[0])
+		if r[1] != r[0] {
 			lines[i] += fmt.Sprint("-", r[1])
 		}
 	}

@@ -110,7 +110,8 @@ func readTree(ctx context.Context, s server, record *registry.ProcessRecord, max
 		}
 		if !shown[n] {
 			above := cmp.Or(holder[n.parent], n.parent)
-			if holder[n] = above; above.Omitted == nil {
+			holder[n] = above
+			if above.Omitted == nil {
 				above.Omitted = stateCounts{}
 			}
 			above.Omitted[n.State]++
@@ -148,7 +149,8 @@ func chooseShown(nodes []*treeNode, failure []failureLink, limit int) map[*treeN
 			return cmp.Or(cmp.Compare(urgency(a), urgency(b)), cmp.Compare(a.life, b.life))
 		})
 		for rank, child := range n.children {
-			if distance[child] = distance[n]; !onPath[child.ID] {
+			distance[child] = distance[n]
+			if !onPath[child.ID] {
 				distance[child] += rank + 1
 			}
 		}

@@ -34,7 +34,8 @@ func traceFailure(ctx context.Context, r registry.Registry, record registry.Proc
 		if cause.Child == "" && cause.Error != nil { // the job's own message repeats the step and code
 			link.Message = cause.Error.Message
 		}
-		if path = append(path, link); cause.Child == "" {
+		path = append(path, link)
+		if cause.Child == "" {
 			break
 		}
 		if record, err = r.GetProcess(ctx, cause.Child); err != nil && !errors.Is(err, registry.ErrNotFound) {

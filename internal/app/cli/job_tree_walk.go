@@ -165,7 +165,8 @@ func walkTree(ctx context.Context, s server, root *treeNode, limit int, visit fu
 				}
 			})
 		}
-		if reading.Wait(); ctx.Err() != nil {
+		reading.Wait()
+		if ctx.Err() != nil {
 			return nil, false, context.Cause(ctx)
 		}
 		first := len(nodes)

@@ -46,7 +46,8 @@ and those keys are served round-robin. An exact key takes precedence, then the l
 	flags := cmd.Flags()
 	flags.Var(&field{kind: kindText, set: func(text string) error {
 		most, err := strconv.ParseUint(text, 10, 64)
-		if given.Running = &most; text == noBound {
+		given.Running = &most
+		if text == noBound {
 			given.Running = nil
 		} else if err != nil {
 			return errors.New("expected a number such as 20, or none")
@@ -264,7 +265,8 @@ func (a *app) showLimit(ctx context.Context, s server, target registry.LimitTarg
 		record = keys.Items[0] // includes what is inherited from a prefix
 	}
 	return a.emit(record, func(t *table) {
-		if limitRows(t, []registry.LimitRecord{record}, answer.ClockMs); !used {
+		limitRows(t, []registry.LimitRecord{record}, answer.ClockMs)
+		if !used {
 			unused := "no job currently has the key "
 			if record.Each {
 				unused = "no job currently has a key that starts with "

@@ -31,7 +31,8 @@ age of the oldest of them.`,
 			var answer registry.AnswerInfo
 			var records []registry.LimitRecord
 			var notes []string
-			if ctx = registry.WithAnswerInfo(ctx, &answer); len(args) > 0 {
+			ctx = registry.WithAnswerInfo(ctx, &answer)
+			if len(args) > 0 {
 				records, err = keysInUse(ctx, s, args[0])
 			} else {
 				records, notes, err = a.limitsWithKeys(ctx, s)

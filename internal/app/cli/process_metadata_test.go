@@ -29,7 +29,8 @@ func TestWaitCommands(t *testing.T) {
 		want := registry.WaitState{Kind: registry.WaitSignal, Name: "approve", EventType: "signal.approve", Key: "process:p:signal.approve:2", Ordinal: 2}
 		got := *record.Wait
 		since := got.SinceMs
-		if got.SinceMs = 0; got != want || since < before || since > uint64(time.Now().UnixMilli()) {
+		got.SinceMs = 0
+		if got != want || since < before || since > uint64(time.Now().UnixMilli()) {
 			t.Errorf("wait %+v since %d", got, since)
 		}
 		if text := d.must("process", "get", "p"); !strings.Contains(text, "waiting for  signal approve\n") {

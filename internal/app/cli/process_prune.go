@@ -147,7 +147,8 @@ func countPrunable(ctx context.Context, s server, filter registry.ProcessListFil
 			if attached := record.Parent != nil && !record.Parent.Detached; !attached && may(&record) {
 				matches += 1 + int(countsOf(record.Descendants).total())
 			}
-			if lookedAt++; matches >= maxPreviewed || lookedAt >= maxLookedAt {
+			lookedAt++
+			if matches >= maxPreviewed || lookedAt >= maxLookedAt {
 				return matches, true, nil
 			}
 		}

@@ -30,7 +30,8 @@ const untilArchived = "archived"
 func (p *retentionPeriod) Type() string { return "duration" }
 
 func (p *retentionPeriod) Set(text string) (err error) {
-	if *p = (retentionPeriod{archived: text == untilArchived}); !p.archived {
+	*p = (retentionPeriod{archived: text == untilArchived})
+	if !p.archived {
 		p.Duration, err = time.ParseDuration(text)
 	}
 	return err

@@ -29,7 +29,8 @@ func TestScheduleCommandsShowWarningsAndZoneVersion(t *testing.T) {
 	if warnings := scheduleWarnings(&record); len(warnings) != 1 {
 		t.Errorf("for the record of an older node: %q", warnings)
 	}
-	if record.TZData = "2099a"; zoneOf(&record) != time.UTC {
+	record.TZData = "2099a"
+	if zoneOf(&record) != time.UTC {
 		t.Error("times are shown by older rules than the schedule has")
 	}
 }

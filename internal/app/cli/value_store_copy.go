@@ -139,7 +139,8 @@ func (a *app) copyStore(ctx context.Context, c *storeCopy) error {
 	var copying sync.WaitGroup
 	slots := make(chan struct{}, copyConcurrency)
 	for _, key := range slices.Sorted(maps.Keys(source)) {
-		if slots <- struct{}{}; ctx.Err() != nil {
+		slots <- struct{}{}
+		if ctx.Err() != nil {
 			break
 		}
 		copying.Go(func() {

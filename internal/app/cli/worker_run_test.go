@@ -173,7 +173,8 @@ func TestWorkerRun(t *testing.T) {
 		w.awaitText("pid", "\n")
 		w.check(w.process.Process.Signal(syscall.SIGTERM))
 		w.awaitKilled()
-		if <-w.exited; !w.process.ProcessState.Success() {
+		<-w.exited
+		if !w.process.ProcessState.Success() {
 			t.Error(w.process.ProcessState)
 		}
 		for id, want := range map[string]registry.ProcessState{short: registry.StateCompleted, long: registry.StateRunning} {
@@ -199,7 +200,8 @@ func TestWorkerRun(t *testing.T) {
 		w.awaitText("pid", "\n")
 		s.check(s.cluster.Node(0).Kill())
 		began := time.Now()
-		if w.awaitKilled(); time.Since(began) > maxGrace/2 {
+		w.awaitKilled()
+		if time.Since(began) > maxGrace/2 {
 			t.Errorf("the command ran for %v without a cluster", time.Since(began))
 		}
 	})

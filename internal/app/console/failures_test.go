@@ -42,7 +42,8 @@ func testFailureGroups(t *testing.T, s *site, b *browser) {
 	b.see("the bank is back")
 	b.await("it is done", `document.querySelector('.cards article').innerText.includes('2 of 2 continued')`)
 	left, err := s.ListProcesses(t.Context(), registry.ProcessListFilter{Kind: "charge", Status: registry.StatusFailed}, registry.PageRequest{})
-	if check(t, err); len(left.Items) != 3 {
+	check(t, err)
+	if len(left.Items) != 3 {
 		t.Errorf("%d have failed, want the 3 that were declined", len(left.Items))
 	}
 }

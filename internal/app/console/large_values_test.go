@@ -42,7 +42,8 @@ func testLargeValues(t *testing.T, s *site, b *browser) {
 		ProcessID: "scan", Fence: *claim.Acquired.Fence(), LargeResult: result,
 		Output: registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: result.Placeholder()},
 	}})
-	if check(t, err); len(rejected) > 0 {
+	check(t, err)
+	if len(rejected) > 0 {
 		t.Fatal(rejected[0].Refusal)
 	}
 

@@ -237,7 +237,8 @@ func testLongNumbers(t *testing.T, s *site, b *browser) {
 	b.click("Send")
 	b.see("Signal book")
 	events, err := s.EventsAfter(t.Context(), "ledger-1", 0, registry.PageRequest{})
-	if check(t, err); !strings.Contains(string(events.Items[0].Payload), numbers) {
+	check(t, err)
+	if !strings.Contains(string(events.Items[0].Payload), numbers) {
 		t.Errorf("the signal is %s", events.Items[0].Payload)
 	}
 	s.fail(t, "ledger-1", "closed", "")
@@ -246,7 +247,8 @@ func testLongNumbers(t *testing.T, s *site, b *browser) {
 	b.click("Retry process")
 	b.focused("h1", "ledger-1-retry-1")
 	again, err := s.GetProcess(t.Context(), "ledger-1-retry-1")
-	if check(t, err); string(again.Input.Metadata) != numbers {
+	check(t, err)
+	if string(again.Input.Metadata) != numbers {
 		t.Errorf("the copy has the input %s", again.Input.Metadata)
 	}
 }

@@ -59,7 +59,8 @@ func TestATreeIsShown(t *testing.T) {
 	b.click("Retry process")
 	b.see("caused by a")
 	copies, err := s.ListProcesses(t.Context(), registry.ProcessListFilter{CausedBy: "a"}, registry.PageRequest{})
-	if check(t, err); len(copies.Items) != 1 || copies.Items[0].Parent != nil {
+	check(t, err)
+	if len(copies.Items) != 1 || copies.Items[0].Parent != nil {
 		t.Errorf("the copies are %+v", copies.Items)
 	}
 	b.fine()

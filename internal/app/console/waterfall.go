@@ -62,11 +62,13 @@ func changeOf(e *journal.Entry, line *journal.Line) *rowChange {
 			c.State, c.Bars = stateWaiting, append([]bar{run("run")}, wait...)
 		}
 	case journal.KindFailure:
-		if c.State = stateFailed; c.Child == "" {
+		c.State = stateFailed
+		if c.Child == "" {
 			c.Bars = []bar{run("failed")}
 		}
 	case journal.KindInterrupted:
-		if c.State = stateInterrupted; line.TookMs > 0 {
+		c.State = stateInterrupted
+		if line.TookMs > 0 {
 			c.Bars = []bar{run("failed")}
 		}
 	case journal.KindTimer:
@@ -91,7 +93,8 @@ func changeOf(e *journal.Entry, line *journal.Line) *rowChange {
 	case "sent":
 		c.Type, c.State = "question", ""
 	case "child":
-		if c.Type, c.Child = "child", line.Name; line.Error != nil {
+		c.Type, c.Child = "child", line.Name
+		if line.Error != nil {
 			c.State = stateFailed
 		}
 	case journal.KindSkipped, journal.KindWarning:

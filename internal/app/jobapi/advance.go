@@ -38,7 +38,8 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 	defer done()
 	leases := make([]*pb.JobLease, len(in.Attempts))
 	for i, one := range in.Attempts {
-		if leases[i] = one.Lease; len(one.Records) > rules.MaxRecords || len(one.Waits) > rules.MaxWaits {
+		leases[i] = one.Lease
+		if len(one.Records) > rules.MaxRecords || len(one.Waits) > rules.MaxWaits {
 			return nil, errorAt("attempts", i, invalid("records", "an attempt can send %d records and %d waits at a time", rules.MaxRecords, rules.MaxWaits))
 		}
 		if err := checkTrace(one.Trace); err != nil {

@@ -86,7 +86,8 @@ func (a *attempt) refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if a.job = job; job.Status.State.Terminal() {
+	a.job = job
+	if job.Status.State.Terminal() {
 		return errJobFinished
 	}
 	return nil

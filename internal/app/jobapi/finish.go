@@ -19,7 +19,8 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 	defer done()
 	leases := make([]*pb.JobLease, len(in.Attempts))
 	for i, finish := range in.Attempts {
-		if leases[i] = finish.Lease; finish.GetResult() == nil && finish.GetLargeResult() == nil && finish.GetFailure() == nil && !finish.GetRelease() {
+		leases[i] = finish.Lease
+		if finish.GetResult() == nil && finish.GetLargeResult() == nil && finish.GetFailure() == nil && !finish.GetRelease() {
 			return nil, errorAt("attempts", i, invalid("result", "give a result, a failure or release"))
 		}
 	}

@@ -45,7 +45,8 @@ type api struct {
 func start(t *testing.T, size int, change func(*node.Config)) *api {
 	t.Parallel()
 	nodes := nodetest.Start(t, size, func(c *node.Config) {
-		if c.HTTPAddr = "127.0.0.1:0"; change != nil {
+		c.HTTPAddr = "127.0.0.1:0"
+		if change != nil {
 			change(c)
 		}
 	})
@@ -71,7 +72,8 @@ func (a *api) post(ctx context.Context, method, body string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if request.Header.Set("Content-Type", "application/json"); a.token != "" {
+	request.Header.Set("Content-Type", "application/json")
+	if a.token != "" {
 		request.Header.Set("Authorization", "Bearer "+a.token)
 	}
 	if a.accept != "" {

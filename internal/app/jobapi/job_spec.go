@@ -20,7 +20,8 @@ func registrationOf(spec *pb.JobSpec, defaults work.Option) (registry.ProcessReg
 		return r, invalid("kind", "kind is empty: it selects the job's handler")
 	}
 	if spec.LargeInput != nil {
-		if r.LargeInput = largeValueOf(spec.LargeInput); string(r.Input.Metadata) != "null" {
+		r.LargeInput = largeValueOf(spec.LargeInput)
+		if string(r.Input.Metadata) != "null" {
 			return r, invalid("large_input", "give either input or large_input")
 		}
 		r.Input.Metadata = r.LargeInput.Placeholder()
@@ -47,7 +48,8 @@ func registrationOf(spec *pb.JobSpec, defaults work.Option) (registry.ProcessReg
 	for _, label := range spec.Labels {
 		work.Label(label.Key, label.Value)(&r)
 	}
-	if work.LimitKeys(spec.LimitKeys...)(&r); spec.Once {
+	work.LimitKeys(spec.LimitKeys...)(&r)
+	if spec.Once {
 		work.Once()(&r)
 	}
 	if spec.CausedBy != "" {
@@ -77,7 +79,8 @@ func validateJob(r registry.ProcessRegistration) error {
 // errorAt names the item of a request's list that an error is about.
 func errorAt(list string, index int, err error) error {
 	at, named := fmt.Sprintf("%s[%d]", list, index), *registry.AsError(err)
-	if named.Message = at + ": " + named.Message; journal.NeverStored(err) && named.Fields.Field != "" {
+	named.Message = at + ": " + named.Message
+	if journal.NeverStored(err) && named.Fields.Field != "" {
 		named.Fields.Field = at + "." + named.Fields.Field
 	}
 	return &named

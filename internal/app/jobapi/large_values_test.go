@@ -22,7 +22,8 @@ func (a *api) holds(stored reply, id, entry, value string) {
 	a.t.Helper()
 	stored.has(`{"size": %d, "location": {"job_id": %q, "entry": %q}}`, len(value), id, entry)
 	got, err := a.registry.ReadValue(a.t.Context(), registry.ValueLocation{ProcessID: id, Entry: entry})
-	if check(a.t, err); string(got) != value {
+	check(a.t, err)
+	if string(got) != value {
 		a.t.Errorf("entry %s of job %s has %.40s", entry, id, got)
 	}
 }

@@ -128,7 +128,8 @@ func (s *Service) recoverClaims(ctx context.Context, owner registry.LeaseOwnerId
 	claims, errs := make([]registry.ClaimedProcess, len(leases)), make([]error, len(leases))
 	concurrently(len(leases), func(i int) {
 		lease, err := s.node.RenewProcessLease(ctx, leases[i], ttlMs)
-		if errs[i] = err; err == nil {
+		errs[i] = err
+		if err == nil {
 			record, err := s.node.GetProcess(ctx, lease.ProcessID)
 			claims[i], errs[i] = registry.ClaimedProcess{Lease: lease, Record: record, Attempt: record.Runs.Attempts}, err
 		}

@@ -175,7 +175,8 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 	case *pb.JobRecord_Signal:
 		w.Entry = &journal.Entry{Kind: journal.KindListen, Path: path, Signal: what.Signal}
 	case *pb.JobRecord_Question:
-		if w.Entry = newRound(path, 1); d.atMostOnce() {
+		w.Entry = newRound(path, 1)
+		if d.atMostOnce() {
 			err = fatal(rules.FailureCannotWait, cannotSuspend)
 		}
 	case *pb.JobRecord_SentWithinMs:

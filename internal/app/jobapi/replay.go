@@ -123,7 +123,8 @@ func (s *Service) callOf(ctx context.Context, job *registry.ProcessRecord, e *jo
 	case journal.KindSelected:
 		call.Winner = new(string(e.Winner))
 	case journal.KindResult, journal.KindCounted, journal.KindVersion:
-		if known = e.Value != nil && e.N <= 1 && !e.Overlapped; e.Value != nil {
+		known = e.Value != nil && e.N <= 1 && !e.Overlapped
+		if e.Value != nil {
 			call.Value, call.LargeValue = ownValue(job, e)
 			call.Hints = e.Hints
 		}
@@ -132,7 +133,8 @@ func (s *Service) callOf(ctx context.Context, job *registry.ProcessRecord, e *jo
 		if err == nil {
 			call.Value, call.LargeValue, err = s.valueOf(ctx, job, j, e)
 		}
-		if known = call.Value != nil || call.LargeValue != nil; err != nil {
+		known = call.Value != nil || call.LargeValue != nil
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -77,7 +77,8 @@ func concurrently(n int, do func(i int)) {
 			do(i)
 		})
 	}
-	if working.Wait(); panicked.Load() != nil {
+	working.Wait()
+	if panicked.Load() != nil {
 		panic(*panicked.Load())
 	}
 }

@@ -68,7 +68,8 @@ func (s *suspension) add(w *pb.JobWait, c condition) {
 		s.groups[w.Group].ProcessIDs = append(s.groups[w.Group].ProcessIDs, c.children...)
 		return
 	}
-	if s.any.add(c); c.backoff != nil {
+	s.any.add(c)
+	if c.backoff != nil {
 		s.backoffs = append(s.backoffs, progress{news: c.backoff})
 	}
 }

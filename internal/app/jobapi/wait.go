@@ -82,7 +82,8 @@ func (d *advance) wait(ctx context.Context) error {
 func (d *advance) decide(ctx context.Context, w *pb.JobWait, notes *[]journal.Write) (p progress, member journal.Path, err error) {
 	path := journal.Path(w.Path)
 	for {
-		if member = path; len(w.Members) == 0 || d.replay.Outcome(path) != nil {
+		member = path
+		if len(w.Members) == 0 || d.replay.Outcome(path) != nil {
 			p, err = d.check(ctx, path)
 		} else {
 			p, member, err = d.checkSelect(ctx, path, pathsOf(w.Members))
@@ -276,7 +277,8 @@ func (d *advance) checkSelect(ctx context.Context, path journal.Path, members []
 		if err != nil {
 			return first, "", err
 		}
-		if pending.add(p.condition); p.news != nil && (winner == "" || p.atMs < first.atMs) {
+		pending.add(p.condition)
+		if p.news != nil && (winner == "" || p.atMs < first.atMs) {
 			first, winner = p, member
 		}
 	}

@@ -67,7 +67,8 @@ func TestAJobTakesTwoCallsUnlessTheClusterIsOlder(t *testing.T) {
 		if err == nil {
 			err = w.Run(ctx)
 		}
-		if stop(); err != nil {
+		stop()
+		if err != nil {
 			t.Fatal(err)
 		}
 		_, metrics := get(t, "http://"+nodes.Nodes[0].HTTPAddr()+"/metrics")

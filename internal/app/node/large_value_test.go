@@ -192,7 +192,8 @@ func TestTheSweepDeletesOnlyWhatNoJobNeeds(t *testing.T) {
 	}
 	pruned := time.Now()
 	must(c.PruneTerminalProcesses(t.Context(), ^uint64(0)))
-	if awaitObjects(2); time.Since(pruned) < grace {
+	awaitObjects(2)
+	if time.Since(pruned) < grace {
 		t.Errorf("the value was deleted %v after its job", time.Since(pruned))
 	}
 	must(os.Stat(kept))

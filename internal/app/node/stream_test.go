@@ -123,7 +123,8 @@ func TestAStreamResumesAtAnyNodeAsServerSentEvents(t *testing.T) {
 		if err := json.Unmarshal([]byte(event["data"]), &chunk); err != nil || chunk != (registry.StreamChunk{Text: text, Source: "step", Cursor: event["id"]}) {
 			t.Fatalf("node %d sent %v", i, event)
 		}
-		if cursor = event["id"]; i == 2 {
+		cursor = event["id"]
+		if i == 2 {
 			job.finish()
 			if end := nextNews(t, lines); end["event"] != "end" || end["data"] != `{"state":"completed"}` {
 				t.Errorf("the last event is %v", end)
@@ -151,7 +152,8 @@ func TestAReaderSurvivesTheLossOfEachNode(t *testing.T) {
 	}()
 	for i := range nodes.Nodes {
 		nodes.Stop(i)
-		if job.write("out", fmt.Sprint(i)); <-read != fmt.Sprint(fmt.Sprint(i), false, nil) {
+		job.write("out", fmt.Sprint(i))
+		if <-read != fmt.Sprint(fmt.Sprint(i), false, nil) {
 			t.Fatalf("the reader has missed text %d", i)
 		}
 		nodes.StartNode(i, nodes.Dir(i))

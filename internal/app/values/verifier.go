@@ -33,7 +33,8 @@ func (v *verifier) Read(p []byte) (int, error) {
 	}
 	n, err := v.source.Read(p)
 	v.digest.Write(p[:n])
-	if v.read += uint64(n); err == io.EOF || err == nil && v.read >= v.want.Size {
+	v.read += uint64(n)
+	if err == io.EOF || err == nil && v.read >= v.want.Size {
 		err = v.finish()
 	}
 	if err != nil {

@@ -98,7 +98,8 @@ func ReadZones(dir fs.FS) (*Zones, error) {
 		if err != nil || name == "." {
 			return err
 		}
-		if seen++; seen > maxZoneFiles {
+		seen++
+		if seen > maxZoneFiles {
 			return fmt.Errorf("it has more than %d files", maxZoneFiles)
 		}
 		// Zone names are capitalized, unlike "localtime", "posix", "right" and the tables.

@@ -35,7 +35,8 @@ func Rules(zone *time.Location, year int) []byte {
 		}
 		at = next
 		if _, offset := at.Zone(); offset != last {
-			if last = offset; !slices.Contains(offsets[1:], offset) {
+			last = offset
+			if !slices.Contains(offsets[1:], offset) {
 				offsets = append(offsets, offset)
 			}
 			times = binary.BigEndian.AppendUint64(times, uint64(at.Unix()))

@@ -168,7 +168,8 @@ func (p *Plan) discardChildFailures(nowMs uint64, children Children, check bool)
 		switch {
 		case line.Kind != kindChild:
 			if !stepFollows && !event.discarded {
-				if stepFollows = true; line.Kind == kindSent {
+				stepFollows = true
+				if line.Kind == kindSent {
 					reopen(event, p.closings()[line.Question], nowMs)
 				}
 			}

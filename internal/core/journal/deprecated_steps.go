@@ -137,7 +137,8 @@ func (r *Replay) CallCounted(f *Frame, scope Path, name string) (call Counted, e
 		r.settled[call.Scope] = true
 	}
 	if call.StandIn = nthFailure(e.Failed, c.failures); call.StandIn != nil && r.standIns {
-		if r.misled[name] = true; f != nil {
+		r.misled[name] = true
+		if f != nil {
 			f.misled = append(f.misled, name)
 		}
 		r.skip(f, call.StandIn.Used)
@@ -197,7 +198,8 @@ func (r *Replay) skip(f *Frame, used *Usage) {
 // Consume takes a signal for the deprecated WaitFor, which records nothing.
 func (r *Replay) Consume(f *Frame, name string, ordinal uint64) {
 	id := numbered{name, ordinal}
-	if r.consumed[id] = true; f != nil {
+	r.consumed[id] = true
+	if f != nil {
 		f.onRewind(func() { r.release(id) })
 		f.used.add(Usage{Signals: map[string][]uint64{name: {ordinal}}})
 	}
@@ -217,7 +219,8 @@ func (r *Replay) countFailures(f *Frame, name string, failed FailedCall) {
 		f.used.add(Usage{Failed: map[string]uint64{name: failed.Count}})
 	}
 	c := r.counter(name)
-	if c.everFailed = true; len(c.failed) >= maxFailedCalls {
+	c.everFailed = true
+	if len(c.failed) >= maxFailedCalls {
 		failed.Chain = nil
 	}
 	r.setCounts(f, name, counts{c.done, append(c.failed, failed), c.failures + failed.Count})
@@ -227,7 +230,8 @@ func (r *Replay) countFailures(f *Frame, name string, failed FailedCall) {
 func (r *Replay) setCounts(f *Frame, name string, to counts) {
 	c := r.counter(name)
 	from := c.counts
-	if c.counts = to; to.failures > 0 {
+	c.counts = to
+	if to.failures > 0 {
 		r.open[name]++
 	}
 	if from.failures > 0 {
@@ -240,7 +244,8 @@ func (r *Replay) setCounts(f *Frame, name string, to counts) {
 func (r *Replay) EnterCounted(parent *Frame, name string, call Counted) *Frame {
 	c := r.counter(name)
 	f := r.enter(parent, call.Scope, name)
-	if f.overlaps = c.overlaps; c.running > 0 {
+	f.overlaps = c.overlaps
+	if c.running > 0 {
 		c.overlaps++
 	}
 	c.running++
@@ -272,7 +277,8 @@ func (r *Replay) FinishCounted(f *Frame, value registry.JSON) (e *Entry, abort f
 	failed := c.failed
 	r.countSuccesses(f.parent, f.name, 1)
 	if c.everFailed {
-		if e.Open = []string{anyStep}; len(r.open) <= maxOpen {
+		e.Open = []string{anyStep}
+		if len(r.open) <= maxOpen {
 			e.Open = slices.Sorted(maps.Keys(r.open))
 		}
 	}

@@ -103,7 +103,8 @@ func (j *Journal) Blame(output *registry.ProcessAwaitOutput, paths []Path, final
 	if len(causes) == 0 {
 		return false
 	}
-	if output.Raw = RawCauses(causes); !final && j.Exhausted(causes) {
+	output.Raw = RawCauses(causes)
+	if !final && j.Exhausted(causes) {
 		// Like a job that has used up its own attempts, this one needs attention.
 		output.Class = registry.ClassResourceLimit
 	}

@@ -30,7 +30,8 @@ func Batch(jobID string, fence *registry.Fence, writes []Write) (operations []re
 		}
 		appends = append(appends, len(operations))
 		operations = append(operations, operation.AppendEvent{ProcessID: jobID, Request: request, Fence: fence})
-		if bytes += len(request.Payload) + len(request.Replay.Key); next.Child != nil {
+		bytes += len(request.Payload) + len(request.Replay.Key)
+		if next.Child != nil {
 			operations = append(operations, operation.RegisterProcess{Registration: *next.Child})
 			bytes += rules.RegistrationBytes(next.Child)
 		}

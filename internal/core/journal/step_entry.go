@@ -177,7 +177,8 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 		sum := sha256.Sum256(request.Payload)
 		key = fmt.Sprintf("%s%x", keyNote, sum[:16])
 	}
-	if e.place, _, _ = splitKey(key); key != "" {
+	e.place, _, _ = splitKey(key)
+	if key != "" {
 		request.Replay = &registry.Replay{Key: key}
 	}
 	return request, err

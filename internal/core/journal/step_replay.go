@@ -123,7 +123,8 @@ func (r *Replay) Rewind(f *Frame) {
 }
 
 func (r *Replay) close(name string) {
-	if r.open[name]--; r.open[name] <= 0 {
+	r.open[name]--
+	if r.open[name] <= 0 {
 		delete(r.open, name)
 	}
 }

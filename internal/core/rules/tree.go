@@ -31,7 +31,8 @@ func validateChildWaits(waits []registry.ChildWait) error {
 	total := 0
 	for i, wait := range waits {
 		field := fmt.Sprintf("parking.children[%d].process_ids", i)
-		if total += len(wait.ProcessIDs); total > registry.MaxChildren {
+		total += len(wait.ProcessIDs)
+		if total > registry.MaxChildren {
 			return tooLarge("parking.children", "process IDs", registry.MaxChildren, total)
 		}
 		if len(wait.ProcessIDs) == 0 {

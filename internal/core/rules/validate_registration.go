@@ -310,7 +310,8 @@ func (c *selectorCheck) selector(at string, s *registry.Selector, depth int) err
 	if depth > registry.MaxSelectorDepth {
 		return tooLarge(at, "levels deep", registry.MaxSelectorDepth, depth)
 	}
-	if c.count++; c.count > registry.MaxSelectorsPerEventType {
+	c.count++
+	if c.count > registry.MaxSelectorsPerEventType {
 		return tooLarge(c.root, "selectors", registry.MaxSelectorsPerEventType, c.count)
 	}
 	switch s.Kind {

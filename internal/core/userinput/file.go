@@ -102,7 +102,8 @@ func decodeUTF16(raw []byte, order binary.ByteOrder) (text []byte, err error) {
 func CheckUTF8(text []byte) error {
 	number := 0
 	for line := range bytes.Lines(text) {
-		if number++; !utf8.Valid(line) {
+		number++
+		if !utf8.Valid(line) {
 			return fmt.Errorf("line %d: the text is not UTF-8: save the file as UTF-8", number)
 		}
 	}

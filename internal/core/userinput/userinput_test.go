@@ -69,7 +69,8 @@ func FuzzUserInput(f *testing.F) {
 		if reason, end := Typo(text); end > len(text) || (reason == "") != (end == 0) {
 			t.Errorf("Typo returned %q, %d", reason, end)
 		}
-		if _, _ = Decode([]byte(text)); !utf8.ValidString(text) {
+		_, _ = Decode([]byte(text))
+		if !utf8.ValidString(text) {
 			return
 		}
 		var little, big []byte

@@ -299,7 +299,8 @@ func (WorkCounts) step(s *State) Answer {
 		count.Kind = kind
 		switch {
 		case s.isReady(p):
-			if count.Ready++; count.OldestReadyMs == 0 || p.CreatedAtMs < count.OldestReadyMs {
+			count.Ready++
+			if count.OldestReadyMs == 0 || p.CreatedAtMs < count.OldestReadyMs {
 				count.OldestReadyMs = p.CreatedAtMs
 			}
 		case !s.isIdle(p):

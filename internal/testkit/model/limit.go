@@ -76,7 +76,8 @@ func (op SetLimit) step(s *State) Answer {
 func (op PauseLimit) step(s *State) Answer {
 	r := s.Limits.Set[op.Target]
 	since := cmp.Or(r.Paused, &registry.Pause{AtMs: s.ClockMs})
-	if r.Paused = nil; op.Reason != nil {
+	r.Paused = nil
+	if op.Reason != nil {
 		r.Paused = &registry.Pause{By: op.By, AtMs: since.AtMs, Reason: *op.Reason}
 	}
 	return s.putLimit(op.Target, r)
@@ -84,7 +85,8 @@ func (op PauseLimit) step(s *State) Answer {
 
 func (s *State) putLimit(target registry.LimitTarget, r registry.LimitRecord) Answer {
 	r.Key, r.Each = target.Key, target.Each
-	if s.Limits.Set[target] = r; r.Limit == nil && r.Paused == nil {
+	s.Limits.Set[target] = r
+	if r.Limit == nil && r.Paused == nil {
 		delete(s.Limits.Set, target)
 	}
 	return Answer{}
@@ -242,7 +244,8 @@ func (s *State) passWindows() {
 			w.PerMs = max(w.PerMs, r.Limit.PerMs)
 		}
 		w.StartMs = slices.DeleteFunc(slices.Clone(w.StartMs), left)
-		if s.Limits.Windows[key] = w; len(w.StartMs) == 0 {
+		s.Limits.Windows[key] = w
+		if len(w.StartMs) == 0 {
 			delete(s.Limits.Windows, key)
 		}
 	}

@@ -75,7 +75,8 @@ type FinishProcesses struct{ Ends []registry.ProcessEnd }
 func (op FinishProcesses) step(s *State) (a Answer) {
 	for _, end := range op.Ends {
 		code := s.do(CompleteProcess{ProcessID: end.ProcessID, Output: end.Output, Fence: &end.Fence}).Code
-		if a.Ends = append(a.Ends, code); code == 0 {
+		a.Ends = append(a.Ends, code)
+		if code == 0 {
 			s.release(s.Processes[end.ProcessID])
 		}
 	}

@@ -85,7 +85,8 @@ func Start(t testing.TB) *Server {
 
 // SetReachable cuts all connections, present and future, or lets them through again.
 func (s *Server) SetReachable(reachable bool) {
-	if s.down.Store(!reachable); !reachable {
+	s.down.Store(!reachable)
+	if !reachable {
 		s.front.CloseClientConnections()
 	}
 }
@@ -127,7 +128,8 @@ func run(t testing.TB, weed string) (addr string) {
 	go func() { cmd.Wait(); cancel(); close(exited) }()
 	t.Cleanup(func() {
 		cmd.Process.Kill()
-		if <-exited; t.Failed() {
+		<-exited
+		if t.Failed() {
 			t.Logf("the log of SeaweedFS:\n%s", &output)
 		}
 	})

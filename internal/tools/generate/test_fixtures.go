@@ -38,7 +38,8 @@ func (g *generator) tests(calls []call, pairs map[string]string) {
 		}
 		signature, names := signature(c.method.arguments, c.types, ""), strings.Join(append([]string{"f", "ctx", fmt.Sprintf("%q", c.name)}, strings.Fields(strings.ReplaceAll(c.names("", same), ",", " "))...), ", ")
 		arguments := strings.Join(append([]string{"ctx"}, full...), ", ")
-		if fmt.Fprintf(&rows, "{%q, ", c.name); len(full) == 0 {
+		fmt.Fprintf(&rows, "{%q, ", c.name)
+		if len(full) == 0 {
 			rows.WriteString("nil, ")
 		} else {
 			fmt.Fprintf(&rows, "[]any{%s}, ", strings.Join(full, ", "))

@@ -66,7 +66,8 @@ func (s *schemas) visit(descriptor protoreflect.Descriptor, response bool) *usag
 	}
 	message, isMessage := descriptor.(protoreflect.MessageDescriptor)
 	again := *seen
-	if *seen = true; again || !isMessage {
+	*seen = true
+	if again || !isMessage {
 		return u
 	}
 	for _, field := range all(message.Fields()) {
@@ -192,7 +193,8 @@ func enum(enum protoreflect.EnumDescriptor, u *usage) object {
 			continue
 		}
 		name := strings.ToLower(strings.TrimPrefix(string(value.Name()), prefix))
-		if names = append(names, name); comment(value) != "" {
+		names = append(names, name)
+		if comment(value) != "" {
 			notes += fmt.Sprintf("\n* `%s`: %s", name, comment(value))
 		}
 	}

@@ -32,7 +32,8 @@ func must[T any](value T, err error) T {
 // entries returns the names in an archive, and checks that no timestamp is the build time.
 func entries(t *testing.T, archive []byte) (names []string) {
 	add := func(name string, year int) {
-		if names = append(names, name); year != 2000 {
+		names = append(names, name)
+		if year != 2000 {
 			t.Fatalf("%s is of the year %d", name, year)
 		}
 	}

@@ -54,7 +54,8 @@ func (f Filler) fill(v reflect.Value, depth int) {
 		}
 		// A claim has one outcome.
 		if outcome, ok := v.Addr().Interface().(*registry.ProcessLeaseClaimOutcome); ok && outcome.Acquired != nil {
-			if outcome.Busy = nil; f.Next()%2 == 0 {
+			outcome.Busy = nil
+			if f.Next()%2 == 0 {
 				outcome.Acquired, outcome.Busy = nil, outcome.Acquired
 			}
 		}
