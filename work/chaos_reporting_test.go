@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry/memory"
 )
 
-func TestAWorkerLogsTheChaosVariablesThatItObeys(t *testing.T) {
+func TestWorker_LogsActiveChaosVariables(t *testing.T) {
 	names := []string{"HOLDFAST_BREAK", "HOLDFAST_MACHINE"}
 	for _, value := range []string{"", "set"} {
 		for _, name := range names {

@@ -41,7 +41,7 @@ func trip(ctx context.Context, s script) (any, error) {
 	return "cleaned up", errors.Join(s.nap(ctx), s.do(ctx, "notify", nil))
 }
 
-func TestACanceledJobCleansUp(t *testing.T) {
+func TestCleanup_RunsAfterCancel(t *testing.T) {
 	for name, c := range map[string]struct {
 		disturb func(*treeScenario)
 		effects string
@@ -68,7 +68,7 @@ func TestACanceledJobCleansUp(t *testing.T) {
 	}
 }
 
-func TestOnlyAJobThatAsksForItAndHasStartedCleansUp(t *testing.T) {
+func TestCleanup_RunsOnlyIfRequestedAndStarted(t *testing.T) {
 	playTree(t, trip, func(s *treeScenario) {
 		s.suspends()
 		s.cancel()
@@ -82,7 +82,7 @@ func TestOnlyAJobThatAsksForItAndHasStartedCleansUp(t *testing.T) {
 	}, work.CleanupTimeout(time.Hour))
 }
 
-func TestACleanupIsCutShort(t *testing.T) {
+func TestCleanup_IsCutShort(t *testing.T) {
 	for name, timeout := range map[string]time.Duration{"by its timeout": 15 * time.Second, "by force": time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			playTree(t, trip, func(s *treeScenario) {
@@ -110,7 +110,7 @@ func (s *scenario) force() {
 	}
 }
 
-func TestNothingStartsAfterAForcedCancel(t *testing.T) {
+func TestForcedCancel_StartsNoStep(t *testing.T) {
 	playTree(t, trip, func(s *treeScenario) {
 		s.suspends()
 		s.cancel()
@@ -122,7 +122,7 @@ func TestNothingStartsAfterAForcedCancel(t *testing.T) {
 	}, work.CleanupTimeout(time.Hour))
 }
 
-func TestAParentLearnsOfItsCancellationBeforeThatOfItsChildren(t *testing.T) {
+func TestCancellation_ReachesParentBeforeChildResults(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		_, err := work.All(ctx, s.spawn(ctx, task{Name: "queued"}, work.After(time.Hour)))
 		_, canceled := s.run.CancelRequested()
@@ -143,7 +143,7 @@ func TestAParentLearnsOfItsCancellationBeforeThatOfItsChildren(t *testing.T) {
 	})
 }
 
-func TestACleanupCanWaitForTheCanceledChildren(t *testing.T) {
+func TestCleanup_CanAwaitCanceledChildren(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		child := s.spawn(ctx, task{Name: "child", Took: time.Hour})
 		if _, err := work.All(ctx, child); codeOf(err) != work.FailureInterrupted {
@@ -161,7 +161,7 @@ func TestACleanupCanWaitForTheCanceledChildren(t *testing.T) {
 	}, work.CleanupTimeout(time.Minute))
 }
 
-func TestAJobDoesNotCompleteAfterAStepHasIgnoredTheCancellation(t *testing.T) {
+func TestCancellation_IgnoredByAStepDoesNotCompleteTheJob(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		_, err := work.Do(context.WithoutCancel(ctx), s.run, "outer", func(inner context.Context) (any, error) {
 			inner, cancel := context.WithCancel(inner)

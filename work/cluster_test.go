@@ -109,10 +109,10 @@ func awaitState(t *testing.T, c *client.Client, id string, state registry.Proces
 	}
 }
 
-// TestThreeWorkersRunEveryProcessOnce: three workers, each with a connection of
+// TestWorker_ThreeRunEachProcessOnce: three workers, each with a connection of
 // its own, share 300 processes; in the second round the leader is stopped in the
 // middle of it.
-func TestThreeWorkersRunEveryProcessOnce(t *testing.T) {
+func TestWorker_ThreeRunEachProcessOnce(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	const workers, processes, concurrency = 3, 300, 5
@@ -188,8 +188,8 @@ func TestThreeWorkersRunEveryProcessOnce(t *testing.T) {
 	}
 }
 
-// TestAWorkerOnACluster is one worker after the other on one cluster.
-func TestAWorkerOnACluster(t *testing.T) {
+// TestWorker_OnACluster is one worker after the other on one cluster.
+func TestWorker_OnACluster(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 3, nil)
 	c := dial(t, nodes)
@@ -449,10 +449,10 @@ func startHelper(t *testing.T, nodes *nodetest.Cluster, ttl time.Duration, runs 
 	return helper, reports
 }
 
-// TestTheWorkOfAKilledWorkerMovesOn: a neighbour sees that it died, long before
+// TestFailover_KilledWorker: a neighbour sees that it died, long before
 // its leases end. What may be run again is run again, and what only the dead one
 // could go on with is abandoned in its name.
-func TestTheWorkOfAKilledWorkerMovesOn(t *testing.T) {
+func TestFailover_KilledWorker(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	nodes := nodetest.Start(t, 3, nil)
@@ -482,10 +482,10 @@ func TestTheWorkOfAKilledWorkerMovesOn(t *testing.T) {
 	}
 }
 
-// TestTheWorkOfAStoppedWorkerMovesOn: nobody can tell that it will not go on, so
+// TestFailover_StoppedWorker: nobody can tell that it will not go on, so
 // its work moves on when its leases end. Going on, it writes nothing; what only
 // it could go on with it abandons itself.
-func TestTheWorkOfAStoppedWorkerMovesOn(t *testing.T) {
+func TestFailover_StoppedWorker(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	nodes := nodetest.Start(t, 3, nil)

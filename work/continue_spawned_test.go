@@ -24,7 +24,7 @@ func (s *shop) cancelOrder() {
 	s.must(work.Cancel(s.Context(), s, "order", "by mistake"))
 }
 
-func TestContinueTakesAlongTheCausesAndTheChildrenCanceledForThem(t *testing.T) {
+func TestContinue_ResumesFailedChildrenAndCanceledSiblings(t *testing.T) {
 	for _, repair := range []func(s *shop){
 		func(s *shop) {
 			if preview := s.continues("order", registry.Continuation{}, 4); slices.Contains(preview.Kept, "branch") || !slices.Contains(preview.Forgotten, "branch") {
@@ -50,7 +50,7 @@ func TestContinueTakesAlongTheCausesAndTheChildrenCanceledForThem(t *testing.T) 
 	}
 }
 
-func TestContinueResumesACanceledTree(t *testing.T) {
+func TestContinue_ResumesACanceledTree(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_, err := work.All(ctx, s.spawn(ctx, run, "mail"), s.spawnKind(ctx, run, "branch", "branch"), s.spawn(ctx, run, "once", work.Once(), work.After(time.Hour)))
 		return err
@@ -63,7 +63,7 @@ func TestContinueResumesACanceledTree(t *testing.T) {
 	})
 }
 
-func TestAChildThatWasCanceledForItsParentResumesPastAHandledFailure(t *testing.T) {
+func TestContinue_CanceledChildResumesAfterAHandledFailure(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_, err := work.All(ctx, s.spawn(ctx, run, "late"), s.spawnKind(ctx, run, "branch", "branch"))
 		return err
@@ -81,7 +81,7 @@ func TestAChildThatWasCanceledForItsParentResumesPastAHandledFailure(t *testing.
 	})
 }
 
-func TestContinueLeavesASpawnedChildThatWasReplacedByAFallback(t *testing.T) {
+func TestContinue_LeavesASpawnedChildThatWasReplacedByAFallback(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		err := s.all(ctx, run, "card")
 		if isStepError(err) {
@@ -100,7 +100,7 @@ func TestContinueLeavesASpawnedChildThatWasReplacedByAFallback(t *testing.T) {
 }
 
 // The order never reads the card's failure: it gives up on the card, which has failed already.
-func TestAChildThatItsParentGaveUpOnStaysFailed(t *testing.T) {
+func TestContinue_ChildWithAHandledFailureStaysFailed(t *testing.T) {
 	for last, state := range map[string]registry.ProcessState{"slow": registry.StateRunning, "card shipping": registry.StateFailed} {
 		runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 			shipping, card := s.spawn(ctx, run, last), s.spawn(ctx, run, "late")
@@ -125,7 +125,7 @@ func TestAChildThatItsParentGaveUpOnStaysFailed(t *testing.T) {
 	}
 }
 
-func TestABulkRepairsChildrenThatTheirParentStillWaitsFor(t *testing.T) {
+func TestBulkContinue_ResumesAwaitedChildren(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_, err := work.Settle(ctx, s.spawn(ctx, run, "card"), s.spawn(ctx, run, "slow")).Await(ctx)
 		return err
@@ -136,7 +136,7 @@ func TestABulkRepairsChildrenThatTheirParentStillWaitsFor(t *testing.T) {
 	})
 }
 
-func TestARestartDoesNotRunAChildBesideItsReplacement(t *testing.T) {
+func TestRestart_DoesNotRunAChildBesideItsReplacement(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error { return s.all(ctx, run, "late", "slow") }, func(s *shop) {
 		s.suffersOutage(registry.StateFailed)
 		s.continues("slow", registry.Continuation{}, 0)
@@ -148,7 +148,7 @@ func TestARestartDoesNotRunAChildBesideItsReplacement(t *testing.T) {
 	})
 }
 
-func TestFromAFailedChildKeepsItsSiblings(t *testing.T) {
+func TestContinueFrom_FailedChildKeepsItsSiblings(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_, err := work.Settle(ctx, s.spawn(ctx, run, "card"), s.spawn(ctx, run, "late"), s.spawn(ctx, run, "mail")).Await(ctx)
 		if isStepError(err) {
@@ -163,7 +163,7 @@ func TestFromAFailedChildKeepsItsSiblings(t *testing.T) {
 	})
 }
 
-func TestFromADeletedChildSpawnsItAgain(t *testing.T) {
+func TestContinueFrom_DeletedChildIsSpawnedAgain(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_ = s.step(ctx, run, "reserve", nil)
 		_, err := s.spawn(ctx, run, "card", work.Detached()).Await(ctx)
@@ -178,7 +178,7 @@ func TestFromADeletedChildSpawnsItAgain(t *testing.T) {
 	})
 }
 
-func TestContinueKeepsAWinnerThatAnotherGroupImplies(t *testing.T) {
+func TestContinue_KeepsAWinnerThatAnotherGroupImplies(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		timer, mail := work.Timer(ctx, run, "timer", time.Minute), s.spawn(ctx, run, "mail")
 		if _, err := work.All(ctx, mail); err != nil {
@@ -200,7 +200,7 @@ func TestContinueKeepsAWinnerThatAnotherGroupImplies(t *testing.T) {
 	})
 }
 
-func TestContinueDecidesASelectAgainIfItsWinnerFailedTheJob(t *testing.T) {
+func TestContinue_DecidesASelectAgainIfItsWinnerFailedTheJob(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		paid := work.Join(ctx, s.spawn(ctx, run, "late"), s.spawn(ctx, run, "slow"))
 		_, err := work.Select(ctx, paid, work.Timer(ctx, run, "deadline", shopDay))
@@ -227,7 +227,7 @@ func refunds(ctx context.Context, s *shop, run *work.Run) error {
 	return err
 }
 
-func TestContinueAfterACleanupNeedsFrom(t *testing.T) {
+func TestContinue_AfterACleanupNeedsFrom(t *testing.T) {
 	runShop(t, refunds, func(s *shop) {
 		s.cancelOrder()
 		s.runFor(time.Second)
@@ -239,7 +239,7 @@ func TestContinueAfterACleanupNeedsFrom(t *testing.T) {
 	}, work.CleanupTimeout(time.Minute))
 }
 
-func TestChildrenOfAWaitThatStaysInterruptedAreNotContinued(t *testing.T) {
+func TestContinue_SkipsChildrenOfAnInterruptedWait(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_, err := work.All(ctx, s.spawn(ctx, run, "slow"))
 		if _, canceled := run.CancelRequested(); canceled {
@@ -254,7 +254,7 @@ func TestChildrenOfAWaitThatStaysInterruptedAreNotContinued(t *testing.T) {
 	}, work.CleanupTimeout(time.Minute))
 }
 
-func TestContinueWaitsForTheCleanupOfAChild(t *testing.T) {
+func TestContinue_WaitsForTheCleanupOfAChild(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error {
 		_, err := s.spawnKind(ctx, run, "branch", "branch", work.CleanupTimeout(time.Minute)).Await(ctx)
 		return err
@@ -270,7 +270,7 @@ func TestContinueWaitsForTheCleanupOfAChild(t *testing.T) {
 	})
 }
 
-func TestOneContinueRepairsMoreChildrenThanAnEntryCanName(t *testing.T) {
+func TestContinue_ResumesMoreChildrenThanAnEntryCanName(t *testing.T) {
 	slowtest.Mark(t)
 	names := make([]string, 1200)
 	for i := range names {
@@ -295,7 +295,7 @@ func TestOneContinueRepairsMoreChildrenThanAnEntryCanName(t *testing.T) {
 	}
 }
 
-func TestATreeIsRetainedAndDeletedAsAWhole(t *testing.T) {
+func TestRetention_TreatsATreeAsAWhole(t *testing.T) {
 	runShop(t, func(ctx context.Context, s *shop, run *work.Run) error { return s.all(ctx, run, "mail", "late") }, func(s *shop) {
 		s.retain("task", time.Minute, time.Minute)
 		s.retain("order", shopDay, 7*shopDay)

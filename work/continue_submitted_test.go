@@ -33,7 +33,7 @@ func paysByAnotherChild(invoice ...work.Option) shopHandler {
 	}
 }
 
-func TestAChildStaysFailedIfAnotherChildTookItsPlace(t *testing.T) {
+func TestContinue_ReplacedChildStaysFailed(t *testing.T) {
 	for _, invoice := range [][]work.Option{{work.CausedBy("order")}, nil} {
 		runShop(t, paysByAnotherChild(invoice...), func(s *shop) {
 			s.suffersOutage(registry.StateFailed)
@@ -51,7 +51,7 @@ func TestAChildStaysFailedIfAnotherChildTookItsPlace(t *testing.T) {
 	}
 }
 
-func TestAPrunedFallbackChildLeavesTheChoiceToAnOperator(t *testing.T) {
+func TestContinue_PrunedFallbackChildNeedsAnOperator(t *testing.T) {
 	runShop(t, paysByAnotherChild(work.CausedBy("order")), func(s *shop) {
 		s.suffersOutage(registry.StateFailed)
 		_, err := s.PruneProcesses(s.Context(), uint64(time.Now().UnixMilli()), registry.ProcessListFilter{IDPrefix: "invoice"})
@@ -61,7 +61,7 @@ func TestAPrunedFallbackChildLeavesTheChoiceToAnOperator(t *testing.T) {
 	})
 }
 
-func TestABulkBetweenReadingAndRecordingAFailurePaysOnce(t *testing.T) {
+func TestBulkContinue_BeforeAFailureIsRecordedPaysOnce(t *testing.T) {
 	for _, pay := range []shopHandler{
 		func(ctx context.Context, s *shop, run *work.Run) error {
 			_, err := s.submitted(ctx, run, "late", work.CausedBy(run.ID()))
@@ -99,7 +99,7 @@ func (s *shop) wantDeleted(name string) {
 	}
 }
 
-func TestAHandledFailureOutlivesTheParentThatHandledIt(t *testing.T) {
+func TestContinue_HandledFailureOutlivesItsParent(t *testing.T) {
 	for _, pay := range []shopHandler{
 		func(ctx context.Context, s *shop, run *work.Run) error {
 			_, err := s.submitted(ctx, run, "card", work.CausedBy(run.ID()))
@@ -126,7 +126,7 @@ func TestAHandledFailureOutlivesTheParentThatHandledIt(t *testing.T) {
 	}
 }
 
-func TestABulkSkipsACopyWhoseOriginalWasDeleted(t *testing.T) {
+func TestBulkContinue_SkipsACopyOfADeletedJob(t *testing.T) {
 	runShop(t, func(context.Context, *shop, *work.Run) error { return nil }, func(s *shop) {
 		s.retain("", shopDay, 30*shopDay)
 		submit := func(opts ...work.Option) {

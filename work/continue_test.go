@@ -111,7 +111,7 @@ func (o *outage) succeedsWith(effects string) {
 	}
 }
 
-func TestAJobThatGoesOnChargesOnce(t *testing.T) {
+func TestContinue_DoesNotRepeatCompletedSteps(t *testing.T) {
 	for effects, how := range map[string]registry.Continuation{
 		"job:pay job:book": {}, "job:pay job:book job:book": {From: "book"}, "job:pay job:book job:pay job:book": {Restart: true},
 	} {
@@ -126,7 +126,7 @@ func TestAJobThatGoesOnChargesOnce(t *testing.T) {
 	}
 }
 
-func TestAnOldApprovalDoesNotApproveANewDraft(t *testing.T) {
+func TestContinue_OldApprovalDoesNotApproveANewDraft(t *testing.T) {
 	for code, how := range map[string]registry.Continuation{"": {}, registry.FailureTimeout: {From: "draft"}} {
 		runOutage(t, func(ctx context.Context, o *outage, run *work.Run) error {
 			drafted := o.step(ctx, run, "draft")
@@ -144,7 +144,7 @@ func TestAnOldApprovalDoesNotApproveANewDraft(t *testing.T) {
 	}
 }
 
-func TestAParentTakesItsFailedChildAlong(t *testing.T) {
+func TestContinue_ResumesAFailedChild(t *testing.T) {
 	runOutage(t, func(ctx context.Context, o *outage, run *work.Run) error { return o.awaitChild(ctx, run) }, func(o *outage) {
 		o.ends(work.FailureHandler)
 		if preview := o.goOn(registry.Continuation{}); fmt.Sprint(preview.Children, preview.ChildIDs) != "1 [kid]" {
@@ -154,7 +154,7 @@ func TestAParentTakesItsFailedChildAlong(t *testing.T) {
 	})
 }
 
-func TestAChildStaysFailedIfItsParentPaidInAnotherWay(t *testing.T) {
+func TestContinue_ChildStaysFailedAfterAFallback(t *testing.T) {
 	runOutage(t, func(ctx context.Context, o *outage, run *work.Run) error {
 		if err := o.awaitChild(ctx, run); err == nil || errors.Is(err, work.ErrWaiting) {
 			return err
@@ -178,7 +178,7 @@ func TestAChildStaysFailedIfItsParentPaidInAnotherWay(t *testing.T) {
 	})
 }
 
-func TestTheOldLinkOfAnUnansweredQuestionFitsAgain(t *testing.T) {
+func TestContinue_ReopensAnUnansweredQuestion(t *testing.T) {
 	for code, timeout := range map[string]time.Duration{work.FailureHandler: 0, registry.FailureTimeout: 30 * time.Second} {
 		var first atomic.Uint64
 		runOutage(t, func(ctx context.Context, _ *outage, run *work.Run) error {
@@ -197,7 +197,7 @@ func TestTheOldLinkOfAnUnansweredQuestionFitsAgain(t *testing.T) {
 	}
 }
 
-func TestKeptStepsThatDoNotFitAreToldOnce(t *testing.T) {
+func TestContinue_ReportsMismatchedStepsOnce(t *testing.T) {
 	runOutage(t, func(ctx context.Context, o *outage, run *work.Run) error {
 		if !o.back.Load() {
 			return errors.Join(o.step(ctx, run, "removed"), o.step(ctx, run, "slimmer"), o.step(ctx, run, "retyped"), o.provider())

@@ -22,7 +22,7 @@ func (s *scenario) isRejected(advice ...string) {
 	}
 }
 
-func TestContinueRerunsTheInnermostCause(t *testing.T) {
+func TestContinue_RerunsTheInnermostCause(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if s.do(ctx, "card", errDeclined) != nil {
 			_ = s.do(ctx, "wallet", nil)
@@ -46,7 +46,7 @@ func TestContinueRerunsTheInnermostCause(t *testing.T) {
 	})
 }
 
-func TestContinueGivesAStepItsAttemptsBack(t *testing.T) {
+func TestContinue_GivesAStepItsAttemptsBack(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return nil, s.do(ctx, "x", errors.New("503"), work.StepAttempts(2))
 	}, func(s *scenario) {
@@ -57,7 +57,7 @@ func TestContinueGivesAStepItsAttemptsBack(t *testing.T) {
 	})
 }
 
-func TestContinueAfterARefundNeedsFrom(t *testing.T) {
+func TestContinue_AfterARefundNeedsFrom(t *testing.T) {
 	for from, effects := range map[string]string{"charge": "charge ship it refund charge ship it", "work.end": "charge ship it refund ship it"} {
 		for _, refundTakes := range []time.Duration{0, time.Hour} { // the slow one is interrupted
 			play(t, func(ctx context.Context, s script) (any, error) {
@@ -79,7 +79,7 @@ func TestContinueAfterARefundNeedsFrom(t *testing.T) {
 	}
 }
 
-func TestContinueWithoutAKnownCauseNeedsFrom(t *testing.T) {
+func TestContinue_WithoutAKnownCauseNeedsFrom(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if s.do(ctx, "card", errDeclined) != nil {
 			_ = s.do(ctx, "wallet", nil)
@@ -101,7 +101,7 @@ func TestContinueWithoutAKnownCauseNeedsFrom(t *testing.T) {
 	})
 }
 
-func TestAnIdempotencyKeyChangesOnlyWhenItsStepIsDiscarded(t *testing.T) {
+func TestIdempotencyKey_ChangesOnlyWhenItsStepIsDiscarded(t *testing.T) {
 	var keys []string
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return work.Do(ctx, s.run, "order", func(ctx context.Context) (any, error) {
@@ -129,7 +129,7 @@ func TestAnIdempotencyKeyChangesOnlyWhenItsStepIsDiscarded(t *testing.T) {
 	})
 }
 
-func TestContinueSendsAnExpiredQuestionAgain(t *testing.T) {
+func TestContinue_SendsAnExpiredQuestionAgain(t *testing.T) {
 	var numbers []uint64
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return work.Question[string](ctx, s.run, "ok?", time.Minute, func(_ context.Context, n uint64) error { numbers = append(numbers, n); return nil }).Await(ctx)
@@ -145,7 +145,7 @@ func TestContinueSendsAnExpiredQuestionAgain(t *testing.T) {
 	}
 }
 
-func TestContinueAfterAnUnrecordedRefundNeedsFrom(t *testing.T) {
+func TestContinue_AfterAnUnrecordedRefundNeedsFrom(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		_ = s.do(ctx, "charge", nil)
 		_, err := work.Do(ctx, s.run, "ship", s.slow("ship", time.Minute))

@@ -65,7 +65,7 @@ func playOwn(t *testing.T, handler scenarioHandler, test func(s *scenario, r *ow
 	})
 }
 
-func TestNoFallbackRunsAfterAFailedWriteOrADrain(t *testing.T) {
+func TestDo_NoFallbackRunsAfterAFailedWriteOrADrain(t *testing.T) {
 	handler := func(ctx context.Context, s script) (any, error) {
 		if _, err := work.Do(ctx, s.run, "card", s.slow("card", 5*time.Second)); err != nil {
 			_ = s.do(context.WithoutCancel(ctx), "wallet", nil)
@@ -88,7 +88,7 @@ func TestNoFallbackRunsAfterAFailedWriteOrADrain(t *testing.T) {
 	})
 }
 
-func TestAWakeUpReadsTheJournalOnce(t *testing.T) {
+func TestResume_ReadsTheJournalOnce(t *testing.T) {
 	playOwn(t, func(ctx context.Context, s script) (any, error) {
 		for i := range 600 {
 			_, err := work.Timer(ctx, s.run, fmt.Sprint("timer ", i), 0).Await(ctx)

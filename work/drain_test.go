@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestADrain: what is finished in time is finished, what may be run again is
+// TestDrain: what is finished in time is finished, what may be run again is
 // given back, what may not is abandoned, and nothing else is touched.
-func TestADrain(t *testing.T) {
+func TestDrain(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("a-bound", registry.OwnerBound)
 	b.register("b-free", registry.Rerunnable)
@@ -77,8 +77,8 @@ func TestADrain(t *testing.T) {
 	}
 }
 
-// TestADrainLetsHandlersFinish: their contexts go on for the drain timeout.
-func TestADrainLetsHandlersFinish(t *testing.T) {
+// TestDrain_LetsHandlersFinish: their contexts go on for the drain timeout.
+func TestDrain_LetsHandlersFinish(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.OwnerBound)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -97,9 +97,9 @@ func TestADrainLetsHandlersFinish(t *testing.T) {
 	b.mustEnd("p", registry.StateCompleted, "")
 }
 
-// TestAHandlerThatDoesNotStopIsLeft: its lease is not given back, since it may
+// TestDrain_AbandonsAHandlerThatDoesNotStop: its lease is not given back, since it may
 // still be at work, and whatever it returns in the end is not written.
-func TestAHandlerThatDoesNotStopIsLeft(t *testing.T) {
+func TestDrain_AbandonsAHandlerThatDoesNotStop(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.OwnerBound)
 	began, finish := make(chan *Run), make(chan struct{})
@@ -158,9 +158,9 @@ func (u unanswered) RenewProcessLease(ctx context.Context, _ registry.ProcessLea
 	return registry.ProcessLease{}, ctx.Err()
 }
 
-// TestWorkThatComesWhileTheWorkerStopsIsGivenBack: it was claimed, and is not
+// TestDrain_ReleasesALateClaim: it was claimed, and is not
 // run.
-func TestWorkThatComesWhileTheWorkerStopsIsGivenBack(t *testing.T) {
+func TestDrain_ReleasesALateClaim(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.OwnerBound)
 	w := b.worker(map[string]handler{"email": func(context.Context, *Run) (any, error) {
@@ -180,8 +180,8 @@ func TestWorkThatComesWhileTheWorkerStopsIsGivenBack(t *testing.T) {
 	}
 }
 
-// TestCallOptionsOfTheCallerStayBehind: a stamp is for one write.
-func TestCallOptionsOfTheCallerStayBehind(t *testing.T) {
+// TestWorker_IgnoresCallOptionsOfItsContext: a stamp is for one write.
+func TestWorker_IgnoresCallOptionsOfItsContext(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.Rerunnable)
 	w := b.worker(map[string]handler{"email": answer(nil, nil)})
@@ -200,8 +200,8 @@ func TestCallOptionsOfTheCallerStayBehind(t *testing.T) {
 	b.mustEnd("p", registry.StateCompleted, "")
 }
 
-// TestAClosedClientEndsItsWorker: it could only fail from there on.
-func TestAClosedClientEndsItsWorker(t *testing.T) {
+// TestWorker_StopsWhenItsClientIsClosed: it could only fail from there on.
+func TestWorker_StopsWhenItsClientIsClosed(t *testing.T) {
 	b := newWorkbench(t)
 	life, closeClient := context.WithCancel(t.Context())
 	w := b.worker(map[string]handler{"email": answer(nil, nil)}, func(o *workerOptions) { o.lifetime = life })

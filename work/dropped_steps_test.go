@@ -21,7 +21,7 @@ func leaveStep(ctx context.Context, run *Run) {
 	<-began
 }
 
-func TestDroppedStepOfAHandlerIsAWarning(t *testing.T) {
+func TestDroppedStep_OfAHandlerIsAWarning(t *testing.T) {
 	job := finishedJob(t, true, func(ctx context.Context, run *Run, _ any) (any, error) {
 		leaveStep(ctx, run)
 		return nil, nil
@@ -29,7 +29,7 @@ func TestDroppedStepOfAHandlerIsAWarning(t *testing.T) {
 	wantOutcome(t, job, "", `["ship"]`)
 }
 
-func TestDroppedStepOfAStepIsAWarning(t *testing.T) {
+func TestDroppedStep_OfAStepIsAWarning(t *testing.T) {
 	job := finishedJob(t, false, func(ctx context.Context, run *Run, _ any) (any, error) {
 		return Do(ctx, run, "order", func(ctx context.Context) (any, error) {
 			leaveStep(ctx, run)
@@ -39,7 +39,7 @@ func TestDroppedStepOfAStepIsAWarning(t *testing.T) {
 	wantOutcome(t, job, "", `["order/ship"]`)
 }
 
-func TestDroppedStepThatTheHandlerCanceledIsNoWarning(t *testing.T) {
+func TestDroppedStep_ThatTheHandlerCanceledIsNoWarning(t *testing.T) {
 	job := finishedJob(t, true, func(ctx context.Context, run *Run, _ any) (any, error) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -49,7 +49,7 @@ func TestDroppedStepThatTheHandlerCanceledIsNoWarning(t *testing.T) {
 	wantOutcome(t, job, "", "")
 }
 
-func TestDroppedCallsAfterTheirStepHasReturnedAreWarnings(t *testing.T) {
+func TestDroppedCalls_AfterTheirStepHasReturnedAreWarnings(t *testing.T) {
 	for name, warning := range map[string]string{"step": `["order/late"]`, "spawn": `["order/late"]`, "canceled": ""} {
 		job := finishedJob(t, false, func(ctx context.Context, run *Run, _ any) (any, error) {
 			var inner context.Context
@@ -80,7 +80,7 @@ func (fullRegistry) AppendEvent(context.Context, string, registry.ProcessEventAp
 	return none, registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "state", Limit: new(uint64(1))}, "the state is full")
 }
 
-func TestWarningDoesNotWaitForRoom(t *testing.T) {
+func TestDroppedStep_WarningDoesNotWaitForQuota(t *testing.T) {
 	full := func() Registry { return fullRegistry{memory.New()} }
 	job := finishedJobIn(t, full, false, func(ctx context.Context, run *Run, _ any) (any, error) {
 		leaveStep(ctx, run)

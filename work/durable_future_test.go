@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-func TestAWaitLetsStepsInOtherGoroutinesFinish(t *testing.T) {
+func TestWait_LetsConcurrentStepsFinish(t *testing.T) {
 	for name, wait := range map[string]func(context.Context, script) error{
 		"OnSignal": func(ctx context.Context, s script) error { return s.listen(ctx, "reply") },
 		"WaitFor": func(ctx context.Context, s script) error {
@@ -40,7 +40,7 @@ func TestAWaitLetsStepsInOtherGoroutinesFinish(t *testing.T) {
 	}
 }
 
-func TestAWaitProceedsInPlaceBesideALongStep(t *testing.T) {
+func TestWait_ResolvesWithoutSuspensionBesideALongStep(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return nil, group(ctx,
 			func(ctx context.Context) error {
@@ -59,7 +59,7 @@ func TestAWaitProceedsInPlaceBesideALongStep(t *testing.T) {
 	})
 }
 
-func TestATimerBesideASignalWaitWakesTheJob(t *testing.T) {
+func TestTimer_WakesAJobThatAlsoAwaitsASignal(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return nil, group(ctx,
 			func(ctx context.Context) error { return s.listen(ctx, "approve") },
@@ -73,7 +73,7 @@ func TestATimerBesideASignalWaitWakesTheJob(t *testing.T) {
 	})
 }
 
-func TestEachSignalIsTakenOnce(t *testing.T) {
+func TestSignal_IsConsumedOnce(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		var got []string
 		for _, part := range []string{"a", "b"} {
@@ -104,7 +104,7 @@ func TestEachSignalIsTakenOnce(t *testing.T) {
 	})
 }
 
-func TestAnAnswerThatDoesNotDecodeIsAskedAgain(t *testing.T) {
+func TestQuestion_UndecodableAnswerIsAskedAgain(t *testing.T) {
 	type send = func(context.Context, uint64) error
 	for name, ask := range map[string]func(context.Context, *work.Run, send) (bool, error){
 		"Question": func(ctx context.Context, run *work.Run, send send) (bool, error) {
@@ -137,7 +137,7 @@ func TestAnAnswerThatDoesNotDecodeIsAskedAgain(t *testing.T) {
 	}
 }
 
-func TestADeployCannotShiftATimer(t *testing.T) {
+func TestTimer_KeepsItsDeadlineAfterADeploy(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if !s.deployed.Load() {
 			_ = s.nap(ctx)
@@ -155,7 +155,7 @@ func TestADeployCannotShiftATimer(t *testing.T) {
 	})
 }
 
-func TestAContextDeadlineOnAWaitIsReported(t *testing.T) {
+func TestWait_ReportsAContextDeadline(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		ctx, cancel := context.WithTimeout(ctx, time.Hour)
 		defer cancel()
@@ -244,7 +244,7 @@ func TestVersion(t *testing.T) {
 	})
 }
 
-func TestARetriedStepAwaitsAFutureAgain(t *testing.T) {
+func TestFuture_IsAwaitedAgainByARetriedStep(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		timer := work.Timer(ctx, s.run, "timer", time.Minute)
 		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (string, error) {

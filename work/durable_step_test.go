@@ -15,7 +15,7 @@ import (
 
 var errDeclined = work.Fail("declined", errors.New("no funds"))
 
-func TestAFailureIsReplayed(t *testing.T) {
+func TestDo_ReplaysAFailure(t *testing.T) {
 	var seen []work.StepError
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if declined, ok := errors.AsType[*work.StepError](s.do(ctx, "card", errDeclined)); ok {
@@ -32,7 +32,7 @@ func TestAFailureIsReplayed(t *testing.T) {
 	}
 }
 
-func TestScopesKeepALoopApart(t *testing.T) {
+func TestScope_SeparatesLoopIterations(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		var receipts []string
 		for _, customer := range []string{"a", "b", "c"} {
@@ -50,7 +50,7 @@ func TestScopesKeepALoopApart(t *testing.T) {
 	})
 }
 
-func TestAMisusedNameFailsTheJob(t *testing.T) {
+func TestDo_MisusedNameFailsTheJob(t *testing.T) {
 	inside := func(ctx context.Context, s script, name string, fn func(context.Context) error) error {
 		_, err := work.Do(ctx, s.run, name, func(ctx context.Context) (any, error) { return nil, fn(ctx) })
 		return err
@@ -102,7 +102,7 @@ func TestAMisusedNameFailsTheJob(t *testing.T) {
 	}
 }
 
-func TestASlashInANameIsNoScope(t *testing.T) {
+func TestDo_SlashInANameIsNoScope(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return nil, errors.Join(s.do(ctx, "a/b", nil), s.do(work.Scope(ctx, "a"), "b", nil), s.do(ctx, "a%2Fb", nil), s.nap(ctx))
 	}, func(s *scenario) {
@@ -111,7 +111,7 @@ func TestASlashInANameIsNoScope(t *testing.T) {
 	})
 }
 
-func TestValuesGoThroughTheirStoredForm(t *testing.T) {
+func TestDo_ReturnsTheDecodedStoredValue(t *testing.T) {
 	type quote struct {
 		Extra map[string]any
 		HTML  string
@@ -130,7 +130,7 @@ func TestValuesGoThroughTheirStoredForm(t *testing.T) {
 	})
 }
 
-func TestStepRetriesAreNotTheJobs(t *testing.T) {
+func TestStepRetry_CostsNoJobAttempt(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		for page := range 1000 {
 			if _, err := work.Do(ctx, s.run, fmt.Sprint("page ", page), func(context.Context) (int, error) {
@@ -149,7 +149,7 @@ func TestStepRetriesAreNotTheJobs(t *testing.T) {
 	}, work.Attempts(2))
 }
 
-func TestAStepUsesUpItsOwnAttempts(t *testing.T) {
+func TestStepRetry_ExhaustsItsOwnAttempts(t *testing.T) {
 	busy := work.Code("busy", errors.New("429"))
 	for _, test := range []struct {
 		name, effects string
@@ -180,7 +180,7 @@ func TestAStepUsesUpItsOwnAttempts(t *testing.T) {
 	}
 }
 
-func TestAJobIsFailingWhileItsStepIsRetried(t *testing.T) {
+func TestStepRetry_MarksTheJobAsFailing(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		var err error
 		if !s.deployed.Load() {
@@ -201,7 +201,7 @@ func TestAJobIsFailingWhileItsStepIsRetried(t *testing.T) {
 	})
 }
 
-func TestASignalDoesNotShortenABackoff(t *testing.T) {
+func TestStepRetry_SignalDoesNotShortenTheBackoff(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return nil, group(ctx,
 			func(ctx context.Context) error { return s.do(ctx, "charge", work.Retry(time.Hour, nil)) },
@@ -214,7 +214,7 @@ func TestASignalDoesNotShortenABackoff(t *testing.T) {
 	})
 }
 
-func TestTimeoutsPanicsAndSnoozesOfAStep(t *testing.T) {
+func TestDo_TimeoutsPanicsAndSnoozes(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		_, timeout := work.Do(ctx, s.run, "slow", s.slow("slow", time.Hour), work.StepTimeout(time.Second), work.StepAttempts(2))
 		_, panicked := work.Do(ctx, s.run, "panics", func(context.Context) (any, error) { panic("oops") }, work.StepAttempts(1))
@@ -231,7 +231,7 @@ func TestTimeoutsPanicsAndSnoozesOfAStep(t *testing.T) {
 	})
 }
 
-func TestAnOuterStepRunsAgainAndItsInnerStepsStand(t *testing.T) {
+func TestNestedSteps_OuterRetryReplaysInnerSteps(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return work.Do(ctx, s.run, "order", func(ctx context.Context) (string, error) {
 			run := s.note("order")
@@ -250,7 +250,7 @@ func TestAnOuterStepRunsAgainAndItsInnerStepsStand(t *testing.T) {
 	})
 }
 
-func TestTheTimeoutOfAnOuterStepLeavesItsInnerStepFreeToRetry(t *testing.T) {
+func TestNestedSteps_InnerStepRetriesAfterAnOuterTimeout(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return work.Do(ctx, s.run, "order", func(ctx context.Context) (string, error) {
 			return work.Do(ctx, s.run, "charge", s.slow("charge", time.Hour/time.Duration(math.Pow(3600, float64(s.note("order")-1)))))
@@ -261,7 +261,7 @@ func TestTheTimeoutOfAnOuterStepLeavesItsInnerStepFreeToRetry(t *testing.T) {
 	})
 }
 
-func TestAnInterruptionIsRecordedIfTheHandlerCarriesOn(t *testing.T) {
+func TestDo_RecordsAnInterruptionIfTheHandlerProceeds(t *testing.T) {
 	charge := func(ctx context.Context, s script) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
@@ -281,7 +281,7 @@ func TestAnInterruptionIsRecordedIfTheHandlerCarriesOn(t *testing.T) {
 	})
 }
 
-func TestAGroupReportsTheSameErrorInEveryReplay(t *testing.T) {
+func TestDo_GroupReportsTheSameErrorInEveryReplay(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		fail := func(name string, after, replayAfter time.Duration) func(context.Context) error {
 			return func(ctx context.Context) error {
@@ -301,7 +301,7 @@ func TestAGroupReportsTheSameErrorInEveryReplay(t *testing.T) {
 	})
 }
 
-func TestOnlyCleanUpRunsAfterACancel(t *testing.T) {
+func TestDo_OnlyCleanupRunsAfterCancel(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		for i := range 5 {
 			_, _ = work.Do(ctx, s.run, fmt.Sprint("letter ", i), func(ctx context.Context) (any, error) {
@@ -324,7 +324,7 @@ func TestOnlyCleanUpRunsAfterACancel(t *testing.T) {
 	}, work.LimitKeys("post"))
 }
 
-func TestACancelArrivesAtOnceInATest(t *testing.T) {
+func TestCancellation_ArrivesAtOnceInATest(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return work.Do(ctx, s.run, "slow", s.slow("slow", time.Hour))
 	}, func(s *scenario) {
@@ -337,7 +337,7 @@ func TestACancelArrivesAtOnceInATest(t *testing.T) {
 	})
 }
 
-func TestOurOwnTroubleEndsTheAttempt(t *testing.T) {
+func TestDo_EngineErrorEndsTheAttempt(t *testing.T) {
 	t.Run("a result that no longer decodes", func(t *testing.T) {
 		play(t, func(ctx context.Context, s script) (any, error) {
 			if !s.deployed.Load() {
@@ -375,7 +375,7 @@ func TestOurOwnTroubleEndsTheAttempt(t *testing.T) {
 	}
 }
 
-func TestAnIdempotencyKeyNeedsItsStepsContext(t *testing.T) {
+func TestIdempotencyKey_NeedsAStepContext(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		_, err := work.Do(ctx, s.run, "charge", func(context.Context) (string, error) { return work.IdempotencyKey(ctx), nil }, work.StepAttempts(1))
 		return nil, err

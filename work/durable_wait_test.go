@@ -36,8 +36,8 @@ func mustResult[T comparable](t *testing.T, r work.Registry, id string, want T) 
 	}
 }
 
-// TestStepsAreDoneOnce: over failures and waits, and in a loop.
-func TestStepsAreDoneOnce(t *testing.T) {
+// TestStep_RunsOnce: over failures and waits, and in a loop.
+func TestStep_RunsOnce(t *testing.T) {
 	var did []string
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (int, error) {
@@ -66,9 +66,9 @@ func TestStepsAreDoneOnce(t *testing.T) {
 	}
 }
 
-// TestAJobWaitsWithoutAWorker: for signals, a time and another job. One slot is
+// TestWait_ReleasesTheWorker: for signals, a time and another job. One slot is
 // enough for all of them, and waiting is no failure.
-func TestAJobWaitsWithoutAWorker(t *testing.T) {
+func TestWait_ReleasesTheWorker(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "approval", func(ctx context.Context, run *work.Run, _ any) (string, error) {
 			first, err := work.WaitFor[string](ctx, run, "approve")
@@ -114,8 +114,8 @@ func TestAJobWaitsWithoutAWorker(t *testing.T) {
 	}, work.WithConcurrency(1))
 }
 
-// TestAJobThatRunsOnceCannotWaitWithoutItsWorker: nobody could go on with it.
-func TestAJobThatRunsOnceCannotWaitWithoutItsWorker(t *testing.T) {
+// TestWait_AtMostOnceJobCannotSuspend: nobody could go on with it.
+func TestWait_AtMostOnceJobCannotSuspend(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "once", func(ctx context.Context, run *work.Run, _ any) (any, error) {
 			return nil, work.Sleep(ctx, run, time.Hour)
@@ -130,8 +130,8 @@ func TestAJobThatRunsOnceCannotWaitWithoutItsWorker(t *testing.T) {
 	})
 }
 
-// TestOutsideOfAJob: what is known of it, and how it is stopped.
-func TestOutsideOfAJob(t *testing.T) {
+// TestDurableCalls_OutsideAJob: what is known of it, and how it is stopped.
+func TestDurableCalls_OutsideAJob(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "import", func(ctx context.Context, run *work.Run, _ any) (any, error) {
 			check(t, run.Progress(map[string]int{"rows": 1}))
@@ -160,8 +160,8 @@ func TestOutsideOfAJob(t *testing.T) {
 	})
 }
 
-// TestIdleJobsAreCancelledAtOnce: no worker has to come for that.
-func TestIdleJobsAreCancelledAtOnce(t *testing.T) {
+// TestCancel_FinishesIdleJobsAtOnce: no worker has to come for that.
+func TestCancel_FinishesIdleJobsAtOnce(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "waits", func(ctx context.Context, run *work.Run, _ any) (any, error) {
 			return work.WaitFor[any](ctx, run, "never")
@@ -211,8 +211,8 @@ func TestMiddleware(t *testing.T) {
 	}
 }
 
-// TestRetriesAreOnTime: also after a time that is short.
-func TestRetriesAreOnTime(t *testing.T) {
+// TestRetry_IsOnTime: also after a time that is short.
+func TestRetry_IsOnTime(t *testing.T) {
 	for _, after := range []time.Duration{10 * time.Millisecond, 1500 * time.Millisecond, time.Minute} {
 		worktest.Run(t, func(w *work.Worker) {
 			var failed time.Time

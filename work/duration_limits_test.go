@@ -18,9 +18,9 @@ const (
 	twoYear = 2 * 366 * 24 * time.Hour
 )
 
-// TestALongDelayIsNotShort: before the first attempt, between two, and in the
+// TestDelay_LongDurationDoesNotOverflow: before the first attempt, between two, and in the
 // middle of one.
-func TestALongDelayIsNotShort(t *testing.T) {
+func TestDelay_LongDurationDoesNotOverflow(t *testing.T) {
 	for _, wait := range []time.Duration{twoYear, forever} {
 		attempts := 0
 		worktest.Run(t, func(w *work.Worker) {
@@ -49,8 +49,8 @@ func TestALongDelayIsNotShort(t *testing.T) {
 	}
 }
 
-// TestANegativeDelayIsNone: what was to begin before begins now.
-func TestANegativeDelayIsNone(t *testing.T) {
+// TestDelay_NegativeMeansNone: what was to begin before begins now.
+func TestDelay_NegativeMeansNone(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "late", func(ctx context.Context, run *work.Run, _ any) (string, error) {
 			if run.Attempt() < 5 {
@@ -68,9 +68,9 @@ func TestANegativeDelayIsNone(t *testing.T) {
 	})
 }
 
-// TestADeadlineThatHasPassed fails the job before anybody begins it. No time is no
+// TestDeadline_InThePast fails the job before anybody begins it. No time is no
 // limit, and neither is one that nobody lives to see.
-func TestADeadlineThatHasPassed(t *testing.T) {
+func TestDeadline_InThePast(t *testing.T) {
 	for _, test := range []struct {
 		timeout time.Duration
 		code    string

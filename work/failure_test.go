@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-// TestASnoozedJobBeginsAgain: it has not failed, and it has not ended.
-func TestASnoozedJobBeginsAgain(t *testing.T) {
+// TestSnooze_RunsTheJobAgain: it has not failed, and it has not ended.
+func TestSnooze_RunsTheJobAgain(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "email", func(_ context.Context, run *work.Run, _ any) (string, error) {
 			if run.Attempt() < 3 {
@@ -34,8 +34,8 @@ func TestASnoozedJobBeginsAgain(t *testing.T) {
 	})
 }
 
-// TestAnErrorHasACode: it is tried again, unless there is a Fail in it.
-func TestAnErrorHasACode(t *testing.T) {
+// TestFailure_HasACode: it is tried again, unless there is a Fail in it.
+func TestFailure_HasACode(t *testing.T) {
 	cause := errors.New("no answer")
 	for _, test := range []struct {
 		returns  error

@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-// TestManyChildrenAreOneWait: five run at a time, and the last one is not the last
+// TestFanOut_ManyChildrenShareOneWait: five run at a time, and the last one is not the last
 // to end.
-func TestManyChildrenAreOneWait(t *testing.T) {
+func TestFanOut_ManyChildrenShareOneWait(t *testing.T) {
 	const children, atATime = 200, 5
 	var r work.Registry
 	starts, splits, ran := 0, 0, make(chan int, 2*children)
@@ -72,8 +72,8 @@ func TestManyChildrenAreOneWait(t *testing.T) {
 	}
 }
 
-// TestSubmitAllStopsAtAnError, and may be called again.
-func TestSubmitAllStopsAtAnError(t *testing.T) {
+// TestSubmitAll_StopsAtAnError, and may be called again.
+func TestSubmitAll_StopsAtAnError(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "child", func(_ context.Context, _ *work.Run, i int) (int, error) { return i, nil })
 	}, func(t *testing.T, r work.Registry) {

@@ -60,9 +60,9 @@ func (r refusals) Handle(_ context.Context, record slog.Record) error {
 
 func (r refusals) Enabled(context.Context, slog.Level) bool { return true }
 
-// TestNobodyWhoSawLostWritesWorksUntilTheLossIsAccepted puts two of three data folders back
+// TestHistoryLoss_StopsWorkersUntilAccepted puts two of three data folders back
 // to an earlier copy. With the third one away nobody else can know.
-func TestNobodyWhoSawLostWritesWorksUntilTheLossIsAccepted(t *testing.T) {
+func TestHistoryLoss_StopsWorkersUntilAccepted(t *testing.T) {
 	t.Parallel()
 	nodes := nodetest.Start(t, 3, nil)
 	there, away, working := impatient(t, nodes), impatient(t, nodes), impatient(t, nodes)

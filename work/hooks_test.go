@@ -127,7 +127,7 @@ func TestHooks(t *testing.T) {
 	}
 }
 
-func TestEachRunOfAStepRecordsItsDuration(t *testing.T) {
+func TestDo_RecordsTheDurationOfEachRun(t *testing.T) {
 	taking := func(d time.Duration, err error) func(context.Context) (any, error) {
 		return func(context.Context) (any, error) { time.Sleep(d); return nil, err }
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-// TestASecondClickDoesNotAnswerTheNextQuestion: it comes when that one is open.
-func TestASecondClickDoesNotAnswerTheNextQuestion(t *testing.T) {
+// TestAsk_RepeatedAnswerDoesNotAnswerTheNextQuestion: it comes when that one is open.
+func TestAsk_RepeatedAnswerDoesNotAnswerTheNextQuestion(t *testing.T) {
 	var mails chan uint64
 	worktest.Run(t, func(w *work.Worker) {
 		mails = make(chan uint64, 10)
@@ -53,8 +53,8 @@ func TestASecondClickDoesNotAnswerTheNextQuestion(t *testing.T) {
 	})
 }
 
-// TestAQuestionHasATimeOfItsOwn: then it is closed, and the job goes on.
-func TestAQuestionHasATimeOfItsOwn(t *testing.T) {
+// TestAsk_HasItsOwnTimeout: then it is closed, and the job goes on.
+func TestAsk_HasItsOwnTimeout(t *testing.T) {
 	var number chan uint64
 	worktest.Run(t, func(w *work.Worker) {
 		number = make(chan uint64, 1)
@@ -80,8 +80,8 @@ func TestAQuestionHasATimeOfItsOwn(t *testing.T) {
 	})
 }
 
-// TestAQuestionThatCouldNotBeSent keeps its number, and is sent again.
-func TestAQuestionThatCouldNotBeSent(t *testing.T) {
+// TestAsk_SendFails keeps its number, and is sent again.
+func TestAsk_SendFails(t *testing.T) {
 	var sent []uint64
 	var asked chan uint64
 	var answered chan struct{}

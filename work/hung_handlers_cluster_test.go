@@ -14,7 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-func TestHungHandlersAreShownByTheCluster(t *testing.T) {
+func TestHungHandlers_AreShownByTheCluster(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	c, release := dial(t, nodetest.Start(t, 1, nil)), make(chan struct{})

@@ -59,7 +59,7 @@ func (w *hangingWorker) after(d time.Duration, began, hung int) {
 	}
 }
 
-func TestHungHandlersGiveUpALimitedNumberOfSlots(t *testing.T) {
+func TestHungHandlers_GiveUpALimitedNumberOfSlots(t *testing.T) {
 	for name, test := range map[string]struct {
 		opts  []WorkerOption
 		began int
@@ -83,7 +83,7 @@ func TestHungHandlersGiveUpALimitedNumberOfSlots(t *testing.T) {
 	}
 }
 
-func TestHungHandlerOfAFinishedJobGivesUpItsSlot(t *testing.T) {
+func TestHungHandler_OfAFinishedJobGivesUpItsSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startHangingWorker(t)
 		defer close(w.release)
@@ -102,7 +102,7 @@ func TestHungHandlerOfAFinishedJobGivesUpItsSlot(t *testing.T) {
 	})
 }
 
-func TestHungHandlersLimitMustNotBeNegative(t *testing.T) {
+func TestHungHandlers_LimitMustNotBeNegative(t *testing.T) {
 	w := NewWorker(memory.New(), WithMaxHung(-1), WithLogger(testLogger(t)))
 	mustBe(t, w.Run(t.Context()), registry.CodeInvalidArgument)
 }

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestIDsSortByTimeAndKeepTheirShape(t *testing.T) {
+func TestJobID_SortsByTimeAndKeepsItsFormat(t *testing.T) {
 	shape, last := regexp.MustCompile(`^mail-[A-Z2-7]{26}$`), ""
 	for ms := int64(1); ms < 1<<45; ms += 1 + ms/100 {
 		id := newID("mail", time.UnixMilli(ms))

@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestAJobTellsOfItself: its fields say what was submitted, when, and why it failed
+// TestJob_DescribesItself: its fields say what was submitted, when, and why it failed
 // last. Lists filter by that code, and all times are on the cluster's clock.
-func TestAJobTellsOfItself(t *testing.T) {
+func TestJob_DescribesItself(t *testing.T) {
 	b := newWorkbench(t)
 	submitted := time.UnixMilli(b.wall.read().Milliseconds()).UTC()
 	job, err := Submit(t.Context(), b, "charge", map[string]int{"euros": 5}, ID("p"), Label("customer", "ann"), Backoff(time.Hour, 0))

@@ -15,7 +15,7 @@ import (
 
 var mixedTasks = []task{{Name: "ok", Took: time.Second}, {Name: "bad", Code: "down", Took: 5 * time.Second}, {Name: "late", Code: "busy", Took: time.Minute}}
 
-func TestAllFailsFast(t *testing.T) {
+func TestAll_FailsFast(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		return work.All(ctx, s.spawnAll(ctx, mixedTasks...)...)
 	}, func(s *treeScenario) {
@@ -28,7 +28,7 @@ func TestAllFailsFast(t *testing.T) {
 	})
 }
 
-func TestAllReplaysTheFailuresThatItSaw(t *testing.T) {
+func TestAll_ReplaysTheFailuresThatItSaw(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		_, failed := work.All(ctx, s.spawnAll(ctx, mixedTasks...)...)
 		return fmt.Sprint(failed), s.nap(ctx)
@@ -38,7 +38,7 @@ func TestAllReplaysTheFailuresThatItSaw(t *testing.T) {
 	})
 }
 
-func TestSettleCollectsEveryResult(t *testing.T) {
+func TestSettle_CollectsEveryResult(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		futures := s.spawnAll(ctx, mixedTasks...)
 		results, err := work.Settle(ctx, futures...).Await(ctx)
@@ -59,7 +59,7 @@ func TestSettleCollectsEveryResult(t *testing.T) {
 	})
 }
 
-func TestAQuestionThatCannotBeSentHasFailed(t *testing.T) {
+func TestGroup_UnsentQuestionCountsAsFailed(t *testing.T) {
 	for _, round := range []int{1, 2} {
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
 			playTree(t, func(ctx context.Context, s script) (any, error) {
@@ -82,7 +82,7 @@ func TestAQuestionThatCannotBeSentHasFailed(t *testing.T) {
 	}
 }
 
-func TestGroupsMayBeEmptyNestedOrRepeated(t *testing.T) {
+func TestGroup_MayBeEmptyNestedOrRepeated(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		a, b, none := s.spawn(ctx, task{Name: "a", Took: time.Second}), s.spawn(ctx, task{Name: "b"}), work.Join[string](ctx)
 		empty, _ := work.All(ctx, none, none)
@@ -94,7 +94,7 @@ func TestGroupsMayBeEmptyNestedOrRepeated(t *testing.T) {
 	})
 }
 
-func TestAGroupRejectsInvalidFutures(t *testing.T) {
+func TestGroup_RejectsInvalidFutures(t *testing.T) {
 	for message, futures := range map[string][]work.Awaitable{
 		"at least one future": nil, "futures[0]": {nil}, "futures[1]": {new(work.Future[int]), (*work.Future[int])(nil)},
 	} {
@@ -105,7 +105,7 @@ func TestAGroupRejectsInvalidFutures(t *testing.T) {
 }
 
 // The job is away while all futures become ready, so only their times can decide.
-func TestTheEarliestFutureWins(t *testing.T) {
+func TestSelect_EarliestFutureWins(t *testing.T) {
 	names := []string{"timer", "child", "signal", "question", "join"}
 	for _, want := range names {
 		t.Run(want, func(t *testing.T) {
@@ -142,7 +142,7 @@ func TestTheEarliestFutureWins(t *testing.T) {
 	}
 }
 
-func TestAnAnswerThatDoesNotDecodeWinsNoSelect(t *testing.T) {
+func TestSelect_UndecodableAnswerDoesNotWin(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		question := work.Question[bool](ctx, s.run, "ok?", 30*time.Second, func(ctx context.Context, number uint64) error {
 			return work.Answer(ctx, s.r, "job", number, "maybe")
@@ -160,7 +160,7 @@ func TestAnAnswerThatDoesNotDecodeWinsNoSelect(t *testing.T) {
 	})
 }
 
-func TestTheLosersOfASelectRemainPending(t *testing.T) {
+func TestSelect_LosersRemainPending(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		approval, child := work.OnSignal[string](ctx, s.run, "approve"), s.spawn(ctx, task{Name: "child", Took: 2 * time.Minute})
 		reminder := work.Timer(ctx, s.run, "reminder", time.Minute)
@@ -178,7 +178,7 @@ func TestTheLosersOfASelectRemainPending(t *testing.T) {
 	})
 }
 
-func TestGoroutinesShareASelect(t *testing.T) {
+func TestSelect_SharedByGoroutines(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		a, b := work.OnSignal[any](ctx, s.run, "a"), work.OnSignal[any](ctx, s.run, "b")
 		choose := func(ctx context.Context) error {
@@ -199,7 +199,7 @@ func TestGoroutinesShareASelect(t *testing.T) {
 	})
 }
 
-func TestWaitsOfSeveralGoroutinesShareOneSuspension(t *testing.T) {
+func TestSuspension_IsSharedByConcurrentWaits(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		fanOut := func(name string, took time.Duration) func(context.Context) error {
 			return func(ctx context.Context) error {
@@ -220,7 +220,7 @@ func TestWaitsOfSeveralGoroutinesShareOneSuspension(t *testing.T) {
 	})
 }
 
-func TestAShortWaitNeedsNoReplay(t *testing.T) {
+func TestWait_ShortOneNeedsNoReplay(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		_, err := work.Timer(ctx, s.run, "moment", 100*time.Millisecond).Await(ctx)
 		results, failed := work.All(ctx, s.spawnAll(ctx, task{Name: "a", Took: 20 * time.Millisecond}, task{Name: "b", Took: 100 * time.Millisecond})...)
@@ -234,7 +234,7 @@ func TestAShortWaitNeedsNoReplay(t *testing.T) {
 	})
 }
 
-func TestAnInterruptedMemberReplaysAsItRan(t *testing.T) {
+func TestGroup_InterruptedMemberReplaysAsItRan(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		done, cancel := context.WithCancel(ctx)
 		cancel()
@@ -247,7 +247,7 @@ func TestAnInterruptedMemberReplaysAsItRan(t *testing.T) {
 	})
 }
 
-func TestAnErrgroupReportsTheSameGroupInEveryReplay(t *testing.T) {
+func TestGroup_ErrgroupReportsTheSameOneInEveryReplay(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		branch := func(code string, took, replayDelay time.Duration) func(context.Context) error {
 			child := s.spawn(ctx, task{Name: code, Code: code, Took: took})

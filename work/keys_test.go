@@ -65,7 +65,7 @@ func submitEcho(t *testing.T, r work.Registry, input string, duplicate bool, opt
 	return job
 }
 
-func TestAUniqueJobAbsorbsSubmissionsUntilItFinishes(t *testing.T) {
+func TestUniqueKey_MergesSubmissionsUntilTheJobFinishes(t *testing.T) {
 	var ran effects
 	worktest.Run(t, ran.echo(time.Minute), func(t *testing.T, r work.Registry) {
 		first := submitEcho(t, r, "a", false, work.Unique("k"))
@@ -85,7 +85,7 @@ func TestAUniqueJobAbsorbsSubmissionsUntilItFinishes(t *testing.T) {
 	ran.must(t, "a c")
 }
 
-func TestAChangeDuringTheRunGetsAJobOfItsOwn(t *testing.T) {
+func TestUniqueKey_ChangeDuringTheRunGetsANewJob(t *testing.T) {
 	var ran effects
 	worktest.Run(t, ran.echo(time.Minute), func(t *testing.T, r work.Registry) {
 		keys := []work.Option{work.UniqueUntilStarted("k"), work.Serial("k")}
@@ -103,7 +103,7 @@ func TestAChangeDuringTheRunGetsAJobOfItsOwn(t *testing.T) {
 	ran.must(t, "a b")
 }
 
-func TestDebounceRunsTheLatestInputWithinItsLongestWait(t *testing.T) {
+func TestDebounce_RunsTheLatestInputWithinItsLongestWait(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		submissions int
@@ -137,7 +137,7 @@ func TestDebounceRunsTheLatestInputWithinItsLongestWait(t *testing.T) {
 	}
 }
 
-func TestRetentionForgetsMergedIDsWithTheirJob(t *testing.T) {
+func TestRetention_ForgetsMergedIDsWithTheirJob(t *testing.T) {
 	var ran effects
 	worktest.Run(t, ran.echo(0), func(t *testing.T, r work.Registry) {
 		check(t, r.(registry.Pruning).SetRetention(t.Context(), registry.RetentionRule{CompletedMs: 60_000}))
@@ -152,7 +152,7 @@ func TestRetentionForgetsMergedIDsWithTheirJob(t *testing.T) {
 	ran.must(t, "b b")
 }
 
-func TestSerialJobsKeepTheirOrderThroughRetriesAndWaits(t *testing.T) {
+func TestSerialKey_KeepsOrderThroughRetriesAndWaits(t *testing.T) {
 	var ran effects
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "turn", func(ctx context.Context, run *work.Run, n int) (int, error) {
@@ -178,7 +178,7 @@ func TestSerialJobsKeepTheirOrderThroughRetriesAndWaits(t *testing.T) {
 	ran.must(t, "begin0 end0 begin1 end1 begin2 end2")
 }
 
-func TestKeysThatWouldNotHoldAreRejected(t *testing.T) {
+func TestKeys_InvalidCombinationsAreRejected(t *testing.T) {
 	r := memory.New()
 	for want, opts := range map[string][]work.Option{
 		`only one serial key, and this one already has "a"`: {work.Serial("a"), work.Serial("b")},
@@ -200,7 +200,7 @@ func TestKeysThatWouldNotHoldAreRejected(t *testing.T) {
 	}
 }
 
-func TestABulkCancelStartsNoJobOfASerialKey(t *testing.T) {
+func TestSerialKey_BulkCancelStartsNoJob(t *testing.T) {
 	var ran effects
 	worktest.Run(t, ran.echo(0), func(t *testing.T, r work.Registry) {
 		submitEcho(t, r, "0", false, work.ID("turn-0"), work.Serial("k"), work.After(time.Hour))
@@ -222,7 +222,7 @@ func (j jittery) RegisterProcess(ctx context.Context, r registry.ProcessRegistra
 	return j.Registry.RegisterProcess(ctx, r)
 }
 
-func TestSubmitAllKeepsTheOrderOfEachKey(t *testing.T) {
+func TestSubmitAll_KeepsTheOrderOfEachKey(t *testing.T) {
 	const count = 40
 	var ran effects
 	worktest.Run(t, ran.echo(time.Second), func(t *testing.T, r work.Registry) {
@@ -244,7 +244,7 @@ func TestSubmitAllKeepsTheOrderOfEachKey(t *testing.T) {
 	})
 }
 
-func TestAJobThatWouldWaitForItselfFails(t *testing.T) {
+func TestKeys_JobThatWouldAwaitItselfFails(t *testing.T) {
 	spawn := func(opts ...work.Option) func(context.Context, *work.Run, work.Registry) error {
 		return func(ctx context.Context, run *work.Run, _ work.Registry) error {
 			_, err := work.Spawn[string](ctx, run, "child", "echo", "child", opts...).Await(ctx)
@@ -301,7 +301,7 @@ func TestAJobThatWouldWaitForItselfFails(t *testing.T) {
 	}
 }
 
-func TestAContinuedParentKeepsTheOrderOfItsSerialChildren(t *testing.T) {
+func TestSerialKey_ContinuedParentKeepsTheOrderOfItsChildren(t *testing.T) {
 	var ran effects
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "child", func(ctx context.Context, _ *work.Run, n int) (int, error) {

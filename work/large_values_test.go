@@ -98,7 +98,7 @@ func everyLargeValue(ctx context.Context, s script) (any, error) {
 	return text, err
 }
 
-func TestLargeValuesEverywhere(t *testing.T) {
+func TestLargeValues_Everywhere(t *testing.T) {
 	for _, expiring := range []bool{false, true} {
 		t.Run(fmt.Sprint("expiring uploads: ", expiring), func(t *testing.T) {
 			playWithStore(t, everyLargeValue, func(s *scenario, store *faultyStore) {
@@ -117,7 +117,7 @@ func TestLargeValuesEverywhere(t *testing.T) {
 	}
 }
 
-func TestWhateverFitsStaysInline(t *testing.T) {
+func TestLargeValues_SmallOnesStayInline(t *testing.T) {
 	for size, uploads := range map[int]int64{registry.MaxJSONBytes - 200: 0, registry.MaxJSONBytes - 10: 2} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			value := strings.Repeat("x", size)
@@ -132,7 +132,7 @@ func TestWhateverFitsStaysInline(t *testing.T) {
 	}
 }
 
-func TestALargeInputIsSubmittedOnce(t *testing.T) {
+func TestLargeValues_InputIsSubmittedOnce(t *testing.T) {
 	playWithStore(t, nil, func(s *scenario, _ *faultyStore) {
 		submit(s.T, s.r, "echo", document)
 		job, err := work.Submit(s.Context(), s.r, "echo", document, work.ID("echo"), work.Priority(1))
@@ -154,7 +154,7 @@ func TestALargeInputIsSubmittedOnce(t *testing.T) {
 	})
 }
 
-func TestAnUnavailableStoreDelaysAJob(t *testing.T) {
+func TestLargeValues_UnavailableStoreDelaysTheJob(t *testing.T) {
 	playWithStore(t, func(ctx context.Context, s script) (any, error) {
 		text, err := s.fetch(ctx, document)
 		return text, errors.Join(err, s.listen(ctx, "go"))
@@ -176,7 +176,7 @@ func TestAnUnavailableStoreDelaysAJob(t *testing.T) {
 	})
 }
 
-func TestALostValueFailsTheAttemptAndAContinueFindsItAgain(t *testing.T) {
+func TestLargeValues_MissingValueFailsTheAttemptUntilRestored(t *testing.T) {
 	playWithStore(t, func(ctx context.Context, s script) (any, error) {
 		text, err := s.fetch(ctx, document)
 		if err != nil {
@@ -196,7 +196,7 @@ func TestALostValueFailsTheAttemptAndAContinueFindsItAgain(t *testing.T) {
 	})
 }
 
-func TestAClusterWithoutLargeValuesFailsTheJobOnce(t *testing.T) {
+func TestLargeValues_ClusterWithoutAStoreFailsTheJobOnce(t *testing.T) {
 	playWithStore(t, func(ctx context.Context, s script) (any, error) { return s.fetch(ctx, document) }, func(s *scenario, store *faultyStore) {
 		store.fault.Store(registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "unknown method"))
 		submit(s.T, s.r, "job", nil)

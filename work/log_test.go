@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestWhatIsSeenByDefault: a failed attempt with its cause, and a cluster that
+// TestLogger_DefaultOutput: a failed attempt with its cause, and a cluster that
 // does not answer.
-func TestWhatIsSeenByDefault(t *testing.T) {
+func TestLogger_DefaultOutput(t *testing.T) {
 	slowtest.Mark(t)
 	var log lockedBuffer
 	before := slog.Default()
@@ -73,8 +73,8 @@ func (b *lockedBuffer) String() string {
 	return b.text.String()
 }
 
-// TestErrorsThatPassAreWaitedFor: and they are logged.
-func TestErrorsThatPassAreWaitedFor(t *testing.T) {
+// TestWorker_RetriesTransientErrors: and they are logged.
+func TestWorker_RetriesTransientErrors(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.Rerunnable)
 	var log bytes.Buffer

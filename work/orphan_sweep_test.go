@@ -55,10 +55,10 @@ func (b *workbench) sweep(w *Worker) {
 	}
 }
 
-// TestTheSweep is A22, row by row: what a sweep does for a process, by its
+// TestOrphanSweep is A22, row by row: what a sweep does for a process, by its
 // disposition, by who began it, by who holds its lease, and by whether somebody
 // asked to abandon it.
-func TestTheSweep(t *testing.T) {
+func TestOrphanSweep(t *testing.T) {
 	const none, dead, alive, lapsed = "", "dead", "alive", "lapsed"
 	type does struct {
 		// claims tells that a lease is granted, whatever comes of it.
@@ -174,7 +174,7 @@ func (diesAfterReclaim) CompleteProcessLease(context.Context, registry.ProcessLe
 	return nil
 }
 
-func TestSweepThatDiesCostsTheJobNoAttempt(t *testing.T) {
+func TestOrphanSweep_CrashCostsTheJobNoAttempt(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.Rerunnable)
 	b.holdAs("dead", "p")
@@ -196,8 +196,8 @@ func (b *workbench) lastToken(id string) uint64 {
 	return status.FencingToken
 }
 
-// TestTheSweepDecidesAgainUnderItsLease: what was read before may be old.
-func TestTheSweepDecidesAgainUnderItsLease(t *testing.T) {
+// TestOrphanSweep_DecidesAgainUnderItsLease: what was read before may be old.
+func TestOrphanSweep_DecidesAgainUnderItsLease(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		between func(*workbench)
@@ -244,9 +244,9 @@ func TestTheSweepDecidesAgainUnderItsLease(t *testing.T) {
 	}
 }
 
-// TestASweepIsBoundedAndGoesOn: rows that could not be looked at in one sweep are
+// TestOrphanSweep_IsBoundedAndResumes: rows that could not be looked at in one sweep are
 // in the next.
-func TestASweepIsBoundedAndGoesOn(t *testing.T) {
+func TestOrphanSweep_IsBoundedAndResumes(t *testing.T) {
 	b := newWorkbench(t)
 	const rows = maxSweptLeases + registry.DefaultPageSize + 1
 	for i := range rows {
@@ -266,9 +266,9 @@ func TestASweepIsBoundedAndGoesOn(t *testing.T) {
 	}
 }
 
-// TestALostLeaseStopsTheWork: nothing is written, and what becomes of the
+// TestLease_LossStopsTheHandler: nothing is written, and what becomes of the
 // process depends on whether it may be run again. A22.
-func TestALostLeaseStopsTheWork(t *testing.T) {
+func TestLease_LossStopsTheHandler(t *testing.T) {
 	slowtest.Mark(t)
 	for _, test := range []struct {
 		name   string
@@ -331,9 +331,9 @@ func TestALostLeaseStopsTheWork(t *testing.T) {
 	}
 }
 
-// TestLostWorkIsAbandonedAsSoonAsThatIsPossible: while another holds the lease
+// TestOrphanSweep_AbandonsLostWorkPromptly: while another holds the lease
 // it is not, and this worker's life must not keep it running for ever.
-func TestLostWorkIsAbandonedAsSoonAsThatIsPossible(t *testing.T) {
+func TestOrphanSweep_AbandonsLostWorkPromptly(t *testing.T) {
 	slowtest.Mark(t)
 	for _, test := range []struct {
 		name     string
@@ -377,9 +377,9 @@ func TestLostWorkIsAbandonedAsSoonAsThatIsPossible(t *testing.T) {
 	}
 }
 
-// TestAStartWhoseAnswerIsLostIsAbandoned: the worker may be the one that began
+// TestOrphanSweep_AbandonsAStartWithALostResponse: the worker may be the one that began
 // it, and nobody else may ask.
-func TestAStartWhoseAnswerIsLostIsAbandoned(t *testing.T) {
+func TestOrphanSweep_AbandonsAStartWithALostResponse(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.OwnerBound)
 	starts := &lostStarts{workbench: b, lost: func() { b.boot.pass(ttl) }}
@@ -391,9 +391,9 @@ func TestAStartWhoseAnswerIsLostIsAbandoned(t *testing.T) {
 	b.mustBeAbandoned("p", registry.WriterOwnerDrain, "me")
 }
 
-// TestAStartThatNeverCameAbandonsNothing: for all the worker knows it may have
+// TestOrphanSweep_KeepsAJobThatNeverStarted: for all the worker knows it may have
 // begun the process, and it finds out that it did not.
-func TestAStartThatNeverCameAbandonsNothing(t *testing.T) {
+func TestOrphanSweep_KeepsAJobThatNeverStarted(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		other bool

@@ -78,7 +78,7 @@ func prefetchedJobs(t *testing.T, c *client.Client, concurrency int, jobOptions 
 	return prefetched
 }
 
-func TestPrefetchedJobsAreReleasedWhileHandlersAreStuck(t *testing.T) {
+func TestPrefetch_ReleasesJobsWhileHandlersAreStuck(t *testing.T) {
 	t.Parallel()
 	c := dial(t, nodetest.Start(t, 1, nil))
 	// On a busy machine, handlers can seem too slow to prefetch for.
@@ -90,7 +90,7 @@ func TestPrefetchedJobsAreReleasedWhileHandlersAreStuck(t *testing.T) {
 	})
 }
 
-func TestWhatIsNeverPrefetched(t *testing.T) {
+func TestPrefetch_ExcludedJobs(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		concurrency int
@@ -113,7 +113,7 @@ func TestWhatIsNeverPrefetched(t *testing.T) {
 	}
 }
 
-func TestADrainCostsPrefetchedJobsNoAttempt(t *testing.T) {
+func TestPrefetch_DrainCostsNoAttempt(t *testing.T) {
 	t.Parallel()
 	c := dial(t, nodetest.Start(t, 1, nil))
 	jobs := submitBacklog(t, c, 400)
@@ -148,7 +148,7 @@ func TestADrainCostsPrefetchedJobsNoAttempt(t *testing.T) {
 	}
 }
 
-func TestConcurrentStepsAreEachRecordedInTheirOwnJournal(t *testing.T) {
+func TestJournalBatch_RecordsEachStepInItsOwnJob(t *testing.T) {
 	t.Parallel()
 	c := dial(t, nodetest.Start(t, 3, nil))
 	jobs := submitBacklog(t, c, 100)
@@ -179,7 +179,7 @@ func TestConcurrentStepsAreEachRecordedInTheirOwnJournal(t *testing.T) {
 
 // The workers of the fault-injection runs have interceptors and slow handlers, so they neither share calls
 // nor prefetch much.
-func TestShortJobsSurviveTheLossOfALeaderAndOfAWorker(t *testing.T) {
+func TestPrefetch_SurvivesLeaderAndWorkerLoss(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	const count, concurrency, extraLeases = 3000, 20, 400

@@ -100,7 +100,7 @@ func (s *slotSimulation) add(count *int, n int) {
 
 func always(d time.Duration) func(int) time.Duration { return func(int) time.Duration { return d } }
 
-func TestPrefetchingKeepsTheHandlersBusy(t *testing.T) {
+func TestPrefetch_KeepsHandlersBusy(t *testing.T) {
 	with, without := simulateSlots(t, 10, true, simulatedCommit, always(time.Millisecond)), simulateSlots(t, 10, false, simulatedCommit, always(time.Millisecond))
 	if with.started < 9900 || with.released > maxPrefetched {
 		t.Errorf("10 handlers of 1 ms started %d jobs in a second, and released %d", with.started, with.released)
@@ -110,13 +110,13 @@ func TestPrefetchingKeepsTheHandlersBusy(t *testing.T) {
 	}
 }
 
-func TestSlowHandlersPrefetchNothing(t *testing.T) {
+func TestPrefetch_IsOffForSlowHandlers(t *testing.T) {
 	if s := simulateSlots(t, 10, true, simulatedCommit, always(300*time.Millisecond)); s.longestWait > 0 || s.released > 0 {
 		t.Errorf("a job waited for %v, and %d were released", s.longestWait, s.released)
 	}
 }
 
-func TestJobsBehindHandlersThatTurnSlowAreReleasedOnce(t *testing.T) {
+func TestPrefetch_ReleasesJobsOnceWhenHandlersSlowDown(t *testing.T) {
 	s := simulateSlots(t, 10, true, simulatedCommit, func(n int) time.Duration {
 		if n < 500 {
 			return 100 * time.Microsecond
@@ -128,13 +128,13 @@ func TestJobsBehindHandlersThatTurnSlowAreReleasedOnce(t *testing.T) {
 	}
 }
 
-func TestUnstoredResultsAreBounded(t *testing.T) {
+func TestPrefetch_BoundsUnstoredResults(t *testing.T) {
 	if s := simulateSlots(t, 10, true, time.Hour, always(time.Millisecond)); s.started != 10+maxExtraLeases {
 		t.Errorf("%d jobs were started while no result could be stored", s.started)
 	}
 }
 
-func TestAWorkerOnAnotherRegistryDoesNotPrefetch(t *testing.T) {
+func TestPrefetch_IsOffForOtherRegistries(t *testing.T) {
 	b := newWorkbench(t)
 	b.claims = func(request registry.ClaimNextRequest) {
 		if request.Prefetch != 0 || request.Limit > 2 || request.WaitMs == 0 {

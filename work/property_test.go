@@ -32,14 +32,14 @@ var (
 
 // A handler that uses Do, named waits and Version returns what a plain interpreter computes, wherever
 // the job is suspended or its worker dies.
-func TestPropertyNamedCalls(t *testing.T) { checkPrograms(t, program{}) }
+func TestProperty_NamedCalls(t *testing.T) { checkPrograms(t, program{}) }
 
 // The same holds for a sequential handler that uses Step, Sleep and WaitFor.
-func TestPropertyDeprecatedCalls(t *testing.T) { checkPrograms(t, program{deprecated: true}) }
+func TestProperty_DeprecatedCalls(t *testing.T) { checkPrograms(t, program{deprecated: true}) }
 
 // It also holds with children and groups. Each child starts once, and a job that is canceled at any
 // write cleans up and leaves nothing running.
-func TestPropertyTrees(t *testing.T) {
+func TestProperty_Trees(t *testing.T) {
 	slowtest.Mark(t)
 	checkPrograms(t, program{trees: true})
 }

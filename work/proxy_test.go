@@ -60,7 +60,7 @@ func dialThroughProxy(t *testing.T, addr string) *client.Client {
 	return c
 }
 
-func TestProxyThatLimitsRequests(t *testing.T) {
+func TestProxy_ThatLimitsRequests(t *testing.T) {
 	nodes := nodetest.Start(t, 1, nil)
 	c, large := dialThroughProxy(t, nodes.Addrs()[0]), strings.Repeat("x", 2*proxyLimit)
 	startWorker(t, c, func(ctx context.Context, run *work.Run, _ any) (any, error) {

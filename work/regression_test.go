@@ -16,7 +16,7 @@ import (
 
 // A slow goroutine makes the worker replay the handler within one attempt. That replay must find the
 // top-level results that the same attempt has recorded.
-func TestSecondPassFindsOwnResults(t *testing.T) {
+func TestSecondPass_FindsOwnResults(t *testing.T) {
 	var runs atomic.Int32
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (any, error) {
@@ -45,7 +45,7 @@ func TestSecondPassFindsOwnResults(t *testing.T) {
 
 // The replay for a late call must wait for it even if it only just missed the quiet time. Otherwise
 // the job waits for ever for the reply to a request that it has not sent.
-func TestSecondPassWaitsForBarelyLateCall(t *testing.T) {
+func TestSecondPass_WaitsForBarelyLateCall(t *testing.T) {
 	var requested atomic.Bool
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (any, error) {

@@ -408,7 +408,7 @@ func TestReplayOrder_CallThatAnotherJobSkippedIsStillAwaited(t *testing.T) {
 	})
 }
 
-func TestRehearsal_AcceptsAStepThatWasInFlight(t *testing.T) {
+func TestDryRun_AcceptsAStepThatWasInFlight(t *testing.T) {
 	handler := func(ctx context.Context, s script) (any, error) {
 		return nil, group(ctx, func(ctx context.Context) error { return s.take(ctx, "slow", time.Minute) }, func(ctx context.Context) error {
 			time.Sleep(10 * time.Millisecond)

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-func TestReplayReportsWhatWouldRunAgain(t *testing.T) {
+func TestReplay_ReportsStepsThatWouldRunAgain(t *testing.T) {
 	steps := func(names ...string) scenarioHandler {
 		return func(ctx context.Context, s script) (_ any, err error) {
 			for _, name := range names {
@@ -68,7 +68,7 @@ func TestReplayReportsWhatWouldRunAgain(t *testing.T) {
 	}
 }
 
-func TestReplayStopsWhereTheJobWouldResume(t *testing.T) {
+func TestReplay_StopsWhereTheJobWouldResume(t *testing.T) {
 	handler := func(ctx context.Context, s script) (any, error) {
 		if _, err := s.step(ctx, "a", "a", nil); err != nil || !s.deployed.Load() {
 			return nil, errors.Join(err, errBusy)

@@ -66,8 +66,8 @@ func (s *story) idle(days int) {
 
 func (s *story) key() registry.ScheduleKey { return registry.ScheduleKey{Name: "daily"} }
 
-// TestStoriesOfASchedule begin at midnight of the first of January.
-func TestStoriesOfASchedule(t *testing.T) {
+// TestSchedule_AcrossDeploysAndOutages begin at midnight of the first of January.
+func TestSchedule_AcrossDeploysAndOutages(t *testing.T) {
 	slowtest.Mark(t)
 	const hour, day = time.Hour, 24 * time.Hour
 	for _, test := range []struct {

@@ -119,7 +119,7 @@ func inBubble(t *testing.T, name string, test func(t *testing.T, s *scheduled)) 
 	}
 }
 
-func TestMissedTimesOfASchedule(t *testing.T) {
+func TestSchedule_MissedRuns(t *testing.T) {
 	inBubble(t, "no worker ran", func(t *testing.T, s *scheduled) {
 		s.work("@every 1h", 90*time.Minute)
 		s.mustHaveRun("101T010000Z")
@@ -173,7 +173,7 @@ func (slowLeases) GetProcessLease(ctx context.Context, _ string) (*registry.Proc
 	return nil, ctx.Err()
 }
 
-func TestALongSweepDoesNotDelaySchedules(t *testing.T) {
+func TestSchedule_IsNotDelayedByALongSweep(t *testing.T) {
 	inBubble(t, "a sweep hangs", func(t *testing.T, s *scheduled) {
 		if _, err := work.Submit(t.Context(), s, "of others", nil); err != nil {
 			t.Fatal(err)
@@ -183,7 +183,7 @@ func TestALongSweepDoesNotDelaySchedules(t *testing.T) {
 	})
 }
 
-func TestTheTimeLimitOfAScheduledJobCountsFromItsTime(t *testing.T) {
+func TestSchedule_JobTimeoutCountsFromTheScheduledTime(t *testing.T) {
 	slowtest.Mark(t)
 	inBubble(t, "a limit of ten minutes", func(t *testing.T, s *scheduled) {
 		w := work.NewWorker(s.seen(), work.WithSweepInterval(time.Minute), work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler)))
@@ -205,7 +205,7 @@ func TestTheTimeLimitOfAScheduledJobCountsFromItsTime(t *testing.T) {
 	})
 }
 
-func TestSchedulesOfOneName(t *testing.T) {
+func TestSchedule_SameName(t *testing.T) {
 	slowtest.Mark(t)
 	inBubble(t, "they have two kinds, and both make all jobs", func(t *testing.T, s *scheduled) {
 		var ran []string

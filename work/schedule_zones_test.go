@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-func TestWorkerWarnsOnceOfStepsInDayFields(t *testing.T) {
+func TestSchedule_WorkerWarnsOnceOfStepsInDayFields(t *testing.T) {
 	inBubble(t, "first Sunday", func(t *testing.T, s *scheduled) {
 		var log strings.Builder
 		w := work.NewWorker(s.seen(), work.WithSweepInterval(time.Minute), work.WithLogger(slog.New(slog.NewTextHandler(&log, nil))))
@@ -30,9 +30,9 @@ func TestWorkerWarnsOnceOfStepsInDayFields(t *testing.T) {
 	})
 }
 
-// TestFallbackRecognizesJobsOfOlderZoneRules replaces a worker of release 0.2.0, which put 09:00 in
+// TestScheduleFallback_RecognizesJobsOfOlderZoneRules replaces a worker of release 0.2.0, which put 09:00 in
 // Vancouver at 17:00 UTC and submitted the next job in advance.
-func TestFallbackRecognizesJobsOfOlderZoneRules(t *testing.T) {
+func TestScheduleFallback_RecognizesJobsOfOlderZoneRules(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2026, 12, 15, 15, 50, 0, 0, time.UTC)))
 		s := &scheduled{Registry: memory.New(), t: t, isOlder: true}

@@ -31,7 +31,7 @@ func callCounts(t *testing.T, nodes *nodetest.Cluster) map[string]int {
 	return counts
 }
 
-func TestShortJobsShareTheirCalls(t *testing.T) {
+func TestBatching_ShortJobsShareCalls(t *testing.T) {
 	t.Parallel()
 	const count = 400
 	nodes := nodetest.Start(t, 1, nil)
@@ -58,7 +58,7 @@ func TestShortJobsShareTheirCalls(t *testing.T) {
 	})
 }
 
-func TestARejectedSubmissionDoesNotFailConcurrentOnes(t *testing.T) {
+func TestBatching_RejectedSubmissionDoesNotFailOthers(t *testing.T) {
 	t.Parallel()
 	c := dial(t, nodetest.Start(t, 1, nil))
 	_, err := work.Submit(t.Context(), c, "email", "first", work.ID("job-0"))

@@ -113,7 +113,7 @@ func (f *fanOutCluster) fanOut(n int) (requests, bytes int64) {
 	return f.parents.requests.Swap(0), f.parents.bytes.Swap(0)
 }
 
-func TestTheCostOfAFanOutIsLinear(t *testing.T) {
+func TestFanOut_CostIsLinear(t *testing.T) {
 	f := newFanOutCluster(t)
 	_, few := f.fanOut(1000)
 	requests, many := f.fanOut(10_000)
@@ -139,7 +139,7 @@ func BenchmarkFanOut(b *testing.B) {
 }
 
 // The IDs of these children do not fit into one request.
-func TestAwaitChildrenWaitsForMoreThanASuspensionCanName(t *testing.T) {
+func TestAwaitChildren_WaitsForMoreThanASuspensionCanName(t *testing.T) {
 	f := newFanOutCluster(t)
 	ids := make([]string, registry.MaxRequestBytes/registry.MaxIDBytes+1)
 	for i := range ids {
@@ -167,7 +167,7 @@ func awaitSuspension(t *testing.T, c *client.Client, id string) {
 	})
 }
 
-func TestSpawnWaitsForRoomInAFullState(t *testing.T) {
+func TestSpawn_WaitsForRoomInAFullState(t *testing.T) {
 	f := newFullCluster(t)
 	f.start(2, func(ctx context.Context, run *work.Run, input any) (any, error) {
 		if run.Process().Parent != nil {
@@ -182,7 +182,7 @@ func TestSpawnWaitsForRoomInAFullState(t *testing.T) {
 	f.drain(func(registry.ProcessRecord) {})
 }
 
-func TestACleanupWaitsForRoomInAFullState(t *testing.T) {
+func TestCleanup_WaitsForRoomInAFullState(t *testing.T) {
 	f := newFullCluster(t)
 	job := f.jobs[len(f.jobs)-1]
 	for _, id := range f.jobs[len(f.jobs)-3:] {

@@ -183,7 +183,7 @@ func (s *scenario) didInAnyOrder(effects string) {
 	s.did(effects)
 }
 
-func TestAChildInheritsPriorityAndLabels(t *testing.T) {
+func TestSpawn_ChildInheritsPriorityAndLabels(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		own := s.spawn(ctx, task{Name: "own"}, work.Priority(0), work.Label("tenant", "b"), work.Label("extra", "x"))
 		return work.All(ctx, own, s.spawn(ctx, task{Name: "heir"}))
@@ -197,7 +197,7 @@ func TestAChildInheritsPriorityAndLabels(t *testing.T) {
 	}, work.Priority(7), work.Label("tenant", "a"), work.Label("run", "1"), work.Attempts(2))
 }
 
-func TestAStaleOwnerSpawnsNothing(t *testing.T) {
+func TestSpawn_RejectsAStaleOwner(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		result, err := s.spawn(ctx, task{Name: fmt.Sprint("attempt", min(2, s.run.Attempt()))}, work.Detached()).Await(ctx)
 		return result, errors.Join(err, s.nap(ctx)) // a finished parent would reject the child anyway
@@ -209,7 +209,7 @@ func TestAStaleOwnerSpawnsNothing(t *testing.T) {
 	})
 }
 
-func TestAReplayFindsTheSameChildren(t *testing.T) {
+func TestSpawn_ReplayFindsTheSameChildren(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		id, err := work.Do(ctx, s.run, "outer", func(ctx context.Context) (string, error) {
 			id := s.spawn(ctx, task{Name: "inner"}).JobID()
@@ -232,7 +232,7 @@ func TestAReplayFindsTheSameChildren(t *testing.T) {
 	})
 }
 
-func TestAChildStartsWhileItsParentIsBusy(t *testing.T) {
+func TestSpawn_ChildStartsWhileItsParentIsBusy(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		child := s.spawn(ctx, task{Name: "child"})
 		time.Sleep(time.Second)
@@ -244,7 +244,7 @@ func TestAChildStartsWhileItsParentIsBusy(t *testing.T) {
 	})
 }
 
-func TestAnInvalidSpawnStartsNothing(t *testing.T) {
+func TestSpawn_InvalidCallStartsNothing(t *testing.T) {
 	for message, spawn := range map[string]func(context.Context, script){
 		"leave out work.ID": func(ctx context.Context, s script) { s.spawn(ctx, task{Name: "b"}, work.ID("mine")) },
 		"and work.CausedBy": func(ctx context.Context, s script) { s.spawn(ctx, task{Name: "b"}, work.CausedBy("job")) },
@@ -274,7 +274,7 @@ func TestAnInvalidSpawnStartsNothing(t *testing.T) {
 	}
 }
 
-func TestATreeHasALimitedDepth(t *testing.T) {
+func TestSpawn_LimitsTreeDepth(t *testing.T) {
 	chain := func(levels int) (top task) {
 		for top.Name = "leaf"; levels > 1; levels-- {
 			top = task{Name: "level", Below: []task{top}}
@@ -296,7 +296,7 @@ func TestATreeHasALimitedDepth(t *testing.T) {
 	})
 }
 
-func TestAChildOfAnotherKindIsRejected(t *testing.T) {
+func TestSpawn_RejectsAChildOfAnotherKind(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		return work.Spawn[any](ctx, s.run, "child", fmt.Sprint("kind", s.run.Attempt()), nil).JobID(), s.nap(ctx)
 	}, func(s *treeScenario) {
@@ -305,7 +305,7 @@ func TestAChildOfAnotherKindIsRejected(t *testing.T) {
 	}, work.Attempts(1))
 }
 
-func TestTheEndOfAParentCancelsItsAttachedChildren(t *testing.T) {
+func TestSpawn_FinishedParentCancelsAttachedChildren(t *testing.T) {
 	for name, end := range map[string]func(*treeScenario){
 		"completed": func(s *treeScenario) { s.signal("succeed", true) },
 		"failed":    func(s *treeScenario) { s.signal("succeed", false) },
@@ -341,7 +341,7 @@ func (s *treeScenario) prune() {
 	check(s.T, err)
 }
 
-func TestAResultOutlivesAPrune(t *testing.T) {
+func TestChild_ResultSurvivesPruning(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		results, err := work.All(ctx, s.spawn(ctx, task{Name: "attached"}), s.spawn(ctx, task{Name: "detached"}, work.Detached()))
 		unread := s.spawn(ctx, task{Name: "unread"}, work.Detached())
@@ -361,7 +361,7 @@ func TestAResultOutlivesAPrune(t *testing.T) {
 	})
 }
 
-func TestAResultThatDoesNotDecodeIsNoFailureOfTheChild(t *testing.T) {
+func TestChild_UndecodableResultIsNotItsFailure(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		if s.deployed.Load() {
 			return work.All(ctx, s.spawn(ctx, task{Name: "text"}))
@@ -378,7 +378,7 @@ func TestAResultThatDoesNotDecodeIsNoFailureOfTheChild(t *testing.T) {
 	}, work.Attempts(2))
 }
 
-func TestAChildThatIsContinuedWhileItsFailureIsReadIsAwaitedAgain(t *testing.T) {
+func TestChild_ContinuedWhileItsFailureIsReadIsAwaitedAgain(t *testing.T) {
 	for name, await := range map[string]func(context.Context, script, *work.Future[string]) (any, error){
 		"Await": func(ctx context.Context, _ script, f *work.Future[string]) (any, error) { return f.Await(ctx) },
 		"All": func(ctx context.Context, _ script, f *work.Future[string]) (any, error) {

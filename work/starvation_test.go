@@ -13,7 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-func TestAJobWithTwoKeysIsNotOvertakenForEver(t *testing.T) {
+func TestLimitKeys_JobWithTwoKeysDoesNotStarve(t *testing.T) {
 	const backlog, mostOvertakers = 100, 40
 	keys := []string{"provider", "customer"}
 	for _, c := range []struct {

@@ -118,8 +118,8 @@ func (f *fullCluster) drain(tend func(registry.ProcessRecord)) {
 	}
 }
 
-// TestABacklogThatFillsTheStateDrains starts more jobs than the headroom can hold together.
-func TestABacklogThatFillsTheStateDrains(t *testing.T) {
+// TestStateQuota_FullBacklogDrains starts more jobs than the headroom can hold together.
+func TestStateQuota_FullBacklogDrains(t *testing.T) {
 	f := newFullCluster(t)
 	var running atomic.Int32
 	all := make(chan struct{})
@@ -134,8 +134,8 @@ func TestABacklogThatFillsTheStateDrains(t *testing.T) {
 	f.drain(func(registry.ProcessRecord) {})
 }
 
-// TestJobsThatWaitLeaveRoomToResume lets a backlog start and wait for approval until no more fits.
-func TestJobsThatWaitLeaveRoomToResume(t *testing.T) {
+// TestStateQuota_WaitingJobsCanResume lets a backlog start and wait for approval until no more fits.
+func TestStateQuota_WaitingJobsCanResume(t *testing.T) {
 	f := newFullCluster(t)
 	var running atomic.Int32
 	f.start(4, func(ctx context.Context, run *work.Run, _ any) (any, error) {
@@ -162,8 +162,8 @@ func TestJobsThatWaitLeaveRoomToResume(t *testing.T) {
 	})
 }
 
-// TestAJobThatWaitsForRoomCanBeStopped has a handler that writes until the headroom is gone.
-func TestAJobThatWaitsForRoomCanBeStopped(t *testing.T) {
+// TestStateQuota_BlockedJobCanBeStopped has a handler that writes until the headroom is gone.
+func TestStateQuota_BlockedJobCanBeStopped(t *testing.T) {
 	for _, how := range []string{"cancel", "shutdown"} {
 		t.Run(how, func(t *testing.T) {
 			f := newFullCluster(t)
@@ -189,8 +189,8 @@ func TestAJobThatWaitsForRoomCanBeStopped(t *testing.T) {
 	}
 }
 
-// TestAParentRunsItsChildrenInAFullState needs the children to overtake the backlog.
-func TestAParentRunsItsChildrenInAFullState(t *testing.T) {
+// TestStateQuota_ParentRunsItsChildren needs the children to overtake the backlog.
+func TestStateQuota_ParentRunsItsChildren(t *testing.T) {
 	f := newFullCluster(t)
 	f.start(2, func(ctx context.Context, run *work.Run, input any) (any, error) {
 		if input == nil {

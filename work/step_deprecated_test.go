@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestASignalIsNotMissed: it comes when the worker has looked for it, and before
+// TestDeprecatedCalls_SignalIsNotMissed: it comes when the worker has looked for it, and before
 // the job waits.
-func TestASignalIsNotMissed(t *testing.T) {
+func TestDeprecatedCalls_SignalIsNotMissed(t *testing.T) {
 	b := newWorkbench(t)
 	submit(b, "p")
 	b.start(b.workerOver(&lateSignal{workbench: b}, map[string]handler{"email": func(ctx context.Context, run *Run) (any, error) {
@@ -40,9 +40,9 @@ func (r *lateSignal) Park(ctx context.Context, completion registry.ProcessLeaseC
 	return r.workbench.Park(ctx, completion, parking)
 }
 
-// TestAResultOfNothingIsKept: a step may have no value, and is done once all the
+// TestStep_RecordsAnEmptyResult: a step may have no value, and is done once all the
 // same.
-func TestAResultOfNothingIsKept(t *testing.T) {
+func TestStep_RecordsAnEmptyResult(t *testing.T) {
 	b := newWorkbench(t)
 	submit(b, "p")
 	done := 0
@@ -68,8 +68,8 @@ func TestAResultOfNothingIsKept(t *testing.T) {
 	}
 }
 
-// TestACancelRightBeforeAWaitIsSeen: the job has read past it when it waits.
-func TestACancelRightBeforeAWaitIsSeen(t *testing.T) {
+// TestDeprecatedCalls_CancelJustBeforeAWaitIsSeen: the job has read past it when it waits.
+func TestDeprecatedCalls_CancelJustBeforeAWaitIsSeen(t *testing.T) {
 	b := newWorkbench(t)
 	submit(b, "p")
 	b.start(b.worker(map[string]handler{"email": func(ctx context.Context, run *Run) (any, error) {

@@ -30,7 +30,7 @@ func (s script) step(ctx context.Context, name, effect string, fails error) (str
 
 func (s script) sleep(ctx context.Context) error { return work.Sleep(ctx, s.run, time.Second) }
 
-func TestAStepInALoopGetsItsOwnResult(t *testing.T) {
+func TestStep_InALoopGetsItsOwnResult(t *testing.T) {
 	_, missing := os.Stat("no such file")
 	fails := map[string]error{"a": fmt.Errorf("a: %w", errBusy), "b": fmt.Errorf("b: %w", &statusError{404, "hunter2"}), "d": missing}
 	play(t, func(ctx context.Context, s script) (any, error) {
@@ -55,7 +55,7 @@ func TestAStepInALoopGetsItsOwnResult(t *testing.T) {
 	})
 }
 
-func TestAReplaySkipsWhatWasUsedInsideAStep(t *testing.T) {
+func TestStep_ReplaySkipsNestedCalls(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		var receipts []string
 		for _, customer := range []string{"a", "b"} {
@@ -83,7 +83,7 @@ func TestAReplaySkipsWhatWasUsedInsideAStep(t *testing.T) {
 	})
 }
 
-func TestAReplayOfOverlappingStepsFailsTheJob(t *testing.T) {
+func TestStep_ReplayOfOverlappingCallsFailsTheJob(t *testing.T) {
 	for _, replays := range []bool{false, true} {
 		play(t, func(ctx context.Context, s script) (any, error) {
 			price := func(ctx context.Context) error {
@@ -105,7 +105,7 @@ func TestAReplayOfOverlappingStepsFailsTheJob(t *testing.T) {
 	}
 }
 
-func TestARetryLoopAroundAStepWorksAsReleased(t *testing.T) {
+func TestStep_RetryLoopWorksAsReleased(t *testing.T) {
 	for diverges, retries := range []func(error) bool{
 		func(err error) bool { return errors.Is(err, errBusy) },
 		func(err error) bool { return err == errBusy }, // which a stand-in cannot satisfy
@@ -134,7 +134,7 @@ func TestARetryLoopAroundAStepWorksAsReleased(t *testing.T) {
 	}
 }
 
-func TestAFailedStepRunsAgainAsReleased(t *testing.T) {
+func TestStep_RunsAgainAfterAFailureAsReleased(t *testing.T) {
 	for _, test := range []struct {
 		name, effects string
 		failures      uint64
@@ -168,7 +168,7 @@ func TestAFailedStepRunsAgainAsReleased(t *testing.T) {
 	}
 }
 
-func TestAStepRunsAfterACancelAsReleased(t *testing.T) {
+func TestStep_RunsAfterCancelAsReleased(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		_, _ = work.Step(ctx, s.run, "slow", s.slow("slow", time.Hour))
 		return s.step(ctx, "refund", "refund", nil)
@@ -179,7 +179,7 @@ func TestAStepRunsAfterACancelAsReleased(t *testing.T) {
 	})
 }
 
-func TestAStepCanChangeBetweenStepAndDo(t *testing.T) {
+func TestStep_IsInterchangeableWithDo(t *testing.T) {
 	for _, startsWithDo := range []bool{false, true} {
 		play(t, func(ctx context.Context, s script) (paid any, err error) {
 			if startsWithDo != s.deployed.Load() {
@@ -209,7 +209,7 @@ func TestAStepCanChangeBetweenStepAndDo(t *testing.T) {
 	})
 }
 
-func TestASignalThatDecodedBeforeADeployIsNotSkipped(t *testing.T) {
+func TestDeprecatedCalls_SignalDecodedBeforeADeployIsNotSkipped(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if s.deployed.Load() {
 			return work.WaitFor[int](ctx, s.run, "go")

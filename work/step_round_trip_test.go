@@ -87,7 +87,7 @@ type (
 	}
 )
 
-func TestRoundTripOfResults(t *testing.T) {
+func TestRoundTrip_OfResults(t *testing.T) {
 	manyInts := make(intSet)
 	for i := range 50 {
 		manyInts[i+1] = true
@@ -178,13 +178,13 @@ func wantOutcome(t *testing.T, job registry.ProcessRecord, code, warning string)
 	}
 }
 
-func TestRoundTripThatLosesAFieldFailsOnlyAStrictJob(t *testing.T) {
+func TestRoundTrip_ThatLosesAFieldFailsOnlyAStrictJob(t *testing.T) {
 	lossy := stepReturning(timedNote{Text: "text"})
 	wantOutcome(t, finishedJob(t, true, lossy), FailureOutput, "")
 	wantOutcome(t, finishedJob(t, false, lossy), "", `step "make" changes when it is stored: result.Text`)
 }
 
-func TestRoundTripThatGivesAWrongValueFailsEveryJob(t *testing.T) {
+func TestRoundTrip_ThatGivesAWrongValueFailsEveryJob(t *testing.T) {
 	wantOutcome(t, finishedJob(t, false, stepReturning(cents(500))), FailureOutput, "")
 	wantOutcome(t, finishedJob(t, true, stepReturning[any](cents(500))), "", "")
 }

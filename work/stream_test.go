@@ -56,7 +56,7 @@ func (s *scenario) streamed(transcript, stored string) {
 	}
 }
 
-func TestAReplayWritesNoTextAgain(t *testing.T) {
+func TestStream_ReplayRepeatsNoText(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		s.say(ctx, "begin ")
 		if err := s.speak(ctx, "plan", 0); err != nil {
@@ -80,7 +80,7 @@ func TestAReplayWritesNoTextAgain(t *testing.T) {
 	})
 }
 
-func TestGoroutinesKeepTheirTextOutsideSteps(t *testing.T) {
+func TestStream_GoroutinesKeepTheirTextOutsideSteps(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		branch := func(name string, order time.Duration) func(context.Context) error {
 			return func(ctx context.Context) error {
@@ -119,7 +119,7 @@ func TestGoroutinesKeepTheirTextOutsideSteps(t *testing.T) {
 	})
 }
 
-func TestFollowReportsErrors(t *testing.T) {
+func TestFollow_ReportsErrors(t *testing.T) {
 	r := memory.New()
 	submit(t, r, "job", nil)
 	for _, test := range []struct {
@@ -139,7 +139,7 @@ func TestFollowReportsErrors(t *testing.T) {
 	}
 }
 
-func TestAnotherRunReplacesItsText(t *testing.T) {
+func TestStream_RerunReplacesItsText(t *testing.T) {
 	t.Run("of a step", func(t *testing.T) {
 		play(t, func(ctx context.Context, s script) (any, error) {
 			return nil, group(ctx, func(ctx context.Context) error { return s.speak(ctx, "flaky", 2) }, func(ctx context.Context) error {
@@ -191,7 +191,7 @@ func TestAnotherRunReplacesItsText(t *testing.T) {
 	})
 }
 
-func TestAContinuedJobKeepsItsText(t *testing.T) {
+func TestStream_ContinuedJobKeepsItsText(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		s.say(ctx, "begin ")
 		if err := s.speak(ctx, "plan", 0); err != nil {
@@ -208,7 +208,7 @@ func TestAContinuedJobKeepsItsText(t *testing.T) {
 	})
 }
 
-func TestARemovedStepDoesNotSilenceTheHandler(t *testing.T) {
+func TestStream_RemovedStepDoesNotSuppressText(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if !s.deployed.Load() {
 			return nil, errors.Join(s.do(ctx, "old", nil), s.listen(ctx, "go"))
@@ -223,7 +223,7 @@ func TestARemovedStepDoesNotSilenceTheHandler(t *testing.T) {
 	})
 }
 
-func TestAWriterTakesAnyBytes(t *testing.T) {
+func TestStream_AcceptsAnyBytes(t *testing.T) {
 	long := strings.Repeat("€", 200_000)
 	play(t, func(ctx context.Context, s script) (any, error) {
 		out := work.Stream(ctx, s.run, "out")
@@ -233,7 +233,7 @@ func TestAWriterTakesAnyBytes(t *testing.T) {
 	}, func(s *scenario) { s.streamed("é😀\uFFFD\x00"+long, "é😀\uFFFD\x00"+long) })
 }
 
-func TestMisuseOfAStream(t *testing.T) {
+func TestStream_Misuse(t *testing.T) {
 	t.Run("the writer of an outer context", func(t *testing.T) {
 		play(t, func(ctx context.Context, s script) (any, error) {
 			out := work.Stream(ctx, s.run, "out")
@@ -268,7 +268,7 @@ func TestMisuseOfAStream(t *testing.T) {
 	})
 }
 
-func TestTextIsWholeWhereverTheWorkerDies(t *testing.T) {
+func TestStream_SurvivesEveryKillPoint(t *testing.T) {
 	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
 		s := &scenario{T: t, r: r}
 		start(func(w *work.Worker, _ work.Registry) {
@@ -304,7 +304,7 @@ func (f *flakyStreams) WriteStreams(ctx context.Context, writes []registry.Strea
 	return errs, err
 }
 
-func TestAWorkerGathersTheTextOfAllItsJobs(t *testing.T) {
+func TestStream_WorkerBatchesAllJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs, tokens = 20, 100
 		r := &flakyStreams{Registry: memory.New()}

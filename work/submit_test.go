@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-// TestAJobIsSubmittedAgain: the same job is answered, and of another one it is
+// TestSubmit_IsIdempotent: the same job is answered, and of another one it is
 // said what differs.
-func TestAJobIsSubmittedAgain(t *testing.T) {
+func TestSubmit_IsIdempotent(t *testing.T) {
 	type email struct{ To, Subject string }
 	r := memory.New()
 	first, err := work.Submit(t.Context(), r, "email", email{"ann", "hello"}, work.ID("p"))
@@ -51,8 +51,8 @@ func TestAJobIsSubmittedAgain(t *testing.T) {
 	}
 }
 
-// TestJobsAreFollowed: each change of a job is seen, and lists have the jobs.
-func TestJobsAreFollowed(t *testing.T) {
+// TestJobs_CanBeObserved: each change of a job is seen, and lists have the jobs.
+func TestJobs_CanBeObserved(t *testing.T) {
 	handle := func(w *work.Worker) {
 		work.Handle(w, "email", func(ctx context.Context, run *work.Run, in string) (string, error) {
 			if err := run.Progress("half"); err != nil {
@@ -87,7 +87,7 @@ func TestJobsAreFollowed(t *testing.T) {
 	})
 }
 
-func TestWhatAJobIsRefusedWith(t *testing.T) {
+func TestSubmit_RejectsInvalidJobs(t *testing.T) {
 	r := memory.New()
 	for field, submit := range map[string]func() (work.Job, error){
 		"input":           func() (work.Job, error) { return work.Submit(t.Context(), r, "email", func() {}) },
@@ -99,8 +99,8 @@ func TestWhatAJobIsRefusedWith(t *testing.T) {
 	}
 }
 
-// TestTheOrderOfJobs: by priority, then by age.
-func TestTheOrderOfJobs(t *testing.T) {
+// TestSubmit_DispatchOrder: by priority, then by age.
+func TestSubmit_DispatchOrder(t *testing.T) {
 	var ran []string
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "email", func(_ context.Context, run *work.Run, _ any) (any, error) {
@@ -119,8 +119,8 @@ func TestTheOrderOfJobs(t *testing.T) {
 	}
 }
 
-// TestLimitsOfAJob: the cluster keeps to them, and the last cause is told.
-func TestLimitsOfAJob(t *testing.T) {
+// TestSubmit_JobLimits: the cluster keeps to them, and the last cause is told.
+func TestSubmit_JobLimits(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		limit   work.Option
@@ -151,8 +151,8 @@ func TestLimitsOfAJob(t *testing.T) {
 	}
 }
 
-// TestAHandlerThatGivesUpIsNotTriedAgain: whatever the policy says.
-func TestAHandlerThatGivesUpIsNotTriedAgain(t *testing.T) {
+// TestRetry_SkipsPermanentErrors: whatever the policy says.
+func TestRetry_SkipsPermanentErrors(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "email", func(context.Context, *work.Run, any) (any, error) {
 			return nil, work.Fail("no_such_address", errors.New("550"))
@@ -202,7 +202,7 @@ func TestSchedules(t *testing.T) {
 	}
 }
 
-func TestASchedulesTimesAreChecked(t *testing.T) {
+func TestSchedule_RejectsInvalidTimes(t *testing.T) {
 	for _, spec := range []string{"", "every day", "0 0 31 2 *", "@triggered", "@every_start 1h", "61 * * * *"} {
 		w := work.NewWorker(memory.New())
 		work.Handle(w, "report", func(context.Context, *work.Run, any) (any, error) { return nil, nil })
@@ -216,7 +216,7 @@ func TestASchedulesTimesAreChecked(t *testing.T) {
 }
 
 // A job of an older version runs on, and gets what this version appends.
-func TestSubmittingAgainAddsEventTypes(t *testing.T) {
+func TestSubmit_RepeatAddsEventTypes(t *testing.T) {
 	r := memory.New()
 	older := registry.ProcessRegistration{
 		ID: "old", Identity: registry.ProcessIdentity{Kind: "email"}, Disposition: registry.Rerunnable, Fencing: registry.FencingRequired,
@@ -235,7 +235,7 @@ func TestSubmittingAgainAddsEventTypes(t *testing.T) {
 	}
 }
 
-func TestANegativeLimitOfAnAttemptIsNone(t *testing.T) {
+func TestAttemptTimeout_NegativeMeansNone(t *testing.T) {
 	var r registry.ProcessRegistration
 	for _, opt := range []work.Option{work.AttemptTimeout(-1), work.Backoff(time.Second, -1)} {
 		opt(&r)
@@ -249,8 +249,8 @@ type noJSON struct{}
 
 func (noJSON) MarshalJSON() ([]byte, error) { panic("as the test wants it") }
 
-// TestSubmitAllPanicsWhereItWasCalled: elsewhere it would end the program.
-func TestSubmitAllPanicsWhereItWasCalled(t *testing.T) {
+// TestSubmitAll_PanicsWhereItWasCalled: elsewhere it would end the program.
+func TestSubmitAll_PanicsWhereItWasCalled(t *testing.T) {
 	defer func() {
 		if cause := recover(); cause != "as the test wants it" {
 			t.Errorf("the caller recovers from %v", cause)

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-// TestAnAttemptHasAnEnd: a handler that hangs is told to stop, and the attempt
+// TestAttemptTimeout_EndsTheAttempt: a handler that hangs is told to stop, and the attempt
 // has failed with that as the cause.
-func TestAnAttemptHasAnEnd(t *testing.T) {
+func TestAttemptTimeout_EndsTheAttempt(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		limit work.Option

@@ -15,8 +15,8 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-// TestAStepThatCannotBeKeptIsNotRepeated: whatever the handler makes of its error.
-func TestAStepThatCannotBeKeptIsNotRepeated(t *testing.T) {
+// TestStep_UnstorableResultIsNotRetried: whatever the handler makes of its error.
+func TestStep_UnstorableResultIsNotRetried(t *testing.T) {
 	asItIs := func(err error) error { return err }
 	for _, test := range []struct {
 		name, step string
@@ -80,8 +80,8 @@ func mustFail(t *testing.T, r work.Registry, id, code string) {
 	}
 }
 
-// TestProgressThatCannotBeStoredIsNotTriedAgain, if the handler returns its error.
-func TestProgressThatCannotBeStoredIsNotTriedAgain(t *testing.T) {
+// TestProgress_UnstorableValueIsNotRetried, if the handler returns its error.
+func TestProgress_UnstorableValueIsNotRetried(t *testing.T) {
 	for _, value := range []any{math.Inf(1), strings.Repeat("x", registry.MaxJSONBytes)} {
 		attempts := 0
 		worktest.Run(t, func(w *work.Worker) {
@@ -99,8 +99,8 @@ func TestProgressThatCannotBeStoredIsNotTriedAgain(t *testing.T) {
 	}
 }
 
-// TestAStepIsKeptAfterItsContext: it was done, so it must not be done again.
-func TestAStepIsKeptAfterItsContext(t *testing.T) {
+// TestStep_IsRecordedAfterItsContextIsCanceled: it was done, so it must not be done again.
+func TestStep_IsRecordedAfterItsContextIsCanceled(t *testing.T) {
 	done := 0
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (int, error) {
@@ -118,8 +118,8 @@ func TestAStepIsKeptAfterItsContext(t *testing.T) {
 	})
 }
 
-// TestStepsOfAJobFromElsewhere: it was registered without the events of a job.
-func TestStepsOfAJobFromElsewhere(t *testing.T) {
+// TestStep_InAProcessNotMadeBySubmit: it was registered without the events of a job.
+func TestStep_InAProcessNotMadeBySubmit(t *testing.T) {
 	done := 0
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "order", func(ctx context.Context, run *work.Run, _ any) (int, error) {
@@ -135,8 +135,8 @@ func TestStepsOfAJobFromElsewhere(t *testing.T) {
 	})
 }
 
-// TestAResultThatPanics when it is encoded fails its job, and not the worker.
-func TestAResultThatPanics(t *testing.T) {
+// TestResult_PanicsWhileEncoded when it is encoded fails its job, and not the worker.
+func TestResult_PanicsWhileEncoded(t *testing.T) {
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "order", func(context.Context, *work.Run, any) (panics, error) { return panics{}, nil })
 	}, func(t *testing.T, r work.Registry) {

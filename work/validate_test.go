@@ -16,9 +16,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// TestWrongArgumentsAreRefusedByName calls each function with what is nil, empty or not
+// TestValidation_NamesTheInvalidArgument calls each function with what is nil, empty or not
 // UTF-8, and wants the same refusal from the registry in memory and from a cluster.
-func TestWrongArgumentsAreRefusedByName(t *testing.T) {
+func TestValidation_NamesTheInvalidArgument(t *testing.T) {
 	c, err := client.Dial(nodetest.Start(t, 1, nil).Addrs())
 	check(t, err)
 	defer c.Close()

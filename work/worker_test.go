@@ -23,7 +23,7 @@ func testLogger(t *testing.T) *slog.Logger {
 
 type email struct{ To string }
 
-func TestAWorkerRunsAJob(t *testing.T) {
+func TestWorker_RunsAJob(t *testing.T) {
 	b := newWorkbench(t)
 	w := b.worker(nil)
 	var seen *Run
@@ -55,8 +55,8 @@ func TestAWorkerRunsAJob(t *testing.T) {
 	}
 }
 
-// TestHowARunEnds: what a handler answers, and what the process ends with.
-func TestHowARunEnds(t *testing.T) {
+// TestWorker_HandlerOutcomes: what a handler answers, and what the process ends with.
+func TestWorker_HandlerOutcomes(t *testing.T) {
 	large := strings.Repeat("é", 600_000)
 	for _, test := range []struct {
 		name    string
@@ -167,7 +167,7 @@ func submit(b *workbench, id string, opts ...Option) {
 	}
 }
 
-func TestConcurrencyIsBounded(t *testing.T) {
+func TestWorker_BoundsConcurrency(t *testing.T) {
 	const concurrency, processes = 3, 20
 	b := newWorkbench(t)
 	for i := range processes {
@@ -203,9 +203,9 @@ func TestConcurrencyIsBounded(t *testing.T) {
 	}
 }
 
-// TestAStartOfAnothersIsLeftAlone is A21: who is told that another began
+// TestWorker_SkipsAJobThatAnotherStarted is A21: who is told that another began
 // owner_bound work does not run it.
-func TestAStartOfAnothersIsLeftAlone(t *testing.T) {
+func TestWorker_SkipsAJobThatAnotherStarted(t *testing.T) {
 	for _, test := range []struct {
 		disposition registry.RecoveryDisposition
 		runs        bool
@@ -232,9 +232,9 @@ func TestAStartOfAnothersIsLeftAlone(t *testing.T) {
 	}
 }
 
-// TestRequestsReachTheHandler: cancel and abandon requests, before the handler
+// TestWorker_DeliversRequestsToTheHandler: cancel and abandon requests, before the handler
 // runs and while it does.
-func TestRequestsReachTheHandler(t *testing.T) {
+func TestWorker_DeliversRequestsToTheHandler(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		ask   func(*workbench, string)
@@ -300,9 +300,9 @@ func TestRequestsReachTheHandler(t *testing.T) {
 	}
 }
 
-// TestAnEndByOthersStopsTheHandler: where no fence is required, anybody may end
+// TestWorker_StopsTheHandlerOfAJobFinishedElsewhere: where no fence is required, anybody may end
 // a process.
-func TestAnEndByOthersStopsTheHandler(t *testing.T) {
+func TestWorker_StopsTheHandlerOfAJobFinishedElsewhere(t *testing.T) {
 	b := newWorkbench(t)
 	if _, err := b.RegisterProcess(t.Context(), registry.ProcessRegistration{
 		ID: "p", Disposition: registry.Rerunnable, Fencing: registry.FencingOptional, Input: anInput, Identity: registry.ProcessIdentity{Kind: "email"},
@@ -328,9 +328,9 @@ func TestAnEndByOthersStopsTheHandler(t *testing.T) {
 	}
 }
 
-// TestAnEndWhoseAnswerIsLostIsWrittenAgain: the repeat does no harm, whether the
+// TestWorker_RetriesACompletionWithALostResponse: the repeat does no harm, whether the
 // lease was given back with the end or is still held.
-func TestAnEndWhoseAnswerIsLostIsWrittenAgain(t *testing.T) {
+func TestWorker_RetriesACompletionWithALostResponse(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		over func(b *workbench, lose func() error) Registry
@@ -376,9 +376,9 @@ func (l *lostEnds) CompleteProcess(ctx context.Context, processID string, output
 	return record, err
 }
 
-// TestALongWaitForWorkCostsNoTrust: the ttl counts from before the request was
+// TestClaim_LongPollDoesNotShortenTheLease: the ttl counts from before the request was
 // sent, and a request may have waited for longer than the ttl.
-func TestALongWaitForWorkCostsNoTrust(t *testing.T) {
+func TestClaim_LongPollDoesNotShortenTheLease(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.Rerunnable)
 	b.afterClaimNext = func() { b.boot.pass(2 * ttl) }
@@ -395,8 +395,8 @@ func TestALongWaitForWorkCostsNoTrust(t *testing.T) {
 	}
 }
 
-// TestAClaimThatIsLostAtOnceIsGivenBack: nothing is run without trust.
-func TestAClaimThatIsLostAtOnceIsGivenBack(t *testing.T) {
+// TestClaim_IsReleasedIfItsLeaseIsLostAtOnce: nothing is run without trust.
+func TestClaim_IsReleasedIfItsLeaseIsLostAtOnce(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.Rerunnable)
 	ran := false
@@ -409,8 +409,8 @@ func TestAClaimThatIsLostAtOnceIsGivenBack(t *testing.T) {
 	}
 }
 
-// TestWhatAWorkerIsRefusedWith: Run tells what was wrong, and logs it.
-func TestWhatAWorkerIsRefusedWith(t *testing.T) {
+// TestWorker_RejectsInvalidOptions: Run tells what was wrong, and logs it.
+func TestWorker_RejectsInvalidOptions(t *testing.T) {
 	b := newWorkbench(t)
 	many := map[string]handler{}
 	for i := range registry.MaxClaimKinds + 1 {
@@ -451,16 +451,16 @@ func TestWhatAWorkerIsRefusedWith(t *testing.T) {
 	mustBe(t, w.Run(t.Context()), registry.CodeInvalidArgument)
 }
 
-// TestAWorkerThatCanNeverWorkSaysSo: it would look idle otherwise.
-func TestAWorkerThatCanNeverWorkSaysSo(t *testing.T) {
+// TestWorker_ReportsPermanentErrors: it would look idle otherwise.
+func TestWorker_ReportsPermanentErrors(t *testing.T) {
 	b := newWorkbench(t)
 	w := b.worker(map[string]handler{"email\xff": answer(nil, nil)})
 	mustBe(t, w.Run(t.Context()), registry.CodeInvalidArgument)
 }
 
-// TestAWaitThatIsRefusedIsAFailedAttempt: the job would hang on its lease
+// TestSuspension_RejectionFailsTheAttempt: the job would hang on its lease
 // otherwise.
-func TestAWaitThatIsRefusedIsAFailedAttempt(t *testing.T) {
+func TestSuspension_RejectionFailsTheAttempt(t *testing.T) {
 	b := newWorkbench(t)
 	submit(b, "p", Attempts(1))
 	b.start(b.workerOver(&fullParking{b}, map[string]handler{"email": func(ctx context.Context, run *Run) (any, error) {

@@ -78,7 +78,7 @@ func historyAfter(t *testing.T, d time.Duration, cancel bool, names ...string) (
 	return history
 }
 
-func TestReplayGivesAHandlerTheResultsOfItsChildren(t *testing.T) {
+func TestReplay_GivesAHandlerTheResultsOfItsChildren(t *testing.T) {
 	many := strings.Fields("a b c d e f g h i j k l") // enough to be read as a list
 	for name, c := range map[string]struct {
 		after  time.Duration
@@ -114,7 +114,7 @@ func TestReplayGivesAHandlerTheResultsOfItsChildren(t *testing.T) {
 	})
 }
 
-func TestATreeSurvivesEveryKill(t *testing.T) {
+func TestChildren_SurviveEveryKillPoint(t *testing.T) {
 	slowtest.Mark(t)
 	var points []string
 	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {

@@ -42,7 +42,7 @@ func shopAt(version int) func(*work.Worker) {
 	}
 }
 
-func TestHandlerVersionOfAReplayIsTheRecordedOne(t *testing.T) {
+func TestHandlerVersion_OfAReplayIsTheRecordedOne(t *testing.T) {
 	var history []byte
 	worktest.Run(t, shopAt(1), func(t *testing.T, r work.Registry) {
 		ctx := t.Context()
@@ -66,7 +66,7 @@ func TestHandlerVersionOfAReplayIsTheRecordedOne(t *testing.T) {
 	}
 }
 
-func TestHandlerVersionIsValidated(t *testing.T) {
+func TestHandlerVersion_IsValidated(t *testing.T) {
 	for _, version := range []int{0, -1, 1001} {
 		w := work.NewWorker(memory.New(), work.WithLogger(slog.New(slog.DiscardHandler)))
 		shopAt(version)(w)
@@ -76,7 +76,7 @@ func TestHandlerVersionIsValidated(t *testing.T) {
 	}
 }
 
-func TestChildKeysChangeOnlyWhenStepsAreDiscarded(t *testing.T) {
+func TestChildKeys_ChangeOnlyWhenStepsAreDiscarded(t *testing.T) {
 	type charge struct{ job, key string }
 	charges := make(chan charge, 1)
 	setup := func(w *work.Worker) {

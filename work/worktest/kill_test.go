@@ -58,7 +58,7 @@ var faults = []fault{
 		}
 		seen[run.ID()] = true
 		return nil
-	}, fixed, "after_step", []string{"after_step_email_of_order-1_was_stored"}, "go test -run 'TestFaultsAreFound/after_step_email_of_order-1_was_stored$'"},
+	}, fixed, "after_step", []string{"after_step_email_of_order-1_was_stored"}, "go test -run 'TestKillPoints_FindFaultyHandlers/after_step_email_of_order-1_was_stored$'"},
 
 	{"a payment in the first attempt only", func(b *bank, _ map[string]bool, run *work.Run) error {
 		if run.Attempt() == 1 {
@@ -128,11 +128,11 @@ func await(t *testing.T, r work.Registry, id string) {
 	}
 }
 
-var failedMoment = regexp.MustCompile(`--- FAIL: TestFaultsAreFound/(\S+)`)
+var failedMoment = regexp.MustCompile(`--- FAIL: TestKillPoints_FindFaultyHandlers/(\S+)`)
 
-// TestFaultsAreFound runs a test of each fault, which has to fail, in a process of its
+// TestKillPoints_FindFaultyHandlers runs a test of each fault, which has to fail, in a process of its
 // own: this test again.
-func TestFaultsAreFound(t *testing.T) {
+func TestKillPoints_FindFaultyHandlers(t *testing.T) {
 	slowtest.Mark(t)
 	const variable = "WORKTEST_FAULT"
 	for _, f := range faults {
@@ -143,7 +143,7 @@ func TestFaultsAreFound(t *testing.T) {
 	}
 	for _, f := range faults {
 		t.Run(f.name, func(t *testing.T) {
-			command := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFaultsAreFound$/"+f.only)
+			command := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestKillPoints_FindFaultyHandlers$/"+f.only)
 			command.Env = append(os.Environ(), variable+"="+f.name)
 			output, err := command.CombinedOutput()
 			if err == nil {
@@ -161,8 +161,8 @@ func TestFaultsAreFound(t *testing.T) {
 	}
 }
 
-// TestADeadWorkerDoesNothing, also if it has two jobs, each with two steps at a time.
-func TestADeadWorkerDoesNothing(t *testing.T) {
+// TestKill_WorkerMakesNoFurtherCalls, also if it has two jobs, each with two steps at a time.
+func TestKill_WorkerMakesNoFurtherCalls(t *testing.T) {
 	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
 		var workers atomic.Int32
 		start(func(w *work.Worker, _ work.Registry) {
@@ -200,8 +200,8 @@ func TestADeadWorkerDoesNothing(t *testing.T) {
 	}, work.WithConcurrency(2))
 }
 
-// TestAJobThatIsStartedOnce ends also if its worker died, and is not started again.
-func TestAJobThatIsStartedOnce(t *testing.T) {
+// TestKill_AtMostOnceJob ends also if its worker died, and is not started again.
+func TestKill_AtMostOnceJob(t *testing.T) {
 	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
 		starts := 0
 		start(func(w *work.Worker, _ work.Registry) {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-func TestAnHourTakesAMoment(t *testing.T) {
+func TestSimulatedTime_SkipsAnHour(t *testing.T) {
 	began := time.Now()
 	worktest.Run(t, func(w *work.Worker) {
 		work.Handle(w, "email", func(_ context.Context, run *work.Run, to string) (string, error) {
