@@ -15,51 +15,51 @@ const (
 	highestPort = 30_000
 )
 
-// given holds the ports already allocated. They may be free now, but a node will listen on them
-// when it starts or restarts.
-var given = struct {
+// reservations holds a UDP socket for each allocated port, the oldest first. The TCP port stays free
+// for a node that starts or restarts later, but no process allocates it again: the UDP socket is a
+// lock that the operating system releases when this process exits.
+var reservations struct {
 	sync.Mutex
-	ports map[int]bool
-}{ports: make(map[int]bool)}
+	sockets []net.PacketConn
+}
 
-// maxGiven bounds given, so that there are always ports left to choose.
-const maxGiven = (highestPort - lowestPort) / 2
+// maxReservations bounds the open sockets of a process that starts many clusters.
+const maxReservations = 2000
 
-// FreePorts returns a free port such that the ports at the given offsets from it are free too. This
-// process will not be given them again for a long time, but another process may take them.
+// FreePorts reserves a free port such that the ports at the given offsets from it are free too.
 func FreePorts(distances ...int) (int, error) {
 	for range 1000 {
 		first := lowestPort + rand.IntN(highestPort-lowestPort)
-		ports := []int{first}
+		reserved := reserve(first)
 		for _, distance := range distances {
-			ports = append(ports, first+distance)
+			reserved = reserved && (distance == 0 || reserve(first+distance))
 		}
-		if take(ports) {
+		if reserved {
 			return first, nil
 		}
 	}
 	return 0, errNoPorts
 }
 
-// take reserves the ports if all of them are free.
-func take(ports []int) bool {
-	given.Lock()
-	defer given.Unlock()
-	for _, port := range ports {
-		if given.ports[port] {
-			return false
-		}
-		l, err := net.Listen("tcp", loopback(port))
-		if err != nil {
-			return false
-		}
-		l.Close()
+// reserve reports whether the port was free, and is now reserved.
+func reserve(port int) bool {
+	socket, err := net.ListenPacket("udp", loopback(port))
+	if err != nil {
+		return false
 	}
-	if len(given.ports) > maxGiven {
-		clear(given.ports)
+	listener, err := net.Listen("tcp", loopback(port))
+	if err != nil {
+		socket.Close()
+		return false
 	}
-	for _, port := range ports {
-		given.ports[port] = true
+	listener.Close()
+
+	reservations.Lock()
+	defer reservations.Unlock()
+	reservations.sockets = append(reservations.sockets, socket)
+	if len(reservations.sockets) > maxReservations {
+		reservations.sockets[0].Close()
+		reservations.sockets = reservations.sockets[1:]
 	}
 	return true
 }
