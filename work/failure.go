@@ -7,6 +7,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -166,15 +167,12 @@ func delay(d time.Duration) registry.Moment {
 	return registry.Moment{AfterMs: milliseconds(d)}
 }
 
-// noTimeLeft is the timeout, in milliseconds, of a job whose deadline has already passed.
-const noTimeLeft = 1
-
 // limit converts a timeout to milliseconds. 0 means no timeout, and a timeout above the registry's
 // limit also becomes 0.
 func limit(d time.Duration) uint64 {
 	switch {
 	case d < 0:
-		return noTimeLeft
+		return jobs.NoTimeLeftMs
 	case d > longestDelay:
 		return 0
 	}

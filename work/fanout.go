@@ -3,10 +3,9 @@ package work
 import (
 	"context"
 	"errors"
-	"sync"
-	"sync/atomic"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -16,13 +15,6 @@ type Submission struct {
 	Input   any
 	Options []Option
 }
-
-// submitting is how many submissions SubmitAll keeps in flight. The cluster commits concurrent
-// writes together, and a [client.Client] also sends them together.
-const (
-	submitting       = 32
-	submittingShared = 3 * registry.MaxBatchOperations
-)
 
 // SubmitAll submits jobs concurrently and returns them in the same order. Jobs that share a [Serial],
 // [Unique] or [Debounce] key are submitted one after another, in the order of the list.
@@ -34,53 +26,15 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 	if err := present(ctx, "registry", r); err != nil {
 		return nil, err
 	}
-	jobs, errs := make([]Job, len(submissions)), make([]error, len(submissions))
-	var working sync.WaitGroup
-	defer working.Wait() // an option or an input's MarshalJSON may panic
-	var failed atomic.Bool
-	slots := make(chan struct{}, submitting)
+	concurrency := jobs.DirectConcurrency
 	if _, isClient := r.(*client.Client); isClient {
-		slots = make(chan struct{}, submittingShared)
+		concurrency = jobs.ClientConcurrency
 	}
-	// latest has, for each key, a channel that is closed when its latest submission is over.
-	latest := make(map[string]chan struct{})
-	for i, s := range submissions {
-		// AwaitChildren relies on the last job being the newest.
-		if i == len(submissions)-1 {
-			working.Wait()
-		}
-		slots <- struct{}{}
-		if failed.Load() {
-			break
-		}
-		registration, err := newRegistration(s.Kind, s.Input, s.Options)
-		errs[i] = err
-		if err != nil {
-			break
-		}
-		done := make(chan struct{})
-		var earlier []chan struct{}
-		for _, key := range keysOf(&registration) {
-			if before := latest[key]; before != nil {
-				earlier = append(earlier, before)
-			}
-			latest[key] = done
-		}
-		working.Go(func() {
-			defer func() { close(done); <-slots }()
-			for _, before := range earlier {
-				<-before
-				if failed.Load() {
-					return
-				}
-			}
-			if jobs[i], errs[i] = registerObserved(ctx, r, registration); errs[i] != nil {
-				failed.Store(true)
-			}
-		})
+	build := func(i int) (registry.ProcessRegistration, error) {
+		return newRegistration(submissions[i].Kind, submissions[i].Input, submissions[i].Options)
 	}
-	working.Wait()
-	return jobs, errors.Join(errs...)
+	submit := func(job registry.ProcessRegistration) (Job, error) { return registerObserved(ctx, r, job) }
+	return jobs.SubmitAll(len(submissions), concurrency, build, submit)
 }
 
 // AwaitChildren is the fan-in of [AwaitChild]: it waits until all the jobs have finished, and

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -114,7 +115,7 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 		ctx := registry.WithOptions(ctx, registry.CallOptions{Answer: &info, LargeValues: true})
 		j.unlocked(func() {
 			if first { // the job may come from an older version, or from another client
-				if err = addEventTypes(ctx, r.registry, r.process); err != nil {
+				if err = jobs.DeclareEventTypes(ctx, r.registry, &r.process); err != nil {
 					return
 				}
 			}

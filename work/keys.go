@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -17,14 +18,14 @@ import (
 // [Debounce] and [Serial], it needs a cluster with storage format 3, and a key of at most
 // [registry.MaxKeyBytes].
 func Unique(key string) Option {
-	return func(r *registry.ProcessRegistration) { r.Unique = &registry.UniqueKey{Key: key} }
+	return jobs.Options{Unique: &registry.UniqueKey{Key: key}}.Apply
 }
 
 // UniqueUntilStarted is like [Unique], but frees the key when a worker first claims the job. A change
 // that is made during the run thus gets a job of its own. Add [Serial] to keep the two from
 // overlapping.
 func UniqueUntilStarted(key string) Option {
-	return func(r *registry.ProcessRegistration) { r.Unique = &registry.UniqueKey{Key: key, UntilStarted: true} }
+	return jobs.Options{Unique: &registry.UniqueKey{Key: key, UntilStarted: true}}.Apply
 }
 
 // Debounce delays the job until no job of the kind has been submitted with this key for period, but
@@ -52,28 +53,14 @@ func DebounceMaxWait(d time.Duration) Option {
 // when it has finished, even without success. A job cannot wait for a later one with its key, so
 // [Spawn] rejects the key of an ancestor unless the child is [Detached].
 func Serial(key string) Option {
-	return func(r *registry.ProcessRegistration) { r.Serial = &registry.SerialKey{Key: key} }
-}
-
-// keysOf returns a distinct name for each key of a job.
-func keysOf(r *registry.ProcessRegistration) (names []string) {
-	if r.Unique != nil {
-		names = append(names, "unique/"+r.Unique.Key)
-	}
-	if r.Debounce != nil && r.Debounce.Key != "" {
-		names = append(names, "debounce/"+r.Debounce.Key)
-	}
-	if r.Serial != nil {
-		names = append(names, "serial/"+r.Serial.Key)
-	}
-	return names
+	return jobs.Options{Serial: &registry.SerialKey{Key: key}}.Apply
 }
 
 // checkKeysKept returns an error if an option has replaced one of the earlier keys. Its author probably
 // expects both to hold.
 func checkKeysKept(earlier []string, r *registry.ProcessRegistration) error {
 	for _, name := range earlier {
-		if !slices.Contains(keysOf(r), name) {
+		if !slices.Contains(jobs.Keys(r), name) {
 			class, key, _ := strings.Cut(name, "/")
 			return invalid("opts", "a job can have only one %s key, and this one already has %q", class, key)
 		}

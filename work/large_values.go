@@ -3,10 +3,10 @@ package work
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strconv"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -24,53 +24,12 @@ func getJob(ctx context.Context, r registry.Registry, id string) (registry.Proce
 	return r.GetProcess(registry.WithLargeValues(ctx), id)
 }
 
-// storeValue uploads a value. Where that is impossible, the value is too large, as it was before there
-// were large values.
-func storeValue(ctx context.Context, r registry.Registry, value registry.JSON) (large registry.LargeValue, err error) {
-	err = registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the registry does not implement registry.Values")
-	if values, ok := r.(registry.Values); ok {
-		large, err = values.StoreValue(ctx, value)
-	}
-	if errors.Is(err, registry.ErrUnsupported) {
-		err = registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: rules.FieldValueStore, Limit: new(uint64(registry.MaxJSONBytes)), Value: new(uint64(len(value)))},
-			"a value of %d bytes needs a cluster with storage format 3 and a --value-store: %v", len(value), err)
-	}
-	return large, err
-}
-
 func readValue(ctx context.Context, r registry.Registry, at registry.ValueLocation) (registry.JSON, error) {
 	values, ok := r.(registry.Values)
 	if !ok {
 		return nil, rules.LargeValueUnsupported(at.ProcessID)
 	}
 	return values.ReadValue(ctx, at)
-}
-
-// maxUploads bounds how often a value is uploaded because its receipt expires before it is used.
-const maxUploads = 3
-
-// withUpload uploads a value, and makes the write that refers to it.
-func withUpload(upload func() (registry.LargeValue, error), write func(registry.LargeValue) error) error {
-	for uploads := 1; ; uploads++ {
-		large, err := upload()
-		if err == nil {
-			err = write(large)
-		}
-		if !rules.UploadExpired(err) {
-			return err
-		}
-		if uploads == maxUploads { // NotFound would mean that the job is gone
-			return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: rules.FieldValueStore}, "%d uploads have expired before they were used: raise --value-grace", uploads)
-		}
-	}
-}
-
-func hasOversizedInput(job *registry.ProcessRegistration) bool {
-	return job != nil && len(job.Input.Metadata) > registry.MaxJSONBytes
-}
-
-func setLargeInput(job *registry.ProcessRegistration, large registry.LargeValue) {
-	job.Input.Metadata, job.LargeInput = large.Placeholder(), &large
 }
 
 // transfer repeats an upload or download while the store is unavailable. The attempt keeps its lease
@@ -91,11 +50,11 @@ func (r *Run) transfer(ctx context.Context, move func(context.Context) error) er
 	}
 }
 
-// upload is [withUpload] for an attempt.
+// upload is [jobs.WithUpload] for an attempt.
 func (r *Run) upload(ctx context.Context, value registry.JSON, write func(registry.LargeValue) error) error {
-	return withUpload(func() (large registry.LargeValue, err error) {
+	return jobs.WithUpload(func() (large registry.LargeValue, err error) {
 		err = r.transfer(ctx, func(ctx context.Context) (err error) {
-			large, err = storeValue(ctx, r.registry, value)
+			large, err = jobs.StoreValue(ctx, r.registry, value)
 			return err
 		})
 		return large, err
@@ -144,7 +103,7 @@ func (c *call) valueOf(entry *journal.Entry) (registry.JSON, error) {
 
 // needsUpload reports whether a write has a value that is too large, or that belongs to another job.
 func needsUpload(w journal.Write) bool {
-	return hasOversizedInput(w.Child) || w.Entry.Large != nil || w.Entry.NeedsValueStore()
+	return jobs.HasOversizedInput(w.Child) || w.Entry.Large != nil || w.Entry.NeedsValueStore()
 }
 
 // storeWrite calls store, after moving the value of a write to the value store if it needs that. It
@@ -159,7 +118,7 @@ func (r *Run) storeWrite(ctx context.Context, w journal.Write, store func() erro
 		case !needsUpload(w):
 			err = store()
 		case w.Child != nil:
-			err = r.upload(ctx, w.Child.Input.Metadata, func(large registry.LargeValue) error { setLargeInput(w.Child, large); return store() })
+			err = r.upload(ctx, w.Child.Input.Metadata, func(large registry.LargeValue) error { jobs.SetLargeInput(w.Child, large); return store() })
 		default:
 			if w.Entry.Large != nil {
 				value, err = r.download(registry.ValueLocation{ProcessID: spawn.Child, Entry: registry.EntryResult})

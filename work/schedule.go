@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/cron"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -85,17 +86,11 @@ func AddSchedule(w *Worker, spec ScheduleSpec) {
 		w.misuse = err
 		return
 	}
-	for _, s := range w.schedules {
-		if s.key != added.key {
-			continue
-		}
-		if s.missed != added.missed || cmp.Or(s.overlap, registry.OverlapStart) != cmp.Or(added.overlap, registry.OverlapStart) {
-			w.misuse = invalid("schedule", "schedule %q of kind %q was added twice, with different values of Missed or Overlap", spec.Name, spec.Kind)
-		}
-		s.jobs = append(s.jobs, added.jobs...)
-		return
+	var agree bool
+	w.schedules, agree = jobs.MergeSchedule(w.schedules, added)
+	if !agree {
+		w.misuse = invalid("schedule", "schedule %q of kind %q was added twice, with different values of Missed or Overlap", spec.Name, spec.Kind)
 	}
-	w.schedules = append(w.schedules, added)
 }
 
 // SetSchedule stores a schedule in the cluster independently of any worker, for administrative
@@ -110,31 +105,12 @@ func SetSchedule(ctx context.Context, r Registry, spec ScheduleSpec) error {
 	if !ok {
 		return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "registry"}, "this registry does not support schedules")
 	}
-	_, err = schedules.SetSchedule(ctx, s.spec())
+	_, err = schedules.SetSchedule(ctx, s.Spec())
 	return err
 }
 
-// schedule merges the AddSchedule calls that share a name and kind.
-type schedule struct {
-	key     registry.ScheduleKey
-	jobs    []*scheduledJob
-	missed  int
-	overlap registry.ScheduleOverlap
-	// told holds the errors that have been logged.
-	told map[string]bool
-}
-
-// scheduledJob is one cron expression with its job template.
-type scheduledJob struct {
-	registry.ScheduledJob
-	times cron.Times
-	// last is the latest run submitted by the fallback, or zero before the first lookup.
-	last time.Time
-}
-
-func (s ScheduleSpec) parse() (*schedule, error) {
-	parsed, err := cron.Parse(s.Times)
-	if err != nil {
+func (s ScheduleSpec) parse() (*jobs.Schedule, error) {
+	if _, err := cron.Parse(s.Times); err != nil {
 		return nil, invalid("schedule", "invalid cron expression %q in schedule %q: %v", s.Times, s.Name, err)
 	}
 	registration, err := newRegistration(s.Kind, s.Input, s.Options)
@@ -147,33 +123,57 @@ func (s ScheduleSpec) parse() (*schedule, error) {
 	if s.Missed < MissedNone || s.Missed > MissedAll {
 		return nil, invalid("schedule", "schedule %q: Missed is %d, but must be MissedNone or between 0 and %d", s.Name, s.Missed, MissedAll)
 	}
-	registration.ID, registration.NotBefore = s.Name, registry.Moment{} // the schedule has the times
-	missed := max(0, cmp.Or(s.Missed, registry.DefaultMissed))
-	job := &scheduledJob{ScheduledJob: registry.ScheduledJob{Times: s.Times, Registration: registration}, times: parsed}
-	return &schedule{key: registry.ScheduleKey{Name: s.Name, Kind: s.Kind}, jobs: []*scheduledJob{job}, missed: missed, overlap: s.Overlap, told: make(map[string]bool)}, nil
-}
-
-func (s *schedule) spec() registry.ScheduleSpec {
-	spec := registry.ScheduleSpec{Overlap: s.overlap}
-	if s.missed != registry.DefaultMissed {
-		spec.Missed = new(uint64(s.missed))
+	parsed := jobs.NewSchedule(s.Name, s.Times, registration)
+	parsed.Overlap = s.Overlap
+	if s.Missed != 0 {
+		parsed.Missed = uint64(max(0, s.Missed))
 	}
-	for _, job := range s.jobs {
-		spec.Jobs = append(spec.Jobs, job.ScheduledJob)
+	return parsed, nil
+}
+
+// schedule is the state of a schedule in a running worker.
+type schedule struct {
+	*jobs.Schedule
+	// series has an element for each of Jobs.
+	series []*series
+	// logged holds the errors that have been logged.
+	logged map[string]bool
+}
+
+// series is the runs of one cron expression.
+type series struct {
+	registry.ScheduledJob
+	times cron.Times
+	// last is the latest run submitted by the fallback, or zero before the first lookup.
+	last time.Time
+}
+
+// startSchedules returns the initial state of the worker's schedules, and logs their warnings.
+func (w *Worker) startSchedules() (schedules []*schedule) {
+	for _, declared := range w.schedules {
+		s := &schedule{Schedule: declared, logged: make(map[string]bool)}
+		for _, job := range s.Jobs {
+			times, _ := cron.Parse(job.Times) // AddSchedule has checked it
+			s.series = append(s.series, &series{ScheduledJob: job, times: times})
+			if warning := cron.Warning(job.Times); warning != "" {
+				w.logger.Warn("cron expression means other days in a crontab", "schedule", s.Key.Name, "kind", s.Key.Kind, "warning", warning)
+			}
+		}
+		schedules = append(schedules, s)
 	}
-	return spec
+	return schedules
 }
 
-// jobAt returns the job for the run at t: that of the first call whose expression matches.
-func (s *schedule) jobAt(t time.Time) *scheduledJob {
-	return s.jobs[slices.IndexFunc(s.jobs, func(j *scheduledJob) bool { return j.times.Next(t.Add(-time.Second)).Equal(t) })]
+// seriesAt returns the series that has the run at t: the first whose expression matches.
+func (s *schedule) seriesAt(t time.Time) *series {
+	return s.series[slices.IndexFunc(s.series, func(j *series) bool { return j.times.Next(t.Add(-time.Second)).Equal(t) })]
 }
 
-// tell logs an error once.
-func (s *schedule) tell(w *Worker, message string, args ...any) {
-	if text := message + fmt.Sprint(args...); !s.told[text] {
-		s.told[text] = true
-		w.logger.Error(message, append([]any{"schedule", s.key.Name, "kind", s.key.Kind}, args...)...)
+// logOnce logs an error, unless it has already done so.
+func (s *schedule) logOnce(w *Worker, message string, args ...any) {
+	if text := message + fmt.Sprint(args...); !s.logged[text] {
+		s.logged[text] = true
+		w.logger.Error(message, append([]any{"schedule", s.Key.Name, "kind", s.Key.Kind}, args...)...)
 	}
 }
 
@@ -182,15 +182,9 @@ func (w *Worker) declareInterval() time.Duration { return min(w.sweepInterval, t
 
 // runSchedules declares the schedules periodically until ctx is canceled.
 func (w *Worker) runSchedules(ctx context.Context) {
-	for _, s := range w.schedules {
-		for _, job := range s.jobs {
-			if warning := cron.Warning(job.Times); warning != "" {
-				w.logger.Warn("cron expression means other days in a crontab", "schedule", s.key.Name, "kind", s.key.Kind, "warning", warning)
-			}
-		}
-	}
-	for failures := 0; len(w.schedules) > 0; {
-		err := w.declareSchedules(ctx)
+	schedules := w.startSchedules()
+	for failures := 0; len(schedules) > 0; {
+		err := w.declareSchedules(ctx, schedules)
 		wait := w.declareInterval()/2 + rand.N(w.declareInterval())
 		failures++
 		if !retry.Transient(err) {
@@ -206,23 +200,23 @@ func (w *Worker) runSchedules(ctx context.Context) {
 
 // declareSchedules declares the worker's schedules to the cluster, and falls back to submitAhead
 // for those that the cluster cannot store.
-func (w *Worker) declareSchedules(ctx context.Context) (failed error) {
+func (w *Worker) declareSchedules(ctx context.Context, schedules []*schedule) (failed error) {
 	var ahead []*schedule
-	for _, s := range w.schedules {
-		s.tellMeeting(w)
+	for _, s := range schedules {
+		s.logCollision(w)
 		kept, err := w.declare(ctx, s)
 		switch {
 		case err != nil:
 			if ctx.Err() == nil {
-				w.logger.Warn("failed to declare schedule; will retry", "schedule", s.key.Name, "error", err)
+				w.logger.Warn("failed to declare schedule; will retry", "schedule", s.Key.Name, "error", err)
 			}
 			failed = err
 		case kept:
-			for _, job := range s.jobs {
+			for _, job := range s.series {
 				job.last = time.Time{}
 			}
-		case s.overlap > registry.OverlapStart:
-			s.tell(w, "schedule cannot run: its overlap policy requires a newer cluster version and format")
+		case s.Overlap > registry.OverlapStart:
+			s.logOnce(w, "schedule cannot run: its overlap policy requires a newer cluster version and format")
 		default:
 			ahead = append(ahead, s)
 		}
@@ -240,7 +234,7 @@ func (w *Worker) declare(ctx context.Context, s *schedule) (kept bool, err error
 		return false, nil
 	}
 	ttl := max(3*w.declareInterval().Milliseconds(), registry.MinScheduleTTLMs)
-	_, err = schedules.DeclareSchedule(ctx, registry.ScheduleDeclaration{Spec: s.spec(), Worker: w.id, TTLMs: uint64(ttl)})
+	_, err = schedules.DeclareSchedule(ctx, registry.ScheduleDeclaration{Spec: s.Spec(), Worker: w.id, TTLMs: uint64(ttl)})
 	if errors.Is(err, registry.ErrUnsupported) {
 		return false, nil
 	} else if !journal.NeverStored(err) {
@@ -251,23 +245,23 @@ func (w *Worker) declare(ctx context.Context, s *schedule) (kept bool, err error
 	for record, err := range registry.Each(ctx, schedules.ListSchedules) {
 		if err != nil {
 			return false, err
-		} else if record.Name == s.key.Name && record.Kind == s.key.Kind {
+		} else if record.Name == s.Key.Name && record.Kind == s.Key.Kind {
 			kept = true
 		}
 	}
-	s.tell(w, "cluster rejected schedule", "error", err, "runs", !kept)
+	s.logOnce(w, "cluster rejected schedule", "error", err, "runs", !kept)
 	return kept, nil
 }
 
-// tellMeeting logs an error if the next run of one expression collides with an earlier expression.
-func (s *schedule) tellMeeting(w *Worker) {
-	for _, job := range s.jobs[1:] {
+// logCollision logs an error if the next run of one expression collides with an earlier expression.
+func (s *schedule) logCollision(w *Worker) {
+	for _, job := range s.series[1:] {
 		next := job.times.Next(time.Now())
 		if next.IsZero() {
 			continue
 		}
-		if first := s.jobAt(next); first != job {
-			s.tell(w, "schedules with the same name and kind match the same time, so only the first creates a job; rename one or change its cron expression",
+		if first := s.seriesAt(next); first != job {
+			s.logOnce(w, "schedules with the same name and kind match the same time, so only the first creates a job; rename one or change its cron expression",
 				"first", first.Times, "second", job.Times)
 		}
 	}

@@ -3,12 +3,12 @@ package work
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -97,7 +97,7 @@ func parentLinkOf(r *registry.ProcessRegistration) *registry.ParentLink {
 func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
 	var id string
 	inherit := func(child *registry.ProcessRegistration) {
-		journal.Inherit(child, &r.process, nowMs(), rand.Text())
+		jobs.Inherit(child, &r.process, nowMs())
 		id = child.ID
 	}
 	child, err := newRegistration(kind, input, append([]Option{inherit}, opts...))
@@ -110,12 +110,7 @@ func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessR
 	if rules.Merges(&child) {
 		return child, errors.New("a child cannot be merged into another job: leave out work.Unique and work.Debounce, or submit the job in a step")
 	}
-	text := child.Input.Metadata
-	if hasOversizedInput(&child) {
-		child.Input.Metadata = registry.JSON("null") // its size is checked when it is uploaded
-	}
-	err = journal.Adopt(&child, &r.process)
-	child.Input.Metadata = text
+	err = jobs.Adopt(&child, &r.process)
 	return child, err
 }
 

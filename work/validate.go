@@ -20,14 +20,6 @@ func present(ctx context.Context, field string, value any) error {
 	return cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent(field, value))
 }
 
-// checkKind rejects a kind that no worker could claim.
-func checkKind(kind string) error {
-	if kind == "" {
-		return invalid("kind", "kind is empty: it selects the job's handler")
-	}
-	return rules.ValidateUTF8("kind", kind)
-}
-
 // encode marshals an argument as JSON. It rejects invalid UTF-8, which encoding/json would replace
 // with U+FFFD, so that two different values could become equal.
 func encode(field string, value any) (registry.JSON, error) {

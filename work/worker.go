@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -34,7 +35,7 @@ type Worker struct {
 	versions map[string]uint32
 	// misuse is the error from an invalid call of NewWorker, Handle or Schedule. Run returns it.
 	misuse    error
-	schedules []*schedule
+	schedules []*jobs.Schedule
 	sweeper   sweeper
 	sender    streamSender
 
@@ -123,8 +124,8 @@ func (w *Worker) handle(kind string, h handler, opts ...HandlerOption) {
 	switch {
 	case w.running:
 		w.logger.Error("ignoring handler registered after Run; call Handle before Run", "kind", kind)
-	case checkKind(kind) != nil:
-		w.misuse = checkKind(kind)
+	case jobs.CheckKind(kind) != nil:
+		w.misuse = jobs.CheckKind(kind)
 	case h == nil:
 		w.misuse = invalid("fn", "fn is nil: kind %q has no handler", kind)
 	case w.handlers[kind] != nil:

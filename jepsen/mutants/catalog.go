@@ -203,7 +203,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "no_time_left", Breaks: "a job submitted after its deadline has no timeout",
-			Edits: []variant.Edit{{File: "work/failure.go", Old: `return noTimeLeft`, New: `return 0`}},
+			Edits: []variant.Edit{{File: "work/failure.go", Old: `return jobs.NoTimeLeftMs`, New: `return 0`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.UnseenStays}},
 		},
 		{

@@ -3,77 +3,40 @@ package jobapi
 import (
 	"cmp"
 	"fmt"
-	"math"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
-	"github.com/holdfast-registry/holdfast/work"
 )
 
-// registrationOf converts a job's description. defaults sets its ID, and whatever else the description
-// may override. The result is not validated yet.
-func registrationOf(spec *pb.JobSpec, defaults work.Option) (registry.ProcessRegistration, error) {
-	r := journal.NewJob("", spec.GetKind(), orNull(spec.GetInput()))
-	if spec.GetKind() == "" {
-		return r, invalid("kind", "kind is empty: it selects the job's handler")
+// registrationOf converts a job's description. parent is nil unless the job is a child. The result is
+// not validated yet.
+func (s *Service) registrationOf(spec *pb.JobSpec, parent *registry.ProcessRecord) (job registry.ProcessRegistration, err error) {
+	if err := jobs.CheckKind(spec.GetKind()); err != nil {
+		return job, err
 	}
+	nowMs := s.node.NowMs()
+	job = jobs.New(spec.Kind, orNull(spec.Input), nowMs)
 	if spec.LargeInput != nil {
-		r.LargeInput = largeValueOf(spec.LargeInput)
-		if string(r.Input.Metadata) != "null" {
-			return r, invalid("large_input", "give either input or large_input")
+		if string(job.Input.Metadata) != "null" {
+			return job, invalid("large_input", "give either input or large_input")
 		}
-		r.Input.Metadata = r.LargeInput.Placeholder()
+		jobs.SetLargeInput(&job, *largeValueOf(spec.LargeInput))
 	}
-	work.Attempts(work.DefaultAttempts)(&r)
-	work.Backoff(work.DefaultFirstWait, work.DefaultLongestWait)(&r)
-	defaults(&r)
-
-	r.ID, r.NotBefore = cmp.Or(spec.Id, r.ID), registry.Moment{AfterMs: spec.NotBefore.GetAfterMs(), AtMs: spec.NotBefore.GetAtMs()}
-	policy := &r.Policy
-	policy.AttemptMs, policy.TotalMs, policy.CleanupMs = spec.AttemptTimeoutMs, spec.TimeoutMs, spec.CleanupTimeoutMs
-	if spec.Priority != nil {
-		policy.Priority = uint8(min(*spec.Priority, math.MaxUint8))
-	}
-	if spec.Attempts != nil {
-		policy.MaxFailures = *spec.Attempts
-	}
-	if spec.Backoff != nil {
-		policy.Backoff = backoffOf(spec.Backoff)
-	}
+	// Applying long lists would take quadratic time.
 	if len(spec.Labels) > registry.MaxLabels || len(spec.LimitKeys) > registry.MaxLimitKeys {
-		return r, invalid("labels", "a job can have %d labels and %d limit keys", registry.MaxLabels, registry.MaxLimitKeys)
+		return job, invalid("labels", "a job can have %d labels and %d limit keys", registry.MaxLabels, registry.MaxLimitKeys)
 	}
-	for _, label := range spec.Labels {
-		work.Label(label.Key, label.Value)(&r)
+	if parent != nil {
+		jobs.Inherit(&job, parent, nowMs)
 	}
-	work.LimitKeys(spec.LimitKeys...)(&r)
-	if spec.Once {
-		work.Once()(&r)
-	}
-	if spec.CausedBy != "" {
-		work.CausedBy(spec.CausedBy)(&r)
-	}
-	if key := spec.Unique; key != nil {
-		r.Unique = &registry.UniqueKey{Key: key.Key, UntilStarted: key.UntilStarted}
-	}
-	if key := spec.Debounce; key != nil {
-		r.Debounce = &registry.DebounceKey{Key: key.Key, PeriodMs: key.PeriodMs, MaxWaitMs: key.MaxWaitMs}
-	}
-	if key := spec.Serial; key != nil {
-		r.Serial = &registry.SerialKey{Key: key.Key}
-	}
-	return r, registry.CheckJSON("input", r.Input.Metadata)
+	optionsOf(spec).Apply(&job)
+	return job, registry.CheckJSON("input", job.Input.Metadata)
 }
 
 func backoffOf(m *pb.Backoff) registry.Backoff {
 	return registry.Backoff{FirstMs: m.FirstMs, FactorPercent: m.FactorPercent, LongestMs: m.LongestMs}
-}
-
-func validateJob(r registry.ProcessRegistration) error {
-	rules.CompleteRegistration(&r)
-	return rules.ValidateRegistration(r)
 }
 
 // errorAt names the item of a request's list that an error is about.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -273,7 +274,7 @@ func (d *advance) version(m *pb.JobVersion) uint64 {
 }
 
 func (d *advance) newChild(m *pb.JobSpawn, pending int) (*registry.ProcessRegistration, error) {
-	child, err := registrationOf(m.GetJob(), func(r *registry.ProcessRegistration) { journal.Inherit(r, &d.job, d.node.NowMs(), rand.Text()) })
+	child, err := d.registrationOf(m.GetJob(), &d.job)
 	if err != nil {
 		return nil, err
 	}
@@ -281,5 +282,5 @@ func (d *advance) newChild(m *pb.JobSpawn, pending int) (*registry.ProcessRegist
 		return nil, invalid("job", "a child is identified by its name, so it cannot have id, caused_by, unique or debounce")
 	}
 	child.Parent = &registry.ParentLink{Detached: m.Detached, Compensating: m.Compensating}
-	return &child, cmp.Or(journal.Adopt(&child, &d.job), d.replay.CheckWidth(pending))
+	return &child, cmp.Or(jobs.Adopt(&child, &d.job), d.replay.CheckWidth(pending))
 }

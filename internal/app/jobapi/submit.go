@@ -3,17 +3,16 @@ package jobapi
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
-	"github.com/holdfast-registry/holdfast/work"
 )
 
 // SubmitJobs implements [pb.JobsServer]. It validates all jobs before it submits any.
@@ -26,27 +25,35 @@ func (s *Service) SubmitJobs(ctx context.Context, in *pb.SubmitJobsRequest) (*pb
 	if in.WaitMs > 0 && len(in.Jobs) > 1 {
 		return nil, invalid("wait_ms", "wait_ms is for a single job: call AwaitJob for each")
 	}
-	submissions := make([]work.Submission, len(in.Jobs))
+	registrations := make([]registry.ProcessRegistration, len(in.Jobs))
 	for i, spec := range in.Jobs {
-		job, err := registrationOf(spec, work.ID(journal.NewID(spec.GetKind(), s.node.NowMs(), rand.Text())))
-		if err = cmp.Or(err, validateJob(job)); err != nil {
+		job, err := s.registrationOf(spec, nil)
+		if err == nil {
+			err = jobs.Validate(job)
+		}
+		if err == nil {
+			err = jobs.Complete(&job)
+		}
+		if err != nil {
 			return nil, errorAt("jobs", i, err)
 		}
-		submissions[i] = work.Submission{Kind: spec.Kind, Options: []work.Option{func(r *registry.ProcessRegistration) { *r = job }}}
+		registrations[i] = job
 	}
-	jobs, err := work.SubmitAll(ctx, s.node, submissions)
+	build := func(i int) (registry.ProcessRegistration, error) { return registrations[i], nil }
+	submit := func(job registry.ProcessRegistration) (jobs.Submitted, error) { return jobs.Submit(ctx, s.node, job) }
+	submitted, err := jobs.SubmitAll(len(registrations), jobs.DirectConcurrency, build, submit)
 	if err != nil {
 		failed := *registry.AsError(err)
 		// Other jobs of the request may have been stored.
-		failed.Unknown = failed.Unknown || slices.ContainsFunc(jobs, func(job work.Job) bool { return job.ID != "" })
+		failed.Unknown = failed.Unknown || slices.ContainsFunc(submitted, func(job jobs.Submitted) bool { return job.ID != "" })
 		return nil, &failed
 	}
-	out := &pb.SubmitJobsResponse{Jobs: make([]*pb.Job, len(jobs))}
-	for i, job := range jobs {
+	out := &pb.SubmitJobsResponse{Jobs: make([]*pb.Job, len(submitted))}
+	for i, job := range submitted {
 		switch record, err := s.await(ctx, job.ID, in.WaitMs); {
 		case err != nil: // retention has deleted it already
-			out.Jobs[i] = &pb.Job{Id: job.ID, Kind: job.Kind, State: pb.ProcessState_PROCESS_STATE_RUNNING}
-		case len(jobs) == 1:
+			out.Jobs[i] = &pb.Job{Id: job.ID, Kind: job.Identity.Kind, State: pb.ProcessState_PROCESS_STATE_RUNNING}
+		case len(submitted) == 1:
 			out.Jobs[i] = jobWithResult(&record)
 		default:
 			out.Jobs[i] = jobOf(&record)

@@ -3,7 +3,6 @@ package journal
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -13,45 +12,14 @@ import (
 // This file has the rules for spawning children and recording their outcomes. Spec 9.9.
 
 const (
-	// maxIDPrefixBytes limits the part of a child's ID that comes from its kind, so that the IDs of all
-	// children fit into the request that suspends their parent.
-	maxIDPrefixBytes = 32
 	// maxChildMessageBytes limits the copy of a child's failure message.
 	maxChildMessageBytes = 1024
-	// unnamedKeyID marks a child that gets its parent's keys, until [Spawn] knows its path.
-	unnamedKeyID = "?"
+	// UnnamedKeyID marks a child that gets its parent's keys, until [Spawn] knows its path.
+	UnnamedKeyID = "?"
 )
 
 // FailureChildDeleted is the code of a detached child that was deleted before its result was read.
 const FailureChildDeleted = "child_deleted"
-
-// Inherit gives a child its ID, as from [NewID], and the defaults that come from its parent.
-func Inherit(child *registry.ProcessRegistration, parent *registry.ProcessRecord, nowMs uint64, random string) {
-	child.ID = NewID(rules.CutText(child.Identity.Kind, maxIDPrefixBytes), nowMs, random)
-	child.Policy.Priority, child.Policy.Labels = parent.Policy.Priority, slices.Clone(parent.Policy.Labels)
-}
-
-// Adopt links a child to its parent, and validates it.
-func Adopt(child *registry.ProcessRegistration, parent *registry.ProcessRecord) error {
-	child.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: parent.ID}
-	child.Parent = cmp.Or(child.Parent, new(registry.ParentLink))
-	if !child.Parent.Detached && parent.Parent != nil && parent.Parent.Depth >= registry.MaxTreeDepth {
-		return fmt.Errorf("a tree can have %d levels below its root: make it flatter, or detach the child", registry.MaxTreeDepth)
-	}
-	// Lenient does not count, so that an operator's change has no effect on keys.
-	if parent.Runs.HandlerVersion > 0 || parent.Parent != nil && parent.Parent.KeyID != "" {
-		child.Parent.KeyID = unnamedKeyID
-	}
-	// An inherited trace context gives way to the child's own labels, so that tracing never fails a job.
-	for _, key := range []string{"tracestate", "traceparent"} {
-		if labels := child.Policy.Labels; len(labels) > registry.MaxLabels {
-			child.Policy.Labels = slices.DeleteFunc(labels, func(l registry.Label) bool { return l.Key == key })
-		}
-	}
-	complete := *child
-	complete.EventTypes = rules.CompleteEventTypes(child.EventTypes)
-	return rules.ValidateRegistration(complete)
-}
 
 // CheckWidth returns an error if a job cannot have another child besides those that it has spawned and
 // those that are pending.

@@ -29,20 +29,6 @@ func NewJob(id, kind string, input registry.JSON) registry.ProcessRegistration {
 	}
 }
 
-// idLetters is the alphabet of crypto/rand.Text, in ascending order.
-const idLetters = "234567ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-
-// NewID returns an ID with a 45-bit timestamp followed by 85 bits of random, which comes from
-// crypto/rand.Text. Jobs that run at about the same time are thus adjacent in a node's tables, which
-// improves CPU cache locality.
-func NewID(kind string, nowMs uint64, random string) string {
-	var stamp [9]byte
-	for i := len(stamp) - 1; i >= 0; i, nowMs = i-1, nowMs/32 {
-		stamp[i] = idLetters[nowMs%32]
-	}
-	return kind + "-" + string(stamp[:]) + random[len(stamp):]
-}
-
 // MissingEventTypes returns the event types that a job of an older version, or of another client,
 // lacks.
 func MissingEventTypes(record *registry.ProcessRecord) (missing []registry.ProcessEventType) {

@@ -4,6 +4,7 @@
 //   - the conversions between those structs and the protobuf messages
 //   - for each RPC of the Registry and Admin services: the server handler, the client method and
 //     the batch operation
+//   - the job API's conversion from a JobSpec to jobs.Options
 //
 // A handwritten function of the same name suppresses the generated one, so tagged unions and
 // unusual calls remain ordinary code. The generator only parses source files, so it also runs when
@@ -39,7 +40,7 @@ func main() {
 // generate returns the generated files by path. root is the module's directory.
 func generate(root string) (map[string][]byte, error) {
 	g := generator{packages: make(map[string]*sources), texts: make(map[string]*bytes.Buffer)}
-	for _, folder := range []string{"registry", "registry/operation", "transport", "transport/pb", "transport/wire", "client"} {
+	for _, folder := range []string{"registry", "registry/operation", "transport", "transport/pb", "transport/wire", "client", "internal/core/jobs"} {
 		read, err := readSources(filepath.Join(root, folder))
 		if err != nil {
 			return nil, err
@@ -48,6 +49,7 @@ func generate(root string) (map[string][]byte, error) {
 	}
 	g.registry, g.messages, g.wire = g.packages["registry"], g.packages["transport/pb"], g.packages["transport/wire"]
 	g.forms()
+	g.jobOptions()
 	pairs := g.conversions()
 	g.tests(g.calls(), pairs)
 	if len(g.problems) > 0 {

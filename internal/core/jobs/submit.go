@@ -1,0 +1,166 @@
+package jobs
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Submitted is the job that a submission has created or found.
+type Submitted struct {
+	registry.ProcessRecord
+	// Duplicate means that the submission was merged into a job that held its unique or debounce key.
+	Duplicate bool
+}
+
+// Submit registers a job, after uploading an input that needs the value store. If a job with the ID
+// exists and differs only in its options, Submit returns that job.
+func Submit(ctx context.Context, r registry.Registry, job registry.ProcessRegistration) (submitted Submitted, err error) {
+	if !HasOversizedInput(&job) {
+		return register(ctx, r, &job)
+	}
+	input := job.Input.Metadata
+	upload := func() (registry.LargeValue, error) { return StoreValue(ctx, r, input) }
+	err = WithUpload(upload, func(large registry.LargeValue) (err error) {
+		SetLargeInput(&job, large)
+		submitted, err = register(ctx, r, &job)
+		return err
+	})
+	return submitted, err
+}
+
+func register(ctx context.Context, r registry.Registry, job *registry.ProcessRegistration) (Submitted, error) {
+	record, err := r.RegisterProcess(ctx, *job)
+	if !errors.Is(err, registry.ErrAlreadyExists) {
+		return Submitted{ProcessRecord: record, Duplicate: err == nil && rules.Merges(job) && record.ID != job.ID}, err
+	}
+	record, readErr := r.GetProcess(registry.WithLargeValues(ctx), job.ID)
+	if readErr != nil {
+		return Submitted{}, err
+	}
+	if differs := difference(&record.ProcessRegistration, job); differs != "" {
+		return Submitted{}, registry.Errorf(registry.CodeAlreadyExists, registry.Fields{ProcessID: job.ID},
+			"a different job `%s` already exists: %s; submit this one with another ID", job.ID, differs)
+	}
+	err = DeclareEventTypes(ctx, r, &record)
+	return Submitted{ProcessRecord: record}, err
+}
+
+// DeclareEventTypes adds the event types that a job of an older version, or of another client, lacks.
+func DeclareEventTypes(ctx context.Context, r registry.Registry, job *registry.ProcessRecord) error {
+	queue, ok := r.(registry.Queue)
+	missing := journal.MissingEventTypes(job)
+	if !ok || len(missing) == 0 || job.Status.State.Terminal() {
+		return nil
+	}
+	_, err := queue.UpdateProcess(ctx, job.ID, registry.ProcessUpdate{EventTypes: missing})
+	if errors.Is(err, registry.ErrTerminal) {
+		return nil
+	}
+	return err
+}
+
+// How many submissions [SubmitAll] should keep in flight. A cluster commits concurrent writes
+// together, and the Go client also sends them together.
+const (
+	DirectConcurrency = 32
+	ClientConcurrency = 3 * registry.MaxBatchOperations
+)
+
+// SubmitAll builds count jobs one after another, and calls submit for them concurrently. Jobs that
+// share one of their [Keys] are submitted in order. After an error it starts no further submission,
+// whose results remain zero, and returns all errors joined.
+func SubmitAll[T any](count, concurrency int, build func(i int) (registry.ProcessRegistration, error), submit func(registry.ProcessRegistration) (T, error)) ([]T, error) {
+	results, errs := make([]T, count), make([]error, count)
+	var working sync.WaitGroup
+	defer working.Wait() // build may run a user's code, which may panic
+	var failed atomic.Bool
+	slots := make(chan struct{}, concurrency)
+	// latest has, for each key, a channel that is closed when its latest submission is over.
+	latest := make(map[string]chan struct{})
+	for i := range count {
+		// work.AwaitChildren relies on the last job being the newest.
+		if i == count-1 {
+			working.Wait()
+		}
+		slots <- struct{}{}
+		if failed.Load() {
+			break
+		}
+		job, err := build(i)
+		if err != nil {
+			errs[i] = err
+			break
+		}
+		done := make(chan struct{})
+		var earlier []chan struct{}
+		for _, key := range Keys(&job) {
+			if before := latest[key]; before != nil {
+				earlier = append(earlier, before)
+			}
+			latest[key] = done
+		}
+		working.Go(func() {
+			defer func() { close(done); <-slots }()
+			for _, before := range earlier {
+				<-before
+				if failed.Load() {
+					return
+				}
+			}
+			results[i], errs[i] = submit(job)
+			if errs[i] != nil {
+				failed.Store(true)
+			}
+		})
+	}
+	working.Wait()
+	return results, errors.Join(errs...)
+}
+
+// difference describes the first difference between two jobs that matters to a handler, or returns
+// "".
+func difference(stored, submitted *registry.ProcessRegistration) string {
+	switch before, now := journal.Input(stored.Input), journal.Input(submitted.Input); {
+	case stored.Identity.Kind != submitted.Identity.Kind:
+		return fmt.Sprintf("its kind is %q, not %q", stored.Identity.Kind, submitted.Identity.Kind)
+	case stored.Disposition != submitted.Disposition:
+		return fmt.Sprintf("it is %s, not %s", stored.Disposition, submitted.Disposition)
+	case !registry.EqualJSON(before, now):
+		return differentInput(before, now)
+	}
+	return ""
+}
+
+// differentInput describes how two inputs differ; for objects, it names the first differing field.
+func differentInput(before, now registry.JSON) string {
+	const shown = 200
+	at := "its input"
+	var old, new map[string]registry.JSON
+	if json.Unmarshal(before, &old) == nil && json.Unmarshal(now, &new) == nil {
+		names := maps.Clone(old)
+		maps.Copy(names, new)
+		for _, name := range slices.Sorted(maps.Keys(names)) {
+			if !registry.EqualJSON(old[name], new[name]) {
+				at, before, now = fmt.Sprintf("input field %q", name), old[name], new[name]
+				break
+			}
+		}
+	}
+	show := func(value registry.JSON) string {
+		if value == nil {
+			return "missing"
+		}
+		return rules.CutText(string(value), shown)
+	}
+	return fmt.Sprintf("%s is %s, not %s", at, show(before), show(now))
+}
