@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -131,6 +132,12 @@ func WithDialOptions(dial ...grpc.DialOption) Option {
 	return func(o *options) { o.dial = append(o.dial, dial...) }
 }
 
+// mayObserveCalls is false only for the dialer of a simulated network, which says so.
+func mayObserveCalls(option grpc.DialOption) bool {
+	_, onlyDials := option.(interface{ OnlyDials() })
+	return !onlyDials
+}
+
 // Dial returns a client for the cluster with nodes at the given host:port addresses. One address is
 // enough; more let the client fail over when a node is down. Empty addresses and surrounding
 // whitespace are ignored.
@@ -171,7 +178,7 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.pipeline = len(o.dial) == 0
+	o.pipeline = !slices.ContainsFunc(o.dial, mayObserveCalls)
 	targets := newTargets(o.connect)
 	o.dial = append(append(who, grpc.WithPerRPCCredentials(targets)), o.dial...)
 	if addrs = rules.Members(addrs); len(addrs) == 0 {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,7 +26,9 @@ type disk struct {
 	// writing is the sequence number of the write in flight, or 0.
 	writing atomic.Uint64
 
-	mu     sync.Mutex
+	// mu guards the fields below. It is a channel with one slot, because simulated time stops while
+	// a goroutine waits for a sync.Mutex.
+	mu     chan struct{}
 	writes uint64
 	// broken is the error that stopped all writes.
 	broken error
@@ -40,18 +41,20 @@ type disk struct {
 // calls in flight get a response. Later writes never return.
 func (d *disk) write(what string, do func() error) error {
 	d.lock()
-	defer d.mu.Unlock()
+	defer d.unlock()
 	return d.make(what, do)
 }
 
 // lock acquires mu, which is held during each write. It never returns after a failed write.
 func (d *disk) lock() {
-	d.mu.Lock()
+	d.mu <- struct{}{}
 	if d.broken != nil && d.begun {
-		d.mu.Unlock()
+		d.unlock()
 		d.halt()
 	}
 }
+
+func (d *disk) unlock() { <-d.mu }
 
 // make performs a write. d.mu must be held.
 func (d *disk) make(what string, do func() error) error {
@@ -75,14 +78,14 @@ func (d *disk) make(what string, do func() error) error {
 
 // isBroken reports whether a write has failed.
 func (d *disk) isBroken() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.mu <- struct{}{}
+	defer d.unlock()
 	return d.broken != nil
 }
 
 func (d *disk) hasBegun() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	d.mu <- struct{}{}
+	defer d.unlock()
 	return d.begun
 }
 
@@ -96,8 +99,8 @@ func (d *disk) halt() {
 // into an error.
 func (d *disk) start(newRaft func() (*raft.Raft, error)) (r *raft.Raft, err error) {
 	defer func() {
-		d.mu.Lock()
-		defer d.mu.Unlock()
+		d.mu <- struct{}{}
+		defer d.unlock()
 		if !d.begun && d.broken != nil {
 			recover()
 			err = d.broken
@@ -177,13 +180,13 @@ func (w *watchedLog) StoreLogs(logs []*raft.Log) error {
 	d := w.disk
 	d.lock()
 	if !w.ahead(logs) {
-		defer d.mu.Unlock()
+		defer d.unlock()
 		return d.make(what, func() error { return w.append(logs) })
 	}
 	inFlight := &asyncAppend{logs: logs, ended: make(chan struct{})}
 	w.inFlight.Store(inFlight)
 	go func() {
-		defer d.mu.Unlock()
+		defer d.unlock()
 		inFlight.err = d.make(what, func() error { return w.append(logs) })
 		close(inFlight.ended)
 	}()

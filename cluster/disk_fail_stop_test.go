@@ -276,7 +276,7 @@ func TestWhichEntriesGoAheadOfTheLeadersDisk(t *testing.T) {
 func TestAnEntryThatIsBeingWrittenIsFound(t *testing.T) {
 	release := make(chan struct{})
 	store := &blockingStore{LogStore: raft.NewInmemStore(), stuck: make(chan struct{}, 1), blocked: release}
-	log := &watchedLog{LogStore: store, disk: &disk{}, metrics: newMetrics(), ahead: func([]*raft.Log) bool { return true }, appended: func(logEnd) {}}
+	log := &watchedLog{LogStore: store, disk: &disk{mu: make(chan struct{}, 1)}, metrics: newMetrics(), ahead: func([]*raft.Log) bool { return true }, appended: func(logEnd) {}}
 	if err := log.StoreLogs([]*raft.Log{{Index: 7, Data: []byte("seven")}, {Index: 8, Data: []byte("eight")}}); err != nil {
 		t.Fatal(err)
 	}

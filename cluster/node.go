@@ -135,7 +135,7 @@ func Open(config Config) (*Node, error) {
 	}
 	n.living, n.end = context.WithCancel(context.Background())
 	n.openAlarms()
-	writes := &disk{closing: n.closing, failed: n.diskFailed}
+	writes := &disk{mu: make(chan struct{}, 1), closing: n.closing, failed: n.diskFailed}
 	n.log = &watchedLog{LogStore: config.Storage.LogStore, disk: writes, metrics: n.metrics, sizes: logSizes{most: config.TrailingLogs}, ahead: n.sendsAhead,
 		appended: n.logReaches, checkRemoval: n.checkRemoval}
 	n.replica = &replica{

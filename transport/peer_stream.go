@@ -146,7 +146,13 @@ func (l *Listener) dial(ctx context.Context, addr, wanted string, purpose Purpos
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
-	var dialer net.Dialer
+	// The listener of a simulated network also dials.
+	dialer, ok := l.inner.(interface {
+		DialContext(ctx context.Context, network, addr string) (net.Conn, error)
+	})
+	if !ok {
+		dialer = new(net.Dialer)
+	}
 	socket, err := dialer.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err

@@ -96,8 +96,9 @@ type Config struct {
 	WatchLimits transport.WatchLimits
 	// ClientLimits bounds the resources that clients may use.
 	ClientLimits transport.Limits
-	// WrapLogStore may wrap raft's log store, to inject faults.
-	WrapLogStore func(raft.LogStore) raft.LogStore
+	// WrapLogStore and WrapTransport may wrap Raft's log store and transport, to inject faults.
+	WrapLogStore  func(raft.LogStore) raft.LogStore
+	WrapTransport func(*raft.NetworkTransport) raft.Transport
 	// BreakKit is the URL of a `holdfast break` run, which receives call reports and controls the
 	// clock.
 	BreakKit string
@@ -199,10 +200,14 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 		Timeout:               raftTimeout,
 		Logger:                cluster.RaftLogger(config.Logger),
 	})
+	var rpc raft.Transport = n.rpc
+	if config.WrapTransport != nil {
+		rpc = config.WrapTransport(n.rpc)
+	}
 	n.Node, err = cluster.Open(cluster.Config{
 		ID: config.ID, Addr: advertised, Founders: config.Peers, Storage: n.storage,
 		FencingFloor: config.FencingFloor, CountFromOne: config.CountFromOne,
-		Transport: n.rpc, Peers: n.peers, Timing: config.Timing, Limits: config.Limits,
+		Transport: rpc, Peers: n.peers, Timing: config.Timing, Limits: config.Limits,
 		SnapshotEntries: config.SnapshotEntries, SnapshotInterval: config.SnapshotInterval, TrailingLogs: config.TrailingLogs,
 		Logger: config.Logger, Fatal: n.fatal, Version: config.Version, ReadsFormat: config.HoldFormat, TZData: config.TZData,
 		CertificateEnds: certificateEnds, Credentials: credentials, Tracer: traces.cluster(), Clock: breakKit(config.BreakKit).clock(),

@@ -7,8 +7,8 @@ package bootclock
 import "time"
 
 // Now returns the time since an arbitrary fixed point, so only differences are meaningful. It never
-// decreases, and is safe for concurrent use.
-func Now() time.Duration { return now() }
+// decreases, and is safe for concurrent use. Only a test in simulated time may replace it.
+var Now = now
 
 // started is the origin of sinceStart.
 var started = time.Now()
