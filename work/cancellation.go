@@ -107,7 +107,7 @@ func (r *Run) cleanupResumes(err error) bool {
 	if !r.cleansUp() || r.process.Disposition != registry.Rerunnable {
 		return false
 	}
-	return r.parking != nil || r.draining || r.lease.Err() != nil || r.cutShort && !errors.Is(err, errFinal)
+	return r.parking != nil || r.draining || r.lease.Err() != nil || r.aborted && !errors.Is(err, errFinal)
 }
 
 // checkRequests interrupts an attempt if its job has finished, or has a cancel or abandon request.

@@ -12,32 +12,32 @@ import (
 // logEnvironment warns about the variables that `holdfast break` sets. In production they are a
 // mistake that nothing else would reveal.
 func (o *workerOptions) logEnvironment() {
-	if o.kit != "" {
-		o.logger.Warn("HOLDFAST_BREAK is set: every handler and step waits for a report to `holdfast break`; unset it outside chaos tests", "worker", o.id, "url", o.kit)
+	if o.chaosURL != "" {
+		o.logger.Warn("HOLDFAST_BREAK is set: every handler and step waits for a report to `holdfast break`; unset it outside chaos tests", "worker", o.id, "url", o.chaosURL)
 	}
 	if machine := os.Getenv("HOLDFAST_MACHINE"); machine != "" {
 		o.logger.Warn("HOLDFAST_MACHINE is set: only workers with the same value can detect that this one has died; unset it outside chaos tests", "worker", o.id, "machine", machine)
 	}
 }
 
-// tell reports an event of the attempt to `holdfast break`, if that started this worker.
-func (r *Run) tell(event probe.Event, step string, index int) {
-	if kit := r.worker.kit; kit != "" {
-		probe.Send(kit, probe.Report{Event: event, Job: r.granted.ProcessID, FencingToken: r.granted.FencingToken, Name: step, Index: index})
+// reportToChaos reports an event of the attempt to `holdfast break`, if that started this worker.
+func (r *Run) reportToChaos(event probe.Event, step string, index int) {
+	if chaosURL := r.worker.chaosURL; chaosURL != "" {
+		probe.Send(chaosURL, probe.Report{Event: event, Job: r.granted.ProcessID, FencingToken: r.granted.FencingToken, Name: step, Index: index})
 	}
 }
 
-// tellOfHandler reports the start of the handler, and returns a function that reports its return.
-func (r *Run) tellOfHandler() (returned func()) {
-	r.tell(probe.HandlerBegan, "", 0)
+// reportHandlerToChaos reports the start of the handler, and returns a function that reports its return.
+func (r *Run) reportHandlerToChaos() (returned func()) {
+	r.reportToChaos(probe.HandlerBegan, "", 0)
 	lease := r.lease.Context()
 	stop := context.AfterFunc(lease, func() {
 		if errors.Is(context.Cause(lease), client.ErrLeaseLost) {
-			r.tell(probe.LeaseLost, "", 0)
+			r.reportToChaos(probe.LeaseLost, "", 0)
 		}
 	})
 	return func() {
 		stop()
-		r.tell(probe.HandlerReturned, "", 0)
+		r.reportToChaos(probe.HandlerReturned, "", 0)
 	}
 }

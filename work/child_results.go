@@ -157,7 +157,7 @@ func (c *call) childResult(ctx context.Context, start, outcome *journal.Entry) (
 		return c.valueOf(outcome)
 	}
 	if err := c.run.readChildren(ctx, []string{start.Child}); err != nil {
-		return nil, c.ours(err)
+		return nil, c.workerError(err)
 	}
 	child := c.run.journal.children.finished[start.Child]
 	if child.output.Kind != registry.OutputSuccess {

@@ -11,21 +11,21 @@ import (
 // watchedContext is the handler's context.
 type watchedContext struct {
 	context.Context
-	looks *atomic.Int64
+	contextChecks *atomic.Int64
 }
 
 type watchKey struct{}
 
 // Done is also called to derive a context, which is then canceled when the handler returns.
 func (c *watchedContext) Done() <-chan struct{} {
-	c.looks.Add(1)
+	c.contextChecks.Add(1)
 	return c.Context.Done()
 }
 
 func (c *watchedContext) Err() error {
 	err := c.Context.Err()
-	if err != nil && c.looks.Load() == 0 && !inspectStack().handler {
-		c.looks.Add(1)
+	if err != nil && c.contextChecks.Load() == 0 && !inspectStack().handler {
+		c.contextChecks.Add(1)
 	}
 	return err
 }
@@ -49,7 +49,7 @@ func unwatched(ctx context.Context) context.Context {
 	if done := ctx.Done(); done == nil || done != watched.Context.Done() {
 		return ctx // it does not pass the question on
 	}
-	watched.looks.Add(-1)
+	watched.contextChecks.Add(-1)
 	return &unwatchedContext{watched.Context, ctx}
 }
 

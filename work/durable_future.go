@@ -86,7 +86,7 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 	path, replayed := f.path, f.recorded(c) != nil
 	outcome, err := f.outcome(ctx, c)
 	switch {
-	case err == errRehearsed:
+	case err == errDryRun:
 		return none, nil
 	case err != nil && err == c.stop:
 		return none, c.end(err) // the enclosing step may not be the one that created the future
@@ -173,7 +173,7 @@ func (f *future) outcome(ctx context.Context, c *call) (outcome *journal.Entry, 
 		outcome, err = f.conclude(ctx, c)
 	}
 	switch {
-	case err == errCut:
+	case err == errInterrupted:
 		err = c.interrupt(ctx, &journal.Entry{Path: f.path}, false)
 	case err == ErrWaiting && ownDeadline(ctx, c.step.ctx):
 		c.run.warnOnce("a context deadline does not limit a wait that suspends the job: use work.Select with a work.Timer", f.path.String())
@@ -193,7 +193,7 @@ func (f *future) conclude(ctx context.Context, c *call) (outcome *journal.Entry,
 			err = f.adopt(c, err)
 		}
 		if _, interrupted := err.(*StepError); interrupted && ctx.Err() != nil {
-			err = errCut // a replay may not reach the inner step, so the wait needs an outcome of its own
+			err = errInterrupted // a replay may not reach the inner step, so the wait needs an outcome of its own
 		}
 		// A group on another goroutine may have recorded a child meanwhile.
 		if recorded := f.recorded(c); err == nil && recorded != nil {
@@ -229,7 +229,7 @@ func (f *future) advance(ctx context.Context, c *call) error {
 
 // progress returns the state of a group's member.
 func (f *future) progress(c *call) progress {
-	if f.empty || f.err == errRehearsed {
+	if f.empty || f.err == errDryRun {
 		return progress{done: true}
 	}
 	if outcome := f.recorded(c); outcome != nil {
@@ -278,7 +278,7 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 		err = f.adopt(c, start(c))
 	}
 	f.err = err
-	if err == errCut {
+	if err == errInterrupted {
 		f.err = c.interrupt(ctx, &journal.Entry{Path: f.path}, false)
 	}
 	return f
@@ -288,7 +288,7 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 func (c *call) recordStart(ctx context.Context, entry *journal.Entry) error {
 	err := c.mayProceed(string(entry.Path))
 	if err == nil {
-		err = c.rehearse(ctx, entry.Path.String(), entry.Path)
+		err = c.skipInDryRun(ctx, entry.Path.String(), entry.Path)
 	}
 	if err == nil {
 		err = c.prepare(ctx, "")

@@ -167,7 +167,7 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 		outcome, err = c.runToOutcome(ctx, path, func(ctx context.Context) (any, error) { return fn(ctx) }, o)
 	}
 	switch {
-	case err == errRehearsed:
+	case err == errDryRun:
 		return value, nil
 	case err != nil:
 		return value, err
@@ -198,7 +198,7 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 	if err := c.mayProceed(string(path)); err != nil {
 		return nil, err
 	}
-	if err := c.rehearse(ctx, path.String(), path); err != nil {
+	if err := c.skipInDryRun(ctx, path.String(), path); err != nil {
 		return nil, err
 	}
 	c.warnOfMissingVersion(path)
@@ -211,9 +211,9 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 			err = c.prepareRun(ctx, path, first)
 		}
 		if err == nil {
-			err = c.checkRoom(path.String())
+			err = c.checkEventLimit(path.String())
 		}
-		if err == errCut {
+		if err == errInterrupted {
 			entry, retry := &journal.Entry{Path: path}, c.replay.LastRetry(path)
 			if retry != nil {
 				entry.After = retry.After
@@ -254,7 +254,7 @@ func (c *call) prepareRun(ctx context.Context, path journal.Path, first bool) er
 		}
 		err = c.prepare(ctx, path.String())
 	}
-	if err == errCut && resumes() {
+	if err == errInterrupted && resumes() {
 		c.canceled = c.canceled || c.run.stopRequested()
 		return nil
 	}
@@ -294,32 +294,32 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 	value, timedOut, err := c.callFunction(ctx, s, fn, o.timeout)
 
 	var entry *journal.Entry
-	var setback journal.Setback
+	var failed journal.StepFailure
 	if err != nil {
-		setback = setbackOf(err, c.replay.Causes(stepErrorPaths(err)))
+		failed = stepFailureOf(err, c.replay.Causes(stepErrorPaths(err)))
 	}
-	final := setback.Final || len(setback.Causes) > 0
+	final := failed.Final || len(failed.Causes) > 0
 	if s.order != nil || c.run.journal.trace.HasCalls(path) {
 		// An error stops the pass. A function whose context is done may skip its calls.
 		s.stopped = s.stopped || ctx.Err() == nil && c.checkComplete(s, err == nil || final) != nil
 	}
-	switch misled := c.replay.GaveUp(s.frame); {
+	switch diverging := c.replay.GaveUp(s.frame); {
 	case s.stopped || err != nil && c.stopError() != nil:
 		return nil, c.stopError()
 	case err != nil && !final && ctx.Err() != nil:
 		return nil, c.interrupt(ctx, &journal.Entry{Path: path, After: after, TookMs: s.tookMs, Used: c.replay.Leave(s.frame)}, true)
-	case misled != "":
-		return nil, c.end(divergence{misled})
+	case diverging != "":
+		return nil, c.end(divergence{diverging})
 	case err == nil:
 		entry = &journal.Entry{Kind: journal.KindResult, Path: path}
 		if entry.Value, err = c.encodeResult(path, value, o.result); err != nil {
-			return nil, c.end(c.run.cannotKeep(path.String(), err))
+			return nil, c.end(c.run.unstorableResult(path.String(), err))
 		}
 	default:
-		if timedOut && !final && setback.Error != nil {
-			setback.Error = &journal.Error{Code: FailureStepTimeout, Message: journal.Truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))}
+		if timedOut && !final && failed.Error != nil {
+			failed.Error = &journal.Error{Code: FailureStepTimeout, Message: journal.Truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))}
 		}
-		entry = c.replay.AfterSetback(path, o.RetryPolicy, setback)
+		entry = c.replay.AfterStepFailure(path, o.RetryPolicy, failed)
 	}
 	entry.After, entry.TookMs = after, s.tookMs
 	if entry.Kind == journal.KindRetry {
@@ -330,9 +330,9 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 	}
 	entry.Used = c.replay.Leave(s.frame)
 	if entry.Failure() {
-		return entry, c.recordInterruptions(ctx, s, failingForGood)
+		return entry, c.recordInterruptions(ctx, s, failingPermanently)
 	}
-	return entry, c.recordInterruptions(ctx, s, carryingOn)
+	return entry, c.recordInterruptions(ctx, s, proceeding)
 }
 
 // noteRetry tells replays that the next run of a function need not make the calls of this one.
@@ -374,7 +374,7 @@ func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Con
 	}
 	cancel()
 	if s.calls > 0 {
-		c.land()
+		c.removeInFlight()
 		c.waitUntil(func() bool { return s.calls == 0 })
 		c.inFlight++
 	}
@@ -382,16 +382,16 @@ func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Con
 	return value, timedOut, err
 }
 
-func setbackOf(err error, causes []journal.Path) journal.Setback {
+func stepFailureOf(err error, causes []journal.Path) journal.StepFailure {
 	failure, final := failureOf(err)
-	setback := journal.Setback{Final: final, Causes: causes}
+	failed := journal.StepFailure{Final: final, Causes: causes}
 	if chosen, ok := errors.AsType[*retryError](err); ok {
-		setback.DelayMs = max(1, milliseconds(chosen.after))
+		failed.DelayMs = max(1, milliseconds(chosen.after))
 	}
 	if !snoozed(err) || final || len(causes) > 0 {
-		setback.Error = &journal.Error{Code: failure.Code, Message: failure.Message}
+		failed.Error = &journal.Error{Code: failure.Code, Message: failure.Message}
 	}
-	return setback
+	return failed
 }
 
 // Backoffs wait in the worker for maxInPlace per attempt. A canceled job is woken only if it has a

@@ -83,7 +83,7 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 		if err := rules.ValidatePresent("send", send); err != nil {
 			return c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", name, err)))
 		}
-		if err := run.mayPark(); err != nil {
+		if err := run.checkSuspendable(); err != nil {
 			return c.end(err)
 		}
 		c.replay.Settle(f.path) // a group that ends without the answer does not replay the later rounds
@@ -104,7 +104,7 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	if name == "" {
 		return none, Fail(FailureCannotWait, invalid("name", "name is empty: give the question a name"))
 	}
-	if err := run.mayPark(); err != nil {
+	if err := run.checkSuspendable(); err != nil {
 		return none, err
 	}
 	ctx = unwatched(ctx)
@@ -204,7 +204,7 @@ func (c *call) awaitClosing(ctx context.Context, r round) error {
 	case journal.NeverStored(err):
 		return nil // the log is full, for answers too
 	}
-	return c.ours(err)
+	return c.workerError(err)
 }
 
 // Answer replies to the [Question] with the given number. If it returns nil, the job receives this

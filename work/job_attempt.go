@@ -47,10 +47,10 @@ type Run struct {
 	// over is closed when the handler has returned, or its job is suspended while it runs on.
 	over    chan struct{}
 	endOnce sync.Once
-	// strikes counts the passes that a timeout has ended. hurried has the outcomes that a lenient job
+	// timeoutRestarts counts the passes that a timeout has ended. expedited has the outcomes that a lenient job
 	// therefore withholds no longer than they took. The journal's lock guards both.
-	strikes int
-	hurried map[journal.Path]bool
+	timeoutRestarts int
+	expedited       map[journal.Path]bool
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,
@@ -67,10 +67,10 @@ type Run struct {
 	// parking is what the suspended job waits for; see [suspension] for plainParking.
 	parking, plainParking *registry.Parking
 	provisional           *provisional
-	// cutShort is set if the attempt ended for a reason that was not the handler's, such as a failed write.
-	cutShort bool
-	// unkept is the error of a step whose result can never be stored.
-	unkept error
+	// aborted is set if the attempt ended for a reason that was not the handler's, such as a failed write.
+	aborted bool
+	// unstorable is the error of a step whose result can never be stored.
+	unstorable error
 	// hangTimer is set once the attempt is over for the cluster.
 	hangTimer *time.Timer
 }
@@ -108,7 +108,7 @@ func (r *Run) Progress(value any) error {
 	}
 	var stored registry.ProcessEventAppendResult
 	// An error would fail the step that reports its progress, and so repeat it.
-	err = r.awaitRoom(r.lease.Context(), func() (err error) {
+	err = r.awaitQuota(r.lease.Context(), func() (err error) {
 		stored, err = r.lease.AppendEvent(r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload})
 		return err
 	})
@@ -122,13 +122,13 @@ func (r *Run) Progress(value any) error {
 	return err
 }
 
-// cannotKeep returns the error of a step whose result can never be stored. If the handler then
+// unstorableResult returns the error of a step whose result can never be stored. If the handler then
 // fails, with any error, the job is not retried, because that would repeat the step.
-func (r *Run) cannotKeep(step string, why error) error {
+func (r *Run) unstorableResult(step string, why error) error {
 	err := Fail(FailureOutput, fmt.Errorf("the result of step %q cannot be stored: %w", step, why))
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.unkept = err
+	r.unstorable = err
 	return err
 }
 
@@ -158,9 +158,9 @@ func (r *Run) stopRequested() bool {
 	return r.cancelling != nil || r.abandoning != nil
 }
 
-// trouble returns why this worker must start no further step, or nil. A cancel request is no such
+// abortReason returns why this worker must start no further step, or nil. A cancel request is no such
 // reason, because the handler may run clean-up steps.
-func (r *Run) trouble() error {
+func (r *Run) abortReason() error {
 	if err := r.lease.Err(); err != nil {
 		return err
 	}
@@ -252,7 +252,7 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 	run.lease = lease
 	w.mu.Unlock()
 
-	end := w.perform(ctx, writeCtx, run)
+	end := w.execute(ctx, writeCtx, run)
 	run.flushText(0)
 	if end.outcome == OutcomeCompleted {
 		succeeded()
@@ -319,8 +319,8 @@ func (e result) park(ctx context.Context, lease *client.Lease) error {
 	return err
 }
 
-// perform runs the handler and returns the result, which is not written yet.
-func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
+// execute runs the handler and returns the result, which is not written yet.
+func (w *Worker) execute(ctx, writeCtx context.Context, run *Run) result {
 	if ctx.Err() != nil {
 		// The worker began to shut down while the claim was in flight.
 		run.interrupt(ErrDraining, func() { run.draining = true })
@@ -352,7 +352,7 @@ func (w *Worker) perform(ctx, writeCtx context.Context, run *Run) result {
 		return *end
 	}
 	if snoozed(err) {
-		err = cmp.Or(run.mayPark(), err)
+		err = cmp.Or(run.checkSuspendable(), err)
 	}
 	failure, final := failureOf(err)
 	output, recorded := run.failedOutput(err)
@@ -422,9 +422,9 @@ func (r *Run) interrupted(err error) *result {
 		end = endWith(OutcomeCancelled, journal.Cancelled(*r.cancelling), err)
 	case r.parking != nil:
 		end = result{outcome: OutcomeWaiting, parking: r.parking, plainParking: r.plainParking}
-	case r.unkept != nil:
+	case r.unstorable != nil:
 		// A code that the handler chose takes precedence over the step's.
-		failure, _ := failureOf(errors.Join(err, r.unkept))
+		failure, _ := failureOf(errors.Join(err, r.unstorable))
 		end = endWith(OutcomeFailed, journal.Failed(failure.Code, failure.Message), err)
 	case !r.draining:
 		return nil
@@ -451,8 +451,8 @@ func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.Proces
 	go func() {
 		defer run.detach()
 		defer close(returned)
-		if w.kit != "" {
-			defer run.tellOfHandler()()
+		if w.chaosURL != "" {
+			defer run.reportHandlerToChaos()()
 		}
 		for next := new(pass); next != nil; {
 			func(p *pass) {

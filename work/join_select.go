@@ -94,7 +94,7 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 			}
 		}
 		if err := c.run.readChildren(ctx, g.joinChildren(c)); err != nil {
-			return nil, c.ours(err)
+			return nil, c.workerError(err)
 		}
 		values := make([]T, len(futures))
 		var failures []error
@@ -106,7 +106,7 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 				_, err = member.outcome(context.WithoutCancel(ctx), c)
 			}
 			switch recorded := member.recorded(c); {
-			case err == errRehearsed:
+			case err == errDryRun:
 				err = nil
 			case err != nil:
 			case member.empty:
@@ -207,7 +207,7 @@ func (g *group) refresh(ctx context.Context, c *call, check func(*call) progress
 		return err
 	}
 	for _, m := range g.members {
-		if err := m.adopt(c, m.failedUnrecorded()); err != nil && err != errRehearsed {
+		if err := m.adopt(c, m.failedUnrecorded()); err != nil && err != errDryRun {
 			return err
 		}
 	}
@@ -382,7 +382,7 @@ func (g *group) resolveAny(ctx context.Context, c *call) (*journal.Entry, error)
 				}
 			}
 		}
-		if winner != nil && (winner.recorded(c) != nil || winner.empty || winner.err == errRehearsed) {
+		if winner != nil && (winner.recorded(c) != nil || winner.empty || winner.err == errDryRun) {
 			g.passed(c)
 			return &journal.Entry{Kind: journal.KindSelected, Winner: winner.path}, nil
 		}

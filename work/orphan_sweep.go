@@ -18,8 +18,8 @@ const (
 	maxSweptLeases = 500
 )
 
-// answerTimeout is how long a sweep waits for a page. Any node can serve it, even without a leader.
-const answerTimeout = 2 * time.Second
+// pageTimeout is how long a sweep waits for a page. Any node can serve it, even without a leader.
+const pageTimeout = 2 * time.Second
 
 // sweeper recovers jobs that other workers have orphaned. It covers all kinds, because recovery
 // needs no handler. Spec A22, 7.3.
@@ -56,7 +56,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	leases := 0
 	for rows := 0; rows < maxSweptRows && leases < maxSweptLeases; {
 		// A stale read is enough: everything is checked again under the lease.
-		stale, cancel := context.WithTimeout(registry.WithReadLevel(ctx, registry.Stale), answerTimeout)
+		stale, cancel := context.WithTimeout(registry.WithReadLevel(ctx, registry.Stale), pageTimeout)
 		page, err := w.registry.ListNonTerminal(stale, registry.PageRequest{Size: registry.DefaultPageSize, Token: s.next})
 		cancel()
 		if err != nil {
@@ -64,7 +64,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 			return err
 		}
 		for _, record := range page.Items {
-			looked, err := s.sweepRow(ctx, record, self)
+			looked, err := s.sweepJob(ctx, record, self)
 			switch {
 			case ctx.Err() != nil || retry.Transient(err) || errors.Is(err, registry.ErrHistoryLost):
 				return err
@@ -88,8 +88,8 @@ func (s *sweeper) sweep(ctx context.Context) error {
 type sweepAction uint8
 
 const (
-	// ignoreRow leaves the job alone: its owner is still running it, or no worker may.
-	ignoreRow sweepAction = iota + 1
+	// ignoreJob leaves the job alone: its owner is still running it, or no worker may.
+	ignoreJob sweepAction = iota + 1
 	// abandonRequested abandons the job because it has an abandon request.
 	abandonRequested
 	// requeueWork releases the lease, so that ClaimNext dispatches the job again.
@@ -102,25 +102,25 @@ const (
 func (w *Worker) sweepActionFor(record registry.ProcessRecord, self registry.LeaseOwnerIdentity) sweepAction {
 	switch {
 	case record.Status.State.Terminal():
-		return ignoreRow
+		return ignoreJob
 	case record.AbandonRequest != nil:
 		return abandonRequested
 	case record.Disposition == registry.ExternallyOwned:
-		return ignoreRow
+		return ignoreJob
 	case record.Disposition == registry.Rerunnable || record.FirstStarted == nil:
 		return requeueWork
 	case client.JudgeHolder(record.FirstStarted.Owner, self) == registry.VerdictDead:
 		return abandonDead
 	}
-	return ignoreRow
+	return ignoreJob
 }
 
-// sweepRow recovers a job if its lease is free or its holder is dead. looked reports whether the
+// sweepJob recovers a job if its lease is free or its holder is dead. looked reports whether the
 // lease was read.
-func (s *sweeper) sweepRow(ctx context.Context, record registry.ProcessRecord, self registry.LeaseOwnerIdentity) (looked bool, err error) {
+func (s *sweeper) sweepJob(ctx context.Context, record registry.ProcessRecord, self registry.LeaseOwnerIdentity) (looked bool, err error) {
 	w := s.worker
 	first := w.sweepActionFor(record, self)
-	if first == ignoreRow {
+	if first == ignoreJob {
 		return false, nil
 	}
 	held, err := s.liveLease(ctx, record.ID)
@@ -132,18 +132,18 @@ func (s *sweeper) sweepRow(ctx context.Context, record registry.ProcessRecord, s
 	case held == nil && first == requeueWork: // ClaimNext will dispatch it anyway
 		return true, nil
 	case first == requeueWork:
-		return true, ignoreOvertaken(s.requeue(ctx, &record, *held, self))
+		return true, ignoreLostRace(s.requeue(ctx, &record, *held, self))
 	}
 	lease, err := w.claim(ctx, record.ID, self, client.WithReclaim())
 	if err != nil {
-		return true, ignoreOvertaken(err)
+		return true, ignoreLostRace(err)
 	}
 	defer lease.Release(ctx)
 	outcome, err := s.actOn(ctx, lease, self)
 	if err == nil && outcome != "" {
 		w.report(Settled{JobID: record.ID, Kind: record.Identity.Kind, Outcome: outcome}, nil)
 	}
-	return true, ignoreOvertaken(err)
+	return true, ignoreLostRace(err)
 }
 
 // liveLease returns nil if the lease is free.
@@ -199,8 +199,8 @@ func (s *sweeper) actOn(ctx context.Context, lease *client.Lease, self registry.
 	return OutcomeAbandoned, err
 }
 
-// ignoreOvertaken drops the errors that result from losing a race with another worker.
-func ignoreOvertaken(err error) error {
+// ignoreLostRace drops the errors that result from losing a race with another worker.
+func ignoreLostRace(err error) error {
 	var busy *client.BusyError
 	switch code := registry.CodeOf(err); {
 	case errors.As(err, &busy), errors.Is(err, client.ErrLeaseLost):

@@ -233,7 +233,7 @@ func TestOrphanSweep_DecidesAgainUnderItsLease(t *testing.T) {
 			w := b.worker(map[string]handler{"email": answer(nil, nil)})
 			listed := b.get("p")
 			test.between(b)
-			if _, err := w.sweeper.sweepRow(t.Context(), listed, client.LocalOwner("me")); err != nil {
+			if _, err := w.sweeper.sweepJob(t.Context(), listed, client.LocalOwner("me")); err != nil {
 				t.Fatal(err)
 			}
 			test.check(b)

@@ -59,7 +59,7 @@ func (p *pass) stopPrelude() {
 // awaitPrelude keeps a step of a canceled job from starting again before the handler knows.
 func (c *call) awaitPrelude() {
 	for c.stop == nil && c.run.cancelWithheld() {
-		c.doze(context.Background(), nil, c.nextChange(), recheckInterval)
+		c.sleepUnlocked(context.Background(), nil, c.nextChange(), recheckInterval)
 	}
 }
 

@@ -27,14 +27,14 @@ const (
 	paced
 )
 
-// replaying is the part of a pass that knows how it may have been misled.
+// replaying is the part of a pass that knows how its timing has differed from the first run.
 type replaying struct {
 	mode replayMode
 	// instantlyGivenUp means that a context was live although it had been done in the first run, and
 	// overdue that an outcome came later than in that run. Either can change what a native timeout does.
 	instantlyGivenUp, overdue bool
-	// rushed means that an early call has got its outcome ahead of a missing event.
-	rushed bool
+	// deliveredEarly means that an early call has got its outcome ahead of a missing event.
+	deliveredEarly bool
 	// repeatedTimeouts is how long the instant mode has waited for contexts to end.
 	repeatedTimeouts time.Duration
 	// waived has the calls whose wait has expired.
@@ -62,28 +62,28 @@ func (p *pass) unordered() bool {
 	return !p.caughtUp && p.run.cancelDelivered()
 }
 
-// restartIfMisled restarts the handler if the timing of this pass may have changed its path.
-func (c *call) restartIfMisled() error {
+// restartIfTimingDiffers restarts the handler if the timing of this pass may have changed its path.
+func (c *call) restartIfTimingDiffers() error {
 	if c.instantlyGivenUp && c.mode == instant {
 		return c.restartIn(withholding)
 	}
-	if err := c.restartIfStruck(func(*turn) bool { return true }); err != nil {
+	if err := c.restartIfTimeoutWon(func(*turn) bool { return true }); err != nil {
 		return err
 	}
 	// A strict job is paced before it diverges, so it can wait and see.
 	if c.mode == paced || c.strict() {
 		return nil
 	}
-	finishedEarly := c.rushed && c.step.calls <= 1
+	finishedEarly := c.deliveredEarly && c.step.calls <= 1
 	if finishedEarly || c.overdue || slices.ContainsFunc(c.step.turns, (*turn).overdue) {
 		return c.restartIn(paced)
 	}
 	return nil
 }
 
-// restartIfStruck restarts the handler if the caller may have stopped waiting for a goroutine of its own: this
+// restartIfTimeoutWon restarts the handler if the caller may have stopped waiting for a goroutine of its own: this
 // is its first call since that goroutine's, whose outcome is overdue. Nothing else shows of a select with time.After.
-func (c *call) restartIfStruck(suspect func(*turn) bool) error {
+func (c *call) restartIfTimeoutWon(suspect func(*turn) bool) error {
 	s := c.step
 	if len(s.turns) == 0 {
 		return nil
@@ -94,41 +94,41 @@ func (c *call) restartIfStruck(suspect func(*turn) bool) error {
 	caller := currentGoroutine()
 	previous := s.lastCalls[caller]
 	s.lastCalls[caller] = time.Now()
-	var struck []*turn
+	var losers []*turn
 	for _, t := range s.turns {
 		if t.creator == caller && !t.began.Before(previous) && t.wasReceived() && t.overdue() && suspect(t) {
-			struck = append(struck, t)
+			losers = append(losers, t)
 		}
 	}
-	if struck == nil {
+	if losers == nil {
 		return nil
 	}
-	return c.restartAfterStrike(struck...)
+	return c.restartAfterTimeout(losers...)
 }
 
-// maxStrikes is how many passes of an attempt a timeout may end, after the one that makes it paced.
-const maxStrikes = 3
+// maxTimeoutRestarts is how many passes of an attempt a timeout may end, after the one that makes it paced.
+const maxTimeoutRestarts = 3
 
-// restartAfterStrike is called when a native timeout has won against outcomes that an earlier run received.
-func (c *call) restartAfterStrike(struck ...*turn) error {
+// restartAfterTimeout is called when a native timeout has won against outcomes that an earlier run received.
+func (c *call) restartAfterTimeout(losers ...*turn) error {
 	r := c.run
-	withheld := struck[0].withheld // otherwise a read or a download was slow
+	withheld := losers[0].withheld // otherwise a read or a download was slow
 	if withheld && c.mode != paced {
 		return c.restartIn(paced)
 	}
-	r.strikes++
+	r.timeoutRestarts++
 	switch {
-	case c.strict() && r.strikes >= maxStrikes:
+	case c.strict() && r.timeoutRestarts >= maxTimeoutRestarts:
 		return c.abort(Code(rules.FailureReplayRestarted, fmt.Errorf("a timeout keeps firing while the replay withholds %q: "+
-			"move delays and slow code into steps, in all branches", struck[0].path)))
-	case r.strikes > maxStrikes:
+			"move delays and slow code into steps, in all branches", losers[0].path)))
+	case r.timeoutRestarts > maxTimeoutRestarts:
 		return nil
 	case withheld && !c.strict(): // the job cannot stop, so it gives up the order of these outcomes
-		if r.hurried == nil {
-			r.hurried = make(map[journal.Path]bool)
+		if r.expedited == nil {
+			r.expedited = make(map[journal.Path]bool)
 		}
-		for _, t := range struck {
-			r.hurried[t.path] = true
+		for _, t := range losers {
+			r.expedited[t.path] = true
 		}
 	}
 	return c.restartIn(c.mode)
@@ -187,7 +187,7 @@ func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
 		return c.end(err)
 	}
 	if err := c.run.record(c.step.ctx, journal.Warning(rules.WarningReplayTimeout, message)); !retry.StateFull(err) {
-		return c.ours(err)
+		return c.workerError(err)
 	}
 	return nil
 }
@@ -220,7 +220,7 @@ func (c *call) diverge(found, missing string) error {
 
 // checkComplete is called when a function has returned. final means that no further run would follow.
 func (c *call) checkComplete(s *stepRun, final bool) error {
-	if c.stop != nil || c.unordered() || c.run.trouble() != nil {
+	if c.stop != nil || c.unordered() || c.run.abortReason() != nil {
 		return nil
 	}
 	missing := c.orderOf(s).MissingCall()
@@ -232,7 +232,7 @@ func (c *call) checkComplete(s *stepRun, final bool) error {
 		c.endPrelude()
 		return c.restartIn(c.mode) // the handler has yet to clean up
 	}
-	if err := c.restartIfMisled(); err != nil || !required || !final || c.run.stopRequested() {
+	if err := c.restartIfTimingDiffers(); err != nil || !required || !final || c.run.stopRequested() {
 		return err
 	}
 	if s.parent == nil {

@@ -38,7 +38,7 @@ func (c *call) followCancellation(ctx context.Context, path journal.Path) error 
 // asks each.
 func (c *call) noteLeftSteps() {
 	s := c.step
-	if len(s.cancelable) == 0 || s.ctx.Err() != nil || c.stop != nil || c.run.trouble() != nil {
+	if len(s.cancelable) == 0 || s.ctx.Err() != nil || c.stop != nil || c.run.abortReason() != nil {
 		return
 	}
 	atMs := uint64(time.Since(s.began).Milliseconds())

@@ -99,7 +99,7 @@ func (c *call) overlapping() bool { return c.overlapped || c.step.overlaps != c.
 // note adds what a function has done to the trace. What it does after the pass has stopped is a reaction
 // to that, which no replay repeats. The event's time, if it has one, is an upper bound.
 func (p *pass) note(s *stepRun, event journal.Event) {
-	if p.stop != nil || p.run.trouble() != nil {
+	if p.stop != nil || p.run.abortReason() != nil {
 		return
 	}
 	order, now := p.orderOf(s), time.Now()
@@ -108,7 +108,7 @@ func (p *pass) note(s *stepRun, event journal.Event) {
 	hadGap := order.Gap(order.End()) != nil
 	p.passPrelude(order.Happen(event))
 	if len(s.turns) > 0 {
-		s.turns[0].nudge()
+		s.turns[0].signal()
 	}
 	if hadGap && order.Gap(order.End()) == nil {
 		p.notify() // the new calls of its steps may be held
@@ -134,7 +134,7 @@ func (c *call) announce(ctx context.Context, path journal.Path) error {
 	}
 	if !known && order.GaveUp(path) {
 		// The context was done at this call, and now it is live.
-		if err := c.restartIfMisled(); err != nil || c.replay.Has(path) {
+		if err := c.restartIfTimingDiffers(); err != nil || c.replay.Has(path) {
 			return err
 		}
 	}
@@ -147,7 +147,7 @@ func (c *call) announce(ctx context.Context, path journal.Path) error {
 	// Both paths may call one name, with other arguments. A caller that is a branch itself also overtakes, but
 	// its call was no reaction to the outcome.
 	called, position := order.Early(path)
-	return c.restartIfStruck(func(t *turn) bool {
+	return c.restartIfTimeoutWon(func(t *turn) bool {
 		return known && called != nil && t.Position < position &&
 			(c.mode != paced || durationOf(called.AtMs) <= durationOf(t.Event.AtMs)+raceTime)
 	})
@@ -158,7 +158,7 @@ func (c *call) holdCall(ctx context.Context, path journal.Path) error {
 	if owner, _ := c.gapAround(); owner == nil {
 		return nil
 	}
-	if err := c.restartIfMisled(); err != nil {
+	if err := c.restartIfTimingDiffers(); err != nil {
 		return err
 	}
 	t := &turn{Place: journal.Place{Position: c.step.order.End()}, path: path, kind: callTurn, rank: math.MaxUint64}
@@ -195,14 +195,14 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 		hadTurn := false
 		err := c.inTurn(ctx, t, func() error {
 			hadTurn, ordered = true, t.Event != nil && t.Disorder == 0
-			return c.keepTime(ctx, t, replayed)
+			return c.pace(ctx, t, replayed)
 		})
 		if err == nil && !hadTurn && t.wasGivenUp() && ctx.Done() != nil { // even out of order, a loser must not win
 			err = c.awaitGivingUp(ctx, t)
 		}
-		c.rushed = c.rushed || t.Disorder != 0 && t.withheld && order.Gap(t.Position) != nil
+		c.deliveredEarly = c.deliveredEarly || t.Disorder != 0 && t.withheld && order.Gap(t.Position) != nil
 		if err == nil && t.wasReceived() && c.wasLive && timedOut(ctx) {
-			err = c.restartAfterStrike(t)
+			err = c.restartAfterTimeout(t)
 		}
 		if err != nil {
 			return err
@@ -241,9 +241,9 @@ func (c *call) inTurn(ctx context.Context, t *turn, first func() error) error {
 	}
 	for {
 		owner, gap := c.gapBefore(t)
-		patience := c.patience(t, gap)
+		maxWait := c.maxWait(t, gap)
 		switch {
-		case patience <= 0:
+		case maxWait <= 0:
 			return nil
 		case gap == nil && s.turns[0] == t:
 			if first == nil {
@@ -262,11 +262,11 @@ func (c *call) inTurn(ctx context.Context, t *turn, first func() error) error {
 		}
 		if s.turns[0] != t {
 			t.queued = true
-			c.doze(ctx, t.wake, nil, patience)
+			c.sleepUnlocked(ctx, t.wake, nil, maxWait)
 			continue
 		}
 		if left := c.timeLeft(owner, gap); left > 0 {
-			c.doze(ctx, t.wake, c.nextChange(), min(left, patience, recheckInterval))
+			c.sleepUnlocked(ctx, t.wake, c.nextChange(), min(left, maxWait, recheckInterval))
 		} else if err := c.expire(owner, gap, t); err != nil {
 			return err
 		}
@@ -296,8 +296,8 @@ func (c *call) gapBefore(t *turn) (*stepRun, *journal.Gap) {
 	return nil, nil
 }
 
-// patience returns how long a turn may still wait before it proceeds out of order.
-func (c *call) patience(t *turn, gap *journal.Gap) time.Duration {
+// maxWait returns how long a turn may still wait before it proceeds out of order.
+func (c *call) maxWait(t *turn, gap *journal.Gap) time.Duration {
 	const unlimited = time.Duration(math.MaxInt64)
 	s, overlapped := c.step, t.Overlapped
 	if t.kind == waitTurn {
@@ -310,7 +310,7 @@ func (c *call) patience(t *turn, gap *journal.Gap) time.Duration {
 		return unlimited
 	case gap == nil, !overlapped && (t.Event != nil || !c.overlapping()):
 		return 0
-	case t.wasReceived() && (c.run.hurried[t.path] || c.run.strikes >= maxStrikes):
+	case t.wasReceived() && (c.run.expedited[t.path] || c.run.timeoutRestarts >= maxTimeoutRestarts):
 		// Withholding has made a timeout fire again and again, and the handler's deadline matters more than the order.
 		return durationOf(t.TookMs) - time.Since(t.began)
 	case t.Disorder == 0:
@@ -340,8 +340,8 @@ func (c *call) timeLeft(owner *stepRun, gap *journal.Gap) time.Duration {
 	return min(limit, c.run.longestWait(waited)) - waited
 }
 
-// doze releases the lock until one of the channels is ready, ctx is done, or d has passed.
-func (c *call) doze(ctx context.Context, wake, changed <-chan struct{}, d time.Duration) {
+// sleepUnlocked releases the lock until one of the channels is ready, ctx is done, or d has passed.
+func (c *call) sleepUnlocked(ctx context.Context, wake, changed <-chan struct{}, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	c.run.journal.unlocked(func() {
@@ -370,11 +370,11 @@ func (o *ordering) dequeue(t *turn) {
 		o.turns = slices.Delete(o.turns, at, at+1)
 	}
 	if len(o.turns) > 0 {
-		o.turns[0].nudge()
+		o.turns[0].signal()
 	}
 }
 
-func (t *turn) nudge() {
+func (t *turn) signal() {
 	select {
 	case t.wake <- struct{}{}:
 	default:

@@ -15,13 +15,13 @@ import (
 )
 
 // pass is one run of the handler from the top. An attempt usually has one. It has another when a
-// stand-in error or the replay's timing misled the handler, or when a goroutine was too slow for a suspension.
+// stand-in error or the replay's timing changed its path, or when a goroutine was too slow for a suspension.
 type pass struct {
 	run    *Run
 	root   stepRun
 	cancel context.CancelCauseFunc
-	// looks counts how often the handler's code has looked at its context. It outlives the pass.
-	looks *atomic.Int64
+	// contextChecks counts how often the handler's code has looked at its context. It outlives the pass.
+	contextChecks *atomic.Int64
 	// derived means that middleware can cancel that context.
 	derived bool
 	// replay is nil until the first call.
@@ -96,7 +96,7 @@ func (p *pass) begin(run *Run) context.Context {
 	}
 	run.start(cancel, hasPrelude)
 	p.run, p.cancel, p.root, run.journal.pass = run, cancel, stepRun{pass: p, ctx: ctx}, p
-	p.looks = new(atomic.Int64)
+	p.contextChecks = new(atomic.Int64)
 	if run.process.Disposition == registry.OwnerBound { // it cannot restart
 		p.mode = withholding
 	}
@@ -117,7 +117,7 @@ func (p *pass) enterHandler(ctx context.Context) context.Context {
 	defer p.run.journal.mu.Unlock()
 	p.derived = p.derived || ctx.Done() != p.root.ctx.Done()
 	p.root.ctx = ctx
-	return &watchedContext{ctx, p.looks}
+	return &watchedContext{ctx, p.contextChecks}
 }
 
 func (p *pass) notify() {
@@ -182,10 +182,10 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	}
 	var next *pass
 	again, restarts := stop.(restart)
-	switch diverged, misled := stop.(divergence); {
+	switch diverged, diverges := stop.(divergence); {
 	case restarts:
 		next = &pass{noStandIns: p.noStandIns, replaying: replaying{mode: again.mode}}
-	case misled:
+	case diverges:
 		run.worker.logger.Warn("replay diverged after a recorded failure of work.Step; restarting the handler without stand-in errors, "+
 			"which can give a call in a loop another call's result: use work.Do", "job", run.process.ID, "step", diverged.step)
 		next = &pass{noStandIns: true, replaying: replaying{mode: p.mode}}
@@ -196,7 +196,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	case stop != errReturned:
 		err = stop
 		run.mu.Lock()
-		run.cutShort = stop != ErrCancelRequested
+		run.aborted = stop != ErrCancelRequested
 		run.mu.Unlock()
 	}
 	if next != nil {
@@ -229,7 +229,7 @@ func (p *pass) checkReturn(ctx context.Context, err error) {
 		if step := p.replay.GaveUp(nil); step != "" && ctx.Err() == nil {
 			p.halt(divergence{step})
 		} else if len(p.replay.Causes(stepErrorPaths(err))) > 0 {
-			_ = c.recordInterruptions(ctx, &p.root, failingForGood) // a failed write stops the pass
+			_ = c.recordInterruptions(ctx, &p.root, failingPermanently) // a failed write stops the pass
 		} else {
 			c.waiveLeftSteps(ctx, stepErrorPaths(err))
 		}
@@ -241,7 +241,7 @@ func (p *pass) checkReturn(ctx context.Context, err error) {
 		p.halt(ErrCancelRequested)
 	} else {
 		p.warnOfFailedStep()
-		_ = c.recordInterruptions(ctx, &p.root, carryingOn) // likewise
+		_ = c.recordInterruptions(ctx, &p.root, proceeding) // likewise
 	}
 }
 

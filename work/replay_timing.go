@@ -20,8 +20,8 @@ const (
 	breakJitter = 20 * time.Millisecond
 )
 
-// keepTime delays an outcome whose turn has come, as far as the first run and the mode require.
-func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
+// pace delays an outcome whose turn has come, as far as the first run and the mode require.
+func (c *call) pace(ctx context.Context, t *turn, replayed bool) error {
 	if !replayed && !t.queued {
 		return nil
 	}
@@ -29,7 +29,7 @@ func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
 	if c.mode == paced && t.wasReceived() && c.mayPace(t) {
 		left, ofCall := durationOf(t.Event.AtMs)-time.Since(c.step.began), durationOf(t.TookMs)-time.Since(t.began)
 		switch {
-		case c.rushed: // the calls have changed places
+		case c.deliveredEarly: // the calls have changed places
 			left = ofCall
 		case c.step.order.Knows(t.path): // a call that comes sooner than it did must not outlast a timeout around it
 			left = min(left, ofCall)
@@ -37,7 +37,7 @@ func (c *call) keepTime(ctx context.Context, t *turn, replayed bool) error {
 		c.pause(c.root.ctx, left)
 	}
 	pause := c.reactionPause(t)
-	if c.run.worker.kit != "" {
+	if c.run.worker.chaosURL != "" {
 		pause = max(0, pause) + rand.N(breakJitter)
 	}
 	c.pause(context.Background(), pause)
@@ -100,7 +100,7 @@ func (c *call) awaitGivingUp(ctx context.Context, t *turn) error {
 // pause returns after d, or when ctx is done or the attempt has to end.
 func (c *call) pause(ctx context.Context, d time.Duration) {
 	d = min(d, c.run.longestWait(0))
-	for until := time.Now().Add(d); d > 0 && ctx.Err() == nil && c.stop == nil && c.run.trouble() == nil; d = time.Until(until) {
-		c.doze(ctx, nil, c.nextChange(), min(d, recheckInterval))
+	for until := time.Now().Add(d); d > 0 && ctx.Err() == nil && c.stop == nil && c.run.abortReason() == nil; d = time.Until(until) {
+		c.sleepUnlocked(ctx, nil, c.nextChange(), min(d, recheckInterval))
 	}
 }

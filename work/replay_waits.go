@@ -27,7 +27,7 @@ func (f *future) awaitTurn(ctx context.Context, c *call) error {
 	} else if t.Event != nil {
 		return nil
 	}
-	if err := f.yieldToEarlier(ctx, c); err != errCut { // the wait that follows reports that
+	if err := f.yieldToEarlier(ctx, c); err != errInterrupted { // the wait that follows reports that
 		return err
 	}
 	return nil
@@ -56,7 +56,7 @@ func (f *future) yieldToEarlier(ctx context.Context, c *call) error {
 	c.racing = t
 	c.pause(ctx, c.run.worker.delays.scale(raceTime))
 	for c.step.turns[0] != t && c.stop == nil && ctx.Err() == nil {
-		c.doze(ctx, t.wake, nil, recheckInterval)
+		c.sleepUnlocked(ctx, t.wake, nil, recheckInterval)
 	}
 	var err error
 	if c.stop == nil && ctx.Err() == nil {

@@ -139,7 +139,7 @@ type spawning struct {
 func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegistration, invalid error) error {
 	err := c.mayProceed(string(f.path))
 	if err == nil {
-		err = c.rehearse(ctx, f.path.String(), f.path)
+		err = c.skipInDryRun(ctx, f.path.String(), f.path)
 	}
 	if err == nil {
 		err = c.prepareStart(ctx, f.path.String())

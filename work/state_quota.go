@@ -14,7 +14,7 @@ const fullWarningInterval = time.Minute
 // store makes an idempotent write to the job. Its work has been done, so it waits for room rather
 // than let another attempt repeat it.
 func (r *Run) store(ctx context.Context, write func(context.Context) error) error {
-	return r.awaitRoom(ctx, func() error { return retryWhileTrusted(ctx, r.lease, write) })
+	return r.awaitQuota(ctx, func() error { return retryWhileTrusted(ctx, r.lease, write) })
 }
 
 // stopsWaiting reports whether the attempt has to end, and so must not wait for memory or for the value
@@ -22,11 +22,11 @@ func (r *Run) store(ctx context.Context, write func(context.Context) error) erro
 // limit, and another attempt would repeat its step.
 func (r *Run) stopsWaiting() bool {
 	_, abandoned := r.AbandonRequested()
-	return r.trouble() != nil || abandoned || r.stopRequested() && !r.cleansUp()
+	return r.abortReason() != nil || abandoned || r.stopRequested() && !r.cleansUp()
 }
 
-// awaitRoom repeats a write while the cluster's state is full.
-func (r *Run) awaitRoom(ctx context.Context, write func() error) error {
+// awaitQuota repeats a write while the cluster's state is full.
+func (r *Run) awaitQuota(ctx context.Context, write func() error) error {
 	for tries := 1; ; tries++ {
 		err := write()
 		if !retry.StateFull(err) || r.stopsWaiting() {

@@ -145,7 +145,7 @@ func (c *call) leave() {
 	s := c.step
 	s.calls--
 	if s.calls > 0 || s.parent == nil || s.returned {
-		c.land()
+		c.removeInFlight()
 	}
 	if s.calls == 0 && (s.returned || c.stop != nil) {
 		c.notify()
@@ -192,7 +192,7 @@ func (c *call) read(ctx context.Context, number uint64) error {
 			return c.run.readJournal(ctx, number)
 		})
 	})
-	return c.ours(err)
+	return c.workerError(err)
 }
 
 // end ends the attempt, and returns the error for the handler.
@@ -203,9 +203,9 @@ func (c *call) end(reason error) error {
 	return c.halt(reason)
 }
 
-// ours handles an error that is not the step's. After a named call it ends the attempt, so that a
+// workerError handles an error that is not the step's. After a named call it ends the attempt, so that a
 // handler cannot mistake it for a failure and fall back.
-func (c *call) ours(err error) error {
+func (c *call) workerError(err error) error {
 	if err != nil && c.named {
 		return c.end(err)
 	}
@@ -228,16 +228,16 @@ func (c *call) stopError() error {
 		return c.end(c.stop)
 	}
 	if c.named {
-		return c.ours(c.run.trouble())
+		return c.workerError(c.run.abortReason())
 	}
 	return nil
 }
 
-// errCut reports that the caller's context has interrupted a named call.
-var errCut = errors.New("the caller's context is done")
+// errInterrupted reports that the caller's context has interrupted a named call.
+var errInterrupted = errors.New("the caller's context is done")
 
 // prepare is called before a step's function runs, or before a wait starts or blocks. step is the
-// step's name, or empty for a wait. Errors: errCut, and those that end the attempt.
+// step's name, or empty for a wait. Errors: errInterrupted, and those that end the attempt.
 func (c *call) prepare(ctx context.Context, step string) error {
 	if err := c.registerPending(ctx); err != nil {
 		return c.end(err)
@@ -252,7 +252,7 @@ func (c *call) prepareStart(ctx context.Context, step string) error {
 		if err := c.stopError(); err != nil || !c.named || ctx.Err() == nil {
 			return err
 		}
-		return errCut
+		return errInterrupted
 	}
 	if j := &c.run.journal; c.named && j.stale() {
 		if err := c.read(ctx, j.reads+1); err != nil {
@@ -265,7 +265,7 @@ func (c *call) prepareStart(ctx context.Context, step string) error {
 	if err := c.awaitAlignment(step); err != nil {
 		return err
 	}
-	why := carryingOn
+	why := proceeding
 	if step != "" {
 		why = startingStep
 	}
@@ -282,21 +282,21 @@ const alignmentTime = 250 * time.Millisecond
 func (c *call) awaitAlignment(step string) error {
 	const interval = 5 * time.Millisecond
 	for waited := time.Duration(0); ; waited += interval {
-		misled := c.replay.Diverges(step)
-		if misled == "" {
+		diverging := c.replay.Diverges(step)
+		if diverging == "" {
 			return nil
 		}
 		if waited >= alignmentTime {
-			return c.end(divergence{misled})
+			return c.end(divergence{diverging})
 		}
 		c.run.journal.unlocked(func() { time.Sleep(interval) })
 	}
 }
 
-// checkRoom keeps a step from running if its result could not be recorded.
-func (c *call) checkRoom(name string) error {
+// checkEventLimit keeps a step from running if its result could not be recorded.
+func (c *call) checkEventLimit(name string) error {
 	if events := c.run.journal.read; events >= registry.MaxEventsPerProcess {
-		return c.ours(c.run.cannotKeep(name, fmt.Errorf("the job has %d events, which is the limit", events)))
+		return c.workerError(c.run.unstorableResult(name, fmt.Errorf("the job has %d events, which is the limit", events)))
 	}
 	return nil
 }
@@ -328,9 +328,9 @@ func (c *call) writeError(entry *journal.Entry, err error) error {
 		return errChildContinued
 	}
 	if journal.NeverStored(err) {
-		err = c.run.cannotKeep(cmp.Or(entry.Name, entry.Path.String()), err)
+		err = c.run.unstorableResult(cmp.Or(entry.Name, entry.Path.String()), err)
 	}
-	return c.ours(err)
+	return c.workerError(err)
 }
 
 // interrupt returns the error of a call whose context is done. It is recorded only if the function
@@ -350,18 +350,18 @@ func (c *call) interruptionError(ctx context.Context, entry *journal.Entry) erro
 	return stepErrorOf(entry)
 }
 
-// occasion is why interruptions are recorded.
-type occasion int
+// recordReason is why interruptions are recorded.
+type recordReason int
 
 const (
-	// carryingOn is a wait or a successful return.
-	carryingOn occasion = iota
+	// proceeding is a wait or a successful return.
+	proceeding recordReason = iota
 	startingStep
-	// failingForGood needs only the interruptions that may have had an effect.
-	failingForGood
+	// failingPermanently needs only the interruptions that may have had an effect.
+	failingPermanently
 )
 
-func (c *call) recordInterruptions(ctx context.Context, s *stepRun, why occasion) error {
+func (c *call) recordInterruptions(ctx context.Context, s *stepRun, why recordReason) error {
 	if len(s.interrupted) == 0 {
 		return nil
 	}
@@ -369,7 +369,7 @@ func (c *call) recordInterruptions(ctx context.Context, s *stepRun, why occasion
 	return j.exclusively(j.failing, func() error {
 		// An entry leaves the list after its write, so that other goroutines wait for that too.
 		for ; len(s.interrupted) > 0; s.interrupted = slices.Delete(s.interrupted, 0, 1) {
-			if next := s.interrupted[0]; next.started || why != failingForGood {
+			if next := s.interrupted[0]; next.started || why != failingPermanently {
 				next.Followed = why == startingStep
 				if err := c.write(ctx, next.Entry); err != nil {
 					return c.end(err)
@@ -416,18 +416,18 @@ func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint6
 		delete(c.running, s)
 	}()
 	c.run.journal.unlocked(func() {
-		c.run.tell(probe.StepBegan, name, int(index))
-		defer c.run.tell(probe.StepReturned, name, int(index))
+		c.run.reportToChaos(probe.StepBegan, name, int(index))
+		defer c.run.reportToChaos(probe.StepReturned, name, int(index))
 		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{s, s.path})) })
 	})
 }
 
-// errRehearsed makes a call of a dry run return a zero value.
-var errRehearsed = errors.New("the step was not run")
+// errDryRun makes a call of a dry run return a zero value.
+var errDryRun = errors.New("the step was not run")
 
-// rehearse takes the place of a step or wait that is not recorded, in a dry run. It returns nil in
+// skipInDryRun takes the place of a step or wait that is not recorded, in a dry run. It returns nil in
 // any other run.
-func (c *call) rehearse(ctx context.Context, name string, path journal.Path) error {
+func (c *call) skipInDryRun(ctx context.Context, name string, path journal.Path) error {
 	dry := c.run.worker.dryRun
 	if dry == nil {
 		return nil
@@ -440,7 +440,7 @@ func (c *call) rehearse(ctx context.Context, name string, path journal.Path) err
 	c.run.journal.unlocked(func() { time.Sleep(time.Nanosecond) })
 	_, inFlight := c.orderOf(c.step).CalledEarlier(path)
 	if !resumes && dry.WouldRun(name, !inFlight && len(c.replay.Unreached()) > 0) {
-		return errRehearsed
+		return errDryRun
 	}
 	return c.block(context.WithoutCancel(ctx), &wait{condition: condition{signals: true}, ready: func() bool { return false }})
 }

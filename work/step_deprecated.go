@@ -66,7 +66,7 @@ func countedStep[T any](ctx context.Context, c *call, name string, fn func(conte
 	case next.Result != nil:
 		return decodeResult[T](c, next.Result)
 	}
-	if err := c.prepareCounted(ctx, name, next); err == errRehearsed {
+	if err := c.prepareCounted(ctx, name, next); err == errDryRun {
 		return value, nil
 	} else if err != nil {
 		return value, err
@@ -84,11 +84,11 @@ func (c *call) prepareCounted(ctx context.Context, name string, next journal.Cou
 		EventType: EventStep, Payload: registry.JSON(`null`), Replay: &registry.Replay{Key: journal.CountedKey(name, next.Index+1)},
 	})
 	if err := cmp.Or(rules.ValidateUTF8("name", name), invalid); err != nil {
-		return c.run.cannotKeep(name, err)
+		return c.run.unstorableResult(name, err)
 	}
-	err := c.checkRoom(name)
+	err := c.checkEventLimit(name)
 	if err == nil {
-		err = c.rehearse(ctx, name, "")
+		err = c.skipInDryRun(ctx, name, "")
 	}
 	if err == nil {
 		err = c.prepare(ctx, name)
@@ -120,21 +120,21 @@ func (c *call) runCounted(ctx context.Context, name string, next journal.Counted
 		if value, err = fn(ctx); err != nil {
 			chain = chainOf(err)
 		} else if text, err = journal.Marshal(value); err != nil {
-			err = c.run.cannotKeep(name, err)
+			err = c.run.unstorableResult(name, err)
 		}
 	})
-	switch misled := c.replay.GaveUp(s.frame); {
+	switch diverging := c.replay.GaveUp(s.frame); {
 	case err != nil:
 		if !journal.Internal(name) {
 			c.failedStep = name
 		}
 		return err
-	case misled != "":
-		return c.end(divergence{misled})
+	case diverging != "":
+		return c.end(divergence{diverging})
 	case s.stopped && (c.pass.named || c.stop != ErrWaiting):
 		return c.stopError()
 	}
-	if err := c.recordInterruptions(ctx, s, carryingOn); err != nil {
+	if err := c.recordInterruptions(ctx, s, proceeding); err != nil {
 		return err
 	}
 	entry, abort := c.replay.FinishCounted(s.frame, text)

@@ -39,7 +39,7 @@ func decodeResult[T any](c *call, entry *journal.Entry) (value T, err error) {
 	case c.named:
 		err = Code(FailureStepChanged, err)
 	}
-	return none, c.ours(err)
+	return none, c.workerError(err)
 }
 
 // decode decodes a recorded value. Named calls keep numbers in interface values exact.

@@ -30,8 +30,8 @@ type streamSender struct {
 	// ready has the outboxes with unsent text.
 	ready   []*outbox
 	running bool
-	// hurry cuts the gathering short.
-	hurry chan struct{}
+	// flush cuts the gathering short.
+	flush chan struct{}
 }
 
 // outbox has the unsent text of one attempt.
@@ -76,8 +76,8 @@ func (r *Run) queueText(t registry.StreamText) {
 		o.listed, s.ready = true, append(s.ready, o)
 	}
 	if !s.running {
-		s.running, s.hurry = true, make(chan struct{}, 1)
-		go w.sendText(s.ctx, s.hurry)
+		s.running, s.flush = true, make(chan struct{}, 1)
+		go w.sendText(s.ctx, s.flush)
 	}
 }
 
@@ -130,7 +130,7 @@ func (r *Run) flushText(except int) {
 	for goal := o.queued - except; o.sent < goal && r.lease.Err() == nil; s.mu.Lock() {
 		progress := o.progress
 		select {
-		case s.hurry <- struct{}{}:
+		case s.flush <- struct{}{}:
 		default:
 		}
 		s.mu.Unlock()
@@ -142,7 +142,7 @@ func (r *Run) flushText(except int) {
 }
 
 // sendText runs until no job has text left.
-func (w *Worker) sendText(ctx context.Context, hurry <-chan struct{}) {
+func (w *Worker) sendText(ctx context.Context, flush <-chan struct{}) {
 	for {
 		gathered := time.NewTimer(gatherTime)
 		outboxes, writes, more := w.sender.take()
@@ -155,7 +155,7 @@ func (w *Worker) sendText(ctx context.Context, hurry <-chan struct{}) {
 		if !more {
 			select {
 			case <-gathered.C:
-			case <-hurry:
+			case <-flush:
 			case <-ctx.Done():
 			}
 		}

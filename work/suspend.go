@@ -87,8 +87,8 @@ type wait struct {
 	besideStep journal.Path
 }
 
-// land takes a call out of flight.
-func (p *pass) land() {
+// removeInFlight takes a call out of flight.
+func (p *pass) removeInFlight() {
 	p.inFlight--
 	if p.inFlight == 0 {
 		p.quietSince = time.Now()
@@ -103,8 +103,8 @@ func (c *call) block(ctx context.Context, w *wait) error {
 	}
 	lingers := false
 	if !w.inPlace {
-		if err := c.run.mayPark(); err != nil {
-			return c.ours(err)
+		if err := c.run.checkSuspendable(); err != nil {
+			return c.workerError(err)
 		}
 		var stack stack
 		if c.pass.named {
@@ -126,7 +126,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 			c.waits = make(map[*wait]bool)
 		}
 		c.waits[w] = true
-		c.land()
+		c.removeInFlight()
 		defer func() { delete(c.waits, w); c.inFlight++ }()
 	}
 	interval := pollInterval
@@ -143,14 +143,14 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		case w.ready():
 			return nil
 		case c.named && ctx.Err() != nil:
-			return errCut
+			return errInterrupted
 		case (c.pass.named || c.run.cleansUp()) && ctx.Err() != nil:
 			return context.Cause(ctx)
 		}
 		if s := c.stepWithCanceledCalls(); s != nil {
 			c.inFlight++
-			_ = c.recordInterruptions(ctx, s, carryingOn) // a failed write stops the pass
-			c.land()
+			_ = c.recordInterruptions(ctx, s, proceeding) // a failed write stops the pass
+			c.removeInFlight()
 			continue
 		}
 		sleep := c.suspendIfQuiet()
@@ -204,7 +204,7 @@ func (c *call) sleep(ctx context.Context, w *wait, longest time.Duration) {
 	if left := j.until(w.untilMs); left > 0 {
 		longest = min(longest, left)
 	}
-	c.doze(ctx, nil, c.nextChange(), longest)
+	c.sleepUnlocked(ctx, nil, c.nextChange(), longest)
 }
 
 // recheckInterval bounds a sleep, so that a call under context.WithoutCancel notices a drain or a
@@ -290,13 +290,13 @@ func (p *pass) wokenByOperator(parking registry.Parking) bool {
 	return !j.progressed && !p.run.stopRequested() && j.entries.Released(&p.run.process, parking.EventTypes != nil)
 }
 
-// mayPark returns an error if the job cannot start again after a wait, or would repeat a step whose
+// checkSuspendable returns an error if the job cannot start again after a wait, or would repeat a step whose
 // result could not be recorded.
-func (r *Run) mayPark() error {
+func (r *Run) checkSuspendable() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.unkept != nil {
-		return r.unkept
+	if r.unstorable != nil {
+		return r.unstorable
 	}
 	if r.process.Disposition == registry.OwnerBound {
 		return Fail(FailureCannotWait, errors.New("an at-most-once job cannot be suspended: submit it without Once, or wait in the worker with client.AwaitEvent"))

@@ -27,7 +27,7 @@ func (p *pass) runOn() {
 	p.runsOn = true
 	for w := range p.waits {
 		// A step's context is canceled when it returns, and so may be one that the handler has derived.
-		w.held = p.run.journal.trace.Strict && (w.inStep || p.derived || p.looks.Load() > 0)
+		w.held = p.run.journal.trace.Strict && (w.inStep || p.derived || p.contextChecks.Load() > 0)
 		p.handlerWaited = p.handlerWaited || !w.inBranch && !w.held
 	}
 	p.requestSuspension()
@@ -116,7 +116,7 @@ func (p *pass) noteLate(key string) {
 // either a reaction to ErrWaiting, or comes from a slow goroutine, and then the job might wait for
 // ever for the reply to a request that it has not sent. Only a replay can tell the two apart.
 func (p *pass) forLateCalls() *pass {
-	if !p.named || len(p.late) == 0 || p.latePasses == maxLatePasses || p.run.trouble() != nil || p.run.stopRequested() {
+	if !p.named || len(p.late) == 0 || p.latePasses == maxLatePasses || p.run.abortReason() != nil || p.run.stopRequested() {
 		return nil
 	}
 	awaited := maps.Clone(p.late)

@@ -31,38 +31,38 @@ type provisional struct {
 	token  uint64
 	// unwind cancels the handler's context.
 	unwind context.CancelCauseFunc
-	// falseAlarm means that the late call which woke the job for this attempt did not come.
-	falseAlarm bool
-	// doubts is positive if the handler's context was canceled and it may have had branches. One may have given
+	// spuriousWake means that the late call which woke the job for this attempt did not come.
+	spuriousWake bool
+	// cancelRisks is positive if the handler's context was canceled and it may have had branches. One may have given
 	// up on its way to a call, so the job has to wake by itself.
-	doubts *atomic.Int64
+	cancelRisks *atomic.Int64
 
 	mu sync.Mutex
 	// parked is set once the job is suspended.
 	parked bool
 	late   *registry.LateCall
-	// toldAt is when the handler last learned of the suspension, from an error or from its context.
+	// notifiedAt is when the handler last learned of the suspension, from an error or from its context.
 	// It is zero while all its waits are blocked.
-	toldAt time.Time
+	notifiedAt time.Time
 	// stop ends the wait for the confirmation.
 	stop func()
 }
 
 func (p *pass) newProvisional() *provisional {
 	r := p.run
-	doubts := new(atomic.Int64)
+	cancelRisks := new(atomic.Int64)
 	if !p.runsOn && !r.stopRequested() {
-		doubts = p.looks // a branch may still look at the context
+		cancelRisks = p.contextChecks // a branch may still look at the context
 		if p.branchWaited {
-			doubts.Add(1)
+			cancelRisks.Add(1)
 		}
 	}
 	s := &provisional{
 		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel,
-		falseAlarm: len(p.expected) > 0, doubts: doubts,
+		spuriousWake: len(p.expected) > 0, cancelRisks: cancelRisks,
 	}
 	if !p.runsOn || p.handlerWaited {
-		s.toldAt = time.Now()
+		s.notifiedAt = time.Now()
 	}
 	return s
 }
@@ -77,11 +77,11 @@ func (s *provisional) begin(ctx context.Context) {
 		go s.update(s.late)
 		return
 	}
-	if s.doubts.Load() > 0 {
+	if s.cancelRisks.Load() > 0 {
 		return
 	}
 	timer := time.AfterFunc(confirmDelay, func() {
-		if s.end() && s.doubts.Load() == 0 {
+		if s.end() && s.cancelRisks.Load() == 0 {
 			s.update(nil)
 		}
 	})
@@ -102,7 +102,7 @@ func (s *provisional) end() (open bool) {
 }
 
 func (s *provisional) endLocked() (open bool) {
-	s.toldAt = time.Now()
+	s.notifiedAt = time.Now()
 	s.unwind(ErrWaiting)
 	if s.stop == nil {
 		return false
@@ -118,8 +118,8 @@ func (s *provisional) wake(key string, at time.Duration) {
 	defer s.mu.Unlock()
 	key = rules.CutText(journal.Truncate(key), journal.MaxPathBytes)
 	// Only a replay can tell a slow goroutine from one that reacts to the suspension.
-	mayReact := time.Since(s.toldAt) < concurrentQuietTime
-	if s.late != nil || mayReact && s.falseAlarm {
+	mayReact := time.Since(s.notifiedAt) < concurrentQuietTime
+	if s.late != nil || mayReact && s.spuriousWake {
 		return
 	}
 	if mayReact {

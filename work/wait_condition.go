@@ -47,7 +47,7 @@ func (c *call) refresh(ctx context.Context, on condition) error {
 		}
 	}
 	if err := c.run.readChildren(ctx, on.childIDs()); err != nil {
-		return c.ours(err)
+		return c.workerError(err)
 	}
 	return c.prepare(ctx, "")
 }

@@ -50,8 +50,8 @@ type workerOptions struct {
 	lifetime context.Context
 	// stopTimeout is how long a handler has to return, in a drain or when its attempt is over.
 	stopTimeout time.Duration
-	// kit is the URL of the `holdfast break` that started this worker, or empty.
-	kit string
+	// chaosURL is the URL of the `holdfast break` that started this worker, or empty.
+	chaosURL string
 	// dryRun is set by worktest.Replay.
 	dryRun journal.DryRun
 }
@@ -131,7 +131,7 @@ func newWorkerOptions(r Registry, opts []WorkerOption) workerOptions {
 	if c, ok := r.(*client.Client); ok {
 		o.lifetime = c.Context()
 	}
-	o.kit = os.Getenv(probe.Variable)
+	o.chaosURL = os.Getenv(probe.Variable)
 	o.dryRun, _ = r.(journal.DryRun)
 	for _, opt := range opts {
 		opt(&o)

@@ -166,7 +166,7 @@ func All() []Mutant {
 			Name: "unkept_again", Breaks: "a job is retried after a step whose result can never be stored",
 			Edits: []variant.Edit{
 				{File: "work/job_attempt.go", Old: `err := Fail(FailureOutput, fmt.Errorf("the result of step`, New: `err := Code(FailureOutput, fmt.Errorf("the result of step`},
-				{File: "work/job_attempt.go", Old: `case r.unkept != nil:`, New: `case false:`},
+				{File: "work/job_attempt.go", Old: `case r.unstorable != nil:`, New: `case false:`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},

@@ -23,7 +23,7 @@ func journalRules() []Mutant {
 		rule("backoff_woken", "any signal cuts a backoff short", "internal/core/journal/waits.go", "&& !signaled &&", "&& (signaled || true) &&", "TestStepRetry_SignalDoesNotShortenTheBackoff"),
 		rule("cut_unrecorded", "an interruption is not recorded", "work/step_call.go", "if len(s.interrupted) == 0 {", "if true {", "TestDo_RecordsAnInterruptionIfTheHandlerProceeds"),
 		rule("failures_race", "a later failure overtakes the first", "work/step_call.go", "delay > 0 && done != nil", "false && done != nil", "TestReplayOrder_GroupWithASlowBranchReportsTheFirstFailure"),
-		rule("starts_canceled", "a step starts after a cancel", "work/step_call.go", "return errCut", "return nil", "TestDo_OnlyCleanupRunsAfterCancel"),
+		rule("starts_canceled", "a step starts after a cancel", "work/step_call.go", "return errInterrupted", "return nil", "TestDo_OnlyCleanupRunsAfterCancel"),
 		rule("cancel_completes", "a canceled job completes without its steps", "work/replay_pass.go", "else if p.canceled {", "else if false {", "TestDo_OnlyCleanupRunsAfterCancel"),
 		rule("trouble_ignored", "the handler's result overrides a failed registry call", "work/replay_pass.go", "case stop != errReturned:", "case false:", "TestDo_EngineErrorEndsTheAttempt"),
 		rule("wait_cancels", "a wait cancels steps in flight", "work/suspend.go", "if p.named && p.inFlight > 0 {", "if false {", "TestWait_LetsConcurrentStepsFinish"),
@@ -42,6 +42,6 @@ func journalRules() []Mutant {
 		rule("no_stand_in", "a failed Step gets the next result", counted, "call.StandIn != nil && r.standIns", "false", "TestStep_InALoopGetsItsOwnResult"),
 		rule("inner_counts", "a replay does not skip nested counts", counted, "r.skip(f, e.Used)", "", "TestStep_ReplaySkipsNestedCalls"),
 		rule("overlap_replays", "overlapping Steps are replayed", counted, "if e.Overlapped {", "if false {", "TestStep_ReplayOfOverlappingCallsFailsTheJob"),
-		rule("stand_in_misleads", "a step runs because of a stand-in error", "work/step_call.go", `if misled == "" {`, "if true {", "TestStep_RetryLoopWorksAsReleased"),
+		rule("stand_in_misleads", "a step runs because of a stand-in error", "work/step_call.go", `if diverging == "" {`, "if true {", "TestStep_RetryLoopWorksAsReleased"),
 	}
 }

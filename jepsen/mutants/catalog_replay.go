@@ -12,9 +12,9 @@ func replayRules() []Mutant {
 		rule("removed_waits", "a removed step stalls every job", divergence, "if !p.replay.Reached(path) {", "if false {", "TestReplayOrder_RemovedParallelStepDelaysOnlyOneReplay"),
 		rule("timeout_skipped", "a short native timeout does not fire again", "work/replay_timing.go", "if affordable {", "if false {", "TestReplayOrder_ShortTimeoutFiresAgain").
 			with("step caught", "another path [timeout"),
-		rule("timeout_misleads", "a long native timeout changes the path", divergence, "restartIfMisled() error {\n\tif c.instantlyGivenUp && c.mode == instant {", "restartIfMisled() error {\n\tif false {", "TestReplayOrder_LongTimeoutFiresAgainIfThePathDependsOnIt").
+		rule("timeout_misleads", "a long native timeout changes the path", divergence, "restartIfTimingDiffers() error {\n\tif c.instantlyGivenUp && c.mode == instant {", "restartIfTimingDiffers() error {\n\tif false {", "TestReplayOrder_LongTimeoutFiresAgainIfThePathDependsOnIt").
 			with("step caught", "another path [timeout"),
-		rule("hold_misleads", "a withheld outcome loses against a timer", divergence, "if struck == nil {", "if true {", "TestReplayOrder_RecordedCallThatOvertakesAWithheldOutcomeRestartsTheHandler").
+		rule("hold_misleads", "a withheld outcome loses against a timer", divergence, "if losers == nil {", "if true {", "TestReplayOrder_RecordedCallThatOvertakesAWithheldOutcomeRestartsTheHandler").
 			with("timeout join", "another path [timeout"),
 		rule("waits_race", "a race of waits ignores when they were ready", "work/replay_waits.go", "rank: ready.atMs}", "rank: 0}", "TestReplayOrder_WaitsRaceByTheTimeOfReadiness").
 			with("race timers", "time of readiness [race"),
@@ -32,13 +32,13 @@ func replayRules() []Mutant {
 			with("request", "never sent"),
 		rule("late_unawaited", "a replay does not wait for the late call", lateCalls, `if late == nil || late.Path == "" || p.latePasses > 0 {`, "if true {", "TestProvisionalSuspension_LateCallWakesTheJob").
 			with("request", "never sent"),
-		rule("unconfirmed", "a suspension is never confirmed", "work/suspend_provisional.go", "if s.doubts.Load() > 0 {", "if true {", "TestProvisionalSuspension_IsConfirmedWithoutAReplay"),
+		rule("unconfirmed", "a suspension is never confirmed", "work/suspend_provisional.go", "if s.cancelRisks.Load() > 0 {", "if true {", "TestProvisionalSuspension_IsConfirmedWithoutAReplay"),
 		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/suspend_provisional.go", "if !p.runsOn && !r.stopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall"),
 		rule("cancel_early", "a strict replay is canceled from the start", "work/job_attempt.go", "case onlyCanceled && r.withholdsCancel:", "case onlyCanceled && false:", "TestCancellation_ReachesAStrictReplayWhereItStopped").
 			with("cleanup", ", strict: a replay takes another path [cleanup"),
 		rule("cleanup_unmarked", "the entries of a cleanup have no mark", "work/step_call.go", "c.cleanup && entry.HasEffect()", "false", "TestCancellation_ReachesAStrictReplayWhereItStopped").
 			with("cleanup", "a continue retains a cleanup"),
-		rule("outer_skipped", "a canceled outer step is not entered", "work/durable_step.go", "if err == errCut && resumes() {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").
+		rule("outer_skipped", "a canceled outer step is not entered", "work/durable_step.go", "if err == errInterrupted && resumes() {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").
 			with("step undone", "a cleanup inside a step does not run"),
 		rule("canceled_restarts", "a canceled step starts again", suspend, "if slices.ContainsFunc(s.interrupted, canceled) {", "if false && slices.ContainsFunc(s.interrupted, canceled) {", "TestCancellation_StepThatTheHandlerCanceledDoesNotStartAgain"),
 		rule("left_restarts", "a canceled step that was not awaited starts again", "work/durable_step.go", "if err := c.followCancellation(ctx, path); err != nil {", "if err := error(nil); err != nil {", "TestLeftStep_DoesNotStartAgainAfterAKill").

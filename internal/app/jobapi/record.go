@@ -241,11 +241,11 @@ func (d *advance) afterFailure(path journal.Path, m *pb.JobStepFailure) (_ *jour
 			return new(journal.Entry), fatal(rules.FailureInvalidStep, "step %q: %v", path, invalid)
 		}
 	}
-	setback := journal.Setback{Final: failure.GetFinal(), Causes: d.replay.Causes(pathsOf(failure.GetCauses())), DelayMs: delayOf(failure)}
-	if !failure.GetSnooze() || setback.Final || len(setback.Causes) > 0 {
-		setback.Error = errorOf(failure)
+	failed := journal.StepFailure{Final: failure.GetFinal(), Causes: d.replay.Causes(pathsOf(failure.GetCauses())), DelayMs: delayOf(failure)}
+	if !failure.GetSnooze() || failed.Final || len(failed.Causes) > 0 {
+		failed.Error = errorOf(failure)
 	}
-	return d.replay.AfterSetback(path, policy, setback), nil
+	return d.replay.AfterStepFailure(path, policy, failed), nil
 }
 
 func newRound(path journal.Path, n uint64) *journal.Entry {

@@ -51,7 +51,7 @@ type suspension struct {
 	any      condition
 	groups   map[uint32]*registry.ChildWait
 	backoffs []progress
-	// more means that the worker has news to act on. News of a member of one of the groups in started
+	// more means that the worker has a result to act on. That of a member of one of the groups in started
 	// matters only if no other member is pending.
 	more    bool
 	started []uint32
@@ -70,14 +70,14 @@ func (s *suspension) add(w *pb.JobWait, c condition) {
 	}
 	s.any.add(c)
 	if c.backoff != nil {
-		s.backoffs = append(s.backoffs, progress{news: c.backoff})
+		s.backoffs = append(s.backoffs, progress{result: c.backoff})
 	}
 }
 
 // addOver takes note of a wait that has ended. With thousands of children some have always just
 // finished, and must not keep their parent from being suspended.
-func (s *suspension) addOver(w *pb.JobWait, news *journal.Entry) {
-	if w.Group > 0 && len(w.Members) == 0 && (w.Settle || !news.Failure()) {
+func (s *suspension) addOver(w *pb.JobWait, result *journal.Entry) {
+	if w.Group > 0 && len(w.Members) == 0 && (w.Settle || !result.Failure()) {
 		s.started = append(s.started, w.Group)
 	} else {
 		s.more = true

@@ -20,9 +20,9 @@ import (
 
 // progress is the state of one wait.
 type progress struct {
-	// news is nil while the wait is pending. Otherwise it is what the worker gets once writes are
+	// result is nil while the wait is pending. Otherwise it is what the worker gets once writes are
 	// stored, and it has been ready since atMs.
-	news   *journal.Entry
+	result *journal.Entry
 	writes []*journal.Entry
 	atMs   uint64
 	// offer is the signal or closing that the worker must accept first.
@@ -32,7 +32,7 @@ type progress struct {
 
 // outcome is the progress of a wait that ends with a new entry.
 func outcome(entry *journal.Entry, atMs uint64) progress {
-	return progress{news: entry, writes: []*journal.Entry{entry}, atMs: atMs}
+	return progress{result: entry, writes: []*journal.Entry{entry}, atMs: atMs}
 }
 
 // wait resolves the waits of a request, and suspends the job if none is over.
@@ -55,9 +55,9 @@ func (d *advance) wait(ctx context.Context) error {
 			d.addOffer(w, member, p.offer)
 			pending.more = true
 			firstOfferMs = min(firstOfferMs, p.atMs)
-		case p.news != nil:
+		case p.result != nil:
 			over = append(over, p)
-			pending.addOver(w, p.news)
+			pending.addOver(w, p.result)
 		default:
 			pending.add(w, p.condition)
 		}
@@ -128,7 +128,7 @@ func (d *advance) addOffer(w *pb.JobWait, member journal.Path, offer *journal.En
 // resolve stores the outcomes in the order in which they became ready, and adds them to the status.
 func (d *advance) resolve(ctx context.Context, writes []journal.Write, over []progress) error {
 	slices.SortStableFunc(over, func(a, b progress) int { return cmp.Compare(a.atMs, b.atMs) })
-	news, written := make([]*journal.Entry, 0, len(over)), make(map[journal.Path]bool)
+	result, written := make([]*journal.Entry, 0, len(over)), make(map[journal.Path]bool)
 	for _, p := range over {
 		for _, entry := range p.writes {
 			// A timer or child can be awaited both alone and in a select.
@@ -141,13 +141,13 @@ func (d *advance) resolve(ctx context.Context, writes []journal.Write, over []pr
 		return err
 	}
 	for _, p := range over {
-		if winner := d.replay.Outcome(p.news.Winner); winner != nil && p.news.Kind == journal.KindSelected {
-			news = append(news, winner)
+		if winner := d.replay.Outcome(p.result.Winner); winner != nil && p.result.Kind == journal.KindSelected {
+			result = append(result, winner)
 		}
-		news = append(news, cmp.Or(d.replay.Outcome(p.news.Path), p.news))
+		result = append(result, cmp.Or(d.replay.Outcome(p.result.Path), p.result))
 	}
-	slices.SortStableFunc(news, func(a, b *journal.Entry) int { return cmp.Compare(a.Sequence, b.Sequence) })
-	for _, entry := range slices.Compact(news) {
+	slices.SortStableFunc(result, func(a, b *journal.Entry) int { return cmp.Compare(a.Sequence, b.Sequence) })
+	for _, entry := range slices.Compact(result) {
 		call, err := d.callOf(ctx, entry)
 		if err != nil {
 			return err
@@ -167,7 +167,7 @@ func (d *advance) resolve(ctx context.Context, writes []journal.Write, over []pr
 // check returns the progress of a single wait.
 func (d *advance) check(ctx context.Context, path journal.Path) (progress, error) {
 	if recorded := d.replay.Outcome(path); recorded != nil {
-		return progress{news: recorded, atMs: d.replay.ReadyMs(recorded)}, nil
+		return progress{result: recorded, atMs: d.replay.ReadyMs(recorded)}, nil
 	}
 	if round := d.replay.LastRound(path); round != nil {
 		return d.checkQuestion(round), nil
@@ -220,8 +220,8 @@ func (d *advance) checkChild(ctx context.Context, path journal.Path, spawn *jour
 
 func (d *advance) checkQuestion(round *journal.Entry) progress {
 	sent := d.replay.Outcome(sendPath(round))
-	if sent == nil || sent.Failure() { // the worker has missed the news of this round
-		return progress{news: round}
+	if sent == nil || sent.Failure() { // the worker has missed the start of this round
+		return progress{result: round}
 	}
 	deadlineMs := sent.Number()
 	expired := &journal.Entry{Kind: journal.KindExpired, Path: round.Path, Error: &journal.Error{Code: work.FailureNoAnswer, Message: work.ErrNoAnswer.Error()}}
@@ -229,7 +229,7 @@ func (d *advance) checkQuestion(round *journal.Entry) progress {
 	case closing == nil && d.node.NowMs() < deadlineMs:
 		return progress{condition: condition{signals: true, untilMs: deadlineMs}}
 	case closing == nil: // an answer that arrives at this moment is either first, and counts, or is rejected
-		return progress{news: expired, writes: []*journal.Entry{journal.Closing(round.Number(), nil, round.Number()), expired}, atMs: deadlineMs}
+		return progress{result: expired, writes: []*journal.Entry{journal.Closing(round.Number(), nil, round.Number()), expired}, atMs: deadlineMs}
 	case closing.Answer() == nil:
 		return outcome(expired, deadlineMs)
 	case skipped:
@@ -250,7 +250,7 @@ func (d *advance) checkBackoff(retry *journal.Entry) progress {
 		return progress{condition: condition{untilMs: due}}
 	}
 	if now >= due {
-		return progress{news: retry}
+		return progress{result: retry}
 	}
 	short, limit := uint64(shortBackoffMs), d.job.Policy.AttemptMs
 	if canceled {
@@ -278,14 +278,14 @@ func (d *advance) checkSelect(ctx context.Context, path journal.Path, members []
 			return first, "", err
 		}
 		pending.add(p.condition)
-		if p.news != nil && (winner == "" || p.atMs < first.atMs) {
+		if p.result != nil && (winner == "" || p.atMs < first.atMs) {
 			first, winner = p, member
 		}
 	}
 	if winner == "" {
 		return progress{condition: pending}, "", nil
 	}
-	first.news = &journal.Entry{Kind: journal.KindSelected, Path: path, Winner: winner}
-	first.writes = append(first.writes, first.news)
+	first.result = &journal.Entry{Kind: journal.KindSelected, Path: path, Winner: winner}
+	first.writes = append(first.writes, first.result)
 	return first, winner, nil
 }

@@ -137,9 +137,9 @@ func (r *Replay) CallCounted(f *Frame, scope Path, name string) (call Counted, e
 		r.settled[call.Scope] = true
 	}
 	if call.StandIn = nthFailure(e.Failed, c.failures); call.StandIn != nil && r.standIns {
-		r.misled[name] = true
+		r.stoodIn[name] = true
 		if f != nil {
-			f.misled = append(f.misled, name)
+			f.stoodIn = append(f.stoodIn, name)
 		}
 		r.skip(f, call.StandIn.Used)
 		r.countFailures(f, name, FailedCall{Count: 1, Chain: call.StandIn.Chain, Used: call.StandIn.Used})
@@ -317,10 +317,10 @@ func (e *Entry) Shrink() bool {
 // Diverges returns a counted name whose stand-in has led the handler off the recorded course, or
 // "". step is the one that is about to run, or "" for a wait or a successful return.
 func (r *Replay) Diverges(step string) string {
-	for _, name := range slices.Sorted(maps.Keys(r.misled)) {
+	for _, name := range slices.Sorted(maps.Keys(r.stoodIn)) {
 		next := r.counted[numbered{name, r.counters[name].done + 1}]
 		if next == nil {
-			delete(r.misled, name)
+			delete(r.stoodIn, name)
 		} else if step == "" || !slices.Contains(next.Open, step) && !slices.Contains(next.Open, anyStep) {
 			return name
 		}
@@ -331,9 +331,9 @@ func (r *Replay) Diverges(step string) string {
 // GaveUp returns a counted name that got a stand-in inside f and has not reached the result after
 // it, or "".
 func (r *Replay) GaveUp(f *Frame) string {
-	names := slices.Sorted(maps.Keys(r.misled))
+	names := slices.Sorted(maps.Keys(r.stoodIn))
 	if f != nil {
-		names = f.misled
+		names = f.stoodIn
 	}
 	for _, name := range names {
 		if c := r.counters[name]; c.failures > 0 && r.counted[numbered{name, c.done + 1}] != nil {

@@ -174,8 +174,8 @@ func PolicyOf(job *registry.ProcessRecord) RetryPolicy {
 	return RetryPolicy{job.Policy.MaxFailures, job.Policy.Backoff}
 }
 
-// Setback is a run of a step's function that returned no value.
-type Setback struct {
+// StepFailure is a run of a step's function that returned no value.
+type StepFailure struct {
 	// Error is nil for a snooze.
 	Error *Error
 	Final bool
@@ -185,8 +185,8 @@ type Setback struct {
 	DelayMs uint64
 }
 
-// AfterSetback returns the retry or the failure that records a setback.
-func (j *Journal) AfterSetback(path Path, policy RetryPolicy, s Setback) *Entry {
+// AfterStepFailure returns the retry or the failure that records a failed run.
+func (j *Journal) AfterStepFailure(path Path, policy RetryPolicy, s StepFailure) *Entry {
 	e := &Entry{Kind: KindRetry, Path: path, N: 1, Error: s.Error, DelayMs: s.DelayMs}
 	if last := j.retries[path]; last != nil {
 		e.N, e.Attempts = last.N+1, last.Attempts

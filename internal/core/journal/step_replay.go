@@ -28,10 +28,10 @@ type Replay struct {
 
 	counters map[string]*counter
 	standIns bool
-	// misled has the counted names that got a stand-in. open counts, by name, the reasons why a
+	// stoodIn has the counted names that got a stand-in. open counts, by name, the reasons why a
 	// replay may run a step again: it is running, or it failed without a record.
-	misled map[string]bool
-	open   map[string]int
+	stoodIn map[string]bool
+	open    map[string]int
 }
 
 // use is what a path is used for in one run of the handler.
@@ -49,7 +49,7 @@ func NewReplay(j *Journal, inherited uint64, standIns bool) *Replay {
 	r := &Replay{
 		Journal: j, inherited: inherited, standIns: standIns, names: map[Path]use{}, reached: map[Path]bool{}, settled: map[Path]bool{},
 		consumed: map[numbered]bool{}, oldest: map[string]uint64{}, counters: map[string]*counter{},
-		misled: map[string]bool{}, open: map[string]int{}, earlier: slices.Clone(j.steps),
+		stoodIn: map[string]bool{}, open: map[string]int{}, earlier: slices.Clone(j.steps),
 	}
 	for _, e := range j.steps {
 		if e.Sequence <= inherited {
@@ -68,8 +68,8 @@ type Frame struct {
 	used Usage
 	// undo reverts what the calls inside have consumed.
 	undo []func()
-	// misled has the counted names that got a stand-in inside.
-	misled []string
+	// stoodIn has the counted names that got a stand-in inside.
+	stoodIn []string
 	// overlaps is the counter's value when a counted step started.
 	overlaps uint64
 }
@@ -101,7 +101,7 @@ func (r *Replay) leave(f *Frame) *Usage {
 	r.close(f.name)
 	if f.parent != nil {
 		f.parent.undo = append(f.parent.undo, f.undo...)
-		f.parent.misled = append(f.parent.misled, f.misled...)
+		f.parent.stoodIn = append(f.parent.stoodIn, f.stoodIn...)
 		f.parent.used.add(f.used)
 	}
 	if len(f.used.Steps)+len(f.used.Failed)+len(f.used.Signals) == 0 {
