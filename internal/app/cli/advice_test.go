@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -27,12 +29,12 @@ func pasted(t *testing.T, advice string) []string {
 func TestHintsAreSafeToPaste(t *testing.T) {
 	const id = "-x'; echo $(echo ran)  \u202e"
 	for _, info := range registry.Codes() {
-		a := &app{program: "holdfast"}
-		hint := a.nextStep(registry.Errorf(info.Code, registry.Fields{ProcessID: id, SessionID: id}, "failed"))
+		a := &app{term: ui.Terminal{Program: "holdfast"}, conn: &remote.Connector{}}
+		hint := a.hint(registry.Errorf(info.Code, registry.Fields{ProcessID: id, SessionID: id}, "failed"))
 		if !strings.Contains(hint, "echo") {
 			continue
 		}
-		args := pasted(t, oneLine(hint))
+		args := pasted(t, ui.OneLine(hint))
 		if last := args[len(args)-2:]; last[1] != id || !slices.Contains([]string{"--", "--session"}, last[0]) {
 			t.Errorf("%s: %s passes %q", info.Name, hint, args)
 		}

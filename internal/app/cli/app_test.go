@@ -12,6 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -46,7 +49,7 @@ func TestGlobalFlags(t *testing.T) {
 		d := newDesk(t)
 		d.env["HOLDFAST_ADDRS"] = ""
 		d.run("process", "list")
-		if !slices.Equal(d.dialed, defaultAddrs) || d.timeout != 10*time.Second {
+		if !slices.Equal(d.dialed, remote.DefaultAddrs) || d.timeout != 10*time.Second {
 			t.Errorf("the client was opened for %v with %v", d.dialed, d.timeout)
 		}
 	})
@@ -186,8 +189,8 @@ func TestWrongUsageEndsWithTwo(t *testing.T) {
 			d.register("p")
 			before := d.opened
 			got := d.runWith(`{"type":"external"}`, strings.Fields(test.args)...)
-			if got.code != exitUsage || got.stdout != "" || !strings.Contains(got.stderr, test.says) {
-				t.Errorf("exit code %d, stdout %q, stderr %q: want code %d and %q on stderr", got.code, got.stdout, got.stderr, exitUsage, test.says)
+			if got.code != cmdline.ExitUsage || got.stdout != "" || !strings.Contains(got.stderr, test.says) {
+				t.Errorf("exit code %d, stdout %q, stderr %q: want code %d and %q on stderr", got.code, got.stdout, got.stderr, cmdline.ExitUsage, test.says)
 			}
 			if d.opened != before {
 				t.Error("the cluster was asked all the same")
@@ -198,7 +201,7 @@ func TestWrongUsageEndsWithTwo(t *testing.T) {
 				return
 			}
 			object := decode[registry.ErrorJSON](t, got.stderr)
-			if got.code != exitUsage || object.Code != "InvalidArgument" || !object.Definite {
+			if got.code != cmdline.ExitUsage || object.Code != "InvalidArgument" || !object.Definite {
 				t.Errorf("as JSON: exit code %d, %+v", got.code, object)
 			}
 		})
@@ -206,7 +209,7 @@ func TestWrongUsageEndsWithTwo(t *testing.T) {
 	t.Run("a variable that cannot be read is named", func(t *testing.T) {
 		d := newDesk(t)
 		d.env["HOLDFAST_TIMEOUT"] = "soon"
-		if got := d.run("process", "list"); got.code != exitUsage || !strings.Contains(got.stderr, "HOLDFAST_TIMEOUT") {
+		if got := d.run("process", "list"); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "HOLDFAST_TIMEOUT") {
 			t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 	})
@@ -223,7 +226,7 @@ func TestRefusalsEndWithOne(t *testing.T) {
 	d := newDesk(t)
 	d.register("p")
 	got := d.run("process", "get", "nobody")
-	if got.code != exitError || got.stdout != "" {
+	if got.code != cmdline.ExitError || got.stdout != "" {
 		t.Errorf("exit code %d, stdout %q", got.code, got.stdout)
 	}
 	if !strings.Contains(got.stderr, "nobody") || !strings.Contains(got.stderr, "holdfast process list --status any") {
@@ -232,7 +235,7 @@ func TestRefusalsEndWithOne(t *testing.T) {
 
 	got = d.run("process", "get", "nobody", "--output", "json")
 	object := decode[registry.ErrorJSON](t, got.stderr)
-	if got.code != exitError || object.Code != "NotFound" || !object.Definite || object.ProcessID != "nobody" || object.Message == "" {
+	if got.code != cmdline.ExitError || object.Code != "NotFound" || !object.Definite || object.ProcessID != "nobody" || object.Message == "" {
 		t.Errorf("exit code %d, %+v", got.code, object)
 	}
 
@@ -241,9 +244,9 @@ func TestRefusalsEndWithOne(t *testing.T) {
 	d.must("lease", "release", "p", "--lease-token", first.LeaseToken)
 	second := d.claim("p", "b")
 	got = d.run("event", "append", "p", "--type", "progress", "--payload", "1", "--output", "json",
-		"--lease-token", first.LeaseToken, "--fencing-token", number(first.FencingToken))
+		"--lease-token", first.LeaseToken, "--fencing-token", ui.Number(first.FencingToken))
 	object = decode[registry.ErrorJSON](t, got.stderr)
-	if got.code != exitError || object.Code != "Fenced" || object.FencingToken == nil || *object.FencingToken != second.FencingToken {
+	if got.code != cmdline.ExitError || object.Code != "Fenced" || object.FencingToken == nil || *object.FencingToken != second.FencingToken {
 		t.Errorf("exit code %d, %+v", got.code, object)
 	}
 	if text := d.must("event", "list", "p", "--output", "json"); text != "[]\n" {
@@ -286,11 +289,11 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 					checkFlags(t, cmd.Root(), args)
 					continue
 				}
-				if got := d.run(args...); got.code == exitUsage {
+				if got := d.run(args...); got.code == cmdline.ExitUsage {
 					t.Errorf("the example %v is wrong usage: %s", args, got.stderr)
 				}
 			}
-			if got := d.run(append(strings.Fields(cmd.CommandPath())[1:], "--help")...); got.code != exitOK || !strings.Contains(got.stdout, cmd.Long) {
+			if got := d.run(append(strings.Fields(cmd.CommandPath())[1:], "--help")...); got.code != cmdline.ExitOK || !strings.Contains(got.stdout, cmd.Long) {
 				t.Errorf("--help: exit code %d, %q", got.code, got.stderr)
 			}
 		})
@@ -298,7 +301,7 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 			walk(child)
 		}
 	}
-	walk((&app{}).rootCommand())
+	walk(Commands())
 }
 
 var exampleWord = regexp.MustCompile(`'([^']*)'|"([^"]*)"|([^\s'"]+)`)
@@ -351,7 +354,7 @@ func TestJSONValues(t *testing.T) {
 			d := newDesk(t)
 			d.register("p")
 			got := d.runWith(test.stdin, "event", "append", "p", "--type", "progress", "--payload", test.flag, "--output", "json")
-			if got.code != exitOK || !strings.Contains(got.stdout, want) {
+			if got.code != cmdline.ExitOK || !strings.Contains(got.stdout, want) {
 				t.Errorf("exit code %d, stdout %q, stderr %q", got.code, got.stdout, got.stderr)
 			}
 			if text := d.must("event", "list", "p", "--output", "json"); !strings.Contains(text, want) {
@@ -364,7 +367,7 @@ func TestJSONValues(t *testing.T) {
 		d.register("p")
 		got := d.runWith(`"`+strings.Repeat("x", registry.MaxJSONBytes)+`"`, "event", "append", "p", "--type", "progress", "--payload", "-", "--output", "json")
 		object := decode[registry.ErrorJSON](t, got.stderr)
-		if got.code != exitUsage || object.Code != "TooLarge" || object.Limit == nil || *object.Limit != registry.MaxJSONBytes {
+		if got.code != cmdline.ExitUsage || object.Code != "TooLarge" || object.Limit == nil || *object.Limit != registry.MaxJSONBytes {
 			t.Errorf("exit code %d, %+v", got.code, object)
 		}
 	})
@@ -376,8 +379,9 @@ func TestEveryErrorSaysWhatToDoNext(t *testing.T) {
 	for _, info := range registry.Codes() {
 		t.Run(info.Name, func(t *testing.T) {
 			var stderr strings.Builder
-			a := &app{program: "holdfast", stderr: &stderr, addrs: []string{"h:1"}}
-			a.report(registry.Errorf(info.Code, registry.Fields{ProcessID: "p", SessionID: "s"}, "what happened"), false)
+			a := &app{term: ui.Terminal{Program: "holdfast", Stderr: &stderr}}
+			a.rootCommand()
+			a.term.Report(registry.Errorf(info.Code, registry.Fields{ProcessID: "p", SessionID: "s"}, "what happened"))
 			lines := strings.Split(strings.TrimSuffix(stderr.String(), "\n"), "\n")
 			if lines[0] != "holdfast: what happened" {
 				t.Errorf("the first line is %q", lines[0])
@@ -391,7 +395,7 @@ func TestEveryErrorSaysWhatToDoNext(t *testing.T) {
 
 func TestTheVersionIsAFlagToo(t *testing.T) {
 	d := newDesk(t)
-	for _, output := range []string{outputText, outputJSON} {
+	for _, output := range []string{ui.FormatText, ui.FormatJSON} {
 		d.env["HOLDFAST_OUTPUT"] = output
 		if flag, command := d.must("--version"), d.must("version"); flag != command {
 			t.Errorf("--version wrote %q, and version %q", flag, command)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 )
 
@@ -20,44 +21,44 @@ func TestArchiveCommands(t *testing.T) {
 			t.Fatalf("%v: %+v, want exit code %d and %q", args, got, code, part)
 		}
 	}
-	expect(exitOK, "no archive is registered", "archive", "status")
-	expect(exitError, "--from", "archive", "get", "a")
-	expect(exitUsage, "no such file", "archive", "get", "a", "--from", url)
-	expect(exitUsage, "a database is required", "archive", "run")
-	expect(exitUsage, "at least 1h", "archive", "run", "--to", url, "--keep", "90s")
-	expect(exitOK, "No archive is registered", "retention", "set", "--failed", "archived")
-	expect(exitOK, "deleted once archived", "retention", "list")
-	expect(exitOK, "", "job", "submit", "kind", `{"n":1}`, "--id", "a")
-	expect(exitOK, "", "job", "cancel", "a", "--reason", "two\nlines \x1b[31m")
+	expect(cmdline.ExitOK, "no archive is registered", "archive", "status")
+	expect(cmdline.ExitError, "--from", "archive", "get", "a")
+	expect(cmdline.ExitUsage, "no such file", "archive", "get", "a", "--from", url)
+	expect(cmdline.ExitUsage, "a database is required", "archive", "run")
+	expect(cmdline.ExitUsage, "at least 1h", "archive", "run", "--to", url, "--keep", "90s")
+	expect(cmdline.ExitOK, "No archive is registered", "retention", "set", "--failed", "archived")
+	expect(cmdline.ExitOK, "deleted once archived", "retention", "list")
+	expect(cmdline.ExitOK, "", "job", "submit", "kind", `{"n":1}`, "--id", "a")
+	expect(cmdline.ExitOK, "", "job", "cancel", "a", "--reason", "two\nlines \x1b[31m")
 
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	archiver := &desk{t: t, Registry: d.Registry, ctx: ctx, env: map[string]string{archiveEnv: url}}
+	archiver := &desk{t: t, Registry: d.Registry, ctx: ctx, env: map[string]string{"HOLDFAST_ARCHIVE_URL": url}}
 	exited := make(chan outcome, 1)
 	go func() { exited <- archiver.runWith("", "archive", "run", "--linger", "0") }()
 	nodetest.Eventually(t, "the job is archived and deleted", func() error {
-		if d.runWith("", "job", "get", "a").code == exitOK {
+		if d.runWith("", "job", "get", "a").code == cmdline.ExitOK {
 			return errors.New("the cluster has it")
 		}
 		return nil
 	})
 	stop()
-	if (<-exited).code != exitOK {
+	if (<-exited).code != cmdline.ExitOK {
 		t.Error("the archiver did not exit with 0")
 	}
 
-	expect(exitError, "holdfast archive get a", "job", "get", "a")
-	expect(exitOK, "two lines  [31m", "archive", "get", "a")
-	expect(exitOK, `"input":{"n":1}`, "archive", "get", "a", "--output", "json")
-	expect(exitError, "no finish of job `a` with revision 1", "archive", "get", "a", "--revision", "1")
-	expect(exitOK, `"backlog":0`, "archive", "status", "--output", "json")
-	expect(exitOK, "", "job", "submit", "kind", "1", "--id", "b")
-	expect(exitOK, "", "job", "cancel", "b")
+	expect(cmdline.ExitError, "holdfast archive get a", "job", "get", "a")
+	expect(cmdline.ExitOK, "two lines  [31m", "archive", "get", "a")
+	expect(cmdline.ExitOK, `"input":{"n":1}`, "archive", "get", "a", "--output", "json")
+	expect(cmdline.ExitError, "no finish of job `a` with revision 1", "archive", "get", "a", "--revision", "1")
+	expect(cmdline.ExitOK, `"backlog":0`, "archive", "status", "--output", "json")
+	expect(cmdline.ExitOK, "", "job", "submit", "kind", "1", "--id", "b")
+	expect(cmdline.ExitOK, "", "job", "cancel", "b")
 	d.nowMs++
-	expect(exitOK, "has yet to store 1 finished job", "process", "prune", "--older-than", "0s", "--yes")
-	expect(exitUsage, "--yes", "archive", "drop")
-	expect(exitOK, "now delete nothing", "archive", "drop", "--yes")
-	expect(exitOK, "No archive is registered", "retention", "list")
-	expect(exitOK, "cancelled", "archive", "get", "a", "--from", url)
-	expect(exitError, "--accept-gap", "archive", "run", "--to", url)
+	expect(cmdline.ExitOK, "has yet to store 1 finished job", "process", "prune", "--older-than", "0s", "--yes")
+	expect(cmdline.ExitUsage, "--yes", "archive", "drop")
+	expect(cmdline.ExitOK, "now delete nothing", "archive", "drop", "--yes")
+	expect(cmdline.ExitOK, "No archive is registered", "retention", "list")
+	expect(cmdline.ExitOK, "cancelled", "archive", "get", "a", "--from", url)
+	expect(cmdline.ExitError, "--accept-gap", "archive", "run", "--to", url)
 }

@@ -32,7 +32,7 @@ func TestTheBackupUnitKeepsSoMany(t *testing.T) {
 	s := newSite(t, 1)
 	dir := t.TempDir()
 	for hour := range 50 {
-		old := time.Date(2020, 1, 1, hour, 15, 0, 0, time.UTC).Format(backupName)
+		old := time.Date(2020, 1, 1, hour, 15, 0, 0, time.UTC).Format("holdfast-20060102T150405Z.hfs")
 		s.check(os.WriteFile(filepath.Join(dir, old), nil, 0o600))
 	}
 	s.must(strings.Fields(strings.Replace(string(start[1]), folder, dir, 1))...)

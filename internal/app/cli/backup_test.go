@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -46,7 +47,7 @@ func TestBackupCommands(t *testing.T) {
 		damaged := bytes.Clone(whole.Bytes())
 		damaged[len(damaged)/2] ^= 1
 		for _, d.backup = range [][]byte{damaged, whole.Bytes()[:whole.Len()-3]} {
-			if got := d.run("backup", "save", path); got.code != exitError || !strings.Contains(got.stderr, "corrupt") {
+			if got := d.run("backup", "save", path); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "corrupt") {
 				t.Errorf("exit code %d: %s", got.code, got.stderr)
 			}
 		}
@@ -78,12 +79,12 @@ func TestBackupCommands(t *testing.T) {
 	t.Run("stdout gets the bytes and nothing else", func(t *testing.T) {
 		d.backup = whole.Bytes()
 		got := d.run("backup", "save", "-")
-		if got.code != exitOK || got.stdout != whole.String() || !strings.Contains(got.stderr, "saved 0 process") {
+		if got.code != cmdline.ExitOK || got.stdout != whole.String() || !strings.Contains(got.stderr, "saved 0 process") {
 			t.Errorf("exit code %d, %d bytes, stderr %q", got.code, len(got.stdout), got.stderr)
 		}
 	})
 	t.Run("another file is no backup", func(t *testing.T) {
-		if got := d.runWith("hello, this is no backup", "backup", "inspect", "-"); got.code != exitError || !strings.Contains(got.stderr, "not a complete backup") {
+		if got := d.runWith("hello, this is no backup", "backup", "inspect", "-"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "not a complete backup") {
 			t.Errorf("exit code %d: %s", got.code, got.stderr)
 		}
 	})

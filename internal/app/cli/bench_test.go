@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/loadgen"
 )
 
@@ -11,7 +12,7 @@ func TestBenchCommand(t *testing.T) {
 	t.Run("json is one object with what was measured", func(t *testing.T) {
 		d := newDesk(t)
 		got := d.run("bench", "--workload", "lifecycle", "--callers", "2", "--time", "50ms", "--warm-up", "0s", "--output", "json")
-		if got.code != exitOK {
+		if got.code != cmdline.ExitOK {
 			t.Fatalf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 		for _, field := range []string{`"workload"`, `"callers"`, `"ops_per_s"`, `"lifecycles_per_s"`, `"errors"`, `"latency_ms"`, `"p50"`, `"p99"`, `"max"`} {
@@ -36,7 +37,7 @@ func TestBenchCommand(t *testing.T) {
 			{"--rate", "-1"}, {"--payload-bytes", "2000000"}, {"--read-level", "fresh"}, {"--read-level", "stale", "--workload", "write"},
 		} {
 			got := newDesk(t).run(append([]string{"bench"}, args...)...)
-			if got.code != exitUsage || !strings.Contains(got.stderr, args[0]) {
+			if got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, args[0]) {
 				t.Errorf("%v: exit code %d, stderr %q", args, got.code, got.stderr)
 			}
 		}

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
@@ -77,14 +78,14 @@ func TestCertInit(t *testing.T) {
 	})
 	t.Run("what is there must fit", func(t *testing.T) {
 		for nodes, says := range map[string]string{"n1=10.0.0.9": "not valid for 10.0.0.9", "operator=10.0.0.9": "another identity"} {
-			if got := d.run(append(initialize, nodes)...); got.code != exitError || !strings.Contains(got.stderr, says) {
+			if got := d.run(append(initialize, nodes)...); got.code != cmdline.ExitError || !strings.Contains(got.stderr, says) {
 				t.Errorf("%s: exit code %d, %s", nodes, got.code, got.stderr)
 			}
 		}
 		if err := os.Remove(file("ca-key.pem")); err != nil {
 			t.Fatal(err)
 		}
-		if got := d.run(append(initialize, "n4=h")...); got.code != exitError || !strings.Contains(got.stderr, "without "+file("ca-key.pem")) {
+		if got := d.run(append(initialize, "n4=h")...); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "without "+file("ca-key.pem")) {
 			t.Errorf("without the key of the CA: exit code %d, %s", got.code, got.stderr)
 		}
 	})
@@ -93,7 +94,7 @@ func TestCertInit(t *testing.T) {
 func TestCertIssue(t *testing.T) {
 	d := newDesk(t)
 	dir, file := certDir(t)
-	if got := d.run("cert", "issue", "--dir", dir, "--node", "n1=h"); got.code != exitError || !strings.Contains(got.stderr, "cert init") {
+	if got := d.run("cert", "issue", "--dir", dir, "--node", "n1=h"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "cert init") {
 		t.Errorf("without a CA: exit code %d, %s", got.code, got.stderr)
 	}
 	d.must("cert", "init", "--dir", dir, "--nodes", "n1=10.0.0.1")
@@ -106,7 +107,7 @@ func TestCertIssue(t *testing.T) {
 		return d.run(append([]string{"cert", "issue", "--dir", dir}, strings.Fields(args)...)...)
 	}
 
-	if got := issue("--client mail --role app --days 30"); got.code != exitOK || !strings.Contains(got.stdout, "mail-key.pem") {
+	if got := issue("--client mail --role app --days 30"); got.code != cmdline.ExitOK || !strings.Contains(got.stdout, "mail-key.pem") {
 		t.Fatalf("exit code %d, %s%s", got.code, got.stdout, got.stderr)
 	}
 	mail, n1 := show("mail.pem"), show("n1.pem")
@@ -117,10 +118,10 @@ func TestCertIssue(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := issue("--node n1=10.0.0.1"); got.code != exitError || !strings.Contains(got.stderr, "--renew") {
+	if got := issue("--node n1=10.0.0.1"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "--renew") {
 		t.Errorf("over another: exit code %d, %s", got.code, got.stderr)
 	}
-	if got := issue("--node n1 --renew --days 400"); got.code != exitOK {
+	if got := issue("--node n1 --renew --days 400"); got.code != cmdline.ExitOK {
 		t.Errorf("exit code %d, %s", got.code, got.stderr)
 	}
 	if after, err := os.ReadFile(file("n1-key.pem")); err != nil || string(after) == string(before) {
@@ -145,7 +146,7 @@ func TestCertIssue(t *testing.T) {
 		"--client c --role app --days 0":      "--days",
 		"--client c --role app --days 99999":  "--days",
 	} {
-		if got := issue(args); got.code == exitOK || !strings.Contains(got.stderr, says) {
+		if got := issue(args); got.code == cmdline.ExitOK || !strings.Contains(got.stderr, says) {
 			t.Errorf("%s: exit code %d, %s, want %q", args, got.code, got.stderr, says)
 		}
 	}
@@ -180,13 +181,13 @@ func TestServeTakesCertificates(t *testing.T) {
 		args, says string
 		code       int
 	}{
-		{"", "HOLDFAST_TLS_CA: --tls-ca, --tls-cert and --tls-key must be set together", exitUsage},
-		{"--tls-cert " + file("n2.pem") + " --tls-key " + file("n2-key.pem"), `is for "n2" with the role node`, exitUsage},
-		{"--tls-cert " + file("operator.pem") + " --tls-key " + file("operator-key.pem"), "the role operator", exitUsage},
+		{"", "HOLDFAST_TLS_CA: --tls-ca, --tls-cert and --tls-key must be set together", cmdline.ExitUsage},
+		{"--tls-cert " + file("n2.pem") + " --tls-key " + file("n2-key.pem"), `is for "n2" with the role node`, cmdline.ExitUsage},
+		{"--tls-cert " + file("operator.pem") + " --tls-key " + file("operator-key.pem"), "the role operator", cmdline.ExitUsage},
 		// These pass: the files are being replaced, are mounted late, or the clock is not set yet.
-		{"--tls-key " + file("n2-key.pem"), "is not the key of", exitError},
-		{"--tls-key " + file("not-there.pem"), "not-there.pem", exitError},
-		{"--tls-cert " + file("ended.pem") + " --tls-key " + file("ended-key.pem"), "set the clock", exitError},
+		{"--tls-key " + file("n2-key.pem"), "is not the key of", cmdline.ExitError},
+		{"--tls-key " + file("not-there.pem"), "not-there.pem", cmdline.ExitError},
+		{"--tls-cert " + file("ended.pem") + " --tls-key " + file("ended-key.pem"), "set the clock", cmdline.ExitError},
 	} {
 		if got := d.run(append([]string{"serve"}, strings.Fields(test.args)...)...); got.code != test.code || !strings.Contains(got.stderr, test.says) {
 			t.Errorf("%s: exit code %d, %s, want %d and %q", test.args, got.code, got.stderr, test.code, test.says)
@@ -244,7 +245,7 @@ func TestCommandsSayWhoCalls(t *testing.T) {
 		t.Setenv("HOLDFAST_TOKEN", test.token)
 		var stdout, stderr bytes.Buffer
 		code := run(t.Context(), append([]string{"cluster", "status"}, strings.Fields(test.args)...), strings.NewReader(""), &stdout, &stderr)
-		if code != exitOK {
+		if code != cmdline.ExitOK {
 			t.Fatalf("%s: exit code %d, %s", test.args, code, &stderr)
 		}
 		if got := <-callers; got != test.want {

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/app/chaos"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
@@ -136,7 +137,7 @@ func TestBreakHandsOnOnlyNamedVariablesAndExplainsAWorkerThatEnds(t *testing.T) 
 	t.Parallel()
 	paralleltest.Await(t)
 	out, dir := runBreak(t, "--env", "NAMED", "--env", "GIVEN=a,b", "--jobs", shopJobs, "--", "sh", "-c", `echo "<$SECRET><$NAMED><$GIVEN>"; exit 3`)
-	if out.code != breakNoVerdict || !strings.Contains(out.stderr, "(exit status 3)") || !strings.Contains(out.stderr, "<><n><a,b>") {
+	if out.code != 2 || !strings.Contains(out.stderr, "(exit status 3)") || !strings.Contains(out.stderr, "<><n><a,b>") {
 		t.Errorf("%+v", out)
 	}
 	if junit, _ := os.ReadFile(filepath.Join(dir, "junit.xml")); !bytes.Contains(junit, []byte(`errors="1"`)) || !bytes.Contains(junit, []byte("exit status 3")) {
@@ -170,7 +171,7 @@ func TestBreakRefusesWrongUsageByName(t *testing.T) {
 		"--submit x --env UNSET_NAME -- sh":          "no such variable",
 		"--submit x --env HOLDFAST_ADDRS=a:1 -- sh":  "sets this variable itself",
 	} {
-		if out, _ := runBreak(t, strings.Fields(args)...); out.code != exitUsage || !strings.Contains(out.stderr, says) {
+		if out, _ := runBreak(t, strings.Fields(args)...); out.code != cmdline.ExitUsage || !strings.Contains(out.stderr, says) {
 			t.Errorf("%s: %+v", args, out)
 		}
 	}

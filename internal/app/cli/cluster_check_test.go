@@ -1,9 +1,9 @@
 package cli
 
 import (
-	"errors"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/clustercmd"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -34,12 +34,9 @@ func TestClusterCheck(t *testing.T) {
 			}
 		})
 	}
-	if got := newCheckReport(registry.ClusterStatus{}, errors.New("refused")); got.Code != checkNotReached || got.Text != "refused" {
-		t.Errorf("nobody answers: %+v", got)
-	}
 	// A monitoring system would read exit code 2 as CRITICAL.
 	for _, args := range [][]string{{"--nonsense"}, {"n1"}, {"--timeout", "0s"}} {
-		if got := newDesk(t).run(append([]string{"cluster", "check"}, args...)...); got.code != checkNotReached || got.stderr == "" {
+		if got := newDesk(t).run(append([]string{"cluster", "check"}, args...)...); got.code != clustercmd.CheckUnknown || got.stderr == "" {
 			t.Errorf("wrong usage %q: exit code %d, %q", args, got.code, got.stderr)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -44,7 +45,7 @@ func TestMemberCommands(t *testing.T) {
 		}
 	})
 	t.Run("add needs an id and an address", func(t *testing.T) {
-		if got := d.run("cluster", "add", "--id", "n4"); got.code != exitUsage {
+		if got := d.run("cluster", "add", "--id", "n4"); got.code != cmdline.ExitUsage {
 			t.Errorf("exit code %d", got.code)
 		}
 	})
@@ -52,7 +53,7 @@ func TestMemberCommands(t *testing.T) {
 		if text := d.must("cluster", "remove", "n4"); strings.Contains(text, "n4") {
 			t.Errorf("still there: %s", text)
 		}
-		if got := d.run("cluster", "remove", "n4"); got.code != exitError || !strings.Contains(got.stderr, "not a member") {
+		if got := d.run("cluster", "remove", "n4"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "not a member") {
 			t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 	})
@@ -61,7 +62,7 @@ func TestMemberCommands(t *testing.T) {
 func TestAClusterIsFormedWithoutNodesThatDoNotAnswer(t *testing.T) {
 	d := newDesk(t)
 	d.status = registry.ClusterStatus{Members: []registry.MemberStatus{{ID: "n1", Addr: "a:1"}, {ID: "n3", Addr: "a:3", Error: "connection refused"}}}
-	if got := d.run("cluster", "init"); got.code != exitError || !strings.Contains(got.stderr, "  n3 at a:3: connection refused\nThis bootstraps a NEW, EMPTY cluster") || d.status.ClusterID != "" {
+	if got := d.run("cluster", "init"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "  n3 at a:3: connection refused\nThis bootstraps a NEW, EMPTY cluster") || d.status.ClusterID != "" {
 		t.Fatalf("without an answer to the question: exit code %d, stderr %q", got.code, got.stderr)
 	}
 	d.must("cluster", "init", "--yes")
@@ -79,7 +80,7 @@ func TestReplaceRemovesFirstWhoDoesNotAnswer(t *testing.T) {
 			t.Errorf("n1 answers %q: %q were left after its removal, want %q", why, before, order)
 		}
 	}
-	if got := newDesk(t).run("cluster", "replace", "n1", "--with", "n1=a:1"); got.code != exitUsage {
+	if got := newDesk(t).run("cluster", "replace", "n1", "--with", "n1=a:1"); got.code != cmdline.ExitUsage {
 		t.Errorf("exit code %d", got.code)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -21,8 +23,8 @@ func TestProcessCommands(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if jsonText(record) != jsonText(stored) {
-			t.Errorf("shown  %s\nstored %s", jsonText(record), jsonText(stored))
+		if ui.JSON(record) != ui.JSON(stored) {
+			t.Errorf("shown  %s\nstored %s", ui.JSON(record), ui.JSON(stored))
 		}
 		if record.Disposition != registry.OwnerBound || record.Fencing != registry.FencingRequired || *record.EnvRef != "env-1" {
 			t.Errorf("disposition, fencing or env ref: %s", text)
@@ -115,9 +117,9 @@ func TestProcessCommands(t *testing.T) {
 			t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 		text := d.must("process", "complete", "p", "--result", output, "--output", "json",
-			"--lease-token", lease.LeaseToken, "--fencing-token", number(lease.FencingToken))
+			"--lease-token", lease.LeaseToken, "--fencing-token", ui.Number(lease.FencingToken))
 		record := decode[registry.ProcessRecord](t, text)
-		if record.Status.State != registry.StateCompleted || jsonText(*record.Status.AwaitOutput) != output {
+		if record.Status.State != registry.StateCompleted || ui.JSON(*record.Status.AwaitOutput) != output {
 			t.Errorf("record %s", text)
 		}
 	})
@@ -184,11 +186,11 @@ func TestLeaseCommands(t *testing.T) {
 
 	busy := d.run("lease", "claim", "p", "--owner", "a", "--ttl", "30s", "--output", "json")
 	holder := decode[map[string]map[string]registry.ProcessLease](t, busy.stdout)["Busy"]["holder"]
-	if busy.code != exitBusy || busy.stderr != "" || holder != lease {
+	if busy.code != cmdline.ExitBusy || busy.stderr != "" || holder != lease {
 		t.Errorf("the same owner under another random incarnation: exit code %d, stdout %q, stderr %q", busy.code, busy.stdout, busy.stderr)
 	}
 	busy = d.run("lease", "claim", "p", "--owner", "b", "--ttl", "30s")
-	if busy.code != exitBusy || !strings.HasPrefix(busy.stdout, "busy: ") || !strings.Contains(busy.stdout, lease.LeaseToken) {
+	if busy.code != cmdline.ExitBusy || !strings.HasPrefix(busy.stdout, "busy: ") || !strings.Contains(busy.stdout, lease.LeaseToken) {
 		t.Errorf("as text: exit code %d, stdout %q", busy.code, busy.stdout)
 	}
 
@@ -198,7 +200,7 @@ func TestLeaseCommands(t *testing.T) {
 		t.Errorf("the same incarnation did not get its lease back: %+v", again)
 	}
 	renew := []string{"lease", "renew", "p", "--owner", "a", "--incarnation", lease.Owner.IncarnationID,
-		"--lease-token", lease.LeaseToken, "--fencing-token", number(lease.FencingToken), "--ttl", "1s", "--output", "json"}
+		"--lease-token", lease.LeaseToken, "--fencing-token", ui.Number(lease.FencingToken), "--ttl", "1s", "--output", "json"}
 	renewed := decode[registry.ProcessLease](t, d.must(renew...))
 	if renewed.ExpiresAtMs != d.nowMs+1_000 {
 		t.Errorf("renewed until %d, not %d", renewed.ExpiresAtMs, d.nowMs+1_000)
@@ -216,12 +218,12 @@ func TestLeaseCommands(t *testing.T) {
 	if other.FencingToken <= lease.FencingToken {
 		t.Errorf("fencing token %d follows %d", other.FencingToken, lease.FencingToken)
 	}
-	check := []string{"lease", "check", "p", "--fencing-token", number(other.FencingToken)}
+	check := []string{"lease", "check", "p", "--fencing-token", ui.Number(other.FencingToken)}
 	if text := d.must(check...); text != "current          yes\nlive             yes\nfencing token    2\nlease time left  30000 ms\n" {
 		t.Errorf("the current token reads %q", text)
 	}
-	stale := d.run("lease", "check", "p", "--fencing-token", number(lease.FencingToken), "--output", "json")
-	if status := decode[registry.FenceStatus](t, stale.stdout); stale.code != exitLost || stale.stderr != "" || status != (registry.FenceStatus{FencingToken: other.FencingToken}) {
+	stale := d.run("lease", "check", "p", "--fencing-token", ui.Number(lease.FencingToken), "--output", "json")
+	if status := decode[registry.FenceStatus](t, stale.stdout); stale.code != cmdline.ExitLost || stale.stderr != "" || status != (registry.FenceStatus{FencingToken: other.FencingToken}) {
 		t.Errorf("a superseded token: exit code %d, stdout %q, stderr %q", stale.code, stale.stdout, stale.stderr)
 	}
 
@@ -232,7 +234,7 @@ func TestLeaseCommands(t *testing.T) {
 	if text := d.must("lease", "get", "p", "--output", "json"); text != "null\n" {
 		t.Errorf("after the release: %q", text)
 	}
-	if got := d.run(check...); got.code != exitLost || !strings.HasPrefix(got.stdout, "current          no\n") {
+	if got := d.run(check...); got.code != cmdline.ExitLost || !strings.HasPrefix(got.stdout, "current          no\n") {
 		t.Errorf("a released token: exit code %d, stdout %q", got.code, got.stdout)
 	}
 }
@@ -250,7 +252,7 @@ func TestClusterCommands(t *testing.T) {
 	d.state = registry.StateReport{Index: 9, Agree: true, Members: []registry.MemberState{{ID: "n1", Hash: "aa"}, {ID: "n2", Hash: "aa"}}}
 
 	text := d.must("cluster", "status", "--output", "json")
-	if strings.Contains(text, `"state"`) || jsonText(decode[registry.ClusterStatus](t, text)) != jsonText(d.status) {
+	if strings.Contains(text, `"state"`) || ui.JSON(decode[registry.ClusterStatus](t, text)) != ui.JSON(d.status) {
 		t.Errorf("status: %s", text)
 	}
 	text = d.must("cluster", "status", "--verify", "--output", "json")
@@ -265,14 +267,14 @@ func TestClusterCommands(t *testing.T) {
 	t.Run("replicas that differ end with one", func(t *testing.T) {
 		d.state.Agree, d.state.Members[1].Hash = false, "bb"
 		got := d.run("cluster", "status", "--verify", "--output", "json")
-		if report := decode[clusterReport](t, got.stdout); got.code != exitError || report.State.Members[1].Hash != "bb" || decode[registry.ErrorJSON](t, got.stderr).Code != "Corrupt" {
+		if report := decode[clusterReport](t, got.stdout); got.code != cmdline.ExitError || report.State.Members[1].Hash != "bb" || decode[registry.ErrorJSON](t, got.stderr).Code != "Corrupt" {
 			t.Errorf("exit code %d, stdout %q, stderr %q", got.code, got.stdout, got.stderr)
 		}
 	})
 	t.Run("a replica that could not be compared ends with one", func(t *testing.T) {
 		d.state.Members[1] = registry.MemberState{ID: "n2", Error: "gone"}
 		got := d.run("cluster", "status", "--verify")
-		if got.code != exitError || !strings.Contains(got.stderr, "n2 (gone)") {
+		if got.code != cmdline.ExitError || !strings.Contains(got.stderr, "n2 (gone)") {
 			t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 	})
@@ -282,7 +284,7 @@ func TestClusterCommands(t *testing.T) {
 		if len(d.transferred) != 1 || d.transferred[0] != "n1" || decode[registry.ClusterStatus](t, text).Leader != "n1" {
 			t.Errorf("transferred %v, %s", d.transferred, text)
 		}
-		if got := d.run("cluster", "transfer-leadership", "--to", "n9"); got.code != exitError {
+		if got := d.run("cluster", "transfer-leadership", "--to", "n9"); got.code != cmdline.ExitError {
 			t.Errorf("exit code %d", got.code)
 		}
 	})
@@ -300,28 +302,16 @@ func TestMistypedJSONIsRefused(t *testing.T) {
 		`--input {"type":"external"} --event-type {"name":"note","payload_shema":{"type":"string"}}`: `--event-type: payload_shema: unknown field`,
 	} {
 		got := d.run(append([]string{"process", "register", "--id", "p", "--disposition", "rerunnable"}, strings.Fields(args)...)...)
-		if got.code != exitUsage || !strings.Contains(got.stderr, says) {
+		if got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, says) {
 			t.Errorf("%s: exit code %d, %s", args, got.code, got.stderr)
 		}
 	}
 	d.must("process", "register", "--id", "p", "--disposition", "rerunnable", "--input", `{"type":"external","metadata":{"metdata":null,"n":[1]}}`)
 	got := d.run("process", "register", "--id", "p", "--disposition", "owner_bound", "--input", `{"type":"external","metadata":{"metdata":null,"n":[2]}}`)
-	if got.code != exitError || !strings.Contains(got.stderr, "with a different disposition, input.metadata.n[0]") {
+	if got.code != cmdline.ExitError || !strings.Contains(got.stderr, "with a different disposition, input.metadata.n[0]") {
 		t.Errorf("exit code %d, %s", got.code, got.stderr)
 	}
-	if got := d.run("lease", "get", "typo"); got.code != exitError || !strings.Contains(got.stderr, "unknown process") {
+	if got := d.run("lease", "get", "typo"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "unknown process") {
 		t.Errorf("exit code %d, %s", got.code, got.stderr)
-	}
-}
-
-func TestAnUnreachableMemberIsNotReportedAsDivergence(t *testing.T) {
-	for want, other := range map[string]registry.MemberState{
-		"no":                                  {ID: "n2", Hash: "bb"},
-		"unknown: not every member responded": {ID: "n2", Error: "connection refused"},
-	} {
-		state := registry.StateReport{Members: []registry.MemberState{{ID: "n1", Hash: "aa"}, other}}
-		if got := agreementText(&state); got != want {
-			t.Errorf("with %+v: got %q, want %q", other, got, want)
-		}
 	}
 }

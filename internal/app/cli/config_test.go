@@ -15,6 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/nodecmd"
 	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
@@ -38,12 +40,12 @@ func served(t *testing.T, d *desk, args ...string) node.Config {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	d.ctx = ctx
-	d.startNode = func(_ context.Context, config node.Config) (runningNode, error) {
+	d.startNode = func(_ context.Context, config node.Config) (nodecmd.RunningNode, error) {
 		started = config
 		stop()
 		return nil, context.Canceled
 	}
-	if got := d.run(append([]string{"serve"}, args...)...); got.code != exitOK {
+	if got := d.run(append([]string{"serve"}, args...)...); got.code != cmdline.ExitOK {
 		t.Fatalf("exit code %d: %s", got.code, got.stderr)
 	}
 	return started
@@ -105,7 +107,7 @@ func TestValuesAsPeopleWriteThem(t *testing.T) {
 // TestEverySettingIsShown keeps the list of settings and the flags of serve the
 // same, and every setting a key of the file.
 func TestEverySettingIsShown(t *testing.T) {
-	root := (&app{}).rootCommand()
+	root := Commands()
 	cmd, _, err := root.Find([]string{"serve"})
 	if err != nil {
 		t.Fatal(err)
@@ -132,7 +134,7 @@ func TestEverySettingIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd, _, err := (&app{}).rootCommand().Find([]string{"serve"})
+	cmd, _, err := Commands().Find([]string{"serve"})
 	if err == nil {
 		err = cmd.ParseFlags(nil)
 	}
@@ -155,7 +157,7 @@ func TestEverySettingIsDocumented(t *testing.T) {
 		if flag.Value.Type() == "duration" {
 			byDefault = strings.Replace(byDefault, "h0m0s", "h", 1)
 		}
-		if flag.Value.Type() == kindBytes {
+		if flag.Value.Type() == cmdline.KindBytes {
 			byDefault = flag.Value.String()
 		}
 		// The text may group digits, and says "off" for booleans.
@@ -205,7 +207,7 @@ func TestConfigurationFilesAreRefused(t *testing.T) {
 			path := writeConfig(t, test.content)
 			for _, command := range [][]string{{"serve"}, {"config", "show"}} {
 				got := newDesk(t).run(append(command, "--config", path)...)
-				if got.code != exitUsage || got.stdout != "" {
+				if got.code != cmdline.ExitUsage || got.stdout != "" {
 					t.Errorf("%v: exit code %d, stdout %q, stderr %q", command, got.code, got.stdout, got.stderr)
 				}
 				for _, part := range append(test.says, path) {
@@ -218,13 +220,13 @@ func TestConfigurationFilesAreRefused(t *testing.T) {
 	}
 	t.Run("for a certificate that is not there", func(t *testing.T) {
 		path := writeConfig(t, complete+"tls-cert: n1.pem\ntls-key: n1-key.pem\ntls-ca: ~/ca.pem\n")
-		if got := newDesk(t).run("serve", "--config", path); got.code != exitError || !strings.Contains(got.stderr, ":9: key tls-ca: open ~/ca.pem") || !strings.Contains(got.stderr, "write the whole path") {
+		if got := newDesk(t).run("serve", "--config", path); got.code != cmdline.ExitError || !strings.Contains(got.stderr, ":9: key tls-ca: open ~/ca.pem") || !strings.Contains(got.stderr, "write the whole path") {
 			t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 	})
 	t.Run("that are not there", func(t *testing.T) {
 		// It may be mounted a moment later.
-		if got := newDesk(t).run("serve", "--config", "not-there.yaml"); got.code != exitError || !strings.Contains(got.stderr, "not-there.yaml") {
+		if got := newDesk(t).run("serve", "--config", "not-there.yaml"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "not-there.yaml") {
 			t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 	})
@@ -253,7 +255,7 @@ func TestTunablesAreRefused(t *testing.T) {
 			d := newDesk(t)
 			maps.Copy(d.env, serveEnv())
 			got := d.run(append([]string{"serve"}, strings.Fields(test.args)...)...)
-			if got.code != exitUsage || !strings.Contains(got.stderr, test.says) {
+			if got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, test.says) {
 				t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 			}
 		})
@@ -262,7 +264,7 @@ func TestTunablesAreRefused(t *testing.T) {
 		d := newDesk(t)
 		maps.Copy(d.env, serveEnv())
 		d.env["HOLDFAST_LEADER_LEASE_TIMEOUT"] = "9s"
-		if got := d.run("serve"); got.code != exitUsage || !strings.Contains(got.stderr, "HOLDFAST_LEADER_LEASE_TIMEOUT: --leader-lease-timeout 9s is longer") {
+		if got := d.run("serve"); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "HOLDFAST_LEADER_LEASE_TIMEOUT: --leader-lease-timeout 9s is longer") {
 			t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 	})
@@ -288,7 +290,7 @@ func TestTheLogIsJSONOnRequest(t *testing.T) {
 	}{{"json", true}, {"text", false}} {
 		d := newDesk(t)
 		maps.Copy(d.env, serveEnv())
-		d.startNode = func(_ context.Context, config node.Config) (runningNode, error) {
+		d.startNode = func(_ context.Context, config node.Config) (nodecmd.RunningNode, error) {
 			config.Log.Logger().Warn("hello", "n", 1)
 			return nil, os.ErrPermission
 		}
@@ -310,7 +312,7 @@ func TestTheLogIsJSONOnRequest(t *testing.T) {
 func TestDevHandsNothingOver(t *testing.T) {
 	d := newDesk(t)
 	handover := 0
-	d.startNode = func(_ context.Context, config node.Config) (runningNode, error) {
+	d.startNode = func(_ context.Context, config node.Config) (nodecmd.RunningNode, error) {
 		if !config.NoHandover {
 			handover++
 		}
@@ -339,7 +341,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 			rows[strings.TrimSpace(cells[1])] = cells[2]
 		}
 	}
-	for _, noun := range (&app{}).rootCommand().Commands() {
+	for _, noun := range Commands().Commands() {
 		row, listed := rows["`"+noun.Name()+"`"]
 		if !listed {
 			t.Errorf("docs/reference/cli.md does not list %s", noun.Name())

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 )
 
 func TestTheSettingsOfValuesAndStreams(t *testing.T) {
@@ -33,7 +35,7 @@ func TestTheSettingsOfValuesAndStreams(t *testing.T) {
 		"--stream-origins=http://a.test, http://b.test": "requires --http-addr",
 	} {
 		got := newDesk(t).run("config", "show", "--config", path, flag)
-		if name, _, _ := strings.Cut(flag, "="); got.code != exitUsage || !strings.Contains(got.stderr, name) || !strings.Contains(got.stderr, says) || strings.Contains(got.stderr, "hunter2") {
+		if name, _, _ := strings.Cut(flag, "="); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, name) || !strings.Contains(got.stderr, says) || strings.Contains(got.stderr, "hunter2") {
 			t.Errorf("%s: %+v", flag, got)
 		}
 	}

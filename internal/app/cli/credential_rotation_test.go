@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
@@ -46,7 +47,7 @@ func TestNothingFailsWhileCredentialsAreRenewed(t *testing.T) {
 	must := func(args ...string) string {
 		t.Helper()
 		var stdout, stderr bytes.Buffer
-		if code := run(t.Context(), append(args, "--output", "json"), strings.NewReader(""), &stdout, &stderr); code != exitOK {
+		if code := run(t.Context(), append(args, "--output", "json"), strings.NewReader(""), &stdout, &stderr); code != cmdline.ExitOK {
 			t.Fatalf("holdfast %v: exit code %d, %s", args, code, stderr.String())
 		}
 		return stdout.String()

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
@@ -72,7 +73,7 @@ func TestDebugPacksNoSecrets(t *testing.T) {
 	s.env = []string{"HOLDFAST_TLS_CA=" + operator.CA, "HOLDFAST_TOKEN=" + token}
 	s.must("process", "get", "letter")
 	file := filepath.Join(t.TempDir(), "debug.tar.gz")
-	if got := s.run("debug", file, "--cpu", "50ms"); got.code != exitOK || !strings.Contains(got.stdout, "PermissionDenied") && !strings.Contains(got.stdout, "may not call") {
+	if got := s.run("debug", file, "--cpu", "50ms"); got.code != cmdline.ExitOK || !strings.Contains(got.stdout, "PermissionDenied") && !strings.Contains(got.stdout, "may not call") {
 		t.Errorf("an observer got %d, %s%s", got.code, got.stdout, got.stderr)
 	}
 	s.env = asOperator

@@ -5,15 +5,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 )
 
 // TestACommandSaysThatItCallsDev is not parallel, because it replaces the default addresses with
 // those of its own node.
 func TestACommandSaysThatItCallsDev(t *testing.T) {
-	defer func(addrs []string) { defaultAddrs = addrs }(defaultAddrs)
-	defaultAddrs = nodetest.Start(t, 1, nil).Addrs()
-	addr := defaultAddrs[0]
+	defer func(addrs []string) { remote.DefaultAddrs = addrs }(remote.DefaultAddrs)
+	remote.DefaultAddrs = nodetest.Start(t, 1, nil).Addrs()
+	addr := remote.DefaultAddrs[0]
 	call := func(variable, args string) outcome {
 		t.Setenv("HOLDFAST_ADDRS", variable)
 		var stdout, stderr bytes.Buffer

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/demo"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
@@ -65,7 +66,7 @@ func TestAStoppedDemoLeavesNothing(t *testing.T) {
 		}
 	}
 	_ = command.Wait()
-	if code := command.ProcessState.ExitCode(); code != exitError || !stopped || !strings.Contains(stderr.String(), "the demo was interrupted") {
+	if code := command.ProcessState.ExitCode(); code != cmdline.ExitError || !stopped || !strings.Contains(stderr.String(), "the demo was interrupted") {
 		t.Errorf("exit code %d, stderr %s", code, stderr.String())
 	}
 	nothingLeft(t, temporary)

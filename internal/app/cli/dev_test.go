@@ -10,19 +10,15 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/nodecmd"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
 func TestDevHTTPPort(t *testing.T) {
-	for given, want := range map[int]string{0: "127.0.0.1:8401", 9000: "127.0.0.1:9001"} {
-		f := devFlags{nodes: 2, basePort: 7400, httpPort: given}
-		if err := f.check(given != 0); err != nil || f.httpAddr(1) != want {
-			t.Errorf("--http-port %d gives the second node %s: %v", given, f.httpAddr(1), err)
-		}
-	}
 	for _, port := range []string{"0", "65534", "7398", "7402"} {
-		if got := newDesk(t).run("dev", "--http-port", port); got.code != exitUsage || !strings.Contains(got.stderr, "--http-port") {
+		if got := newDesk(t).run("dev", "--http-port", port); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "--http-port") {
 			t.Errorf("--http-port %s: %+v", port, got)
 		}
 	}
@@ -50,7 +46,7 @@ func TestDevNodesShareAValueStore(t *testing.T) {
 	}
 	d, dir := newDesk(t), t.TempDir()
 	var configs []node.Config
-	d.startNode = func(ctx context.Context, config node.Config) (runningNode, error) {
+	d.startNode = func(ctx context.Context, config node.Config) (nodecmd.RunningNode, error) {
 		if configs = append(configs, config); len(configs) == 2 {
 			return nil, errors.New("enough")
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -119,7 +120,7 @@ func TestEverythingIsLostAndRestored(t *testing.T) {
 	for saved.Revision == 0 {
 		select {
 		case got := <-saving:
-			if got.code != exitOK {
+			if got.code != cmdline.ExitOK {
 				t.Fatal(got.stderr)
 			}
 			saved = decode[backupReport](t, got.stdout)

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -64,7 +65,7 @@ func TestCommandsOverACluster(t *testing.T) {
 			t.Errorf("entries %+v", entries)
 		}
 		got := s.run("grant", "transfer", "p", "--from", "s1", "--to", "s2")
-		if object := decode[registry.ErrorJSON](t, got.stderr); got.code != exitError || object.Code != "NotGranted" || object.SessionID != "s1" || !object.Definite {
+		if object := decode[registry.ErrorJSON](t, got.stderr); got.code != cmdline.ExitError || object.Code != "NotGranted" || object.SessionID != "s1" || !object.Definite {
 			t.Errorf("exit code %d, %s", got.code, got.stderr)
 		}
 		report := decode[registry.ProcessSessionDeleteReport](t, s.must("session", "delete", "s2"))
@@ -82,7 +83,7 @@ func TestCommandsOverACluster(t *testing.T) {
 		s.register("w")
 		got := <-leased
 		claimed := decode[[]registry.ClaimedProcess](t, got.stdout)
-		if got.code != exitOK || len(claimed) != 1 || claimed[0].Record.ID != "w" || claimed[0].Attempt != 1 {
+		if got.code != cmdline.ExitOK || len(claimed) != 1 || claimed[0].Record.ID != "w" || claimed[0].Attempt != 1 {
 			t.Fatalf("exit code %d, %s%s", got.code, got.stdout, got.stderr)
 		}
 		s.must("lease", "release", "w", "--lease-token", claimed[0].Lease.LeaseToken, "--retry-after", "1h")
@@ -94,21 +95,21 @@ func TestCommandsOverACluster(t *testing.T) {
 		s := s.at(t)
 		s.must("process", "complete", "p", "--result", `{"type":"success","value":1}`)
 		prune := []string{"process", "prune", "--older-than", "0s"}
-		if got := s.run(prune...); got.code != exitUsage || !strings.Contains(got.stderr, "--yes") {
+		if got := s.run(prune...); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "--yes") {
 			t.Errorf("without a terminal: exit code %d, %s", got.code, got.stderr)
 		}
-		if got := s.onTerminal("no", prune...); got.code != exitError || got.stdout != "" {
+		if got := s.onTerminal("no", prune...); got.code != cmdline.ExitError || got.stdout != "" {
 			t.Errorf("no: exit code %d, %s%s", got.code, got.stdout, got.stderr)
 		}
 		s.must("process", "get", "p")
 		got := s.onTerminal("yes", prune...)
-		if got.code != exitOK || !strings.Contains(got.stderr, "currently 1 process.") {
+		if got.code != cmdline.ExitOK || !strings.Contains(got.stderr, "currently 1 process.") {
 			t.Fatalf("yes: exit code %d, %s", got.code, got.stderr)
 		}
 		if report := decode[registry.ProcessPruneReport](t, got.stdout); report.PrunedProcesses != 1 || report.PrunedEvents != 4 {
 			t.Errorf("report %+v", report)
 		}
-		if got := s.run("process", "get", "p"); got.code != exitError || decode[registry.ErrorJSON](t, got.stderr).Code != "NotFound" {
+		if got := s.run("process", "get", "p"); got.code != cmdline.ExitError || decode[registry.ErrorJSON](t, got.stderr).Code != "NotFound" {
 			t.Errorf("afterwards: exit code %d, %s", got.code, got.stderr)
 		}
 	})

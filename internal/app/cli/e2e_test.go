@@ -16,7 +16,10 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
 	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
@@ -28,7 +31,7 @@ import (
 var binary string
 
 func TestMain(m *testing.M) {
-	guardIfAsked()
+	supervisor.RunGuardIfRequested()
 	os.Exit(func() int {
 		dir, err := os.MkdirTemp("", "holdfast-e2e-")
 		if err == nil {
@@ -117,7 +120,7 @@ func (s *site) command(args ...string) *exec.Cmd {
 func (s *site) must(args ...string) string {
 	s.t.Helper()
 	got := s.run(args...)
-	if got.code != exitOK {
+	if got.code != cmdline.ExitOK {
 		s.t.Fatalf("holdfast %v: exit code %d\n%s%s", args, got.code, got.stdout, got.stderr)
 	}
 	return got.stdout
@@ -133,11 +136,11 @@ func (s *site) register(id string) {
 func (s *site) claim(id, owner string, more ...string) (int, registry.ProcessLease, error) {
 	s.t.Helper()
 	got := s.run(append([]string{"lease", "claim", id, "--owner", owner}, more...)...)
-	if got.code != exitOK && got.code != exitBusy {
+	if got.code != cmdline.ExitOK && got.code != cmdline.ExitBusy {
 		return got.code, registry.ProcessLease{}, fmt.Errorf("exit code %d: %s", got.code, got.stderr)
 	}
 	answer := decode[registry.ProcessLeaseClaimOutcome](s.t, got.stdout)
-	if (answer.Acquired != nil) != (got.code == exitOK) {
+	if (answer.Acquired != nil) != (got.code == cmdline.ExitOK) {
 		s.t.Fatalf("exit code %d with %s", got.code, got.stdout)
 	}
 	if answer.Acquired != nil {
@@ -153,7 +156,7 @@ func (s *site) verify() clusterReport {
 	var report clusterReport
 	nodetest.Eventually(s.t, "the replicas agree", func() error {
 		got := s.run("cluster", "status", "--verify")
-		if got.code != exitOK {
+		if got.code != cmdline.ExitOK {
 			return fmt.Errorf("exit code %d: %s", got.code, got.stderr)
 		}
 		report = decode[clusterReport](s.t, got.stdout)
@@ -167,7 +170,7 @@ func (s *site) verify() clusterReport {
 func (s *site) refusedAsFenced(current uint64, args ...string) {
 	s.t.Helper()
 	got := s.run(args...)
-	if got.code != exitError {
+	if got.code != cmdline.ExitError {
 		s.t.Fatalf("holdfast %v: exit code %d, %s%s", args, got.code, got.stdout, got.stderr)
 	}
 	object := decode[registry.ErrorJSON](s.t, got.stderr)
@@ -185,10 +188,10 @@ func TestLeasesOutliveTheirLeader(t *testing.T) {
 	s.register("p")
 	code, first, err := s.claim("p", "a", "--incarnation", "a1", "--ttl", "5m")
 	s.check(err)
-	if code != exitOK {
+	if code != cmdline.ExitOK {
 		t.Fatalf("the first claim: exit code %d", code)
 	}
-	underFirst := []string{"--lease-token", first.LeaseToken, "--fencing-token", number(first.FencingToken)}
+	underFirst := []string{"--lease-token", first.LeaseToken, "--fencing-token", ui.Number(first.FencingToken)}
 	s.must(append([]string{"event", "append", "p", "--type", "progress", "--payload", `{"step":1}`}, underFirst...)...)
 
 	leader, err := s.cluster.Leader(t.Context())
@@ -200,7 +203,7 @@ func TestLeasesOutliveTheirLeader(t *testing.T) {
 		code, holder, err = s.claim("p", "b", "--ttl", "5m")
 		return err
 	})
-	if code != exitBusy || holder.LeaseToken != first.LeaseToken || holder.FencingToken != first.FencingToken || holder.Owner.OwnerID != "a" {
+	if code != cmdline.ExitBusy || holder.LeaseToken != first.LeaseToken || holder.FencingToken != first.FencingToken || holder.Owner.OwnerID != "a" {
 		t.Fatalf("after the leader's death: exit code %d, %+v", code, holder)
 	}
 	s.must(append([]string{"lease", "renew", "p", "--owner", "a", "--incarnation", "a1", "--ttl", "5m"}, underFirst...)...)
@@ -209,7 +212,7 @@ func TestLeasesOutliveTheirLeader(t *testing.T) {
 	s.must("lease", "release", "p", "--lease-token", first.LeaseToken)
 	code, second, err := s.claim("p", "b", "--ttl", "5m")
 	s.check(err)
-	if code != exitOK || second.FencingToken <= first.FencingToken {
+	if code != cmdline.ExitOK || second.FencingToken <= first.FencingToken {
 		t.Fatalf("after the release: exit code %d, fencing token %d after %d", code, second.FencingToken, first.FencingToken)
 	}
 
@@ -237,8 +240,8 @@ func TestLeasesOutliveTheirLeader(t *testing.T) {
 	defer alone.Close()
 	stored, err := alone.GetProcess(registry.WithReadLevel(t.Context(), registry.Stale), "p")
 	s.check(err)
-	if jsonText(stored)+"\n" != record {
-		t.Errorf("the restarted node has %s\nnot %s", jsonText(stored), record)
+	if ui.JSON(stored)+"\n" != record {
+		t.Errorf("the restarted node has %s\nnot %s", ui.JSON(stored), record)
 	}
 	for i := range s.cluster.Len() {
 		s.check(s.cluster.Node(i).Stop())

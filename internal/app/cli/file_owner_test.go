@@ -3,12 +3,10 @@
 package cli
 
 import (
-	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -35,27 +33,6 @@ func serviceDir(t *testing.T) string {
 		}
 	}
 	return dir
-}
-
-func TestRootWritesAsTheOwnerOfTheFolder(t *testing.T) {
-	dir := serviceDir(t)
-	user, group := ownerOf(dir)
-	var steps []string
-	step := func(format string, args ...any) error {
-		steps = append(steps, fmt.Sprintf(format, args...))
-		return nil
-	}
-	become := func(user, group int) error { return step("become %d:%d", user, group) }
-	write := func() error { return step("write") }
-	for who, want := range map[int][]string{
-		0:    {fmt.Sprintf("become %d:%d", user, group), "write", fmt.Sprintf("become 0:%d", os.Getgid())},
-		1000: {"write"},
-	} {
-		steps = nil
-		if err := (identity{who, become}).asOwner(filepath.Join(dir, "not", "there"), write); err != nil || !slices.Equal(steps, want) {
-			t.Errorf("user %d: %v, %v, want %v", who, steps, err, want)
-		}
-	}
 }
 
 // TestWhatRootMakesBelongsToTheService checks the ownership of real files, which requires root.

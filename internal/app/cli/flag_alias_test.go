@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -42,7 +43,7 @@ func TestAliasesBehaveLikeTheirFlags(t *testing.T) {
 				{test.name, test.value, test.alias, test.other},
 			} {
 				got := d.run(args(flags...)...)
-				if got.code != exitUsage || d.opened > 0 || !strings.Contains(got.stderr, test.alias+" is an alias of "+test.name) {
+				if got.code != cmdline.ExitUsage || d.opened > 0 || !strings.Contains(got.stderr, test.alias+" is an alias of "+test.name) {
 					t.Errorf("%v: exit code %d, %d connections, stderr %q", flags, got.code, d.opened, got.stderr)
 				}
 			}
@@ -74,7 +75,7 @@ func TestMendClockIsAHiddenAliasOfResetClock(t *testing.T) {
 		}
 	}
 	d.unattended = true
-	if got := d.run("cluster", "mend-clock", "--output", "json"); got.code != exitUsage || decode[registry.ErrorJSON](t, got.stderr).Field != "--yes" {
+	if got := d.run("cluster", "mend-clock", "--output", "json"); got.code != cmdline.ExitUsage || decode[registry.ErrorJSON](t, got.stderr).Field != "--yes" {
 		t.Errorf("without --yes: exit code %d, stderr %q", got.code, got.stderr)
 	}
 }

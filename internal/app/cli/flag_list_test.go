@@ -23,15 +23,4 @@ func TestListsHaveBlanksAsPeopleWriteThem(t *testing.T) {
 	if text := d.must("process", "list", "--label", "team=mail, tier=2"); text != "no processes match\n" {
 		t.Errorf("another label: %s", text)
 	}
-
-	var members []string
-	value := &list{members: &members}
-	for _, text := range []string{`a, "b,c",`, "d,\n e\n"} {
-		if err := value.Set(text); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if got := strings.Join(members, "|"); got != "a|b,c|d|e" {
-		t.Errorf("the members are %s", got)
-	}
 }

@@ -1,10 +1,14 @@
 package cli
 
 import (
+	"context"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/nodecmd"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
 // Most of a node's heap is long-lived state, which every GC cycle has to scan. At Go's default GOGC
@@ -44,4 +48,15 @@ func paceCollector() {
 			current = next
 		}
 	}
+}
+
+// startNode returns an untyped nil on failure, not an interface that holds a nil pointer.
+func startNode(ctx context.Context, config node.Config) (nodecmd.RunningNode, error) {
+	starting.Add(1)
+	defer starting.Add(-1)
+	n, err := node.Start(ctx, config)
+	if err != nil {
+		return nil, err
+	}
+	return n, nil
 }

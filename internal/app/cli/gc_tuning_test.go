@@ -1,6 +1,8 @@
 package cli
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestGarbageIsBoundedInLargeHeaps(t *testing.T) {
 	const mb = 1 << 20

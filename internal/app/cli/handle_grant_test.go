@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -16,7 +18,7 @@ func (d *desk) grants(args ...string) []string {
 		if entry.Grant.ProcessID != entry.Record.ID {
 			d.t.Errorf("the grant of %s comes with %s", entry.Grant.ProcessID, entry.Record.ID)
 		}
-		names = append(names, strings.TrimSpace(entry.Record.ID+" "+dash(entry.Grant.Descriptor.Kind)+" "+dash(entry.Grant.Descriptor.Label)))
+		names = append(names, strings.TrimSpace(entry.Record.ID+" "+ui.Dash(entry.Grant.Descriptor.Kind)+" "+ui.Dash(entry.Grant.Descriptor.Label)))
 	}
 	return names
 }
@@ -102,7 +104,7 @@ func TestGrantCommands(t *testing.T) {
 		d.must("grant", "add", "a", "--session", "s1", "--label", "l")
 		d.must("grant", "add", "b", "--session", "s1")
 		got := d.run("grant", "transfer", "a", "c", "--from", "s1", "--to", "s2")
-		if got.code != exitError || !strings.Contains(got.stderr, "nothing was transferred") || !strings.Contains(got.stderr, "grant list --session s1") {
+		if got.code != cmdline.ExitError || !strings.Contains(got.stderr, "nothing was transferred") || !strings.Contains(got.stderr, "grant list --session s1") {
 			t.Errorf("exit code %d, %s", got.code, got.stderr)
 		}
 		d.holds("a - l, b - -", "--session", "s1")

@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 )
 
 func TestHealth(t *testing.T) {
@@ -23,18 +25,18 @@ func TestHealth(t *testing.T) {
 	if text := d.must("health"); text != "ok\n" {
 		t.Errorf("it says %q", text)
 	}
-	if got := d.run("health", "--ready"); got.code != exitError || !strings.Contains(got.stderr, "n3 is missing") {
+	if got := d.run("health", "--ready"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "n3 is missing") {
 		t.Errorf("a node that is not ready: exit code %d, %q", got.code, got.stderr)
 	}
-	if got := d.run("health", "--http-addr", port(secured)); got.code != exitError {
+	if got := d.run("health", "--http-addr", port(secured)); got.code != cmdline.ExitError {
 		t.Errorf("a node with certificates, asked without: exit code %d", got.code)
 	}
 	d.must("health", "--http-addr", port(secured), "--tls-ca", "ca.pem")
 	plain.Close()
-	if got := d.run("health"); got.code != exitError {
+	if got := d.run("health"); got.code != cmdline.ExitError {
 		t.Errorf("nobody there: exit code %d", got.code)
 	}
-	if got := d.run("health", "--http-addr", "8400"); got.code != exitUsage {
+	if got := d.run("health", "--http-addr", "8400"); got.code != cmdline.ExitUsage {
 		t.Errorf("no address: exit code %d", got.code)
 	}
 }

@@ -7,6 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 )
 
 // TestTheRootHelpAndTheReferenceHaveTheSameGroups also catches a command without a group, which the
@@ -31,7 +33,7 @@ func TestEveryAliasIsDocumented(t *testing.T) {
 			t.Errorf("the reference does not list %s as an alias", cmd.CommandPath())
 		}
 		cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
-			if canonicalName(flag) != flag.Name && !strings.Contains(aliases, "| `--"+flag.Name+"` |") {
+			if cmdline.CanonicalName(flag) != flag.Name && !strings.Contains(aliases, "| `--"+flag.Name+"` |") {
 				t.Errorf("the reference does not list %s --%s as an alias", cmd.CommandPath(), flag.Name)
 			}
 		})

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -101,7 +103,7 @@ func TestForcePassesThroughAFinishedChild(t *testing.T) {
 
 // intercepted passes cancel requests to a function instead of the registry.
 type intercepted struct {
-	server
+	remote.Server
 	cancel func(id string, request registry.ProcessEventAppendRequest) error
 }
 
@@ -109,20 +111,20 @@ func (i intercepted) AppendEvent(_ context.Context, id string, request registry.
 	return registry.ProcessEventAppendResult{}, i.cancel(id, request)
 }
 
-func cancelThrough(d *desk, c *treeCancel, cancel func(string, registry.ProcessEventAppendRequest) error) (progress string, err error) {
-	var stdout, stderr strings.Builder
-	c.sent = make(map[generation]bool)
-	err = (&app{output: outputText, stdout: &stdout, stderr: &stderr}).cancelTree(d.t.Context(), intercepted{d, cancel}, c, "run")
-	return stderr.String(), err
+// cancelThrough cancels the job "run" with these flags.
+func cancelThrough(d *desk, flags string, cancel func(string, registry.ProcessEventAppendRequest) error) outcome {
+	d.server = intercepted{d, cancel}
+	defer func() { d.server = nil }()
+	return d.run(strings.Fields("job cancel run " + flags)...)
 }
 
 func TestForceSaysThatTheClusterIsTooOld(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")
 	for want, response := range map[string]error{"made an ordinary request": nil, "was not canceled": registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "format")} {
-		_, err := cancelThrough(d, &treeCancel{force: true}, func(string, registry.ProcessEventAppendRequest) error { return response })
-		if registry.CodeOf(err) != registry.CodeUnsupported || !strings.Contains(err.Error(), want) {
-			t.Errorf("want %q: %v", want, err)
+		got := cancelThrough(d, "--force --output json", func(string, registry.ProcessEventAppendRequest) error { return response })
+		if decode[registry.ErrorJSON](t, got.stderr).Code != "Unsupported" || !strings.Contains(got.stderr, want) {
+			t.Errorf("want %q: %+v", want, got)
 		}
 	}
 }
@@ -131,15 +133,15 @@ func TestWaitCancelsAChildThatComesLate(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")
 	d.child("run", "first", nil)
-	progress, err := cancelThrough(d, &treeCancel{tree: true, wait: true}, func(id string, request registry.ProcessEventAppendRequest) error {
+	got := cancelThrough(d, "--tree --wait", func(id string, request registry.ProcessEventAppendRequest) error {
 		if id == "first" { // the children of run have been read
 			d.child("run", "late", nil)
 		}
 		_, err := d.AppendEvent(t.Context(), id, request, nil)
 		return err
 	})
-	if err != nil || progress != "waiting for 1 unfinished\n" {
-		t.Errorf("%q, %v", progress, err)
+	if got.code != cmdline.ExitOK || got.stderr != "waiting for 1 unfinished\n" {
+		t.Errorf("%+v", got)
 	}
 	d.unfinished("")
 }

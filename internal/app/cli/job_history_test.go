@@ -7,7 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -82,7 +86,7 @@ func TestHistoryAsJSONIsReadBackUnchanged(t *testing.T) {
 	d.sees("process history p --output json", `"events":[]`)
 	d.record("p", result("a%2Fb", `{"id":18446744073709551615,"html":"<b>&</b>","price":1.50}`), chargeFailed)
 	for i := range registry.DefaultPageSize { // more than one page
-		d.record("p", result(journal.Path("item").Child(number(uint64(i))), "1"))
+		d.record("p", result(journal.Path("item").Child(ui.Number(uint64(i))), "1"))
 	}
 	var got, want journal.History
 	output := d.must("process", "history", "p", "--output", "json")
@@ -96,29 +100,34 @@ func TestHistoryAsJSONIsReadBackUnchanged(t *testing.T) {
 	if len(got.Events) != registry.DefaultPageSize+2 || !reflect.DeepEqual(got.Events, want.Events) {
 		t.Errorf("%d events came back, the first as %+v", len(got.Events), got.Events[0])
 	}
-	if jsonText(got.Record) != jsonText(want.Record) || got.Record.Life != want.Record.Life || len(got.Record.Runs.FailingSteps) != 1 {
-		t.Errorf("the record came back as %s", jsonText(got.Record))
+	if ui.JSON(got.Record) != ui.JSON(want.Record) || got.Record.Life != want.Record.Life || len(got.Record.Runs.FailingSteps) != 1 {
+		t.Errorf("the record came back as %s", ui.JSON(got.Record))
 	}
 }
 
 // meddler calls a function after each read of events, to simulate concurrent writes.
 type meddler struct {
-	registry.Registry
+	remote.Server
 	after func()
 }
 
 func (m meddler) EventsAfter(ctx context.Context, id string, after uint64, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 	defer m.after()
-	return m.Registry.EventsAfter(ctx, id, after, page)
+	return m.Server.EventsAfter(ctx, id, after, page)
 }
 
 func TestHistoryIsOfOneLife(t *testing.T) {
 	restart := func(d *desk, read int) {
-		d.must("process", "cancel", "p")
-		d.must("process", "restart", "p")
+		_, err := d.AppendEvent(d.t.Context(), "p", registry.CancelRequest("p", nil), nil)
+		if err == nil {
+			_, err = d.ContinueProcess(d.t.Context(), "p", rules.ContinuationOf(registry.BulkSpec{Action: registry.BulkRestart}))
+		}
+		if err != nil {
+			d.t.Fatal(err)
+		}
 		d.record("p", result("new", "1"), result("newer", "1"))
 	}
-	step := func(d *desk, read int) { d.record("p", result(journal.Path(number(uint64(read))), "1")) }
+	step := func(d *desk, read int) { d.record("p", result(journal.Path(ui.Number(uint64(read))), "1")) }
 	for name, c := range map[string]struct {
 		change func(d *desk, read int)
 		times  int
@@ -132,18 +141,23 @@ func TestHistoryIsOfOneLife(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			d, reads := newDesk(t), 0
 			d.job("p", result("old", "1"))
-			history, err := readHistory(t.Context(), meddler{d.Registry, func() {
+			d.server = meddler{d, func() {
 				reads++
 				if reads <= c.times {
 					c.change(d, reads)
 				}
-			}}, "p")
+			}}
+			out := d.run("job", "history", "p", "--output", "json")
+			var history journal.History
+			if out.code == cmdline.ExitOK {
+				history = decode[journal.History](t, out.stdout)
+			}
 			var names []string
 			for i := range history.Events {
 				names = append(names, journal.Parse(&history.Events[i]).Name)
 			}
-			if got := strings.Join(names, " "); got != c.want || (err != nil) != (c.want == "") {
-				t.Fatalf("the history has %q, %v", got, err)
+			if got := strings.Join(names, " "); got != c.want || (out.code != cmdline.ExitOK) != (c.want == "") {
+				t.Fatalf("the history has %q: %s", got, out.stderr)
 			}
 			if now, _ := d.GetProcess(t.Context(), "p"); c.times == 1 && history.Record.Revision != now.Revision {
 				t.Errorf("the record has revision %d of %d", history.Record.Revision, now.Revision)

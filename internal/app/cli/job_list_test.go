@@ -1,16 +1,14 @@
 package cli
 
 import (
-	"context"
 	"encoding/csv"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 )
 
 func TestListExports(t *testing.T) {
@@ -27,7 +25,7 @@ func TestListExports(t *testing.T) {
 		t.Errorf("the lines are not the items of the array:\n%s\n%s", lines, array)
 	}
 	rows, err := csv.NewReader(strings.NewReader(d.must("process", "list", "--status", "any", "--output", "CSV"))).ReadAll()
-	if err != nil || len(rows) != 1+len(ids) || !slices.Equal(rows[0], csvHeader) {
+	if err != nil || len(rows) != 1+len(ids) || strings.Join(rows[0], ",") != "id,kind,state,registered_at,ended_at,attempts,failures,error_code,error_message,parent,labels" {
 		t.Fatalf("%q, %v", rows, err)
 	}
 	for i, want := range []string{"'+1", "'-2", "'=HYPERLINK(\"x\",\"y\")", "'@a", "a;'=1+1", "plain-1", "é"} {
@@ -45,27 +43,8 @@ func TestListExports(t *testing.T) {
 	if got := d.must("job", "list", "--kind", "none", "--output", "jsonl"); got != "" {
 		t.Errorf("an empty list: %s", got)
 	}
-	if got := d.run("job", "get", "plain-1", "--output", "csv"); got.code != exitUsage {
+	if got := d.run("job", "get", "plain-1", "--output", "csv"); got.code != cmdline.ExitUsage {
 		t.Errorf("another command accepts csv: %+v", got)
-	}
-}
-
-// brokenList is a list whose second page fails.
-type brokenList struct{ server }
-
-func (brokenList) ListProcesses(_ context.Context, _ registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-	if page.Token != "" {
-		return registry.Page[registry.ProcessRecord]{}, registry.ErrNoLeader
-	}
-	return registry.Page[registry.ProcessRecord]{Items: make([]registry.ProcessRecord, 1000), NextToken: "more"}, nil
-}
-
-func TestAnExportPrintsAsItReads(t *testing.T) {
-	var out strings.Builder
-	a := &app{stdout: &out, export: outputCSV}
-	err := a.exportRecords(eachRecord(t.Context(), brokenList{}, registry.ProcessListFilter{}, 0))
-	if !errors.Is(err, registry.ErrNoLeader) || strings.Count(out.String(), "\n") != 1001 || !strings.HasSuffix(out.String(), "\n") {
-		t.Errorf("%v after %d lines", err, strings.Count(out.String(), "\n"))
 	}
 }
 
@@ -100,7 +79,7 @@ func TestListInAPeriod(t *testing.T) {
 		for _, line := range strings.Fields(got.stdout)[min(1, len(got.stdout)):] {
 			ids += line[:1]
 		}
-		if rejected := len(want) > 3; rejected && (got.code != exitUsage || !strings.Contains(got.stderr, want)) || !rejected && (got.code != exitOK || ids != want) {
+		if rejected := len(want) > 3; rejected && (got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, want)) || !rejected && (got.code != cmdline.ExitOK || ids != want) {
 			t.Errorf("%s: want %q, got %+v", flags, want, got)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -33,10 +34,10 @@ func TestJobLogs(t *testing.T) {
 
 	// The follower starts before there is a stream, and must see the first attempt while it runs.
 	s.must("job", "submit", "write", "--id", "j", "--backoff-first", "1ms")
-	if got := text("j"); got.code != exitOK || !strings.Contains(got.stderr, "no output") {
+	if got := text("j"); got.code != cmdline.ExitOK || !strings.Contains(got.stderr, "no output") {
 		t.Errorf("before any output: %+v", got)
 	}
-	if got := text("j", "-f", "--timeout", "50ms"); got.code != exitError || !strings.Contains(got.stderr, "has not finished") {
+	if got := text("j", "-f", "--timeout", "50ms"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "has not finished") {
 		t.Errorf("with a timeout: %+v", got)
 	}
 	follower, notices := s.command("job", "logs", "-f", "j", "--output", "text"), new(strings.Builder)
@@ -70,19 +71,19 @@ func TestJobLogs(t *testing.T) {
 	close(seen)
 	all, _ := io.ReadAll(live)
 	_ = follower.Wait()
-	if code := follower.ProcessState.ExitCode(); code != exitFailed || string(all) != "wrong\nright\x1b" || strings.Count(notices.String(), "step draft is running again") != 1 {
+	if code := follower.ProcessState.ExitCode(); code != cmdline.ExitFailed || string(all) != "wrong\nright\x1b" || strings.Count(notices.String(), "step draft is running again") != 1 {
 		t.Errorf("following: exit code %d, stdout %q, stderr %q", code, all, notices)
 	}
 
-	if got := text("j", "--stream", "answer"); got != (outcome{exitOK, "right\x1b", ""}) {
+	if got := text("j", "--stream", "answer"); got != (outcome{cmdline.ExitOK, "right\x1b", ""}) {
 		t.Errorf("afterwards: %+v", got)
 	}
 	for args, want := range map[string]outcome{
-		"j":                                 {exitError, "", "answer and debug"},
-		"j --stream answr":                  {exitOK, "", "answer and debug"},
-		"j --stream=":                       {exitUsage, "", "--stream"},
-		"nobody -f":                         {exitError, "", "nobody"},
-		"j --stream debug --after nonsense": {exitError, "", "cursor"},
+		"j":                                 {cmdline.ExitError, "", "answer and debug"},
+		"j --stream answr":                  {cmdline.ExitOK, "", "answer and debug"},
+		"j --stream=":                       {cmdline.ExitUsage, "", "--stream"},
+		"nobody -f":                         {cmdline.ExitError, "", "nobody"},
+		"j --stream debug --after nonsense": {cmdline.ExitError, "", "cursor"},
 	} {
 		if got := text(strings.Fields(args)...); got.code != want.code || got.stdout != "" || !strings.Contains(got.stderr, want.stderr) {
 			t.Errorf("%s: %+v", args, got)
@@ -91,22 +92,5 @@ func TestJobLogs(t *testing.T) {
 	chunk := decode[registry.StreamChunk](t, s.must("job", "logs", "j", "--stream", "debug"))
 	if rest := s.must("job", "logs", "j", "--stream", "debug", "--after", chunk.Cursor); chunk.Text != "giving up\n" || rest != "" {
 		t.Errorf("the chunk is %+v, and after it comes %q", chunk, rest)
-	}
-}
-
-func TestAStreamCannotControlTheTerminal(t *testing.T) {
-	var stdout, stderr strings.Builder
-	p := (&app{stdout: &stdout, stderr: &stderr, output: outputText}).newStreamPrinter(true)
-	p.terminal = true
-	for _, chunk := range []registry.StreamChunk{{Text: "a\tü\r\n\x1b"}, {Text: "[2J\u009b\u202e"}, {Gap: true}, {Text: "b", Reset: true, Source: "new"}} {
-		if err := p.add(chunk); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := p.finish(); err != nil || stdout.String() != "a\tü\n"+`\x1b[2J\x9b\u202e`+"\nb\n" {
-		t.Errorf("stdout %q, %v", &stdout, err)
-	}
-	if notices := stderr.String(); strings.Count(notices, "\n") != 1 || !strings.Contains(notices, "dropped") {
-		t.Errorf("stderr %q", notices)
 	}
 }

@@ -3,6 +3,8 @@ package cli
 import (
 	"strings"
 	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 )
 
 func TestRepairsKeepWhatAJobWasSubmittedWith(t *testing.T) {
@@ -23,7 +25,7 @@ func TestRepairsKeepWhatAJobWasSubmittedWith(t *testing.T) {
 			d.must(strings.Fields("job " + repair + " --output json")...)
 			repaired := d.shown("job", "get", id)
 			repaired.ID, repaired.Provenance = submitted.ID, submitted.Provenance
-			if was, is := jsonText(submitted.ProcessRegistration), jsonText(repaired.ProcessRegistration); is != was {
+			if was, is := ui.JSON(submitted.ProcessRegistration), ui.JSON(repaired.ProcessRegistration); is != was {
 				t.Errorf("submitted as\n%s\nand repaired as\n%s", was, is)
 			}
 			if repaired.Status.State.Terminal() || repaired.Runs.NotBeforeMs != submitted.Runs.NotBeforeMs || len(d.next()) > 0 {

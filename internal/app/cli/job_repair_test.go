@@ -1,6 +1,8 @@
 package cli
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestRepairCommands(t *testing.T) {
 	d := newDesk(t)

@@ -4,17 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
-	"os"
 	"reflect"
-	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 	"unicode/utf16"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -70,22 +68,6 @@ func TestFlagsAndLinesSubmitTheSameJobAsGo(t *testing.T) {
 	}
 }
 
-func TestALineHasTheFieldsOfJobSpec(t *testing.T) {
-	proto, err := os.ReadFile("../../../transport/pb/holdfast/v1/jobs_client.proto")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var want []string
-	for _, field := range regexp.MustCompile(`(\w+) = \d+;`).FindAllStringSubmatch(between(string(proto), "message JobSpec {", "\n}"), -1) {
-		if field[1] != "large_input" { // the command uploads a large input itself
-			want = append(want, field[1])
-		}
-	}
-	if got := slices.Sorted(maps.Keys(jobFields)); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
-		t.Errorf("a line has %v, and JobSpec %v", got, want)
-	}
-}
-
 func TestSubmitReportsAnExistingJob(t *testing.T) {
 	d := newDesk(t)
 	d.must("job", "submit", "k", "1", "--id", "j", "--unique", "u")
@@ -95,14 +77,14 @@ func TestSubmitReportsAnExistingJob(t *testing.T) {
 	if got := decode[submitted](t, d.must("job", "submit", "k", "--unique", "u", "--output", "json")); got.ID != "j" || !got.Duplicate {
 		t.Errorf("%+v", got)
 	}
-	if got := d.run("job", "submit", "k", "2", "--id", "j"); got.code != exitError || !strings.Contains(got.stderr, "its input is 1, not 2") {
+	if got := d.run("job", "submit", "k", "2", "--id", "j"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "its input is 1, not 2") {
 		t.Errorf("%+v", got)
 	}
 	d.must("job", "cancel", "j")
-	if got := d.run("job", "submit", "k", "1", "--id", "j", "--wait"); got.code != exitCancelled || got.stdout != "" || !strings.Contains(got.stderr, "does not run again") {
+	if got := d.run("job", "submit", "k", "1", "--id", "j", "--wait"); got.code != cmdline.ExitCancelled || got.stdout != "" || !strings.Contains(got.stderr, "does not run again") {
 		t.Errorf("%+v", got)
 	}
-	if got := d.run("job", "submit", "k", "--id", "slow", "--wait", "--timeout", "20ms"); got.code != exitError || !strings.Contains(got.stderr, "`slow` was submitted") {
+	if got := d.run("job", "submit", "k", "--id", "slow", "--wait", "--timeout", "20ms"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "`slow` was submitted") {
 		t.Errorf("%+v", got)
 	}
 }
@@ -117,7 +99,7 @@ func TestJobsFilesAsPeopleSaveThem(t *testing.T) {
 		d := newDesk(t)
 		got := d.run("job", "submit", "k", "--jobs", writeConfig(t, content), "--priority", "4", "--label", "team=flag,env=test", "--limit-keys", "x")
 		ids := strings.Fields(got.stdout)
-		if got.code != exitOK || len(ids) != 3 || !strings.Contains(got.stderr, "submitted 3 jobs") {
+		if got.code != cmdline.ExitOK || len(ids) != 3 || !strings.Contains(got.stderr, "submitted 3 jobs") {
 			t.Fatalf("%+v", got)
 		}
 		for i, want := range []string{`k "é" 4 [{env test} {team own}] [z]`, "other null 0 [{env test} {team flag}] [x]", "k null 4 [{env test} {team flag}] [x]"} {
@@ -149,7 +131,7 @@ func TestAnInvalidLineSubmitsNothing(t *testing.T) {
 	} {
 		d := newDesk(t)
 		got := d.runWith(`{"kind":"k","id":"first"}`+"\n\n"+test.line+"\n", "job", "submit", "--jobs", "-")
-		if got.code != exitUsage || d.opened > 0 || !strings.Contains(got.stderr, "stdin:3: ") || !strings.Contains(got.stderr, test.says) {
+		if got.code != cmdline.ExitUsage || d.opened > 0 || !strings.Contains(got.stderr, "stdin:3: ") || !strings.Contains(got.stderr, test.says) {
 			t.Errorf("%.50s: want %q, got %+v", test.line, test.says, got)
 		}
 	}
@@ -163,7 +145,7 @@ func TestAFailedBulkSubmissionNamesTheLinesThatAreLeft(t *testing.T) {
 		fmt.Fprintf(&lines, `{"id":"j%d"}`+"\n", i+1)
 	}
 	got := d.runWith(lines.String(), "job", "submit", "k", "--jobs", "-", "--serial", "s")
-	if got.code != exitError || !strings.HasSuffix(got.stdout, "\nj1000\nj1001\n") || !strings.Contains(got.stderr, "stdin:1002: a different job") ||
+	if got.code != cmdline.ExitError || !strings.HasSuffix(got.stdout, "\nj1000\nj1001\n") || !strings.Contains(got.stderr, "stdin:1002: a different job") ||
 		!strings.HasSuffix(got.stderr, "(submitted 1001 of 1005 jobs; lines not submitted: 1002-1005)\n") {
 		t.Errorf("exit code %d, stderr %s", got.code, got.stderr)
 	}
@@ -180,13 +162,11 @@ func (cancel cancelOnWrite) Write(p []byte) (int, error) {
 func TestAnInterruptedBulkSubmissionStopsAfterAChunk(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	a := &app{stdin: strings.NewReader(strings.Repeat("{}\n", submitChunk+2)), stdout: cancelOnWrite(cancel), output: outputJSON}
-	specs, err := a.readJobs(ctx, "-", &jobSpec{kind: "k"})
-	if err == nil {
-		err = a.submitMany(ctx, newDesk(t), "stdin", specs, false)
-	}
-	if err == nil || !strings.HasSuffix(err.Error(), "lines not submitted: 1001-1002)") {
-		t.Error(err)
+	d := newDesk(t)
+	d.ctx, d.stdout = ctx, cancelOnWrite(cancel)
+	got := d.runWith(strings.Repeat("{}\n", submitChunk+2), "job", "submit", "k", "--jobs", "-")
+	if !strings.HasSuffix(got.stderr, "lines not submitted: 1001-1002)\n") {
+		t.Error(got.stderr)
 	}
 }
 
@@ -222,7 +202,7 @@ func TestSignalAndAnswerReachAHandler(t *testing.T) {
 	defer cancel()
 	rejected := func(says string, args ...string) {
 		t.Helper()
-		if got := s.run(append([]string{"job", "answer", "j", "0"}, args...)...); got.code != exitError || !strings.Contains(decode[registry.ErrorJSON](t, got.stderr).Message, says) {
+		if got := s.run(append([]string{"job", "answer", "j", "0"}, args...)...); got.code != cmdline.ExitError || !strings.Contains(decode[registry.ErrorJSON](t, got.stderr).Message, says) {
 			t.Errorf("%v: want %q, got %+v", args, says, got)
 		}
 	}
@@ -241,8 +221,8 @@ func TestSignalAndAnswerReachAHandler(t *testing.T) {
 	rejected(fmt.Sprintf(`"a" (number %d), "b" (number %d) and "c" (number %d)`, numbers[0], numbers[1], numbers[2]))
 	rejected(`no open question named "d"`, "--question", "d")
 	s.must("job", "answer", "j", "2", "--question", "b")
-	s.must("job", "answer", "j", "3", "--number", number(numbers[2]))
-	rejected("closed", "--number", number(numbers[2]))
+	s.must("job", "answer", "j", "3", "--number", ui.Number(numbers[2]))
+	rejected("closed", "--number", ui.Number(numbers[2]))
 	s.must("job", "answer", "j", "1")
 	if got := s.must("job", "submit", "order", "--id", "j", "--wait", "--output", "text", "--timeout", nodetest.Patience.String()); got != "[18446744073709551617,1,2,3]\n" {
 		t.Errorf("the result is %s", got)

@@ -88,12 +88,8 @@ func TestALargeTreeSaysWhatItOmits(t *testing.T) {
 		t.Errorf("%d lines", lines)
 	}
 	view := decode[treeView](t, d.must("job", "tree", "run", "--limit", "0", "--output", "json"))
-	if len(view.Processes) != 122 || !view.Complete || view.Processes[121].ParentID != "c118" || view.Processes[121].Link != linkCausedBy {
+	if len(view.Processes) != 122 || !view.Complete || view.Processes[121].ParentID != "c118" || view.Processes[121].Link != "caused_by" {
 		t.Errorf("%d processes, the last is %+v", len(view.Processes), view.Processes[len(view.Processes)-1])
-	}
-	record, _ := d.GetProcess(t.Context(), "run")
-	if view, err := readTree(t.Context(), d, &record, 5, 100); err != nil || view.Complete || view.Descendants.total() != 99 {
-		t.Errorf("%+v, %v", view, err)
 	}
 }
 
@@ -158,11 +154,8 @@ func TestDeletionsCountAttachedChildrenWithTheirRoot(t *testing.T) {
 	if !strings.Contains(got.stderr, "currently 0 processes") {
 		t.Errorf("by the children's IDs: %+v", got)
 	}
-	record, _ := d.GetProcess(t.Context(), "old")
-	older, _, err := countOutlived(t.Context(), d, registry.RetentionRule{CompletedMs: 1}, false)
-	if older != 3 || err != nil {
-		t.Errorf("retention would delete %d of %+v: %v", older, record.Descendants, err)
-	}
+	d.sees("retention set --completed 1m", "to delete 3;")
+	d.must("retention", "remove")
 	got = d.runWith("yes\n", "process", "prune", "--older-than", "1m", "--status", "completed")
 	if !strings.Contains(got.stderr, "currently 3 processes") || !strings.Contains(got.stdout, "deleted processes    3\n") {
 		t.Errorf("by the root's status: %+v", got)

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/s3test"
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
@@ -38,7 +39,7 @@ func TestLargeValues(t *testing.T) {
 	}
 
 	w := s.shellWorker(t, "tr a A")
-	if job, code := w.result(arg, "--id", "j"); code != exitOK || string(job.Result) != upper {
+	if job, code := w.result(arg, "--id", "j"); code != cmdline.ExitOK || string(job.Result) != upper {
 		t.Fatalf("exit code %d, result %.100s, error %v", code, job.Result, job.Error)
 	}
 	prints(`"state":"completed"`, "job", "submit", w.kind, arg, "--id", "j")
@@ -76,7 +77,7 @@ func TestLargeValues(t *testing.T) {
 	if got := s.run("lease", "next", "--owner", "o", "--kind", "idle"); strings.Contains(got.stdout, "idle") {
 		t.Errorf("lease next: %+v", got)
 	}
-	for args, code := range map[string]int{"idle result": exitError, "idle 99": exitError, "idle output": exitUsage, "idle": exitUsage} {
+	for args, code := range map[string]int{"idle result": cmdline.ExitError, "idle 99": cmdline.ExitError, "idle output": cmdline.ExitUsage, "idle": cmdline.ExitUsage} {
 		if got := s.run(strings.Fields("job value " + args)...); got.code != code || got.stdout != "" {
 			t.Errorf("job value %s: %+v", args, got)
 		}
@@ -118,7 +119,7 @@ func TestADirectoryMovesToABucket(t *testing.T) {
 
 	submit("a")
 	bucket.SetReachable(false)
-	if got := s.run("value-store", "copy", dir, bucket.Location); got.code != exitError || !strings.Contains(got.stderr, "check the endpoint") {
+	if got := s.run("value-store", "copy", dir, bucket.Location); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "check the endpoint") {
 		t.Errorf("to an unreachable bucket: %+v", got)
 	}
 	backup := filepath.Join(t.TempDir(), "state.hfs")

@@ -22,6 +22,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
@@ -125,7 +126,7 @@ func (p *pods) stop(i int) {
 	grace := time.AfterFunc(time.Duration(p.template.Spec.GraceSeconds)*time.Second, func() { command.Process.Kill() })
 	defer grace.Stop()
 	_ = command.Process.Signal(syscall.SIGTERM)
-	if err := command.Wait(); err != nil && !(p.removed[i] && command.ProcessState.ExitCode() == exitRemoved) {
+	if err := command.Wait(); err != nil && !(p.removed[i] && command.ProcessState.ExitCode() == cmdline.ExitRemoved) {
 		p.t.Errorf("holdfast-%d: %v", i, err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -100,7 +101,7 @@ func TestReleaseForRetry(t *testing.T) {
 	// Of lease time an entry adds two seconds at most, so it takes some.
 	for range 200 {
 		d.nowMs += 2_000
-		d.work(number(d.nowMs), "other")
+		d.work(ui.Number(d.nowMs), "other")
 	}
 	got := d.next("--kind", "email")
 	if len(got) != 1 || got[0].Attempt != 2 || got[0].Lease.FencingToken <= lease.FencingToken {

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 )
@@ -132,7 +133,7 @@ func TestLeaseHoldOnACluster(t *testing.T) {
 		s.inherited = []*os.File{in, out}
 		defer func() { s.inherited = nil }()
 		h := s.hold(`read word <&3; echo "heard $word" >&4; echo > ready`)
-		if code := h.awaitEnd(); code != exitOK {
+		if code := h.awaitEnd(); code != cmdline.ExitOK {
 			t.Errorf("exit code %d, stderr %s", code, h.stderr.String())
 		}
 		if text, err := os.ReadFile(status); err != nil || string(text) != "heard sesame\n" {
@@ -186,7 +187,7 @@ func TestLeaseHoldOnACluster(t *testing.T) {
 		s.check(h.holder.Process.Signal(syscall.SIGSTOP))
 		s.awaitFree()
 		s.check(h.holder.Process.Signal(syscall.SIGCONT))
-		if code := h.awaitEnd(); code != exitLost {
+		if code := h.awaitEnd(); code != cmdline.ExitLost {
 			t.Errorf("exit code %d, stderr %s", code, h.stderr.String())
 		}
 		s.check(gone(pid))
@@ -206,7 +207,7 @@ func TestLeaseHoldOnACluster(t *testing.T) {
 			return err
 		})
 		s.check(os.WriteFile(h.path("go"), nil, 0o600))
-		if code := h.awaitEnd(); code != exitOK {
+		if code := h.awaitEnd(); code != cmdline.ExitOK {
 			t.Errorf("exit code %d, stderr %s", code, h.stderr.String())
 		}
 		s.check(s.cluster.Node(leader).Start())
@@ -238,7 +239,7 @@ func TestLeaseHoldEndsWhileTheLeaseIsTrusted(t *testing.T) {
 	if took := time.Since(paused); took > ttl {
 		t.Errorf("it ended %v after the pause began, under a lease of %v", took, ttl)
 	}
-	if code := h.awaitEnd(); code != exitLost {
+	if code := h.awaitEnd(); code != cmdline.ExitLost {
 		t.Errorf("exit code %d", code)
 	}
 	// The shell may have a line of its own about what it was waiting for.

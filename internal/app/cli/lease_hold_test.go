@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -24,7 +25,7 @@ func TestLeaseHold(t *testing.T) {
 		d.register("p")
 		got := hold(d, "--owner me --addrs a:1,b:2 --tls-ca ca --tls-cert c --tls-key k --token-file t",
 			`echo $HOLDFAST_PROCESS_ID $HOLDFAST_FENCING_TOKEN ${#HOLDFAST_LEASE_TOKEN} $HOLDFAST_ADDRS $HOLDFAST_TLS_CA $HOLDFAST_TLS_CERT $HOLDFAST_TLS_KEY $HOLDFAST_TOKEN_FILE; echo aside >&2`)
-		if got.code != exitOK || got.stdout != "p 1 32 a:1,b:2 ca c k t\n" || got.stderr != "aside\n" {
+		if got.code != cmdline.ExitOK || got.stdout != "p 1 32 a:1,b:2 ca c k t\n" || got.stderr != "aside\n" {
 			t.Errorf("%+v", got)
 		}
 		if lease, err := d.GetProcessLease(t.Context(), "p"); err != nil || lease != nil {
@@ -38,7 +39,7 @@ func TestLeaseHold(t *testing.T) {
 		d := newDesk(t)
 		d.register("p")
 		d.unattended = true
-		if got := d.runWith("in\n", "lease", "hold", "p", "--", "cat"); got.code != exitOK || got.stdout != "in\n" {
+		if got := d.runWith("in\n", "lease", "hold", "p", "--", "cat"); got.code != cmdline.ExitOK || got.stdout != "in\n" {
 			t.Errorf("%+v", got)
 		}
 	})
@@ -58,7 +59,7 @@ func TestLeaseHold(t *testing.T) {
 		d := newDesk(t)
 		d.register("p")
 		got := d.run("lease", "hold", "p", "--", "/no/such/command")
-		if got.code != exitError || !strings.Contains(got.stderr, "/no/such/command") {
+		if got.code != cmdline.ExitError || !strings.Contains(got.stderr, "/no/such/command") {
 			t.Errorf("%+v", got)
 		}
 		if lease, _ := d.GetProcessLease(t.Context(), "p"); lease != nil {
@@ -70,21 +71,21 @@ func TestLeaseHold(t *testing.T) {
 		d.register("p")
 		holder := d.claim("p", "other")
 		got := hold(d, "", "echo ran")
-		if got.code != exitBusy || got.stdout != "" || !strings.Contains(got.stderr, `"other"`) {
+		if got.code != cmdline.ExitBusy || got.stdout != "" || !strings.Contains(got.stderr, `"other"`) {
 			t.Errorf("%+v", got)
 		}
 		got = hold(d, "--output json", "echo ran")
-		if outcome := decode[registry.ProcessLeaseClaimOutcome](t, got.stderr); got.code != exitBusy || got.stdout != "" || outcome.Busy == nil || *outcome.Busy != holder {
+		if outcome := decode[registry.ProcessLeaseClaimOutcome](t, got.stderr); got.code != cmdline.ExitBusy || got.stdout != "" || outcome.Busy == nil || *outcome.Busy != holder {
 			t.Errorf("%+v", got)
 		}
 	})
 	t.Run("registers a name on request, once", func(t *testing.T) {
 		d := newDesk(t)
-		if got := hold(d, "", "echo ran"); got.code != exitError || got.stdout != "" || !strings.Contains(got.stderr, "--register") {
+		if got := hold(d, "", "echo ran"); got.code != cmdline.ExitError || got.stdout != "" || !strings.Contains(got.stderr, "--register") {
 			t.Errorf("without --register: %+v", got)
 		}
 		for _, token := range []string{"1\n", "2\n"} {
-			if got := hold(d, "--register", "echo $HOLDFAST_FENCING_TOKEN"); got.code != exitOK || got.stdout != token {
+			if got := hold(d, "--register", "echo $HOLDFAST_FENCING_TOKEN"); got.code != cmdline.ExitOK || got.stdout != token {
 				t.Errorf("%+v", got)
 			}
 		}
@@ -96,7 +97,7 @@ func TestLeaseHold(t *testing.T) {
 		d := newDesk(t)
 		d.register("p")
 		before := d.must("process", "get", "p")
-		if got := hold(d, "--register", "exit 0"); got.code != exitOK || d.must("process", "get", "p") != before {
+		if got := hold(d, "--register", "exit 0"); got.code != cmdline.ExitOK || d.must("process", "get", "p") != before {
 			t.Errorf("%+v", got)
 		}
 	})
@@ -104,7 +105,7 @@ func TestLeaseHold(t *testing.T) {
 		d := newDesk(t)
 		d.register("p")
 		d.must("lease", "claim", "p", "--owner", "me", "--incarnation", "i", "--ttl", "30s")
-		if got := hold(d, "--owner me --incarnation i", "echo $HOLDFAST_FENCING_TOKEN"); got.code != exitOK || got.stdout != "1\n" {
+		if got := hold(d, "--owner me --incarnation i", "echo $HOLDFAST_FENCING_TOKEN"); got.code != cmdline.ExitOK || got.stdout != "1\n" {
 			t.Errorf("%+v", got)
 		}
 	})
@@ -122,7 +123,7 @@ func TestLeaseHold(t *testing.T) {
 		if err := <-taken; err != nil {
 			t.Fatal(err)
 		}
-		if got.code != exitLost || !strings.Contains(got.stderr, "p") || time.Since(began) > long/2 {
+		if got.code != cmdline.ExitLost || !strings.Contains(got.stderr, "p") || time.Since(began) > long/2 {
 			t.Errorf("%+v after %v", got, time.Since(began))
 		}
 		lease, err := d.GetProcessLease(t.Context(), "p")

@@ -11,10 +11,13 @@ import (
 	"runtime/debug"
 	"syscall"
 
-	// The container image has no root certificates for a bucket. These are used only on such a system.
 	_ "golang.org/x/crypto/x509roots/fallback"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/app/supervisor"
 )
 
 // memoryPercent is the default soft memory limit (GOMEMLIMIT), as a percentage of available memory.
@@ -22,7 +25,7 @@ const memoryPercent = 80
 
 // Main runs the command given by [os.Args] and exits with its exit code.
 func Main() {
-	guardIfAsked()
+	supervisor.RunGuardIfRequested()
 	if os.Getenv("GOGC") == "" {
 		go paceCollector()
 	}
@@ -35,19 +38,16 @@ func Main() {
 	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// run executes one command line and returns its exit code.
+// run executes one command line with real clients and nodes, and returns its exit code.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	interactive := func() bool {
+		file, ok := stdin.(*os.File)
+		return ok && ui.IsTerminal(file)
+	}
 	a := &app{
-		program:   programName(),
-		stdin:     stdin,
-		stdout:    stdout,
-		stderr:    stderr,
-		lookupEnv: os.LookupEnv,
-		interactive: func() bool {
-			file, ok := stdin.(*os.File)
-			return ok && isTerminal(file)
-		},
-		dial:      dialClient,
+		term:      ui.Terminal{Program: programName(), Stdin: stdin, Stdout: stdout, Stderr: stderr, Interactive: interactive},
+		env:       cmdline.Environment{Lookup: os.LookupEnv},
+		dial:      remote.Dial,
 		startNode: startNode,
 	}
 	return a.run(ctx, args)

@@ -4,12 +4,17 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"io"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/nodecmd"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -33,7 +38,10 @@ type desk struct {
 	closed int
 	opened int
 	// startNode replaces the real nodes of dev and serve when it is set.
-	startNode func(ctx context.Context, config node.Config) (runningNode, error)
+	startNode func(ctx context.Context, config node.Config) (nodecmd.RunningNode, error)
+	// server and stdout replace the desk and the captured output when they are set.
+	server remote.Server
+	stdout io.Writer
 	// ctx is what commands run under, the test's own when nil.
 	ctx context.Context
 }
@@ -64,24 +72,26 @@ func (d *desk) runWith(stdin string, args ...string) outcome {
 	d.t.Helper()
 	var stdout, stderr bytes.Buffer
 	a := &app{
-		program: "holdfast",
-		stdin:   strings.NewReader(stdin),
-		stdout:  &stdout,
-		stderr:  &stderr,
-		lookupEnv: func(name string) (string, bool) {
+		term: ui.Terminal{Program: "holdfast", Stdin: strings.NewReader(stdin), Stdout: &stdout, Stderr: &stderr, Interactive: func() bool { return !d.unattended }},
+		env: cmdline.Environment{Lookup: func(name string) (string, bool) {
 			value, ok := d.env[name]
 			if name == "HOLDFAST_ADDRS" && !ok {
 				return client.DefaultAddrs, true // or each command would warn
 			}
 			return value, ok
-		},
-		interactive: func() bool { return !d.unattended },
-		dial: func(addrs []string, timeout time.Duration, _ ...client.Option) (server, error) {
+		}},
+		dial: func(addrs []string, timeout time.Duration, _ ...client.Option) (remote.Server, error) {
 			d.mu.Lock()
 			defer d.mu.Unlock()
 			d.dialed, d.timeout, d.opened = addrs, timeout, d.opened+1
+			if d.server != nil {
+				return d.server, nil
+			}
 			return d, nil
 		},
+	}
+	if d.stdout != nil {
+		a.term.Stdout = d.stdout
 	}
 	a.startNode = startNode
 	if d.startNode != nil {
@@ -107,7 +117,7 @@ func (d *desk) run(args ...string) outcome {
 func (d *desk) must(args ...string) string {
 	d.t.Helper()
 	got := d.run(args...)
-	if got.code != exitOK {
+	if got.code != cmdline.ExitOK {
 		d.t.Fatalf("holdfast %v: exit code %d\n%s%s", args, got.code, got.stdout, got.stderr)
 	}
 	if got.stderr != "" {

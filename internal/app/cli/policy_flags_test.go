@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -30,8 +31,8 @@ func TestAPolicyFlagChangesOneField(t *testing.T) {
 			}
 			schedule := decode[registry.ScheduleRecord](t, d.must(strings.Fields("schedule set s --output json "+flags)...))
 			for _, got := range []registry.ProcessPolicy{d.shown("process", "get", "p").Policy, schedule.Spec.Jobs[0].Registration.Policy} {
-				if jsonText(got) != want {
-					t.Errorf("the policy is\n%s, want\n%s", jsonText(got), want)
+				if ui.JSON(got) != want {
+					t.Errorf("the policy is\n%s, want\n%s", ui.JSON(got), want)
 				}
 			}
 		})

@@ -1,6 +1,8 @@
 package cli
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestKeysOnTheCommandLine(t *testing.T) {
 	d := newDesk(t)

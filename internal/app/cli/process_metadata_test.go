@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -14,8 +16,8 @@ func (d *desk) shown(args ...string) registry.ProcessRecord {
 	text := d.must(append(args, "--output", "json")...)
 	record := decode[registry.ProcessRecord](d.t, text)
 	stored, err := d.GetProcess(d.t.Context(), record.ID)
-	if err != nil || jsonText(stored)+"\n" != text {
-		d.t.Errorf("shown  %sstored %s (%v)", text, jsonText(stored), err)
+	if err != nil || ui.JSON(stored)+"\n" != text {
+		d.t.Errorf("shown  %sstored %s (%v)", text, ui.JSON(stored), err)
 	}
 	return record
 }
@@ -58,7 +60,7 @@ func TestWaitCommands(t *testing.T) {
 		d := newDesk(t)
 		d.register("p")
 		lease := d.claim("p", "a")
-		fence := []string{"--lease-token", lease.LeaseToken, "--fencing-token", number(lease.FencingToken)}
+		fence := []string{"--lease-token", lease.LeaseToken, "--fencing-token", ui.Number(lease.FencingToken)}
 		d.must(append([]string{"process", "wait", "set", "p", "--signal", "s", "--ordinal", "1"}, fence...)...)
 		d.must("lease", "release", "p", "--lease-token", lease.LeaseToken)
 		for _, args := range [][]string{
@@ -68,7 +70,7 @@ func TestWaitCommands(t *testing.T) {
 			{"process", "external-ref", "p", "--backend", "b", "--ref", "r"},
 		} {
 			got := d.run(append(append(args, fence...), "--output", "json")...)
-			if got.code != exitError || decode[registry.ErrorJSON](t, got.stderr).Code != "Fenced" {
+			if got.code != cmdline.ExitError || decode[registry.ErrorJSON](t, got.stderr).Code != "Fenced" {
 				t.Errorf("%v: exit code %d, %s", args, got.code, got.stderr)
 			}
 		}
@@ -109,11 +111,11 @@ func TestExternalRefCommand(t *testing.T) {
 		t.Errorf("ref %+v", ref)
 	}
 	got := d.runWith(`{"n":1.0}`, append(set, "-")...)
-	if got.code != exitOK {
+	if got.code != cmdline.ExitOK {
 		t.Errorf("the same again, from stdin: exit code %d, %s", got.code, got.stderr)
 	}
 	got = d.run(append(set, `{"n":1}`, "--output", "json")...)
-	if object := decode[registry.ErrorJSON](t, got.stderr); got.code != exitError || object.Code != "AlreadyExists" || object.Existing == "" || object.New == "" {
+	if object := decode[registry.ErrorJSON](t, got.stderr); got.code != cmdline.ExitError || object.Code != "AlreadyExists" || object.Existing == "" || object.New == "" {
 		t.Errorf("another one: exit code %d, %s", got.code, got.stderr)
 	}
 	d.register("q")

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -56,7 +57,7 @@ func TestPruneCommand(t *testing.T) {
 	t.Run("it says what it will delete, asks, and reports", func(t *testing.T) {
 		d := pruneDesk(t)
 		got := d.runWith("yes\n", "process", "prune", "--older-than", "8h30m")
-		if got.code != exitOK || !strings.Contains(got.stderr, "before 1970-01-05 05:30:00.000 UTC") || !strings.Contains(got.stderr, "currently 2 processes") {
+		if got.code != cmdline.ExitOK || !strings.Contains(got.stderr, "before 1970-01-05 05:30:00.000 UTC") || !strings.Contains(got.stderr, "currently 2 processes") {
 			t.Errorf("exit code %d, asked %q", got.code, got.stderr)
 		}
 		if !strings.Contains(got.stdout, "deleted processes    2\n") || !strings.Contains(got.stdout, "deleted events       2\n") {
@@ -68,7 +69,7 @@ func TestPruneCommand(t *testing.T) {
 		d := pruneDesk(t)
 		for _, answer := range []string{"", "\n", "y\n", "no\n", "yes please\n"} {
 			got := d.runWith(answer, "process", "prune", "--older-than", "1h")
-			if got.code != exitError || got.stdout != "" || !strings.Contains(got.stderr, "nothing was deleted") {
+			if got.code != cmdline.ExitError || got.stdout != "" || !strings.Contains(got.stderr, "nothing was deleted") {
 				t.Errorf("%q: exit code %d, stdout %q, stderr %q", answer, got.code, got.stdout, got.stderr)
 			}
 		}
@@ -77,12 +78,12 @@ func TestPruneCommand(t *testing.T) {
 	t.Run("it takes the filters of a list, and none that is empty", func(t *testing.T) {
 		d := pruneDesk(t)
 		got := d.runWith("yes\n", "process", "prune", "--older-than", "1h", "--status", "failed")
-		if got.code != exitOK || !strings.Contains(got.stderr, "every matching finished process") || !strings.Contains(got.stderr, "currently 1 process.") {
+		if got.code != cmdline.ExitOK || !strings.Contains(got.stderr, "every matching finished process") || !strings.Contains(got.stderr, "currently 1 process.") {
 			t.Errorf("exit code %d, asked %q", got.code, got.stderr)
 		}
 		d.remain("ended-0 ended-2 runs")
 		for _, wrong := range []string{"--kind=", "--id-prefix=", "--status=running", "--status=none", "--ended-within=0s"} {
-			if got := d.run("process", "prune", "--older-than", "1h", "--yes", wrong); got.code != exitUsage || !strings.Contains(got.stderr, strings.Split(wrong, "=")[0]) {
+			if got := d.run("process", "prune", "--older-than", "1h", "--yes", wrong); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, strings.Split(wrong, "=")[0]) {
 				t.Errorf("%s: exit code %d, stderr %q", wrong, got.code, got.stderr)
 			}
 		}
@@ -94,7 +95,7 @@ func TestPruneCommand(t *testing.T) {
 		d := pruneDesk(t)
 		d.unattended = true
 		got := d.runWith("yes\n", "process", "prune", "--older-than", "1h")
-		if got.code != exitUsage || !strings.Contains(got.stderr, "--yes") {
+		if got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "--yes") {
 			t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 		d.remain("ended-0 ended-1 ended-2 runs")
@@ -111,7 +112,7 @@ func TestPruneCommand(t *testing.T) {
 	t.Run("a large number is not counted out", func(t *testing.T) {
 		d := newDesk(t)
 		d.nowMs = hour
-		for i := range maxPreviewed + 1 {
+		for i := range 1001 {
 			id := fmt.Sprint("p", i)
 			input := registry.ProcessInput{Kind: registry.InputExternal}
 			if _, err := d.RegisterProcess(t.Context(), registry.ProcessRegistration{ID: id, Input: input, Identity: registry.DeriveIdentity(input), Disposition: registry.Rerunnable}); err != nil {
@@ -156,7 +157,7 @@ func TestRetentionCommands(t *testing.T) {
 	d.nowMs += 1000 * hour
 	d.remain("ended-1 ended-2 runs")
 	for _, wrong := range [][]string{{"set"}, {"set", "--failed", "1s"}, {"set", "--failed=-1h"}, {"set", "--failed", "1h", "--kind="}, {"remove", "--kind="}} {
-		if got := d.run(append([]string{"retention"}, wrong...)...); got.code == exitOK {
+		if got := d.run(append([]string{"retention"}, wrong...)...); got.code == cmdline.ExitOK {
 			t.Errorf("%q was done", wrong)
 		}
 	}

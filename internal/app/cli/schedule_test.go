@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -26,7 +27,7 @@ func TestScheduleCommands(t *testing.T) {
 	}
 	// What is not given stays.
 	changed := schedule("set", "reports", "--cron", "0 6 * * *", "--missed", "0", "--overlap", "skip")
-	if job := changed.Spec.Jobs[0]; job.Times != "0 6 * * *" || jsonText(job.Registration) != jsonText(first) || *changed.Spec.Missed != 0 || changed.Spec.Overlap != registry.OverlapSkip {
+	if job := changed.Spec.Jobs[0]; job.Times != "0 6 * * *" || ui.JSON(job.Registration) != ui.JSON(first) || *changed.Spec.Missed != 0 || changed.Spec.Overlap != registry.OverlapSkip {
 		t.Errorf("changed: %+v", changed)
 	}
 	if paused := schedule("pause", "reports", "--reason", "month end"); paused.Paused == nil || paused.Paused.Reason != "month end" || paused.Paused.By != set.SetBy {

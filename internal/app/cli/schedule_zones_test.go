@@ -3,10 +3,8 @@ package cli
 import (
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/cron"
-	"github.com/holdfast-registry/holdfast/registry"
 )
 
 func TestScheduleCommandsShowWarningsAndZoneVersion(t *testing.T) {
@@ -24,13 +22,5 @@ func TestScheduleCommandsShowWarningsAndZoneVersion(t *testing.T) {
 		if text := d.must(args...); !strings.Contains(text, "tzdata") || !strings.Contains(text, cron.Embedded().Version) {
 			t.Errorf("%q lacks the version of the time zones:\n%s", args, text)
 		}
-	}
-	record := registry.ScheduleRecord{Spec: registry.ScheduleSpec{Jobs: []registry.ScheduledJob{{Times: times}}}}
-	if warnings := scheduleWarnings(&record); len(warnings) != 1 {
-		t.Errorf("for the record of an older node: %q", warnings)
-	}
-	record.TZData = "2099a"
-	if zoneOf(&record) != time.UTC {
-		t.Error("times are shown by older rules than the schedule has")
 	}
 }

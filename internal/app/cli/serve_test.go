@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/nodecmd"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
@@ -61,8 +63,8 @@ func TestServeFlags(t *testing.T) {
 			}
 			maps.Copy(d.env, test.env)
 			got := d.run(append([]string{"serve"}, strings.Fields(test.args)...)...)
-			if got.code != exitUsage || !strings.Contains(got.stderr, test.says) {
-				t.Errorf("exit code %d, stderr %q: want code %d and %q", got.code, got.stderr, exitUsage, test.says)
+			if got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, test.says) {
+				t.Errorf("exit code %d, stderr %q: want code %d and %q", got.code, got.stderr, cmdline.ExitUsage, test.says)
 			}
 		})
 	}
@@ -111,14 +113,14 @@ func TestTakenAddresses(t *testing.T) {
 
 	t.Run("dev names the port and the flag", func(t *testing.T) {
 		got := newDesk(t).run("dev", "--nodes", "2", "--base-port", strconv.Itoa(base))
-		if got.code != exitError || !strings.Contains(got.stderr, strconv.Itoa(port)) || !strings.Contains(got.stderr, "--base-port") {
+		if got.code != cmdline.ExitError || !strings.Contains(got.stderr, strconv.Itoa(port)) || !strings.Contains(got.stderr, "--base-port") {
 			t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 	})
 	t.Run("serve names the address", func(t *testing.T) {
 		addr := l.Addr().String()
 		got := newDesk(t).run("serve", "--id", "n1", "--data-dir", t.TempDir(), "--addr", addr, "--peers", "n1="+addr)
-		if got.code != exitError || !strings.Contains(got.stderr, addr+" is in use") {
+		if got.code != cmdline.ExitError || !strings.Contains(got.stderr, addr+" is in use") {
 			t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 		}
 	})
@@ -152,14 +154,14 @@ func TestEndsOfNodes(t *testing.T) {
 		closed int32
 		says   string
 	}{
-		{"a signal ends serve with success", serve, func(_ node.Config, stop func()) error { stop(); return nil }, exitOK, 1, "stopped"},
-		{"a node that cannot go on ends serve", serve, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, exitError, 1,
+		{"a signal ends serve with success", serve, func(_ node.Config, stop func()) error { stop(); return nil }, cmdline.ExitOK, 1, "stopped"},
+		{"a node that cannot go on ends serve", serve, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, cmdline.ExitError, 1,
 			`error="the disk is gone" next="acknowledged writes are safe`},
-		{"a node that does not start ends serve", serve, func(node.Config, func()) error { return diskError }, exitError, 0, "the disk is gone"},
-		{"a signal before the start ends serve with success", serve, func(_ node.Config, stop func()) error { stop(); return context.Canceled }, exitOK, 0, ""},
-		{"a signal ends dev with success", dev, func(_ node.Config, stop func()) error { stop(); return nil }, exitOK, 2, ""},
-		{"a node that cannot go on ends dev", dev, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, exitError, 2, "node n1 failed: the disk is gone"},
-		{"a node that does not start ends dev", dev, func(node.Config, func()) error { return diskError }, exitError, 0, "the disk is gone"},
+		{"a node that does not start ends serve", serve, func(node.Config, func()) error { return diskError }, cmdline.ExitError, 0, "the disk is gone"},
+		{"a signal before the start ends serve with success", serve, func(_ node.Config, stop func()) error { stop(); return context.Canceled }, cmdline.ExitOK, 0, ""},
+		{"a signal ends dev with success", dev, func(_ node.Config, stop func()) error { stop(); return nil }, cmdline.ExitOK, 2, ""},
+		{"a node that cannot go on ends dev", dev, func(c node.Config, _ func()) error { c.Fatal(diskError); return nil }, cmdline.ExitError, 2, "node n1 failed: the disk is gone"},
+		{"a node that does not start ends dev", dev, func(node.Config, func()) error { return diskError }, cmdline.ExitError, 0, "the disk is gone"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			d := newDesk(t)
@@ -167,7 +169,7 @@ func TestEndsOfNodes(t *testing.T) {
 			d.ctx, stop = context.WithCancel(t.Context())
 			defer stop()
 			var started, closed atomic.Int32
-			d.startNode = func(_ context.Context, config node.Config) (runningNode, error) {
+			d.startNode = func(_ context.Context, config node.Config) (nodecmd.RunningNode, error) {
 				if started.Add(1) == 1 {
 					if err := test.begun(config, stop); err != nil {
 						return nil, err
@@ -215,7 +217,7 @@ func TestAPanicEndsServeByASignal(t *testing.T) {
 		t.Errorf("it ended with %v", err)
 	}
 	unit, err := os.ReadFile("../../../deploy/holdfast.service")
-	if down := fmt.Sprintf("\nRestartPreventExitStatus=%d %d\n", exitUsage, exitRemoved); err != nil || !strings.Contains(string(unit), down) {
+	if down := fmt.Sprintf("\nRestartPreventExitStatus=%d %d\n", cmdline.ExitUsage, cmdline.ExitRemoved); err != nil || !strings.Contains(string(unit), down) {
 		t.Errorf("%v; the unit lacks%s", err, down)
 	}
 }

@@ -11,6 +11,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -37,26 +40,25 @@ func (a *app) completionCommand() *cobra.Command {
 job kinds and the IDs of unfinished processes. Kinds and IDs are fetched from the cluster,
 with a timeout of one second.`,
 		Example:   "  holdfast completion bash\n  holdfast completion zsh",
-		Args:      one("shell"),
+		Args:      cmdline.One("shell"),
 		ValidArgs: []string{"bash", "fish", "powershell", "zsh"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			write, ok := shells[args[0]]
 			if !ok {
-				return wrongUsage("shell", "unsupported shell %q: must be one of %s", args[0], strings.Join(cmd.ValidArgs, ", "))
+				return cmdline.Usagef("shell", "unsupported shell %q: must be one of %s", args[0], strings.Join(cmd.ValidArgs, ", "))
 			}
-			a.begun = true
-			return write(cmd.Root(), a.stdout)
+			return write(cmd.Root(), a.term.Stdout)
 		},
 	}
 }
 
 // lister returns completion candidates, in any order.
-type lister func(ctx context.Context, s server, prefix string) ([]string, error)
+type lister func(ctx context.Context, s remote.Server, prefix string) ([]string, error)
 
 // flagWords lists the values of the global enum flags.
 var flagWords = map[string][]string{
-	"output":     {outputText, outputJSON},
-	"log-format": {logText, logJSON},
+	"output":     {ui.FormatText, ui.FormatJSON},
+	"log-format": {ui.FormatText, ui.FormatJSON},
 	"log-level":  {"debug", "info", "warn", "error"},
 }
 
@@ -65,8 +67,8 @@ var flagWords = map[string][]string{
 func (a *app) addCompletions(cmd *cobra.Command, ids lister) {
 	cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
 		words := flagWords[flag.Name]
-		if f, ok := flag.Value.(*field); ok {
-			words = f.words
+		if f, ok := flag.Value.(*cmdline.Field); ok {
+			words = f.Words
 		}
 		complete := cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)
 		switch {
@@ -117,8 +119,8 @@ func (a *app) complete(list lister) cobra.CompletionFunc {
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), completeWithin)
 		defer cancel()
-		a.timeout, a.fallsBack = completeWithin, false
-		_ = a.withClient(func(s server) (err error) {
+		a.conn.Timeout, a.conn.FallsBack = completeWithin, false
+		_ = a.conn.WithClient(func(s remote.Server) (err error) {
 			found, err = list(ctx, s, prefix)
 			return err
 		}, client.WithoutSessions())
@@ -127,7 +129,7 @@ func (a *app) complete(list lister) cobra.CompletionFunc {
 	}
 }
 
-func runningProcesses(ctx context.Context, s server, prefix string) (found []string, err error) {
+func runningProcesses(ctx context.Context, s remote.Server, prefix string) (found []string, err error) {
 	list := func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 		return s.ListProcesses(ctx, registry.ProcessListFilter{}, page)
 	}
@@ -143,7 +145,7 @@ func runningProcesses(ctx context.Context, s server, prefix string) (found []str
 	return found, nil
 }
 
-func workKinds(ctx context.Context, s server, _ string) (found []string, err error) {
+func workKinds(ctx context.Context, s remote.Server, _ string) (found []string, err error) {
 	counts, err := s.WorkCounts(ctx)
 	for _, count := range counts {
 		found = append(found, count.Kind)
@@ -151,7 +153,7 @@ func workKinds(ctx context.Context, s server, _ string) (found []string, err err
 	return found, err
 }
 
-func members(ctx context.Context, s server, _ string) (found []string, err error) {
+func members(ctx context.Context, s remote.Server, _ string) (found []string, err error) {
 	status, err := s.ClusterStatus(ctx)
 	for _, member := range status.Members {
 		found = append(found, member.ID)

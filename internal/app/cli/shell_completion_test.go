@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -39,7 +40,7 @@ func TestCompletion(t *testing.T) {
 		t.Run(test.typed, func(t *testing.T) {
 			got := d.run(append([]string{"__complete"}, strings.Split(test.typed, " ")...)...)
 			lines := strings.Split(strings.TrimSpace(got.stdout), "\n")
-			if proposed := lines[:len(lines)-1]; got.code != exitOK || !slices.Equal(proposed, test.want) {
+			if proposed := lines[:len(lines)-1]; got.code != cmdline.ExitOK || !slices.Equal(proposed, test.want) {
 				t.Errorf("proposed %q, want %q; exit code %d, %s", proposed, test.want, got.code, got.stderr)
 			}
 		})
@@ -57,7 +58,7 @@ func TestCompletion(t *testing.T) {
 				t.Errorf("%s: %q", shell, script)
 			}
 		}
-		if got := d.run("completion", "tcsh"); got.code != exitUsage {
+		if got := d.run("completion", "tcsh"); got.code != cmdline.ExitUsage {
 			t.Errorf("exit code %d for a shell that is not known", got.code)
 		}
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -35,7 +36,7 @@ func TestEveryIntegerFlagIsDecimal(t *testing.T) {
 			walk(child)
 		}
 	}
-	walk((&app{}).rootCommand())
+	walk(Commands())
 }
 
 func TestSettingsAsPeopleTypeThem(t *testing.T) {
@@ -80,7 +81,7 @@ func TestMistypedSettingsAreRejectedWithTheirCause(t *testing.T) {
 				content += line
 			}
 		}
-		if got := newDesk(t).run("config", "show", "--config", writeConfig(t, content)); got.code != exitUsage || !strings.Contains(got.stderr, test.says) {
+		if got := newDesk(t).run("config", "show", "--config", writeConfig(t, content)); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, test.says) {
 			t.Errorf("%s: exit code %d, stderr %q", test.line, got.code, got.stderr)
 		}
 	}
@@ -94,7 +95,7 @@ func TestANodeWithDataKeepsItsMistypedSettings(t *testing.T) {
 		d := newDesk(t)
 		maps.Copy(d.env, serveEnv())
 		maps.Copy(d.env, map[string]string{"HOLDFAST_DATA_DIR": dir, "HOLDFAST_ID": "${ID}", "HOLDFAST_PEERS": "${ID}=${HOST}:7501"})
-		if got := d.run("config", "show"); got.code != exitUsage || !strings.Contains(got.stderr, "HOLDFAST_DATA_DIR") {
+		if got := d.run("config", "show"); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "HOLDFAST_DATA_DIR") {
 			t.Errorf("%q without data: exit code %d, stderr %q", dir, got.code, got.stderr)
 		}
 		storage, err := cluster.OpenStorage(dir, "${ID}")
@@ -105,7 +106,7 @@ func TestANodeWithDataKeepsItsMistypedSettings(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := d.run("config", "show")
-		if got.code != exitOK || strings.Count(got.stderr, "setting looks mistyped") != 4 || !strings.Contains(got.stderr, "move that directory") {
+		if got.code != cmdline.ExitOK || strings.Count(got.stderr, "setting looks mistyped") != 4 || !strings.Contains(got.stderr, "move that directory") {
 			t.Errorf("%q with data: exit code %d, stderr %q", dir, got.code, got.stderr)
 		}
 		if got := served(t, d); got.DataDir != dir || got.ID != "${ID}" {
@@ -113,7 +114,7 @@ func TestANodeWithDataKeepsItsMistypedSettings(t *testing.T) {
 		}
 	}
 	// A stray directory named ~ is no reason to put more into it, unlike a parent with an odd name.
-	for dir, want := range map[string]int{"~/certs": exitUsage, "${STATE}/certs": exitOK} {
+	for dir, want := range map[string]int{"~/certs": cmdline.ExitUsage, "${STATE}/certs": cmdline.ExitOK} {
 		if got := newDesk(t).run("cert", "init", "--nodes", "n1=localhost", "--dir", dir); got.code != want {
 			t.Errorf("%s: exit code %d, stderr %q", dir, got.code, got.stderr)
 		}
@@ -126,7 +127,7 @@ func TestJSONAsPeopleSaveIt(t *testing.T) {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		value, err := (&app{stdin: strings.NewReader(content)}).readJSON("--input", source)
+		value, err := cmdline.ReadValue(strings.NewReader(content), registry.MaxJSONBytes, "--input", source)
 		return string(value), err
 	}
 	for _, source := range []string{"-", "@" + path} {
@@ -153,7 +154,7 @@ func TestJSONAsPeopleSaveIt(t *testing.T) {
 }
 
 func TestANegativeDurationIsNotIgnored(t *testing.T) {
-	if got := newDesk(t).run("job", "list", "--registered-within", "-1h"); got.code != exitUsage || !strings.Contains(got.stderr, "--registered-within") {
+	if got := newDesk(t).run("job", "list", "--registered-within", "-1h"); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "--registered-within") {
 		t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 	}
 }
@@ -163,7 +164,7 @@ func TestCertificateHostsAreCaseInsensitive(t *testing.T) {
 	d := newDesk(t)
 	d.must("cert", "init", "--dir", dir, "--nodes", "n1 = LocalHost,n2=Node2")
 	d.must("cert", "init", "--dir", dir, "--nodes", "n1=127.0.0.1,n2=NODE2")
-	if got := d.run("cert", "init", "--dir", dir, "--nodes", "n3=${HOST}"); got.code != exitUsage {
+	if got := d.run("cert", "init", "--dir", dir, "--nodes", "n3=${HOST}"); got.code != cmdline.ExitUsage {
 		t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 	}
 }

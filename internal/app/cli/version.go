@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/cron"
 )
 
@@ -63,13 +64,12 @@ func (a *app) bindVersion(root *cobra.Command) {
 }
 
 func (a *app) showVersion() error {
-	a.begun = true
 	v := currentVersion()
 	v.TZData = cron.Embedded().Version
-	return a.emit(v, func(t *table) {
-		t.row("version", v.Version)
-		t.fact("revision", v.Revision)
-		t.row("go", v.Go)
-		t.row("tzdata", v.TZData)
+	return a.term.Emit(v, func(t *ui.Table) {
+		t.Row("version", v.Version)
+		t.Fact("revision", v.Revision)
+		t.Row("go", v.Go)
+		t.Row("tzdata", v.TZData)
 	})
 }

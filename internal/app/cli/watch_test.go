@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -112,7 +114,7 @@ func TestWatchCommands(t *testing.T) {
 		}
 		for _, r := range []*running{all, some} {
 			r.interrupt()
-			r.ends(exitOK)
+			r.ends(cmdline.ExitOK)
 		}
 	})
 	t.Run("event watch --until-terminal ends with the process", func(t *testing.T) {
@@ -127,16 +129,16 @@ func TestWatchCommands(t *testing.T) {
 		if line := all.line(); !strings.Contains(line, "process.completed") {
 			t.Errorf("the last line is %q", line)
 		}
-		all.ends(exitOK)
-		notes.ends(exitOK)
-		start(t, addr, "event", "watch", "q", "--until-terminal", "--after", "3").ends(exitOK)
-		start(t, addr, "event", "watch", "q", "--until-terminal", "--after", "99").ends(exitOK)
-		start(t, addr, "event", "watch", "q", "--after", "3", "--timeout", "100ms").ends(exitOK)
+		all.ends(cmdline.ExitOK)
+		notes.ends(cmdline.ExitOK)
+		start(t, addr, "event", "watch", "q", "--until-terminal", "--after", "3").ends(cmdline.ExitOK)
+		start(t, addr, "event", "watch", "q", "--until-terminal", "--after", "99").ends(cmdline.ExitOK)
+		start(t, addr, "event", "watch", "q", "--after", "3", "--timeout", "100ms").ends(cmdline.ExitOK)
 	})
 	t.Run("event watch of what is not there is an error", func(t *testing.T) {
 		for _, args := range [][]string{{"event", "watch", "nobody"}, {"event", "watch", "nobody", "--until-terminal"}, {"process", "await", "nobody"}} {
 			r := start(t, addr, append(args, "--output", "json")...)
-			r.ends(exitError)
+			r.ends(cmdline.ExitError)
 			if object := decode[registry.ErrorJSON](t, r.stderr.String()); object.Code != "NotFound" {
 				t.Errorf("%v: %s", args, r.stderr.String())
 			}
@@ -147,17 +149,17 @@ func TestWatchCommands(t *testing.T) {
 			output registry.ProcessAwaitOutput
 			code   int
 		}{
-			{success, exitOK},
-			{registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: "c", Message: "m"}, exitFailed},
-			{registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: "m"}, exitCancelled},
-			{registry.ProcessAwaitOutput{Kind: registry.OutputAbandoned, Evidence: &registry.AbandonEvidence{Writer: registry.WriterSweep}}, exitAbandoned},
+			{success, cmdline.ExitOK},
+			{registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: "c", Message: "m"}, cmdline.ExitFailed},
+			{registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: "m"}, cmdline.ExitCancelled},
+			{registry.ProcessAwaitOutput{Kind: registry.OutputAbandoned, Evidence: &registry.AbandonEvidence{Writer: registry.WriterSweep}}, cmdline.ExitAbandoned},
 		} {
 			id := fmt.Sprint("w", i)
 			register(id)
 			waiting := start(t, addr, "process", "await", id, "--output", "json")
 			complete(id, test.output)
-			if line := waiting.line(); line != jsonText(test.output) {
-				t.Errorf("shown %s, want %s", line, jsonText(test.output))
+			if line := waiting.line(); line != ui.JSON(test.output) {
+				t.Errorf("shown %s, want %s", line, ui.JSON(test.output))
 			}
 			waiting.ends(test.code)
 			again := start(t, addr, "process", "await", id)
@@ -172,7 +174,7 @@ func TestWatchCommands(t *testing.T) {
 	t.Run("process await gives up when it is told to", func(t *testing.T) {
 		register("slow")
 		r := start(t, addr, "process", "await", "slow", "--timeout", "100ms")
-		r.ends(exitError)
+		r.ends(cmdline.ExitError)
 		if !strings.Contains(r.stderr.String(), "has not finished") {
 			t.Errorf("stderr %q", r.stderr.String())
 		}
@@ -183,7 +185,7 @@ func TestWatchCommands(t *testing.T) {
 		complete("slow", success)
 		r.line()
 		r.line()
-		r.ends(exitOK)
+		r.ends(cmdline.ExitOK)
 	})
 	t.Run("changes watch goes on behind a cursor", func(t *testing.T) {
 		first := start(t, addr, "changes", "watch")
@@ -199,7 +201,7 @@ func TestWatchCommands(t *testing.T) {
 		}
 		first.line()
 		first.interrupt()
-		first.ends(exitOK)
+		first.ends(cmdline.ExitOK)
 		second := start(t, addr, "changes", "watch", "--after", strings.TrimSuffix(cursor, ":"), "--output", "json")
 		for _, want := range []registry.ChangeKind{registry.ChangeRegistered, registry.ChangeAppended} {
 			shown := decode[changeLine](t, second.line())
@@ -208,11 +210,11 @@ func TestWatchCommands(t *testing.T) {
 			}
 		}
 		second.interrupt()
-		second.ends(exitOK)
-		for args, code := range map[string]int{"other.0.1": exitError, "nonsense": exitUsage} {
+		second.ends(cmdline.ExitOK)
+		for args, code := range map[string]int{"other.0.1": cmdline.ExitError, "nonsense": cmdline.ExitUsage} {
 			r := start(t, addr, "changes", "watch", "--after", args, "--output", "json")
 			r.ends(code)
-			if want := map[int]string{exitError: "Compacted", exitUsage: "InvalidArgument"}[code]; decode[registry.ErrorJSON](t, r.stderr.String()).Code != want {
+			if want := map[int]string{cmdline.ExitError: "Compacted", cmdline.ExitUsage: "InvalidArgument"}[code]; decode[registry.ErrorJSON](t, r.stderr.String()).Code != want {
 				t.Errorf("%s: %s", args, r.stderr.String())
 			}
 		}
@@ -229,7 +231,7 @@ func TestWatchCommands(t *testing.T) {
 			}
 			pruned = report.PrunedProcesses
 		}
-		r.ends(exitError)
+		r.ends(cmdline.ExitError)
 		if object := decode[registry.ErrorJSON](t, r.stderr.String()); object.Code != "LifeEnded" {
 			t.Errorf("stderr %s", r.stderr.String())
 		}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
@@ -102,7 +103,7 @@ func TestWorkerRun(t *testing.T) {
 	run("input, environment and retry", func(t *testing.T) {
 		w := s.shellWorker(t, `read -r input; echo "$HOLDFAST_FENCING_TOKEN" >> tokens; [ "$HOLDFAST_ATTEMPT" = 2 ] && echo "[$input, \"$HOLDFAST_JOB_ID\"]"`)
 		job, code := w.result("{\"n\":\n18446744073709551617}", "--id", "retried", "--backoff-first", "1ms")
-		if code != exitOK || string(job.Result) != `[{"n":18446744073709551617},"retried"]` {
+		if code != cmdline.ExitOK || string(job.Result) != `[{"n":18446744073709551617},"retried"]` {
 			t.Errorf("exit code %d, %+v", code, job)
 		}
 		var first, second uint64
@@ -112,9 +113,9 @@ func TestWorkerRun(t *testing.T) {
 	})
 	run("failures", func(t *testing.T) {
 		w := s.shellWorker(t, `echo "$HOLDFAST_ATTEMPT" >> attempts; seq 2000 >&2; echo "the cause" >&2; exit $(cat)`)
-		for status, want := range map[string]string{"3": work.FailureHandler, "65": failurePermanent} {
+		for status, want := range map[string]string{"3": work.FailureHandler, "65": "command_rejected"} {
 			job, code := w.result(status, "--max-failures", "2", "--backoff-first", "1ms")
-			if code != exitFailed || job.Error.Code != want || !strings.HasPrefix(job.Error.Message, "exit status "+status+": …") || !strings.HasSuffix(job.Error.Message, "2000\nthe cause") {
+			if code != cmdline.ExitFailed || job.Error.Code != want || !strings.HasPrefix(job.Error.Message, "exit status "+status+": …") || !strings.HasSuffix(job.Error.Message, "2000\nthe cause") {
 				t.Errorf("exit code %d, %+v", code, job.Error)
 			}
 		}
@@ -128,7 +129,7 @@ func TestWorkerRun(t *testing.T) {
 		if job, _ := w.result("@" + writeConfig(t, `"`+strings.Repeat("x", 500_000)+`"`)); string(job.Result) != "null" {
 			t.Errorf("%+v", job)
 		}
-		if job, code := w.result("--id", "endless"); code != exitFailed || job.Error.Code != work.FailureOutput {
+		if job, code := w.result("--id", "endless"); code != cmdline.ExitFailed || job.Error.Code != work.FailureOutput {
 			t.Errorf("exit code %d, %+v", code, job.Error)
 		}
 	})
@@ -137,7 +138,7 @@ func TestWorkerRun(t *testing.T) {
 		w := s.shellWorker(t, `read n; touch job$n; until [ -e job1 -a -e job2 -a -e job3 ]; do sleep 0.01; done; echo $n; [ $n != 2 ] || exit 65`, "--concurrency", "3")
 		file := writeConfig(t, `{"id":"m1","input":1}`+"\n"+`{"id":"m2","input":2}`+"\n"+`{"id":"m3","input":3}`)
 		got := w.run("job", "submit", w.kind, "--jobs", file, "--wait", "--output", "text", "--timeout", nodetest.Patience.String())
-		if got.code != exitFailed || got.stdout != "m1  completed  1\nm2  failed  command_rejected: exit status 65\nm3  completed  3\n" {
+		if got.code != cmdline.ExitFailed || got.stdout != "m1  completed  1\nm2  failed  command_rejected: exit status 65\nm3  completed  3\n" {
 			t.Errorf("%+v", got)
 		}
 	})
@@ -156,13 +157,13 @@ func TestWorkerRun(t *testing.T) {
 		w.must("job", "cancel", id)
 		w.awaitKilled()
 		w.awaitText("signal", "TERM")
-		if _, code := w.result("--id", id); code != exitCancelled {
+		if _, code := w.result("--id", id); code != cmdline.ExitCancelled {
 			t.Errorf("exit code %d", code)
 		}
 	})
 	run("a timeout counts even if the command then exits with 0", func(t *testing.T) {
 		w := s.shellWorker(t, `trap 'exit 0' TERM; sleep 600 & wait`, "--ttl", "1h")
-		if job, code := w.result("--attempt-timeout", "300ms", "--max-failures", "1"); code != exitFailed || job.Error.Code != registry.FailureAttemptTimeout {
+		if job, code := w.result("--attempt-timeout", "300ms", "--max-failures", "1"); code != cmdline.ExitFailed || job.Error.Code != registry.FailureAttemptTimeout {
 			t.Errorf("exit code %d, %+v", code, job.Error)
 		}
 	})
@@ -195,6 +196,7 @@ func TestWorkerRun(t *testing.T) {
 	})
 	run("a lost lease cuts the grace period short", func(t *testing.T) {
 		s := newSite(t, 1)
+		const maxGrace = 9 * time.Second
 		w := s.shellWorker(t, stubborn, "--ttl", "1s", "--grace", maxGrace.String())
 		w.submit()
 		w.awaitText("pid", "\n")
@@ -205,46 +207,4 @@ func TestWorkerRun(t *testing.T) {
 			t.Errorf("the command ran for %v without a cluster", time.Since(began))
 		}
 	})
-}
-
-func TestOutputBecomesAResult(t *testing.T) {
-	longest := `"` + strings.Repeat("x", registry.MaxJSONBytes) + `"`
-	for output, want := range map[string]string{
-		"": "null", "\n": "null", "42\n": "42", "007\n": `"007"`, "\ufeff{\r\n \"a\": 1.0\r\n}\r\n": `{"a":1.0}`, "1\n2\n": `"1\n2"`,
-		" a\t<b>\n\n": `" a\t<b>\n"`, longest + "\n": longest,
-		longest + "x": "wrote more than", longest[1:]: "as a JSON string", "\xff\xd8": "not UTF-8",
-	} {
-		buffer := resultBuffer{limit: len(longest), overflow: func() {}}
-		_, _ = buffer.Write([]byte(output))
-		if got, err := buffer.result(); err == nil && string(got) != want || err != nil && !strings.Contains(err.Error(), want) {
-			t.Errorf("%.40q: got %.40s, %v; want %.40s", output, got, err, want)
-		}
-	}
-}
-
-func TestACommandThatCannotStartIsRejected(t *testing.T) {
-	t.Chdir(t.TempDir())
-	for i, test := range []struct {
-		script, prefix string
-		mode           os.FileMode
-		says           string
-	}{
-		{"#!/usr/bin/env sh\n", "./", 0o700, ""},
-		{"#! /bin/sh -e\n", "./", 0o700, ""},
-		{"#!/bin/sh\n", "./", 0o600, "chmod +x"},
-		{"#!/bin/sh\n", "", 0o700, "write ./"},
-		{"#!/bin/sh\r\n", "./", 0o700, "Windows line endings"},
-		{"\ufeff#!/bin/sh\n", "./", 0o700, "byte order mark"},
-		{"echo 1\n", "./", 0o700, "#!/bin/sh"},
-		{"#!/no/such/shell\n", "./", 0o700, "/no/such/shell"},
-		{"#!/usr/bin/env no-such-shell\n", "./", 0o700, "no-such-shell"},
-	} {
-		name := fmt.Sprint("script", i)
-		if err := os.WriteFile(name, []byte(test.script), test.mode); err != nil {
-			t.Fatal(err)
-		}
-		if err := checkExecutable(test.prefix + name); (err == nil) != (test.says == "") || err != nil && !strings.Contains(err.Error(), test.says) {
-			t.Errorf("%q: got %v, want %q", test.script, err, test.says)
-		}
-	}
 }

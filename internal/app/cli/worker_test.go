@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -41,9 +44,9 @@ func TestWorkersAndUnservedKindsAreShown(t *testing.T) {
 		Total: 3, Complete: true, Unserved: []registry.WorkCount{{Kind: "emial", Ready: 1}},
 	})
 	d.shows(t, "worker list", `new h v1 2/10 \(3 hung\) 3s ago email, sms old - - 1/\? - fax showing 2 of 3 workers`)
-	d.shows(t, "process get a", "status queued worker "+noWorkerText)
+	d.shows(t, "process get a", "status queued worker "+jobtext.NoWorkerText)
 	for _, args := range []string{"worker list", "queue", "job list"} {
-		d.shows(t, args, "emial: "+noWorkerText+"$")
+		d.shows(t, args, "emial: "+jobtext.NoWorkerText+"$")
 	}
 }
 
@@ -108,8 +111,8 @@ func TestQueueSaysThatItIsCut(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, output := range []string{outputText, outputJSON} {
-		if got := d.run("queue", "--output", output); got.code != exitOK || !strings.Contains(got.stderr, "only the first 1000 kinds") {
+	for _, output := range []string{ui.FormatText, ui.FormatJSON} {
+		if got := d.run("queue", "--output", output); got.code != cmdline.ExitOK || !strings.Contains(got.stderr, "only the first 1000 kinds") {
 			t.Errorf("%s: exit code %d, stderr %q", output, got.code, got.stderr)
 		}
 	}

@@ -36,13 +36,15 @@ func commandLines() ([]string, error) {
 			}
 		})
 	})
-	program, err := load("internal/app/cli")
+	program, err := load("internal/app/cli/...")
 	if err != nil {
 		return nil, err
 	}
-	for _, name := range program.types.Scope().Names() {
-		if code, ok := program.types.Scope().Lookup(name).(*types.Const); ok && strings.HasPrefix(name, "exit") {
-			lines = append(lines, fmt.Sprintf("exit code %s: %s", constant.ToInt(code.Val()), strings.ToLower(strings.TrimPrefix(name, "exit"))))
+	for _, defined := range program.info.Defs {
+		if code, ok := defined.(*types.Const); ok && code.Parent() == code.Pkg().Scope() {
+			if name, ok := strings.CutPrefix(strings.ToLower(code.Name()), "exit"); ok {
+				lines = append(lines, fmt.Sprintf("exit code %s: %s", constant.ToInt(code.Val()), name))
+			}
 		}
 	}
 	tests, err := testCommands()
@@ -113,7 +115,7 @@ func settingLines() ([]string, error) {
 		})
 	})
 	// A directory that an older release lacks matches no files.
-	for _, dir := range []string{"client", "internal/app/cli", "internal/app/config", "internal/app/demo", "internal/app/supervisor", "internal/app/tracing", "internal/core/probe"} {
+	for _, dir := range []string{"client", "internal/app/cli", "internal/app/cli/*", "internal/app/config", "internal/app/demo", "internal/app/supervisor", "internal/app/tracing", "internal/core/probe"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil {
 			return nil, err

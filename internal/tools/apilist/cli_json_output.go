@@ -9,14 +9,16 @@ import (
 )
 
 // addPrinted lists what each command prints with --output json. It relies on two conventions: a
-// command's constructor calls those of its subcommands, and all output goes through emit or
-// emitLine.
+// command's constructor calls those of its subcommands, and all output goes through methods whose
+// names start with Emit, and whose first argument is the value. Releases up to 0.3.0 have these
+// names in lower case.
 func (s *source) addPrinted(shapes *shapes) {
-	functions := make(map[types.Object]*ast.FuncDecl)
+	// The key is a name, because a function has another object in each package that imports it.
+	functions := make(map[string]*ast.FuncDecl)
 	for _, file := range s.files {
 		for _, declared := range file.Decls {
-			if function, ok := declared.(*ast.FuncDecl); ok && function.Body != nil {
-				functions[s.info.Defs[function.Name]] = function
+			if function, ok := declared.(*ast.FuncDecl); ok && function.Body != nil && file.Name.Name != "ui" {
+				functions[fullName(s.info.Defs[function.Name])] = function
 			}
 		}
 	}
@@ -32,11 +34,11 @@ func (s *source) addPrinted(shapes *shapes) {
 		ast.Inspect(function.Body, func(node ast.Node) bool {
 			switch node := node.(type) {
 			case *ast.Ident:
-				if used := functions[s.info.Uses[node]]; used != nil {
+				if used := functions[fullName(s.info.Uses[node])]; used != nil {
 					add(used, command, seen)
 				}
 			case *ast.CallExpr:
-				if called, ok := node.Fun.(*ast.SelectorExpr); ok && strings.HasPrefix(called.Sel.Name, "emit") {
+				if called, ok := node.Fun.(*ast.SelectorExpr); ok && strings.HasPrefix(strings.ToLower(called.Sel.Name), "emit") {
 					shapes.add(command+" prints", s.info.Types[node.Args[0]].Type)
 				}
 			}
@@ -48,6 +50,14 @@ func (s *source) addPrinted(shapes *shapes) {
 			add(function, "", make(map[*ast.FuncDecl]bool))
 		}
 	}
+}
+
+// fullName returns the qualified name of a function or method, and "" for any other object.
+func fullName(object types.Object) string {
+	if function, ok := object.(*types.Func); ok {
+		return function.Origin().FullName()
+	}
+	return ""
 }
 
 // commandOf returns the name of the command that a function constructs, or "".
@@ -64,7 +74,7 @@ func (s *source) commandOf(function *ast.FuncDecl) (name string) {
 				read(node.Value)
 			}
 		case *ast.CallExpr:
-			if called, ok := node.Fun.(*ast.Ident); ok && called.Name == "noun" {
+			if called := types.ExprString(node.Fun); called == "cmdline.Noun" || called == "noun" {
 				read(node.Args[0])
 			}
 		}

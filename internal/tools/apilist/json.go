@@ -19,7 +19,7 @@ func jsonLines() ([]string, error) {
 	for _, t := range registryTypes() {
 		addForm(forms, t)
 	}
-	program, err := load("internal/app/cli")
+	program, err := load("internal/app/cli/...")
 	if err != nil {
 		return nil, err
 	}

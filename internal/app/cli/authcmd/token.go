@@ -1,0 +1,145 @@
+// Package authcmd has the commands cert and token.
+package authcmd
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+type group struct {
+	term *ui.Terminal
+	conn *remote.Connector
+}
+
+func Token(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
+	g := &group{term, conn}
+	return cmdline.Noun("token", "Manage bearer tokens for clients without a certificate",
+		`In a cluster that uses TLS every client must authenticate, either with a certificate
+(mTLS) or with a bearer token, which is easier to distribute, restrict and revoke.`,
+		"  holdfast token create --name mailer --role app --kinds email\n  holdfast token list",
+		g.tokenCreate(), g.tokenList(), g.tokenRevoke())
+}
+
+func (g *group) tokenCreate() *cobra.Command {
+	var request registry.TokenRequest
+	var scope registry.SessionScope
+	var life time.Duration
+	cmd := &cobra.Command{
+		Use:   "create --name NAME --role ROLE",
+		Short: "Create a token",
+		Long: `Creates a token and prints it once; the cluster stores only its hash. Clients supply it
+through HOLDFAST_TOKEN_FILE or HOLDFAST_TOKEN. The roles are:
+
+  operator  full access
+  observer  read everything except lease tokens
+  app       register, read and run processes, and create session tokens
+  session   read, signal and cancel the processes granted to its session
+
+A lease belongs to the name under which it was claimed, so when you rotate a token,
+give the new one the same name.`,
+		Example: `  holdfast token create --name mailer --role app --kinds email,sms
+  holdfast token create --name agent-7 --role session --session s1 --ttl 1h
+  holdfast token create --name prometheus --role observer --output json`,
+		Args: cobra.NoArgs,
+	}
+	cmd.Flags().StringVar(&request.Name, "name", "", "`name` of the client that the token identifies")
+	cmdline.BindWord(cmd.Flags(), &request.Role, "role", "`role` of the token: operator, observer, app or session")
+	cmdline.BindList(cmd.Flags(), &request.Kinds, "kinds", nil, "restrict the token to these comma-separated process `kinds` (default all)")
+	cmdline.BindScope(cmd, &scope, "session", "frame")
+	cmd.Flags().DurationVar(&life, "ttl", 90*24*time.Hour, "`duration` until the token expires, at most 8784h")
+	cmdline.Require(cmd, "name", "role")
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
+		if cmd.Flags().Changed("session") {
+			request.Scope = &scope
+		}
+		request.TTLMs = uint64(max(0, life.Milliseconds()))
+		secret, token, err := s.CreateToken(ctx, request)
+		if err != nil {
+			return err
+		}
+		created := struct {
+			registry.Token
+			Secret string `json:"secret"`
+		}{token, secret}
+		return g.term.Emit(created, func(t *ui.Table) {
+			t.Row("token", secret)
+			t.Row("id", token.ID)
+			t.Row("expires", ui.Time(token.EndsAtMs))
+			t.Line("Store the token now: it will not be shown again.")
+		})
+	})
+	return cmd
+}
+
+func (g *group) tokenList() *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List the valid tokens",
+		Long:    "Lists the tokens that are valid, without their secrets.",
+		Example: "  holdfast token list\n  holdfast token list --output json",
+		Args:    cobra.NoArgs,
+		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
+			tokens, err := s.ListTokens(ctx)
+			if err != nil {
+				return err
+			}
+			return g.term.Emit(tokens, func(t *ui.Table) {
+				if len(tokens) == 0 {
+					t.Line("no tokens")
+					return
+				}
+				t.Row("ID", "NAME", "ROLE", "RESTRICTED TO", "EXPIRES", "CREATED BY")
+				for _, token := range tokens {
+					t.Row(token.ID, token.Name, token.Role.String(), limits(&token), ui.Time(token.EndsAtMs), token.MadeBy)
+				}
+			})
+		}),
+	}
+}
+
+// limits says what a token is limited to.
+func limits(token *registry.Token) string {
+	text := strings.Join(token.Kinds, ", ")
+	if token.Scope != nil {
+		text = strings.TrimSuffix(fmt.Sprintf("session %s, %s", token.Scope.ScopeID(), text), ", ")
+	}
+	return text
+}
+
+func (g *group) tokenRevoke() *cobra.Command {
+	return &cobra.Command{
+		Use:   "revoke ID",
+		Short: "Revoke a token",
+		Long: `Revokes a token, and the session tokens that were created with it. Once the command
+returns, writes with them are rejected; open streams close within seconds. Revoking a
+token that does not exist is not an error.`,
+		Example: "  holdfast token revoke 0123456789abcdef",
+		Args:    cmdline.One("token id"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			// Otherwise passing the token's name would appear to succeed, and revoke nothing.
+			if !tokenIDs.MatchString(args[0]) {
+				return cmdline.Usagef("token id", "this is not the id of a token: expected 16 lowercase hex digits, as shown by `holdfast token list`")
+			}
+			return g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+				if err := s.RevokeToken(ctx, args[0]); err != nil {
+					return err
+				}
+				return g.term.Emit(struct {
+					ID string `json:"id"`
+				}{args[0]}, func(t *ui.Table) { t.Line("revoked token " + args[0]) })
+			})(cmd, args)
+		},
+	}
+}
+
+var tokenIDs = regexp.MustCompile(`^[0-9a-f]{16}$`)

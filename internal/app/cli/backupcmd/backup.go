@@ -1,0 +1,246 @@
+// Package backupcmd has the commands for stored data: backup, recover, inspect and value-store.
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+type group struct {
+	term *ui.Terminal
+	conn *remote.Connector
+	env  *cmdline.Environment
+}
+
+// maxBackupTime is generous, because the time that a backup takes grows with the state.
+const maxBackupTime = 24 * time.Hour
+
+func Backup(term *ui.Terminal, conn *remote.Connector, env *cmdline.Environment) *cobra.Command {
+	g := &group{term, conn, env}
+	return cmdline.Noun("backup", "Save and inspect backups of the cluster state",
+		"A backup is a single file that holds the whole state at one revision. To restore it\ninto a new cluster, see \"holdfast recover --help\".",
+		"  holdfast backup save /backup/holdfast.hfs\n  holdfast backup inspect /backup/holdfast.hfs",
+		g.backupSave(), g.backupInspect())
+}
+
+type backupReport struct {
+	File         string `json:"file,omitempty"`
+	Bytes        int64  `json:"bytes"`
+	ClusterID    string `json:"cluster_id"`
+	Revision     uint64 `json:"revision"`
+	FencingToken uint64 `json:"fencing_token"`
+	ClockMs      uint64 `json:"clock_ms"`
+	Processes    uint64 `json:"processes"`
+	Events       uint64 `json:"events"`
+	Grants       uint64 `json:"grants"`
+	// LargeValues and LargeValueBytes count what is in the value store, and not in the file.
+	LargeValues     uint64 `json:"large_values,omitempty"`
+	LargeValueBytes uint64 `json:"large_value_bytes,omitempty"`
+	Format          uint32 `json:"format"`
+	FormatVersion   string `json:"format_version,omitempty"`
+}
+
+func newBackupReport(file string, bytes int64, s fsm.Summary) backupReport {
+	return backupReport{
+		File: file, Bytes: bytes, ClusterID: s.ClusterID, Revision: s.Revision, FencingToken: s.Fencing, ClockMs: s.ClockMs,
+		Processes: s.Processes, Events: s.Events, Grants: s.Grants, Format: s.Format, FormatVersion: s.FormatVersion,
+		LargeValues: s.Values, LargeValueBytes: s.ValueBytes,
+	}
+}
+
+func (r *backupReport) rows(t *ui.Table) {
+	t.Fact("file", r.File)
+	t.Row("bytes", ui.Number(uint64(r.Bytes)))
+	t.Row("cluster id", r.ClusterID)
+	t.Row("revision", ui.Number(r.Revision))
+	t.Row("fencing token", ui.Number(r.FencingToken))
+	t.Row("time", ui.Time(r.ClockMs))
+	t.Row("processes", ui.Number(r.Processes))
+	t.Row("events", ui.Number(r.Events))
+	t.Row("grants", ui.Number(r.Grants))
+	t.Fact("not included", r.excludedText())
+}
+
+// excludedText describes the large values that the backup refers to, or returns "".
+func (r *backupReport) excludedText() string {
+	if r.LargeValues == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s (%d bytes): back up the value store separately", ui.Count(int(r.LargeValues), "large value"), r.LargeValueBytes)
+}
+
+func (g *group) backupSave() *cobra.Command {
+	var keep uint
+	cmd := &cobra.Command{
+		Use:   "save FILE",
+		Short: "Save a backup of the cluster state",
+		Long: `Saves a consistent snapshot that includes every write acknowledged before the command
+started. Any node can serve it, and no node is blocked meanwhile.
+
+The backup is verified as it is written, and renamed into place only when it is
+complete, so a failure leaves an existing file untouched. If FILE is -, the backup goes
+to stdout and is complete only if the exit code is 0.
+
+With --keep, FILE is a directory. The backup gets a timestamped name in it, and the
+oldest backups beyond that number are then deleted.
+
+A backup contains lease tokens and payloads: restrict access to it. Of inputs and results
+over 1 MiB it has only references, so back up the value store too.`,
+		Example: "  holdfast backup save /backup/holdfast.hfs\n  holdfast backup save -\n  holdfast backup save /backup --keep 24",
+		Args:    cmdline.One("file"),
+	}
+	cmd.Flags().UintVar(&keep, "keep", 0, "save into a directory, and retain this `number` of backups in it")
+	cmd.RunE = g.conn.CallsWithin(maxBackupTime, func(ctx context.Context, s remote.Server, args []string) error {
+		if args[0] == "-" {
+			report, err := g.receiveBackup(ctx, s, g.term.Stdout)
+			if err == nil {
+				fmt.Fprintf(g.term.Stderr, "saved %s at revision %d, %d bytes\n", ui.Count(int(report.Processes), "process"), report.Revision, report.Bytes)
+				if text := report.excludedText(); text != "" {
+					fmt.Fprintln(g.term.Stderr, "not included:", text)
+				}
+			}
+			return err
+		}
+		file := args[0]
+		if info, err := os.Stat(file); keep > 0 {
+			file = filepath.Join(args[0], time.Now().UTC().Format(backupName))
+		} else if err == nil && info.IsDir() {
+			return cmdline.Usagef("file", "%s is a directory: add --keep NUMBER, or name a file in it", file)
+		}
+		var report backupReport
+		if err := cluster.WriteFile(file, func(file io.Writer) (err error) {
+			report, err = g.receiveBackup(ctx, s, file)
+			return err
+		}); err != nil {
+			return err
+		}
+		report.File = file
+		if keep > 0 {
+			if err := removeOldBackups(file, int(min(keep, maxKept))); err != nil {
+				return fmt.Errorf("the backup was saved, but removing older backups failed: %w", err)
+			}
+		}
+		return g.term.Emit(report, report.rows)
+	})
+	return cmd
+}
+
+// backupName is the time layout of backup file names, which therefore sort chronologically.
+const backupName = "holdfast-20060102T150405Z.hfs"
+
+// maxKept caps --keep at a number that no directory reaches.
+const maxKept = 1 << 30
+
+// removeOldBackups deletes all but keep backups from the directory of newest. It never deletes
+// newest itself, even if the clock was set back.
+func removeOldBackups(newest string, keep int) error {
+	others, err := backupsIn(filepath.Dir(newest))
+	if err != nil {
+		return err
+	}
+	others = slices.DeleteFunc(others, func(file string) bool { return file == newest })
+	for _, old := range others[:max(0, len(others)-keep+1)] {
+		err = errors.Join(err, os.Remove(old))
+	}
+	return err
+}
+
+// backupsIn returns the backups that --keep has written to a directory, oldest first.
+func backupsIn(dir string) (files []string, err error) {
+	entries, err := os.ReadDir(dir) // in the order of their names
+	for _, entry := range entries {
+		if _, err := time.Parse(backupName, entry.Name()); err == nil {
+			files = append(files, filepath.Join(dir, entry.Name()))
+		}
+	}
+	return files, err
+}
+
+// receiveBackup writes a backup and checks it at the same time.
+func (g *group) receiveBackup(ctx context.Context, s remote.Server, to io.Writer) (backupReport, error) {
+	type verdict struct {
+		fsm.Summary
+		err error
+	}
+	read, check := io.Pipe()
+	checked := make(chan verdict, 1)
+	go func() {
+		summary, err := fsm.SummarizeSnapshot(read)
+		read.CloseWithError(err)
+		checked <- verdict{summary, err}
+	}()
+	var bytes int64
+	progress := g.term.NewProgress()
+	options := registry.OptionsFrom(ctx)
+	options.BackupFormat = fsm.NewestFormat
+	err := s.SaveBackup(registry.WithOptions(ctx, options), func(part registry.BackupPart) error {
+		if _, err := to.Write(part.Data); err != nil {
+			return fmt.Errorf("write the backup: %w", err)
+		}
+		bytes += int64(len(part.Data))
+		progress.Show("%d of %d processes, %d KiB", part.Processes, part.AllProcesses, bytes>>10)
+		_, err := check.Write(part.Data)
+		return err
+	})
+	progress.End()
+	check.CloseWithError(err)
+	found := <-checked
+	if err == nil && found.err != nil {
+		err = fmt.Errorf("the received backup is corrupt, try again: %w", found.err)
+	}
+	return newBackupReport("", bytes, found.Summary), err
+}
+
+func (g *group) backupInspect() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "inspect FILE",
+		Short: "Verify a backup and summarize its contents",
+		Long: `Reads the whole backup, verifies its checksum, and shows its cluster and revision. It
+does not contact a node. The exit code is 1 if the file is corrupt or is not a backup.
+If FILE is -, it reads stdin.`,
+		Example: "  holdfast backup inspect /backup/holdfast.hfs\n  holdfast backup inspect /backup/holdfast.hfs --output json",
+		Args:    cmdline.One("file"),
+	}
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		source, name := g.term.Stdin, ""
+		if args[0] != "-" {
+			file, err := os.Open(args[0])
+			if err != nil {
+				return err
+			}
+			defer file.Close()
+			source, name = file, args[0]
+		}
+		var bytes counter
+		summary, err := fsm.SummarizeSnapshot(io.TeeReader(source, &bytes))
+		if err != nil {
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "file"}, "%s is not a complete backup, use another one: %v", args[0], err)
+		}
+		report := newBackupReport(name, int64(bytes), summary)
+		return g.term.Emit(report, report.rows)
+	}
+	return cmd
+}
+
+// counter counts the bytes that are written to it.
+type counter int64
+
+func (c *counter) Write(p []byte) (int, error) {
+	*c += counter(len(p))
+	return len(p), nil
+}

@@ -1,0 +1,265 @@
+package backupcmd
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/fileowner"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/app/config"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/app/values"
+	"github.com/holdfast-registry/holdfast/internal/app/valuestore"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+type recoverFlags struct {
+	dataDir, backup, peers string
+	valueStore             string
+	fencingFloor           uint64
+	resetClock, force, yes bool
+}
+
+func Recover(term *ui.Terminal, conn *remote.Connector, env *cmdline.Environment) *cobra.Command {
+	g := &group{term, conn, env}
+	var f recoverFlags
+	cmd := &cobra.Command{
+		Use:   "recover --data-dir DIR --peers ID=HOST:PORT [--from-backup FILE]",
+		Short: "Recover from quorum loss, or restore a backup (disaster recovery)",
+		Long: `Disaster recovery for a cluster that has permanently lost its quorum, or all of its nodes.
+It creates a new single-node cluster from a data directory or a backup. If a majority of
+the old nodes can still be started with their data, start them instead: that loses nothing.
+
+Stop all nodes of the old cluster first. If several data directories survive, compare them
+with "holdfast inspect" and use the one with the highest last term, then last index.
+
+The command shows what it found and asks for confirmation. Afterwards, start the node as
+usual, and add others with empty data directories using "holdfast cluster add". No lease
+survives, and every new fencing token is higher than all earlier ones.
+
+Large values are not part of the state. The command lists those that are missing from
+--value-store, and proceeds without them: a job that needs one fails with value_lost.
+
+Nothing is deleted: the old contents move to DIR/before-1. If the command is interrupted,
+run it again. Run as root, it writes as the owner of the directory, so that the service can
+read the files.`,
+		Example: "  holdfast recover --data-dir /var/lib/holdfast/n1 --peers n1=10.0.0.1:7400\n" +
+			"  holdfast recover --data-dir /var/lib/holdfast/n1 --peers n1=10.0.0.1:7400 --from-backup /backup/holdfast.hfs --yes",
+		Args: cobra.NoArgs,
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.dataDir, "data-dir", "", "data `directory` of the node")
+	flags.StringVar(&f.peers, "peers", "", "this `node` and its advertised address, as id=host:port")
+	flags.StringVar(&f.backup, "from-backup", "", "restore this backup `file`, or the newest in a \"backup save --keep\" directory; the data directory must be empty")
+	flags.StringVar(&f.valueStore, "value-store", "", "`location` of the large values, to check that none is missing (default DIR/values)")
+	config.FromEnv(flags, "value-store")
+	flags.Uint64Var(&f.fencingFloor, "fencing-floor", 0, "issue fencing tokens above this `token`, if a client or an external store has seen a higher one")
+	flags.BoolVar(&f.resetClock, "reset-clock", false, "use this machine's time, if the old cluster's clock was ahead")
+	flags.BoolVar(&f.force, "force", false, "proceed even if another node of the old cluster is reachable")
+	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	cmdline.Require(cmd, "data-dir", "peers")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		peers, err := node.ParsePeers(f.peers)
+		switch {
+		case err != nil:
+			return cmdline.BadFlag("--peers", err)
+		case len(peers) != 1:
+			return cmdline.Usagef("--peers", "--peers must name exactly one node, such as n1=10.0.0.1:7400: add the others later with `holdfast cluster add`")
+		case !f.yes && !g.term.Interactive():
+			return cmdline.Usagef("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to proceed")
+		}
+		var store valuestore.Store
+		if f.valueStore == "" {
+			store, err = valuestore.Open(values.DefaultLocation(f.dataDir))
+		} else {
+			store, err = config.OpenValueStore("--value-store", f.valueStore)
+		}
+		if err != nil {
+			return g.env.Blame(cmdline.AsUsageError(err))
+		}
+		log := g.term.Log(slog.LevelWarn)
+		return g.recover(cmd.Context(), &f, peers[0], store, log.Logger())
+	}
+	return cmd
+}
+
+type recovered struct {
+	ClusterID string `json:"cluster_id"`
+	// OldFiles is the directory to which the previous files were moved.
+	OldFiles string `json:"old_files,omitempty"`
+	// VoidTokens are those of the old cluster that the new one does not accept. Tokens that
+	// applications created for sessions are omitted.
+	VoidTokens []registry.Token `json:"void_tokens,omitempty"`
+	// Values is nil if the state has no large values.
+	Values *valueCheck `json:"values,omitempty"`
+}
+
+func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, store valuestore.Store, log *slog.Logger) error {
+	refuse := func(err error) error {
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--data-dir"}, "%v", err)
+	}
+	var kept string
+	var unfinished bool
+	err := fileowner.AsOwner(f.dataDir, func() (err error) {
+		kept, unfinished, err = cluster.FinishBeginning(f.dataDir)
+		return err
+	})
+	if err != nil {
+		return refuse(err)
+	}
+	if unfinished {
+		folder, err := cluster.OpenFolder(f.dataDir)
+		if err != nil {
+			return refuse(err)
+		}
+		return g.emitRecovered(recovered{ClusterID: folder.ClusterID, OldFiles: kept}, folder.NodeID, folder.Close())
+	}
+	var old *cluster.OldState
+	if f.backup != "" {
+		var backup string
+		if backup, err = newestBackup(f.backup); err == nil {
+			old, err = cluster.ReadBackup(f.dataDir, backup)
+		}
+	} else {
+		err = fileowner.AsOwner(f.dataDir, func() (err error) {
+			old, err = cluster.ReadFolder(f.dataDir, log)
+			return err
+		})
+	}
+	if err != nil {
+		return refuse(err)
+	}
+	defer old.Close()
+	if !f.force {
+		if err := g.checkOthersGone(ctx, old.Source); err != nil {
+			return err
+		}
+	}
+	check := checkValues(ctx, store, old.Values())
+	if err := ctx.Err(); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	if !f.yes {
+		text := oldStateText(old)
+		if check != nil {
+			text += "Large values: " + check.summary() + ".\n"
+		}
+		agreed, err := g.term.Ask(ctx, text+"Type yes to create a new cluster from this state: ")
+		if err != nil {
+			return err
+		}
+		if !agreed {
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed: nothing was changed")
+		}
+	}
+	var void []registry.Token
+	if f.backup != "" {
+		void = slices.DeleteFunc(old.Tokens(), func(t registry.Token) bool { return t.Role == registry.RoleSession || t.MadeWith != "" })
+	}
+	next := cluster.NewCluster{Node: to, FencingFloor: f.fencingFloor, ResetClock: f.resetClock}
+	var clusterID string
+	err = fileowner.AsOwner(f.dataDir, func() (err error) {
+		clusterID, kept, err = old.Begin(next, cluster.SystemClock())
+		return err
+	})
+	if err != nil {
+		return refuse(err)
+	}
+	return g.emitRecovered(recovered{clusterID, kept, void, check}, to.ID, nil)
+}
+
+func (g *group) emitRecovered(r recovered, nodeID string, err error) error {
+	if err != nil {
+		return err
+	}
+	return g.term.Emit(r, func(t *ui.Table) {
+		t.Row("cluster id", r.ClusterID)
+		t.Fact("old files", r.OldFiles)
+		t.Row("next", "start "+nodeID+" as usual, then add the other nodes: holdfast cluster add")
+		if r.Values != nil {
+			r.Values.rows(t)
+		}
+		if len(r.VoidTokens) == 0 {
+			return
+		}
+		t.Line("")
+		t.Line("The old cluster's tokens are invalid. Once " + nodeID + " is running, recreate these with an operator certificate and redistribute them:")
+		for _, token := range r.VoidTokens {
+			command := fmt.Sprintf("  holdfast token create --name %s --role %s", rules.ShellWord(token.Name), token.Role)
+			if len(token.Kinds) > 0 {
+				command += " --kinds " + rules.ShellWord(strings.Join(token.Kinds, ","))
+			}
+			t.Line(command)
+		}
+	})
+}
+
+// newestBackup returns path if it is a file, or the newest backup in it if it is a directory.
+func newestBackup(path string) (string, error) {
+	if info, err := os.Stat(path); err != nil || !info.IsDir() {
+		return path, err
+	}
+	files, err := backupsIn(path)
+	if err == nil && len(files) == 0 {
+		err = fmt.Errorf("directory %s has no backup named like %s: specify the file", path, backupName)
+	}
+	if err != nil {
+		return "", err
+	}
+	return files[len(files)-1], nil
+}
+
+// checkOthersGone returns an error if another member of the old cluster
+// responds. The cluster may still work, or that node may have more data.
+func (g *group) checkOthersGone(ctx context.Context, folder *cluster.Folder) error {
+	if folder == nil {
+		return nil // a backup does not have the addresses of its nodes
+	}
+	const patience = time.Second
+	ctx, cancel := context.WithTimeout(ctx, 5*patience)
+	defer cancel()
+	for _, m := range folder.Members {
+		if m.ID == folder.NodeID {
+			continue
+		}
+		s, err := g.conn.Dial([]string{m.Addr}, patience, client.WithoutSessions())
+		if err != nil {
+			continue
+		}
+		asking, cancel := context.WithTimeout(ctx, patience)
+		status, err := s.ClusterStatus(asking)
+		cancel()
+		_ = s.Close()
+		if err == nil && status.ClusterID == folder.ClusterID {
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--force"},
+				"node %s of this cluster is still running at %s; nothing was changed. If a majority of the nodes can run, start them and no data is lost. Otherwise stop it, and compare its data directory using `holdfast inspect`", m.ID, m.Addr)
+		}
+	}
+	return nil
+}
+
+// oldStateText describes what the new cluster will start with.
+func oldStateText(old *cluster.OldState) string {
+	text := ""
+	if f := old.Source; f != nil {
+		text = fmt.Sprintf("Data directory of %s, up to log entry %d of term %d.\n", f.NodeID, f.LastIndex, f.LastTerm)
+	}
+	text += fmt.Sprintf("Cluster %s at revision %d, %s: %s, %d of them running.\n",
+		old.ClusterID, old.Revision, ui.Time(old.ClockMs), ui.Count(old.Processes, "process"), old.Running)
+	if old.Source != nil {
+		return text + "Writes that reached only the lost nodes are missing. The last entries may be writes that were never acknowledged.\n"
+	}
+	return text + "Writes made after the backup are missing.\n"
+}

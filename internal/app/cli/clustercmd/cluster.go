@@ -1,0 +1,240 @@
+// Package clustercmd has the commands cluster and debug.
+package clustercmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+type group struct {
+	term *ui.Terminal
+	conn *remote.Connector
+}
+
+func Cluster(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
+	g := &group{term, conn}
+	return cmdline.Noun("cluster", "Inspect and manage the cluster and its membership",
+		"The nodes of a cluster replicate the same state with Raft. One of them is the leader.",
+		"  holdfast cluster status\n  holdfast cluster transfer-leadership --to n2",
+		g.clusterStatus(), g.clusterCheck(), g.clusterInit(), g.clusterTransfer(), g.clusterAdd(), g.clusterReplace(), g.clusterRemove(), g.clusterResetClock(), g.clusterMendClock(), g.clusterAcceptLoss(), g.clusterLogLevel())
+}
+
+// clusterReport is the status, with the state's hashes if they were asked for.
+type clusterReport struct {
+	registry.ClusterStatus
+	State *registry.StateReport `json:"state,omitempty"`
+}
+
+func (g *group) clusterStatus() *cobra.Command {
+	var verify bool
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the leader, the members and health findings",
+		Long: `Shows the leader, the term and the status of every member that is reachable. Findings
+list what needs attention and how to fix it: unreachable voters, clock skew, disks,
+replication lag, certificate expiry, versions, memory and the last backup.
+
+With --verify every member also hashes its state at the same log index. The exit code
+is 1 if the hashes differ or a member returned none.`,
+		Example: "  holdfast cluster status\n  holdfast cluster status --verify --output json",
+		Args:    cobra.NoArgs,
+	}
+	cmd.Flags().BoolVar(&verify, "verify", false, "also compare the state hashes of all members")
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
+		var report clusterReport
+		if verify {
+			state, err := s.VerifyState(ctx)
+			if err != nil {
+				return err
+			}
+			report.State = &state
+		}
+		// VerifyState waits for a leader, so ask for the status after it.
+		var err error
+		if report.ClusterStatus, err = s.ClusterStatus(ctx); err != nil {
+			return err
+		}
+		if err := g.term.Emit(report, func(t *ui.Table) { statusRows(t, &report) }); err != nil {
+			return err
+		}
+		if report.State != nil && !report.State.Agree {
+			return disagreement(report.State)
+		}
+		return nil
+	})
+	return cmd
+}
+
+// disagreement returns an error that distinguishes diverged replicas from unreachable members.
+func disagreement(report *registry.StateReport) error {
+	hashes := map[string][]string{}
+	var missing []string
+	for _, member := range report.Members {
+		if member.Hash == "" {
+			missing = append(missing, fmt.Sprintf("%s (%s)", member.ID, member.Error))
+			continue
+		}
+		hashes[member.Hash] = append(hashes[member.Hash], member.ID)
+	}
+	if len(hashes) > 1 {
+		return registry.Errorf(registry.CodeCorrupt, registry.Fields{},
+			"the replicas have diverged at log index %d: preserve all data directories, and do not restart any node", report.Index)
+	}
+	return registry.Errorf(registry.CodeInternal, registry.Fields{},
+		"not every member could be compared at log index %d: %s", report.Index, strings.Join(missing, ", "))
+}
+
+func (g *group) clusterTransfer() *cobra.Command {
+	var to string
+	cmd := &cobra.Command{
+		Use:     "transfer-leadership",
+		Short:   "Transfer leadership to another node",
+		Long:    "Transfers leadership to the given voter, or to the most up-to-date one, and shows the\ncluster status once a leader is known.",
+		Example: "  holdfast cluster transfer-leadership\n  holdfast cluster transfer-leadership --to n2",
+		Args:    cobra.NoArgs,
+	}
+	cmd.Flags().StringVar(&to, "to", "", "`id` of the node that should become leader")
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
+		if err := s.TransferLeadership(ctx, to); err != nil {
+			return err
+		}
+		return g.emitStatus(ctx, s)
+	})
+	return cmd
+}
+
+func awaitLeader(ctx context.Context, s remote.Server) (registry.ClusterStatus, error) {
+	again := time.NewTicker(50 * time.Millisecond)
+	defer again.Stop()
+	for {
+		status, err := s.ClusterStatus(ctx)
+		if err == nil && status.Leader != "" {
+			return status, nil
+		}
+		select {
+		case <-again.C:
+		case <-ctx.Done():
+			if err == nil {
+				err = ctx.Err()
+			}
+			return status, err
+		}
+	}
+}
+
+// credentialLabels describe each kind of credential in text output.
+var credentialLabels = map[string]string{
+	registry.CredentialNode: "certificate of node", registry.CredentialClient: "certificate of client", registry.CredentialCA: "certificate of", registry.CredentialToken: "token",
+}
+
+func statusRows(t *ui.Table, report *clusterReport) {
+	leader := report.Leader
+	if leader == "" {
+		leader = "none known"
+	}
+	t.Row("leader", leader)
+	t.Row("term", ui.Number(report.Term))
+	if report.ClusterID == "" {
+		t.Row("cluster id", "none yet")
+	} else {
+		t.Row("cluster id", report.ClusterID)
+	}
+	var format uint32
+	for _, m := range report.Members {
+		format = max(format, m.Format)
+	}
+	t.Row("format", ui.Number(uint64(format)))
+	t.Row("failure tolerance", fmt.Sprint(report.FailureTolerance))
+	for _, m := range report.Members {
+		if m.ID == report.Leader && m.Error == "" {
+			text := fmt.Sprintf("%d MiB of memory, quota %d MiB", m.StateBytes>>20, m.StateQuota>>20)
+			if m.StateFullMs > 0 {
+				text += ", full on " + time.UnixMilli(int64(m.StateFullMs)).UTC().Format(time.DateOnly) + " at the current growth rate"
+			}
+			t.Row("state", text)
+		}
+	}
+	if ends := report.Credentials(); len(ends) > 0 {
+		t.Row("next expiry", fmt.Sprintf("%s %s, %s", credentialLabels[ends[0].Kind], ends[0].Name, ui.Time(ends[0].EndsMs)))
+	}
+	t.Line("")
+	hashes := map[string]registry.MemberState{}
+	header := []string{"ID", "ADDRESS", "VOTER", "ROLE", "APPLIED", "REVISION", "LAST CONTACT", "VERSION", "TZDATA"}
+	if report.State != nil {
+		header = append(header, "STATE")
+		for _, member := range report.State.Members {
+			hashes[member.ID] = member
+		}
+	}
+	t.Row(header...)
+	for _, m := range report.Members {
+		cells := []string{m.ID, m.Addr, ui.YesNo(m.Voter)}
+		if m.Error != "" {
+			cells = append(cells, "unknown", "-", "-", "-", "-", "-")
+		} else {
+			contact := time.Duration(m.LastContactMs) * time.Millisecond
+			cells = append(cells, m.Role, ui.Number(m.AppliedIndex), ui.Number(m.Revision), contact.String(), m.Version, cmp.Or(m.TZData, "-"))
+		}
+		if report.State != nil {
+			cells = append(cells, shortHash(hashes[m.ID]))
+		}
+		t.Row(cells...)
+	}
+	if report.State != nil {
+		t.Line("")
+		t.Row("same state everywhere", agreementText(report.State))
+		t.Row("at log index", ui.Number(report.State.Index))
+	}
+	findingRows(t, report.Findings)
+}
+
+// agreementText tells diverged replicas apart from replicas that could not be compared.
+func agreementText(state *registry.StateReport) string {
+	hashes := make(map[string]bool)
+	for _, member := range state.Members {
+		if member.Hash != "" {
+			hashes[member.Hash] = true
+		}
+	}
+	if !state.Agree && len(hashes) <= 1 {
+		return "unknown: not every member responded"
+	}
+	return ui.YesNo(state.Agree)
+}
+
+// findingRows prints each finding with its advice below it.
+func findingRows(t *ui.Table, findings []registry.Finding) {
+	for _, f := range findings {
+		t.Line("")
+		t.Line(f.Severity + ": " + ui.OneLine(about(f)))
+		t.Line("  " + ui.OneLine(f.Advice))
+	}
+}
+
+func about(f registry.Finding) string {
+	if f.Node == "" {
+		return f.Text
+	}
+	return f.Node + ": " + f.Text
+}
+
+func shortHash(m registry.MemberState) string {
+	switch {
+	case m.Hash == "":
+		return "unknown"
+	case len(m.Hash) > 12:
+		return m.Hash[:12]
+	default:
+		return m.Hash
+	}
+}

@@ -1,0 +1,32 @@
+package cmdline
+
+import (
+	"errors"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-registry/holdfast/internal/app/config"
+)
+
+// Environment supplies the flags that the command line lacks, and remembers where they came from.
+type Environment struct {
+	// Lookup reads an environment variable.
+	Lookup func(name string) (string, bool)
+	// Sources has the origin of each flag that came from a variable or the configuration file.
+	Sources config.Sources
+}
+
+// Load sets the flags that are still unset from the environment and the configuration file.
+func (e *Environment) Load(flags *pflag.FlagSet) error {
+	e.Sources = make(config.Sources)
+	return AsUsageError(e.Sources.Load(flags, e.Lookup, refuseValue))
+}
+
+// Blame prefixes a usage error with the variable, or the file and line, that set the flag at fault.
+func (e *Environment) Blame(err error) error {
+	var usage *UsageError
+	if !errors.As(err, &usage) {
+		return err
+	}
+	return &UsageError{e.Sources.Locate(usage.Err), usage.Transient}
+}

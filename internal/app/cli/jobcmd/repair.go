@@ -1,0 +1,246 @@
+package jobcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/jobflags"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// withFilters is the help paragraph of the commands that accept either an ID or filters.
+const withFilters = `
+
+With filters instead of an ID, the cluster runs a bulk operation on every matching {job}, even
+if this terminal is closed: see "holdfast bulk". Preview it with --dry-run first.`
+
+func (g *group) jobContinue(n cmdline.Subject) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "continue ID | FILTERS",
+		Short: "Resume a failed {job} after its last completed step",
+		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID. Step
+results, signals and answers are kept, and so is a delay that has not elapsed; the attempt count
+and the timeout are reset. Children whose failure stopped the {job} are continued with it,
+and so are those that were canceled because of it. Filters default to --status failed.
+
+--from takes a step path such as order/charge, as shown by "{job} history". That step and
+everything after it run again, with new idempotency keys. --from work.end keeps every
+result and reruns only the recorded cause of the failure.` + withFilters,
+		Example: `  holdfast {job} continue invoice-17
+  holdfast {job} continue invoice-17 --from draft --dry-run
+  holdfast {job} continue order-17 --from order/charge
+  holdfast {job} continue order-17 --from work.end
+  holdfast {job} continue --status failed --kind invoice --code provider_down --ended-within 2h --dry-run
+  holdfast {job} continue --status failed --kind invoice --spread 10m --reason "provider is back"`,
+	}
+	spec := &registry.BulkSpec{Action: registry.BulkContinue}
+	cmd.Flags().StringVar(&spec.From, "from", "", "discard results, signals and answers from this `step` on, a path such as order/charge; work.end keeps them all")
+	return g.continues(n, cmd, spec)
+}
+
+func (g *group) jobRestart(n cmdline.Subject) *cobra.Command {
+	return g.continues(n, &cobra.Command{
+		Use:   "restart ID | FILTERS",
+		Short: "Rerun a failed {job} from the beginning, under the same ID",
+		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID, and
+discards all of its step results, signals and answers. It spawns its children again; those
+submitted with an ID keep their results. A delay that has not elapsed still applies.` + withFilters,
+		Example: "  holdfast {job} restart report-3\n  holdfast {job} restart --status failed --kind report --dry-run",
+	}, &registry.BulkSpec{Action: registry.BulkRestart})
+}
+
+func (g *group) continues(n cmdline.Subject, cmd *cobra.Command, spec *registry.BulkSpec) *cobra.Command {
+	cmd.Flags().BoolVar(&spec.IncludeOnce, "include-once", false, n.Expand("include {jobs} that must start at most once"))
+	return g.repairs(n, cmd, spec, func(ctx context.Context, s remote.Server, id string, dryRun bool) error {
+		if !dryRun {
+			return g.printer.Record(s.ContinueProcess(ctx, id, rules.ContinuationOf(*spec)))
+		}
+		preview, err := s.PreviewContinue(ctx, id, rules.ContinuationOf(*spec))
+		if err != nil {
+			return err
+		}
+		return g.term.Emit(preview, func(t *ui.Table) {
+			t.Line(ui.OneLine("dry run: " + id + " would " + previewText(preview)))
+			if preview.NotBeforeMs > 0 {
+				t.Line("it would keep its delay, and be ready at " + ui.Time(preview.NotBeforeMs))
+			} else {
+				t.Line("it would be ready immediately")
+			}
+		})
+	})
+}
+
+func previewText(p registry.ContinuePreview) string {
+	parts := []string{"start from the beginning"}
+	if len(p.Kept) > 0 {
+		parts[0] = "keep " + strings.Join(p.Kept, ", ")
+	}
+	if len(p.Forgotten) > 0 {
+		parts = append(parts, "discard "+strings.Join(p.Forgotten, ", "))
+	}
+	if p.Children > 0 {
+		parts = append(parts, fmt.Sprintf("also continue %d of its children: %s", p.Children, strings.Join(p.ChildIDs, ", ")))
+	}
+	if len(p.Handled) > 0 {
+		parts = append(parts, "keep the failure of "+strings.Join(p.Handled, ", ")+", which it has handled (--from discards what it did afterwards)")
+	}
+	if p.HandledBy != "" {
+		parts = append(parts, "but "+p.HandledBy+" has proceeded without it and may have done the work another way")
+	}
+	return strings.Join(parts, "; ")
+}
+
+func (g *group) jobRelease(n cmdline.Subject) *cobra.Command {
+	spec := &registry.BulkSpec{Action: registry.BulkRelease}
+	var lenient bool
+	cmd := g.repairs(n, &cobra.Command{
+		Use:   "release ID | FILTERS",
+		Short: "Make a delayed or suspended {job} ready now",
+		Long: `Cuts short the delay, retry backoff or suspension of a {job}. If the handler is still waiting
+for a signal or a timer, the {job} is suspended again. Limits and pauses still apply.
+A {job} that has lost two leases in a row no longer waits for others that have.
+
+--lenient is for a {job} that fails with replay_diverged, if no code that makes its recorded
+calls can be deployed. The {job} then follows the current code, even if that repeats or skips
+effects. It cannot be made strict again.` + withFilters,
+		Example: `  holdfast {job} release mail-1
+  holdfast {job} release order-17 --lenient
+  holdfast {job} release --kind invoice --code provider_down --spread 5m`,
+	}, spec, func(ctx context.Context, s remote.Server, id string, _ bool) error {
+		if spec.Reason != "" {
+			return cmdline.Usagef("--reason", "--reason is only recorded for bulk operations: omit it for a single %s", n.Name)
+		}
+		if lenient {
+			return g.printer.Record(releaseLeniently(ctx, s, id))
+		}
+		return g.printer.Record(endWait(ctx, s, id))
+	})
+	cmd.Flags().BoolVar(&lenient, "lenient", false, n.Expand("with an ID: let the replay of a strict {job} leave its recorded path"))
+	checkArgs := cmd.Args
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if lenient && len(args) == 0 {
+			return cmdline.Usagef("--lenient", "--lenient needs an ID, because each %s may take another path: check its history first", n.Name)
+		}
+		return checkArgs(cmd, args)
+	}
+	return cmd
+}
+
+// repairs adds the flags for bulk operations to cmd. Given filters, the command starts or previews
+// a bulk operation; given an ID, it calls single.
+func (g *group) repairs(n cmdline.Subject, cmd *cobra.Command, spec *registry.BulkSpec, single func(ctx context.Context, s remote.Server, id string, dryRun bool) error) *cobra.Command {
+	var f jobflags.Filter
+	var dryRun bool
+	flags, bulkFlags := cmd.Flags(), pflag.NewFlagSet("", pflag.ContinueOnError)
+	f.Bind(bulkFlags, n)
+	cmdline.BindMs(bulkFlags, &spec.OverMs, "spread", 0, registry.MaxDelayMs*time.Millisecond, "with filters: spread the changes evenly over this `duration`, for example 10m")
+	cmdline.AddAlias(bulkFlags, "over", "spread")
+	if spec.Action.Continues() {
+		flags.BoolVar(&dryRun, "dry-run", false, "show what would happen without changing anything")
+	} else {
+		bulkFlags.BoolVar(&dryRun, "dry-run", false, "with filters: show what would happen without changing anything")
+		bulkFlags.BoolVar(&f.Base.Stuck, "stuck", false, n.Expand(jobflags.StuckUsage))
+	}
+	flags.AddFlagSet(bulkFlags)
+	flags.StringVar(&spec.Reason, "reason", "", "`reason` to record with the change")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		given := ""
+		bulkFlags.VisitAll(func(flag *pflag.Flag) {
+			if flag.Changed {
+				given = "--" + flag.Name
+			}
+		})
+		switch {
+		case flags.Changed("from") && spec.From == "":
+			return cmdline.Usagef("--from", "--from is empty: omit it to keep all steps")
+		case given == "":
+			return n.OneID()(cmd, args)
+		case len(args) > 0:
+			return cmdline.Usagef(given, "%s applies to all matching %s: pass either an ID or filters, not both", given, n.Plural)
+		}
+		return f.CheckGiven(cmd)
+	}
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		if len(args) > 0 {
+			return single(ctx, s, args[0], dryRun)
+		}
+		spec.Filter = f.Read()
+		if dryRun {
+			return g.previewBulk(ctx, s, *spec)
+		}
+		bulk, err := s.StartBulk(ctx, *spec)
+		if err != nil {
+			return err
+		}
+		return g.term.Emit(bulk, func(t *ui.Table) {
+			t.Line(fmt.Sprintf("started bulk operation %d; to follow it: %s bulk show %d --wait", bulk.ID, g.term.Program, bulk.ID))
+		})
+	})
+	return cmd
+}
+
+func (g *group) previewBulk(ctx context.Context, s remote.Server, spec registry.BulkSpec) error {
+	p, err := s.PreviewBulk(ctx, spec)
+	if err != nil {
+		return err
+	}
+	return g.term.Emit(p, func(t *ui.Table) {
+		t.Line("dry run, nothing was changed. Expected result: " + progressText(&registry.BulkRecord{
+			Action: spec.Action, Selected: p.Selected, Done: p.Selected - sumOf(p.Refused), Refused: p.Refused, Children: p.Children,
+		}))
+		if text := readinessText(spec, p); text != "" {
+			t.Line(text)
+		}
+		if p.Busy > 0 {
+			t.Line(fmt.Sprintf("%d of them must first wait for a lease to be released or to expire", p.Busy))
+		}
+		if len(p.Causes) > 0 {
+			t.Row("COUNT", "KIND: CAUSE")
+		}
+		for _, cause := range p.Causes {
+			t.Row(ui.Number(cause.Count), cause.Name)
+		}
+		if other := p.Selected - min(p.Selected, sumOf(p.Causes)); other > 0 && len(p.Causes) == registry.MaxPreviewed {
+			t.Row(ui.Number(other), "(other causes)")
+		}
+	})
+}
+
+// readinessText says when the processes of a bulk operation could run, or "" if none would.
+func readinessText(spec registry.BulkSpec, p registry.BulkPreview) string {
+	changed := p.Selected - sumOf(p.Refused)
+	if spec.Action == registry.BulkCancel || changed == 0 {
+		return ""
+	}
+	ready := "would be ready immediately"
+	if spec.OverMs > 0 {
+		ready = fmt.Sprintf("would become ready over %v", time.Duration(spec.OverMs)*time.Millisecond)
+	}
+	due := "at " + ui.Time(p.FirstDueMs)
+	if p.LastDueMs != p.FirstDueMs {
+		due = "between " + ui.Time(p.FirstDueMs) + " and " + ui.Time(p.LastDueMs)
+	}
+	switch {
+	case p.Delayed == 0:
+		return "all " + ready
+	case spec.Action == registry.BulkRelease:
+		return fmt.Sprintf("all %s, including %d that would otherwise be due %s", ready, p.Delayed, due)
+	case p.Delayed == changed:
+		return "all would keep their delay, and be ready " + due
+	}
+	return fmt.Sprintf("%d would keep their delay, and be ready %s; the other %d %s", p.Delayed, due, changed-p.Delayed, ready)
+}
+
+// releaseLeniently ends a job's strict replay and its backoff.
+func releaseLeniently(ctx context.Context, s remote.Server, id string) (registry.ProcessRecord, error) {
+	return s.UpdateProcess(ctx, id, registry.ProcessUpdate{Lenient: true, NotBefore: new(registry.Moment)})
+}

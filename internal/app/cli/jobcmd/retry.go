@@ -1,0 +1,156 @@
+package jobcmd
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func (g *group) jobRetry(n cmdline.Subject) *cobra.Command {
+	var another bool
+	cmd := &cobra.Command{
+		Use:   "retry ID",
+		Short: "Retry a waiting {job} now, or rerun a finished one under a new ID",
+		Long: `If the {job} is waiting, for its next attempt or anything else, makes it ready now. If it has
+finished, registers a copy with the same input and a new ID, caused by the original, and
+prints the copy. It has the policy and limit keys of the original, and what is left of its delay.
+It joins the back of a serial queue, is not created while another {job} has its unique key,
+and is not debounced.
+
+Retrying an unsuccessful {job} is idempotent: while the copy is running, and after it has
+succeeded, repeating the command prints that copy. --again starts another one. A successful
+{job} is copied every time.
+
+The copy runs every step again. To avoid repeating side effects, use "{job} continue",
+which keeps the ID and the step results. A spawned child that did not succeed is copied only
+with --again, because its parent would never read the copy.`,
+		Example: "  holdfast {job} retry mail-1\n  holdfast {job} retry mail-1 --output json",
+		Args:    n.OneID(),
+	}
+	cmd.Flags().BoolVar(&another, "again", false, "start another copy, regardless of earlier retries")
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		record, err := endWait(ctx, s, args[0])
+		if registry.CodeOf(err) != registry.CodeTerminal {
+			return g.printer.Record(record, err)
+		}
+		if record, err = s.GetProcess(ctx, args[0]); err != nil {
+			return err
+		}
+		if record.Parent != nil && !record.Parent.Detached && unsuccessful(&record) && !another {
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: record.ID, Field: "--again"},
+				"the parent of `%s` would never read a copy, and might repeat its work: run %s %s continue %s, or add --again to start a copy anyway",
+				record.ID, g.term.Program, n.Name, rules.ShellOperand(jobtext.CauseID(&record)))
+		}
+		next, earlier, err := nextRetry(ctx, s, record, another)
+		if err != nil {
+			return err
+		}
+		if earlier != nil {
+			if g.term.Format == ui.FormatText {
+				fmt.Fprintf(g.term.Stderr, "%s was already retried as this %s; use --again to start another copy\n", record.ID, n.Name)
+			}
+			return g.printer.Record(*earlier, nil)
+		}
+		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil && g.term.Format == ui.FormatText {
+			fmt.Fprintln(g.term.Stderr, ui.OneLine(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", g.term.Program, n.Name, rules.ShellOperand(record.ID), previewText(preview))))
+		}
+		if next.LargeInput, err = copyLargeInput(ctx, s, &record); err != nil {
+			return err
+		}
+		copied, err := s.RegisterProcess(ctx, next)
+		if err == nil && copied.ID != next.ID && copied.Status.State.Terminal() && unsuccessful(&copied) {
+			// An earlier retry under this ID was merged into a process that has failed since.
+			next.ID += "-" + strings.ToLower(rand.Text()[:6])
+			copied, err = s.RegisterProcess(ctx, next)
+		}
+		return g.printer.Registered(next.ID, copied, err)
+	})
+	return cmd
+}
+
+// copyLargeInput stores the large input of a process again, because a value belongs to one process.
+// It returns nil if the input is inline.
+func copyLargeInput(ctx context.Context, s remote.Server, r *registry.ProcessRecord) (*registry.LargeValue, error) {
+	if r.LargeInput == nil {
+		return nil, nil
+	}
+	input, err := remote.ReadLarge(ctx, s, registry.ValueLocation{ProcessID: r.ID, Entry: registry.EntryInput}, r.LargeInput)
+	if err != nil {
+		return nil, err
+	}
+	stored, err := s.StoreValue(ctx, input)
+	return &stored, err
+}
+
+// endWait ends the delay or suspension of a process. Only a read shows whether it is still queued behind
+// another one.
+func endWait(ctx context.Context, s remote.Server, id string) (registry.ProcessRecord, error) {
+	record, err := s.UpdateProcess(ctx, id, registry.ProcessUpdate{NotBefore: new(registry.Moment)})
+	if err != nil || record.Serial == nil {
+		return record, err
+	}
+	return s.GetProcess(ctx, id)
+}
+
+// nextRetry returns the registration for a copy of a finished process, or an earlier retry that
+// makes a new one unnecessary. Concurrent callers derive the same ID and so create only one copy.
+func nextRetry(ctx context.Context, s remote.Server, ended registry.ProcessRecord, another bool) (next registry.ProcessRegistration, earlier *registry.ProcessRecord, err error) {
+	next = ended.ProcessRegistration
+	next.Parent = nil   // the copy is a root
+	next.Debounce = nil // its old input must not replace a newer one
+	next.NotBefore = registry.Moment{AtMs: ended.Runs.NotBeforeMs}
+	next.EventTypes = rules.DeclaredEventTypes(next.EventTypes)
+	next.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: ended.ID}
+	random := strings.ToLower(rand.Text()[:6])
+	if ended.Status.State == registry.StateCompleted {
+		next.ID += "-" + random
+		return next, nil, nil
+	}
+	// A retry of a retry counts as a retry of the original process.
+	if cause := ended.Provenance.CausedBy; cause != nil && cause.Kind == registry.CausalProcess && strings.HasPrefix(ended.ID, cause.ProcessID+rules.RetryMark) {
+		next.Provenance.CausedBy = cause
+	}
+	first := next.Provenance.CausedBy.ProcessID
+	next.ID = first + rules.RetryMark + random
+	if another {
+		return next, nil, nil
+	}
+	// Retries of an earlier, pruned process with the same ID may still exist.
+	life := ended.Life
+	if first != ended.ID {
+		record, err := s.GetProcess(ctx, first)
+		if err != nil && !errors.Is(err, registry.ErrNotFound) {
+			return next, nil, err
+		}
+		life = record.Life
+	}
+	retries := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: first, IDPrefix: first + rules.RetryMark}
+	count := uint64(0)
+	for record, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+		return s.ListProcesses(ctx, retries, page)
+	}) {
+		if err != nil {
+			return next, nil, err
+		}
+		if state := record.Status.State; record.Life > life && (state == registry.StateRunning || state == registry.StateCompleted) {
+			return next, &record, nil
+		}
+		// Earlier retries may have been pruned, so continue from the highest number.
+		n, _ := strconv.ParseUint(strings.TrimPrefix(record.ID, first+rules.RetryMark), 10, 32)
+		count = max(count, n)
+	}
+	next.ID = first + rules.RetryMark + ui.Number(count+1)
+	return next, nil, nil
+}

@@ -1,0 +1,139 @@
+// Package jobflags has the flags that several commands share to describe or select jobs: a policy,
+// keys and filters.
+package jobflags
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// PolicyHelp is the help paragraph of the commands that change a policy.
+const PolicyHelp = `--priority, --max-failures, --label and the backoff and timeout flags each change one field of
+the policy. --policy replaces all of it: without max_failures and backoff, a failing job is
+retried without limit or pause.`
+
+// Policy changes a stored policy. The API can only replace a policy, so the command reads it
+// first. That works with every cluster, but of two simultaneous changes one may be lost.
+type Policy struct {
+	Flags *pflag.FlagSet
+	// Whole is the value of --policy, which the command binds itself. fields has the other values.
+	Whole, Fields registry.ProcessPolicy
+	labels        map[string]string
+	removeLabels  []string
+	// removed lists the settings that --policy has dropped.
+	removed []string
+}
+
+// policyNumbers lists the fields of a policy other than its priority and labels.
+var policyNumbers = []struct {
+	flag, json, usage string
+	of                func(*registry.ProcessPolicy) *uint64
+}{
+	{"max-failures", "max_failures", "fail permanently after this `number` of failed attempts; 0 means no limit",
+		func(p *registry.ProcessPolicy) *uint64 { return &p.MaxFailures }},
+	{"backoff-first", "backoff.first_ms", "`duration` of the backoff after the first failed attempt",
+		func(p *registry.ProcessPolicy) *uint64 { return &p.Backoff.FirstMs }},
+	{"backoff-factor-percent", "backoff.factor_percent", "each backoff in `percent` of the previous one; 200 doubles it",
+		func(p *registry.ProcessPolicy) *uint64 { return &p.Backoff.FactorPercent }},
+	{"backoff-longest", "backoff.longest_ms", "maximum `duration` of a backoff",
+		func(p *registry.ProcessPolicy) *uint64 { return &p.Backoff.LongestMs }},
+	{"attempt-timeout", "attempt_ms", "maximum `duration` of one attempt; 0s means no limit",
+		func(p *registry.ProcessPolicy) *uint64 { return &p.AttemptMs }},
+	{"total-timeout", "total_ms", "maximum `duration` since registration, including delays; 0s means no limit",
+		func(p *registry.ProcessPolicy) *uint64 { return &p.TotalMs }},
+	{"cleanup-timeout", "cleanup_ms", "`duration` that a started job gets to clean up after a cancel request; 0s means no cleanup",
+		func(p *registry.ProcessPolicy) *uint64 { return &p.CleanupMs }},
+}
+
+// BindFields adds the flags that change the fields of a stored policy.
+func (f *Policy) BindFields(flags *pflag.FlagSet) {
+	f.BindValues(flags, "add or change a label")
+	flags.StringArrayVar(&f.removeLabels, "remove-label", nil, "remove the label with this `key`; may be repeated")
+}
+
+// BindValues adds a flag for each field of the policy, with the defaults in f.fields.
+func (f *Policy) BindValues(flags *pflag.FlagSet, labelUsage string) {
+	f.Flags = flags
+	flags.Uint8Var(&f.Fields.Priority, "priority", 0, fmt.Sprintf("dispatch priority, a `number` from 0 to %d; the highest runs first", registry.MaxPriority))
+	for _, n := range policyNumbers {
+		if strings.HasSuffix(n.json, "_ms") {
+			cmdline.BindMs(flags, n.of(&f.Fields), n.flag, 0, registry.MaxDelayMs*time.Millisecond, n.usage)
+		} else {
+			flags.Uint64Var(n.of(&f.Fields), n.flag, *n.of(&f.Fields), n.usage)
+		}
+	}
+	flags.StringToStringVar(&f.labels, "label", nil, labelUsage+", as `KEY=VALUE`; may be repeated")
+}
+
+// Names returns the flags that change the policy.
+func (f *Policy) Names() []string {
+	names := []string{"policy", "priority", "label", "remove-label"}
+	for _, n := range policyNumbers {
+		names = append(names, n.flag)
+	}
+	return names
+}
+
+func (f *Policy) Given() bool { return slices.ContainsFunc(f.Names(), f.Flags.Changed) }
+
+// Edit returns a policy with the changes that were given.
+func (f *Policy) Edit(old registry.ProcessPolicy) registry.ProcessPolicy {
+	policy := old
+	if f.Flags.Changed("policy") {
+		policy = f.Whole
+	}
+	if f.Flags.Changed("priority") {
+		policy.Priority = f.Fields.Priority
+	}
+	for _, n := range policyNumbers {
+		if f.Flags.Changed(n.flag) {
+			*n.of(&policy) = *n.of(&f.Fields)
+		}
+	}
+	policy.Labels = WithoutLabels(policy.Labels, f.removeLabels...)
+	for key, value := range f.labels {
+		key = strings.TrimSpace(key) // pflag keeps whitespace after a comma
+		policy.Labels = append(WithoutLabels(policy.Labels, key), registry.Label{Key: key, Value: strings.TrimSpace(value)})
+	}
+	slices.SortFunc(policy.Labels, func(a, b registry.Label) int { return cmp.Compare(a.Key, b.Key) })
+	f.noteRemoved(&old, &policy)
+	return policy
+}
+
+// WithoutLabels returns a copy of the list, which a stored record may share.
+func WithoutLabels(labels []registry.Label, keys ...string) []registry.Label {
+	return slices.DeleteFunc(slices.Clone(labels), func(l registry.Label) bool { return slices.Contains(keys, l.Key) })
+}
+
+// noteRemoved records the settings that are gone although no flag of their own asked for that.
+func (f *Policy) noteRemoved(old, policy *registry.ProcessPolicy) {
+	note := func(gone bool, name string, value any) {
+		if text := fmt.Sprintf("%s=%v", name, value); gone && !slices.Contains(f.removed, text) {
+			f.removed = append(f.removed, text)
+		}
+	}
+	note(old.Priority > 0 && policy.Priority == 0 && !f.Flags.Changed("priority"), "priority", old.Priority)
+	for _, n := range policyNumbers {
+		note(*n.of(old) > 0 && *n.of(policy) == 0 && !f.Flags.Changed(n.flag), n.json, *n.of(old))
+	}
+	for _, label := range WithoutLabels(old.Labels, f.removeLabels...) {
+		note(!slices.ContainsFunc(policy.Labels, func(l registry.Label) bool { return l.Key == label.Key }), "label "+label.Key, label.Value)
+	}
+}
+
+// WarnOfRemoved names what --policy has dropped, with the values needed to restore it.
+func (f *Policy) WarnOfRemoved(term *ui.Terminal) {
+	if len(f.removed) > 0 && term.Format == ui.FormatText {
+		fmt.Fprintln(term.Stderr, ui.OneLine("warning: --policy replaces the whole policy, and removed "+strings.Join(f.removed, ", ")+
+			". To change one field, use its own flag, such as --priority or --max-failures"))
+	}
+}

@@ -1,0 +1,352 @@
+// Package jobtext prints jobs and processes, for the commands that return one.
+package jobtext
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// Printer prints records on a terminal.
+type Printer struct{ Term *ui.Terminal }
+
+func (p Printer) Record(r registry.ProcessRecord, err error) error {
+	if err != nil {
+		return err
+	}
+	return p.RecordWith(r, func(t *ui.Table) { t.Row("status", RecordStatus(&r)) })
+}
+
+// RecordWith prints a record. status writes the rows that follow the ID.
+func (p Printer) RecordWith(r registry.ProcessRecord, status func(*ui.Table)) error {
+	return p.Term.Emit(r, func(t *ui.Table) {
+		t.Row("id", r.ID)
+		status(t)
+		t.Row("kind", r.Identity.Kind)
+		if r.Identity.Label != nil {
+			t.Row("label", *r.Identity.Label)
+		}
+		ParentRow(t, &r)
+		t.Fact("descendants", CountsOf(r.Descendants).String())
+		t.Row("disposition", r.Disposition.String())
+		if r.Fencing == registry.FencingRequired {
+			t.Row("fencing", r.Fencing.String())
+		}
+		if r.LargeInput != nil {
+			t.Row("input", p.referenceText(r.LargeInput, r.ID, registry.EntryInput))
+		} else {
+			t.Row("input", ui.JSON(r.Input))
+		}
+		t.Fact("event types", declaredTypes(r.EventTypes))
+		if r.EnvRef != nil {
+			t.Row("env ref", *r.EnvRef)
+		}
+		if r.WakeTarget != nil {
+			t.Row("wake target", r.WakeTarget.ScopeID())
+		}
+		t.Fact("created", ui.Time(r.CreatedAtMs))
+		t.Fact("updated", ui.Time(r.UpdatedAtMs))
+		if r.EndedAtMs > 0 {
+			t.Row("finished", ui.Time(r.EndedAtMs))
+		}
+		if r.FirstStarted != nil {
+			t.Row("started", ui.Time(r.FirstStarted.StartedAtMs)+" by "+ownerText(r.FirstStarted.Owner))
+		}
+		if r.Wait != nil {
+			t.Row("waiting for", r.Wait.Kind.String()+" "+r.Wait.Name)
+		}
+		handlerVersionRow(t, &r)
+		runsRows(t, &r)
+		t.Fact("what to do", p.replayAdvice(&r))
+		for _, life := range r.PastLives {
+			t.Row("past generation", pastLifeText(life))
+		}
+		if request := r.AbandonRequest; request != nil {
+			t.Row("abandon request", ui.Time(request.RequestedAtMs)+" by "+request.RequestedBy)
+		}
+		if r.ExternalRef != nil {
+			t.Row("external ref", r.ExternalRef.Backend+" "+r.ExternalRef.ID)
+		}
+		if r.LargeResult != nil {
+			t.Row("output", p.referenceText(r.LargeResult, r.ID, registry.EntryResult))
+		} else if r.Status.AwaitOutput != nil {
+			t.Row("output", ui.JSON(*r.Status.AwaitOutput))
+		}
+	})
+}
+
+// CauseID returns the ID of the process that caused r, or "".
+func CauseID(r *registry.ProcessRecord) string {
+	if r.Provenance.CausedBy == nil {
+		return ""
+	}
+	return r.Provenance.CausedBy.ProcessID
+}
+
+func ParentRow(t *ui.Table, r *registry.ProcessRecord) {
+	if r.Parent == nil {
+		t.Fact("caused by", CauseID(r))
+		return
+	}
+	text := CauseID(r)
+	if r.Parent.Name != "" {
+		text += ", as " + r.Parent.Name
+	}
+	if r.Parent.Detached {
+		text += " (detached)"
+	} else if r.Parent.Compensating {
+		text += " (compensating)"
+	} else if r.Parent.Cleanup {
+		text += " (part of its cleanup)"
+	}
+	t.Row("parent", text)
+}
+
+func cancellationRows(t *ui.Table, r *registry.ProcessRecord) {
+	request := r.Runs.Cancellation
+	if request == nil {
+		return
+	}
+	text := "requested at " + ui.Time(request.AtMs)
+	if request.ByParent {
+		text += " by its parent"
+	}
+	if request.Forced {
+		text += ", forced"
+	}
+	t.Row("cancellation", strings.TrimSuffix(text+": "+request.Reason, ": "))
+	if CleaningUp(r) {
+		t.Row("cleanup", fmt.Sprintf("may take %v from the request; cancel --force skips it", time.Duration(r.Policy.CleanupMs)*time.Millisecond))
+	}
+}
+
+// runsRows prints the policy, attempts, failures and waits of a process.
+func runsRows(t *ui.Table, r *registry.ProcessRecord) {
+	if text := ui.JSON(r.Policy); text != "{}" {
+		t.Row("policy", text)
+	}
+	keyRows(t, r)
+	t.Fact("limit keys", strings.Join(r.LimitKeys, ", "))
+	t.Fact("throttled by", strings.Join(r.HeldBackBy, ", "))
+	if r.Runs.Attempts > 0 {
+		t.Row("attempts", ui.Number(r.Runs.Attempts))
+	}
+	if failure := r.Runs.LastFailure; failure != nil {
+		t.Row("failures", ui.Number(r.Runs.Failures))
+		text := ui.Time(failure.AtMs) + " " + failure.Code
+		if failure.Message != "" {
+			text += ": " + failure.Message
+		}
+		t.Row("last failure", text)
+	}
+	for _, step := range r.Runs.FailingSteps {
+		t.Row("failing step", fmt.Sprintf("%s %s, attempt %d: %s", ui.Time(step.AtMs), step.Step, step.Attempts, ui.CodeAndMessage(step.Code, step.Message)))
+	}
+	if step, ok := stepInBackoff(&r.Runs); ok {
+		t.Row("backing off", "until "+ui.Time(r.Runs.NotBeforeMs)+", to retry "+step)
+	} else if r.Runs.NotBeforeMs > 0 {
+		t.Row("not before", ui.Time(r.Runs.NotBeforeMs))
+	}
+	switch p := r.Runs.Parked; {
+	case p == nil:
+	case len(p.Children) > 0:
+		t.Row("suspended for", WaitsFor(r))
+	case len(p.EventTypes) > 0 || p.ProcessID != "" || r.Runs.NotBeforeMs == 0: // a timer has the row above
+		conditions := *p
+		conditions.Provisional = false // that is between the worker and the cluster
+		t.Row("suspended for", ui.JSON(conditions))
+	}
+	cancellationRows(t, r)
+	if r.Runs.FailureRead {
+		t.Row("failure read", "its parent has recorded this failure, and may have done the work another way")
+	}
+	for _, warning := range r.Runs.Warnings {
+		t.Row("warning", warning)
+	}
+}
+
+// pastLifeText summarizes a past generation in one line.
+func pastLifeText(life registry.PastLife) string {
+	text := strings.TrimSpace(life.State.String()+" "+life.Code) + " at " + ui.Time(life.EndedAtMs) + "; continued by " + ui.Author(life.By)
+	if life.Bulk > 0 {
+		text += " in bulk operation " + ui.Number(life.Bulk)
+	}
+	return strings.TrimSuffix(text+": "+life.Reason, ": ")
+}
+
+// declaredTypes lists the custom event types, omitting the core types that every process has.
+func declaredTypes(types []registry.ProcessEventType) string {
+	var names []string
+	for _, t := range types {
+		if _, core := rules.CoreEventType(t.Name); !core {
+			names = append(names, t.Name)
+		}
+	}
+	return strings.Join(names, ", ")
+}
+
+func (p Printer) Records(ctx context.Context, s remote.Server, n cmdline.Subject, records []registry.ProcessRecord, nowMs uint64) error {
+	return p.Term.Emit(records, func(t *ui.Table) {
+		if len(records) == 0 {
+			t.Line(n.Expand("no {jobs} match"))
+			return
+		}
+		// The last four columns are omitted when they would be empty.
+		parents := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return r.Parent != nil })
+		descendants := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return r.Descendants != nil })
+		errors := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return rules.FailureCode(&r) != "" })
+		steps := slices.ContainsFunc(records, func(r registry.ProcessRecord) bool { return len(r.Runs.FailingSteps) > 0 })
+		row := func(parent, below, code, step string, cells ...string) {
+			if parents {
+				cells = append(cells, parent)
+			}
+			if descendants {
+				cells = append(cells, below)
+			}
+			if errors {
+				cells = append(cells, code)
+			}
+			if steps {
+				cells = append(cells, step)
+			}
+			t.Row(cells...)
+		}
+		row("PARENT", "DESCENDANTS", "ERROR", "FAILING STEP", "ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED")
+		unfinished := make(map[string]bool)
+		for i, status := range readStatuses(ctx, s, records) {
+			r := &records[i]
+			row(cmp.Or(CauseID(r), "-"), cmp.Or(CountsOf(r.Descendants).String(), "-"),
+				cmp.Or(ui.Shorten(rules.FailureCode(r), ui.MaxNameBytes), "-"), FailingStepCell(r.Runs.FailingSteps),
+				r.ID, r.Identity.Kind, status+CancelingMark(r), ui.Number(r.Runs.Attempts), ui.Number(r.Runs.Failures), WaitsFor(r),
+				ui.Since(r.CreatedAtMs, nowMs), ui.Since(r.UpdatedAtMs, nowMs)+" ago")
+			if !r.Status.State.Terminal() {
+				unfinished[r.Identity.Kind] = true
+			}
+		}
+		if len(unfinished) > 0 {
+			UnservedLines(t, slices.DeleteFunc(UnservedKinds(ctx, s), func(c registry.WorkCount) bool { return !unfinished[c.Kind] }))
+		}
+	})
+}
+
+// FailingStepCell describes the newest failing step, or returns "-".
+func FailingStepCell(steps []registry.StepFailure) string {
+	if len(steps) == 0 {
+		return "-"
+	}
+	newest := steps[len(steps)-1]
+	text := fmt.Sprintf("%s, attempt %d: %s", ui.Shorten(newest.Step, ui.MaxNameBytes), newest.Attempts, ui.ErrorText(newest.Code, newest.Message))
+	if len(steps) > 1 {
+		text += fmt.Sprintf(" (and %d more)", len(steps)-1)
+	}
+	return text
+}
+
+// stepInBackoff returns the newest failing step of a job that is suspended until a retry time.
+func stepInBackoff(runs *registry.ProcessRuns) (step string, ok bool) {
+	if runs.Parked == nil || runs.NotBeforeMs == 0 || len(runs.FailingSteps) == 0 {
+		return "", false
+	}
+	return runs.FailingSteps[len(runs.FailingSteps)-1].Step, true
+}
+
+// WaitsFor describes what a process is waiting for, or returns "-".
+func WaitsFor(r *registry.ProcessRecord) string {
+	runs := &r.Runs
+	var things []string
+	if r.SerialWait != nil {
+		things = append(things, "its turn after "+r.SerialWait.Ahead)
+	}
+	if r.Suspect {
+		things = append(things, "crash isolation")
+	}
+	for _, key := range r.HeldBackBy {
+		things = append(things, "limit "+key)
+	}
+	if p := runs.Parked; p != nil {
+		things = append(things, p.EventTypes...)
+		if p.ProcessID != "" {
+			things = append(things, "completion of "+p.ProcessID)
+		}
+		if len(p.Children) > 0 {
+			things = append(things, childWaitText(p.Children))
+		}
+	}
+	if step, ok := stepInBackoff(runs); ok {
+		things = append(things, "retry of "+ui.Shorten(step, ui.MaxNameBytes)+" at "+ui.Time(runs.NotBeforeMs))
+	} else if runs.NotBeforeMs > 0 && !r.Status.State.Terminal() {
+		things = append(things, ui.Time(runs.NotBeforeMs))
+	}
+	if len(things) == 0 {
+		return "-"
+	}
+	return strings.Join(things, ", ")
+}
+
+// childWaitText summarizes a wait for children. The record may still list some that have finished.
+func childWaitText(waits []registry.ChildWait) string {
+	count := 0
+	for _, wait := range waits {
+		count += len(wait.ProcessIDs)
+	}
+	if count == 1 && len(waits) == 1 {
+		return "child " + waits[0].ProcessIDs[0]
+	}
+	return fmt.Sprintf("up to %d children", count)
+}
+
+// referenceText describes a large value, and says how to print it.
+func (p Printer) referenceText(v *registry.LargeValue, id, entry string) string {
+	return fmt.Sprintf("[large value of %d bytes, SHA-256 %s] to print it: %s job value %s %s", v.Size, v.SHA256, p.Term.Program, rules.ShellOperand(id), entry)
+}
+
+// LargeEventText describes the large value of an event, or returns "".
+func LargeEventText(event *registry.ProcessEvent) string {
+	if event.Large == nil {
+		return ""
+	}
+	return fmt.Sprintf("[large value of %d bytes, entry %d]", event.Large.Size, event.Sequence)
+}
+
+func ownerText(owner registry.LeaseOwnerIdentity) string {
+	return owner.OwnerID + " (incarnation " + owner.IncarnationID + ")"
+}
+
+// Registered prints the response to a registration, and says so if it was merged.
+func (p Printer) Registered(id string, record registry.ProcessRecord, err error) error {
+	if err == nil && record.ID != id && p.Term.Format == ui.FormatText {
+		fmt.Fprintln(p.Term.Stderr, ui.OneLine(fmt.Sprintf("%s was not created: it was merged into %s, which has the same key", id, record.ID)))
+	}
+	return p.Record(record, err)
+}
+
+func keyRows(t *ui.Table, r *registry.ProcessRecord) {
+	if key := r.Unique; key != nil && key.UntilStarted {
+		t.Row("unique key", key.Key+" (until started)")
+	} else if key != nil {
+		t.Row("unique key", key.Key)
+	}
+	if key := r.Debounce; key != nil {
+		t.Row("debounce key", fmt.Sprintf("%s (%v, at most %v)", key.Key, time.Duration(key.PeriodMs)*time.Millisecond, time.Duration(rules.MaxDebounceMs(key))*time.Millisecond))
+	}
+	if r.Merged > 0 {
+		t.Row("merged", ui.Count(int(r.Merged), "submission"))
+	}
+	if r.Serial != nil {
+		t.Row("serial key", r.Serial.Key)
+	}
+	if wait := r.SerialWait; wait != nil && wait.Ahead != wait.Holder {
+		t.Row("queued behind", wait.Ahead+"; "+wait.Holder+" has the key")
+	} else if wait != nil {
+		t.Row("queued behind", wait.Ahead)
+	}
+}

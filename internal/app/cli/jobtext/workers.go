@@ -1,0 +1,39 @@
+package jobtext
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+const (
+	NoWorkerText   = "no worker has asked for this kind"
+	IncompleteText = "the list may be incomplete: a new leader needs 90s to hear from all workers, and longer for older ones that are busy"
+)
+
+func ListWorkers(ctx context.Context, s remote.Server, query registry.WorkerQuery) (registry.WorkerList, error) {
+	workers, ok := s.(registry.Workers)
+	if !ok {
+		return registry.WorkerList{}, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "this registry does not list workers")
+	}
+	return workers.ListWorkers(ctx, query)
+}
+
+// UnservedKinds returns nothing on error, because it only adds a hint to another result, and the
+// cluster may be too old to list workers.
+func UnservedKinds(ctx context.Context, s remote.Server) []registry.WorkCount {
+	list, _ := ListWorkers(ctx, s, registry.WorkerQuery{Limit: 1})
+	return list.Unserved
+}
+
+func UnservedLines(t *ui.Table, kinds []registry.WorkCount) {
+	for _, c := range kinds {
+		t.Line(ui.OneLine(ui.Shorten(c.Kind, ui.MaxNameBytes)) + ": " + NoWorkerText)
+	}
+	if len(kinds) == registry.MaxWorkCounts {
+		t.Line(fmt.Sprintf("only the first %d kinds without a worker are shown", len(kinds)))
+	}
+}

@@ -1,0 +1,373 @@
+// Package leasecmd has the command lease.
+package leasecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/client/liveness"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+type group struct {
+	term *ui.Terminal
+	conn *remote.Connector
+}
+
+func Lease(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
+	g := &group{term, conn}
+	return cmdline.Noun("lease", "Claim, renew, release and inspect fenced leases",
+		`A lease gives one owner the right to execute a process, like a distributed lock with a TTL.
+Each new lease grant has a higher fencing token than all earlier ones. A write that carries
+a lease token and a fencing token applies only while that lease is current.`,
+		"  holdfast lease claim hello --owner me --ttl 30s\n  holdfast lease next --owner me\n  holdfast lease get hello",
+		g.leaseClaim(), g.leaseNext(), g.leaseReclaim(), g.leaseRenew(), g.leaseRelease(), g.leasePark(), g.leaseGet(), g.leaseList(),
+		g.leaseCheck(), g.leaseHold())
+}
+
+const (
+	pidFlag  = "pid"
+	ttlUsage = "time until the lease expires unless renewed, for example 30s"
+)
+
+// bindClaimant binds the flags that identify the claimant of a lease. The incarnation defaults to a
+// random ID.
+func bindClaimant(cmd *cobra.Command, owner *registry.LeaseOwnerIdentity, incarnationUsage string) {
+	cmdline.BindOwner(cmd, owner, incarnationUsage)
+	// The CLI's own PID is no useful default, because it exits immediately.
+	pid := cmd.Flags().Uint32(pidFlag, 0, "`pid` of the local OS process that holds the lease, such as $$")
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		if !cmd.Flags().Changed("incarnation") {
+			owner.IncarnationID = cmdline.RandomID()
+		}
+		if !cmd.Flags().Changed(pidFlag) {
+			return nil
+		}
+		if owner.Liveness, err = liveness.Of(*pid); errors.Is(err, os.ErrNotExist) {
+			err = fmt.Errorf("no process with PID %d on this host", *pid)
+		}
+		if err != nil {
+			return cmdline.Usagef("--"+pidFlag, "--%s: %v", pidFlag, err)
+		}
+		return nil
+	}
+}
+
+const ownIncarnation = "incarnation `id` of the owner; reuse it to extend the lease (default random)"
+
+func (g *group) leaseClaim() *cobra.Command {
+	var claimant registry.LeaseOwnerIdentity
+	var ttlMs uint64
+	cmd := &cobra.Command{
+		Use:   "claim ID --owner OWNER --ttl DURATION",
+		Short: "Acquire the lease on a process",
+		Long: `Acquires the lease on a process if it is free, released or expired. If the same owner and
+incarnation already hold it, the lease is extended and keeps its fencing token. If another
+owner holds it, the command prints the holder and exits with code 3.
+
+--pid ties the lease to a local OS process, so that other claimants on this host can take it
+over as soon as that process exits: see "lease reclaim".`,
+		Example: `  holdfast lease claim hello --owner me --ttl 30s
+  holdfast lease claim hello --owner me --ttl 30s --pid $$
+  holdfast lease claim hello --owner me --incarnation i1 --ttl 5m --output json`,
+		Args: cmdline.One("process id"),
+	}
+	bindClaimant(cmd, &claimant, ownIncarnation)
+	cmdline.BindTTL(cmd, &ttlMs, ttlUsage)
+	cmdline.Require(cmd, "ttl")
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		outcome, err := s.ClaimProcessLease(ctx, args[0], claimant, ttlMs)
+		if err != nil {
+			return err
+		}
+		return g.showClaim(outcome, "")
+	})
+	return cmd
+}
+
+func (g *group) leaseReclaim() *cobra.Command {
+	var claimant registry.LeaseOwnerIdentity
+	var ttlMs uint64
+	cmd := &cobra.Command{
+		Use:   "reclaim ID --owner OWNER --ttl DURATION --pid PID",
+		Short: "Take over the lease of a dead holder",
+		Long: `Takes over a lease before it expires, if the holder's OS process has exited. This can be
+verified only on the same host, in the same container and since the same boot, and only if
+the holder claimed with --pid or through the Go client. Otherwise the command prints the
+holder and the reason, and exits with code 3. A lease that is not held is simply claimed.
+
+The new lease is tied to --pid, so that it can be reclaimed in turn.`,
+		Example: "  holdfast lease reclaim hello --owner me --ttl 30s --pid $$",
+		Args:    cmdline.One("process id"),
+	}
+	bindClaimant(cmd, &claimant, ownIncarnation)
+	cmdline.BindTTL(cmd, &ttlMs, ttlUsage)
+	cmdline.Require(cmd, "ttl", pidFlag)
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		return g.reclaim(ctx, s, args[0], claimant, ttlMs)
+	})
+	return cmd
+}
+
+// reclaim takes over the lease if its holder is dead. It calls the cluster even if the holder looks
+// alive, because only the cluster knows whether the lease is still held.
+func (g *group) reclaim(ctx context.Context, s remote.Server, process string, claimant registry.LeaseOwnerIdentity, ttlMs uint64) error {
+	observed, err := s.GetProcessLease(ctx, process)
+	if err != nil {
+		return err
+	}
+	// If the response to an earlier call was lost, a claim returns the same lease.
+	if observed == nil || observed.Owner.SameIncarnation(claimant) {
+		outcome, err := s.ClaimProcessLease(ctx, process, claimant, ttlMs)
+		if err != nil {
+			return err
+		}
+		return g.showClaim(outcome, "")
+	}
+	judged := liveness.Judge(observed.Owner.Liveness, claimant.Liveness)
+	outcome, err := s.ReclaimProcessLease(ctx, process, claimant, *observed, judged.Verdict, ttlMs)
+	if err != nil {
+		return err
+	}
+	reason := judged.Reason
+	if judged.Verdict == registry.VerdictDead {
+		reason = "another claimant acquired the lease first"
+	}
+	return g.showClaim(outcome, reason)
+}
+
+func (g *group) leaseRenew() *cobra.Command {
+	var lease registry.ProcessLease
+	var ttlMs uint64
+	cmd := &cobra.Command{
+		Use:   "renew ID --lease-token TOKEN --fencing-token N --owner OWNER --incarnation INCARNATION --ttl DURATION",
+		Short: "Extend a live lease",
+		Long: `Extends a live lease so that it expires --ttl from now. The renewal is rejected if the lease
+has expired, was released, or has passed to another owner.`,
+		Example: "  holdfast lease renew hello --lease-token 5f0c --fencing-token 7 --owner me --incarnation i1 --ttl 30s",
+		Args:    cmdline.One("process id"),
+	}
+	cmdline.BindOwner(cmd, &lease.Owner, "incarnation `id` that claimed the lease")
+	cmdline.BindTTL(cmd, &ttlMs, ttlUsage)
+	cmdline.BindFenceTo(cmd, &lease.LeaseToken, &lease.FencingToken, "lease `token`, as printed by lease claim")
+	cmdline.Require(cmd, "incarnation", "ttl", cmdline.LeaseTokenFlag, cmdline.FencingTokenFlag)
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		lease.ProcessID = args[0]
+		renewed, err := s.RenewProcessLease(ctx, lease, ttlMs)
+		if err != nil {
+			return err
+		}
+		return g.term.Emit(renewed, func(t *ui.Table) { leaseRows(t, &renewed) })
+	})
+	return cmd
+}
+
+type released struct {
+	ProcessID    string `json:"process_id"`
+	LeaseToken   string `json:"lease_token"`
+	RetryAfterMs uint64 `json:"retry_after_ms,omitempty"`
+}
+
+func (g *group) leaseRelease() *cobra.Command {
+	var token, failure string
+	var retry registry.Retry
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "release ID {--lease-token TOKEN | --force}",
+		Short: "Release a lease",
+		Long: `Releases the lease with this token, so that the next claimant need not wait for it to expire.
+With a stale token the command succeeds and changes nothing.
+
+--retry-after makes "lease next" skip the process for that long; "lease claim" can still
+acquire it. --failure counts the attempt as failed; without --retry-after, the backoff of the
+process's policy then applies.
+
+--force revokes the lease from its current holder, whose fenced writes are rejected from then
+on. Give the reason with --failure; it is stored with the process.`,
+		Example: `  holdfast lease release hello --lease-token 5f0c
+  holdfast lease release hello --lease-token 5f0c --retry-after 5m
+  holdfast lease release hello --lease-token 5f0c --failure 'the mail server is down'
+  holdfast lease release hello --force --failure 'its host hangs'`,
+		Args: cmdline.One("process id"),
+	}
+	cmd.Flags().StringVar(&token, cmdline.LeaseTokenFlag, "", "lease `token`, as printed by lease claim")
+	cmdline.BindMs(cmd.Flags(), &retry.NotBefore.AfterMs, "retry-after", 0, registry.MaxDelayMs*time.Millisecond, "delay before the process can be dispatched again, for example 5m")
+	cmd.Flags().StringVar(&failure, "failure", "", "record the attempt as failed, with this `message`")
+	cmd.Flags().BoolVar(&force, "force", false, "release the lease regardless of who holds it")
+	cmd.MarkFlagsOneRequired(cmdline.LeaseTokenFlag, "force")
+	cmd.MarkFlagsMutuallyExclusive(cmdline.LeaseTokenFlag, "force")
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		if failure != "" {
+			retry.Failure = &registry.RunFailure{Code: "failed", Message: failure}
+		}
+		if force {
+			lease, err := s.GetProcessLease(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			if lease != nil {
+				token = lease.LeaseToken
+			}
+		}
+		return g.release(ctx, s, args[0], token, retry)
+	})
+	return cmd
+}
+
+func (g *group) release(ctx context.Context, s remote.Server, process, token string, retry registry.Retry) (err error) {
+	completion := registry.ProcessLeaseCompletion{ProcessID: process, LeaseToken: token}
+	if retry == (registry.Retry{}) {
+		err = s.CompleteProcessLease(ctx, completion)
+	} else {
+		err = s.ReleaseForRetry(ctx, completion, retry)
+	}
+	if err != nil {
+		return err
+	}
+	delay := retry.NotBefore.AfterMs
+	return g.term.Emit(released{process, token, delay}, func(t *ui.Table) {
+		t.Line("the lease on " + ui.OneLine(process) + " is no longer held with this token")
+		if delay > 0 {
+			t.Line("if the token was current, lease next skips the process for " + (time.Duration(delay) * time.Millisecond).String())
+		}
+	})
+}
+
+func (g *group) leaseGet() *cobra.Command {
+	return &cobra.Command{
+		Use:   "get ID",
+		Short: "Show the current lease on a process",
+		Long: `Shows the current lease, even if it has expired: an expired lease remains a valid fence until
+the process is claimed again.`,
+		Example: "  holdfast lease get hello\n  holdfast lease get hello --output json",
+		Args:    cmdline.One("process id"),
+		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+			var answer registry.AnswerInfo
+			lease, err := s.GetProcessLease(registry.WithAnswerInfo(ctx, &answer), args[0])
+			if lease == nil && err == nil {
+				// Distinguish a mistyped ID from a process without a lease.
+				_, err = s.GetProcess(registry.WithLargeValues(ctx), args[0])
+			}
+			if err != nil {
+				return err
+			}
+			return g.term.Emit(lease, func(t *ui.Table) {
+				if lease == nil {
+					t.Line("no lease")
+					return
+				}
+				leaseRows(t, lease)
+				if answer.ClockMs >= lease.ExpiresAtMs {
+					t.Row("state", "expired, not yet claimed by another owner")
+				}
+			})
+		}),
+	}
+}
+
+// showClaim prints the outcome of a claim and selects the exit code for a lease that another owner
+// holds. reason explains a failed reclaim.
+func (g *group) showClaim(outcome registry.ProcessLeaseClaimOutcome, reason string) error {
+	err := g.term.Emit(outcome, func(t *ui.Table) {
+		if outcome.Busy != nil {
+			t.Line("busy: the lease is held by")
+			leaseRows(t, outcome.Busy)
+			t.Fact("not reclaimed", reason)
+			return
+		}
+		leaseRows(t, outcome.Acquired)
+	})
+	if err == nil && outcome.Busy != nil {
+		return cmdline.ExitStatus(cmdline.ExitBusy)
+	}
+	return err
+}
+
+func leaseRows(t *ui.Table, lease *registry.ProcessLease) {
+	t.Row("process", lease.ProcessID)
+	t.Row("owner", lease.Owner.OwnerID)
+	t.Row("incarnation", lease.Owner.IncarnationID)
+	t.Row("lease token", lease.LeaseToken)
+	t.Row("fencing token", ui.Number(lease.FencingToken))
+	t.Row("claimed", ui.Time(lease.ClaimedAtMs))
+	t.Row("expires", ui.Time(lease.ExpiresAtMs))
+}
+
+func (g *group) leaseCheck() *cobra.Command {
+	var fencingToken uint64
+	cmd := &cobra.Command{
+		Use:   "check ID --fencing-token N",
+		Short: "Check whether a fencing token is current",
+		Long: `Checks whether a fencing token belongs to the process's current lease, and exits with code 4
+if that lease was superseded or released. An expired lease is current until it is claimed again.
+
+The result may be stale by the time it arrives. A resource protected by fencing tokens should
+also remember the highest token it has accepted, and reject lower ones.`,
+		Example: "  holdfast lease check hello --fencing-token 7\n  holdfast lease check hello --fencing-token 7 --output json",
+		Args:    cmdline.One("process id"),
+	}
+	cmd.Flags().Uint64Var(&fencingToken, cmdline.FencingTokenFlag, 0, "fencing `token` to check")
+	cmdline.Require(cmd, cmdline.FencingTokenFlag)
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		status, err := s.CheckFence(ctx, args[0], fencingToken)
+		if err != nil {
+			return err
+		}
+		err = g.term.Emit(status, func(t *ui.Table) {
+			t.Row("current", ui.YesNo(status.Current))
+			t.Row("live", ui.YesNo(status.Live))
+			t.Row("fencing token", ui.Number(status.FencingToken))
+			t.Row("lease time left", ui.Number(status.LeaseTimeLeftMs)+" ms")
+		})
+		if err == nil && !status.Current {
+			return cmdline.ExitStatus(cmdline.ExitLost)
+		}
+		return err
+	})
+	return cmd
+}
+
+func (g *group) leaseList() *cobra.Command {
+	return &cobra.Command{
+		Use:     "list",
+		Short:   "List live leases",
+		Long:    "Lists unexpired leases and their owners, ordered by process ID. It makes one request per unfinished process, so it is slow when there are many.",
+		Example: "  holdfast lease list\n  holdfast lease list --output json",
+		Args:    cobra.NoArgs,
+		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
+			var answer registry.AnswerInfo
+			ctx = registry.WithAnswerInfo(ctx, &answer)
+			leases := []registry.ProcessLease{}
+			for record, err := range registry.Each(ctx, s.ListNonTerminal) {
+				if err != nil {
+					return err
+				}
+				lease, err := s.GetProcessLease(ctx, record.ID)
+				if err != nil {
+					return err
+				}
+				if lease != nil && lease.ExpiresAtMs > answer.ClockMs {
+					leases = append(leases, *lease)
+				}
+			}
+			return g.term.Emit(leases, func(t *ui.Table) {
+				if len(leases) == 0 {
+					t.Line("no leases")
+					return
+				}
+				t.Row("PROCESS", "OWNER", "FENCING TOKEN", "SINCE", "EXPIRES IN")
+				for _, l := range leases {
+					t.Row(l.ProcessID, l.Owner.OwnerID, ui.Number(l.FencingToken), ui.Since(l.ClaimedAtMs, answer.ClockMs)+" ago", ui.Since(answer.ClockMs, l.ExpiresAtMs))
+				}
+			})
+		}),
+	}
+}

@@ -1,0 +1,283 @@
+package queuecmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func Limit(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
+	g := &group{term, conn}
+	return cmdline.Noun("limit", "Manage concurrency limits, rate limits and pauses",
+		`Limits apply per key, across all workers. A job has up to four limit keys, such as a provider
+and a customer, plus the implicit key kind/KIND. It is dispatched only while all of its keys
+have capacity. A concurrency slot is a live lease, so a crashed worker cannot leak one.`,
+		"  holdfast limit set openai --concurrency 20 --rate 600/1m\n  holdfast limit list",
+		g.limitList(), g.limitSet(), g.limitPause(), g.limitResume(), g.limitRemove())
+}
+
+// noBound is the value of --concurrency and --rate that removes the limit.
+const noBound = "none"
+
+func (g *group) limitSet() *cobra.Command {
+	var given registry.Limit
+	cmd := &cobra.Command{
+		Use:   "set KEY",
+		Short: "Set the concurrency limit or rate limit of a key",
+		Long: `Sets the limits of a key. An omitted limit is unchanged, or is copied from the prefix that
+applied to the key so far. Lowering a limit does not stop running jobs.
+
+With --each, KEY is a prefix: the limits apply separately to each key that starts with it,
+and those keys are served round-robin. An exact key takes precedence, then the longest prefix.`,
+		Example: `  holdfast limit set openai --concurrency 20 --rate 600/1m
+  holdfast limit set customer/ --each --concurrency 3
+  holdfast limit set customer/ann --concurrency none
+  holdfast limit set kind/email --rate 10/s`,
+		Args: cmdline.One("key"),
+	}
+	flags := cmd.Flags()
+	flags.Var(&cmdline.Field{Kind: cmdline.KindText, Parse: func(text string) error {
+		most, err := strconv.ParseUint(text, 10, 64)
+		given.Running = &most
+		if text == noBound {
+			given.Running = nil
+		} else if err != nil {
+			return errors.New("expected a number such as 20, or none")
+		}
+		return nil
+	}}, "concurrency", "maximum `number` of jobs running at once, or none for no limit")
+	flags.Var(&cmdline.Field{Kind: cmdline.KindText, Parse: func(text string) (err error) {
+		given.Starts, given.PerMs, err = parseRate(text)
+		return err
+	}}, "rate", "maximum `rate` of job starts, such as 600/1m, or none for no limit")
+	cmdline.AddAlias(flags, "running", "concurrency")
+	cmdline.AddAlias(flags, "starts", "rate")
+	each := flags.Bool("each", false, "treat KEY as a prefix, and limit each matching key separately")
+	cmd.MarkFlagsOneRequired("concurrency", "rate", "each")
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		target := registry.LimitTarget{Key: args[0], Each: *each}
+		if strings.HasSuffix(target.Key, "*") || strings.HasSuffix(target.Key, "/") && !flags.Changed("each") {
+			return cmdline.Usagef("--each", "%s looks like a prefix: use --each %s to limit each matching key separately, or give the jobs a common key to limit them together", target.Key, rules.ShellOperand(strings.TrimSuffix(target.Key, "*")))
+		}
+		limit, err := limitInForce(ctx, s, target)
+		if err != nil {
+			return err
+		}
+		if flags.Changed("concurrency") {
+			limit.Running = given.Running
+		}
+		if flags.Changed("rate") {
+			limit.Starts, limit.PerMs = given.Starts, given.PerMs
+		}
+		return g.showLimit(ctx, s, target, s.SetLimit(ctx, target, limit))
+	})
+	return cmd
+}
+
+// rateUnits maps the unit names accepted after the slash to durations.
+var rateUnits = map[string]string{
+	"s": "1s", "sec": "1s", "second": "1s", "m": "1m", "min": "1m", "minute": "1m", "h": "1h", "hour": "1h", "d": "24h", "1d": "24h", "day": "24h",
+}
+
+// parseRate parses "600/1m", "10/s" or "none".
+func parseRate(text string) (starts, perMs uint64, err error) {
+	if text == noBound {
+		return 0, 0, nil
+	}
+	count, unit, _ := strings.Cut(strings.ReplaceAll(text, " ", ""), "/")
+	starts, err = strconv.ParseUint(count, 10, 64)
+	per, wrongTime := time.ParseDuration(cmp.Or(rateUnits[unit], unit))
+	if err != nil || wrongTime != nil || starts == 0 || per <= 0 || per%time.Millisecond != 0 {
+		return 0, 0, errors.New("expected a positive count per duration, such as 600/1m, 10/s or 5000/24h, or none")
+	}
+	return starts, uint64(per.Milliseconds()), nil
+}
+
+// bindTarget adds --each and returns a function that resolves a key to its target. A key with a
+// trailing slash is a prefix by default.
+func bindTarget(cmd *cobra.Command) func(key string) registry.LimitTarget {
+	each := cmd.Flags().Bool("each", false, "treat KEY as a prefix; implied by a trailing slash")
+	return func(key string) registry.LimitTarget {
+		return registry.LimitTarget{Key: key, Each: *each || strings.HasSuffix(key, "/") && !cmd.Flags().Changed("each")}
+	}
+}
+
+func targetOfKind(kind string) registry.LimitTarget {
+	return registry.LimitTarget{Key: registry.KindKeyPrefix + kind}
+}
+
+func (g *group) limitPause() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "pause KEY",
+		Short:   "Pause dispatch for a key",
+		Long:    "Stops dispatching jobs with this key until \"limit resume\". Running jobs are not affected, and new jobs can still be submitted.",
+		Example: "  holdfast limit pause openai --reason \"the provider is down\"",
+		Args:    cmdline.One("key"),
+	}
+	return g.pauses(cmd, bindTarget(cmd))
+}
+
+func (g *group) queuePause() *cobra.Command {
+	return g.pauses(&cobra.Command{
+		Use:     "pause KIND",
+		Short:   "Pause dispatch for a job kind",
+		Long:    "Stops dispatching jobs of this kind until \"queue resume\". Running jobs are not affected, and new jobs can still be submitted.",
+		Example: "  holdfast queue pause email --reason \"the provider is down\"",
+		Args:    cmdline.One("kind"),
+	}, targetOfKind)
+}
+
+func (g *group) pauses(cmd *cobra.Command, targetOf func(string) registry.LimitTarget) *cobra.Command {
+	reason := cmd.Flags().String("reason", "", "`reason` to show to other operators")
+	return g.changesLimit(cmd, targetOf, func(s remote.Server, ctx context.Context, target registry.LimitTarget) error {
+		if prefix, starred := strings.CutSuffix(target.Key, "*"); starred {
+			return cmdline.Usagef("--each", "keys do not support wildcards: to pause every key with this prefix, use limit pause --each %s", rules.ShellOperand(prefix))
+		}
+		return s.PauseLimit(ctx, target, *reason)
+	})
+}
+
+func (g *group) limitResume() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "resume KEY",
+		Short:   "Resume dispatch for a key",
+		Long:    "Resumes dispatching jobs with this key, subject to their limits.",
+		Example: "  holdfast limit resume openai",
+		Args:    cmdline.One("key"),
+	}
+	return g.changesLimit(cmd, bindTarget(cmd), g.resumeLimit)
+}
+
+func (g *group) queueResume() *cobra.Command {
+	return g.changesLimit(&cobra.Command{
+		Use:     "resume KIND",
+		Short:   "Resume dispatch for a job kind",
+		Long:    "Resumes dispatching jobs of this kind, subject to their limits.",
+		Example: "  holdfast queue resume email",
+		Args:    cmdline.One("kind"),
+	}, targetOfKind, g.resumeLimit)
+}
+
+func (g *group) limitRemove() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "remove KEY",
+		Short:   "Remove the limits of a key",
+		Long:    "Removes the limits of a key. Those of a matching prefix then apply, if any. A pause is not lifted.",
+		Example: "  holdfast limit remove openai\n  holdfast limit remove customer/",
+		Args:    cmdline.One("key"),
+	}
+	return g.changesLimit(cmd, bindTarget(cmd), g.removeLimit)
+}
+
+// removeLimit and resumeLimit succeed if there is nothing to do, so that scripts can repeat them.
+// They say so, because the key may be a typo.
+func (g *group) removeLimit(s remote.Server, ctx context.Context, target registry.LimitTarget) error {
+	before, err := findLimit(ctx, s, target)
+	if err == nil {
+		err = s.RemoveLimit(ctx, target)
+	}
+	if err == nil && before.Limit == nil {
+		g.sayUnchanged(&before, "has no limit of its own")
+	}
+	return err
+}
+
+func (g *group) resumeLimit(s remote.Server, ctx context.Context, target registry.LimitTarget) error {
+	before, err := findLimit(ctx, s, target)
+	if err == nil {
+		err = s.ResumeLimit(ctx, target)
+	}
+	if err == nil && before.Paused == nil {
+		g.sayUnchanged(&before, "has no pause of its own")
+	}
+	return err
+}
+
+func (g *group) sayUnchanged(r *registry.LimitRecord, why string) {
+	if g.term.Format == ui.FormatText {
+		fmt.Fprintf(g.term.Stderr, "holdfast: nothing was changed: %s %s; to list all: %s limit list\n", ui.OneLine(keyText(r)), why, g.term.Program)
+	}
+}
+
+func (g *group) changesLimit(cmd *cobra.Command, targetOf func(string) registry.LimitTarget, change func(remote.Server, context.Context, registry.LimitTarget) error) *cobra.Command {
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		if args[0] == "" {
+			return cmdline.Usagef("key", "the argument is empty: %s", cmd.UseLine())
+		}
+		target := targetOf(args[0])
+		return g.showLimit(ctx, s, target, change(s, ctx, target))
+	})
+	return cmd
+}
+
+// limitInForce returns the target's own limit, or else that of its longest matching prefix.
+func limitInForce(ctx context.Context, s remote.Server, target registry.LimitTarget) (limit registry.Limit, err error) {
+	for r, err := range registry.Each(ctx, s.ListLimits) {
+		switch {
+		case err != nil:
+			return limit, err
+		case r.Limit == nil:
+		case r.Key == target.Key && r.Each == target.Each:
+			return *r.Limit, nil
+		case r.Each && strings.HasPrefix(target.Key, r.Key): // longer prefixes sort later
+			limit = *r.Limit
+		}
+	}
+	return limit, nil
+}
+
+// findLimit returns the record of target, which is empty if it has neither a limit nor a pause.
+func findLimit(ctx context.Context, s remote.Server, target registry.LimitTarget) (registry.LimitRecord, error) {
+	for r, err := range registry.Each(ctx, s.ListLimits) {
+		if err != nil || r.Key == target.Key && r.Each == target.Each {
+			return r, err
+		}
+	}
+	return registry.LimitRecord{Key: target.Key, Each: target.Each}, nil
+}
+
+// showLimit prints a target after a change, or returns failure if the change failed. It points out
+// a key that no job uses, since that may be a typo.
+func (g *group) showLimit(ctx context.Context, s remote.Server, target registry.LimitTarget, failure error) error {
+	if failure != nil {
+		return failure
+	}
+	var answer registry.AnswerInfo
+	record, err := findLimit(registry.WithAnswerInfo(ctx, &answer), s, target)
+	if err != nil {
+		return err
+	}
+	keys, err := s.ListLimitKeys(ctx, target.Key, registry.PageRequest{Size: 1})
+	if err != nil {
+		return err
+	}
+	used := len(keys.Items) > 0 && (target.Each || keys.Items[0].Key == target.Key)
+	ownPause := record.Paused != nil
+	if used && !target.Each {
+		record = keys.Items[0] // includes what is inherited from a prefix
+	}
+	return g.term.Emit(record, func(t *ui.Table) {
+		limitRows(t, []registry.LimitRecord{record}, answer.ClockMs)
+		if !used {
+			unused := "no job currently has the key "
+			if record.Each {
+				unused = "no job currently has a key that starts with "
+			}
+			t.Line(ui.OneLine(unused + record.Key))
+		} else if record.Paused != nil && !ownPause {
+			t.Line("the pause is inherited from a prefix: see limit list")
+		}
+	})
+}

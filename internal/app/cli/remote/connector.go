@@ -1,0 +1,116 @@
+// Package remote connects commands to the cluster, and gives them its timeouts and its notices about
+// a cluster that does not respond.
+package remote
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// DefaultAddrs are the default addresses of "holdfast dev".
+var DefaultAddrs = strings.Split(client.DefaultAddrs, ",")
+
+// Server is the cluster API that the commands use.
+type Server interface {
+	registry.Registry
+	registry.Admin
+	registry.Fences
+	registry.Queue
+	registry.Tokens
+	registry.Losses
+	registry.Pruning
+	registry.Schedules
+	registry.Limits
+	registry.Lives
+	registry.Bulks
+	registry.Diagnostics
+	registry.Streams
+	registry.Values
+	registry.Archiving
+	Close() error
+}
+
+// A Dialer opens a client. Tests substitute an in-memory registry for [Dial].
+type Dialer func(addrs []string, timeout time.Duration, options ...client.Option) (Server, error)
+
+// Connector opens clients of the cluster that the global flags describe.
+type Connector struct {
+	Addrs     []string
+	ClusterID string
+	TLS       certs.Files
+	TokenFile string
+	Timeout   time.Duration
+	// FallsBack is true until the user has been warned that Addrs defaults to the dev cluster.
+	FallsBack bool
+	// HasArchive is set if a job was not found in a cluster that has an archive.
+	HasArchive bool
+
+	term *ui.Terminal
+	env  *cmdline.Environment
+	dial Dialer
+}
+
+// NewConnector returns a connector whose flags are not set yet.
+func NewConnector(term *ui.Terminal, env *cmdline.Environment, dial Dialer) *Connector {
+	return &Connector{term: term, env: env, dial: dial}
+}
+
+// Dial opens a client with the expected cluster ID and the caller's credentials.
+func (c *Connector) Dial(addrs []string, timeout time.Duration, options ...client.Option) (Server, error) {
+	return c.dial(addrs, timeout, append(options, c.clientOptions()...)...)
+}
+
+// Dial opens a client that stops retrying once the command's timeout has expired.
+func Dial(addrs []string, timeout time.Duration, options ...client.Option) (Server, error) {
+	return client.Dial(addrs, append([]client.Option{client.WithRetryTimeout(timeout)}, options...)...)
+}
+
+// clientOptions returns the expected cluster ID and the caller's credentials.
+func (c *Connector) clientOptions() []client.Option {
+	options := []client.Option{client.WithCluster(c.ClusterID)}
+	if c.TLS != (certs.Files{}) {
+		options = append(options, client.WithTLS(client.TLSFiles(c.TLS)))
+	}
+	// There is no flag for the token itself, because other users can read a process's arguments.
+	if token, _ := c.env.Lookup("HOLDFAST_TOKEN"); c.TokenFile != "" {
+		options = append(options, client.WithTokenFile(c.TokenFile))
+	} else if token != "" {
+		options = append(options, client.WithToken(token))
+	}
+	return options
+}
+
+func (c *Connector) WithClient(body func(s Server) error, options ...client.Option) error {
+	// With --output json, callers parse stderr as a single object.
+	if c.FallsBack && c.term.Format == ui.FormatText {
+		c.FallsBack = false
+		fmt.Fprintf(c.term.Stderr, "holdfast: HOLDFAST_ADDRS is not set: using the addresses of `holdfast dev` (%s)\n", strings.Join(c.Addrs, ","))
+	}
+	s, err := c.Dial(c.Addrs, c.Timeout, options...)
+	if err != nil {
+		return fmt.Errorf("open client: %w", err)
+	}
+	defer func() { _ = s.Close() }()
+	return body(s)
+}
+
+// LeaseEnv returns the environment variables that pass the lease and the cluster to the command.
+func (c *Connector) LeaseEnv(lease registry.ProcessLease) []string {
+	return []string{
+		"HOLDFAST_ADDRS=" + strings.Join(c.Addrs, ","),
+		"HOLDFAST_TLS_CA=" + c.TLS.CA,
+		"HOLDFAST_TLS_CERT=" + c.TLS.Cert,
+		"HOLDFAST_TLS_KEY=" + c.TLS.Key,
+		"HOLDFAST_TOKEN_FILE=" + c.TokenFile,
+		"HOLDFAST_PROCESS_ID=" + lease.ProcessID,
+		"HOLDFAST_FENCING_TOKEN=" + ui.Number(lease.FencingToken),
+		"HOLDFAST_LEASE_TOKEN=" + lease.LeaseToken,
+	}
+}

@@ -1,0 +1,404 @@
+// Package submitcmd has the command job submit.
+package submitcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/jobflags"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+type group struct {
+	term *ui.Terminal
+	conn *remote.Connector
+}
+
+type submitFlags struct {
+	// spec has the values of the flags that need no further processing.
+	spec    jobSpec
+	policy  jobflags.Policy
+	setKeys func(*registry.ProcessRegistration) error
+	file    *string
+	wait    bool
+}
+
+func Submit(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
+	g := &group{term, conn}
+	cmd := &cobra.Command{
+		Use:   "submit KIND [INPUT]",
+		Short: "Submit a job, or many from a file",
+		Long: `Enqueues a job for the workers of its kind, and prints its ID. The input is JSON: inline, from a
+file with @file, or from stdin with -. The default is null. It may have up to 64 MiB; more than
+1 MiB goes to the cluster's value store.
+
+With --id the command is idempotent: repeating it returns the existing job, even a finished one.
+If another job holds the --unique or --debounce key, that job's ID is printed.
+
+--wait prints the result instead of the ID. The exit code then reflects the outcome: 0 succeeded,
+5 failed, 6 canceled, 7 abandoned. A job fails only when it has used up --max-failures. The wait
+has no time limit unless --timeout is given on the command line, and ending it does not cancel
+the job. To limit the job itself, use --attempt-timeout or --total-timeout.
+
+--jobs submits up to 1,000,000 jobs from a JSON Lines file, or from stdin with -. Each line is an
+object such as {"kind":"resize","input":{"file":"a.png"},"id":"a"}, and may also have priority,
+attempts, backoff, attempt_timeout_ms, timeout_ms, cleanup_timeout_ms, not_before, once, labels,
+limit_keys, unique, debounce, serial and caused_by. KIND and the flags are the defaults. Nothing
+is submitted unless every line is valid. The output has a line for each job, in the same order.`,
+		Example: `  holdfast job submit resize '{"file":"a.png"}' --wait
+  holdfast job submit email @input.json --id welcome-ann --max-failures 3 --label team=mail
+  holdfast job submit reindex --after 10m --unique products
+  holdfast job submit resize --jobs jobs.jsonl --priority 2`,
+	}
+	var f submitFlags
+	f.bind(cmd)
+	cmd.Args = f.checkArgs
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		g.term.LockStderr()
+		specs, err := g.jobsToSubmit(cmd.Context(), &f, args)
+		if err != nil {
+			return err
+		}
+		return g.conn.CallsWith(registry.MaxDelayMs*time.Millisecond, func(ctx context.Context, s remote.Server, _ []string) error {
+			ctx, cancel := g.conn.WithTypedTimeout(ctx, cmd)
+			defer cancel()
+			if f.file == nil {
+				return g.submitOne(ctx, s, specs[0], f.wait)
+			}
+			return g.submitMany(ctx, s, sourceName(*f.file), specs, f.wait)
+		})(cmd, args)
+	}
+	return cmd
+}
+
+func (f *submitFlags) bind(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	cmdline.BindOptional(flags, &f.spec.id, "id", "job `id`, which is also the idempotency key (default generated)")
+	cmdline.BindOptional(flags, &f.file, "jobs", "JSON Lines `file` with one job per line, or - for stdin")
+	flags.BoolVar(&f.wait, "wait", false, "wait for the job to finish, and print its result")
+	flags.BoolVar(&f.spec.once, "once", false, "at-most-once execution: never start the job a second time")
+	cmdline.BindMs(flags, &f.spec.notBefore.AfterMs, "after", 0, registry.MaxDelayMs*time.Millisecond, "delay before the first attempt, for example 5m")
+	flags.Var(&cmdline.Field{Kind: cmdline.KindText, Parse: func(text string) error {
+		at, err := time.Parse(time.RFC3339, strings.TrimSpace(text))
+		if err != nil {
+			return fmt.Errorf("%q is not an RFC 3339 time: write 2030-01-31T09:00:00Z or 2030-01-31T09:00:00+01:00, or use --after for a delay", text)
+		}
+		f.spec.notBefore.AtMs = uint64(max(1, at.UnixMilli()))
+		return nil
+	}}, "not-before", "earliest `time` of the first attempt, such as 2030-01-31T09:00:00Z")
+	cmdline.BindList(flags, &f.spec.limitKeys, "limit-keys", nil, "comma-separated `keys` whose concurrency and rate limits apply")
+	cmdline.BindOptional(flags, &f.spec.causedBy, "caused-by", "`id` of a job that must finish before retention deletes this one")
+	f.policy.Fields = registry.ProcessPolicy{MaxFailures: work.DefaultAttempts, Backoff: registry.Backoff{
+		FirstMs: uint64(work.DefaultFirstWait.Milliseconds()), LongestMs: uint64(work.DefaultLongestWait.Milliseconds()),
+	}}
+	f.policy.BindValues(flags, "set a label")
+	cmdline.AddAlias(flags, "attempts", "max-failures")
+	f.setKeys = jobflags.BindKeys(cmd, cmdline.JobSubject)
+	cmd.MarkFlagsMutuallyExclusive("after", "not-before")
+	cmd.MarkFlagsMutuallyExclusive("id", "jobs")
+}
+
+func (f *submitFlags) checkArgs(cmd *cobra.Command, args []string) error {
+	switch {
+	case len(args) == 0 && f.file == nil:
+		return cmdline.Usagef("kind", "%s needs the kind, or --jobs FILE: %s", cmd.CommandPath(), cmd.UseLine())
+	case len(args) > 1 && f.file != nil:
+		return cmdline.Usagef("input", "with --jobs, each line has its own input: pass at most the default kind")
+	case len(args) > 2:
+		return cmdline.Usagef("input", "%s takes a kind and one input, but got %d arguments: put the JSON in single quotes", cmd.CommandPath(), len(args))
+	case len(args) > 0 && cmdline.LooksLikeValue(args[0]):
+		return cmdline.Usagef("kind", "%q is not a kind: write %s, or --jobs FILE for many jobs", ui.Shorten(args[0], ui.MaxNameBytes), cmd.UseLine())
+	}
+	return nil
+}
+
+// jobsToSubmit returns the validated jobs that the command line describes.
+func (g *group) jobsToSubmit(ctx context.Context, f *submitFlags, args []string) ([]*jobSpec, error) {
+	var keys registry.ProcessRegistration
+	if err := f.setKeys(&keys); err != nil {
+		return nil, err
+	}
+	spec := f.spec
+	spec.unique, spec.debounce, spec.serial = keys.Unique, keys.Debounce, keys.Serial
+	spec.policy, spec.input = f.policy.Edit(f.policy.Fields), registry.JSON("null")
+	if backoff := &spec.policy.Backoff; !f.policy.Flags.Changed("backoff-longest") {
+		// The default must not cap a delay that was asked for.
+		backoff.LongestMs = max(backoff.LongestMs, backoff.FirstMs)
+	}
+	if len(args) > 0 {
+		spec.kind = args[0]
+	}
+	if len(args) > 1 {
+		var err error
+		if spec.input, err = cmdline.ReadValue(g.term.Stdin, registry.MaxValueBytes, "input", args[1]); err != nil {
+			return nil, err
+		}
+	}
+	// With --jobs, a copy is checked so that an invalid flag is not blamed on the first line.
+	checked := spec
+	if len(args) == 0 {
+		checked.kind = "default"
+	}
+	if err := checked.validate(); err != nil {
+		return nil, &cmdline.UsageError{Err: registry.AsError(err)}
+	}
+	if f.file == nil {
+		return []*jobSpec{&checked}, nil
+	}
+	return g.readJobs(ctx, *f.file, &spec)
+}
+
+// submitted is the output of job submit for one job. Its fields are those of a job in the job API.
+type submitted struct {
+	// Line is the number of the job's line in --jobs.
+	Line      int           `json:"line,omitempty"`
+	ID        string        `json:"id"`
+	Kind      string        `json:"kind"`
+	State     string        `json:"state"`
+	Duplicate bool          `json:"duplicate"`
+	Result    registry.JSON `json:"result,omitempty"`
+	Error     *jobError     `json:"error,omitempty"`
+}
+
+type jobError struct {
+	Code    string `json:"code"`
+	Message string `json:"message"`
+}
+
+func newSubmitted(spec *jobSpec, job *work.Job) submitted {
+	return submitted{Line: spec.line, ID: job.ID, Kind: job.Kind, State: job.State.String(), Duplicate: job.Duplicate}
+}
+
+// await waits for the job and fills in its outcome. failure is nil if it has succeeded.
+func (j *submitted) await(ctx context.Context, s remote.Server) (failure *work.Failure, err error) {
+	result, err := work.Await[registry.JSON](ctx, s, j.ID)
+	switch {
+	case errors.As(err, &failure):
+		j.State, j.Error = failure.State.String(), &jobError{failure.Code, failure.Message}
+		return failure, nil
+	case err != nil && ctx.Err() != nil:
+		return nil, fmt.Errorf("job `%s` was submitted but has not finished: --timeout expired or the wait was interrupted (%w)", j.ID, ctx.Err())
+	case err != nil:
+		return nil, remote.PartialError{Err: fmt.Errorf("job `%s` was submitted, but the wait for it failed: %w", j.ID, err)}
+	}
+	j.State, j.Result = registry.StateCompleted.String(), registry.JSON(ui.Compact(result))
+	return nil, nil
+}
+
+func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, wait bool) error {
+	answered := g.term.Every(remote.SilentFor, func() { g.term.Notice("no response from %s yet, still trying", strings.Join(g.conn.Addrs, ", ")) })
+	job, err := work.Submit(ctx, s, spec.kind, spec.input, spec.options()...)
+	answered()
+	if err != nil && !registry.IsDefinite(err) {
+		return fmt.Errorf("job `%s` may have been submitted; to retry safely, pass that as --id: %w", *spec.id, err)
+	} else if err != nil {
+		return err
+	}
+	if job.Duplicate {
+		g.term.Notice("no job was created: the submission was merged into %s, which has the same key", job.ID)
+	} else if job.State.Terminal() {
+		g.term.Notice("job %s already exists and is %s; it does not run again", job.ID, job.State)
+	}
+	out := newSubmitted(spec, &job)
+	if !wait {
+		return g.term.EmitLine(out, func(t *ui.Table) { t.Row(out.ID) })
+	}
+
+	var last string
+	finished := g.term.Every(remote.SilentFor, func() {
+		// Only changes are reported, because the wait may take days.
+		if status := waitStatus(ctx, s, &job); status != last && ctx.Err() == nil {
+			last = status
+			g.term.Notice("waiting for job %s%s", job.ID, status)
+		}
+	})
+	failure, err := out.await(ctx, s)
+	finished()
+	if err != nil {
+		return err
+	}
+	err = g.term.EmitLine(out, func(t *ui.Table) {
+		if failure == nil {
+			t.Line(string(out.Result))
+		}
+	})
+	if err != nil || failure == nil {
+		return err
+	}
+	g.term.Notice("%v", failure)
+	return cmdline.ExitFor(failure.State)
+}
+
+// waitStatus explains why a job has not finished, as the end of a sentence.
+func waitStatus(ctx context.Context, s remote.Server, job *work.Job) string {
+	ctx, cancel := context.WithTimeout(ctx, remote.AnswerWithin)
+	defer cancel()
+	record, err := s.GetProcess(ctx, job.ID)
+	switch {
+	case err != nil:
+		return ": the cluster is not responding"
+	case record.Runs.LastFailure != nil:
+		failures := max(1, record.Runs.Failures, rules.FailuresInARow(&record.Runs, 0)) // some use no attempt
+		return fmt.Sprintf(": %s so far, most recently: %s", ui.Count(int(failures), "failed attempt"),
+			ui.Shorten(cmp.Or(record.Runs.LastFailure.Message, record.Runs.LastFailure.Code), registry.MaxPastLeaseMessageBytes))
+	case slices.ContainsFunc(jobtext.UnservedKinds(ctx, s), func(c registry.WorkCount) bool { return c.Kind == job.Kind }):
+		return ": " + jobtext.NoWorkerText
+	case record.FirstStarted == nil:
+		return ": no worker has started it yet"
+	}
+	return ": it has started"
+}
+
+// submitChunk is how many jobs are submitted before their IDs are printed.
+const submitChunk = 1000
+
+// submitMany submits the jobs of a file, and stops at the first error. With wait, the exit code is
+// that of the first job that did not succeed.
+func (g *group) submitMany(ctx context.Context, s remote.Server, source string, specs []*jobSpec, wait bool) error {
+	jobs, err := g.submitChunks(ctx, s, source, specs, !wait)
+	if err != nil {
+		if wait {
+			_ = g.showIDs(jobs) // the first error matters more
+		}
+		return err
+	}
+	merged := 0
+	for i := range jobs {
+		if jobs[i].Duplicate {
+			merged++
+		}
+	}
+	if merged > 0 {
+		g.term.Notice("submitted %s; %d merged into a job with the same key", ui.Count(len(jobs), "job"), merged)
+	} else {
+		g.term.Notice("submitted %s", ui.Count(len(jobs), "job"))
+	}
+	if !wait {
+		return nil
+	}
+
+	var done atomic.Int64
+	defer g.term.Every(remote.SilentFor, g.term.Progress("waiting: the first %d of %d jobs have finished", &done, len(jobs)))()
+	var exit error
+	for _, job := range jobs {
+		failure, err := job.await(ctx, s)
+		if err != nil {
+			return err
+		}
+		outcome := string(job.Result)
+		if failure != nil {
+			outcome, exit = ui.OneLine(strings.Trim(failure.Code+": "+failure.Message, ": ")), cmp.Or(exit, cmdline.ExitFor(failure.State))
+		}
+		if err := g.term.EmitLine(job, func(t *ui.Table) { t.Line(ui.OneLine(job.ID) + "  " + job.State + "  " + outcome) }); err != nil {
+			return err
+		}
+		done.Add(1)
+	}
+	return exit
+}
+
+// submitChunks returns the jobs that were submitted, also after an error. With show it prints them
+// as it proceeds.
+func (g *group) submitChunks(ctx context.Context, s remote.Server, source string, specs []*jobSpec, show bool) ([]submitted, error) {
+	var done atomic.Int64
+	defer g.term.Every(remote.SilentFor, g.term.Progress("submitted %d of %d jobs", &done, len(specs)))()
+	// An interrupt takes effect between chunks, so that it leaves no outcome unknown.
+	calls, cancel := context.WithoutCancel(ctx), func() {}
+	if deadline, ok := ctx.Deadline(); ok {
+		calls, cancel = context.WithDeadline(calls, deadline)
+	}
+	defer cancel()
+	all := make([]submitted, 0, len(specs))
+	for chunk := range slices.Chunk(specs, submitChunk) {
+		if ctx.Err() != nil {
+			return all, partlySubmitted(source, specs, all, errors.New("--timeout expired or the command was interrupted"))
+		}
+		submissions := make([]work.Submission, len(chunk))
+		for i, spec := range chunk {
+			submissions[i] = work.Submission{Kind: spec.kind, Input: spec.input, Options: spec.options()}
+		}
+		jobs, err := work.SubmitAll(calls, s, submissions)
+		first := len(all)
+		for i := range jobs {
+			if jobs[i].ID != "" {
+				all = append(all, newSubmitted(chunk[i], &jobs[i]))
+			}
+		}
+		if err != nil {
+			err = partlySubmitted(source, specs, all, err)
+		}
+		if show {
+			err = cmp.Or(err, g.showIDs(all[first:]))
+		}
+		if err != nil {
+			return all, err
+		}
+		done.Store(int64(len(all)))
+	}
+	return all, nil
+}
+
+func (g *group) showIDs(jobs []submitted) error {
+	for _, job := range jobs {
+		if err := g.term.EmitLine(job, func(t *ui.Table) { t.Row(job.ID) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// partlySubmitted explains why a file was not submitted to its end, and names the lines that are left.
+func partlySubmitted(source string, specs []*jobSpec, done []submitted, err error) error {
+	const notSubmitted = "not submitted"
+	left := notSubmitted
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		// Hundreds of calls may have failed for one reason.
+		errs := joined.Unwrap()
+		err = errs[0]
+		if slices.ContainsFunc(errs, func(err error) bool { return !registry.IsDefinite(err) }) {
+			left = "not confirmed, so possibly submitted"
+		}
+	}
+	id, count := registry.AsError(err).Fields.ProcessID, len(done)
+	var ranges [][2]int
+	inRange := false
+	for _, spec := range specs {
+		if len(done) > 0 && done[0].Line == spec.line {
+			done, inRange = done[1:], false
+			continue
+		}
+		if *spec.id == id {
+			source, id = fmt.Sprintf("%s:%d", source, spec.line), ""
+		}
+		if !inRange {
+			ranges, inRange = append(ranges, [2]int{spec.line}), true
+		}
+		ranges[len(ranges)-1][1] = spec.line
+	}
+	lines := make([]string, len(ranges))
+	for i, r := range ranges {
+		lines[i] = fmt.Sprint(r[0])
+		if r[1] != r[0] {
+			lines[i] += fmt.Sprint("-", r[1])
+		}
+	}
+	err = fmt.Errorf("%s: %w (submitted %d of %d jobs; lines %s: %s)", source, err, count, len(specs), left, strings.Join(lines, ", "))
+	if count == 0 && left == notSubmitted {
+		return err
+	}
+	return remote.PartialError{Err: err}
+}

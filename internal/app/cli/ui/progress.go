@@ -1,0 +1,95 @@
+package ui
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Notice prints a line on stderr, except with --output json, whose callers parse stderr.
+func (term *Terminal) Notice(format string, args ...any) {
+	if term.Format == FormatText {
+		fmt.Fprintln(term.Stderr, "holdfast: "+OneLine(fmt.Sprintf(format, args...)))
+	}
+}
+
+// Every calls report at an interval, unless notices are off, until stop is called. stop waits for a
+// call in progress.
+func (term *Terminal) Every(interval time.Duration, report func()) (stop func()) {
+	if term.Format != FormatText {
+		return func() {}
+	}
+	stopped := make(chan struct{})
+	var reporting sync.WaitGroup
+	reporting.Go(func() {
+		for {
+			select {
+			case <-time.After(interval):
+				report()
+			case <-stopped:
+				return
+			}
+		}
+	})
+	return func() {
+		close(stopped)
+		reporting.Wait()
+	}
+}
+
+// Progress returns a function that prints done and total, if done has changed since its last call.
+func (term *Terminal) Progress(format string, done *atomic.Int64, total int) func() {
+	last := int64(-1)
+	return func() {
+		if now := done.Load(); now != last {
+			last = now
+			term.Notice(format, now, total)
+		}
+	}
+}
+
+// lockedWriter makes a writer safe for concurrent use.
+type lockedWriter struct {
+	mu sync.Mutex
+	w  io.Writer
+}
+
+func (l *lockedWriter) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.w.Write(p)
+}
+
+// ProgressLine rewrites one line on a terminal. Elsewhere it writes nothing.
+type ProgressLine struct {
+	to    io.Writer
+	next  time.Time
+	shown bool
+}
+
+func (term *Terminal) NewProgress() *ProgressLine {
+	if file, ok := term.Stderr.(*os.File); ok && IsTerminal(file) {
+		return &ProgressLine{to: file, next: time.Now().Add(time.Second)}
+	}
+	return &ProgressLine{}
+}
+
+func (p *ProgressLine) Show(format string, args ...any) {
+	if p.to == nil || time.Now().Before(p.next) {
+		return
+	}
+	fmt.Fprintf(p.to, "\r"+format, args...)
+	p.next, p.shown = time.Now().Add(200*time.Millisecond), true
+}
+
+func (p *ProgressLine) End() {
+	if p.shown {
+		fmt.Fprintln(p.to)
+	}
+}
+
+// LockStderr makes Stderr safe for concurrent use.
+func (term *Terminal) LockStderr() { term.Stderr = &lockedWriter{w: term.Stderr} }

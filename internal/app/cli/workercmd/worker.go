@@ -1,0 +1,94 @@
+// Package workercmd has the command worker.
+package workercmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+type group struct {
+	term *ui.Terminal
+	conn *remote.Connector
+}
+
+func Worker(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
+	g := &group{term, conn}
+	return cmdline.Noun("worker", "Run a command as a worker, and list the connected workers",
+		`A worker is an application that claims jobs from the queue. The leader keeps the list of workers
+in memory, so after an election it fills again as the workers call.`,
+		"  holdfast worker run resize -- ./resize.sh\n  holdfast worker list", g.workerRun(), g.workerList())
+}
+
+func (g *group) workerList() *cobra.Command {
+	var query registry.WorkerQuery
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the connected workers",
+		Long: `Lists the workers that are waiting for a job, are running one, or have called in the last 90
+seconds, followed by the kinds of jobs that none of them has asked for.
+
+SLOTS shows the jobs that a worker is running, and how many it can run at once. Workers of
+version 0.2.0 or older, and most HTTP workers, report neither their capacity nor their version,
+and may be silent for a minute while they wait for a job. A hung handler has not returned although
+its attempt is over. Restart a worker that has some: it gives only a limited number of their slots
+to other jobs.`,
+		Example: "  holdfast worker list\n  holdfast worker list --kind email --output json",
+		Args:    cobra.NoArgs,
+		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
+			list, err := jobtext.ListWorkers(ctx, s, query)
+			if err != nil {
+				return err
+			}
+			if list.Workers == nil {
+				list.Workers = []registry.Worker{}
+			}
+			return g.term.Emit(list, func(t *ui.Table) { workerRows(t, &list) })
+		}),
+	}
+	cmd.Flags().StringVar(&query.Kind, "kind", "", "only workers that accept this `kind` of job")
+	return cmd
+}
+
+func workerRows(t *ui.Table, list *registry.WorkerList) {
+	if list.Total == 0 {
+		t.Line("no workers are known")
+	} else {
+		t.Row("NAME", "HOST", "VERSION", "SLOTS", "LAST CONTACT", "KINDS")
+	}
+	for _, w := range list.Workers {
+		slots, contact, kinds := "?", "-", strings.Join(w.Kinds, ", ")
+		if w.Slots > 0 {
+			slots = ui.Number(w.Slots)
+		}
+		if w.Hung > 0 {
+			slots += " (" + ui.Number(w.Hung) + " hung)"
+		}
+		if w.LastContactMs != nil {
+			contact = ui.Since(0, *w.LastContactMs) + " ago"
+		}
+		if w.AllKinds {
+			kinds = "(all)"
+		}
+		t.Row(w.Name, cmp.Or(w.Host, "-"), cmp.Or(w.Version, "-"), ui.Number(w.Running)+"/"+slots, contact, kinds)
+	}
+	if uint64(len(list.Workers)) < list.Total {
+		t.Line(fmt.Sprintf("showing %d of %d workers: narrow the list with --kind", len(list.Workers), list.Total))
+	}
+	if !list.Complete {
+		t.Line(jobtext.IncompleteText)
+	}
+	jobtext.UnservedLines(t, list.Unserved)
+	for _, c := range list.Unmatched {
+		t.Line(ui.OneLine(ui.Shorten(c.Kind, ui.MaxNameBytes)) + ": no worker has the handler version or client library for " + ui.Count(int(c.Ready), "ready job"))
+	}
+}
