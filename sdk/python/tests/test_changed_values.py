@@ -86,7 +86,7 @@ def test_a_cluster_without_hints_refuses_what_it_cannot_correct(cluster, kind, e
 
         @app.job(kind)
         async def job(run, _):
-            run._attempt.replay.traced = False
+            run._attempt.traced = False
             effects.append(await run.step("unset", lambda: Price(cents=0), returns=Price))
             await run.step("review", review)
 

@@ -1,55 +1,31 @@
 import { Cancellation } from "./cancellation.js";
 import { lost, type Method, type Reply } from "./channel.js";
-import type { Logger } from "./connection.js";
 import { type Context, contexts, Frame, handled, Parked, sharedController } from "./context.js";
-import type { Delays } from "./delays.js";
 import { Delivery } from "./delivery.js";
-import { Exchange, type Request } from "./exchange.js";
-import { describe, endingOf, failureOf, isFinal } from "./failure.js";
-import type { Ending, Observation, Submission } from "./hooks.js";
+import { Exchange, joinStatuses, type Request, splitAdvance } from "./exchange.js";
+import { describe, type Ending, endingOf, failureOf, isFinal } from "./failure.js";
 import { Journal } from "./journal.js";
 import { encode, type Encoded } from "./json.js";
-import type { Kind } from "./kind.js";
 import { type Late, Linger, unnamedCall } from "./linger.js";
-import { Order } from "./order.js";
-import { type Outbox, Output } from "./output.js";
+import type { Observation } from "./observation.js";
+import { Order, type Rules } from "./order.js";
+import { Output } from "./output.js";
 import { endPath } from "./path.js";
-import { Reactions, unwatchTimers, watchTimers } from "./reactions.js";
+import { Reactions } from "./reactions.js";
 import { filterRejections, own } from "./rejections.js";
-import { Replay } from "./replay.js";
+import { Replay, rulesFor } from "./replay.js";
+import { Restarts } from "./restarts.js";
 import type { Change } from "./roundtrip.js";
-import { joinStatuses, splitAdvance } from "./proxies.js";
-import { warnOfRepeatedWork } from "./step.js";
+import type { AttemptState, FaultCode, Host } from "./state.js";
 import { Streams } from "./stream.js";
 import type { Trust } from "./time.js";
+import { unwatchTimers, watchTimers } from "./timer-watch.js";
 import { Trace } from "./trace.js";
 import { Transfers } from "./transfers.js";
-import type { Transport } from "./transport.js";
 import { Unwinding } from "./unwinding.js";
 import { Upload } from "./values.js";
 import { Warnings } from "./warnings.js";
 import type * as wire from "./wire.js";
-
-/** What an attempt needs from its worker. */
-export interface Host {
-  readonly transport: Transport;
-  readonly outbox: Outbox;
-  readonly logger: Logger;
-  readonly kind: Kind;
-  readonly delays: Delays;
-  /** How long the handler must have been idle before the job is suspended. */
-  readonly lingerMs: number;
-  readonly leaseMs: number;
-  request(method: Method, fields: object): Promise<Reply>;
-  /** Reports an event to `holdfast break`, if that started the worker. */
-  report(event: string, step?: string): Promise<void> | undefined;
-  observeStep(path: string): Observation;
-  observeChild(child: { kind: string; labels: Record<string, string> }): Submission;
-  /** The handler was still active after it had seemed idle, so the job must not stay suspended. */
-  wake(late: Late): void;
-  /** The attempt is over for the cluster, and the handler has been told to stop. */
-  gone(): void;
-}
 
 const release: wire.Outcome = { release: true };
 const maxUnreached = 20;
@@ -58,26 +34,26 @@ const maxUnreached = 20;
  * One attempt at a job. It decides when to suspend the job, and how the attempt ends. If the handler has to
  * restart, a successor takes over the lease, so the old handler can do no more than after any other end.
  */
-export class Attempt {
+export class Attempt implements AttemptState {
   readonly job: wire.Attempt;
   readonly host: Host;
   /** When the first run of the handler began. */
   readonly beganAt: number;
   readonly journal: Journal;
-  readonly replay: Replay;
-  readonly delivery: Delivery;
-  readonly cancellation: Cancellation;
+  readonly rules: Rules;
+  readonly reactions = new Reactions();
   readonly unwinding: Unwinding;
   readonly exchange: Exchange;
-  readonly reactions = new Reactions();
-  readonly streams = new Streams(this);
-  readonly warnings = new Warnings(this);
   readonly output: Output;
+  readonly streams: Streams;
   readonly transfers: Transfers;
+  readonly warnings: Warnings;
+  readonly cancellation: Cancellation;
+  readonly delivery: Delivery;
+  readonly restarts: Restarts;
+  readonly replay: Replay;
   readonly root: Context;
-  /** The frames of the steps that have started and have no outcome. */
   readonly steps = new Set<Frame>();
-  /** Cancels the timeouts of those steps. After a suspension they would keep the attempt in memory. */
   readonly timeouts = new Set<() => void>();
   /** The runs of steps that the hooks have seen start. Those that are left over end as the attempt does. */
   readonly observations = new Set<Observation>();
@@ -114,11 +90,17 @@ export class Attempt {
     this.host = host;
     this.#trust = trust;
     this.beganAt = previous?.beganAt ?? performance.now();
-    const trace = previous?.replay.trace ?? new Trace(job.trace ?? []);
+    const trace = previous?.rules.trace ?? new Trace(job.trace ?? []);
+    const rules = rulesFor(job, host, trace, this.beganAt);
+    this.rules = rules;
     this.journal = new Journal(previous?.journal.calls ?? job.journal);
-    this.replay = new Replay(this, trace, previous?.replay.restarts.next);
-    this.delivery = new Delivery(this);
-    this.cancellation = new Cancellation(this, this.#interrupt);
+    const frame = new Frame(undefined, "", new Order(rules, "", undefined, performance.now()), rules.strict);
+    this.root = { frame, scope: "", signal: this.#interrupt.signal, cleanup: false };
+    this.progressReports = previous?.progressReports ?? 0;
+    this.#linger = new Linger(host.lingerMs, () => this.changed());
+    if (job.late_call) this.#linger.expect(job.late_call, rules.delays.timeoutMs);
+
+    this.unwinding = new Unwinding(frame, host.delays);
     this.exchange = new Exchange(
       this.journal,
       job.traced ? trace : undefined,
@@ -126,21 +108,25 @@ export class Attempt {
       () => this.changed(),
     );
     this.output = new Output(this, host.outbox, previous?.output);
+    this.streams = new Streams(this, this.output);
     this.transfers = new Transfers(this, previous?.transfers);
-    this.progressReports = previous?.progressReports ?? 0;
-    this.#linger = new Linger(host.lingerMs, () => this.changed());
+    this.warnings = new Warnings(this);
+    this.cancellation = new Cancellation(this, this.#interrupt, () => this.delivery.schedule());
+    this.delivery = new Delivery(this, this.cancellation, {
+      paceOf: (ticket) => this.restarts.paceOf(ticket),
+      isPunctual: (ticket) => this.restarts.isPunctual(ticket),
+      restarting: () => this.restarts.next !== undefined,
+      received: (...outcome) => this.replay.received(...outcome),
+      expired: (...expiry) => this.replay.expired(...expiry),
+    });
+    this.restarts = new Restarts(this, this.cancellation, this.delivery, previous?.restarts.next);
+    this.replay = new Replay(this, this.cancellation, this.delivery, this.restarts, this.streams);
 
-    const { rules } = this.replay;
-    if (job.late_call) this.#linger.expect(job.late_call, rules.delays.timeoutMs);
-    const frame = new Frame(undefined, "", new Order(rules, "", undefined, performance.now()), rules.strict);
-    this.root = { frame, scope: "", signal: this.#interrupt.signal, cleanup: false };
-    this.unwinding = new Unwinding(frame, host.delays);
     const cancelReason = previous?.cancellation.requested ?? job.cancel_reason;
     if (cancelReason !== undefined) this.cancellation.request(cancelReason, previous?.cancellation.deadline);
     this.toldOfCancel = job.cancel_reason !== undefined;
   }
 
-  /** The context of the caller. One of another attempt can be inherited through a shared object, and is ignored. */
   get context(): Context {
     const context = contexts.getStore();
     if (context?.frame.root === this.root.frame) return context;
@@ -171,17 +157,14 @@ export class Attempt {
     return this.#stop.signal;
   }
 
-  /** The worker has the lease, and trusts it. */
   get held(): boolean {
     return this.#state === "running" && this.#trust.valid;
   }
 
-  /** The attempt can still store a record. */
   get recording(): boolean {
     return this.#state === "running" && !this.#finishing;
   }
 
-  /** Reports whether to repeat a request that has failed. Once the attempt has halted, each node gets one try. */
   persists(tries: number): boolean {
     return this.held && (!this.#halt || tries < this.host.transport.connection.nodes.length);
   }
@@ -198,7 +181,7 @@ export class Attempt {
     if (this.#proceeds()) {
       const { frame } = this.root;
       // Without calls that have overlapped, no outcome is withheld.
-      if (this.replay.trace.overlapped) watchTimers(frame, ({ order }) => this.replay.restarts.timerStarts(order));
+      if (this.rules.trace.overlapped) watchTimers(frame, ({ order }) => this.restarts.timerStarts(order));
       void this.#outcomeOf(handler).then(async (returned) => {
         outcome = returned;
         // Promise.all rejects after the first branch, while the others may still be cleaning up.
@@ -221,7 +204,7 @@ export class Attempt {
     await this.host.report("handler_returned");
     // A handler that has succeeded in spite of a drain has nothing to repeat.
     const succeeded = "result" in outcome && this.#halt === release && !this.#parked;
-    const restarts = this.replay.restarts.next !== undefined && (await this.#handOver());
+    const restarts = this.restarts.next !== undefined && (await this.#handOver());
     const ending = restarts ? undefined : await this.#finish(succeeded ? outcome : (this.#halt ?? outcome));
     this.#close(ending ?? { outcome: "released" });
     return ending;
@@ -261,14 +244,14 @@ export class Attempt {
     this.replay.end();
     for (const step of this.observations) step.end(ending.outcome === "completed" ? { outcome: "cancelled" } : ending);
     if (this.suspended) {
-      for (const step of this.steps) if (step.hasWorked) warnOfRepeatedWork(this, step);
+      for (const step of this.steps) if (step.hasWorked) this.warnings.repeatsWork(step);
       return;
     }
     if (this.#state === "running") this.#state = "ended";
     this.pause();
-    if (this.replay.restarts.next) this.halt(release, "the handler is restarting");
+    if (this.restarts.next) this.halt(release, "the handler is restarting");
     // Only now can a catch block no longer affect what is recorded. A restarted handler needs its own locks back.
-    if (this.replay.rules.strict || this.replay.restarts.next) this.unwinding.start();
+    if (this.rules.strict || this.restarts.next) this.unwinding.start();
   }
 
   async #finish(outcome: wire.Outcome): Promise<Ending> {
@@ -369,20 +352,17 @@ export class Attempt {
     return undefined;
   }
 
-  /** Lets no further call proceed. */
   pause(outcome: wire.Outcome = release): void {
     this.#halt ??= outcome;
     this.delivery.schedule();
     this.changed();
   }
 
-  /** Like `pause`, but it also interrupts the steps in flight. */
   halt(outcome: wire.Outcome = release, why = "the attempt has ended"): void {
     this.pause(outcome);
     for (const controller of [this.#stop, this.#interrupt]) controller.abort(own(new DOMException(why, "AbortError")));
   }
 
-  /** The signals have been aborted, but the worker keeps the lease until the functions return. */
   expectStop(after: string): void {
     const frames = [this.root.frame, ...this.steps];
     const cleansUp = (frame: Frame) => (frame.parent ? frame.cleanup : this.cleanups > 0);
@@ -408,7 +388,6 @@ export class Attempt {
     this.#wakeIfLate();
   }
 
-  /** Ends the attempt with a failure that replaces the handler's outcome. */
   fault(failure: wire.Failure): void {
     const first = !this.#halt;
     if (first) this.warn("job attempt failed", { code: failure.code, error: failure.message });
@@ -416,7 +395,6 @@ export class Attempt {
     if (first) this.expectStop(`the failure ${failure.code}`);
   }
 
-  /** Ends the attempt for a mistake in the handler's code or a lost value, in a way that the handler cannot catch. */
   fail(code: FaultCode, message: string): never {
     this.fault(failureFor(code, message));
     throw new Parked();
@@ -450,7 +428,6 @@ export class Attempt {
     return !this.#halt;
   }
 
-  /** Parks the caller if the attempt has halted, or if its lease is no longer trusted. */
   proceed(): void {
     if (!this.#proceeds()) throw new Parked();
   }
@@ -494,7 +471,6 @@ export class Attempt {
     return false;
   }
 
-  /** Notes that the handler has done something, and so was not merely waiting. `path` is that of its call, if any. */
   active(path = ""): void {
     if (this.unwinding.isCause) return;
     // A call that has woken the job, and comes again only after the unwinding, would do so for ever.
@@ -521,7 +497,6 @@ export class Attempt {
     });
   }
 
-  /** Schedules a tick. By then the handler's microtasks have run, so one request has all of their records. */
   changed(): void {
     if (this.#tickScheduled) return;
     this.#tickScheduled = true;
@@ -553,9 +528,6 @@ export class Attempt {
     return this.exchange.waiting;
   }
 }
-
-type FaultCode =
-  "invalid_step" | "output_refused" | "step_changed" | "value_lost" | "request_too_large" | "request_refused";
 
 /** Only a mistake in the handler's code is final. A deploy or an operator can fix the others. */
 function failureFor(code: FaultCode, message: string): wire.Failure {

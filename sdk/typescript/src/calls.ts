@@ -75,9 +75,9 @@ export function enterNamed<T>(
 
 /** Begins a call or a wait. `origin` is the path of its `called`, and `outcome` is the recorded one, if any. */
 export function open(attempt: Attempt, order: Order, path: string, origin: string, outcome?: wire.Call): Ticket {
-  const { journal, reactions, replay } = attempt;
+  const { journal, reactions, rules } = attempt;
   // The entries of an older worker have no events.
-  const live = !order.behind && (replay.rules.strict || journal.unreached.size === 0);
+  const live = !order.behind && (rules.strict || journal.unreached.size === 0);
   const reaction = reactions.current;
   reaction.hasCalled = true;
   return order.open({ path, reaction, openedAt: performance.now(), live }, origin, outcome);
@@ -86,7 +86,7 @@ export function open(attempt: Attempt, order: Order, path: string, origin: strin
 /** Like `open`, for a wait. It has no `called` of its own to show how far the replay is. */
 export function openWait(attempt: Attempt, { frame }: Context, path: string, origin: string, outcome?: wire.Call) {
   const ticket = open(attempt, frame.order, path, origin, outcome);
-  if (ticket.ended && !ticket.known) attempt.replay.restarts.reaches(ticket.ended.position);
+  if (ticket.ended && !ticket.known) attempt.restarts.reaches(ticket.ended.position);
   return ticket;
 }
 

@@ -1,11 +1,12 @@
-import type { Attempt } from "./attempt.js";
 import { type Order, positionOf, type Ticket } from "./order.js";
 import { own } from "./rejections.js";
+import type { AttemptState } from "./state.js";
 
 /** Decides when the handler receives a cancel request. A strict replay gets it where its first run did. Spec 9.15. */
 export class Cancellation {
-  readonly #attempt: Attempt;
+  readonly #attempt: AttemptState;
   readonly #interrupt: AbortController;
+  readonly #onRequest: () => void;
   /** The reason of the request, from when the worker knows of it. */
   requested: string | undefined;
   /** The same, from when the handler has received it. */
@@ -13,9 +14,10 @@ export class Cancellation {
   /** When the handler receives it at the latest, so that most of the time for its cleanup is left. */
   deadline = Infinity;
 
-  constructor(attempt: Attempt, interrupt: AbortController) {
+  constructor(attempt: AttemptState, interrupt: AbortController, onRequest: () => void) {
     this.#attempt = attempt;
     this.#interrupt = interrupt;
+    this.#onRequest = onRequest;
   }
 
   get pending(): boolean {
@@ -26,25 +28,25 @@ export class Cancellation {
   request(reason: string, deadline = Infinity): void {
     if (this.requested !== undefined) return;
     this.requested = reason;
-    const { job, host, delivery } = this.#attempt;
+    const { job, host } = this.#attempt;
     const patienceMs = job.cleanup_ms ? job.cleanup_ms / 4 : host.delays.timeoutMs;
     this.deadline = Math.min(deadline, performance.now() + patienceMs);
     if (this.awaited().length === 0) this.receive();
-    delivery.schedule();
+    this.#onRequest();
   }
 
   /** Returns the functions that have to catch up before the handler receives the request. */
   awaited(): Order[] {
-    const { replay, root, steps } = this.#attempt;
-    if (!this.pending || !replay.rules.strict) return [];
-    const position = replay.trace.canceled ?? Infinity;
+    const { rules, root, steps } = this.#attempt;
+    if (!this.pending || !rules.strict) return [];
+    const position = rules.trace.canceled ?? Infinity;
     const orders = [root.frame, ...steps].map((frame) => frame.order);
     return orders.filter(({ missing }) => missing !== undefined && missing.position < position);
   }
 
   /** Reports whether the handler has to receive the request before the outcome of a call. */
   precedes(ticket: Ticket): boolean {
-    return this.pending && positionOf(ticket) > (this.#attempt.replay.trace.canceled ?? Infinity);
+    return this.pending && positionOf(ticket) > (this.#attempt.rules.trace.canceled ?? Infinity);
   }
 
   receiveIfDue(): boolean {
@@ -58,7 +60,11 @@ export class Cancellation {
     if (reason === undefined || this.reason !== undefined) return;
     const early = this.awaited().length > 0;
     this.reason = reason;
-    this.#attempt.replay.canceled(early);
+    const { root, rules } = this.#attempt;
+    if (early) this.#attempt.warn("replay was canceled before it had caught up; its cleanup may be incomplete");
+    rules.canceled = true;
+    rules.unordered = early || !rules.strict;
+    root.frame.order.happen("canceled", "", performance.now());
     this.#interrupt.abort(own(new DOMException(`the job was canceled${reason && `: ${reason}`}`, "AbortError")));
     this.#attempt.expectStop("the cancellation");
     this.#attempt.changed();

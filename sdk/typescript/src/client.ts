@@ -1,9 +1,11 @@
 import { randomUUID } from "node:crypto";
 import { type ConnectionOptions, type Logger, resolveConnection } from "./connection.js";
 import { HoldfastError, JobFailedError } from "./errors.js";
-import { type Hooks, Observation, type Submission } from "./hooks.js";
-import { type Job, jobOf, jobSpec, newJobId, type SubmitOptions } from "./job.js";
+import type { Hooks } from "./hooks.js";
+import { type Job, jobOf, newJobId } from "./job.js";
 import { encode, Encoded, fitting, maxLargeBytes } from "./json.js";
+import { Observation, type Submission } from "./observation.js";
+import { type CallOptions, jobSpec, type SubmitOptions } from "./options.js";
 import { isOverProxyLimit } from "./proxies.js";
 import { changeOf, reportChange } from "./roundtrip.js";
 import { duration } from "./time.js";
@@ -17,11 +19,6 @@ export interface HoldfastOptions extends ConnectionOptions {
   logger?: Logger;
   /** Observe this application's submissions and workers. `holdfast-sdk/otel` has hooks for tracing. */
   hooks?: readonly Hooks[];
-}
-
-export interface CallOptions {
-  /** Aborts the call, which then rejects with the signal's reason. A write may have been applied. */
-  signal?: AbortSignal;
 }
 
 export interface MessageOptions extends CallOptions {
@@ -84,7 +81,7 @@ export class Client {
     try {
       const specs = Array.from(jobs, ({ kind, input, ...options }) => {
         const labels = { ...options.labels };
-        submissions.push(new Observation(this.hooks, this.logger, (hooks) => hooks.submit?.({ kind, labels })));
+        submissions.push(Observation.begin(this.hooks, this.logger, (hooks) => hooks.submit?.({ kind, labels })));
         // Without an ID, a retry could create a job twice.
         const id = options.id || newJobId(kind);
         const encoded = this.#encode(`the input of a "${kind}" job`, input, maxLargeBytes);

@@ -1,9 +1,10 @@
-import type { Attempt } from "./attempt.js";
+import type { Cancellation } from "./cancellation.js";
 import { type Context, type Frame, Parked } from "./context.js";
 import { dueAt, type Order, positionOf, type Ticket } from "./order.js";
 import { Patience } from "./patience.js";
 import { Race } from "./race.js";
 import type { Reaction } from "./reactions.js";
+import type { AttemptState } from "./state.js";
 import { afterMicrotasks, maxTimerMs } from "./time.js";
 import type * as wire from "./wire.js";
 
@@ -39,12 +40,23 @@ export interface Waiter {
   readonly path: string;
 }
 
+/** The decisions that a delivery leaves to `Restarts` and `Replay`, which are built on it. */
+interface Policy {
+  paceOf(ticket: Ticket): number;
+  isPunctual(ticket: Ticket): boolean;
+  restarting(): boolean;
+  received(context: Context, ticket: Ticket, call: wire.Call, now: number): void;
+  expired(order: Order, waiter: Waiter, now: number): void;
+}
+
 /**
  * Does the waiting that `Order` asks for. It hands the handler one outcome at a time, and lets it react to
  * each before the next, so Promise.all and Promise.race settle in the same way in every replay.
  */
 export class Delivery {
-  readonly #attempt: Attempt;
+  readonly #attempt: AttemptState;
+  readonly #cancellation: Cancellation;
+  readonly #policy: Policy;
   readonly #patience: Patience;
   /** The earliest outcome is last. */
   readonly #queue: Outcome[] = [];
@@ -57,8 +69,10 @@ export class Delivery {
   /** The calls whose outcomes were delivered late, because they had been withheld. */
   readonly #late: Ticket[] = [];
 
-  constructor(attempt: Attempt) {
+  constructor(attempt: AttemptState, cancellation: Cancellation, policy: Policy) {
     this.#attempt = attempt;
+    this.#cancellation = cancellation;
+    this.#policy = policy;
     this.#patience = new Patience(attempt.journal, attempt.host.delays);
   }
 
@@ -103,9 +117,9 @@ export class Delivery {
   }
 
   #notBefore(ticket: Ticket, now: number): number {
-    const { host, replay } = this.#attempt;
+    const { host } = this.#attempt;
     if (!ticket.ended && !ticket.untraced) return 0;
-    return Math.max(replay.restarts.paceOf(ticket), now + Math.random() * host.delays.jitterMs);
+    return Math.max(this.#policy.paceOf(ticket), now + Math.random() * host.delays.jitterMs);
   }
 
   /** Resolves when a new call may start, or a wait may be resolved, or when the context's signal is aborted. */
@@ -152,7 +166,7 @@ export class Delivery {
 
   /** Looks again at everything that waits. */
   schedule(): void {
-    if (this.#scheduled || (this.empty && !this.#attempt.cancellation.pending && !this.#timer)) return;
+    if (this.#scheduled || (this.empty && !this.#cancellation.pending && !this.#timer)) return;
     this.#scheduled = true;
     // By then the handler has reacted to the last outcome, and unlike with setImmediate, a long replay needs
     // no turn of the event loop per step.
@@ -194,9 +208,8 @@ export class Delivery {
 
   /** Does at most one thing that the handler can react to, and reports whether it has. */
   #act(now: number): boolean {
-    const { cancellation } = this.#attempt;
-    if (cancellation.pending && this.#passed(cancellation.deadline, now)) {
-      cancellation.receive();
+    if (this.#cancellation.pending && this.#passed(this.#cancellation.deadline, now)) {
+      this.#cancellation.receive();
       return true;
     }
     const index = this.#queue.findLastIndex((outcome) => !this.#withholds(outcome, now));
@@ -206,7 +219,7 @@ export class Delivery {
       this.#deliver(next, now);
       return true;
     }
-    if (!next && cancellation.receiveIfDue()) return true;
+    if (!next && this.#cancellation.receiveIfDue()) return true;
     if (this.#release(now)) return true;
     for (const outcome of this.#queue) outcome.stalled ||= !outcome.loading;
     // No event expires while the worker itself delays the outcome that may lead to it.
@@ -215,37 +228,37 @@ export class Delivery {
 
   #deliver(outcome: Outcome, now: number): void {
     const { context, ticket, call } = outcome;
-    const { reactions, replay } = this.#attempt;
+    const { reactions } = this.#attempt;
     if (withheldTooLong(outcome, now - timerSlackMs)) this.#late.push(ticket);
     if (call.ready_ms !== undefined && !this.#attempt.halted) this.#raceOf(ticket).leave(ticket, call.ready_ms, now);
-    replay.received(context, ticket, call, now);
+    this.#policy.received(context, ticket, call, now);
     reactions.begin(ticket.reaction);
     outcome.resolve();
   }
 
   #withholds({ ticket, call }: Outcome, now: number): boolean {
-    const { cancellation, replay } = this.#attempt;
-    const limit = replay.restarts.isPunctual(ticket) ? dueAt(ticket) : Infinity;
-    if (cancellation.precedes(ticket)) return true;
+    const limit = this.#policy.isPunctual(ticket) ? dueAt(ticket) : Infinity;
+    if (this.#cancellation.precedes(ticket)) return true;
     if (call.ready_ms !== undefined && this.#raceOf(ticket).yields(ticket, call.ready_ms)) return true;
     return !this.#passed(Math.min(ticket.order.withheldUntil(ticket, now), limit), now);
   }
 
   #isReady({ ticket, call, loading, notBefore }: Outcome, now: number): boolean {
-    const { rules, restarts } = this.#attempt.replay;
+    const { rules } = this.#attempt;
     const ordered = rules.strict || (ticket.called !== undefined && !ticket.early && !rules.canceled);
-    if (!ordered && !restarts.isPunctual(ticket) && !this.#passed(this.#patience.until(call, now), now)) return false;
+    if (!ordered && !this.#policy.isPunctual(ticket) && !this.#passed(this.#patience.until(call, now), now))
+      return false;
     // A wait that races this one may have been ready before it.
     const races = ticket.known && ticket.live && ticket.overlapped && call.ready_ms !== undefined;
     if (races && this.#attempt.exchange.asking) return false;
     // A cancel request ends every pause.
-    if (loading || this.#attempt.cancellation.requested !== undefined) return !loading;
+    if (loading || this.#cancellation.requested !== undefined) return !loading;
     // The pace of one outcome must not make a later one overdue.
     return notBefore <= now || this.#passed(Math.min(notBefore, this.#firstDue()), now);
   }
 
   #firstDue(): number {
-    const paced = this.#queue.filter(({ ticket }) => this.#attempt.replay.restarts.paceOf(ticket) > 0);
+    const paced = this.#queue.filter(({ ticket }) => this.#policy.paceOf(ticket) > 0);
     return paced.reduce((first, { ticket }) => Math.min(first, dueAt(ticket)), Infinity);
   }
 
@@ -256,7 +269,7 @@ export class Delivery {
   }
 
   #release(now: number): boolean {
-    if (!this.holding || this.#attempt.cancellation.pending) return false;
+    if (!this.holding || this.#cancellation.pending) return false;
     const before = this.#held;
     this.#held = [];
     for (const held of before) {
@@ -278,7 +291,7 @@ export class Delivery {
   #expire(now: number): boolean {
     for (const [order, waiter] of this.#waiters(now)) {
       if (!this.#passed(order.expiry(now), now)) continue;
-      this.#attempt.replay.expired(order, waiter, now);
+      this.#policy.expired(order, waiter, now);
       return true;
     }
     return false;
@@ -292,7 +305,7 @@ export class Delivery {
     };
     for (const { ticket } of this.#queue.toReversed()) add(ticket.order, positionOf(ticket), ticket.path);
     for (const held of this.#held) add(this.#holderOf(held, now), Infinity, held.path);
-    for (const order of this.#attempt.cancellation.awaited()) add(order, Infinity, "");
+    for (const order of this.#cancellation.awaited()) add(order, Infinity, "");
     return waiters;
   }
 
@@ -300,7 +313,7 @@ export class Delivery {
   #parkBlocked(now: number): void {
     for (const held of this.#held.splice(0)) held.reject(new Parked());
     for (const outcome of this.#queue.splice(0)) {
-      const blocked = this.#attempt.replay.restarts.next || outcome.notBefore > now || this.#withholds(outcome, now);
+      const blocked = this.#policy.restarting() || outcome.notBefore > now || this.#withholds(outcome, now);
       if (blocked) outcome.reject(new Parked());
       else this.#queue.push(outcome);
     }

@@ -2,6 +2,7 @@ import { type Context, handled, Parked } from "./context.js";
 import { describe } from "./failure.js";
 import type { Journal } from "./journal.js";
 import { fitting } from "./json.js";
+import { halves } from "./proxies.js";
 import type { Trace } from "./trace.js";
 import { Item, type Upload } from "./values.js";
 import type * as wire from "./wire.js";
@@ -209,4 +210,26 @@ export class Exchange {
     Object.assign(waiter.wait, { offer_id: offer.offer_id, rejection });
     this.#waitsDue = true;
   }
+}
+
+/** Returns the AdvanceJobs of an attempt as two, if it can. The trace goes first, and the waits go last. */
+export function splitAdvance(request: Request): [Request, Request] | undefined {
+  const { records, trace = [], waits = [] } = request;
+  const storing = (events: wire.TraceEvent[]) => ({ records: [], trace: events, store_trace: true });
+  if (trace.length > 0 && records.length + waits.length > 0) {
+    return [storing(trace), { ...request, trace: [], store_trace: undefined }];
+  }
+  if (trace.length > 1) {
+    const [first, second] = halves(trace);
+    return [storing(first), storing(second)];
+  }
+  if (records.length === 0 || (records.length === 1 && waits.length === 0)) return undefined;
+  const [first, second] = halves(records);
+  return [{ records: first }, { ...request, records: second }];
+}
+
+/** Returns the status that the two requests would have had as one. */
+export function joinStatuses(first: wire.Status, second: wire.Status): wire.Status {
+  const recorded = [...first.recorded, ...second.recorded];
+  return { ...second, recorded, trace_stored: first.trace_stored === true || second.trace_stored };
 }

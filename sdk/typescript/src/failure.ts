@@ -1,7 +1,6 @@
 // Converts whatever a handler or step throws to a failure of the job API.
 import { inspect } from "node:util";
 import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
-import type { Ending } from "./hooks.js";
 import { isError } from "./realm.js";
 import type * as wire from "./wire.js";
 
@@ -32,6 +31,17 @@ export function failureOf(thrown: unknown, recorded: (path: string) => boolean):
 /** Reports whether a failure rules out a retry. */
 export function isFinal({ final, causes }: wire.Failure): boolean {
   return final === true || (causes !== undefined && causes.length > 0);
+}
+
+/** How an attempt, or a run of a step, has ended. */
+export interface Ending {
+  /**
+   * `retried` is a failure that is not final, unless the job has used up its attempts. `waiting` is a
+   * suspension or a snooze, `released` a shutdown, and `lost` a lost lease.
+   */
+  outcome: "completed" | "failed" | "retried" | "waiting" | "cancelled" | "released" | "lost";
+  /** Set if the outcome is `failed` or `retried`. */
+  error?: { code: string; message: string };
 }
 
 /** Describes a failure to the hooks. */

@@ -1,6 +1,6 @@
 import type { Attempt } from "./attempt.js";
 import type { Logger } from "./connection.js";
-import type { Observation } from "./hooks.js";
+import type { Observation } from "./observation.js";
 import { displayPath } from "./path.js";
 
 const reminderMs = 60_000;

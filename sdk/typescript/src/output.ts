@@ -1,6 +1,5 @@
 // The text that a worker's jobs have written to their streams, on its way to the cluster.
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Attempt } from "./attempt.js";
 import { HoldfastError } from "./errors.js";
 import { describe } from "./failure.js";
 import { isOverProxyLimit, Refusals } from "./proxies.js";
@@ -25,9 +24,19 @@ interface Piece {
   bytes: number;
 }
 
+/** What an output needs from its attempt. */
+interface Writer {
+  readonly job: wire.Attempt;
+  readonly held: boolean;
+  readonly recording: boolean;
+  persists(tries: number): boolean;
+  changed(): void;
+  warn(message: string, fields: Record<string, unknown>): void;
+}
+
 /** What one attempt has written. It has at most one write in flight. */
 export class Output {
-  readonly #attempt: Attempt;
+  readonly #attempt: Writer;
   readonly #outbox: Outbox;
   #pieces: Piece[] = [];
   /** How many bytes were added, and how many of them are stored or dropped. */
@@ -41,7 +50,7 @@ export class Output {
   /** The attempt had to give up text that a later one can write, so it must record nothing more. */
   abandoned = false;
 
-  constructor(attempt: Attempt, outbox: Outbox, previous?: Output) {
+  constructor(attempt: Writer, outbox: Outbox, previous?: Output) {
     this.#sequence = previous ? previous.#sequence : 0;
     this.#attempt = attempt;
     this.#outbox = outbox;

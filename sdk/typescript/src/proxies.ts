@@ -1,7 +1,5 @@
 // What to do about the requests that a proxy in front of the nodes rejects.
 import { HoldfastError } from "./errors.js";
-import type { Request } from "./exchange.js";
-import type * as wire from "./wire.js";
 
 /** The client errors that are about the moment, and not about the request. */
 const temporaryStatuses = new Set([408, 425, 429]);
@@ -53,26 +51,4 @@ export class Refusals {
 export function halves<T>(items: readonly T[]): [T[], T[]] {
   const middle = Math.ceil(items.length / 2);
   return [items.slice(0, middle), items.slice(middle)];
-}
-
-/** Returns the AdvanceJobs of an attempt as two, if it can. The trace goes first, and the waits go last. */
-export function splitAdvance(request: Request): [Request, Request] | undefined {
-  const { records, trace = [], waits = [] } = request;
-  const storing = (events: wire.TraceEvent[]) => ({ records: [], trace: events, store_trace: true });
-  if (trace.length > 0 && records.length + waits.length > 0) {
-    return [storing(trace), { ...request, trace: [], store_trace: undefined }];
-  }
-  if (trace.length > 1) {
-    const [first, second] = halves(trace);
-    return [storing(first), storing(second)];
-  }
-  if (records.length === 0 || (records.length === 1 && waits.length === 0)) return undefined;
-  const [first, second] = halves(records);
-  return [{ records: first }, { ...request, records: second }];
-}
-
-/** Returns the status that the two requests would have had as one. */
-export function joinStatuses(first: wire.Status, second: wire.Status): wire.Status {
-  const recorded = [...first.recorded, ...second.recorded];
-  return { ...second, recorded, trace_stored: first.trace_stored === true || second.trace_stored };
 }

@@ -1,11 +1,13 @@
 // Records what one run of the handler does, and acts when it leaves the record. Spec 9.11 to 9.13.
-import type { Attempt } from "./attempt.js";
+import type { Cancellation } from "./cancellation.js";
 import { type Context, type Frame, handled, Parked } from "./context.js";
-import type { Waiter } from "./delivery.js";
+import type { Delivery, Waiter } from "./delivery.js";
 import { describe, isFinal } from "./failure.js";
 import { type Order, replayShare, type Rules, type Ticket } from "./order.js";
 import { displayPath, nameOf } from "./path.js";
-import { type Mode, Restarts } from "./restarts.js";
+import type { Restarts } from "./restarts.js";
+import type { AttemptState, Host } from "./state.js";
+import type { Streams } from "./stream.js";
 import type { Event, Trace } from "./trace.js";
 import type * as wire from "./wire.js";
 
@@ -14,38 +16,47 @@ const undecidedAfterMs = 50;
 const noticeableWorkMs = 250;
 const maxNamesInWarning = 20;
 
+export function rulesFor(job: wire.Attempt, host: Host, trace: Trace, beganAt: number): Rules {
+  const strict = job.strict === true;
+  // Waiting for a call that never comes must not use up the attempt.
+  const attemptMs = job.timeout_ms || Infinity;
+  const delays = { ...host.delays, timeoutMs: Math.min(host.delays.timeoutMs, attemptMs / 8) };
+  const deadline = beganAt + replayShare * attemptMs;
+  return {
+    trace,
+    delays,
+    timeoutAt: beganAt + attemptMs,
+    deadline,
+    strict,
+    waivedNames: host.kind.waivedNames,
+    canceled: false,
+    unordered: false,
+  };
+}
+
 export class Replay {
-  readonly #attempt: Attempt;
-  readonly rules: Rules;
-  readonly restarts: Restarts;
+  readonly #attempt: AttemptState;
+  readonly #cancellation: Cancellation;
+  readonly #delivery: Delivery;
+  readonly #restarts: Restarts;
+  readonly #streams: Streams;
   /** The calls that were waived, and have not been made since. */
   readonly #removed = new Set<string>();
   /** The calls that something other than the previous event of their function has led to. */
   readonly #undecided = new Set<string>();
 
-  constructor(attempt: Attempt, trace: Trace, mode: Mode | undefined) {
-    const { job, host, beganAt } = attempt;
+  constructor(
+    attempt: AttemptState,
+    cancellation: Cancellation,
+    delivery: Delivery,
+    restarts: Restarts,
+    streams: Streams,
+  ) {
     this.#attempt = attempt;
-    this.restarts = new Restarts(attempt, mode);
-    const strict = job.strict === true;
-    // Waiting for a call that never comes must not use up the attempt.
-    const attemptMs = job.timeout_ms || Infinity;
-    const delays = { ...host.delays, timeoutMs: Math.min(host.delays.timeoutMs, attemptMs / 8) };
-    const deadline = beganAt + replayShare * attemptMs;
-    this.rules = {
-      trace,
-      delays,
-      timeoutAt: beganAt + attemptMs,
-      deadline,
-      strict,
-      waivedNames: host.kind.waivedNames,
-      canceled: false,
-      unordered: false,
-    };
-  }
-
-  get trace(): Trace {
-    return this.rules.trace;
+    this.#cancellation = cancellation;
+    this.#delivery = delivery;
+    this.#restarts = restarts;
+    this.#streams = streams;
   }
 
   /**
@@ -54,11 +65,11 @@ export class Replay {
    */
   match(context: Context, path: string): { frame: Frame; path: string } | undefined {
     const lost = hasLostScope(context);
-    if (!lost && !this.trace.hasForeignCalls) return undefined;
+    if (!lost && !this.#attempt.rules.trace.hasForeignCalls) return undefined;
     if (!context.foreign && context.frame.order.eventsOf(path).called) return undefined;
     const { root, steps } = this.#attempt;
     const running = new Map([root.frame, ...steps].map((frame) => [frame.path, frame]));
-    const candidates = this.trace.callsNamedLike(path).flatMap((event) => {
+    const candidates = this.#attempt.rules.trace.callsNamedLike(path).flatMap((event) => {
       const frame = running.get(event.step);
       const fits = (lost || event.foreign) && frame?.order.lacks(event) && !frame.names.has(event.path);
       return frame && fits ? [{ frame, path: event.path }] : [];
@@ -70,24 +81,24 @@ export class Replay {
 
   /** Takes note of a named call. If it must not start yet, it returns a promise for when it may. */
   admit(context: Context, order: Order, path: string, ticket?: Ticket): Promise<void> | undefined {
-    const { cancellation, delivery, journal, streams } = this.#attempt;
+    const { journal } = this.#attempt;
     const { called, gave_up } = order.eventsOf(path);
     const isNew = !called && !gave_up;
     if (order.missing) {
       // The entries of an older worker have no events.
-      if (isNew && !journal.get(path) && !context.signal.aborted) this.restarts.leaves(order);
-      else if (called) this.restarts.repeats(order, called);
+      if (isNew && !journal.get(path) && !context.signal.aborted) this.#restarts.leaves(order);
+      else if (called) this.#restarts.repeats(order, called);
       if (this.#attempt.halted) throw new Parked();
     }
     const overlapped = ticket ? ticket.overlapped : order.busy;
     // Calls that are held start in the order in which they were made.
-    if (isNew && (order.holder || cancellation.pending || delivery.firstHeld !== undefined)) {
+    if (isNew && (order.holder || this.#cancellation.pending || this.#delivery.firstHeld !== undefined)) {
       context.frame.hasHeld = true;
       const start = () => {
-        streams.advance();
+        this.#streams.advance();
         this.#called(context, order, path, overlapped);
       };
-      return handled(delivery.hold(context, order, path).then(start));
+      return handled(this.#delivery.hold(context, order, path).then(start));
     }
     this.#called(context, order, path, overlapped);
     return undefined;
@@ -95,7 +106,7 @@ export class Replay {
 
   #called(context: Context, order: Order, path: string, overlapped: boolean): void {
     const { frame, signal, foreign } = context;
-    const { delivery, host, reactions, steps } = this.#attempt;
+    const { host, reactions, steps } = this.#attempt;
     const now = performance.now();
     const pauseMs = now - order.lastEventAt;
     this.#removed.delete(path);
@@ -110,24 +121,24 @@ export class Replay {
     }
     // The timer that has led to this call may have been running since long before the previous event.
     const undecided = pauseMs > undecidedAfterMs || (reactions.current.spontaneous && frame.callsMade > 1);
-    if (this.rules.strict && undecided) this.#undecided.add(path);
+    if (this.#attempt.rules.strict && undecided) this.#undecided.add(path);
     frame.hasWorked ||= !overlapped && pauseMs > noticeableWorkMs;
     // The call may belong to a step, and a replay does not enter that step once it has finished.
     if (foreign && order.eventsOf(path).called?.foreign && steps.size > 0) order.happen("waived", path, now);
-    delivery.schedule();
+    this.#delivery.schedule();
   }
 
   /** Reports whether the `called` of a step has to be stored before its function starts. */
   storesStart({ order, path }: Ticket): boolean {
-    const { trace } = this;
-    if (!this.rules.strict || (order.eventsOf(path).called?.position ?? -1) < trace.stored) return false;
+    const { strict, trace } = this.#attempt.rules;
+    if (!strict || (order.eventsOf(path).called?.position ?? -1) < trace.stored) return false;
     return trace.overlapped || trace.hasUnstoredGaveUp || this.#undecided.has(path);
   }
 
   /** Reports whether a call began after the handler had received a cancellation. */
   isCleanup(order: Order, path: string): true | undefined {
-    const { canceled = Infinity } = this.trace;
-    if (!this.rules.canceled || !this.#attempt.job.traced) return undefined;
+    const { canceled = Infinity } = this.#attempt.rules.trace;
+    if (!this.#attempt.rules.canceled || !this.#attempt.job.traced) return undefined;
     return (order.eventsOf(path).called?.position ?? Infinity) >= canceled || undefined;
   }
 
@@ -145,18 +156,10 @@ export class Replay {
     else if (ended?.type !== "gave_up") order.receive(ticket, now, flags);
   }
 
-  /** The handler receives a cancellation. `early` means that a strict replay has not caught up. */
-  canceled(early: boolean): void {
-    if (early) this.#attempt.warn("replay was canceled before it had caught up; its cleanup may be incomplete");
-    this.rules.canceled = true;
-    this.rules.unordered = early || !this.rules.strict;
-    this.#attempt.root.frame.order.happen("canceled", "", performance.now());
-  }
-
   /** Takes note of a function's return, and reports whether it counts. Otherwise the attempt has halted. */
   returned({ order }: Frame, failure?: wire.Failure): boolean {
-    if (!order.missing || this.#attempt.cancellation.requested !== undefined) return true;
-    this.restarts.leaves(order);
+    if (!order.missing || this.#cancellation.requested !== undefined) return true;
+    this.#restarts.leaves(order);
     const owed = !failure || isFinal(failure) ? order.owedCall : undefined;
     if (owed) this.#diverge(owed, failure ? `failed with ${failure.code}` : "returned");
     return !this.#attempt.halted;
@@ -164,25 +167,25 @@ export class Replay {
 
   /** Acts on the expiry of the first missing event of a function. */
   expired(order: Order, waiter: Waiter, now: number): void {
-    const { cancellation, delivery } = this.#attempt;
     const { missing } = order;
-    if (cancellation.pending) {
-      cancellation.receive();
+    if (this.#cancellation.pending) {
+      this.#cancellation.receive();
       return;
     }
     if (!missing) return;
     if (order.skippable(missing)) order.happen("waived", missing.path, now);
     else if (order.seemsRemoved(missing)) order.waiveName(missing, now);
-    else if (order.strict) this.#diverge(missing, `called "${displayPath(delivery.firstHeld ?? waiter.path)}"`);
+    else if (order.strict) this.#diverge(missing, `called "${displayPath(this.#delivery.firstHeld ?? waiter.path)}"`);
     else this.#waive(order, waiter.position, now);
   }
 
   #diverge(missing: Event, found: string): void {
-    this.restarts.pace();
+    this.#restarts.pace();
     if (this.#attempt.halted) return;
     const expected = `${missing.type === "called" ? "call" : "await"} "${displayPath(missing.path)}"`;
     const subject = missing.step ? `step "${displayPath(missing.step)}"` : "the handler";
-    const hurried = performance.now() >= this.rules.deadline ? "; the replay may need a longer attempt timeout" : "";
+    const hurried =
+      performance.now() >= this.#attempt.rules.deadline ? "; the replay may need a longer attempt timeout" : "";
     const message = describe(`${subject} did not ${expected} as it had before, but ${found}${hurried}`);
     this.#attempt.fault({ code: "replay_diverged", message });
   }
@@ -199,7 +202,7 @@ export class Replay {
 
   /** The run of the handler is over. The calls that it never made must not delay the other jobs of its kind. */
   end(): void {
-    if (!this.rules.strict) for (const path of this.#removed) this.#attempt.host.kind.waive(nameOf(path));
+    if (!this.#attempt.rules.strict) for (const path of this.#removed) this.#attempt.host.kind.waive(nameOf(path));
   }
 }
 

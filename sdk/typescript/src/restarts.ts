@@ -1,11 +1,13 @@
 // Decides when the handler runs again within its attempt, because the replay's own timing may have made a
 // native timeout fire. JavaScript does not tell a promise that it has lost a race, so the worker can only
 // suspect that. Spec 9.12.
-import type { Attempt } from "./attempt.js";
+import type { Cancellation } from "./cancellation.js";
+import type { Delivery } from "./delivery.js";
 import { describe } from "./failure.js";
 import { dueAt, longReplayMs, type Order, positionOf, type Ticket } from "./order.js";
 import { displayPath } from "./path.js";
 import type { Reaction } from "./reactions.js";
+import type { AttemptState } from "./state.js";
 import { afterMicrotasks } from "./time.js";
 import type { Event } from "./trace.js";
 
@@ -22,15 +24,19 @@ const firstMode: Mode = { strikes: 0, downloads: 0, punctual: new Set() };
 const maxRestarts = 3;
 
 export class Restarts {
-  readonly #attempt: Attempt;
+  readonly #attempt: AttemptState;
+  readonly #cancellation: Cancellation;
+  readonly #delivery: Delivery;
   readonly #mode: Mode;
   /** The native timer to which the handler is reacting. */
   #timer: { order: Order; start: Reaction } | undefined;
   /** Is set when the handler has to restart. */
   next: Mode | undefined;
 
-  constructor(attempt: Attempt, mode: Mode = firstMode) {
+  constructor(attempt: AttemptState, cancellation: Cancellation, delivery: Delivery, mode: Mode = firstMode) {
     this.#attempt = attempt;
+    this.#cancellation = cancellation;
+    this.#delivery = delivery;
     this.#mode = mode;
   }
 
@@ -42,7 +48,7 @@ export class Restarts {
   paceOf(ticket: Ticket): number {
     const { order, called, ended } = ticket;
     if (!this.#paced || ended?.type !== "received") return 0;
-    const { strict, deadline } = this.#attempt.replay.rules;
+    const { strict, deadline } = this.#attempt.rules;
     // A call that comes sooner than in the first run must not be paced beyond a timeout around it.
     const due = Math.min(order.beganAt + ended.at_ms, called ? dueAt(ticket) : Infinity);
     return due < deadline && (strict || due < order.beganAt + longReplayMs) ? due : 0;
@@ -75,26 +81,26 @@ export class Restarts {
     if (!this.#timer) return;
     const { order, start } = this.#timer;
     this.#timer = undefined;
-    const overdue = this.#attempt.delivery.overdue(order);
+    const overdue = this.#delivery.overdue(order);
     this.#strike(overdue.filter((ticket) => positionOf(ticket) < position && ticket.reaction.continues(start)));
   }
 
   /** A function repeats a recorded call while an event is missing. */
   repeats(order: Order, called: Event): void {
-    const { delivery, reactions } = this.#attempt;
+    const { reactions } = this.#attempt;
     this.reaches(called.position);
     // In the first run, the function had every earlier outcome when it made this call.
     if (called.overlapped || !reactions.current.spontaneous) return;
     this.#restartIfLoading(order);
-    if (delivery.overdue(order).some((ticket) => !ticket.early)) this.pace();
+    if (this.#delivery.overdue(order).some((ticket) => !ticket.early)) this.pace();
   }
 
   /** A function has made a new call or returned while an event is missing. */
   leaves(order: Order): void {
-    const { delivery, reactions } = this.#attempt;
+    const { reactions } = this.#attempt;
     const { spontaneous } = reactions.current;
     this.reaches(Infinity);
-    const late = delivery.late;
+    const late = this.#delivery.late;
     if (spontaneous) this.#restartIfLoading(order);
     // The timeout may also have begun before a delay, or have fired after the outcome.
     if (spontaneous && this.#mode.strikes === 1) this.#strike(late.filter((ticket) => ticket.order === order));
@@ -119,7 +125,7 @@ export class Restarts {
 
   #giveUp({ order, path }: Ticket): void {
     const attempt = this.#attempt;
-    if (attempt.halted || attempt.cancellation.pending || attempt.job.confirm_start) return;
+    if (attempt.halted || this.#cancellation.pending || attempt.job.confirm_start) return;
     const [withheld, missing] = [displayPath(path), displayPath(order.missing?.path ?? "")];
     const advice = "move delays and slow code into steps, in all branches";
     const message = `a timeout may have fired while "${withheld}" waited for "${missing}": ${advice}`;
@@ -128,12 +134,12 @@ export class Restarts {
 
   #restartIfLoading(order: Order): void {
     const { downloads } = this.#mode;
-    if (downloads < maxRestarts && this.#attempt.delivery.isLoading(order)) this.#restart({ downloads: downloads + 1 });
+    if (downloads < maxRestarts && this.#delivery.isLoading(order)) this.#restart({ downloads: downloads + 1 });
   }
 
   #restart(change: Partial<Mode>): void {
     const attempt = this.#attempt;
-    const { canceled, deadline } = attempt.replay.rules;
+    const { canceled, deadline } = attempt.rules;
     // A cleanup has no time to lose, and an at-most-once handler has had its only start.
     if (attempt.halted || canceled || attempt.job.confirm_start || performance.now() >= deadline) return;
     this.next = { ...this.#mode, ...change };

@@ -1,12 +1,12 @@
-import type { JobDefinition } from "./app.js";
 import type { Attempt } from "./attempt.js";
 import { checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
 import { type Context, contexts, handled, Parked } from "./context.js";
+import type { JobDefinition } from "./definition.js";
 import { awaitNews, Future, type WriteStart } from "./future.js";
 import { join, select } from "./group.js";
-import { jobSpec, type SpawnOptions } from "./job.js";
 import { maxLargeBytes, type Stored } from "./json.js";
 import { mapItems } from "./map.js";
+import { jobSpec, type SpawnOptions } from "./options.js";
 import { childPath } from "./path.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { type Schema, validate } from "./schema.js";

@@ -2,12 +2,11 @@ import type { Attempt } from "./attempt.js";
 import { clearance, knownOutcome, outcomeOf } from "./calls.js";
 import { type Context, contexts, Frame, Parked, sharedController } from "./context.js";
 import { RetryableError } from "./errors.js";
-import { describe, endingOf, isFinal } from "./failure.js";
-import type { Ending } from "./hooks.js";
-import { type Backoff, backoffSpec } from "./job.js";
+import { describe, type Ending, endingOf, isFinal } from "./failure.js";
 import { type Encoded, maxLargeBytes, parse } from "./json.js";
+import { type Backoff, backoffSpec } from "./options.js";
 import { Order, type Ticket } from "./order.js";
-import { displayPath, endPath, idempotencyKey } from "./path.js";
+import { endPath, idempotencyKey } from "./path.js";
 import { own } from "./rejections.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import type { Schema } from "./schema.js";
@@ -46,11 +45,11 @@ export interface StepSpec extends StepOptions {
 /** @internal Runs a step until it has an outcome. Spec 9.3. */
 export async function runStep(attempt: Attempt, context: Context, spec: StepSpec): Promise<wire.Call> {
   const { path, ticket } = spec;
-  const { journal, replay } = attempt;
+  const { journal, rules } = attempt;
   let interrupted = false;
   for (;;) {
     // A function that has made calls is entered once in spite of an aborted signal, so that it can clean up.
-    const resumes = !interrupted && (journal.enclosing.has(path) || replay.trace.hasEvents(path));
+    const resumes = !interrupted && (journal.enclosing.has(path) || rules.trace.hasEvents(path));
     const outcome = () => (resumes ? knownOutcome : outcomeOf)(attempt, context, path);
     if (attempt.cancellation.pending && !resumes && !outcome())
       await attempt.delivery.hold(context, ticket.order, path);
@@ -61,8 +60,8 @@ export async function runStep(attempt: Attempt, context: Context, spec: StepSpec
     const known = outcome();
     if (known) return known;
 
-    const order = new Order(replay.rules, path, ticket, performance.now());
-    const frame = new Frame(context.frame, path, order, replay.rules.strict);
+    const order = new Order(rules, path, ticket, performance.now());
+    const frame = new Frame(context.frame, path, order, rules.strict);
     frame.cleanup = context.cleanup;
     attempt.steps.add(frame);
     try {
@@ -96,7 +95,7 @@ async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: S
 /** Runs the function and records the run, unless the context's signal has interrupted it. */
 async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, spec: StepSpec): Promise<Ending> {
   const { path, ticket, attempts, withinMs } = spec;
-  const { exchange, journal, replay } = attempt;
+  const { exchange, journal, replay, rules } = attempt;
   const backoff = backoffSpec(spec.backoff);
   const after = journal.lastFailure?.path;
   const startedAt = performance.now();
@@ -124,7 +123,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   if (isFinal(failure)) attempt.recordInterruptions(frame);
   else if (context.signal.aborted) return { outcome: "cancelled" };
   else if (run.timedOut && !failure.snooze) failure.code = "step_timeout";
-  if (!isFinal(failure) && replay.trace.hasEvents(path)) frame.order.happen("retried", "", performance.now());
+  if (!isFinal(failure) && rules.trace.hasEvents(path)) frame.order.happen("retried", "", performance.now());
   const retries = journal.get(path)?.retries ?? 0;
   const call = await exchange.record({
     path,
@@ -142,7 +141,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
 
 /** Resolves when the run of a function that has returned may be recorded. */
 async function endRun(attempt: Attempt, context: Context, frame: Frame, failure?: wire.Failure): Promise<void> {
-  if (attempt.exchange.suspending && !attempt.unwinding.isCause) warnOfRepeatedWork(attempt, frame);
+  if (attempt.exchange.suspending && !attempt.unwinding.isCause) attempt.warnings.repeatsWork(frame);
   const counts = attempt.replay.returned(frame, failure);
   frame.end(failure === undefined);
   attempt.delivery.schedule();
@@ -151,14 +150,6 @@ async function endRun(attempt: Attempt, context: Context, frame: Frame, failure?
   // The futures that it has created must start before its result keeps a replay from creating them.
   if (frame.hasHeld) await attempt.delivery.hold(context, frame.order, frame.path);
   if (attempt.stepInFlight(frame)) await attempt.until(() => !attempt.stepInFlight(frame));
-}
-
-/** @internal The job was suspended inside the step of this frame, and the function has done more than wait. */
-export function warnOfRepeatedWork(attempt: Attempt, { path }: Frame): void {
-  attempt.host.kind.warnOnce("step contains a wait, so its own work runs again; move that work into an inner step", {
-    job: attempt.job.lease.job_id,
-    step: displayPath(path),
-  });
 }
 
 async function callFunction(

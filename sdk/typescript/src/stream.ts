@@ -1,6 +1,7 @@
 // The handler's side of output streams: which text is written, and under which source. Spec 10.
-import type { Attempt } from "./attempt.js";
 import type { Frame } from "./context.js";
+import type { Output } from "./output.js";
+import type { AttemptState } from "./state.js";
 
 /** One of a job's output streams. */
 export interface Stream {
@@ -13,7 +14,8 @@ export interface Stream {
 
 /** @internal The streams of an attempt. */
 export class Streams {
-  readonly #attempt: Attempt;
+  readonly #attempt: AttemptState;
+  readonly #output: Output;
   /** The handler has started something that no earlier attempt has recorded. */
   #advanced = false;
   /**
@@ -22,8 +24,9 @@ export class Streams {
    */
   #held: Parameters<typeof send>[] = [];
 
-  constructor(attempt: Attempt) {
+  constructor(attempt: AttemptState, output: Output) {
     this.#attempt = attempt;
+    this.#output = output;
   }
 
   open(name: string): Stream {
@@ -38,7 +41,7 @@ export class Streams {
         // The listener of an event emitter may run outside the context of the step that added it.
         const { frame } = attempt.context;
         this.#write(opener.isInside(frame) ? opener : frame, name, text);
-        return attempt.output.room();
+        return this.#output.room();
       },
     };
   }
@@ -47,15 +50,15 @@ export class Streams {
     const attempt = this.#attempt;
     if (frame.returned) {
       // The step may be recorded, or be running again.
-      attempt.output.warnOnce("stream text dropped: its step or handler had returned", { stream, step: frame.path });
+      this.#output.warnOnce("stream text dropped: its step or handler had returned", { stream, step: frame.path });
       return;
     }
     // A step in flight keeps the job from being suspended anyway.
     if (!frame.parent || !frame.inFlight) attempt.active();
     const source = frame.parent ? frame.path : `/${frame.callsMade}`;
     const replaying = !frame.parent && !this.#advanced && attempt.journal.unreached.size > 0;
-    if (replaying) this.#held.push([attempt, frame, stream, source, text]);
-    else send(attempt, frame, stream, source, text);
+    if (replaying) this.#held.push([this.#output, frame, stream, source, text]);
+    else send(this.#output, frame, stream, source, text);
   }
 
   /** The handler has reached a call that is recorded. */
@@ -70,12 +73,12 @@ export class Streams {
   }
 }
 
-function send(attempt: Attempt, frame: Frame, stream: string, source: string, written: string): void {
+function send(output: Output, frame: Frame, stream: string, source: string, written: string): void {
   const last = frame.streams.get(stream) ?? { source: "", half: "" };
   frame.streams.set(stream, last);
   // A node accepts only whole characters, so the first half of a surrogate pair waits for the second.
   const all = last.half + written;
   last.half = /[\ud800-\udbff]/.exec(all.slice(-1))?.[0] ?? "";
   const text = all.slice(0, all.length - last.half.length);
-  if (text && attempt.output.add({ stream, source, first: last.source !== source }, text)) last.source = source;
+  if (text && output.add({ stream, source, first: last.source !== source }, text)) last.source = source;
 }

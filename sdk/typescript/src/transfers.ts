@@ -1,9 +1,9 @@
-import type { Attempt } from "./attempt.js";
 import { Parked, sharedController } from "./context.js";
 import { HoldfastError } from "./errors.js";
 import { describe } from "./failure.js";
 import { copyOf, parse } from "./json.js";
 import { Refusals } from "./proxies.js";
+import type { AttemptState } from "./state.js";
 import type { Retry } from "./transport.js";
 import { download, type Upload } from "./values.js";
 import type * as wire from "./wire.js";
@@ -23,7 +23,7 @@ const finalCodes = new Set([
  * lease. One that fails halts the attempt and parks its caller, so that it never looks like a step's failure.
  */
 export class Transfers {
-  readonly #attempt: Attempt;
+  readonly #attempt: AttemptState;
   #controller: AbortController | undefined;
 
   /** The downloads of the outcomes that the handler has not got yet, by their paths. */
@@ -31,7 +31,7 @@ export class Transfers {
   /** The values whose downloads have made the handler restart. */
   readonly #kept: Map<string, unknown>;
 
-  constructor(attempt: Attempt, previous?: Transfers) {
+  constructor(attempt: AttemptState, previous?: Transfers) {
     this.#attempt = attempt;
     this.#kept = previous ? previous.#kept : new Map<string, unknown>();
   }

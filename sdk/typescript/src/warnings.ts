@@ -1,11 +1,11 @@
 // The warnings of an attempt that also appear on its job.
-import type { Attempt } from "./attempt.js";
 import { type Frame, handled } from "./context.js";
 import { StepError } from "./errors.js";
 import { describe } from "./failure.js";
 import { displayPath } from "./path.js";
 import type { Unhandled } from "./rejections.js";
 import type { Change } from "./roundtrip.js";
+import type { AttemptState } from "./state.js";
 
 type Code = "step_dropped" | "step_hung" | "value_changed";
 
@@ -13,11 +13,11 @@ type Code = "step_dropped" | "step_hung" | "value_changed";
 const maxPlacesPerCode = 5;
 
 export class Warnings {
-  readonly #attempt: Attempt;
+  readonly #attempt: AttemptState;
   readonly #places = new Map<Code, Set<string>>();
   readonly unhandled: Unhandled = new Map();
 
-  constructor(attempt: Attempt) {
+  constructor(attempt: AttemptState) {
     this.#attempt = attempt;
   }
 
@@ -36,7 +36,7 @@ export class Warnings {
   check(what: string, change: Change | undefined): string | undefined {
     if (!change) return undefined;
     const message = `${what} ${change.message}`;
-    if (change.kind === "wrong" || (change.kind === "lost" && this.#attempt.replay.rules.strict)) return message;
+    if (change.kind === "wrong" || (change.kind === "lost" && this.#attempt.rules.strict)) return message;
     this.add("value_changed", message);
     return undefined;
   }
@@ -51,6 +51,15 @@ export class Warnings {
     if (!frame.succeeded || this.#attempt.unwinding.isCause) return;
     const message = `"${displayPath(path)}" ${what} after ${subjectOf(frame)} had returned`;
     this.add("step_dropped", `${message}: await it, unless its branch has lost a race and is not needed`, path);
+  }
+
+  /** The job was suspended inside the step of this frame, and the function has done more than wait. */
+  repeatsWork({ path }: Frame): void {
+    const { host, job } = this.#attempt;
+    host.kind.warnOnce("step contains a wait, so its own work runs again; move that work into an inner step", {
+      job: job.lease.job_id,
+      step: displayPath(path),
+    });
   }
 
   /** Warns of the failures in branches that the handler has never awaited. */

@@ -1,7 +1,7 @@
 import { hostname } from "node:os";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Worker as Thread } from "node:worker_threads";
-import { Attempt, type Host } from "./attempt.js";
+import { Attempt } from "./attempt.js";
 import { defaultCertificates, watchCertificates } from "./certificates.js";
 import { type FromThread, lost, perTurn, type Reply, type ThreadConfig, type ToThread } from "./channel.js";
 import { chaosReporter } from "./chaos.js";
@@ -10,16 +10,18 @@ import { contexts } from "./context.js";
 import { type Delays, delaysOf } from "./delays.js";
 import { HoldfastError, PermanentError } from "./errors.js";
 import { describe } from "./failure.js";
-import { type Hooks, Observation } from "./hooks.js";
+import type { Hooks } from "./hooks.js";
 import { HungHandlers } from "./hung.js";
 import { copyOf, encode, type Encoded, maxLargeBytes, stringify } from "./json.js";
 import { Kind } from "./kind.js";
+import { Observation } from "./observation.js";
 import { Outbox } from "./output.js";
 import { displayPath } from "./path.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
 import { Shutdown } from "./shutdown.js";
+import type { Host } from "./state.js";
 import { Suspensions } from "./suspension.js";
 import { threadSource } from "./thread-source.js";
 import { duration, maxTimerMs, Trust } from "./time.js";
@@ -208,8 +210,8 @@ export class Worker {
       gone: () => this.#hung.watch(key, attempt, observation),
       report: (event, step) => this.#report?.(job.lease, event, step),
       observeStep: (path) =>
-        new Observation(this.#hooks, this.#logger, (hooks) => hooks.step?.(run, displayPath(path))),
-      observeChild: (child) => new Observation(this.#hooks, this.#logger, (hooks) => hooks.submit?.(child)),
+        Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.step?.(run, displayPath(path))),
+      observeChild: (child) => Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.submit?.(child)),
       request: (method, fields) => {
         if (this.#stopped) return Promise.resolve(lost);
         this.#post({ type: "request", key, method, body: stringify(fields) });
@@ -228,7 +230,7 @@ export class Worker {
         run = new Run(attempt);
       }
     };
-    const observation = new Observation(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(run));
+    const observation = Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(run));
     observation.end(await observation.around(runToEnd));
     this.#hung.remove(key);
     if (attempt.suspended) this.#afterSuspension(attempt);

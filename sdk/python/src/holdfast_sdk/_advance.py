@@ -5,36 +5,22 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import NamedTuple
 
 from ._batch import Batcher
 from ._errors import ClusterError, ProxyError, truncate
-from ._frames import Frame, Position
+from ._frames import Frame
 from ._io import log, now
-from ._suspension import Certainty
+from ._replay import Replay
+from ._state import AttemptState
+from ._suspension import Certainty, Suspension, Waiter
 from ._tasks import start_untracked
+from ._transfers import Transfers
 from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
 
 _MAX_RECORDS = 1000
 _IDLE_CHECK_SECONDS = 0.05
 _STEP_OUTCOMES = {"result", "large_result", "failure", "sent_within_ms"}
-
-
-@dataclass(eq=False)
-class Waiter:
-    """A call that is blocked until the node resolves some waits."""
-
-    where: Position
-    waits: list[Message]
-    """The JobWait messages. Those that are resolved are removed."""
-    types: dict[str, Any] = field(default_factory=dict)
-    """The types that offers must have, by the path of the signal wait or question."""
-    fail_fast: bool = False
-    over: asyncio.Future[None] = field(default_factory=asyncio.Future)
 
 
 class _Pending(NamedTuple):
@@ -52,8 +38,16 @@ def _large_in(record: Message) -> Large | None:
 
 
 class Advancer:
-    def __init__(self, attempt: Attempt, batcher: Batcher) -> None:
-        self._attempt, self._batcher = attempt, batcher
+    def __init__(
+        self,
+        attempt: AttemptState,
+        replay: Replay,
+        suspension: Suspension,
+        transfers: Transfers,
+        batcher: Batcher,
+    ) -> None:
+        self._attempt, self._replay, self._suspension = attempt, replay, suspension
+        self._transfers, self._batcher = transfers, batcher
         self.waiters: dict[Waiter, None] = {}
         self._queue: deque[_Pending] = deque()
         self._last_sent: asyncio.Event | None = None
@@ -77,7 +71,7 @@ class Advancer:
             sent = self._last_sent = asyncio.Event()
         # A large value goes alone, because a request to suspend would be stale after its upload.
         size = MAX_VALUE_BYTES if _large_in(record) else len(dumps(record))
-        self._queue.append(_Pending(record, size, len(self._attempt.replay.trace.events), sent))
+        self._queue.append(_Pending(record, size, len(self._replay.trace.events), sent))
         self._wake()
 
     def store_trace(self) -> None:
@@ -118,7 +112,7 @@ class Advancer:
     async def _run(self) -> None:
         attempt = self._attempt
         try:
-            while self._queue or (self.waiters and not attempt.suspension.lingering):
+            while self._queue or (self.waiters and not attempt.lingering):
                 self._news.clear()
                 suspend = await self._consider_suspension() if self.waiters else None
                 if self.spawners:
@@ -145,8 +139,8 @@ class Advancer:
         await attempt.tasks.settle()
         for frame in frames:
             if frame.unnoted and not frame.returned and not frame.struck and not attempt.halted:
-                attempt.replay.note_give_ups(frame)
-                events = len(attempt.replay.trace.events)
+                self._replay.note_give_ups(frame)
+                events = len(self._replay.trace.events)
                 self._queue = deque(each._replace(events=events) for each in self._queue)
 
     def _may_wait(self, batch: list[_Pending], suspend: Certainty | None) -> bool:
@@ -167,19 +161,19 @@ class Advancer:
         timer.cancel()
 
     async def _consider_suspension(self) -> Certainty | None:
-        attempt, suspension = self._attempt, self._attempt.suspension
+        attempt, suspension = self._attempt, self._suspension
         # Racing branches must first reach their waits, which the node orders within one request.
         racing, self._unsent_waits = self._unsent_waits and attempt.tasks.concurrent, False
-        if not racing and not suspension.certainty():
+        if not racing and not suspension.certainty(self.waiters):
             return None
-        if not await suspension.settle() or not suspension.certainty():
+        if not await suspension.settle() or not suspension.certainty(self.waiters):
             return None
         for frame in attempt.frames():  # or a replay would start a canceled step again
             attempt.carry_on(frame)
-        if self._exceeds_request(len(attempt.replay.trace.events)):
+        if self._exceeds_request(len(self._replay.trace.events)):
             self.store_trace()
             return None
-        return suspension.certainty()
+        return suspension.certainty(self.waiters)
 
     def _take(self) -> list[_Pending]:
         """Takes records for a request. Interruptions go alone, as what follows relies on them."""
@@ -205,7 +199,7 @@ class Advancer:
 
     def _exceeds_request(self, events: int) -> bool:
         """Reports whether the trace up to a position needs requests of its own."""
-        trace = self._attempt.replay.trace
+        trace = self._replay.trace
         return not self._attempt.halted and trace.sendable() < min(events, len(trace.events))
 
     def _handle_overtaken(self, pending: Iterable[_Pending]) -> bool:
@@ -223,7 +217,7 @@ class Advancer:
             self._discard(lambda record: "interrupted" in record and record["path"] in overtaken)
             return True
         attempt.restart()
-        attempt.replay.trace.forget_give_ups(paths)
+        self._replay.trace.forget_give_ups(paths)
         self._discard(lambda record: not record.keys() & _STEP_OUTCOMES)
         return True
 
@@ -233,7 +227,7 @@ class Advancer:
             return False
         # A cleanup has to learn of the results, and a wait may be awaited again.
         steps = all(attempt.journal.calls[path].get("type") == "step" for path in overtaken)
-        repeatable = steps and attempt.replay.traced and not attempt.cancellation.requested
+        repeatable = steps and attempt.traced and not attempt.cancel_requested
         unwinding = any(frame.interrupted for frame in attempt.frames())
         return not repeatable or (overtaken == given_up and not unwinding)
 
@@ -263,12 +257,12 @@ class Advancer:
     async def _advance(
         self, batch: list[_Pending], waits: list[Message], suspend: Certainty | None
     ) -> None:
-        attempt, trace = self._attempt, self._attempt.replay.trace
+        attempt, trace = self._attempt, self._replay.trace
         request: Message = {
             "records": [each.record for each in batch if each.record],
             "waits": waits,
             "suspend": suspend is not None,
-            "cleaning_up": attempt.cancellation.requested,
+            "cleaning_up": attempt.cancel_requested,
         }
         # What follows an interruption that is still queued may have to be taken back.
         events = trace.unstored(batch[-1].events if batch and not waits else len(trace.events))
@@ -281,12 +275,12 @@ class Advancer:
             self._asked_to_suspend = suspend is not None
         if suspend:
             self._suspending, attempt.lease.releasing = asyncio.Future(), True
-            attempt.suspension.note_request(suspend)
+            self._suspension.note_request(suspend)
         if suspend == "provisional":
             request["provisional"] = True
         large = _large_in(batch[0].record) if batch else None
         try:
-            status = await attempt.transfers.send(self._batcher, request, large)
+            status = await self._transfers.send(self._batcher, request, large)
             if attempt.accept(status):
                 trace.stored += len(events) if status.get("trace_stored") else 0
                 self._merge([each for each in batch if each.record], status)
@@ -294,7 +288,7 @@ class Advancer:
                     delay = (status["recheck_ms"] or 1000) / 1000
                     self._recheck_at = min(self._recheck_at, now() + delay)
         except ProxyError as error:
-            attempt.suspension.note_response(suspended=False)
+            self._suspension.note_response(suspended=False)
             if not self._singly and len(batch) + bool(waits) > 1:
                 self._singly, self._recheck_at, self._asked_to_suspend = True, 0, False
                 self._queue.extendleft(reversed(batch))
@@ -319,7 +313,7 @@ class Advancer:
                 if "result" in record:
                     call["value"] = record["result"]
                 elif large := record.get("large_result"):
-                    call["large_value"] = self._attempt.transfers.remember(call, large)
+                    call["large_value"] = self._transfers.remember(call, large)
                 if "hints" in record:
                     call["hints"] = record["hints"]
             if "path" in record:

@@ -18,6 +18,7 @@ from pydantic_ai import RunContext
 from pydantic_ai.messages import UserPromptPart
 from pydantic_ai.models import ModelRequestParameters
 
+from ._attempt import attempt_of
 from ._frames import Frame, Position
 from ._io import now
 from ._journal import child_path
@@ -72,13 +73,13 @@ def _request_name(where: Position, own: str, hints: Message, always_streams: boo
     A worker of 0.3.0 counts each name apart, and may resume any job that is not strict. Such a job
     therefore keeps the names with which it has begun.
     """
-    names, attempt = _names_in(where), where.frame.attempt
+    names, attempt = _names_in(where), attempt_of(where.frame)
     plain = own.replace(_STREAMED_REQUEST, _REQUEST)
     spellings = (plain, plain.replace(_REQUEST, _STREAMED_REQUEST))
     paths = {name: _path(where, names.peek(name)) for name in spellings}
     recorded = [name for name in paths if not attempt.replay.is_new(where.frame, paths[name])]
     if not recorded:
-        return names.take(plain if attempt.replay.strict else names.inherited.get(own, own))
+        return names.take(plain if attempt.strict else names.inherited.get(own, own))
 
     def misfit(name: str) -> tuple[bool, bool, float]:
         """A handler with `run` and `run_stream` has both. `stream=` hides which one it called."""
@@ -96,7 +97,7 @@ def _path(where: Position, name: str) -> str:
     try:
         return child_path(where.scope, name)
     except ValueError as error:
-        where.frame.attempt.abort(where, "invalid_step", str(error))
+        attempt_of(where.frame).abort(where, "invalid_step", str(error))
 
 
 class Request:
@@ -130,7 +131,7 @@ class Request:
 
     def check_tools(self, result: Any) -> None:
         """A model that is told that its tool is gone calls the one that has replaced it."""
-        invented = self._where.frame.attempt.journal.hints(self._path).get("unknown_tools", [])
+        invented = attempt_of(self._where.frame).journal.hints(self._path).get("unknown_tools", [])
         for tool in self._unknown_tools(result):
             if tool not in invented and tool not in self.hints.get("unknown_tools", []):
                 _diverge(
@@ -172,13 +173,13 @@ def _digest(prompt: Sequence[object]) -> str:
 
 
 def _may_answer(where: Position, path: str, hints: Message) -> bool:
-    recorded = where.frame.attempt.journal.hints(path).get("prompt")
+    recorded = attempt_of(where.frame).journal.hints(path).get("prompt")
     return recorded is None or recorded == hints.get("prompt")
 
 
 async def check_renamed(where: Position, name: str, hints: Message) -> None:
     """Precedes a step, which may be recorded under the former name of its agent or toolset."""
-    attempt, path, role = where.frame.attempt, _path(where, name), _role_of(name)
+    attempt, path, role = attempt_of(where.frame), _path(where, name), _role_of(name)
     if not role or not attempt.replay.is_new(where.frame, path) or attempt.replay.holder(where):
         return
 
@@ -192,7 +193,7 @@ async def check_renamed(where: Position, name: str, hints: Message) -> None:
         ]
 
     # Another agent may be running concurrently, and on its way to that record.
-    deadline = now() + attempt.withholding.expiry
+    deadline = now() + attempt.replay_timeout
 
     def awaited_until() -> float | None:
         awaited = namesakes() and now() < deadline and not attempt.obstacle(where)
@@ -215,10 +216,10 @@ def _role_of(name: str) -> tuple[str, ...] | None:
 
 
 def _diverge(where: Position, message: str) -> None:
-    attempt = where.frame.attempt
+    attempt = attempt_of(where.frame)
     # The retry of a step need not repeat its failed run, and a cleanup is never blocked.
     steps = (frame.path for frame in where.frame.chain() if frame.caller)
     retried = any(path in attempt.replay.trace.last_retried for path in steps)
-    if attempt.replay.strict and not retried and not attempt.cancellation.requested:
+    if attempt.strict and not retried and not attempt.cancel_requested:
         attempt.abort(where, "replay_diverged", message)
     attempt.warn("agent_changed", message)

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
+from ._attempt import attempt_of
 from ._frames import Frame, Position
 
 T = TypeVar("T")
@@ -62,12 +63,12 @@ async def sparing_threads(frame: Frame, body: Callable[[], Awaitable[T]]) -> T:
     """
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
-    over = False
+    attempt, over = attempt_of(frame), False
 
     def cancel() -> None:
         if over:
             return
-        stopping = frame.attempt.interrupter(Position(frame.attempt.root))
+        stopping = attempt.interrupter(Position(attempt.root))
         if stopping and (thread := _awaited_thread(task)):
             thread.add_done_callback(lambda _: cancel())  # it runs after the task's next turn
         else:
@@ -78,7 +79,7 @@ async def sparing_threads(frame: Frame, body: Callable[[], Awaitable[T]]) -> T:
         if not over:
             loop.call_soon_threadsafe(cancel)
 
-    frame.canceler = cancel if loop is frame.attempt.loop else cancel_from_worker
+    frame.canceler = cancel if loop is attempt.loop else cancel_from_worker
     try:
         if frame.interrupted:
             raise asyncio.CancelledError

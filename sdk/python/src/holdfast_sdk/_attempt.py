@@ -3,25 +3,25 @@
 import asyncio
 import functools
 import inspect
-import math
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
-from typing import Any, Literal, NoReturn
+from typing import Any, Literal
 
-from . import _divergence, _dropped, _transactions
+from . import _dropped, _transactions
 from ._advance import Advancer
 from ._batch import Batcher
 from ._cancellation import Cancellation
 from ._delays import Delays
-from ._errors import StepError, failure_of, is_final, truncate
+from ._divergence import Divergence
+from ._errors import StepError, failure_of, is_final
 from ._exits import pass_to_host
-from ._frames import Frame, Position, position
+from ._frames import CallState, Frame, Position, position
 from ._hung import warn_unless_stopped
-from ._io import log, now
+from ._io import log
 from ._iterators import drain
 from ._job_warnings import JobWarnings
-from ._journal import Journal
+from ._journal import end_path
 from ._kinds import Kind
 from ._leases import Lease
 from ._middleware import Middleware, Operation, surround
@@ -33,27 +33,15 @@ from ._replay import Replay
 from ._restarts import Restarts
 from ._round_trip import CHANGED, check
 from ._signals import broke_pool
+from ._state import RELEASE, RESTART, AttemptState
 from ._suspension import Suspension
-from ._tasks import Tasks
 from ._threads import in_thread
 from ._transfers import Transfers
 from ._transport import Transport
 from ._values import Message, encode, field_for, shape_for
 from ._withholding import Withholding
 
-RELEASE: Message = {"release": True}
-_RESTART: Message = {}
 _MAX_UNREACHED = 100
-# A worker with other code may be able to replay the job, and a store or proxy can be repaired.
-_RETRIED_FAILURES = (
-    "handler_failed",
-    "replay_diverged",
-    "replay_restarted",
-    "request_refused",
-    "request_too_large",
-    "step_changed",
-    "value_lost",
-)
 
 
 def is_async(function: Callable[..., object]) -> bool:
@@ -62,8 +50,8 @@ def is_async(function: Callable[..., object]) -> bool:
     )
 
 
-class Attempt:
-    """All methods run on the worker's event loop, unless they say otherwise."""
+class Attempt(AttemptState):
+    """Owns the parts, and passes on what a lower one has to tell a higher one."""
 
     def __init__(
         self,
@@ -75,69 +63,42 @@ class Attempt:
         kind: Kind,
         delays: Delays,
     ) -> None:
-        self.loop = asyncio.get_running_loop()
-        self.loop_thread = threading.get_ident()
-        self.lease = lease
-        self.began = now()
-        self.timeout: float = lease.job.get("timeout_ms", 0) / 1000 or math.inf
-        self.middleware, self.kind, self.delays = middleware, kind, delays
-        self.journal = Journal()
-        self.tasks = Tasks()
-        self.replay = Replay(self)
-        self.restarts = Restarts(self)
-        self.withholding = Withholding(self)
-        self.ordering = Ordering(self)
-        self.suspension = Suspension(self)
-        self.advancer = Advancer(self, batcher)
+        super().__init__(lease, kind, delays)
+        self.middleware = middleware
+        # A part gets the parts that it uses, so this is also the order of their layers.
         self.output = Output(self, sender)
-        self.transfers = Transfers(self, transport)
-        self._warnings = JobWarnings(self)
-        self.root = Frame(self)
-        self.cancellation = Cancellation(self, self.root)
+        self.transfers = Transfers(self, self.output, transport)
+        self.ordering = Ordering(self)
+        self.suspension = Suspension(self, self.ordering)
+        self.replay = Replay(self, self.ordering)
+        self.restarts = Restarts(self, self.replay, self.ordering, self.transfers)
+        self._divergence = Divergence(self, self.replay, self.restarts)
+        self.advancer = Advancer(self, self.replay, self.suspension, self.transfers, batcher)
+        self._warnings = JobWarnings(self, self.advancer)
+        self._prepare_run()
         self.stopped: asyncio.Future[None] | None = None
         """Gets its result when the handler is told to stop."""
-        self.released = False
-        """The node has ended the attempt, so there is nothing to finish."""
         self.ending = Message()
-        """The status with which it did so."""
+        """The status with which the node has ended the attempt."""
         self.overlapped = False
         self.progress_reports = 0
-        self._verdict: Message | None = None
-        """How the attempt ends, whatever the handler does from now on."""
-        self._running: set[Frame] = set()
         lease.on_change = lambda: self.loop.call_soon_threadsafe(self._notice_lease)
+
+    def _prepare_run(self) -> None:
+        """Creates the parts that belong to one run of the handler."""
+        self.cancel_received, self.replay.absent = False, set()
+        self.replay.begin(self.root)
+        self.withholding = Withholding(self, self.replay, self.restarts, self._divergence)
+        self.cancellation = Cancellation(
+            self, self.replay, self.withholding, self.ordering, self.suspension
+        )
 
     def inherit(self, page: Message) -> None:
         """Adds a part of what earlier attempts recorded."""
         self.journal.inherit(page.pop("journal"))
         self.replay.trace.inherit(page.pop("trace", []))
 
-    def frames(self) -> list[Frame]:
-        """Returns the handler, and the functions of the steps that are running. Thread-safe."""
-        return [self.root, *(frame for frame in self._running.copy() if frame.caller)]
-
-    @property
-    def halted(self) -> bool:
-        return self._verdict is not None
-
-    @property
-    def verdict(self) -> Message | None:
-        """The outcome for FinishJobs, if the handler no longer has a say in it."""
-        return None if self._verdict is _RESTART else self._verdict
-
-    def deadline_for(self, since: float) -> float:
-        """Returns when a wait of the replay has to end, because an attempt timeout is a failure."""
-        return since + (self.began + self.timeout - since) * 0.8
-
-    @property
-    def short_of_time(self) -> bool:
-        return now() >= self.deadline_for(self.began)
-
     def warn(self, code: str, message: str, place: str = "") -> None:
-        """Logs a warning and shows it on the job, once for each place. Any thread may call it.
-
-        `place` is usually a path, and defaults to the message.
-        """
         add = functools.partial(self._warnings.add, code, message, place or message)
         if threading.get_ident() == self.loop_thread:
             add()
@@ -160,7 +121,7 @@ class Attempt:
         returns: Any,
     ) -> Message:
         """Runs the handler, and returns the outcome for FinishJobs."""
-        self.root.begin()
+        self.replay.begin(self.root)
         while True:
             try:
                 outcome = await self._run_once(handler, arguments(), returns)
@@ -170,17 +131,16 @@ class Attempt:
                 await self.tasks.settle_leftovers()
             self._warnings.closed = True
             await self.advancer.flush()
-            if self._verdict is _RESTART and self.transfers.retain:
+            if self._verdict is RESTART and self.transfers.retain:
                 await self.transfers.finish_downloads()
             if not self.lease.trusted():
                 return RELEASE
-            if self._verdict is not _RESTART:
+            if self._verdict is not RESTART:
                 return self._verdict or outcome
             self._verdict, self._warnings.closed = None, False
             self.restarts.begin_run()
-            self.withholding = Withholding(self)
             self.root = Frame(self)
-            self.cancellation = Cancellation(self, self.root)
+            self._prepare_run()
 
     async def _run_once(
         self, handler: Callable[..., object], args: tuple[object, ...], returns: Any
@@ -215,7 +175,7 @@ class Attempt:
         data = encode(value, returns, large=True)
         verdict = check(value, data, returns)
         # What a validator would change is right for a reader that does not use this type.
-        if verdict.ambiguous or (self.replay.strict and verdict.refused(strict=True)):
+        if verdict.ambiguous or (self.strict and verdict.refused(strict=True)):
             raise ValueError(verdict.problem)
         if verdict.problem:
             self.warn(CHANGED, f"the handler's result changes: {verdict.problem}")
@@ -257,7 +217,7 @@ class Attempt:
         frame.runner = self.loop.create_task(self._invoke(where, function, args))
         position.reset(token)
         frame.runner.add_done_callback(functools.partial(self._finish, frame))
-        while not frame.finished and (frame.caller or not self.suspension.lingering):
+        while not frame.finished and (frame.caller or not self.lingering):
             frame.joined = joined = self.loop.create_future()
             self.tasks.joins.add(joined)
             try:
@@ -265,7 +225,7 @@ class Attempt:
             except asyncio.CancelledError as error:
                 canceled = error.with_traceback(None)  # which would be a cycle
                 if frame.call:
-                    frame.call.note_canceled()
+                    self._note_canceled(frame.call)
                 if not self.cancellation.spares(frame):
                     self.interrupt(frame)
             self.tasks.joins.remove(joined)
@@ -275,7 +235,17 @@ class Attempt:
         """Notes the steps that were canceled so recently that their tasks do not know yet."""
         for frame in self._running:
             if frame.call and frame.joined and frame.joined.cancelled():
-                frame.call.note_canceled()
+                self._note_canceled(frame.call)
+
+    def _note_canceled(self, call: CallState) -> None:
+        """Precedes the end of a step's function, which whoever has canceled it may not wait for.
+
+        That is no interruption yet: a thread's result still counts, and another branch that
+        carries on meanwhile must not keep a retry from running the step.
+        """
+        frame = call.where.frame
+        if not self.obstacle(call.where):  # a canceled job may have to enter it again
+            frame.unnoted[call.path] = frame.event("gave_up", end_path(call.path))
 
     def _finish(self, frame: Frame, task: "asyncio.Task[None]") -> None:
         self._running.remove(frame)
@@ -284,8 +254,8 @@ class Attempt:
             frame.told = True
         if frame.overdue:
             frame.overdue.cancel()
-        _dropped.note_end(frame)
-        if not frame.caller and self.suspension.lingering:  # nothing waits for its outcome
+        _dropped.note_end(self, frame)
+        if not frame.caller and self.lingering:  # nothing waits for its outcome
             frame.drop_outcome()
         frame.release_caller()
 
@@ -301,7 +271,7 @@ class Attempt:
                 value = await in_thread(lambda: self._drain(where, function, function(*args)))
             if inspect.isawaitable(value):
                 frame.task = asyncio.current_task()
-                frame.watch_for_pause()
+                self.replay.watch_for_pause(frame)
                 if frame.interrupted:
                     frame.cancel_task()
                 value = self._drain(where, function, await value)
@@ -313,9 +283,9 @@ class Attempt:
                 self.stop()  # the shutdown must not cost the job an attempt
         frame.task = None
         await self._conclude(frame)
-        if not frame.caller and self.cancellation.requested:
+        if not frame.caller and self.cancel_requested:
             await self.cancellation.finish_cleanups()
-        stopped = frame.told or self.halted or self.cancellation.requested
+        stopped = frame.told or self.halted or self.cancel_requested
         frame.returned, frame.succeeded = True, frame.error is None and not stopped
         self.ordering.reconsider()
         if frame.calls:  # as after a gather that raised its first error
@@ -337,25 +307,15 @@ class Attempt:
         self.suspension.note_return(frame.path)
         if not frame.caller and frame.error and not is_final(frame.error):
             self.cancellation.note_failure()
-        _divergence.conclude(frame)
+        self._divergence.conclude(frame)
         # Its outcome must not be recorded without its children.
         if frame.held and (frame.error is None or is_final(frame.error)):
             self.ordering.wake()
             await asyncio.wait(frame.held)
             frame.told |= self.halted
-        frame.told |= self.suspension.lingering
-
-    def step_in_flight(self) -> bool:
-        return any(f.returned or (f.caller and not f.calls) for f in self._running)
+        frame.told |= self.lingering
 
     # Stopping the handler.
-
-    def halt(self, verdict: Message) -> None:
-        """Ends the attempt: no further step starts, and what the handler returns is ignored."""
-        if self._verdict is None or self._verdict is _RESTART:
-            self._verdict = verdict
-            # The caller may be the handler's task, which must not get two CancelledErrors.
-            self.loop.call_soon_threadsafe(self._stop_run, self.root)
 
     def _stop_run(self, root: Frame) -> None:
         self.interrupt(root)
@@ -363,35 +323,14 @@ class Attempt:
         if self.stopped and not self.stopped.done():
             self.stopped.set_result(None)
 
-    def stop(self) -> None:
-        self.halt(RELEASE)
-
-    def restart(self) -> None:
-        # A release would skip the cleanup of a canceled job, but some jobs may start only once.
-        self.halt(RELEASE if self.lease.job["confirm_start"] else _RESTART)
-
-    def fail(self, code: str, message: str) -> None:
-        """Fails the attempt in a way that the handler cannot catch."""
-        log.warning("job %s: %s: %s", self.lease.job_id, code, message)
-        final = code not in _RETRIED_FAILURES
-        self.halt({"failure": {"code": code, "message": truncate(message), "final": final}})
-
-    def abort(self, where: Position, code: str, message: str) -> NoReturn:
-        self.fail(code, message)
-        frame = where.frame
-        if threading.get_ident() == self.loop_thread and frame.task is asyncio.current_task():
-            frame.canceler = lambda: None  # a second CancelledError would cut off its `finally`
-        self.tell(where, self.root)
-
     def accept(self, status: Message) -> bool:
-        """Applies the status from AdvanceJobs, and returns whether the attempt is still running."""
         self.suspension.note_response(status["state"] == "suspended")
         if status["state"] in ("suspended", "ended"):
             if error := status.get("error"):
                 log.warning("job %s: %s: %s", self.lease.job_id, error["code"], error["message"])
             self.released = self.lease.releasing = True
             self.ending = status
-            if not self.suspension.lingering:
+            if not self.lingering:
                 self.stop()
             return False
         if status["state"] != "running":
@@ -402,7 +341,7 @@ class Attempt:
         return not self.lease.lost
 
     def _notice_lease(self) -> None:
-        if self.suspension.outlives_lease:
+        if self.outlives_lease:
             return
         if self.lease.lost:
             self.stop()
@@ -420,15 +359,14 @@ class Attempt:
             frame.interrupted = True
             frame.cancel_task()
             if frame.runner:
-                frame.overdue = warn_unless_stopped(frame)
+                frame.overdue = warn_unless_stopped(self, frame)
 
     def stop_obstructed(self) -> None:
-        """Interrupts the waits and steps that may not proceed, and that no cancel has reached."""
         for waiter in self.advancer.waiters:
             if self.obstacle(waiter.where) and waiter.over.cancel():
                 for path in (wait["path"] for wait in waiter.waits):
                     if self.journal.calls.get(path, {}).get("retries"):
-                        _dropped.note_call(waiter.where, path)
+                        _dropped.note_call(self, waiter.where, path)
         for frame in self._running:
             # Steps in flight may finish after the function that started them has returned.
             if (
@@ -438,60 +376,45 @@ class Attempt:
             ):
                 self._interrupt_function(frame)
 
-    def interrupter(self, where: Position) -> Frame | None:
-        """Returns the outermost frame whose interruption reaches this position, if any."""
-        if self._verdict is not None or not (self.lease.trusted() or self.suspension.lingering):
-            return self.root
-        if where.cleanup is None and self.cancellation.reason is not None:
-            return self.root
-        outermost = None
-        for frame in where.frame.chain():
-            if frame is where.cleanup:
-                break
-            outermost = frame if frame.interrupted else outermost
-        return outermost
-
-    def obstacle(self, where: Position) -> Frame | None:
-        """Returns the frame that prevents new calls, if any. It is thread-safe."""
-        return self.interrupter(where) or where.frame.innermost_returned()
-
-    def check(self, where: Position) -> None:
-        """Raises CancelledError if the code at this position has to stop. It is thread-safe."""
-        if obstacle := self.obstacle(where):
-            self.tell(where, obstacle)
-
-    def check_halted(self, where: Position) -> None:
-        if self._verdict is not None:
-            self.tell(where, self.root)
-
-    def tell(self, where: Position, obstacle: Frame) -> NoReturn:
-        self.mark_told(where, obstacle)
-        raise asyncio.CancelledError("the job was suspended, canceled or interrupted")
-
-    def mark_told(self, where: Position, obstacle: Frame) -> None:
-        for frame in where.frame.chain():
-            frame.told |= not frame.returned
-            if frame is obstacle:
-                break
-
     async def proceed(self, where: Position, to_step: bool = False) -> None:
         """Precedes whatever the journal does not have yet. Raises CancelledError to prevent it."""
         if where.frame.struck:
             self.restarts.after_strike(where.frame)
-        if self._verdict is None and self.cancellation.reaches(where):
+        if self._verdict is None and self.cancel_reaches(where):
             await self.cancellation.deliver()
         self.check(where)
         self.carry_on(where.frame, to_step)
 
     def carry_on(self, frame: Frame, to_step: bool = False) -> None:
-        """Records the calls that a function has given up, so that no replay makes them."""
         if not frame.unnoted and not frame.given_up:
             return
         self.restarts.after_strike(frame)
-        if self._verdict is _RESTART and not frame.returned:
+        if self._verdict is RESTART and not frame.returned:
             return
         self.replay.note_give_ups(frame)
         for record in frame.given_up.values():
             record["interrupted"]["followed"] = to_step
             self.advancer.record(record)
         frame.given_up.clear()
+
+    def after_strike(self, frame: Frame) -> None:
+        self.restarts.after_strike(frame)
+
+    def withheld_until(self, call: CallState) -> float | None:
+        return (
+            self.withholding.withheld_until(call)
+            or self.cancellation.precedes_until(call)
+            or self.withholding.paced_until(call)
+        )
+
+    def review_cancellation(self) -> float:
+        return self.cancellation.review()
+
+    def receive_cancellation(self) -> None:
+        self.cancellation.receive()
+
+
+def attempt_of(frame: Frame) -> Attempt:
+    """Returns the attempt for code that has only its async context, and no `Run`."""
+    assert isinstance(frame.attempt, Attempt)
+    return frame.attempt

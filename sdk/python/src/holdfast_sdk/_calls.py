@@ -8,14 +8,14 @@ from typing import Any
 from typing_extensions import Self
 
 from . import _dropped, _transactions
-from ._advance import Waiter
 from ._attempt import Attempt
-from ._branches import Audience
 from ._errors import InterruptedStepError, StepError
 from ._foreign_calls import identify
-from ._frames import Frame, Position
+from ._frames import CallState, Frame, Position
 from ._io import now
-from ._journal import child_path, end_path, is_interruption
+from ._journal import child_path, is_interruption
+from ._suspension import Waiter
+from ._trace import EventType, name_of
 from ._values import Large, Message, decode
 
 
@@ -28,7 +28,7 @@ def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple
         attempt.abort(where, "invalid_step", str(error))
     is_scope = call_type == "scope"
     if not is_scope:
-        _dropped.note_call(where, path)
+        _dropped.note_call(attempt, where, path)
     attempt.check_halted(where)
     if not is_scope:
         where, path = identify(attempt, where, path)
@@ -63,6 +63,23 @@ def _reach(attempt: Attempt, where: Position, path: str, call_type: str) -> None
         attempt.abort(where, "step_changed", message)
 
 
+def admit(attempt: Attempt, where: Position, path: str) -> bool:
+    """Reports whether a call can begin, instead of being held. It may restart the handler."""
+    frame = where.frame
+    if attempt.kind.absent:
+        attempt.kind.absent.discard(name_of(path))
+    if frame.order.knows(path):
+        attempt.restarts.check_overtaking(frame, path)
+        attempt.tasks.branches.note_recorded_call()
+        return True
+    if frame.order.replays and attempt.replay.is_new(frame, path):
+        attempt.restarts.check_departure(frame)
+    if attempt.replay.holder(where) is None:
+        return True
+    attempt.root.first_held = attempt.root.first_held or path
+    return False
+
+
 def hold(
     attempt: Attempt, where: Position, on_open: Callable[[], None] | None = None
 ) -> "asyncio.Future[None]":
@@ -72,7 +89,7 @@ def hold(
 
 def cleanup_mark(attempt: Attempt) -> Message:
     """Returns the fields for the record of a step or child that begins now."""
-    marked = attempt.replay.traced and attempt.cancellation.reason is not None
+    marked = attempt.traced and attempt.cancel_reason is not None
     return {"cleanup": True} if marked else {}
 
 
@@ -80,7 +97,7 @@ def give_up(
     attempt: Attempt, where: Position, path: str, deadline: bool = False, overlapped: bool = False
 ) -> None:
     """Prepares the interruption that is recorded if the function carries on."""
-    canceled = attempt.cancellation.reaches(where)
+    canceled = attempt.cancel_reaches(where)
     message = "the job was canceled" if canceled else "the handler stopped waiting for it"
     interruption = {"message": message, "deadline": deadline}
     frame = where.frame
@@ -89,48 +106,21 @@ def give_up(
     frame.unnoted[path] = frame.event("gave_up", path, deadline=deadline, overlapped=overlapped)
 
 
-class Call:
+class Call(CallState):
     """Surrounds a call that can block, and notes if it is given up."""
 
     def __init__(self, attempt: Attempt, where: Position, path: str, origin: str = "") -> None:
-        self.attempt, self.where, self.path = attempt, where, path
-        self.origin = origin or path
-        """The path at which it was called. That of a group is the path of its first member."""
-        self.was_done = attempt.journal.done(path)
-        self.began = now()
-        self.task = asyncio.current_task()
-        self.withheld_since: float | None = None
-        self.withheld_for = 0
-        """The position of the missing event that it has last waited for."""
-        self.audience: Audience | None = None
-        """Who was waiting for its recorded outcome when that was queued."""
-        self.budget: float | None = None
-        """How long the instant mode waits for the handler to give it up again."""
-        self.due_since: float | None = None
-        """When the events before its `gave_up` had all happened."""
+        super().__init__(where, path, origin or path, attempt.journal.done(path))
+        self.attempt = attempt
         self.held = False
         """It has not begun, so giving it up leaves no record."""
         self.recordable = True
         """The journal can have an interruption at its path."""
-        self.dawdled = False
-        self.races = False
-        """Its turn goes by its time of readiness, because a select has recorded it out of order."""
         self.marks = Message()
         self.running: Frame | None = None
         """The latest run of a step's function, until its outcome is no longer needed."""
         self._latest_failure = attempt.journal.latest_failure
-        self._joined_others = where.frame.calls > 0
-        self._number = where.frame.count_call()
         self._over = False
-
-    @property
-    def overlapped(self) -> bool:
-        return self._joined_others or self.where.frame.calls_made != self._number
-
-    @property
-    def took(self) -> float:
-        """The seconds that it took in the run that has received its outcome."""
-        return self.where.frame.order.took_ms(self.path) / 1000
 
     def __enter__(self) -> Self:
         attempt, frame = self.attempt, self.where.frame
@@ -160,16 +150,6 @@ class Call:
             self.running.drop_outcome()
             self.running = None
 
-    def note_canceled(self) -> None:
-        """Precedes the end of a step's function, which whoever has canceled it may not wait for.
-
-        That is no interruption yet: a thread's result still counts, and another branch that
-        carries on meanwhile must not keep a retry from running the step.
-        """
-        frame = self.where.frame
-        if not self.attempt.obstacle(self.where):  # a canceled job may have to enter it again
-            frame.unnoted[self.path] = frame.event("gave_up", end_path(self.path))
-
     def _give_up(self) -> None:
         attempt, where, frame = self.attempt, self.where, self.where.frame
         if obstacle := attempt.obstacle(where):
@@ -191,7 +171,7 @@ class Call:
     async def begin(self) -> None:
         """Precedes a step, question or version marker."""
         attempt, where = self.attempt, self.where
-        if not attempt.replay.admit(where, self.path):
+        if not admit(attempt, where, self.path):
             await self.await_release(where)
         self.dawdled = attempt.replay.note_call(where, self.path, where.frame.calls > 1)
         self.marks = cleanup_mark(attempt)
@@ -207,10 +187,20 @@ class Call:
     ) -> None:
         """Blocks until the node has resolved some waits."""
         attempt = self.attempt
-        await attempt.ordering.admit_wait(self)
+        await self._admit_wait()
         await attempt.proceed(self.where)
-        await _transactions.check_call(self.where, self.origin)
+        await _transactions.check_call(attempt, self.where, self.origin)
         await attempt.advancer.wait(Waiter(self.where, waits, types, fail_fast))
+
+    async def _admit_wait(self) -> None:
+        """Returns when the node may resolve a wait.
+
+        Waits are admitted together, after the recorded outcomes that may lead to further ones,
+        because the node can tell which was ready first only if it gets them in one request.
+        """
+        attempt, ordering = self.attempt, self.attempt.ordering
+        if ordering.replaying or attempt.replay.missing(self.where.frame) is not None:
+            await ordering.wait(ordering.gate(lambda: attempt.withholding.withheld_until(self)))
 
     async def await_rivals(self) -> None:
         """Lets the node resolve other waits, which may have been ready before this one was."""
@@ -220,7 +210,7 @@ class Call:
         if attempt.replay.trace.find("received", frame.path, self.path) is not None:
             return
         await attempt.tasks.settle()
-        if frame.calls > 1 and not attempt.cancellation.requested:
+        if frame.calls > 1 and not attempt.cancel_requested:
             self.races = True
             await self.wait([{"path": self.path}], {})
 
@@ -243,10 +233,30 @@ class Call:
             large = await self._await_turn(entry, downloads)
         else:
             large = {}
-        attempt.replay.note_outcome(self)
+        self._note_outcome()
         self._over = True
         attempt.check_halted(where)
         return {path: large.get(path) or attempt.journal.calls[path].get("value") for path in paths}
+
+    def _note_outcome(self) -> None:
+        attempt, replay, frame = self.attempt, self.attempt.replay, self.where.frame
+        given_up = False
+        if frame.order.replays:
+            frame.delivered_at = now()
+            given_up = replay.give_up_of(self) is not None
+            attempt.restarts.note_delivery(self, given_up)
+        if attempt.journal.interrupted(self.path):
+            # It may also be that of another function, which this one will never give up itself.
+            given_up |= self.path in frame.abandoned or (
+                not attempt.strict and replay.is_untraced(self)
+            )
+            frame.abandoned.add(self.path)
+        # A `received` would keep later replays from waiting for the caller to give the call up.
+        type: EventType = "gave_up" if given_up else "received"
+        replay.note(frame, type, self.path, self.overlapped)
+        replay.watch_for_pause(frame)
+        # The function may be over before another task has a turn.
+        attempt.cancellation.review()
 
     async def _await_turn(
         self, entry: Message, downloads: "dict[str, asyncio.Future[Large | None]]"

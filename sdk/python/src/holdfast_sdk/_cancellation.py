@@ -6,15 +6,15 @@ import asyncio
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
 
-from ._frames import Frame, Position
+from ._frames import CallState, Frame
 from ._io import now
+from ._ordering import Ordering
+from ._replay import Replay
+from ._state import AttemptState
+from ._suspension import Suspension
 from ._tasks import start_untracked
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
-    from ._calls import Call
+from ._withholding import Withholding
 
 _DELIVERY_CHECK_SECONDS = 0.001
 _CLEANUP_CHECK_SECONDS = 0.02
@@ -23,10 +23,17 @@ _CLEANUP_CHECK_SECONDS = 0.02
 class Cancellation:
     """The handler first *receives* it, and can then read the reason. Its task is canceled next."""
 
-    def __init__(self, attempt: Attempt, root: Frame) -> None:
-        self._attempt, self._root = attempt, root
+    def __init__(
+        self,
+        attempt: AttemptState,
+        replay: Replay,
+        withholding: Withholding,
+        ordering: Ordering,
+        suspension: Suspension,
+    ) -> None:
+        self._attempt, self._root, self._replay = attempt, attempt.root, replay
+        self._withholding, self._ordering, self._suspension = withholding, ordering, suspension
         self._noticed = self._from_start = False
-        self._received = False
         self._missed = False
         """The handler has failed before it received it, so its retry has to clean up."""
         self._deadline: float | None = None
@@ -34,34 +41,16 @@ class Cancellation:
         self._task_canceled = False
 
     @property
-    def requested(self) -> bool:
-        return self._attempt.lease.cancel_reason is not None
-
-    @property
-    def withheld(self) -> bool:
-        """A strict replay has yet to reach the point at which the handler receives it."""
-        return self.requested and self._attempt.replay.strict and not self._received
-
-    @property
-    def reason(self) -> str | None:
-        """None until the handler has received it. It is thread-safe."""
-        reason = self._attempt.lease.cancel_reason
-        return None if reason is None or self.withheld else reason
-
-    @property
     def known_to_handler(self) -> bool:
-        return self.requested and (self._root.told or (self._from_start and not self._missed))
-
-    def reaches(self, where: Position) -> bool:
-        """Reports whether it prevents new calls at a position, even if it is still withheld."""
-        return self._attempt.lease.cancel_reason is not None and where.cleanup is None
+        told = self._root.told or (self._from_start and not self._missed)
+        return self._attempt.cancel_requested and told
 
     def spares(self, step: Frame) -> bool:
         """Reports whether a step must not be interrupted, because it is already cleaning up."""
         attempt, caller = self._attempt, step.caller
-        if not step.open_cleanups or caller is None or self.reason is None:
+        if not step.open_cleanups or caller is None or attempt.cancel_reason is None:
             return False
-        return self.reaches(caller) and attempt.lease.trusted() and not attempt.halted
+        return attempt.cancel_reaches(caller) and attempt.lease.trusted() and not attempt.halted
 
     @contextmanager
     def cleanup(self, frame: Frame) -> Iterator[None]:
@@ -79,14 +68,14 @@ class Cancellation:
                 attempt.loop.call_soon_threadsafe(attempt.stop_obstructed)
 
     def notice(self, from_start: bool = False) -> None:
-        if self.requested and not self._noticed:
+        if self._attempt.cancel_requested and not self._noticed:
             self._noticed, self._from_start = True, from_start
             if self.review() < math.inf:
-                self._attempt.ordering.wake()
+                self._ordering.wake()
 
     def review(self) -> float:
         """Lets the handler receive it if that is due, and otherwise returns when to look again."""
-        if not self.requested or self._received:
+        if not self._attempt.cancel_requested or self._attempt.cancel_received:
             return math.inf
         until = self._due_at()
         if now() < until:
@@ -95,8 +84,8 @@ class Cancellation:
         return math.inf
 
     def _due_at(self) -> float:
-        attempt, replay = self._attempt, self._attempt.replay
-        if not replay.strict or attempt.halted:
+        attempt, replay = self._attempt, self._replay
+        if not attempt.strict or attempt.halted:
             return 0
         recorded = self._root.order.earlier("canceled")
         before = math.inf if recorded is None else recorded
@@ -107,30 +96,30 @@ class Cancellation:
             share = attempt.lease.job.get("cleanup_ms", 0) / 4000
             self._deadline = now() + (share or attempt.delays.expiry)
         frame = next(behind, None)  # a wide job cannot afford to look at each
-        return min(attempt.withholding.expiry_of(frame), self._deadline) if frame else 0
+        return min(self._withholding.expiry_of(frame), self._deadline) if frame else 0
 
-    def precedes_until(self, call: Call) -> float | None:
+    def precedes_until(self, call: CallState) -> float | None:
         """Withholds an outcome that the first run got after the cancellation."""
-        recorded = self._root.order.earlier("canceled") if self.withheld else None
+        recorded = self._root.order.earlier("canceled") if self._attempt.cancel_withheld else None
         if recorded is None or call.where.frame.order.place(call.path) < recorded:
             return None
         return self._withheld_until()
 
     def _withheld_until(self) -> float | None:
-        return max(self._due_at(), now()) if self.withheld else None
+        return max(self._due_at(), now()) if self._attempt.cancel_withheld else None
 
     def receive(self) -> None:
-        self._received = True
-        self._attempt.replay.note(self._root, "canceled")
+        self._attempt.cancel_received = True
+        self._replay.note(self._root, "canceled")
         # A replay is canceled at its first call that cannot proceed, because it may need to get
         # into a `try` block first. That call may never come if the first run was not in one.
         if not self._from_start or self._struck_outside_calls():
             self._start_canceling()
 
     def _struck_outside_calls(self) -> bool:
-        replay, order = self._attempt.replay, self._root.order
+        replay, order = self._replay, self._root.order
         recorded = order.earlier("canceled")
-        if not replay.strict or recorded is None:
+        if not self._attempt.strict or recorded is None:
             return False
         later = (order[p] for p in replay.trace.functions[""] if recorded < p < order.end)
         following = next(later, None)
@@ -138,9 +127,8 @@ class Cancellation:
 
     async def deliver(self) -> None:
         """Returns when the handler's task has been canceled, unless it is cleaning up."""
-        ordering = self._attempt.ordering
         if self.review() < math.inf:
-            await ordering.wait(ordering.gate(self._withheld_until))
+            await self._ordering.wait(self._ordering.gate(self._withheld_until))
         await asyncio.shield(self._start_canceling())
 
     def _start_canceling(self) -> asyncio.Task[None]:
@@ -152,8 +140,8 @@ class Cancellation:
         attempt = self._attempt
         # Cleanup code needs the outcomes that other tasks are still replaying.
         while True:
-            quiet = await attempt.suspension.settle()
-            if quiet and not attempt.ordering.busy:
+            quiet = await self._suspension.settle()
+            if quiet and not self._ordering.busy:
                 break
             await asyncio.sleep(_DELIVERY_CHECK_SECONDS)
         # Canceling from the top unwinds task groups, which ignore a canceled member.
@@ -165,12 +153,12 @@ class Cancellation:
 
     def note_failure(self) -> None:
         """Applies to an error of the handler that is retried."""
-        self._missed = self.withheld
+        self._missed = self._attempt.cancel_withheld
 
     async def finish_cleanups(self) -> None:
         """Waits for the other branches of a canceled gather, which raises after the first."""
         attempt = self._attempt
-        while self.requested and not attempt.halted:
+        while attempt.cancel_requested and not attempt.halted:
             await attempt.tasks.settle()
             if not self._root.open_cleanups and not self._root.calls:
                 return

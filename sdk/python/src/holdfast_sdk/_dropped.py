@@ -8,27 +8,30 @@ from collections.abc import Callable
 from typing import Any
 
 from ._frames import Frame, Position
+from ._state import AttemptState
 
 
-def note_call(where: Position, path: str) -> None:
+def note_call(attempt: AttemptState, where: Position, path: str) -> None:
     """Warns if a call cannot proceed only because the function that it is part of has returned."""
     returned = where.frame.innermost_returned()
-    if returned and not where.frame.attempt.journal.done(path):
-        _warn(returned, path, "await the task or thread that makes the call before returning")
+    if returned and not attempt.journal.done(path):
+        _warn(
+            attempt, returned, path, "await the task or thread that makes the call before returning"
+        )
 
 
-def note_end(frame: Frame) -> None:
+def note_end(attempt: AttemptState, frame: Frame) -> None:
     """Warns of the calls that a function has never awaited. Its tasks have started by now."""
     for path, coroutine in frame.coroutines:
         if _is_unstarted(coroutine):
-            _warn(frame, path, "await the call")
+            _warn(attempt, frame, path, "await the call")
     frame.coroutines.clear()
 
 
-def _warn(frame: Frame, path: str, advice: str) -> None:
+def _warn(attempt: AttemptState, frame: Frame, path: str, advice: str) -> None:
     if frame.succeeded:
         message = f"{path!r} was dropped, because {frame.description} has returned: {advice}"
-        frame.attempt.warn("step_dropped", message, path)
+        attempt.warn("step_dropped", message, path)
 
 
 def _is_unstarted(coroutine: Any) -> bool:

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from ._attempt import Attempt
 from ._frames import Frame, Position
 from ._trace import ends_with
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
 
 
 def identify(attempt: Attempt, where: Position, path: str) -> tuple[Position, str]:

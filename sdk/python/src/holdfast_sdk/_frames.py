@@ -8,27 +8,36 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
+from ._branches import Audience
 from ._errors import drop_tracebacks
 from ._io import now
+from ._leases import Lease
 from ._shapes import Shape
 from ._trace import Event, EventType, Order
 from ._values import Message
 
-if TYPE_CHECKING:
-    from ._attempt import Attempt
-    from ._calls import Call
+
+class Owner(Protocol):
+    """What the hooks in the event loop and in libraries need of the attempt that runs a frame."""
+
+    loop: asyncio.AbstractEventLoop
+    lease: Lease
+
+    def add_task(self, task: asyncio.Task[Any], frame: Frame) -> None: ...
+    def stop(self) -> None: ...
+    def fail(self, code: str, message: str) -> None: ...
 
 
 @dataclass(eq=False)
 class Frame:
     """One run of the handler, or of a step's function."""
 
-    attempt: Attempt
+    attempt: Owner
     path: str = ""
     caller: Position | None = None
-    call: Call | None = None
+    call: CallState | None = None
     returns: Shape | None = None
     """The type of its result, unless that is not stored."""
     runner: asyncio.Task[None] | None = None
@@ -79,7 +88,7 @@ class Frame:
     value: Any = None
     error: BaseException | None = None
 
-    # Its part in the replay.
+    # Its part in the replay, which `Replay.begin` starts.
     order: Order = field(init=False)
     began: float = 0
     active_ms: int = 0
@@ -95,16 +104,8 @@ class Frame:
     """Of the handler: the first call that a strict replay has held, in it or in a step."""
     early_since: float | None = None
     waived: set[str] = field(default_factory=set)
-    struck: Call | None = None
+    struck: CallState | None = None
     """A call with a recorded outcome that it has given up, unlike the first run."""
-
-    def __post_init__(self) -> None:
-        self.begin()
-
-    def begin(self) -> None:
-        """Starts its clock, and takes the trace so far as that of its earlier runs."""
-        self.began = now()
-        self.order = self.attempt.replay.order_for(self)
 
     @property
     def description(self) -> str:
@@ -122,11 +123,6 @@ class Frame:
         deadline: bool = False,
     ) -> Event:
         return Event(type, self.path, path, self.elapsed_ms(), overlapped, foreign, deadline)
-
-    def watch_for_pause(self) -> None:
-        if self.paused and self.attempt.replay.strict:
-            self.paused = False
-            self.attempt.loop.call_soon(setattr, self, "paused", True)
 
     def count_call(self) -> int:
         self.calls_made += 1
@@ -168,6 +164,41 @@ class Position(NamedTuple):
     """The frame in which the innermost cleanup block was opened."""
     foreign: bool = False
     """The caller has the context of another job, so its own steps and scopes are unknown."""
+
+
+class CallState:
+    """What the replay knows of a call that can block."""
+
+    def __init__(self, where: Position, path: str, origin: str, was_done: bool) -> None:
+        self.where, self.path = where, path
+        self.origin = origin
+        """The path at which it was called. That of a group is the path of its first member."""
+        self.was_done = was_done
+        self.began = now()
+        self.task = asyncio.current_task()
+        self.withheld_since: float | None = None
+        self.withheld_for = 0
+        """The position of the missing event that it has last waited for."""
+        self.audience: Audience | None = None
+        """Who was waiting for its recorded outcome when that was queued."""
+        self.budget: float | None = None
+        """How long the instant mode waits for the handler to give it up again."""
+        self.due_since: float | None = None
+        """When the events before its `gave_up` had all happened."""
+        self.dawdled = False
+        self.races = False
+        """Its turn goes by its time of readiness, because a select has recorded it out of order."""
+        self._joined_others = where.frame.calls > 0
+        self._number = where.frame.count_call()
+
+    @property
+    def overlapped(self) -> bool:
+        return self._joined_others or self.where.frame.calls_made != self._number
+
+    @property
+    def took(self) -> float:
+        """The seconds that it took in the run that has received its outcome."""
+        return self.where.frame.order.took_ms(self.path) / 1000
 
 
 position: ContextVar[Position | None] = ContextVar("holdfast_position", default=None)

@@ -11,14 +11,12 @@ import sys
 import traceback
 from collections.abc import Callable, Collection
 from types import FrameType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ._frames import Frame
 from ._io import log, now
+from ._state import AttemptState
 from ._threads import thread_of
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
 
 _GRACE_SECONDS = 10.0
 _REMINDER_SECONDS = 60.0
@@ -27,23 +25,23 @@ _REMINDER_SECONDS = 60.0
 class HungHandlers:
     def __init__(self, slots: int, limit: int, on_change: Callable[[int], None]) -> None:
         self._slots, self._limit, self._on_change = slots, limit, on_change
-        self._watched: set[Attempt] = set()
-        self._over_since: dict[Attempt, float] = {}
-        self._hung: set[Attempt] = set()
+        self._watched: set[AttemptState] = set()
+        self._over_since: dict[AttemptState, float] = {}
+        self._hung: set[AttemptState] = set()
         """It is replaced instead of changed, because the worker's event loop reads it."""
         self._reminded_at = -math.inf
 
-    def watch(self, attempt: Attempt) -> None:
+    def watch(self, attempt: AttemptState) -> None:
         self._watched.add(attempt)
 
-    def forget(self, attempt: Attempt) -> None:
+    def forget(self, attempt: AttemptState) -> None:
         """Stops watching an attempt once its handler has returned, which may outlast its slot."""
         if handler := attempt.root.runner:
             handler.add_done_callback(lambda _: self._watched.discard(attempt))
         else:
             self._watched.discard(attempt)
 
-    def free_slots(self, attempts: Collection[Attempt]) -> int:
+    def free_slots(self, attempts: Collection[AttemptState]) -> int:
         hung = self._hung
         busy = len(attempts) - len(hung.intersection(attempts)) if hung else len(attempts)
         return self._slots - busy - max(0, len(hung) - self._limit)
@@ -68,15 +66,15 @@ class HungHandlers:
             log.error("the worker takes no jobs, because %d handlers hang: restart it", len(hung))
 
 
-def _is_over(attempt: Attempt) -> bool:
+def _is_over(attempt: AttemptState) -> bool:
     if attempt.root.runner is None:
         return False
-    if attempt.suspension.outlives_lease:
+    if attempt.outlives_lease:
         return attempt.halted
     return attempt.released or attempt.lease.lost
 
 
-def _log_hung(attempt: Attempt) -> None:
+def _log_hung(attempt: AttemptState) -> None:
     frames = attempt.frames()
     frame = next((each for each in frames if not each.calls), frames[0])
     log.error(
@@ -85,16 +83,16 @@ def _log_hung(attempt: Attempt) -> None:
         attempt.lease.job_id,
         frame.description,
         _GRACE_SECONDS,
-        _stack_of(frame).rstrip(),
+        _stack_of(attempt, frame).rstrip(),
     )
 
 
-def _stack_of(frame: Frame) -> str:
+def _stack_of(attempt: AttemptState, frame: Frame) -> str:
     if (task := frame.runner) is None:
         return ""
     coroutine: Any = task.get_coro()
     blocks_loop = getattr(coroutine, "cr_running", False)
-    thread = frame.attempt.loop_thread if blocks_loop else thread_of(task)
+    thread = attempt.loop_thread if blocks_loop else thread_of(task)
     if thread and (innermost := sys._current_frames().get(thread)):
         return "".join(traceback.format_stack(innermost))
     stack: list[tuple[FrameType, int]] = []
@@ -104,9 +102,8 @@ def _stack_of(frame: Frame) -> str:
     return "".join(traceback.StackSummary.extract(iter(stack)).format())
 
 
-def warn_unless_stopped(frame: Frame) -> asyncio.TimerHandle:
+def warn_unless_stopped(attempt: AttemptState, frame: Frame) -> asyncio.TimerHandle:
     """Returns a timer for a function that was told to stop. Its lease would be renewed for ever."""
-    attempt = frame.attempt
 
     def warn() -> None:
         if frame.calls or attempt.released or attempt.lease.lost:

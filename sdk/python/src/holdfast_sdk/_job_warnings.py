@@ -2,21 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from ._advance import Advancer
 from ._errors import truncate
 from ._io import log
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
+from ._state import AttemptState
 
 # Each one is an event of the job, and a loop may have the same problem in every iteration.
 _MAX_PER_CODE = 5
 
 
 class JobWarnings:
-    def __init__(self, attempt: Attempt) -> None:
-        self._attempt = attempt
+    def __init__(self, attempt: AttemptState, advancer: Advancer) -> None:
+        self._attempt, self._advancer = attempt, advancer
         self._places: dict[str, set[str]] = {}
         self.closed = False
         """The attempt stores no more records."""
@@ -30,5 +27,5 @@ class JobWarnings:
         if attempt.kind.is_news(job_id, code, place):
             log.warning("job %s: %s: %s", job_id, code, message)
         # An earlier attempt may have failed to store it, and the node ignores a repeat.
-        if attempt.replay.traced and not self.closed:
-            attempt.advancer.record({"warning": {"code": code, "message": truncate(message)}})
+        if attempt.traced and not self.closed:
+            self._advancer.record({"warning": {"code": code, "message": truncate(message)}})

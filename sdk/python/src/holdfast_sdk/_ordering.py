@@ -1,7 +1,7 @@
 """Makes calls wait for their turn, so that a gather or task group sees the same in every replay.
 
 Outcomes are delivered one at a time, in the order of the trace and then of the journal.
-`Withholding` says what has to wait, and for how long.
+`AttemptState.withheld_until` says what has to wait, and for how long.
 """
 
 from __future__ import annotations
@@ -10,23 +10,21 @@ import asyncio
 import bisect
 import math
 from collections.abc import Callable, Collection, Iterator
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
+from ._frames import CallState
 from ._io import now
 from ._journal import is_interruption
+from ._state import AttemptState
 from ._tasks import start_untracked
 from ._values import Message
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
-    from ._calls import Call
 
 _FAILURE_CHECK_SECONDS = 0.005
 
 
 class _Turn(NamedTuple):
     rank: tuple[float, int]
-    call: Call
+    call: CallState
     entry: Message
     downloads: Collection[asyncio.Future[Any]]
     queued_at: float
@@ -41,7 +39,7 @@ class _Gate(NamedTuple):
 
 
 class Ordering:
-    def __init__(self, attempt: Attempt) -> None:
+    def __init__(self, attempt: AttemptState) -> None:
         self._attempt = attempt
         self._turns: list[_Turn] = []
         self._gates: list[_Gate] = []
@@ -57,7 +55,12 @@ class Ordering:
     def pending(self) -> bool:
         return self._dispatcher is not None
 
-    def calls(self) -> Iterator[Call]:
+    @property
+    def replaying(self) -> bool:
+        """A gate is closed, or a recorded outcome has not been delivered."""
+        return bool(self._gates) or any(call.was_done for call in self.calls())
+
+    def calls(self) -> Iterator[CallState]:
         """Yields the calls whose outcomes have not been delivered."""
         return (turn.call for turn in self._turns if not turn.come.done())
 
@@ -72,7 +75,7 @@ class Ordering:
         self.busy = True
         self._news.set()
 
-    def is_due(self, call: Call, entry: Message) -> bool:
+    def is_due(self, call: CallState, entry: Message) -> bool:
         """Reports whether an outcome can be delivered without letting other tasks run."""
         attempt = self._attempt
         # A loop that catches an interruption must not block the event loop.
@@ -80,10 +83,10 @@ class Ordering:
             return False
         if not (call.was_done or call.where.frame.order.replays):
             return True
-        return not (call.was_done and attempt.delays.chaos) and self._withheld_until(call) is None
+        return not (call.was_done and attempt.delays.chaos) and attempt.withheld_until(call) is None
 
     async def turn(
-        self, call: Call, entry: Message, downloads: Collection[asyncio.Future[Any]]
+        self, call: CallState, entry: Message, downloads: Collection[asyncio.Future[Any]]
     ) -> None:
         """Returns when the outcome of a call that is done may be delivered."""
         attempt, order = self._attempt, call.where.frame.order
@@ -102,17 +105,6 @@ class Ordering:
         for download in downloads:
             download.add_done_callback(lambda _: self.reconsider())
         await self.wait(turn.come)
-
-    async def admit_wait(self, call: Call) -> None:
-        """Returns when the node may resolve a wait.
-
-        Waits are admitted together, after the recorded outcomes that may lead to further ones,
-        because the node can tell which was ready first only if it gets them in one request.
-        """
-        attempt = self._attempt
-        replaying = self._gates or any(each.was_done for each in self.calls())
-        if replaying or attempt.replay.missing(call.where.frame) is not None:
-            await self.wait(self.gate(lambda: attempt.withholding.withheld_until(call)))
 
     def gate(
         self, closed_until: Callable[[], float | None], on_open: Callable[[], None] | None = None
@@ -133,11 +125,11 @@ class Ordering:
 
     async def _dispatch(self) -> None:
         attempt = self._attempt
-        while self._turns or self._gates or attempt.cancellation.withheld:
+        while self._turns or self._gates or attempt.cancel_withheld:
             # The task that got the previous outcome may now reach an earlier one, or cancel others.
             await attempt.tasks.settle()
             self._news.clear()
-            until = min(attempt.cancellation.review(), self._deliver())
+            until = min(attempt.review_cancellation(), self._deliver())
             if until == math.inf:  # nothing waits for a time, so the lists are empty
                 self._news.set()
             await self._pause(until)
@@ -157,7 +149,7 @@ class Ordering:
         for turn in self._turns:
             if turn.come.done() or (turn.call.races and self._has_earlier_rival(turn)):
                 continue
-            if withheld := self._withheld_until(turn.call):
+            if withheld := self._attempt.withheld_until(turn.call):
                 until = min(until, withheld)
             elif delayed := self._delayed_until(turn):
                 return delayed
@@ -171,14 +163,6 @@ class Ordering:
         rivals = (each.entry for each in self._turns if not each.come.done())
         return any(
             each.get("ready_ms", math.inf) < turn.entry.get("ready_ms", 0) for each in rivals
-        )
-
-    def _withheld_until(self, call: Call) -> float | None:
-        withholding, cancellation = self._attempt.withholding, self._attempt.cancellation
-        return (
-            withholding.withheld_until(call)
-            or cancellation.precedes_until(call)
-            or withholding.paced_until(call)
         )
 
     def _delayed_until(self, turn: _Turn) -> float | None:

@@ -10,16 +10,13 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple, Protocol
 
 from . import _io
 from ._frames import Frame
 from ._journal import NAME
+from ._state import AttemptState
 from ._values import Message, dumps
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
-    from ._output_sender import OutputSender
 
 _MAX_NAME_BYTES = 64
 _MAX_STREAMS = 16
@@ -56,6 +53,11 @@ class Stream(io.TextIOBase):
         return len(text)
 
 
+class Sender(Protocol):
+    def add(self, output: Output) -> None: ...
+    def hurry(self) -> None: ...
+
+
 class _Piece(NamedTuple):
     stream: str
     source: str
@@ -83,7 +85,7 @@ def _halves(texts: list[Message]) -> tuple[list[Message], list[Message]]:
 
 
 class Output:
-    def __init__(self, attempt: Attempt, sender: OutputSender) -> None:
+    def __init__(self, attempt: AttemptState, sender: Sender) -> None:
         self._attempt, self._sender = attempt, sender
         self._lock = threading.Condition()
         self._names: set[str] = set()

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import enum
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from . import _divergence
-from ._frames import Frame
+from ._frames import CallState, Frame
 from ._io import log, now
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
-    from ._calls import Call
+from ._ordering import Ordering
+from ._replay import Replay
+from ._state import AttemptState
+from ._transfers import Transfers
 
 # How much of a long first run a replay sits out, so that a deploy does not tie up the slots.
 PATIENCE_MS = 60_000
@@ -33,8 +32,11 @@ class Mode(enum.IntEnum):
 
 
 class Restarts:
-    def __init__(self, attempt: Attempt) -> None:
-        self._attempt, self._replay = attempt, attempt.replay
+    def __init__(
+        self, attempt: AttemptState, replay: Replay, ordering: Ordering, transfers: Transfers
+    ) -> None:
+        self._attempt, self._replay = attempt, replay
+        self._ordering, self._transfers = ordering, transfers
         self._possible = not attempt.lease.job["confirm_start"]
         self.mode = Mode.INSTANT if self._possible else Mode.WITHHOLDING
         self._has_paced = False
@@ -52,13 +54,13 @@ class Restarts:
     def begin_run(self) -> None:
         self._instant = False
         """An outcome with a `gave_up` has been delivered."""
-        self._overheld: list[Call] = []
+        self._overheld: list[CallState] = []
         """The calls that are over, and were withheld for longer than they took."""
         self._began_hurried = bool(self.hurried)
         self._rushed: set[asyncio.Task[Any]] = set()
         """The tasks whose branches were early, and have got outcomes ahead of a missing event."""
 
-    def note_delivery(self, call: Call, given_up: bool) -> None:
+    def note_delivery(self, call: CallState, given_up: bool) -> None:
         """Notes how an outcome was replayed, and whether the first run has given it up."""
         frame = call.where.frame
         if self._is_deserted(call):
@@ -77,18 +79,18 @@ class Restarts:
             self._instant = True
             self._attempt.tasks.branches.doubt(self._attempt.tasks.of(frame))
 
-    def _is_overheld(self, call: Call) -> bool:
+    def _is_overheld(self, call: CallState) -> bool:
         order = call.where.frame.order
         if call.withheld_since is None or not call.was_done:
             return False
         if self._replay.give_up_of(call) is not None or order.is_early(call.path):
             return False
         place = order.place(call.path)
-        if not self._replay.strict and place < order.end and order[place].at_ms > PATIENCE_MS:
+        if not self._attempt.strict and place < order.end and order[place].at_ms > PATIENCE_MS:
             return False
         return now() - call.withheld_since > call.took
 
-    def _is_deserted(self, call: Call) -> bool:
+    def _is_deserted(self, call: CallState) -> bool:
         """Reports whether a timeout has won against a recorded outcome, without canceling it."""
         attempt, order = self._attempt, call.where.frame.order
         if not self._possible or not call.audience or order.earlier("received", call.path) is None:
@@ -100,13 +102,13 @@ class Restarts:
             return False
         return attempt.tasks.branches.deserted(call.audience) and not attempt.obstacle(call.where)
 
-    def _undelivered(self, frame: Frame, before: int) -> list[Call]:
-        calls = (call for call in self._attempt.ordering.calls() if call.where.frame is frame)
+    def _undelivered(self, frame: Frame, before: int) -> list[CallState]:
+        calls = (call for call in self._ordering.calls() if call.where.frame is frame)
         return [call for call in calls if frame.order.place(call.path) < before]
 
     # Timeouts that only the replay has had.
 
-    def note_strike(self, call: Call) -> None:
+    def note_strike(self, call: CallState) -> None:
         """Notes that the handler has canceled a call, probably with a timeout."""
         frame, order = call.where.frame, call.where.frame.order
         if not self._possible or not order.replays or self._attempt.halted:
@@ -116,7 +118,7 @@ class Restarts:
         reacts = frame.delivered_at > max(call.began, now() - _REACTION_SECONDS)
         if received is not None:
             # New code may cancel what the old code awaited, and that must not stop a lenient job.
-            explained = exhausted and reacts and not self._replay.strict
+            explained = exhausted and reacts and not self._attempt.strict
             struck = order.is_missing(received) and not explained
         else:
             # The run that recorded this outcome has ended before it could store the `received`.
@@ -129,9 +131,9 @@ class Restarts:
         if struck:
             self._strike(call)
 
-    def _strike(self, call: Call) -> None:
+    def _strike(self, call: CallState) -> None:
         frame = call.where.frame
-        self._attempt.transfers.retain |= self._attempt.ordering.stalled
+        self._transfers.retain |= self._ordering.stalled
         if self._strikes == _MAX_STRIKES - 1 and call.withheld_since and not frame.struck:
             self._waive_for(call)
         if frame.struck is None or call.withheld_since:
@@ -141,7 +143,7 @@ class Restarts:
             self.hurries_all |= self._began_hurried and call.path not in self.hurried
             self._hurry(call)
 
-    def _hurry(self, call: Call) -> None:
+    def _hurry(self, call: CallState) -> None:
         if call.where.frame.order.earlier("received", call.path) is not None:
             self.hurried[call.path] = call.withheld_for
 
@@ -151,12 +153,12 @@ class Restarts:
             if call.task is task:
                 self._hurry(call)
 
-    def _waive_for(self, call: Call) -> None:
+    def _waive_for(self, call: CallState) -> None:
         """Prepares the last restart. An event cannot expire under a timeout that is shorter."""
         frame = call.where.frame
         place = frame.order.place(call.path)
         while (missing := self._replay.missing(frame)) is not None and missing < place:
-            if self._attempt.halted or not _divergence.waive(frame, missing, place):
+            if self._attempt.halted or not self._replay.waive(frame, missing, place):
                 return
 
     def check_overtaking(self, frame: Frame, path: str) -> None:
@@ -176,7 +178,7 @@ class Restarts:
                 self._hurry(call)
                 self._restart(Mode.PACED)
 
-    def _strike_deserted(self, frame: Frame, calls: list[Call]) -> None:
+    def _strike_deserted(self, frame: Frame, calls: list[CallState]) -> None:
         for call in filter(self._is_deserted, calls):
             self._strike(call)
         self.after_strike(frame)
@@ -191,7 +193,7 @@ class Restarts:
             message = f"a timeout keeps striking {call.path!r}, whose outcome is recorded"
             advice = "move delays and slow code into steps, in all branches"
             attempt.fail("replay_restarted", f"{message}: {advice}")
-        elif self._strikes == _MAX_STRIKES and not self._replay.strict:
+        elif self._strikes == _MAX_STRIKES and not self._attempt.strict:
             # The pacing may be at fault, which must not stop a lenient job.
             self.hurries_all |= call.withheld_since is not None
             self.mode, self._has_paced = min(self.mode, Mode.WITHHOLDING), True
@@ -213,7 +215,7 @@ class Restarts:
     def check_departure(self, frame: Frame) -> None:
         """Restarts the handler if the way of replaying may be why it does something new."""
         attempt = self._attempt
-        if not frame.order.replays or frame.concluded or attempt.cancellation.reason is not None:
+        if not frame.order.replays or frame.concluded or attempt.cancel_reason is not None:
             return
         self.after_strike(frame)
         missing = self._replay.missing(frame) is not None
@@ -229,10 +231,10 @@ class Restarts:
             self._restart(Mode.PACED)
 
     def _has_overheld(self) -> bool:
-        return any(self._overheld) or any(map(self._is_overheld, self._attempt.ordering.calls()))
+        return any(self._overheld) or any(map(self._is_overheld, self._ordering.calls()))
 
     def before_expiry(self) -> None:
-        if self._instant and self._attempt.cancellation.reason is None:
+        if self._instant and self._attempt.cancel_reason is None:
             self._restart(Mode.WITHHOLDING)
 
     def before_divergence(self) -> None:

@@ -92,7 +92,7 @@ class BaseRun:
     @property
     def cancel_reason(self) -> str | None:
         """None unless the job has been canceled. The reason may be empty."""
-        return self._attempt.cancellation.reason
+        return self._attempt.cancel_reason
 
     def raise_if_interrupted(self) -> None:
         """Raises asyncio.CancelledError if the current step or handler has to stop.
@@ -272,8 +272,8 @@ class Run(BaseRun):
         spawn = {
             "job": spec,
             "detached": detached,
-            "cleanup": compensating or (bool(where.cleanup) and attempt.cancellation.requested),
-            **({"compensating": True} if compensating and attempt.replay.traced else {}),
+            "cleanup": compensating or (bool(where.cleanup) and attempt.cancel_requested),
+            **({"compensating": True} if compensating and attempt.traced else {}),
         }
         start = {"spawn": spawn, "after": attempt.journal.latest_failure}
         return Future(attempt, where, name, "child", definition.result_type, start)

@@ -5,9 +5,8 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _dropped, _transactions
-from ._advance import Waiter
 from ._annotations import annotation_of
-from ._attempt import RELEASE, Attempt
+from ._attempt import Attempt
 from ._calls import Call, claim
 from ._errors import RetryableError, failure_of, is_final
 from ._frames import Frame, Position
@@ -15,6 +14,8 @@ from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
 from ._round_trip import CHANGED, check
 from ._shapes import Shape
+from ._state import RELEASE
+from ._suspension import Waiter
 from ._values import (
     Duration,
     Message,
@@ -48,18 +49,18 @@ async def step(
         message = f"the result type of step {name!r} cannot be used; pass another as `returns`"
         raise TypeError(f"{message}: {error}") from error
     where, path = claim(attempt, where, name, "step")
-    if attempt.replay.traced:  # an older cluster would reject a version
+    if attempt.traced:  # an older cluster would reject a version
         attempt.kind.warn_if_unversioned()
 
     def success(value: object) -> Message:
         data = encode(value, returns, large=True)
-        verdict = check(value, data, returns, hinted=attempt.replay.traced)
-        if verdict.refused(attempt.replay.strict):
+        verdict = check(value, data, returns, hinted=attempt.traced)
+        if verdict.refused(attempt.strict):
             raise ValueError(verdict.problem)
         if verdict.problem:
             attempt.warn(CHANGED, f"the result of {path!r} changes: {verdict.problem}", path)
         fields = field_for("result", data)
-        if attempt.replay.traced and (hints or verdict.hints):
+        if attempt.traced and (hints or verdict.hints):
             fields["hints"] = (hints or {}) | (verdict.hints or {})
         return fields
 
@@ -85,15 +86,16 @@ async def _complete(
         cleans_up = _may_clean_up(call, path)
         if not cleans_up and not await _prepare(call, path):
             return
-        await _transactions.check_call(where, path)
+        await _transactions.check_call(attempt, where, path)
         retries = journal.calls.get(path, {}).get("retries", 0)
         record: Message = {"path": path, "after": journal.latest_failure, **call.marks}
         frame = Frame(attempt, path, where, call, cleans_up=cleans_up, returns=returns)
+        attempt.replay.begin(frame)
         call.running = frame
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
         record["took_ms"] = max(1, frame.elapsed_ms())
         if not frame.error and not frame.told:
-            await _transactions.check_return(where, frame)
+            await _transactions.check_return(attempt, where, frame)
             # A thread that could not be interrupted has had its effect, so its result is recorded.
             try:
                 record |= success(frame.value)
@@ -123,7 +125,7 @@ async def _complete(
 def _may_clean_up(call: Call, path: str) -> bool:
     """Reports whether a step of a canceled job is entered, because it may have work to undo."""
     attempt, where = call.attempt, call.where
-    if not attempt.cancellation.reaches(where) or path in where.frame.started:
+    if not attempt.cancel_reaches(where) or path in where.frame.started:
         return False
     return path in attempt.journal.parents and not (attempt.halted or where.frame.returned)
 
@@ -137,26 +139,26 @@ async def _prepare(call: Call, path: str) -> bool:
         )
     if where.frame.calls > 1:  # it may be the reaction to a cancellation that is on its way
         await attempt.tasks.settle()
-    await _proceed(where, path)
+    await _proceed(call, path)
     if attempt.journal.calls.get(path, {}).get("retries"):
         await advancer.wait(Waiter(where, [{"path": path}]))
         if attempt.journal.done(path):
             return False
-        await _proceed(where, path)
+        await _proceed(call, path)
     events = attempt.replay.events_before_start(call)
     if not advancer.flushed:
         await advancer.flush()
-        await _proceed(where, path)
+        await _proceed(call, path)
     while attempt.replay.trace.stored < events:
         advancer.store_trace()
         await advancer.flush()
-        await _proceed(where, path)
+        await _proceed(call, path)
     return True
 
 
-async def _proceed(where: Position, path: str) -> None:
-    _dropped.note_call(where, path)
-    await where.frame.attempt.proceed(where, to_step=True)
+async def _proceed(call: Call, path: str) -> None:
+    _dropped.note_call(call.attempt, call.where, path)
+    await call.attempt.proceed(call.where, to_step=True)
 
 
 async def _run(

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Literal
+import asyncio
+from collections.abc import Collection
+from dataclasses import dataclass, field
+from typing import Any, Literal
 
+from ._frames import Position
 from ._io import now
 from ._journal import end_path
+from ._ordering import Ordering
+from ._state import AttemptState
 from ._values import Message, milliseconds
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
 
 Certainty = Literal["proven", "provisional"]
 
@@ -17,9 +20,22 @@ STOPPED = "work.stopped "
 """With a count, the path of the late call for branches that a worker had to stop."""
 
 
+@dataclass(eq=False)
+class Waiter:
+    """A call that is blocked until the node resolves some waits."""
+
+    where: Position
+    waits: list[Message]
+    """The JobWait messages. Those that are resolved are removed."""
+    types: dict[str, Any] = field(default_factory=dict)
+    """The types that offers must have, by the path of the signal wait or question."""
+    fail_fast: bool = False
+    over: asyncio.Future[None] = field(default_factory=asyncio.Future)
+
+
 class Suspension:
-    def __init__(self, attempt: Attempt) -> None:
-        self._attempt = attempt
+    def __init__(self, attempt: AttemptState, ordering: Ordering) -> None:
+        self._attempt, self._ordering = attempt, ordering
         self._activity = 0
         self._seen: tuple[int, float] = -1, 0
         """The activity at the latest check, and since when it has not changed."""
@@ -32,17 +48,11 @@ class Suspension:
             self._expected = None
         self._pauses = self._expected is not None
         """Its branches pause between calls, and each replay would repeat all earlier pauses."""
-        self._asked: tuple[Certainty, int] | None = None
-        self.lingering = False
-        """The job has been suspended provisionally, and the handler keeps running."""
+        self._calls_at_request: int | None = None
         self.confirming = False
         """The worker has sent a confirmation, so the job may no longer wake by itself."""
         self.late: Message | None = None
         """The JobLateCall with which the job has to be woken."""
-
-    @property
-    def outlives_lease(self) -> bool:
-        return self.lingering or (self._asked is not None and self._asked[0] == "provisional")
 
     def note_activity(self) -> None:
         self._activity += 1
@@ -52,7 +62,7 @@ class Suspension:
         self._activity += 1
         self._calls += 1
         self._latest_path = path
-        if self.lingering and not self._attempt.halted:
+        if self._attempt.lingering and not self._attempt.halted:
             self._note_late()
             self._attempt.stop()
 
@@ -76,19 +86,19 @@ class Suspension:
         await self._attempt.tasks.settle()
         return before == self._activity
 
-    def certainty(self) -> Certainty | None:
+    def certainty(self, waiters: Collection[Waiter]) -> Certainty | None:
         """Returns how the job can be suspended, or None if the handler has something to do."""
-        attempt, waiters = self._attempt, self._attempt.advancer.waiters
+        attempt = self._attempt
         if self._seen[0] != self._activity:
             self._seen = self._activity, now()
-        if not waiters or attempt.step_in_flight() or attempt.ordering.pending:
+        if not waiters or attempt.step_in_flight() or self._ordering.pending:
             return None
         if any(waiter.over.done() or attempt.obstacle(waiter.where) for waiter in waiters):
             return None
         if attempt.tasks.proven_idle():
             return "proven"
         patient = now() - self._seen[1] < attempt.delays.patience
-        if not attempt.replay.traced:
+        if not attempt.traced:
             return "proven" if attempt.tasks.seem_idle() or not patient else None
         pausing = self._pauses and now() < attempt.deadline_for(self._seen[1])
         if patient and (pausing or self._loses_work()):
@@ -100,29 +110,30 @@ class Suspension:
     def _loses_work(self) -> bool:
         """Reports whether a late call could not make up for a premature suspension."""
         attempt = self._attempt
-        finishes_instead = attempt.lease.job["confirm_start"] or attempt.cancellation.requested
+        finishes_instead = attempt.lease.job["confirm_start"] or attempt.cancel_requested
         return finishes_instead or attempt.tasks.busy_step() is not None
 
     def _expected_until(self) -> float:
         if not self._expected:
             return 0
         at: float = self._attempt.root.began + self._expected["at_ms"] / 1000
-        return at + self._attempt.withholding.expiry
+        return at + self._attempt.replay_timeout
 
     def note_request(self, certainty: Certainty) -> None:
-        self._asked = certainty, self._calls
+        self._calls_at_request = self._calls
+        self._attempt.may_linger = certainty == "provisional"
 
     def note_response(self, suspended: bool) -> None:
-        asked, self._asked = self._asked, None
-        if not asked or not suspended:
+        calls, self._calls_at_request = self._calls_at_request, None
+        provisional, self._attempt.may_linger = self._attempt.may_linger, False
+        if calls is None or not suspended:
             return
         if step := self._attempt.tasks.busy_step():
             self._attempt.kind.warn_of_busy_step(step)
-        if not self._attempt.replay.traced:
+        if not self._attempt.traced:
             return
-        certainty, calls = asked
         if calls != self._calls:
             self._note_late()
-        elif certainty == "provisional" and not self._attempt.halted:
-            self.lingering = True
+        elif provisional and not self._attempt.halted:
+            self._attempt.lingering = True
             self._attempt.root.release_caller()

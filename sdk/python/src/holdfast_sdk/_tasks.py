@@ -151,7 +151,7 @@ class _TaskFactory:
         else:
             task = asyncio.Task(coro, loop=loop, **options)
         if where:
-            where.frame.attempt.tasks.add(task, where.frame)
+            where.frame.attempt.add_task(task, where.frame)
         return task
 
 

@@ -8,6 +8,7 @@ import asyncio
 from . import _databases
 from ._databases import Transaction
 from ._frames import Frame, Position
+from ._state import AttemptState
 
 _ADVICE = "begin and commit each transaction inside one step, with no step or wait inside it"
 
@@ -17,24 +18,24 @@ def begin_handler() -> None:
     _databases.in_context.set(())  # the worker may have been started in a transaction
 
 
-async def check_call(where: Position, path: str) -> None:
+async def check_call(attempt: AttemptState, where: Position, path: str) -> None:
     """Precedes the function of a step, and a wait that can suspend the job."""
     _databases.watch()  # a handler may import its library
     if where.foreign:
         return
     for transaction in filter(Transaction.is_open, _databases.in_context.get()):
-        if transaction.is_explicit() or _holds_writes(where, transaction):
+        if transaction.is_explicit() or _holds_writes(attempt, where, transaction):
             problem = f"{path!r} is called in an open transaction of {transaction.name}"
             await _report(
-                where, path, transaction, f"{problem}, which a suspension would roll back"
+                attempt, where, path, transaction, f"{problem}, which a suspension would roll back"
             )
 
 
-async def check_return(where: Position, step: Frame) -> None:
+async def check_return(attempt: AttemptState, where: Position, step: Frame) -> None:
     """Precedes the record of a step's result, because a statement can begin a transaction too."""
     if not _databases.of_step and not _databases.in_context.get():
         return
-    root = step.attempt.root
+    root = attempt.root
     own = list(filter(Transaction.is_open, list(_databases.of_step.pop(step, {}))))
     # It may have changed an object that an earlier step has loaded, which causes no event.
     earlier = list(filter(Transaction.is_open, _databases.of_step.pop(root, {})))
@@ -43,10 +44,12 @@ async def check_return(where: Position, step: Frame) -> None:
     shared = [each for each in earlier if _is_left(each, each.step)]
     shared += filter(Transaction.is_open, _databases.in_context.get())
     uncommitted = [each for each in own if _is_left(each, step.path) and each.has_writes()]
-    uncommitted += [each for each in shared if _holds_writes(where, each)]
+    uncommitted += [each for each in shared if _holds_writes(attempt, where, each)]
     for transaction in uncommitted:
         problem = f"step {step.path!r} returned with uncommitted writes in {transaction.name}"
-        await _report(where, step.path, transaction, f"{problem}, which may still be rolled back")
+        await _report(
+            attempt, where, step.path, transaction, f"{problem}, which may still be rolled back"
+        )
 
 
 def _is_left(transaction: Transaction, step: str | None) -> bool:
@@ -55,17 +58,18 @@ def _is_left(transaction: Transaction, step: str | None) -> bool:
     return not own_block and not transaction.in_use()
 
 
-def _holds_writes(where: Position, transaction: Transaction) -> bool:
+def _holds_writes(attempt: AttemptState, where: Position, transaction: Transaction) -> bool:
     """Reports whether it has writes that no concurrent step can be about to commit."""
-    frames = where.frame.attempt.frames()
-    return set(frames) <= set(where.frame.chain()) and transaction.has_writes()
+    return set(attempt.frames()) <= set(where.frame.chain()) and transaction.has_writes()
 
 
-async def _report(where: Position, path: str, transaction: Transaction, problem: str) -> None:
-    attempt, message = where.frame.attempt, f"{problem}: {_ADVICE}"
+async def _report(
+    attempt: AttemptState, where: Position, path: str, transaction: Transaction, problem: str
+) -> None:
+    message = f"{problem}: {_ADVICE}"
     # A job must not fail because another one has opened a transaction on a shared connection.
     foreign = transaction.job_id not in (None, attempt.lease.job_id) and transaction.is_explicit()
-    if attempt.replay.strict and not foreign:
+    if attempt.strict and not foreign:
         attempt.fail("invalid_step", message)
         # `abort` would raise before the handler is canceled, which would then cut off its rollback.
         await asyncio.sleep(0)

@@ -5,17 +5,16 @@ from __future__ import annotations
 import asyncio
 import functools
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from . import _io, _large
 from ._batch import Batcher
 from ._errors import ClusterError, ProxyError
+from ._output import Output
+from ._state import AttemptState
 from ._tasks import start_untracked
 from ._transport import TRANSIENT, Refusals, Transport
 from ._values import Large, Message
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
 
 T = TypeVar("T")
 
@@ -26,8 +25,8 @@ _RETRIED = (*TRANSIENT, "Unauthenticated", "OtherCluster", "QuotaExceeded")
 
 
 class Transfers:
-    def __init__(self, attempt: Attempt, transport: Transport) -> None:
-        self._attempt, self._transport = attempt, transport
+    def __init__(self, attempt: AttemptState, output: Output, transport: Transport) -> None:
+        self._attempt, self._output, self._transport = attempt, output, transport
         self._values: dict[str, asyncio.Future[Large | None]] = {}
         self._slots = asyncio.Semaphore(_MAX_DOWNLOADS)
         self._closed = False
@@ -37,9 +36,9 @@ class Transfers:
     async def send(self, batcher: Batcher, request: Message, value: Large | None) -> Message:
         """Like `Batcher.send`, but first stores the text so far and the request's large value."""
         attempt = self._attempt
-        await attempt.output.flush()
+        await self._output.flush()
         # A node accepts an expired lease until it is superseded.
-        if attempt.output.abandoned and not request.get("release"):
+        if self._output.abandoned and not request.get("release"):
             return {"state": "lost"}
         while True:
             if value:

@@ -5,7 +5,7 @@ from collections.abc import Generator, Sequence
 from typing import Any, Generic, TypeVar
 
 from ._attempt import Attempt
-from ._calls import Call, announce, claim, cleanup_mark, error_of, give_up, hold
+from ._calls import Call, admit, announce, claim, cleanup_mark, error_of, give_up, hold
 from ._errors import StepError
 from ._frames import Frame, Position, position
 from ._journal import await_path, group_path
@@ -37,7 +37,7 @@ class Future(Generic[T_co]):
             if wanted and (recorded := call.get("child_kind", wanted)) != wanted:
                 message = f"{path!r} spawns a {wanted!r}, but was recorded with {recorded!r}"
                 attempt.abort(where, "step_changed", message)
-        admitted = attempt.replay.admit(where, path)
+        admitted = admit(attempt, where, path)
         # It must not overtake a wait for the same signal that has been held.
         behind = where.frame.held and not where.frame.held[-1].done()
         if admitted and not (behind and not where.frame.order.knows(path)):
@@ -55,7 +55,7 @@ class Future(Generic[T_co]):
         attempt.replay.note_call(where, path, where.frame.calls > 0)
         if path in attempt.journal.calls:
             return
-        if attempt.obstacle(where) or attempt.cancellation.reaches(where):
+        if attempt.obstacle(where) or attempt.cancel_reaches(where):
             give_up(attempt, where, path)  # awaiting it raises the CancelledError
             return
         if where.frame.calls and self._kind == "child":
@@ -99,7 +99,7 @@ class Future(Generic[T_co]):
 
 def _next_wait(attempt: Attempt, frame: Frame, path: str, skip_recorded: bool = False) -> str:
     """Returns the path of the first wait that the function has not seen interrupted."""
-    if not attempt.replay.traced:
+    if not attempt.traced:
         return path
     number = frame.awaits.get(path, 1)
     while await_path(path, number) in frame.abandoned:
@@ -163,7 +163,7 @@ async def select(attempt: Attempt, where: Position, futures: Sequence[Future[Any
             await call.wait([{"path": path, "members": list(members)}], _signal_types(futures))
         await call.outcome()
     winner = members[attempt.journal.calls[path]["winner"]]
-    winner._selected = attempt.replay.traced
+    winner._selected = attempt.traced
     return winner
 
 

@@ -6,29 +6,25 @@ The methods whose names end in `until` return a time, or None if nothing has to 
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING
 
-from . import _divergence
-from ._frames import Frame, Position
+from ._divergence import Divergence
+from ._frames import CallState, Frame, Position
 from ._io import now
-from ._restarts import PATIENCE_MS, Mode
-
-if TYPE_CHECKING:
-    from ._attempt import Attempt
-    from ._calls import Call
+from ._replay import Replay
+from ._restarts import PATIENCE_MS, Mode, Restarts
+from ._state import AttemptState
 
 
 class Withholding:
-    def __init__(self, attempt: Attempt) -> None:
-        self._attempt, self._replay = attempt, attempt.replay
-        longest = math.inf if attempt.replay.strict else attempt.delays.expiry
+    def __init__(
+        self, attempt: AttemptState, replay: Replay, restarts: Restarts, divergence: Divergence
+    ) -> None:
+        self._attempt, self._replay = attempt, replay
+        self._restarts, self._divergence = restarts, divergence
+        longest = math.inf if attempt.strict else attempt.delays.expiry
         self._budget = min(longest, attempt.timeout / 2)
         """How long it may still wait for timeouts in the instant mode."""
-        self.expiry = min(attempt.delays.expiry, attempt.timeout / 8)
-        """The replay timeout."""
         self._spent_until = 0.0
-        self.absent: set[str] = set()
-        """The names that other jobs have missed, and that this run has awaited in vain too."""
 
     def held_until(self, where: Position) -> float | None:
         """Applies to a new call."""
@@ -37,7 +33,7 @@ class Withholding:
                 return until
         return None
 
-    def start_withheld_until(self, call: Call) -> float | None:
+    def start_withheld_until(self, call: CallState) -> float | None:
         """Applies to a step that an earlier run has canceled, and that has no outcome.
 
         If the function has acted on that, it cancels the step again before nothing is missing.
@@ -48,12 +44,12 @@ class Withholding:
                 return until
         return None
 
-    def withheld_until(self, call: Call) -> float | None:
+    def withheld_until(self, call: CallState) -> float | None:
         """Applies to the outcome of a call, and to a wait that has none yet."""
         frame, order = call.where.frame, call.where.frame.order
         if not order.replays:
             return None
-        self._attempt.restarts.after_strike(frame)
+        self._restarts.after_strike(frame)
         place = order.place(call.path)
         while not self._attempt.obstacle(call.where):
             missing = self._replay.missing(frame)
@@ -68,9 +64,9 @@ class Withholding:
                 return min(until, limit)
         return None
 
-    def _limit(self, call: Call, missing: int) -> float:
+    def _limit(self, call: CallState, missing: int) -> float:
         """Returns the time at which an outcome stops waiting for a missing event."""
-        frame, order, restarts = call.where.frame, call.where.frame.order, self._attempt.restarts
+        frame, order, restarts = call.where.frame, call.where.frame.order, self._restarts
         if self._replay.strictly(frame, missing):
             return math.inf
         if missing >= restarts.hurried.get(call.path, math.inf):
@@ -87,12 +83,12 @@ class Withholding:
 
     def _await_missing(self, frame: Frame, before: int) -> float | None:
         """Returns when the first missing event expires, or deals with that and returns None."""
-        self._attempt.restarts.after_strike(frame)
+        self._restarts.after_strike(frame)
         expires = self.expiry_of(frame)
         if now() < expires:
             return expires
         if not self._attempt.halted:
-            _divergence.expire(frame, before)
+            self._divergence.expire(frame, before)
         return None
 
     def expiry_of(self, frame: Frame) -> float:
@@ -112,41 +108,41 @@ class Withholding:
         """Returns for how many seconds the replay waits for an event."""
         order = frame.order
         ms = min(order[position].at_ms, PATIENCE_MS + order.since_previous_ms(position))
-        return ms / 1000 + self.expiry
+        return ms / 1000 + self._attempt.replay_timeout
 
-    def _await_give_up(self, call: Call) -> float | None:
+    def _await_give_up(self, call: CallState) -> float | None:
         if (position := self._replay.give_up_of(call)) is None:
             return None
         attempt, frame = self._attempt, call.where.frame
         lasted = frame.order.lasted_ms(position) / 1000
-        if call.budget is None and attempt.restarts.mode is Mode.INSTANT:
+        if call.budget is None and self._restarts.mode is Mode.INSTANT:
             call.budget = self._budget if lasted <= self._budget else 0
         call.due_since = call.due_since or now()
-        allowance = max(self._allowance(frame, position), lasted + self.expiry)
+        allowance = max(self._allowance(frame, position), lasted + self._attempt.replay_timeout)
         spent = math.inf if call.budget is None else call.began + call.budget
         until = min(call.due_since + allowance, spent, attempt.deadline_for(frame.began))
         if now() < until:
             return until
         if until < spent and self._replay.strictly(frame, position):
-            if attempt.cancellation.withheld:
-                attempt.cancellation.receive()
+            if attempt.cancel_withheld:
+                attempt.receive_cancellation()
             else:
-                _divergence.diverge(attempt, frame.order[position], "waited")
+                self._divergence.diverge(frame.order[position], "waited")
         return None
 
-    def spend_budget(self, call: Call) -> None:
+    def spend_budget(self, call: CallState) -> None:
         self._budget -= now() - max(call.began, self._spent_until)  # concurrent calls share it
         self._spent_until = now()
 
-    def paced_until(self, call: Call) -> float | None:
+    def paced_until(self, call: CallState) -> float | None:
         """Applies to an outcome whose turn has come."""
         attempt, frame, order = self._attempt, call.where.frame, call.where.frame.order
-        if attempt.restarts.mode is not Mode.PACED or attempt.obstacle(call.where):
+        if self._restarts.mode is not Mode.PACED or attempt.obstacle(call.where):
             return None
         if (received := order.earlier("received", call.path)) is None:
             return None
         ms = order[received].at_ms
-        due = frame.began + (ms if self._replay.strict else min(ms, PATIENCE_MS)) / 1000
+        due = frame.began + (ms if self._attempt.strict else min(ms, PATIENCE_MS)) / 1000
         if order.knows(call.path):
             # A call that comes sooner than it did must not be paced beyond a timeout around it.
             due = min(due, call.began + call.took)

@@ -10,7 +10,7 @@ from typing import Any
 
 from . import _event_loop, _io, _signals, _thread_pool
 from ._app import Holdfast
-from ._attempt import RELEASE, Attempt, is_async
+from ._attempt import Attempt, is_async
 from ._batch import Batcher
 from ._delays import Delays
 from ._errors import ClusterError, ProxyError, truncate
@@ -23,6 +23,7 @@ from ._leftovers import Leftovers
 from ._middleware import Operation, note_failure
 from ._output_sender import OutputSender
 from ._run import Run
+from ._state import RELEASE
 from ._sync_run import SyncRun
 from ._tasks import track_tasks
 from ._transport import TRANSIENT
@@ -213,7 +214,7 @@ class Worker:
         attempt = self._attempts.pop(task)
         self._leases.forget(attempt.lease)
         self._hung.forget(attempt)
-        if attempt.suspension.lingering or attempt.suspension.late:
+        if attempt.lingering or attempt.suspension.late:
             self._leftovers.adopt(attempt)
             if any(each.lease.job_id == attempt.lease.job_id for each in self._attempts.values()):
                 attempt.stop()  # the job has been woken already
@@ -252,7 +253,7 @@ class Worker:
 
     async def _handle(self, attempt: Attempt) -> Message:
         lease, page = attempt.lease, attempt.lease.job
-        await self._leftovers.await_handler(lease.job_id, attempt.withholding.expiry)
+        await self._leftovers.await_handler(lease.job_id, attempt.replay_timeout)
         if self._stopping or not lease.trusted():
             return RELEASE
         attempt.inherit(page)

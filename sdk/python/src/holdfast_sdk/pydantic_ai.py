@@ -44,6 +44,7 @@ from pydantic_ai.tools import AgentDepsT
 from . import _steps
 from ._agent_replay import Request, check_renamed, response_in, step_name
 from ._agent_tasks import run_on, sparing_threads
+from ._attempt import attempt_of
 from ._errors import PermanentError, RetryableError, StepError
 from ._frames import Position, position
 from ._options import StepOptions
@@ -132,7 +133,7 @@ def _streaming(
 
     async def tee(events: AsyncIterable[AgentStreamEvent]) -> AsyncIterator[AgentStreamEvent]:
         where = position.get()
-        out = Run(where.frame.attempt).stream(name) if where else None
+        out = Run(attempt_of(where.frame)).stream(name) if where else None
         async for event in events:
             match event:
                 case (
@@ -202,7 +203,7 @@ async def _step(
     where: Position, name: str, function: _Function, options: StepOptions, hints: Message
 ) -> Any:
     await check_renamed(where, name, hints)
-    return await _steps.step(where.frame.attempt, where, name, function, (), options, hints)
+    return await _steps.step(attempt_of(where.frame), where, name, function, (), options, hints)
 
 
 async def _request(

@@ -1,0 +1,215 @@
+"""What the parts of an attempt share: its lease, its frames, and whether it has to stop."""
+
+import asyncio
+import math
+import threading
+from abc import ABC, abstractmethod
+from typing import Any, NoReturn
+
+from ._delays import Delays
+from ._errors import truncate
+from ._frames import CallState, Frame, Position
+from ._io import log, now
+from ._journal import Journal
+from ._kinds import Kind
+from ._leases import Lease
+from ._tasks import Tasks
+from ._values import Message
+
+RELEASE: Message = {"release": True}
+RESTART: Message = {}
+# A worker with other code may be able to replay the job, and a store or proxy can be repaired.
+_RETRIED_FAILURES = (
+    "handler_failed",
+    "replay_diverged",
+    "replay_restarted",
+    "request_refused",
+    "request_too_large",
+    "step_changed",
+    "value_lost",
+)
+
+
+class AttemptState(ABC):
+    """All methods run on the worker's event loop, unless they say otherwise."""
+
+    def __init__(self, lease: Lease, kind: Kind, delays: Delays) -> None:
+        self.loop = asyncio.get_running_loop()
+        self.loop_thread = threading.get_ident()
+        self.lease, self.kind, self.delays = lease, kind, delays
+        self.began = now()
+        self.timeout: float = lease.job.get("timeout_ms", 0) / 1000 or math.inf
+        self.replay_timeout = min(delays.expiry, self.timeout / 8)
+        self.traced: bool = lease.job.get("traced", False)
+        self.strict: bool = self.traced and lease.job["strict"]
+        self.journal = Journal()
+        self.tasks = Tasks()
+        self.root = Frame(self)
+        self.cancel_received = False
+        self.may_linger = False
+        """A request for a provisional suspension is in flight."""
+        self.lingering = False
+        """The job has been suspended provisionally, and the handler keeps running."""
+        self.released = False
+        """The node has ended the attempt, so there is nothing to finish."""
+        self._verdict: Message | None = None
+        """How the attempt ends, whatever the handler does from now on."""
+        self._running: set[Frame] = set()
+
+    def add_task(self, task: "asyncio.Task[Any]", frame: Frame) -> None:
+        self.tasks.add(task, frame)
+
+    def step_in_flight(self) -> bool:
+        return any(f.returned or (f.caller and not f.calls) for f in self._running)
+
+    def frames(self) -> list[Frame]:
+        """Returns the handler, and the functions of the steps that are running. Thread-safe."""
+        return [self.root, *(frame for frame in self._running.copy() if frame.caller)]
+
+    @property
+    def halted(self) -> bool:
+        return self._verdict is not None
+
+    @property
+    def verdict(self) -> Message | None:
+        """The outcome for FinishJobs, if the handler no longer has a say in it."""
+        return None if self._verdict is RESTART else self._verdict
+
+    def deadline_for(self, since: float) -> float:
+        """Returns when a wait of the replay has to end, because an attempt timeout is a failure."""
+        return since + (self.began + self.timeout - since) * 0.8
+
+    @property
+    def short_of_time(self) -> bool:
+        return now() >= self.deadline_for(self.began)
+
+    @property
+    def outlives_lease(self) -> bool:
+        return self.lingering or self.may_linger
+
+    # The cancellation of the job.
+
+    @property
+    def cancel_requested(self) -> bool:
+        return self.lease.cancel_reason is not None
+
+    @property
+    def cancel_withheld(self) -> bool:
+        """A strict replay has yet to reach the point at which the handler receives the request."""
+        return self.cancel_requested and self.strict and not self.cancel_received
+
+    @property
+    def cancel_reason(self) -> str | None:
+        """None until the handler has received it. It is thread-safe."""
+        reason = self.lease.cancel_reason
+        return None if reason is None or self.cancel_withheld else reason
+
+    def cancel_reaches(self, where: Position) -> bool:
+        """Reports whether a cancellation, even a withheld one, prevents new calls at a position."""
+        return self.lease.cancel_reason is not None and where.cleanup is None
+
+    # Stopping the handler.
+
+    def halt(self, verdict: Message) -> None:
+        """Ends the attempt: no further step starts, and what the handler returns is ignored."""
+        if self._verdict is None or self._verdict is RESTART:
+            self._verdict = verdict
+            # The caller may be the handler's task, which must not get two CancelledErrors.
+            self.loop.call_soon_threadsafe(self._stop_run, self.root)
+
+    def stop(self) -> None:
+        self.halt(RELEASE)
+
+    def restart(self) -> None:
+        # A release would skip the cleanup of a canceled job, but some jobs may start only once.
+        self.halt(RELEASE if self.lease.job["confirm_start"] else RESTART)
+
+    def fail(self, code: str, message: str) -> None:
+        """Fails the attempt in a way that the handler cannot catch."""
+        log.warning("job %s: %s: %s", self.lease.job_id, code, message)
+        final = code not in _RETRIED_FAILURES
+        self.halt({"failure": {"code": code, "message": truncate(message), "final": final}})
+
+    def abort(self, where: Position, code: str, message: str) -> NoReturn:
+        self.fail(code, message)
+        frame = where.frame
+        if threading.get_ident() == self.loop_thread and frame.task is asyncio.current_task():
+            frame.canceler = lambda: None  # a second CancelledError would cut off its `finally`
+        self.tell(where, self.root)
+
+    def interrupter(self, where: Position) -> Frame | None:
+        """Returns the outermost frame whose interruption reaches this position, if any."""
+        if self._verdict is not None or not (self.lease.trusted() or self.lingering):
+            return self.root
+        if where.cleanup is None and self.cancel_reason is not None:
+            return self.root
+        outermost = None
+        for frame in where.frame.chain():
+            if frame is where.cleanup:
+                break
+            outermost = frame if frame.interrupted else outermost
+        return outermost
+
+    def obstacle(self, where: Position) -> Frame | None:
+        """Returns the frame that prevents new calls, if any. It is thread-safe."""
+        return self.interrupter(where) or where.frame.innermost_returned()
+
+    def check(self, where: Position) -> None:
+        """Raises CancelledError if the code at this position has to stop. It is thread-safe."""
+        if obstacle := self.obstacle(where):
+            self.tell(where, obstacle)
+
+    def check_halted(self, where: Position) -> None:
+        if self._verdict is not None:
+            self.tell(where, self.root)
+
+    def tell(self, where: Position, obstacle: Frame) -> NoReturn:
+        self.mark_told(where, obstacle)
+        raise asyncio.CancelledError("the job was suspended, canceled or interrupted")
+
+    def mark_told(self, where: Position, obstacle: Frame) -> None:
+        for frame in where.frame.chain():
+            frame.told |= not frame.returned
+            if frame is obstacle:
+                break
+
+    # What a part needs from the parts above it.
+
+    @abstractmethod
+    def warn(self, code: str, message: str, place: str = "") -> None:
+        """Logs a warning and shows it on the job, once for each place. Any thread may call it.
+
+        `place` is usually a path, and defaults to the message.
+        """
+
+    @abstractmethod
+    def accept(self, status: Message) -> bool:
+        """Applies the status from AdvanceJobs, and returns whether the attempt is still running."""
+
+    @abstractmethod
+    def carry_on(self, frame: Frame, to_step: bool = False) -> None:
+        """Records the calls that a function has given up, so that no replay makes them."""
+
+    @abstractmethod
+    def after_strike(self, frame: Frame) -> None:
+        """Keeps a function from carrying on after a timeout that only its replay has had."""
+
+    @abstractmethod
+    def withheld_until(self, call: CallState) -> float | None:
+        """Returns until when an outcome is withheld, or None if it is not."""
+
+    @abstractmethod
+    def review_cancellation(self) -> float:
+        """Calls `receive_cancellation` if that is due, and otherwise returns when to look again."""
+
+    @abstractmethod
+    def receive_cancellation(self) -> None:
+        """Lets the handler receive the cancel request."""
+
+    @abstractmethod
+    def stop_obstructed(self) -> None:
+        """Interrupts the waits and steps that may not proceed, and that no cancel has reached."""
+
+    @abstractmethod
+    def _stop_run(self, root: Frame) -> None:
+        """Interrupts the run of the handler that has been halted."""

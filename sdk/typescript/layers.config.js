@@ -1,0 +1,31 @@
+// The layers of src/, from the top down, for dependency-cruiser. README.md describes the modules.
+const layers = {
+  application: "index|testing|otel|app|client|worker|hooks|hung|suspension|shutdown|chaos",
+  calls: "run|definition|step|future|group|map|calls",
+  attempt: "attempt",
+  parts: "replay|restarts|delivery|cancellation|stream|transfers|warnings",
+  state: "state",
+  blocks: "context|exchange|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race",
+  records: "order|trace|journal|reactions|timers|delays|path",
+  thread: "thread/[a-z]+|thread-source\\.d|channel",
+  requests: "options|values|roundtrip|transport|connection|certificates|positions|proxies",
+  values: "failure|errors|job|wire|transcript|schema|losses|json|time|realm",
+};
+
+const files = (patterns) => `^src/(${patterns.join("|")})\\.ts$`;
+const patterns = Object.values(layers);
+const layerRules = Object.keys(layers).map((name, i) => ({
+  name: `${name}-imports-from-a-higher-layer`,
+  from: { path: files([layers[name]]) },
+  to: { path: "^src/", pathNot: files(patterns.slice(i)) },
+}));
+
+export default {
+  forbidden: [
+    { name: "cycle", from: {}, to: { circular: true } },
+    { name: "module-has-no-layer", from: { path: "^src/", pathNot: files(patterns) }, to: {} },
+    { name: "unresolved", from: {}, to: { couldNotResolve: true } },
+    ...layerRules,
+  ].map((rule) => ({ ...rule, severity: "error" })),
+  options: { doNotFollow: "node_modules", tsPreCompilationDeps: true }, // type-only imports count
+};

@@ -1,0 +1,31 @@
+import type { Job } from "./job.js";
+import type { CallOptions, JobOptions, ScheduleOptions, SubmitOptions } from "./options.js";
+import type { Schema } from "./schema.js";
+
+/** The schemas of a kind of job, and the default options of its jobs. */
+export interface DefinitionOptions extends JobOptions {
+  input?: Schema;
+  result?: Schema;
+  /**
+   * The version of the handler, from 1 to 1,000. It makes the jobs that this handler starts strict: a replay
+   * that does not make the recorded calls stops, instead of taking another path. See `Run.handlerVersion`.
+   */
+  version?: number;
+}
+
+/** A kind of job, with the type that it is submitted with and the type in which its result is read. */
+export interface JobDefinition<Input = unknown, Result = unknown> {
+  readonly kind: string;
+  /** @internal */
+  readonly options: DefinitionOptions;
+  /** Like `Holdfast.submit`, but it checks the input and applies the default options. */
+  submit(input: Input, options?: SubmitOptions & CallOptions): Promise<Job>;
+  submitMany(jobs: Iterable<SubmitOptions & { input: Input }>, options?: CallOptions): Promise<Job[]>;
+  /** Like `Holdfast.result`, but it checks the result. */
+  result(id: string, options?: CallOptions): Promise<Result>;
+  /**
+   * Declares a cron schedule, which is active while a worker of this application runs. `name` is the
+   * prefix of the job IDs, and `cron` is like `0 3 * * *`, `TZ=Europe/Berlin 0 3 * * *` or `@every 15m`.
+   */
+  schedule(name: string, cron: string, input: Input, options?: ScheduleOptions): void;
+}
