@@ -26,7 +26,7 @@ func pasted(t *testing.T, advice string) []string {
 	return strings.Split(strings.TrimSuffix(string(output), "\x00"), "\x00")
 }
 
-func TestHintsAreSafeToPaste(t *testing.T) {
+func TestHints_AreSafeToPaste(t *testing.T) {
 	const id = "-x'; echo $(echo ran)  \u202e"
 	for _, info := range registry.Codes() {
 		a := &app{term: ui.Terminal{Program: "holdfast"}, conn: &remote.Connector{}}

@@ -55,7 +55,7 @@ func TestGlobalFlags(t *testing.T) {
 	})
 }
 
-func TestWrongUsageEndsWithTwo(t *testing.T) {
+func TestExitCode_UsageError(t *testing.T) {
 	register := "process register --id q --disposition rerunnable --input "
 	for _, test := range []struct{ args, says string }{
 		{"nonsense", "nonsense"},
@@ -222,7 +222,7 @@ func TestWrongUsageEndsWithTwo(t *testing.T) {
 	})
 }
 
-func TestRefusalsEndWithOne(t *testing.T) {
+func TestExitCode_RejectedCall(t *testing.T) {
 	d := newDesk(t)
 	d.register("p")
 	got := d.run("process", "get", "nobody")
@@ -254,9 +254,9 @@ func TestRefusalsEndWithOne(t *testing.T) {
 	}
 }
 
-// TestEveryCommandExplainsItself walks all commands: each has a summary, a long
+// TestHelp_EveryCommandHasIt walks all commands: each has a summary, a long
 // help and examples, and no example is wrong usage.
-func TestEveryCommandExplainsItself(t *testing.T) {
+func TestHelp_EveryCommandHasIt(t *testing.T) {
 	d := newDesk(t)
 	d.status.Leader = "n1"
 	d.register("hello")
@@ -338,7 +338,7 @@ func checkFlags(t *testing.T, root *cobra.Command, args []string) {
 	}
 }
 
-func TestJSONValues(t *testing.T) {
+func TestJSONInput(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "payload.json")
 	if err := os.WriteFile(file, []byte("{\"big\": 18446744073709551615, \"one\": 1.0}\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -373,9 +373,9 @@ func TestJSONValues(t *testing.T) {
 	})
 }
 
-// TestEveryErrorSaysWhatToDoNext checks that every error code has a hint, except InvalidArgument,
+// TestHints_EveryErrorHasOne checks that every error code has a hint, except InvalidArgument,
 // whose message is self-explanatory.
-func TestEveryErrorSaysWhatToDoNext(t *testing.T) {
+func TestHints_EveryErrorHasOne(t *testing.T) {
 	for _, info := range registry.Codes() {
 		t.Run(info.Name, func(t *testing.T) {
 			var stderr strings.Builder
@@ -393,7 +393,7 @@ func TestEveryErrorSaysWhatToDoNext(t *testing.T) {
 	}
 }
 
-func TestTheVersionIsAFlagToo(t *testing.T) {
+func TestVersion_FlagMatchesCommand(t *testing.T) {
 	d := newDesk(t)
 	for _, output := range []string{ui.FormatText, ui.FormatJSON} {
 		d.env["HOLDFAST_OUTPUT"] = output

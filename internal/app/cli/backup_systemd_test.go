@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 )
 
-// TestTheBackupUnitKeepsSoMany runs the command of deploy/holdfast-backup.service against a
+// TestBackupSave_SystemdUnitRemovesOldBackups runs the command of deploy/holdfast-backup.service against a
 // real node, and checks that the documented crontab line uses the same path to the binary.
-func TestTheBackupUnitKeepsSoMany(t *testing.T) {
+func TestBackupSave_SystemdUnitRemovesOldBackups(t *testing.T) {
 	t.Parallel()
 	unit, err := os.ReadFile("../../../deploy/holdfast-backup.service")
 	if err != nil {

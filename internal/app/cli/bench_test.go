@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/loadgen"
 )
 
-func TestBenchCommand(t *testing.T) {
+func TestBench(t *testing.T) {
 	t.Run("json is one object with what was measured", func(t *testing.T) {
 		d := newDesk(t)
 		got := d.run("bench", "--workload", "lifecycle", "--callers", "2", "--time", "50ms", "--warm-up", "0s", "--output", "json")

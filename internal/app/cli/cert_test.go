@@ -155,7 +155,7 @@ func TestCertIssue(t *testing.T) {
 	}
 }
 
-func TestServeTakesCertificates(t *testing.T) {
+func TestServe_TLSFlags(t *testing.T) {
 	d := newDesk(t)
 	dir, file := certDir(t)
 	d.must("cert", "init", "--dir", dir, "--nodes", "n1=10.0.0.1,n2=10.0.0.2")
@@ -195,8 +195,8 @@ func TestServeTakesCertificates(t *testing.T) {
 	}
 }
 
-// TestCommandsSayWhoCalls calls a server over TLS, as real commands do.
-func TestCommandsSayWhoCalls(t *testing.T) {
+// TestCredentials_IdentifyCaller calls a server over TLS, as real commands do.
+func TestCredentials_IdentifyCaller(t *testing.T) {
 	d := newDesk(t)
 	dir, file := certDir(t)
 	d.must("cert", "init", "--dir", dir, "--nodes", "n1=localhost")

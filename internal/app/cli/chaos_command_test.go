@@ -62,7 +62,7 @@ func wantFaults(t *testing.T, want []string, args ...string) (report string) {
 	return string(page)
 }
 
-func TestBreakFindsPlantedFaultsAndAccusesNoRightWorker(t *testing.T) {
+func TestBreak_FindsOnlyPlantedBugs(t *testing.T) {
 	t.Parallel()
 	shop := filepath.Join(t.TempDir(), "worker")
 	if output, err := exec.Command("go", "build", "-o", shop, "../../../examples/worker").CombinedOutput(); err != nil {
@@ -98,7 +98,7 @@ func TestBreakFindsPlantedFaultsAndAccusesNoRightWorker(t *testing.T) {
 }
 
 // The worker's schedule fires every second, and has the same kind as the submitted jobs.
-func TestBreakChecksAWorkerWithASchedule(t *testing.T) {
+func TestBreak_WorkerWithSchedule(t *testing.T) {
 	t.Parallel()
 	worker, jobs := filepath.Join(t.TempDir(), "worker"), filepath.Join(t.TempDir(), "jobs.jsonl")
 	if output, err := exec.Command("go", "build", "-o", worker, "./testdata/scheduled").CombinedOutput(); err != nil {
@@ -119,7 +119,7 @@ func TestBreakChecksAWorkerWithASchedule(t *testing.T) {
 	}
 }
 
-func TestBreakJudgesAWorkerInAnotherLanguage(t *testing.T) {
+func TestBreak_PythonWorker(t *testing.T) {
 	t.Parallel()
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable, end='')").Output()
 	if err != nil {
@@ -133,7 +133,7 @@ func TestBreakJudgesAWorkerInAnotherLanguage(t *testing.T) {
 	}
 }
 
-func TestBreakHandsOnOnlyNamedVariablesAndExplainsAWorkerThatEnds(t *testing.T) {
+func TestBreak_EnvironmentAndEarlyExit(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	out, dir := runBreak(t, "--env", "NAMED", "--env", "GIVEN=a,b", "--jobs", shopJobs, "--", "sh", "-c", `echo "<$SECRET><$NAMED><$GIVEN>"; exit 3`)
@@ -145,7 +145,7 @@ func TestBreakHandsOnOnlyNamedVariablesAndExplainsAWorkerThatEnds(t *testing.T) 
 	}
 }
 
-func TestBreakGivesEachWorkerAMachineUnlessTheyShareOne(t *testing.T) {
+func TestBreak_SameHost(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	for flag, want := range map[string]string{"--same-host=false": "<own>", "--same-host": "<>"} {
@@ -156,7 +156,7 @@ func TestBreakGivesEachWorkerAMachineUnlessTheyShareOne(t *testing.T) {
 	}
 }
 
-func TestBreakRefusesWrongUsageByName(t *testing.T) {
+func TestBreak_UsageErrors(t *testing.T) {
 	t.Parallel()
 	for args, says := range map[string]string{
 		"--jobs " + shopJobs:            "needs at least one WORKER",

@@ -18,7 +18,7 @@ func (f *fakeAdmin) AcceptLoss(ctx context.Context) error {
 	return nil
 }
 
-func TestALossIsAcceptedOnceSomebodyHasConfirmed(t *testing.T) {
+func TestClusterAcceptLoss_NeedsConfirmation(t *testing.T) {
 	d := newDesk(t)
 	d.status = registry.ClusterStatus{Leader: "n1", Members: []registry.MemberStatus{
 		{ID: "n1", NodeStatus: registry.NodeStatus{Missing: registry.MissingWrites{Revision: 70, OwnerID: "worker-7"}}},

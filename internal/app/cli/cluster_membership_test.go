@@ -35,7 +35,7 @@ func (f *fakeAdmin) RemoveMember(_ context.Context, id string, _ bool) error {
 	return nil
 }
 
-func TestMemberCommands(t *testing.T) {
+func TestClusterMembershipCommands(t *testing.T) {
 	d := newDesk(t)
 	d.status = registry.ClusterStatus{Leader: "n1", Members: []registry.MemberStatus{{ID: "n1", Addr: "a:1", Voter: true}, {ID: "n2", Addr: "a:2", Error: "connection refused"}}}
 	t.Run("add shows the cluster with the new member", func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestMemberCommands(t *testing.T) {
 	})
 }
 
-func TestAClusterIsFormedWithoutNodesThatDoNotAnswer(t *testing.T) {
+func TestClusterInit_LeavesOutUnreachableNodes(t *testing.T) {
 	d := newDesk(t)
 	d.status = registry.ClusterStatus{Members: []registry.MemberStatus{{ID: "n1", Addr: "a:1"}, {ID: "n3", Addr: "a:3", Error: "connection refused"}}}
 	if got := d.run("cluster", "init"); got.code != cmdline.ExitError || !strings.Contains(got.stderr, "  n3 at a:3: connection refused\nThis bootstraps a NEW, EMPTY cluster") || d.status.ClusterID != "" {
@@ -71,7 +71,7 @@ func TestAClusterIsFormedWithoutNodesThatDoNotAnswer(t *testing.T) {
 	}
 }
 
-func TestReplaceRemovesFirstWhoDoesNotAnswer(t *testing.T) {
+func TestClusterReplace_RemovesUnreachableNodeFirst(t *testing.T) {
 	for why, order := range map[string]string{"": "n2 n4", "connection refused": "n2"} {
 		d := newDesk(t)
 		d.status = registry.ClusterStatus{Leader: "n2", ClusterID: "c", Members: []registry.MemberStatus{{ID: "n1", Error: why}, {ID: "n2"}}}

@@ -295,7 +295,7 @@ func TestClusterCommands(t *testing.T) {
 	})
 }
 
-func TestMistypedJSONIsRefused(t *testing.T) {
+func TestJSONInput_RejectsTypos(t *testing.T) {
 	d := newDesk(t)
 	for args, says := range map[string]string{
 		`--input {"type":"external","metdata":{"to":"ann"}}`:                                         `--input: metdata: unknown field`,

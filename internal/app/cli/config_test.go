@@ -51,7 +51,7 @@ func served(t *testing.T, d *desk, args ...string) node.Config {
 	return started
 }
 
-func TestAFlagWinsOverAVariableAndThatOverTheFile(t *testing.T) {
+func TestConfig_Precedence(t *testing.T) {
 	path := writeConfig(t, complete+"http-addr: 127.0.0.1:1\nheartbeat-timeout: 1s\nelection-timeout: 7s\nsnapshot-entries: 11\nsnapshot-bytes: 64MiB\n")
 	d := newDesk(t)
 	d.env = map[string]string{"HOLDFAST_CONFIG": path, "HOLDFAST_HTTP_ADDR": "127.0.0.1:2", "HOLDFAST_HEARTBEAT_TIMEOUT": "2s", "HOLDFAST_LOG_FORMAT": "json"}
@@ -96,17 +96,17 @@ func TestAFlagWinsOverAVariableAndThatOverTheFile(t *testing.T) {
 	}
 }
 
-// TestValuesAsPeopleWriteThem: templates put all of them in quotes.
-func TestValuesAsPeopleWriteThem(t *testing.T) {
+// TestConfig_ValueSyntax: templates put all of them in quotes.
+func TestConfig_ValueSyntax(t *testing.T) {
 	path := writeConfig(t, "id: 1\ndata-dir: d\naddr: 127.0.0.1:7501\npeers: [\"1=127.0.0.1:7501\"]\nhttp-addr: 127.0.0.1:1\npprof: \"true\"\nsnapshot-entries: \"65536\"\nstate-quota: 4 Gi\n")
 	if got := served(t, newDesk(t), "--config", path); got.ID != "1" || len(got.Peers) != 1 || got.Profiles == nil || got.SnapshotEntries != 65536 || got.Limits.StateBytes != 4<<30 {
 		t.Errorf("the node has %+v", got)
 	}
 }
 
-// TestEverySettingIsShown keeps the list of settings and the flags of serve the
+// TestConfigShow_ListsEverySetting keeps the list of settings and the flags of serve the
 // same, and every setting a key of the file.
-func TestEverySettingIsShown(t *testing.T) {
+func TestConfigShow_ListsEverySetting(t *testing.T) {
 	root := Commands()
 	cmd, _, err := root.Find([]string{"serve"})
 	if err != nil {
@@ -129,7 +129,7 @@ func TestEverySettingIsShown(t *testing.T) {
 // settingRow is a setting in docs/reference/configuration.md: flag, variable, default.
 var settingRow = regexp.MustCompile("(?m)^\\| `--([a-z-]+)` \\| `(HOLDFAST_[A-Z_]+)` \\| ([^|]*) \\| [^|]+ \\|$")
 
-func TestEverySettingIsDocumented(t *testing.T) {
+func TestConfig_EverySettingIsDocumented(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/reference/configuration.md")
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +171,7 @@ func TestEverySettingIsDocumented(t *testing.T) {
 	}
 }
 
-func TestConfigurationFilesAreRefused(t *testing.T) {
+func TestConfig_RejectsInvalidFiles(t *testing.T) {
 	for _, test := range []struct {
 		name, content string
 		says          []string
@@ -232,8 +232,8 @@ func TestConfigurationFilesAreRefused(t *testing.T) {
 	})
 }
 
-// TestTunablesAreRefused looks at numbers that no node is started with.
-func TestTunablesAreRefused(t *testing.T) {
+// TestConfig_RejectsInvalidTunables looks at numbers that no node is started with.
+func TestConfig_RejectsInvalidTunables(t *testing.T) {
 	for _, test := range []struct{ args, says string }{
 		{"--heartbeat-timeout 2s", "--election-timeout 1s is shorter than --heartbeat-timeout 2s"},
 		{"--leader-lease-timeout 1100ms", "--leader-lease-timeout 1.1s is longer than --heartbeat-timeout 1s"},
@@ -270,9 +270,9 @@ func TestTunablesAreRefused(t *testing.T) {
 	})
 }
 
-// TestTheSettingsOfTheDefaultsAreThose checks that the defaults of the flags
+// TestConfig_Defaults checks that the defaults of the flags
 // pass their own checks, and are what a node without flags would run with.
-func TestTheSettingsOfTheDefaultsAreThose(t *testing.T) {
+func TestConfig_Defaults(t *testing.T) {
 	d := newDesk(t)
 	maps.Copy(d.env, serveEnv())
 	got, want := served(t, d), cluster.Defaults()
@@ -283,7 +283,7 @@ func TestTheSettingsOfTheDefaultsAreThose(t *testing.T) {
 	}
 }
 
-func TestTheLogIsJSONOnRequest(t *testing.T) {
+func TestLogFormat_JSON(t *testing.T) {
 	for _, test := range []struct {
 		format string
 		isJSON bool
@@ -307,9 +307,9 @@ func TestTheLogIsJSONOnRequest(t *testing.T) {
 	}
 }
 
-// TestDevHandsNothingOver looks at how the nodes of dev are started: they end
+// TestDev_NoLeadershipTransferOnShutdown looks at how the nodes of dev are started: they end
 // together.
-func TestDevHandsNothingOver(t *testing.T) {
+func TestDev_NoLeadershipTransferOnShutdown(t *testing.T) {
 	d := newDesk(t)
 	handover := 0
 	d.startNode = func(_ context.Context, config node.Config) (nodecmd.RunningNode, error) {
@@ -324,7 +324,7 @@ func TestDevHandsNothingOver(t *testing.T) {
 	}
 }
 
-func TestEveryCommandIsDocumented(t *testing.T) {
+func TestReference_ListsEveryCommand(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)

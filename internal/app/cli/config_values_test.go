@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 )
 
-func TestTheSettingsOfValuesAndStreams(t *testing.T) {
+func TestConfig_ValueStoreAndStreams(t *testing.T) {
 	d := newDesk(t)
 	d.env["HOLDFAST_VALUE_GRACE"] = "72h"
 	path := writeConfig(t, complete+"http-addr: 127.0.0.1:1\nvalue-store: s3://values/a?endpoint=http://127.0.0.1:1\n"+

@@ -21,10 +21,10 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestNothingFailsWhileCredentialsAreRenewed rotates short-lived certificates and tokens with the
+// TestCredentials_RotateWithoutFailures rotates short-lived certificates and tokens with the
 // commands of docs/operations/security.md, and rotates the CA in between, while two clients keep
 // making calls.
-func TestNothingFailsWhileCredentialsAreRenewed(t *testing.T) {
+func TestCredentials_RotateWithoutFailures(t *testing.T) {
 	t.Parallel()
 	const (
 		life = 12 * time.Second

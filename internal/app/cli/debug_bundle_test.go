@@ -53,9 +53,9 @@ func unpack(t *testing.T, path string) map[string]string {
 	}
 }
 
-// TestDebugPacksNoSecrets makes a cluster log all that it can while there are
+// TestDebug_BundleHasNoSecrets makes a cluster log all that it can while there are
 // secrets about.
-func TestDebugPacksNoSecrets(t *testing.T) {
+func TestDebug_BundleHasNoSecrets(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 3, func(o *localcluster.Options) { o.TLS = true })

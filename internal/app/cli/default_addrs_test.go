@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 )
 
-// TestACommandSaysThatItCallsDev is not parallel, because it replaces the default addresses with
+// TestAddrs_DefaultPrintsWarning is not parallel, because it replaces the default addresses with
 // those of its own node.
-func TestACommandSaysThatItCallsDev(t *testing.T) {
+func TestAddrs_DefaultPrintsWarning(t *testing.T) {
 	defer func(addrs []string) { remote.DefaultAddrs = addrs }(remote.DefaultAddrs)
 	remote.DefaultAddrs = nodetest.Start(t, 1, nil).Addrs()
 	addr := remote.DefaultAddrs[0]

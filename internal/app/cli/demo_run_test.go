@@ -38,8 +38,8 @@ func TestDemo(t *testing.T) {
 	nothingLeft(t, temporary)
 }
 
-// TestAStoppedDemoLeavesNothing interrupts the demo while jobs are running.
-func TestAStoppedDemoLeavesNothing(t *testing.T) {
+// TestDemo_CleansUpWhenInterrupted interrupts the demo while jobs are running.
+func TestDemo_CleansUpWhenInterrupted(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	command, temporary := startDemo(t)

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 )
 
-func TestDevHTTPPort(t *testing.T) {
+func TestDev_HTTPPort(t *testing.T) {
 	for _, port := range []string{"0", "65534", "7398", "7402"} {
 		if got := newDesk(t).run("dev", "--http-port", port); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "--http-port") {
 			t.Errorf("--http-port %s: %+v", port, got)
@@ -39,7 +39,7 @@ func TestDevHTTPPort(t *testing.T) {
 	}
 }
 
-func TestDevNodesShareAValueStore(t *testing.T) {
+func TestDev_NodesShareValueStore(t *testing.T) {
 	port, err := localcluster.FreePorts(1, httpPortOffset, httpPortOffset+1)
 	if err != nil {
 		t.Fatal(err)

@@ -81,9 +81,9 @@ func (d *drill) lastToken() uint64 {
 	return slices.Max(slices.Collect(maps.Keys(d.tokens)))
 }
 
-// TestEverythingIsLostAndRestored: a backup is taken under load, all nodes are
+// TestRecover_FromBackupAfterTotalLoss: a backup is taken under load, all nodes are
 // destroyed, and the cluster is restored on one node and grown to three.
-func TestEverythingIsLostAndRestored(t *testing.T) {
+func TestRecover_FromBackupAfterTotalLoss(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	began := time.Now()

@@ -56,9 +56,9 @@ func shellBlocks(text string) (blocks []shellBlock, wrong string) {
 	return blocks, ""
 }
 
-// TestTheShellInTheDocuments runs each document from front to back, in one shell
+// TestDocs_ShellBlocksRun runs each document from front to back, in one shell
 // and an empty folder, beside a cluster that stands for dev.
-func TestTheShellInTheDocuments(t *testing.T) {
+func TestDocs_ShellBlocksRun(t *testing.T) {
 	t.Parallel()
 	var documents []string
 	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md"} {

@@ -19,9 +19,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestCommandsOverACluster runs the commands that change something against real
+// TestCommands_OnRealCluster runs the commands that change something against real
 // nodes, and reads back through others what they did.
-func TestCommandsOverACluster(t *testing.T) {
+func TestCommands_OnRealCluster(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 3)

@@ -13,9 +13,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestADeadOwnersLeaseIsTakenOverAtOnce has a real process own a lease of an
+// TestLeaseReclaim_FromDeadOwner has a real process own a lease of an
 // hour, and kills it.
-func TestADeadOwnersLeaseIsTakenOverAtOnce(t *testing.T) {
+func TestLeaseReclaim_FromDeadOwner(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 1)

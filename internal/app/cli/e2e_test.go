@@ -179,8 +179,8 @@ func (s *site) refusedAsFenced(current uint64, args ...string) {
 	}
 }
 
-// TestLeasesOutliveTheirLeader kills the leader under a held lease.
-func TestLeasesOutliveTheirLeader(t *testing.T) {
+// TestFailover_LeasesSurvive kills the leader under a held lease.
+func TestFailover_LeasesSurvive(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	paralleltest.Await(t)
@@ -248,11 +248,11 @@ func TestLeasesOutliveTheirLeader(t *testing.T) {
 	}
 }
 
-// TestPausedClusterKeepsItsLeases stops all nodes for longer than a lease has
+// TestOutage_LeasesSurvive stops all nodes for longer than a lease has
 // left. Lease time does not run then: at most two seconds of the pause count.
 // After the pause three nodes may or may not choose a leader again, and only
 // without a takeover does any of the pause count; one node never has to.
-func TestPausedClusterKeepsItsLeases(t *testing.T) {
+func TestOutage_LeasesSurvive(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	const pause = 10 * time.Second
@@ -370,9 +370,9 @@ func (l *pausedLease) checkFirstAnswer(outcome registry.ProcessLeaseClaimOutcome
 	}
 }
 
-// TestDevelopmentCluster starts dev as a user does, runs every command that it
+// TestDev_EndToEnd starts dev as a user does, runs every command that it
 // proposes, and stops it with Ctrl-C.
-func TestDevelopmentCluster(t *testing.T) {
+func TestDev_EndToEnd(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	base, err := localcluster.FreePorts(1, 2, httpPortOffset, httpPortOffset+1, httpPortOffset+2)

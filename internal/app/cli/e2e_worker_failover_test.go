@@ -15,9 +15,9 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// TestWorkersOutliveTheirLeader kills the leader's OS process while three workers are busy. Every
+// TestFailover_WorkersFinishEveryJob kills the leader's OS process while three workers are busy. Every
 // process must finish, and none may run twice.
-func TestWorkersOutliveTheirLeader(t *testing.T) {
+func TestFailover_WorkersFinishEveryJob(t *testing.T) {
 	t.Parallel()
 	const workers, processes, killAt = 3, 150, 50
 	paralleltest.Await(t)

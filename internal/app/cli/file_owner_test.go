@@ -35,8 +35,8 @@ func serviceDir(t *testing.T) string {
 	return dir
 }
 
-// TestWhatRootMakesBelongsToTheService checks the ownership of real files, which requires root.
-func TestWhatRootMakesBelongsToTheService(t *testing.T) {
+// TestFileOwner_RecoverAndCertAsRoot checks the ownership of real files, which requires root.
+func TestFileOwner_RecoverAndCertAsRoot(t *testing.T) {
 	prereqtest.Root(t)
 	t.Parallel()
 	backup := filepath.Join(t.TempDir(), "state.hfs") // readable only by root

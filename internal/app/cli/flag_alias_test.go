@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestAliasesBehaveLikeTheirFlags runs each command line under both names, on two equal registries.
-func TestAliasesBehaveLikeTheirFlags(t *testing.T) {
+// TestFlagAlias_BehavesLikeItsFlag runs each command line under both names, on two equal registries.
+func TestFlagAlias_BehavesLikeItsFlag(t *testing.T) {
 	for _, test := range []struct{ command, name, alias, value, other, shows string }{
 		{"schedule set nightly --kind report", "--cron", "--times", "@daily", "@hourly", `"times":"@daily"`},
 		{"limit set openai", "--concurrency", "--running", "20", "none", `"running":20`},
@@ -62,7 +62,7 @@ func TestAliasesBehaveLikeTheirFlags(t *testing.T) {
 	}
 }
 
-func TestMendClockIsAHiddenAliasOfResetClock(t *testing.T) {
+func TestClusterResetClock_HiddenAlias(t *testing.T) {
 	run := func(verb string) string { return newDesk(t).must("cluster", verb, "--yes", "--output", "json") }
 	if got, want := run("mend-clock"), run("reset-clock"); got != want || !strings.Contains(want, `"clock_ms"`) {
 		t.Errorf("mend-clock printed %s, reset-clock %s", got, want)

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestListsHaveBlanksAsPeopleWriteThem(t *testing.T) {
+func TestJobList_LabelsWithSpaces(t *testing.T) {
 	d := newDesk(t)
 	input := registry.ProcessInput{Kind: registry.InputExternal}
 	_, err := d.RegisterProcess(t.Context(), registry.ProcessRegistration{

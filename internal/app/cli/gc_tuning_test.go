@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestGarbageIsBoundedInLargeHeaps(t *testing.T) {
+func TestGCPercent_BoundsGarbage(t *testing.T) {
 	const mb = 1 << 20
 	for _, c := range []struct {
 		liveBytes uint64

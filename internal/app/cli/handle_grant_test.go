@@ -120,7 +120,7 @@ func TestGrantCommands(t *testing.T) {
 	})
 }
 
-func TestSessionDeleteCommand(t *testing.T) {
+func TestSessionDelete(t *testing.T) {
 	d := newDesk(t)
 	for _, id := range []string{"a", "b", "done"} {
 		d.register(id)

@@ -11,9 +11,9 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 )
 
-// TestTheRootHelpAndTheReferenceHaveTheSameGroups also catches a command without a group, which the
+// TestReference_HasGroupsOfRootHelp also catches a command without a group, which the
 // root help would omit.
-func TestTheRootHelpAndTheReferenceHaveTheSameGroups(t *testing.T) {
+func TestReference_HasGroupsOfRootHelp(t *testing.T) {
 	help, page := newDesk(t).must("--help"), readReference(t)
 	for _, cmd := range Commands().Commands() {
 		if !strings.Contains(between(help, "\n"+cmd.GroupID+":", "\n\n"), "\n  "+cmd.Name()+" ") {
@@ -25,7 +25,7 @@ func TestTheRootHelpAndTheReferenceHaveTheSameGroups(t *testing.T) {
 	}
 }
 
-func TestEveryAliasIsDocumented(t *testing.T) {
+func TestReference_ListsEveryAlias(t *testing.T) {
 	aliases := between(readReference(t), "\n## Aliases\n", "\n#")
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {

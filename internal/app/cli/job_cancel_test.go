@@ -35,7 +35,7 @@ func (d *desk) unfinished(want string) {
 	}
 }
 
-func TestCancelTreeReachesChildrenMadeWithCausedBy(t *testing.T) {
+func TestJobCancel_TreeReachesCausedByChildren(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")
 	d.child("run", "spawned", named("a"))
@@ -61,7 +61,7 @@ func TestCancelTreeReachesChildrenMadeWithCausedBy(t *testing.T) {
 	d.shows(t, "job cancel --kind tool --tree", `do not apply to bulk operations`)
 }
 
-func TestCancelTreeSparesCleanupUnlessForced(t *testing.T) {
+func TestJobCancel_TreeSparesCleanupUnlessForced(t *testing.T) {
 	d := newDesk(t)
 	d.child("", "run", nil, work.CleanupTimeout(time.Hour))
 	d.start("tool")
@@ -78,7 +78,7 @@ func TestCancelTreeSparesCleanupUnlessForced(t *testing.T) {
 	d.unfinished("")
 }
 
-func TestForceReachesACompensatingChildOfACanceledJob(t *testing.T) {
+func TestJobCancel_ForceReachesCompensatingChild(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")
 	d.child("run", "refund", &registry.ParentLink{Compensating: true})
@@ -89,7 +89,7 @@ func TestForceReachesACompensatingChildOfACanceledJob(t *testing.T) {
 	d.unfinished("below-refund")
 }
 
-func TestForcePassesThroughAFinishedChild(t *testing.T) {
+func TestJobCancel_ForcePassesFinishedChild(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")
 	d.child("run", "middle", named("a"), work.After(time.Hour))
@@ -118,7 +118,7 @@ func cancelThrough(d *desk, flags string, cancel func(string, registry.ProcessEv
 	return d.run(strings.Fields("job cancel run " + flags)...)
 }
 
-func TestForceSaysThatTheClusterIsTooOld(t *testing.T) {
+func TestJobCancel_ForceOnOldCluster(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")
 	for want, response := range map[string]error{"made an ordinary request": nil, "was not canceled": registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "format")} {
@@ -129,7 +129,7 @@ func TestForceSaysThatTheClusterIsTooOld(t *testing.T) {
 	}
 }
 
-func TestWaitCancelsAChildThatComesLate(t *testing.T) {
+func TestJobCancel_WaitCancelsLateChild(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")
 	d.child("run", "first", nil)

@@ -59,7 +59,7 @@ var chargeFailed = journal.Entry{
 	Kind: journal.KindRetry, Path: "order/charge", N: 2, Attempts: 2, DelayMs: 60_000, Error: &journal.Error{Code: "bank_down", Message: "no route"},
 }
 
-func TestHistoryShowsTheJournal(t *testing.T) {
+func TestJobHistory_ShowsJournal(t *testing.T) {
 	d := newDesk(t)
 	d.job("p")
 	d.sees("process history p", "the journal is empty")
@@ -80,7 +80,7 @@ func TestHistoryShowsTheJournal(t *testing.T) {
 	}
 }
 
-func TestHistoryAsJSONIsReadBackUnchanged(t *testing.T) {
+func TestJobHistory_JSONRoundTrip(t *testing.T) {
 	d := newDesk(t)
 	d.job("p")
 	d.sees("process history p --output json", `"events":[]`)
@@ -116,7 +116,7 @@ func (m meddler) EventsAfter(ctx context.Context, id string, after uint64, page 
 	return m.Server.EventsAfter(ctx, id, after, page)
 }
 
-func TestHistoryIsOfOneLife(t *testing.T) {
+func TestJobHistory_ReadsOneGeneration(t *testing.T) {
 	restart := func(d *desk, read int) {
 		_, err := d.AppendEvent(d.t.Context(), "p", registry.CancelRequest("p", nil), nil)
 		if err == nil {
@@ -166,7 +166,7 @@ func TestHistoryIsOfOneLife(t *testing.T) {
 	}
 }
 
-func TestAJobThatRetriesAStepShowsAsFailing(t *testing.T) {
+func TestJobCommands_ShowFailingStep(t *testing.T) {
 	d := newDesk(t)
 	d.job("p")
 	lease := d.next()[0].Lease

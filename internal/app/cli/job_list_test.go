@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 )
 
-func TestListExports(t *testing.T) {
+func TestJobList_Export(t *testing.T) {
 	d := newDesk(t)
 	ids := []string{"+1", "-2", "=HYPERLINK(\"x\",\"y\")", "@a", "a;=1+1", "plain-1", "é"}
 	for _, id := range ids {
@@ -48,7 +48,7 @@ func TestListExports(t *testing.T) {
 	}
 }
 
-func TestListInAPeriod(t *testing.T) {
+func TestJobList_Period(t *testing.T) {
 	d := newDesk(t)
 	for day := range 3 {
 		d.nowMs = uint64(time.Date(2020, 11, day+1, 0, 0, 0, 0, time.UTC).UnixMilli())

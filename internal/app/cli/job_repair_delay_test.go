@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 )
 
-func TestRepairsKeepWhatAJobWasSubmittedWith(t *testing.T) {
+func TestRepair_KeepsSubmittedOptions(t *testing.T) {
 	const register = `process register --disposition rerunnable --input {"type":"external"} --limit-keys api ` +
 		`--policy {"priority":3,"max_failures":5,"total_ms":9000000000,"labels":{"team":"a"}} --after 720h --id p`
 	for repair, id := range map[string]string{
@@ -35,7 +35,7 @@ func TestRepairsKeepWhatAJobWasSubmittedWith(t *testing.T) {
 	}
 }
 
-func TestADryRunSaysWhenJobsWillRun(t *testing.T) {
+func TestRepair_DryRunShowsDueTimes(t *testing.T) {
 	d := newDesk(t)
 	const register = `process register --disposition rerunnable --input {"type":"external"} --id `
 	for _, job := range []string{"later-1 --after 24h", "later-2 --after 720h", "now"} {

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestADivergedJobCanBeMadeLenient(t *testing.T) {
+func TestJobRelease_Lenient(t *testing.T) {
 	d := newDesk(t)
 	d.job("p")
 	worker := registry.LeaseOwnerIdentity{OwnerID: "w", IncarnationID: "1", Liveness: registry.LeaseOwnerLiveness{Kind: registry.LivenessOpaque}}
@@ -37,7 +37,7 @@ func TestADivergedJobCanBeMadeLenient(t *testing.T) {
 	d.sees("job get p", "need a higher handler version")
 }
 
-func TestOnlyTheExportOfAHistoryHasTheTrace(t *testing.T) {
+func TestJobHistory_TraceOnlyInJSON(t *testing.T) {
 	d := newDesk(t)
 	charge := result("charge", "1")
 	charge.Trace = []string{"r first"}

@@ -7,8 +7,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestWhatAnOperatorDoesAtNight lists stuck processes, force-releases a lease and retries.
-func TestWhatAnOperatorDoesAtNight(t *testing.T) {
+// TestJobCommands_FindAndRetryStuckJobs lists stuck processes, force-releases a lease and retries.
+func TestJobCommands_FindAndRetryStuckJobs(t *testing.T) {
 	d := newDesk(t)
 	d.register("fine")
 	d.register("hangs")
@@ -43,7 +43,7 @@ func TestWhatAnOperatorDoesAtNight(t *testing.T) {
 	}
 }
 
-func TestRetryTwiceIsOneProcess(t *testing.T) {
+func TestJobRetry_IsIdempotent(t *testing.T) {
 	d := newDesk(t)
 	retry := func(args ...string) registry.ProcessRecord {
 		t.Helper()

@@ -28,7 +28,7 @@ func (d *desk) registration(id string) registry.ProcessRegistration {
 	return record.ProcessRegistration
 }
 
-func TestFlagsAndLinesSubmitTheSameJobAsGo(t *testing.T) {
+func TestJobSubmit_FlagsAndLinesMatchGo(t *testing.T) {
 	for _, test := range []struct {
 		name, flags, fields string
 		options             []work.Option
@@ -68,7 +68,7 @@ func TestFlagsAndLinesSubmitTheSameJobAsGo(t *testing.T) {
 	}
 }
 
-func TestSubmitReportsAnExistingJob(t *testing.T) {
+func TestJobSubmit_ReportsExistingJob(t *testing.T) {
 	d := newDesk(t)
 	d.must("job", "submit", "k", "1", "--id", "j", "--unique", "u")
 	if got := d.run("job", "submit", "k", "2", "--unique", "u"); got.stdout != "j\n" || !strings.Contains(got.stderr, "merged into j") {
@@ -89,7 +89,7 @@ func TestSubmitReportsAnExistingJob(t *testing.T) {
 	}
 }
 
-func TestJobsFilesAsPeopleSaveThem(t *testing.T) {
+func TestJobSubmit_FileEncodings(t *testing.T) {
 	const lines = "\ufeff" + `{"id":"a","input":"é","labels":{"team":"own"},"limit_keys":["z"]}` + "\r\n\r\n \t\n\ufeff" + `{"id":"b","kind":"other","priority":0}` + "\r\n" + `{"id":""}`
 	var wide []byte
 	for _, unit := range utf16.Encode([]rune(lines)) {
@@ -111,7 +111,7 @@ func TestJobsFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-func TestAnInvalidLineSubmitsNothing(t *testing.T) {
+func TestJobSubmit_InvalidLineSubmitsNothing(t *testing.T) {
 	for _, test := range []struct{ line, says string }{
 		{`{"kind":"k",}`, "at column 13"},
 		{`[{"kind":"k"}]`, "one JSON object"},
@@ -137,7 +137,7 @@ func TestAnInvalidLineSubmitsNothing(t *testing.T) {
 	}
 }
 
-func TestAFailedBulkSubmissionNamesTheLinesThatAreLeft(t *testing.T) {
+func TestJobSubmit_FailureNamesRemainingLines(t *testing.T) {
 	d := newDesk(t)
 	d.must("job", "submit", "other", "--id", "j1002")
 	var lines strings.Builder
@@ -159,7 +159,7 @@ func (cancel cancelOnWrite) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestAnInterruptedBulkSubmissionStopsAfterAChunk(t *testing.T) {
+func TestJobSubmit_InterruptStopsAfterChunk(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	d := newDesk(t)
@@ -170,7 +170,7 @@ func TestAnInterruptedBulkSubmissionStopsAfterAChunk(t *testing.T) {
 	}
 }
 
-func TestSignalAndAnswerReachAHandler(t *testing.T) {
+func TestJobSignalAndAnswer_ReachHandler(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 1)

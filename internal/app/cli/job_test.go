@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/jobcmd"
 )
 
-// TestJobAndProcessGiveTheSameResults runs each shared command under both nouns, on two equal
+// TestSharedCommands_GiveSameResults runs each shared command under both nouns, on two equal
 // registries. The in-memory registry cannot stream, so await is compared by its error.
-func TestJobAndProcessGiveTheSameResults(t *testing.T) {
+func TestSharedCommands_GiveSameResults(t *testing.T) {
 	for args, code := range map[string]int{
 		"get failed": cmdline.ExitOK, "get missing": cmdline.ExitError, "list --status any": cmdline.ExitOK, "list --status canceled": cmdline.ExitOK, "await failed": cmdline.ExitError,
 		"history failed": cmdline.ExitOK, "tree failed": cmdline.ExitOK, "cancel ready --tree --force --wait": cmdline.ExitOK, "cancel ready --reason late": cmdline.ExitOK, "continue failed": cmdline.ExitOK,
@@ -32,7 +32,7 @@ func TestJobAndProcessGiveTheSameResults(t *testing.T) {
 	}
 }
 
-func TestSharedCommandsUseTheNounTheyWereCalledUnder(t *testing.T) {
+func TestSharedCommands_UseTheirNoun(t *testing.T) {
 	for n, other := range map[cmdline.Subject]cmdline.Subject{cmdline.JobSubject: cmdline.ProcessSubject, cmdline.ProcessSubject: cmdline.JobSubject} {
 		t.Run(n.Name, func(t *testing.T) {
 			d := newDesk(t)

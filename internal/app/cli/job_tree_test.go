@@ -44,7 +44,7 @@ func failure(path journal.Path, child string, causes ...journal.Path) journal.En
 	return journal.Entry{Kind: journal.KindFailure, Path: path, Child: child, Causes: causes, Error: &journal.Error{Code: "busy", Message: "429"}}
 }
 
-func TestTreeFollowsTheRecordedCauses(t *testing.T) {
+func TestJobTree_FollowsRecordedCauses(t *testing.T) {
 	d := newDesk(t)
 	d.child("", "run", nil)
 	for _, name := range []string{"done", "handled", "cause", "late"} {
@@ -75,7 +75,7 @@ func TestTreeFollowsTheRecordedCauses(t *testing.T) {
 	d.sees("job tree run", "stopped by fetch-1: busy: 429")
 }
 
-func TestALargeTreeSaysWhatItOmits(t *testing.T) {
+func TestJobTree_CountsOmittedJobs(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")
 	for i := range 120 {
@@ -93,7 +93,7 @@ func TestALargeTreeSaysWhatItOmits(t *testing.T) {
 	}
 }
 
-func TestJobsThatCausedEachOtherAreWalkedOnce(t *testing.T) {
+func TestJobTree_CycleIsWalkedOnce(t *testing.T) {
 	d := newDesk(t)
 	d.child("b", "a", nil)
 	d.child("a", "b", nil)
@@ -101,7 +101,7 @@ func TestJobsThatCausedEachOtherAreWalkedOnce(t *testing.T) {
 	d.sees("job cancel a --tree --wait", "sent 2 cancel requests; the whole tree has finished")
 }
 
-func TestRecordsShowTheirPlaceInTheTree(t *testing.T) {
+func TestJobCommands_ShowParentAndDescendants(t *testing.T) {
 	d := newDesk(t)
 	d.job("run")
 	d.sees("process update run --cleanup-timeout 1m", `"cleanup_ms":60000`)
@@ -140,7 +140,7 @@ func TestRecordsShowTheirPlaceInTheTree(t *testing.T) {
 	d.shows(t, "job retry a --again", `kind tool caused by a `)
 }
 
-func TestDeletionsCountAttachedChildrenWithTheirRoot(t *testing.T) {
+func TestProcessPrune_CountsAttachedChildren(t *testing.T) {
 	d := newDesk(t)
 	d.child("", "old", nil)
 	d.job("live")

@@ -25,7 +25,7 @@ func largeString(t *testing.T, letter string) (value, arg string) {
 	return value, "@" + filepath.Join(dir, "value.json")
 }
 
-func TestLargeValues(t *testing.T) {
+func TestJobValue_LargeValues(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 1)
@@ -101,7 +101,7 @@ func TestLargeValues(t *testing.T) {
 	}
 }
 
-func TestADirectoryMovesToABucket(t *testing.T) {
+func TestValueStoreCopy_DirectoryToBucket(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	bucket := s3test.Start(t)

@@ -159,10 +159,10 @@ func (p *pods) await(i int, until httpProbe) {
 	})
 }
 
-// TestTheKubernetesManifestStartsUpgradesAndScales does with processes what the
+// TestKubernetes_StartUpgradeAndScale does with processes what the
 // controllers of a StatefulSet and a CronJob do with pods. Then a volume is lost, and
 // the cluster moves to new pods as docs/operations/membership.md says. In the end all volumes are.
-func TestTheKubernetesManifestStartsUpgradesAndScales(t *testing.T) {
+func TestKubernetes_StartUpgradeAndScale(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	text, err := os.ReadFile("../../../deploy/kubernetes.yaml")

@@ -86,7 +86,7 @@ func TestLeaseNext(t *testing.T) {
 	})
 }
 
-func TestReleaseForRetry(t *testing.T) {
+func TestLeaseRelease_ForRetry(t *testing.T) {
 	d := newDesk(t)
 	d.work("p", "email")
 	lease := d.next()[0].Lease

@@ -105,7 +105,7 @@ func (s *site) awaitFree() {
 	})
 }
 
-func TestLeaseHoldOnACluster(t *testing.T) {
+func TestLeaseHold_OnCluster(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 3)
@@ -215,8 +215,8 @@ func TestLeaseHoldOnACluster(t *testing.T) {
 	})
 }
 
-// TestLeaseHoldEndsWhileTheLeaseIsTrusted has the whole cluster stand still.
-func TestLeaseHoldEndsWhileTheLeaseIsTrusted(t *testing.T) {
+// TestLeaseHold_StopsCommandBeforeExpiry has the whole cluster stand still.
+func TestLeaseHold_StopsCommandBeforeExpiry(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	s := newSite(t, 1)

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestAPolicyFlagChangesOneField(t *testing.T) {
+func TestPolicyFlags_ChangeOneField(t *testing.T) {
 	const policy = `{"priority":1,"max_failures":5,"backoff":{"first_ms":1000,"factor_percent":300,"longest_ms":60000},` +
 		`"attempt_ms":7000,"total_ms":90000,"labels":{"customer":"a","team":"b"}}`
 	for flags, change := range map[string][2]string{
@@ -39,7 +39,7 @@ func TestAPolicyFlagChangesOneField(t *testing.T) {
 	}
 }
 
-func TestReplacingAPolicySaysWhatItRemoves(t *testing.T) {
+func TestPolicyFlags_ReplacementWarnsOfRemovedFields(t *testing.T) {
 	d := newDesk(t)
 	for _, step := range [][2]string{
 		{`process register --id p --disposition rerunnable --input {"type":"external"} --policy {"max_failures":5,"backoff":{"first_ms":1000},"labels":{"customer":"a"}}`, `policy`},

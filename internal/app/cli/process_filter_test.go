@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestEndedWithinNeedsNoStatus(t *testing.T) {
+func TestJobList_EndedWithinNeedsNoStatus(t *testing.T) {
 	d := newDesk(t)
 	d.nowMs = uint64(time.Now().UnixMilli())
 	d.register("finished")

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestKeysOnTheCommandLine(t *testing.T) {
+func TestKeyFlags(t *testing.T) {
 	d := newDesk(t)
 	const register = `process register --disposition rerunnable --input {"type":"external"} --id `
 	const fail = ` --result {"type":"failure","class":"execution","code":"c","message":"m"}`

@@ -22,7 +22,7 @@ func (d *desk) shown(args ...string) registry.ProcessRecord {
 	return record
 }
 
-func TestWaitCommands(t *testing.T) {
+func TestProcessWait(t *testing.T) {
 	t.Run("event type and key follow from the signal", func(t *testing.T) {
 		d := newDesk(t)
 		d.register("p")
@@ -81,7 +81,7 @@ func TestWaitCommands(t *testing.T) {
 	})
 }
 
-func TestAbandonRequestCommand(t *testing.T) {
+func TestProcessAbandonRequest(t *testing.T) {
 	d := newDesk(t)
 	d.register("p")
 	d.claim("p", "a")
@@ -102,7 +102,7 @@ func TestAbandonRequestCommand(t *testing.T) {
 	}
 }
 
-func TestExternalRefCommand(t *testing.T) {
+func TestProcessExternalRef(t *testing.T) {
 	d := newDesk(t)
 	d.register("p")
 	set := []string{"process", "external-ref", "p", "--backend", "restate", "--ref", "Workflow/p", "--metadata"}
@@ -124,7 +124,7 @@ func TestExternalRefCommand(t *testing.T) {
 	}
 }
 
-func TestRecentAndCountedEvents(t *testing.T) {
+func TestEventRecentAndCount(t *testing.T) {
 	d := newDesk(t)
 	d.register("p")
 	d.claim("p", "a") // otherwise the cancellation request would finish it

@@ -41,7 +41,7 @@ func (d *desk) remain(want string) {
 	}
 }
 
-func TestPruneCommand(t *testing.T) {
+func TestProcessPrune(t *testing.T) {
 	t.Run("it counts on the cluster's clock, which no call has moved for hours", func(t *testing.T) {
 		d := pruneDesk(t)
 		// The second one finished exactly nine hours ago, so it is not older than the cutoff.

@@ -92,9 +92,9 @@ func (w watcher) await(t *testing.T, query string) {
 	})
 }
 
-// TestPrometheusWakesSomebody: the disk of a node is full, so that it ends each time that it
+// TestPrometheus_AlertsFire: the disk of a node is full, so that it ends each time that it
 // is started; then the majority is gone.
-func TestPrometheusWakesSomebody(t *testing.T) {
+func TestPrometheus_AlertsFire(t *testing.T) {
 	t.Parallel()
 	program := prereqtest.Binary(t, "prometheus")
 	paralleltest.Await(t)

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestQueueCommand(t *testing.T) {
+func TestQueue(t *testing.T) {
 	d := newDesk(t)
 	if text := d.must("queue"); text != "the queue is empty\n" {
 		t.Errorf("no work reads %q", text)
@@ -29,9 +29,9 @@ func TestQueueCommand(t *testing.T) {
 	}
 }
 
-// TestAProcessTellsHowItGoes walks a job through a delay, a failure, a wait and
+// TestProcessGet_ShowsAttemptsAndFailures walks a job through a delay, a failure, a wait and
 // another priority.
-func TestAProcessTellsHowItGoes(t *testing.T) {
+func TestProcessGet_ShowsAttemptsAndFailures(t *testing.T) {
 	d := newDesk(t)
 	d.must("process", "register", "--id", "p", "--disposition", "rerunnable", "--input", `{"type":"external"}`, "--event-type", "go", "--after", "1s",
 		"--policy", `{"max_failures":2,"backoff":{"first_ms":60000},"labels":{"team":"mail"}}`)

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/cron"
 )
 
-func TestScheduleCommandsShowWarningsAndZoneVersion(t *testing.T) {
+func TestScheduleCommands_ShowWarningsAndZoneVersion(t *testing.T) {
 	d := newDesk(t)
 	const times, warning = "TZ=Europe/Berlin 0 3 1-7 * */7", "either day field"
 	for _, args := range [][]string{

@@ -33,8 +33,8 @@ func serveEnv() map[string]string {
 	}
 }
 
-// TestServeFlags looks at configurations that no node is started with.
-func TestServeFlags(t *testing.T) {
+// TestServe_Flags looks at configurations that no node is started with.
+func TestServe_Flags(t *testing.T) {
 	for _, test := range []struct {
 		name string
 		env  map[string]string
@@ -99,7 +99,7 @@ func TestServeFlags(t *testing.T) {
 	})
 }
 
-func TestTakenAddresses(t *testing.T) {
+func TestServeAndDev_AddressInUse(t *testing.T) {
 	base, err := localcluster.FreePorts(1)
 	if err != nil {
 		t.Fatal(err)
@@ -137,7 +137,7 @@ func (f fakeNode) Addr() string                      { return f.config.Addr }
 func (f fakeNode) HTTPAddr() string                  { return f.config.HTTPAddr }
 func (f fakeNode) Close(context.Context) error       { f.closed.Add(1); return nil }
 
-func TestEndsOfNodes(t *testing.T) {
+func TestServeAndDev_NodeExit(t *testing.T) {
 	base, err := localcluster.FreePorts(1, httpPortOffset, httpPortOffset+1)
 	if err != nil {
 		t.Fatal(err)
@@ -189,9 +189,9 @@ func TestEndsOfNodes(t *testing.T) {
 	}
 }
 
-// TestAPanicEndsServeByASignal: Go ends a program that panics with 2, after which
+// TestServe_PanicExitsBySignal: Go ends a program that panics with 2, after which
 // supervisors leave the node down. SIGQUIT takes the same way out.
-func TestAPanicEndsServeByASignal(t *testing.T) {
+func TestServe_PanicExitsBySignal(t *testing.T) {
 	t.Parallel()
 	paralleltest.Await(t)
 	addrs, err := localcluster.FreeAddrs(1)

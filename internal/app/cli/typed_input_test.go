@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestEveryIntegerFlagIsDecimal(t *testing.T) {
+func TestFlags_IntegersAreDecimal(t *testing.T) {
 	var walk func(cmd *cobra.Command)
 	walk = func(cmd *cobra.Command) {
 		cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
@@ -39,7 +39,7 @@ func TestEveryIntegerFlagIsDecimal(t *testing.T) {
 	walk(Commands())
 }
 
-func TestSettingsAsPeopleTypeThem(t *testing.T) {
+func TestSettings_ToleratedSpellings(t *testing.T) {
 	path := writeConfig(t, "id: n1\ndata-dir: d\naddr: &own LocalHost:7501\npeers:\n  - n1: *own\n  - n2=localhost:7502\nmax-connections: 010000\n")
 	d := newDesk(t)
 	d.env = map[string]string{"HOLDFAST_MAX_CALLS": "0100\r", "HOLDFAST_APPEND_LIMIT": "8s ", "HOLDFAST_LOG_LEVEL": "warn\r"}
@@ -53,7 +53,7 @@ func TestSettingsAsPeopleTypeThem(t *testing.T) {
 	}
 }
 
-func TestMistypedSettingsAreRejectedWithTheirCause(t *testing.T) {
+func TestSettings_TypoIsRejectedWithCause(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for _, test := range []struct{ line, says string }{
 		{"data-dir: ${STATE}/n1", `:1: key data-dir: --data-dir "${STATE}/n1": ${STATE} is not expanded`},
@@ -88,7 +88,7 @@ func TestMistypedSettingsAreRejectedWithTheirCause(t *testing.T) {
 }
 
 // Releases took these values literally, so a node may have its data under such a name.
-func TestANodeWithDataKeepsItsMistypedSettings(t *testing.T) {
+func TestSettings_TypoIsKeptForExistingData(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("STATE", t.TempDir())
 	for _, dir := range []string{"${STATE}/n1", "~/n1", "data\r"} {
@@ -121,7 +121,7 @@ func TestANodeWithDataKeepsItsMistypedSettings(t *testing.T) {
 	}
 }
 
-func TestJSONAsPeopleSaveIt(t *testing.T) {
+func TestJSONInput_FileEncodings(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "input.json")
 	read := func(content, source string) (string, error) {
 		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -153,13 +153,13 @@ func TestJSONAsPeopleSaveIt(t *testing.T) {
 	}
 }
 
-func TestANegativeDurationIsNotIgnored(t *testing.T) {
+func TestFlags_NegativeDurationIsRejected(t *testing.T) {
 	if got := newDesk(t).run("job", "list", "--registered-within", "-1h"); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "--registered-within") {
 		t.Errorf("exit code %d, stderr %q", got.code, got.stderr)
 	}
 }
 
-func TestCertificateHostsAreCaseInsensitive(t *testing.T) {
+func TestCertInit_HostsAreCaseInsensitive(t *testing.T) {
 	dir := t.TempDir()
 	d := newDesk(t)
 	d.must("cert", "init", "--dir", dir, "--nodes", "n1 = LocalHost,n2=Node2")
@@ -169,7 +169,7 @@ func TestCertificateHostsAreCaseInsensitive(t *testing.T) {
 	}
 }
 
-func TestHealthReadsTheAddressAsServeDoes(t *testing.T) {
+func TestHealth_ParsesAddressLikeServe(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer node.Close()
 	d := newDesk(t)

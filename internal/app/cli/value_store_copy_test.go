@@ -25,7 +25,7 @@ func writeFiles(t *testing.T, dir string, files map[string]string) {
 	}
 }
 
-func TestValueStoreCopyIsSafeToRepeat(t *testing.T) {
+func TestValueStoreCopy_IsSafeToRepeat(t *testing.T) {
 	d, from, to := newDesk(t), t.TempDir(), filepath.Join(t.TempDir(), "new")
 	expect := func(code int, want copyReport, flags ...string) {
 		t.Helper()
@@ -47,7 +47,7 @@ func TestValueStoreCopyIsSafeToRepeat(t *testing.T) {
 	}
 }
 
-func TestValueStoreCopyRejectsMistakes(t *testing.T) {
+func TestValueStoreCopy_RejectsMistakes(t *testing.T) {
 	d := newDesk(t)
 	t.Chdir(t.TempDir())
 	writeFiles(t, "data", map[string]string{"log/1": "x", "values/" + someCluster + "a": "1"})

@@ -27,7 +27,7 @@ func (d *desk) ListWorkers(ctx context.Context, _ registry.WorkerQuery) (registr
 
 func (d *desk) ReportWorker(context.Context, registry.WorkerReport) error { return nil }
 
-func TestWorkersAndUnservedKindsAreShown(t *testing.T) {
+func TestWorkerList_ShowsUnservedKinds(t *testing.T) {
 	d := newDesk(t)
 	d.work("a", "emial")
 	d.shows(t, "job get a", "status queued kind emial")
@@ -50,7 +50,7 @@ func TestWorkersAndUnservedKindsAreShown(t *testing.T) {
 	}
 }
 
-func TestTextTellsUnfinishedJobsApart(t *testing.T) {
+func TestJobStatus_DistinguishesUnfinishedJobs(t *testing.T) {
 	d := newDesk(t)
 	expect := func(status string) {
 		t.Helper()
@@ -81,7 +81,7 @@ func TestTextTellsUnfinishedJobsApart(t *testing.T) {
 	d.shows(t, "job cancel q", "^q is canceled$")
 }
 
-func TestGetShowsProgressAndOpenWaits(t *testing.T) {
+func TestJobGet_ShowsProgressAndOpenWaits(t *testing.T) {
 	d := newDesk(t)
 	if _, err := work.Submit(t.Context(), d, "order", 1, work.ID("p")); err != nil {
 		t.Fatal(err)
@@ -104,7 +104,7 @@ func TestGetShowsProgressAndOpenWaits(t *testing.T) {
 	d.shows(t, "job get p", "status queued progress 2 waiting for signal shipped kind order")
 }
 
-func TestQueueSaysThatItIsCut(t *testing.T) {
+func TestQueue_ReportsTruncation(t *testing.T) {
 	d := newDesk(t)
 	for i := range registry.MaxWorkCounts + 1 {
 		if _, err := work.Submit(t.Context(), d, fmt.Sprint("k", i), 1); err != nil {
@@ -118,7 +118,7 @@ func TestQueueSaysThatItIsCut(t *testing.T) {
 	}
 }
 
-func TestGetAndListExplainCrashIsolation(t *testing.T) {
+func TestJobStatus_ExplainsCrashIsolation(t *testing.T) {
 	d := newDesk(t)
 	d.work("p", "email")
 	for range 2 {

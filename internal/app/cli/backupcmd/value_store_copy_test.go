@@ -19,7 +19,7 @@ func (s corruptingStore) Put(ctx context.Context, key string, size int64, r io.R
 	return s.Store.Put(ctx, key, size, strings.NewReader(strings.Repeat("?", int(size))))
 }
 
-func TestACopyThatReadsBackDifferentlyIsRemoved(t *testing.T) {
+func TestStoreCopy_RemovesCorruptCopy(t *testing.T) {
 	from, _ := valuestore.Open(t.TempDir())
 	to, _ := valuestore.Open(t.TempDir())
 	const key = "0123456789abcdef0123456789abcdef/a"

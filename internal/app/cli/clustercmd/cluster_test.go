@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestAnUnreachableMemberIsNotReportedAsDivergence(t *testing.T) {
+func TestAgreementText_UnreachableIsNotDiverged(t *testing.T) {
 	for want, other := range map[string]registry.MemberState{
 		"no":                                  {ID: "n2", Hash: "bb"},
 		"unknown: not every member responded": {ID: "n2", Error: "connection refused"},

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestRootWritesAsTheOwnerOfTheFolder(t *testing.T) {
+func TestAsOwner_OnlyRootSwitchesUser(t *testing.T) {
 	dir := t.TempDir()
 	if os.Getuid() == 0 {
 		const nobody = 65534

@@ -21,7 +21,7 @@ func (brokenList) ListProcesses(_ context.Context, _ registry.ProcessListFilter,
 	return registry.Page[registry.ProcessRecord]{Items: make([]registry.ProcessRecord, 1000), NextToken: "more"}, nil
 }
 
-func TestAnExportPrintsAsItReads(t *testing.T) {
+func TestExport_PrintsAsItReads(t *testing.T) {
 	var out strings.Builder
 	g := &group{term: &ui.Terminal{Stdout: &out, Export: ui.FormatCSV}}
 	err := g.exportRecords(eachRecord(t.Context(), brokenList{}, registry.ProcessListFilter{}, 0))

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestAStreamCannotControlTheTerminal(t *testing.T) {
+func TestStreamPrinter_EscapesControlCharacters(t *testing.T) {
 	var stdout, stderr strings.Builder
 	p := (&group{term: &ui.Terminal{Stdout: &stdout, Stderr: &stderr, Format: ui.FormatText}}).newStreamPrinter(true)
 	p.terminal = true

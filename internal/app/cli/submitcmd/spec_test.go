@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestALineHasTheFieldsOfJobSpec(t *testing.T) {
+func TestJobsFile_HasFieldsOfJobSpec(t *testing.T) {
 	proto, err := os.ReadFile("../../../../transport/pb/holdfast/v1/jobs_client.proto")
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/demo"
 )
 
-func TestTheDemoFailsIfACheckFails(t *testing.T) {
+func TestDemoReport_FailedCheckIsError(t *testing.T) {
 	var stdout bytes.Buffer
 	g := &group{term: &ui.Terminal{Stdout: &stdout, Format: ui.FormatText}}
 	err := g.showDemoReport(demo.Report{Checks: []demo.Check{{Promise: "one", Held: true}, {Promise: "two", Broken: "it was lost"}}})

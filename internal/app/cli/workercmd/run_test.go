@@ -11,7 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestOutputBecomesAResult(t *testing.T) {
+func TestResultBuffer_ConvertsOutput(t *testing.T) {
 	longest := `"` + strings.Repeat("x", registry.MaxJSONBytes) + `"`
 	for output, want := range map[string]string{
 		"": "null", "\n": "null", "42\n": "42", "007\n": `"007"`, "\ufeff{\r\n \"a\": 1.0\r\n}\r\n": `{"a":1.0}`, "1\n2\n": `"1\n2"`,
@@ -26,7 +26,7 @@ func TestOutputBecomesAResult(t *testing.T) {
 	}
 }
 
-func TestACommandThatCannotStartIsRejected(t *testing.T) {
+func TestCheckExecutable(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for i, test := range []struct {
 		script, prefix string
