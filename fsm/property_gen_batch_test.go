@@ -66,6 +66,9 @@ func drawn(op model.Op, command fsm.Command) model.Op {
 			next.Tokens = body.LeaseTokens
 			return next
 		}
+	case *fsm.BeginUpload:
+		value := fsm.Value{ID: body.ID, Secret: body.Secret, Size: body.Size, SHA256: body.SHA256}
+		return model.BeginUpload{ID: body.ID, Value: value.Reference()}
 	case *fsm.EndExhausted:
 		var seen []*registry.ProcessRecord
 		for _, end := range body.Ends {

@@ -50,6 +50,9 @@ func claimants() (claims []model.ClaimNext) {
 
 func claimNextCall(op model.ClaimNext) *call {
 	return made(op, func(ctx context.Context, r *decide.Registry) model.Answer {
+		if op.LargeValues {
+			ctx = registry.WithLargeValues(ctx)
+		}
 		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{
 			Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds, Start: op.Start, Prefetch: op.Prefetch,
 			HandlerVersions: op.HandlerVersions, DerivesKeys: op.DerivesKeys, IsolateCrashes: op.IsolateCrashes,

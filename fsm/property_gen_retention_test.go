@@ -57,8 +57,16 @@ func (h *harness) proposed(ctx context.Context, body fsm.Body) model.Answer {
 	return pruned(h.log.Propose(ctx, func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil }))
 }
 
+// commandCall is a call of the leader's own, for which the registry has no method.
+func (h *harness) commandCall(op model.Op, body fsm.Body) *call {
+	return made(op, func(ctx context.Context, _ *decide.Registry) model.Answer { return h.proposed(ctx, body) })
+}
+
 // pruned is the answer to a command that reports at most what it has deleted.
 func pruned(result fsm.Result, err error) model.Answer {
+	if result.Refusal != nil {
+		err = result.Refusal
+	}
 	return answerOf(err, func(a *model.Answer) {
 		if result.Pruned != nil {
 			a.Pruned = &registry.ProcessPruneReport{PrunedProcesses: result.Pruned.Processes, PrunedEvents: result.Pruned.Events}

@@ -55,7 +55,7 @@ func (h *harness) checkInvariants(t *rapid.T, commands []fsm.Command) {
 }
 
 func collected[T any](t *rapid.T, list func(context.Context, registry.PageRequest) (registry.Page[T], error)) []T {
-	items, err := registry.Collect(context.Background(), list)
+	items, err := registry.Collect(registry.WithLargeValues(context.Background()), list)
 	if err != nil {
 		t.Fatal(err)
 	}

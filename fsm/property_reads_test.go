@@ -34,7 +34,7 @@ func (h *harness) checkReads(t *rapid.T) {
 }
 
 func (h *harness) checkProcess(t *rapid.T, id string) {
-	ctx := context.Background()
+	ctx := registry.WithLargeValues(context.Background())
 	h.same(t, model.GetProcess{ProcessID: id}, recorded(h.registry.GetProcess(ctx, id)))
 	lease, err := h.registry.GetProcessLease(ctx, id)
 	h.same(t, model.GetProcessLease{ProcessID: id}, answerOf(err, func(a *model.Answer) { a.Lease = lease }))
@@ -106,7 +106,7 @@ func entries(a *model.Answer, items []registry.ProcessHandleGrantEntry) { a.Entr
 func listed[T any](h *harness, t *rapid.T, op model.Op, size int, put func(*model.Answer, []T),
 	list func(context.Context, registry.PageRequest) (registry.Page[T], error)) {
 	pages := 0
-	items, err := registry.Collect(context.Background(), func(ctx context.Context, page registry.PageRequest) (registry.Page[T], error) {
+	items, err := registry.Collect(registry.WithLargeValues(context.Background()), func(ctx context.Context, page registry.PageRequest) (registry.Page[T], error) {
 		pages++
 		if pages > 1000 {
 			t.Fatalf("%T does not end", op)

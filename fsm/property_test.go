@@ -51,6 +51,7 @@ type harness struct {
 	seen          map[uint64]registry.ProcessLease
 	registrations map[string]registry.ProcessRegistration
 	appends       []model.AppendEvent
+	uploads       []model.BeginUpload
 	clients       []*client
 	// stamped are the writes that were made in sessions.
 	stamped []*call

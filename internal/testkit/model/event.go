@@ -83,7 +83,11 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 	if child != nil && (child.State == registry.StateRunning || child.State == registry.StateCompleted) {
 		return refuse(registry.CodeLifeEnded, child.Registration.ID)
 	}
+	if e.Large, ok = s.adopt(op.ProcessID, request.Large); !ok { // spec 11.1
+		return refuse(registry.CodeNotFound, op.ProcessID)
+	}
 	before := s.Revision
+	p.withdrawText(e)
 	s.showEntry(p, e)
 	s.store(p, Event{ProcessEvent: e, PayloadHash: hash})
 	if child != nil && !child.Runs.FailureRead {
@@ -105,6 +109,7 @@ func (s *State) store(p *Process, e Event) {
 	if end := e.Semantics.Terminal; end != nil {
 		p.State, p.Output, p.Wait, p.Runs.FailingSteps = end.State, &end.AwaitOutput, nil, nil
 		p.EndRevision, p.Runs.LateCall = s.Revision, nil
+		s.Archive.add(p)
 		if !s.KeepsDelays || end.State == registry.StateCompleted || p.Runs.LastFailure != nil || p.Runs.Parked != nil {
 			p.wake()
 		}

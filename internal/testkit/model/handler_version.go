@@ -6,17 +6,18 @@ import (
 	"slices"
 )
 
-// Needs is what a process requires of a claim, besides its kind. See spec 9.13.
+// Needs is what a process requires of a claim, besides its kind. See spec 9.13 and 11.2.
 type Needs struct {
 	Kind        string
 	Version     uint32
 	DerivedKeys bool
 	Suspect     bool
+	LargeValues bool
 }
 
 func (p *Process) needs() Needs {
 	link := p.Registration.Parent
-	return Needs{p.Registration.Identity.Kind, p.Runs.HandlerVersion, link != nil && link.KeyID != "", p.isSuspect()}
+	return Needs{p.Registration.Identity.Kind, p.Runs.HandlerVersion, link != nil && link.KeyID != "", p.isSuspect(), p.hasLargeValues()}
 }
 
 func (op ClaimNext) versionFor(kind string) uint32 {
@@ -29,7 +30,7 @@ func (op ClaimNext) versionFor(kind string) uint32 {
 }
 
 func (s *State) meets(op ClaimNext, n Needs) bool {
-	if n.Suspect && s.RunsSuspect(op) {
+	if n.Suspect && s.RunsSuspect(op) || n.LargeValues && !op.LargeValues {
 		return false
 	}
 	return (len(op.Kinds) == 0 || slices.Contains(op.Kinds, n.Kind)) && op.versionFor(n.Kind) >= n.Version && (op.DerivesKeys || !n.DerivedKeys)

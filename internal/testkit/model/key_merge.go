@@ -55,12 +55,18 @@ func (s *State) IsDuplicate(p *Process) bool {
 }
 
 func (s *State) merge(holder *Process, r registry.ProcessRegistration, hash string) Answer {
-	holder.Merged = append(slices.Clip(holder.Merged), MergedID{r.ID, hash})
 	if r.Debounce != nil {
+		large, ok := s.adopt(holder.Registration.ID, r.LargeInput)
+		if !ok {
+			return refuse(registry.CodeNotFound, holder.Registration.ID)
+		}
+		s.releaseInput(holder)
+		holder.Registration.LargeInput = large
 		holder.Registration.Input, holder.Registration.Identity, holder.Registration.EnvRef = r.Input, r.Identity, r.EnvRef
 		s.debounce(holder)
 		s.changed(holder)
 	}
+	holder.Merged = append(slices.Clip(holder.Merged), MergedID{r.ID, hash})
 	return holder.recordAnswer()
 }
 

@@ -45,6 +45,9 @@ func (s *State) withClaimable(id string, do func(p *Process) Answer) Answer {
 		if s.serialWait(p) != nil {
 			return refuse(registry.CodeBusy, id)
 		}
+		if p.hasLargeValues() { // of the model's claims, only ClaimNext can accept references
+			return refuse(registry.CodeUnsupported, id)
+		}
 		return do(p)
 	})
 }

@@ -35,6 +35,9 @@ type State struct {
 	// ScheduleChanges counts the changes to schedules, which do not advance the revision.
 	ScheduleChanges uint64
 	Limits          Limits
+	// Values has the large values by the ID of their upload. See spec 11.
+	Values  map[string]Value
+	Archive Archive
 	// Remembers enables the behavior of format 2 and later: a process records whose completion woke
 	// it, and pruned leases keep their slots.
 	Remembers bool
@@ -114,6 +117,8 @@ type Process struct {
 	Leased      bool
 	Merged      []MergedID
 	AncestorKey string
+	// Streams has the output streams by name. Clones of the state share it.
+	Streams map[string]Stream
 }
 
 // Event is a stored event. Repeats of it have the same hash.
@@ -169,7 +174,7 @@ type Answer struct {
 	// Schedules is the result of ListSchedules.
 	Schedules []registry.ScheduleRecord
 	Limits    []registry.LimitRecord
-	// Ends has the error code of each item of FinishProcesses, or 0 for success.
+	// Ends has the error code of each item of FinishProcesses or WriteStreams, or 0 for success.
 	Ends []registry.Code
 	// Again is true for the cached response to a retried write. For writes in a client session and
 	// operations in a batch, Revision is the revision of the resulting state.
@@ -192,7 +197,7 @@ type Entry struct {
 func New() *State {
 	return &State{
 		Processes: map[string]*Process{}, Grants: map[Grant]registry.ProcessHandleDescriptor{}, Sessions: map[string]*Session{},
-		Retention: map[string]registry.RetentionRule{}, Schedules: map[registry.ScheduleKey]Schedule{},
+		Retention: map[string]registry.RetentionRule{}, Schedules: map[registry.ScheduleKey]Schedule{}, Values: map[string]Value{},
 		Limits: Limits{
 			Set: map[registry.LimitTarget]registry.LimitRecord{}, Windows: map[string]Window{}, Turns: map[Party]Turn{},
 			Histories: map[string][]PastGrant{}, Unserved: map[Needs]bool{},
@@ -299,14 +304,15 @@ func (p *Process) refuseTerminal() Answer {
 // recordAnswer returns the current record. See spec 3.13 and A12.
 func (p *Process) recordAnswer() Answer {
 	var endedAtMs uint64
+	var largeResult *registry.LargeValue
 	if end := slices.IndexFunc(p.Events, func(e Event) bool { return e.Semantics.Terminal != nil }); end >= 0 {
-		endedAtMs = p.Events[end].OccurredAtMs
+		endedAtMs, largeResult = p.Events[end].OccurredAtMs, p.Events[end].Large
 	}
 	return Answer{Record: &registry.ProcessRecord{
 		ProcessRegistration: p.Registration, RegistrationHash: p.Hash,
 		CreatedAtMs: p.CreatedAtMs, UpdatedAtMs: p.UpdatedAtMs, ExternalRef: p.ExternalRef, FirstStarted: p.FirstStarted,
 		AbandonRequest: p.AbandonRequest, Wait: p.Wait, Status: registry.ProcessStatus{State: p.State, AwaitOutput: p.Output},
-		Life: p.Life, Revision: p.Revision, Runs: p.Runs, EndedAtMs: endedAtMs, PastLives: p.PastLives,
+		Life: p.Life, Revision: p.Revision, Runs: p.Runs, EndedAtMs: endedAtMs, PastLives: p.PastLives, LargeResult: largeResult,
 	}}
 }
 
@@ -320,7 +326,7 @@ func (s *State) Fork(ids ...string) *State {
 		}
 	}
 	c.Sessions, c.Retention, c.Schedules = maps.Clone(s.Sessions), maps.Clone(s.Retention), maps.Clone(s.Schedules)
-	c.Limits = s.Limits.clone()
+	c.Limits, c.Values = s.Limits.clone(), maps.Clone(s.Values)
 	for id, session := range c.Sessions {
 		c.Sessions[id] = session.clone()
 	}

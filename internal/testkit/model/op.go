@@ -56,7 +56,7 @@ func (s *State) do(op Op) Answer {
 	case SetExternalRef:
 		return s.setExternalRef(op)
 	case CompleteProcess:
-		return s.completeProcess(op)
+		return s.completeProcess(op, nil)
 	case RecordFirstStarted:
 		return s.recordFirstStarted(op)
 	case RequestProcessAbandon:

@@ -47,6 +47,10 @@ func (s *State) registerProcess(op RegisterProcess) Answer {
 	if ancestor := s.deadlocksWith(p); ancestor != nil {
 		return refuse(registry.CodeInvalidArgument, ancestor.Registration.ID)
 	}
+	var ok bool
+	if p.Registration.LargeInput, ok = s.adopt(r.ID, r.LargeInput); !ok {
+		return refuse(registry.CodeNotFound, r.ID)
+	}
 	if above := s.SerialAncestors(p); above != nil {
 		p.AncestorKey = above[0].SerialKey()
 	}
@@ -188,8 +192,8 @@ type ListNonTerminal struct{}
 
 func (ListNonTerminal) step(s *State) Answer { return s.do(ListProcesses{}) }
 
-// completeProcess models spec 5.17 with A20.
-func (s *State) completeProcess(op CompleteProcess) Answer {
+// completeProcess models spec 5.17 with A20. large is the reference of a large result, or nil.
+func (s *State) completeProcess(op CompleteProcess, large *registry.LargeValue) Answer {
 	return s.withFence(op.ProcessID, op.Fence, true, func(p *Process) Answer {
 		if p.Output != nil && equal(withoutTime(*p.Output), withoutTime(op.Output)) {
 			return p.recordAnswer()
@@ -199,6 +203,7 @@ func (s *State) completeProcess(op CompleteProcess) Answer {
 		}[op.Output.Kind]
 		a := s.do(AppendEvent{ProcessID: op.ProcessID, Fence: op.Fence, Request: registry.ProcessEventAppendRequest{
 			EventType: eventType,
+			Large:     large,
 			Payload:   registry.JSON(`{"await_output":` + jsonText(op.Output) + `}`),
 			Replay:    &registry.Replay{Key: "process:" + op.ProcessID + ":terminal:" + eventType},
 		}})

@@ -32,6 +32,8 @@ func (op ContinueProcess) step(s *State) Answer {
 			Merged: old.Merged, AncestorKey: old.AncestorKey,
 		}
 		p.Earlier.Earlier = nil
+		p.inheritStreams(old, op.How.Restart)
+		s.Archive.retain(old.Earlier)
 		p.NotBeforeMs, p.Runs.NotBeforeMs = old.NotBeforeMs, old.Runs.NotBeforeMs
 		if !op.How.Restart {
 			p.ExternalRef, p.Events = old.ExternalRef, keptEvents(old)
@@ -90,6 +92,14 @@ func (op EarlierEvents) step(s *State) Answer {
 		}
 		return a
 	})
+}
+
+// generation returns a generation of a process, or nil if it is not retained.
+func (s *State) generation(id string, life uint64) *Process {
+	if p := s.lifeAt(id, life); p != nil && p.Life == life {
+		return p
+	}
+	return nil
 }
 
 // lifeAt returns the generation that a process had at a revision, or nil if it is not retained.

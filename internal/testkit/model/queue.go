@@ -21,6 +21,7 @@ type ClaimNext struct {
 	HandlerVersions []registry.HandlerVersion `json:",omitempty"`
 	DerivesKeys     bool                      `json:",omitempty"`
 	IsolateCrashes  bool                      `json:",omitempty"`
+	LargeValues     bool                      `json:",omitempty"`
 }
 
 func (op ClaimNext) step(s *State) Answer {
@@ -74,7 +75,7 @@ type FinishProcesses struct{ Ends []registry.ProcessEnd }
 
 func (op FinishProcesses) step(s *State) (a Answer) {
 	for _, end := range op.Ends {
-		code := s.do(CompleteProcess{ProcessID: end.ProcessID, Output: end.Output, Fence: &end.Fence}).Code
+		code := s.completeProcess(CompleteProcess{ProcessID: end.ProcessID, Output: end.Output, Fence: &end.Fence}, end.LargeResult).Code
 		a.Ends = append(a.Ends, code)
 		if code == 0 {
 			s.release(s.Processes[end.ProcessID])

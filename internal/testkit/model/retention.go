@@ -55,11 +55,12 @@ func (s *State) Outlived(p *Process) bool {
 	if !own {
 		rule = s.Retention[""]
 	}
-	keepMs := rule.FailedMs
+	keepMs, untilArchived := rule.FailedMs, rule.FailedArchived
 	if p.State == registry.StateCompleted {
-		keepMs = rule.CompletedMs
+		keepMs, untilArchived = rule.CompletedMs, rule.CompletedArchived
 	}
-	return p.State != registry.StateRunning && !p.IsAttached() && keepMs > 0 && s.ClockMs >= p.UpdatedAtMs+keepMs && !s.Needed(p)
+	due := keepMs > 0 && s.ClockMs >= p.UpdatedAtMs+keepMs || untilArchived && s.Archive.has(p)
+	return p.State != registry.StateRunning && !p.IsAttached() && due && !s.Needed(p)
 }
 
 // Needed reports whether a finished process is retained for the sake of another.
@@ -101,6 +102,9 @@ func (s *State) prune(ids []string, may func(*Process) bool) Answer {
 		if s.Remembers && s.live(p.Lease) {
 			s.Limits.Pruned = append(s.Limits.Pruned, p.clone())
 		}
+		s.releaseValues(id)
+		s.Archive.retain(p)
+		s.Archive.retain(p.Earlier)
 		delete(s.Processes, id)
 		report.PrunedProcesses++
 		report.PrunedEvents += uint64(len(p.Events))
