@@ -83,17 +83,21 @@ func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	sdkScript, err := os.ReadFile("../sdk/check")
+	if err != nil {
+		t.Fatal(err)
+	}
 	docs, err := os.ReadFile("../docs/internals/fault-injection.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	required := []string{"tree-expired"} // CI's runs are shorter than the shortest retention period
-	for _, found := range regexp.MustCompile(`(?m)^\s*inject (?:.|\\\n)*--require (\S+)`).FindAllSubmatch(script, -1) {
+	for _, found := range regexp.MustCompile(`(?m)(?:^\s*inject|jepsen" run) (?:.|\\\n)*--require (\S+)`).FindAllSubmatch(append(script, sdkScript...), -1) {
 		required = append(required, strings.Split(string(found[1]), ",")...)
 	}
 	for _, s := range coverage.All() {
 		if !slices.Contains(required, s.Name) {
-			t.Errorf("no run of .ci/run requires %s", s.Name)
+			t.Errorf("no run of .ci/run or sdk/check requires %s", s.Name)
 		}
 		if !strings.Contains(string(docs), "\n| `"+s.Name+"` |") {
 			t.Errorf("docs/internals/fault-injection.md lacks %s", s.Name)

@@ -113,6 +113,16 @@ const (
 	RepeatsChangeNothing Sentence = "a repeated submission returns the same job as before, creates no job and overwrites no input"
 )
 
+// The checked guarantees of the job API, output streams, large values and the archive.
+const (
+	SubmittedOnce      Sentence = "a submission creates one job, however often it is sent, and its client gets that job's result"
+	SupersededIsFenced Sentence = "an attempt changes nothing once a later one has begun: it records no step, writes no text and does not finish the job"
+	ChildrenArrive     Sentence = "each spawn creates one child, and its parent gets that child's result"
+	ReadersGetAllText  Sentence = "a stream's reader gets the text of each recorded step, and the text between steps, once and in order; any other text is withdrawn by a reset"
+	ValuesAreWhole     Sentence = "an input, a step's result or a job's result is read as it was written, however large it is"
+	ArchiveIsExact     Sentence = "the archive has each finished job once, with its state, result and events, and nothing else"
+)
+
 // Violation is evidence that a guarantee did not hold.
 type Violation struct {
 	Sentence Sentence `json:"sentence"`
@@ -225,6 +235,12 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"quota", v, checkQuota},
 		{"trees", v, checkTrees},
 		{"keys", v, checkKeys},
+		{"sdk jobs", v, ofSDK(checkSDKJobs)},
+		{"sdk steps", v, ofSDK(checkSDKSteps)},
+		{"sdk messages", v, ofSDK(checkSDKMessages)},
+		{"sdk streams", v, ofSDK(checkSDKStreams)},
+		{"sdk values", v, ofSDK(checkSDKValues)},
+		{"sdk archive", v, ofSDK(checkSDKArchive)},
 		{"lease time", each, checkLeaseTime},
 		{"porcupine register", each, checkRegisters},
 		{"porcupine lease", each, checkLeases},

@@ -51,6 +51,12 @@ func everything() *history.History {
 		{Keyed: duplicate, Job: "unique-1", InvokeNs: 10},
 		{Keyed: history.Keyed{Key: history.DebounceKey, Number: 2}, Repeat: true, Job: "debounce-1", Input: 3},
 	}
+	h.SDK.Reports = []history.Report{
+		{Type: history.ReportExecuted, Process: "python-worker1.0", Value: "1.0"},
+		{Type: history.ReportReceived, Process: "typescript-worker1.0", Value: "1.0 9 hash"},
+		{Type: history.ReportChunk, Chunk: &history.Chunk{Reset: true}},
+		{Type: history.ReportLateWrite},
+	}
 	return h
 }
 
@@ -124,6 +130,9 @@ func TestANearMissDoesNotCount(t *testing.T) {
 		{"the next job came after the first attempt", func(h *history.History) { h.Submissions[0].ReturnNs = 25 }, "serial-kept"},
 		{"the duplicate came before the start", func(h *history.History) { h.Submissions[1].InvokeNs = 0 }, "unique-running"},
 		{"the repeat had the newest input", func(h *history.History) { h.Submissions[2].Input = 2 }, "merged-repeat"},
+		{"the same language replayed the step", func(h *history.History) { h.SDK.Reports[1].Process = "python-worker2.0" }, "sdk-handover"},
+		{"the large value was only written", func(h *history.History) { h.SDK.Reports[1].Type = history.ReportReturned }, "sdk-handover sdk-large"},
+		{"the chunk only added text", func(h *history.History) { h.SDK.Reports[2].Chunk.Reset = false }, "sdk-reset"},
 		{"the snapshot is small", func(h *history.History) { h.Snapshots[0].Bytes-- }, "large-snapshot"},
 		{"nobody wrote during the snapshot", func(h *history.History) { h.Snapshots[0].ToNs = 15 }, "large-snapshot"},
 		{"another client overtook", func(h *history.History) { h.Ops[1].Client = "c11" }, "calls-at-once"},

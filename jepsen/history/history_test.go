@@ -63,6 +63,10 @@ func record(t *testing.T) (*History, string) {
 	r.Click(Click{Job: "j", Value: "7/0", Outcome: OK})
 	r.Life(Life{Worker: "w", BeganNs: 1, StopNs: 7, EndNs: 8, Lost: true})
 	r.Job(Job{ID: "j", TimeMs: 1000, Record: registered.Answer.Record, Events: []registry.ProcessEvent{{ProcessID: "j", Sequence: 1, EventType: "e", Payload: registry.JSON("1")}}})
+	r.Submission(Submission{Keyed: Keyed{Key: SerialKey, Number: 1}, Job: "serial-1"})
+	r.Plan(SDKPlan{Name: "j", Acts: []SDKAct{{Type: ActChildren, Children: []SDKPlan{{Name: "j.0.0"}}}}})
+	r.Report(Report{Type: ReportChunk, Name: "j", Chunk: &Chunk{Source: "0", Reset: true}})
+	r.Stored(Stored{Archived: []ArchivedJob{{ID: "j", Events: []ArchivedEvent{{Sequence: 1, Value: "1"}}}}})
 	log := filepath.Join(t.TempDir(), "n2.log")
 	text := "time=2026-01-02T03:04:05.678Z level=INFO msg=\"entering leader state\" node=n2 component=raft\n" +
 		"time=2026-01-02T03:04:05.679Z level=INFO msg=\"serving as leader\" node=n2 term=8 revision=9\n" +
@@ -91,6 +95,9 @@ func TestAHistoryIsReadAsItWasRecorded(t *testing.T) {
 	}
 	if len(again.Ops) != len(h.Ops) {
 		t.Fatalf("%d operations, not %d", len(again.Ops), len(h.Ops))
+	}
+	if !reflect.DeepEqual(again.SDK, h.SDK) || !reflect.DeepEqual(again.Submissions, h.Submissions) {
+		t.Errorf("read %+v and %+v, want %+v and %+v", again.SDK, again.Submissions, h.SDK, h.Submissions)
 	}
 	for i := range h.Ops {
 		// By their JSON: a zero liveness comes back as opaque, which is the same.

@@ -37,6 +37,10 @@ const (
 	typeTree        = "tree"
 	typeTreeAttempt = "tree_attempt"
 	typeSubmission  = "submission"
+
+	typePlan   = "plan"
+	typeReport = "report"
+	typeStored = "stored"
 )
 
 // line is one line of a history file. Type determines which fields are set.
@@ -80,6 +84,11 @@ type line struct {
 	Tree        *Tree        `json:"tree,omitempty"`
 	TreeAttempt *TreeAttempt `json:"tree_attempt,omitempty"`
 	Submission  *Submission  `json:"submission,omitempty"`
+
+	// Of the sdk workload.
+	Plan   *SDKPlan `json:"plan,omitempty"`
+	Report *Report  `json:"report,omitempty"`
+	Stored *Stored  `json:"stored,omitempty"`
 }
 
 // calls maps the name of each operation that a history can hold to its type.

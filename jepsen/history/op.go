@@ -130,6 +130,7 @@ type History struct {
 	Notes      []Note
 	Work
 	Nodes
+	SDK SDK
 	// State is the final comparison of the replicas, or nil if the run did not get that far.
 	State *registry.StateReport
 }

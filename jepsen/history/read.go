@@ -63,8 +63,10 @@ func (h *History) add(text []byte) error {
 		h.Faults = append(h.Faults, *l.Fault)
 	case typeFollow, typeItem, typeLeave, typeComplaint:
 		return h.addToStream(&l)
-	case typeAttempt, typeClick, typePause, typeLife, typeJob, typeLimit, typeBulk, typeHold, typeFill, typeTree, typeTreeAttempt:
+	case typeAttempt, typeClick, typePause, typeLife, typeJob, typeLimit, typeBulk, typeHold, typeFill, typeTree, typeTreeAttempt, typeSubmission:
 		return h.Work.add(&l)
+	case typePlan, typeReport, typeStored:
+		return h.SDK.add(&l)
 	case typeLeader, typeSnapshot, typeFullLog, typeOldBinary:
 		return h.Nodes.add(&l)
 	case typeNote:

@@ -203,7 +203,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "no_time_left", Breaks: "a job submitted after its deadline has no timeout",
-			Edits: []variant.Edit{{File: "work/failure.go", Old: `return jobs.NoTimeLeftMs`, New: `return 0`}},
+			Edits: []variant.Edit{{File: "work/failure.go", Old: `return jobs.NoTimeLeftMs`, New: `return 0 * jobs.NoTimeLeftMs`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.UnseenStays}},
 		},
 		{
@@ -297,5 +297,5 @@ func All() []Mutant {
 			Edits: []variant.Edit{{File: "fsm/client_session.go", Old: `if r.freezes != freezes {`, New: `if r.freezes == 0 && r.answers == nil {`}},
 			Run:   Run{"heavy", "kill", 15 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays, check.NodesStay, check.LeaderReturns}},
 		},
-	}, slices.Concat(ofTrees(), ofKeys())...)
+	}, slices.Concat(ofTrees(), ofKeys(), ofSDKs())...)
 }

@@ -14,7 +14,9 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
+	"github.com/holdfast-registry/holdfast/jepsen/sdkload"
 	"github.com/holdfast-registry/holdfast/jepsen/variant"
+	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
 
 // Options configures [Mutant.Hunt].
@@ -132,8 +134,13 @@ func (m Mutant) Hunt(ctx context.Context, options Options) (f Finding, err error
 	return f, failures
 }
 
-// cannot explains why this machine does not support one of the run's nemeses, or returns "".
+// cannot explains why this machine does not support the run's workload or one of its nemeses, or returns "".
 func (r Run) cannot() string {
+	if w, _ := workload.ByName(r.Workload); w.SDKs {
+		if err := sdkload.CheckTools(); err != nil {
+			return err.Error()
+		}
+	}
 	chosen, _ := nemesis.ByNames(r.Nemeses) // a test checks every name in the catalog
 	for _, n := range chosen {
 		if n.Cannot == nil {
@@ -165,6 +172,10 @@ func (m Mutant) judge(f *Finding, result *run.Result, control bool) (found bool)
 		}
 		ended = max(ended, o.InvokeNs, o.ReturnNs)
 	}
+	reports := result.History.SDK.Reports
+	if len(reports) > 0 {
+		began, ended = reports[0].AtNs, reports[len(reports)-1].AtNs
+	}
 	var first *check.Violation
 	for _, v := range result.Verdicts.Violations() {
 		if v.AtNs == 0 {
@@ -178,12 +189,17 @@ func (m Mutant) judge(f *Finding, result *run.Result, control bool) (found bool)
 		ended, f.Caught, f.Detail = first.AtNs, string(first.Sentence), first.Detail
 	} else {
 		f.Took += result.Config.Time
-		f.Ops += len(result.History.Ops)
+		f.Ops += result.Ops
 		return false
 	}
 	f.Took += time.Duration(ended - began)
 	for _, o := range result.History.Ops {
 		if o.InvokeNs <= ended {
+			f.Ops++
+		}
+	}
+	for _, r := range reports {
+		if r.AtNs <= ended {
 			f.Ops++
 		}
 	}

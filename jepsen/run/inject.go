@@ -80,8 +80,12 @@ func (r *run) round(ctx context.Context, chosen []nemesis.Nemesis) (round Round,
 	r.world.Recovered()
 	mark(history.Recovered)
 	ok, refused, unknown := r.recorder.Counts()
-	fmt.Fprintf(r.Progress, "%6.1fs  fault %d: %s; lasted %v, recovered in %v; ops: %d ok, %d refused, %d unknown\n", began.Seconds(), number, detail,
-		ended.Sub(r.began.Add(began)).Round(time.Millisecond), time.Since(ended).Round(time.Millisecond), ok, refused, unknown)
+	ops := fmt.Sprintf("; ops: %d ok, %d refused, %d unknown", ok, refused, unknown)
+	if r.workload.SDKs {
+		ops = "" // its history has reports instead
+	}
+	fmt.Fprintf(r.Progress, "%6.1fs  fault %d: %s; lasted %v, recovered in %v%s\n", began.Seconds(), number, detail,
+		ended.Sub(r.began.Add(began)).Round(time.Millisecond), time.Since(ended).Round(time.Millisecond), ops)
 	return round, r.recorder.Flush()
 }
 

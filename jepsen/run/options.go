@@ -168,6 +168,11 @@ func prepare(o Options) (s *setup, err error) {
 	if s.workload, err = workload.ByName(o.Workload); err != nil {
 		return nil, err
 	}
+	if s.workload.SDKs {
+		if err := o.checkSDKs(); err != nil {
+			return nil, err
+		}
+	}
 	if s.Worker == "" {
 		if s.Worker, err = os.Executable(); err != nil {
 			return nil, err

@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
+	"github.com/holdfast-registry/holdfast/jepsen/sdkload"
 	"github.com/holdfast-registry/holdfast/jepsen/volume"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
@@ -51,7 +52,7 @@ type Result struct {
 	History  *history.History
 	Verdicts check.Verdicts
 	Met      coverage.Counts
-	// Ops counts the invoked operations, and Faults the injected faults.
+	// Ops counts the invoked operations and the reports of the sdk workload, and Faults the injected faults.
 	Ops, Faults int
 }
 
@@ -66,6 +67,8 @@ type run struct {
 	watchers *workload.Watchers
 	// workers is nil if the workload has none.
 	workers *workload.Workers
+	// sdks is nil unless the workload is that of the SDKs.
+	sdks *sdkload.Load
 	// random generates the faults from source, whose state is saved before each fault.
 	source           *rand.PCG
 	random           *rand.Rand
@@ -102,6 +105,9 @@ func Run(ctx context.Context, options Options) (result *Result, err error) {
 	if r.watchers != nil {
 		failure = errors.Join(failure, r.watchers.Close())
 	}
+	if r.sdks != nil {
+		failure = errors.Join(failure, r.sdks.Close())
+	}
 	h, err := r.recorder.Close()
 	if err = errors.Join(failure, err); err != nil {
 		return nil, err
@@ -132,6 +138,9 @@ func (r *run) build() (err error) {
 		volumes = max(volumes, n.Volume)
 	}
 	options.Args = append(options.Args, r.workload.Flags...)
+	if r.workload.SDKs {
+		options.Args = append(options.Args, "--value-store", filepath.Join(r.Dir, valuesDir))
+	}
 	if r.quota > 0 {
 		options.Args = append(options.Args, "--state-quota", fmt.Sprint(r.quota))
 	}
@@ -172,6 +181,9 @@ func (r *run) make(ctx context.Context) (*Config, error) {
 	if err := r.cluster.AwaitReady(ctx); err != nil {
 		return config, fmt.Errorf("the cluster did not become ready: %w", err)
 	}
+	if err := r.prepareSDKs(ctx); err != nil {
+		return config, err
+	}
 	if err := r.underLoad(ctx); err != nil {
 		return config, err
 	}
@@ -211,6 +223,14 @@ func (r *run) underLoad(ctx context.Context) error {
 	ctx, stop := context.WithTimeout(ctx, limit)
 	defer stop()
 	defer r.watchLogFiles()()
+	if err := r.dialWatchers(); err != nil {
+		return err
+	}
+	r.watchers.Start(ctx)
+	if r.sdks != nil {
+		r.sdks.Start(ctx)
+		return strike(ctx)
+	}
 	var clients, readers []*workload.Client
 	ca, token, err := r.token(ctx)
 	if err != nil {
@@ -241,10 +261,6 @@ func (r *run) underLoad(ctx context.Context) error {
 		p.LoseAnswers(lostAnswers)
 		defer p.LoseAnswers(0)
 	}
-	if err := r.dialWatchers(); err != nil {
-		return err
-	}
-	r.watchers.Start(ctx)
 	var working sync.WaitGroup
 	var failed error
 	if r.workload.Workers {
@@ -288,6 +304,9 @@ func (r *run) token(ctx context.Context) (ca, secret string, err error) {
 
 // drain completes the remaining work.
 func (r *run) drain(ctx context.Context) error {
+	if r.sdks != nil {
+		return r.sdks.Finish(ctx)
+	}
 	working, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
 	workload.Drain(working, workload.NewClient("worker", r.admin, r.recorder))
@@ -343,7 +362,7 @@ func (r *run) compare(ctx context.Context) error {
 // Clean removes the nodes' data from a run's directory, and keeps logs, history and verdicts.
 func Clean(dir string) error {
 	nodes, err := filepath.Glob(filepath.Join(dir, "n*"))
-	for _, path := range nodes {
+	for _, path := range append(nodes, filepath.Join(dir, valuesDir)) {
 		if info, statErr := os.Stat(path); statErr == nil && info.IsDir() {
 			err = errors.Join(err, os.RemoveAll(path))
 		}

@@ -28,6 +28,8 @@ type Workload struct {
 	Watchers int
 	// Workers adds worker processes that run jobs through package work.
 	Workers bool
+	// SDKs replaces the clients with the Python and TypeScript programs of package sdkload.
+	SDKs bool
 	// Lanes is the number of concurrent calls per client session, if more than one.
 	Lanes int
 	// Flags are node flags. They override those of the nemeses.
@@ -46,12 +48,16 @@ func All() []Workload {
 			Name: "jobs", Help: "priorities, delays, attempt limits and suspension; worker processes with steps, trees of children, keys, schedules and bulk repair; lease handles with delayed responses; changing limits",
 			turn: (*actor).jobTurn, Workers: true, Flags: []string{"--snapshot-entries", "256", "--snapshot-interval", "1s"},
 		},
+		{
+			Name: "sdk", Help: "Python and TypeScript clients and workers on the job API, with streams, large values and an archive in PostgreSQL; these are killed, paused and partitioned too",
+			SDKs: true, Flags: []string{"--snapshot-entries", "256", "--snapshot-interval", "1s"},
+		},
 		{Name: "grants", Help: "grant, revoke, transfer and list handles, one or two at a time, and delete session scopes", turn: (*actor).grantTurn},
 		{Name: "waits", Help: "set and clear waits, and record first starts, external references and abandon requests, with and without a lease", turn: (*actor).waitTurn},
 		{Name: "prune", Help: "prune and re-register processes while other clients lease them and append to them", turn: (*actor).lifeTurn},
 		{Name: "batches", Help: "atomic batches: on shared logs, rejected midway, and from registration to completion", turn: (*actor).batchTurn},
 		{Name: "watch", Help: "open, drop and resume event and change streams while processes are written, pruned and re-registered", turn: (*actor).streamTurn, Watchers: 2},
-		{Name: "mixed", Help: "all of the above except jobs, plus the remaining calls and a few streams", turn: (*actor).mixedTurn, prunesEarly: true, Watchers: 1},
+		{Name: "mixed", Help: "all of the above except jobs and sdk, plus the remaining calls and a few streams", turn: (*actor).mixedTurn, prunesEarly: true, Watchers: 1},
 		{
 			Name: "heavy", Help: "24 MiB of large events that fill log segments, a snapshot every second or two, and concurrent writes per client",
 			turn: (*actor).heavyTurn, Lanes: 4, Flags: []string{"--snapshot-entries", "64", "--snapshot-interval", "1s"},

@@ -23,6 +23,9 @@ import (
 func TestWorkloadsAreJudgedRightOverASoundRegistry(t *testing.T) {
 	t.Parallel()
 	for _, w := range All() {
+		if w.SDKs {
+			continue // it needs real nodes, and sdk/check runs it
+		}
 		t.Run(w.Name, func(t *testing.T) {
 			t.Parallel()
 			recorder, err := history.NewRecorder(filepath.Join(t.TempDir(), history.File))

@@ -1,0 +1,161 @@
+//go:build unix
+
+package pgtest
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
+)
+
+// Postgres is a PostgreSQL server whose superuser, test, needs no password. Tests use [Server].
+type Postgres struct {
+	bin, dir string
+	addr     string
+	settings []string
+
+	process *os.Process
+	exited  chan struct{}
+}
+
+const (
+	// nobody is the user that runs the server if the caller is root, which PostgreSQL rejects.
+	nobody = 65534
+
+	launchTimeout = time.Minute
+)
+
+// Find returns the path of the binary postgres.
+func Find() (string, error) {
+	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
+	if path, err := exec.LookPath("postgres"); err == nil {
+		found = append(found, path)
+	}
+	if len(found) == 0 {
+		return "", errors.New("PostgreSQL is not installed: put postgres in PATH")
+	}
+	return filepath.EvalSymlinks(found[len(found)-1])
+}
+
+// Create initializes a server that will listen on addr. Each setting has the form name=value. The
+// caller must close it.
+func Create(addr string, settings ...string) (*Postgres, error) {
+	postgres, err := Find()
+	if err != nil {
+		return nil, err
+	}
+	// Another user cannot enter the directories of t.TempDir, or perhaps those of TMPDIR.
+	dir, err := os.MkdirTemp("/tmp", "pgtest")
+	if err != nil {
+		return nil, err
+	}
+	p := &Postgres{bin: filepath.Dir(postgres), dir: dir, addr: addr, settings: settings}
+	if os.Getuid() == 0 {
+		if err := os.Chown(dir, nobody, nobody); err != nil {
+			return nil, errors.Join(err, p.Close())
+		}
+	}
+	initdb := p.command("initdb", "--pgdata=data", "--username=test", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync")
+	if output, err := initdb.CombinedOutput(); err != nil {
+		return nil, errors.Join(fmt.Errorf("initdb: %w\n%s", err, output), p.Close())
+	}
+	return p, nil
+}
+
+func (p *Postgres) command(name string, args ...string) *exec.Cmd {
+	cmd := exec.Command(filepath.Join(p.bin, name), args...)
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = p.dir, []string{}, sysProcAttr()
+	if os.Getuid() == 0 {
+		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
+	}
+	return cmd
+}
+
+// Launch starts a server that is new or was killed, and waits until it accepts connections.
+func (p *Postgres) Launch(ctx context.Context) error {
+	db, err := sql.Open("pgx", p.URL("postgres"))
+	if err != nil {
+		return err
+	}
+	defer db.Close()
+	ctx, cancel := context.WithTimeout(ctx, launchTimeout)
+	defer cancel()
+	for {
+		select {
+		case <-p.exited: // it does not start until the children of a killed server have noticed
+			p.process = nil
+		default:
+		}
+		if p.process == nil {
+			if err := p.spawn(); err != nil {
+				return err
+			}
+		}
+		err := db.PingContext(ctx)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-time.After(25 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("PostgreSQL has not started: %w\n%s", err, p.logTail())
+		}
+	}
+}
+
+func (p *Postgres) spawn() error {
+	host, port, _ := net.SplitHostPort(p.addr)
+	args := []string{"-D", "data", "-h", host, "-p", port, "-k", ""}
+	for _, setting := range p.settings {
+		args = append(args, "-c", setting)
+	}
+	log, err := os.OpenFile(filepath.Join(p.dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	cmd, exited := p.command("postgres", args...), make(chan struct{})
+	cmd.Stderr = log
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	p.process, p.exited = cmd.Process, exited
+	go func() { cmd.Wait(); close(exited) }()
+	return nil
+}
+
+func (p *Postgres) logTail() []byte {
+	log, _ := os.ReadFile(filepath.Join(p.dir, "log"))
+	return log[max(0, len(log)-4000):]
+}
+
+// Kill ends the server with SIGKILL.
+func (p *Postgres) Kill() { p.stop(syscall.SIGKILL) }
+
+func (p *Postgres) stop(signal os.Signal) {
+	if p.process != nil {
+		p.process.Signal(signal)
+		<-p.exited
+		p.process = nil
+	}
+}
+
+// Close stops the server, and deletes its data.
+func (p *Postgres) Close() error {
+	p.stop(syscall.SIGQUIT)
+	return os.RemoveAll(p.dir)
+}
+
+// URL returns the URL of a database.
+func (p *Postgres) URL(database string) string {
+	return "postgres://test@" + p.addr + "/" + database + "?sslmode=disable"
+}

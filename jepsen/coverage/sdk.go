@@ -1,0 +1,39 @@
+package coverage
+
+import (
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+)
+
+// handovers counts the results of steps that a worker of another language has received in a replay.
+func handovers(h *history.History) int {
+	language := func(r history.Report) string {
+		name, _, _ := strings.Cut(r.Process, "-")
+		return name
+	}
+	executedIn := make(map[string]string)
+	for _, r := range h.SDK.Reports {
+		if r.Type == history.ReportExecuted {
+			executedIn[r.Value.ID()] = language(r)
+		}
+	}
+	return count(h.SDK.Reports, func(r history.Report) bool {
+		first, isStep := executedIn[r.Value.ID()]
+		return r.Type == history.ReportReceived && isStep && first != language(r)
+	})
+}
+
+func lateWrites(h *history.History) int {
+	return count(h.SDK.Reports, func(r history.Report) bool { return r.Type == history.ReportLateWrite })
+}
+
+func streamResets(h *history.History) int {
+	return count(h.SDK.Reports, func(r history.Report) bool { return r.Chunk != nil && r.Chunk.Reset })
+}
+
+func largeReads(h *history.History) int {
+	return count(h.SDK.Reports, func(r history.Report) bool {
+		return r.Value.Large() && r.Type != history.ReportSubmitted && r.Type != history.ReportReturned
+	})
+}

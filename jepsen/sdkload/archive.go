@@ -1,0 +1,160 @@
+package sdkload
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/testkit/pgtest"
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+const (
+	archiverCount = 2
+	// archiveTimeout bounds emptying the backlog. It allows for the lease of a killed archiver.
+	archiveTimeout = 45 * time.Second
+)
+
+// database is the archive's PostgreSQL server.
+type database struct {
+	*pgtest.Postgres
+	pool *sql.DB
+}
+
+func startDatabase(ctx context.Context) (*database, error) {
+	addrs, err := localcluster.FreeAddrs(1)
+	if err != nil {
+		return nil, err
+	}
+	server, err := pgtest.Create(addrs[0])
+	if err != nil {
+		return nil, err
+	}
+	d := &database{Postgres: server}
+	if d.pool, err = sql.Open("pgx", d.url()); err != nil {
+		return nil, errors.Join(err, server.Close())
+	}
+	if err := server.Launch(ctx); err != nil {
+		return nil, errors.Join(err, d.close())
+	}
+	return d, nil
+}
+
+func (d *database) url() string  { return d.URL("postgres") }
+func (d *database) close() error { return errors.Join(d.pool.Close(), d.Close()) }
+
+// startArchivers starts the archivers, and kills the database repeatedly during the load.
+func (l *Load) startArchivers(load context.Context) {
+	for number := range archiverCount {
+		archiver := program{
+			name:    fmt.Sprint("archiver", number+1),
+			command: []string{l.Binary, "archive", "run", "--to", l.database.url(), "--linger", "1s"},
+			env:     []string{"HOLDFAST_ADDRS=" + strings.Join(l.Addrs, ",")},
+		}
+		l.archivers.run(func(ctx context.Context) error {
+			return l.supervise(ctx, load, archiver, func(p *process) syscall.Signal {
+				sleep(load, l.between(4*time.Second, 10*time.Second))
+				return l.drawEnd(load, p)
+			})
+		})
+	}
+	l.archivers.run(func(ctx context.Context) error {
+		for {
+			sleep(load, l.between(6*time.Second, 14*time.Second))
+			if load.Err() != nil {
+				return nil
+			}
+			l.Recorder.Note("PostgreSQL is killed")
+			l.database.Kill()
+			if err := l.database.Launch(context.WithoutCancel(ctx)); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+// readStored reads all jobs, lets the archivers empty the backlog, and reads the archive.
+func (l *Load) readStored(ctx context.Context) (stored history.Stored, err error) {
+	if stored.Jobs, err = l.readJobs(registry.WithLargeValues(ctx)); err != nil {
+		return stored, fmt.Errorf("read the jobs: %w", err)
+	}
+	if stored.Backlog, err = l.awaitArchive(ctx); err != nil {
+		return stored, fmt.Errorf("read the archive's backlog: %w", err)
+	}
+	if err := l.archivers.stop(); err != nil {
+		return stored, err
+	}
+	if stored.Archived, err = l.database.read(ctx); err != nil {
+		return stored, fmt.Errorf("read the archive: %w", err)
+	}
+	return stored, nil
+}
+
+func (l *Load) readJobs(ctx context.Context) (jobs []history.Job, err error) {
+	records, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+		return l.Admin.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny}, page)
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, record := range records {
+		events, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+			return l.Admin.EventsAfter(ctx, record.ID, 0, page)
+		})
+		if err != nil {
+			return nil, err
+		}
+		jobs = append(jobs, history.Job{ID: record.ID, Record: &record, Events: events})
+	}
+	return jobs, nil
+}
+
+// awaitArchive returns the length of the backlog, once it is empty or the time is up.
+func (l *Load) awaitArchive(ctx context.Context) (backlog uint64, err error) {
+	for deadline := time.Now().Add(archiveTimeout); ; sleep(ctx, 100*time.Millisecond) {
+		archive, err := l.Admin.GetArchive(ctx)
+		backlog = archive.Last - archive.Cursor.Position
+		if err == nil && archive.ID != "" && backlog == 0 || time.Now().After(deadline) {
+			return backlog, err
+		}
+	}
+}
+
+// archiveQuery returns each job with its events. A row without a job has no state.
+const archiveQuery = `
+SELECT job_id, generation, coalesce(state, ''), coalesce(result::text, ''), coalesce(entries, '[]')::text
+FROM jobs FULL JOIN (
+	SELECT job_id, generation, revision, json_agg(json_build_object('sequence', sequence, 'value', value::text) ORDER BY sequence) AS entries
+	FROM (
+		SELECT job_id, generation, revision, sequence, value FROM steps
+		UNION ALL SELECT job_id, generation, revision, sequence, payload FROM events
+	) AS entry GROUP BY job_id, generation, revision
+) AS journal USING (job_id, generation, revision)
+WHERE lost IS NOT TRUE ORDER BY job_id`
+
+func (d *database) read(ctx context.Context) (jobs []history.ArchivedJob, err error) {
+	rows, err := d.pool.QueryContext(ctx, archiveQuery)
+	if err != nil {
+		return nil, err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var job history.ArchivedJob
+		var events []byte
+		if err := rows.Scan(&job.ID, &job.Generation, &job.State, &job.Result, &events); err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(events, &job.Events); err != nil {
+			return nil, err
+		}
+		jobs = append(jobs, job)
+	}
+	return jobs, rows.Err()
+}

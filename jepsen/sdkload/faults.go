@@ -1,0 +1,89 @@
+package sdkload
+
+import (
+	"context"
+	"syscall"
+	"time"
+)
+
+// supervise runs one process of a program after another, until ctx is done. During the load, harm
+// injects faults into each, and returns the signal that ends it.
+func (l *Load) supervise(ctx, load context.Context, from program, harm func(*process) syscall.Signal) error {
+	for number := 0; ctx.Err() == nil; number++ {
+		p, err := l.start(from, number)
+		if err != nil {
+			return err
+		}
+		signal := syscall.SIGTERM
+		select {
+		case <-p.ready:
+			signal = harm(p)
+		case <-p.exited:
+		case <-ctx.Done():
+		}
+		if load.Err() != nil {
+			signal = syscall.SIGTERM
+			select {
+			case <-p.exited:
+			case <-ctx.Done():
+			}
+		}
+		if err := p.end(signal); err != nil {
+			return err
+		}
+		sleep(ctx, l.between(100*time.Millisecond, time.Second))
+	}
+	return nil
+}
+
+// harmWorker partitions a worker once or twice, and then chooses its end.
+func (l *Load) harmWorker(load context.Context, p *process, network *gateway) syscall.Signal {
+	for range 1 + l.draw(2) {
+		sleep(load, l.between(time.Second, 4*time.Second))
+		l.partition(load, p, network)
+	}
+	sleep(load, l.between(time.Second, 3*time.Second))
+	return l.drawEnd(load, p)
+}
+
+// partition cuts a worker off while it sends a write. That write then arrives just after another
+// attempt has taken over its job, which is when it could do harm.
+func (l *Load) partition(load context.Context, p *process, network *gateway) {
+	cut := network.partitionAt(fencedCalls[l.draw(len(fencedCalls))])
+	defer network.heal()
+	select {
+	case <-cut.began:
+	case <-p.exited:
+		return
+	case <-load.Done():
+		return
+	}
+	l.Recorder.Note("%s is partitioned at its %s for job %s", p.life.Worker, cut.call, cut.first.job)
+	held, cancel := context.WithTimeout(load, 3*leaseTTL)
+	defer cancel()
+	l.await(held, func() bool { return l.superseded(cut.first) })
+}
+
+// drawEnd returns the signal that ends a process. It may first pause the process, for longer than
+// a worker's lease or not.
+func (l *Load) drawEnd(load context.Context, p *process) syscall.Signal {
+	switch l.draw(5) {
+	case 0, 1:
+		return syscall.SIGKILL
+	case 2, 3:
+		p.pause(load, l.between(leaseTTL/2, 2*leaseTTL))
+		sleep(load, l.between(time.Second, 2*time.Second))
+	}
+	return syscall.SIGTERM
+}
+
+// draw returns a random number below n.
+func (l *Load) draw(n int) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.random.IntN(n)
+}
+
+func (l *Load) between(least, most time.Duration) time.Duration {
+	return least + time.Duration(l.draw(int(most-least)))
+}

@@ -1,0 +1,44 @@
+package sdkload
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/jepsen/history"
+)
+
+// The acts from which plans are drawn, as often as their weight. Children have no client to send
+// them signals and answers.
+var (
+	childActs = []history.SDKActType{
+		history.ActStep, history.ActStep, history.ActStream, history.ActStream, history.ActTimer, history.ActTimer, history.ActFail, history.ActLarge,
+	}
+	rootActs = slices.Concat(childActs, []history.SDKActType{
+		history.ActStream, history.ActStream, history.ActSignal, history.ActSignal, history.ActSignal, history.ActQuestion, history.ActChildren, history.ActChildren,
+	})
+)
+
+// drawPlan returns the plan of a job that a client submits.
+func drawPlan(random *rand.Rand, name string) history.SDKPlan {
+	plan := drawActs(random, name, rootActs, 3+random.IntN(4))
+	plan.Repeats = random.IntN(2) == 0
+	// A client polls for questions, which in TypeScript downloads the input each time.
+	asks := slices.ContainsFunc(plan.Acts, func(act history.SDKAct) bool { return act.Type == history.ActQuestion })
+	plan.LargeInput = !asks && random.IntN(8) == 0
+	return plan
+}
+
+func drawActs(random *rand.Rand, name string, from []history.SDKActType, count int) history.SDKPlan {
+	plan := history.SDKPlan{Name: name, Kind: []string{"strict", "lenient"}[random.IntN(2)], LargeResult: random.IntN(10) == 0}
+	for i := range count {
+		act := history.SDKAct{Type: from[random.IntN(len(from))]}
+		if act.Type == history.ActChildren {
+			for child := range 1 + random.IntN(2) {
+				act.Children = append(act.Children, drawActs(random, fmt.Sprintf("%s.%d.%d", name, i, child), childActs, 1+random.IntN(2)))
+			}
+		}
+		plan.Acts = append(plan.Acts, act)
+	}
+	return plan
+}

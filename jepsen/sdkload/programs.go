@@ -1,0 +1,88 @@
+package sdkload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/pgtest"
+)
+
+// language is an SDK, with the command that runs its program.
+type language struct {
+	name    string
+	command []string
+	env     []string
+}
+
+// tools are the paths of what the programs need.
+type tools struct {
+	// root is the directory of the module, and typescript that of the built TypeScript SDK.
+	root, typescript string
+	python           string
+}
+
+// findTools reads the same variables as the tests in sdk/scenarios.
+func findTools() (tools, error) {
+	module, err := exec.Command("go", "env", "GOMOD").Output()
+	if err != nil {
+		return tools{}, fmt.Errorf("go env GOMOD: %w", err)
+	}
+	root := filepath.Dir(strings.TrimSpace(string(module)))
+	typescript, err := filepath.Abs(cmp.Or(os.Getenv("SCENARIO_TYPESCRIPT"), filepath.Join(root, "sdk/typescript")))
+	return tools{root: root, typescript: typescript, python: cmp.Or(os.Getenv("SCENARIO_PYTHON"), "python3")}, err
+}
+
+func (t tools) esbuild() string    { return filepath.Join(t.typescript, "node_modules/.bin/esbuild") }
+func (t tools) sdkModule() string  { return filepath.Join(t.typescript, "dist/index.js") }
+func (t tools) pythonPath() string { return "PYTHONPATH=" + filepath.Join(t.root, "sdk/python/src") }
+
+func (t tools) source(name string) string {
+	return filepath.Join(t.root, "jepsen/sdkload/programs", name)
+}
+
+// CheckTools returns an error that says what this machine lacks for the workload.
+func CheckTools() error {
+	t, err := findTools()
+	if err != nil {
+		return err
+	}
+	var missing []error
+	python := exec.Command(t.python, "-B", "-c", "import holdfast_sdk")
+	python.Env = append(os.Environ(), t.pythonPath())
+	if python.Run() != nil {
+		missing = append(missing, fmt.Errorf("%s cannot import the Python SDK: run `pip install ./sdk/python`, or set SCENARIO_PYTHON to another interpreter", t.python))
+	}
+	_, noNode := exec.LookPath("node")
+	_, noBundler := os.Stat(t.esbuild())
+	_, noSDK := os.Stat(t.sdkModule())
+	if cmp.Or(noNode, noBundler, noSDK) != nil {
+		missing = append(missing, fmt.Errorf("the TypeScript SDK is not built: install Node.js, and run `npm ci` in %s", t.typescript))
+	}
+	_, noPostgres := pgtest.Find()
+	return errors.Join(append(missing, noPostgres)...)
+}
+
+// buildLanguages bundles the TypeScript program into dir.
+func buildLanguages(ctx context.Context, dir string) ([]language, error) {
+	t, err := findTools()
+	if err != nil {
+		return nil, err
+	}
+	bundle := filepath.Join(dir, "main.mjs")
+	// The empty tsconfig keeps the paths of the real one from selecting the SDK's sources.
+	esbuild := exec.CommandContext(ctx, t.esbuild(), t.source("main.ts"), "--bundle", "--platform=node", "--format=esm", "--target=node20",
+		"--tsconfig-raw={}", "--alias:holdfast-sdk="+t.sdkModule(), "--outfile="+bundle)
+	if output, err := esbuild.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("bundle the TypeScript program: %w\n%s", err, output)
+	}
+	return []language{
+		{name: "python", command: []string{t.python, t.source("main.py")}, env: []string{t.pythonPath()}},
+		{name: "typescript", command: []string{"node", bundle}},
+	}, nil
+}
