@@ -29,7 +29,10 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 	}
 	ctx = wire.AppendAuthor(ctx, options.Author)
 	if options.LargeValues && (!call.Write || call.Grants || name == "Batch") { // no other call can be rejected without it
-		ctx = wire.AcceptLargeValues(ctx)
+		ctx = wire.Accept(ctx, wire.LargeValues)
+	}
+	if options.View {
+		ctx = wire.Accept(ctx, wire.View)
 	}
 	if claim, ok := request.(*pb.ClaimNextRequest); ok && ctx != nil {
 		ctx = c.withClaimMetadata(ctx, claim)
@@ -43,11 +46,11 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 func (c *Client) withClaimMetadata(ctx context.Context, claim *pb.ClaimNextRequest) context.Context {
 	if claim.DerivesKeys {
 		claim.DerivesKeys = false
-		ctx = wire.AcceptDerivedKeys(ctx)
+		ctx = wire.Accept(ctx, wire.DerivesKeys)
 	}
 	if claim.IsolateCrashes {
 		claim.IsolateCrashes = false
-		ctx = wire.AcceptCrashIsolation(ctx)
+		ctx = wire.Accept(ctx, wire.IsolateCrashes)
 	}
 	// A user's interceptors expect whole claims.
 	if claim.Limit > 1 && c.options.pipeline {

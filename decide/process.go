@@ -73,6 +73,10 @@ func (r *Registry) GetProcess(ctx context.Context, processID string) (registry.P
 	var hint string
 	if err := r.read(ctx, processID, func(v fsm.View) {
 		if record = v.Process(processID); record != nil {
+			if options := registry.OptionsFrom(ctx); options.View {
+				record.View = viewOf(v, record, options.Caller)
+				record.View.Progress = v.LastPayload(processID, rules.EventProgress)
+			}
 			return
 		}
 		if holder := v.MergedInto(processID); holder != "" && v.MayUse(registry.OptionsFrom(ctx).Caller, holder) {
@@ -100,15 +104,16 @@ func (r *Registry) ListProcesses(ctx context.Context, filter registry.ProcessLis
 		nowMs = r.clock.NowMs()
 	}
 	list, err := readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.ProcessRecord], error) {
-		return v.ListProcessesAt(filter, page, nowMs)
+		list, err := v.ListProcessesAt(filter, page, nowMs)
+		addViews(ctx, v, list.Items)
+		return list, err
 	})
 	return visible(ctx, list, kindOf), err
 }
 
 // ListNonTerminal implements registry.Processes.
 func (r *Registry) ListNonTerminal(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-	list, err := readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.ProcessRecord], error) { return v.ListNonTerminal(page) })
-	return visible(ctx, list, kindOf), err
+	return r.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusRunning}, page)
 }
 
 func kindOf(record *registry.ProcessRecord) string { return record.Identity.Kind }

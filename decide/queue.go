@@ -151,6 +151,9 @@ func (r *Registry) Park(ctx context.Context, completion registry.ProcessLeaseCom
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "parking.process_id", ProcessID: parking.ProcessID},
 			"process `%s` cannot wait for itself to finish", parking.ProcessID)
 	}
+	if len(parking.Signals)+len(parking.Questions) > 0 && r.localFormat(ctx) < rules.VersionFormat {
+		parking.Signals, parking.Questions = nil, nil
+	}
 	_, err := r.propose(ctx, command(&fsm.Park{ProcessID: completion.ProcessID, LeaseToken: completion.LeaseToken, Parking: parking}, nil))
 	return err
 }

@@ -24,12 +24,16 @@ func (r *Registry) SearchProcesses(ctx context.Context, query registry.ProcessQu
 	if err != nil {
 		return registry.SearchResult{}, err
 	}
+	next := func(v fsm.View) {
+		search.Next(v)
+		addViews(ctx, v, search.Result.Records) // there are none before the last part
+	}
 	// Only the first part needs a read barrier, because this node's state never moves backward.
 	for part, later := ctx, registry.WithReadLevel(ctx, registry.Stale); !search.Done; part = later {
 		if ctx.Err() != nil {
 			return registry.SearchResult{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the call was canceled before all processes were scanned")
 		}
-		if err := r.log.Read(part, search.Next); err != nil {
+		if err := r.log.Read(part, next); err != nil {
 			return registry.SearchResult{}, err
 		}
 	}

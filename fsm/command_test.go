@@ -171,6 +171,7 @@ var rebuilt = map[string]string{
 	"ProcessRecord.Descendants": "counted from the processes",
 	"ProcessRecord.SerialWait":  "follows from the index of keys",
 	"ProcessRecord.Suspect":     "follows from the lost leases",
+	"ProcessRecord.View":        "derived for a read",
 	"ProcessRecord.Merged":      "counted from the merged IDs",
 	"state.keyed":               "made from the processes",
 	"state.merges":              "frames of their own",

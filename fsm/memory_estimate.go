@@ -102,8 +102,8 @@ func (t *trees) memory() int {
 
 func (x *keyIndex) memory() int { return (x.holders.Len() + x.waits.Len()) * keyEntryBytes }
 
-// waitMemory estimates the memory of a wait for children or for a late call. p may be nil. It takes
-// the first ID of a list as typical, because it runs whenever a child finishes.
+// waitMemory estimates the memory of a suspension or a late call. p may be nil. It takes the first ID
+// in a list of children as typical, because it runs whenever a child finishes.
 func (p *process) waitMemory() (bytes int) {
 	if p == nil || p.ran == nil {
 		return 0
@@ -119,7 +119,7 @@ func (p *process) waitMemory() (bytes int) {
 			bytes += len(ids) * (24 + len(ids[0]))
 		}
 	}
-	return bytes
+	return bytes + waitNamesSize(p.ran.Parked)
 }
 
 func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBytes }

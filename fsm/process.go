@@ -221,6 +221,17 @@ func pastLifeSize(l *registry.PastLife) int {
 	return 128 + len(l.Code) + len(l.Message) + len(l.By.Name) + len(l.Reason)
 }
 
+func namesSize(names []string, overhead int) (size int) {
+	for _, name := range names {
+		size += overhead + len(name)
+	}
+	return size
+}
+
+func waitNamesSize(parked *registry.Parking) int {
+	return namesSize(parked.Signals, 16) + namesSize(parked.Questions, 16)
+}
+
 // recordSize is about how many bytes a record takes on the wire. Claim-next uses it too,
 // so it changes with a format only.
 func recordSize(r *registry.ProcessRecord) int {
@@ -240,9 +251,10 @@ func recordSize(r *registry.ProcessRecord) int {
 		size += len(r.Parent.Name) + len(r.Parent.KeyID)
 	}
 	size += rules.KeysSize(&r.ProcessRegistration, 0)
-	for i := 0; r.Runs.Parked != nil && i < len(r.Runs.Parked.Children); i++ {
-		for _, id := range r.Runs.Parked.Children[i].ProcessIDs {
-			size += 4 + len(id)
+	if parked := r.Runs.Parked; parked != nil {
+		size += waitNamesSize(parked)
+		for _, wait := range parked.Children {
+			size += namesSize(wait.ProcessIDs, 4)
 		}
 	}
 	for i := range r.PastLives {

@@ -126,6 +126,26 @@ func (p *process) ofType(eventType string, after uint64) (first *event, count ui
 	return first, count
 }
 
+// LastPayload returns the payload of a process's newest event of a type, or nil.
+func (v View) LastPayload(id, eventType string) registry.JSON {
+	p, ok := v.state.processes.Get(id)
+	if !ok {
+		return nil
+	}
+	if p.index != nil {
+		if sequences := p.index.behind(eventType, 0); len(sequences) > 0 {
+			return p.events[sequences[len(sequences)-1]-1].Payload
+		}
+		return nil
+	}
+	for _, e := range slices.Backward(p.events) {
+		if e.EventType == eventType {
+			return e.Payload
+		}
+	}
+	return nil
+}
+
 // CountEventsThrough counts the events of a type up to and including a
 // sequence. Spec 5.14.
 func (v View) CountEventsThrough(id, eventType string, through uint64) (uint64, error) {

@@ -141,6 +141,9 @@ func (h *harness) parkCall(t *rapid.T, id string) *call {
 		op.Parking.EventTypes = []string{"data"}
 	}
 	op.Parking.Provisional = h.position().Format >= 4 && rapid.Bool().Draw(t, "provisional")
+	if h.position().Format >= 4 && rapid.Bool().Draw(t, "named") {
+		op.Parking.Signals, op.Parking.Questions = []string{"paid"}, []string{"order/approve"}
+	}
 	return write(op)
 }
 

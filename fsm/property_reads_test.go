@@ -3,6 +3,7 @@ package fsm_test
 import (
 	"context"
 	"reflect"
+	"slices"
 
 	"pgregory.net/rapid"
 
@@ -27,10 +28,42 @@ func (h *harness) checkReads(t *rapid.T) {
 		})
 	}
 	listed(h, t, model.ListNonTerminal{}, size, records, h.registry.ListNonTerminal)
+	h.checkPhases(t)
 	h.checkLimits(t, size)
 	h.checkSchedules(t, size)
 	h.checkTime(t)
 	h.checkRetention(t)
+}
+
+// checkPhases compares the views, which come from records, with the counts, which come from indexes.
+func (h *harness) checkPhases(t *rapid.T) {
+	ctx := registry.WithView(context.Background())
+	var exhausted []*registry.ProcessRecord
+	h.log.machine.Read(func(v fsm.View) { exhausted = v.Exhausted(registry.MaxPageSize) })
+	byKind := make(map[string]map[registry.Phase]uint64)
+	for record, err := range registry.Each(ctx, h.registry.ListNonTerminal) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		kind, phase := record.Identity.Kind, record.View.Phase
+		if byKind[kind] == nil {
+			byKind[kind] = make(map[registry.Phase]uint64)
+		}
+		if phase == registry.PhaseQueued && slices.ContainsFunc(exhausted, func(r *registry.ProcessRecord) bool { return r.ID == record.ID }) {
+			phase = registry.PhaseWaiting // the leader is about to fail it
+		}
+		byKind[kind][phase]++
+	}
+	counts, err := h.registry.WorkCounts(ctx)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range counts {
+		got := byKind[c.Kind]
+		if got[registry.PhaseQueued] != c.Ready || got[registry.PhaseRunning] != c.Running || got[registry.PhaseWaiting]+got[registry.PhaseBackingOff] != c.Waiting {
+			t.Fatalf("the phases are %v, and the counts %+v", got, c)
+		}
+	}
 }
 
 func (h *harness) checkProcess(t *rapid.T, id string) {

@@ -82,6 +82,8 @@ type CallOptions struct {
 	BackupFormat uint32
 	// LargeValues is set by [WithLargeValues].
 	LargeValues bool
+	// View is set by [WithView].
+	View bool
 	// Answer, if not nil, receives the response header before the call returns, even on error.
 	Answer *AnswerInfo
 }

@@ -54,6 +54,9 @@ var (
 	processStates = words[ProcessState]{
 		StateRunning: "running", StateCompleted: "completed", StateFailed: "failed", StateCancelled: "cancelled", StateAbandoned: "abandoned",
 	}
+	phases = words[Phase]{
+		PhaseQueued: "queued", PhaseRunning: "running", PhaseWaiting: "waiting", PhaseBackingOff: "backing_off", PhaseFinished: "finished",
+	}
 	statusFilters = words[StatusFilter]{
 		StatusRunning: "running", StatusCompleted: "completed", StatusFailed: "failed", StatusCancelled: "cancelled",
 		StatusAbandoned: "abandoned", StatusAny: "any",

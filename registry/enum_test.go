@@ -25,6 +25,7 @@ func TestWordsKeepTheirNumbers(t *testing.T) {
 	for got, want := range map[string]string{
 		wordsOf[registry.ProcessState]():        "running completed failed cancelled abandoned",
 		wordsOf[registry.StatusFilter]():        "running completed failed cancelled abandoned any",
+		wordsOf[registry.Phase]():               "queued running waiting backing_off finished",
 		wordsOf[registry.RecoveryDisposition](): "rerunnable owner_bound externally_owned",
 		wordsOf[registry.FencingMode]():         "optional required",
 		wordsOf[registry.InputKind]():           "tool_call engine session_turn external",

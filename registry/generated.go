@@ -67,6 +67,11 @@ func (w OutputKind) String() string                   { return outputKinds.text(
 func (w OutputKind) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
 func (w *OutputKind) UnmarshalText(text []byte) error { return outputKinds.read(w, text) }
 
+func (w Phase) Known() bool                      { return phases.known(w) }
+func (w Phase) String() string                   { return phases.text(w) }
+func (w Phase) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
+func (w *Phase) UnmarshalText(text []byte) error { return phases.read(w, text) }
+
 func (w ProcessOrder) Known() bool                      { return processOrders.known(w) }
 func (w ProcessOrder) String() string                   { return processOrders.text(w) }
 func (w ProcessOrder) MarshalText() ([]byte, error)     { return []byte(w.String()), nil }
@@ -433,6 +438,31 @@ func readMoment(in source) (Moment, error) {
 	}, o.done()
 }
 
+func (x OpenWait) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *OpenWait) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *OpenWait) read(in source) error           { return unmarshal(x, in, readOpenWait) }
+
+func (x OpenWait) encode(e *encoder) {
+	e.open('{')
+	e.str("type", x.Type)
+	if x.Name != "" {
+		e.str("name", x.Name)
+	}
+	e.optU64("count", uint64(x.Count))
+	e.optU64("until_ms", uint64(x.UntilMs))
+	e.close('}')
+}
+
+func readOpenWait(in source) (OpenWait, error) {
+	o := readObject(in)
+	return OpenWait{
+		Type:    o.str("type"),
+		Name:    o.optText("name"),
+		Count:   o.optU64("count"),
+		UntilMs: o.optU64("until_ms"),
+	}, o.done()
+}
+
 func (x Originator) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *Originator) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *Originator) read(in source) error           { return unmarshal(x, in, readOriginator) }
@@ -490,6 +520,12 @@ func (x Parking) encode(e *encoder) {
 		encodeList(e, "children", x.Children)
 	}
 	e.optBool("provisional", x.Provisional)
+	if len(x.Signals) > 0 {
+		encodeStrings(e, "signals", x.Signals)
+	}
+	if len(x.Questions) > 0 {
+		encodeStrings(e, "questions", x.Questions)
+	}
 	e.close('}')
 }
 
@@ -502,6 +538,8 @@ func readParking(in source) (Parking, error) {
 		ProcessID:     o.optText("process_id"),
 		Children:      orDefault(o, "children", nil, listOf(readChildWait)),
 		Provisional:   o.optBool("provisional"),
+		Signals:       orDefault(o, "signals", nil, listOf(readString)),
+		Questions:     orDefault(o, "questions", nil, listOf(readString)),
 	}, o.done()
 }
 
@@ -809,6 +847,7 @@ func (x *ProcessRecord) members(e *encoder) {
 		encodeList(e, "past_lives", x.PastLives)
 	}
 	encodeOptional(e, "large_result", x.LargeResult)
+	encodeOptional(e, "view", x.View)
 }
 
 func readProcessRecordMembers(o *object) ProcessRecord {
@@ -831,6 +870,7 @@ func readProcessRecordMembers(o *object) ProcessRecord {
 		Suspect:        o.optBool("suspect"),
 		PastLives:      orDefault(o, "past_lives", nil, listOf(readPastLife)),
 		LargeResult:    optional(o, "large_result", readLargeValue),
+		View:           optional(o, "view", readProcessView),
 	}
 }
 
@@ -980,6 +1020,33 @@ func readProcessStarted(in source) (ProcessStarted, error) {
 func (x ProcessStatus) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *ProcessStatus) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *ProcessStatus) read(in source) error           { return unmarshal(x, in, readProcessStatus) }
+
+func (x ProcessView) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *ProcessView) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *ProcessView) read(in source) error           { return unmarshal(x, in, readProcessView) }
+
+func (x ProcessView) encode(e *encoder) {
+	e.open('{')
+	e.word("phase", x.Phase)
+	if x.Holder != "" {
+		e.str("holder", x.Holder)
+	}
+	if len(x.Waits) > 0 {
+		encodeList(e, "waits", x.Waits)
+	}
+	e.optFree("progress", x.Progress)
+	e.close('}')
+}
+
+func readProcessView(in source) (ProcessView, error) {
+	o := readObject(in)
+	return ProcessView{
+		Phase:    required(o, "phase", readWord[Phase]),
+		Holder:   o.optText("holder"),
+		Waits:    orDefault(o, "waits", nil, listOf(readOpenWait)),
+		Progress: o.optFree("progress"),
+	}, o.done()
+}
 
 func (x ProcessWakeDelivery) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *ProcessWakeDelivery) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }

@@ -176,4 +176,6 @@ type ProcessRecord struct {
 	PastLives []PastLife `codec:"12,omitempty,format=2" form:"past_lives,omitempty"`
 	// LargeResult is the value of the output, if Status has only its placeholder.
 	LargeResult *LargeValue `codec:"-" form:"large_result"`
+	// View says what the process is doing. It is nil unless the record was read with [WithView].
+	View *ProcessView `codec:"-" form:"view"`
 }

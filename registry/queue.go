@@ -62,6 +62,9 @@ const (
 	MaxPastLeaseMessageBytes = 256
 	// MaxParkedEventTypes is how many event types a suspended process can wait for.
 	MaxParkedEventTypes = 16
+	// MaxParkedNames limits [Parking.Signals] and [Parking.Questions], and MaxParkedNameBytes each name.
+	MaxParkedNames     = 16
+	MaxParkedNameBytes = 256
 )
 
 // ClaimNextRequest holds the arguments of [Queue.ClaimNext].
@@ -213,6 +216,10 @@ type Parking struct {
 	// Provisional means that a branch of the handler may still be running, so the process wakes by
 	// itself unless a [SuspensionUpdate] confirms the suspension. It needs storage format 4. See spec 9.14.
 	Provisional bool `codec:"6,omitempty,format=4" form:"provisional,omitempty"`
+	// Signals and Questions name what a job waits for, for its [ProcessView]. They wake nothing, and
+	// are dropped before storage format 4.
+	Signals   []string `codec:"7,omitempty,format=4" form:"signals,omitempty"`
+	Questions []string `codec:"8,omitempty,format=4" form:"questions,omitempty"`
 }
 
 // ProcessUpdate is a partial update. Fields that are set replace the stored values, except for

@@ -108,15 +108,7 @@ func (f *forwarder) send(ctx context.Context, request proto.Message, call *wire.
 	answer := call.Answer.New().Interface()
 	sent := wire.NewSentTracker()
 	var trailer metadata.MD
-	if wire.AcceptsLargeValues(ctx) {
-		ctx = wire.AcceptLargeValues(ctx)
-	}
-	if wire.AcceptsDerivedKeys(ctx) {
-		ctx = wire.AcceptDerivedKeys(ctx)
-	}
-	if wire.AcceptsCrashIsolation(ctx) {
-		ctx = wire.AcceptCrashIsolation(ctx)
-	}
+	ctx = wire.ForwardAccepted(ctx)
 	err = conn.Invoke(withForwardedPositions(withForwardedCaller(ctx), request), call.Method, request, answer, sent.Option(), grpc.Trailer(&trailer))
 	trailer = answerTrailer(trailer, leaderID, leaderAddr)
 	if err == nil {

@@ -329,7 +329,10 @@ func (c *calls) answer(ctx context.Context, request any, info *grpc.UnaryServerI
 	}
 	var answered registry.AnswerInfo
 	defer func() { c.setTrailer(ctx, answered) }()
-	options := registry.CallOptions{Answer: &answered, Caller: callerOf(ctx), Author: wire.AuthorFrom(ctx), LargeValues: wire.AcceptsLargeValues(ctx)}
+	options := registry.CallOptions{
+		Answer: &answered, Caller: callerOf(ctx), Author: wire.AuthorFrom(ctx),
+		LargeValues: wire.Accepts(ctx, wire.LargeValues), View: wire.Accepts(ctx, wire.View),
+	}
 	switch m := request.(type) {
 	case interface{ GetSession() *pb.SessionStamp }:
 		if stamp := m.GetSession(); stamp != nil {

@@ -28,8 +28,8 @@ func (s *registryService) ClaimNext(ctx context.Context, in *pb.ClaimNextRequest
 	if err != nil {
 		return nil, err
 	}
-	request.DerivesKeys = request.DerivesKeys || wire.AcceptsDerivedKeys(ctx)
-	request.IsolateCrashes = request.IsolateCrashes || wire.AcceptsCrashIsolation(ctx)
+	request.DerivesKeys = request.DerivesKeys || wire.Accepts(ctx, wire.DerivesKeys)
+	request.IsolateCrashes = request.IsolateCrashes || wire.Accepts(ctx, wire.IsolateCrashes)
 	claims, err := s.backend.ClaimNext(ctx, request)
 	return wire.ClaimNextResponseFor(ctx, claims), err
 }

@@ -351,7 +351,7 @@ func (c *call) missing(path journal.Path, what string) error {
 func OnSignal[T any](ctx context.Context, run *Run, name string) *Future[T] {
 	f := new(Future[T])
 	f.check = func(c *call) progress {
-		p := progress{condition: condition{signals: true}}
+		p := progress{condition: signalCondition(name)}
 		if signal := c.replay.NextSignal(name); signal != nil {
 			p.done, p.atMs = true, signal.AtMs
 		}
@@ -387,7 +387,7 @@ func takeSignal[T any](ctx context.Context, c *call, name string) (signal *journ
 	for {
 		if !arrived() {
 			if err = c.read(ctx, c.fresh); err == nil && !arrived() {
-				err = c.awaitEvent(ctx, &wait{condition: condition{signals: true}, ready: arrived})
+				err = c.awaitEvent(ctx, &wait{condition: signalCondition(name), ready: arrived})
 			}
 			if err != nil {
 				return nil, value, err

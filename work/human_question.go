@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -34,7 +35,7 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 	// current is the latest round that has been opened.
 	var current round
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
-		next.n = previous.n + 1
+		next = round{name: f.path.String(), n: previous.n + 1}
 		start := c.replay.Round(f.path, next.n)
 		if start == nil {
 			start = &journal.Entry{Kind: journal.KindQuestion, Path: f.path, N: next.n, Value: registry.JSON(fmt.Sprint(newNumber()))}
@@ -55,12 +56,11 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 		return next, err
 	}
 	f.check = func(c *call) progress {
-		untilMs := uint64(max(0, current.untilMs))
-		p := progress{condition: condition{signals: true, untilMs: untilMs}}
+		p := progress{condition: current.condition()}
 		if closing, _ := c.replay.Closing(current.number); closing != nil && closing.Answer() != nil {
 			p.done, p.atMs = true, closing.AtMs
-		} else if closing != nil || c.run.journal.nowMs() >= untilMs {
-			p.done, p.failed, p.atMs = true, true, untilMs
+		} else if closing != nil || c.run.journal.nowMs() >= p.untilMs {
+			p.done, p.failed, p.atMs = true, true, p.untilMs
 		}
 		return p
 	}
@@ -111,7 +111,7 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	c := run.enter(ctx, deprecatedCall)
 	defer c.leave()
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
-		next.n = previous.n + 1
+		next = round{name: name, n: previous.n + 1}
 		if next.number, err = countedStep(ctx, c, rules.QuestionStep+name, func(context.Context) (uint64, error) { return newNumber(), nil }); err != nil {
 			return next, err
 		}
@@ -134,8 +134,13 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 
 // round is one sending of a question. There is another after each answer that does not decode.
 type round struct {
+	name      string
 	n, number uint64
 	untilMs   int64
+}
+
+func (r round) condition() condition {
+	return condition{signals: true, untilMs: uint64(max(0, r.untilMs)), names: jobs.WaitNames{Questions: []string{r.name}}}
 }
 
 // send sends the round unless its time is over, and returns its deadline.
@@ -192,7 +197,7 @@ func (c *call) awaitClosing(ctx context.Context, r round) error {
 	}
 	err := c.read(ctx, c.fresh)
 	if err == nil && !closed() {
-		err = c.awaitEvent(ctx, &wait{condition: condition{signals: true, untilMs: untilMs}, ready: func() bool { return closed() || j.nowMs() >= untilMs }})
+		err = c.awaitEvent(ctx, &wait{condition: r.condition(), ready: func() bool { return closed() || j.nowMs() >= untilMs }})
 	}
 	if err != nil || closed() {
 		return err

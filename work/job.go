@@ -55,6 +55,9 @@ type Job struct {
 	// Progress is the latest value passed to [Run.Progress], or nil. Only [Status] and [Watch] set
 	// it.
 	Progress registry.JSON
+	// View says whether the job is queued, running or waiting, on which worker, and for what. Only
+	// [Status], [Watch] and [List] set it, and not with an older cluster.
+	View *registry.ProcessView `json:",omitempty"`
 }
 
 func jobOf(record registry.ProcessRecord) Job {
@@ -62,7 +65,7 @@ func jobOf(record registry.ProcessRecord) Job {
 		ID: record.ID, Kind: record.Identity.Kind, State: record.Status.State, Runs: record.Runs,
 		Code: rules.FailureCode(&record), Input: journal.Input(record.Input),
 		SubmittedAt: timeOf(record.CreatedAtMs), LimitKeys: record.LimitKeys, HeldBackBy: record.HeldBackBy, PastLives: record.PastLives,
-		Descendants: record.Descendants, SerialWait: record.SerialWait,
+		Descendants: record.Descendants, SerialWait: record.SerialWait, View: record.View,
 	}
 	if record.LargeInput != nil {
 		job.Input, job.LargeInput = nil, record.LargeInput
@@ -108,11 +111,15 @@ func Status(ctx context.Context, r registry.Registry, id string) (Job, error) {
 	if err := present(ctx, "registry", r); err != nil {
 		return Job{}, err
 	}
-	record, err := getJob(ctx, r, id)
+	record, err := getJob(registry.WithView(ctx), r, id)
 	if err != nil {
 		return Job{}, err
 	}
 	job := jobOf(record)
+	if job.View != nil {
+		job.Progress = job.View.Progress
+		return job, nil
+	}
 	job.Progress, err = lastProgress(ctx, r, id)
 	return job, err
 }
@@ -126,7 +133,7 @@ func List(ctx context.Context, r registry.Registry, filter registry.ProcessListF
 			return
 		}
 		for record, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-			return r.ListProcesses(ctx, filter, page)
+			return r.ListProcesses(registry.WithView(ctx), filter, page)
 		}) {
 			if !yield(jobOf(record), err) {
 				return

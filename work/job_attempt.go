@@ -309,8 +309,8 @@ func (e result) release(ctx context.Context, lease *client.Lease) error {
 func (e result) park(ctx context.Context, lease *client.Lease) error {
 	parking := *e.parking
 	err := lease.Park(ctx, parking)
-	if parking.Provisional && errors.Is(err, registry.ErrUnsupported) {
-		parking.Provisional = false
+	if errors.Is(err, registry.ErrUnsupported) {
+		parking.Provisional, parking.Signals, parking.Questions = false, nil, nil
 		err = lease.Park(ctx, parking)
 	}
 	if len(parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || journal.NeverStored(err)) {

@@ -272,6 +272,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 		}
 	}
 	p.parking.Provisional = p.named
+	plain.names.Record(&p.parking)
 	for w := range p.waits {
 		p.branchWaited = p.branchWaited || w.inBranch
 	}

@@ -3,6 +3,7 @@ package work
 import (
 	"context"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -11,6 +12,7 @@ import (
 type condition struct {
 	untilMs  uint64
 	signals  bool
+	names    jobs.WaitNames
 	children []registry.ChildWait
 }
 
@@ -19,6 +21,11 @@ func (c *condition) add(other condition) {
 		c.untilMs = other.untilMs
 	}
 	c.signals, c.children = c.signals || other.signals, append(c.children, other.children...)
+	c.names.Add(other.names)
+}
+
+func signalCondition(name string) condition {
+	return condition{signals: true, names: jobs.WaitNames{Signals: []string{name}}}
 }
 
 func (c *condition) childIDs() (ids []string) {

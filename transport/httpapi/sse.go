@@ -147,7 +147,7 @@ func (s *stream) watchEvents() error {
 			return invalid("Last-Event-ID", "%q is not an event ID of this stream", last)
 		}
 	}
-	watch.Id, watch.Credit, watch.LargeValues = 1, pagesAhead, watch.LargeValues || wire.AcceptsLargeValues(s.ctx)
+	watch.Id, watch.Credit, watch.LargeValues = 1, pagesAhead, watch.LargeValues || wire.Accepts(s.ctx, wire.LargeValues)
 	asked := make(chan proto.Message, 2*pagesAhead)
 	asked <- &pb.WatchEventsRequest{Add: []*pb.EventWatch{watch}}
 	return s.h.server.Stream(s.ctx, s.call.Service, s.call.Name, asked, func(message proto.Message) error {

@@ -358,8 +358,10 @@ type Job struct {
 	Progress  []byte         `protobuf:"bytes,14,opt,name=progress,proto3,oneof" json:"progress,omitempty"`
 	Questions []*JobQuestion `protobuf:"bytes,15,rep,name=questions,proto3" json:"questions,omitempty"`
 	// These replace a result or an input over 1 MiB.
-	LargeResult   *StoredValue `protobuf:"bytes,16,opt,name=large_result,json=largeResult,proto3" json:"large_result,omitempty"`
-	LargeInput    *StoredValue `protobuf:"bytes,17,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
+	LargeResult *StoredValue `protobuf:"bytes,16,opt,name=large_result,json=largeResult,proto3" json:"large_result,omitempty"`
+	LargeInput  *StoredValue `protobuf:"bytes,17,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
+	// What the job is doing. Its progress is in the field above. A node of 0.3.0 omits it.
+	View          *ProcessView `protobuf:"bytes,18,opt,name=view,proto3" json:"view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -509,6 +511,13 @@ func (x *Job) GetLargeResult() *StoredValue {
 func (x *Job) GetLargeInput() *StoredValue {
 	if x != nil {
 		return x.LargeInput
+	}
+	return nil
+}
+
+func (x *Job) GetView() *ProcessView {
+	if x != nil {
+		return x.View
 	}
 	return nil
 }
@@ -1165,7 +1174,7 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\x04R\n" +
-	"deadlineMs\"\xa6\x05\n" +
+	"deadlineMs\"\xd4\x05\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12/\n" +
@@ -1185,7 +1194,8 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\tquestions\x18\x0f \x03(\v2\x18.holdfast.v1.JobQuestionR\tquestions\x12;\n" +
 	"\flarge_result\x18\x10 \x01(\v2\x18.holdfast.v1.StoredValueR\vlargeResult\x129\n" +
 	"\vlarge_input\x18\x11 \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
-	"largeInputB\t\n" +
+	"largeInput\x12,\n" +
+	"\x04view\x18\x12 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04viewB\t\n" +
 	"\a_resultB\b\n" +
 	"\x06_inputB\v\n" +
 	"\t_progress\"V\n" +
@@ -1265,6 +1275,7 @@ var file_holdfast_v1_jobs_client_proto_goTypes = []any{
 	(*LargeValue)(nil),         // 22: holdfast.v1.LargeValue
 	(ProcessState)(0),          // 23: holdfast.v1.ProcessState
 	(*StoredValue)(nil),        // 24: holdfast.v1.StoredValue
+	(*ProcessView)(nil),        // 25: holdfast.v1.ProcessView
 }
 var file_holdfast_v1_jobs_client_proto_depIdxs = []int32{
 	16, // 0: holdfast.v1.JobSpec.backoff:type_name -> holdfast.v1.Backoff
@@ -1280,15 +1291,16 @@ var file_holdfast_v1_jobs_client_proto_depIdxs = []int32{
 	2,  // 10: holdfast.v1.Job.questions:type_name -> holdfast.v1.JobQuestion
 	24, // 11: holdfast.v1.Job.large_result:type_name -> holdfast.v1.StoredValue
 	24, // 12: holdfast.v1.Job.large_input:type_name -> holdfast.v1.StoredValue
-	0,  // 13: holdfast.v1.SubmitJobsRequest.jobs:type_name -> holdfast.v1.JobSpec
-	3,  // 14: holdfast.v1.SubmitJobsResponse.jobs:type_name -> holdfast.v1.Job
-	3,  // 15: holdfast.v1.GetJobResponse.job:type_name -> holdfast.v1.Job
-	3,  // 16: holdfast.v1.AwaitJobResponse.job:type_name -> holdfast.v1.Job
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	25, // 13: holdfast.v1.Job.view:type_name -> holdfast.v1.ProcessView
+	0,  // 14: holdfast.v1.SubmitJobsRequest.jobs:type_name -> holdfast.v1.JobSpec
+	3,  // 15: holdfast.v1.SubmitJobsResponse.jobs:type_name -> holdfast.v1.Job
+	3,  // 16: holdfast.v1.GetJobResponse.job:type_name -> holdfast.v1.Job
+	3,  // 17: holdfast.v1.AwaitJobResponse.job:type_name -> holdfast.v1.Job
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_client_proto_init() }

@@ -359,6 +359,70 @@ func (WaitKind) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{5}
 }
 
+// Phase tells apart the processes whose state is running.
+type Phase int32
+
+const (
+	Phase_PHASE_UNSPECIFIED Phase = 0
+	// It needs only a worker.
+	Phase_PHASE_QUEUED Phase = 1
+	// It has a live lease, or runs without one: it is externally owned, or at-most-once and started.
+	Phase_PHASE_RUNNING Phase = 2
+	// It is suspended, delayed, throttled, behind others with its serial key, or about to be abandoned.
+	Phase_PHASE_WAITING Phase = 3
+	// It waits to retry a failed attempt or step.
+	Phase_PHASE_BACKING_OFF Phase = 4
+	// It has a terminal state.
+	Phase_PHASE_FINISHED Phase = 5
+)
+
+// Enum value maps for Phase.
+var (
+	Phase_name = map[int32]string{
+		0: "PHASE_UNSPECIFIED",
+		1: "PHASE_QUEUED",
+		2: "PHASE_RUNNING",
+		3: "PHASE_WAITING",
+		4: "PHASE_BACKING_OFF",
+		5: "PHASE_FINISHED",
+	}
+	Phase_value = map[string]int32{
+		"PHASE_UNSPECIFIED": 0,
+		"PHASE_QUEUED":      1,
+		"PHASE_RUNNING":     2,
+		"PHASE_WAITING":     3,
+		"PHASE_BACKING_OFF": 4,
+		"PHASE_FINISHED":    5,
+	}
+)
+
+func (x Phase) Enum() *Phase {
+	p := new(Phase)
+	*p = x
+	return p
+}
+
+func (x Phase) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Phase) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_process_proto_enumTypes[6].Descriptor()
+}
+
+func (Phase) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_process_proto_enumTypes[6]
+}
+
+func (x Phase) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Phase.Descriptor instead.
+func (Phase) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{6}
+}
+
 // StatusFilter selects records by state.
 type StatusFilter int32
 
@@ -406,11 +470,11 @@ func (x StatusFilter) String() string {
 }
 
 func (StatusFilter) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_process_proto_enumTypes[6].Descriptor()
+	return file_holdfast_v1_process_proto_enumTypes[7].Descriptor()
 }
 
 func (StatusFilter) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_process_proto_enumTypes[6]
+	return &file_holdfast_v1_process_proto_enumTypes[7]
 }
 
 func (x StatusFilter) Number() protoreflect.EnumNumber {
@@ -419,7 +483,7 @@ func (x StatusFilter) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use StatusFilter.Descriptor instead.
 func (StatusFilter) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{7}
 }
 
 // DurabilityTier says whether a registry's data survives a restart.
@@ -456,11 +520,11 @@ func (x DurabilityTier) String() string {
 }
 
 func (DurabilityTier) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_process_proto_enumTypes[7].Descriptor()
+	return file_holdfast_v1_process_proto_enumTypes[8].Descriptor()
 }
 
 func (DurabilityTier) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_process_proto_enumTypes[7]
+	return &file_holdfast_v1_process_proto_enumTypes[8]
 }
 
 func (x DurabilityTier) Number() protoreflect.EnumNumber {
@@ -469,7 +533,7 @@ func (x DurabilityTier) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DurabilityTier.Descriptor instead.
 func (DurabilityTier) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{8}
 }
 
 // SessionScope names a session, or one agent frame inside it. A scope without a frame is a scope in
@@ -2213,7 +2277,9 @@ type ProcessRecord struct {
 	LargeResult *LargeValue `protobuf:"bytes,19,opt,name=large_result,json=largeResult,proto3" json:"large_result,omitempty"`
 	// The process has lost two leases in a row, and so goes only to a worker that is running no other
 	// such process. Filled in like descendants.
-	Suspect       bool `protobuf:"varint,20,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	Suspect bool `protobuf:"varint,20,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	// Filled in like descendants, but only for a call with the metadata `holdfast-accept: view`.
+	View          *ProcessView `protobuf:"bytes,21,opt,name=view,proto3" json:"view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2388,6 +2454,160 @@ func (x *ProcessRecord) GetSuspect() bool {
 	return false
 }
 
+func (x *ProcessRecord) GetView() *ProcessView {
+	if x != nil {
+		return x.View
+	}
+	return nil
+}
+
+// ProcessView says what a process is doing at the time of a read.
+type ProcessView struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Phase Phase                  `protobuf:"varint,1,opt,name=phase,proto3,enum=holdfast.v1.Phase" json:"phase,omitempty"`
+	// The owner ID of the live lease, if there is one.
+	Holder string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	// What it is waiting for, other than a worker.
+	Waits []*OpenWait `protobuf:"bytes,3,rep,name=waits,proto3" json:"waits,omitempty"`
+	// JSON: the latest progress that a job has reported. Only GetProcess sets it.
+	Progress      []byte `protobuf:"bytes,4,opt,name=progress,proto3,oneof" json:"progress,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProcessView) Reset() {
+	*x = ProcessView{}
+	mi := &file_holdfast_v1_process_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProcessView) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProcessView) ProtoMessage() {}
+
+func (x *ProcessView) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_process_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProcessView.ProtoReflect.Descriptor instead.
+func (*ProcessView) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ProcessView) GetPhase() Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return Phase_PHASE_UNSPECIFIED
+}
+
+func (x *ProcessView) GetHolder() string {
+	if x != nil {
+		return x.Holder
+	}
+	return ""
+}
+
+func (x *ProcessView) GetWaits() []*OpenWait {
+	if x != nil {
+		return x.Waits
+	}
+	return nil
+}
+
+func (x *ProcessView) GetProgress() []byte {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+// OpenWait is one thing that a process is waiting for.
+type OpenWait struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of signal, answer, event, process, children, time, retry, limit, serial_key and
+	// crash_isolation. Later versions may add types.
+	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// The signal, question, event type, process, only child, step, limit key or process ahead. A signal
+	// without a name is any signal or answer, and a retry without one repeats the whole attempt.
+	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// For children: how many, which may include finished ones.
+	Count uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	// For time and retry, on the cluster's clock.
+	UntilMs       uint64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenWait) Reset() {
+	*x = OpenWait{}
+	mi := &file_holdfast_v1_process_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenWait) ProtoMessage() {}
+
+func (x *OpenWait) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_process_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenWait.ProtoReflect.Descriptor instead.
+func (*OpenWait) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *OpenWait) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *OpenWait) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *OpenWait) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *OpenWait) GetUntilMs() uint64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 // PastLife records how a previous generation finished and who continued the process.
 type PastLife struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2413,7 +2633,7 @@ type PastLife struct {
 
 func (x *PastLife) Reset() {
 	*x = PastLife{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[22]
+	mi := &file_holdfast_v1_process_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +2645,7 @@ func (x *PastLife) String() string {
 func (*PastLife) ProtoMessage() {}
 
 func (x *PastLife) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[22]
+	mi := &file_holdfast_v1_process_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,7 +2658,7 @@ func (x *PastLife) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastLife.ProtoReflect.Descriptor instead.
 func (*PastLife) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PastLife) GetLife() uint64 {
@@ -2556,7 +2776,7 @@ type ProcessListFilter struct {
 
 func (x *ProcessListFilter) Reset() {
 	*x = ProcessListFilter{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[23]
+	mi := &file_holdfast_v1_process_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2568,7 +2788,7 @@ func (x *ProcessListFilter) String() string {
 func (*ProcessListFilter) ProtoMessage() {}
 
 func (x *ProcessListFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[23]
+	mi := &file_holdfast_v1_process_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2581,7 +2801,7 @@ func (x *ProcessListFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessListFilter.ProtoReflect.Descriptor instead.
 func (*ProcessListFilter) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ProcessListFilter) GetDefinition() []byte {
@@ -2704,7 +2924,7 @@ type ProcessSessionDeleteReport struct {
 
 func (x *ProcessSessionDeleteReport) Reset() {
 	*x = ProcessSessionDeleteReport{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[24]
+	mi := &file_holdfast_v1_process_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2716,7 +2936,7 @@ func (x *ProcessSessionDeleteReport) String() string {
 func (*ProcessSessionDeleteReport) ProtoMessage() {}
 
 func (x *ProcessSessionDeleteReport) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[24]
+	mi := &file_holdfast_v1_process_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2729,7 +2949,7 @@ func (x *ProcessSessionDeleteReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessSessionDeleteReport.ProtoReflect.Descriptor instead.
 func (*ProcessSessionDeleteReport) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ProcessSessionDeleteReport) GetSessionId() string {
@@ -2778,7 +2998,7 @@ type ProcessPruneReport struct {
 
 func (x *ProcessPruneReport) Reset() {
 	*x = ProcessPruneReport{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[25]
+	mi := &file_holdfast_v1_process_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2790,7 +3010,7 @@ func (x *ProcessPruneReport) String() string {
 func (*ProcessPruneReport) ProtoMessage() {}
 
 func (x *ProcessPruneReport) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[25]
+	mi := &file_holdfast_v1_process_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2803,7 +3023,7 @@ func (x *ProcessPruneReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessPruneReport.ProtoReflect.Descriptor instead.
 func (*ProcessPruneReport) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ProcessPruneReport) GetPrunedProcesses() uint64 {
@@ -2831,7 +3051,7 @@ type ProcessHandleDescriptor struct {
 
 func (x *ProcessHandleDescriptor) Reset() {
 	*x = ProcessHandleDescriptor{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[26]
+	mi := &file_holdfast_v1_process_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2843,7 +3063,7 @@ func (x *ProcessHandleDescriptor) String() string {
 func (*ProcessHandleDescriptor) ProtoMessage() {}
 
 func (x *ProcessHandleDescriptor) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[26]
+	mi := &file_holdfast_v1_process_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2856,7 +3076,7 @@ func (x *ProcessHandleDescriptor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessHandleDescriptor.ProtoReflect.Descriptor instead.
 func (*ProcessHandleDescriptor) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ProcessHandleDescriptor) GetKind() string {
@@ -2885,7 +3105,7 @@ type ProcessHandleGrant struct {
 
 func (x *ProcessHandleGrant) Reset() {
 	*x = ProcessHandleGrant{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[27]
+	mi := &file_holdfast_v1_process_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2897,7 +3117,7 @@ func (x *ProcessHandleGrant) String() string {
 func (*ProcessHandleGrant) ProtoMessage() {}
 
 func (x *ProcessHandleGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[27]
+	mi := &file_holdfast_v1_process_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2910,7 +3130,7 @@ func (x *ProcessHandleGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessHandleGrant.ProtoReflect.Descriptor instead.
 func (*ProcessHandleGrant) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ProcessHandleGrant) GetSessionId() string {
@@ -2945,7 +3165,7 @@ type ProcessHandleGrantEntry struct {
 
 func (x *ProcessHandleGrantEntry) Reset() {
 	*x = ProcessHandleGrantEntry{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[28]
+	mi := &file_holdfast_v1_process_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2957,7 +3177,7 @@ func (x *ProcessHandleGrantEntry) String() string {
 func (*ProcessHandleGrantEntry) ProtoMessage() {}
 
 func (x *ProcessHandleGrantEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[28]
+	mi := &file_holdfast_v1_process_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2970,7 +3190,7 @@ func (x *ProcessHandleGrantEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessHandleGrantEntry.ProtoReflect.Descriptor instead.
 func (*ProcessHandleGrantEntry) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_process_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ProcessHandleGrantEntry) GetGrant() *ProcessHandleGrant {
@@ -2998,7 +3218,7 @@ type CausalRef_Turn struct {
 
 func (x *CausalRef_Turn) Reset() {
 	*x = CausalRef_Turn{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[29]
+	mi := &file_holdfast_v1_process_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3230,7 @@ func (x *CausalRef_Turn) String() string {
 func (*CausalRef_Turn) ProtoMessage() {}
 
 func (x *CausalRef_Turn) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[29]
+	mi := &file_holdfast_v1_process_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3052,7 +3272,7 @@ type CausalRef_Effect struct {
 
 func (x *CausalRef_Effect) Reset() {
 	*x = CausalRef_Effect{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[30]
+	mi := &file_holdfast_v1_process_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3064,7 +3284,7 @@ func (x *CausalRef_Effect) String() string {
 func (*CausalRef_Effect) ProtoMessage() {}
 
 func (x *CausalRef_Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[30]
+	mi := &file_holdfast_v1_process_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3112,7 +3332,7 @@ type CausalRef_ToolCall struct {
 
 func (x *CausalRef_ToolCall) Reset() {
 	*x = CausalRef_ToolCall{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[31]
+	mi := &file_holdfast_v1_process_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3124,7 +3344,7 @@ func (x *CausalRef_ToolCall) String() string {
 func (*CausalRef_ToolCall) ProtoMessage() {}
 
 func (x *CausalRef_ToolCall) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[31]
+	mi := &file_holdfast_v1_process_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3165,7 +3385,7 @@ type CausalRef_Event struct {
 
 func (x *CausalRef_Event) Reset() {
 	*x = CausalRef_Event{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[32]
+	mi := &file_holdfast_v1_process_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3177,7 +3397,7 @@ func (x *CausalRef_Event) String() string {
 func (*CausalRef_Event) ProtoMessage() {}
 
 func (x *CausalRef_Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[32]
+	mi := &file_holdfast_v1_process_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3218,7 +3438,7 @@ type CausalRef_SessionNode struct {
 
 func (x *CausalRef_SessionNode) Reset() {
 	*x = CausalRef_SessionNode{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[33]
+	mi := &file_holdfast_v1_process_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3230,7 +3450,7 @@ func (x *CausalRef_SessionNode) String() string {
 func (*CausalRef_SessionNode) ProtoMessage() {}
 
 func (x *CausalRef_SessionNode) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[33]
+	mi := &file_holdfast_v1_process_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3270,7 +3490,7 @@ type ProcessInput_ToolCall struct {
 
 func (x *ProcessInput_ToolCall) Reset() {
 	*x = ProcessInput_ToolCall{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[34]
+	mi := &file_holdfast_v1_process_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3282,7 +3502,7 @@ func (x *ProcessInput_ToolCall) String() string {
 func (*ProcessInput_ToolCall) ProtoMessage() {}
 
 func (x *ProcessInput_ToolCall) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[34]
+	mi := &file_holdfast_v1_process_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3317,7 +3537,7 @@ type ProcessInput_Engine struct {
 
 func (x *ProcessInput_Engine) Reset() {
 	*x = ProcessInput_Engine{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[35]
+	mi := &file_holdfast_v1_process_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3329,7 +3549,7 @@ func (x *ProcessInput_Engine) String() string {
 func (*ProcessInput_Engine) ProtoMessage() {}
 
 func (x *ProcessInput_Engine) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[35]
+	mi := &file_holdfast_v1_process_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3371,7 +3591,7 @@ type ProcessInput_SessionTurn struct {
 
 func (x *ProcessInput_SessionTurn) Reset() {
 	*x = ProcessInput_SessionTurn{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[36]
+	mi := &file_holdfast_v1_process_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3603,7 @@ func (x *ProcessInput_SessionTurn) String() string {
 func (*ProcessInput_SessionTurn) ProtoMessage() {}
 
 func (x *ProcessInput_SessionTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[36]
+	mi := &file_holdfast_v1_process_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3431,7 +3651,7 @@ type ProcessInput_External struct {
 
 func (x *ProcessInput_External) Reset() {
 	*x = ProcessInput_External{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[37]
+	mi := &file_holdfast_v1_process_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3443,7 +3663,7 @@ func (x *ProcessInput_External) String() string {
 func (*ProcessInput_External) ProtoMessage() {}
 
 func (x *ProcessInput_External) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[37]
+	mi := &file_holdfast_v1_process_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3475,7 +3695,7 @@ type Selector_Payload struct {
 
 func (x *Selector_Payload) Reset() {
 	*x = Selector_Payload{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[38]
+	mi := &file_holdfast_v1_process_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3487,7 +3707,7 @@ func (x *Selector_Payload) String() string {
 func (*Selector_Payload) ProtoMessage() {}
 
 func (x *Selector_Payload) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[38]
+	mi := &file_holdfast_v1_process_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3513,7 +3733,7 @@ type Selector_Constant struct {
 
 func (x *Selector_Constant) Reset() {
 	*x = Selector_Constant{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[39]
+	mi := &file_holdfast_v1_process_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3525,7 +3745,7 @@ func (x *Selector_Constant) String() string {
 func (*Selector_Constant) ProtoMessage() {}
 
 func (x *Selector_Constant) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[39]
+	mi := &file_holdfast_v1_process_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3560,7 +3780,7 @@ type Selector_Template struct {
 
 func (x *Selector_Template) Reset() {
 	*x = Selector_Template{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[40]
+	mi := &file_holdfast_v1_process_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3572,7 +3792,7 @@ func (x *Selector_Template) String() string {
 func (*Selector_Template) ProtoMessage() {}
 
 func (x *Selector_Template) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[40]
+	mi := &file_holdfast_v1_process_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3611,7 +3831,7 @@ type DedupeKey_EventIdentity struct {
 
 func (x *DedupeKey_EventIdentity) Reset() {
 	*x = DedupeKey_EventIdentity{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[41]
+	mi := &file_holdfast_v1_process_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3623,7 +3843,7 @@ func (x *DedupeKey_EventIdentity) String() string {
 func (*DedupeKey_EventIdentity) ProtoMessage() {}
 
 func (x *DedupeKey_EventIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[41]
+	mi := &file_holdfast_v1_process_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3649,7 +3869,7 @@ type ProcessAwaitOutput_Success struct {
 
 func (x *ProcessAwaitOutput_Success) Reset() {
 	*x = ProcessAwaitOutput_Success{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[42]
+	mi := &file_holdfast_v1_process_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3661,7 +3881,7 @@ func (x *ProcessAwaitOutput_Success) String() string {
 func (*ProcessAwaitOutput_Success) ProtoMessage() {}
 
 func (x *ProcessAwaitOutput_Success) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[42]
+	mi := &file_holdfast_v1_process_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3917,7 @@ type ProcessAwaitOutput_Failure struct {
 
 func (x *ProcessAwaitOutput_Failure) Reset() {
 	*x = ProcessAwaitOutput_Failure{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[43]
+	mi := &file_holdfast_v1_process_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +3929,7 @@ func (x *ProcessAwaitOutput_Failure) String() string {
 func (*ProcessAwaitOutput_Failure) ProtoMessage() {}
 
 func (x *ProcessAwaitOutput_Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[43]
+	mi := &file_holdfast_v1_process_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +3984,7 @@ type ProcessAwaitOutput_Cancelled struct {
 
 func (x *ProcessAwaitOutput_Cancelled) Reset() {
 	*x = ProcessAwaitOutput_Cancelled{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[44]
+	mi := &file_holdfast_v1_process_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3776,7 +3996,7 @@ func (x *ProcessAwaitOutput_Cancelled) String() string {
 func (*ProcessAwaitOutput_Cancelled) ProtoMessage() {}
 
 func (x *ProcessAwaitOutput_Cancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[44]
+	mi := &file_holdfast_v1_process_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3816,7 +4036,7 @@ type ProcessAwaitOutput_Abandoned struct {
 
 func (x *ProcessAwaitOutput_Abandoned) Reset() {
 	*x = ProcessAwaitOutput_Abandoned{}
-	mi := &file_holdfast_v1_process_proto_msgTypes[45]
+	mi := &file_holdfast_v1_process_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3828,7 +4048,7 @@ func (x *ProcessAwaitOutput_Abandoned) String() string {
 func (*ProcessAwaitOutput_Abandoned) ProtoMessage() {}
 
 func (x *ProcessAwaitOutput_Abandoned) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_process_proto_msgTypes[45]
+	mi := &file_holdfast_v1_process_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4054,7 +4274,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"event_type\x18\x03 \x01(\tR\teventType\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\x12\x18\n" +
 	"\aordinal\x18\x05 \x01(\x04R\aordinal\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xaf\a\n" +
+	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xdd\a\n" +
 	"\rProcessRecord\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x12+\n" +
 	"\x11registration_hash\x18\x02 \x01(\tR\x10registrationHash\x12\"\n" +
@@ -4079,7 +4299,19 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"serialWait\x12\x16\n" +
 	"\x06merged\x18\x12 \x01(\x04R\x06merged\x12:\n" +
 	"\flarge_result\x18\x13 \x01(\v2\x17.holdfast.v1.LargeValueR\vlargeResult\x12\x18\n" +
-	"\asuspect\x18\x14 \x01(\bR\asuspect\"\xcd\x02\n" +
+	"\asuspect\x18\x14 \x01(\bR\asuspect\x12,\n" +
+	"\x04view\x18\x15 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04view\"\xaa\x01\n" +
+	"\vProcessView\x12(\n" +
+	"\x05phase\x18\x01 \x01(\x0e2\x12.holdfast.v1.PhaseR\x05phase\x12\x16\n" +
+	"\x06holder\x18\x02 \x01(\tR\x06holder\x12+\n" +
+	"\x05waits\x18\x03 \x03(\v2\x15.holdfast.v1.OpenWaitR\x05waits\x12\x1f\n" +
+	"\bprogress\x18\x04 \x01(\fH\x00R\bprogress\x88\x01\x01B\v\n" +
+	"\t_progress\"c\n" +
+	"\bOpenWait\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x19\n" +
+	"\buntil_ms\x18\x04 \x01(\x04R\auntilMs\"\xcd\x02\n" +
 	"\bPastLife\x12\x12\n" +
 	"\x04life\x18\x01 \x01(\x04R\x04life\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\x12\x12\n" +
@@ -4175,7 +4407,14 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"!ABANDON_WRITER_RECONCILED_REQUEST\x10\x03*;\n" +
 	"\bWaitKind\x12\x19\n" +
 	"\x15WAIT_KIND_UNSPECIFIED\x10\x00\x12\x14\n" +
-	"\x10WAIT_KIND_SIGNAL\x10\x01*\xd0\x01\n" +
+	"\x10WAIT_KIND_SIGNAL\x10\x01*\x81\x01\n" +
+	"\x05Phase\x12\x15\n" +
+	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fPHASE_QUEUED\x10\x01\x12\x11\n" +
+	"\rPHASE_RUNNING\x10\x02\x12\x11\n" +
+	"\rPHASE_WAITING\x10\x03\x12\x15\n" +
+	"\x11PHASE_BACKING_OFF\x10\x04\x12\x12\n" +
+	"\x0ePHASE_FINISHED\x10\x05*\xd0\x01\n" +
 	"\fStatusFilter\x12\x1d\n" +
 	"\x19STATUS_FILTER_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15STATUS_FILTER_RUNNING\x10\x01\x12\x1b\n" +
@@ -4201,8 +4440,8 @@ func file_holdfast_v1_process_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_process_proto_rawDescData
 }
 
-var file_holdfast_v1_process_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_holdfast_v1_process_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_holdfast_v1_process_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_holdfast_v1_process_proto_msgTypes = make([]protoimpl.MessageInfo, 48)
 var file_holdfast_v1_process_proto_goTypes = []any{
 	(RecoveryDisposition)(0),             // 0: holdfast.v1.RecoveryDisposition
 	(ProcessState)(0),                    // 1: holdfast.v1.ProcessState
@@ -4210,145 +4449,151 @@ var file_holdfast_v1_process_proto_goTypes = []any{
 	(FailureClass)(0),                    // 3: holdfast.v1.FailureClass
 	(AbandonWriter)(0),                   // 4: holdfast.v1.AbandonWriter
 	(WaitKind)(0),                        // 5: holdfast.v1.WaitKind
-	(StatusFilter)(0),                    // 6: holdfast.v1.StatusFilter
-	(DurabilityTier)(0),                  // 7: holdfast.v1.DurabilityTier
-	(*SessionScope)(nil),                 // 8: holdfast.v1.SessionScope
-	(*CausalRef)(nil),                    // 9: holdfast.v1.CausalRef
-	(*Originator)(nil),                   // 10: holdfast.v1.Originator
-	(*Provenance)(nil),                   // 11: holdfast.v1.Provenance
-	(*ProcessInput)(nil),                 // 12: holdfast.v1.ProcessInput
-	(*ProcessIdentity)(nil),              // 13: holdfast.v1.ProcessIdentity
-	(*Selector)(nil),                     // 14: holdfast.v1.Selector
-	(*TemplateField)(nil),                // 15: holdfast.v1.TemplateField
-	(*TerminalSpec)(nil),                 // 16: holdfast.v1.TerminalSpec
-	(*DedupeKey)(nil),                    // 17: holdfast.v1.DedupeKey
-	(*WakeSpec)(nil),                     // 18: holdfast.v1.WakeSpec
-	(*EventSemanticsSpec)(nil),           // 19: holdfast.v1.EventSemanticsSpec
-	(*ProcessEventType)(nil),             // 20: holdfast.v1.ProcessEventType
-	(*ProcessRegistration)(nil),          // 21: holdfast.v1.ProcessRegistration
-	(*ProcessAwaitOutput)(nil),           // 22: holdfast.v1.ProcessAwaitOutput
-	(*AbandonEvidence)(nil),              // 23: holdfast.v1.AbandonEvidence
-	(*ProcessStatus)(nil),                // 24: holdfast.v1.ProcessStatus
-	(*ProcessStarted)(nil),               // 25: holdfast.v1.ProcessStarted
-	(*AbandonRequest)(nil),               // 26: holdfast.v1.AbandonRequest
-	(*ProcessExternalRef)(nil),           // 27: holdfast.v1.ProcessExternalRef
-	(*WaitState)(nil),                    // 28: holdfast.v1.WaitState
-	(*ProcessRecord)(nil),                // 29: holdfast.v1.ProcessRecord
-	(*PastLife)(nil),                     // 30: holdfast.v1.PastLife
-	(*ProcessListFilter)(nil),            // 31: holdfast.v1.ProcessListFilter
-	(*ProcessSessionDeleteReport)(nil),   // 32: holdfast.v1.ProcessSessionDeleteReport
-	(*ProcessPruneReport)(nil),           // 33: holdfast.v1.ProcessPruneReport
-	(*ProcessHandleDescriptor)(nil),      // 34: holdfast.v1.ProcessHandleDescriptor
-	(*ProcessHandleGrant)(nil),           // 35: holdfast.v1.ProcessHandleGrant
-	(*ProcessHandleGrantEntry)(nil),      // 36: holdfast.v1.ProcessHandleGrantEntry
-	(*CausalRef_Turn)(nil),               // 37: holdfast.v1.CausalRef.Turn
-	(*CausalRef_Effect)(nil),             // 38: holdfast.v1.CausalRef.Effect
-	(*CausalRef_ToolCall)(nil),           // 39: holdfast.v1.CausalRef.ToolCall
-	(*CausalRef_Event)(nil),              // 40: holdfast.v1.CausalRef.Event
-	(*CausalRef_SessionNode)(nil),        // 41: holdfast.v1.CausalRef.SessionNode
-	(*ProcessInput_ToolCall)(nil),        // 42: holdfast.v1.ProcessInput.ToolCall
-	(*ProcessInput_Engine)(nil),          // 43: holdfast.v1.ProcessInput.Engine
-	(*ProcessInput_SessionTurn)(nil),     // 44: holdfast.v1.ProcessInput.SessionTurn
-	(*ProcessInput_External)(nil),        // 45: holdfast.v1.ProcessInput.External
-	(*Selector_Payload)(nil),             // 46: holdfast.v1.Selector.Payload
-	(*Selector_Constant)(nil),            // 47: holdfast.v1.Selector.Constant
-	(*Selector_Template)(nil),            // 48: holdfast.v1.Selector.Template
-	(*DedupeKey_EventIdentity)(nil),      // 49: holdfast.v1.DedupeKey.EventIdentity
-	(*ProcessAwaitOutput_Success)(nil),   // 50: holdfast.v1.ProcessAwaitOutput.Success
-	(*ProcessAwaitOutput_Failure)(nil),   // 51: holdfast.v1.ProcessAwaitOutput.Failure
-	(*ProcessAwaitOutput_Cancelled)(nil), // 52: holdfast.v1.ProcessAwaitOutput.Cancelled
-	(*ProcessAwaitOutput_Abandoned)(nil), // 53: holdfast.v1.ProcessAwaitOutput.Abandoned
-	(*ProcessPolicy)(nil),                // 54: holdfast.v1.ProcessPolicy
-	(*Moment)(nil),                       // 55: holdfast.v1.Moment
-	(*ParentLink)(nil),                   // 56: holdfast.v1.ParentLink
-	(*UniqueKey)(nil),                    // 57: holdfast.v1.UniqueKey
-	(*DebounceKey)(nil),                  // 58: holdfast.v1.DebounceKey
-	(*SerialKey)(nil),                    // 59: holdfast.v1.SerialKey
-	(*LargeValue)(nil),                   // 60: holdfast.v1.LargeValue
-	(*LeaseOwnerIdentity)(nil),           // 61: holdfast.v1.LeaseOwnerIdentity
-	(*ProcessRuns)(nil),                  // 62: holdfast.v1.ProcessRuns
-	(*TreeCounts)(nil),                   // 63: holdfast.v1.TreeCounts
-	(*SerialWait)(nil),                   // 64: holdfast.v1.SerialWait
-	(*Author)(nil),                       // 65: holdfast.v1.Author
-	(*Label)(nil),                        // 66: holdfast.v1.Label
+	(Phase)(0),                           // 6: holdfast.v1.Phase
+	(StatusFilter)(0),                    // 7: holdfast.v1.StatusFilter
+	(DurabilityTier)(0),                  // 8: holdfast.v1.DurabilityTier
+	(*SessionScope)(nil),                 // 9: holdfast.v1.SessionScope
+	(*CausalRef)(nil),                    // 10: holdfast.v1.CausalRef
+	(*Originator)(nil),                   // 11: holdfast.v1.Originator
+	(*Provenance)(nil),                   // 12: holdfast.v1.Provenance
+	(*ProcessInput)(nil),                 // 13: holdfast.v1.ProcessInput
+	(*ProcessIdentity)(nil),              // 14: holdfast.v1.ProcessIdentity
+	(*Selector)(nil),                     // 15: holdfast.v1.Selector
+	(*TemplateField)(nil),                // 16: holdfast.v1.TemplateField
+	(*TerminalSpec)(nil),                 // 17: holdfast.v1.TerminalSpec
+	(*DedupeKey)(nil),                    // 18: holdfast.v1.DedupeKey
+	(*WakeSpec)(nil),                     // 19: holdfast.v1.WakeSpec
+	(*EventSemanticsSpec)(nil),           // 20: holdfast.v1.EventSemanticsSpec
+	(*ProcessEventType)(nil),             // 21: holdfast.v1.ProcessEventType
+	(*ProcessRegistration)(nil),          // 22: holdfast.v1.ProcessRegistration
+	(*ProcessAwaitOutput)(nil),           // 23: holdfast.v1.ProcessAwaitOutput
+	(*AbandonEvidence)(nil),              // 24: holdfast.v1.AbandonEvidence
+	(*ProcessStatus)(nil),                // 25: holdfast.v1.ProcessStatus
+	(*ProcessStarted)(nil),               // 26: holdfast.v1.ProcessStarted
+	(*AbandonRequest)(nil),               // 27: holdfast.v1.AbandonRequest
+	(*ProcessExternalRef)(nil),           // 28: holdfast.v1.ProcessExternalRef
+	(*WaitState)(nil),                    // 29: holdfast.v1.WaitState
+	(*ProcessRecord)(nil),                // 30: holdfast.v1.ProcessRecord
+	(*ProcessView)(nil),                  // 31: holdfast.v1.ProcessView
+	(*OpenWait)(nil),                     // 32: holdfast.v1.OpenWait
+	(*PastLife)(nil),                     // 33: holdfast.v1.PastLife
+	(*ProcessListFilter)(nil),            // 34: holdfast.v1.ProcessListFilter
+	(*ProcessSessionDeleteReport)(nil),   // 35: holdfast.v1.ProcessSessionDeleteReport
+	(*ProcessPruneReport)(nil),           // 36: holdfast.v1.ProcessPruneReport
+	(*ProcessHandleDescriptor)(nil),      // 37: holdfast.v1.ProcessHandleDescriptor
+	(*ProcessHandleGrant)(nil),           // 38: holdfast.v1.ProcessHandleGrant
+	(*ProcessHandleGrantEntry)(nil),      // 39: holdfast.v1.ProcessHandleGrantEntry
+	(*CausalRef_Turn)(nil),               // 40: holdfast.v1.CausalRef.Turn
+	(*CausalRef_Effect)(nil),             // 41: holdfast.v1.CausalRef.Effect
+	(*CausalRef_ToolCall)(nil),           // 42: holdfast.v1.CausalRef.ToolCall
+	(*CausalRef_Event)(nil),              // 43: holdfast.v1.CausalRef.Event
+	(*CausalRef_SessionNode)(nil),        // 44: holdfast.v1.CausalRef.SessionNode
+	(*ProcessInput_ToolCall)(nil),        // 45: holdfast.v1.ProcessInput.ToolCall
+	(*ProcessInput_Engine)(nil),          // 46: holdfast.v1.ProcessInput.Engine
+	(*ProcessInput_SessionTurn)(nil),     // 47: holdfast.v1.ProcessInput.SessionTurn
+	(*ProcessInput_External)(nil),        // 48: holdfast.v1.ProcessInput.External
+	(*Selector_Payload)(nil),             // 49: holdfast.v1.Selector.Payload
+	(*Selector_Constant)(nil),            // 50: holdfast.v1.Selector.Constant
+	(*Selector_Template)(nil),            // 51: holdfast.v1.Selector.Template
+	(*DedupeKey_EventIdentity)(nil),      // 52: holdfast.v1.DedupeKey.EventIdentity
+	(*ProcessAwaitOutput_Success)(nil),   // 53: holdfast.v1.ProcessAwaitOutput.Success
+	(*ProcessAwaitOutput_Failure)(nil),   // 54: holdfast.v1.ProcessAwaitOutput.Failure
+	(*ProcessAwaitOutput_Cancelled)(nil), // 55: holdfast.v1.ProcessAwaitOutput.Cancelled
+	(*ProcessAwaitOutput_Abandoned)(nil), // 56: holdfast.v1.ProcessAwaitOutput.Abandoned
+	(*ProcessPolicy)(nil),                // 57: holdfast.v1.ProcessPolicy
+	(*Moment)(nil),                       // 58: holdfast.v1.Moment
+	(*ParentLink)(nil),                   // 59: holdfast.v1.ParentLink
+	(*UniqueKey)(nil),                    // 60: holdfast.v1.UniqueKey
+	(*DebounceKey)(nil),                  // 61: holdfast.v1.DebounceKey
+	(*SerialKey)(nil),                    // 62: holdfast.v1.SerialKey
+	(*LargeValue)(nil),                   // 63: holdfast.v1.LargeValue
+	(*LeaseOwnerIdentity)(nil),           // 64: holdfast.v1.LeaseOwnerIdentity
+	(*ProcessRuns)(nil),                  // 65: holdfast.v1.ProcessRuns
+	(*TreeCounts)(nil),                   // 66: holdfast.v1.TreeCounts
+	(*SerialWait)(nil),                   // 67: holdfast.v1.SerialWait
+	(*Author)(nil),                       // 68: holdfast.v1.Author
+	(*Label)(nil),                        // 69: holdfast.v1.Label
 }
 var file_holdfast_v1_process_proto_depIdxs = []int32{
-	37, // 0: holdfast.v1.CausalRef.turn:type_name -> holdfast.v1.CausalRef.Turn
-	38, // 1: holdfast.v1.CausalRef.effect:type_name -> holdfast.v1.CausalRef.Effect
-	39, // 2: holdfast.v1.CausalRef.tool_call:type_name -> holdfast.v1.CausalRef.ToolCall
-	40, // 3: holdfast.v1.CausalRef.process_event:type_name -> holdfast.v1.CausalRef.Event
-	41, // 4: holdfast.v1.CausalRef.session_node:type_name -> holdfast.v1.CausalRef.SessionNode
-	8,  // 5: holdfast.v1.Originator.scope:type_name -> holdfast.v1.SessionScope
-	10, // 6: holdfast.v1.Provenance.originator:type_name -> holdfast.v1.Originator
-	9,  // 7: holdfast.v1.Provenance.caused_by:type_name -> holdfast.v1.CausalRef
-	42, // 8: holdfast.v1.ProcessInput.tool_call:type_name -> holdfast.v1.ProcessInput.ToolCall
-	43, // 9: holdfast.v1.ProcessInput.engine:type_name -> holdfast.v1.ProcessInput.Engine
-	44, // 10: holdfast.v1.ProcessInput.session_turn:type_name -> holdfast.v1.ProcessInput.SessionTurn
-	45, // 11: holdfast.v1.ProcessInput.external:type_name -> holdfast.v1.ProcessInput.External
-	46, // 12: holdfast.v1.Selector.payload:type_name -> holdfast.v1.Selector.Payload
-	47, // 13: holdfast.v1.Selector.constant:type_name -> holdfast.v1.Selector.Constant
-	48, // 14: holdfast.v1.Selector.template:type_name -> holdfast.v1.Selector.Template
-	14, // 15: holdfast.v1.TemplateField.selector:type_name -> holdfast.v1.Selector
+	40, // 0: holdfast.v1.CausalRef.turn:type_name -> holdfast.v1.CausalRef.Turn
+	41, // 1: holdfast.v1.CausalRef.effect:type_name -> holdfast.v1.CausalRef.Effect
+	42, // 2: holdfast.v1.CausalRef.tool_call:type_name -> holdfast.v1.CausalRef.ToolCall
+	43, // 3: holdfast.v1.CausalRef.process_event:type_name -> holdfast.v1.CausalRef.Event
+	44, // 4: holdfast.v1.CausalRef.session_node:type_name -> holdfast.v1.CausalRef.SessionNode
+	9,  // 5: holdfast.v1.Originator.scope:type_name -> holdfast.v1.SessionScope
+	11, // 6: holdfast.v1.Provenance.originator:type_name -> holdfast.v1.Originator
+	10, // 7: holdfast.v1.Provenance.caused_by:type_name -> holdfast.v1.CausalRef
+	45, // 8: holdfast.v1.ProcessInput.tool_call:type_name -> holdfast.v1.ProcessInput.ToolCall
+	46, // 9: holdfast.v1.ProcessInput.engine:type_name -> holdfast.v1.ProcessInput.Engine
+	47, // 10: holdfast.v1.ProcessInput.session_turn:type_name -> holdfast.v1.ProcessInput.SessionTurn
+	48, // 11: holdfast.v1.ProcessInput.external:type_name -> holdfast.v1.ProcessInput.External
+	49, // 12: holdfast.v1.Selector.payload:type_name -> holdfast.v1.Selector.Payload
+	50, // 13: holdfast.v1.Selector.constant:type_name -> holdfast.v1.Selector.Constant
+	51, // 14: holdfast.v1.Selector.template:type_name -> holdfast.v1.Selector.Template
+	15, // 15: holdfast.v1.TemplateField.selector:type_name -> holdfast.v1.Selector
 	1,  // 16: holdfast.v1.TerminalSpec.state:type_name -> holdfast.v1.ProcessState
-	14, // 17: holdfast.v1.TerminalSpec.await_output:type_name -> holdfast.v1.Selector
-	49, // 18: holdfast.v1.DedupeKey.event_identity:type_name -> holdfast.v1.DedupeKey.EventIdentity
-	14, // 19: holdfast.v1.DedupeKey.selector:type_name -> holdfast.v1.Selector
-	14, // 20: holdfast.v1.WakeSpec.when:type_name -> holdfast.v1.Selector
-	14, // 21: holdfast.v1.WakeSpec.input:type_name -> holdfast.v1.Selector
-	17, // 22: holdfast.v1.WakeSpec.dedupe_key:type_name -> holdfast.v1.DedupeKey
-	16, // 23: holdfast.v1.EventSemanticsSpec.terminal:type_name -> holdfast.v1.TerminalSpec
-	18, // 24: holdfast.v1.EventSemanticsSpec.wake:type_name -> holdfast.v1.WakeSpec
-	19, // 25: holdfast.v1.ProcessEventType.semantics:type_name -> holdfast.v1.EventSemanticsSpec
-	12, // 26: holdfast.v1.ProcessRegistration.input:type_name -> holdfast.v1.ProcessInput
+	15, // 17: holdfast.v1.TerminalSpec.await_output:type_name -> holdfast.v1.Selector
+	52, // 18: holdfast.v1.DedupeKey.event_identity:type_name -> holdfast.v1.DedupeKey.EventIdentity
+	15, // 19: holdfast.v1.DedupeKey.selector:type_name -> holdfast.v1.Selector
+	15, // 20: holdfast.v1.WakeSpec.when:type_name -> holdfast.v1.Selector
+	15, // 21: holdfast.v1.WakeSpec.input:type_name -> holdfast.v1.Selector
+	18, // 22: holdfast.v1.WakeSpec.dedupe_key:type_name -> holdfast.v1.DedupeKey
+	17, // 23: holdfast.v1.EventSemanticsSpec.terminal:type_name -> holdfast.v1.TerminalSpec
+	19, // 24: holdfast.v1.EventSemanticsSpec.wake:type_name -> holdfast.v1.WakeSpec
+	20, // 25: holdfast.v1.ProcessEventType.semantics:type_name -> holdfast.v1.EventSemanticsSpec
+	13, // 26: holdfast.v1.ProcessRegistration.input:type_name -> holdfast.v1.ProcessInput
 	0,  // 27: holdfast.v1.ProcessRegistration.disposition:type_name -> holdfast.v1.RecoveryDisposition
-	13, // 28: holdfast.v1.ProcessRegistration.identity:type_name -> holdfast.v1.ProcessIdentity
-	20, // 29: holdfast.v1.ProcessRegistration.event_types:type_name -> holdfast.v1.ProcessEventType
-	11, // 30: holdfast.v1.ProcessRegistration.provenance:type_name -> holdfast.v1.Provenance
-	8,  // 31: holdfast.v1.ProcessRegistration.wake_target:type_name -> holdfast.v1.SessionScope
+	14, // 28: holdfast.v1.ProcessRegistration.identity:type_name -> holdfast.v1.ProcessIdentity
+	21, // 29: holdfast.v1.ProcessRegistration.event_types:type_name -> holdfast.v1.ProcessEventType
+	12, // 30: holdfast.v1.ProcessRegistration.provenance:type_name -> holdfast.v1.Provenance
+	9,  // 31: holdfast.v1.ProcessRegistration.wake_target:type_name -> holdfast.v1.SessionScope
 	2,  // 32: holdfast.v1.ProcessRegistration.fencing:type_name -> holdfast.v1.FencingMode
-	54, // 33: holdfast.v1.ProcessRegistration.policy:type_name -> holdfast.v1.ProcessPolicy
-	55, // 34: holdfast.v1.ProcessRegistration.not_before:type_name -> holdfast.v1.Moment
-	56, // 35: holdfast.v1.ProcessRegistration.parent:type_name -> holdfast.v1.ParentLink
-	57, // 36: holdfast.v1.ProcessRegistration.unique:type_name -> holdfast.v1.UniqueKey
-	58, // 37: holdfast.v1.ProcessRegistration.debounce:type_name -> holdfast.v1.DebounceKey
-	59, // 38: holdfast.v1.ProcessRegistration.serial:type_name -> holdfast.v1.SerialKey
-	60, // 39: holdfast.v1.ProcessRegistration.large_input:type_name -> holdfast.v1.LargeValue
-	50, // 40: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
-	51, // 41: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
-	52, // 42: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
-	53, // 43: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
+	57, // 33: holdfast.v1.ProcessRegistration.policy:type_name -> holdfast.v1.ProcessPolicy
+	58, // 34: holdfast.v1.ProcessRegistration.not_before:type_name -> holdfast.v1.Moment
+	59, // 35: holdfast.v1.ProcessRegistration.parent:type_name -> holdfast.v1.ParentLink
+	60, // 36: holdfast.v1.ProcessRegistration.unique:type_name -> holdfast.v1.UniqueKey
+	61, // 37: holdfast.v1.ProcessRegistration.debounce:type_name -> holdfast.v1.DebounceKey
+	62, // 38: holdfast.v1.ProcessRegistration.serial:type_name -> holdfast.v1.SerialKey
+	63, // 39: holdfast.v1.ProcessRegistration.large_input:type_name -> holdfast.v1.LargeValue
+	53, // 40: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
+	54, // 41: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
+	55, // 42: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
+	56, // 43: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
 	4,  // 44: holdfast.v1.AbandonEvidence.writer:type_name -> holdfast.v1.AbandonWriter
-	61, // 45: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	64, // 45: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	1,  // 46: holdfast.v1.ProcessStatus.state:type_name -> holdfast.v1.ProcessState
-	22, // 47: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
-	61, // 48: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	23, // 47: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
+	64, // 48: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	5,  // 49: holdfast.v1.WaitState.kind:type_name -> holdfast.v1.WaitKind
-	21, // 50: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
-	27, // 51: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
-	25, // 52: holdfast.v1.ProcessRecord.first_started:type_name -> holdfast.v1.ProcessStarted
-	26, // 53: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
-	28, // 54: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
-	24, // 55: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
-	62, // 56: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
-	30, // 57: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
-	63, // 58: holdfast.v1.ProcessRecord.descendants:type_name -> holdfast.v1.TreeCounts
-	64, // 59: holdfast.v1.ProcessRecord.serial_wait:type_name -> holdfast.v1.SerialWait
-	60, // 60: holdfast.v1.ProcessRecord.large_result:type_name -> holdfast.v1.LargeValue
-	1,  // 61: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
-	65, // 62: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
-	6,  // 63: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
-	66, // 64: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
-	34, // 65: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
-	35, // 66: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
-	29, // 67: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
-	15, // 68: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
-	3,  // 69: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
-	23, // 70: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
-	71, // [71:71] is the sub-list for method output_type
-	71, // [71:71] is the sub-list for method input_type
-	71, // [71:71] is the sub-list for extension type_name
-	71, // [71:71] is the sub-list for extension extendee
-	0,  // [0:71] is the sub-list for field type_name
+	22, // 50: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
+	28, // 51: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
+	26, // 52: holdfast.v1.ProcessRecord.first_started:type_name -> holdfast.v1.ProcessStarted
+	27, // 53: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
+	29, // 54: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
+	25, // 55: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
+	65, // 56: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
+	33, // 57: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
+	66, // 58: holdfast.v1.ProcessRecord.descendants:type_name -> holdfast.v1.TreeCounts
+	67, // 59: holdfast.v1.ProcessRecord.serial_wait:type_name -> holdfast.v1.SerialWait
+	63, // 60: holdfast.v1.ProcessRecord.large_result:type_name -> holdfast.v1.LargeValue
+	31, // 61: holdfast.v1.ProcessRecord.view:type_name -> holdfast.v1.ProcessView
+	6,  // 62: holdfast.v1.ProcessView.phase:type_name -> holdfast.v1.Phase
+	32, // 63: holdfast.v1.ProcessView.waits:type_name -> holdfast.v1.OpenWait
+	1,  // 64: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
+	68, // 65: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
+	7,  // 66: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
+	69, // 67: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
+	37, // 68: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
+	38, // 69: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
+	30, // 70: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
+	16, // 71: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
+	3,  // 72: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
+	24, // 73: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
+	74, // [74:74] is the sub-list for method output_type
+	74, // [74:74] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_process_proto_init() }
@@ -4397,25 +4642,26 @@ func file_holdfast_v1_process_proto_init() {
 	}
 	file_holdfast_v1_process_proto_msgTypes[18].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[19].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[23].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[26].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[29].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[30].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[34].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[35].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[22].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[25].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[28].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[31].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[32].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[36].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[37].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[38].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[39].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[42].OneofWrappers = []any{}
-	file_holdfast_v1_process_proto_msgTypes[43].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[41].OneofWrappers = []any{}
 	file_holdfast_v1_process_proto_msgTypes[44].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[45].OneofWrappers = []any{}
+	file_holdfast_v1_process_proto_msgTypes[46].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_process_proto_rawDesc), len(file_holdfast_v1_process_proto_rawDesc)),
-			NumEnums:      8,
-			NumMessages:   46,
+			NumEnums:      9,
+			NumMessages:   48,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

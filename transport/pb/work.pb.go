@@ -377,7 +377,11 @@ type Parking struct {
 	Children []*ChildWait `protobuf:"bytes,5,rep,name=children,proto3" json:"children,omitempty"`
 	// A branch of the handler may still be running, so the process wakes by itself unless the worker
 	// confirms the suspension. Needs format 4.
-	Provisional   bool `protobuf:"varint,6,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	Provisional bool `protobuf:"varint,6,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	// The names of the signals and questions that a job waits for, for its view: each at most 16 of 256
+	// bytes. They wake nothing, and are dropped before format 4.
+	Signals       []string `protobuf:"bytes,7,rep,name=signals,proto3" json:"signals,omitempty"`
+	Questions     []string `protobuf:"bytes,8,rep,name=questions,proto3" json:"questions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -452,6 +456,20 @@ func (x *Parking) GetProvisional() bool {
 		return x.Provisional
 	}
 	return false
+}
+
+func (x *Parking) GetSignals() []string {
+	if x != nil {
+		return x.Signals
+	}
+	return nil
+}
+
+func (x *Parking) GetQuestions() []string {
+	if x != nil {
+		return x.Questions
+	}
+	return nil
 }
 
 // SuspensionUpdate is what a worker reports about a job that it has suspended. It changes nothing
@@ -1728,7 +1746,7 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x04R\x04atMs\x125\n" +
-	"\x05owner\x18\x04 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\"\xf1\x01\n" +
+	"\x05owner\x18\x04 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\"\xa9\x02\n" +
 	"\aParking\x12\x1f\n" +
 	"\vevent_types\x18\x01 \x03(\tR\n" +
 	"eventTypes\x12%\n" +
@@ -1737,7 +1755,9 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\n" +
 	"process_id\x18\x04 \x01(\tR\tprocessId\x122\n" +
 	"\bchildren\x18\x05 \x03(\v2\x16.holdfast.v1.ChildWaitR\bchildren\x12 \n" +
-	"\vprovisional\x18\x06 \x01(\bR\vprovisional\"b\n" +
+	"\vprovisional\x18\x06 \x01(\bR\vprovisional\x12\x18\n" +
+	"\asignals\x18\a \x03(\tR\asignals\x12\x1c\n" +
+	"\tquestions\x18\b \x03(\tR\tquestions\"b\n" +
 	"\x10SuspensionUpdate\x12#\n" +
 	"\rfencing_token\x18\x01 \x01(\x04R\ffencingToken\x12)\n" +
 	"\x04late\x18\x02 \x01(\v2\x15.holdfast.v1.LateCallR\x04late\"3\n" +

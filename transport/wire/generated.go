@@ -1731,6 +1731,37 @@ func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
 	}
 }
 
+func OpenWaitToPB(in registry.OpenWait) *pb.OpenWait { return openWaitToPB(&in) }
+
+func OpenWaitFromPB(m *pb.OpenWait) (registry.OpenWait, error) {
+	return decode(m, "openWait", (*decoder).openWait)
+}
+
+func openWaitToPB(in *registry.OpenWait) *pb.OpenWait {
+	out := new(pb.OpenWait)
+	fillOpenWait(out, in)
+	return out
+}
+
+func fillOpenWait(out *pb.OpenWait, in *registry.OpenWait) {
+	out.Type = in.Type
+	out.Name = in.Name
+	out.Count = in.Count
+	out.UntilMs = in.UntilMs
+}
+
+func (d *decoder) openWait(m *pb.OpenWait) registry.OpenWait {
+	if m == nil {
+		return registry.OpenWait{}
+	}
+	return registry.OpenWait{
+		Type:    m.Type,
+		Name:    m.Name,
+		Count:   m.Count,
+		UntilMs: m.UntilMs,
+	}
+}
+
 func OperationAnswerToPB(in registry.OperationAnswer) *pb.BatchAnswer {
 	return operationAnswerToPB(&in)
 }
@@ -1880,6 +1911,8 @@ func fillParking(out *pb.Parking, in *registry.Parking) {
 	out.ProcessId = in.ProcessID
 	out.Children = rows(in.Children, fillChildWait)
 	out.Provisional = in.Provisional
+	out.Signals = in.Signals
+	out.Questions = in.Questions
 }
 
 func (d *decoder) parking(m *pb.Parking) registry.Parking {
@@ -1893,6 +1926,8 @@ func (d *decoder) parking(m *pb.Parking) registry.Parking {
 		ProcessID:     m.ProcessId,
 		Children:      list(d, m.Children, "children", (*decoder).childWait),
 		Provisional:   m.Provisional,
+		Signals:       m.Signals,
+		Questions:     m.Questions,
 	}
 }
 
@@ -2631,6 +2666,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.Suspect = in.Suspect
 	out.PastLives = rows(in.PastLives, fillPastLife)
 	out.LargeResult = pointer(in.LargeResult, largeValueToPB)
+	out.View = pointer(in.View, processViewToPB)
 }
 
 func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecord {
@@ -2658,6 +2694,7 @@ func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecor
 		Suspect:             m.Suspect,
 		PastLives:           list(d, m.PastLives, "past_lives", (*decoder).pastLife),
 		LargeResult:         optional(d, m.LargeResult, "large_result", (*decoder).largeValue),
+		View:                optional(d, m.View, "view", (*decoder).processView),
 	}
 }
 
@@ -2861,6 +2898,37 @@ func (d *decoder) processStatus(m *pb.ProcessStatus) registry.ProcessStatus {
 	return registry.ProcessStatus{
 		State:       word[registry.ProcessState](d, m.State, "state"),
 		AwaitOutput: optional(d, m.AwaitOutput, "await_output", (*decoder).processAwaitOutput),
+	}
+}
+
+func ProcessViewToPB(in registry.ProcessView) *pb.ProcessView { return processViewToPB(&in) }
+
+func ProcessViewFromPB(m *pb.ProcessView) (registry.ProcessView, error) {
+	return decode(m, "processView", (*decoder).processView)
+}
+
+func processViewToPB(in *registry.ProcessView) *pb.ProcessView {
+	out := new(pb.ProcessView)
+	fillProcessView(out, in)
+	return out
+}
+
+func fillProcessView(out *pb.ProcessView, in *registry.ProcessView) {
+	out.Phase = pb.Phase(in.Phase)
+	out.Holder = in.Holder
+	out.Waits = rows(in.Waits, fillOpenWait)
+	out.Progress = in.Progress
+}
+
+func (d *decoder) processView(m *pb.ProcessView) registry.ProcessView {
+	if m == nil {
+		return registry.ProcessView{}
+	}
+	return registry.ProcessView{
+		Phase:    word[registry.Phase](d, m.Phase, "phase"),
+		Holder:   m.Holder,
+		Waits:    list(d, m.Waits, "waits", (*decoder).openWait),
+		Progress: m.Progress,
 	}
 }
 

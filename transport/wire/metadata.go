@@ -3,8 +3,8 @@ package wire
 import (
 	"context"
 	"net/url"
-	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"google.golang.org/grpc/metadata"
@@ -62,42 +62,45 @@ const ValuePartBytes = 256 << 10
 // older nodes reject unknown fields.
 const AcceptKey = "holdfast-accept"
 
+// Feature is a value of [AcceptKey].
+type Feature string
+
+// Each feature stands for the field of the same name in [registry.CallOptions] or
+// [registry.ClaimNextRequest].
 const (
-	largeValues    = "large-values"
-	derivedKeys    = "derived-keys"
-	crashIsolation = "crash-isolation"
+	LargeValues    Feature = "large-values"
+	View           Feature = "view"
+	DerivesKeys    Feature = "derived-keys"
+	IsolateCrashes Feature = "crash-isolation"
 )
 
-// AcceptLargeValues adds [registry.CallOptions.LargeValues] to the outgoing metadata.
-func AcceptLargeValues(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, AcceptKey, largeValues)
+// Accept adds a feature to the outgoing metadata.
+func Accept(ctx context.Context, feature Feature) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, AcceptKey, string(feature))
 }
 
-// AcceptsLargeValues reports whether the incoming call was made with [AcceptLargeValues].
-func AcceptsLargeValues(ctx context.Context) bool {
-	return slices.Contains(metadata.ValueFromIncomingContext(ctx, AcceptKey), largeValues)
+// Accepts reports whether the incoming call was made with a feature. HTTP clients join the values of
+// a header with commas.
+func Accepts(ctx context.Context, feature Feature) bool {
+	for _, list := range metadata.ValueFromIncomingContext(ctx, AcceptKey) {
+		for value := range strings.SplitSeq(list, ",") {
+			if strings.TrimSpace(value) == string(feature) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
-// AcceptDerivedKeys adds [registry.ClaimNextRequest.DerivesKeys] to the outgoing metadata, where an
-// older node ignores it.
-func AcceptDerivedKeys(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, AcceptKey, derivedKeys)
-}
-
-// AcceptsDerivedKeys reports whether the incoming call was made with [AcceptDerivedKeys].
-func AcceptsDerivedKeys(ctx context.Context) bool {
-	return slices.Contains(metadata.ValueFromIncomingContext(ctx, AcceptKey), derivedKeys)
-}
-
-// AcceptCrashIsolation adds [registry.ClaimNextRequest.IsolateCrashes] to the outgoing metadata, where
-// an older node ignores it.
-func AcceptCrashIsolation(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, AcceptKey, crashIsolation)
-}
-
-// AcceptsCrashIsolation reports whether the incoming call was made with [AcceptCrashIsolation].
-func AcceptsCrashIsolation(ctx context.Context) bool {
-	return slices.Contains(metadata.ValueFromIncomingContext(ctx, AcceptKey), crashIsolation)
+// ForwardAccepted copies the features of the incoming call to the outgoing metadata. Each gets a value
+// of its own, because an older leader does not split them.
+func ForwardAccepted(ctx context.Context) context.Context {
+	for _, feature := range []Feature{LargeValues, View, DerivesKeys, IsolateCrashes} {
+		if Accepts(ctx, feature) {
+			ctx = Accept(ctx, feature)
+		}
+	}
+	return ctx
 }
 
 // AuthorKey is the metadata key for [registry.CallOptions.Author], URL-escaped.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -170,7 +171,7 @@ func (d *round) countJobs(ctx context.Context) (b backlog, clockMs uint64, err e
 	for _, c := range counts {
 		own := backlog{int(c.Ready), int(c.Running), int(c.Waiting)}
 		if schedules[c.Kind] != nil {
-			if own, err = d.countUnscheduled(ctx, schedules, c.Kind, own.running, answer.ClockMs); err != nil {
+			if own, err = d.countUnscheduled(ctx, schedules, c.Kind); err != nil {
 				return b, 0, err
 			}
 		}
@@ -185,20 +186,19 @@ func (d *round) countJobs(ctx context.Context) (b backlog, clockMs uint64, err e
 	return b, answer.ClockMs, nil
 }
 
-// countUnscheduled counts the unfinished jobs of a kind that its schedules did not create. A record
-// does not show its lease, so up to leased of them count as running.
-func (d *round) countUnscheduled(ctx context.Context, s schedules, kind string, leased int, clockMs uint64) (b backlog, err error) {
-	for record, err := range d.observer.AllProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusRunning, Kind: kind}) {
-		switch {
+// countUnscheduled counts the unfinished jobs of a kind that its schedules did not create.
+func (d *round) countUnscheduled(ctx context.Context, s schedules, kind string) (b backlog, err error) {
+	for record, err := range d.observer.AllProcesses(registry.WithView(ctx), registry.ProcessListFilter{Status: registry.StatusRunning, Kind: kind}) {
+		switch phase := jobs.ServedView(&record).Phase; {
 		case err != nil:
 			return b, err
 		case s.created(&record):
-		case record.Runs.Parked != nil || record.Runs.NotBeforeMs > clockMs:
-			b.waiting++
-		case b.running < leased:
+		case phase == registry.PhaseQueued:
+			b.ready++
+		case phase == registry.PhaseRunning:
 			b.running++
 		default:
-			b.ready++
+			b.waiting++
 		}
 	}
 	return b, nil

@@ -2,6 +2,7 @@ package jobapi_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -44,11 +45,13 @@ type api struct {
 // start returns an API that goes through a follower, if the cluster has one.
 func start(t *testing.T, size int, change func(*node.Config)) *api {
 	t.Parallel()
+	var wantFormat atomic.Uint32
 	nodes := nodetest.Start(t, size, func(c *node.Config) {
 		c.HTTPAddr = "127.0.0.1:0"
 		if change != nil {
 			change(c)
 		}
+		wantFormat.Store(cmp.Or(c.HoldFormat, fsm.NewestFormat))
 	})
 	c, err := client.Dial(nodes.Addrs())
 	check(t, err)
@@ -58,7 +61,7 @@ func start(t *testing.T, size int, change func(*node.Config)) *api {
 	nodetest.Eventually(t, "the format is raised", func() (err error) {
 		leader := nodes.Nodes[nodes.AwaitLeader()]
 		var format uint32
-		if err = leader.Read(t.Context(), func(v fsm.View) { format = v.Position().Format }); err == nil && format < 2 {
+		if err = leader.Read(t.Context(), func(v fsm.View) { format = v.Position().Format }); err == nil && format < wantFormat.Load() {
 			err = fmt.Errorf("it is %d", format)
 		}
 		return err

@@ -95,7 +95,7 @@ func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry
 	}
 	return s.node.ClaimNext(ctx, registry.ClaimNextRequest{
 		Owner: owner, TTLMs: in.LeaseMs, Limit: int(in.Limit), Kinds: in.Worker.Kinds, WaitMs: in.WaitMs, Start: true,
-		HandlerVersions: handlerVersionsOf(in.Worker), DerivesKeys: in.Worker.DerivesKeys || wire.AcceptsDerivedKeys(ctx),
+		HandlerVersions: handlerVersionsOf(in.Worker), DerivesKeys: in.Worker.DerivesKeys || wire.Accepts(ctx, wire.DerivesKeys),
 		IsolateCrashes: true,
 	})
 }

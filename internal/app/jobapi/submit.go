@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
+	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
 // SubmitJobs implements [pb.JobsServer]. It validates all jobs before it submits any.
@@ -122,18 +123,15 @@ func (s *Service) await(ctx context.Context, id string, waitMs uint64) (registry
 func (s *Service) GetJob(ctx context.Context, in *pb.GetJobRequest) (*pb.GetJobResponse, error) {
 	ctx, done := s.begin(ctx)
 	defer done()
-	record, events, release, err := s.readJob(ctx, in.JobId)
+	record, events, release, err := s.readJob(registry.WithView(ctx), in.JobId)
 	defer release()
 	if err != nil {
 		return nil, err
 	}
 	job := jobWithResult(&record)
 	job.Input, job.LargeInput = inputOf(&record)
-	for i := range events {
-		if events[i].EventType == rules.EventProgress {
-			job.Progress = events[i].Payload
-		}
-	}
+	job.View = wire.ProcessViewToPB(*record.View)
+	job.Progress, job.View.Progress = job.View.Progress, nil
 	if !record.Status.State.Terminal() {
 		for _, q := range journal.OpenQuestions(events) {
 			job.Questions = append(job.Questions, &pb.JobQuestion{Name: q.Name, Number: q.Number, DeadlineMs: q.DeadlineMs})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -31,6 +32,7 @@ const (
 type condition struct {
 	untilMs  uint64
 	signals  bool
+	names    jobs.WaitNames
 	children []string
 	// inPlace keeps the job from being suspended.
 	inPlace bool
@@ -43,6 +45,7 @@ func (c *condition) add(other condition) {
 		c.untilMs = other.untilMs
 	}
 	c.signals, c.inPlace, c.children = c.signals || other.signals, c.inPlace || other.inPlace, append(c.children, other.children...)
+	c.names.Add(other.names)
 }
 
 // suspension collects the pending waits of a request.
@@ -108,6 +111,7 @@ func (s *suspension) settle(ctx context.Context) error {
 	}
 	parking := journal.Parking(s.read, s.any.untilMs, s.any.signals, children)
 	parking.Provisional = s.in.Provisional
+	s.any.names.Record(&parking)
 	err := s.node.Park(ctx, s.completion(), parking)
 	if journal.NeverStored(err) {
 		return attemptError{&pb.JobFailure{Code: rules.FailureCannotWait, Message: err.Error()}}

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -184,7 +185,7 @@ func (d *advance) check(ctx context.Context, path journal.Path) (progress, error
 	case journal.KindListen:
 		signal := d.replay.NextSignal(start.Signal)
 		if signal == nil {
-			return progress{condition: condition{signals: true}}, nil
+			return progress{condition: condition{signals: true, names: jobs.WaitNames{Signals: []string{start.Signal}}}}, nil
 		}
 		p := outcome(&journal.Entry{Kind: journal.KindReceived, Path: path, Signal: start.Signal, Ordinal: signal.Ordinal}, signal.AtMs)
 		p.offer = signal
@@ -227,7 +228,7 @@ func (d *advance) checkQuestion(round *journal.Entry) progress {
 	expired := &journal.Entry{Kind: journal.KindExpired, Path: round.Path, Error: &journal.Error{Code: work.FailureNoAnswer, Message: work.ErrNoAnswer.Error()}}
 	switch closing, skipped := d.replay.Closing(round.Number()); {
 	case closing == nil && d.node.NowMs() < deadlineMs:
-		return progress{condition: condition{signals: true, untilMs: deadlineMs}}
+		return progress{condition: condition{signals: true, untilMs: deadlineMs, names: jobs.WaitNames{Questions: []string{round.Path.String()}}}}
 	case closing == nil: // an answer that arrives at this moment is either first, and counts, or is rejected
 		return progress{result: expired, writes: []*journal.Entry{journal.Closing(round.Number(), nil, round.Number()), expired}, atMs: deadlineMs}
 	case closing.Answer() == nil:

@@ -224,6 +224,10 @@ func TestASessionHasWhatItWasGranted(t *testing.T) {
 		t.Fatal(err)
 	}
 	session := s.dial(t, 0, client.WithTLS(client.TLSFiles{CA: s.file("ca")}), client.WithToken(secret))
+	must(app.ClaimProcessLease(ctx, "granted", registry.LeaseOwnerIdentity{OwnerID: "w", IncarnationID: "1"}, 60_000))
+	if view := must(session.GetProcess(registry.WithView(ctx), "granted")).View; view.Phase != registry.PhaseRunning || view.Holder != "" {
+		t.Errorf("a session may not read leases, and has the view %+v", view)
+	}
 	note := registry.ProcessEventAppendRequest{EventType: "note", Payload: registry.JSON(`{}`)}
 	for _, request := range []registry.ProcessEventAppendRequest{note, registry.CancelRequest("granted", nil)} {
 		if _, err := session.AppendEvent(ctx, "granted", request, nil); err != nil {

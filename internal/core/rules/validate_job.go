@@ -184,8 +184,21 @@ func ValidateParking(p registry.Parking) error {
 			return err
 		}
 	}
-	if err := ValidateMoment("parking.until", p.Until); err != nil || p.ProcessID == "" {
+	err := cmp.Or(validateParkedNames("parking.signals", p.Signals), validateParkedNames("parking.questions", p.Questions), ValidateMoment("parking.until", p.Until))
+	if err != nil || p.ProcessID == "" {
 		return err
 	}
 	return ValidateID("parking.process_id", p.ProcessID)
+}
+
+func validateParkedNames(field string, names []string) error {
+	if len(names) > registry.MaxParkedNames {
+		return tooLarge(field, "entries", registry.MaxParkedNames, len(names))
+	}
+	for i, name := range names {
+		if err := validateText(fmt.Sprintf("%s[%d]", field, i), name, registry.MaxParkedNameBytes); err != nil {
+			return err
+		}
+	}
+	return nil
 }
