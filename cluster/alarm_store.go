@@ -4,11 +4,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -28,25 +31,34 @@ const (
 	alarmsShown = 24 * time.Hour
 )
 
-// keptAlarms holds this node's alarms by watchdog.
-type keptAlarms struct {
-	path string
+// alarmStore logs, counts and persists this node's alarms, and reports fatal errors.
+type alarmStore struct {
+	config *Config
+	logger *slog.Logger
+	counts *prometheus.CounterVec
+	path   string
 	// raised wakes the goroutine that writes the file.
-	raised chan struct{}
+	raised    chan struct{}
+	fatalOnce sync.Once
 
 	mu  sync.Mutex
 	all map[string]registry.Alarm
 }
 
-// openAlarms reads or creates the file. A corrupt file is treated as empty.
-func openAlarms(dir string) (*keptAlarms, error) {
-	a := &keptAlarms{path: filepath.Join(dir, alarmsFile), raised: make(chan struct{}, 1)}
+// openAlarms loads the alarms that were raised before this start. A corrupt file is treated as empty.
+func openAlarms(config *Config, logger *slog.Logger, counts *prometheus.CounterVec) *alarmStore {
+	a := &alarmStore{config: config, logger: logger, counts: counts, path: filepath.Join(config.Storage.dir, alarmsFile), raised: make(chan struct{}, 1)}
 	text, err := os.ReadFile(a.path)
-	if err == nil && len(text) == alarmsRoom && json.Unmarshal(text, &a.all) == nil && a.all != nil {
-		return a, nil
+	if err != nil || len(text) != alarmsRoom || json.Unmarshal(text, &a.all) != nil || a.all == nil {
+		a.all = make(map[string]registry.Alarm)
+		if err := os.WriteFile(a.path, fullLength([]byte("{}")), 0o600); err != nil {
+			logger.Warn("failed to open alarm file; alarms will not survive a restart", "error", err)
+		}
 	}
-	a.all = make(map[string]registry.Alarm)
-	return a, os.WriteFile(a.path, fullLength([]byte("{}")), 0o600)
+	for _, watchdog := range watchdogNames {
+		counts.WithLabelValues(watchdog).Add(float64(a.all[watchdog].Count))
+	}
+	return a
 }
 
 // fullLength pads JSON text with spaces to the size of the file.
@@ -54,20 +66,43 @@ func fullLength(text []byte) []byte {
 	return append(text, bytes.Repeat([]byte{' '}, alarmsRoom-len(text))...)
 }
 
-// raise records an alarm. It does not wait for the disk, which may be stalled.
-func (a *keptAlarms) raise(watchdog, text string, atMs uint64) {
-	text = rules.CutText(text, alarmText)
-	a.mu.Lock()
-	a.all[watchdog] = registry.Alarm{Watchdog: watchdog, Count: a.all[watchdog].Count + 1, LastMs: atMs, Text: text}
-	a.mu.Unlock()
-	select {
-	case a.raised <- struct{}{}:
-	default:
+// raise records and logs an alarm. advice says what is wrong and what to do.
+func (a *alarmStore) raise(watchdog, advice string, args ...any) {
+	text := advice
+	for i := 0; i+1 < len(args); i += 2 {
+		text += fmt.Sprintf("; %v: %v", args[i], args[i+1])
 	}
+	a.record(watchdog, text)
+	a.logger.Error(advice, append([]any{"watchdog", watchdog}, args...)...)
 }
 
-// last returns the latest alarm since a given time, ignoring the watchdogs in foundElsewhere.
-func (a *keptAlarms) last(sinceMs uint64) (last registry.Alarm) {
+// raiseFatal records an alarm and stops the node.
+func (a *alarmStore) raiseFatal(watchdog string, err error) {
+	a.record(watchdog, err.Error())
+	a.fatal(err)
+}
+
+// fatal reports, once, that this node cannot continue.
+func (a *alarmStore) fatal(err error) {
+	a.fatalOnce.Do(func() {
+		a.logger.Error("fatal error; node cannot continue", "error", err)
+		a.config.Fatal(err)
+	})
+}
+
+// record does not wait for the disk, which may be stalled.
+func (a *alarmStore) record(watchdog, text string) {
+	a.counts.WithLabelValues(watchdog).Inc()
+	a.mu.Lock()
+	a.all[watchdog] = registry.Alarm{Watchdog: watchdog, Count: a.all[watchdog].Count + 1, LastMs: a.config.Clock.WallMs(), Text: rules.CutText(text, alarmText)}
+	a.mu.Unlock()
+	wake(a.raised)
+}
+
+// last returns the alarm that the status of this node shows, ignoring the watchdogs in foundElsewhere.
+func (a *alarmStore) last() (last registry.Alarm) {
+	now := a.config.Clock.WallMs()
+	sinceMs := now - min(now, uint64(alarmsShown.Milliseconds()))
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, alarm := range a.all {
@@ -80,7 +115,7 @@ func (a *keptAlarms) last(sinceMs uint64) (last registry.Alarm) {
 
 // save writes the file without syncing it. That survives a process exit; a power loss is rare and
 // costs only the alarms.
-func (a *keptAlarms) save() error {
+func (a *alarmStore) save() error {
 	a.mu.Lock()
 	text, err := json.Marshal(a.all)
 	a.mu.Unlock()
@@ -99,41 +134,18 @@ func (a *keptAlarms) save() error {
 	return err
 }
 
-// openAlarms loads the alarms that were raised before this start.
-func (n *Node) openAlarms() {
-	var err error
-	if n.alarms, err = openAlarms(n.config.Storage.dir); err != nil {
-		n.logger.Warn("failed to open alarm file; alarms will not survive a restart", "error", err)
-	}
-	for _, watchdog := range watchdogNames {
-		n.metrics.alarms.WithLabelValues(watchdog).Add(float64(n.alarms.all[watchdog].Count))
-	}
-}
-
-// keepAlarms writes the file after each alarm, and once more when the node is closed.
-func (n *Node) keepAlarms() {
+// persist writes the file after each alarm, and once more when the node is closed.
+func (a *alarmStore) persist(closing <-chan struct{}) {
 	for open := true; open; {
 		select {
-		case <-n.alarms.raised:
-		case <-n.closing:
+		case <-a.raised:
+		case <-closing:
 			open = false
 		}
-		if err := n.alarms.save(); err != nil {
-			n.logger.Warn("failed to save alarms; the latest will not survive a restart", "error", err)
+		if err := a.save(); err != nil {
+			a.logger.Warn("failed to save alarms; the latest will not survive a restart", "error", err)
 		}
 	}
-}
-
-// raise records an alarm whose text says what is wrong and what to do.
-func (n *Node) raise(watchdog, text string) {
-	n.metrics.alarms.WithLabelValues(watchdog).Inc()
-	n.alarms.raise(watchdog, text, n.config.Clock.WallMs())
-}
-
-// lastAlarm is the alarm that the status of this node shows.
-func (n *Node) lastAlarm() registry.Alarm {
-	now := n.config.Clock.WallMs()
-	return n.alarms.last(now - min(now, uint64(alarmsShown.Milliseconds())))
 }
 
 // foundElsewhere lists the watchdogs whose causes have a health finding of their own.

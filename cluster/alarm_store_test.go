@@ -13,31 +13,34 @@ import (
 // of it. The file keeps its size, since a full disk gives it no more.
 func TestAnAlarmOutlivesItsProcess(t *testing.T) {
 	dir := t.TempDir()
-	before, err := openAlarms(dir)
-	if err != nil {
-		t.Fatal(err)
+	clock := new(fakeClock)
+	open := func() *alarmStore {
+		return openAlarms(&Config{Storage: &Storage{dir: dir}, Clock: clock}, testLogger(t), newMetrics().alarms)
 	}
+	before := open()
 	path := filepath.Join(dir, alarmsFile)
 	made, err := os.Stat(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+	clock.add(1000, 0)
 	for _, watchdog := range watchdogNames {
-		before.raise(watchdog, strings.Repeat("\u00e9\"", alarmText), 1000)
+		before.raise(watchdog, strings.Repeat("\u00e9\"", alarmText))
 	}
-	before.raise(watchdogAppend, "no space left on device", 2000)
-	before.raise(watchdogClock, "it is slow", 3000)
+	clock.add(1000, 0)
+	before.raise(watchdogAppend, "no space left on device")
+	clock.add(1000, 0)
+	before.raise(watchdogClock, "it is slow")
 	if err := before.save(); err != nil {
 		t.Fatal(err)
 	}
-	after, err := openAlarms(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, want := after.last(1500), (registry.Alarm{Watchdog: watchdogAppend, Count: 2, LastMs: 2000, Text: "no space left on device"}); got != want {
+	after := open()
+	clock.add(alarmsShown.Milliseconds()-1500, 0)
+	if got, want := after.last(), (registry.Alarm{Watchdog: watchdogAppend, Count: 2, LastMs: 2000, Text: "no space left on device"}); got != want {
 		t.Errorf("the last alarm is %+v, want %+v", got, want)
 	}
-	if got := after.last(2500); got != (registry.Alarm{}) {
+	clock.add(1000, 0)
+	if got := after.last(); got != (registry.Alarm{}) {
 		t.Errorf("an alarm that is too old, or has a finding of its own: %+v", got)
 	}
 	now, err := os.Stat(path)
@@ -47,7 +50,7 @@ func TestAnAlarmOutlivesItsProcess(t *testing.T) {
 	if err := os.WriteFile(path, []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if damaged, err := openAlarms(dir); err != nil || len(damaged.all) > 0 {
-		t.Errorf("a damaged file counts as %v, %v", damaged.all, err)
+	if damaged := open(); len(damaged.all) > 0 {
+		t.Errorf("a damaged file counts as %v", damaged.all)
 	}
 }

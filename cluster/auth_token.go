@@ -12,7 +12,7 @@ const maxTokenContactMs = 5000
 // TokenOf returns the valid access token for a secret, or nil. A node that has lost contact with
 // the leader cannot know which tokens were revoked, and returns nil for all of them.
 func (n *Node) TokenOf(secret string) *registry.Token {
-	if n.lastContactMs() > maxTokenContactMs {
+	if n.raft.lastContactMs() > maxTokenContactMs {
 		return nil
 	}
 	return n.LastTokenOf(secret)

@@ -35,7 +35,7 @@ func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart)
 	if err := n.CatchUp(ctx); err != nil {
 		return err
 	}
-	if err := n.notBroken(); err != nil {
+	if err := n.replica.notBroken(); err != nil {
 		return err
 	}
 	snapshot := n.replica.machine.Snapshot()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -40,13 +41,7 @@ type step struct {
 
 // next chooses the next step. The order of the cases prevents two clusters from being bootstrapped.
 func (w *bootstrapState) next() step {
-	ids := make([]string, 0, len(w.heard))
-	for id := range w.heard {
-		if id != w.id {
-			ids = append(ids, id)
-		}
-	}
-	slices.Sort(ids)
+	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(w.heard)), func(id string) bool { return id == w.id })
 	for _, id := range ids {
 		if h := w.heard[id]; h.ClusterID != "" && h.Standing == standingBelongs {
 			return step{belongTo: id}
@@ -67,7 +62,7 @@ func (w *bootstrapState) next() step {
 		if id == w.id || !ok {
 			continue
 		}
-		if !sameIDs(h.Peers, w.peers) {
+		if !slices.Equal(slices.Sorted(slices.Values(h.Peers)), slices.Sorted(slices.Values(w.peers))) {
 			return step{reason: fmt.Sprintf("%s was started with different --peers (%s) than %s (%s): start all nodes with the same list",
 				id, cmp.Or(strings.Join(h.Peers, ", "), "none"), w.id, strings.Join(w.peers, ", "))}
 		}
@@ -96,13 +91,6 @@ func (w *bootstrapState) next() step {
 	}
 }
 
-func sameIDs(a, b []string) bool {
-	a, b = slices.Clone(a), slices.Clone(b)
-	slices.Sort(a)
-	slices.Sort(b)
-	return slices.Equal(a, b)
-}
-
 // outside explains why this node is not part of a member's cluster, and what to do about it.
 func (w *bootstrapState) outside(member string, h *heard) string {
 	switch {
@@ -121,18 +109,18 @@ func (w *bootstrapState) outside(member string, h *heard) string {
 }
 
 // bootstrapState collects the greetings that have not expired.
-func (n *Node) bootstrapState() *bootstrapState {
-	w := &bootstrapState{id: n.config.ID, leavesOut: n.leavesOut(), heard: make(map[string]heard), unheard: make(map[string]string)}
-	for _, peer := range n.config.Founders {
+func (s *handshaker) bootstrapState() *bootstrapState {
+	w := &bootstrapState{id: s.config.ID, leavesOut: s.leavesOut(), heard: make(map[string]heard), unheard: make(map[string]string)}
+	for _, peer := range s.config.Founders {
 		w.peers = append(w.peers, peer.ID)
 		w.unheard[peer.ID] = "no handshake yet"
-		if reason, ok := n.unheard.Load(peer.ID); ok {
+		if reason, ok := s.unheard.Load(peer.ID); ok {
 			w.unheard[peer.ID] = reason.(error).Error()
 		}
 	}
-	n.identity.mu.Lock()
-	defer n.identity.mu.Unlock()
-	for id, h := range n.identity.heard {
+	s.identity.mu.Lock()
+	defer s.identity.mu.Unlock()
+	for id, h := range s.identity.heard {
 		// A node that is still starting sends no address and no cluster ID.
 		if time.Since(h.at) < greetingTTL && h.Addr != "" {
 			w.heard[id] = h
@@ -146,35 +134,35 @@ const waitLogInterval = 30 * time.Second
 
 // awaitCluster takes the next bootstrap step after each greeting, until this node belongs to a
 // cluster.
-func (n *Node) awaitCluster() {
+func (s *handshaker) awaitCluster() {
 	var told string
 	var toldAt time.Time
-	for n.unjoined() {
-		next := n.bootstrapState().next()
+	for s.unjoined() {
+		next := s.bootstrapState().next()
 		var err error
 		switch {
 		case next.belongTo != "":
-			h, _ := n.identity.lastGreeting(next.belongTo)
-			err = n.join(h.ClusterSecret, h.Founding)
+			h, _ := s.identity.lastGreeting(next.belongTo)
+			err = s.join(h.ClusterSecret, h.Founding)
 		case next.form:
-			err = n.form()
+			err = s.form()
 		case next.reason != told || time.Since(toldAt) > waitLogInterval:
 			// Stay quiet at first, since the reason keeps changing while the peers start.
 			if time.Since(started) > handshakeSlow {
-				n.logger.Info("waiting to bootstrap or join a cluster", "because", next.reason)
+				s.logger.Info("waiting to bootstrap or join a cluster", "because", next.reason)
 				told, toldAt = next.reason, time.Now()
 			}
 		}
 		if errors.Is(err, raft.ErrRaftShutdown) { // the node was closed meanwhile
 			return
 		} else if err != nil {
-			n.fatal(fmt.Errorf("bootstrap or join cluster: %w", err))
+			s.alarms.fatal(fmt.Errorf("bootstrap or join cluster: %w", err))
 			return
 		}
 		select {
-		case <-n.closing:
+		case <-s.closing:
 			return
-		case <-n.identity.news:
+		case <-s.identity.news:
 		case <-time.After(handshakeSlow):
 		}
 	}
@@ -182,57 +170,57 @@ func (n *Node) awaitCluster() {
 
 // join makes this node part of a cluster. If founding is set, the node is an initial member and
 // writes the same first log entry as the others.
-func (n *Node) join(clusterSecret string, founding *Founding) error {
-	err := n.identity.belong(clusterSecret, founding, func() error {
+func (s *handshaker) join(clusterSecret string, founding *Founding) error {
+	err := s.identity.belong(clusterSecret, founding, func() error {
 		failpoint("form.stored")
 		if founding == nil {
 			return nil
 		}
-		if err := n.raft.BootstrapCluster(founding.configuration()).Error(); err != nil {
+		if err := s.raft.BootstrapCluster(founding.configuration()).Error(); err != nil {
 			return err
 		}
 		failpoint("form.begun")
 		return nil
 	})
 	if err == nil {
-		n.logger.Info("joined cluster", "cluster", clusterIDOf(clusterSecret))
-		n.handshakeAll()
+		s.logger.Info("joined cluster", "cluster", clusterIDOf(clusterSecret))
+		s.handshakeAll()
 	}
 	return err
 }
 
 // form bootstraps a new cluster from the peers that have completed the handshake.
-func (n *Node) form() error {
-	w := n.bootstrapState()
+func (s *handshaker) form() error {
+	w := s.bootstrapState()
 	if next := w.next(); !next.form {
 		return nil // a new greeting arrived in the meantime
 	}
-	founding := &Founding{First: n.config.FencingFloor}
-	clock := n.config.Clock.WallMs()
-	for _, peer := range n.config.Founders {
+	founding := &Founding{First: s.config.FencingFloor}
+	clock := s.config.Clock.WallMs()
+	for _, peer := range s.config.Founders {
 		h := w.heard[peer.ID]
-		if peer.ID == n.config.ID {
-			_, _, h.instanceID = n.identity.Self()
+		if peer.ID == s.config.ID {
+			_, _, h.instanceID = s.identity.Self()
 		}
 		founding.Members = append(founding.Members, FirstMember{ID: peer.ID, Addr: peer.Addr, InstanceID: h.instanceID})
 		founding.First = max(founding.First, h.FencingFloor)
 		clock = max(clock, h.ClockMs)
 	}
-	if !n.config.CountFromOne {
+	if !s.config.CountFromOne {
 		founding.First = max(founding.First, FirstNumber(clock))
 	}
 	secret := newID()
-	n.logger.Info("bootstrapping new cluster", "cluster", clusterIDOf(secret), "members", founding.Members, "first_number", founding.First)
+	s.logger.Info("bootstrapping new cluster", "cluster", clusterIDOf(secret), "members", founding.Members, "first_number", founding.First)
 	failpoint("form.before")
-	if err := n.join(secret, founding); err != nil {
+	if err := s.join(secret, founding); err != nil {
 		return err
 	}
 	// Notify the peers now rather than in the next round. Each one responds with a handshake of its
 	// own, and learns of the cluster.
-	inParallel(len(n.config.Founders), func(i int) {
-		if peer := n.config.Founders[i]; peer.ID != n.config.ID {
-			if err := n.handshake(context.Background(), peer.ID, peer.Addr); err != nil {
-				n.logger.Debug("failed to notify initial member of bootstrap", "peer", peer.ID, "error", err)
+	inParallel(len(s.config.Founders), func(i int) {
+		if peer := s.config.Founders[i]; peer.ID != s.config.ID {
+			if err := s.handshake(context.Background(), peer.ID, peer.Addr); err != nil {
+				s.logger.Debug("failed to notify initial member of bootstrap", "peer", peer.ID, "error", err)
 			}
 		}
 	})
@@ -245,13 +233,13 @@ func (n *Node) form() error {
 func FirstNumber(clockMs uint64) uint64 { return 1024 * clockMs }
 
 // bootstrap writes the first log entry, in case the node crashed before it could.
-func (n *Node) bootstrap() error {
-	_, founding := n.identity.founding()
+func (s *handshaker) bootstrap() error {
+	_, founding := s.identity.founding()
 	if founding == nil {
 		return nil
 	}
-	s := n.config.Storage
-	err := raft.BootstrapCluster(n.config.raftConfig(), s.LogStore, s.store, s.snapshots, n.config.Transport, founding.configuration())
+	storage := s.config.Storage
+	err := raft.BootstrapCluster(s.config.raftConfig(), storage.LogStore, storage.store, storage.snapshots, s.config.Transport, founding.configuration())
 	if errors.Is(err, raft.ErrCantBootstrap) {
 		return nil // already bootstrapped
 	}
@@ -259,8 +247,8 @@ func (n *Node) bootstrap() error {
 }
 
 // leavesOut returns the peers excluded by a `cluster init` in progress on this node.
-func (n *Node) leavesOut() []string {
-	if ids := n.initLeavesOut.Load(); ids != nil {
+func (s *handshaker) leavesOut() []string {
+	if ids := s.initLeavesOut.Load(); ids != nil {
 		return *ids
 	}
 	return nil
@@ -269,61 +257,67 @@ func (n *Node) leavesOut() []string {
 // FormCluster implements [registry.Admin]. It lets the reachable peers bootstrap a cluster without
 // those in leaveOut, and returns once this node belongs to a cluster.
 func (n *Node) FormCluster(ctx context.Context, leaveOut []string) error {
+	return n.handshakes.formWithout(ctx, leaveOut, n.leader.notLeader)
+}
+
+func (s *handshaker) formWithout(ctx context.Context, leaveOut []string, notLeader func() *registry.Error) error {
 	for _, id := range leaveOut {
-		known := slices.ContainsFunc(n.config.Founders, func(p Peer) bool { return p.ID == id })
-		if _, answers := n.identity.lastGreeting(id); n.unjoined() && (!known || answers || id == n.config.ID) {
+		known := slices.ContainsFunc(s.config.Founders, func(p Peer) bool { return p.ID == id })
+		if _, answers := s.identity.lastGreeting(id); s.unjoined() && (!known || answers || id == s.config.ID) {
 			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "leave_out"},
 				"%s cannot be left out: it is reachable or not in --peers; see `holdfast cluster status`", id)
 		}
 	}
-	n.initLeavesOut.Store(&leaveOut)
-	defer n.initLeavesOut.Store(nil)
+	s.initLeavesOut.Store(&leaveOut)
+	defer s.initLeavesOut.Store(nil)
 	again := time.NewTicker(handshakeFast)
 	defer again.Stop()
-	for n.unjoined() {
-		n.handshakeAll()
+	for s.unjoined() {
+		s.handshakeAll()
 		select {
 		case <-again.C:
-		case <-n.closing:
-			return n.notLeader()
+		case <-s.closing:
+			return notLeader()
 		case <-ctx.Done():
-			return n.notLeader()
+			return notLeader()
 		}
 	}
 	return nil
 }
 
 // Standstill explains why this node knows of no leader, and what the operator can do about it.
-func (n *Node) Standstill() string {
-	if n.unjoined() {
-		return n.bootstrapState().next().reason
+func (n *Node) Standstill() string { return n.handshakes.standstill() }
+
+func (s *handshaker) standstill() string {
+	if s.unjoined() {
+		return s.bootstrapState().next().reason
 	}
-	if ends := n.config.certificateEndsMs(); ends > 0 && ends < n.config.Clock.WallMs() {
+	if ends := s.config.certificateEndsMs(); ends > 0 && ends < s.config.Clock.WallMs() {
 		return fmt.Sprintf("the TLS certificate of %s or its CA expired on %s, so the other nodes reject it. No data is lost: %s; the node reloads them without a restart",
-			n.config.ID, atMs(ends), health.NodeRenewalAdvice(n.config.ID))
+			s.config.ID, atMs(ends), health.NodeRenewalAdvice(s.config.ID))
 	}
-	clusterID, _ := n.identity.founding()
+	clusterID, _ := s.identity.founding()
 	var away, empty, refused []string
-	for _, server := range n.servers() {
+	for _, server := range s.raft.servers() {
 		id := string(server.ID)
-		if id == n.config.ID {
+		if id == s.config.ID {
 			continue
 		}
-		if h, ok := n.identity.lastGreeting(id); !ok {
+		if h, ok := s.identity.lastGreeting(id); !ok {
 			away = append(away, id)
 			var refusal interface{ Refused() }
-			if reason, ok := n.unheard.Load(id); ok && errors.As(reason.(error), &refusal) {
+			if reason, ok := s.unheard.Load(id); ok && errors.As(reason.(error), &refusal) {
 				refused = append(refused, reason.(error).Error())
 			}
 		} else if h.ClusterID != clusterID {
 			empty = append(empty, id)
 		}
 	}
-	if len(empty) == 0 && !n.leaderless() || len(away)+len(empty) < (len(n.servers())+1)/2 {
-		return fmt.Sprintf("%s has no leader: try again", n.config.ID)
+	if len(empty) == 0 && !s.leaderless() || len(away)+len(empty) < (len(s.raft.servers())+1)/2 {
+		return fmt.Sprintf("%s has no leader: try again", s.config.ID)
 	}
 	if len(refused) > 0 {
-		return fmt.Sprintf("%s has no quorum because its handshakes with running nodes are rejected. No data is lost; fix these errors: %s", n.config.ID, strings.Join(refused, "; "))
+		return fmt.Sprintf("%s has no quorum because its handshakes with running nodes are rejected. No data is lost; fix these errors: %s", s.config.ID, strings.Join(refused, "; "))
 	}
 	var reasons []string
 	if len(empty) > 0 {
@@ -333,11 +327,29 @@ func (n *Node) Standstill() string {
 		reasons = append(reasons, "unreachable: "+strings.Join(away, ", "))
 	}
 	return fmt.Sprintf("%s has no quorum (%s): start the missing nodes with their data directories or, if those are lost, see: holdfast recover --help",
-		n.config.ID, strings.Join(reasons, "; "))
+		s.config.ID, strings.Join(reasons, "; "))
 }
 
 // leaderless reports whether this member has had no leader for longer than an election takes.
-func (n *Node) leaderless() bool {
-	_, leader := n.raft.LeaderWithID()
-	return leader == "" && !n.unjoined() && n.lastContactMs() > 5000
+func (s *handshaker) leaderless() bool {
+	return s.raft.leaderID() == "" && !s.unjoined() && s.raft.lastContactMs() > 5000
+}
+
+// bootstrapPeers returns the status of the initial members of a cluster that is not bootstrapped
+// yet.
+func (s *handshaker) bootstrapPeers(own registry.NodeStatus) []registry.MemberStatus {
+	w := s.bootstrapState()
+	members := make([]registry.MemberStatus, len(s.config.Founders))
+	for i, peer := range s.config.Founders {
+		m := &members[i]
+		m.ID, m.Addr = peer.ID, peer.Addr
+		if peer.ID == s.config.ID {
+			m.NodeStatus = own
+		} else if h, ok := w.heard[peer.ID]; ok {
+			m.NodeStatus = h.Status
+		} else {
+			m.Error = w.unheard[peer.ID]
+		}
+	}
+	return members
 }

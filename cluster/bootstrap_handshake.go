@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -85,6 +87,22 @@ const (
 	handshakeRetry = 10 * time.Millisecond
 )
 
+// handshaker finds this node's peers. It bootstraps or joins a cluster with them, and tracks their
+// addresses.
+type handshaker struct {
+	*env
+	raft     *localRaft
+	replica  *replica
+	identity *Identity
+	rollback *rollbackCheck
+	// ownStatus returns the status that a greeting carries.
+	ownStatus func() registry.NodeStatus
+	// unheard holds the error of the last failed handshake, by node ID.
+	unheard sync.Map
+	// initLeavesOut lists the peers that a `cluster init` in progress excludes.
+	initLeavesOut atomic.Pointer[[]string]
+}
+
 // Greeting returns the handshake message to send to a peer.
 func (i *Identity) Greeting(nodeID, instanceID string) []byte {
 	i.mu.Lock()
@@ -96,7 +114,7 @@ func (i *Identity) Greeting(nodeID, instanceID string) []byte {
 		node.greet(&g, nodeID, instanceID, &record)
 	} else if starting != nil {
 		g.Status = starting.ownStatus()
-		starting.addRecords(&g, nodeID, instanceID)
+		starting.rollback.addRecords(&g, nodeID, instanceID)
 	}
 	text, err := json.Marshal(g)
 	if err != nil {
@@ -105,19 +123,19 @@ func (i *Identity) Greeting(nodeID, instanceID string) []byte {
 	return text
 }
 
-func (n *Node) greet(g *greeting, nodeID, instanceID string, record *identityRecord) {
-	g.Addr, g.ClockMs = n.config.Addr, n.config.Clock.WallMs()
-	g.Status = n.ownStatus()
+func (s *handshaker) greet(g *greeting, nodeID, instanceID string, record *identityRecord) {
+	g.Addr, g.ClockMs = s.config.Addr, s.config.Clock.WallMs()
+	g.Status = s.ownStatus()
 	if g.ClusterID == "" {
-		for _, peer := range n.config.Founders {
+		for _, peer := range s.config.Founders {
 			g.Peers = append(g.Peers, peer.ID)
 		}
-		g.FencingFloor, g.LeavesOut = n.config.FencingFloor, n.leavesOut()
+		g.FencingFloor, g.LeavesOut = s.config.FencingFloor, s.leavesOut()
 		return
 	}
-	n.addRecords(g, nodeID, instanceID)
-	g.Leader, _, _ = n.Leader()
-	if g.Standing = n.standing(nodeID, instanceID, record.Founding); g.Standing != standingBelongs {
+	s.rollback.addRecords(g, nodeID, instanceID)
+	g.Leader = s.raft.leaderID()
+	if g.Standing = s.replica.standing(nodeID, instanceID, record.Founding); g.Standing != standingBelongs {
 		return
 	}
 	g.ClusterSecret = record.ClusterSecret
@@ -128,9 +146,9 @@ func (n *Node) greet(g *greeting, nodeID, instanceID string, record *identityRec
 
 // standing returns a node's membership status according to the state, or according to the bootstrap
 // record while an initial member has no state yet.
-func (n *Node) standing(nodeID, instanceID string, founding *Founding) standing {
+func (r *replica) standing(nodeID, instanceID string, founding *Founding) standing {
 	known, recorded, loaded := "", false, false
-	n.replica.machine.Read(func(v fsm.View) {
+	r.machine.Read(func(v fsm.View) {
 		loaded = v.Position().ClusterID != ""
 		known, recorded = v.Member(nodeID)
 	})
@@ -159,10 +177,7 @@ func (i *Identity) Greeted(nodeID, instanceID string, verified bool, text []byte
 	}
 	i.notePosition(nodeID, &h)
 	if !verified && !i.trusts(nodeID, instanceID) {
-		select {
-		case i.greeted <- struct{}{}:
-		default:
-		}
+		wake(i.greeted)
 		return
 	}
 	i.mu.Lock()
@@ -172,21 +187,18 @@ func (i *Identity) Greeted(nodeID, instanceID string, verified bool, text []byte
 	i.heard[nodeID] = h
 	node, own := i.node, i.record.ClusterID
 	i.mu.Unlock()
-	select {
-	case i.news <- struct{}{}:
-	default:
-	}
+	wake(i.news)
 	// Trust only a member here: a node that was itself removed still has a certificate.
 	if node != nil && own != "" && h.ClusterID == own && h.Standing == standingRemoved && i.trusts(nodeID, instanceID) {
-		node.fatal(fmt.Errorf("%w: %s reports that %s is no longer a member of cluster %s, and its ID cannot be reused; "+
+		node.alarms.fatal(fmt.Errorf("%w: %s reports that %s is no longer a member of cluster %s, and its ID cannot be reused; "+
 			"to reuse this machine, start it with a new ID, an empty data directory and --join, then run: holdfast cluster add", ErrRemoved, nodeID, node.config.ID, own))
 	}
 	if node != nil && own != "" && h.ClusterID == own {
-		if err := node.checkGreeting(nodeID, &h); err != nil {
-			node.fatal(err)
+		if err := node.rollback.checkGreeting(nodeID, &h); err != nil {
+			node.alarms.fatal(err)
 		}
-		if node.leadership.Load() != nil && fsm.Start(h.Status.Start) != node.recorded(nodeID, instanceID).Start {
-			node.recordSoon()
+		if node.raft.State() == raft.Leader && fsm.Start(h.Status.Start) != node.rollback.recorded(nodeID, instanceID).Start {
+			node.rollback.recordSoon()
 		}
 	}
 }
@@ -219,7 +231,7 @@ func (i *Identity) trusts(nodeID, instanceID string) bool {
 	case waits:
 		return met || len(node.config.Founders) == 0
 	default:
-		return node.isMember(nodeID, instanceID)
+		return node.rollback.isMember(nodeID, instanceID)
 	}
 }
 
@@ -258,15 +270,15 @@ func (i *Identity) Addresses(nodeID string) []string {
 }
 
 // addressesOf implements [Identity.Addresses], and also works during startup.
-func (n *Node) addressesOf(nodeID string) (addrs []string) {
-	n.identity.mu.Lock()
-	greeted := n.identity.heard[nodeID].Addr
-	n.identity.mu.Unlock()
-	if addr, ok := n.configuredAddress(nodeID); ok {
+func (s *handshaker) addressesOf(nodeID string) (addrs []string) {
+	s.identity.mu.Lock()
+	greeted := s.identity.heard[nodeID].Addr
+	s.identity.mu.Unlock()
+	if addr, _, ok := s.raft.member(nodeID); ok {
 		addrs = append(addrs, addr)
 	}
 	if greeted == "" {
-		for _, peer := range n.config.Founders {
+		for _, peer := range s.config.Founders {
 			if peer.ID == nodeID {
 				greeted = peer.Addr
 			}
@@ -279,15 +291,15 @@ func (n *Node) addressesOf(nodeID string) (addrs []string) {
 }
 
 // addressOf returns the address at which a member last responded, or else its configured address.
-func (n *Node) addressOf(nodeID string) string {
-	n.identity.mu.Lock()
-	addr := n.identity.reached[nodeID]
-	n.identity.mu.Unlock()
-	if nodeID == n.config.ID {
-		addr = n.config.Addr
+func (s *handshaker) addressOf(nodeID string) string {
+	s.identity.mu.Lock()
+	addr := s.identity.reached[nodeID]
+	s.identity.mu.Unlock()
+	if nodeID == s.config.ID {
+		addr = s.config.Addr
 	}
 	if addr == "" {
-		addr, _ = n.configuredAddress(nodeID)
+		addr, _, _ = s.raft.member(nodeID)
 	}
 	return addr
 }
@@ -300,36 +312,26 @@ func addrOf(server raft.Server) string {
 	return strings.TrimPrefix(string(server.Address), string(server.ID)+"@")
 }
 
-// configuredAddress returns a member's address in the Raft configuration.
-func (n *Node) configuredAddress(nodeID string) (addr string, ok bool) {
-	for _, server := range n.servers() {
-		if string(server.ID) == nodeID {
-			return addrOf(server), true
-		}
-	}
-	return "", false
-}
-
 // handshakeLoop contacts peers for as long as this node has no leader. A new node finds its cluster
 // this way, and a member learns that it was removed or that peers have moved.
-func (n *Node) handshakeLoop() {
+func (s *handshaker) handshakeLoop() {
 	began := time.Now()
 	var told time.Time
 	for {
-		n.handshakeAll()
-		if n.leaderless() && time.Since(told) > waitLogInterval {
+		s.handshakeAll()
+		if s.leaderless() && time.Since(told) > waitLogInterval {
 			told = time.Now()
-			n.logger.Warn("cluster has no leader", "because", n.Standstill())
+			s.logger.Warn("cluster has no leader", "because", s.standstill())
 		}
 		pause := handshakeSlow
-		if n.unjoined() && time.Since(began) < handshakeFastFor {
+		if s.unjoined() && time.Since(began) < handshakeFastFor {
 			pause = handshakeFast
 		}
 		select {
-		case <-n.closing:
+		case <-s.closing:
 			return
 		case <-time.After(pause):
-		case <-n.identity.greeted:
+		case <-s.identity.greeted:
 			// The delay rate-limits the handshakes that unknown callers can trigger.
 			time.Sleep(handshakeRetry)
 		}
@@ -337,59 +339,59 @@ func (n *Node) handshakeLoop() {
 }
 
 // unjoined reports whether this node does not belong to a cluster yet.
-func (n *Node) unjoined() bool {
-	clusterID, _ := n.identity.founding()
+func (s *handshaker) unjoined() bool {
+	clusterID, _ := s.identity.founding()
 	return clusterID == ""
 }
 
 // handshakeAll contacts peers at all of their addresses: the nodes in --peers until this node
 // belongs to a cluster, and afterwards the members whenever it has no leader contact.
-func (n *Node) handshakeAll() {
+func (s *handshaker) handshakeAll() {
 	type place struct{ id, addr string }
 	var places []place
 	add := func(id string) {
-		if id != n.config.ID {
-			for _, addr := range n.identity.Addresses(id) {
+		if id != s.config.ID {
+			for _, addr := range s.identity.Addresses(id) {
 				places = append(places, place{id, addr})
 			}
 		}
 	}
 	switch {
-	case n.unjoined():
-		for _, peer := range n.config.Founders {
+	case s.unjoined():
+		for _, peer := range s.config.Founders {
 			add(peer.ID)
 		}
-	case n.raft.State() != raft.Leader && time.Duration(n.lastContactMs())*time.Millisecond > 2*n.config.Timing.Heartbeat:
-		for _, server := range n.servers() {
+	case s.raft.State() != raft.Leader && time.Duration(s.raft.lastContactMs())*time.Millisecond > 2*s.config.Timing.Heartbeat:
+		for _, server := range s.raft.servers() {
 			add(string(server.ID))
 		}
 	}
 	inParallel(len(places), func(i int) {
-		if err := n.handshake(context.Background(), places[i].id, places[i].addr); err != nil {
-			n.unheard.Store(places[i].id, err)
+		if err := s.handshake(context.Background(), places[i].id, places[i].addr); err != nil {
+			s.unheard.Store(places[i].id, err)
 		}
 	})
 }
 
 // handshake performs one peer handshake.
-func (n *Node) handshake(ctx context.Context, id, addr string) error {
+func (s *handshaker) handshake(ctx context.Context, id, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	defer context.AfterFunc(n.living, cancel)()
-	return n.config.Peers.Meet(ctx, id, addr)
+	defer context.AfterFunc(s.living, cancel)()
+	return s.config.Peers.Meet(ctx, id, addr)
 }
 
 // rejectDuplicate fails if another process is running on a copy of this data directory, since the
 // two would be one voter that votes twice. The other process can be detected only if it has a
 // different address.
-func (n *Node) rejectDuplicate() error {
-	before, ok := n.configuredAddress(n.config.ID)
-	if !ok || before == n.config.Addr || n.handshake(context.Background(), n.config.ID, before) != nil {
+func (s *handshaker) rejectDuplicate() error {
+	before, _, ok := s.raft.member(s.config.ID)
+	if !ok || before == s.config.Addr || s.handshake(context.Background(), s.config.ID, before) != nil {
 		return nil
 	}
-	_, _, instanceID := n.identity.Self()
-	if other, ok := n.identity.lastGreeting(n.config.ID); ok && other.instanceID == instanceID && other.Process != n.identity.process {
-		return fmt.Errorf("%s is already running at %s with this data directory or a copy of it: stop that process first, and never run both", n.config.ID, before)
+	_, _, instanceID := s.identity.Self()
+	if other, ok := s.identity.lastGreeting(s.config.ID); ok && other.instanceID == instanceID && other.Process != s.identity.process {
+		return fmt.Errorf("%s is already running at %s with this data directory or a copy of it: stop that process first, and never run both", s.config.ID, before)
 	}
 	return nil
 }

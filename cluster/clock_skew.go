@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/health"
 	"github.com/holdfast-registry/holdfast/cluster/internal/readindex"
-	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -32,7 +31,7 @@ func (n *Node) wallClocks(ctx context.Context) (clocks map[string]uint64, majori
 		id string
 		ms uint64
 	}
-	servers := n.servers()
+	servers := n.raft.servers()
 	answers := make(chan answer, len(servers))
 	for _, server := range servers {
 		go func() {
@@ -90,22 +89,13 @@ func (n *Node) takeoverStamp(ctx context.Context) uint64 {
 
 // watchClocks raises an alarm on the leader for every skewed clock, including the cluster's own.
 func (n *Node) watchClocks() {
-	ctx, cancel := n.untilClosed()
-	defer cancel()
-	ticker := time.NewTicker(n.config.Limits.LagInterval)
-	defer ticker.Stop()
 	told := make(map[string]time.Time)
-	for {
-		select {
-		case <-n.closing:
-			return
-		case <-ticker.C:
-		}
-		if n.leadership.Load() == nil {
+	for range ticks(n.living, n.config.Limits.LagInterval) {
+		if !n.leader.isServing() {
 			clear(told)
 			continue
 		}
-		clocks, majority := n.wallClocks(ctx)
+		clocks, majority := n.wallClocks(n.living)
 		if majority == 0 {
 			continue
 		}
@@ -114,7 +104,7 @@ func (n *Node) watchClocks() {
 				delete(told, whose)
 			} else if time.Since(told[whose]) > health.AlarmRepeat {
 				told[whose] = time.Now()
-				n.alarm(watchdogClock, advice, args...)
+				n.alarms.raise(watchdogClock, advice, args...)
 			}
 		}
 		for id, ms := range clocks {
@@ -148,12 +138,12 @@ func (n *Node) PruneProcesses(ctx context.Context, cutoffEpochMs uint64, filter 
 }
 
 func (n *Node) mayPrune(ctx context.Context) error {
-	if n.serving(ctx) == nil {
+	if n.leader.serving(ctx) == nil {
 		return nil // the call itself is rejected
 	}
 	_, err := n.checkClock(ctx)
 	if err != nil {
-		n.answer(ctx, nil)
+		n.leader.answer(ctx, nil)
 	}
 	return err
 }
@@ -175,17 +165,15 @@ func (n *Node) checkClock(ctx context.Context) (majority uint64, err error) {
 
 // MendClock implements [registry.Admin]. It resets the cluster's clock to the majority's time.
 func (n *Node) MendClock(ctx context.Context) error {
-	if n.leadership.Load() == nil {
-		n.answer(ctx, nil)
-		return n.notLeader()
+	if !n.leader.isServing() {
+		n.leader.answer(ctx, nil)
+		return n.leader.notLeader()
 	}
 	majority, err := n.checkClock(ctx)
 	if majority == 0 {
-		n.answer(ctx, nil)
+		n.leader.answer(ctx, nil)
 		return err
 	}
-	_, err = n.Propose(ctx, func(decide.Records) (fsm.Command, error) {
-		return fsm.Command{Body: &fsm.MendClock{ClockMs: majority}}, nil
-	})
+	_, err = n.Propose(ctx, always(&fsm.MendClock{ClockMs: majority}))
 	return err
 }

@@ -15,10 +15,10 @@ import (
 // Metrics for concurrency limits and paused keys.
 
 // limitRecords reads the local applied state, and so works without a leader.
-func (n *Node) limitRecords() []registry.LimitRecord {
+func (r *replica) limitRecords() []registry.LimitRecord {
 	// Listing fails only for an invalid page token.
 	records, _ := registry.Collect(context.Background(), func(_ context.Context, request registry.PageRequest) (page registry.Page[registry.LimitRecord], err error) {
-		n.replica.machine.Read(func(v fsm.View) { page, err = v.ListLimits(request) })
+		r.machine.Read(func(v fsm.View) { page, err = v.ListLimits(request) })
 		return page, err
 	})
 	return records

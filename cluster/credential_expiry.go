@@ -55,21 +55,17 @@ const defaultTokenLife = 90 * 24 * time.Hour
 
 // watchCredentials raises an alarm while changed certificate files cannot be reloaded.
 func (n *Node) watchCredentials() {
-	ticker := time.NewTicker(n.config.Limits.LagInterval)
-	defer ticker.Stop()
+	if n.config.Credentials == nil {
+		return
+	}
 	var told time.Time
 	var before string
-	for n.config.Credentials != nil {
-		select {
-		case <-n.closing:
-			return
-		case <-ticker.C:
-		}
+	for range ticks(n.living, n.config.Limits.LagInterval) {
 		refused := n.config.Credentials().Refused
 		// The files are replaced one at a time, so only a repeated failure counts.
 		if refused != "" && refused == before && time.Since(told) > health.AlarmRepeat {
 			told = time.Now()
-			n.alarm(watchdogCertificate, "failed to reload TLS certificate; the previous one is used until it expires: install valid certificate files", "error", refused)
+			n.alarms.raise(watchdogCertificate, "failed to reload TLS certificate; the previous one is used until it expires: install valid certificate files", "error", refused)
 		}
 		if refused == "" {
 			told = time.Time{}

@@ -205,7 +205,7 @@ func (s *FolderSnapshot) read(dir string) ([]FolderMember, error) {
 func folderMembers(c raft.Configuration) []FolderMember {
 	members := make([]FolderMember, 0, len(c.Servers))
 	for _, s := range c.Servers {
-		members = append(members, FolderMember{ID: string(s.ID), Addr: strings.TrimPrefix(string(s.Address), string(s.ID)+"@"), Voter: s.Suffrage == raft.Voter})
+		members = append(members, FolderMember{ID: string(s.ID), Addr: addrOf(s), Voter: s.Suffrage == raft.Voter})
 	}
 	return members
 }

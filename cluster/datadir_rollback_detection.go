@@ -30,19 +30,33 @@ type recordedLog struct {
 // rolled back to an earlier copy.
 var ErrOldCopy = errors.New("the data directory was rolled back")
 
+// rollbackCheck compares what the cluster has recorded of each member with what that member has.
+type rollbackCheck struct {
+	*env
+	raft      *localRaft
+	replica   *replica
+	identity  *Identity
+	elections *elections
+	// start is the number of this start, and logged holds the records that were in the log then.
+	start  fsm.Start
+	logged loggedRecords
+	// toRecord wakes the leader's recorder.
+	toRecord chan struct{}
+}
+
 // checkRecord returns [ErrOldCopy] if a record of this node, its own or a member's, is ahead of its
 // data directory.
-func (n *Node) checkRecord(by string, known recordedLog) error {
+func (c *rollbackCheck) checkRecord(by string, known recordedLog) error {
 	// A snapshot from the leader counts as soon as it is applied.
-	end := max(n.raft.LastIndex(), n.replica.applied.Load())
+	end := max(c.raft.LastIndex(), c.replica.applied.Load())
 	var more string
 	switch {
-	case n.start.Conflicts(known.Start):
-		more = fmt.Sprintf("%s has recorded start %d of this node, but this directory is at start %d", by, known.Start.Count(), n.start.Count())
-		if known.Start.Count() == n.start.Count() {
+	case c.start.Conflicts(known.Start):
+		more = fmt.Sprintf("%s has recorded start %d of this node, but this directory is at start %d", by, known.Start.Count(), c.start.Count())
+		if known.Start.Count() == c.start.Count() {
 			more = fmt.Sprintf("%s has recorded start %d of this node, which used a different copy of this directory", by, known.Start.Count())
 		}
-	case known.Index > end && n.catchUp.Load() == nil: // a node that catches up has set its log aside
+	case known.Index > end && c.elections.catchUp.Load() == nil: // a node that catches up has set its log aside
 		more = fmt.Sprintf("%s has recorded that this node had log entry %d, but this directory ends at entry %d", by, known.Index, end)
 	default:
 		return nil
@@ -50,42 +64,36 @@ func (n *Node) checkRecord(by string, known recordedLog) error {
 	return fmt.Errorf("%w: %s. It lacks votes or writes that %s acknowledged, and using it could lose them. "+
 		"Start %s with its latest data directory. If that is lost and the cluster has a quorum, start this machine with a new ID, an empty data directory and --join, then run: "+
 		"`holdfast cluster replace --with NEW-ID=ADDRESS %s`. If a majority is lost, recover from the directory with the most entries; see: holdfast recover --help",
-		ErrOldCopy, more, n.config.ID, n.config.ID, rules.ShellOperand(n.config.ID))
+		ErrOldCopy, more, c.config.ID, c.config.ID, rules.ShellOperand(c.config.ID))
 }
 
 // checkDataDir rejects a duplicated or rolled-back data directory before Raft may contact peers.
-func (n *Node) checkDataDir() error {
-	beside := n.rejectDuplicate()
-	err := n.beginStart(beside == nil)
+func (s *handshaker) checkDataDir() error {
+	beside := s.rejectDuplicate()
+	err := s.rollback.beginStart(beside == nil)
 	failpoint("start.drawn")
-	if err == nil && !n.unjoined() {
-		n.identity.starts(n)
-		defer n.identity.starts(nil)
-		err = n.askMembers()
+	if err == nil && !s.unjoined() {
+		s.identity.starts(s)
+		defer s.identity.starts(nil)
+		// Members that are starting too respond, so the wait is short.
+		ctx, cancel := context.WithTimeout(s.living, s.config.Timing.Heartbeat)
+		defer cancel()
+		err = s.handshakeMembers(ctx)
+		failpoint("start.asked")
 	}
 	// Report a rollback first. The other error may only mean that the node has moved and its old
 	// process has not exited yet.
 	return errors.Join(err, beside)
 }
 
-// askMembers contacts all other members before Raft may, and returns [ErrOldCopy] if one of them
-// has a record that is ahead of this data directory. Members that are starting too respond, and the
-// wait is limited to one heartbeat timeout.
-func (n *Node) askMembers() error {
-	ctx, cancel := context.WithTimeout(n.living, n.config.Timing.Heartbeat)
-	defer cancel()
-	err := n.handshakeMembers(ctx)
-	failpoint("start.asked")
-	return err
-}
-
-// handshakeMembers is askMembers without the timeout.
-func (n *Node) handshakeMembers(ctx context.Context) error {
-	servers := n.servers()
+// handshakeMembers contacts all other members, and returns [ErrOldCopy] if one of them has a record
+// that is ahead of this data directory.
+func (s *handshaker) handshakeMembers(ctx context.Context) error {
+	servers := s.raft.servers()
 	refusals := make([]error, len(servers))
 	inParallel(len(servers), func(i int) {
-		if id := string(servers[i].ID); id != n.config.ID {
-			refusals[i] = n.exchange(ctx, id)
+		if id := string(servers[i].ID); id != s.config.ID {
+			refusals[i] = s.exchange(ctx, id)
 		}
 	})
 	return cmp.Or(refusals...)
@@ -93,14 +101,14 @@ func (n *Node) handshakeMembers(ctx context.Context) error {
 
 // exchange tries a handshake at all of a member's addresses until one succeeds. If the member turns
 // out to be rolled back, a second handshake tells it so.
-func (n *Node) exchange(ctx context.Context, id string) error {
+func (s *handshaker) exchange(ctx context.Context, id string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	addrs := n.addressesOf(id)
+	addrs := s.addressesOf(id)
 	met := make(chan string, len(addrs))
 	for _, addr := range addrs {
 		go func() {
-			if n.handshake(ctx, id, addr) != nil {
+			if s.handshake(ctx, id, addr) != nil {
 				addr = ""
 			}
 			met <- addr
@@ -108,11 +116,11 @@ func (n *Node) exchange(ctx context.Context, id string) error {
 	}
 	for range addrs {
 		if addr := <-met; addr != "" {
-			h, ok := n.identity.lastGreeting(id)
-			if ok && n.rolledBack(id, &h.Status) {
-				_ = n.handshake(ctx, id, addr) // handshakeLoop retries while there is no leader
+			h, ok := s.identity.lastGreeting(id)
+			if ok && s.rollback.rolledBack(id, &h.Status) {
+				_ = s.handshake(ctx, id, addr) // handshakeLoop retries while there is no leader
 			}
-			return n.checkGreeting(id, &h)
+			return s.rollback.checkGreeting(id, &h)
 		}
 	}
 	return nil
@@ -120,34 +128,34 @@ func (n *Node) exchange(ctx context.Context, id string) error {
 
 // rolledBack reports whether a member's status shows a shorter log than this node has recorded for
 // it, or a conflicting start.
-func (n *Node) rolledBack(id string, told *registry.NodeStatus) bool {
-	known := n.recorded(id, told.InstanceID)
+func (c *rollbackCheck) rolledBack(id string, told *registry.NodeStatus) bool {
+	known := c.recorded(id, told.InstanceID)
 	return known.NodeID != "" && (fsm.Start(told.Start).Conflicts(known.Start) || told.LastLogIndex < known.Index)
 }
 
 // checkGreeting returns [ErrOldCopy] if the record in a member's greeting is ahead of this data
 // directory.
-func (n *Node) checkGreeting(id string, h *heard) error {
-	if h.Recorded == nil || !n.isMember(id, h.instanceID) {
+func (c *rollbackCheck) checkGreeting(id string, h *heard) error {
+	if h.Recorded == nil || !c.isMember(id, h.instanceID) {
 		return nil
 	}
-	return n.checkRecord(id, *h.Recorded)
+	return c.checkRecord(id, *h.Recorded)
 }
 
 // isMember reports whether an instance belongs to this cluster according to the state, the
 // bootstrap record or the log.
-func (n *Node) isMember(id, instanceID string) bool {
-	_, founding := n.identity.founding()
-	return n.standing(id, instanceID, founding) == standingBelongs || n.recorded(id, instanceID).NodeID != ""
+func (c *rollbackCheck) isMember(id, instanceID string) bool {
+	_, founding := c.identity.founding()
+	return c.replica.standing(id, instanceID, founding) == standingBelongs || c.recorded(id, instanceID).NodeID != ""
 }
 
 // addRecords adds this node's position, and its record of the recipient, to a greeting.
-func (n *Node) addRecords(g *greeting, nodeID, instanceID string) {
-	if at := n.position(); at.Word != 0 {
+func (c *rollbackCheck) addRecords(g *greeting, nodeID, instanceID string) {
+	if at := c.position(); at.Word != 0 {
 		g.Position = &at
 	}
-	asked, ok := n.identity.positionOf(nodeID, instanceID)
-	if known := n.recorded(nodeID, instanceID); ok && known.NodeID != "" && n.inHistory(asked) {
+	asked, ok := c.identity.positionOf(nodeID, instanceID)
+	if known := c.recorded(nodeID, instanceID); ok && known.NodeID != "" && c.inHistory(asked) {
 		g.Recorded = &recordedLog{known.Start, known.Index}
 	}
 }

@@ -33,7 +33,7 @@ func (c *testCluster) awaitRecords(written uint64) {
 			for _, n := range c.others(nil) {
 				var known fsm.MemberLog
 				by.replica.machine.Read(func(v fsm.View) { known, _ = v.MemberLog(n.config.ID) })
-				if known.Index < written || known.Start != n.start {
+				if known.Index < written || known.Start != n.rollback.start {
 					return false
 				}
 			}
@@ -66,7 +66,7 @@ func (c *testCluster) mustRefuseCopy(id, why string) {
 	c.t.Helper()
 	n, err := c.open(id, c.peers)
 	if err == nil {
-		c.t.Fatalf("%s started with an old copy, as start %d", id, n.start.Count())
+		c.t.Fatalf("%s started with an old copy, as start %d", id, n.rollback.start.Count())
 	}
 	if !errors.Is(err, ErrOldCopy) || !strings.Contains(err.Error(), why) {
 		c.t.Fatalf("%s: %v, want %q", id, err, why)
@@ -167,12 +167,12 @@ func TestMembersWithAnotherHistorySayNothing(t *testing.T) {
 		h := heard{instanceID: instanceID, greeting: greeting{Position: &at}}
 		n.identity.notePosition(other.config.ID, &h)
 		var g greeting
-		n.addRecords(&g, other.config.ID, instanceID)
+		n.rollback.addRecords(&g, other.config.ID, instanceID)
 		return g.Recorded
 	}
-	at := n.position()
-	if got := records(at); got == nil || got.Start != other.start {
-		t.Errorf("a member that has the position tells %+v, want start %d", got, other.start)
+	at := n.rollback.position()
+	if got := records(at); got == nil || got.Start != other.rollback.start {
+		t.Errorf("a member that has the position tells %+v, want start %d", got, other.rollback.start)
 	}
 	for name, at := range map[string]registry.Position{
 		"a later write": {Revision: at.Revision + 1, Word: at.Word}, "another takeover": {Revision: at.Revision, Word: at.Word + 1}, "format 1": {Revision: at.Revision, Word: 0},
@@ -220,8 +220,8 @@ func TestHealthyFoldersAreNeverRefused(t *testing.T) {
 	}
 	c.writeAndRecord()
 	for _, id := range ids {
-		if n := c.node(id); n.start.Count() < 2 {
-			t.Errorf("%s has only counted %d starts", id, n.start.Count())
+		if n := c.node(id); n.rollback.start.Count() < 2 {
+			t.Errorf("%s has only counted %d starts", id, n.rollback.start.Count())
 		}
 	}
 }

@@ -56,11 +56,11 @@ func (l *loggedRecords) add(entry *raft.Log) {
 
 // recorded returns this node's record of a member, or the zero value if the record is for a
 // different instance.
-func (n *Node) recorded(nodeID, instanceID string) fsm.MemberLog {
-	logged := n.logged.members[nodeID]
+func (c *rollbackCheck) recorded(nodeID, instanceID string) fsm.MemberLog {
+	logged := c.logged.members[nodeID]
 	var known fsm.MemberLog
 	var loaded bool
-	n.replica.machine.Read(func(v fsm.View) { known, loaded = v.MemberLog(nodeID) })
+	c.replica.machine.Read(func(v fsm.View) { known, loaded = v.MemberLog(nodeID) })
 	if !loaded {
 		known = logged
 	}
@@ -72,20 +72,20 @@ func (n *Node) recorded(nodeID, instanceID string) fsm.MemberLog {
 
 // position returns the position of the state, or the latest position in the log if that entry is
 // not applied yet.
-func (n *Node) position() registry.Position {
-	if n.replica.applied.Load() < n.logged.index {
-		return n.logged.at
+func (c *rollbackCheck) position() registry.Position {
+	if c.replica.applied.Load() < c.logged.index {
+		return c.logged.at
 	}
-	p := n.replica.position()
+	p := c.replica.position()
 	return registry.Position{Revision: p.Revision, Word: p.Word}
 }
 
 // inHistory reports whether a position is part of this node's history.
-func (n *Node) inHistory(p registry.Position) bool {
+func (c *rollbackCheck) inHistory(p registry.Position) bool {
 	var state fsm.History
-	n.replica.machine.Read(func(v fsm.View) { state = v.History() })
+	c.replica.machine.Read(func(v fsm.View) { state = v.History() })
 	inState, _ := state.Has(p.Revision, p.Word)
-	inLog, _ := n.logged.history.Has(p.Revision, p.Word)
+	inLog, _ := c.logged.history.Has(p.Revision, p.Word)
 	return inState || inLog
 }
 
@@ -96,20 +96,20 @@ func (n *Node) inHistory(p registry.Position) bool {
 // The previous number is also retained until the local log has a record of it. That way a lost
 // record never causes a healthy node to be rejected, and a rejected directory, whose starts are not
 // recorded, cannot restart until its number overtakes the recorded one.
-func (n *Node) beginStart(counts bool) error {
-	store := n.config.Storage.store
+func (c *rollbackCheck) beginStart(counts bool) error {
+	store := c.config.Storage.store
 	last, err := store.GetUint64(keyStart)
 	if err != nil {
 		return fmt.Errorf("read start counter: %w", err)
 	}
-	_, nodeID, instanceID := n.identity.Self()
-	n.start = fsm.Start(last)
-	known := n.recorded(nodeID, instanceID)
-	if err := n.checkRecord(nodeID, recordedLog{known.Start, known.Index}); err != nil || !counts || last > 0 && known.Start != n.start {
+	_, nodeID, instanceID := c.identity.Self()
+	c.start = fsm.Start(last)
+	known := c.recorded(nodeID, instanceID)
+	if err := c.checkRecord(nodeID, recordedLog{known.Start, known.Index}); err != nil || !counts || last > 0 && known.Start != c.start {
 		return err
 	}
-	n.start = fsm.NextStart(n.start, randomNumber())
-	if err := store.SetUint64(keyStart, uint64(n.start)); err != nil {
+	c.start = fsm.NextStart(c.start, randomNumber())
+	if err := store.SetUint64(keyStart, uint64(c.start)); err != nil {
 		return fmt.Errorf("store start counter: %w", err)
 	}
 	return nil
@@ -121,16 +121,20 @@ const recordInterval = time.Second
 
 // recorder writes the members' starts and log indexes to the log.
 type recorder struct {
-	node *Node
+	*env
+	replica    *replica
+	rollback   *rollbackCheck
+	handshakes *handshaker
+	propose    func(context.Context, decide.Decision) (outcome, error)
+	statusOf   func(ctx context.Context, id string) (registry.NodeStatus, error)
 	// written is the last entry that held anything other than member records. The entries after it,
 	// up to own, hold only records.
 	written, own uint64
 }
 
-// recordLogs runs a recorder while this node is the leader.
-func (n *Node) recordLogs(ctx context.Context) {
-	r := recorder{node: n}
-	ticker := time.NewTicker(n.config.record)
+// run records until ctx is done.
+func (r *recorder) run(ctx context.Context) {
+	ticker := time.NewTicker(r.config.record)
 	defer ticker.Stop()
 	for {
 		r.round(ctx)
@@ -138,33 +142,28 @@ func (n *Node) recordLogs(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-		case <-n.toRecord:
+		case <-r.rollback.toRecord:
 		}
 	}
 }
 
 // recordSoon triggers a recording round immediately.
-func (n *Node) recordSoon() {
-	select {
-	case n.toRecord <- struct{}{}:
-	default:
-	}
-}
+func (c *rollbackCheck) recordSoon() { wake(c.toRecord) }
 
 // announceStart tells all members that this node has started. The leader records that immediately,
 // even when idle, so that an earlier copy of the data directory is detected even if the cluster
 // stops a moment later.
-func (n *Node) announceStart() {
-	if !n.unjoined() {
-		_ = n.handshakeMembers(n.living) // Greeted stops the node if a response reveals a rollback
+func (s *handshaker) announceStart() {
+	if !s.unjoined() {
+		_ = s.handshakeMembers(s.living) // Greeted stops the node if a response reveals a rollback
 	}
 }
 
 // heardStart returns the start that a member reported in a recent handshake, if it is new.
-func (n *Node) heardStart(known fsm.MemberLog) (told fsm.MemberLog, ok bool) {
-	h, ok := n.identity.lastGreeting(known.NodeID)
+func (c *rollbackCheck) heardStart(known fsm.MemberLog) (told fsm.MemberLog, ok bool) {
+	h, ok := c.identity.lastGreeting(known.NodeID)
 	// A node that advertises no cluster ID yet may still fail its startup checks.
-	if !ok || h.ClusterID == "" || h.instanceID != known.Instance || h.Position == nil || !n.inHistory(*h.Position) || n.rolledBack(known.NodeID, &h.Status) {
+	if !ok || h.ClusterID == "" || h.instanceID != known.Instance || h.Position == nil || !c.inHistory(*h.Position) || c.rolledBack(known.NodeID, &h.Status) {
 		return known, false
 	}
 	told = known.Learn(fsm.MemberLog{Instance: known.Instance, Start: fsm.Start(h.Status.Start)})
@@ -174,18 +173,17 @@ func (n *Node) heardStart(known fsm.MemberLog) (told fsm.MemberLog, ok bool) {
 // round polls the members whose recorded log is shorter than the leader's, and records any
 // progress. Entries that hold only records do not count as progress, so an idle cluster stays idle.
 func (r *recorder) round(ctx context.Context) {
-	n := r.node
-	applied := n.replica.applied.Load()
+	applied := r.replica.applied.Load()
 	if applied != r.own {
 		r.written, r.own = applied, applied
 	}
-	if n.replica.position().Format < 2 {
+	if r.replica.position().Format < 2 {
 		return
 	}
 	var members, behind, told []fsm.MemberLog
-	n.replica.machine.Read(func(v fsm.View) { members = v.MemberLogs() })
+	r.replica.machine.Read(func(v fsm.View) { members = v.MemberLogs() })
 	for _, known := range members {
-		if now, ok := n.heardStart(known); ok {
+		if now, ok := r.rollback.heardStart(known); ok {
 			told = append(told, now)
 		} else if known.Instance != "" && known.Index < r.written {
 			behind = append(behind, known)
@@ -198,8 +196,8 @@ func (r *recorder) round(ctx context.Context) {
 		return
 	}
 	// A failure is harmless, since the next round polls again.
-	out, err := n.proposeEntry(ctx, func(decide.Records) (fsm.Command, error) {
-		at := n.replica.position()
+	out, err := r.propose(ctx, func(decide.Records) (fsm.Command, error) {
+		at := r.replica.position()
 		return fsm.Command{Body: &fsm.RecordLogs{Logs: told, Word: at.Word, Revision: at.Revision}}, nil
 	})
 	if err == nil && out.entry.Index == applied+1 && len(out.entry.Results) == 1 {
@@ -210,24 +208,18 @@ func (r *recorder) round(ctx context.Context) {
 // ask returns the records that have changed. It records each member's applied index: those entries
 // are committed and on its disk, so its log never legitimately becomes shorter.
 func (r *recorder) ask(ctx context.Context, members []fsm.MemberLog) (told []fsm.MemberLog) {
-	n := r.node
-	ctx, cancel := context.WithTimeout(ctx, n.config.Timing.Heartbeat)
+	ctx, cancel := context.WithTimeout(ctx, r.config.Timing.Heartbeat)
 	defer cancel()
 	var mu sync.Mutex
 	inParallel(len(members), func(i int) {
-		known, ask := members[i], n.NodeStatus
-		if known.NodeID != n.config.ID {
-			ask = func(ctx context.Context) (registry.NodeStatus, error) {
-				return n.config.Peers.NodeStatus(ctx, known.NodeID)
-			}
-		}
-		status, err := ask(ctx)
+		known := members[i]
+		status, err := r.statusOf(ctx, known.NodeID)
 		// Do not record a member that has applied entries of a different history.
-		if err != nil || status.InstanceID != known.Instance || n.replica.awaitApplied(ctx, status.AppliedIndex) != nil || !n.inHistory(registry.Position{Revision: status.Revision, Word: status.Word}) {
+		if err != nil || status.InstanceID != known.Instance || r.replica.awaitApplied(ctx, status.AppliedIndex) != nil || !r.rollback.inHistory(registry.Position{Revision: status.Revision, Word: status.Word}) {
 			return
 		}
-		if n.rolledBack(known.NodeID, &status) {
-			_ = n.exchange(ctx, known.NodeID)
+		if r.rollback.rolledBack(known.NodeID, &status) {
+			_ = r.handshakes.exchange(ctx, known.NodeID)
 			return
 		}
 		now := known.Learn(fsm.MemberLog{NodeID: known.NodeID, Instance: known.Instance, Index: status.AppliedIndex, Start: fsm.Start(status.Start)})

@@ -111,12 +111,12 @@ func (d *disk) start(newRaft func() (*raft.Raft, error)) (r *raft.Raft, err erro
 
 // diskFailed stops the node because its disk is full or faulty. Left to Raft, a leader would step
 // down and might be reelected, and a follower would merely reject the entry.
-func (n *Node) diskFailed(err error) {
+func (a *alarmStore) diskFailed(err error) {
 	if errors.Is(err, ErrDisplaced) {
-		n.fatal(err)
+		a.fatal(err)
 		return
 	}
-	n.fatalAlarm(watchdogAppend, err)
+	a.raiseFatal(watchdogAppend, err)
 }
 
 // watchedLog is the log store that Raft uses. It instruments the underlying store, and lets the

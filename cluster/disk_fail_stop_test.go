@@ -265,7 +265,7 @@ func TestWhichEntriesGoAheadOfTheLeadersDisk(t *testing.T) {
 		{"commands of the only voter", alone, command, false},
 		{"what a follower gets", three.others(leader)[0], command, false},
 	} {
-		if got := test.node.sendsAhead(test.logs); got != test.ahead {
+		if got := test.node.leader.sendsAhead(test.logs); got != test.ahead {
 			t.Errorf("%s: %v, want %v", test.name, got, test.ahead)
 		}
 	}

@@ -25,7 +25,7 @@ func TestANodeVotesForAnotherLeaderWhenItsOwnIsSilent(t *testing.T) {
 	}
 	mustRegister(t, leader, "p")
 	c.eventually("n1 has it", func() bool { return first.replica.applied.Load() >= leader.replica.applied.Load() })
-	leadership, other := leader.leadership.Load(), c.others(leader)[1]
+	leadership, other := leader.leader.leadership.Load(), c.others(leader)[1]
 	asked := make(chan raft.Observation, 1)
 	other.raft.RegisterObserver(raft.NewObserver(asked, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.RequestPreVoteRequest)
@@ -37,9 +37,9 @@ func TestANodeVotesForAnotherLeaderWhenItsOwnIsSilent(t *testing.T) {
 	for range 3 {
 		<-asked
 	}
-	if leader.leadership.Load() != leadership {
+	if leader.leader.leadership.Load() != leadership {
 		t.Fatal("a leader that the others hear was replaced")
 	}
 	c.partition(leader.config.ID)
-	c.eventually("n1 leads", func() bool { return first.leadership.Load() != nil })
+	c.eventually("n1 leads", func() bool { return first.leader.isServing() })
 }

@@ -147,7 +147,7 @@ func (c *testCluster) leader(leftOut ...string) *Node {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for id, n := range c.nodes {
-			if !skip[id] && n.leadership.Load() != nil {
+			if !skip[id] && n.leader.isServing() {
 				found = n
 				return true
 			}

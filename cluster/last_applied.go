@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/holdfast-registry/holdfast/fsm"
 )
 
 // appliedFile records the last applied entry in the data directory. After a restart the state
@@ -58,34 +56,26 @@ func writeApplied(dir string, a applied) error {
 	return os.Rename(path+".tmp", path)
 }
 
-// applied returns the last entry that this node ever applied, including before a restart.
-func (n *Node) applied() applied {
-	var p fsm.Position
-	n.replica.machine.Read(func(v fsm.View) { p = v.Position() })
-	if p.Index <= n.appliedBefore.Index {
-		return n.appliedBefore
+// lastApplied returns the last entry that this node ever applied, including before a restart.
+func (r *replica) lastApplied() applied {
+	p := r.position()
+	if p.Index <= r.appliedBefore.Index {
+		return r.appliedBefore
 	}
-	_, _, instanceID := n.identity.Self()
+	_, _, instanceID := r.identity.Self()
 	return applied{InstanceID: instanceID, Index: p.Index, Term: p.Term, Revision: p.Revision, Word: p.Word, ClockMs: p.ClockMs}
 }
 
 // persistApplied updates the file periodically. [Node.Close] writes it one last time.
-func (n *Node) persistApplied() {
-	ticker := time.NewTicker(appliedInterval)
-	defer ticker.Stop()
-	written := n.appliedBefore
-	for {
-		select {
-		case <-n.closing:
-			return
-		case <-ticker.C:
-		}
-		now := n.applied()
+func (r *replica) persistApplied() {
+	written := r.appliedBefore
+	for range ticks(r.living, appliedInterval) {
+		now := r.lastApplied()
 		if now == written {
 			continue
 		}
-		if err := writeApplied(n.config.Storage.dir, now); err != nil {
-			n.logger.Debug("failed to record last applied entry", "error", err)
+		if err := writeApplied(r.config.Storage.dir, now); err != nil {
+			r.logger.Debug("failed to record last applied entry", "error", err)
 			continue
 		}
 		written = now

@@ -62,7 +62,7 @@ func (c *leaderClock) stampMs() uint64 {
 
 // NowMs implements [decide.Log].
 func (n *Node) NowMs() uint64 {
-	if led := n.leadership.Load(); led != nil {
+	if led := n.leader.leadership.Load(); led != nil {
 		return led.clock.stampMs()
 	}
 	return n.replica.position().ClockMs

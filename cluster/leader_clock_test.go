@@ -206,7 +206,7 @@ func (c *timeCluster) move(from *Node, to string, cutOff bool, leaderlessMs uint
 	c.observe(after)
 	if cutOff {
 		c.heal(from.config.ID)
-		c.eventually("the old leader follows", func() bool { return from.leadership.Load() == nil && from.replica.applied.Load() >= after.Index })
+		c.eventually("the old leader follows", func() bool { return from.leader.leadership.Load() == nil && from.replica.applied.Load() >= after.Index })
 	}
 	return next
 }

@@ -10,13 +10,12 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/readindex"
 	"github.com/holdfast-registry/holdfast/fsm"
-	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 )
 
 // followLeadership starts and stops serving as Raft reports leadership changes. It must drain the
 // channel promptly, because Raft blocks on it.
 func (n *Node) followLeadership(changes <-chan bool) {
-	defer n.background.Done()
 	end := func() {}
 	defer func() { end() }()
 	for {
@@ -38,7 +37,7 @@ func (n *Node) followLeadership(changes <-chan bool) {
 				}()
 				end = func() {
 					cancel()
-					n.endLeadership()
+					n.leader.stopServing()
 					select {
 					case <-done:
 					case <-n.raftEnded: // Raft never completes the futures of its last entries
@@ -49,43 +48,39 @@ func (n *Node) followLeadership(changes <-chan bool) {
 	}
 }
 
-// endLeadership stops serving as leader. It is idempotent.
-func (n *Node) endLeadership() {
-	if r := n.leadership.Swap(nil); r != nil {
-		r.end(n.notLeader)
-		n.announceLeader()
-	}
-}
-
 // takeOver commits the takeover entry of a new term, and then serves as leader. It calls begun once
 // all the goroutines that [Node.Close] waits for have been started.
 func (n *Node) takeOver(ctx context.Context, begun func()) {
-	defer n.endLeadership()
+	defer n.leader.stopServing()
 	result, term, ok := n.proposeTakeover(ctx)
 	if !ok {
 		return
 	}
-	r := newLeadership(term, newLeaderClock(n.config.Clock, result.ClockMs), n.config.queue, n.metrics.overloaded)
+	r := &leadership{
+		term: term, clock: newLeaderClock(n.config.Clock, result.ClockMs), began: time.Now(), ended: make(chan struct{}), formatTried: make(chan struct{}),
+		queue: make(chan *proposal, n.config.queue), overloaded: n.metrics.overloaded,
+	}
 	n.workers.reset(n.config.Clock.BootMs())
 	r.confirms = readindex.New(readindex.Config{
-		Self: raft.ServerID(n.config.ID), Term: term, Ended: r.ended, Servers: n.servers,
-		CurrentTerm: n.config.Peers.CurrentTerm, NotLeader: func() error { return n.notLeader() },
+		Self: raft.ServerID(n.config.ID), Term: term, Ended: r.ended, Servers: n.raft.servers,
+		CurrentTerm: n.config.Peers.CurrentTerm, NotLeader: func() error { return n.leader.notLeader() },
 	})
-	r.formatTried = make(chan struct{})
 	tried := sync.OnceFunc(func() { close(r.formatTried) })
 	defer tried()
-	n.leadership.Store(r)
+	n.leader.leadership.Store(r)
 	if ctx.Err() != nil {
 		return
 	}
 	n.logger.Info("serving as leader", "term", term, "revision", result.Revision)
 	n.metrics.takeovers.Inc()
-	n.announceLeader()
-	n.background.Go(func() { n.raiseFormat(ctx, tried) })
-	n.background.Go(func() { n.recordAddresses(ctx) })
-	n.background.Go(func() { n.recordLogs(ctx) })
+	n.leader.announce()
+	n.background.Go(func() { n.members.raiseFormat(ctx, tried) })
+	n.background.Go(func() { n.members.recordAddresses(ctx) })
+	records := &recorder{env: n.env, replica: n.replica, rollback: n.rollback, handshakes: n.handshakes, propose: n.proposeEntry, statusOf: n.statusOf}
+	n.background.Go(func() { records.run(ctx) })
 	begun()
-	newProposer(n, r).run()
+	p := &proposer{env: n.env, raft: n.raft, replica: n.replica, notices: n.notices, notLeader: n.leader.notLeader, leadership: r, refusing: stopwatch{step: 2 * tickInterval}}
+	p.run()
 }
 
 // proposeTakeover retries the takeover until it is applied, leadership is lost, or there has been
@@ -93,12 +88,13 @@ func (n *Node) takeOver(ctx context.Context, begun func()) {
 func (n *Node) proposeTakeover(ctx context.Context) (*fsm.EntryResult, uint64, bool) {
 	limit := maxFatalTerms * n.config.Timing.Election
 	const looks = 10
-	progress := newProgress(n, 2*limit/looks)
+	stuckFor := n.stallTimer(2 * limit / looks)
+	stuckFor() // starts the timer
 	for ctx.Err() == nil {
 		term := n.raft.CurrentTerm()
 		entry, err := fsm.EncodeEntry(fsm.Entry{Term: term, StampMs: n.takeoverStamp(ctx), Commands: []fsm.Command{{Body: n.takeover()}}})
 		if err != nil {
-			n.fatal(fmt.Errorf("encode a takeover: %w", err))
+			n.alarms.fatal(fmt.Errorf("encode a takeover: %w", err))
 			return nil, 0, false
 		}
 		future := n.raft.Apply(entry, limit)
@@ -114,25 +110,22 @@ func (n *Node) proposeTakeover(ctx context.Context) (*fsm.EntryResult, uint64, b
 			case <-ctx.Done():
 				return nil, 0, false
 			case <-time.After(limit / looks):
-				if stuck := progress.stuckFor(); stuck > limit && n.raft.State() == raft.Leader {
-					n.fatalAlarm(watchdogTakeover, fmt.Errorf("the takeover of term %d was not applied and raft made no progress for %v: restart this node", term, stuck.Round(time.Millisecond)))
+				if stuck := stuckFor(); stuck > limit && n.raft.State() == raft.Leader {
+					n.alarms.raiseFatal(watchdogTakeover, fmt.Errorf("the takeover of term %d was not applied and raft made no progress for %v: restart this node", term, stuck.Round(time.Millisecond)))
 					return nil, 0, false
 				}
 			}
 		}
-		result, refusal := n.entryResult(future)
+		result, refusal := entryResult(future, n.leader.notLeader)
 		if refusal == nil {
 			return result, term, true
 		}
 		n.logger.Warn("takeover entry was rejected", "term", term, "error", refusal)
-		if stuck := progress.stuckFor(); stuck > limit && n.raft.State() == raft.Leader {
-			n.fatalAlarm(watchdogTakeover, fmt.Errorf("raft has rejected the takeover entry for %v: restart this node", stuck.Round(time.Millisecond)))
+		if stuck := stuckFor(); stuck > limit && n.raft.State() == raft.Leader {
+			n.alarms.raiseFatal(watchdogTakeover, fmt.Errorf("raft has rejected the takeover entry for %v: restart this node", stuck.Round(time.Millisecond)))
 			return nil, 0, false
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(20 * time.Millisecond):
-		}
+		retry.Sleep(ctx, 20*time.Millisecond)
 	}
 	return nil, 0, false
 }
@@ -157,39 +150,16 @@ func (n *Node) takeover() *fsm.Takeover {
 	return t
 }
 
-// progress measures how long both the commit index and the applied index have been stalled. A long
-// replay after a restart counts as progress.
-type progress struct {
-	node            *Node
-	commit, applied uint64
-	standing        stopwatch
-}
-
-func newProgress(n *Node, step time.Duration) *progress {
-	p := &progress{node: n, standing: stopwatch{step: step}}
-	p.stuckFor()
-	return p
-}
-
-func (p *progress) stuckFor() time.Duration {
-	commit, applied := p.node.raft.CommitIndex(), p.node.replica.applied.Load()
-	if commit != p.commit || applied != p.applied {
-		p.commit, p.applied = commit, applied
-		p.standing.reset()
-	}
-	return p.standing.look(time.Now())
-}
-
-// notLeader returns the error for a call that requires a serving leader.
-func (n *Node) notLeader() *registry.Error {
-	id, addr, _ := n.Leader()
-	fields := registry.Fields{LeaderID: id, LeaderAddr: addr}
-	switch {
-	case id == "":
-		return registry.Errorf(registry.CodeNoLeader, fields, "nothing was changed: %s", n.Standstill())
-	case id == n.config.ID:
-		return registry.Errorf(registry.CodeNotLeader, registry.Fields{}, "node %s is the leader but is not serving yet: nothing was changed, try again", n.config.ID)
-	default:
-		return registry.Errorf(registry.CodeNotLeader, fields, "node %s is not the leader (the leader is %s at %s): nothing was changed", n.config.ID, id, addr)
+// stallTimer returns a function that reports how long both the commit index and the applied index
+// have been stalled. A long replay after a restart counts as progress.
+func (n *Node) stallTimer(step time.Duration) func() time.Duration {
+	var before [2]uint64
+	stalled := stopwatch{step: step}
+	return func() time.Duration {
+		if now := [2]uint64{n.raft.CommitIndex(), n.replica.applied.Load()}; now != before {
+			before = now
+			stalled.reset()
+		}
+		return stalled.look(time.Now())
 	}
 }

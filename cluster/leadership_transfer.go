@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -32,40 +33,29 @@ func (n *Node) HandOver(ctx context.Context) (toID string, err error) {
 	if n.raft.State() != raft.Leader {
 		return "", nil
 	}
-	return n.transfer(ctx, n.successors(ctx))
+	return n.leader.transfer(ctx, n.leader.successors(ctx))
 }
 
 // successors returns the reachable other voters, the most up-to-date first. Raft would choose
 // without contacting them, and might pick one that is down.
-func (n *Node) successors(ctx context.Context) []raft.Server {
-	var voters []raft.Server
-	for _, server := range n.servers() {
-		if server.Suffrage == raft.Voter && string(server.ID) != n.config.ID {
-			voters = append(voters, server)
-		}
-	}
+func (l *leaderState) successors(ctx context.Context) []raft.Server {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
-	type candidate struct {
-		server raft.Server
-		status registry.NodeStatus
-		err    error
-	}
-	asked := make([]candidate, len(voters))
+	var mu sync.Mutex
+	voters, reached := l.raft.voters(l.config.ID), make(map[raft.ServerID]registry.NodeStatus)
 	inParallel(len(voters), func(i int) {
-		c := &asked[i]
-		c.server = voters[i]
-		c.status, c.err = n.config.Peers.NodeStatus(ctx, string(c.server.ID))
+		if status, err := l.config.Peers.NodeStatus(ctx, string(voters[i].ID)); err == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			reached[voters[i].ID] = status
+		}
 	})
-	asked = slices.DeleteFunc(asked, func(c candidate) bool { return c.err != nil })
-	slices.SortStableFunc(asked, func(a, b candidate) int {
-		return cmp.Or(cmp.Compare(b.status.LastLogIndex, a.status.LastLogIndex), cmp.Compare(b.status.AppliedIndex, a.status.AppliedIndex))
+	voters = slices.DeleteFunc(voters, func(s raft.Server) bool { _, ok := reached[s.ID]; return !ok })
+	slices.SortStableFunc(voters, func(x, y raft.Server) int {
+		a, b := reached[x.ID], reached[y.ID]
+		return cmp.Or(cmp.Compare(b.LastLogIndex, a.LastLogIndex), cmp.Compare(b.AppliedIndex, a.AppliedIndex))
 	})
-	successors := make([]raft.Server, len(asked))
-	for i, c := range asked {
-		successors[i] = c.server
-	}
-	return successors
+	return voters
 }
 
 // transfer transfers leadership to the first target that accepts it.
@@ -73,31 +63,31 @@ func (n *Node) successors(ctx context.Context) []raft.Server {
 // Raft fails entries that are in flight at the end of a term with "leadership lost", even if the
 // new leader has all of them. So this node first stops accepting writes and drains the pending
 // ones. If no target takes over, it resumes serving.
-func (n *Node) transfer(ctx context.Context, targets []raft.Server) (toID string, err error) {
+func (l *leaderState) transfer(ctx context.Context, targets []raft.Server) (toID string, err error) {
 	if len(targets) == 0 {
 		return "", errNoSuccessor
 	}
-	if !n.handingOver.CompareAndSwap(false, true) {
+	if !l.handingOver.CompareAndSwap(false, true) {
 		return "", errors.New("a leadership transfer is already in progress")
 	}
-	defer n.handingOver.Store(false)
+	defer l.handingOver.Store(false)
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	if r := n.leadership.Load(); r != nil {
+	if r := l.leadership.Load(); r != nil {
 		r.pause(true)
 		defer r.pause(false)
-		if err := n.drain(ctx, r); err != nil {
+		if err := l.drain(ctx, r); err != nil {
 			return "", err
 		}
 	}
 	asked := targets[0].ID
 	for len(targets) > 0 {
-		err = await(ctx, n.raft.LeadershipTransferToServer(targets[0].ID, targets[0].Address), transferTimeout)
+		err = await(ctx, l.raft.LeadershipTransferToServer(targets[0].ID, targets[0].Address), transferTimeout)
 		busy := errors.Is(err, raft.ErrLeadershipTransferInProgress)
 		if !busy {
 			asked, targets = targets[0].ID, targets[1:]
 		}
-		if n.raft.State() != raft.Leader {
+		if l.raft.State() != raft.Leader {
 			return string(asked), nil
 		}
 		switch {
@@ -124,8 +114,8 @@ func (r *leadership) pause(paused bool) {
 
 // drain waits until every proposal of a paused leader has completed. Batches complete in order, so
 // it queues a tick after them and waits for that.
-func (n *Node) drain(ctx context.Context, r *leadership) error {
-	last := n.newUpkeep()
+func (l *leaderState) drain(ctx context.Context, r *leadership) error {
+	last := l.replica.newUpkeep()
 	if last == nil {
 		return errors.New("this node has failed")
 	}
@@ -148,36 +138,26 @@ func (n *Node) drain(ctx context.Context, r *leadership) error {
 
 // TransferLeadership implements [registry.Admin].
 func (n *Node) TransferLeadership(ctx context.Context, toID string) error {
-	if n.leadership.Load() == nil {
-		return n.notLeader()
+	if !n.leader.isServing() {
+		return n.leader.notLeader()
 	}
-	targets := n.successors(ctx)
+	targets := n.leader.successors(ctx)
 	if toID != "" {
-		if err := n.checkTransferTarget(toID); err != nil {
-			return err
+		if toID == n.config.ID {
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "to"}, "node %s is already the leader", toID)
+		}
+		if _, voter, _ := n.raft.member(toID); !voter {
+			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "to"}, "%s is not a voter of this cluster: see `holdfast cluster status`", toID)
 		}
 		// Raft accepts no writes during a transfer, and a transfer to an unreachable node can last
 		// until that node returns.
 		targets = slices.DeleteFunc(targets, func(s raft.Server) bool { return string(s.ID) != toID })
 	}
-	_, err := n.transfer(ctx, targets)
-	n.answer(ctx, nil)
+	_, err := n.leader.transfer(ctx, targets)
+	n.leader.answer(ctx, nil)
 	if err != nil {
 		return registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(1000))},
 			"leadership transfer failed: %v; find an up-to-date voter with `holdfast cluster status` and try again", err)
 	}
 	return nil
-}
-
-func (n *Node) checkTransferTarget(toID string) error {
-	if toID == n.config.ID {
-		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "to"}, "node %s is already the leader", toID)
-	}
-	for _, server := range n.servers() {
-		if string(server.ID) == toID && server.Suffrage == raft.Voter {
-			return nil
-		}
-	}
-	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "to"},
-		"%s is not a voter of this cluster: see `holdfast cluster status`", toID)
 }

@@ -17,11 +17,11 @@ const maxReadWait = 10 * time.Second
 // Read implements [decide.Log]. The read is linearizable unless ctx asks for [registry.Stale].
 func (n *Node) Read(ctx context.Context, read func(fsm.View)) error {
 	if registry.OptionsFrom(ctx).ReadLevel == registry.Stale {
-		if err := n.notBroken(); err != nil {
+		if err := n.replica.notBroken(); err != nil {
 			return err
 		}
 	} else if err := n.readBarrier(ctx); err != nil {
-		n.answer(ctx, nil)
+		n.leader.answer(ctx, nil)
 		return err
 	}
 	// Take the position under the same lock, so that the response reports the revision that was
@@ -31,23 +31,23 @@ func (n *Node) Read(ctx context.Context, read func(fsm.View)) error {
 		read(v)
 		at = v.Position()
 	})
-	n.answer(ctx, &at)
+	n.leader.answer(ctx, &at)
 	return nil
 }
 
 // AwaitReady implements [decide.Log]. Only the leader waits, because it is the first to learn which
 // processes are ready and the claim must go to it anyway.
 func (n *Node) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, done func(fsm.View) bool) error {
-	r := n.serving(ctx)
+	r := n.leader.serving(ctx)
 	if r == nil {
-		n.answer(ctx, nil)
-		return n.notLeader()
+		n.leader.answer(ctx, nil)
+		return n.leader.notLeader()
 	}
-	if _, lacks := n.lacks(registry.OptionsFrom(ctx).Seen); lacks {
+	if _, lacks := n.missing.lacks(registry.OptionsFrom(ctx).Seen); lacks {
 		return nil // the claim itself is rejected, unless this node is merely lagging
 	}
 	claimable := func(v fsm.View) bool {
-		if n.holdsBackFreshJobs(v) {
+		if n.quota.holdsBackFreshJobs(v) {
 			v = v.StartedFirst()
 		}
 		return done(v)
@@ -76,9 +76,9 @@ func (n *Node) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, do
 //  5. Wait until the state machine has applied the read index.
 //  6. The caller then reads under the read lock.
 func (n *Node) readBarrier(ctx context.Context) error {
-	r := n.serving(ctx)
+	r := n.leader.serving(ctx)
 	if r == nil {
-		return n.notLeader()
+		return n.leader.notLeader()
 	}
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -91,8 +91,8 @@ func (n *Node) readBarrier(ctx context.Context) error {
 	if err := r.confirms.Await(ctx); err != nil {
 		return n.notConfirmed(err)
 	}
-	if n.leadership.Load() != r || n.raft.CurrentTerm() != r.term || n.raft.State() != raft.Leader {
-		return n.notLeader()
+	if n.leader.leadership.Load() != r || n.raft.CurrentTerm() != r.term || n.raft.State() != raft.Leader {
+		return n.leader.notLeader()
 	}
 	if err := n.replica.awaitApplied(ctx, index); err != nil {
 		return n.notConfirmed(err)
@@ -112,10 +112,10 @@ func (n *Node) notConfirmed(err error) error {
 // CatchUp blocks until this node, leader or follower, has applied every write acknowledged before
 // the call. Errors: NotLeader, NoLeader.
 func (n *Node) CatchUp(ctx context.Context) error {
-	if n.leadership.Load() != nil {
+	if n.leader.isServing() {
 		return n.readBarrier(ctx)
 	}
-	leader := n.notLeader()
+	leader := n.leader.notLeader()
 	if leader.Fields.LeaderID == "" {
 		return leader
 	}

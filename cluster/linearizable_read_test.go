@@ -44,7 +44,7 @@ func TestAnAnswerFromBeforeAReadNeverConfirmsIt(t *testing.T) {
 		}
 		return 0, errUnreachable
 	})
-	r := leader.leadership.Load()
+	r := leader.leader.leadership.Load()
 	first, second := make(chan error, 1), make(chan error, 1)
 	go func() { first <- leader.readBarrier(t.Context()) }()
 	select {
@@ -79,7 +79,7 @@ func TestANonVotersAnswerNeverConfirmsARead(t *testing.T) {
 	nonvoters := map[string]bool{"n4": true, "n5": true}
 	for id := range nonvoters {
 		c.start(id, nil)
-		if _, err := leader.addNonvoter(t.Context(), id, "mem-"+id); err != nil {
+		if _, err := leader.members.addNonvoter(t.Context(), id, "mem-"+id); err != nil {
 			t.Fatal(err)
 		}
 		c.eventually("the non-voter is in the leader's term", func() bool { return c.node(id).CurrentTerm() == leader.CurrentTerm() })
@@ -214,7 +214,7 @@ func TestALeaderBlockedInItsLogStoreServesNoStaleRead(t *testing.T) {
 	if _, err := next.ClaimProcessLease(t.Context(), "p", owner, 60_000); err != nil {
 		t.Fatalf("claim at the new leader: %v", err)
 	}
-	if old.raft.State() != raft.Leader || old.leadership.Load() == nil {
+	if old.raft.State() != raft.Leader || old.leader.leadership.Load() == nil {
 		t.Fatal("the old leader noticed: the test does not show what it should")
 	}
 	lease, err := old.GetProcessLease(short(t), "p")

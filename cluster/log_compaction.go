@@ -67,10 +67,18 @@ func (s *logSizes) within(bytes uint64) (entries uint64, known bool) {
 	return 0, len(s.marks) > 0
 }
 
+// snapshotter takes the snapshots that compact the log, and verifies the retained ones.
+type snapshotter struct {
+	*env
+	raft    *localRaft
+	replica *replica
+	log     *watchedLog
+}
+
 // trailing returns the number of entries to retain after a snapshot.
-func (n *Node) trailing() uint64 {
-	most := n.config.TrailingLogs
-	entries, known := n.log.sizes.within(n.config.Limits.TrailingBytes)
+func (s *snapshotter) trailing() uint64 {
+	most := s.config.TrailingLogs
+	entries, known := s.log.sizes.within(s.config.Limits.TrailingBytes)
 	if !known {
 		return most
 	}
@@ -78,63 +86,47 @@ func (n *Node) trailing() uint64 {
 	return min(most, max(entries, markDistance))
 }
 
-// adjustTrailing converts the byte limit into the entry count that Raft expects.
-func (n *Node) adjustTrailing() {
-	n.reloading.Lock()
-	defer n.reloading.Unlock()
-	config := n.raft.ReloadableConfig()
-	trailing := n.trailing()
-	if config.TrailingLogs == trailing {
-		return
-	}
-	config.TrailingLogs = trailing
-	if err := n.raft.ReloadConfig(config); err != nil {
-		n.logger.Warn("failed to update trailing log limit", "error", err)
-	}
-}
-
 // TakeSnapshot implements [registry.Admin].
 func (n *Node) TakeSnapshot(ctx context.Context) error {
-	defer n.answer(ctx, nil)
+	defer n.leader.answer(ctx, nil)
+	return n.snapshots.take(ctx)
+}
+
+func (s *snapshotter) take(ctx context.Context) error {
 	// Raft would write the same state again, and fail if it did so within the same millisecond,
 	// because a snapshot is named after its last entry and the time.
-	if kept, err := n.config.Storage.snapshots.List(); err == nil && len(kept) > 0 && kept[0].Index == n.replica.applied.Load() {
+	if kept, err := s.config.Storage.snapshots.List(); err == nil && len(kept) > 0 && kept[0].Index == s.replica.applied.Load() {
 		return nil
 	}
-	err := await(ctx, n.raft.Snapshot(), time.Hour)
+	err := await(ctx, s.raft.Snapshot(), time.Hour)
 	if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return nil
 	}
-	return registry.Errorf(registry.CodeInternal, registry.Fields{}, "node %s failed to take a snapshot: %v", n.config.ID, err)
+	return registry.Errorf(registry.CodeInternal, registry.Fields{}, "node %s failed to take a snapshot: %v", s.config.ID, err)
 }
 
 // watchLogSize drives log compaction. It takes a snapshot when the log has grown enough since the
 // last one, and limits the size of the trailing log.
-func (n *Node) watchLogSize() {
-	defer n.background.Done()
-	interval := n.config.SnapshotInterval
-	ticker := time.NewTicker(min(time.Second, interval))
-	defer ticker.Stop()
+func (s *snapshotter) watchLogSize() {
+	interval := s.config.SnapshotInterval
 	// Add jitter, so that nodes that started together do not take snapshots at the same time.
 	pause := func() time.Duration { return interval + rand.N(interval) }
 	var failed time.Time
 	look := time.Now().Add(pause())
-	for {
-		select {
-		case <-n.closing:
-			return
-		case <-ticker.C:
+	for range ticks(s.living, min(time.Second, interval)) {
+		// Raft limits the trailing log by entries, not bytes.
+		if err := s.raft.reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = s.trailing() }); err != nil {
+			s.logger.Warn("failed to update trailing log limit", "error", err)
 		}
-		n.adjustTrailing()
-		bytes, entries := n.log.bytes.Load(), uint64(0)
+		bytes, entries := s.log.bytes.Load(), uint64(0)
 		if time.Now().After(look) {
 			look = time.Now().Add(pause())
-			entries = n.entriesSinceSnapshot()
+			entries = s.entriesSinceSnapshot()
 		}
-		if entries >= n.config.SnapshotEntries || bytes >= n.config.Limits.LogBytes && time.Since(failed) > interval {
-			n.logger.Info("taking a snapshot", "log_entries", entries, "log_bytes", bytes)
-			if err := n.TakeSnapshot(context.Background()); err != nil {
-				n.logger.Warn("failed to take snapshot", "error", err)
+		if entries >= s.config.SnapshotEntries || bytes >= s.config.Limits.LogBytes && time.Since(failed) > interval {
+			s.logger.Info("taking a snapshot", "log_entries", entries, "log_bytes", bytes)
+			if err := s.take(context.Background()); err != nil {
+				s.logger.Warn("failed to take snapshot", "error", err)
 				failed = time.Now()
 			}
 		}
@@ -142,10 +134,16 @@ func (n *Node) watchLogSize() {
 }
 
 // entriesSinceSnapshot returns the number of applied entries that no snapshot covers.
-func (n *Node) entriesSinceSnapshot() uint64 {
-	covered, err := n.config.Storage.snapshots.HighWaterMark()
+func (s *snapshotter) entriesSinceSnapshot() uint64 {
+	covered, err := s.config.Storage.snapshots.HighWaterMark()
 	if err != nil {
-		n.logger.Warn("failed to count log entries since last snapshot", "error", err)
+		s.logger.Warn("failed to count log entries since last snapshot", "error", err)
 	}
-	return max(n.replica.applied.Load(), covered) - covered
+	return max(s.replica.applied.Load(), covered) - covered
+}
+
+// writeFailed raises an alarm. The node keeps serving, but its log is not compacted.
+func (s *snapshotter) writeFailed(err error) {
+	s.alarms.raise(watchdogWrite, "failed to write snapshot: free up space on the disk or repair it; until then the log and the restart time keep growing",
+		"error", err, "log_bytes", s.log.bytes.Load())
 }

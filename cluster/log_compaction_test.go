@@ -66,7 +66,7 @@ func TestLargeEntriesDoNotPileUpBehindASnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.eventually("raft knows the bound", func() bool { return n.raft.ReloadableConfig().TrailingLogs == n.trailing() })
+	c.eventually("raft knows the bound", func() bool { return n.raft.ReloadableConfig().TrailingLogs == n.snapshots.trailing() })
 	if err := n.TakeSnapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -45,62 +45,64 @@ func (e logEnd) reaches(other logEnd) bool {
 	return e.Term > other.Term || e.Term == other.Term && e.Index >= other.Index
 }
 
+// divergenceCheck keeps Raft from discarding entries that this node has applied.
+type divergenceCheck struct {
+	*env
+	raft    *localRaft
+	replica *replica
+	log     *watchedLog
+}
+
 // checkRemoval returns [ErrDisplaced] if Raft is about to truncate applied entries because they
 // conflict with the leader's. Raft removes entries for three reasons:
 //
 //   - A conflict removes everything from the first mismatch to the end of the log.
 //   - Compaction removes a prefix and leaves at least one entry; see [Config.TrailingLogs].
 //   - Installing a snapshot removes the whole log, before anything is appended.
-func (n *Node) checkRemoval(first, last uint64) error {
-	end, err := n.log.LastIndex()
-	if err != nil || end == 0 || last < end || n.log.replaced.Swap(false) {
+func (d *divergenceCheck) checkRemoval(first, last uint64) error {
+	end, err := d.log.LastIndex()
+	if err != nil || end == 0 || last < end || d.log.replaced.Swap(false) {
 		return err
 	}
-	done := n.applied()
+	done := d.replica.lastApplied()
 	if first > done.Index {
 		return nil
 	}
 	var common raft.Log
-	if err := n.log.GetLog(first-1, &common); err != nil {
+	if err := d.log.GetLog(first-1, &common); err != nil {
 		return fmt.Errorf("read last entry shared with the leader: %w", err)
 	}
-	return n.setAside(done, first, logEnd{common.Term, common.Index})
+	return d.setAside(done, first, logEnd{common.Term, common.Index})
 }
 
 // checkSnapshot returns [ErrDisplaced] if a snapshot from the leader would replace applied entries
 // that are not part of its history.
-func (n *Node) checkSnapshot(term, index uint64, history fsm.History) error {
-	end, done := logEnd{term, index}, n.applied()
-	if n.inHistoryOf(end, history, done) {
+func (d *divergenceCheck) checkSnapshot(term, index uint64, history fsm.History) error {
+	end := logEnd{term, index}
+	if d.inHistoryOf(end, history, d.replica.lastApplied()) {
 		return nil
 	}
-	return n.otherHistory(end)
+	return d.otherHistory(end)
 }
 
 // inHistoryOf reports whether the last applied entry is part of the history of a snapshot from the
 // leader, and assumes so if that is unknown. If the snapshot is older than that entry, the local
 // log must instead have the snapshot's last entry with the same term.
-func (n *Node) inHistoryOf(end logEnd, history fsm.History, done applied) bool {
+func (d *divergenceCheck) inHistoryOf(end logEnd, history fsm.History, done applied) bool {
 	if done.Index <= end.Index {
 		has, known := history.Has(done.Revision, done.Word)
 		return has || !known
 	}
 	var own raft.Log
-	return n.log.GetLog(end.Index, &own) != nil || own.Term == end.Term
+	return d.log.GetLog(end.Index, &own) != nil || own.Term == end.Term
 }
 
 // otherHistory sets the log aside although Raft sees no conflict in it, as happens when a term had
 // two leaders. committed is a committed entry of the leader's history.
-func (n *Node) otherHistory(committed logEnd) error {
-	return n.log.disk.write("setting the diverged log aside", func() error {
-		return n.setAside(n.applied(), 0, committed)
+func (d *divergenceCheck) otherHistory(committed logEnd) error {
+	return d.log.disk.write("setting the diverged log aside", func() error {
+		return d.setAside(d.replica.lastApplied(), 0, committed)
 	})
-}
-
-// stateReplaced is called after a snapshot from the leader has been installed.
-func (n *Node) stateReplaced(end logEnd) {
-	n.log.replaced.Store(true)
-	n.logReaches(end)
 }
 
 // setAside durably arranges for the next start to use an empty log, and then returns
@@ -109,20 +111,20 @@ func (n *Node) stateReplaced(end logEnd) {
 //
 // The new log lacks entries that this node acknowledged. agreed is an entry of the leader's log:
 // until the new log reaches it, the node votes only for candidates whose log does.
-func (n *Node) setAside(done applied, first uint64, agreed logEnd) error {
-	s := n.config.Storage
+func (d *divergenceCheck) setAside(done applied, first uint64, agreed logEnd) error {
+	s := d.config.Storage
 	term, err := s.store.GetUint64([]byte("CurrentTerm"))
 	if err != nil {
 		return err
 	}
 	lost := registry.LostEntries{
 		FirstIndex: first, LastIndex: done.Index, Term: done.Term, Revision: done.Revision,
-		FromMs: n.appendedMs(first), ToMs: n.appendedMs(done.Index), LeaderTerm: term, AtMs: n.config.Clock.WallMs(),
+		FromMs: d.appendedMs(first), ToMs: d.appendedMs(done.Index), LeaderTerm: term, AtMs: d.config.Clock.WallMs(),
 	}
-	if n.replica.started.Load() { // Node.raft is nil until then
-		lost.Leader, _, _ = n.Leader()
+	if d.raft.started.Load() {
+		lost.Leader = d.raft.leaderID()
 	}
-	if err := s.prepareEmpty(n.config.ID, lost, agreed); err != nil {
+	if err := s.prepareEmpty(d.config.ID, lost, agreed); err != nil {
 		return fmt.Errorf("set diverged log aside: %w", err)
 	}
 	failpoint("displaced.prepared")
@@ -133,9 +135,9 @@ func (n *Node) setAside(done applied, first uint64, agreed logEnd) error {
 }
 
 // appendedMs returns when a leader appended an entry, or 0 if unknown.
-func (n *Node) appendedMs(index uint64) uint64 {
+func (d *divergenceCheck) appendedMs(index uint64) uint64 {
 	var entry raft.Log
-	if n.log.GetLog(index, &entry) != nil || entry.AppendedAt.IsZero() {
+	if d.log.GetLog(index, &entry) != nil || entry.AppendedAt.IsZero() {
 		return 0
 	}
 	return uint64(entry.AppendedAt.UnixMilli())
@@ -240,16 +242,11 @@ func readLost(dir string) *registry.LostEntries {
 }
 
 // watchLost repeats the alarm for as long as a directory with lost entries exists.
-func (n *Node) watchLost() {
-	for {
-		for _, lost := range n.config.Storage.lostEntries() {
-			n.alarm(watchdogHistory, "the cluster lost acknowledged writes that this node has preserved: review them with `holdfast inspect`, resubmit what is missing, then delete the directory",
+func (d *divergenceCheck) watchLost() {
+	for open := true; open; open = retry.Sleep(d.living, health.AlarmRepeat) {
+		for _, lost := range d.config.Storage.lostEntries() {
+			d.alarms.raise(watchdogHistory, "the cluster lost acknowledged writes that this node has preserved: review them with `holdfast inspect`, resubmit what is missing, then delete the directory",
 				"histories", health.DescribeDivergence(&lost), "folder", lost.Folder)
-		}
-		select {
-		case <-n.closing:
-			return
-		case <-time.After(health.AlarmRepeat):
 		}
 	}
 }

@@ -92,7 +92,7 @@ func (c *testCluster) displaced() *Node {
 func (c *testCluster) catchesUp(n *Node) registry.LostEntries {
 	c.t.Helper()
 	c.eventually("n2 has caught up", func() bool {
-		return n.catchUp.Load() == nil && n.replica.applied.Load() >= c.leader("n2").replica.applied.Load()
+		return n.elections.catchUp.Load() == nil && n.replica.applied.Load() >= c.leader("n2").replica.applied.Load()
 	})
 	report, err := c.leader().VerifyState(c.t.Context())
 	if err != nil || !report.Agree {
@@ -219,12 +219,12 @@ func TestANodeThatForgotItsLogVotesWhereThatIsSafe(t *testing.T) {
 		t.Error("n2 leads, which had an empty log")
 	}
 	c.register("later")
-	c.eventually("n2 has caught up", func() bool { return n.catchUp.Load() == nil })
+	c.eventually("n2 has caught up", func() bool { return n.elections.catchUp.Load() == nil })
 	// From here on it can lead.
 	if err := c.leader().TransferLeadership(t.Context(), "n2"); err != nil {
 		t.Error(err)
 	}
-	c.eventually("n2 leads", func() bool { return n.leadership.Load() != nil })
+	c.eventually("n2 leads", func() bool { return n.leader.isServing() })
 	c.start(displacer, c.peers)
 }
 
@@ -277,16 +277,16 @@ func TestANodeThatCatchesUpNeitherStandsNorVotesForALogThatIsBehind(t *testing.T
 		t.Errorf("n2 is %v, and asked for %d votes", n.raft.State(), refused["n2"].Load())
 	}
 	for _, request := range []any{&raft.RequestVoteRequest{LastLogTerm: 99, LastLogIndex: 6}, &raft.RequestPreVoteRequest{LastLogTerm: 98, LastLogIndex: 8}, &raft.TimeoutNowRequest{}} {
-		if _, refuses := n.rejectVote(request); !refuses {
+		if _, refuses := n.elections.rejectVote(request); !refuses {
 			t.Errorf("raft gets %T %+v", request, request)
 		}
 	}
 	for _, request := range []any{&raft.RequestVoteRequest{LastLogTerm: 99, LastLogIndex: 7}, &raft.RequestPreVoteRequest{LastLogTerm: 100}, &raft.AppendEntriesRequest{}} {
-		if _, refuses := n.rejectVote(request); refuses {
+		if _, refuses := n.elections.rejectVote(request); refuses {
 			t.Errorf("raft does not get %T %+v", request, request)
 		}
 	}
-	n.logReaches(logEnd{99, 7})
+	n.elections.logReaches(logEnd{99, 7})
 	c.register("b")
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 
-	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -15,16 +14,18 @@ import (
 // writes are lost. The client then gets no work until an operator accepts the loss, because it may
 // have done work that the state has no record of.
 
-// missing holds the lost writes that clients reported while this node was the leader.
-type missing struct {
-	mu     sync.Mutex
-	writes registry.MissingWrites
+// lossReports holds the lost writes that clients reported while this node was the leader.
+type lossReports struct {
+	*env
+	replica *replica
+	mu      sync.Mutex
+	writes  registry.MissingWrites
 }
 
 // checkSeen rejects a claim if its client has seen writes that the state does not contain.
 func (n *Node) checkSeen(ctx context.Context, c *fsm.Command) error {
 	seen := registry.OptionsFrom(ctx).Seen
-	if _, lacks := n.lacks(seen); !lacks {
+	if _, lacks := n.missing.lacks(seen); !lacks {
 		return nil
 	}
 	claimant := c.Claimant()
@@ -36,11 +37,11 @@ func (n *Node) checkSeen(ctx context.Context, c *fsm.Command) error {
 	if err := n.readBarrier(ctx); err != nil {
 		return err
 	}
-	lost, lacks := n.lacks(seen)
+	lost, lacks := n.missing.lacks(seen)
 	if !lacks {
 		return nil
 	}
-	n.noteMissing(lost, claimant.OwnerID)
+	n.missing.note(lost, claimant.OwnerID)
 	return registry.Errorf(registry.CodeHistoryLost, registry.Fields{},
 		"the cluster has lost acknowledged writes: this client has seen revision %d, which is missing from the state; "+
 			"nothing was changed, and the client gets no work until an operator reviews `holdfast cluster status` and runs `holdfast cluster accept-loss`", lost.Revision)
@@ -49,12 +50,12 @@ func (n *Node) checkSeen(ctx context.Context, c *fsm.Command) error {
 // lacks returns the client's latest position that the state does not contain, along with the
 // client's fencing token. It ignores numbers that no history of this cluster can have reached,
 // since [Node.AcceptLoss] resumes above the highest one and could exhaust the number space.
-func (n *Node) lacks(seen *registry.Seen) (lost registry.MissingWrites, lacks bool) {
+func (w *lossReports) lacks(seen *registry.Seen) (lost registry.MissingWrites, lacks bool) {
 	if seen == nil {
 		return lost, false
 	}
 	var at fsm.Position
-	n.replica.machine.Read(func(v fsm.View) {
+	w.replica.machine.Read(func(v fsm.View) {
 		at = v.Position()
 		for _, p := range seen.Positions {
 			if v.Lacks(p.Revision, p.Word) && p.Revision > lost.Revision {
@@ -65,7 +66,7 @@ func (n *Node) lacks(seen *registry.Seen) (lost registry.MissingWrites, lacks bo
 	if lost.Revision == 0 {
 		return lost, false
 	}
-	most, err := n.firstNumber(at, registry.MissingWrites{})
+	most, err := w.firstNumber(at, registry.MissingWrites{})
 	if err != nil {
 		most = maxFirstNumber // AcceptLoss reports the error
 	}
@@ -77,20 +78,20 @@ func (n *Node) lacks(seen *registry.Seen) (lost registry.MissingWrites, lacks bo
 
 // firstNumber returns a number above every revision and fencing token that any history of this
 // cluster can have issued, and above those that clients have reported.
-func (n *Node) firstNumber(at fsm.Position, named registry.MissingWrites) (uint64, error) {
-	return firstNumber(n.config.Clock.WallMs(), max(at.Revision, at.Fencing, named.Revision, named.FencingToken), n.config.FencingFloor)
+func (w *lossReports) firstNumber(at fsm.Position, named registry.MissingWrites) (uint64, error) {
+	return firstNumber(w.config.Clock.WallMs(), max(at.Revision, at.Fencing, named.Revision, named.FencingToken), w.config.FencingFloor)
 }
 
-// noteMissing records the highest revision and fencing token of the lost writes, and raises an
+// note records the highest revision and fencing token of the lost writes, and raises an
 // alarm on the first report.
-func (n *Node) noteMissing(lost registry.MissingWrites, ownerID string) {
-	n.missing.mu.Lock()
-	defer n.missing.mu.Unlock()
-	n.forgetAccepted()
-	known := &n.missing.writes
+func (w *lossReports) note(lost registry.MissingWrites, ownerID string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.forgetAccepted()
+	known := &w.writes
 	if known.Revision == 0 {
-		known.SinceMs = n.config.Clock.WallMs()
-		n.alarm(watchdogMissing, "the cluster has lost writes that a client has seen, so that client gets no work: review `holdfast cluster status`, then run `holdfast cluster accept-loss`",
+		known.SinceMs = w.config.Clock.WallMs()
+		w.alarms.raise(watchdogMissing, "the cluster has lost writes that a client has seen, so that client gets no work: review `holdfast cluster status`, then run `holdfast cluster accept-loss`",
 			"revision", lost.Revision, "owner", ownerID)
 	}
 	if lost.Revision > known.Revision {
@@ -99,22 +100,21 @@ func (n *Node) noteMissing(lost registry.MissingWrites, ownerID string) {
 	known.FencingToken = max(known.FencingToken, lost.FencingToken)
 }
 
-// missingWrites returns the lost writes that clients have reported and no operator has accepted.
-func (n *Node) missingWrites() registry.MissingWrites {
-	n.missing.mu.Lock()
-	defer n.missing.mu.Unlock()
-	n.forgetAccepted()
-	return n.missing.writes
+// unaccepted returns the lost writes that clients have reported and no operator has accepted.
+func (w *lossReports) unaccepted() registry.MissingWrites {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.forgetAccepted()
+	return w.writes
 }
 
-// forgetAccepted clears the lost writes once their loss has been accepted. n.missing.mu must be
-// held.
-func (n *Node) forgetAccepted() {
-	known := &n.missing.writes
+// forgetAccepted clears the lost writes once their loss has been accepted. w.mu must be held.
+func (w *lossReports) forgetAccepted() {
+	known := &w.writes
 	if known.Revision == 0 {
 		return
 	}
-	n.replica.machine.Read(func(v fsm.View) {
+	w.replica.machine.Read(func(v fsm.View) {
 		if !v.Lacks(known.Revision, known.Word) {
 			*known = registry.MissingWrites{}
 		}
@@ -123,9 +123,9 @@ func (n *Node) forgetAccepted() {
 
 // AcceptLoss implements [registry.Losses].
 func (n *Node) AcceptLoss(ctx context.Context) error {
-	if n.leadership.Load() == nil {
-		n.answer(ctx, nil)
-		return n.notLeader()
+	if !n.leader.isServing() {
+		n.leader.answer(ctx, nil)
+		return n.leader.notLeader()
 	}
 	status, err := n.ClusterStatus(ctx)
 	if err != nil {
@@ -135,12 +135,10 @@ func (n *Node) AcceptLoss(ctx context.Context) error {
 	if named.Revision == 0 {
 		return nil
 	}
-	first, err := n.firstNumber(n.replica.position(), named)
+	first, err := n.missing.firstNumber(n.replica.position(), named)
 	if err != nil {
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "clock"}, "nothing was changed: %v", err)
 	}
-	_, err = n.Propose(ctx, func(decide.Records) (fsm.Command, error) {
-		return fsm.Command{Body: &fsm.AcceptLoss{First: first}}, nil
-	})
+	_, err = n.Propose(ctx, always(&fsm.AcceptLoss{First: first}))
 	return err
 }

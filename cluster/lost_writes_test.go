@@ -51,7 +51,7 @@ func TestWorkIsRefusedToWhoSawLostWrites(t *testing.T) {
 			t.Errorf("who has seen %s: %v", name, err)
 		}
 	}
-	if got := leader.missingWrites(); got != (registry.MissingWrites{}) || alarms(leader, watchdogMissing) != 0 {
+	if got := leader.missing.unaccepted(); got != (registry.MissingWrites{}) || alarms(leader, watchdogMissing) != 0 {
 		t.Fatalf("nothing is lost, and the leader says %+v", got)
 	}
 
@@ -82,7 +82,7 @@ func TestWorkIsRefusedToWhoSawLostWrites(t *testing.T) {
 	if _, err := leader.Batch(seen, []registry.Operation{event}); err != nil {
 		t.Errorf("a batch that asks for no work: %v", err)
 	}
-	got := leader.missingWrites()
+	got := leader.missing.unaccepted()
 	if got.SinceMs == 0 || got != (registry.MissingWrites{Revision: 1000, Word: 7, FencingToken: 5000, OwnerID: "claimant", SinceMs: got.SinceMs}) {
 		t.Errorf("the leader remembers %+v", got)
 	}
@@ -134,7 +134,7 @@ func TestADeposedLeaderAccusesNobody(t *testing.T) {
 	if code := registry.CodeOf(err); code != registry.CodeNoLeader && code != registry.CodeNotLeader {
 		t.Errorf("the last leader answers %v", err)
 	}
-	if got := old.missingWrites(); got != (registry.MissingWrites{}) {
+	if got := old.missing.unaccepted(); got != (registry.MissingWrites{}) {
 		t.Errorf("it says that %+v is lost", got)
 	}
 	c.heal(old.config.ID)

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -28,6 +31,21 @@ const (
 	addressInterval = 5 * time.Second
 )
 
+// membership changes the cluster's members, their addresses, and the storage format that they share.
+type membership struct {
+	*env
+	raft       *localRaft
+	replica    *replica
+	identity   *Identity
+	handshakes *handshaker
+	rollback   *rollbackCheck
+	leader     *leaderState
+	propose    func(context.Context, decide.Decision) (fsm.Result, error)
+	status     func(context.Context) (registry.ClusterStatus, error)
+	// changing serializes membership changes and format upgrades.
+	changing sync.Mutex
+}
+
 func rejectChange(field, format string, args ...any) *registry.Error {
 	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "%s: nothing was changed", fmt.Sprintf(format, args...))
 }
@@ -39,17 +57,17 @@ func (n *Node) AddMember(ctx context.Context, id, addr string, force bool) error
 		return err
 	}
 	for {
-		configuration, err := n.addNonvoter(ctx, id, addr)
+		configuration, err := n.members.addNonvoter(ctx, id, addr)
 		if err != nil || configuration == 0 {
 			return err
 		}
-		if err := n.awaitCaughtUp(ctx, id); errors.Is(err, registry.ErrNotLeader) || errors.Is(err, registry.ErrNoLeader) {
+		if err := n.members.awaitCaughtUp(ctx, id); errors.Is(err, registry.ErrNotLeader) || errors.Is(err, registry.ErrNoLeader) {
 			return err // the client retries on the next leader
 		} else if err != nil {
 			return registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
 				"%s was added as a non-voter but has not caught up: %v; repeat the command to resume, or run `holdfast cluster remove %s` to undo it", id, err, rules.ShellOperand(id))
 		}
-		again, err := n.promote(ctx, id, addr, configuration, force)
+		again, err := n.members.promote(ctx, id, addr, configuration, force)
 		if !again {
 			return err
 		}
@@ -58,50 +76,45 @@ func (n *Node) AddMember(ctx context.Context, id, addr string, force bool) error
 
 // addNonvoter adds a node as a non-voter. It returns the log index of the new configuration, or 0
 // if the node is already a voter.
-func (n *Node) addNonvoter(ctx context.Context, id, addr string) (configuration uint64, err error) {
-	if n.leadership.Load() == nil {
-		return 0, n.notLeader()
+func (m *membership) addNonvoter(ctx context.Context, id, addr string) (configuration uint64, err error) {
+	if !m.leader.isServing() {
+		return 0, m.leader.notLeader()
 	}
-	n.changingMembers.Lock()
-	defer n.changingMembers.Unlock()
-	instanceID, err := n.checkJoining(ctx, id, addr)
+	m.changing.Lock()
+	defer m.changing.Unlock()
+	instanceID, err := m.checkJoining(ctx, id, addr)
 	if err != nil {
 		return 0, err
 	}
-	if err := n.recordMember(ctx, fsm.Member{NodeID: id, InstanceID: instanceID}); err != nil {
+	if err := m.recordMember(ctx, fsm.Member{NodeID: id, InstanceID: instanceID}); err != nil {
 		return 0, err
 	}
 	// This handshake tells the node that it belongs to the cluster. Raft cannot reach it before
 	// that.
-	if err := n.handshake(ctx, id, addr); err != nil {
+	if err := m.handshakes.handshake(ctx, id, addr); err != nil {
 		return 0, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "addr"},
 			"%s became unreachable at %s and is not a member yet: %v", id, addr, err)
 	}
-	voter := false
-	for _, server := range n.servers() {
-		if string(server.ID) == id {
-			voter = server.Suffrage == raft.Voter
-			if voter && addrOf(server) == addr {
-				return 0, nil
-			}
-		}
+	knownAddr, voter, _ := m.raft.member(id)
+	if voter && knownAddr == addr {
+		return 0, nil
 	}
 	// For an existing voter, AddNonvoter changes only the address.
-	change := n.raft.AddNonvoter(raft.ServerID(id), raftAddress(id, addr), 0, membershipTimeout)
-	if err := n.changed(ctx, change); err != nil || voter {
+	change := m.raft.AddNonvoter(raft.ServerID(id), raftAddress(id, addr), 0, membershipTimeout)
+	if err := m.awaitChange(ctx, change); err != nil || voter {
 		return 0, err
 	}
 	return change.Index(), nil
 }
 
 // checkJoining performs a handshake with a joining node, validates it, and returns its instance ID.
-func (n *Node) checkJoining(ctx context.Context, id, addr string) (instanceID string, err error) {
+func (m *membership) checkJoining(ctx context.Context, id, addr string) (instanceID string, err error) {
 	// The node may have just started. It responds without a status until its data directory is
 	// open.
 	begun := time.Now()
 	for {
-		err = n.handshake(ctx, id, addr)
-		h, _ := n.identity.lastGreeting(id)
+		err = m.handshakes.handshake(ctx, id, addr)
+		h, _ := m.identity.lastGreeting(id)
 		if err == nil && h.Status.ReadsFormat > 0 || time.Since(begun) > statusTimeout || ctx.Err() != nil {
 			break
 		}
@@ -110,29 +123,27 @@ func (n *Node) checkJoining(ctx context.Context, id, addr string) (instanceID st
 	if err != nil {
 		return "", rejectChange("addr", "node %s is unreachable at %s; start it with --join first (%v)", id, addr, err)
 	}
-	h, _ := n.identity.lastGreeting(id)
-	own, _ := n.identity.founding()
+	h, _ := m.identity.lastGreeting(id)
+	own, _ := m.identity.founding()
 	if h.ClusterID != "" && h.ClusterID != own {
 		return "", rejectChange("addr", "%s belongs to cluster %s, but this is cluster %s", id, h.ClusterID, own)
 	}
-	switch n.standing(id, h.instanceID, nil) {
+	switch m.replica.standing(id, h.instanceID, nil) {
 	case standingRemoved:
 		return "", rejectChange("id", "%s was removed from this cluster and its ID cannot be reused: start the node with a new ID and an empty data directory", id)
 	case standingOtherInstance:
 		return "", rejectChange("id", "this cluster knows %s with a different data directory: start the new node with a new ID", id)
 	}
-	return h.instanceID, n.checkFormat(id, h.Status)
+	return h.instanceID, m.checkFormat(id, h.Status)
 }
 
-func (n *Node) recordMember(ctx context.Context, m fsm.Member) error {
+func (m *membership) recordMember(ctx context.Context, member fsm.Member) error {
 	known, recorded := "", false
-	n.replica.machine.Read(func(v fsm.View) { known, recorded = v.Member(m.NodeID) })
-	if recorded && known == m.InstanceID {
+	m.replica.machine.Read(func(v fsm.View) { known, recorded = v.Member(member.NodeID) })
+	if recorded && known == member.InstanceID {
 		return nil
 	}
-	result, err := n.Propose(ctx, func(decide.Records) (fsm.Command, error) {
-		return fsm.Command{Body: &fsm.RecordMember{Member: m}}, nil
-	})
+	result, err := m.propose(ctx, always(&fsm.RecordMember{Member: member}))
 	if err == nil && result.Refusal != nil {
 		return result.Refusal
 	}
@@ -140,27 +151,27 @@ func (n *Node) recordMember(ctx context.Context, m fsm.Member) error {
 }
 
 // awaitCaughtUp waits until a new member has nearly the whole log.
-func (n *Node) awaitCaughtUp(ctx context.Context, id string) error {
+func (m *membership) awaitCaughtUp(ctx context.Context, id string) error {
 	poll := time.NewTicker(catchUpPoll)
 	defer poll.Stop()
 	var last error
 	for {
-		status, err := n.config.Peers.NodeStatus(ctx, id)
+		status, err := m.config.Peers.NodeStatus(ctx, id)
 		last = err
 		if err == nil {
-			commit := n.raft.CommitIndex()
+			commit := m.raft.CommitIndex()
 			if status.AppliedIndex+catchUpGap >= commit && status.AppliedIndex > 0 {
 				return nil
 			}
 			last = fmt.Errorf("it is at log index %d of %d", status.AppliedIndex, commit)
 		}
-		if n.leadership.Load() == nil {
-			return n.notLeader()
+		if !m.leader.isServing() {
+			return m.leader.notLeader()
 		}
 		select {
 		case <-ctx.Done():
 			return last
-		case <-n.closing:
+		case <-m.closing:
 			return last
 		case <-poll.C:
 		}
@@ -170,68 +181,51 @@ func (n *Node) awaitCaughtUp(ctx context.Context, id string) error {
 // promote makes a member a voter, provided that the configuration is still the one from
 // addNonvoter. Otherwise Raft could add back a node that was removed in the meantime. again reports
 // whether to start over.
-func (n *Node) promote(ctx context.Context, id, addr string, configuration uint64, force bool) (again bool, err error) {
-	n.changingMembers.Lock()
-	defer n.changingMembers.Unlock()
-	if _, err := n.checkJoining(ctx, id, addr); err != nil {
+func (m *membership) promote(ctx context.Context, id, addr string, configuration uint64, force bool) (again bool, err error) {
+	m.changing.Lock()
+	defer m.changing.Unlock()
+	if _, err := m.checkJoining(ctx, id, addr); err != nil {
 		return false, err
 	}
 	// Another voter can enlarge the quorum. If some voters are already down, the rest must form a
 	// quorum without the new node, which could fail immediately.
-	if voters, unhealthy := n.unhealthyVoters(ctx, ""); !force && len(unhealthy) > 0 && voters-len(unhealthy) < (voters+1)/2+1 {
+	if voters, unhealthy := m.unhealthyVoters(ctx, ""); !force && len(unhealthy) > 0 && voters-len(unhealthy) < (voters+1)/2+1 {
 		return false, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "id"},
 			"%s was added as a non-voter but not promoted because %s: its failure could then cost the cluster its quorum; remove the unhealthy voter first, then repeat the command",
 			id, strings.Join(unhealthy, " and "))
 	}
-	change := n.raft.AddVoter(raft.ServerID(id), raftAddress(id, addr), configuration, membershipTimeout)
-	err = n.changed(ctx, change)
-	return err != nil && ctx.Err() == nil && n.leadership.Load() != nil, err
+	change := m.raft.AddVoter(raft.ServerID(id), raftAddress(id, addr), configuration, membershipTimeout)
+	err = m.awaitChange(ctx, change)
+	return err != nil && ctx.Err() == nil && m.leader.isServing(), err
 }
 
 // unhealthyVoters checks all voters except without. It returns their number, including this node,
 // and a reason for each one that is unhealthy.
-func (n *Node) unhealthyVoters(ctx context.Context, without string) (voters int, unhealthy []string) {
+func (m *membership) unhealthyVoters(ctx context.Context, without string) (voters int, unhealthy []string) {
 	ctx, cancel := context.WithTimeout(ctx, voterHealthTimeout)
 	defer cancel()
-	var ids []string
-	for _, server := range n.servers() {
-		if server.Suffrage == raft.Voter && string(server.ID) != without {
-			ids = append(ids, string(server.ID))
-		}
-	}
-	wrong := make([]string, len(ids))
-	inParallel(len(ids), func(i int) {
-		if ids[i] == n.config.ID {
-			return
-		}
+	servers := m.raft.voters(without)
+	wrong := make([]string, len(servers))
+	inParallel(len(servers), func(i int) {
 		// If this node was elected a moment ago, some may not have heard from it yet.
-		for {
-			if wrong[i] = n.whyUnhealthy(ctx, ids[i]); wrong[i] == "" {
+		for id := string(servers[i].ID); id != m.config.ID; {
+			wrong[i] = m.whyUnhealthy(ctx, id)
+			if wrong[i] == "" || !retry.Sleep(ctx, catchUpPoll) {
 				return
-			}
-			select {
-			case <-ctx.Done():
-				return
-			case <-time.After(catchUpPoll):
 			}
 		}
 	})
-	for _, text := range wrong {
-		if text != "" {
-			unhealthy = append(unhealthy, text)
-		}
-	}
-	return len(ids), unhealthy
+	return len(servers), slices.DeleteFunc(wrong, func(reason string) bool { return reason == "" })
 }
 
 // whyUnhealthy returns "" for a voter that is reachable and caught up.
-func (n *Node) whyUnhealthy(ctx context.Context, id string) string {
-	commit, term := n.raft.CommitIndex(), n.raft.CurrentTerm()
-	status, err := n.config.Peers.NodeStatus(ctx, id)
+func (m *membership) whyUnhealthy(ctx context.Context, id string) string {
+	commit, term := m.raft.CommitIndex(), m.raft.CurrentTerm()
+	status, err := m.config.Peers.NodeStatus(ctx, id)
 	switch {
 	case err != nil:
 		return id + " is unreachable"
-	case status.Term != term || time.Duration(status.LastContactMs)*time.Millisecond > 2*n.config.Timing.Heartbeat:
+	case status.Term != term || time.Duration(status.LastContactMs)*time.Millisecond > 2*m.config.Timing.Heartbeat:
 		return id + " has no contact with the leader"
 	case status.LastLogIndex+catchUpGap < commit:
 		return fmt.Sprintf("%s is %d log entries behind", id, commit-status.LastLogIndex)
@@ -244,54 +238,58 @@ func (n *Node) RemoveMember(ctx context.Context, id string, force bool) error {
 	if err := rules.ValidateID("id", id); err != nil {
 		return err
 	}
-	if n.leadership.Load() == nil {
-		return n.notLeader()
+	return n.members.remove(ctx, id, force)
+}
+
+func (m *membership) remove(ctx context.Context, id string, force bool) error {
+	if !m.leader.isServing() {
+		return m.leader.notLeader()
 	}
-	n.changingMembers.Lock()
-	defer n.changingMembers.Unlock()
+	m.changing.Lock()
+	defer m.changing.Unlock()
 	known := false
-	n.replica.machine.Read(func(v fsm.View) { _, known = v.Member(id) })
-	addr, member := n.configuredAddress(id)
+	m.replica.machine.Read(func(v fsm.View) { _, known = v.Member(id) })
+	addr, _, member := m.raft.member(id)
 	if !member && !known {
 		return rejectChange("id", "%s is not a member of this cluster, see `holdfast cluster status`", id)
 	}
 	if member {
-		if voters, unhealthy := n.unhealthyVoters(ctx, id); !force && (voters == 0 || voters-len(unhealthy) < voters/2+1) {
+		if voters, unhealthy := m.unhealthyVoters(ctx, id); !force && (voters == 0 || voters-len(unhealthy) < voters/2+1) {
 			return rejectChange("id", "without %s the cluster would have no healthy quorum: %s", id, strings.Join(append(unhealthy, fmt.Sprintf("%d voters would remain", voters)), ", "))
 		}
-		if id == n.config.ID {
-			if _, err := n.transfer(ctx, n.successors(ctx)); err != nil {
+		if id == m.config.ID {
+			if _, err := m.leader.transfer(ctx, m.leader.successors(ctx)); err != nil {
 				return rejectChange("id", "%s is the leader and failed to transfer leadership (%v)", id, err)
 			}
 			// The client retries on the new leader.
-			return n.notLeader()
+			return m.leader.notLeader()
 		}
-		if err := n.changed(ctx, n.raft.RemoveServer(raft.ServerID(id), 0, membershipTimeout)); err != nil {
+		if err := m.awaitChange(ctx, m.raft.RemoveServer(raft.ServerID(id), 0, membershipTimeout)); err != nil {
 			return err
 		}
 	}
 	// Record the removal only after the configuration change. The node exits when it learns of it,
 	// and must not be a voter by then.
-	if err := n.recordMember(ctx, fsm.Member{NodeID: id}); err != nil {
+	if err := m.recordMember(ctx, fsm.Member{NodeID: id}); err != nil {
 		return err
 	}
 	if addr != "" {
-		if err := n.handshake(ctx, id, addr); err != nil {
-			n.logger.Info("removed node is unreachable; it will be notified when it reconnects", "removed", id, "error", err)
+		if err := m.handshakes.handshake(ctx, id, addr); err != nil {
+			m.logger.Info("removed node is unreachable; it will be notified when it reconnects", "removed", id, "error", err)
 		}
 	}
 	return nil
 }
 
-// changed waits for a Raft configuration change.
-func (n *Node) changed(ctx context.Context, change raft.IndexFuture) error {
+// awaitChange waits for a Raft configuration change.
+func (m *membership) awaitChange(ctx context.Context, change raft.IndexFuture) error {
 	err := await(ctx, change, membershipTimeout)
-	n.answer(ctx, nil)
+	m.leader.answer(ctx, nil)
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return n.notLeader()
+		return m.leader.notLeader()
 	default:
 		return registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
 			"the membership may or may not have changed: %v; see `holdfast cluster status`", err)
@@ -300,36 +298,29 @@ func (n *Node) changed(ctx context.Context, change raft.IndexFuture) error {
 
 // recordAddresses updates changed member addresses in the Raft configuration while this node is the
 // leader.
-func (n *Node) recordAddresses(ctx context.Context) {
-	look := time.NewTicker(addressInterval)
-	defer look.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-look.C:
-		}
-		for _, server := range n.servers() {
-			if id, now := string(server.ID), n.addressOf(string(server.ID)); now != addrOf(server) {
-				n.recordAddress(ctx, id, addrOf(server), now)
+func (m *membership) recordAddresses(ctx context.Context) {
+	for range ticks(ctx, addressInterval) {
+		for _, server := range m.raft.servers() {
+			if id, now := string(server.ID), m.handshakes.addressOf(string(server.ID)); now != addrOf(server) {
+				m.recordAddress(ctx, id, addrOf(server), now)
 			}
 		}
 	}
 }
 
 // recordAddress updates a member's address if it responds at the new one and not at the old one.
-func (n *Node) recordAddress(ctx context.Context, id, before, now string) {
-	if !n.changingMembers.TryLock() {
+func (m *membership) recordAddress(ctx context.Context, id, before, now string) {
+	if !m.changing.TryLock() {
 		return // retried in the next round
 	}
-	defer n.changingMembers.Unlock()
-	if !n.inConfiguration(id) || n.handshake(ctx, id, before) == nil || n.handshake(ctx, id, now) != nil {
+	defer m.changing.Unlock()
+	if _, _, member := m.raft.member(id); !member || m.handshakes.handshake(ctx, id, before) == nil || m.handshakes.handshake(ctx, id, now) != nil {
 		return
 	}
 	// AddVoter would give a vote to a node that was removed in the meantime.
-	if err := n.changed(ctx, n.raft.AddNonvoter(raft.ServerID(id), raftAddress(id, now), 0, membershipTimeout)); err != nil {
-		n.logger.Warn("failed to update member address", "member", id, "addr", now, "error", err)
+	if err := m.awaitChange(ctx, m.raft.AddNonvoter(raft.ServerID(id), raftAddress(id, now), 0, membershipTimeout)); err != nil {
+		m.logger.Warn("failed to update member address", "member", id, "addr", now, "error", err)
 		return
 	}
-	n.logger.Info("updated member address", "member", id, "addr", now, "before", before)
+	m.logger.Info("updated member address", "member", id, "addr", now, "before", before)
 }

@@ -70,9 +70,6 @@ func newMetrics() *metrics {
 		}),
 		replay: newReplayMetrics(),
 	}
-	for _, watchdog := range watchdogNames {
-		m.alarms.WithLabelValues(watchdog)
-	}
 	for _, operation := range []string{"write", "restore"} {
 		m.snapshots.WithLabelValues(operation)
 	}
@@ -125,7 +122,6 @@ type reading struct {
 	position           fsm.Position
 	counts             fsm.Counts
 	bytes, streamBytes uint64
-	voters             int
 	archive            registry.Archive
 }
 
@@ -143,16 +139,16 @@ func boolGauge(yes bool) float64 {
 var gauges = []gauge{
 	newGauge("raft_term", "Current Raft term.", func(r *reading) float64 { return float64(r.node.raft.CurrentTerm()) }),
 	newGauge("raft_leader", "Whether this node is the Raft leader.", func(r *reading) float64 { return boolGauge(r.node.raft.State() == raft.Leader) }),
-	newGauge("serving", "Whether this node is serving as leader, having applied its takeover entry.", func(r *reading) float64 { return boolGauge(r.node.leadership.Load() != nil) }),
+	newGauge("serving", "Whether this node is serving as leader, having applied its takeover entry.", func(r *reading) float64 { return boolGauge(r.node.leader.isServing()) }),
 	newGauge("raft_commit_index", "Last log index known to be committed.", func(r *reading) float64 { return float64(r.node.raft.CommitIndex()) }),
 	newGauge("raft_last_log_index", "Last log index in the log store.", func(r *reading) float64 { return float64(r.node.raft.LastIndex()) }),
-	newGauge("raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.", func(r *reading) float64 { return float64(r.node.lastContactMs()) / 1000 }),
-	newGauge("raft_voters", "Voters in the latest configuration.", func(r *reading) float64 { return float64(r.voters) }),
+	newGauge("raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.", func(r *reading) float64 { return float64(r.node.raft.lastContactMs()) / 1000 }),
+	newGauge("raft_voters", "Voters in the latest configuration.", func(r *reading) float64 { return float64(len(r.node.raft.voters(""))) }),
 	newGauge("fsm_applied_index", "Last log index that the state machine has seen.", func(r *reading) float64 { return float64(r.node.replica.applied.Load()) }),
 	newGauge("log_bytes_since_snapshot", "Bytes appended to the log since the last successful snapshot began, or since the node started.", func(r *reading) float64 { return float64(r.node.log.bytes.Load()) }),
 	newGauge("backup_timestamp_seconds", "Unix time of the last complete backup served by this node; 0 if none.", func(r *reading) float64 { return float64(r.node.backedUpMs.Load()) / 1000 }),
 	newGauge("proposer_queue_length", "Writes waiting to be proposed.", func(r *reading) float64 {
-		if leadership := r.node.leadership.Load(); leadership != nil {
+		if leadership := r.node.leader.leadership.Load(); leadership != nil {
 			return float64(len(leadership.queue))
 		}
 		return 0
@@ -223,20 +219,15 @@ func (n *Node) Collect(out chan<- prometheus.Metric) {
 	for _, c := range n.metrics.all() {
 		c.Collect(out)
 	}
-	r := &reading{node: n, archive: n.archive()}
+	r := &reading{node: n, archive: n.replica.archive()}
 	var work []registry.WorkCount
 	n.replica.machine.Read(func(v fsm.View) {
 		r.position, r.counts, r.bytes, work = v.Position(), v.Counts(), v.Bytes(), v.WorkCounts(maxKindsMeasured, func(string) bool { return true })
 		r.streamBytes = v.StreamBytes()
 	})
 	collectWork(out, work, r.position.ClockMs)
-	collectLimits(out, n.limitRecords())
+	collectLimits(out, n.replica.limitRecords())
 	collectCredentials(out, n.credentials())
-	for _, server := range n.servers() {
-		if server.Suffrage == raft.Voter {
-			r.voters++
-		}
-	}
 	for _, g := range gauges {
 		out <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.read(r))
 	}

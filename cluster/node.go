@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,7 +15,6 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/holdfast-registry/holdfast/cluster/internal/health"
 	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 	"github.com/holdfast-registry/holdfast/cluster/internal/watchhub"
 	"github.com/holdfast-registry/holdfast/decide"
@@ -30,65 +28,36 @@ import (
 type Node struct {
 	*decide.Registry
 
-	config   Config
-	notices  *raftfix.CommitNotifier
-	logger   *slog.Logger
-	raft     *raft.Raft
+	*env
+	raft     *localRaft
+	log      *watchedLog
 	replica  *replica
 	identity *Identity
-	log      *watchedLog
-	metrics  *metrics
-	alarms   *keptAlarms
+	notices  *raftfix.CommitNotifier
 
-	// leadership is set while this node serves as leader.
-	leadership  atomic.Pointer[leadership]
-	handingOver atomic.Bool
-	// changingMembers serializes membership changes and format upgrades.
-	changingMembers sync.Mutex
-	// unheard holds the error of the last failed handshake, by node ID.
-	unheard sync.Map
-	// initLeavesOut lists the peers that a `cluster init` in progress excludes.
-	initLeavesOut atomic.Pointer[[]string]
+	// No part refers to the node. Each names the parts that it uses; see newNode.
+	elections  *elections
+	divergence *divergenceCheck
+	rollback   *rollbackCheck
+	handshakes *handshaker
+	leader     *leaderState
+	members    *membership
+	snapshots  *snapshotter
+	quota      *stateQuota
+	missing    *lossReports
+	workers    workerTable
+
 	// backups is the number of backups in progress. backedUpMs is when the last one completed, or
 	// 0.
 	backups    atomic.Int64
 	backedUpMs atomic.Uint64
-	// appliedBefore is the last entry known to have been applied before this start.
-	appliedBefore applied
-	// catchUp is the entry that the log must reach before this node votes normally, or nil.
-	catchUp atomic.Pointer[logEnd]
-	// missing holds the writes that clients have seen and the state lacks.
-	missing  missing
-	growth   health.Growth
-	headroom headroom
-	workers  workerTable
-	// memory is the number of bytes available to the node, or 0 if that is unknown.
-	memory uint64
-	// start is the number of this start. logged holds the member records that were in the log at
-	// startup.
-	start  fsm.Start
-	logged loggedRecords
-	// toRecord wakes the leader's recorder.
-	toRecord chan struct{}
 
-	opened time.Time
-	// heardWhileBusy is when a heartbeat last arrived while Raft's main loop was busy.
-	heardWhileBusy atomic.Pointer[time.Time]
-	// reloading serializes updates of Raft's reloadable configuration.
-	reloading sync.Mutex
-	closing   chan struct{}
+	// end cancels living.
+	end context.CancelFunc
 	// raftEnded is closed when Raft has shut down completely.
-	raftEnded chan struct{}
-	// living is canceled by end when closing is closed.
-	living     context.Context
-	end        context.CancelFunc
+	raftEnded  chan struct{}
 	closeOnce  sync.Once
 	background sync.WaitGroup
-	fatalOnce  sync.Once
-
-	leaderMu sync.Mutex
-	// leaderChanged is closed and replaced by announceLeader.
-	leaderChanged chan struct{}
 }
 
 var (
@@ -118,37 +87,17 @@ func Open(config Config) (*Node, error) {
 		return nil, err
 	}
 	testConfig(&config)
-	n := &Node{
-		config:        config,
-		logger:        config.Logger.With("node", config.ID),
-		identity:      config.Storage.Identity(),
-		metrics:       newMetrics(),
-		opened:        time.Now(),
-		memory:        availableMemory("/"),
-		closing:       make(chan struct{}),
-		raftEnded:     make(chan struct{}),
-		leaderChanged: make(chan struct{}),
-		toRecord:      make(chan struct{}, 1),
-	}
-	if err := n.openTimeZones(); err != nil {
+	logger := config.Logger.With("node", config.ID)
+	if err := config.openTimeZones(logger); err != nil {
 		return nil, err
 	}
-	n.living, n.end = context.WithCancel(context.Background())
-	n.openAlarms()
-	writes := &disk{mu: make(chan struct{}, 1), closing: n.closing, failed: n.diskFailed}
-	n.log = &watchedLog{LogStore: config.Storage.LogStore, disk: writes, metrics: n.metrics, sizes: logSizes{most: config.TrailingLogs}, ahead: n.sendsAhead,
-		appended: n.logReaches, checkRemoval: n.checkRemoval}
-	n.replica = &replica{
-		machine: fsm.NewMachine(), identity: n.identity, logger: n.logger, metrics: n.metrics, hub: watchhub.New(), fatal: n.fatal, closing: n.closing,
-		snapshotBegins: n.log.snapshotBegins, replaced: n.stateReplaced, otherHistory: n.otherHistory, traced: config.Tracer != nil,
-	}
-	n.Registry = decide.NewRegistry(nodeLog{n}, registry.TierDurable, rand.Reader)
+	n := newNode(config, logger)
 	backedUp, err := readBackupTime(config.Storage.store)
 	if err != nil {
 		return nil, err
 	}
 	n.backedUpMs.Store(backedUp)
-	bad, err := (&startCheck{dir: config.Storage.dir, nodeID: config.ID, snapshots: config.Storage.snapshots, log: config.Storage.LogStore, logger: n.logger, read: n.logged.add}).run()
+	bad, err := (&startCheck{dir: config.Storage.dir, nodeID: config.ID, snapshots: config.Storage.snapshots, log: config.Storage.LogStore, logger: n.logger, read: n.rollback.logged.add}).run()
 	if err != nil {
 		return nil, err
 	}
@@ -156,12 +105,12 @@ func Open(config Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n.catchUp.Store(missing)
-	if err := n.bootstrap(); err != nil {
+	n.elections.catchUp.Store(missing)
+	if err := n.handshakes.bootstrap(); err != nil {
 		return nil, fmt.Errorf("write the first log entry: %w", err)
 	}
 	_, _, instanceID := n.identity.Self()
-	n.appliedBefore = readApplied(config.Storage.dir, instanceID, config.Storage.LogStore)
+	n.replica.appliedBefore = readApplied(config.Storage.dir, instanceID, config.Storage.LogStore)
 	notify := make(chan bool, 64)
 	rc := config.raftConfig()
 	rc.NotifyCh = notify
@@ -173,46 +122,78 @@ func Open(config Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("log cache: %w", err)
 	}
-	config.Storage.snapshots.OnFailure, config.Storage.snapshots.Accept = n.snapshotFailed, n.checkSnapshot
-	stable := &watchedStable{StableStore: config.Storage.store, disk: writes}
-	transport := newWatchedTransport(n)
-	n.notices = raftfix.NewCommitNotifier(n.config.Transport, func() (commit, term, last uint64) {
-		return n.raft.CommitIndex(), n.raft.CurrentTerm(), n.raft.LastIndex()
-	})
-	if n.raft, err = writes.start(func() (*raft.Raft, error) {
+	config.Storage.snapshots.OnFailure, config.Storage.snapshots.Accept = n.snapshots.writeFailed, n.divergence.checkSnapshot
+	stable := &watchedStable{StableStore: config.Storage.store, disk: n.log.disk}
+	transport := n.newTransport()
+	if n.raft.Raft, err = n.log.disk.start(func() (*raft.Raft, error) {
 		return raft.NewRaft(rc, n.replica, recent, stable, config.Storage.snapshots, transport)
 	}); err != nil {
 		return nil, errors.Join(fmt.Errorf("start raft: %w", err), n.replica.restoreFailed)
 	}
-	if err := n.checkDataDir(); err != nil {
+	if err := n.handshakes.checkDataDir(); err != nil {
 		return nil, errors.Join(err, n.raft.Shutdown().Error())
 	}
-	n.identity.opened(n)
-	n.replica.started.Store(true)
+	n.identity.opened(n.handshakes)
+	n.raft.started.Store(true)
 	config.Storage.snapshots.Unpin()
-	n.background.Go(func() { n.watchSnapshots(bad) })
+	n.background.Go(func() { n.snapshots.watchSnapshots(bad) })
 	n.background.Go(func() { n.replica.hub.Run(n.closing) })
 	n.background.Go(transport.receive)
 	n.background.Go(n.watchClocks)
-	n.background.Go(n.watchQuota)
+	n.background.Go(func() { n.quota.watch(n.leader.isServing) })
 	n.background.Go(n.keepRetention)
-	n.background.Go(func() { n.whileLeading(n.RunSchedules, "failed to create scheduled jobs; will retry") })
-	n.background.Go(func() { n.whileLeading(n.RunBulks, "bulk operation step failed; will retry") })
-	n.background.Go(func() { n.whileLeading(n.expireStreams, "failed to drop expired output streams; will retry") })
+	n.background.Go(func() { n.leader.whileLeading(n.RunSchedules, "failed to create scheduled jobs; will retry") })
+	n.background.Go(func() { n.leader.whileLeading(n.RunBulks, "bulk operation step failed; will retry") })
+	n.background.Go(func() { n.leader.whileLeading(n.expireStreams, "failed to drop expired output streams; will retry") })
 	n.background.Go(n.watchCredentials)
-	n.background.Go(n.watchLost)
-	n.background.Go(n.persistApplied)
-	n.background.Go(n.keepAlarms)
-	n.background.Go(n.handshakeLoop)
-	n.background.Go(n.awaitCluster)
-	n.background.Go(n.announceStart)
-	n.background.Add(5)
-	go n.followLeadership(notify)
-	go n.watchLeader()
-	go n.watchDisk()
-	go n.watchLogSize()
-	go n.watchLag()
+	n.background.Go(n.divergence.watchLost)
+	n.background.Go(n.replica.persistApplied)
+	n.background.Go(func() { n.alarms.persist(n.closing) })
+	n.background.Go(n.handshakes.handshakeLoop)
+	n.background.Go(n.handshakes.awaitCluster)
+	n.background.Go(n.handshakes.announceStart)
+	n.background.Go(func() { n.followLeadership(notify) })
+	n.background.Go(func() { n.elections.watchLeader(n.leader.announce) })
+	n.background.Go(n.watchDisk)
+	n.background.Go(n.snapshots.watchLogSize)
+	n.background.Go(n.watchLag)
 	return n, nil
+}
+
+// newNode wires the parts together. It starts nothing.
+func newNode(config Config, logger *slog.Logger) *Node {
+	living, end := context.WithCancel(context.Background())
+	e := &env{config: config, logger: logger, metrics: newMetrics(), living: living, closing: living.Done()}
+	e.alarms = openAlarms(&e.config, logger, e.metrics.alarms)
+	r, identity := &localRaft{opened: time.Now()}, config.Storage.Identity()
+	writes := &disk{mu: make(chan struct{}, 1), closing: e.closing, failed: e.alarms.diskFailed}
+	log := &watchedLog{LogStore: config.Storage.LogStore, disk: writes, metrics: e.metrics, sizes: logSizes{most: config.TrailingLogs}}
+	state := &replica{env: e, machine: fsm.NewMachine(), identity: identity, hub: watchhub.New(), started: &r.started, snapshotBegins: log.snapshotBegins}
+
+	n := &Node{env: e, raft: r, log: log, replica: state, identity: identity, end: end, raftEnded: make(chan struct{})}
+	n.Registry = decide.NewRegistry(nodeLog{n}, registry.TierDurable, rand.Reader)
+	n.notices = raftfix.NewCommitNotifier(config.Transport, func() (commit, term, last uint64) { return r.CommitIndex(), r.CurrentTerm(), r.LastIndex() })
+	n.elections = &elections{env: e, raft: r}
+	n.divergence = &divergenceCheck{env: e, raft: r, replica: state, log: log}
+	n.rollback = &rollbackCheck{env: e, raft: r, replica: state, identity: identity, elections: n.elections, toRecord: make(chan struct{}, 1)}
+	n.handshakes = &handshaker{env: e, raft: r, replica: state, identity: identity, rollback: n.rollback, ownStatus: n.ownStatus}
+	n.leader = &leaderState{env: e, raft: r, replica: state, handshakes: n.handshakes, changed: make(chan struct{})}
+	n.members = &membership{
+		env: e, raft: r, replica: state, identity: identity, handshakes: n.handshakes, rollback: n.rollback, leader: n.leader,
+		propose: n.Propose, status: n.ClusterStatus,
+	}
+	n.snapshots = &snapshotter{env: e, raft: r, replica: state, log: log}
+	n.quota = &stateQuota{env: e, replica: state, memory: availableMemory("/")}
+	n.missing = &lossReports{env: e, replica: state}
+
+	// Raft drives the log and the replica, so they call back into the parts that are built on them.
+	log.ahead, log.appended, log.checkRemoval = n.leader.sendsAhead, n.elections.logReaches, n.divergence.checkRemoval
+	state.otherHistory = n.divergence.otherHistory
+	state.replaced = func(end logEnd) {
+		log.replaced.Store(true)
+		n.elections.logReaches(end)
+	}
+	return n
 }
 
 // Close stops the node. Calls in flight return, with an unknown outcome if their write may have
@@ -220,10 +201,9 @@ func Open(config Config) (*Node, error) {
 func (n *Node) Close() error {
 	var err error
 	n.closeOnce.Do(func() {
-		close(n.closing)
 		n.end()
 		n.identity.opened(nil)
-		n.endLeadership()
+		n.leader.stopServing()
 		stopped := n.raft.Shutdown()
 		// Close the transport first, or Raft would finish receiving a snapshot before it stops.
 		if transport, ok := n.config.Transport.(raft.WithClose); ok {
@@ -233,7 +213,7 @@ func (n *Node) Close() error {
 		close(n.raftEnded)
 		n.background.Wait()
 		if !n.log.disk.isBroken() {
-			err = errors.Join(err, n.config.Storage.store.MarkEnd(), writeApplied(n.config.Storage.dir, n.applied()))
+			err = errors.Join(err, n.config.Storage.store.MarkEnd(), writeApplied(n.config.Storage.dir, n.replica.lastApplied()))
 		}
 	})
 	return err
@@ -243,127 +223,18 @@ func (n *Node) Close() error {
 // the disk is stalled.
 func (n *Node) Writes() bool { return n.log.disk.writing.Load() != 0 }
 
-// fatal reports, once, that this node cannot continue.
-func (n *Node) fatal(err error) {
-	n.fatalOnce.Do(func() {
-		n.logger.Error("fatal error; node cannot continue", "error", err)
-		n.config.Fatal(err)
-	})
-}
-
 // Leader returns the leader as known to this node, and whether this node is serving as leader.
 func (n *Node) Leader() (id, addr string, self bool) {
-	_, leaderID := n.raft.LeaderWithID()
-	if leaderID != "" {
-		addr = n.addressOf(string(leaderID))
-	}
-	return string(leaderID), addr, n.leadership.Load() != nil
-}
-
-// takeoverWait is how long calls wait for a newly elected leader to start serving. That is almost
-// immediate, unless it has a long log to replay.
-const takeoverWait = time.Second
-
-// serving returns this node's leadership, or nil if it is not the leader. Followers forward calls
-// to a new leader before it serves, so such calls wait here.
-func (n *Node) serving(ctx context.Context) *leadership {
-	if r := n.leadership.Load(); r != nil || n.raft.State() != raft.Leader {
-		return r
-	}
-	ctx, cancel := context.WithTimeout(ctx, takeoverWait)
-	defer cancel()
-	for {
-		changed := n.LeaderChanged()
-		if r := n.leadership.Load(); r != nil || n.raft.State() != raft.Leader {
-			return r
-		}
-		select {
-		case <-changed:
-		case <-n.closing:
-			return nil
-		case <-ctx.Done():
-			return nil
-		}
-	}
+	id, addr = n.leader.known()
+	return id, addr, n.leader.isServing()
 }
 
 // LeaderChanged returns a channel that is closed when the known leader changes or is lost, and when
 // this node starts or stops serving as leader.
-func (n *Node) LeaderChanged() <-chan struct{} {
-	n.leaderMu.Lock()
-	defer n.leaderMu.Unlock()
-	return n.leaderChanged
-}
-
-func (n *Node) announceLeader() {
-	n.leaderMu.Lock()
-	defer n.leaderMu.Unlock()
-	close(n.leaderChanged)
-	n.leaderChanged = make(chan struct{})
-}
-
-// answer fills in the caller's response metadata with the given position, or with the current one
-// if at is nil.
-func (n *Node) answer(ctx context.Context, at *fsm.Position) {
-	info := registry.OptionsFrom(ctx).Answer
-	if info == nil {
-		return
-	}
-	*info = registry.AnswerInfo{LastContactMs: n.lastContactMs()}
-	// The leader and the term must be consistent, so read both again if the term has changed.
-	for again := true; again; again = n.raft.CurrentTerm() != info.Term {
-		info.Term = n.raft.CurrentTerm()
-		info.LeaderID, info.LeaderAddr, _ = n.Leader()
-	}
-	if at == nil {
-		now := n.replica.position()
-		at = &now
-	}
-	info.Revision, info.ClockMs, info.LeaseTimeMs, info.Word = at.Revision, at.ClockMs, at.LeaseTimeMs, at.Word
-}
-
-// started is when this process began.
-var started = time.Now()
-
-// lastContactMs returns the time since this node last heard from the leader.
-func (n *Node) lastContactMs() uint64 {
-	if n.raft.State() == raft.Leader {
-		return 0
-	}
-	last := n.lastContact()
-	if last.IsZero() {
-		return uint64(time.Since(started).Milliseconds())
-	}
-	return uint64(max(0, time.Since(last).Milliseconds()))
-}
-
-// servers returns the latest configuration, which may not be committed yet.
-func (n *Node) servers() []raft.Server {
-	future := n.raft.GetConfiguration()
-	if future.Error() != nil {
-		return nil
-	}
-	return future.Configuration().Servers
-}
+func (n *Node) LeaderChanged() <-chan struct{} { return n.leader.changes() }
 
 // HasPeers reports whether the cluster has other members, as far as this node knows.
-func (n *Node) HasPeers() bool { return len(n.servers()) > 1 }
-
-// sendsAhead reports whether entries may be replicated in parallel with the local write, which
-// requires a serving leader and at least one other voter. Configuration changes are written first,
-// because they change the quorum.
-func (n *Node) sendsAhead(logs []*raft.Log) bool {
-	// Node.raft may be nil until this node has first served as leader.
-	if n.leadership.Load() == nil || n.raft.State() != raft.Leader || slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type != raft.LogCommand }) {
-		return false
-	}
-	return slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return s.Suffrage == raft.Voter && string(s.ID) != n.config.ID })
-}
-
-func (n *Node) inConfiguration(id string) bool {
-	_, ok := n.configuredAddress(id)
-	return ok
-}
+func (n *Node) HasPeers() bool { return len(n.raft.servers()) > 1 }
 
 // randomNumber returns 53 random bits from the operating system. An in-process generator would
 // repeat its output after a virtual machine is reverted to a snapshot.
@@ -378,40 +249,4 @@ func newID() string {
 	var random [16]byte
 	rand.Read(random[:])
 	return hex.EncodeToString(random[:])
-}
-
-// inParallel calls ask concurrently for each index below n, and waits for all calls.
-func inParallel(n int, ask func(i int)) {
-	var asked sync.WaitGroup
-	for i := range n {
-		asked.Go(func() { ask(i) })
-	}
-	asked.Wait()
-}
-
-// await waits for a Raft future, until ctx is done or limit has elapsed.
-func await(ctx context.Context, future raft.Future, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	done := make(chan error, 1)
-	go func() { done <- future.Error() }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// untilClosed returns a context that is canceled when the node is closed.
-func (n *Node) untilClosed() (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() {
-		select {
-		case <-n.closing:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	return ctx, cancel
 }

@@ -32,9 +32,9 @@ type Identity struct {
 	record identityRecord
 	// node is set once Raft has started. Until then the node advertises no cluster ID, so that
 	// peers send it no requests.
-	node *Node
+	node *handshaker
 	// starting is set during the startup handshakes, before the node advertises its cluster ID.
-	starting *Node
+	starting *handshaker
 	// positions holds the last position that each peer reported, by node ID and instance ID.
 	positions map[[2]string]heardPosition
 	// heard holds the last greeting of each node, and reached the address at which each member last
@@ -122,7 +122,7 @@ func (i *Identity) Refuses(nodeID, instanceID string) error {
 	if node == nil {
 		return nil
 	}
-	switch node.standing(nodeID, instanceID, founding) {
+	switch node.replica.standing(nodeID, instanceID, founding) {
 	case standingRemoved:
 		return fmt.Errorf("node %q was removed from this cluster", nodeID)
 	case standingOtherInstance:
@@ -183,14 +183,14 @@ func (i *Identity) checkState(clusterID string) error {
 }
 
 // starts is called when the startup handshakes begin, and with nil when they end.
-func (i *Identity) starts(n *Node) {
+func (i *Identity) starts(n *handshaker) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.starting = n
 }
 
 // opened is called when Raft has started, and with nil when it stops.
-func (i *Identity) opened(n *Node) {
+func (i *Identity) opened(n *handshaker) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.node, i.starting = n, nil

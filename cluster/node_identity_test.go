@@ -59,7 +59,7 @@ func TestIdentity(t *testing.T) {
 	})
 	t.Run("nobody sees the cluster id before the first log entry is written, nor before raft runs", func(t *testing.T) {
 		i, _ := newTestIdentity(t, "n1")
-		i.opened(new(Node))
+		i.opened(new(handshaker))
 		shown := func() string {
 			clusterID, _, _ := i.Self()
 			return clusterID
@@ -121,7 +121,7 @@ func TestStrangersAreNotBelieved(t *testing.T) {
 	}
 
 	waiting, _ := newTestIdentity(t, "n1")
-	waiting.opened(&Node{config: Config{Founders: []Peer{{ID: "n1"}, {ID: "n2"}}}})
+	waiting.opened(&handshaker{env: &env{config: Config{Founders: []Peer{{ID: "n1"}, {ID: "n2"}}}}})
 	waiting.Greeted("n2", "a stranger", false, lie(greeting{Peers: []string{"n1", "n2"}}))
 	if _, ok := waiting.lastGreeting("n2"); ok {
 		t.Error("a node that waits for its peers believes whoever dials in")

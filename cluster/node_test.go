@@ -226,12 +226,12 @@ func TestTransferOfLeadership(t *testing.T) {
 	if err := old.TransferLeadership(t.Context(), target.config.ID); err != nil {
 		t.Fatal(err)
 	}
-	c.eventually("the target serves", func() bool { return target.leadership.Load() != nil })
+	c.eventually("the target serves", func() bool { return target.leader.isServing() })
 	mustRegister(t, target, "p")
 	// The old leader steps down when it votes, and learns of its successor only later.
 	c.eventually("the old leader knows the new one", func() bool {
 		leader, _, _ := old.Leader()
-		return leader == target.config.ID && old.leadership.Load() == nil
+		return leader == target.config.ID && old.leader.leadership.Load() == nil
 	})
 	if err := old.TransferLeadership(t.Context(), ""); !errors.Is(err, registry.ErrNotLeader) {
 		t.Errorf("transfer at a follower: %v", err)
@@ -275,7 +275,7 @@ func TestOutcomesOfWrites(t *testing.T) {
 		first <- err
 	}()
 	<-stores["n1"].stuck
-	r := leader.leadership.Load()
+	r := leader.leader.leadership.Load()
 	t.Run("a write whose call ends before it was proposed is definite", func(t *testing.T) {
 		_, err := leader.Propose(short(t), anyCommand)
 		if !errors.Is(err, registry.ErrOverloaded) || !registry.IsDefinite(err) {
@@ -284,7 +284,7 @@ func TestOutcomesOfWrites(t *testing.T) {
 	})
 	t.Run("a full queue refuses at once with a hint", func(t *testing.T) {
 		for len(r.queue) < cap(r.queue) {
-			if refusal := r.enqueue(&proposal{done: make(chan outcome, 1), givenUp: true}, leader.notLeader); refusal != nil {
+			if refusal := r.enqueue(&proposal{done: make(chan outcome, 1), givenUp: true}, leader.leader.notLeader); refusal != nil {
 				t.Fatal(refusal)
 			}
 		}
@@ -302,7 +302,7 @@ func TestOutcomesOfWrites(t *testing.T) {
 	mustRegister(t, leader, "p")
 	t.Run("a write after the end is refused", func(t *testing.T) {
 		c.partition("n1")
-		leader.endLeadership()
+		leader.leader.stopServing()
 		if _, err := leader.Propose(context.Background(), anyCommand); !errors.Is(err, registry.ErrNotLeader) && !errors.Is(err, registry.ErrNoLeader) {
 			t.Fatalf("%v, want NotLeader", err)
 		}
@@ -313,7 +313,7 @@ func TestOutcomesOfWrites(t *testing.T) {
 func TestCallsWaitForALeaderThatWasJustElected(t *testing.T) {
 	t.Parallel()
 	leader := newTestCluster(t, 1, nil).leader()
-	leadership := leader.leadership.Swap(nil)
+	leadership := leader.leader.leadership.Swap(nil)
 	answered := make(chan error, 1)
 	go func() {
 		_, err := leader.RegisterProcess(short(t), registration("p"))
@@ -324,8 +324,8 @@ func TestCallsWaitForALeaderThatWasJustElected(t *testing.T) {
 		t.Fatalf("answered before the leader served: %v", err)
 	case <-time.After(20 * time.Millisecond):
 	}
-	leader.leadership.Store(leadership)
-	leader.announceLeader()
+	leader.leader.leadership.Store(leadership)
+	leader.leader.announce()
 	if err := <-answered; err != nil {
 		t.Error(err)
 	}

@@ -48,7 +48,7 @@ func TestMoreWritersThanTheQueueHolds(t *testing.T) {
 	})
 	leader := c.leader()
 	mustRegister(t, leader, "p")
-	term, leadership := leader.CurrentTerm(), leader.leadership.Load()
+	term, leadership := leader.CurrentTerm(), leader.leader.leadership.Load()
 	const delay = 30 * time.Millisecond
 	for _, store := range stores {
 		store.delay.Store(int64(delay))
@@ -103,7 +103,7 @@ func TestMoreWritersThanTheQueueHolds(t *testing.T) {
 	if acked.Load() < queue || refused.Load() < writers*writesEach/4 {
 		t.Errorf("%d writes were acked and %d refused, by a queue of %d in %d appends", acked.Load(), refused.Load(), queue, rounds)
 	}
-	if leader.leadership.Load() != leadership || leader.CurrentTerm() != term {
+	if leader.leader.leadership.Load() != leadership || leader.CurrentTerm() != term {
 		t.Errorf("term %d became %d", term, leader.CurrentTerm())
 	}
 	if after.HeapAlloc > before.HeapAlloc+(64<<20) {
@@ -194,7 +194,7 @@ func TestTheSurplusIsRefusedWhileTheDiskStandsStill(t *testing.T) {
 	if stored := countEvents(t, leader, "p"); stored != queue+1 {
 		t.Errorf("%d events are stored, %d were admitted", stored, queue+1)
 	}
-	if leader.leadership.Load() == nil || leader.CurrentTerm() != term {
+	if leader.leader.leadership.Load() == nil || leader.CurrentTerm() != term {
 		t.Errorf("term %d became %d", term, leader.CurrentTerm())
 	}
 }

@@ -13,8 +13,13 @@ import (
 // Propose implements [decide.Log].
 func (n *Node) Propose(ctx context.Context, decide decide.Decision) (fsm.Result, error) {
 	out, err := n.proposeEntry(ctx, decide)
-	n.answer(ctx, out.position())
+	n.leader.answer(ctx, out.position())
 	return out.result, err
+}
+
+// always returns the decision for a command that does not depend on the state.
+func always(body fsm.Body) decide.Decision {
+	return func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil }
 }
 
 func (n *Node) proposeEntry(ctx context.Context, decide decide.Decision) (_ outcome, err error) {
@@ -36,7 +41,7 @@ func (n *Node) StartProposal(ctx context.Context, decide decide.Decision) (wait 
 		if err == nil {
 			out, err = n.await(ctx, p)
 		}
-		n.answer(ctx, out.position())
+		n.leader.answer(ctx, out.position())
 		return out.result, err
 	}
 }
@@ -45,16 +50,16 @@ func (n *Node) StartProposal(ctx context.Context, decide decide.Decision) (wait 
 func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal, err error) {
 	// Take the queue before deciding. Its proposals are written only in this term, so a decision is
 	// never applied in a later one.
-	r := n.serving(ctx)
+	r := n.leader.serving(ctx)
 	if r == nil {
-		return nil, n.notLeader()
+		return nil, n.leader.notLeader()
 	}
 	c, err := decide(n.replica.machine)
 	if err != nil {
 		return nil, err
 	}
-	n.restrictClaim(&c)
-	n.discardText(&c)
+	n.quota.restrictClaim(&c)
+	n.quota.discardText(&c)
 	kind := c.Body.Kind()
 	p := &proposal{alone: kind == fsm.KindMendClock || kind == fsm.KindAcceptLoss, claims: kind == fsm.KindClaimNextLease, done: make(chan outcome, 1)}
 	if p.command, err = n.encode(ctx, r, c); err != nil {
@@ -65,13 +70,13 @@ func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal
 			"the request encodes to a command of %d bytes, but the limit is %d", size, limit)
 	}
 	bytes := int64(len(p.command))
-	inFlight := n.headroom.proposed.Add(bytes) - bytes
+	inFlight := n.quota.proposed.Add(bytes) - bytes
 	defer func() {
 		if err != nil {
-			n.headroom.proposed.Add(-bytes)
+			n.quota.proposed.Add(-bytes)
 		}
 	}()
-	if err := n.checkQuota(&c, len(p.command), uint64(inFlight)); err != nil {
+	if err := n.quota.check(&c, len(p.command), uint64(inFlight)); err != nil {
 		return nil, err
 	}
 	if err := n.checkSeen(ctx, &c); err != nil {
@@ -82,7 +87,7 @@ func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal
 		p.invites = true
 		defer proceed()
 	}
-	if refusal := r.enqueue(p, n.notLeader); refusal != nil {
+	if refusal := r.enqueue(p, n.leader.notLeader); refusal != nil {
 		return nil, refusal
 	}
 	return p, nil
@@ -93,7 +98,7 @@ func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal
 func (n *Node) inviteClaim(c *fsm.Command) (proceed func()) {
 	register, ok := c.Body.(*fsm.RegisterProcess)
 	if ok {
-		n.replica.machine.Read(func(v fsm.View) { ok = v.WouldBeReady(&register.Registration) && !n.holdsBackFreshJobs(v) })
+		n.replica.machine.Read(func(v fsm.View) { ok = v.WouldBeReady(&register.Registration) && !n.quota.holdsBackFreshJobs(v) })
 	}
 	if !ok {
 		return nil
@@ -102,7 +107,7 @@ func (n *Node) inviteClaim(c *fsm.Command) (proceed func()) {
 }
 
 func (n *Node) await(ctx context.Context, p *proposal) (outcome, error) {
-	defer n.headroom.proposed.Add(-int64(len(p.command)))
+	defer n.quota.proposed.Add(-int64(len(p.command)))
 	select {
 	case out := <-p.done:
 		n.traceEntry(ctx, out.times)

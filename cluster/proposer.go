@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 	"github.com/holdfast-registry/holdfast/cluster/internal/readindex"
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
@@ -86,10 +87,6 @@ func (o outcome) position() *fsm.Position {
 	return &fsm.Position{Revision: o.result.Revision, ClockMs: o.result.ClockMs, LeaseTimeMs: o.result.LeaseTimeMs, Word: o.entry.Word}
 }
 
-func newLeadership(term uint64, clock *leaderClock, queue int, overloaded prometheus.Counter) *leadership {
-	return &leadership{term: term, clock: clock, began: time.Now(), ended: make(chan struct{}), queue: make(chan *proposal, queue), overloaded: overloaded}
-}
-
 // take claims a proposal for the log. It returns false if the caller has given up.
 func (p *proposal) take() bool {
 	p.mu.Lock()
@@ -150,7 +147,11 @@ func (r *leadership) end(notLeader func() *registry.Error) {
 // proposer batches queued proposals into log entries. The next batch accumulates while the previous
 // entry commits.
 type proposer struct {
-	node       *Node
+	*env
+	raft       *localRaft
+	replica    *replica
+	notices    *raftfix.CommitNotifier
+	notLeader  func() *registry.Error
 	leadership *leadership
 	// refusing measures how long Raft has been rejecting proposals because of a leadership
 	// transfer.
@@ -161,16 +162,12 @@ type proposer struct {
 	held *proposal
 }
 
-func newProposer(n *Node, r *leadership) *proposer {
-	return &proposer{node: n, leadership: r, refusing: stopwatch{step: 2 * tickInterval}}
-}
-
 // run proposes until the leadership ends.
 func (p *proposer) run() {
-	silence := time.NewTimer(p.node.config.tick)
+	silence := time.NewTimer(p.config.tick)
 	defer silence.Stop()
 	for {
-		next, before, proposed, moved := p.held, p.node.replica.position().LeaseTimeMs, true, true
+		next, before, proposed, moved := p.held, p.replica.position().LeaseTimeMs, true, true
 		p.held = nil
 		if next == nil {
 			select {
@@ -185,7 +182,7 @@ func (p *proposer) run() {
 		if next != nil {
 			p.gather(next)
 			proposed = p.propose()
-			moved = moved || p.node.replica.position().LeaseTimeMs > before
+			moved = moved || p.replica.position().LeaseTimeMs > before
 		}
 		silence.Reset(p.untilUpkeep(proposed, moved))
 	}
@@ -203,10 +200,10 @@ const farTicks = 60
 // advance the state's clock. It is a full tick after a failure, or if the last upkeep did not
 // advance the time.
 func (p *proposer) untilUpkeep(proposed, moved bool) time.Duration {
-	tick := p.node.config.tick
+	tick := p.config.tick
 	var dueMs uint64
 	var clockOnly bool
-	p.node.replica.machine.Read(func(v fsm.View) { _, dueMs = v.NeedsTime(); clockOnly = v.NeedsClockOnly() })
+	p.replica.machine.Read(func(v fsm.View) { _, dueMs = v.NeedsTime(); clockOnly = v.NeedsClockOnly() })
 	switch {
 	case proposed && clockOnly && dueMs >= uint64(tick.Milliseconds()):
 		return time.Duration(min(dueMs, uint64((farTicks*tick).Milliseconds()))) * time.Millisecond
@@ -225,22 +222,22 @@ func (p *proposer) untilUpkeep(proposed, moved bool) time.Duration {
 // [decide.Upkeep].
 func (p *proposer) upkeep() *proposal {
 	var needed bool
-	p.node.replica.machine.Read(func(v fsm.View) { needed, _ = v.NeedsTime() })
+	p.replica.machine.Read(func(v fsm.View) { needed, _ = v.NeedsTime() })
 	if !needed {
 		return nil
 	}
-	return p.node.newUpkeep()
+	return p.replica.newUpkeep()
 }
 
 // newUpkeep returns nil after a fatal error.
-func (n *Node) newUpkeep() *proposal {
-	command, err := decide.Upkeep(n.replica.machine)
+func (r *replica) newUpkeep() *proposal {
+	command, err := decide.Upkeep(r.machine)
 	var encoded []byte
 	if err == nil {
-		encoded, err = n.replica.machine.Encode(command)
+		encoded, err = r.machine.Encode(command)
 	}
 	if err != nil {
-		n.fatal(fmt.Errorf("propose upkeep command: %w", err))
+		r.alarms.fatal(fmt.Errorf("propose upkeep command: %w", err))
 		return nil
 	}
 	return &proposal{command: encoded, done: make(chan outcome, 1)}
@@ -311,11 +308,11 @@ func (p *proposer) propose() bool {
 	stamp := p.leadership.clock.stampMs()
 	entry := fsm.AppendEntry(nil, p.leadership.term, stamp, len(p.batch), p.commands)
 	begin := time.Now()
-	future := p.node.raft.Apply(entry, enqueueWait)
-	result, err := p.node.entryResult(future)
-	p.node.metrics.batchCommands.Observe(float64(len(p.batch)))
-	p.node.metrics.batchBytes.Observe(float64(len(entry)))
-	p.node.metrics.commitSeconds.Observe(time.Since(begin).Seconds())
+	future := p.raft.Apply(entry, enqueueWait)
+	result, err := entryResult(future, p.notLeader)
+	p.metrics.batchCommands.Observe(float64(len(p.batch)))
+	p.metrics.batchBytes.Observe(float64(len(entry)))
+	p.metrics.commitSeconds.Observe(time.Since(begin).Seconds())
 	p.watchTransfer(future.Error())
 	if err == nil && result.ClockMs < stamp {
 		// The cluster's clock was reset, so later timestamps must not continue from the old time.
@@ -323,11 +320,11 @@ func (p *proposer) propose() bool {
 	}
 	var times *entryTimes
 	if err == nil {
-		times = p.node.timesOf(result.Index, begin)
+		times = p.replica.timesOf(result.Index, begin)
 		if len(result.Changes) > 0 && p.held == nil && len(p.leadership.queue) == 0 {
 			// A caller is usually waiting for a process to finish, so followers learn of that at once.
 			finished := slices.ContainsFunc(result.Changes, func(c registry.ProcessChange) bool { return c.Kind == registry.ChangeEnded })
-			p.node.notices.Committed(finished)
+			p.notices.Committed(finished)
 		}
 	}
 	for i, proposed := range p.batch {
@@ -348,19 +345,19 @@ func (p *proposer) watchTransfer(err error) {
 		p.refusing.reset()
 		return
 	}
-	if stuck := p.refusing.look(time.Now()); stuck > maxFatalTerms*p.node.config.Timing.Election {
-		p.node.fatalAlarm(watchdogTransfer, fmt.Errorf("raft has rejected all writes for %v because of a stuck leadership transfer: restart this node", stuck.Round(time.Millisecond)))
+	if stuck := p.refusing.look(time.Now()); stuck > maxFatalTerms*p.config.Timing.Election {
+		p.alarms.raiseFatal(watchdogTransfer, fmt.Errorf("raft has rejected all writes for %v because of a stuck leadership transfer: restart this node", stuck.Round(time.Millisecond)))
 	}
 }
 
 // entryResult waits for an entry to be applied. An error that Raft returns before appending is
 // definite. Once the entry may have been replicated, the outcome is unknown.
-func (n *Node) entryResult(future raft.ApplyFuture) (*fsm.EntryResult, *registry.Error) {
+func entryResult(future raft.ApplyFuture, notLeader func() *registry.Error) (*fsm.EntryResult, *registry.Error) {
 	err := future.Error()
 	switch {
 	case err == nil:
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return nil, n.notLeader()
+		return nil, notLeader()
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return nil, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(retryHintMs))},
 			"raft accepted no entry for %v, the disk may be slow: nothing was changed, try again", enqueueWait)
@@ -370,7 +367,7 @@ func (n *Node) entryResult(future raft.ApplyFuture) (*fsm.EntryResult, *registry
 	switch response := future.Response().(type) {
 	case *fsm.EntryResult:
 		if response.Refused {
-			return nil, n.notLeader()
+			return nil, notLeader()
 		}
 		return response, nil
 	default:

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,11 +20,9 @@ import (
 // replica adapts the state machine to [raft.FSM]. It tracks its own applied index, because Raft's
 // runs ahead of the state machine and covers no-ops and barriers that never reach it.
 type replica struct {
+	*env
 	machine  *fsm.Machine
 	identity *Identity
-	logger   *slog.Logger
-	fatal    func(error)
-	closing  <-chan struct{}
 	// replaced is called after a snapshot from the leader has been installed.
 	replaced func(logEnd)
 	// otherHistory is called for an entry from a leader whose history has diverged from this
@@ -34,24 +31,24 @@ type replica struct {
 	// snapshotBegins is called before a snapshot is written, and its result once the snapshot is on
 	// disk.
 	snapshotBegins func() (written func())
-	metrics        *metrics
 	// waiting holds the calls to wake when processes become ready.
 	waiting  decide.Waiting
 	hub      *watchhub.Hub
 	activity activity
 
-	// last holds the timings of the last entry if traced is set.
-	traced bool
-	last   atomic.Pointer[entryTimes]
+	// last holds the timings of the last entry if tracing is enabled.
+	last atomic.Pointer[entryTimes]
 
 	applied atomic.Uint64
-	waiters waiters
+	// appliedBefore is the last entry known to have been applied before this start.
+	appliedBefore applied
+	waiters       waiters
 	// broken is set once an entry could not be applied. The replica then serves nothing.
 	broken atomic.Bool
 	hashes stateHashes
 	// started is set once Raft has started, so any later restore is of a snapshot from the leader.
 	// restoreFailed is the error of a restore before that.
-	started       atomic.Bool
+	started       *atomic.Bool
 	restoreFailed error
 }
 
@@ -72,7 +69,7 @@ func (r *replica) Apply(entry *raft.Log) any {
 	result, err := r.machine.Apply(entry.Index, entry.Term, entry.Data)
 	took := time.Since(begin)
 	r.metrics.applySeconds.Observe(took.Seconds())
-	if r.traced {
+	if r.config.Tracer != nil {
 		r.last.Store(&entryTimes{index: entry.Index, committed: begin, applied: begin.Add(took)})
 	}
 	if result.Refused {
@@ -87,7 +84,7 @@ func (r *replica) Apply(entry *raft.Log) any {
 	}
 	if err != nil {
 		r.broken.Store(true)
-		r.fatal(fmt.Errorf("%w; do not delete anything: run a version that supports this entry, or restore this node from the other members", err))
+		r.alarms.fatal(fmt.Errorf("%w; do not delete anything: run a version that supports this entry, or restore this node from the other members", err))
 		return err
 	}
 	if result.Checkpoint != nil {

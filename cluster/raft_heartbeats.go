@@ -22,17 +22,17 @@ func (w *watchedTransport) receive() {
 	for {
 		select {
 		case request := <-w.Transport.Consumer():
-			if answer, refused := w.node.rejectVote(request.Command); refused {
+			if answer, refused := w.elections.rejectVote(request.Command); refused {
 				request.Respond(answer, nil)
 				continue
 			}
-			request.Command = w.node.withoutSilentLeader(request.Command)
+			request.Command = w.elections.withoutSilentLeader(request.Command)
 			select {
 			case w.requests <- request:
-			case <-w.node.closing:
+			case <-w.closing:
 				request.Respond(nil, raft.ErrRaftShutdown)
 			}
-		case <-w.node.closing:
+		case <-w.closing:
 			return
 		}
 	}
@@ -45,33 +45,22 @@ func (w *watchedTransport) receive() {
 //
 // Heartbeats of other terms are left to Raft, because a later term must be persisted first.
 func (w *watchedTransport) heartbeatArrived(heartbeat raft.RPC) {
-	n := w.node
-	// Node.raft is nil until Raft has started.
-	if !n.replica.started.Load() {
+	if !w.raft.started.Load() {
 		heartbeat.Respond(nil, raft.ErrRaftShutdown)
 		return
 	}
-	if term := n.raft.CurrentTerm(); heartbeat.Command.(*raft.AppendEntriesRequest).Term == term {
+	if term := w.raft.CurrentTerm(); heartbeat.Command.(*raft.AppendEntriesRequest).Term == term {
 		select {
 		case w.requests <- raft.RPC{Command: heartbeat.Command, RespChan: make(chan raft.RPCResponse, 1)}:
 		default:
-			n.heardWhileBusy.Store(new(time.Now()))
+			w.raft.heardWhileBusy.Store(new(time.Now()))
 		}
 		heartbeat.Respond(&raft.AppendEntriesResponse{Term: term, Success: true}, nil)
 		return
 	}
 	select {
 	case w.requests <- heartbeat:
-	case <-n.closing:
+	case <-w.closing:
 		heartbeat.Respond(nil, raft.ErrRaftShutdown)
 	}
-}
-
-// lastContact returns when this node last heard from a leader, or the zero time.
-func (n *Node) lastContact() time.Time {
-	last := n.raft.LastContact()
-	if heard := n.heardWhileBusy.Load(); heard != nil && heard.After(last) {
-		return *heard
-	}
-	return last
 }

@@ -96,10 +96,10 @@ func TestALateVoteMakesNoSecondLeaderInATerm(t *testing.T) {
 	// The old leader is back and leads a later term.
 	transports[leader.config.ID].heartbeatsTo.Store(new("n1"))
 	c.heal(leader.config.ID)
-	c.eventually("the old leader serves again", func() bool { return leader.raft.CurrentTerm() > stood && leader.leadership.Load() != nil })
+	c.eventually("the old leader serves again", func() bool { return leader.raft.CurrentTerm() > stood && leader.leader.isServing() })
 	mustRegister(t, leader, "acked")
 	c.eventually("a heartbeat has reached the candidate", func() bool { return candidate.raft.CurrentTerm() == leader.raft.CurrentTerm() })
-	leadership := leader.leadership.Load()
+	leadership := leader.leader.leadership.Load()
 
 	close(arrives)
 	select {
@@ -112,7 +112,7 @@ func TestALateVoteMakesNoSecondLeaderInATerm(t *testing.T) {
 		_, err := candidate.GetProcess(registry.WithOptions(t.Context(), registry.CallOptions{ReadLevel: registry.Stale}), "acked")
 		return err == nil
 	})
-	if leader.leadership.Load() != leadership {
+	if leader.leader.leadership.Load() != leadership {
 		t.Error("the leader did not go on")
 	}
 }
@@ -130,7 +130,7 @@ func TestANodeWithASlowDiskAnswersHeartbeats(t *testing.T) {
 	})
 	leader := c.leader()
 	mustRegister(t, leader, "before")
-	leadership, followers := leader.leadership.Load(), c.others(leader)
+	leadership, followers := leader.leader.leadership.Load(), c.others(leader)
 	var unblock []func()
 	for _, f := range followers {
 		unblock = append(unblock, stores[f.config.ID].block())
@@ -168,7 +168,7 @@ func TestANodeWithASlowDiskAnswersHeartbeats(t *testing.T) {
 			t.Fatalf("the leader's heartbeat was answered with %+v, %v", answer, err)
 		}
 	}
-	if silent := slow.lastContactMs(); time.Duration(silent)*time.Millisecond > time.Since(lastSent)+time.Millisecond {
+	if silent := slow.LastContactMs(); time.Duration(silent)*time.Millisecond > time.Since(lastSent)+time.Millisecond {
 		t.Errorf("the follower says that it has not heard the leader for %d ms, but it has %v ago", silent, time.Since(lastSent))
 	}
 	select {
@@ -176,7 +176,7 @@ func TestANodeWithASlowDiskAnswersHeartbeats(t *testing.T) {
 		t.Fatalf("a later term was answered before raft had it: %+v", got)
 	default:
 	}
-	if leader.leadership.Load() != leadership {
+	if leader.leader.leadership.Load() != leadership {
 		t.Error("the leader gave up")
 	}
 	for _, end := range unblock {

@@ -6,13 +6,19 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 )
 
 // watchedTransport wraps the Raft transport with the workarounds for hashicorp/raft that need the
 // running node (ADR 0002). It also counts the snapshots sent to each peer.
 type watchedTransport struct {
 	raft.Transport
-	node *Node
+	*env
+	raft      *localRaft
+	log       *watchedLog
+	elections *elections
+	notices   *raftfix.CommitNotifier
 	// requests carries the peers' requests to Raft's main loop.
 	requests chan raft.RPC
 
@@ -24,9 +30,9 @@ type watchedTransport struct {
 	heartbeat chan struct{}
 }
 
-func newWatchedTransport(n *Node) *watchedTransport {
+func (n *Node) newTransport() *watchedTransport {
 	return &watchedTransport{
-		Transport: n.config.Transport, node: n, requests: make(chan raft.RPC),
+		Transport: n.config.Transport, env: n.env, raft: n.raft, log: n.log, elections: n.elections, notices: n.notices, requests: make(chan raft.RPC),
 		installs: make(map[raft.ServerID][]time.Time), answered: make(map[raft.ServerID]uint64), heartbeat: make(chan struct{}),
 	}
 }
@@ -45,10 +51,10 @@ func (w *watchedTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 	if sent := len(args.Entries); err == nil && resp.Success && sent > 0 {
 		// Raft counted this node toward the quorum when it sent the entries. If the local write
 		// failed, the leader must step down, which a later term in the response makes it do.
-		if w.node.log.awaitStored(args.Entries[sent-1].Index) != nil {
+		if w.log.awaitStored(args.Entries[sent-1].Index) != nil {
 			resp.Term = args.Term + 1
 		} else {
-			w.node.notices.Acknowledged(id, target, args)
+			w.notices.Acknowledged(id, target, args)
 		}
 		return nil
 	}
@@ -85,7 +91,7 @@ func (w *watchedTransport) untilHeard(id raft.ServerID, term uint64, err error) 
 		w.mu.Unlock()
 		select {
 		case <-ended:
-		case <-w.node.closing:
+		case <-w.closing:
 		}
 		w.mu.Lock()
 	}
@@ -94,25 +100,22 @@ func (w *watchedTransport) untilHeard(id raft.ServerID, term uint64, err error) 
 
 // replicates reports whether this node still leads in term and the peer is still a member.
 func (w *watchedTransport) replicates(id raft.ServerID, term uint64) bool {
-	n := w.node
-	select {
-	case <-n.closing:
+	if w.living.Err() != nil || !w.raft.started.Load() {
 		return false
-	default:
 	}
-	// Node.raft is nil until Raft has started.
-	return n.replica.started.Load() && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term && n.inConfiguration(string(id))
+	_, _, member := w.raft.member(string(id))
+	return member && w.raft.State() == raft.Leader && w.raft.CurrentTerm() == term
 }
 
 // InstallSnapshot implements [raft.Transport].
 func (w *watchedTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	w.node.metrics.installs.WithLabelValues(string(id)).Inc()
-	limits := w.node.config.Limits
+	w.metrics.installs.WithLabelValues(string(id)).Inc()
+	limits := w.config.Limits
 	if recent := w.count(id, time.Now().Add(-limits.InstallWindow)); recent > limits.Installs {
-		w.node.alarm(watchdogInstall, "peer needs snapshots repeatedly: stop it, remove it from the cluster, and rejoin it with a new ID and an empty data directory",
+		w.alarms.raise(watchdogInstall, "peer needs snapshots repeatedly: stop it, remove it from the cluster, and rejoin it with a new ID and an empty data directory",
 			"peer", id, "installs", recent, "within", limits.InstallWindow)
 	}
-	sent := meteredReader{data, newMeter(w.node.logger, w.node.closing, "sending a snapshot", args.Size), func() { failpoint("snapshot.send.end") }}
+	sent := meteredReader{data, newMeter(w.logger, w.closing, "sending a snapshot", args.Size), func() { failpoint("snapshot.send.end") }}
 	return w.untilHeard(id, args.Term, w.Transport.InstallSnapshot(id, target, args, resp, sent))
 }
 

@@ -27,7 +27,7 @@ func TestAFollowerThatIsBackCountsForAMajorityAtOnce(t *testing.T) {
 	const absence = 4 * time.Second // raft waits 2.6 s from its tenth error on
 	time.Sleep(absence)
 	c.heal(away.config.ID)
-	c.eventually("the follower hears the leader", func() bool { return away.lastContactMs() < 200 })
+	c.eventually("the follower hears the leader", func() bool { return away.LastContactMs() < 200 })
 	c.partition(lost.config.ID)
 	began := time.Now()
 	if _, err := leader.RegisterProcess(t.Context(), registration("q")); err != nil {
@@ -46,7 +46,7 @@ func TestReplicationToAPeerThatStaysAwayEnds(t *testing.T) {
 	leader := c.leader()
 	away := c.others(leader)[0]
 	c.partition(away.config.ID)
-	w := newWatchedTransport(leader)
+	w := leader.newTransport()
 	w.Transport = unreachableTransport{w.Transport}
 	server := raft.Server{ID: raft.ServerID(away.config.ID), Address: raft.ServerAddress(away.config.Addr)}
 	entries := &raft.AppendEntriesRequest{Term: leader.raft.CurrentTerm(), PrevLogEntry: 1}
@@ -112,7 +112,7 @@ func TestAFollowerCommitsNothingBehindWhatItWasAskedAbout(t *testing.T) {
 		for i := range test.entries {
 			sent.Entries = append(sent.Entries, &raft.Log{Index: 11 + i})
 		}
-		w := watchedTransport{Transport: acceptingTransport{}, node: &Node{log: &watchedLog{}, notices: raftfix.NewCommitNotifier(nil, nil)}}
+		w := watchedTransport{Transport: acceptingTransport{}, log: &watchedLog{}, notices: raftfix.NewCommitNotifier(nil, nil)}
 		if err := w.AppendEntries("f", "f", sent, &raft.AppendEntriesResponse{}); err != nil || sent.LeaderCommitIndex != test.told {
 			t.Errorf("entry 10 and %d more: told that %d are committed, want %d; %v", test.entries, sent.LeaderCommitIndex, test.told, err)
 		}

@@ -22,36 +22,27 @@ const (
 // keepRetention runs on the leader and deletes the finished processes whose retention period has
 // expired. It writes nothing while there is nothing to delete.
 func (n *Node) keepRetention() {
-	ctx, cancel := n.untilClosed()
-	defer cancel()
-	ticker := time.NewTicker(n.config.retention)
-	defer ticker.Stop()
 	var announced *leadership
-	for {
-		select {
-		case <-n.closing:
-			return
-		case <-ticker.C:
-		}
-		led := n.leadership.Load()
-		if led == nil || !n.hasRetention() {
+	for range ticks(n.living, n.config.retention) {
+		led := n.leader.leadership.Load()
+		if led == nil || !n.replica.hasRetention() {
 			continue
 		}
 		// While the clock cannot be trusted, the pass deletes only archived processes.
 		var nowMs uint64
 		if wait := n.retentionWait(); wait == 0 {
-			if checked, err := n.checkClock(ctx); err == nil { // otherwise watchClocks raises the alarm
+			if checked, err := n.checkClock(n.living); err == nil { // otherwise watchClocks raises the alarm
 				nowMs = checked
 			}
 		} else if announced != led {
 			announced = led
 			n.logger.Info("retention cleanup is delayed after a leader change", "begins_in", wait.Round(time.Second))
 		}
-		report, err := n.PruneOutlived(ctx, nowMs, func(held time.Duration) bool { return retry.Sleep(ctx, retentionShare*held) })
+		report, err := n.PruneOutlived(n.living, nowMs, func(held time.Duration) bool { return retry.Sleep(n.living, retentionShare*held) })
 		if report.PrunedProcesses > 0 {
 			n.logger.Info("retention cleanup deleted expired processes", "processes", report.PrunedProcesses, "events", report.PrunedEvents)
 		}
-		if err != nil && n.leadership.Load() == led && ctx.Err() == nil {
+		if err != nil && n.leader.leadership.Load() == led && n.living.Err() == nil {
 			n.logger.Warn("retention cleanup failed; will retry", "error", err)
 		}
 	}
@@ -59,21 +50,21 @@ func (n *Node) keepRetention() {
 
 // retentionWait returns how much of the grace period is left. It is 0 on a follower.
 func (n *Node) retentionWait() time.Duration {
-	led := n.leadership.Load()
+	led := n.leader.leadership.Load()
 	if led == nil {
 		return 0
 	}
 	return max(0, retentionGrace*n.config.retention-time.Since(led.began))
 }
 
-func (n *Node) hasRetention() (has bool) {
-	n.replica.machine.Read(func(v fsm.View) { has = len(v.Retention()) > 0 })
+func (r *replica) hasRetention() (has bool) {
+	r.machine.Read(func(v fsm.View) { has = len(v.Retention()) > 0 })
 	return has
 }
 
 // archive returns the archive in this node's state. The state's own clock does not advance without
 // writes, which is when the lag of a stopped archiver has to keep growing.
-func (n *Node) archive() (archive registry.Archive) {
-	n.replica.machine.Read(func(v fsm.View) { archive = v.Archive(n.config.Clock.WallMs()) })
+func (r *replica) archive() (archive registry.Archive) {
+	r.machine.Read(func(v fsm.View) { archive = v.Archive(r.config.Clock.WallMs()) })
 	return archive
 }

@@ -13,20 +13,18 @@ var errClosed = errors.New("the node was closed")
 // watchSnapshots periodically verifies the retained snapshots. Silent disk corruption would
 // otherwise go unnoticed until the next restart, when the log that the snapshot covers is gone. bad
 // lists the unreadable snapshots found at startup.
-func (n *Node) watchSnapshots(bad []badSnapshot) {
-	ctx, cancel := n.untilClosed()
-	defer cancel()
-	n.alarmSnapshots(bad)
-	verified := n.config.Storage.snapshots.Pinned()
-	ticker := time.NewTicker(n.config.SnapshotVerifyInterval)
+func (s *snapshotter) watchSnapshots(bad []badSnapshot) {
+	s.alarmSnapshots(bad)
+	verified := s.config.Storage.snapshots.Pinned()
+	ticker := time.NewTicker(s.config.SnapshotVerifyInterval)
 	defer ticker.Stop()
 	for {
-		if index, needed := n.verifySnapshots(verified); needed {
-			n.replaceSnapshot(ctx, index)
+		if index, needed := s.verifySnapshots(verified); needed {
+			s.replaceSnapshot(s.living, index)
 		}
 		verified = ""
 		select {
-		case <-n.closing:
+		case <-s.closing:
 			return
 		case <-ticker.C:
 		}
@@ -35,11 +33,11 @@ func (n *Node) watchSnapshots(bad []badSnapshot) {
 
 // verifySnapshots reads every retained snapshot at a throttled rate, except the one just verified.
 // needed reports whether a new snapshot is required, and index is the entry that it must cover.
-func (n *Node) verifySnapshots(verified string) (index uint64, needed bool) {
-	store := n.config.Storage.snapshots
+func (s *snapshotter) verifySnapshots(verified string) (index uint64, needed bool) {
+	store := s.config.Storage.snapshots
 	kept, err := store.All()
 	if err != nil {
-		n.logger.Warn("failed to verify snapshots", "error", err)
+		s.logger.Warn("failed to verify snapshots", "error", err)
 		return 0, false
 	}
 	var bad, found []badSnapshot
@@ -50,7 +48,7 @@ func (n *Node) verifySnapshots(verified string) (index uint64, needed bool) {
 		err := info.Damage
 		if err == nil {
 			err = store.Verify(info.ID, func(file io.Reader, _ int64) io.Reader {
-				return &pacedReader{Reader: file, stop: n.closing}
+				return &pacedReader{Reader: file, stop: s.closing}
 			})
 		}
 		switch {
@@ -70,37 +68,37 @@ func (n *Node) verifySnapshots(verified string) (index uint64, needed bool) {
 		index = max(index, info.Index)
 		needed = needed || i == 0 || len(found) > 0
 	}
-	n.alarmSnapshots(found)
-	n.metrics.corruptSnapshots.Set(float64(len(bad)))
+	s.alarmSnapshots(found)
+	s.metrics.corruptSnapshots.Set(float64(len(bad)))
 	return index, needed
 }
 
-func (n *Node) alarmSnapshots(found []badSnapshot) {
+func (s *snapshotter) alarmSnapshots(found []badSnapshot) {
 	for _, b := range found {
-		n.metrics.corruptSnapshots.Inc()
-		n.alarm(watchdogSnapshot, "snapshot is unreadable: check the disk, and do not stop this node until it logs that it has replaced the snapshot",
-			"file", n.config.Storage.snapshots.Path(b.ID), "index", b.Index, "error", b.err)
+		s.metrics.corruptSnapshots.Inc()
+		s.alarms.raise(watchdogSnapshot, "snapshot is unreadable: check the disk, and do not stop this node until it logs that it has replaced the snapshot",
+			"file", s.config.Storage.snapshots.Path(b.ID), "index", b.Index, "error", b.err)
 	}
 }
 
 // replaceSnapshot takes a new snapshot as soon as the state has applied all entries that the
 // corrupt ones covered.
-func (n *Node) replaceSnapshot(ctx context.Context, index uint64) {
-	store := n.config.Storage.snapshots
+func (s *snapshotter) replaceSnapshot(ctx context.Context, index uint64) {
+	store := s.config.Storage.snapshots
 	before := store.Newest()
 	for ctx.Err() == nil {
-		if n.replica.awaitApplied(ctx, index) != nil {
+		if s.replica.awaitApplied(ctx, index) != nil {
 			return
 		}
-		if err := n.TakeSnapshot(ctx); err != nil {
-			n.logger.Error("failed to replace unreadable snapshot; will retry", "error", err)
+		if err := s.take(ctx); err != nil {
+			s.logger.Error("failed to replace unreadable snapshot; will retry", "error", err)
 			return
 		}
 		if taken := store.Newest(); taken != before {
-			n.logger.Info("replaced unreadable snapshot", "file", store.Path(taken))
+			s.logger.Info("replaced unreadable snapshot", "file", store.Path(taken))
 			return
 		}
 		// Raft takes no snapshot until it has applied an entry since startup.
-		index = n.replica.applied.Load() + 1
+		index = s.replica.applied.Load() + 1
 	}
 }

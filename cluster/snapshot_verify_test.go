@@ -32,7 +32,7 @@ func TestASnapshotThatRotsWhileTheNodeRunsIsReplaced(t *testing.T) {
 	}
 	gauge := func() float64 { return testutil.ToFloat64(n.metrics.corruptSnapshots) }
 	f.eventually("the metric shows the one that is still there", func() bool { return gauge() == 1 })
-	n.verifySnapshots("")
+	n.snapshots.verifySnapshots("")
 	mustRegister(t, n, "later")
 	if err := n.TakeSnapshot(t.Context()); err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestASnapshotThatIsBeingRemovedRaisesNoAlarm(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, needed := n.verifySnapshots(""); needed || alarms(n, watchdogSnapshot) != 0 {
+		if _, needed := n.snapshots.verifySnapshots(""); needed || alarms(n, watchdogSnapshot) != 0 {
 			t.Errorf("without its %s, a snapshot that is being removed raised an alarm", file)
 		}
 		f.stop("n1")

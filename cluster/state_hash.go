@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 
-	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -12,15 +11,13 @@ import (
 // VerifyState implements [registry.Admin]. It commits a checkpoint and compares the members' state
 // hashes at that entry.
 func (n *Node) VerifyState(ctx context.Context) (registry.StateReport, error) {
-	out, err := n.proposeEntry(ctx, func(decide.Records) (fsm.Command, error) {
-		return fsm.Command{Body: &fsm.Checkpoint{}}, nil
-	})
-	n.answer(ctx, out.position())
+	out, err := n.proposeEntry(ctx, always(&fsm.Checkpoint{}))
+	n.leader.answer(ctx, out.position())
 	if err != nil {
 		return registry.StateReport{}, err
 	}
 	report := registry.StateReport{Index: out.entry.Index, Agree: true}
-	servers := n.servers()
+	servers := n.raft.servers()
 	report.Members = make([]registry.MemberState, len(servers))
 	inParallel(len(servers), func(i int) {
 		m, err := &report.Members[i], error(nil)

@@ -40,8 +40,13 @@ const smallCommand = 1 << 10
 // startedFirstFormat is the first storage format with [fsm.ClaimNextLease.StartedFirst].
 const startedFirstFormat = 3
 
-// headroom is the leader's record of who uses the memory above the quota.
-type headroom struct {
+// stateQuota admits commands by the size of the state, and tracks who uses the memory above the quota.
+type stateQuota struct {
+	*env
+	replica *replica
+	growth  health.Growth
+	// memory is the number of bytes available to the node, or 0 if that is unknown.
+	memory uint64
 	// proposed is the size of the commands in flight. Concurrent writes would otherwise all see the
 	// same free memory.
 	proposed atomic.Int64
@@ -66,7 +71,7 @@ type attempt struct {
 // quotaCheck decides on one command.
 type quotaCheck struct {
 	fsm.View
-	*headroom
+	*stateQuota
 	quota uint64
 	// expected is the size of the state once the other commands in flight are applied.
 	expected uint64
@@ -74,13 +79,13 @@ type quotaCheck struct {
 
 func (q *quotaCheck) below(level uint64) bool { return q.expected < health.Share(q.quota, level) }
 
-// checkQuota rejects a command for which the state has no room. inFlight is the size of the other
+// check rejects a command for which the state has no room. inFlight is the size of the other
 // commands that are being proposed.
-func (n *Node) checkQuota(c *fsm.Command, bytes int, inFlight uint64) (err error) {
-	quota := n.config.Limits.StateBytes
-	n.replica.machine.Read(func(v fsm.View) {
+func (s *stateQuota) check(c *fsm.Command, bytes int, inFlight uint64) (err error) {
+	quota := s.config.Limits.StateBytes
+	s.replica.machine.Read(func(v fsm.View) {
 		size := v.Bytes()
-		q := quotaCheck{v, &n.headroom, quota, size + inFlight}
+		q := quotaCheck{v, s, quota, size + inFlight}
 		if q.below(newWorkLevel) || q.admits(c, bytes) {
 			return
 		}
@@ -201,46 +206,39 @@ func (q *quotaCheck) isJobResult(c *fsm.Command) bool {
 }
 
 // holdsBackFreshJobs reports whether the headroom is too low to start more jobs.
-func (n *Node) holdsBackFreshJobs(v fsm.View) bool {
-	return v.Bytes() >= health.Share(n.config.Limits.StateBytes, health.LowHeadroomPercent) && v.Position().Format >= startedFirstFormat
+func (s *stateQuota) holdsBackFreshJobs(v fsm.View) bool {
+	return v.Bytes() >= health.Share(s.config.Limits.StateBytes, health.LowHeadroomPercent) && v.Position().Format >= startedFirstFormat
 }
 
 // restrictClaim makes a claim prefer started jobs if the headroom is low.
-func (n *Node) restrictClaim(c *fsm.Command) {
+func (s *stateQuota) restrictClaim(c *fsm.Command) {
 	if claim, ok := c.Body.(*fsm.ClaimNextLease); ok {
-		n.replica.machine.Read(func(v fsm.View) { claim.StartedFirst = n.holdsBackFreshJobs(v) })
+		s.replica.machine.Read(func(v fsm.View) { claim.StartedFirst = s.holdsBackFreshJobs(v) })
 	}
 }
 
-func (n *Node) stateBytes() (bytes uint64) {
-	n.replica.machine.Read(func(v fsm.View) { bytes = v.Bytes() })
+func (r *replica) stateBytes() (bytes uint64) {
+	r.machine.Read(func(v fsm.View) { bytes = v.Bytes() })
 	return bytes
 }
 
-// watchQuota raises an alarm on the leader when the state approaches its quota.
-func (n *Node) watchQuota() {
-	if quota := n.config.Limits.StateBytes; !health.QuotaFits(quota, n.memory) {
-		n.logger.Warn("state quota is too large for this machine, which may run out of memory first: lower --state-quota to a quarter of the memory, or add memory",
-			"quota_bytes", quota, "memory_bytes", n.memory)
+// watch raises an alarm on the leader when the state approaches its quota.
+func (s *stateQuota) watch(isLeader func() bool) {
+	if quota := s.config.Limits.StateBytes; !health.QuotaFits(quota, s.memory) {
+		s.logger.Warn("state quota is too large for this machine, which may run out of memory first: lower --state-quota to a quarter of the memory, or add memory",
+			"quota_bytes", quota, "memory_bytes", s.memory)
 	}
-	ticker := time.NewTicker(n.config.Limits.LagInterval)
-	defer ticker.Stop()
 	var told time.Time
-	for {
-		select {
-		case <-n.closing:
-			return
-		case <-ticker.C:
-		}
-		size, quota := n.stateBytes(), n.config.Limits.StateBytes
-		n.growth.Record(time.Now(), size)
-		if n.leadership.Load() == nil || size/health.QuotaAlarmPercent < quota/100 {
+	for range ticks(s.living, s.config.Limits.LagInterval) {
+		size, quota := s.replica.stateBytes(), s.config.Limits.StateBytes
+		s.growth.Record(time.Now(), size)
+		if !isLeader() || size/health.QuotaAlarmPercent < quota/100 {
 			told = time.Time{}
 			continue
 		}
 		if time.Since(told) > health.AlarmRepeat {
 			told = time.Now()
-			n.alarm(watchdogQuota, "state is close to its quota, at which new processes are rejected: prune finished processes, or give the nodes more memory and a larger --state-quota",
+			s.alarms.raise(watchdogQuota, "state is close to its quota, at which new processes are rejected: prune finished processes, or give the nodes more memory and a larger --state-quota",
 				"state_bytes", size, "quota_bytes", quota)
 		}
 	}

@@ -85,7 +85,7 @@ func TestAFullStateCanBeEmptied(t *testing.T) {
 		}
 		must("complete", err)
 	}
-	if size := leader.stateBytes(); refused == 0 || refused == count-1 || size > 300<<10 {
+	if size := leader.replica.stateBytes(); refused == 0 || refused == count-1 || size > 300<<10 {
 		t.Errorf("%d of %d large outputs were refused, and the state takes %d bytes", refused, count-1, size)
 	}
 	c.eventually("the ended processes are pruned", func() bool {
@@ -95,7 +95,7 @@ func TestAFullStateCanBeEmptied(t *testing.T) {
 			return false // the format is about to be raised
 		}
 		must("prune", err)
-		return leader.stateBytes() < 10<<10
+		return leader.replica.stateBytes() < 10<<10
 	})
 	mustRegister(t, leader, "q")
 	_, err = leader.AppendEvent(ctx, "q", note, nil)
@@ -145,14 +145,14 @@ func TestEachWriteHasItsLevelOfHeadroom(t *testing.T) {
 	}
 	fenceOf := func(id string) *registry.Fence { return new(leases[id]).Fence() }
 	step := func(id string) fsm.Command { return event(id, rules.EventStep, fenceOf(id)) }
-	withQuota := func(percent uint64) *Node {
-		return &Node{replica: leader.replica, config: Config{Limits: Limits{StateBytes: leader.stateBytes() * 100 / percent}}}
+	withQuota := func(percent uint64) *stateQuota {
+		return &stateQuota{replica: leader.replica, env: &env{config: Config{Limits: Limits{StateBytes: leader.replica.stateBytes() * 100 / percent}}}}
 	}
 	// check returns the code for commands that arrive in turn at a state of this size.
 	check := func(percent, inFlightPercent uint64, commands ...fsm.Command) (codes []registry.Code) {
 		n := withQuota(percent)
 		for _, command := range commands {
-			codes = append(codes, registry.CodeOf(n.checkQuota(&command, 2*smallCommand, n.config.Limits.StateBytes*inFlightPercent/100)))
+			codes = append(codes, registry.CodeOf(n.check(&command, 2*smallCommand, n.config.Limits.StateBytes*inFlightPercent/100)))
 		}
 		return codes
 	}
@@ -199,8 +199,8 @@ func TestEachWriteHasItsLevelOfHeadroom(t *testing.T) {
 	}
 
 	n := withQuota(141)
-	n.headroom.holder, n.headroom.heldLast = attempt{"first", leases["first"].FencingToken, firstAttemptLevel}, time.Now().Add(-holdTimeout)
-	if err := n.checkQuota(new(step("child")), 0, 0); err != nil {
+	n.holder, n.heldLast = attempt{"first", leases["first"].FencingToken, firstAttemptLevel}, time.Now().Add(-holdTimeout)
+	if err := n.check(new(step("child")), 0, 0); err != nil {
 		t.Errorf("a job that does not write keeps the headroom: %v", err)
 	}
 }

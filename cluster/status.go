@@ -17,7 +17,7 @@ const statusTimeout = 2 * time.Second
 // NodeStatus returns the status of this node.
 func (n *Node) NodeStatus(context.Context) (registry.NodeStatus, error) {
 	status := n.ownStatus()
-	status.Credentials, status.Alarm = n.credentials(), n.lastAlarm()
+	status.Credentials, status.Alarm = n.credentials(), n.alarms.last()
 	return status, nil
 }
 
@@ -36,7 +36,7 @@ func (n *Node) ownStatus() registry.NodeStatus {
 	return registry.NodeStatus{
 		Role:              roleOf(n.raft.State()),
 		Term:              n.raft.CurrentTerm(),
-		LastContactMs:     n.lastContactMs(),
+		LastContactMs:     n.raft.lastContactMs(),
 		CommitIndex:       n.raft.CommitIndex(),
 		AppliedIndex:      n.replica.applied.Load(),
 		LastLogIndex:      n.raft.LastIndex(),
@@ -49,20 +49,28 @@ func (n *Node) ownStatus() registry.NodeStatus {
 		Version:           n.config.Version,
 		Format:            p.Format,
 		ReadsFormat:       n.config.ReadsFormat,
-		StateBytes:        n.stateBytes(),
+		StateBytes:        n.replica.stateBytes(),
 		StateQuota:        n.config.Limits.StateBytes,
-		StateFullMs:       n.growth.FullAtMs(n.config.Limits.StateBytes),
-		MemoryBytes:       n.memory,
+		StateFullMs:       n.quota.growth.FullAtMs(n.config.Limits.StateBytes),
+		MemoryBytes:       n.quota.memory,
 		RetentionWaitMs:   uint64(n.retentionWait().Milliseconds()),
 		CertificateEndsMs: n.config.certificateEndsMs(),
 		LogAppendUs:       uint64(n.log.recent.median().Microseconds()),
 		BackedUpMs:        n.backedUpMs.Load(),
 		Lost:              lost,
-		Missing:           n.missingWrites(),
+		Missing:           n.missing.unaccepted(),
 		Word:              p.Word,
-		Start:             uint64(n.start),
+		Start:             uint64(n.rollback.start),
 		TZData:            n.config.zones.Version,
 	}
+}
+
+// statusOf returns the status of any member, including this node.
+func (n *Node) statusOf(ctx context.Context, id string) (registry.NodeStatus, error) {
+	if id == n.config.ID {
+		return n.NodeStatus(ctx)
+	}
+	return n.config.Peers.NodeStatus(ctx, id)
 }
 
 func roleOf(state raft.RaftState) string {
@@ -85,7 +93,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 	if status.Leader, _, _ = n.Leader(); status.Leader == "" {
 		status.Waiting = n.Standstill()
 	}
-	for _, server := range n.servers() {
+	for _, server := range n.raft.servers() {
 		status.Members = append(status.Members, registry.MemberStatus{
 			ID: string(server.ID), Addr: addrOf(server), Voter: server.Suffrage == raft.Voter,
 		})
@@ -95,12 +103,13 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 		Heartbeat: n.config.Timing.Heartbeat, LagEntries: n.config.Limits.LagEntries,
 	}
 	if caller := registry.OptionsFrom(ctx).Caller; caller == nil || len(caller.Kinds) == 0 {
-		checker.Limits = n.limitRecords() // keys are shared by all kinds
-		checker.Archive = n.archive()
+		checker.Limits = n.replica.limitRecords() // keys are shared by all kinds
+		checker.Archive = n.replica.archive()
 	}
 	defer checker.Run()
 	if clusterID == "" {
-		status.Members = n.bootstrapPeers()
+		own, _ := n.NodeStatus(ctx)
+		status.Members = n.handshakes.bootstrapPeers(own)
 		return status, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
@@ -115,11 +124,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 	inParallel(len(status.Members), func(i int) {
 		m, err := &status.Members[i], error(nil)
 		asked := n.config.Clock.WallMs()
-		if m.ID == n.config.ID {
-			m.NodeStatus, err = n.NodeStatus(ctx)
-		} else {
-			m.NodeStatus, err = n.config.Peers.NodeStatus(ctx, m.ID)
-		}
+		m.NodeStatus, err = n.statusOf(ctx, m.ID)
 		if err != nil {
 			m.Error = err.Error()
 			return
@@ -127,28 +132,9 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 		checker.Offsets[i] = health.ClockOffset(m.WallMs, asked, n.config.Clock.WallMs())
 	})
 	asking.Wait()
-	n.answer(ctx, nil)
+	n.leader.answer(ctx, nil)
 	return status, nil
 }
 
-// bootstrapPeers returns the status of the initial members of a cluster that is not bootstrapped
-// yet.
-func (n *Node) bootstrapPeers() []registry.MemberStatus {
-	w := n.bootstrapState()
-	members := make([]registry.MemberStatus, len(n.config.Founders))
-	for i, peer := range n.config.Founders {
-		m := &members[i]
-		m.ID, m.Addr = peer.ID, peer.Addr
-		if peer.ID == n.config.ID {
-			m.NodeStatus, _ = n.NodeStatus(context.Background())
-		} else if h, ok := w.heard[peer.ID]; ok {
-			m.NodeStatus = h.Status
-		} else {
-			m.Error = w.unheard[peer.ID]
-		}
-	}
-	return members
-}
-
 // LastContactMs returns the time since this node last heard from the leader, or 0 on the leader.
-func (n *Node) LastContactMs() uint64 { return n.lastContactMs() }
+func (n *Node) LastContactMs() uint64 { return n.raft.lastContactMs() }

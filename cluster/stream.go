@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/health"
-	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -29,10 +28,7 @@ func (n *Node) ReadStream(ctx context.Context, query registry.StreamQuery) (regi
 	}
 	changed := make(chan struct{}, 1)
 	defer n.FollowProcess(query.ProcessID, func() {
-		select {
-		case changed <- struct{}{}:
-		default:
-		}
+		wake(changed)
 	})()
 	page, err := n.readLocalStream(ctx, query)
 	// A lagging node would report a gap or an error for a cursor that it has not reached, and would
@@ -58,7 +54,7 @@ func (n *Node) ReadStream(ctx context.Context, query registry.StreamQuery) (regi
 }
 
 func (n *Node) readLocalStream(ctx context.Context, query registry.StreamQuery) (page registry.StreamPage, err error) {
-	if ms := n.lastContactMs(); ms > maxStreamContactMs {
+	if ms := n.raft.lastContactMs(); ms > maxStreamContactMs {
 		return page, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "node %s has no contact with a leader: resume from the last cursor on another node", n.config.ID)
 	}
 	var refusal error
@@ -70,9 +66,9 @@ func (n *Node) readLocalStream(ctx context.Context, query registry.StreamQuery) 
 
 // discardText turns a write into gaps if the state is nearly full, so that text never takes the memory
 // that jobs need.
-func (n *Node) discardText(c *fsm.Command) {
+func (s *stateQuota) discardText(c *fsm.Command) {
 	body, ok := c.Body.(*fsm.WriteStreams)
-	if !ok || n.stateBytes()+uint64(n.headroom.proposed.Load()) < health.Share(n.config.Limits.StateBytes, streamLevel) {
+	if !ok || s.replica.stateBytes()+uint64(s.proposed.Load()) < health.Share(s.config.Limits.StateBytes, streamLevel) {
 		return
 	}
 	gaps := &fsm.WriteStreams{Discard: true}
@@ -90,7 +86,7 @@ func (n *Node) discardText(c *fsm.Command) {
 // expireStreams drops the text of jobs that finished long enough ago, or sooner if memory is short.
 func (n *Node) expireStreams(ctx context.Context) (next time.Duration, err error) {
 	retention := cmp.Or(n.config.StreamRetention, DefaultStreamRetention)
-	if n.stateBytes() >= health.Share(n.config.Limits.StateBytes, finishedStreamLevel) {
+	if n.replica.stateBytes() >= health.Share(n.config.Limits.StateBytes, finishedStreamLevel) {
 		retention = min(retention, minStreamRetention)
 	}
 	nowMs, due := n.NowMs(), false
@@ -99,8 +95,6 @@ func (n *Node) expireStreams(ctx context.Context) (next time.Duration, err error
 	if !due {
 		return time.Second, nil
 	}
-	_, err = n.Propose(ctx, func(decide.Records) (fsm.Command, error) {
-		return fsm.Command{Body: &fsm.ExpireStreams{BeforeMs: beforeMs}}, nil
-	})
+	_, err = n.Propose(ctx, always(&fsm.ExpireStreams{BeforeMs: beforeMs}))
 	return 50 * time.Millisecond, err
 }

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 
 	"github.com/holdfast-registry/holdfast/internal/core/cron"
@@ -9,20 +10,20 @@ import (
 
 // openTimeZones selects the newer of the configured time zone database and the embedded one. An
 // older directory is not an error, because upgrading the binary can overtake it.
-func (n *Node) openTimeZones() error {
-	n.config.zones = cron.Embedded()
-	if n.config.TZData == "" {
+func (c *Config) openTimeZones(logger *slog.Logger) error {
+	c.zones = cron.Embedded()
+	if c.TZData == "" {
 		return nil
 	}
-	zones, err := cron.ReadZones(os.DirFS(n.config.TZData))
+	zones, err := cron.ReadZones(os.DirFS(c.TZData))
 	switch {
 	case err != nil:
-		return fmt.Errorf("cannot read time zones from %s: %w", n.config.TZData, err)
-	case zones.Version < n.config.zones.Version:
-		n.logger.Warn("ignoring time zone data that is older than the embedded data", "directory", n.config.TZData, "tzdata", zones.Version, "embedded", n.config.zones.Version)
+		return fmt.Errorf("cannot read time zones from %s: %w", c.TZData, err)
+	case zones.Version < c.zones.Version:
+		logger.Warn("ignoring time zone data that is older than the embedded data", "directory", c.TZData, "tzdata", zones.Version, "embedded", c.zones.Version)
 	default:
-		n.config.zones = zones
-		n.logger.Info("loaded time zone data", "directory", n.config.TZData, "tzdata", zones.Version)
+		c.zones = zones
+		logger.Info("loaded time zone data", "directory", c.TZData, "tzdata", zones.Version)
 	}
 	return nil
 }

@@ -51,8 +51,8 @@ func (n *Node) traceEntry(ctx context.Context, t *entryTimes) {
 
 // timesOf returns the timings of the entry that the proposer has just waited for, or nil if tracing
 // is disabled.
-func (n *Node) timesOf(index uint64, proposed time.Time) *entryTimes {
-	last := n.replica.last.Load()
+func (r *replica) timesOf(index uint64, proposed time.Time) *entryTimes {
+	last := r.last.Load()
 	if last == nil || last.index != index {
 		return nil
 	}

@@ -25,11 +25,11 @@ func TestOnlyAFailedProposalIsAnErrorOfItsSpan(t *testing.T) {
 
 // TestTracesCostNothingWhenOff: every write goes through here.
 func TestTracesCostNothingWhenOff(t *testing.T) {
-	n := &Node{replica: &replica{}}
+	n := &Node{env: &env{}, replica: &replica{}}
 	ctx := t.Context()
 	if allocated := testing.AllocsPerRun(100, func() {
 		traced, end := n.traceProposal(ctx)
-		n.traceEntry(traced, n.timesOf(1, started))
+		n.traceEntry(traced, n.replica.timesOf(1, started))
 		end(nil)
 	}); allocated != 0 {
 		t.Errorf("%v allocations for each write", allocated)

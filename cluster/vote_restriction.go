@@ -3,7 +3,6 @@ package cluster
 import (
 	"encoding/json"
 	"fmt"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -61,16 +60,16 @@ func (s *Storage) pendingCatchUp() (*logEnd, error) {
 
 // rejectVote responds to the requests that Raft must not see while this node catches up. If refused
 // is false, the request is passed to Raft.
-func (n *Node) rejectVote(request any) (answer any, refused bool) {
-	missing := n.catchUp.Load()
+func (e *elections) rejectVote(request any) (answer any, refused bool) {
+	missing := e.catchUp.Load()
 	if missing == nil {
 		return nil, false
 	}
 	switch asked := request.(type) {
 	case *raft.RequestPreVoteRequest:
-		return &raft.RequestPreVoteResponse{Term: n.raft.CurrentTerm()}, !logEnd{asked.LastLogTerm, asked.LastLogIndex}.reaches(*missing)
+		return &raft.RequestPreVoteResponse{Term: e.raft.CurrentTerm()}, !logEnd{asked.LastLogTerm, asked.LastLogIndex}.reaches(*missing)
 	case *raft.RequestVoteRequest:
-		return &raft.RequestVoteResponse{Term: n.raft.CurrentTerm()}, !logEnd{asked.LastLogTerm, asked.LastLogIndex}.reaches(*missing)
+		return &raft.RequestVoteResponse{Term: e.raft.CurrentTerm()}, !logEnd{asked.LastLogTerm, asked.LastLogIndex}.reaches(*missing)
 	case *raft.TimeoutNowRequest: // a leadership transfer to this node
 		return &raft.TimeoutNowResponse{}, true
 	}
@@ -79,28 +78,21 @@ func (n *Node) rejectVote(request any) (answer any, refused bool) {
 
 // logReaches is called with the new end of the log whenever the log grows. It lifts the voting
 // restriction once the log has caught up.
-func (n *Node) logReaches(end logEnd) {
-	missing := n.catchUp.Load()
-	// Node.raft is nil until Raft has started.
-	if missing == nil || !end.reaches(*missing) || !n.replica.started.Load() {
+func (e *elections) logReaches(end logEnd) {
+	missing := e.catchUp.Load()
+	if missing == nil || !end.reaches(*missing) || !e.raft.started.Load() {
 		return
 	}
-	if err := n.config.Storage.store.Set(keyCatchUp, nil); err != nil {
-		n.logger.Warn("failed to record that this node has caught up", "error", err)
+	if err := e.config.Storage.store.Set(keyCatchUp, nil); err != nil {
+		e.logger.Warn("failed to record that this node has caught up", "error", err)
 		return
 	}
-	n.setElectionTimeouts(n.config.Timing.Heartbeat, n.config.Timing.Election)
-	n.catchUp.Store(nil)
-	n.logger.Info("caught up with the cluster; voting restriction lifted", "index", end.Index, "term", end.Term)
-}
-
-// setElectionTimeouts sets how long Raft waits for a silent leader before it campaigns.
-func (n *Node) setElectionTimeouts(heartbeat, election time.Duration) {
-	n.reloading.Lock()
-	defer n.reloading.Unlock()
-	config := n.raft.ReloadableConfig()
-	config.HeartbeatTimeout, config.ElectionTimeout = heartbeat, election
-	if err := n.raft.ReloadConfig(config); err != nil {
-		n.logger.Error("failed to update raft election timeouts", "error", err)
+	err := e.raft.reload(func(c *raft.ReloadableConfig) {
+		c.HeartbeatTimeout, c.ElectionTimeout = e.config.Timing.Heartbeat, e.config.Timing.Election
+	})
+	if err != nil {
+		e.logger.Error("failed to update raft election timeouts", "error", err)
 	}
+	e.catchUp.Store(nil)
+	e.logger.Info("caught up with the cluster; voting restriction lifted", "index", end.Index, "term", end.Term)
 }

@@ -17,7 +17,7 @@ func (n *Node) WatchEvents(caller *registry.Caller, watch registry.EventWatch) (
 	if err := rules.ValidateEventWatch(watch); err != nil {
 		return events, err
 	}
-	if err := n.notBroken(); err != nil {
+	if err := n.replica.notBroken(); err != nil {
 		return events, err
 	}
 	n.replica.machine.Read(func(v fsm.View) {
@@ -41,7 +41,7 @@ func (n *Node) FollowProcess(processID string, wake func()) (unfollow func()) {
 // that is closed when there may be some. For the zero cursor it returns the current one. Errors:
 // Compacted, Corrupt.
 func (n *Node) WatchChanges(after registry.ChangeCursor) (registry.WatchedChanges, <-chan struct{}, error) {
-	if err := n.notBroken(); err != nil {
+	if err := n.replica.notBroken(); err != nil {
 		return registry.WatchedChanges{}, nil, err
 	}
 	// Read the state first, since the hub is never ahead of it.
@@ -68,9 +68,9 @@ func compacted(format string, args ...any) error {
 		"%s: get the current cursor, list what you need, and resume from that cursor", fmt.Sprintf(format, args...))
 }
 
-func (n *Node) notBroken() error {
-	if n.replica.broken.Load() {
-		return registry.Errorf(registry.CodeCorrupt, registry.Fields{}, "node %s: %v", n.config.ID, errBroken)
+func (r *replica) notBroken() error {
+	if r.broken.Load() {
+		return registry.Errorf(registry.CodeCorrupt, registry.Fields{}, "node %s: %v", r.config.ID, errBroken)
 	}
 	return nil
 }

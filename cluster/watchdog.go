@@ -90,55 +90,25 @@ func (l *Limits) fill() {
 	setDefault(&l.StateBytes, AvailableMemory()/4)
 }
 
-// alarm records and logs an alarm. advice says what is wrong and what to do.
-func (n *Node) alarm(watchdog, advice string, args ...any) {
-	text := advice
-	for i := 0; i+1 < len(args); i += 2 {
-		text += fmt.Sprintf("; %v: %v", args[i], args[i+1])
-	}
-	n.raise(watchdog, text)
-	n.logger.Error(advice, append([]any{"watchdog", watchdog}, args...)...)
-}
-
-// fatalAlarm records an alarm and stops the node.
-func (n *Node) fatalAlarm(watchdog string, err error) {
-	n.raise(watchdog, err.Error())
-	n.fatal(err)
-}
-
 // watchDisk stops the node if a Raft write stalls. It must not depend on Raft, all of which is
 // blocked on that write.
 func (n *Node) watchDisk() {
-	defer n.background.Done()
 	limit := n.config.Limits.Append
 	interval := min(limit/4, time.Second)
-	ticker := time.NewTicker(interval)
-	defer ticker.Stop()
 	hanging := stopwatch{step: 2 * interval}
 	var write uint64
-	for {
-		select {
-		case <-n.closing:
-			return
-		case <-ticker.C:
-		}
+	for range ticks(n.living, interval) {
 		// An unchanged number means that the same write has been in flight since the last check.
 		if number := n.log.disk.writing.Load(); number == 0 || number != write {
 			hanging.reset()
 			write = number
 		}
 		if hangs := hanging.look(time.Now()); write != 0 && hangs > limit {
-			n.fatalAlarm(watchdogAppend, fmt.Errorf("an append to the log store, or a write of the term or the vote, has been stalled for %v (limit %v): "+
+			n.alarms.raiseFatal(watchdogAppend, fmt.Errorf("an append to the log store, or a write of the term or the vote, has been stalled for %v (limit %v): "+
 				"check this node's disk, then restart the node", hangs.Round(time.Millisecond), limit))
 			return
 		}
 	}
-}
-
-// snapshotFailed raises an alarm. The node keeps serving, but its log is not compacted.
-func (n *Node) snapshotFailed(err error) {
-	n.alarm(watchdogWrite, "failed to write snapshot: free up space on the disk or repair it; until then the log and the restart time keep growing",
-		"error", err, "log_bytes", n.log.bytes.Load())
 }
 
 // peerLag is the lag watchdog's state for one peer.
@@ -149,22 +119,14 @@ type peerLag struct {
 
 // watchLag polls the followers' progress while this node is the leader.
 func (n *Node) watchLag() {
-	defer n.background.Done()
-	ticker := time.NewTicker(n.config.Limits.LagInterval)
-	defer ticker.Stop()
 	lags := make(map[raft.ServerID]*peerLag)
-	for {
-		select {
-		case <-n.closing:
-			return
-		case <-ticker.C:
-		}
-		if n.leadership.Load() == nil {
+	for range ticks(n.living, n.config.Limits.LagInterval) {
+		if !n.leader.isServing() {
 			clear(lags)
 			n.metrics.lag.Reset()
 			continue
 		}
-		for _, server := range n.servers() {
+		for _, server := range n.raft.servers() {
 			if string(server.ID) != n.config.ID {
 				n.measureLag(server, lags)
 			}
@@ -191,7 +153,7 @@ func (n *Node) measureLag(server raft.Server, lags map[raft.ServerID]*peerLag) {
 	}
 	before.lag, before.growths = lag, before.growths+1
 	if limits := n.config.Limits; before.growths >= limits.LagGrowths && lag > limits.LagEntries {
-		n.alarm(watchdogLag, "follower keeps falling behind although it receives heartbeats: check its disk and logs; if both are fine, restart it, and then the leader if that does not help",
+		n.alarms.raise(watchdogLag, "follower keeps falling behind although it receives heartbeats: check its disk and logs; if both are fine, restart it, and then the leader if that does not help",
 			"peer", server.ID, "lag_entries", lag, "grown_times", before.growths)
 		before.growths = 0
 	}

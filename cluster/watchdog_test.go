@@ -76,7 +76,7 @@ func TestALeadershipTransferThatDoesNotEndIsFatal(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	leader := c.leader()
-	p := newProposer(leader, leader.leadership.Load())
+	p := &proposer{env: leader.env, refusing: stopwatch{step: 2 * tickInterval}}
 	p.watchTransfer(raft.ErrLeadershipTransferInProgress)
 	p.watchTransfer(nil)
 	p.refusing.elapsed = time.Hour

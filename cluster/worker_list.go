@@ -18,7 +18,7 @@ var _ registry.Workers = (*Node)(nil)
 // Claiming lists the caller of ClaimNext as a worker, which is polling until done is called.
 func (l nodeLog) Claiming(ctx context.Context, request registry.ClaimNextRequest) (done func()) {
 	id, kinds, err := identifyWorker(ctx, request.Owner, request.Kinds)
-	if err != nil || l.serving(ctx) == nil {
+	if err != nil || l.leader.serving(ctx) == nil {
 		return func() {}
 	}
 	p := l.workers.contact(id, kinds, l.config.Clock.BootMs(), func(p *poller) {
@@ -42,9 +42,9 @@ func (n *Node) ReportWorker(ctx context.Context, report registry.WorkerReport) e
 	if err := cmp.Or(rules.ValidateWorkerReport(report), err); err != nil {
 		return err
 	}
-	defer n.answer(ctx, nil)
-	if n.serving(ctx) == nil {
-		return n.notLeader()
+	defer n.leader.answer(ctx, nil)
+	if n.leader.serving(ctx) == nil {
+		return n.leader.notLeader()
 	}
 	n.workers.contact(id, kinds, n.config.Clock.BootMs(), func(p *poller) {
 		p.host, p.version = report.Host, report.Version
@@ -87,7 +87,7 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 	}
 	var list registry.WorkerList
 	nowMs, live := n.config.Clock.BootMs(), map[workerID][]poller{}
-	if n.leadership.Load() != nil {
+	if n.leader.isServing() {
 		live, list.Complete = n.workers.read(nowMs, running)
 	}
 	for id, kinds := range running {

@@ -129,7 +129,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "old_copy", Breaks: "a node starts from a rolled-back data directory",
-			Edits: []variant.Edit{{File: "cluster/datadir_rollback_detection.go", Old: `case n.start.Conflicts(known.Start):`, New: `case true: return nil; case n.start.Conflicts(known.Start):`}},
+			Edits: []variant.Edit{{File: "cluster/datadir_rollback_detection.go", Old: `case c.start.Conflicts(known.Start):`, New: `case true: return nil; case c.start.Conflicts(known.Start):`}},
 			Run:   Run{"log", "old-folder", 10 * time.Second, []check.Sentence{check.OldCopiesEnd, check.AckedStays, check.AnswersAgree}},
 		},
 		{
@@ -271,7 +271,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "fresh_jobs", Breaks: "fresh jobs start freely while the headroom is low",
-			Edits: []variant.Edit{{File: "cluster/state_quota.go", Old: `claim.StartedFirst = n.holdsBackFreshJobs(v)`, New: `claim.StartedFirst = false`}},
+			Edits: []variant.Edit{{File: "cluster/state_quota.go", Old: `claim.StartedFirst = s.holdsBackFreshJobs(v)`, New: `claim.StartedFirst = false`}},
 			Run:   Run{"jobs", "fill", 10 * time.Second, []check.Sentence{check.StartedGoFirst}},
 		},
 		{
