@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/holdfast-registry/holdfast/cluster/internal/health"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -74,6 +75,20 @@ func (a *alarmStore) raise(watchdog, advice string, args ...any) {
 	}
 	a.record(watchdog, text)
 	a.logger.Error(advice, append([]any{"watchdog", watchdog}, args...)...)
+}
+
+// repeating returns a function for a watchdog to call after each check. It raises the alarm when a
+// subject starts failing, and again every [health.AlarmRepeat] while that lasts.
+func (a *alarmStore) repeating(watchdog string) func(subject string, failing bool, advice string, args ...any) {
+	raised := make(map[string]time.Time)
+	return func(subject string, failing bool, advice string, args ...any) {
+		if !failing {
+			delete(raised, subject)
+		} else if time.Since(raised[subject]) > health.AlarmRepeat {
+			raised[subject] = time.Now()
+			a.raise(watchdog, advice, args...)
+		}
+	}
 }
 
 // raiseFatal records an alarm and stops the node.

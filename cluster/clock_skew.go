@@ -2,12 +2,12 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/health"
-	"github.com/holdfast-registry/holdfast/cluster/internal/readindex"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -21,66 +21,84 @@ const (
 	clocksGrace = 50 * time.Millisecond
 )
 
-// wallClocks collects the members' wall clocks in epoch milliseconds, omitting members that do not
-// respond in time. majority is the latest time that a majority of voters has reached, or 0 if no
-// majority responded.
-func (n *Node) wallClocks(ctx context.Context) (clocks map[string]uint64, majority uint64) {
+// clockPoll holds the wall clocks of the members that responded, in epoch milliseconds.
+type clockPoll struct {
+	members map[string]uint64
+	// majority is the latest time that a majority of voters has reached, and ceiling the earliest that
+	// a majority has not passed. Both are 0 unless a majority responded. If a minority of the clocks is
+	// wrong, the true time lies between them.
+	majority, ceiling uint64
+}
+
+// wallClocks polls the members' wall clocks.
+func (n *Node) wallClocks(ctx context.Context) clockPoll {
 	ctx, cancel := context.WithTimeout(ctx, clocksWait)
 	defer cancel()
 	type answer struct {
-		id string
-		ms uint64
+		server raft.Server
+		ms     uint64
 	}
 	servers := n.raft.servers()
+	quorum := len(votersOf(servers, ""))/2 + 1
 	answers := make(chan answer, len(servers))
 	for _, server := range servers {
 		go func() {
+			a := answer{server: server}
 			if string(server.ID) == n.config.ID {
-				answers <- answer{n.config.ID, n.config.Clock.WallMs()}
-				return
+				a.ms = n.config.Clock.WallMs()
+			} else if status, err := n.config.Peers.NodeStatus(ctx, string(server.ID)); err == nil {
+				a.ms = status.WallMs
 			}
-			status, err := n.config.Peers.NodeStatus(ctx, string(server.ID))
-			if err != nil {
-				status.WallMs = 0
-			}
-			answers <- answer{string(server.ID), status.WallMs}
+			answers <- a
 		}()
 	}
-	clocks = make(map[string]uint64)
+	poll := clockPoll{members: make(map[string]uint64)}
+	var voters []uint64
 	for range servers {
+		var a answer
 		select {
-		case a := <-answers:
-			if a.ms == 0 {
-				continue
-			}
-			clocks[a.id] = a.ms
-			if before := majority; before == 0 {
-				if majority = majorityClock(servers, clocks); majority > 0 {
-					defer time.AfterFunc(clocksGrace, cancel).Stop()
-				}
-			}
+		case a = <-answers:
 		case <-ctx.Done():
-			return clocks, majorityClock(servers, clocks)
+			return poll
+		}
+		if a.ms == 0 {
+			continue
+		}
+		poll.members[string(a.server.ID)] = a.ms
+		if a.server.Suffrage != raft.Voter {
+			continue
+		}
+		voters = append(voters, a.ms)
+		if len(voters) == quorum {
+			defer time.AfterFunc(clocksGrace, cancel).Stop()
+		}
+		if len(voters) >= quorum {
+			slices.Sort(voters)
+			poll.majority, poll.ceiling = voters[len(voters)-quorum], voters[quorum-1]
 		}
 	}
-	return clocks, majorityClock(servers, clocks)
+	return poll
 }
 
-func majorityClock(servers []raft.Server, clocks map[string]uint64) uint64 {
-	var voters []uint64
-	for _, server := range servers {
-		if server.Suffrage == raft.Voter {
-			voters = append(voters, clocks[string(server.ID)])
-		}
+// check calls report for everything that may be skewed, with the alarm to raise if it is. It blames
+// a clock only if a majority of voters contradicts it.
+func (p clockPoll) check(clusterMs uint64, report func(subject string, skewed bool, advice string, args ...any)) {
+	at := func(ms uint64) time.Time { return time.UnixMilli(int64(ms)).UTC() }
+	for id, ms := range p.members {
+		report("member "+id, ms+health.MaxClockSkewMs < p.majority || ms > p.ceiling+health.MaxClockSkewMs,
+			"member's clock is skewed from the majority: synchronize it, for example with NTP", "member", id, "its_time", at(ms), "majority", at(p.majority))
 	}
-	return readindex.Quorum(voters)
+	report("voters", p.ceiling > p.majority+health.MaxClockSkewMs,
+		"voters' clocks disagree, and no majority shows which are wrong: synchronize all of them, for example with NTP", "earlier", at(p.majority), "later", at(p.ceiling))
+	report("cluster", clusterMs > p.ceiling+health.MaxClockSkewMs,
+		"cluster clock is ahead of the members' clocks, so pruning is suspended: run `holdfast cluster reset-clock`", "cluster_time", at(clusterMs), "majority", at(p.majority))
 }
 
 // takeoverStamp returns the timestamp of a takeover entry. If no majority responds, the takeover
 // does not advance the cluster's clock, which is harmless. A state that has no time yet takes this
 // node's.
 func (n *Node) takeoverStamp(ctx context.Context) uint64 {
-	_, majority := n.wallClocks(ctx)
+	majority := n.wallClocks(ctx).majority
 	if majority == 0 && n.replica.position().ClockMs == 0 {
 		return n.config.Clock.WallMs()
 	}
@@ -89,35 +107,15 @@ func (n *Node) takeoverStamp(ctx context.Context) uint64 {
 
 // watchClocks raises an alarm on the leader for every skewed clock, including the cluster's own.
 func (n *Node) watchClocks() {
-	told := make(map[string]time.Time)
+	raise := n.alarms.repeating(watchdogClock)
 	for range ticks(n.living, n.config.Limits.LagInterval) {
 		if !n.leader.isServing() {
-			clear(told)
-			continue
+			raise = n.alarms.repeating(watchdogClock)
+		} else if poll := n.wallClocks(n.living); poll.majority > 0 {
+			poll.check(n.replica.position().ClockMs, raise)
 		}
-		clocks, majority := n.wallClocks(n.living)
-		if majority == 0 {
-			continue
-		}
-		look := func(whose string, off bool, advice string, args ...any) {
-			if !off {
-				delete(told, whose)
-			} else if time.Since(told[whose]) > health.AlarmRepeat {
-				told[whose] = time.Now()
-				n.alarms.raise(watchdogClock, advice, args...)
-			}
-		}
-		for id, ms := range clocks {
-			look(id, gapMs(ms, majority) > health.MaxClockSkewMs, "member's clock is skewed from the majority: synchronize it, for example with NTP",
-				"member", id, "its_time", time.UnixMilli(int64(ms)).UTC(), "majority", time.UnixMilli(int64(majority)).UTC())
-		}
-		state := n.replica.position().ClockMs
-		look("", state > majority+health.MaxClockSkewMs, "cluster clock is ahead of the members' clocks, so pruning is suspended: run `holdfast cluster reset-clock`",
-			"cluster_time", time.UnixMilli(int64(state)).UTC(), "majority", time.UnixMilli(int64(majority)).UTC())
 	}
 }
-
-func gapMs(a, b uint64) uint64 { return max(a, b) - min(a, b) }
 
 // PruneTerminalProcesses implements [registry.Retention]. It deletes nothing while the cluster's
 // clock is ahead of the members' clocks, since a process that has just finished would look old.
@@ -151,7 +149,7 @@ func (n *Node) mayPrune(ctx context.Context) error {
 // checkClock returns the majority's time. It fails if the cluster's clock is ahead of that time, or
 // if no majority responds.
 func (n *Node) checkClock(ctx context.Context) (majority uint64, err error) {
-	if _, majority = n.wallClocks(ctx); majority == 0 {
+	if majority = n.wallClocks(ctx).majority; majority == 0 {
 		return 0, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(1000))},
 			"a majority of voters did not report their time within %v: nothing was changed, try again", clocksWait)
 	}

@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -63,4 +65,40 @@ func TestAClockThatWentAheadIsMended(t *testing.T) {
 	if report, err := n.PruneTerminalProcesses(t.Context(), mended.ClockMs+1); err != nil || report.PrunedProcesses != 0 {
 		t.Errorf("what was dated ahead is kept: %+v (%v)", report, err)
 	}
+}
+
+// With one voter down, either of two clocks that disagree may be the wrong one.
+func TestClockAlarm_NamesOnlyAMemberThatAMajorityContradicts(t *testing.T) {
+	c := newTimeCluster(t, 3, func(config *Config) { config.Limits.LagInterval = time.Hour })
+	leader := c.leader()
+	slow, third := c.others(leader)[0].config.ID, c.others(leader)[1].config.ID
+	now := int64(leader.replica.position().ClockMs)
+	for id, ms := range map[string]int64{leader.config.ID: now, third: now, slow: now - 5*hourMs} {
+		c.clocks[id].add(ms-int64(c.clocks[id].WallMs()), 0)
+	}
+	blamed := func() (subjects []string) {
+		c.eventually("all running members report their clocks", func() bool {
+			clocks := leader.wallClocks(t.Context())
+			subjects = nil
+			clocks.check(uint64(now), func(subject string, off bool, _ string, _ ...any) {
+				if off {
+					subjects = append(subjects, subject)
+				}
+			})
+			return len(clocks.members) == len(c.others(nil))
+		})
+		return subjects
+	}
+	if got := blamed(); !slices.Equal(got, []string{"member " + slow}) {
+		t.Errorf("with all voters up, the alarms are about %q, want only %s", got, slow)
+	}
+	c.stop(third)
+	if got := blamed(); !slices.Equal(got, []string{"voters"}) {
+		t.Errorf("with one voter down, the alarms are about %q, want only the voters' disagreement", got)
+	}
+}
+
+func TestClockAlarm_IsRaisedForSkewedMembers(t *testing.T) {
+	c := newTimeCluster(t, 3, steady, func(config *Config) { config.Limits.LagInterval = 10 * time.Millisecond })
+	c.eventually("n2 and n3 are reported", func() bool { return alarms(c.leader(), watchdogClock) >= 2 })
 }

@@ -58,17 +58,13 @@ func (n *Node) watchCredentials() {
 	if n.config.Credentials == nil {
 		return
 	}
-	var told time.Time
+	raise := n.alarms.repeating(watchdogCertificate)
 	var before string
 	for range ticks(n.living, n.config.Limits.LagInterval) {
 		refused := n.config.Credentials().Refused
 		// The files are replaced one at a time, so only a repeated failure counts.
-		if refused != "" && refused == before && time.Since(told) > health.AlarmRepeat {
-			told = time.Now()
-			n.alarms.raise(watchdogCertificate, "failed to reload TLS certificate; the previous one is used until it expires: install valid certificate files", "error", refused)
-		}
-		if refused == "" {
-			told = time.Time{}
+		if refused == "" || refused == before {
+			raise("", refused != "", "failed to reload TLS certificate; the previous one is used until it expires: install valid certificate files", "error", refused)
 		}
 		before = refused
 	}

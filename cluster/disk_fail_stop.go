@@ -158,10 +158,6 @@ func (a *asyncAppend) stored() bool {
 	}
 }
 
-// IsMonotonic implements [raft.MonotonicLogStore]. It does not delegate, because a store injected
-// by a test may lack the method.
-func (w *watchedLog) IsMonotonic() bool { return true }
-
 // StoreLog implements [raft.LogStore].
 func (w *watchedLog) StoreLog(log *raft.Log) error { return w.StoreLogs([]*raft.Log{log}) }
 

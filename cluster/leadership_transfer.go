@@ -42,7 +42,7 @@ func (l *leaderState) successors(ctx context.Context) []raft.Server {
 	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
 	defer cancel()
 	var mu sync.Mutex
-	voters, reached := l.raft.voters(l.config.ID), make(map[raft.ServerID]registry.NodeStatus)
+	voters, reached := votersOf(l.raft.servers(), l.config.ID), make(map[raft.ServerID]registry.NodeStatus)
 	inParallel(len(voters), func(i int) {
 		if status, err := l.config.Peers.NodeStatus(ctx, string(voters[i].ID)); err == nil {
 			mu.Lock()

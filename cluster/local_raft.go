@@ -33,9 +33,9 @@ func (r *localRaft) servers() []raft.Server {
 	return future.Configuration().Servers
 }
 
-// voters returns the voters of the latest configuration, except the one with the given ID.
-func (r *localRaft) voters(except string) []raft.Server {
-	return slices.DeleteFunc(slices.Clone(r.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter || string(s.ID) == except })
+// votersOf returns the voters among servers, except the one with the given ID.
+func votersOf(servers []raft.Server, except string) []raft.Server {
+	return slices.DeleteFunc(slices.Clone(servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter || string(s.ID) == except })
 }
 
 // member returns a node's address and suffrage in the latest configuration.

@@ -204,7 +204,7 @@ func (m *membership) promote(ctx context.Context, id, addr string, configuration
 func (m *membership) unhealthyVoters(ctx context.Context, without string) (voters int, unhealthy []string) {
 	ctx, cancel := context.WithTimeout(ctx, voterHealthTimeout)
 	defer cancel()
-	servers := m.raft.voters(without)
+	servers := votersOf(m.raft.servers(), without)
 	wrong := make([]string, len(servers))
 	inParallel(len(servers), func(i int) {
 		// If this node was elected a moment ago, some may not have heard from it yet.

@@ -117,8 +117,9 @@ func Open(config Config) (*Node, error) {
 	if missing != nil {
 		rc.HeartbeatTimeout, rc.ElectionTimeout = never, never
 	}
+	log := &raftfix.SnapshotLog{LogStore: n.log, Snapshots: config.Storage.snapshots, Applied: n.replica.applied.Load}
 	// Raft reads new entries back immediately, to replicate and apply them.
-	recent, err := raft.NewLogCache(logsCached, n.log)
+	recent, err := raft.NewLogCache(logsCached, log)
 	if err != nil {
 		return nil, fmt.Errorf("log cache: %w", err)
 	}
@@ -138,7 +139,7 @@ func Open(config Config) (*Node, error) {
 	config.Storage.snapshots.Unpin()
 	n.background.Go(func() { n.snapshots.watchSnapshots(bad) })
 	n.background.Go(func() { n.replica.hub.Run(n.closing) })
-	n.background.Go(transport.receive)
+	n.background.Go(func() { transport.receive(log) })
 	n.background.Go(n.watchClocks)
 	n.background.Go(func() { n.quota.watch(n.leader.isServing) })
 	n.background.Go(n.keepRetention)

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/cluster/internal/raftfix"
 )
 
 // SetHeartbeatHandler implements [raft.Transport], but never calls Raft's handler. That handler
@@ -18,12 +20,15 @@ func (w *watchedTransport) SetHeartbeatHandler(func(raft.RPC)) {
 func (w *watchedTransport) Consumer() <-chan raft.RPC { return w.requests }
 
 // receive forwards requests to Raft's main loop until the node is closed.
-func (w *watchedTransport) receive() {
+func (w *watchedTransport) receive(log *raftfix.SnapshotLog) {
 	for {
 		select {
 		case request := <-w.Transport.Consumer():
 			if answer, refused := w.elections.rejectVote(request.Command); refused {
 				request.Respond(answer, nil)
+				continue
+			}
+			if log.Intercept(request, w.raft.CurrentTerm()) {
 				continue
 			}
 			request.Command = w.elections.withoutSilentLeader(request.Command)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,6 +40,10 @@ func (n *Node) newTransport() *watchedTransport {
 
 // AppendEntries implements [raft.Transport].
 func (w *watchedTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	// Raft may still replicate for a past term while this node installs a snapshot.
+	if slices.ContainsFunc(args.Entries, func(entry *raft.Log) bool { return entry.Type == raftfix.Placeholder }) {
+		return raft.ErrLeadershipLost
+	}
 	// A follower treats all of its entries up to the leader's commit index as committed, including
 	// stale ones from an earlier leader that follow the entries of this request.
 	args.LeaderCommitIndex = min(args.LeaderCommitIndex, args.PrevLogEntry+uint64(len(args.Entries)))

@@ -228,18 +228,12 @@ func (s *stateQuota) watch(isLeader func() bool) {
 		s.logger.Warn("state quota is too large for this machine, which may run out of memory first: lower --state-quota to a quarter of the memory, or add memory",
 			"quota_bytes", quota, "memory_bytes", s.memory)
 	}
-	var told time.Time
+	raise := s.alarms.repeating(watchdogQuota)
 	for range ticks(s.living, s.config.Limits.LagInterval) {
 		size, quota := s.replica.stateBytes(), s.config.Limits.StateBytes
 		s.growth.Record(time.Now(), size)
-		if !isLeader() || size/health.QuotaAlarmPercent < quota/100 {
-			told = time.Time{}
-			continue
-		}
-		if time.Since(told) > health.AlarmRepeat {
-			told = time.Now()
-			s.alarms.raise(watchdogQuota, "state is close to its quota, at which new processes are rejected: prune finished processes, or give the nodes more memory and a larger --state-quota",
-				"state_bytes", size, "quota_bytes", quota)
-		}
+		raise("", isLeader() && size/health.QuotaAlarmPercent >= quota/100,
+			"state is close to its quota, at which new processes are rejected: prune finished processes, or give the nodes more memory and a larger --state-quota",
+			"state_bytes", size, "quota_bytes", quota)
 	}
 }

@@ -13,7 +13,7 @@ import (
 func TestOnlyAFailedProposalIsAnErrorOfItsSpan(t *testing.T) {
 	failure := func(code registry.Code) error { return registry.Errorf(code, registry.Fields{}, "test") }
 	for err, want := range map[error]codes.Code{nil: codes.Unset, failure(registry.CodeNotFound): codes.Unset, failure(registry.CodeOutcomeUnknown): codes.Error} {
-		exporter, n := tracetest.NewInMemoryExporter(), new(Node)
+		exporter, n := tracetest.NewInMemoryExporter(), &Node{env: new(env)}
 		n.config.Tracer = sdktrace.NewTracerProvider(sdktrace.WithSyncer(exporter)).Tracer("test")
 		_, end := n.traceProposal(t.Context())
 		end(err)

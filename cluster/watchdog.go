@@ -19,8 +19,7 @@ const (
 	// watchdogTransfer fires when Raft rejects writes because of a leadership transfer that has
 	// finished (hashicorp/raft issue 696). Fatal.
 	watchdogTransfer = "leadership_transfer"
-	// watchdogInstall fires when snapshots are sent to one peer repeatedly (hashicorp/raft issue
-	// 697).
+	// watchdogInstall fires when snapshots are sent to one peer repeatedly.
 	watchdogInstall = "snapshot_install"
 	// watchdogLag fires when a peer falls behind although it receives heartbeats (hashicorp/raft
 	// issue 612).

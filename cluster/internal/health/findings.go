@@ -166,9 +166,14 @@ func (c *Checker) clocks() {
 		return
 	}
 	slices.Sort(offsets)
-	median := offsets[(len(offsets)-1)/2]
+	// An even number of clocks has two medians, and either may be the true time.
+	low, high := offsets[(len(offsets)-1)/2], offsets[len(offsets)/2]
+	if high-low > maxClockOffset {
+		c.add(registry.SeverityWarning, "clock", "", fmt.Sprintf("the members' clocks differ by %v, and no majority shows which are wrong", (high-low).Round(100*time.Millisecond)),
+			"synchronize all clocks, for example with NTP")
+	}
 	for i, m := range c.Status.Members {
-		if off := c.Offsets[i] - median; m.Error == "" && off.Abs() > maxClockOffset {
+		if off := c.Offsets[i] - min(max(c.Offsets[i], low), high); m.Error == "" && off.Abs() > maxClockOffset {
 			word := "ahead of"
 			if off < 0 {
 				word = "behind"
@@ -177,7 +182,7 @@ func (c *Checker) clocks() {
 		}
 	}
 	if leader := c.leader(); leader != nil {
-		if ahead := time.UnixMilli(int64(leader.ClockMs)).Sub(c.Now.Add(median)); ahead > MaxClockSkewMs*time.Millisecond {
+		if ahead := time.UnixMilli(int64(leader.ClockMs)).Sub(c.Now.Add(high)); ahead > MaxClockSkewMs*time.Millisecond {
 			c.add(registry.SeverityWarning, "clock", "", fmt.Sprintf("the cluster clock is %v ahead of the members' clocks, so pruning is suspended", ahead.Round(time.Second)), "holdfast cluster reset-clock")
 		}
 	}

@@ -55,6 +55,8 @@ func TestFindings(t *testing.T) {
 		}, nil, 1},
 		"a slow disk":      {func(_ *Checker, m []registry.MemberStatus) { m[0].LogAppendUs = 250_000 }, []string{"warning disk n1 median latency of recent disk writes is 250ms"}, 1},
 		"a clock is ahead": {func(c *Checker, _ []registry.MemberStatus) { c.Offsets[2] = 3 * time.Second }, []string{"warning clock n3 clock is 3s ahead of"}, 1},
+		"two clocks disagree and the third is unknown": {func(c *Checker, m []registry.MemberStatus) { c.Offsets[1], m[2].Error = -time.Hour, "gone" },
+			[]string{"warning quorum  2 of 3", "warning member n3 unreachable", "warning clock  the members' clocks differ by 1h0m0s"}, 0},
 		"this node's clock is ahead": {func(c *Checker, _ []registry.MemberStatus) {
 			c.Offsets[1], c.Offsets[2] = -3*time.Second, -3*time.Second
 		},

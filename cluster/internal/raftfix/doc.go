@@ -3,6 +3,7 @@
 // Each one plugs into an interface that the library already has:
 //
 //   - [StableStore] makes a vote a single atomic write (hashicorp/raft issue 661).
+//   - [SnapshotLog] lets a follower continue after a snapshot (hashicorp/raft issue 697).
 //   - [CommitNotifier] tells followers of a commit without waiting for the commit timeout.
 //   - [NewLogger] forwards the library's log to log/slog, and demotes its noise.
 //
