@@ -4,12 +4,9 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -61,15 +58,6 @@ func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart)
 type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
-
-// readBackupTime returns the time of this node's last backup, or 0 if there was none.
-func readBackupTime(store raft.StableStore) (uint64, error) {
-	ms, err := store.GetUint64(keyBackup)
-	if err != nil {
-		return 0, fmt.Errorf("read the time of the last backup: %w", err)
-	}
-	return ms, nil
-}
 
 // WriteFile atomically creates or replaces a file. The data is written to path.*.partial and
 // renamed once it has been synced, so an existing file stays intact until then.

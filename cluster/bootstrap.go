@@ -110,9 +110,8 @@ func (w *bootstrapState) outside(member string, h *heard) string {
 
 // bootstrapState collects the greetings that have not expired.
 func (s *handshaker) bootstrapState() *bootstrapState {
-	w := &bootstrapState{id: s.config.ID, leavesOut: s.leavesOut(), heard: make(map[string]heard), unheard: make(map[string]string)}
+	w := &bootstrapState{id: s.config.ID, peers: s.config.founderIDs(), leavesOut: s.leavesOut(), heard: make(map[string]heard), unheard: make(map[string]string)}
 	for _, peer := range s.config.Founders {
-		w.peers = append(w.peers, peer.ID)
 		w.unheard[peer.ID] = "no handshake yet"
 		if reason, ok := s.unheard.Load(peer.ID); ok {
 			w.unheard[peer.ID] = reason.(error).Error()
@@ -230,7 +229,7 @@ func (s *handshaker) form() error {
 
 // FirstNumber returns the initial revision and fencing token for a cluster bootstrapped at clockMs.
 // It exceeds every number of an earlier cluster that issued up to a million per second.
-func FirstNumber(clockMs uint64) uint64 { return 1024 * clockMs }
+func FirstNumber(clockMs uint64) uint64 { return numbersPerMs * clockMs }
 
 // bootstrap writes the first log entry, in case the node crashed before it could.
 func (s *handshaker) bootstrap() error {
@@ -262,7 +261,7 @@ func (n *Node) FormCluster(ctx context.Context, leaveOut []string) error {
 
 func (s *handshaker) formWithout(ctx context.Context, leaveOut []string, notLeader func() *registry.Error) error {
 	for _, id := range leaveOut {
-		known := slices.ContainsFunc(s.config.Founders, func(p Peer) bool { return p.ID == id })
+		known := slices.Contains(s.config.founderIDs(), id)
 		if _, answers := s.identity.lastGreeting(id); s.unjoined() && (!known || answers || id == s.config.ID) {
 			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "leave_out"},
 				"%s cannot be left out: it is reachable or not in --peers; see `holdfast cluster status`", id)
@@ -294,7 +293,7 @@ func (s *handshaker) standstill() string {
 	}
 	if ends := s.config.certificateEndsMs(); ends > 0 && ends < s.config.Clock.WallMs() {
 		return fmt.Sprintf("the TLS certificate of %s or its CA expired on %s, so the other nodes reject it. No data is lost: %s; the node reloads them without a restart",
-			s.config.ID, atMs(ends), health.NodeRenewalAdvice(s.config.ID))
+			s.config.ID, health.FormatMs(ends), health.NodeRenewalAdvice(s.config.ID))
 	}
 	clusterID, _ := s.identity.founding()
 	var away, empty, refused []string

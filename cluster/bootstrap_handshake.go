@@ -127,10 +127,7 @@ func (s *handshaker) greet(g *greeting, nodeID, instanceID string, record *ident
 	g.Addr, g.ClockMs = s.config.Addr, s.config.Clock.WallMs()
 	g.Status = s.ownStatus()
 	if g.ClusterID == "" {
-		for _, peer := range s.config.Founders {
-			g.Peers = append(g.Peers, peer.ID)
-		}
-		g.FencingFloor, g.LeavesOut = s.config.FencingFloor, s.leavesOut()
+		g.Peers, g.FencingFloor, g.LeavesOut = s.config.founderIDs(), s.config.FencingFloor, s.leavesOut()
 		return
 	}
 	s.rollback.addRecords(g, nodeID, instanceID)
@@ -212,9 +209,9 @@ func (i *Identity) notePosition(nodeID string, h *heard) {
 		return
 	}
 	if i.positions == nil || len(i.positions) >= maxGreetings {
-		i.positions = make(map[[2]string]heardPosition)
+		i.positions = make(map[[2]string]heard)
 	}
-	i.positions[[2]string{nodeID, h.instanceID}] = heardPosition{*h.Position, time.Now()}
+	i.positions[[2]string{nodeID, h.instanceID}] = heard{greeting: greeting{Position: h.Position}, at: h.at}
 }
 
 // trusts reports whether to accept the greeting on an inbound connection. A member trusts other
@@ -347,30 +344,26 @@ func (s *handshaker) unjoined() bool {
 // handshakeAll contacts peers at all of their addresses: the nodes in --peers until this node
 // belongs to a cluster, and afterwards the members whenever it has no leader contact.
 func (s *handshaker) handshakeAll() {
-	type place struct{ id, addr string }
-	var places []place
-	add := func(id string) {
-		if id != s.config.ID {
-			for _, addr := range s.identity.Addresses(id) {
-				places = append(places, place{id, addr})
-			}
-		}
-	}
+	var ids []string
 	switch {
 	case s.unjoined():
-		for _, peer := range s.config.Founders {
-			add(peer.ID)
-		}
-	case s.raft.State() != raft.Leader && time.Duration(s.raft.lastContactMs())*time.Millisecond > 2*s.config.Timing.Heartbeat:
+		ids = s.config.founderIDs()
+	case time.Duration(s.raft.lastContactMs())*time.Millisecond > 2*s.config.Timing.Heartbeat:
 		for _, server := range s.raft.servers() {
-			add(string(server.ID))
+			ids = append(ids, string(server.ID))
 		}
 	}
-	inParallel(len(places), func(i int) {
-		if err := s.handshake(context.Background(), places[i].id, places[i].addr); err != nil {
-			s.unheard.Store(places[i].id, err)
+	var attempts sync.WaitGroup
+	for _, id := range slices.DeleteFunc(ids, func(id string) bool { return id == s.config.ID }) {
+		for _, addr := range s.identity.Addresses(id) {
+			attempts.Go(func() {
+				if err := s.handshake(context.Background(), id, addr); err != nil {
+					s.unheard.Store(id, err)
+				}
+			})
 		}
-	})
+	}
+	attempts.Wait()
 }
 
 // handshake performs one peer handshake.

@@ -221,6 +221,13 @@ func (c *Config) raftConfig() *raft.Config {
 	return rc
 }
 
+func (c *Config) founderIDs() (ids []string) {
+	for _, peer := range c.Founders {
+		ids = append(ids, peer.ID)
+	}
+	return ids
+}
+
 func (c *Config) certificateEndsMs() uint64 {
 	if c.CertificateEnds == nil {
 		return 0

@@ -155,7 +155,7 @@ func (c *rollbackCheck) addRecords(g *greeting, nodeID, instanceID string) {
 		g.Position = &at
 	}
 	asked, ok := c.identity.positionOf(nodeID, instanceID)
-	if known := c.recorded(nodeID, instanceID); ok && known.NodeID != "" && c.inHistory(asked) {
+	if known := c.recorded(nodeID, instanceID); ok && known.NodeID != "" && c.inHistory(*asked) {
 		g.Recorded = &recordedLog{known.Start, known.Index}
 	}
 }

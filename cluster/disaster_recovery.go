@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -169,7 +168,7 @@ func (o *OldState) Begin(next NewCluster, clock Clock) (clusterID, kept string, 
 	nowMs := clock.WallMs()
 	if o.ClockMs > nowMs+health.MaxClockSkewMs && !next.ResetClock {
 		return "", "", fmt.Errorf("this machine's clock shows %s, but the cluster clock had reached %s: correct this machine's clock or, if the cluster clock was wrong, pass --reset-clock",
-			atMs(nowMs), atMs(o.ClockMs))
+			health.FormatMs(nowMs), health.FormatMs(o.ClockMs))
 	}
 	first, err := firstNumber(nowMs, max(o.Revision, o.Fencing), next.FencingFloor)
 	if err != nil {
@@ -195,8 +194,6 @@ func (o *OldState) Begin(next NewCluster, clock Clock) (clusterID, kept string, 
 	kept, _, err = FinishBeginning(o.dir)
 	return clusterID, kept, err
 }
-
-func atMs(ms uint64) string { return time.UnixMilli(int64(ms)).UTC().Format(time.RFC3339) }
 
 // write creates a data directory whose snapshot is the initial state.
 func (o *OldState) write(dir, clusterSecret string, node Peer, first, nowMs uint64) (err error) {
@@ -314,7 +311,7 @@ const (
 // those too. It is derived from the clock, unless the old cluster had started ahead of its clock.
 func firstNumber(nowMs, held, floor uint64) (uint64, error) {
 	if nowMs < beginning2025Ms {
-		return 0, fmt.Errorf("this machine's clock shows %s: correct it", atMs(nowMs))
+		return 0, fmt.Errorf("this machine's clock shows %s: correct it", health.FormatMs(nowMs))
 	}
 	first := max(FirstNumber(nowMs), floor)
 	if held+numbersPerMs*dayMs > numbersPerMs*nowMs {

@@ -119,20 +119,17 @@ func (l *leaderState) drain(ctx context.Context, r *leadership) error {
 	if last == nil {
 		return errors.New("this node has failed")
 	}
-	select {
-	case r.queue <- last:
-	case <-r.ended:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	select {
-	case <-last.done:
-		return nil
-	case <-r.ended:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+	for queue := r.queue; ; {
+		select {
+		case queue <- last:
+			queue = nil
+		case <-last.done:
+			return nil
+		case <-r.ended:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
 }
 

@@ -75,26 +75,19 @@ func (d *divergenceCheck) checkRemoval(first, last uint64) error {
 	return d.setAside(done, first, logEnd{common.Term, common.Index})
 }
 
-// checkSnapshot returns [ErrDisplaced] if a snapshot from the leader would replace applied entries
-// that are not part of its history.
+// checkSnapshot returns [ErrDisplaced] if a snapshot from the leader is known not to have the last
+// applied entry in its history. If the snapshot is older than that entry, the local log must instead
+// have the snapshot's last entry with the same term.
 func (d *divergenceCheck) checkSnapshot(term, index uint64, history fsm.History) error {
-	end := logEnd{term, index}
-	if d.inHistoryOf(end, history, d.replica.lastApplied()) {
+	var own raft.Log
+	if done := d.replica.lastApplied(); done.Index <= index {
+		if has, known := history.Has(done.Revision, done.Word); has || !known {
+			return nil
+		}
+	} else if d.log.GetLog(index, &own) != nil || own.Term == term {
 		return nil
 	}
-	return d.otherHistory(end)
-}
-
-// inHistoryOf reports whether the last applied entry is part of the history of a snapshot from the
-// leader, and assumes so if that is unknown. If the snapshot is older than that entry, the local
-// log must instead have the snapshot's last entry with the same term.
-func (d *divergenceCheck) inHistoryOf(end logEnd, history fsm.History, done applied) bool {
-	if done.Index <= end.Index {
-		has, known := history.Has(done.Revision, done.Word)
-		return has || !known
-	}
-	var own raft.Log
-	return d.log.GetLog(end.Index, &own) != nil || own.Term == end.Term
+	return d.otherHistory(logEnd{term, index})
 }
 
 // otherHistory sets the log aside although Raft sees no conflict in it, as happens when a term had

@@ -36,6 +36,10 @@ type metrics struct {
 // secondsBuckets cover latencies from an in-memory operation to a failing disk.
 var secondsBuckets = prometheus.ExponentialBuckets(0.00005, 2, 20)
 
+func counterBy(label, name, help string) *prometheus.CounterVec {
+	return prometheus.NewCounterVec(prometheus.CounterOpts{Name: "holdfast_" + name, Help: help}, []string{label})
+}
+
 func newMetrics() *metrics {
 	histogram := func(name, help string, buckets []float64) prometheus.Histogram {
 		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: "holdfast_" + name, Help: help, Buckets: buckets})
@@ -56,12 +60,8 @@ func newMetrics() *metrics {
 		overloaded:     counter("proposer_overloaded_total", "Writes rejected because the proposal queue was full."),
 		refusedEntries: counter("fsm_refused_entries_total", "Log entries rejected because they were decided in a different term."),
 		takeovers:      counter("takeovers_total", "Terms in which this node started serving as leader."),
-		installs: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "holdfast_snapshot_installs_total", Help: "Snapshot transfers started by this node, by peer.",
-		}, []string{"peer"}),
-		alarms: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "holdfast_watchdog_alarms_total", Help: "Alarms raised, by watchdog.",
-		}, []string{"watchdog"}),
+		installs:       counterBy("peer", "snapshot_installs_total", "Snapshot transfers started by this node, by peer."),
+		alarms:         counterBy("watchdog", "watchdog_alarms_total", "Alarms raised, by watchdog."),
 		lag: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "holdfast_follower_lag_entries", Help: "Log entries that a peer has yet to apply, as seen by the leader.",
 		}, []string{"peer"}),

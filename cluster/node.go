@@ -92,9 +92,9 @@ func Open(config Config) (*Node, error) {
 		return nil, err
 	}
 	n := newNode(config, logger)
-	backedUp, err := readBackupTime(config.Storage.store)
+	backedUp, err := config.Storage.store.GetUint64(keyBackup)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("read the time of the last backup: %w", err)
 	}
 	n.backedUpMs.Store(backedUp)
 	bad, err := (&startCheck{dir: config.Storage.dir, nodeID: config.ID, snapshots: config.Storage.snapshots, log: config.Storage.LogStore, logger: n.logger, read: n.rollback.logged.add}).run()

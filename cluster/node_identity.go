@@ -36,7 +36,7 @@ type Identity struct {
 	// starting is set during the startup handshakes, before the node advertises its cluster ID.
 	starting *handshaker
 	// positions holds the last position that each peer reported, by node ID and instance ID.
-	positions map[[2]string]heardPosition
+	positions map[[2]string]heard
 	// heard holds the last greeting of each node, and reached the address at which each member last
 	// responded.
 	heard   map[string]heard
@@ -196,15 +196,9 @@ func (i *Identity) opened(n *handshaker) {
 	i.node, i.starting = n, nil
 }
 
-// heardPosition is a position that a peer reported, and when it did.
-type heardPosition struct {
-	registry.Position
-	at time.Time
-}
-
 // positionOf returns the position that a peer reported in its last handshake. It expires after
 // positionTTL, since the peer's history may have changed.
-func (i *Identity) positionOf(nodeID, instanceID string) (registry.Position, bool) {
+func (i *Identity) positionOf(nodeID, instanceID string) (*registry.Position, bool) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	told, ok := i.positions[[2]string{nodeID, instanceID}]

@@ -21,12 +21,9 @@ type replayMetrics struct {
 }
 
 func newReplayMetrics() *replayMetrics {
-	counter := func(name, help string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{"kind"})
-	}
 	return &replayMetrics{
-		timeouts:    counter("holdfast_replay_timeouts_total", "Times that a lenient replay stopped waiting for a recorded call, by kind."),
-		divergences: counter("holdfast_replay_divergences_total", "Attempts of strict jobs that failed with replay_diverged and are retried, by kind."),
+		timeouts:    counterBy("kind", "replay_timeouts_total", "Times that a lenient replay stopped waiting for a recorded call, by kind."),
+		divergences: counterBy("kind", "replay_divergences_total", "Attempts of strict jobs that failed with replay_diverged and are retried, by kind."),
 		kinds:       make(map[string]bool),
 	}
 }

@@ -25,7 +25,9 @@ func (n *Node) keepRetention() {
 	var announced *leadership
 	for range ticks(n.living, n.config.retention) {
 		led := n.leader.leadership.Load()
-		if led == nil || !n.replica.hasRetention() {
+		var hasRules bool
+		n.replica.machine.Read(func(v fsm.View) { hasRules = len(v.Retention()) > 0 })
+		if led == nil || !hasRules {
 			continue
 		}
 		// While the clock cannot be trusted, the pass deletes only archived processes.
@@ -55,11 +57,6 @@ func (n *Node) retentionWait() time.Duration {
 		return 0
 	}
 	return max(0, retentionGrace*n.config.retention-time.Since(led.began))
-}
-
-func (r *replica) hasRetention() (has bool) {
-	r.machine.Read(func(v fsm.View) { has = len(v.Retention()) > 0 })
-	return has
 }
 
 // archive returns the archive in this node's state. The state's own clock does not advance without

@@ -45,12 +45,9 @@ func (s *snapshotter) verifySnapshots(verified string) (index uint64, needed boo
 		if info.ID == verified {
 			continue
 		}
-		err := info.Damage
-		if err == nil {
-			err = store.Verify(info.ID, func(file io.Reader, _ int64) io.Reader {
-				return &pacedReader{Reader: file, stop: s.closing}
-			})
-		}
+		err := store.Verify(info, func(file io.Reader, _ int64) io.Reader {
+			return &pacedReader{Reader: file, stop: s.closing}
+		})
 		switch {
 		case errors.Is(err, errClosed):
 			return 0, false

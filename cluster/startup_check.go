@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -70,12 +71,9 @@ func (c *startCheck) run() ([]badSnapshot, error) {
 // base is the zero value, which stands for the empty state.
 func (c *startCheck) newestReadable(kept []snapshot.Info) (base snapshot.Info, bad []badSnapshot) {
 	for _, info := range kept {
-		err := info.Damage
-		if err == nil {
-			err = c.snapshots.Verify(info.ID, func(file io.Reader, size int64) io.Reader {
-				return meteredReader{Reader: file, meter: newMeter(c.logger, nil, "verifying a snapshot", size)}
-			})
-		}
+		err := c.snapshots.Verify(info, func(file io.Reader, size int64) io.Reader {
+			return meteredReader{Reader: file, meter: newMeter(c.logger, nil, "verifying a snapshot", size)}
+		})
 		if err == nil {
 			return info, bad
 		}
@@ -102,24 +100,12 @@ func (c *startCheck) checkReach(base snapshot.Info, bad []badSnapshot) error {
 	if marked > base.Index && (len(bad) == 0 || marked > bad[0].Index) {
 		bad = append(bad, badSnapshot{snapshot.Info{Index: marked}, errors.New("snapshot is missing")})
 	}
-	reach, missing := base.Index, uint64(0)
-	if last > base.Index {
-		if reach, err = c.readLog(base.Index+1, last); err != nil {
-			return err
-		}
-		if reach < last {
-			missing = reach + 1
-		}
+	reach, err := c.readLog(base.Index+1, max(last, base.Index))
+	if err != nil {
+		return err
 	}
-	if missing == 0 {
-		for _, b := range bad {
-			if b.Index > reach {
-				missing = reach + 1
-			}
-		}
-	}
-	if missing > 0 {
-		return c.refusal(base, bad, first, last, missing)
+	if reach < last || slices.ContainsFunc(bad, func(b badSnapshot) bool { return b.Index > reach }) {
+		return c.refusal(base, bad, first, last, reach+1)
 	}
 	if last < base.Index {
 		// The node crashed after installing a snapshot, before Raft removed the log that it

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/holdfast-registry/holdfast/fsm"
@@ -52,30 +53,22 @@ const hashesKept = 4
 
 // stateHashes hashes checkpoints in the background, without blocking the state machine.
 type stateHashes struct {
-	mu      sync.Mutex
-	indexes []uint64
-	byIndex map[uint64]*stateHash
+	mu   sync.Mutex
+	kept []*stateHash
 }
 
 type stateHash struct {
-	done chan struct{}
-	hash string
-	err  error
+	index uint64
+	done  chan struct{}
+	hash  string
+	err   error
 }
 
 func (h *stateHashes) begin(index uint64, snapshot *fsm.Snapshot) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.byIndex == nil {
-		h.byIndex = make(map[uint64]*stateHash)
-	}
-	if len(h.indexes) >= hashesKept {
-		delete(h.byIndex, h.indexes[0])
-		h.indexes = h.indexes[1:]
-	}
-	entry := &stateHash{done: make(chan struct{})}
-	h.indexes = append(h.indexes, index)
-	h.byIndex[index] = entry
+	entry := &stateHash{index: index, done: make(chan struct{})}
+	h.kept = append(h.kept[max(0, len(h.kept)+1-hashesKept):], entry)
 	go func() {
 		entry.hash, entry.err = snapshot.Hash()
 		close(entry.done)
@@ -85,15 +78,16 @@ func (h *stateHashes) begin(index uint64, snapshot *fsm.Snapshot) {
 // get waits for the hash of an applied checkpoint.
 func (h *stateHashes) get(ctx context.Context, index uint64) (string, error) {
 	h.mu.Lock()
-	entry := h.byIndex[index]
+	kept := h.kept
 	h.mu.Unlock()
-	if entry == nil {
+	i := slices.IndexFunc(kept, func(entry *stateHash) bool { return entry.index == index })
+	if i < 0 {
 		return "", registry.Errorf(registry.CodeCompacted, registry.Fields{},
 			"this node no longer has the checkpoint at log index %d: verify the state again", index)
 	}
 	select {
-	case <-entry.done:
-		return entry.hash, entry.err
+	case <-kept[i].done:
+		return kept[i].hash, kept[i].err
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}

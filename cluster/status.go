@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -74,16 +75,10 @@ func (n *Node) statusOf(ctx context.Context, id string) (registry.NodeStatus, er
 }
 
 func roleOf(state raft.RaftState) string {
-	switch state {
-	case raft.Leader:
-		return "leader"
-	case raft.Candidate:
-		return "candidate"
-	case raft.Shutdown:
+	if state == raft.Shutdown {
 		return "stopped"
-	default:
-		return "follower"
 	}
+	return strings.ToLower(state.String())
 }
 
 // ClusterStatus implements [registry.Admin].

@@ -94,6 +94,6 @@ func (c *Checker) credentials() {
 			node = known.Name
 		}
 		advice := strings.NewReplacer("NAME", rules.ShellWord(known.Name), "ROLE", rules.ShellWord(known.Role)).Replace(r.advice)
-		c.add(severity, r.check, node, fmt.Sprintf("%s %s on %s", strings.ReplaceAll(r.text, "NAME", known.Name), verb, atMs(known.EndsMs)), advice)
+		c.add(severity, r.check, node, fmt.Sprintf("%s %s on %s", strings.ReplaceAll(r.text, "NAME", known.Name), verb, FormatMs(known.EndsMs)), advice)
 	}
 }

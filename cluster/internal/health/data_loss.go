@@ -15,10 +15,10 @@ func (c *Checker) lost(m *registry.MemberStatus) {
 	}
 	text := "acknowledged writes "
 	if m.Lost.FromMs > 0 {
-		text += "from " + atMs(m.Lost.FromMs) + " "
+		text += "from " + FormatMs(m.Lost.FromMs) + " "
 	}
 	if m.Lost.ToMs > 0 {
-		text += "to " + atMs(m.Lost.ToMs) + " "
+		text += "to " + FormatMs(m.Lost.ToMs) + " "
 	}
 	text += "were lost "
 	if m.Lost.LastIndex > 0 {
@@ -51,4 +51,5 @@ func DescribeDivergence(lost *registry.LostEntries) string {
 	return fmt.Sprintf("this node has log entries %s of term %d, but leader %s of term %d has conflicting entries", entries, lost.Term, lost.Leader, lost.LeaderTerm)
 }
 
-func atMs(ms uint64) string { return time.UnixMilli(int64(ms)).UTC().Format(time.RFC3339) }
+// FormatMs formats epoch milliseconds for a message.
+func FormatMs(ms uint64) string { return time.UnixMilli(int64(ms)).UTC().Format(time.RFC3339) }

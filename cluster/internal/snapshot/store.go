@@ -149,13 +149,16 @@ func (s *Store) RaiseHighWaterMark(index uint64) error {
 
 // Verify reads a whole snapshot, and checks Raft's file checksum and every frame. The frames are
 // read through the reader that slow returns, which may throttle or report progress.
-func (s *Store) Verify(id string, slow func(io.Reader, int64) io.Reader) error {
-	meta, file, err := s.Open(id)
+func (s *Store) Verify(info Info, slow func(io.Reader, int64) io.Reader) error {
+	if info.Damage != nil {
+		return info.Damage
+	}
+	meta, file, err := s.files.Open(info.ID)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	if file, ok := file.(sizedFile); ok && file.size == 0 {
+	if meta.Size == 0 {
 		return errors.New("snapshot is empty")
 	}
 	return fsm.VerifySnapshot(slow(file, meta.Size))
