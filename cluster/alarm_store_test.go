@@ -9,9 +9,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestAnAlarmOutlivesItsProcess: a node whose disk is full ends, and the next process tells
+// TestAlarms_SurviveRestart: a node whose disk is full ends, and the next process tells
 // of it. The file keeps its size, since a full disk gives it no more.
-func TestAnAlarmOutlivesItsProcess(t *testing.T) {
+func TestAlarms_SurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	clock := new(fakeClock)
 	open := func() *alarmStore {

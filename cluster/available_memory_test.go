@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestTheMemoryOfAMachineAndItsGroups(t *testing.T) {
+func TestAvailableMemory_MachineAndCgroups(t *testing.T) {
 	const machine = "MemTotal:       8388608 kB\nMemFree:        1 kB\n" // 8 GiB
 	for name, c := range map[string]struct {
 		files map[string]string

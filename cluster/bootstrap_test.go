@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestNextStep checks the bootstrap step that a node chooses for each set of greetings.
-func TestNextStep(t *testing.T) {
+// TestBootstrap_NextStep checks the bootstrap step that a node chooses for each set of greetings.
+func TestBootstrap_NextStep(t *testing.T) {
 	peers := []string{"n1", "n2", "n3"}
 	waits := heard{greeting: greeting{Peers: peers}}
 	member := func(s standing, leader string) heard {

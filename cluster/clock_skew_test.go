@@ -10,9 +10,9 @@ import (
 
 const yearMs = 365 * 24 * hourMs
 
-// TestOneWrongClockMovesNothing elects a node whose clock is years ahead. The cluster's clock
+// TestClusterClock_IgnoresOneWrongClock elects a node whose clock is years ahead. The cluster's clock
 // follows the other two.
-func TestOneWrongClockMovesNothing(t *testing.T) {
+func TestClusterClock_IgnoresOneWrongClock(t *testing.T) {
 	c := newTimeCluster(t, 3)
 	leader := c.leader()
 	wrong := "n2"
@@ -30,9 +30,9 @@ func TestOneWrongClockMovesNothing(t *testing.T) {
 	}
 }
 
-// TestAClockThatWentAheadIsMended checks that a cluster clock that is ahead blocks pruning, and can
+// TestMendClock_ResetsClockThatIsAhead checks that a cluster clock that is ahead blocks pruning, and can
 // be reset without a leader change.
-func TestAClockThatWentAheadIsMended(t *testing.T) {
+func TestMendClock_ResetsClockThatIsAhead(t *testing.T) {
 	c := newTimeCluster(t, 1)
 	c.leader()
 	c.clocks["n1"].add(10*yearMs, 0)

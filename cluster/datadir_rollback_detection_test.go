@@ -73,9 +73,9 @@ func (c *testCluster) mustRefuseCopy(id, why string) {
 	}
 }
 
-// TestAnOldCopyOfAFolderIsRefused has one lagging node, with which a copy that lacks the same
+// TestRollbackCheck_RejectsOldCopy has one lagging node, with which a copy that lacks the same
 // writes would form a majority.
-func TestAnOldCopyOfAFolderIsRefused(t *testing.T) {
+func TestRollbackCheck_RejectsOldCopy(t *testing.T) {
 	t.Parallel()
 	for _, test := range []struct {
 		name string
@@ -126,9 +126,9 @@ func TestAnOldCopyOfAFolderIsRefused(t *testing.T) {
 	}
 }
 
-// TestACopyFromBeforeAChangeOfMembersIsRefused uses a copy that knows only the old members, one of
+// TestRollbackCheck_RejectsCopyFromBeforeMembershipChange uses a copy that knows only the old members, one of
 // which remains.
-func TestACopyFromBeforeAChangeOfMembersIsRefused(t *testing.T) {
+func TestRollbackCheck_RejectsCopyFromBeforeMembershipChange(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, quickRecords)
 	c.writeAndRecord()
@@ -154,9 +154,9 @@ func TestACopyFromBeforeAChangeOfMembersIsRefused(t *testing.T) {
 	c.mustRefuseCopy(id, "which used a different copy")
 }
 
-// TestMembersWithAnotherHistorySayNothing checks that a lagging or diverged member cannot stop a
+// TestRollbackCheck_DivergedMemberSharesNoRecord checks that a lagging or diverged member cannot stop a
 // healthy node.
-func TestMembersWithAnotherHistorySayNothing(t *testing.T) {
+func TestRollbackCheck_DivergedMemberSharesNoRecord(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, quickRecords)
 	c.writeAndRecord()
@@ -183,9 +183,9 @@ func TestMembersWithAnotherHistorySayNothing(t *testing.T) {
 	}
 }
 
-// TestHealthyFoldersAreNeverRefused starts nodes again and again, also all at once, before
+// TestRollbackCheck_AcceptsHealthyDirectories starts nodes again and again, also all at once, before
 // and after a snapshot took the place of the log, and with records that were lost.
-func TestHealthyFoldersAreNeverRefused(t *testing.T) {
+func TestRollbackCheck_AcceptsHealthyDirectories(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) {
@@ -226,8 +226,8 @@ func TestHealthyFoldersAreNeverRefused(t *testing.T) {
 	}
 }
 
-// TestAnIdleClusterRecordsNothing checks that records do not trigger more records.
-func TestAnIdleClusterRecordsNothing(t *testing.T) {
+// TestRecorder_IdleClusterWritesNothing checks that records do not trigger more records.
+func TestRecorder_IdleClusterWritesNothing(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, quickRecords)
 	c.writeAndRecord()

@@ -2,9 +2,9 @@ package cluster
 
 import "testing"
 
-// TestTheFirstNumberIsAboveAllThatWasGiven simulates clusters that issue up to a million numbers
+// TestFirstNumber_ExceedsAllIssuedNumbers simulates clusters that issue up to a million numbers
 // per second, from bootstrap to loss.
-func TestTheFirstNumberIsAboveAllThatWasGiven(t *testing.T) {
+func TestFirstNumber_ExceedsAllIssuedNumbers(t *testing.T) {
 	const now = beginning2025Ms + 500*dayMs
 	for _, c := range []struct {
 		name        string

@@ -84,9 +84,9 @@ func failing(t *testing.T, n int) (*testCluster, func(id string) *failingStore) 
 	}
 }
 
-// TestAfterAWriteThatFailedANodeWritesNothing gives each node one transient write failure. The
+// TestDiskFailure_StopsAllWrites gives each node one transient write failure. The
 // others keep running, and the failed node must not participate until it is restarted.
-func TestAfterAWriteThatFailedANodeWritesNothing(t *testing.T) {
+func TestDiskFailure_StopsAllWrites(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	for _, test := range []struct {
@@ -151,9 +151,9 @@ func TestAfterAWriteThatFailedANodeWritesNothing(t *testing.T) {
 	}
 }
 
-// TestAfterARemovalThatFailedALeaderAcksNothing fails the leader's disk during log compaction. The
+// TestDiskFailure_FailedTruncationStopsAcknowledgments fails the leader's disk during log compaction. The
 // node remains the leader until the application stops it.
-func TestAfterARemovalThatFailedALeaderAcksNothing(t *testing.T) {
+func TestDiskFailure_FailedTruncationStopsAcknowledgments(t *testing.T) {
 	t.Parallel()
 	c, store := failing(t, 3)
 	leader := c.leader()
@@ -176,7 +176,7 @@ func TestAfterARemovalThatFailedALeaderAcksNothing(t *testing.T) {
 	c.register("again")
 }
 
-func TestANodeWhoseTermCannotBeWrittenDoesNotStart(t *testing.T) {
+func TestDiskFailure_UnwritableTermPreventsStart(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	c.leader()
@@ -195,9 +195,9 @@ func TestANodeWhoseTermCannotBeWrittenDoesNotStart(t *testing.T) {
 	c.leader()
 }
 
-// TestNoWriteIsAnsweredBeforeTheLeadersDiskHasIt stalls the leader's disk. The followers still
+// TestParallelAppend_ResponseWaitsForLeaderDisk stalls the leader's disk. The followers still
 // receive the entry, but it must not commit.
-func TestNoWriteIsAnsweredBeforeTheLeadersDiskHasIt(t *testing.T) {
+func TestParallelAppend_ResponseWaitsForLeaderDisk(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprintf("%d nodes", nodes), func(t *testing.T) {
@@ -249,7 +249,7 @@ func TestNoWriteIsAnsweredBeforeTheLeadersDiskHasIt(t *testing.T) {
 	}
 }
 
-func TestWhichEntriesGoAheadOfTheLeadersDisk(t *testing.T) {
+func TestParallelAppend_EligibleEntries(t *testing.T) {
 	t.Parallel()
 	command, members := []*raft.Log{{Type: raft.LogCommand}}, []*raft.Log{{Type: raft.LogCommand}, {Type: raft.LogConfiguration}}
 	three := newTestCluster(t, 3, steady)
@@ -271,9 +271,9 @@ func TestWhichEntriesGoAheadOfTheLeadersDisk(t *testing.T) {
 	}
 }
 
-// TestAnEntryThatIsBeingWrittenIsFound makes Raft read an entry that is not on the leader's disk
+// TestParallelAppend_EntryInFlightIsReadable makes Raft read an entry that is not on the leader's disk
 // yet, after a snapshot has emptied the log cache.
-func TestAnEntryThatIsBeingWrittenIsFound(t *testing.T) {
+func TestParallelAppend_EntryInFlightIsReadable(t *testing.T) {
 	release := make(chan struct{})
 	store := &blockingStore{LogStore: raft.NewInmemStore(), stuck: make(chan struct{}, 1), blocked: release}
 	log := &watchedLog{LogStore: store, disk: &disk{mu: make(chan struct{}, 1)}, metrics: newMetrics(), ahead: func([]*raft.Log) bool { return true }, appended: func(logEnd) {}}

@@ -29,9 +29,9 @@ func (s *unevenStore) StoreLogs(logs []*raft.Log) error {
 	return s.LogStore.StoreLogs(logs)
 }
 
-// TestWhatIsCommittedIsOnTheDisksOfAMajority looks at the disks all the time, while
+// TestCommit_IsDurableOnMajority looks at the disks all the time, while
 // nodes are cut off, hand over, and cut their logs behind snapshots.
-func TestWhatIsCommittedIsOnTheDisksOfAMajority(t *testing.T) {
+func TestCommit_IsDurableOnMajority(t *testing.T) {
 	slowtest.Mark(t)
 	const length = 5 * time.Second
 	seed := rand.Uint64()

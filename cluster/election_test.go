@@ -6,9 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestANodeVotesForAnotherLeaderWhenItsOwnIsSilent has one of five nodes stand for election,
+// TestElection_VoteIsGrantedWhenLeaderIsSilent has one of five nodes stand for election,
 // and the others wait for their leader for ever.
-func TestANodeVotesForAnotherLeaderWhenItsOwnIsSilent(t *testing.T) {
+func TestElection_VoteIsGrantedWhenLeaderIsSilent(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 5, func(config *Config) {
 		noRecords(config)

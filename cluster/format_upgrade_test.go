@@ -8,9 +8,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestWhatTheNewestFormatBroughtWaitsForTheLastMember simulates a rolling upgrade from a version
+// TestFormatUpgrade_WaitsForLastMember simulates a rolling upgrade from a version
 // that supports only the previous format.
-func TestWhatTheNewestFormatBroughtWaitsForTheLastMember(t *testing.T) {
+func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 	t.Parallel()
 	reads := map[string]uint32{"n1": fsm.NewestFormat - 1, "n2": fsm.NewestFormat - 1, "n3": fsm.NewestFormat - 1}
 	c := newTestCluster(t, 3, func(config *Config) { config.ReadsFormat = reads[config.ID] })

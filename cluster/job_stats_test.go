@@ -14,7 +14,7 @@ func submitted(kind string) []fsm.Milestone {
 	return []fsm.Milestone{{Kind: kind, State: registry.StateRunning}}
 }
 
-func TestActivityHasTheFiguresOfEachMinute(t *testing.T) {
+func TestActivity_CountsEachMinute(t *testing.T) {
 	var a activity
 	a.applied(someMinute, submitted("mail"))
 	if a.overdue(someMinute+1) || !a.overdue(someMinute+minuteMs) {
@@ -49,7 +49,7 @@ func TestActivityHasTheFiguresOfEachMinute(t *testing.T) {
 	}
 }
 
-func TestActivityIsBoundedAndMakesRoomForNewKinds(t *testing.T) {
+func TestActivity_EvictsIdleKindsWhenFull(t *testing.T) {
 	var a activity
 	for i := range registry.MaxActivityKinds + 5 {
 		a.applied(someMinute, submitted(fmt.Sprint(i)))

@@ -8,9 +8,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestWhatWasAppliedCountsOnlyForItsOwnLog covers older releases, which neither update nor remove
+// TestReadApplied_IgnoresRecordOfAnotherLog covers older releases, which neither update nor remove
 // the file when the log changes. A healthy node must not mistake entries for applied ones.
-func TestWhatWasAppliedCountsOnlyForItsOwnLog(t *testing.T) {
+func TestReadApplied_IgnoresRecordOfAnotherLog(t *testing.T) {
 	t.Parallel()
 	log := raft.NewInmemStore()
 	if err := log.StoreLogs([]*raft.Log{{Index: 4, Term: 2}, {Index: 5, Term: 3}}); err != nil {

@@ -224,9 +224,9 @@ func testSeed(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 0))
 }
 
-// TestTimeUnderWrongClocksAndMovingLeadership holds, renews and contends for leases while
+// TestLeaderClock_SkewAndLeaderChanges holds, renews and contends for leases while
 // leadership rotates among nodes whose wall clocks are an hour apart.
-func TestTimeUnderWrongClocksAndMovingLeadership(t *testing.T) {
+func TestLeaderClock_SkewAndLeaderChanges(t *testing.T) {
 	slowtest.Mark(t)
 	const ttlMs, rounds, stepsPerRound = 20_000, 9, 12
 	random := testSeed(t)
@@ -297,7 +297,7 @@ func (c *timeCluster) record(n *Node, id string) {
 	c.observe(n.replica.position())
 }
 
-func TestABootClockThatStandsStillOrJumps(t *testing.T) {
+func TestLeaderClock_BootClockStallsOrJumps(t *testing.T) {
 	const ttlMs = 10_000
 	c := newTimeCluster(t, 1)
 	n := c.leader()
@@ -348,8 +348,8 @@ func TestABootClockThatStandsStillOrJumps(t *testing.T) {
 	})
 }
 
-// TestTicksAreWrittenWhileALeaseLives has the proposer write ticks on its own.
-func TestTicksAreWrittenWhileALeaseLives(t *testing.T) {
+// TestUpkeep_TicksWhileLeaseIsLive has the proposer write ticks on its own.
+func TestUpkeep_TicksWhileLeaseIsLive(t *testing.T) {
 	t.Parallel()
 	const ttlMs, stepMs = 100_000, 1000
 	clock := &fakeClock{wall: 1_700_000_000_000}

@@ -31,7 +31,7 @@ func (h *heldVoter) answer(answer func() (uint64, error)) (uint64, error) {
 	return term, err
 }
 
-func TestAnAnswerFromBeforeAReadNeverConfirmsIt(t *testing.T) {
+func TestRead_EarlierResponseDoesNotConfirm(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()
@@ -71,7 +71,7 @@ func TestAnAnswerFromBeforeAReadNeverConfirmsIt(t *testing.T) {
 	}
 }
 
-func TestANonVotersAnswerNeverConfirmsARead(t *testing.T) {
+func TestRead_NonVoterDoesNotConfirm(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()
@@ -110,7 +110,7 @@ func TestANonVotersAnswerNeverConfirmsARead(t *testing.T) {
 	}
 }
 
-func TestAVoterThatKeepsAReadWaitingIsNotAskedFirstAgain(t *testing.T) {
+func TestRead_SlowVoterIsNotAskedFirstAgain(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()
@@ -187,7 +187,7 @@ func (b *blockingStore) StoreLogs(logs []*raft.Log) error {
 	return b.LogStore.StoreLogs(logs)
 }
 
-func TestALeaderBlockedInItsLogStoreServesNoStaleRead(t *testing.T) {
+func TestRead_BlockedLeaderServesNothingStale(t *testing.T) {
 	t.Parallel()
 	stores := make(map[string]*blockingStore)
 	c := newTestCluster(t, 3, func(config *Config) {
@@ -233,7 +233,7 @@ func TestALeaderBlockedInItsLogStoreServesNoStaleRead(t *testing.T) {
 	c.eventually("the old leader follows", func() bool { return old.raft.State() == raft.Follower })
 }
 
-func TestLinearizableReadsOfASingleVoter(t *testing.T) {
+func TestRead_SingleVoter(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	leader := c.leader()
@@ -246,7 +246,7 @@ func TestLinearizableReadsOfASingleVoter(t *testing.T) {
 	}
 }
 
-func TestAFollowerRefusesToReadAndNamesTheLeader(t *testing.T) {
+func TestRead_FollowerRejectsAndNamesLeader(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()

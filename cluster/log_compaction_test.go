@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestLogSizesKnowTheBytesOfTheLastEntries(t *testing.T) {
+func TestLogSizes_TrackTrailingBytes(t *testing.T) {
 	s := logSizes{most: 10_000}
 	if entries, known := s.within(1 << 30); known {
 		t.Fatalf("%d entries of an empty log", entries)
@@ -48,9 +48,9 @@ func TestLogSizesKnowTheBytesOfTheLastEntries(t *testing.T) {
 	check(9000*small, 9000-markDistance, 9000)
 }
 
-// TestLargeEntriesDoNotPileUpBehindASnapshot writes entries of 100 KiB, for which the byte limit is
+// TestCompaction_LimitsTrailingBytes writes entries of 100 KiB, for which the byte limit is
 // far stricter than the limit on entries.
-func TestLargeEntriesDoNotPileUpBehindASnapshot(t *testing.T) {
+func TestCompaction_LimitsTrailingBytes(t *testing.T) {
 	t.Parallel()
 	const entryBytes, limit, count = 100 << 10, 10 << 20, 400
 	c := newTestCluster(t, 1, func(config *Config) {
@@ -83,9 +83,9 @@ func TestLargeEntriesDoNotPileUpBehindASnapshot(t *testing.T) {
 	}
 }
 
-// TestAFollowerThatGotASnapshotWritesNoneWhileNothingHappens counts the snapshots of a follower
+// TestCompaction_IdleFollowerDoesNotRewriteSnapshot counts the snapshots of a follower
 // whose log was emptied by installing the leader's snapshot.
-func TestAFollowerThatGotASnapshotWritesNoneWhileNothingHappens(t *testing.T) {
+func TestCompaction_IdleFollowerDoesNotRewriteSnapshot(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) {
 		config.TrailingLogs, config.SnapshotEntries, config.SnapshotInterval = 1, 8, 10*time.Millisecond

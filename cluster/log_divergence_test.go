@@ -137,7 +137,7 @@ func has(t *testing.T, lost registry.LostEntries, writes int) {
 	}
 }
 
-func TestANodeKeepsWhatItsClusterHasLost(t *testing.T) {
+func TestDivergence_PreservesLostEntries(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	t.Run("it was down, and knows from its file what it had applied", func(t *testing.T) {
@@ -201,9 +201,9 @@ func TestANodeKeepsWhatItsClusterHasLost(t *testing.T) {
 	})
 }
 
-// TestANodeThatForgotItsLogVotesWhereThatIsSafe needs the vote of n2, whose log is empty, for a
+// TestVoteRestriction_GrantsSafeVotes needs the vote of n2, whose log is empty, for a
 // quorum, because the leader that displaced its entries is down.
-func TestANodeThatForgotItsLogVotesWhereThatIsSafe(t *testing.T) {
+func TestVoteRestriction_GrantsSafeVotes(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.forget(false)
@@ -242,9 +242,9 @@ func (p preVotes) RequestPreVote(id raft.ServerID, target raft.ServerAddress, ar
 	return err
 }
 
-// TestANodeThatCatchesUpNeitherStandsNorVotesForALogThatIsBehind makes n2 wait for entries that no
+// TestVoteRestriction_NoCampaignOrVoteForShorterLog makes n2 wait for entries that no
 // log has, while the leader is down.
-func TestANodeThatCatchesUpNeitherStandsNorVotesForALogThatIsBehind(t *testing.T) {
+func TestVoteRestriction_NoCampaignOrVoteForShorterLog(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	refused := make(map[string]*atomic.Int64)
@@ -322,9 +322,9 @@ func (r removals) DeleteRange(first, last uint64) error {
 	return r.LogStore.DeleteRange(first, last)
 }
 
-// TestElectionsAndLateEntriesDisplaceNobody repeatedly deposes a leader that has unreplicated
+// TestDivergence_NotCausedByElectionsOrLateEntries repeatedly deposes a leader that has unreplicated
 // writes, and then replays its requests.
-func TestElectionsAndLateEntriesDisplaceNobody(t *testing.T) {
+func TestDivergence_NotCausedByElectionsOrLateEntries(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	var removed atomic.Int64
@@ -362,9 +362,9 @@ func TestElectionsAndLateEntriesDisplaceNobody(t *testing.T) {
 	}
 }
 
-// TestRaftRemovesWhatSnapshotsHold checks that Raft removes a prefix of the log after a local
+// TestDivergence_NotCausedByCompaction checks that Raft removes a prefix of the log after a local
 // snapshot, and the whole log after installing one from the leader.
-func TestRaftRemovesWhatSnapshotsHold(t *testing.T) {
+func TestDivergence_NotCausedByCompaction(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) { config.TrailingLogs = 1 })
 	leader := c.leader()

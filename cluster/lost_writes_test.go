@@ -32,7 +32,7 @@ func awaitHistory(c *testCluster) (at registry.Position) {
 	return at
 }
 
-func TestWorkIsRefusedToWhoSawLostWrites(t *testing.T) {
+func TestLostWrites_ClientThatSawThemGetsNoWork(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	leader, ctx := c.leader(), t.Context()
@@ -115,9 +115,9 @@ func TestWorkIsRefusedToWhoSawLostWrites(t *testing.T) {
 	}
 }
 
-// TestADeposedLeaderAccusesNobody has a client that has seen the new leader return to the old one,
+// TestLostWrites_DeposedLeaderReportsNone has a client that has seen the new leader return to the old one,
 // which does not know yet that it was deposed.
-func TestADeposedLeaderAccusesNobody(t *testing.T) {
+func TestLostWrites_DeposedLeaderReportsNone(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) {

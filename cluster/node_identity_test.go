@@ -90,8 +90,8 @@ func TestIdentity(t *testing.T) {
 	})
 }
 
-// TestStrangersAreNotBelieved: anybody can dial a node and greet it.
-func TestStrangersAreNotBelieved(t *testing.T) {
+// TestHandshake_IgnoresUntrustedGreetings: anybody can dial a node and greet it.
+func TestHandshake_IgnoresUntrustedGreetings(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	n := c.leader()

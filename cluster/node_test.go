@@ -17,7 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestAMembershipChangeInAnIdleClusterLeavesReadsAndSnapshotsWorking(t *testing.T) {
+func TestMembership_IdleClusterStillReadsAndSnapshots(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()
@@ -53,7 +53,7 @@ func TestAMembershipChangeInAnIdleClusterLeavesReadsAndSnapshotsWorking(t *testi
 	}
 }
 
-func TestANodeStartsAgainFromItsDisk(t *testing.T) {
+func TestOpen_RestartsFromDisk(t *testing.T) {
 	t.Parallel()
 	for name, snapshot := range map[string]bool{"from the log": false, "from a snapshot and the log behind it": true} {
 		t.Run(name, func(t *testing.T) {
@@ -94,7 +94,7 @@ func TestANodeStartsAgainFromItsDisk(t *testing.T) {
 	}
 }
 
-func TestAFollowerThatFellBehindCatchesUpFromASnapshot(t *testing.T) {
+func TestInstallSnapshot_LaggingFollowerCatchesUp(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) { config.TrailingLogs = 1 })
 	leader := c.leader()
@@ -124,7 +124,7 @@ func TestAFollowerThatFellBehindCatchesUpFromASnapshot(t *testing.T) {
 	}
 }
 
-func TestAStorageRefusesWhatItShouldNotStartFrom(t *testing.T) {
+func TestOpenStorage_RejectsForeignOrIncompleteDirectory(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	t.Run("another node's folder", func(t *testing.T) {
@@ -218,7 +218,7 @@ func TestAStorageRefusesWhatItShouldNotStartFrom(t *testing.T) {
 	})
 }
 
-func TestTransferOfLeadership(t *testing.T) {
+func TestTransferLeadership_Targets(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	old := c.leader()
@@ -241,9 +241,9 @@ func TestTransferOfLeadership(t *testing.T) {
 	}
 }
 
-// TestATransferToANodeThatIsAwayHoldsUpNoWrites asks twice: raft would not come
+// TestTransferLeadership_UnreachableTargetBlocksNoWrites asks twice: raft would not come
 // back from the second attempt before the node does.
-func TestATransferToANodeThatIsAwayHoldsUpNoWrites(t *testing.T) {
+func TestTransferLeadership_UnreachableTargetBlocksNoWrites(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()
@@ -258,7 +258,7 @@ func TestATransferToANodeThatIsAwayHoldsUpNoWrites(t *testing.T) {
 	mustRegister(t, leader, "q")
 }
 
-func TestOutcomesOfWrites(t *testing.T) {
+func TestPropose_DefiniteAndUnknownOutcomes(t *testing.T) {
 	t.Parallel()
 	stores := make(map[string]*blockingStore)
 	c := newTestCluster(t, 1, func(config *Config) {
@@ -309,8 +309,8 @@ func TestOutcomesOfWrites(t *testing.T) {
 	})
 }
 
-// TestCallsWaitForALeaderThatWasJustElected: others send it their calls before it serves.
-func TestCallsWaitForALeaderThatWasJustElected(t *testing.T) {
+// TestTakeover_CallsWaitForNewLeader: others send it their calls before it serves.
+func TestTakeover_CallsWaitForNewLeader(t *testing.T) {
 	t.Parallel()
 	leader := newTestCluster(t, 1, nil).leader()
 	leadership := leader.leader.leadership.Swap(nil)

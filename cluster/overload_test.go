@@ -30,10 +30,10 @@ func (s *slowStore) StoreLogs(logs []*raft.Log) error {
 
 func (s *slowStore) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// TestMoreWritersThanTheQueueHolds has ten times as many writers as the queue
+// TestOverload_MoreWritersThanQueueCapacity has ten times as many writers as the queue
 // admits write at once to a leader with a slow disk. Everything is judged by
 // count and by ratio: nothing depends on how fast this machine is.
-func TestMoreWritersThanTheQueueHolds(t *testing.T) {
+func TestOverload_MoreWritersThanQueueCapacity(t *testing.T) {
 	slowtest.Mark(t)
 	const queue, writers, writesEach = 200, 10 * 200, 5
 	stores := make(map[string]*slowStore)
@@ -139,9 +139,9 @@ func countEvents(t *testing.T, n *Node, process string) (count int64) {
 	}
 }
 
-// TestTheSurplusIsRefusedWhileTheDiskStandsStill counts the refusals before the
+// TestOverload_RejectsExcessWhileDiskIsStalled counts the refusals before the
 // disk takes anything: none of them can have waited for it.
-func TestTheSurplusIsRefusedWhileTheDiskStandsStill(t *testing.T) {
+func TestOverload_RejectsExcessWhileDiskIsStalled(t *testing.T) {
 	slowtest.Mark(t)
 	const queue, writers = 100, 10 * 100
 	stores := make(map[string]*blockingStore)

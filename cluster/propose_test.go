@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestAWaitingClaimSharesTheEntryOfARegistration(t *testing.T) {
+func TestPropose_WaitingClaimSharesEntryWithRegistration(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	n, count := c.leader(), 0

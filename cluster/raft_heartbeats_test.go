@@ -54,10 +54,10 @@ func (l *lossyTransport) RequestVote(id raft.ServerID, target raft.ServerAddress
 	return err
 }
 
-// TestALateVoteMakesNoSecondLeaderInATerm has a candidate learn of a later term's leader from a
+// TestHeartbeat_LateVoteElectsNoSecondLeader has a candidate learn of a later term's leader from a
 // heartbeat alone, and then receive a delayed vote. Two leaders in one term would write different
 // entries at the same indexes, and lose acknowledged writes.
-func TestALateVoteMakesNoSecondLeaderInATerm(t *testing.T) {
+func TestHeartbeat_LateVoteElectsNoSecondLeader(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
 	transports := make(map[string]*lossyTransport)
@@ -117,10 +117,10 @@ func TestALateVoteMakesNoSecondLeaderInATerm(t *testing.T) {
 	}
 }
 
-// TestANodeWithASlowDiskAnswersHeartbeats stalls the disks of both followers, and with them Raft's
+// TestHeartbeat_AnsweredDespiteSlowDisk stalls the disks of both followers, and with them Raft's
 // main loop, for longer than the leader's lease. Only heartbeats of the current term get a
 // response, since that loop must persist a later term.
-func TestANodeWithASlowDiskAnswersHeartbeats(t *testing.T) {
+func TestHeartbeat_AnsweredDespiteSlowDisk(t *testing.T) {
 	t.Parallel()
 	stores := make(map[string]*blockingStore)
 	c := newTestCluster(t, 3, func(config *Config) {

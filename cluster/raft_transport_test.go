@@ -12,9 +12,9 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/slowtest"
 )
 
-// TestAFollowerThatIsBackCountsForAMajorityAtOnce loses the second follower right after the first
+// TestReplication_RecoveredFollowerCountsImmediately loses the second follower right after the first
 // has recovered. On its own, Raft would back off for about as long as that follower was down.
-func TestAFollowerThatIsBackCountsForAMajorityAtOnce(t *testing.T) {
+func TestReplication_RecoveredFollowerCountsImmediately(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	// The default timeouts keep a busy machine from causing an election.
@@ -38,9 +38,9 @@ func TestAFollowerThatIsBackCountsForAMajorityAtOnce(t *testing.T) {
 	}
 }
 
-// TestReplicationToAPeerThatStaysAwayEnds removes an unreachable peer, and deposes the leader,
+// TestReplication_EndsForUnreachablePeer removes an unreachable peer, and deposes the leader,
 // while replication is waiting for the peer.
-func TestReplicationToAPeerThatStaysAwayEnds(t *testing.T) {
+func TestReplication_EndsForUnreachablePeer(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()
@@ -104,9 +104,9 @@ func (unreachableTransport) AppendEntries(raft.ServerID, raft.ServerAddress, *ra
 	return errUnreachable
 }
 
-// TestAFollowerCommitsNothingBehindWhatItWasAskedAbout covers stale entries from an earlier leader,
+// TestAppendEntries_CommitIndexIsCappedAtRequest covers stale entries from an earlier leader,
 // which a follower would commit based on the commit index alone.
-func TestAFollowerCommitsNothingBehindWhatItWasAskedAbout(t *testing.T) {
+func TestAppendEntries_CommitIndexIsCappedAtRequest(t *testing.T) {
 	for _, test := range []struct{ entries, told uint64 }{{0, 10}, {1, 11}, {5, 12}} {
 		sent := &raft.AppendEntriesRequest{PrevLogEntry: 10, PrevLogTerm: 1, LeaderCommitIndex: 12}
 		for i := range test.entries {
@@ -127,7 +127,7 @@ func (acceptingTransport) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, _
 	return nil
 }
 
-func TestFollowersHearOfACommitWithoutRaftsTimeout(t *testing.T) {
+func TestReplication_CommitIsAnnouncedWithoutTimeout(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) {
 		noRecords(config) // their entries would tell of the commit too

@@ -9,10 +9,10 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestAnswersNameTheRevisionThatTheyAreOf runs many concurrent writers and readers. Each write must
+// TestResponseMetadata_NamesRevisionOfCall runs many concurrent writers and readers. Each write must
 // report its own revision rather than that of its batch, and each read the revision that it read.
 // All writes change one process, whose revision is therefore the expected value.
-func TestAnswersNameTheRevisionThatTheyAreOf(t *testing.T) {
+func TestResponseMetadata_NamesRevisionOfCall(t *testing.T) {
 	t.Parallel()
 	leader := newTestCluster(t, 1, nil).leader()
 	if _, err := leader.RegisterProcess(t.Context(), registry.ProcessRegistration{
@@ -61,9 +61,9 @@ func TestAnswersNameTheRevisionThatTheyAreOf(t *testing.T) {
 	all.Wait()
 }
 
-// TestAReadIsAnsweredWithTheRevisionThatItSaw blocks reads until a write is waiting for them, so
+// TestResponseMetadata_ReadReportsRevisionItSaw blocks reads until a write is waiting for them, so
 // that the write is applied as soon as they finish.
-func TestAReadIsAnsweredWithTheRevisionThatItSaw(t *testing.T) {
+func TestResponseMetadata_ReadReportsRevisionItSaw(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	leader := c.leader()

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestTheLeaderDeletesWhatHasOutlivedItsTime: also when nobody writes, so that the state's
+// TestRetention_DeletesExpiredProcesses: also when nobody writes, so that the state's
 // clock stands, and the next leader goes on with it.
-func TestTheLeaderDeletesWhatHasOutlivedItsTime(t *testing.T) {
+func TestRetention_DeletesExpiredProcesses(t *testing.T) {
 	c := newTimeCluster(t, 3)
 	n := c.leader()
 	c.eventually("the rule is set", func() bool {
@@ -41,7 +41,7 @@ func TestTheLeaderDeletesWhatHasOutlivedItsTime(t *testing.T) {
 	}
 }
 
-func TestANewLeaderSaysWhenRetentionBegins(t *testing.T) {
+func TestRetention_NewLeaderReportsGracePeriod(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(config *Config) { config.retention = time.Hour })
 	status := c.leader().ownStatus()
@@ -50,7 +50,7 @@ func TestANewLeaderSaysWhenRetentionBegins(t *testing.T) {
 	}
 }
 
-func TestANewLeaderDeletesArchivedProcessesDuringItsPause(t *testing.T) {
+func TestRetention_DeletesArchivedProcessesDuringGracePeriod(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	c := newTestCluster(t, 1, func(config *Config) { config.retention = 3 * time.Second })
@@ -75,7 +75,7 @@ func TestANewLeaderDeletesArchivedProcessesDuringItsPause(t *testing.T) {
 	}
 }
 
-func TestAFullBacklogShowsInMetricsFindingsAndErrors(t *testing.T) {
+func TestArchiveBacklog_ShowsInMetricsFindingsAndErrors(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(config *Config) { config.Limits.StateBytes = 1 << 20 })
 	n, ctx := c.leader(), t.Context()

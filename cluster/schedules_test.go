@@ -9,8 +9,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestEachTimeHasOneJobUnderEveryLeader: the leadership changes just when a time has come.
-func TestEachTimeHasOneJobUnderEveryLeader(t *testing.T) {
+// TestSchedules_OneJobPerTimeAcrossLeaders: the leadership changes just when a time has come.
+func TestSchedules_OneJobPerTimeAcrossLeaders(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	c := newTimeCluster(t, 3)

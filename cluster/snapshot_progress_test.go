@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestLongWorkSaysHowFarItIs(t *testing.T) {
+func TestMeter_LogsProgress(t *testing.T) {
 	for size, want := range map[int64]string{400: "bytes=100 of_bytes=400 percent=25", 0: "bytes=100\n"} {
 		var log bytes.Buffer
 		m := newMeter(slog.New(slog.NewTextHandler(&log, nil)), nil, "restoring a snapshot", size)
@@ -25,7 +25,7 @@ func TestLongWorkSaysHowFarItIs(t *testing.T) {
 	}
 }
 
-func TestLongWorkEndsWithTheNode(t *testing.T) {
+func TestMeter_AbortsWhenNodeCloses(t *testing.T) {
 	closing := make(chan struct{})
 	m := newMeter(slog.New(slog.DiscardHandler), closing, "writing a snapshot", 0)
 	if _, err := (meteredWriter{io.Discard, m}).Write([]byte("x")); err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/cluster/internal/snapshot"
 )
 
-func TestASnapshotThatRotsWhileTheNodeRunsIsReplaced(t *testing.T) {
+func TestVerifySnapshots_ReplacesCorruptSnapshot(t *testing.T) {
 	t.Parallel()
 	f := newFolder(t, 1)
 	n := f.starts()
@@ -45,9 +45,9 @@ func TestASnapshotThatRotsWhileTheNodeRunsIsReplaced(t *testing.T) {
 	f.starts()
 }
 
-// TestASnapshotThatIsBeingRemovedRaisesNoAlarm verifies a superseded snapshot that Raft has
+// TestVerifySnapshots_IgnoresSnapshotBeingDeleted verifies a superseded snapshot that Raft has
 // partially deleted.
-func TestASnapshotThatIsBeingRemovedRaisesNoAlarm(t *testing.T) {
+func TestVerifySnapshots_IgnoresSnapshotBeingDeleted(t *testing.T) {
 	t.Parallel()
 	for _, file := range []string{"state.bin", "meta.json"} {
 		f := newFolder(t, 1)
@@ -121,9 +121,9 @@ func (s spoilingTransport) InstallSnapshot(id raft.ServerID, target raft.ServerA
 	return err
 }
 
-// TestASpoiltTransferTakesTheReadableSnapshotsOfNobody sends a follower more corrupt snapshots than
+// TestInstallSnapshot_CorruptTransferKeepsReadableSnapshots sends a follower more corrupt snapshots than
 // it retains.
-func TestASpoiltTransferTakesTheReadableSnapshotsOfNobody(t *testing.T) {
+func TestInstallSnapshot_CorruptTransferKeepsReadableSnapshots(t *testing.T) {
 	t.Parallel()
 	mended, refused := make(chan struct{}), make(chan error, 100)
 	c := newTestCluster(t, 3, func(config *Config) {

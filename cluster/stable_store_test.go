@@ -63,8 +63,8 @@ func (e *election) whileStopped(do func(values *bbolt.Bucket) error) {
 	}
 }
 
-// TestHalfAVoteIsNone stops a node between Raft's two writes of a vote.
-func TestHalfAVoteIsNone(t *testing.T) {
+// TestStableStore_IgnoresPartialVote stops a node between Raft's two writes of a vote.
+func TestStableStore_IgnoresPartialVote(t *testing.T) {
 	t.Parallel()
 	e := newElection(t)
 	voter := e.c.node(e.voter)
@@ -87,9 +87,9 @@ func TestHalfAVoteIsNone(t *testing.T) {
 	}
 }
 
-// TestHalfAVoteOfAnEarlierVersionIsNone starts a node whose stable store has an earlier vote for n1
+// TestStableStore_IgnoresPartialVoteOfEarlierVersion starts a node whose stable store has an earlier vote for n1
 // and only the term of the next vote.
-func TestHalfAVoteOfAnEarlierVersionIsNone(t *testing.T) {
+func TestStableStore_IgnoresPartialVoteOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	e := newElection(t)
 	term := e.c.node(e.voter).raft.CurrentTerm() + 5

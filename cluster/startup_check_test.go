@@ -155,7 +155,7 @@ func (f *folder) listing() string {
 	return out.String()
 }
 
-func TestANodeStartsAsLongAsEverythingCanBeRead(t *testing.T) {
+func TestStartCheck_AcceptsCompleteData(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -192,7 +192,7 @@ func TestANodeStartsAsLongAsEverythingCanBeRead(t *testing.T) {
 	}
 }
 
-func TestANodeWithAGapRefusesToStart(t *testing.T) {
+func TestStartCheck_RejectsGap(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	t.Run("the log begins behind the snapshot that can be read", func(t *testing.T) {
@@ -265,7 +265,7 @@ func TestANodeWithAGapRefusesToStart(t *testing.T) {
 	})
 }
 
-func TestASnapshotOfALaterVersionIsNotTakenForARottenOne(t *testing.T) {
+func TestStartCheck_NewerSnapshotIsNotCorrupt(t *testing.T) {
 	t.Parallel()
 	f := newFolder(t, 1)
 	for i := range f.snapshots {
@@ -274,9 +274,9 @@ func TestASnapshotOfALaterVersionIsNotTakenForARottenOne(t *testing.T) {
 	f.refuses("format 9, and this program reads up to", "run a version that can read them")
 }
 
-// TestRaftDoesNotFallBackByItself gives a node a snapshot that passes verification but fails to
+// TestStartCheck_RaftCannotFallBackToOlderSnapshot gives a node a snapshot that passes verification but fails to
 // restore.
-func TestRaftDoesNotFallBackByItself(t *testing.T) {
+func TestStartCheck_RaftCannotFallBackToOlderSnapshot(t *testing.T) {
 	t.Parallel()
 	f := newFolder(t, 1000)
 	rewrite(t, f, 0, func(state []byte) []byte { return repeatLastFrame(t, state) })
@@ -358,7 +358,7 @@ func rewrite(t *testing.T, f *folder, i int, change func(state []byte) []byte) {
 	}
 }
 
-func TestUnfinishedSnapshotsAreRemovedAtTheStart(t *testing.T) {
+func TestStartCheck_RemovesPartialSnapshots(t *testing.T) {
 	t.Parallel()
 	f := newFolder(t, 1)
 	leftover := filepath.Join(f.dir, "n1", snapshot.Dir, "7-99-1700000000000"+snapshot.TempSuffix)

@@ -14,9 +14,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry/operation"
 )
 
-// TestAFullStateCanBeEmptied fills a cluster to its quota. Existing processes can still run and
+// TestStateQuota_FullStateCanBeEmptied fills a cluster to its quota. Existing processes can still run and
 // finish, and pruning frees space.
-func TestAFullStateCanBeEmptied(t *testing.T) {
+func TestStateQuota_FullStateCanBeEmptied(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) {
 		config.Limits = Limits{StateBytes: 100 << 10, LagInterval: 20 * time.Millisecond}
@@ -102,9 +102,9 @@ func TestAFullStateCanBeEmptied(t *testing.T) {
 	must("append", err)
 }
 
-// TestEachWriteHasItsLevelOfHeadroom checks the table of spec A16 on one state, under quotas that
+// TestStateQuota_HeadroomLevelOfEachWrite checks the table of spec A16 on one state, under quotas that
 // put it at each level.
-func TestEachWriteHasItsLevelOfHeadroom(t *testing.T) {
+func TestStateQuota_HeadroomLevelOfEachWrite(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(config *Config) { config.Timing = Timing{} })
 	leader, ctx := c.leader(), t.Context()

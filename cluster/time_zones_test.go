@@ -13,8 +13,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestNodesWithDifferentTimeZones gives n1 older data than the embedded, n2 newer data, and n3 none.
-func TestNodesWithDifferentTimeZones(t *testing.T) {
+// TestTimeZones_DifferBetweenNodes gives n1 older data than the embedded, n2 newer data, and n3 none.
+func TestTimeZones_DifferBetweenNodes(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	dirs := make(map[string]string)

@@ -7,9 +7,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestWhatIsDueComesOnTime checks that an idle leader writes as soon as a timer is due, rather than
+// TestUpkeep_FiresTimersOnTime checks that an idle leader writes as soon as a timer is due, rather than
 // at its next tick.
-func TestWhatIsDueComesOnTime(t *testing.T) {
+func TestUpkeep_FiresTimersOnTime(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(config *Config) { config.tick = time.Hour })
 	n := c.leader()

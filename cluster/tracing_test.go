@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestOnlyAFailedProposalIsAnErrorOfItsSpan(t *testing.T) {
+func TestTracing_OnlyFailedProposalIsSpanError(t *testing.T) {
 	failure := func(code registry.Code) error { return registry.Errorf(code, registry.Fields{}, "test") }
 	for err, want := range map[error]codes.Code{nil: codes.Unset, failure(registry.CodeNotFound): codes.Unset, failure(registry.CodeOutcomeUnknown): codes.Error} {
 		exporter, n := tracetest.NewInMemoryExporter(), &Node{env: new(env)}
@@ -23,8 +23,8 @@ func TestOnlyAFailedProposalIsAnErrorOfItsSpan(t *testing.T) {
 	}
 }
 
-// TestTracesCostNothingWhenOff: every write goes through here.
-func TestTracesCostNothingWhenOff(t *testing.T) {
+// TestTracing_NoAllocationWhenDisabled: every write goes through here.
+func TestTracing_NoAllocationWhenDisabled(t *testing.T) {
 	n := &Node{env: &env{}, replica: &replica{}}
 	ctx := t.Context()
 	if allocated := testing.AllocsPerRun(100, func() {

@@ -10,9 +10,9 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestCatchingUpWithTheLeader has a follower that raft cannot reach: it must not
+// TestCatchUp_AppliesAcknowledgedWrites has a follower that raft cannot reach: it must not
 // take what it knows for what there is.
-func TestCatchingUpWithTheLeader(t *testing.T) {
+func TestCatchUp_AppliesAcknowledgedWrites(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()
@@ -44,8 +44,8 @@ func TestCatchingUpWithTheLeader(t *testing.T) {
 	})
 }
 
-// TestChangesAreTheSameOnEveryNode reads the feed of each node from the start.
-func TestChangesAreTheSameOnEveryNode(t *testing.T) {
+// TestWatchChanges_SameOnEveryNode reads the feed of each node from the start.
+func TestWatchChanges_SameOnEveryNode(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()
@@ -104,9 +104,9 @@ func TestChangesAreTheSameOnEveryNode(t *testing.T) {
 	}
 }
 
-// TestAfterARestoreOlderCursorsAreCompacted: a node that was sent a snapshot
+// TestWatchChanges_RestoreCompactsOlderCursors: a node that was sent a snapshot
 // does not know how the state came about, and those who follow must look again.
-func TestAfterARestoreOlderCursorsAreCompacted(t *testing.T) {
+func TestWatchChanges_RestoreCompactsOlderCursors(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) { config.TrailingLogs = 1 })
 	leader := c.leader()
@@ -177,9 +177,9 @@ func TestAfterARestoreOlderCursorsAreCompacted(t *testing.T) {
 	}
 }
 
-// TestAReadIndexIsVouchedForByTheLeader: a node that cannot show that it leads
+// TestReadIndex_RequiresConfirmedLeader: a node that cannot show that it leads
 // does not know how far the others are.
-func TestAReadIndexIsVouchedForByTheLeader(t *testing.T) {
+func TestReadIndex_RequiresConfirmedLeader(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()

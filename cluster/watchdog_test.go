@@ -36,7 +36,7 @@ func mustBeFatal(c *testCluster, text string) {
 	}
 }
 
-func TestAnAppendThatHangsIsFatal(t *testing.T) {
+func TestWatchdog_StalledAppendIsFatal(t *testing.T) {
 	t.Parallel()
 	stores := make(map[string]*blockingStore)
 	c := newTestCluster(t, 1, func(config *Config) {
@@ -57,7 +57,7 @@ func TestAnAppendThatHangsIsFatal(t *testing.T) {
 	}
 }
 
-func TestATakeoverThatIsNotAppliedIsFatal(t *testing.T) {
+func TestWatchdog_UnappliedTakeoverIsFatal(t *testing.T) {
 	t.Parallel()
 	var unblock func()
 	c := newTestCluster(t, 1, func(config *Config) {
@@ -72,7 +72,7 @@ func TestATakeoverThatIsNotAppliedIsFatal(t *testing.T) {
 	}
 }
 
-func TestALeadershipTransferThatDoesNotEndIsFatal(t *testing.T) {
+func TestWatchdog_StuckTransferIsFatal(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	leader := c.leader()
@@ -93,7 +93,7 @@ func TestALeadershipTransferThatDoesNotEndIsFatal(t *testing.T) {
 	}
 }
 
-func TestAStopwatchDoesNotCountTimeInWhichTheProcessStoodStill(t *testing.T) {
+func TestStopwatch_IgnoresProcessPauses(t *testing.T) {
 	s := stopwatch{step: 2 * time.Second}
 	now := time.Now()
 	for _, test := range []struct{ gap, want time.Duration }{
@@ -121,7 +121,7 @@ func (snapshotRefuser) InstallSnapshot(raft.ServerID, raft.ServerAddress, *raft.
 	return errUnreachable
 }
 
-func TestSnapshotsSentAgainAndAgainRaiseAnAlarm(t *testing.T) {
+func TestWatchdog_RepeatedSnapshotsRaiseAlarm(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) {
 		config.TrailingLogs = 1
@@ -175,7 +175,7 @@ func (fixedStatus) ReadIndex(context.Context, string) (uint64, error) {
 
 func (fixedStatus) Meet(context.Context, string, string) error { return errUnreachable }
 
-func TestLagThatGrowsUnderHealthyHeartbeatsRaisesAnAlarm(t *testing.T) {
+func TestWatchdog_GrowingLagRaisesAlarm(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(config *Config) {
 		config.Limits = Limits{LagGrowths: 3, LagEntries: 10, LagInterval: time.Hour}
@@ -211,7 +211,7 @@ func TestLagThatGrowsUnderHealthyHeartbeatsRaisesAnAlarm(t *testing.T) {
 	}
 }
 
-func TestMuchAppendedAsksForASnapshot(t *testing.T) {
+func TestCompaction_LogBytesTriggerSnapshot(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(config *Config) {
 		config.Limits = Limits{LogBytes: 1000, Append: 10 * time.Second}
@@ -228,7 +228,7 @@ func TestMuchAppendedAsksForASnapshot(t *testing.T) {
 	}
 }
 
-func TestASnapshotThatTheDiskDoesNotTakeRaisesAnAlarm(t *testing.T) {
+func TestWatchdog_FailedSnapshotWriteRaisesAlarm(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	leader := c.leader()
@@ -259,7 +259,7 @@ func TestASnapshotThatTheDiskDoesNotTakeRaisesAnAlarm(t *testing.T) {
 	}
 }
 
-func TestMetricsOfANode(t *testing.T) {
+func TestCollect_ExportsNodeMetrics(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	leader := c.leader()

@@ -80,7 +80,7 @@ func (s *workerScene) expect(when, want string) {
 	}
 }
 
-func TestWorkersStayListedWhileTheyPollOrRun(t *testing.T) {
+func TestListWorkers_KeepsPollingAndRunningWorkers(t *testing.T) {
 	t.Parallel()
 	s, ctx := newWorkerScene(t, 1, "email", "emial", "sms", "lock"), t.Context()
 	s.check(s.n.ClaimProcessLease(ctx, "job-3", workerClaim("locker").Owner, 3_600_000))
@@ -128,7 +128,7 @@ func TestWorkersStayListedWhileTheyPollOrRun(t *testing.T) {
 	s.expect("with a worker for all kinds", "any[]0 idle[fax]0")
 }
 
-func TestANewLeaderCallsNoKindUnserved(t *testing.T) {
+func TestListWorkers_NewLeaderReportsNoUnservedKind(t *testing.T) {
 	slowtest.Mark(t)
 	t.Parallel()
 	s, ctx := newWorkerScene(t, 3, "email", "emial", "sms"), t.Context()
@@ -163,7 +163,7 @@ func TestANewLeaderCallsNoKindUnserved(t *testing.T) {
 	s.expect("after its report", "busy[email sms]1 !emial")
 }
 
-func TestTheWorkerTableIsBounded(t *testing.T) {
+func TestWorkerTable_IsBounded(t *testing.T) {
 	for name, kinds := range map[string][]string{"by count": nil, "by size": {strings.Repeat("k", registry.MaxStringBytes)}} {
 		t.Run(name, func(t *testing.T) {
 			var table workerTable
@@ -185,7 +185,7 @@ func TestTheWorkerTableIsBounded(t *testing.T) {
 	}
 }
 
-func TestWorkersThatAreTooOldForAJobAreReported(t *testing.T) {
+func TestListWorkers_ReportsOutdatedWorkers(t *testing.T) {
 	t.Parallel()
 	s, ctx := newWorkerScene(t, 1, "email"), t.Context()
 	claim := func(name string, version uint32) (claims []registry.ClaimedProcess) {

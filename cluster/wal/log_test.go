@@ -54,9 +54,9 @@ type history struct {
 
 var seeds = flag.Uint64("seeds", 10, "how many random histories of a log are tried")
 
-// TestTheLogAgreesWithAModel makes random operations on a log of small files. Some are
+// TestLog_MatchesModel makes random operations on a log of small files. Some are
 // interrupted by a loss of power, with any part of what they wrote.
-func TestTheLogAgreesWithAModel(t *testing.T) {
+func TestLog_MatchesModel(t *testing.T) {
 	slowtest.Mark(t)
 	crashes := make(map[string]int)
 	for seed := range *seeds {
@@ -275,8 +275,8 @@ func (h *history) put(before, after map[string][]byte, part func() int, back fun
 	}
 }
 
-// TestReadersGetTheEntryOrNone has many read while entries come and go at both ends.
-func TestReadersGetTheEntryOrNone(t *testing.T) {
+// TestGetLog_ConcurrentWithWrites has many read while entries come and go at both ends.
+func TestGetLog_ConcurrentWithWrites(t *testing.T) {
 	dir, list := filled(t)
 	log, err := Open(dir, list)
 	if err != nil {
@@ -373,7 +373,7 @@ func edit(t *testing.T, dir string, index uint64, change func(data []byte, at in
 func flip(data []byte, at int) []byte { data[at+5] ^= 1; return data }
 
 // The files of such a log begin at 1, 4, 7 and 10.
-func TestALogThatLostEntriesIsNotOpened(t *testing.T) {
+func TestOpen_RejectsLogWithLostEntries(t *testing.T) {
 	for name, test := range map[string]struct {
 		index uint64
 		full  uint32
@@ -420,9 +420,9 @@ func laterFormat(data []byte) []byte {
 	return reseal(header)
 }
 
-// TestWhatIsLeftOfAWriteIsNeverJoined has a crash leave the first and the last of three
+// TestOpen_TornWriteIsNotResurrected has a crash leave the first and the last of three
 // entries, and writes another one where the second was.
-func TestWhatIsLeftOfAWriteIsNeverJoined(t *testing.T) {
+func TestOpen_TornWriteIsNotResurrected(t *testing.T) {
 	dir, list := filled(t)
 	entry := func(index, term uint64) *raft.Log {
 		return &raft.Log{Index: index, Term: term, Data: bytes.Repeat([]byte{byte('a' + index)}, 1000)}
@@ -447,8 +447,8 @@ func TestWhatIsLeftOfAWriteIsNeverJoined(t *testing.T) {
 	}
 }
 
-// TestDamageInAnOlderFileIsFoundWhenItIsRead: such a file is not read at the start.
-func TestDamageInAnOlderFileIsFoundWhenItIsRead(t *testing.T) {
+// TestGetLog_DetectsCorruptOlderSegment: such a file is not read at the start.
+func TestGetLog_DetectsCorruptOlderSegment(t *testing.T) {
 	dir, list := filled(t)
 	edit(t, dir, 5, flip)
 	log, err := Open(dir, list)
@@ -464,8 +464,8 @@ func TestDamageInAnOlderFileIsFoundWhenItIsRead(t *testing.T) {
 	}
 }
 
-// TestAfterAWriteThatFailedTheLogTakesNoMore, and finds all that was acknowledged.
-func TestAfterAWriteThatFailedTheLogTakesNoMore(t *testing.T) {
+// TestLog_RejectsWritesAfterFailure, and finds all that was acknowledged.
+func TestLog_RejectsWritesAfterFailure(t *testing.T) {
 	dir, list := filled(t)
 	log, err := Open(dir, list)
 	if err != nil {

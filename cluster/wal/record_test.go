@@ -29,8 +29,8 @@ func sample() []byte {
 
 var update = flag.Bool("update", false, "write the golden file anew")
 
-// TestTheFormatStays compares with a file of format 1, which is never to change.
-func TestTheFormatStays(t *testing.T) {
+// TestFormat_MatchesGoldenFile compares with a file of format 1, which is never to change.
+func TestFormat_MatchesGoldenFile(t *testing.T) {
 	const path = "testdata/format1.hex"
 	if *update {
 		if err := os.WriteFile(path, []byte(hex.Dump(sample())), 0o600); err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestAdviceQuotesUserText(t *testing.T) {
+func TestAdvice_QuotesUserText(t *testing.T) {
 	c := healthyChecker()
 	c.Limits = []registry.LimitRecord{
 		{Key: "x;touch y", Paused: &registry.Pause{}}, {Key: "-a/", Each: true, Paused: &registry.Pause{}}, {Key: "b/", Paused: &registry.Pause{}},

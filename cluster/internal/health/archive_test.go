@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestAnArchiveIsReportedByLagOrBySize(t *testing.T) {
+func TestArchiveFinding_LagOrSize(t *testing.T) {
 	for want, archive := range map[string]registry.Archive{
 		"": {LagMs: 299_000, BacklogBytes: 19 << 20},
 		"warning the archive is 5m0s behind: 7 finished jobs": {LagMs: 300_000, Last: 9, Cursor: registry.ArchiveCursor{Position: 2}},
@@ -30,7 +30,7 @@ func TestAnArchiveIsReportedByLagOrBySize(t *testing.T) {
 	}
 }
 
-func TestAStateThatIsFullOfBacklogIsNotToBePruned(t *testing.T) {
+func TestMemoryFinding_BacklogIsNotPrunable(t *testing.T) {
 	c := healthyChecker()
 	c.Archive.BacklogBytes = 90 << 20
 	c.memory(&registry.MemberStatus{ID: c.Status.Leader, NodeStatus: registry.NodeStatus{StateBytes: 101 << 20, StateQuota: 100 << 20}})

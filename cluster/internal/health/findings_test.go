@@ -134,7 +134,7 @@ func TestFindings(t *testing.T) {
 	}
 }
 
-func TestClockOffsetAllowsForTheTimeOfTheQuestion(t *testing.T) {
+func TestClockOffset_AllowsForRoundTrip(t *testing.T) {
 	for _, test := range []struct {
 		read, asked, answered uint64
 		want                  time.Duration

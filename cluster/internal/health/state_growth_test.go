@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestGrowthTellsWhenTheStateWillBeFull checks that the forecast uses only the last day's samples.
-func TestGrowthTellsWhenTheStateWillBeFull(t *testing.T) {
+// TestGrowth_ForecastsFullState checks that the forecast uses only the last day's samples.
+func TestGrowth_ForecastsFullState(t *testing.T) {
 	begin := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		seen time.Duration

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestMemoryFindingsSayWhatToDo(t *testing.T) {
+func TestMemoryFinding_Advice(t *testing.T) {
 	for name, test := range map[string]struct {
 		status registry.NodeStatus
 		want   []string

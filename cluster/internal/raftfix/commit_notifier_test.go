@@ -19,7 +19,7 @@ func (s noticeSink) AppendEntries(_ raft.ServerID, _ raft.ServerAddress, r *raft
 	return nil
 }
 
-func TestANoticeNamesOnlyACommittedEntryThatTheFollowerHas(t *testing.T) {
+func TestCommitNotifier_NamesOnlyCommittedEntryOfFollower(t *testing.T) {
 	for name, c := range map[string]struct {
 		commit, term, last uint64
 		want               string

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestRaftSaysOnceThatAPeerIsDown(t *testing.T) {
+func TestLogger_DemotesRepeatedPeerErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines bytes.Buffer
 		raft := NewLogger(slog.New(slog.NewTextHandler(&lines, nil)))
@@ -34,7 +34,7 @@ func TestRaftSaysOnceThatAPeerIsDown(t *testing.T) {
 	})
 }
 
-func TestTheFirstElectionIsNoWarning(t *testing.T) {
+func TestLogger_FirstElectionIsNoWarning(t *testing.T) {
 	var lines bytes.Buffer
 	logger := NewLogger(slog.New(slog.NewTextHandler(&lines, nil)))
 	for leader, level := range map[raft.ServerID]string{"": "INFO", "n1": "WARN"} {
@@ -46,8 +46,8 @@ func TestTheFirstElectionIsNoWarning(t *testing.T) {
 	}
 }
 
-// TestARaftLineHasEachKeyOnce matters because Elasticsearch rejects a line with a duplicate key.
-func TestARaftLineHasEachKeyOnce(t *testing.T) {
+// TestLogger_NoDuplicateKeys matters because Elasticsearch rejects a line with a duplicate key.
+func TestLogger_NoDuplicateKeys(t *testing.T) {
 	var lines bytes.Buffer
 	logger := NewLogger(slog.New(slog.NewJSONHandler(&lines, nil)).With("node", "n1"))
 	logger.Info("entering candidate state", "node", new(raft.Raft), "term", 3)

@@ -2,7 +2,7 @@ package readindex
 
 import "testing"
 
-func TestQuorumOfVoters(t *testing.T) {
+func TestQuorum_HighestValueOfMajority(t *testing.T) {
 	for _, test := range []struct {
 		confirmed []uint64
 		want      uint64

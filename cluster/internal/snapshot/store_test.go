@@ -17,7 +17,7 @@ func (w wrapped) WrappedReadCloser() io.ReadCloser { return w.ReadCloser }
 
 var _ raft.ReadCloserWrapper = wrapped{}
 
-func TestTheSizeOfASnapshotIsKnownToItsReader(t *testing.T) {
+func TestSizeOf_OpenSnapshot(t *testing.T) {
 	file := sizedFile{io.NopCloser(strings.NewReader("abc")), 3}
 	if size := SizeOf(wrapped{file}); size != 3 {
 		t.Errorf("size %d, want 3", size)
@@ -28,7 +28,7 @@ func TestTheSizeOfASnapshotIsKnownToItsReader(t *testing.T) {
 }
 
 // Disaster recovery writes a snapshot without a node, and so without a failure callback.
-func TestADiskErrorIsReturnedWithoutAFailureCallback(t *testing.T) {
+func TestStore_DiskErrorWithoutFailureCallback(t *testing.T) {
 	dir := t.TempDir()
 	store, err := NewStore(dir, raft.NewInmemStore())
 	if err != nil {

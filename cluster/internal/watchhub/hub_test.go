@@ -12,8 +12,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestTheWindowAnswersOrSaysThatItCannot compares a small window with the complete list of changes.
-func TestTheWindowAnswersOrSaysThatItCannot(t *testing.T) {
+// TestAfter_ReturnsChangesOrCompacted compares a small window with the complete list of changes.
+func TestAfter_ReturnsChangesOrCompacted(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := newHub(rapid.IntRange(1, 12).Draw(t, "limit"))
 		var all []registry.ProcessChange
@@ -59,7 +59,7 @@ func TestTheWindowAnswersOrSaysThatItCannot(t *testing.T) {
 	})
 }
 
-func TestAPageOfChangesNeverSplitsARevision(t *testing.T) {
+func TestAfter_PageNeverSplitsRevision(t *testing.T) {
 	h := newHub(windowChanges)
 	changes := make([]registry.ProcessChange, 3*registry.WatchPageRows)
 	for i := range changes {
@@ -83,7 +83,7 @@ func TestAPageOfChangesNeverSplitsARevision(t *testing.T) {
 	}
 }
 
-func TestAFeedThatWaitsIsWoken(t *testing.T) {
+func TestAfter_WakesWaitingFeed(t *testing.T) {
 	h := newHub(8)
 	_, more, _ := h.After(0)
 	h.Publish(nil)
@@ -132,7 +132,7 @@ func runningHub(t *testing.T, limit int) *Hub {
 	return h
 }
 
-func TestFollowersHearOfTheirProcessOnly(t *testing.T) {
+func TestFollow_WakesOnlyForOwnProcess(t *testing.T) {
 	h := runningHub(t, 8)
 	p1, _ := h.listen("p")
 	p2, unfollow := h.listen("p")
@@ -153,7 +153,7 @@ func TestFollowersHearOfTheirProcessOnly(t *testing.T) {
 	<-q.signal
 }
 
-func TestFollowersOfAFullWindowAreAllWoken(t *testing.T) {
+func TestFollow_OverflowWakesAll(t *testing.T) {
 	h := newHub(4)
 	p, _ := h.listen("p")
 	for revision := range uint64(9) {
@@ -165,9 +165,9 @@ func TestFollowersOfAFullWindowAreAllWoken(t *testing.T) {
 	<-p.signal
 }
 
-// TestFollowersComeAndGo follows and unfollows concurrently with publishing, and checks that no
+// TestFollow_UnfollowLeaksNothing follows and unfollows concurrently with publishing, and checks that no
 // follower leaks.
-func TestFollowersComeAndGo(t *testing.T) {
+func TestFollow_UnfollowLeaksNothing(t *testing.T) {
 	h := runningHub(t, 64)
 	stop := make(chan struct{})
 	var publishing, following sync.WaitGroup
