@@ -211,7 +211,7 @@ func (i *Identity) notePosition(nodeID string, h *heard) {
 	if i.positions == nil || len(i.positions) >= maxGreetings {
 		i.positions = make(map[[2]string]heard)
 	}
-	i.positions[[2]string{nodeID, h.instanceID}] = heard{greeting: greeting{Position: h.Position}, at: h.at}
+	i.positions[[2]string{nodeID, h.instanceID}] = heard{greeting: greeting{Position: h.Position}, at: time.Now()}
 }
 
 // trusts reports whether to accept the greeting on an inbound connection. A member trusts other

@@ -37,5 +37,5 @@
 //
 // The write-ahead log is package wal. The watch hub, the read index, the snapshot store, the
 // standalone workarounds for hashicorp/raft and the health findings are packages below
-// cluster/internal, which [Node] wires together.
+// cluster/internal. [Node] wires them together with the unexported parts of this package.
 package cluster
