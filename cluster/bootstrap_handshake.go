@@ -248,9 +248,6 @@ func (i *Identity) lastGreeting(nodeID string) (heard, bool) {
 func (i *Identity) Reached(nodeID, addr string) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.reached == nil {
-		i.reached = make(map[string]string)
-	}
 	i.reached[nodeID] = addr
 }
 

@@ -121,10 +121,9 @@ func (o *OldState) replay(storage *Storage, logger *slog.Logger) error {
 			return err
 		}
 	}
-	var at uint64
-	o.machine.Read(func(v fsm.View) { at = v.Position().Index })
+	o.look()
 	var entry raft.Log
-	for index := max(at+1, o.Source.FirstLogIndex); index <= o.Source.LastLogIndex; index++ {
+	for index := max(o.Index+1, o.Source.FirstLogIndex); index <= o.Source.LastLogIndex; index++ {
 		if err := storage.store.GetLog(index, &entry); err != nil {
 			return fmt.Errorf("read log entry %d: %w", index, err)
 		}

@@ -112,9 +112,10 @@ func (m *membership) checkJoining(ctx context.Context, id, addr string) (instanc
 	// The node may have just started. It responds without a status until its data directory is
 	// open.
 	begun := time.Now()
+	var h heard
 	for {
 		err = m.handshakes.handshake(ctx, id, addr)
-		h, _ := m.identity.lastGreeting(id)
+		h, _ = m.identity.lastGreeting(id)
 		if err == nil && h.Status.ReadsFormat > 0 || time.Since(begun) > statusTimeout || ctx.Err() != nil {
 			break
 		}
@@ -123,7 +124,6 @@ func (m *membership) checkJoining(ctx context.Context, id, addr string) (instanc
 	if err != nil {
 		return "", rejectChange("addr", "node %s is unreachable at %s; start it with --join first (%v)", id, addr, err)
 	}
-	h, _ := m.identity.lastGreeting(id)
 	own, _ := m.identity.founding()
 	if h.ClusterID != "" && h.ClusterID != own {
 		return "", rejectChange("addr", "%s belongs to cluster %s, but this is cluster %s", id, h.ClusterID, own)
@@ -154,11 +154,9 @@ func (m *membership) recordMember(ctx context.Context, member fsm.Member) error 
 func (m *membership) awaitCaughtUp(ctx context.Context, id string) error {
 	poll := time.NewTicker(catchUpPoll)
 	defer poll.Stop()
-	var last error
 	for {
-		status, err := m.config.Peers.NodeStatus(ctx, id)
-		last = err
-		if err == nil {
+		status, last := m.config.Peers.NodeStatus(ctx, id)
+		if last == nil {
 			commit := m.raft.CommitIndex()
 			if status.AppliedIndex+catchUpGap >= commit && status.AppliedIndex > 0 {
 				return nil

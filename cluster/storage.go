@@ -190,7 +190,7 @@ func openIdentity(store raft.StableStore, nodeID string) (*Identity, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read identity: %w", err)
 	}
-	i := &Identity{store: store, process: newID(), news: make(chan struct{}, 1), greeted: make(chan struct{}, 1)}
+	i := &Identity{store: store, process: newID(), reached: make(map[string]string), news: make(chan struct{}, 1), greeted: make(chan struct{}, 1)}
 	if len(data) > 0 {
 		if err := json.Unmarshal(data, &i.record); err != nil {
 			return nil, fmt.Errorf("read identity: %w", err)
