@@ -157,7 +157,7 @@ var forms = []form{
 // fullRecord sets every optional member of a record.
 func fullRecord() registry.ProcessRecord {
 	r := smallRecord
-	r.EventTypes = rules.CoreEventTypes()[:1]
+	r.EventTypes = rules.CompleteEventTypes(nil)[:1]
 	r.EnvRef, r.WakeTarget = ptr("env"), &registry.SessionScope{SessionID: "s"}
 	r.ExternalRef = &registry.ProcessExternalRef{Backend: "b", ID: "i"}
 	r.FirstStarted = &registry.ProcessStarted{Owner: opaqueOwner}

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -91,10 +92,7 @@ func answerPayment(w http.ResponseWriter, r *http.Request, spoiled spoiling, id 
 	case answerLost:
 		panic(http.ErrAbortHandler) // closes the connection
 	case answerLate:
-		select {
-		case <-time.After(lateBy):
-		case <-r.Context().Done():
-		}
+		retry.Sleep(r.Context(), lateBy)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	fmt.Fprintf(w, "{\"id\":\"payment-%d\"}\n", id)

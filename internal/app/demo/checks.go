@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -136,9 +137,7 @@ func (d *demo) statesAgree(ctx context.Context) error {
 		} else if missing == nil {
 			return nil
 		}
-		select {
-		case <-time.After(pollInterval):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, pollInterval) {
 			return missing
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -41,12 +42,10 @@ func RunWorker(ctx context.Context, addrs []string, name string, out io.Writer) 
 		writeEvent(out, workerEvent{Worker: name, Action: actionStarted, ID: run.ID(), Token: run.Lease().Fence().FencingToken})
 		// Once the result is recorded, a later attempt does not send the email again.
 		return work.Do(ctx, run, "send", func(ctx context.Context) (string, error) {
-			select {
-			case <-time.After(sendDuration):
-				return name, nil
-			case <-ctx.Done():
+			if !retry.Sleep(ctx, sendDuration) {
 				return "", context.Cause(ctx)
 			}
+			return name, nil
 		})
 	})
 	return w.Run(ctx)

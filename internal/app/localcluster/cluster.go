@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -239,8 +240,6 @@ const leaderTimeout = 30 * time.Second
 func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	again := time.NewTicker(pollInterval)
-	defer again.Stop()
 	for {
 		status, err := c.askStatus(ctx)
 		if err == nil {
@@ -251,9 +250,7 @@ func (c *Cluster) Leader(ctx context.Context) (int, error) {
 			}
 			err = errors.New("no leader is known")
 		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, pollInterval) {
 			return 0, fmt.Errorf("find the leader: %w", err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -80,14 +81,10 @@ var diagnostics = map[string]func(ctx context.Context, n *Node, cpu time.Duratio
 			return err
 		}
 		defer pprof.StopCPUProfile()
-		enough := time.NewTimer(min(cpu, maxCPUProfile))
-		defer enough.Stop()
-		select {
-		case <-enough.C:
-			return nil
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, min(cpu, maxCPUProfile)) {
 			return ctx.Err()
 		}
+		return nil
 	},
 }
 

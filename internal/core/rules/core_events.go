@@ -32,12 +32,6 @@ func terminalType(name string, state registry.ProcessState) registry.ProcessEven
 	return t
 }
 
-// CoreEventTypes returns the seven core event types. Their schemas and selectors are shared and
-// must not be modified. See spec 4.1.
-func CoreEventTypes() []registry.ProcessEventType {
-	return append([]registry.ProcessEventType(nil), coreTypes...)
-}
-
 // CoreEventType returns the core event type with this name. The values that it points to must not
 // be modified.
 func CoreEventType(name string) (registry.ProcessEventType, bool) {

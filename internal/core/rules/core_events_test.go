@@ -22,14 +22,8 @@ func names(types []registry.ProcessEventType) []string {
 
 func TestCoreEventTypes(t *testing.T) {
 	t.Run("there are seven in their order", func(t *testing.T) {
-		if got := names(rules.CoreEventTypes()); !slices.Equal(got, coreNames) {
+		if got := names(rules.CompleteEventTypes(nil)); !slices.Equal(got, coreNames) {
 			t.Errorf("got %v", got)
-		}
-	})
-	t.Run("changing the list leaves the next one alone", func(t *testing.T) {
-		rules.CoreEventTypes()[0].Name = "changed"
-		if got := rules.CoreEventTypes()[0].Name; got != coreNames[0] {
-			t.Errorf("got %s", got)
 		}
 	})
 	t.Run("each is found by its name and nothing else is", func(t *testing.T) {
@@ -64,7 +58,7 @@ func TestCompleteEventTypes(t *testing.T) {
 		{"extras come first when the seven are missing", []registry.ProcessEventType{extra}, append([]string{"extra"}, coreNames...)},
 		{"declared core types stay where they are", []registry.ProcessEventType{completed, extra},
 			[]string{coreNames[3], "extra", coreNames[0], coreNames[1], coreNames[2], coreNames[4], coreNames[5], coreNames[6]}},
-		{"a complete list stays as it is", append(rules.CoreEventTypes(), extra), append(slices.Clone(coreNames), "extra")},
+		{"a complete list stays as it is", append(rules.CompleteEventTypes(nil), extra), append(slices.Clone(coreNames), "extra")},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got := rules.CompleteEventTypes(c.in)

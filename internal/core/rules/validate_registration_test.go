@@ -181,7 +181,7 @@ func TestValidateRegistration(t *testing.T) {
 }
 
 func manyTypes(count int) []registry.ProcessEventType {
-	types := rules.CoreEventTypes()
+	types := rules.CompleteEventTypes(nil)
 	for i := len(types); i < count; i++ {
 		types = append(types, eventType("type-"+strings.Repeat("x", i), registry.EventSemanticsSpec{}))
 	}

@@ -2,6 +2,7 @@ package rules_test
 
 import (
 	"encoding/hex"
+	"slices"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -15,7 +16,7 @@ func plainRegistration(id string) registry.ProcessRegistration {
 		Input:       registry.ProcessInput{Kind: registry.InputExternal},
 		Disposition: registry.ExternallyOwned,
 		Identity:    registry.ProcessIdentity{Kind: "external"},
-		EventTypes:  rules.CoreEventTypes(),
+		EventTypes:  slices.Clone(rules.CompleteEventTypes(nil)),
 	}
 }
 
