@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -87,28 +88,13 @@ func (w *Worker) watchCancelRequests(ctx context.Context, watcher eventWatcher, 
 // noteCancelRequest interrupts the attempt. A forced request has already finished the job.
 func (r *Run) noteCancelRequest(event *registry.ProcessEvent) {
 	r.interrupt(ErrCancelRequested, func() {
-		r.cancelling = cmp.Or(r.cancelling, cancelReason(*event))
+		r.requested.Cancel = cmp.Or(r.requested.Cancel, cancelReason(*event))
 		r.ended = r.ended || rules.ForcedCancel(event.ProcessID, event.ReplayKey)
 	})
 }
 
 // cleansUp reports whether the job was submitted with [CleanupTimeout].
 func (r *Run) cleansUp() bool { return r.process.Policy.CleanupMs > 0 }
-
-// owesCleanup reports whether the handler has to run although the job was canceled before this
-// attempt, because an earlier one may have had effects.
-func (r *Run) owesCleanup() bool {
-	return r.cleansUp() && (!r.startedHere() || len(r.process.PastLives) > 0)
-}
-
-// cleanupResumes reports whether a canceled job gets another attempt, after its handler has returned
-// err. The caller holds the lock.
-func (r *Run) cleanupResumes(err error) bool {
-	if !r.cleansUp() || r.process.Disposition != registry.Rerunnable {
-		return false
-	}
-	return r.parking != nil || r.draining || r.lease.Err() != nil || r.aborted && !errors.Is(err, errFinal)
-}
 
 // checkRequests interrupts an attempt if its job has finished, or has a cancel or abandon request.
 func (w *Worker) checkRequests(ctx context.Context, run *Run) error {
@@ -117,56 +103,43 @@ func (w *Worker) checkRequests(ctx context.Context, run *Run) error {
 	if err != nil && !gone {
 		return err
 	}
-	switch {
-	case gone || record.Status.State.Terminal() || record.Life != run.process.Life:
+	if gone || record.Status.State.Terminal() || record.Life != run.process.Life {
 		// If this worker was paused, its lease has expired, which allowed another to finish the
 		// job. Err checks the clock, and makes ErrLeaseLost the cause in that case.
 		if run.lease.Err() == nil {
 			run.interrupt(ErrProcessEnded, func() { run.ended = true })
 		}
 		return nil
-	case record.AbandonRequest != nil:
-		run.interrupt(ErrAbandonRequested, func() { run.abandoning = reasonOf(record.AbandonRequest) })
 	}
-	if request := record.Runs.Cancellation; request != nil { // it has no event if the log is full
-		run.interrupt(ErrCancelRequested, func() { run.cancelling = cmp.Or(run.cancelling, &request.Reason) })
-	}
+	run.noteRequests(jobs.StopOf(&record)) // a cancel request has no event if the log is full
 	if _, known := run.CancelRequested(); known {
 		return nil
 	}
-	reason, err := w.findCancelRequest(ctx, record.ID)
-	if reason != nil {
-		run.interrupt(ErrCancelRequested, func() { run.cancelling = reason })
-	}
-	return err
-}
-
-func reasonOf(request *registry.AbandonRequest) *string {
-	if request.Reason == nil {
-		return new(string)
-	}
-	return request.Reason
-}
-
-// findCancelRequest returns the reason of the job's first cancel request, or nil if there is none.
-// It counts first, to avoid reading the event log in the common case.
-func (w *Worker) findCancelRequest(ctx context.Context, processID string) (*string, error) {
-	count, err := w.registry.CountEventsThrough(ctx, processID, registry.EventCancelRequested, math.MaxUint64)
+	// Before storage format 3, only an event shows the request. Counting spares most jobs a read of their log.
+	count, err := w.registry.CountEventsThrough(ctx, record.ID, registry.EventCancelRequested, math.MaxUint64)
 	if err != nil || count == 0 {
-		return nil, err
+		return err
 	}
-	events := registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-		return w.registry.EventsAfter(ctx, processID, 0, page)
-	})
-	for event, err := range events {
+	for event, err := range jobs.Events(ctx, w.registry, record.ID, 0) {
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if event.EventType == registry.EventCancelRequested {
-			return cancelReason(event), nil
+			run.noteRequests(jobs.Stop{Cancel: cancelReason(event)})
+			break
 		}
 	}
-	return nil, nil
+	return nil
+}
+
+// noteRequests interrupts the attempt if there is a request. The first reason of a cancellation stays.
+func (r *Run) noteRequests(stop jobs.Stop) {
+	if stop.Abandon != nil {
+		r.interrupt(ErrAbandonRequested, func() { r.requested.Abandon = stop.Abandon })
+	}
+	if stop.Cancel != nil {
+		r.interrupt(ErrCancelRequested, func() { r.requested.Cancel = cmp.Or(r.requested.Cancel, stop.Cancel) })
+	}
 }
 
 // cancelReason returns the reason of a cancel request. Any client can write the payload, so the

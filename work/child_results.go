@@ -3,9 +3,11 @@ package work
 import (
 	"context"
 	"errors"
+	"iter"
 	"maps"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -14,18 +16,9 @@ import (
 // it never changes and the child is deleted only with its parent. A failure is, because the child
 // may be continued. Spec 9.9.
 
-// finishedChild is what an attempt has learned about a child that has finished.
-type finishedChild struct {
-	output    registry.ProcessAwaitOutput
-	large     *registry.LargeValue
-	endedAtMs uint64
-	// byParent means that it was canceled because its parent was.
-	byParent bool
-}
-
 // childCache is guarded by the journal's lock.
 type childCache struct {
-	finished map[string]finishedChild
+	finished map[string]*jobs.FinishedChild
 	// gets counts the children that were read singly, and listed is set once all were read.
 	gets   int
 	listed bool
@@ -51,7 +44,7 @@ func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
 	}
 	// A replay that passes many single waits lists the children once.
 	list := len(unknown) > maxSingleReads || !cache.listed && cache.gets >= maxSingleReads
-	var found map[string]*finishedChild
+	var found map[string]*jobs.FinishedChild
 	ctx = r.whileLeased(ctx)
 	r.journal.unlocked(func() {
 		err = retryWhileTrusted(ctx, r.lease, func(ctx context.Context) (err error) {
@@ -61,83 +54,66 @@ func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
 	})
 	// The cancel request may not have reached this worker yet. The handler must learn of it first, or
 	// it would take the end of its children for their failure, and skip its cleanup.
-	stopped := func(child *finishedChild) bool { return child != nil && child.byParent }
+	stopped := func(child *jobs.FinishedChild) bool { return child.ByParent }
 	if err == nil && slices.ContainsFunc(slices.Collect(maps.Values(found)), stopped) && !r.stopRequested() {
 		err = r.readJournal(ctx, r.journal.reads+1)
 	}
 	if err != nil {
-		return err
+		return handlerError(err)
 	}
 	cache.gets, cache.listed = cache.gets+len(unknown), cache.listed || list
-	if cache.finished == nil {
-		cache.finished = make(map[string]finishedChild)
-	}
-	for id, child := range found {
-		if child != nil {
-			cache.finished[id] = *child
-		}
-	}
-	for _, id := range unknown {
-		if _, exists := found[id]; !exists {
-			cache.finished[id] = finishedChild{output: journal.DeletedChild()}
-		}
-	}
+	maps.Copy(cache.finished, found)
 	return nil
 }
 
-// fetchChildren returns nil for a child that is unfinished, and nothing for one that is deleted.
-func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[string]*finishedChild, error) {
-	found := make(map[string]*finishedChild)
-	var stuck error
-	add := func(record *registry.ProcessRecord) {
-		// A list also has the jobs that were merely submitted with CausedBy.
-		if foreign := journal.CheckChild(r.process.ID, record); foreign != nil {
-			if slices.Contains(ids, record.ID) {
-				stuck = Fail(FailureInvalidStep, foreign)
-			}
-			return
-		}
-		// The registry has checked the attached children.
-		if stuck == nil && record.SerialWait != nil && record.Parent.Detached && slices.Contains(ids, record.ID) {
-			stuck = r.checkNotBehind(ctx, record)
-		}
-		found[record.ID] = nil
-		if record.Status.AwaitOutput != nil {
-			request := record.Runs.Cancellation
-			found[record.ID] = &finishedChild{*record.Status.AwaitOutput, record.LargeResult, record.EndedAtMs, request != nil && request.ByParent}
-		}
-	}
+// fetchChildren returns those of the children that have finished. With list, it also returns others.
+func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[string]*jobs.FinishedChild, error) {
+	found := make(map[string]*jobs.FinishedChild)
 	if list {
-		filter := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: r.process.ID}
-		for record, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-			page.Size = registry.MaxPageSize
-			return r.registry.ListProcesses(ctx, filter, page)
-		}) {
+		deleted := jobs.DeletedChild()
+		for _, id := range ids {
+			found[id] = deleted // unless the list has it
+		}
+		for record, err := range r.causedJobs(ctx) {
 			if err != nil {
 				return nil, err
 			}
-			add(&record)
+			// The list also has the jobs that were merely submitted with CausedBy.
+			child, err := jobs.CheckChild(ctx, r.registry, &r.process, &record)
+			if err != nil && found[record.ID] != nil {
+				return nil, err
+			}
+			found[record.ID] = child
 		}
-		return found, stuck
-	}
-	for _, id := range ids {
-		if record, err := r.registry.GetProcess(ctx, id); err == nil {
-			add(&record)
-		} else if !errors.Is(err, registry.ErrNotFound) {
-			return nil, err
+	} else {
+		for _, id := range ids {
+			child, err := jobs.ReadChild(ctx, r.registry, &r.process, id)
+			if err != nil {
+				return nil, err
+			}
+			found[id] = child
 		}
 	}
-	return found, stuck
+	maps.DeleteFunc(found, func(_ string, child *jobs.FinishedChild) bool { return child == nil })
+	return found, nil
+}
+
+// causedJobs yields the jobs that this one has spawned, or submitted with [CausedBy].
+func (r *Run) causedJobs(ctx context.Context) iter.Seq2[registry.ProcessRecord, error] {
+	return registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+		page.Size = registry.MaxPageSize
+		return r.registry.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: r.process.ID}, page)
+	})
 }
 
 // forgetFailures makes the failed children be read again.
 func (c *childCache) forgetFailures() {
-	maps.DeleteFunc(c.finished, func(_ string, child finishedChild) bool { return child.output.Kind != registry.OutputSuccess })
+	maps.DeleteFunc(c.finished, func(_ string, child *jobs.FinishedChild) bool { return child.Failed() })
 }
 
 func (c *call) childProgress(id string) progress {
 	if child, ok := c.run.journal.children.finished[id]; ok {
-		return progress{done: true, failed: child.output.Kind != registry.OutputSuccess, atMs: child.endedAtMs}
+		return progress{done: true, failed: child.Failed(), atMs: child.EndedAtMs}
 	}
 	return progress{condition: condition{children: []registry.ChildWait{{ProcessIDs: []string{id}}}}}
 }
@@ -148,7 +124,7 @@ func (c *call) childOutcome(f *future) *journal.Entry {
 	if !ok {
 		return nil
 	}
-	return journal.ChildOutcome(f.path, f.child, &child.output, child.large, child.endedAtMs)
+	return child.Outcome(f.path, f.child)
 }
 
 // childResult returns the result of a child that has succeeded.
@@ -160,11 +136,11 @@ func (c *call) childResult(ctx context.Context, start, outcome *journal.Entry) (
 		return nil, c.workerError(err)
 	}
 	child := c.run.journal.children.finished[start.Child]
-	if child.output.Kind != registry.OutputSuccess {
+	if child == nil || child.Failed() {
 		return nil, c.missing(start.Path, "child's result")
 	}
-	if child.large != nil {
+	if child.Large != nil {
 		return c.download(registry.ValueLocation{ProcessID: start.Child, Entry: registry.EntryResult})
 	}
-	return child.output.Value, nil
+	return child.Output.Value, nil
 }

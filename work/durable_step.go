@@ -8,9 +8,9 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
-	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // Do runs fn as a durable step. It records the outcome in the job's journal, and every replay of the
@@ -57,7 +57,7 @@ func Do[T any](ctx context.Context, run *Run, name string, fn func(ctx context.C
 type StepOption func(*stepOptions)
 
 type stepOptions struct {
-	journal.RetryPolicy
+	jobs.RetryPolicy
 	timeout time.Duration
 	result  reflect.Type
 }
@@ -160,7 +160,7 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 	outcome, err := c.claim(ctx, owner, path, journal.KindResult)
 	replayed := outcome != nil
 	if outcome == nil && err == nil {
-		o := stepOptions{RetryPolicy: journal.PolicyOf(&c.run.process), result: reflect.TypeFor[T]()}
+		o := stepOptions{RetryPolicy: jobs.RetryPolicyOf(&c.run.process), result: reflect.TypeFor[T]()}
 		for _, opt := range opts {
 			opt(&o)
 		}
@@ -294,11 +294,12 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 	value, timedOut, err := c.callFunction(ctx, s, fn, o.timeout)
 
 	var entry *journal.Entry
-	var failed journal.StepFailure
+	var failure *jobs.Failure
+	final := false
 	if err != nil {
-		failed = stepFailureOf(err, c.replay.Causes(stepErrorPaths(err)))
+		failure = failureOf(err)
+		final = failure.Permanent(c.replay.Journal)
 	}
-	final := failed.Final || len(failed.Causes) > 0
 	if s.order != nil || c.run.journal.trace.HasCalls(path) {
 		// An error stops the pass. A function whose context is done may skip its calls.
 		s.stopped = s.stopped || ctx.Err() == nil && c.checkComplete(s, err == nil || final) != nil
@@ -316,10 +317,10 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 			return nil, c.end(c.run.unstorableResult(path.String(), err))
 		}
 	default:
-		if timedOut && !final && failed.Error != nil {
-			failed.Error = &journal.Error{Code: FailureStepTimeout, Message: journal.Truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))}
+		if timedOut && !final {
+			failure.Code, failure.Message = FailureStepTimeout, journal.Truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))
 		}
-		entry = c.replay.AfterStepFailure(path, o.RetryPolicy, failed)
+		entry = o.AfterFailure(c.replay.Journal, path, failure)
 	}
 	entry.After, entry.TookMs = after, s.tookMs
 	if entry.Kind == journal.KindRetry {
@@ -382,24 +383,8 @@ func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Con
 	return value, timedOut, err
 }
 
-func stepFailureOf(err error, causes []journal.Path) journal.StepFailure {
-	failure, final := failureOf(err)
-	failed := journal.StepFailure{Final: final, Causes: causes}
-	if chosen, ok := errors.AsType[*retryError](err); ok {
-		failed.DelayMs = max(1, milliseconds(chosen.after))
-	}
-	if !snoozed(err) || final || len(causes) > 0 {
-		failed.Error = &journal.Error{Code: failure.Code, Message: failure.Message}
-	}
-	return failed
-}
-
-// Backoffs wait in the worker for maxInPlace per attempt. A canceled job is woken only if it has a
-// CleanupTimeout, so its cleanup steps get longer.
-const (
-	maxInPlace         = 5 * time.Second
-	maxInPlaceCanceled = time.Minute
-)
+// maxBackoffsMs is how long the backoffs of one attempt wait in the worker, in total.
+const maxBackoffsMs = 5000
 
 // awaitBackoff waits until a step may run again.
 func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
@@ -407,19 +392,14 @@ func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
 	if retry == nil {
 		return nil
 	}
-	j, job := &c.run.journal, &c.run.process
-	once, canceled, own := job.Disposition == registry.OwnerBound, c.run.stopRequested(), retry.Sequence > j.inherited
-	// Only a claim is subject to rates and pauses.
-	requeue := own && len(job.LimitKeys) > 0 && !once && !canceled
-	left, budget := j.until(retry.DueMs()), maxInPlace
-	if canceled {
-		budget = maxInPlaceCanceled
+	j := &c.run.journal
+	if j.backoffs == nil {
+		j.backoffs = &jobs.Backoffs{Job: &c.run.process, ClaimedAtMs: c.run.granted.ClaimedAtMs, Inherited: j.inherited, LimitMs: maxBackoffsMs}
 	}
-	fits := j.waitedInPlace+left <= budget && (job.Policy.AttemptMs == 0 || retry.DueMs() <= c.run.granted.ClaimedAtMs+job.Policy.AttemptMs/2)
-	w := &wait{condition: condition{untilMs: retry.DueMs()}, backoff: true, inPlace: once || fits && !requeue}
-	w.ready = func() bool { return !requeue && j.nowMs() >= w.untilMs || !own && c.backoffsWaived }
-	if w.inPlace {
-		j.waitedInPlace += left
+	plan := j.backoffs.Plan(retry, c.run.stopRequests(), j.nowMs())
+	w := &wait{condition: condition{untilMs: retry.DueMs()}, backoff: true, inPlace: plan.InWorker}
+	w.ready = func() bool {
+		return !plan.NeedsClaim && j.nowMs() >= retry.DueMs() || plan.Waivable && c.backoffsWaived
 	}
 	return c.block(ctx, w)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -108,7 +109,7 @@ func awaitChild[T any](ctx context.Context, run *Run, id string, siblings []stri
 func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (registry.ProcessAwaitOutput, error) {
 	child, err := getJob(ctx, run.registry, id)
 	if err == nil {
-		err = run.checkNotBehind(ctx, &child)
+		err = handlerError(jobs.CheckDeadlock(ctx, run.registry, &run.process, &child))
 	}
 	if err == nil && child.Status.AwaitOutput == nil {
 		ctx = unwatched(ctx)

@@ -45,7 +45,7 @@ const (
 	// FailureNoAnswer means that a [Question] has expired.
 	FailureNoAnswer = "no_answer"
 	// FailureChildDeleted means that a [Detached] child was deleted before its parent read its result.
-	FailureChildDeleted = journal.FailureChildDeleted
+	FailureChildDeleted = jobs.FailureChildDeleted
 	// FailureSpawnDenied means that the worker's token may not use the kind of a child.
 	FailureSpawnDenied = rules.FailureSpawnDenied
 	// FailureRequestTooLarge means that a proxy between the worker and the cluster has rejected an
@@ -115,38 +115,38 @@ func snoozed(err error) bool {
 
 func (e *retryError) Unwrap() error { return e.cause }
 
-// failureOf converts a handler's error to a failure. final reports that it is non-retryable.
-func failureOf(err error) (failure registry.RunFailure, final bool) {
-	var coded *codedError
-	if !errors.As(err, &coded) {
-		failure = registry.RunFailure{Code: FailureHandler, Message: journal.Truncate(err.Error())}
-		if step, ok := errors.AsType[*StepError](err); ok {
-			failure.Code = journal.Truncate(cmp.Or(step.Code, FailureHandler))
-		} else if rules.RejectedByProxy(err) {
-			failure.Code = FailureRequestTooLarge
-		}
-		return failure, false
+// failureOf converts the error of a handler or step.
+func failureOf(err error) *jobs.Failure {
+	failure := &jobs.Failure{Snooze: snoozed(err), Causes: stepErrorPaths(err)}
+	if chosen, ok := errors.AsType[*retryError](err); ok {
+		// A zero delay would select the policy's backoff.
+		failure.NotBefore = delay(max(time.Millisecond, chosen.after))
 	}
-	failure.Code = journal.Truncate(cmp.Or(coded.code, FailureHandler))
-	if coded.cause != nil {
-		failure.Message = journal.Truncate(coded.cause.Error())
+	described := err
+	if coded, ok := errors.AsType[*codedError](err); ok {
+		failure.Code, failure.Final, described = coded.code, errors.Is(err, errFinal), coded.cause
+	} else if step, ok := errors.AsType[*StepError](err); ok {
+		failure.Code = step.Code
+	} else if rules.RejectedByProxy(err) {
+		failure.Code = FailureRequestTooLarge
 	}
-	return failure, errors.Is(err, errFinal)
+	failure.Code = journal.Truncate(cmp.Or(failure.Code, FailureHandler))
+	if described != nil {
+		failure.Message = journal.Truncate(described.Error())
+	}
+	return failure
+}
+
+// handlerError converts a failure that package jobs has decided on. It returns other errors as they are.
+func handlerError(err error) error {
+	if failure, ok := err.(*jobs.Failure); ok {
+		return &codedError{code: failure.Code, cause: errors.New(failure.Message), final: failure.Final}
+	}
+	return err
 }
 
 func panicError(panicked any) error {
 	return &codedError{code: FailurePanic, cause: fmt.Errorf("%v\n\n%s", panicked, debug.Stack())}
-}
-
-// retryOf returns the retry request for a handler's error.
-func retryOf(err error, failure *registry.RunFailure) *registry.Retry {
-	retry := &registry.Retry{Failure: failure, Uncounted: failure != nil && rules.ReplayFailure(failure.Code)}
-	var chosen *retryError
-	if errors.As(err, &chosen) {
-		// A zero delay would select the policy's backoff.
-		retry.NotBefore = delay(max(time.Millisecond, chosen.after))
-	}
-	return retry
 }
 
 // longestDelay is the longest duration that the registry accepts.
@@ -189,21 +189,6 @@ func success(value any) registry.ProcessAwaitOutput {
 		}
 	}
 	return registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: text}
-}
-
-func abandoned(writer registry.AbandonWriter, owner *registry.LeaseOwnerIdentity) registry.ProcessAwaitOutput {
-	return registry.ProcessAwaitOutput{Kind: registry.OutputAbandoned, Evidence: &registry.AbandonEvidence{
-		Writer: writer, Owner: owner, EpochMs: nowMs(),
-	}}
-}
-
-// ownerOf returns the owner that first started the process, or nil.
-func ownerOf(record registry.ProcessRecord) *registry.LeaseOwnerIdentity {
-	if record.FirstStarted == nil {
-		return nil
-	}
-	owner := record.FirstStarted.Owner
-	return &owner
 }
 
 // nowMs reads the wall clock for abandon evidence, which the cluster stores as sent. Spec 7.2.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -140,23 +139,6 @@ func (ends runEnds) call(outcome Outcome, code string, err error) {
 	}
 }
 
-// failureCode returns the code of an attempt that had this result, and whose writes led to outcome.
-func (e result) failureCode(outcome Outcome) string {
-	switch {
-	case outcome != e.outcome && rules.RejectedByProxy(e.err):
-		return FailureRequestTooLarge
-	case outcome == OutcomeFailed && e.outcome != OutcomeFailed:
-		return FailureOutput
-	case outcome == OutcomeFailed:
-		return e.output.Code
-	case outcome == OutcomeRetried && e.outcome != OutcomeRetried:
-		return FailureCannotWait
-	case outcome == OutcomeRetried:
-		return e.retry.Failure.Code
-	}
-	return ""
-}
-
 // stepOutcome describes a run of a step's function that has led to an entry, or else to an error.
 func stepOutcome(entry *journal.Entry, err error) (Outcome, string, error) {
 	stepErr, _ := err.(*StepError)
@@ -178,8 +160,7 @@ func stepOutcome(entry *journal.Entry, err error) (Outcome, string, error) {
 	case errors.Is(err, ErrDraining) || errors.Is(err, ErrProcessEnded):
 		return OutcomeReleased, "", err
 	}
-	failure, _ := failureOf(err)
-	return OutcomeFailed, failure.Code, err
+	return OutcomeFailed, failureOf(err).Code, err
 }
 
 // errUnwound is what the hooks learn of a step whose function did not return to its caller.

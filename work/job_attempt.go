@@ -1,7 +1,6 @@
 package work
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -57,10 +57,9 @@ type Run struct {
 	// which may come before the handler starts.
 	stop  context.CancelCauseFunc
 	cause error
-	// Why the attempt was interrupted; cancelling and abandoning are the reasons
-	// of requests.
-	cancelling, abandoning *string
-	draining, ended        bool
+	// These say why the attempt was interrupted.
+	requested       jobs.Stop
+	draining, ended bool
 	// withholdsCancel keeps a cancel request from the handler's context during the prelude of a replay.
 	withholdsCancel  bool
 	withholdingTimer *time.Timer
@@ -134,29 +133,29 @@ func (r *Run) unstorableResult(step string, why error) error {
 
 // CancelRequested reports whether cancellation of the job was requested, and the reason, if any.
 func (r *Run) CancelRequested() (reason string, requested bool) {
-	return r.requestReason(&r.cancelling)
+	return reasonOf(r.stopRequests().Cancel)
 }
 
 // AbandonRequested reports whether an abandon request was made for the job, and the reason, if any.
 func (r *Run) AbandonRequested() (reason string, requested bool) {
-	return r.requestReason(&r.abandoning)
+	return reasonOf(r.stopRequests().Abandon)
 }
 
-func (r *Run) requestReason(at **string) (string, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if *at == nil {
+func reasonOf(request *string) (string, bool) {
+	if request == nil {
 		return "", false
 	}
-	return **at, true
+	return *request, true
+}
+
+func (r *Run) stopRequests() jobs.Stop {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.requested
 }
 
 // stopRequested reports whether the job is to be canceled or abandoned.
-func (r *Run) stopRequested() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.cancelling != nil || r.abandoning != nil
-}
+func (r *Run) stopRequested() bool { return r.stopRequests().Requested() }
 
 // abortReason returns why this worker must start no further step, or nil. A cancel request is no such
 // reason, because the handler may run clean-up steps.
@@ -206,7 +205,7 @@ func (r *Run) start(stop context.CancelCauseFunc, withholdsCancel bool) {
 
 // deliverCause cancels the handler's context if there is a reason. The caller holds the lock.
 func (r *Run) deliverCause() {
-	onlyCanceled := r.cause == ErrCancelRequested && !r.draining && !r.ended && r.abandoning == nil
+	onlyCanceled := r.cause == ErrCancelRequested && !r.draining && !r.ended && r.requested.Abandon == nil
 	switch {
 	case r.stop == nil || r.cause == nil:
 	case onlyCanceled && r.withholdsCancel:
@@ -257,12 +256,11 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 	if end.outcome == OutcomeCompleted {
 		succeeded()
 	}
-	outcome, err := w.finishAttempt(writeCtx, run, &end)
-	run.followSuspension(ctx, outcome)
-	w.recordDrained(run, outcome)
-	err = errors.Join(end.err, err)
-	ends.call(outcome, end.failureCode(outcome), err)
-	w.report(run.report(outcome, w.clock()), err)
+	w.finishAttempt(writeCtx, run, &end)
+	run.followSuspension(ctx, end.outcome)
+	w.recordDrained(run, end.outcome)
+	ends.call(end.outcome, end.failureCode(), end.err)
+	w.report(run.report(end.outcome, w.clock()), end.err)
 }
 
 // followSuspension is called when the attempt is over.
@@ -279,46 +277,6 @@ func (r *Run) followSuspension(ctx context.Context, outcome Outcome) {
 	}
 }
 
-// result is the outcome of an attempt. At most one of output, retry and parking is set; with none,
-// the job is released as if it had not run.
-type result struct {
-	outcome Outcome
-	// output finishes the job.
-	output                *registry.ProcessAwaitOutput
-	retry                 *registry.Retry
-	parking, plainParking *registry.Parking
-	// err is for the log.
-	err error
-}
-
-func endWith(outcome Outcome, output registry.ProcessAwaitOutput, err error) result {
-	return result{outcome: outcome, output: &output, err: err}
-}
-
-func (e result) release(ctx context.Context, lease *client.Lease) error {
-	switch {
-	case e.parking != nil:
-		return e.park(ctx, lease)
-	case e.retry != nil:
-		return lease.ReleaseForRetry(ctx, *e.retry)
-	}
-	return lease.Release(ctx)
-}
-
-// park suspends the job, without what the cluster's storage format lacks.
-func (e result) park(ctx context.Context, lease *client.Lease) error {
-	parking := *e.parking
-	err := lease.Park(ctx, parking)
-	if errors.Is(err, registry.ErrUnsupported) {
-		parking.Provisional, parking.Signals, parking.Questions = false, nil, nil
-		err = lease.Park(ctx, parking)
-	}
-	if len(parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || journal.NeverStored(err)) {
-		return lease.Park(ctx, *e.plainParking)
-	}
-	return err
-}
-
 // execute runs the handler and returns the result, which is not written yet.
 func (w *Worker) execute(ctx, writeCtx context.Context, run *Run) result {
 	if ctx.Err() != nil {
@@ -326,9 +284,7 @@ func (w *Worker) execute(ctx, writeCtx context.Context, run *Run) result {
 		run.interrupt(ErrDraining, func() { run.draining = true })
 		return result{outcome: OutcomeReleased}
 	}
-	if request := run.process.Runs.Cancellation; request != nil {
-		run.interrupt(ErrCancelRequested, func() { run.cancelling = &request.Reason })
-	}
+	run.noteRequests(jobs.Stop{Cancel: jobs.StopOf(&run.process).Cancel})
 	if !run.startedByItsClaim() {
 		if end := w.recordStart(writeCtx, run); end != nil {
 			return *end
@@ -337,36 +293,24 @@ func (w *Worker) execute(ctx, writeCtx context.Context, run *Run) result {
 			w.logger.Debug("failed to check for cancel and abandon requests", "job", run.process.ID, "error", err)
 		}
 	}
-	if end := run.interrupted(errors.New("interrupted before the handler started")); end != nil && !(end.outcome == OutcomeCancelled && run.owesCleanup()) {
-		return *end
+	if run.skipsHandler() {
+		return run.resultOf(errors.New("interrupted before the handler started"))
 	}
 	output, err := w.runHandler(writeCtx, run)
-	if err == nil && !run.parked() {
-		run.reportUnused()
-		if output.Kind != registry.OutputSuccess { // the result cannot be encoded
-			return endWith(OutcomeFailed, output, errors.New(output.Message))
-		}
-		return endWith(OutcomeCompleted, output, nil)
+	if err != nil || run.parked() {
+		return run.resultOf(err)
 	}
-	if end := run.interrupted(err); end != nil {
-		return *end
+	run.reportUnused()
+	if output.Kind != registry.OutputSuccess { // the result cannot be encoded
+		err = errors.New(output.Message)
 	}
-	if snoozed(err) {
-		err = cmp.Or(run.checkSuspendable(), err)
-	}
-	failure, final := failureOf(err)
-	output, recorded := run.failedOutput(err)
-	switch {
-	case run.lease.Err() != nil:
-		return result{outcome: OutcomeLost, err: errors.Join(run.lease.Err(), err)}
-	case recorded:
-		return endWith(OutcomeFailed, output, err)
-	case snoozed(err):
-		return result{outcome: OutcomeWaiting, retry: retryOf(err, nil)}
-	case final || run.process.Disposition != registry.Rerunnable:
-		return endWith(OutcomeFailed, output, err)
-	}
-	return result{outcome: OutcomeRetried, retry: retryOf(err, &failure), err: err}
+	return endWith(jobs.End{Output: &output}, err)
+}
+
+func (r *Run) skipsHandler() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.ended || r.draining || r.requested.SkipsHandler(&r.process, r.granted.Owner)
 }
 
 // recordStart records the start of the attempt. It returns a result if the handler must not run.
@@ -383,7 +327,7 @@ func (w *Worker) recordStart(writeCtx context.Context, run *Run) *result {
 		return &result{outcome: OutcomeLost, err: err}
 	case run.process.Status.State.Terminal():
 		return &result{outcome: OutcomeReleased, err: ErrProcessEnded}
-	case run.process.Disposition == registry.OwnerBound && !run.startedHere():
+	case jobs.AtMostOnce(&run.process) && !run.startedHere():
 		// Only the owner that started the job may run it. Spec A21.
 		return &result{outcome: OutcomeReleased, err: fmt.Errorf("job was already started by owner %q", run.process.FirstStarted.Owner.OwnerID)}
 	}
@@ -404,36 +348,7 @@ func (r *Run) startedHere() bool {
 // mayHaveBegun reports whether this attempt may have started an owner_bound job. That is uncertain
 // if the response to recordStart was lost.
 func (r *Run) mayHaveBegun() bool {
-	return r.process.Disposition == registry.OwnerBound && (r.process.FirstStarted == nil || r.startedHere())
-}
-
-// interrupted returns the result of an interrupted attempt whose handler returned err, or nil if
-// the attempt was not interrupted.
-func (r *Run) interrupted(err error) *result {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var end result
-	switch {
-	case r.ended:
-		end = result{outcome: OutcomeReleased, err: ErrProcessEnded}
-	case r.abandoning != nil:
-		end = endWith(OutcomeAbandoned, abandoned(registry.WriterReconciledRequest, ownerOf(r.process)), err)
-	case r.cancelling != nil && !r.cleanupResumes(err):
-		end = endWith(OutcomeCancelled, journal.Cancelled(*r.cancelling), err)
-	case r.parking != nil:
-		end = result{outcome: OutcomeWaiting, parking: r.parking, plainParking: r.plainParking}
-	case r.unstorable != nil:
-		// A code that the handler chose takes precedence over the step's.
-		failure, _ := failureOf(errors.Join(err, r.unstorable))
-		end = endWith(OutcomeFailed, journal.Failed(failure.Code, failure.Message), err)
-	case !r.draining:
-		return nil
-	case r.process.Disposition == registry.OwnerBound:
-		end = endWith(OutcomeAbandoned, abandoned(registry.WriterOwnerDrain, ownerOf(r.process)), err)
-	default:
-		end = result{outcome: OutcomeReleased, retry: retryOf(err, nil), err: err}
-	}
-	return &end
+	return jobs.AtMostOnce(&r.process) && (r.process.FirstStarted == nil || r.startedHere())
 }
 
 var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler called runtime.Goexit")}

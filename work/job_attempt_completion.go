@@ -1,12 +1,14 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -16,41 +18,140 @@ import (
 // releaseTimeout bounds the final writes of an attempt or of a shutdown.
 const releaseTimeout = 5 * time.Second
 
-// finishAttempt writes the result of an attempt: it completes the job if there is an output, and
-// releases the lease.
-func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end *result) (Outcome, error) {
-	outcome, err := end.outcome, error(nil)
-	if end.output != nil {
-		outcome, err = w.complete(writeCtx, run, end)
-		if _, released := w.registry.(registry.Batches); released && err == nil && end.retry == nil {
+// result is how an attempt ends. At most one of Output, Retry and parking is set; with none, the job is
+// released as if it had not run.
+type result struct {
+	outcome Outcome
+	jobs.End
+	parking, plainParking *registry.Parking
+	// err is for the log.
+	err error
+}
+
+func endWith(end jobs.End, err error) result {
+	switch {
+	case end.Output != nil: // the first outcomes have the names of the states
+		return result{outcome: Outcome(end.Output.Kind.State().String()), End: end, err: err}
+	case end.Retry.Failure == nil:
+		return result{outcome: OutcomeWaiting, End: end}
+	}
+	return result{outcome: OutcomeRetried, End: end, err: err}
+}
+
+// resultOf returns the result of an attempt whose handler has returned err, or whose job is suspended.
+func (r *Run) resultOf(err error) result {
+	if end, ok := r.interruptedResult(err); ok {
+		return end
+	}
+	if lost := r.lease.Err(); lost != nil {
+		return result{outcome: OutcomeLost, err: errors.Join(lost, err)}
+	}
+	failure := failureOf(err)
+	failure.Final = failure.Final && !failure.Snooze // an error that wraps both postpones the job
+	r.journal.mu.Lock()
+	defer r.journal.mu.Unlock()
+	return endWith(jobs.AfterFailure(&r.process, cmp.Or(r.journal.entries, journal.New()), failure), err)
+}
+
+// interruptedResult returns false if only the handler's error decides the result.
+func (r *Run) interruptedResult(err error) (result, bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	cleanupUnfinished := r.parking != nil || r.draining || r.lease.Err() != nil || r.aborted && !errors.Is(err, errFinal)
+	output := r.requested.Output(&r.process, cleanupUnfinished, nowMs())
+	switch {
+	case r.ended:
+		return result{outcome: OutcomeReleased, err: ErrProcessEnded}, true
+	case output != nil:
+	case r.parking != nil:
+		return result{outcome: OutcomeWaiting, parking: r.parking, plainParking: r.plainParking}, true
+	case r.unstorable != nil:
+		// A code that the handler chose takes precedence over the step's.
+		failure := failureOf(errors.Join(err, r.unstorable))
+		output = new(journal.Failed(failure.Code, failure.Message))
+	case !r.draining:
+		return result{}, false
+	default:
+		output = jobs.AfterShutdown(&r.process, nowMs())
+	}
+	if output == nil {
+		return result{outcome: OutcomeReleased, End: jobs.End{Retry: &registry.Retry{NotBefore: failureOf(err).NotBefore}}, err: err}, true
+	}
+	return endWith(jobs.End{Output: output}, err), true
+}
+
+func (e *result) failureCode() string {
+	switch e.outcome {
+	case OutcomeFailed:
+		return e.Output.Code
+	case OutcomeRetried:
+		return e.Retry.Failure.Code
+	}
+	return ""
+}
+
+// rejected replaces a result that the registry has rejected with a failure.
+func (e *result) rejected(run *Run, failure *jobs.Failure, err error) {
+	*e = endWith(jobs.AfterFailure(&run.process, nil, failure), errors.Join(e.err, err))
+}
+
+// finishAttempt writes the result of an attempt, and changes it to what has become of that: it completes
+// the job if there is an output, and releases the lease.
+func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end *result) {
+	if end.Output != nil {
+		completed := w.complete(writeCtx, run, end)
+		if _, released := w.registry.(registry.Batches); released && completed {
 			run.lease.Close()
-			return outcome, nil
+			return
 		}
 	}
-	if outcome == OutcomeLost && run.mayHaveBegun() {
+	if end.outcome == OutcomeLost && run.mayHaveBegun() {
 		run.lease.Close()
 		if w.abandonLost(writeCtx, run.process.ID, run.granted.Owner) {
-			return OutcomeAbandoned, err
+			end.outcome = OutcomeAbandoned
 		}
-		return outcome, err
+		return
 	}
 	ctx, cancel := context.WithTimeout(writeCtx, releaseTimeout)
 	defer cancel()
-	release := end.release(ctx, run.lease)
-	if end.parking != nil && release != nil && !retry.Transient(release) {
-		outcome, err = OutcomeRetried, release
-		release = run.lease.ReleaseForRetry(ctx, registry.Retry{Failure: &registry.RunFailure{Code: FailureCannotWait, Message: journal.Truncate(release.Error())}})
+	err := end.release(ctx, run.lease)
+	if end.parking != nil && err != nil && !retry.Transient(err) {
+		end.rejected(run, &jobs.Failure{Code: FailureCannotWait, Message: err.Error()}, err)
+		err = end.release(ctx, run.lease)
 	}
-	if release != nil {
-		w.logger.Warn("failed to release lease; leaving it to expire", "job", run.process.ID, "error", release)
+	if err != nil {
+		w.logger.Warn("failed to release lease; leaving it to expire", "job", run.process.ID, "error", err)
 	}
-	return outcome, err
+}
+
+func (e *result) release(ctx context.Context, lease *client.Lease) error {
+	switch {
+	case e.parking != nil:
+		return e.park(ctx, lease)
+	case e.Retry != nil:
+		return lease.ReleaseForRetry(ctx, *e.Retry)
+	}
+	return lease.Release(ctx)
+}
+
+// park suspends the job, without what the cluster's storage format lacks.
+func (e *result) park(ctx context.Context, lease *client.Lease) error {
+	parking := *e.parking
+	err := lease.Park(ctx, parking)
+	if errors.Is(err, registry.ErrUnsupported) {
+		parking.Provisional, parking.Signals, parking.Questions = false, nil, nil
+		err = lease.Park(ctx, parking)
+	}
+	if len(parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || journal.NeverStored(err)) {
+		return lease.Park(ctx, *e.plainParking)
+	}
+	return err
 }
 
 // complete finishes the job. If the registry rejects the output, the job fails instead, with that
-// error as its message, and end gets the error for the log.
-func (w *Worker) complete(writeCtx context.Context, run *Run, end *result) (Outcome, error) {
-	output, outcome, unknown := *end.output, end.outcome, false
+// error as its message.
+func (w *Worker) complete(writeCtx context.Context, run *Run, end *result) (completed bool) {
+	value, unknown := end.Output.Value, false
 	store := func(write func(context.Context) error) error {
 		return run.store(writeCtx, func(ctx context.Context) error {
 			err := write(ctx)
@@ -58,44 +159,42 @@ func (w *Worker) complete(writeCtx context.Context, run *Run, end *result) (Outc
 			return err
 		})
 	}
-	inline := func(ctx context.Context) error { return run.lease.CompleteAndRelease(ctx, output) }
+	inline := func(ctx context.Context) error { return run.lease.CompleteAndRelease(ctx, *end.Output) }
 	var err error
-	oversized := len(output.Value) > registry.MaxJSONBytes
+	oversized := len(value) > registry.MaxJSONBytes
 	if !oversized {
 		err = store(inline)
 	}
-	if oversized || journal.TooManyBytes(err, output.Value) {
-		if err = checkJSON(output.Value); err == nil {
-			err = run.upload(writeCtx, output.Value, func(large registry.LargeValue) error {
+	if oversized || journal.TooManyBytes(err, value) {
+		if err = checkJSON(value); err == nil {
+			err = run.upload(writeCtx, value, func(large registry.LargeValue) error {
 				return store(func(ctx context.Context) error { return run.finishWithLargeResult(ctx, large) })
 			})
 		}
 	}
-	code, final := FailureOutput, journal.NeverStored(err)
-	if rules.RejectedByProxy(err) {
-		code, final = FailureRequestTooLarge, run.process.Disposition != registry.Rerunnable
-	}
-	if final {
-		output, outcome, end.err = journal.Failed(code, err.Error()), OutcomeFailed, errors.Join(end.err, err)
+	if journal.NeverStored(err) || rules.RejectedByProxy(err) {
+		failure := jobs.Fatal(FailureOutput, "%v", err)
+		if rules.RejectedByProxy(err) { // another worker may have another route
+			failure.Code, failure.Final = FailureRequestTooLarge, false
+		}
+		end.rejected(run, failure, err)
+		if end.Output == nil {
+			return false
+		}
 		err = store(inline)
 	}
-	if unknown && errors.Is(err, registry.ErrFenced) && w.hasEnded(writeCtx, run, output.Kind) {
-		// An earlier try, whose response was lost, completed the job and released the lease.
-		err = nil
-	}
-	if rules.RejectedByProxy(err) && !final {
-		failure, _ := failureOf(err)
-		end.retry, end.err = retryOf(err, &failure), err
-		return OutcomeRetried, nil
+	// After an unknown outcome, an earlier try may have completed the job and released the lease.
+	if err == nil || unknown && errors.Is(err, registry.ErrFenced) && w.hasEnded(writeCtx, run, end.Output.Kind) {
+		return true
 	}
 	switch registry.CodeOf(err) {
-	case 0:
-		return outcome, nil
 	case registry.CodeTerminal, registry.CodeReplayConflict, registry.CodeNotFound:
-		return OutcomeReleased, errors.Join(ErrProcessEnded, err)
+		end.outcome, end.err = OutcomeReleased, errors.Join(end.err, ErrProcessEnded, err)
+	default:
+		w.logger.Warn("failed to record job result", "job", run.process.ID, "outcome", end.outcome, "error", err)
+		end.outcome, end.err = OutcomeLost, errors.Join(end.err, err)
 	}
-	w.logger.Warn("failed to record job result", "job", run.process.ID, "outcome", outcome, "error", err)
-	return OutcomeLost, err
+	return false
 }
 
 // hasEnded reports whether the job has finished in the state that kind implies.
@@ -160,11 +259,15 @@ func (w *Worker) claimAndAbandon(ctx context.Context, processID string, owner re
 	if err != nil || record.Status.State.Terminal() || record.FirstStarted == nil || !record.FirstStarted.Owner.SameIncarnation(owner) {
 		return false, err
 	}
-	err = retryWhileTrusted(ctx, lease, func(ctx context.Context) error {
-		_, err := lease.CompleteProcess(ctx, abandoned(registry.WriterOwnerDrain, &owner))
+	err = abandon(ctx, lease, &record, registry.WriterOwnerDrain)
+	return err == nil, err
+}
+
+func abandon(ctx context.Context, lease *client.Lease, job *registry.ProcessRecord, writer registry.AbandonWriter) error {
+	return retryWhileTrusted(ctx, lease, func(ctx context.Context) error {
+		_, err := lease.CompleteProcess(ctx, *jobs.Abandoned(job, writer, nowMs()))
 		return err
 	})
-	return err == nil, err
 }
 
 // claim acquires the lease of a specific job, outside of ClaimNext.

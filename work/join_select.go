@@ -332,7 +332,10 @@ func (g *group) joinChildren(c *call) (ids []string) {
 			continue
 		}
 		if m.recorded(c) == nil {
-			m.implied = &journal.Entry{Kind: journal.KindJoined, Path: m.path, EndedMs: c.run.journal.children.finished[m.child.Child].endedAtMs}
+			m.implied = &journal.Entry{Kind: journal.KindJoined, Path: m.path}
+			if child := c.run.journal.children.finished[m.child.Child]; child != nil {
+				m.implied.EndedMs = child.EndedAtMs
+			}
 		}
 		if !m.child.Detached && !m.recorded(c).Failure() {
 			ids = append(ids, m.child.Child)

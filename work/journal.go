@@ -45,8 +45,8 @@ type runJournal struct {
 	clockAt time.Time
 	// progressed is set once the attempt has recorded an entry or passed a wait that has none.
 	progressed bool
-	// waitedInPlace adds up the backoffs that did not suspend the job.
-	waitedInPlace time.Duration
+	// backoffs is nil until the first one.
+	backoffs *jobs.Backoffs
 	// reshaped lists the steps of an earlier generation that have fields which the handler lacks.
 	reshaped []string
 	// warnings counts those of each code.
@@ -93,6 +93,7 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 		j.entries, j.ahead = journal.New(), make(map[uint64]bool)
 		j.reading, j.failing = make(chan struct{}, 1), make(chan struct{}, 1)
 		j.spawning, j.tracing = make(chan struct{}, 1), make(chan struct{}, 1)
+		j.children.finished = make(map[string]*jobs.FinishedChild)
 		j.observeClock(r.granted.ClaimedAtMs)
 		// The claim stands in for the first read, unless a watch would know more by now.
 		if r.emptyLog && r.worker.clock()-r.began < watchDelay && len(journal.MissingEventTypes(&r.process)) == 0 {
@@ -119,10 +120,7 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 					return
 				}
 			}
-			events, err = registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-				page.Size = registry.MaxPageSize
-				return r.registry.EventsAfter(ctx, r.process.ID, after, page)
-			})
+			events, err = jobs.ReadEvents(ctx, r.registry, r.process.ID, after)
 		})
 		if err != nil {
 			return err

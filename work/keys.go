@@ -2,14 +2,11 @@ package work
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -66,14 +63,4 @@ func checkKeysKept(earlier []string, r *registry.ProcessRegistration) error {
 		}
 	}
 	return nil
-}
-
-// checkNotBehind returns an error if another job cannot start until this one or one of its ancestors
-// has finished, so that waiting for it would deadlock.
-func (r *Run) checkNotBehind(ctx context.Context, other *registry.ProcessRecord) error {
-	reason, err := journal.Deadlock(&r.process, other, func(id string) (registry.ProcessRecord, error) { return getJob(ctx, r.registry, id) })
-	if reason != "" {
-		return Fail(FailureCannotWait, errors.New(reason))
-	}
-	return err
 }

@@ -148,12 +148,7 @@ func (r *Run) finishWithLargeResult(ctx context.Context, large registry.LargeVal
 	if err := r.lease.Err(); err != nil {
 		return err
 	}
-	output := registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: large.Placeholder()}
-	refused, err := finisher.FinishProcesses(ctx, []registry.ProcessEnd{{ProcessID: r.ID(), Output: output, Fence: *r.granted.Fence(), LargeResult: &large}})
-	if len(refused) > 0 {
-		return refused[0].Refusal
-	}
-	return err
+	return jobs.FinishOne(ctx, finisher, registry.ProcessEnd{ProcessID: r.ID(), Fence: *r.granted.Fence(), LargeResult: &large})
 }
 
 // largeResultOf returns where the result of a job is, or nil unless it is large.

@@ -181,22 +181,15 @@ func (s *sweeper) actOn(ctx context.Context, lease *client.Lease, self registry.
 	if err != nil {
 		return "", err
 	}
-	var writer registry.AbandonWriter
 	switch w.sweepActionFor(record, self) {
 	case abandonRequested:
-		writer = registry.WriterReconciledRequest
+		return OutcomeAbandoned, abandon(ctx, lease, &record, registry.WriterReconciledRequest)
 	case abandonDead:
-		writer = registry.WriterSweep
+		return OutcomeAbandoned, abandon(ctx, lease, &record, registry.WriterSweep)
 	case requeueWork:
 		return OutcomeReleased, nil
-	default:
-		return "", nil
 	}
-	err = retryWhileTrusted(ctx, lease, func(ctx context.Context) error {
-		_, err := lease.CompleteProcess(ctx, abandoned(writer, ownerOf(record)))
-		return err
-	})
-	return OutcomeAbandoned, err
+	return "", nil
 }
 
 // ignoreLostRace drops the errors that result from losing a race with another worker.

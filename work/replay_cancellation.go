@@ -74,14 +74,14 @@ func (p *pass) noteCancellation() {
 func (r *Run) cancelDelivered() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.cancelling != nil && !r.withholdsCancel
+	return r.requested.Cancel != nil && !r.withholdsCancel
 }
 
 // cancelWithheld reports whether the job is canceled, and the handler does not know yet.
 func (r *Run) cancelWithheld() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.cancelling != nil && r.withholdsCancel
+	return r.requested.Cancel != nil && r.withholdsCancel
 }
 
 // limitWithholding leaves the cleanup most of its time, however slow the replay is. The caller holds the lock.

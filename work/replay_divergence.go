@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
-	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // This file decides what happens when a replay leaves the trace: the handler restarts, the attempt
@@ -140,7 +140,7 @@ func (p *pass) mayPace(t *turn) bool {
 }
 
 func (c *call) restartIn(mode replayMode) error {
-	if c.run.process.Disposition == registry.OwnerBound {
+	if jobs.AtMostOnce(&c.run.process) {
 		return nil
 	}
 	return c.abort(restart{mode})

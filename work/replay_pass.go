@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -97,7 +98,7 @@ func (p *pass) begin(run *Run) context.Context {
 	run.start(cancel, hasPrelude)
 	p.run, p.cancel, p.root, run.journal.pass = run, cancel, stepRun{pass: p, ctx: ctx}, p
 	p.contextChecks = new(atomic.Int64)
-	if run.process.Disposition == registry.OwnerBound { // it cannot restart
+	if jobs.AtMostOnce(&run.process) { // it cannot restart
 		p.mode = withholding
 	}
 	// A replay skips the interruptions inside recorded steps, so a cleanup cannot complete the job.
@@ -202,11 +203,11 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	if next != nil {
 		p.waitUntil(func() bool { return p.root.calls == 0 }) // or a step could run twice at once
 	} else if run.worker.dryRun != nil {
-		var failure registry.RunFailure
+		code := ""
 		if err != nil {
-			failure, _ = failureOf(err)
+			code = failureOf(err).Code
 		}
-		run.worker.dryRun.Returned(p.unusedSteps(), failure.Code, err)
+		run.worker.dryRun.Returned(p.unusedSteps(), code, err)
 	}
 	return next, err
 }
@@ -331,16 +332,4 @@ func (r *Run) reportUnused() {
 	}
 	report(journal.UnreachedWarning, j.pass.unusedSteps())
 	report("recorded steps have fields that the handler's types lack", firstNames(j.reshaped))
-}
-
-// failedOutput returns the output of a job whose handler returned err, and whether err has recorded
-// step failures, which no further attempt could change.
-func (r *Run) failedOutput(err error) (output registry.ProcessAwaitOutput, recorded bool) {
-	failure, final := failureOf(err)
-	output = journal.Failed(failure.Code, failure.Message)
-	j := &r.journal
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	recorded = j.entries != nil && j.entries.Blame(&output, stepErrorPaths(err), final)
-	return output, recorded
 }

@@ -18,11 +18,9 @@ func (r *Run) store(ctx context.Context, write func(context.Context) error) erro
 }
 
 // stopsWaiting reports whether the attempt has to end, and so must not wait for memory or for the value
-// store. Canceling a job may be the only way to free memory. A cleanup keeps waiting, since it has a time
-// limit, and another attempt would repeat its step.
+// store. A cleanup keeps waiting, since it has a time limit, and another attempt would repeat its step.
 func (r *Run) stopsWaiting() bool {
-	_, abandoned := r.AbandonRequested()
-	return r.abortReason() != nil || abandoned || r.stopRequested() && !r.cleansUp()
+	return r.abortReason() != nil || r.stopRequests().Immediate(&r.process)
 }
 
 // awaitQuota repeats a write while the cluster's state is full.

@@ -3,9 +3,11 @@ package work
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -299,8 +301,8 @@ func (r *Run) checkSuspendable() error {
 	if r.unstorable != nil {
 		return r.unstorable
 	}
-	if r.process.Disposition == registry.OwnerBound {
-		return Fail(FailureCannotWait, errors.New("an at-most-once job cannot be suspended: submit it without Once, or wait in the worker with client.AwaitEvent"))
+	if jobs.AtMostOnce(&r.process) {
+		return Fail(FailureCannotWait, fmt.Errorf("%v, or wait in the worker with client.AwaitEvent", jobs.ErrAtMostOnce))
 	}
 	return nil
 }

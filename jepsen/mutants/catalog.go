@@ -144,12 +144,12 @@ func All() []Mutant {
 		},
 		{
 			Name: "stop_fails", Breaks: "an attempt interrupted by shutdown counts as failed",
-			Edits: []variant.Edit{{File: "work/job_attempt.go", Old: `outcome: OutcomeReleased, retry: retryOf(err, nil)`, New: `outcome: OutcomeReleased, retry: retryOf(err, &registry.RunFailure{Code: "stopped"})`}},
+			Edits: []variant.Edit{{File: "work/job_attempt_completion.go", Old: `NotBefore: failureOf(err).NotBefore`, New: `Failure: &registry.RunFailure{Code: "stopped"}`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
 		{
 			Name: "snooze_fails", Breaks: "a snooze counts as failed",
-			Edits: []variant.Edit{{File: "work/job_attempt.go", Old: `case snoozed(err):`, New: `case false:`}},
+			Edits: []variant.Edit{{File: "internal/core/jobs/completion.go", Old: `case f.Snooze:`, New: `case false:`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
 		{
@@ -166,7 +166,7 @@ func All() []Mutant {
 			Name: "unkept_again", Breaks: "a job is retried after a step whose result can never be stored",
 			Edits: []variant.Edit{
 				{File: "work/job_attempt.go", Old: `err := Fail(FailureOutput, fmt.Errorf("the result of step`, New: `err := Code(FailureOutput, fmt.Errorf("the result of step`},
-				{File: "work/job_attempt.go", Old: `case r.unstorable != nil:`, New: `case false:`},
+				{File: "work/job_attempt_completion.go", Old: `case r.unstorable != nil:`, New: `case false:`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},

@@ -30,13 +30,16 @@ type Mutant struct {
 // isOfWorkers reports whether the workers are built with the mutant's edits.
 func (m Mutant) isOfWorkers() bool {
 	dir := path.Dir(m.Edits[0].File)
-	return dir == "work" || dir == "client" || dir == "internal/core/journal"
+	return dir == "work" || dir == "client" || m.isShared()
 }
 
-// isOfNodes reports whether the nodes are built with the mutant's edits. Package journal is part of
-// both binaries: workers replay a journal, and the leader plans a continue.
-func (m Mutant) isOfNodes() bool {
-	return !m.isOfWorkers() || path.Dir(m.Edits[0].File) == "internal/core/journal"
+// isOfNodes reports whether the nodes are built with the mutant's edits.
+func (m Mutant) isOfNodes() bool { return !m.isOfWorkers() || m.isShared() }
+
+// isShared reports whether the edits are in the rules of jobs, which both workers and the leader apply.
+func (m Mutant) isShared() bool {
+	dir := path.Dir(m.Edits[0].File)
+	return dir == "internal/core/journal" || dir == "internal/core/jobs"
 }
 
 // Run describes the fault-injection run that must catch a mutant.

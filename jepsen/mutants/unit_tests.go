@@ -30,6 +30,7 @@ var fastTests = map[string][]string{
 
 	"cluster/internal/raftfix": {"cluster", "cluster/internal/raftfix"},
 
+	"internal/core/jobs":    {"internal/core/jobs", "work"},
 	"internal/core/journal": {"internal/core/journal", "work"},
 }
 

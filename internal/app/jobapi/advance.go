@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -90,7 +91,7 @@ func (d *advance) loadJournal(ctx context.Context, caughtUp func() error) error 
 	}
 	began := time.Now()
 	defer func() { d.loading = time.Since(began) }()
-	events, err := d.events(ctx, d.job.ID)
+	events, err := jobs.ReadEvents(ctx, d.node, d.job.ID, 0)
 	if err != nil {
 		return err
 	}
@@ -129,7 +130,7 @@ func (a *attempt) write(ctx context.Context, writes []journal.Write) error {
 	for len(writes) > 0 {
 		operations, appends, err := journal.Batch(a.job.ID, a.fence(), writes)
 		if err == nil {
-			err = a.declareEventTypes(ctx)
+			err = jobs.DeclareEventTypes(ctx, a.node, &a.job)
 		}
 		if err != nil {
 			return err
@@ -137,9 +138,9 @@ func (a *attempt) write(ctx context.Context, writes []journal.Write) error {
 		answers, err := a.node.Batch(ctx, operations)
 		if err = journal.Unbatched(err); journal.NeverStored(err) {
 			if slices.ContainsFunc(writes[:len(appends)], func(w journal.Write) bool { return w.Child != nil }) {
-				return fatal(rules.FailureInvalidStep, "cannot spawn children: %v", err)
+				return jobs.Fatal(rules.FailureInvalidStep, "cannot spawn children: %v", err)
 			}
-			return fatal(rules.FailureOutput, "the outcome of %q cannot be stored: %v", writes[0].Entry.Path, err)
+			return jobs.Fatal(rules.FailureOutput, "the outcome of %q cannot be stored: %v", writes[0].Entry.Path, err)
 		} else if err != nil {
 			return err
 		}
@@ -150,19 +151,6 @@ func (a *attempt) write(ctx context.Context, writes []journal.Write) error {
 		writes = writes[len(appends):]
 	}
 	return nil
-}
-
-// declareEventTypes adds the event types that a process of another client lacks.
-func (a *attempt) declareEventTypes(ctx context.Context) error {
-	missing := journal.MissingEventTypes(&a.job)
-	if len(missing) == 0 {
-		return nil
-	}
-	job, err := a.node.UpdateProcess(ctx, a.job.ID, registry.ProcessUpdate{EventTypes: missing})
-	if err == nil {
-		a.job = job
-	}
-	return err
 }
 
 func (d *advance) callOf(ctx context.Context, e *journal.Entry) (*pb.JobCall, error) {

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -21,16 +21,6 @@ type attempt struct {
 	held   *registry.ProcessLease
 	job    registry.ProcessRecord
 	status *pb.JobAttemptStatus
-}
-
-// attemptError ends an attempt as if its handler had failed.
-type attemptError struct{ failure *pb.JobFailure }
-
-func (e attemptError) Error() string { return e.failure.Message }
-
-// fatal returns an error that fails the job.
-func fatal(code, format string, args ...any) error {
-	return attemptError{&pb.JobFailure{Code: code, Message: fmt.Sprintf(format, args...), Final: true}}
 }
 
 // errJobFinished means that another client has finished the job, as a forced cancellation does.
@@ -97,7 +87,7 @@ func (a *attempt) refresh(ctx context.Context) error {
 func (a *attempt) conclude(ctx context.Context, err error) *pb.JobAttemptStatus {
 	if err == nil && a.status.State == pb.JobAttemptState_JOB_ATTEMPT_STATE_RUNNING {
 		err = a.refresh(ctx) // so that no step starts after a cancellation that preceded the last one's record
-		a.status.CancelReason = a.cancelReason()
+		a.status.CancelReason = a.stop().Reason()
 	}
 	if rules.UploadExpired(err) {
 		return &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_RUNNING, UploadExpired: true}
@@ -122,18 +112,18 @@ func temporary(err error) bool {
 }
 
 // failureOf returns the failure with which an error ends the attempt, or nil if it does not.
-func (a *attempt) failureOf(err error) *pb.JobFailure {
-	if ended, ok := errors.AsType[attemptError](err); ok {
-		return ended.failure
+func (a *attempt) failureOf(err error) *jobs.Failure {
+	if failure, ok := errors.AsType[*jobs.Failure](err); ok {
+		return failure
 	}
 	switch code := registry.CodeOf(err); {
-	case retry.StateFull(err) && a.cancelReason() != nil && !a.cleansUp(): // canceling may be the only way to free memory
+	case retry.StateFull(err) && a.stop().Immediate(&a.job):
 	case err == nil, err == errJobFinished, temporary(err), a.job.ID == "":
 		return nil
 	case code == registry.CodeFenced, code == registry.CodeLeaseExpired, code == registry.CodeNotFound, code == registry.CodeTerminal:
 		return nil
 	}
-	return &pb.JobFailure{Code: rules.FailureHandler, Message: err.Error()}
+	return &jobs.Failure{Code: rules.FailureHandler, Message: err.Error()}
 }
 
 // formerStatus describes a lease that is no longer held. If the worker has released it, this request
@@ -157,20 +147,4 @@ func (a *attempt) completion() registry.ProcessLeaseCompletion {
 	return registry.ProcessLeaseCompletion{ProcessID: a.lease.JobId, LeaseToken: a.lease.Token}
 }
 
-func (a *attempt) atMostOnce() bool { return a.job.Disposition == registry.OwnerBound }
-
-// cancelReason returns nil unless the job is to be canceled or abandoned.
-func (a *attempt) cancelReason() *string {
-	if request := a.job.AbandonRequest; request != nil {
-		return cmp.Or(request.Reason, new(string))
-	}
-	if request := a.job.Runs.Cancellation; request != nil {
-		return &request.Reason
-	}
-	return nil
-}
-
-// cleansUp reports whether a canceled job may have further attempts.
-func (a *attempt) cleansUp() bool {
-	return a.job.Policy.CleanupMs > 0 && !a.atMostOnce() && a.job.AbandonRequest == nil
-}
+func (a *attempt) stop() jobs.Stop { return jobs.StopOf(&a.job) }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -27,7 +28,7 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 	statuses, err := s.eachAttempt(ctx, "attempts", rules.MaxAttempts, leases, func(a *attempt, i int) error {
 		switch finish := in.Attempts[i]; {
 		case finish.GetFailure() != nil:
-			return a.fail(ctx, finish.GetFailure(), finish.CleaningUp)
+			return a.fail(ctx, failureFromPB(finish.GetFailure()), finish.CleaningUp)
 		case finish.GetRelease():
 			return a.release(ctx)
 		default:
@@ -53,56 +54,54 @@ func (a *attempt) succeed(ctx context.Context, finish *pb.JobFinish) error {
 		message := journal.Truncate(fmt.Sprintf("%s: %q", journal.UnreachedWarning, names[:min(len(names), registry.MaxPreviewed)]))
 		_ = a.write(ctx, []journal.Write{{Entry: &journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: message}}}}) // no reason to lose the result
 	}
-	var large *registry.LargeValue
 	var err error
 	if finish.GetLargeResult() != nil {
-		large = largeValueOf(finish.GetLargeResult())
-	} else if err = a.complete(ctx, registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: finish.GetResult()}); journal.TooManyBytes(err, finish.GetResult()) && json.Valid(finish.GetResult()) {
-		large = new(registry.LargeValue)
-		*large, err = a.values.Store(ctx, finish.GetResult())
-	}
-	if large != nil && err == nil {
-		err = a.finish(ctx, registry.ProcessEnd{Output: registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: large.Placeholder()}, LargeResult: large})
+		err = a.finish(ctx, registry.ProcessEnd{LargeResult: largeValueOf(finish.GetLargeResult())})
+	} else {
+		err = a.storeResult(ctx, finish.GetResult())
 	}
 	if journal.NeverStored(err) {
-		return fatal(rules.FailureOutput, "the result cannot be stored: %v", err)
+		return jobs.Fatal(rules.FailureOutput, "the result cannot be stored: %v", err)
 	}
 	return err
 }
 
-// fail ends an attempt whose handler returned no result. Spec 7.2 and 9.3.
-func (a *attempt) fail(ctx context.Context, failure *pb.JobFailure, cleanedUp bool) error {
+// storeResult uploads a result that only just exceeds the limit.
+func (a *attempt) storeResult(ctx context.Context, result registry.JSON) error {
+	err := a.complete(ctx, &registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: result})
+	if !journal.TooManyBytes(err, result) || !json.Valid(result) {
+		return err
+	}
+	large, err := a.values.Store(ctx, result)
+	if err != nil {
+		return err
+	}
+	return a.finish(ctx, registry.ProcessEnd{LargeResult: &large})
+}
+
+// fail ends an attempt whose handler returned no result.
+func (a *attempt) fail(ctx context.Context, failure *jobs.Failure, cleanedUp bool) error {
 	// Newer code may be able to finish a cleanup.
 	mismatch := failure.Code == rules.FailureStepChanged || rules.ReplayFailure(failure.Code)
-	owesCleanup := a.cleansUp() && (!cleanedUp || mismatch && !failure.Final)
-	if output := a.stoppedOutput(); output != nil && !owesCleanup {
-		return a.complete(ctx, *output)
+	if output := a.stoppedOutput(!cleanedUp || mismatch && !failure.Final); output != nil {
+		return a.complete(ctx, output)
 	}
-	cause := errorOf(failure)
-	output, recorded := journal.Failed(cause.Code, cause.Message), false
+	var entries *journal.Journal
 	if len(failure.Causes) > 0 {
 		if err := a.catchUp(ctx); err != nil {
 			return err
 		}
-		events, err := a.events(ctx, a.job.ID)
+		events, err := jobs.ReadEvents(ctx, a.node, a.job.ID, 0)
 		if err != nil {
 			return err
 		}
-		recorded = journal.Load(events).Blame(&output, pathsOf(failure.Causes), failure.Final)
+		entries = journal.Load(events)
 	}
-	again := registry.Retry{NotBefore: registry.Moment{AfterMs: delayOf(failure)}}
-	switch {
-	case recorded || failure.Final:
-		return a.complete(ctx, output)
-	case a.atMostOnce() && failure.Snooze:
-		return a.complete(ctx, journal.Failed(rules.FailureCannotWait, cannotSuspend))
-	case a.atMostOnce():
-		return a.complete(ctx, output)
-	case !failure.Snooze:
-		again.Failure = &registry.RunFailure{Code: cause.Code, Message: cause.Message}
-		again.Uncounted = rules.ReplayFailure(cause.Code)
+	end := jobs.AfterFailure(&a.job, entries, failure)
+	if end.Output != nil {
+		return a.complete(ctx, end.Output)
 	}
-	return a.retry(ctx, again)
+	return a.retry(ctx, *end.Retry)
 }
 
 // retry releases the job for another attempt. Before storage format 4, every failure counts.
@@ -115,50 +114,26 @@ func (a *attempt) retry(ctx context.Context, again registry.Retry) error {
 	return a.end(err)
 }
 
-const cannotSuspend = "an at-most-once job cannot be suspended: submit it without once"
-
 // release ends an attempt that was interrupted through no fault of the job.
 func (a *attempt) release(ctx context.Context) error {
-	if output := a.stoppedOutput(); output != nil && !a.cleansUp() {
-		return a.complete(ctx, *output)
-	}
-	if a.atMostOnce() && a.job.FirstStarted != nil {
-		return a.complete(ctx, a.abandoned(registry.WriterOwnerDrain))
+	if output := cmp.Or(a.stoppedOutput(true), jobs.AfterShutdown(&a.job, a.node.NowMs())); output != nil {
+		return a.complete(ctx, output)
 	}
 	return a.end(a.node.CompleteProcessLease(ctx, a.completion()))
 }
 
-// stoppedOutput returns the output of a job that is to be canceled or abandoned, or nil.
-func (a *attempt) stoppedOutput() *registry.ProcessAwaitOutput {
-	switch reason := a.cancelReason(); {
-	case reason == nil:
-		return nil
-	case a.job.AbandonRequest != nil:
-		return new(a.abandoned(registry.WriterReconciledRequest))
-	default:
-		return new(journal.Cancelled(*reason))
-	}
-}
-
-func (a *attempt) abandoned(writer registry.AbandonWriter) registry.ProcessAwaitOutput {
-	evidence := &registry.AbandonEvidence{Writer: writer, EpochMs: a.node.NowMs()}
-	if started := a.job.FirstStarted; started != nil {
-		evidence.Owner = &started.Owner
-	}
-	return registry.ProcessAwaitOutput{Kind: registry.OutputAbandoned, Evidence: evidence}
+func (a *attempt) stoppedOutput(cleanupUnfinished bool) *registry.ProcessAwaitOutput {
+	return a.stop().Output(&a.job, cleanupUnfinished, a.node.NowMs())
 }
 
 // complete finishes the job and releases its lease.
-func (a *attempt) complete(ctx context.Context, output registry.ProcessAwaitOutput) error {
-	return a.finish(ctx, registry.ProcessEnd{Output: output})
+func (a *attempt) complete(ctx context.Context, output *registry.ProcessAwaitOutput) error {
+	return a.finish(ctx, registry.ProcessEnd{Output: *output})
 }
 
 func (a *attempt) finish(ctx context.Context, end registry.ProcessEnd) error {
 	end.ProcessID, end.Fence = a.lease.JobId, *a.fence()
-	refused, err := a.node.FinishProcesses(ctx, []registry.ProcessEnd{end})
-	if len(refused) > 0 {
-		err = refused[0].Refusal
-	}
+	err := jobs.FinishOne(ctx, a.node, end)
 	if code := registry.CodeOf(err); code == registry.CodeTerminal || code == registry.CodeReplayConflict {
 		return errJobFinished
 	}
@@ -173,16 +148,15 @@ func (a *attempt) end(err error) error {
 	return err
 }
 
-func errorOf(failure *pb.JobFailure) *journal.Error {
-	return &journal.Error{Code: journal.Truncate(cmp.Or(failure.GetCode(), rules.FailureHandler)), Message: journal.Truncate(failure.GetMessage())}
-}
-
-// delayOf returns the delay that a failure asks for. 0 selects the backoff.
-func delayOf(failure *pb.JobFailure) uint64 {
-	if failure.GetSnooze() && failure.RetryAfterMs == 0 {
-		return 1
+func failureFromPB(m *pb.JobFailure) *jobs.Failure {
+	failure := &jobs.Failure{
+		Code: journal.Truncate(cmp.Or(m.GetCode(), rules.FailureHandler)), Message: journal.Truncate(m.GetMessage()), Final: m.GetFinal(), Snooze: m.GetSnooze(),
+		NotBefore: registry.Moment{AfterMs: min(m.GetRetryAfterMs(), registry.MaxDelayMs)}, Causes: pathsOf(m.GetCauses()),
 	}
-	return min(failure.GetRetryAfterMs(), registry.MaxDelayMs)
+	if failure.Snooze { // no delay would select the backoff
+		failure.NotBefore.AfterMs = max(1, failure.NotBefore.AfterMs)
+	}
+	return failure
 }
 
 func pathsOf(texts []string) []journal.Path {

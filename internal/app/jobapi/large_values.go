@@ -3,6 +3,7 @@ package jobapi
 import (
 	"context"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -52,9 +53,9 @@ func (d *advance) offload(ctx context.Context, entry *journal.Entry) (err error)
 	case err == nil:
 		entry.SetLarge(large)
 	case journal.NeverStored(err):
-		err = fatal(rules.FailureOutput, "the result of %q cannot be stored: %v", entry.Path, err)
+		err = jobs.Fatal(rules.FailureOutput, "the result of %q cannot be stored: %v", entry.Path, err)
 	case registry.CodeOf(err) == registry.CodeCorrupt, registry.CodeOf(err) == registry.CodeNotFound:
-		err = attemptError{&pb.JobFailure{Code: rules.FailureValueLost, Message: err.Error()}}
+		err = &jobs.Failure{Code: rules.FailureValueLost, Message: err.Error()}
 	}
 	return err
 }

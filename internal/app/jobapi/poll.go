@@ -168,15 +168,14 @@ func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*p
 	if job.Status.State.Terminal() {
 		return nil, a.node.CompleteProcessLease(ctx, a.completion())
 	}
-	hadEffects := len(job.PastLives) > 0 || job.FirstStarted != nil && !job.FirstStarted.Owner.SameIncarnation(lease.Owner)
-	if a.cancelReason() != nil && !(a.cleansUp() && hadEffects) {
-		return nil, a.complete(ctx, *a.stoppedOutput())
+	if a.stop().SkipsHandler(job, lease.Owner) {
+		return nil, a.complete(ctx, a.stoppedOutput(false))
 	}
 	input, largeInput := inputOf(job)
 	keyID, epoch := rules.KeyScope(job)
 	out := &pb.JobAttempt{
 		Lease: a.lease, Kind: job.Identity.Kind, Input: orNull(input), LargeInput: largeInput, Attempt: claim.Attempt, Labels: labelsOf(job),
-		Epoch: epoch, CancelReason: a.cancelReason(), HandlerVersion: job.Runs.HandlerVersion, Strict: rules.Strict(job),
+		Epoch: epoch, CancelReason: a.stop().Reason(), HandlerVersion: job.Runs.HandlerVersion, Strict: rules.Strict(job),
 		TimeoutMs: job.Policy.AttemptMs, CleanupMs: job.Policy.CleanupMs,
 		// A poll whose response is lost must not use up the only start.
 		ConfirmStart: job.FirstStarted == nil,

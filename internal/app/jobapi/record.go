@@ -32,7 +32,7 @@ func (d *advance) record(ctx context.Context) error {
 	for i, r := range d.in.Records {
 		if r.GetProgress() != nil {
 			if err := d.reportProgress(ctx, r); journal.NeverStored(err) {
-				firstInvalid = cmp.Or(firstInvalid, fatal(rules.FailureOutput, "cannot store progress: %v", err))
+				firstInvalid = cmp.Or[error](firstInvalid, jobs.Fatal(rules.FailureOutput, "cannot store progress: %v", err))
 			} else if err != nil {
 				return err
 			}
@@ -100,7 +100,7 @@ func checkMaySpawn(ctx context.Context, w journal.Write) error {
 		return nil
 	}
 	message := fmt.Sprintf("child %q has the kind %q: %s", w.Entry.Path, kind, journal.SpawnDeniedAdvice)
-	return attemptError{&pb.JobFailure{Code: rules.FailureSpawnDenied, Message: message}}
+	return &jobs.Failure{Code: rules.FailureSpawnDenied, Message: message}
 }
 
 // isResultOf reports whether a call has the result that the worker has sent.
@@ -120,7 +120,7 @@ func isResultOf(call *pb.JobCall, r *pb.JobRecord) bool {
 func sameHints(a, b registry.JSON) bool { return a == nil && b == nil || registry.EqualJSON(a, b) }
 
 func (d *advance) reportProgress(ctx context.Context, r *pb.JobRecord) error {
-	if err := d.declareEventTypes(ctx); err != nil {
+	if err := jobs.DeclareEventTypes(ctx, d.node, &d.job); err != nil {
 		return err
 	}
 	key := fmt.Sprintf("%s%d:%d", journal.ProgressKey, d.lease.FencingToken, r.ProgressNumber)
@@ -154,7 +154,7 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 		return journal.Write{Entry: journal.Warning(warning.Code, warning.Message)}, nil
 	}
 	if err := path.Awaited().Check(); err != nil && !(r.GetInterrupted() != nil && path.IsGroup()) {
-		return w, fatal(rules.FailureInvalidStep, "%v", err)
+		return w, jobs.Fatal(rules.FailureInvalidStep, "%v", err)
 	}
 	tookMs := min(r.TookMs, longestMs)
 	switch what := r.What.(type) {
@@ -177,8 +177,8 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 		w.Entry = &journal.Entry{Kind: journal.KindListen, Path: path, Signal: what.Signal}
 	case *pb.JobRecord_Question:
 		w.Entry = newRound(path, 1)
-		if d.atMostOnce() {
-			err = fatal(rules.FailureCannotWait, cannotSuspend)
+		if jobs.AtMostOnce(&d.job) {
+			err = jobs.ErrAtMostOnce
 		}
 	case *pb.JobRecord_SentWithinMs:
 		w.Entry, err = d.afterSending(path, min(what.SentWithinMs, longestMs))
@@ -187,11 +187,11 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 		w.Entry = &journal.Entry{Kind: journal.KindVersion, Path: path, Value: number(d.version(what.Version))}
 	case *pb.JobRecord_Spawn:
 		if w.Child, err = d.newChild(what.Spawn, children); err != nil {
-			return journal.Write{}, fatal(rules.FailureInvalidStep, "child %q: %v", path, err)
+			return journal.Write{}, jobs.Fatal(rules.FailureInvalidStep, "child %q: %v", path, err)
 		}
 		w.Entry = journal.Spawn(path, w.Child, after, what.Spawn.Cleanup)
 	default:
-		err = fatal(rules.FailureInvalidStep, "the record for %q says nothing", path)
+		err = jobs.Fatal(rules.FailureInvalidStep, "the record for %q says nothing", path)
 	}
 	return w, err
 }
@@ -209,7 +209,7 @@ func checkStorable(result *journal.Entry) error {
 		err = registry.CheckJSON("result", request.Payload)
 	}
 	if err != nil {
-		return fatal(rules.FailureOutput, "the result of step %q cannot be stored: %v", result.Path, err)
+		return jobs.Fatal(rules.FailureOutput, "the result of step %q cannot be stored: %v", result.Path, err)
 	}
 	return nil
 }
@@ -231,21 +231,17 @@ func checkHints(hints registry.JSON) error {
 
 // afterFailure returns the retry or the final failure of a step.
 func (d *advance) afterFailure(path journal.Path, m *pb.JobStepFailure) (_ *journal.Entry, err error) {
-	policy, failure := journal.PolicyOf(&d.job), m.GetFailure()
+	policy := jobs.RetryPolicyOf(&d.job)
 	if m != nil && m.Attempts != nil {
 		policy.Attempts = *m.Attempts
 	}
 	if m.GetBackoff() != nil {
 		policy.Backoff = backoffOf(m.Backoff)
 		if invalid := rules.ValidatePolicy(registry.ProcessPolicy{Backoff: policy.Backoff}); invalid != nil {
-			return new(journal.Entry), fatal(rules.FailureInvalidStep, "step %q: %v", path, invalid)
+			return new(journal.Entry), jobs.Fatal(rules.FailureInvalidStep, "step %q: %v", path, invalid)
 		}
 	}
-	failed := journal.StepFailure{Final: failure.GetFinal(), Causes: d.replay.Causes(pathsOf(failure.GetCauses())), DelayMs: delayOf(failure)}
-	if !failure.GetSnooze() || failed.Final || len(failed.Causes) > 0 {
-		failed.Error = errorOf(failure)
-	}
-	return d.replay.AfterStepFailure(path, policy, failed), nil
+	return policy.AfterFailure(d.replay.Journal, path, failureFromPB(m.GetFailure())), nil
 }
 
 func newRound(path journal.Path, n uint64) *journal.Entry {
@@ -256,7 +252,7 @@ func newRound(path journal.Path, n uint64) *journal.Entry {
 func (d *advance) afterSending(path journal.Path, withinMs uint64) (*journal.Entry, error) {
 	sent, round := &journal.Entry{Kind: journal.KindResult, Path: path, Value: number(d.node.NowMs() + withinMs)}, d.replay.LastRound(path.Parent())
 	if round == nil || sendPath(round) != path {
-		return sent, fatal(rules.FailureInvalidStep, "%q does not send an open question", path)
+		return sent, jobs.Fatal(rules.FailureInvalidStep, "%q does not send an open question", path)
 	}
 	if previous := d.replay.Outcome(round.Path.Child(journal.SendStep(round.N - 1))); previous != nil && journal.KeepsDeadline(&d.job, round.N, int64(previous.Number())) {
 		sent.Value = previous.Value

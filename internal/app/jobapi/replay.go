@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -37,11 +38,11 @@ func (s *Service) ReadJournal(ctx context.Context, in *pb.ReadJournalRequest) (*
 // journalPage returns the calls and the trace in the events after a sequence, as many as there is room for.
 func (s *Service) journalPage(ctx context.Context, job *registry.ProcessRecord, after uint64, room *budget) (*pb.ReadJournalResponse, error) {
 	whole := sync.OnceValues(func() (*journal.Journal, error) {
-		events, err := s.events(ctx, job.ID)
+		events, err := jobs.ReadEvents(ctx, s.node, job.ID, 0)
 		return journal.Load(events), err
 	})
 	page := new(pb.ReadJournalResponse)
-	for event, err := range registry.Each(ctx, s.eventPages(job.ID, after)) {
+	for event, err := range jobs.Events(ctx, s.node, job.ID, after) {
 		if err != nil {
 			return nil, err
 		}

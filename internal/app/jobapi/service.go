@@ -46,18 +46,6 @@ func (s *Service) catchUp(ctx context.Context) error {
 	return s.node.Read(registry.WithReadLevel(ctx, registry.Linearizable), func(fsm.View) {})
 }
 
-// events returns all events of a job.
-func (s *Service) events(ctx context.Context, id string) ([]registry.ProcessEvent, error) {
-	return registry.Collect(ctx, s.eventPages(id, 0))
-}
-
-func (s *Service) eventPages(id string, after uint64) func(context.Context, registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-	return func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-		page.Size = registry.MaxPageSize
-		return s.node.EventsAfter(ctx, id, after, page)
-	}
-}
-
 // concurrently calls do for each index below n, so that their writes share a commit. A panic is raised
 // again in the caller, where the server recovers from it.
 func concurrently(n int, do func(i int)) {

@@ -165,7 +165,7 @@ func (s *Service) readJob(ctx context.Context, id string) (record registry.Proce
 			return record, nil, release, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the call timed out while other calls were reading long journals: nothing was changed")
 		}
 	}
-	events, err = s.events(ctx, id)
+	events, err = jobs.ReadEvents(ctx, s.node, id, 0)
 	if errors.Is(err, registry.ErrLifeEnded) { // it was continued between two pages
 		release()
 		return s.readJob(ctx, id)

@@ -15,11 +15,9 @@ import (
 )
 
 const (
-	// Waits up to these lengths stay in the worker. A canceled job may get no further attempt, so its
-	// cleanup steps have longer.
-	shortTimerMs          = 200
-	shortBackoffMs        = 2000
-	shortCleanupBackoffMs = 60_000
+	// Waits up to these lengths stay in the worker.
+	shortTimerMs   = 200
+	shortBackoffMs = 2000
 	// pollMs is how often a worker looks for signals and children while steps are in flight. For a long
 	// journal, the pause is at least pollShare times as long as the look.
 	pollMs    = 200
@@ -95,10 +93,10 @@ func (s *suspension) settle(ctx context.Context) error {
 	switch {
 	case !s.in.Suspend || s.more || slices.ContainsFunc(s.started, complete) || s.any.inPlace:
 		return nil
-	case s.atMostOnce():
-		return fatal(rules.FailureCannotWait, cannotSuspend)
-	case s.cancelReason() != nil && !s.cleansUp():
-		return s.complete(ctx, *s.stoppedOutput())
+	case jobs.AtMostOnce(&s.job):
+		return jobs.ErrAtMostOnce
+	case s.stop().Immediate(&s.job):
+		return s.complete(ctx, s.stoppedOutput(true))
 	case len(s.backoffs) > 0 && s.wokenByOperator():
 		return s.resolve(ctx, nil, s.backoffs)
 	}
@@ -114,7 +112,7 @@ func (s *suspension) settle(ctx context.Context) error {
 	s.any.names.Record(&parking)
 	err := s.node.Park(ctx, s.completion(), parking)
 	if journal.NeverStored(err) {
-		return attemptError{&pb.JobFailure{Code: rules.FailureCannotWait, Message: err.Error()}}
+		return &jobs.Failure{Code: rules.FailureCannotWait, Message: err.Error()}
 	}
 	s.status.State = pb.JobAttemptState_JOB_ATTEMPT_STATE_SUSPENDED
 	return err
@@ -136,5 +134,5 @@ func (s *suspension) recheckMs() uint64 {
 
 // wokenByOperator reports that the job was woken although nothing that it waits for has happened.
 func (s *suspension) wokenByOperator() bool {
-	return !s.progressed && s.cancelReason() == nil && s.replay.Released(&s.job, s.any.signals)
+	return !s.progressed && !s.stop().Requested() && s.replay.Released(&s.job, s.any.signals)
 }

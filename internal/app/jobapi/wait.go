@@ -3,7 +3,6 @@ package jobapi
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
-	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -65,7 +63,7 @@ func (d *advance) wait(ctx context.Context) error {
 	}
 	// The handler must learn of a cancellation first, or it would take the end of its children for
 	// their failure, and skip its cleanup.
-	if err := d.refresh(ctx); err != nil || d.cancelReason() != nil && !d.in.CleaningUp {
+	if err := d.refresh(ctx); err != nil || d.stop().Requested() && !d.in.CleaningUp {
 		d.status.Offers, d.status.RecheckMs = nil, pollMs
 		return err
 	}
@@ -154,7 +152,7 @@ func (d *advance) resolve(ctx context.Context, writes []journal.Write, over []pr
 			return err
 		}
 		if call == nil {
-			return fatal(rules.FailureInvalidStep, "%q is not a wait", entry.Path)
+			return jobs.Fatal(rules.FailureInvalidStep, "%q is not a wait", entry.Path)
 		}
 		if !d.room.take(proto.Size(call)) {
 			d.status.RecheckMs = 1
@@ -193,30 +191,15 @@ func (d *advance) check(ctx context.Context, path journal.Path) (progress, error
 	case journal.KindSpawn:
 		return d.checkChild(ctx, path, start)
 	}
-	return progress{}, fatal(rules.FailureInvalidStep, "the handler waits for %q, which has not been started", rules.CutText(string(path), journal.MaxPathBytes))
+	return progress{}, jobs.Fatal(rules.FailureInvalidStep, "the handler waits for %q, which has not been started", rules.CutText(string(path), journal.MaxPathBytes))
 }
 
 func (d *advance) checkChild(ctx context.Context, path journal.Path, spawn *journal.Entry) (progress, error) {
-	child, err := d.node.GetProcess(ctx, spawn.Child)
-	switch {
-	case errors.Is(err, registry.ErrNotFound):
-		return outcome(journal.ChildOutcome(path, spawn, new(journal.DeletedChild()), nil, 0), 0), nil
-	case err != nil:
-		return progress{}, err
+	child, err := jobs.ReadChild(ctx, d.node, &d.job, spawn.Child)
+	if child == nil {
+		return progress{condition: condition{children: []string{spawn.Child}}}, err
 	}
-	switch foreign := journal.CheckChild(d.job.ID, &child); {
-	case foreign != nil:
-		return progress{}, fatal(rules.FailureInvalidStep, "%v", foreign)
-	case child.Status.AwaitOutput != nil:
-		return outcome(journal.ChildOutcome(path, spawn, child.Status.AwaitOutput, child.LargeResult, child.EndedAtMs), child.EndedAtMs), nil
-	case spawn.Detached: // the registry has checked the attached children
-		var reason string
-		reason, err = journal.Deadlock(&d.job, &child, func(id string) (registry.ProcessRecord, error) { return d.node.GetProcess(ctx, id) })
-		if reason != "" {
-			err = fatal(rules.FailureCannotWait, "%s", reason)
-		}
-	}
-	return progress{condition: condition{children: []string{child.ID}}}, err
+	return outcome(child.Outcome(path, spawn), child.EndedAtMs), nil
 }
 
 func (d *advance) checkQuestion(round *journal.Entry) progress {
@@ -242,23 +225,15 @@ func (d *advance) checkQuestion(round *journal.Entry) progress {
 	}
 }
 
-// checkBackoff returns the progress of a step's backoff. Spec 9.3.
 func (d *advance) checkBackoff(retry *journal.Entry) progress {
-	now, due, canceled := d.node.NowMs(), retry.DueMs(), d.cancelReason() != nil
-	own := retry.Sequence > d.lease.Inherited
-	// Only a claim is subject to rates and pauses.
-	if own && len(d.job.LimitKeys) > 0 && !d.atMostOnce() && !canceled {
-		return progress{condition: condition{untilMs: due}}
-	}
-	if now >= due {
+	backoffs := jobs.Backoffs{Job: &d.job, ClaimedAtMs: d.held.ClaimedAtMs, Inherited: d.lease.Inherited, LimitMs: shortBackoffMs}
+	nowMs := d.node.NowMs()
+	plan := backoffs.Plan(retry, d.stop(), nowMs)
+	if nowMs >= retry.DueMs() && !plan.NeedsClaim {
 		return progress{result: retry}
 	}
-	short, limit := uint64(shortBackoffMs), d.job.Policy.AttemptMs
-	if canceled {
-		short = shortCleanupBackoffMs
-	}
-	waiting := condition{untilMs: due, inPlace: d.atMostOnce() || due-now <= short && (limit == 0 || due <= d.held.ClaimedAtMs+limit/2)}
-	if !own {
+	waiting := condition{untilMs: retry.DueMs(), inPlace: plan.InWorker}
+	if plan.Waivable {
 		waiting.backoff = retry
 	}
 	return progress{condition: waiting}
@@ -267,12 +242,12 @@ func (d *advance) checkBackoff(retry *journal.Entry) progress {
 // checkSelect returns the progress of the member that became ready first, with the outcome of the select.
 func (d *advance) checkSelect(ctx context.Context, path journal.Path, members []journal.Path) (first progress, winner journal.Path, err error) {
 	if want := journal.GroupSelect.Path(path.Parent(), members); path != want {
-		return first, "", fatal(rules.FailureInvalidStep, "the path of this select is %q", rules.CutText(string(want), journal.MaxPathBytes))
+		return first, "", jobs.Fatal(rules.FailureInvalidStep, "the path of this select is %q", rules.CutText(string(want), journal.MaxPathBytes))
 	}
 	var pending condition
 	for _, member := range members {
 		if d.replay.StartOfWait(member) == nil && d.replay.Outcome(member) == nil {
-			return first, "", fatal(rules.FailureInvalidStep, "%q is not a timer, signal wait or child that has been started", rules.CutText(string(member), journal.MaxPathBytes))
+			return first, "", jobs.Fatal(rules.FailureInvalidStep, "%q is not a timer, signal wait or child that has been started", rules.CutText(string(member), journal.MaxPathBytes))
 		}
 		p, err := d.check(ctx, member)
 		if err != nil {

@@ -77,25 +77,5 @@ func Failed(code, message string) registry.ProcessAwaitOutput {
 	return registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: code, Message: Truncate(message)}
 }
 
-// Cancelled returns the output of a job that was canceled.
-func Cancelled(reason string) registry.ProcessAwaitOutput {
-	return registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: Truncate(reason)}
-}
-
-// Blame adds to the output of a failed job those paths that are recorded failures, which no further
-// attempt could change, and reports whether there are any. final means that the handler chose to fail.
-func (j *Journal) Blame(output *registry.ProcessAwaitOutput, paths []Path, final bool) (recorded bool) {
-	causes := j.Causes(paths)
-	if len(causes) == 0 {
-		return false
-	}
-	output.Raw = RawCauses(causes)
-	if !final && j.Exhausted(causes) {
-		// Like a job that has used up its own attempts, this one needs attention.
-		output.Class = registry.ClassResourceLimit
-	}
-	return true
-}
-
 // UnreachedWarning is the warning for a handler that succeeds without reaching all recorded steps.
 const UnreachedWarning = "the handler did not ask for recorded steps, which may have been renamed or removed"

@@ -3,7 +3,6 @@ package journal
 import (
 	"slices"
 
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -158,53 +157,6 @@ func (j *Journal) LastFailure() Path {
 // Rank orders the failures of steps that ran at the same time. It is 0 for a step that saw no
 // other one fail while it ran.
 func (j *Journal) Rank(path Path) int { return j.ranks[path] }
-
-// RetryPolicy says how often a step runs, and how long it waits in between.
-type RetryPolicy struct {
-	// Attempts is 0 for no limit.
-	Attempts uint64
-	Backoff  registry.Backoff
-}
-
-// PolicyOf returns the policy of a job's steps, unless they have their own.
-func PolicyOf(job *registry.ProcessRecord) RetryPolicy {
-	if job.Disposition == registry.OwnerBound {
-		return RetryPolicy{1, job.Policy.Backoff}
-	}
-	return RetryPolicy{job.Policy.MaxFailures, job.Policy.Backoff}
-}
-
-// StepFailure is a run of a step's function that returned no value.
-type StepFailure struct {
-	// Error is nil for a snooze.
-	Error *Error
-	Final bool
-	// Causes are the recorded failures that the error wraps. They make it final.
-	Causes []Path
-	// DelayMs replaces the backoff unless it is 0.
-	DelayMs uint64
-}
-
-// AfterStepFailure returns the retry or the failure that records a failed run.
-func (j *Journal) AfterStepFailure(path Path, policy RetryPolicy, s StepFailure) *Entry {
-	e := &Entry{Kind: KindRetry, Path: path, N: 1, Error: s.Error, DelayMs: s.DelayMs}
-	if last := j.retries[path]; last != nil {
-		e.N, e.Attempts = last.N+1, last.Attempts
-	}
-	if s.Error == nil {
-		return e
-	}
-	e.Attempts++
-	switch {
-	case s.Final || len(s.Causes) > 0:
-		return &Entry{Kind: KindFailure, Path: path, Error: s.Error, Attempts: e.Attempts, Causes: s.Causes, Exhausted: !s.Final && j.Exhausted(s.Causes)}
-	case policy.Attempts > 0 && e.Attempts >= policy.Attempts:
-		return &Entry{Kind: KindFailure, Path: path, Error: s.Error, Attempts: e.Attempts, Exhausted: true}
-	case e.DelayMs == 0:
-		e.DelayMs = rules.BackoffMs(policy.Backoff, e.Attempts)
-	}
-	return e
-}
 
 // maxCausesBytes keeps a list of causes well below the size limit of an event.
 const maxCausesBytes = registry.MaxJSONBytes / 8
