@@ -94,11 +94,7 @@ func (g *group) tokenList() *cobra.Command {
 				return err
 			}
 			return g.term.Emit(tokens, func(t *ui.Table) {
-				if len(tokens) == 0 {
-					t.Line("no tokens")
-					return
-				}
-				t.Row("ID", "NAME", "ROLE", "RESTRICTED TO", "EXPIRES", "CREATED BY")
+				t.Header(len(tokens), "no tokens", "ID", "NAME", "ROLE", "RESTRICTED TO", "EXPIRES", "CREATED BY")
 				for _, token := range tokens {
 					t.Row(token.ID, token.Name, token.Role.String(), limits(&token), ui.Time(token.EndsAtMs), token.MadeBy)
 				}

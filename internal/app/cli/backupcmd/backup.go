@@ -173,16 +173,14 @@ func backupsIn(dir string) (files []string, err error) {
 
 // receiveBackup writes a backup and checks it at the same time.
 func (g *group) receiveBackup(ctx context.Context, s remote.Server, to io.Writer) (backupReport, error) {
-	type verdict struct {
-		fsm.Summary
-		err error
-	}
+	var summary fsm.Summary
 	read, check := io.Pipe()
-	checked := make(chan verdict, 1)
+	checked := make(chan error, 1)
 	go func() {
-		summary, err := fsm.SummarizeSnapshot(read)
+		var err error
+		summary, err = fsm.SummarizeSnapshot(read)
 		read.CloseWithError(err)
-		checked <- verdict{summary, err}
+		checked <- err
 	}()
 	var bytes int64
 	progress := g.term.NewProgress()
@@ -199,11 +197,10 @@ func (g *group) receiveBackup(ctx context.Context, s remote.Server, to io.Writer
 	})
 	progress.End()
 	check.CloseWithError(err)
-	found := <-checked
-	if err == nil && found.err != nil {
-		err = fmt.Errorf("the received backup is corrupt, try again: %w", found.err)
+	if corrupt := <-checked; err == nil && corrupt != nil {
+		err = fmt.Errorf("the received backup is corrupt, try again: %w", corrupt)
 	}
-	return newBackupReport("", bytes, found.Summary), err
+	return newBackupReport("", bytes, summary), err
 }
 
 func (g *group) backupInspect() *cobra.Command {

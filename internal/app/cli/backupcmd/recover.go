@@ -7,12 +7,11 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/fileowner"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
@@ -78,7 +77,7 @@ read the files.`,
 		case len(peers) != 1:
 			return cmdline.Usagef("--peers", "--peers must name exactly one node, such as n1=10.0.0.1:7400: add the others later with `holdfast cluster add`")
 		case !f.yes && !g.term.Interactive():
-			return cmdline.Usagef("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to proceed")
+			return ui.CannotConfirm("proceed")
 		}
 		var store valuestore.Store
 		if f.valueStore == "" {
@@ -89,8 +88,7 @@ read the files.`,
 		if err != nil {
 			return g.env.Blame(cmdline.AsUsageError(err))
 		}
-		log := g.term.Log(slog.LevelWarn)
-		return g.recover(cmd.Context(), &f, peers[0], store, log.Logger())
+		return g.recover(cmd.Context(), &f, peers[0], store, g.term.Log(slog.LevelWarn).Logger())
 	}
 	return cmd
 }
@@ -124,7 +122,10 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 		if err != nil {
 			return refuse(err)
 		}
-		return g.emitRecovered(recovered{ClusterID: folder.ClusterID, OldFiles: kept}, folder.NodeID, folder.Close())
+		if err := folder.Close(); err != nil {
+			return err
+		}
+		return g.emitRecovered(recovered{ClusterID: folder.ClusterID, OldFiles: kept}, folder.NodeID)
 	}
 	var old *cluster.OldState
 	if f.backup != "" {
@@ -156,12 +157,8 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 		if check != nil {
 			text += "Large values: " + check.summary() + ".\n"
 		}
-		agreed, err := g.term.Ask(ctx, text+"Type yes to create a new cluster from this state: ")
-		if err != nil {
+		if err := g.term.Confirm(ctx, text+"Type yes to create a new cluster from this state: ", ui.NotConfirmed("not confirmed: nothing was changed")); err != nil {
 			return err
-		}
-		if !agreed {
-			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed: nothing was changed")
 		}
 	}
 	var void []registry.Token
@@ -177,13 +174,10 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 	if err != nil {
 		return refuse(err)
 	}
-	return g.emitRecovered(recovered{clusterID, kept, void, check}, to.ID, nil)
+	return g.emitRecovered(recovered{clusterID, kept, void, check}, to.ID)
 }
 
-func (g *group) emitRecovered(r recovered, nodeID string, err error) error {
-	if err != nil {
-		return err
-	}
+func (g *group) emitRecovered(r recovered, nodeID string) error {
 	return g.term.Emit(r, func(t *ui.Table) {
 		t.Row("cluster id", r.ClusterID)
 		t.Fact("old files", r.OldFiles)
@@ -227,22 +221,13 @@ func (g *group) checkOthersGone(ctx context.Context, folder *cluster.Folder) err
 	if folder == nil {
 		return nil // a backup does not have the addresses of its nodes
 	}
-	const patience = time.Second
-	ctx, cancel := context.WithTimeout(ctx, 5*patience)
+	ctx, cancel := context.WithTimeout(ctx, 5*remote.AnswerWithin)
 	defer cancel()
 	for _, m := range folder.Members {
 		if m.ID == folder.NodeID {
 			continue
 		}
-		s, err := g.conn.Dial([]string{m.Addr}, patience, client.WithoutSessions())
-		if err != nil {
-			continue
-		}
-		asking, cancel := context.WithTimeout(ctx, patience)
-		status, err := s.ClusterStatus(asking)
-		cancel()
-		_ = s.Close()
-		if err == nil && status.ClusterID == folder.ClusterID {
+		if status, err := g.conn.Probe(ctx, m.Addr); err == nil && status.ClusterID == folder.ClusterID {
 			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--force"},
 				"node %s of this cluster is still running at %s; nothing was changed. If a majority of the nodes can run, start them and no data is lost. Otherwise stop it, and compare its data directory using `holdfast inspect`", m.ID, m.Addr)
 		}
@@ -262,4 +247,71 @@ func oldStateText(old *cluster.OldState) string {
 		return text + "Writes that reached only the lost nodes are missing. The last entries may be writes that were never acknowledged.\n"
 	}
 	return text + "Writes made after the backup are missing.\n"
+}
+
+// valueCheck compares the large values of a recovered state with a value store.
+type valueCheck struct {
+	Store string `json:"store"`
+	Total int    `json:"total"`
+	// Missing includes objects of the wrong size.
+	Missing []missingValue `json:"missing,omitempty"`
+	// Error is why the store could not be listed. That must not hold up a recovery.
+	Error string `json:"error,omitempty"`
+}
+
+type missingValue struct {
+	ProcessID string `json:"process_id"`
+	Key       string `json:"key"`
+	Size      uint64 `json:"size"`
+}
+
+// checkValues returns nil, without using the store, if there are no values.
+func checkValues(ctx context.Context, store valuestore.Store, values []fsm.Value) *valueCheck {
+	if len(values) == 0 {
+		return nil
+	}
+	check := &valueCheck{Store: store.String(), Total: len(values)}
+	sizes, err := objectSizes(ctx, store)
+	if err != nil {
+		check.Error = err.Error()
+		return check
+	}
+	for _, value := range values {
+		if sizes[value.Key()] != int64(value.Size) {
+			check.Missing = append(check.Missing, missingValue{value.ProcessID, value.Key(), value.Size})
+		}
+	}
+	return check
+}
+
+func (c *valueCheck) summary() string {
+	switch len(c.Missing) {
+	case 0:
+		if c.Error != "" {
+			return fmt.Sprintf("%d, which could not be checked: %s", c.Total, ui.OneLine(c.Error))
+		}
+		return fmt.Sprintf("%d, all in %s", c.Total, c.Store)
+	case c.Total:
+		return fmt.Sprintf("%d, none of them in %s; if they are elsewhere, start the node with that --value-store", c.Total, c.Store)
+	}
+	return fmt.Sprintf("%d, with %d missing from %s", c.Total, len(c.Missing), c.Store)
+}
+
+// maxMissingShown keeps the rest of the text output in sight.
+const maxMissingShown = 100
+
+func (c *valueCheck) rows(t *ui.Table) {
+	t.Row("large values", c.summary())
+	if len(c.Missing) == 0 {
+		return
+	}
+	t.Line("")
+	t.Line("Restore these objects to the value store, or their jobs cannot read them:")
+	t.Row("JOB", "BYTES", "KEY")
+	for _, value := range c.Missing[:min(len(c.Missing), maxMissingShown)] {
+		t.Row(value.ProcessID, ui.Number(value.Size), value.Key)
+	}
+	if more := len(c.Missing) - maxMissingShown; more > 0 {
+		t.Line(fmt.Sprintf("and %d more; to list all, recover from the same state into a scratch directory with --output json", more))
+	}
 }

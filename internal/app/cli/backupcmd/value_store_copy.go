@@ -24,6 +24,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/valuestore"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 )
 
 func ValueStore(term *ui.Terminal, conn *remote.Connector, env *cmdline.Environment) *cobra.Command {
@@ -220,12 +221,7 @@ func (g *group) valuesToCopy(ctx context.Context, from valuestore.Store) (map[st
 func withRetries(ctx context.Context, try func() error) error {
 	for attempt := 1; ; attempt++ {
 		err := try()
-		if err == nil || err == errSwept || err == errDifferent || attempt == copyAttempts {
-			return err
-		}
-		select {
-		case <-time.After(copyBackoff):
-		case <-ctx.Done():
+		if err == nil || err == errSwept || err == errDifferent || attempt == copyAttempts || !retry.Sleep(ctx, copyBackoff) {
 			return err
 		}
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -32,29 +31,23 @@ were lost, nothing changes.`,
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes && !g.term.Interactive() {
-			return cmdline.Usagef("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to accept the loss")
+			return ui.CannotConfirm("accept the loss")
 		}
-		var lost registry.MissingWrites
-		if err := g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
-			status, err := awaitLeader(ctx, s)
-			lost = status.Missing()
-			return err
-		})(cmd, args); err != nil {
+		status, err := remote.Get(g.conn, cmd, awaitLeader)
+		if err != nil {
 			return err
 		}
+		lost := status.Missing()
 		if lost.Revision == 0 {
 			nothing := lossResult{}
 			return g.term.Emit(nothing, nothing.rows)
 		}
 		if !yes {
-			agreed, err := g.term.Ask(cmd.Context(), fmt.Sprintf("`%s` has seen revision %d, which the cluster has lost. Clients have reported the loss since %s.\n"+
+			question := fmt.Sprintf("`%s` has seen revision %d, which the cluster has lost. Clients have reported the loss since %s.\n"+
 				"This continues without the lost writes, and resumes dispatching work to those clients.\nType yes to proceed: ",
-				lost.OwnerID, lost.Revision, time.UnixMilli(int64(lost.SinceMs)).UTC().Format(time.RFC3339)))
-			if err != nil {
+				lost.OwnerID, lost.Revision, time.UnixMilli(int64(lost.SinceMs)).UTC().Format(time.RFC3339))
+			if err := g.term.Confirm(cmd.Context(), question, ui.NotConfirmed("not confirmed: the loss was not accepted")); err != nil {
 				return err
-			}
-			if !agreed {
-				return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed: the loss was not accepted")
 			}
 		}
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -75,20 +76,27 @@ is 1 if the hashes differ or a member returned none.`,
 	return cmd
 }
 
+// diverged reports whether the members that returned a hash disagree.
+func diverged(state *registry.StateReport) bool {
+	hashes := make(map[string]bool)
+	for _, member := range state.Members {
+		hashes[member.Hash] = true
+	}
+	delete(hashes, "")
+	return len(hashes) > 1
+}
+
 // disagreement returns an error that distinguishes diverged replicas from unreachable members.
 func disagreement(report *registry.StateReport) error {
-	hashes := map[string][]string{}
+	if diverged(report) {
+		return registry.Errorf(registry.CodeCorrupt, registry.Fields{},
+			"the replicas have diverged at log index %d: preserve all data directories, and do not restart any node", report.Index)
+	}
 	var missing []string
 	for _, member := range report.Members {
 		if member.Hash == "" {
 			missing = append(missing, fmt.Sprintf("%s (%s)", member.ID, member.Error))
-			continue
 		}
-		hashes[member.Hash] = append(hashes[member.Hash], member.ID)
-	}
-	if len(hashes) > 1 {
-		return registry.Errorf(registry.CodeCorrupt, registry.Fields{},
-			"the replicas have diverged at log index %d: preserve all data directories, and do not restart any node", report.Index)
 	}
 	return registry.Errorf(registry.CodeInternal, registry.Fields{},
 		"not every member could be compared at log index %d: %s", report.Index, strings.Join(missing, ", "))
@@ -113,21 +121,15 @@ func (g *group) clusterTransfer() *cobra.Command {
 	return cmd
 }
 
-func awaitLeader(ctx context.Context, s remote.Server) (registry.ClusterStatus, error) {
-	again := time.NewTicker(50 * time.Millisecond)
-	defer again.Stop()
+// awaitLeader returns the first status that names a leader.
+func awaitLeader(s remote.Server, ctx context.Context) (registry.ClusterStatus, error) {
 	for {
 		status, err := s.ClusterStatus(ctx)
 		if err == nil && status.Leader != "" {
 			return status, nil
 		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			if err == nil {
-				err = ctx.Err()
-			}
-			return status, err
+		if !retry.Sleep(ctx, 50*time.Millisecond) {
+			return status, cmp.Or(err, ctx.Err())
 		}
 	}
 }
@@ -138,17 +140,9 @@ var credentialLabels = map[string]string{
 }
 
 func statusRows(t *ui.Table, report *clusterReport) {
-	leader := report.Leader
-	if leader == "" {
-		leader = "none known"
-	}
-	t.Row("leader", leader)
+	t.Row("leader", cmp.Or(report.Leader, "none known"))
 	t.Row("term", ui.Number(report.Term))
-	if report.ClusterID == "" {
-		t.Row("cluster id", "none yet")
-	} else {
-		t.Row("cluster id", report.ClusterID)
-	}
+	t.Row("cluster id", cmp.Or(report.ClusterID, "none yet"))
 	var format uint32
 	for _, m := range report.Members {
 		format = max(format, m.Format)
@@ -200,13 +194,7 @@ func statusRows(t *ui.Table, report *clusterReport) {
 
 // agreementText tells diverged replicas apart from replicas that could not be compared.
 func agreementText(state *registry.StateReport) string {
-	hashes := make(map[string]bool)
-	for _, member := range state.Members {
-		if member.Hash != "" {
-			hashes[member.Hash] = true
-		}
-	}
-	if !state.Agree && len(hashes) <= 1 {
+	if !state.Agree && !diverged(state) {
 		return "unknown: not every member responded"
 	}
 	return ui.YesNo(state.Agree)
@@ -229,12 +217,83 @@ func about(f registry.Finding) string {
 }
 
 func shortHash(m registry.MemberState) string {
-	switch {
-	case m.Hash == "":
-		return "unknown"
-	case len(m.Hash) > 12:
-		return m.Hash[:12]
-	default:
-		return m.Hash
+	return cmp.Or(m.Hash[:min(len(m.Hash), 12)], "unknown")
+}
+
+// The exit codes of cluster check follow the Nagios plugin convention.
+const (
+	checkOK       = 0
+	checkWarning  = 1
+	checkCritical = 2
+	CheckUnknown  = 3
+)
+
+// CheckPath identifies the command. A usage error must exit with UNKNOWN rather than with 2, which
+// monitoring systems read as CRITICAL.
+const CheckPath = "holdfast cluster check"
+
+var checkStates = map[int]string{checkOK: "OK", checkWarning: "WARNING", checkCritical: "CRITICAL", CheckUnknown: "UNKNOWN"}
+
+// checkReport is the result of cluster check.
+type checkReport struct {
+	// Code is the exit code, and State is its name.
+	Code  int    `json:"code"`
+	State string `json:"state"`
+	Text  string `json:"text"`
+	// Findings are those of cluster status.
+	Findings []registry.Finding `json:"findings,omitempty"`
+}
+
+func (g *group) clusterCheck() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "check",
+		Short: "Check cluster health in one line, for monitoring systems",
+		Long: `Reports in one line whether the cluster needs attention. The exit codes follow the
+convention of Nagios and Icinga: 0 OK, 1 warning, 2 critical, 3 no node responded.
+Findings that "cluster status" lists as notices are ignored.
+
+The observer role is sufficient.`,
+		Example: "  holdfast cluster check\n  holdfast cluster check --addrs 10.0.0.1:7400,10.0.0.2:7400 --timeout 5s --output json",
+		Args:    cobra.NoArgs,
 	}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		report := newCheckReport(remote.Get(g.conn, cmd, remote.Server.ClusterStatus))
+		if err := g.term.Emit(report, func(t *ui.Table) { t.Row(report.State + ": " + report.Text) }); err != nil {
+			return err
+		}
+		if report.Code != checkOK {
+			return cmdline.ExitStatus(report.Code)
+		}
+		return nil
+	}
+	return cmd
+}
+
+// newCheckReport derives the result from a cluster status, or from the error of fetching it.
+func newCheckReport(status registry.ClusterStatus, err error) checkReport {
+	report := checkReport{Findings: status.Findings, Text: fmt.Sprintf("%s leads %s", status.Leader, ui.Count(len(status.Members), "node"))}
+	var texts []string
+	for _, f := range status.Findings {
+		code := checkOK
+		switch f.Severity {
+		case registry.SeverityCritical:
+			code = checkCritical
+		case registry.SeverityWarning:
+			code = checkWarning
+		}
+		if code != checkOK {
+			texts = append(texts, about(f))
+		}
+		report.Code = max(report.Code, code)
+	}
+	if len(texts) > 0 {
+		report.Text = strings.Join(texts, "; ")
+	}
+	if err != nil {
+		report.Code, report.Text = CheckUnknown, err.Error()
+	}
+	report.State = checkStates[report.Code]
+	// Nagios treats everything after a "|" as performance data.
+	report.Text = strings.ReplaceAll(report.Text, "|", "/")
+	return report
 }

@@ -51,32 +51,25 @@ It has no effect on a cluster that is already bootstrapped.`,
 // confirmLeaveOut returns the unreachable nodes, after confirming that the cluster should be
 // bootstrapped without them.
 func (g *group) confirmLeaveOut(cmd *cobra.Command, yes bool) (leaveOut []string, err error) {
-	var reasons []string
-	err = g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
-		status, err := s.ClusterStatus(ctx)
-		if status.ClusterID != "" {
-			return err
+	status, err := remote.Get(g.conn, cmd, remote.Server.ClusterStatus)
+	if err != nil || status.ClusterID != "" {
+		return nil, err
+	}
+	question := "These nodes are unreachable:\n"
+	for _, m := range status.Members {
+		if m.Error != "" {
+			leaveOut = append(leaveOut, m.ID)
+			question += fmt.Sprintf("  %s at %s: %s\n", m.ID, m.Addr, ui.OneLine(m.Error))
 		}
-		for _, m := range status.Members {
-			if m.Error != "" {
-				leaveOut = append(leaveOut, m.ID)
-				reasons = append(reasons, fmt.Sprintf("  %s at %s: %s\n", m.ID, m.Addr, ui.OneLine(m.Error)))
-			}
-		}
-		return err
-	})(cmd, nil)
-	if err != nil || yes || len(leaveOut) == 0 {
-		return leaveOut, err
+	}
+	if yes || len(leaveOut) == 0 {
+		return leaveOut, nil
 	}
 	if !g.term.Interactive() {
 		return nil, cmdline.Usagef("--yes", "%s would be left out; cannot ask for confirmation because stdin is not a terminal: pass --yes if they hold no data that you need", strings.Join(leaveOut, ", "))
 	}
-	agreed, err := g.term.Ask(cmd.Context(), "These nodes are unreachable:\n"+strings.Join(reasons, "")+
-		"This bootstraps a NEW, EMPTY cluster without them. It will not contain any data that they hold.\nType yes to proceed: ")
-	if err == nil && !agreed {
-		err = registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed: the cluster was not bootstrapped")
-	}
-	return leaveOut, err
+	question += "This bootstraps a NEW, EMPTY cluster without them. It will not contain any data that they hold.\nType yes to proceed: "
+	return leaveOut, g.term.Confirm(cmd.Context(), question, ui.NotConfirmed("not confirmed: the cluster was not bootstrapped"))
 }
 
 const forceHelp = "proceed even if the cluster could lose quorum"
@@ -215,7 +208,7 @@ The removal is rejected if the remaining nodes would not have a working quorum.`
 
 // emitStatus prints the cluster status after a change.
 func (g *group) emitStatus(ctx context.Context, s remote.Server) error {
-	status, err := awaitLeader(ctx, s)
+	status, err := awaitLeader(s, ctx)
 	if err != nil {
 		return fmt.Errorf("the cluster was changed, but no leader is known yet: %w", err)
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -39,22 +38,16 @@ once that time has passed.`
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes && !g.term.Interactive() {
-			return cmdline.Usagef("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to reset the clock")
+			return ui.CannotConfirm("reset the clock")
 		}
 		if !yes {
-			var status registry.ClusterStatus
-			if err := g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) (err error) {
-				status, err = awaitLeader(ctx, s)
-				return err
-			})(cmd, nil); err != nil {
-				return err
-			}
-			agreed, err := g.term.Ask(cmd.Context(), clocksText(&status)+"This resets the cluster clock to the time of a majority of nodes.\nType yes to continue: ")
+			status, err := remote.Get(g.conn, cmd, awaitLeader)
 			if err != nil {
 				return err
 			}
-			if !agreed {
-				return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed; the clock was not changed")
+			question := clocksText(&status) + "This resets the cluster clock to the time of a majority of nodes.\nType yes to continue: "
+			if err := g.term.Confirm(cmd.Context(), question, ui.NotConfirmed("not confirmed; the clock was not changed")); err != nil {
+				return err
 			}
 		}
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {

@@ -53,3 +53,44 @@ func AtLeastOne(name string) cobra.PositionalArgs {
 		return nil
 	}
 }
+
+// OneAndCommand requires one argument, two dashes and a command to run. With mayBeEmpty, an empty
+// argument is left for the cluster to reject.
+func OneAndCommand(name string, mayBeEmpty bool) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		switch dash := cmd.ArgsLenAtDash(); {
+		case len(args) == 0 || dash == 0 || args[0] == "" && !mayBeEmpty:
+			return Usagef(name, "%s needs the %s: %s", cmd.CommandPath(), name, cmd.UseLine())
+		case dash < 0 || dash == len(args):
+			return Usagef("command", "%s needs a command after two dashes: %s", cmd.CommandPath(), cmd.UseLine())
+		case dash > 1:
+			return Usagef(name, "%s takes one %s before the two dashes, but got %d arguments", cmd.CommandPath(), name, dash)
+		}
+		return nil
+	}
+}
+
+// Subject is the noun under which a shared command is called. "job" and "process" share one
+// implementation of these commands, and differ only in the wording of help, errors and hints.
+type Subject struct{ Name, Plural string }
+
+var (
+	JobSubject     = Subject{"job", "jobs"}
+	ProcessSubject = Subject{"process", "processes"}
+)
+
+// SubjectOf returns the noun for hints about cmd: "job" under the job command, otherwise "process".
+func SubjectOf(cmd *cobra.Command) Subject {
+	if cmd != nil && cmd.HasParent() && cmd.Parent().Name() == JobSubject.Name {
+		return JobSubject
+	}
+	return ProcessSubject
+}
+
+// Expand fills the placeholders {job} and {jobs} in a constant text.
+func (n Subject) Expand(text string) string {
+	return strings.NewReplacer("{job}", n.Name, "{jobs}", n.Plural).Replace(text)
+}
+
+// OneID requires the ID as the only argument.
+func (n Subject) OneID() cobra.PositionalArgs { return One(n.Name + " id") }

@@ -54,7 +54,23 @@ otherwise the append is rejected with Fenced.`,
 		if cmd.Flags().Changed("replay-key") {
 			request.Replay = &replay
 		}
-		return g.showAppended(s.AppendEvent(ctx, args[0], request, fence()))
+		result, err := s.AppendEvent(ctx, args[0], request, fence())
+		if err != nil {
+			return err
+		}
+		return g.term.Emit(result, func(t *ui.Table) {
+			event := result.Event
+			t.Row("process", event.ProcessID)
+			t.Row("sequence", ui.Number(event.Sequence))
+			t.Row("type", event.EventType)
+			t.Row("payload", ui.Compact(event.Payload))
+			t.Fact("replay key", event.ReplayKey)
+			t.Row("occurred", ui.Time(event.OccurredAtMs))
+			if delivery := result.WakeDelivery; delivery != nil {
+				t.Row("wakes", delivery.TargetScopeID)
+				t.Row("wake id", delivery.WakeID)
+			}
+		})
 	})
 	return cmd
 }
@@ -128,35 +144,12 @@ is 0 for a type that never occurred, whether or not it is declared.`,
 	return cmd
 }
 
-func (g *group) showAppended(result registry.ProcessEventAppendResult, err error) error {
-	if err != nil {
-		return err
-	}
-	return g.term.Emit(result, func(t *ui.Table) {
-		event := result.Event
-		t.Row("process", event.ProcessID)
-		t.Row("sequence", ui.Number(event.Sequence))
-		t.Row("type", event.EventType)
-		t.Row("payload", ui.Compact(event.Payload))
-		t.Fact("replay key", event.ReplayKey)
-		t.Row("occurred", ui.Time(event.OccurredAtMs))
-		if delivery := result.WakeDelivery; delivery != nil {
-			t.Row("wakes", delivery.TargetScopeID)
-			t.Row("wake id", delivery.WakeID)
-		}
-	})
-}
-
 func (g *group) showEvents(events []registry.ProcessEvent, err error) error {
 	if err != nil {
 		return err
 	}
 	return g.term.Emit(events, func(t *ui.Table) {
-		if len(events) == 0 {
-			t.Line("no events")
-			return
-		}
-		t.Row("SEQUENCE", "OCCURRED", "TYPE", "REPLAY KEY", "PAYLOAD")
+		t.Header(len(events), "no events", "SEQUENCE", "OCCURRED", "TYPE", "REPLAY KEY", "PAYLOAD")
 		for _, event := range events {
 			t.Row(eventCells(event)...)
 		}

@@ -39,11 +39,7 @@ beginning or after --after. Wakes without a target are included.`,
 			return err
 		}
 		return g.term.Emit(events, func(t *ui.Table) {
-			if len(events) == 0 {
-				t.Line("no pending wakes")
-				return
-			}
-			t.Row("SEQUENCE", "OCCURRED", "TYPE", "DEDUPE KEY", "INPUT")
+			t.Header(len(events), "no pending wakes", "SEQUENCE", "OCCURRED", "TYPE", "DEDUPE KEY", "INPUT")
 			for _, event := range events {
 				wake := event.Semantics.Wake
 				t.Row(ui.Number(event.Sequence), ui.Time(event.OccurredAtMs), event.EventType, wake.DedupeKey, wake.Input)

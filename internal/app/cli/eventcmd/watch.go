@@ -96,12 +96,6 @@ func (g *group) followUntilTerminal(ctx context.Context, s remote.Server, w remo
 	return err
 }
 
-func (g *group) showEvent(event registry.ProcessEvent) error {
-	return g.term.EmitLine(event, func(t *ui.Table) {
-		t.Row(eventCells(event)...)
-	})
-}
-
 func Changes(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
 	g := &group{term, conn}
 	return cmdline.Noun("changes", "Watch the change feed of all processes",
@@ -176,4 +170,8 @@ func (g *group) followChanges(ctx context.Context, w remote.Streams, after regis
 		}
 	}
 	return nil
+}
+
+func (g *group) showEvent(event registry.ProcessEvent) error {
+	return g.term.EmitLine(event, func(t *ui.Table) { t.Row(eventCells(event)...) })
 }

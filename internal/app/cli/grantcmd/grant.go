@@ -173,9 +173,19 @@ With --process, lists every scope that holds a grant of the process.`,
 		if live {
 			list = s.ListLiveHandleGrants
 		}
-		return g.showEntries(remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
+		entries, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
 			return list(ctx, scope, page)
-		}))
+		})
+		if err != nil {
+			return err
+		}
+		return g.term.Emit(entries, func(t *ui.Table) {
+			t.Header(len(entries), "no grants", "ID", "STATUS", "KIND", "LABEL", "UPDATED")
+			for _, entry := range entries {
+				t.Row(entry.Record.ID, entry.Record.Status.State.String(), ui.Dash(entry.Grant.Descriptor.Kind),
+					ui.Dash(entry.Grant.Descriptor.Label), ui.Time(entry.Record.UpdatedAtMs))
+			}
+		})
 	})
 	return cmd
 }
@@ -188,30 +198,9 @@ func (g *group) listGrantsOf(ctx context.Context, s remote.Server, process strin
 		return err
 	}
 	return g.term.Emit(grants, func(t *ui.Table) {
-		if len(grants) == 0 {
-			t.Line("no grants")
-			return
-		}
-		t.Row("SESSION", "KIND", "LABEL")
+		t.Header(len(grants), "no grants", "SESSION", "KIND", "LABEL")
 		for _, grant := range grants {
 			t.Row(grant.SessionID, ui.Dash(grant.Descriptor.Kind), ui.Dash(grant.Descriptor.Label))
-		}
-	})
-}
-
-func (g *group) showEntries(entries []registry.ProcessHandleGrantEntry, err error) error {
-	if err != nil {
-		return err
-	}
-	return g.term.Emit(entries, func(t *ui.Table) {
-		if len(entries) == 0 {
-			t.Line("no grants")
-			return
-		}
-		t.Row("ID", "STATUS", "KIND", "LABEL", "UPDATED")
-		for _, entry := range entries {
-			t.Row(entry.Record.ID, entry.Record.Status.State.String(), ui.Dash(entry.Grant.Descriptor.Kind),
-				ui.Dash(entry.Grant.Descriptor.Label), ui.Time(entry.Record.UpdatedAtMs))
 		}
 	})
 }

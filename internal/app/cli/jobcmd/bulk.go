@@ -54,11 +54,7 @@ func (g *group) bulkList() *cobra.Command {
 				return err
 			}
 			return g.term.Emit(bulks, func(t *ui.Table) {
-				if len(bulks) == 0 {
-					t.Line("no bulk operations")
-					return
-				}
-				t.Row("ID", "STATE", "PROGRESS", "STARTED", "BY", "REASON")
+				t.Header(len(bulks), "no bulk operations", "ID", "STATE", "PROGRESS", "STARTED", "BY", "REASON")
 				for _, b := range bulks {
 					t.Row(ui.Number(b.ID), b.State.String(), progressText(&b), ui.Time(b.BeganAtMs), ui.Author(b.By), b.Reason)
 				}
@@ -76,17 +72,14 @@ func (g *group) bulkShow() *cobra.Command {
 	}
 	id, wait := bindBulkID(cmd), cmd.Flags().Bool("wait", false, "report progress until the operation finishes or is paused")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var bulk registry.BulkRecord
-		read := g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) (err error) {
-			bulk, err = s.GetBulk(ctx, *id)
-			return err
-		})
-		for told := ""; ; told = progressText(&bulk) {
-			if err := read(cmd, args); err != nil || !*wait || bulk.State != registry.BulkRunning {
+		for told := ""; ; {
+			bulk, err := remote.Get(g.conn, cmd, func(s remote.Server, ctx context.Context) (registry.BulkRecord, error) { return s.GetBulk(ctx, *id) })
+			if err != nil || !*wait || bulk.State != registry.BulkRunning {
 				return g.showBulk(bulk, err)
 			}
-			if g.term.Format == ui.FormatText && told != progressText(&bulk) {
-				fmt.Fprintln(g.term.Stderr, progressText(&bulk))
+			if text := progressText(&bulk); text != told {
+				told = text
+				g.term.Remark(text)
 			}
 			if !retry.Sleep(cmd.Context(), time.Second) {
 				return cmd.Context().Err()

@@ -58,13 +58,11 @@ with --again, because its parent would never read the copy.`,
 			return err
 		}
 		if earlier != nil {
-			if g.term.Format == ui.FormatText {
-				fmt.Fprintf(g.term.Stderr, "%s was already retried as this %s; use --again to start another copy\n", record.ID, n.Name)
-			}
+			g.term.Remark(fmt.Sprintf("%s was already retried as this %s; use --again to start another copy", record.ID, n.Name))
 			return g.printer.Record(*earlier, nil)
 		}
-		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil && g.term.Format == ui.FormatText {
-			fmt.Fprintln(g.term.Stderr, ui.OneLine(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", g.term.Program, n.Name, rules.ShellOperand(record.ID), previewText(preview))))
+		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil {
+			g.term.Remark(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", g.term.Program, n.Name, rules.ShellOperand(record.ID), previewText(preview)))
 		}
 		if next.LargeInput, err = copyLargeInput(ctx, s, &record); err != nil {
 			return err

@@ -59,7 +59,7 @@ the whole group. Otherwise it stays in the terminal's group, which receives Ctrl
 directly. Processes left running after the command exits are not covered by the lease.`,
 		Example: `  holdfast lease hold nightly --register -- ./backup.sh
   holdfast lease hold job-7 --ttl 1m --grace 5s --owner host-a -- ./render.sh --full`,
-		Args: holdArgs,
+		Args: cmdline.OneAndCommand("process id", true),
 	}
 	cmd.Flags().StringVar(&flags.owner.OwnerID, "owner", "", "owner `id` (default the host name)")
 	cmd.Flags().StringVar(&flags.owner.IncarnationID, "incarnation", "", "incarnation `id` of the owner; the same incarnation reacquires its own lease (default random)")
@@ -73,19 +73,6 @@ directly. Processes left running after the command exits are not covered by the 
 		return g.conn.WithClient(func(s remote.Server) error { return g.hold(cmd.Context(), s, args[0], flags, args[1:]) })
 	}
 	return cmd
-}
-
-// holdArgs requires a process id, two dashes and a command.
-func holdArgs(cmd *cobra.Command, args []string) error {
-	switch dash := cmd.ArgsLenAtDash(); {
-	case len(args) == 0 || dash == 0:
-		return cmdline.Usagef("process id", "%s needs the process id: %s", cmd.CommandPath(), cmd.UseLine())
-	case dash < 0 || dash == len(args):
-		return cmdline.Usagef("command", "%s needs a command after two dashes: %s", cmd.CommandPath(), cmd.UseLine())
-	case dash > 1:
-		return cmdline.Usagef("process id", "%s takes one process id before the two dashes, but got %d arguments", cmd.CommandPath(), dash)
-	}
-	return nil
 }
 
 func (f *holdFlags) complete(cmd *cobra.Command) error {

@@ -42,12 +42,10 @@ const (
 // random ID.
 func bindClaimant(cmd *cobra.Command, owner *registry.LeaseOwnerIdentity, incarnationUsage string) {
 	cmdline.BindOwner(cmd, owner, incarnationUsage)
+	owner.IncarnationID = cmdline.RandomID()
 	// The CLI's own PID is no useful default, because it exits immediately.
 	pid := cmd.Flags().Uint32(pidFlag, 0, "`pid` of the local OS process that holds the lease, such as $$")
 	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
-		if !cmd.Flags().Changed("incarnation") {
-			owner.IncarnationID = cmdline.RandomID()
-		}
 		if !cmd.Flags().Changed(pidFlag) {
 			return nil
 		}
@@ -85,10 +83,7 @@ over as soon as that process exits: see "lease reclaim".`,
 	cmdline.Require(cmd, "ttl")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 		outcome, err := s.ClaimProcessLease(ctx, args[0], claimant, ttlMs)
-		if err != nil {
-			return err
-		}
-		return g.showClaim(outcome, "")
+		return g.showClaim(outcome, err, "")
 	})
 	return cmd
 }
@@ -127,21 +122,15 @@ func (g *group) reclaim(ctx context.Context, s remote.Server, process string, cl
 	// If the response to an earlier call was lost, a claim returns the same lease.
 	if observed == nil || observed.Owner.SameIncarnation(claimant) {
 		outcome, err := s.ClaimProcessLease(ctx, process, claimant, ttlMs)
-		if err != nil {
-			return err
-		}
-		return g.showClaim(outcome, "")
+		return g.showClaim(outcome, err, "")
 	}
 	judged := liveness.Judge(observed.Owner.Liveness, claimant.Liveness)
 	outcome, err := s.ReclaimProcessLease(ctx, process, claimant, *observed, judged.Verdict, ttlMs)
-	if err != nil {
-		return err
-	}
 	reason := judged.Reason
 	if judged.Verdict == registry.VerdictDead {
 		reason = "another claimant acquired the lease first"
 	}
-	return g.showClaim(outcome, reason)
+	return g.showClaim(outcome, err, reason)
 }
 
 func (g *group) leaseRenew() *cobra.Command {
@@ -217,28 +206,26 @@ on. Give the reason with --failure; it is stored with the process.`,
 				token = lease.LeaseToken
 			}
 		}
-		return g.release(ctx, s, args[0], token, retry)
+		var err error
+		process := args[0]
+		completion := registry.ProcessLeaseCompletion{ProcessID: process, LeaseToken: token}
+		if retry == (registry.Retry{}) {
+			err = s.CompleteProcessLease(ctx, completion)
+		} else {
+			err = s.ReleaseForRetry(ctx, completion, retry)
+		}
+		if err != nil {
+			return err
+		}
+		delay := retry.NotBefore.AfterMs
+		return g.term.Emit(released{process, token, delay}, func(t *ui.Table) {
+			t.Line("the lease on " + ui.OneLine(process) + " is no longer held with this token")
+			if delay > 0 {
+				t.Line("if the token was current, lease next skips the process for " + (time.Duration(delay) * time.Millisecond).String())
+			}
+		})
 	})
 	return cmd
-}
-
-func (g *group) release(ctx context.Context, s remote.Server, process, token string, retry registry.Retry) (err error) {
-	completion := registry.ProcessLeaseCompletion{ProcessID: process, LeaseToken: token}
-	if retry == (registry.Retry{}) {
-		err = s.CompleteProcessLease(ctx, completion)
-	} else {
-		err = s.ReleaseForRetry(ctx, completion, retry)
-	}
-	if err != nil {
-		return err
-	}
-	delay := retry.NotBefore.AfterMs
-	return g.term.Emit(released{process, token, delay}, func(t *ui.Table) {
-		t.Line("the lease on " + ui.OneLine(process) + " is no longer held with this token")
-		if delay > 0 {
-			t.Line("if the token was current, lease next skips the process for " + (time.Duration(delay) * time.Millisecond).String())
-		}
-	})
 }
 
 func (g *group) leaseGet() *cobra.Command {
@@ -275,8 +262,11 @@ the process is claimed again.`,
 
 // showClaim prints the outcome of a claim and selects the exit code for a lease that another owner
 // holds. reason explains a failed reclaim.
-func (g *group) showClaim(outcome registry.ProcessLeaseClaimOutcome, reason string) error {
-	err := g.term.Emit(outcome, func(t *ui.Table) {
+func (g *group) showClaim(outcome registry.ProcessLeaseClaimOutcome, err error, reason string) error {
+	if err != nil {
+		return err
+	}
+	err = g.term.Emit(outcome, func(t *ui.Table) {
 		if outcome.Busy != nil {
 			t.Line("busy: the lease is held by")
 			leaseRows(t, outcome.Busy)
@@ -359,15 +349,101 @@ func (g *group) leaseList() *cobra.Command {
 				}
 			}
 			return g.term.Emit(leases, func(t *ui.Table) {
-				if len(leases) == 0 {
-					t.Line("no leases")
-					return
-				}
-				t.Row("PROCESS", "OWNER", "FENCING TOKEN", "SINCE", "EXPIRES IN")
+				t.Header(len(leases), "no leases", "PROCESS", "OWNER", "FENCING TOKEN", "SINCE", "EXPIRES IN")
 				for _, l := range leases {
 					t.Row(l.ProcessID, l.Owner.OwnerID, ui.Number(l.FencingToken), ui.Since(l.ClaimedAtMs, answer.ClockMs)+" ago", ui.Since(answer.ClockMs, l.ExpiresAtMs))
 				}
 			})
 		}),
 	}
+}
+
+func (g *group) leaseNext() *cobra.Command {
+	request := registry.ClaimNextRequest{TTLMs: 30_000}
+	cmd := &cobra.Command{
+		Use:   "next --owner OWNER",
+		Short: "Claim the next ready processes from the queue",
+		Long: `Claims ready processes, highest priority first and then oldest first, each with its own
+fencing token. A process is ready if it is unfinished, has no live lease or abandon request,
+is not delayed, suspended or throttled, and is rerunnable, or owner_bound and not yet started.
+
+--wait blocks until a process is ready, and is added to --timeout. If nothing is ready, the
+command says so and still exits with code 0.`,
+		Example: `  holdfast lease next --owner me
+  holdfast lease next --owner me --kind email --kind fax --limit 10 --ttl 1m --output json
+  holdfast lease next --owner me --pid $$ --wait 30s`,
+		Args: cobra.NoArgs,
+	}
+	bindClaimant(cmd, &request.Owner, "incarnation `id` of the owner (default random)")
+	cmdline.BindTTL(cmd, &request.TTLMs, "time until the leases expire unless renewed")
+	flags := cmd.Flags()
+	flags.StringArrayVar(&request.Kinds, "kind", nil, "only processes of this `kind`; may be repeated (default all)")
+	flags.IntVar(&request.Limit, "limit", 1, "maximum `number` of processes to claim")
+	cmdline.BindMs(flags, &request.WaitMs, "wait", 0, registry.MaxClaimWaitMs*time.Millisecond, "how long to wait for a ready process")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		switch {
+		case request.Limit < 1 || request.Limit > registry.MaxClaims:
+			return cmdline.Usagef("--limit", "--limit %d is not between 1 and %d", request.Limit, registry.MaxClaims)
+		case len(request.Kinds) > registry.MaxClaimKinds:
+			return cmdline.Usagef("--kind", "--kind was given %d times, but the maximum is %d", len(request.Kinds), registry.MaxClaimKinds)
+		}
+		wait := time.Duration(request.WaitMs) * time.Millisecond
+		return g.conn.CallsWithin(g.conn.Timeout+wait, func(ctx context.Context, s remote.Server, _ []string) error {
+			claimed, err := s.ClaimNext(ctx, request)
+			if err != nil {
+				return err
+			}
+			return g.term.Emit(append([]registry.ClaimedProcess{}, claimed...), func(t *ui.Table) {
+				if len(claimed) == 0 {
+					t.Line("nothing is ready")
+				}
+				for i := range claimed {
+					if i > 0 {
+						t.Line("")
+					}
+					leaseRows(t, &claimed[i].Lease)
+					t.Row("kind", claimed[i].Record.Identity.Kind)
+					t.Row("attempt", ui.Number(claimed[i].Attempt))
+				}
+			})
+		})(cmd, args)
+	}
+	return cmd
+}
+
+type parked struct {
+	ProcessID  string           `json:"process_id"`
+	LeaseToken string           `json:"lease_token"`
+	Parking    registry.Parking `json:"parking"`
+}
+
+func (g *group) leasePark() *cobra.Command {
+	var token string
+	var parking registry.Parking
+	cmd := &cobra.Command{
+		Use:   "park ID --lease-token TOKEN",
+		Short: "Release a lease and suspend the process until a condition is met",
+		Long: `Releases the lease with this token and suspends the process: "lease next" skips it until one
+of the given conditions is met. A condition that is already met counts. With a stale token
+the command succeeds and changes nothing.`,
+		Example: `  holdfast lease park hello --lease-token 5f0c --event approved --after-sequence 3
+  holdfast lease park hello --lease-token 5f0c --process other --after 1h`,
+		Args: cmdline.One("process id"),
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&token, cmdline.LeaseTokenFlag, "", "lease `token`, as printed by lease claim")
+	flags.StringArrayVar(&parking.EventTypes, "event", nil, "wait for an event of this `type`; may be repeated")
+	flags.Uint64Var(&parking.AfterSequence, "after-sequence", 0, "last event `sequence` already seen; only later events count")
+	flags.StringVar(&parking.ProcessID, "process", "", "wait for the process with this `id` to finish")
+	cmdline.BindMs(flags, &parking.Until.AfterMs, "after", 0, registry.MaxDelayMs*time.Millisecond, "wait at most this long, for example 1h")
+	cmdline.Require(cmd, cmdline.LeaseTokenFlag)
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		if err := s.Park(ctx, registry.ProcessLeaseCompletion{ProcessID: args[0], LeaseToken: token}, parking); err != nil {
+			return err
+		}
+		return g.term.Emit(parked{args[0], token, parking}, func(t *ui.Table) {
+			t.Line("the lease on " + ui.OneLine(args[0]) + " is no longer held with this token")
+		})
+	})
+	return cmd
 }

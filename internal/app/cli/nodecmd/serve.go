@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime/debug"
+	"strings"
 	"syscall"
 	"time"
 
@@ -16,7 +17,9 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/app/profiles"
 	"github.com/holdfast-registry/holdfast/internal/app/tracing"
 )
 
@@ -83,9 +86,8 @@ disk, or a file that does not exist yet) and after SIGABRT, which indicates a bu
 
 // serve runs one node until ctx is canceled or the node fails.
 func (g *group) serve(ctx context.Context, config node.Config) error {
-	nodeLog := g.term.Log(slog.LevelInfo)
-	log := nodeLog.Logger()
-	config.Log = nodeLog
+	config.Log = g.term.Log(slog.LevelInfo)
+	log := config.Log.Logger()
 	if traces := tracing.Open(ctx, config.ID, config.Version, log); traces != nil {
 		config.Tracing = traces
 		defer func() {
@@ -177,3 +179,64 @@ type RunningNode interface {
 
 // A Starter starts a node. Tests substitute their own.
 type Starter func(ctx context.Context, config node.Config) (RunningNode, error)
+
+func Config(term *ui.Terminal, conn *remote.Connector, env *cmdline.Environment, start Starter, version string) *cobra.Command {
+	g := &group{term, conn, env, start, version}
+	return cmdline.Noun("config", "Inspect and validate the configuration of a node",
+		"A node is configured by flags, environment variables and a YAML file.",
+		"  holdfast config show --config holdfast.yaml",
+		g.configShow())
+}
+
+func (g *group) configShow() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "show",
+		Short: "Show the effective configuration and the source of each setting",
+		Long: `Takes the same flags as serve, and shows the value of every setting with its source.
+In order of precedence, the sources are a flag, an environment variable, the --config
+file and the default. It rejects whatever serve would reject, so it also validates a
+configuration file.`,
+		Example: `  holdfast config show --config holdfast.yaml
+  holdfast config show --config holdfast.yaml --heartbeat-timeout 500ms --output json`,
+		Args: cobra.NoArgs,
+	}
+	settings := g.bindSettings(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if _, err := g.nodeConfig(settings); err != nil {
+			return err
+		}
+		list := g.env.Sources.Effective(cmd.Flags())
+		return g.term.Emit(list, func(t *ui.Table) {
+			t.Row("SETTING", "VALUE", "SOURCE")
+			for _, s := range list.Settings {
+				t.Row(s.Name, fmt.Sprint(s.Value), strings.TrimSpace(s.Source+" "+s.From))
+			}
+		})
+	}
+	return cmd
+}
+
+// bindSettings adds the settings of a node to the flags of cmd.
+func (g *group) bindSettings(cmd *cobra.Command) *config.Settings {
+	settings := config.Bind(cmd.Flags(), &g.conn.TLS)
+	cmdline.Require(cmd, "id", "data-dir", "addr")
+	cmd.PreRun = func(cmd *cobra.Command, _ []string) {
+		for _, warning := range settings.Warnings() {
+			g.term.WarnOfSetting(cmd, g.env.Sources.Locate(warning.Err))
+		}
+	}
+	return settings
+}
+
+// nodeConfig validates the settings and returns the configuration to start a node with.
+func (g *group) nodeConfig(settings *config.Settings) (node.Config, error) {
+	resolved, err := settings.Resolve()
+	if err != nil {
+		return node.Config{}, g.env.Blame(cmdline.AsUsageError(err))
+	}
+	resolved.Version = g.version
+	if settings.Pprof() {
+		resolved.Profiles = profiles.Handler()
+	}
+	return resolved, nil
+}

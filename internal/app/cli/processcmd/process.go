@@ -4,8 +4,11 @@ package processcmd
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -108,11 +111,37 @@ func sayWhatDiffers(ctx context.Context, s remote.Server, registration registry.
 	}
 	rules.CompleteRegistration(&registration)
 	registration.Fencing = cmp.Or(registration.Fencing, registry.FencingOptional)
-	var paths []string
-	compare(registry.JSON(ui.JSON(stored.ProcessRegistration)), registry.JSON(ui.JSON(registration)), func(path string, _, _ any) { paths = append(paths, path) })
+	var was, is any
+	if errors.Join(json.Unmarshal([]byte(ui.JSON(stored.ProcessRegistration)), &was), json.Unmarshal([]byte(ui.JSON(registration)), &is)) != nil {
+		return err
+	}
+	paths := differingPaths("", was, is)
 	told := *refusal
 	told.Message = fmt.Sprintf("process `%s` is already registered with a different %s", registration.ID, strings.Join(paths, ", "))
 	return &told
+}
+
+// differingPaths returns the paths of the fields in which two decoded JSON values differ.
+func differingPaths(path string, a, b any) (paths []string) {
+	object, isObject := a.(map[string]any)
+	other, alsoObject := b.(map[string]any)
+	list, isList := a.([]any)
+	otherList, alsoList := b.([]any)
+	switch {
+	case isObject && alsoObject:
+		both := maps.Clone(object)
+		maps.Copy(both, other)
+		for _, name := range slices.Sorted(maps.Keys(both)) {
+			paths = append(paths, differingPaths(strings.TrimPrefix(path+"."+name, "."), object[name], other[name])...)
+		}
+	case isList && alsoList && len(list) == len(otherList):
+		for i := range list {
+			paths = append(paths, differingPaths(fmt.Sprintf("%s[%d]", path, i), list[i], otherList[i])...)
+		}
+	case fmt.Sprint(a) != fmt.Sprint(b):
+		paths = []string{path}
+	}
+	return paths
 }
 
 // bindEventTypes binds --event-type. A bare name declares a type that accepts any payload, so that
@@ -140,13 +169,10 @@ Every call prints the record, so compare the owner in it with your own.`,
 		Args:    cmdline.One("process id"),
 	}
 	cmdline.BindOwner(cmd, &started.Owner, "incarnation `id` of the owner")
-	cmd.Flags().Uint64Var(&started.StartedAtMs, "started-at-ms", 0, "start time in Unix `milliseconds` (default now)")
+	bindTime(cmd, &started.StartedAtMs, "started-at-ms", "start time")
 	cmdline.Require(cmd, "incarnation")
 	fence := cmdline.BindFence(cmd)
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		if !cmd.Flags().Changed("started-at-ms") {
-			started.StartedAtMs = uint64(time.Now().UnixMilli())
-		}
 		return g.printer.Record(s.RecordFirstStarted(ctx, args[0], started, fence()))
 	})
 	return cmd
@@ -175,6 +201,12 @@ Repeating the command with an equal output is a no-op. It does not release the l
 		return g.printer.Record(s.CompleteProcess(ctx, args[0], output, fence()))
 	})
 	return cmd
+}
+
+// bindTime binds a flag to a time in Unix milliseconds, which defaults to now.
+func bindTime(cmd *cobra.Command, into *uint64, name, what string) {
+	cmd.Flags().Uint64Var(into, name, 0, what+" in Unix `milliseconds` (default now)")
+	*into = uint64(time.Now().UnixMilli())
 }
 
 // bindPolicy binds --policy and --after, which control when a process is dispatched and retried.
@@ -226,6 +258,107 @@ event type that is already declared must have the same definition.
 			policy.WarnOfRemoved(g.term)
 		}
 		return g.printer.Record(record, err)
+	})
+	return cmd
+}
+
+func (g *group) processWait() *cobra.Command {
+	return cmdline.Noun("wait", "Record or clear the signal that a process is waiting for",
+		`A process can record that it is waiting for a signal. Its status remains running, and no
+event is appended.`,
+		"  holdfast process wait set hello --signal approve --ordinal 1\n  holdfast process wait clear hello",
+		g.waitSet(), g.waitClear())
+}
+
+func (g *group) waitSet() *cobra.Command {
+	wait := registry.WaitState{Kind: registry.WaitSignal}
+	cmd := &cobra.Command{
+		Use:   "set ID --signal NAME --ordinal NUMBER",
+		Short: "Record that a process is waiting for a signal",
+		Long: `Records that a process is waiting for a signal, replacing any previous wait, and prints its
+record. By default the event type and key are derived from the signal and the ordinal.`,
+		Example: `  holdfast process wait set hello --signal approve --ordinal 1
+  holdfast process wait set hello --signal approve --ordinal 2 --lease-token 5f0c --fencing-token 7`,
+		Args: cmdline.One("process id"),
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&wait.Name, "signal", "", "signal `name`")
+	flags.Uint64Var(&wait.Ordinal, "ordinal", 0, "`number` of the signal among those with this name, starting at 1")
+	flags.StringVar(&wait.EventType, "event-type", "", "`type` of the event that satisfies the wait (default signal.NAME)")
+	flags.StringVar(&wait.Key, "key", "", "wait `key` (default process:ID:signal.NAME:NUMBER)")
+	bindTime(cmd, &wait.SinceMs, "since-ms", "start of the wait")
+	cmdline.Require(cmd, "signal", "ordinal")
+	fence := cmdline.BindFence(cmd)
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		if !flags.Changed("event-type") {
+			wait.EventType = "signal." + wait.Name
+		}
+		if !flags.Changed("key") {
+			wait.Key = fmt.Sprintf("process:%s:signal.%s:%d", args[0], wait.Name, wait.Ordinal)
+		}
+		return g.printer.Record(s.SetProcessWait(ctx, args[0], wait, fence()))
+	})
+	return cmd
+}
+
+func (g *group) waitClear() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "clear ID",
+		Short: "Clear the recorded wait of a process",
+		Long: `Clears the recorded wait of a process and prints its record. It also succeeds if the process
+is not waiting or has finished, and always advances the process's update time.`,
+		Example: "  holdfast process wait clear hello\n  holdfast process wait clear hello --lease-token 5f0c --fencing-token 7",
+		Args:    cmdline.One("process id"),
+	}
+	fence := cmdline.BindFence(cmd)
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		return g.printer.Record(s.ClearProcessWait(ctx, args[0], fence()))
+	})
+	return cmd
+}
+
+func (g *group) processAbandonRequest() *cobra.Command {
+	var request registry.AbandonRequest
+	cmd := &cobra.Command{
+		Use:   "abandon-request ID --by NAME",
+		Short: "Request that a process be abandoned",
+		Long: `Records a request to abandon a process and prints its record. The owner that runs or recovers
+the process acts on the request; a process that is not being run is abandoned immediately.
+Only the first request is stored. To ask a process to stop gracefully, use "process cancel".`,
+		Example: "  holdfast process abandon-request hello --by operator --reason 'its host is gone'",
+		Args:    cmdline.One("process id"),
+	}
+	cmd.Flags().StringVar(&request.RequestedBy, "by", "", "`name` of the requester")
+	cmdline.BindOptional(cmd.Flags(), &request.Reason, "reason", "`reason` for the request")
+	bindTime(cmd, &request.RequestedAtMs, "at-ms", "request time")
+	cmdline.Require(cmd, "by")
+	fence := cmdline.BindFence(cmd)
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		return g.printer.Record(s.RequestProcessAbandon(ctx, args[0], request, fence()))
+	})
+	return cmd
+}
+
+func (g *group) processExternalRef() *cobra.Command {
+	var ref registry.ProcessExternalRef
+	cmd := &cobra.Command{
+		Use:   "external-ref ID --backend NAME --ref REF",
+		Short: "Attach a reference to an external system",
+		Long: `Records the ID under which an external backend knows a process, and prints its record.
+Repeating the same reference is a no-op; a different one is rejected.
+
+The metadata can also be read from a file with @file, or from stdin with -.`,
+		Example: `  holdfast process external-ref hello --backend restate --ref Workflow/hello
+  holdfast process external-ref hello --backend restate --ref Workflow/hello --metadata '{"invocation_id":"i-1"}'`,
+		Args: cmdline.One("process id"),
+	}
+	cmd.Flags().StringVar(&ref.Backend, "backend", "", "backend `name`")
+	cmd.Flags().StringVar(&ref.ID, "ref", "", "`id` of the process in that backend")
+	cmdline.BindForm(cmd, &ref.Metadata, "metadata", "metadata to store with the reference, as `JSON`")
+	cmdline.Require(cmd, "backend", "ref")
+	fence := cmdline.BindFence(cmd)
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		return g.printer.Record(s.SetExternalRef(ctx, args[0], ref, fence()))
 	})
 	return cmd
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -181,34 +181,25 @@ func (g *group) limitRemove() *cobra.Command {
 	return g.changesLimit(cmd, bindTarget(cmd), g.removeLimit)
 }
 
-// removeLimit and resumeLimit succeed if there is nothing to do, so that scripts can repeat them.
-// They say so, because the key may be a typo.
 func (g *group) removeLimit(s remote.Server, ctx context.Context, target registry.LimitTarget) error {
-	before, err := findLimit(ctx, s, target)
-	if err == nil {
-		err = s.RemoveLimit(ctx, target)
-	}
-	if err == nil && before.Limit == nil {
-		g.sayUnchanged(&before, "has no limit of its own")
-	}
-	return err
+	return g.lift(ctx, s, target, "limit", s.RemoveLimit, func(r registry.LimitRecord) bool { return r.Limit != nil })
 }
 
 func (g *group) resumeLimit(s remote.Server, ctx context.Context, target registry.LimitTarget) error {
-	before, err := findLimit(ctx, s, target)
-	if err == nil {
-		err = s.ResumeLimit(ctx, target)
-	}
-	if err == nil && before.Paused == nil {
-		g.sayUnchanged(&before, "has no pause of its own")
-	}
-	return err
+	return g.lift(ctx, s, target, "pause", s.ResumeLimit, func(r registry.LimitRecord) bool { return r.Paused != nil })
 }
 
-func (g *group) sayUnchanged(r *registry.LimitRecord, why string) {
-	if g.term.Format == ui.FormatText {
-		fmt.Fprintf(g.term.Stderr, "holdfast: nothing was changed: %s %s; to list all: %s limit list\n", ui.OneLine(keyText(r)), why, g.term.Program)
+// lift removes a limit or a pause. It succeeds if there is none, so that scripts can repeat it, but
+// says so, because the key may be a typo.
+func (g *group) lift(ctx context.Context, s remote.Server, target registry.LimitTarget, what string, remove func(context.Context, registry.LimitTarget) error, has func(registry.LimitRecord) bool) error {
+	before, err := findLimit(ctx, s, target)
+	if err == nil {
+		err = remove(ctx, target)
 	}
+	if err == nil && !has(before) {
+		g.term.Notice("nothing was changed: %s has no %s of its own; to list all: %s limit list", keyText(&before), what, g.term.Program)
+	}
+	return err
 }
 
 func (g *group) changesLimit(cmd *cobra.Command, targetOf func(string) registry.LimitTarget, change func(remote.Server, context.Context, registry.LimitTarget) error) *cobra.Command {
@@ -280,4 +271,136 @@ func (g *group) showLimit(ctx context.Context, s remote.Server, target registry.
 			t.Line("the pause is inherited from a prefix: see limit list")
 		}
 	})
+}
+
+// busiestKeys is the number of keys that "limit list" shows for each prefix.
+const busiestKeys = 20
+
+func (g *group) limitList() *cobra.Command {
+	return &cobra.Command{
+		Use:   "list [PREFIX]",
+		Short: "List limits and pauses with their current usage",
+		Long: `Lists all limits and pauses, and the 20 busiest keys under each prefix. With PREFIX, it lists
+every key in use that starts with PREFIX, whether or not it has a limit.
+
+THROTTLED counts the jobs that are due while the key is at its limit or paused. OLDEST is the
+age of the oldest of them.`,
+		Example: "  holdfast limit list\n  holdfast limit list customer/ --output json",
+		Args:    cobra.MaximumNArgs(1),
+		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) (err error) {
+			var answer registry.AnswerInfo
+			var records []registry.LimitRecord
+			var notes []string
+			ctx = registry.WithAnswerInfo(ctx, &answer)
+			if len(args) > 0 {
+				records, err = keysInUse(ctx, s, args[0])
+			} else {
+				records, notes, err = g.limitsWithKeys(ctx, s)
+			}
+			if err != nil {
+				return err
+			}
+			return g.term.Emit(append([]registry.LimitRecord{}, records...), func(t *ui.Table) {
+				if len(records) == 0 {
+					t.Line([]string{"no limits: create one with limit set", "no job currently has a key with this prefix"}[len(args)])
+					return
+				}
+				limitRows(t, records, answer.ClockMs)
+				for _, note := range notes {
+					t.Line(ui.OneLine(note))
+				}
+			})
+		}),
+	}
+}
+
+func keysInUse(ctx context.Context, s remote.Server, prefix string) ([]registry.LimitRecord, error) {
+	return registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
+		page.Size = registry.MaxPageSize
+		return s.ListLimitKeys(ctx, prefix, page)
+	})
+}
+
+// limitsWithKeys returns all limits and the busiest keys of each prefix, sorted by key. The notes
+// say how to list the omitted keys.
+func (g *group) limitsWithKeys(ctx context.Context, s remote.Server) (records []registry.LimitRecord, notes []string, err error) {
+	limits, err := registry.Collect(ctx, s.ListLimits)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, limit := range limits {
+		if !limit.Each {
+			continue
+		}
+		keys, err := keysInUse(ctx, s, limit.Key)
+		if err != nil {
+			return nil, nil, err
+		}
+		if len(keys) > busiestKeys {
+			notes = append(notes, "to list all "+ui.Count(len(keys), "key")+" of this prefix: "+g.term.Program+" limit list "+rules.ShellOperand(limit.Key))
+			slices.SortStableFunc(keys, func(a, b registry.LimitRecord) int { return cmp.Compare(b.HeldBack+b.Running, a.HeldBack+a.Running) })
+			keys = keys[:busiestKeys]
+		}
+		records = append(records, keys...)
+	}
+	records = append(records, limits...)
+	slices.SortStableFunc(records, func(a, b registry.LimitRecord) int { return cmp.Compare(keyText(&a), keyText(&b)) })
+	return slices.CompactFunc(records, func(a, b registry.LimitRecord) bool { return a.Key == b.Key && a.Each == b.Each }), notes, nil
+}
+
+func keyText(r *registry.LimitRecord) string {
+	if r.Each {
+		return r.Key + " (each)"
+	}
+	return r.Key
+}
+
+func limitRows(t *ui.Table, records []registry.LimitRecord, nowMs uint64) {
+	t.Row("KEY", "RUNNING", "CONCURRENCY", "STARTS", "RATE", "THROTTLED", "OLDEST", "NOTE")
+	for _, r := range records {
+		running, most, starts, rate, held, oldest, note := ui.Number(r.Running), "-", "-", "-", ui.Number(r.HeldBack), "-", "no limit, no pause"
+		if limit := r.Limit; limit != nil {
+			note = "set by " + ui.Author(r.SetBy) + " " + ui.Since(r.SetAtMs, nowMs) + " ago"
+			if limit.Running != nil {
+				most = ui.Number(*limit.Running)
+			}
+			if limit.Starts > 0 {
+				starts, rate = ui.Number(r.Starts), rateText(limit.Starts, limit.PerMs)
+			}
+		}
+		if r.Each {
+			running, starts, held = "-", "-", "-"
+		}
+		if r.HeldBack > 0 {
+			oldest = ui.Since(r.OldestHeldBackMs, nowMs)
+		}
+		if r.ReservedFor != "" {
+			note += "; reserved for " + r.ReservedFor
+		}
+		if r.Paused != nil {
+			note = pauseText(r.Paused, nowMs)
+		}
+		t.Row(keyText(&r), running, most, starts, rate, held, oldest, note)
+	}
+}
+
+// rateText formats a rate without trailing zero units: "600/1m" rather than "600/1m0s".
+func rateText(starts, perMs uint64) string {
+	return ui.Number(starts) + "/" + strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace((time.Duration(perMs) * time.Millisecond).String())
+}
+
+func pauseText(pause *registry.Pause, nowMs uint64) string {
+	return strings.TrimSuffix("paused by "+ui.Author(pause.By)+" "+ui.Since(pause.AtMs, nowMs)+" ago: "+pause.Reason, ": ")
+}
+
+// pauseLines prints one line per pause. It prints nothing if the cluster does not support limits or
+// the caller may not read them.
+func pauseLines(ctx context.Context, t *ui.Table, s remote.Server, nowMs uint64) {
+	for r, err := range registry.Each(ctx, s.ListLimits) {
+		if code := registry.CodeOf(err); err != nil && code != registry.CodeUnsupported && code != registry.CodePermissionDenied {
+			t.Line(ui.OneLine("cannot read pauses: " + err.Error()))
+		} else if r.Paused != nil {
+			t.Line(ui.OneLine(keyText(&r) + " was " + pauseText(r.Paused, nowMs)))
+		}
+	}
 }

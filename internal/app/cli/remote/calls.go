@@ -35,8 +35,8 @@ func (c *Connector) CallsWith(limit time.Duration, body func(ctx context.Context
 		defer cancel()
 		patience := time.AfterFunc(SilentFor, func() {
 			// Commands with a longer timeout are expected to block.
-			if limit == c.Timeout && c.term.Format == ui.FormatText {
-				fmt.Fprintf(c.term.Stderr, "holdfast: no response from %s yet, still trying\n", strings.Join(c.Addrs, ", "))
+			if limit == c.Timeout {
+				c.term.Notice("no response from %s yet, still trying", strings.Join(c.Addrs, ", "))
 			}
 		})
 		err := c.WithClient(func(s Server) error {
@@ -78,18 +78,10 @@ const (
 // countAnswers rewrites a NoLeader error to say how many nodes are reachable and what they are
 // waiting for.
 func (c *Connector) countAnswers(ctx context.Context, err error) error {
-	ctx, cancel := context.WithTimeout(ctx, AnswerWithin)
-	defer cancel()
 	waiting := make(chan string, len(c.Addrs))
 	for _, addr := range c.Addrs {
 		go func() {
-			s, err := c.Dial([]string{addr}, AnswerWithin, client.WithoutSessions())
-			if err != nil {
-				waiting <- ""
-				return
-			}
-			defer func() { _ = s.Close() }()
-			status, err := s.ClusterStatus(ctx)
+			status, err := c.Probe(ctx, addr)
 			if err == nil && status.Waiting == "" {
 				status.Waiting = "the cluster was briefly without a leader"
 			}
@@ -159,12 +151,21 @@ func (c *Connector) WithTypedTimeout(ctx context.Context, cmd *cobra.Command) (c
 func (c *Connector) complainOfSilence(ctx context.Context, s Server) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerWithin)
 	defer cancel()
-	if _, err := s.ClusterStatus(ctx); registry.CodeOf(err) == registry.CodeNoLeader && c.term.Format == ui.FormatText {
-		fmt.Fprintf(c.term.Stderr, "holdfast: no response yet, still trying: %v\n", err)
+	if _, err := s.ClusterStatus(ctx); registry.CodeOf(err) == registry.CodeNoLeader {
+		c.term.Notice("no response yet, still trying: %v", err)
 	}
 }
 
 // Interrupted reports whether err was caused by the cancellation or expiry of ctx.
 func Interrupted(ctx context.Context, err error) bool {
 	return ctx.Err() != nil && errors.Is(err, ctx.Err())
+}
+
+// Get makes one read within --timeout, for a command that prompts or waits between its calls.
+func Get[T any](c *Connector, cmd *cobra.Command, read func(Server, context.Context) (T, error)) (result T, err error) {
+	err = c.Calls(func(ctx context.Context, s Server, _ []string) (err error) {
+		result, err = read(s, ctx)
+		return err
+	})(cmd, nil)
+	return result, err
 }

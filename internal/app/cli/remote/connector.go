@@ -3,6 +3,7 @@
 package remote
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -62,19 +63,14 @@ func NewConnector(term *ui.Terminal, env *cmdline.Environment, dial Dialer) *Con
 	return &Connector{term: term, env: env, dial: dial}
 }
 
-// Dial opens a client with the expected cluster ID and the caller's credentials.
-func (c *Connector) Dial(addrs []string, timeout time.Duration, options ...client.Option) (Server, error) {
-	return c.dial(addrs, timeout, append(options, c.clientOptions()...)...)
-}
-
 // Dial opens a client that stops retrying once the command's timeout has expired.
 func Dial(addrs []string, timeout time.Duration, options ...client.Option) (Server, error) {
 	return client.Dial(addrs, append([]client.Option{client.WithRetryTimeout(timeout)}, options...)...)
 }
 
-// clientOptions returns the expected cluster ID and the caller's credentials.
-func (c *Connector) clientOptions() []client.Option {
-	options := []client.Option{client.WithCluster(c.ClusterID)}
+// Dial opens a client with the expected cluster ID and the caller's credentials.
+func (c *Connector) Dial(addrs []string, timeout time.Duration, options ...client.Option) (Server, error) {
+	options = append(options, client.WithCluster(c.ClusterID))
 	if c.TLS != (certs.Files{}) {
 		options = append(options, client.WithTLS(client.TLSFiles(c.TLS)))
 	}
@@ -84,14 +80,14 @@ func (c *Connector) clientOptions() []client.Option {
 	} else if token != "" {
 		options = append(options, client.WithToken(token))
 	}
-	return options
+	return c.dial(addrs, timeout, options...)
 }
 
+// WithClient calls body with a client of the cluster, which it then closes.
 func (c *Connector) WithClient(body func(s Server) error, options ...client.Option) error {
-	// With --output json, callers parse stderr as a single object.
-	if c.FallsBack && c.term.Format == ui.FormatText {
+	if c.FallsBack {
 		c.FallsBack = false
-		fmt.Fprintf(c.term.Stderr, "holdfast: HOLDFAST_ADDRS is not set: using the addresses of `holdfast dev` (%s)\n", strings.Join(c.Addrs, ","))
+		c.term.Notice("HOLDFAST_ADDRS is not set: using the addresses of `holdfast dev` (%s)", strings.Join(c.Addrs, ","))
 	}
 	s, err := c.Dial(c.Addrs, c.Timeout, options...)
 	if err != nil {
@@ -99,6 +95,18 @@ func (c *Connector) WithClient(body func(s Server) error, options ...client.Opti
 	}
 	defer func() { _ = s.Close() }()
 	return body(s)
+}
+
+// Probe returns the cluster status from the node at addr, or an error if it does not respond at once.
+func (c *Connector) Probe(ctx context.Context, addr string) (registry.ClusterStatus, error) {
+	ctx, cancel := context.WithTimeout(ctx, AnswerWithin)
+	defer cancel()
+	s, err := c.Dial([]string{addr}, AnswerWithin, client.WithoutSessions())
+	if err != nil {
+		return registry.ClusterStatus{}, err
+	}
+	defer func() { _ = s.Close() }()
+	return s.ClusterStatus(ctx)
 }
 
 // LeaseEnv returns the environment variables that pass the lease and the cluster to the command.

@@ -58,10 +58,10 @@ a process partly deleted; run it again to finish. Raise --timeout for large dele
 		case olderThan < 0:
 			return cmdline.Usagef("--older-than", "--older-than must not be negative, for example 168h")
 		case !yes && !g.term.Interactive():
-			return cmdline.Usagef("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to delete")
+			return ui.CannotConfirm("delete")
 		}
-		cutoffMs, ok, err := g.confirmCutoff(cmd, olderThan, filter, yes)
-		if err != nil || !ok {
+		cutoffMs, err := g.confirmCutoff(cmd, olderThan, filter, yes)
+		if err != nil {
 			return err
 		}
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
@@ -88,7 +88,7 @@ a process partly deleted; run it again to finish. Raise --timeout for large dele
 
 // confirmCutoff computes the cutoff on the cluster clock and asks for confirmation. --timeout
 // applies to the calls only, not to the prompt.
-func (g *group) confirmCutoff(cmd *cobra.Command, olderThan time.Duration, filter registry.ProcessListFilter, yes bool) (cutoffMs uint64, ok bool, err error) {
+func (g *group) confirmCutoff(cmd *cobra.Command, olderThan time.Duration, filter registry.ProcessListFilter, yes bool) (cutoffMs uint64, err error) {
 	var matches int
 	var more bool
 	err = g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) (err error) {
@@ -105,7 +105,7 @@ func (g *group) confirmCutoff(cmd *cobra.Command, olderThan time.Duration, filte
 		return err
 	})(cmd, nil)
 	if err != nil || yes {
-		return cutoffMs, err == nil, err
+		return cutoffMs, err
 	}
 	what := ui.Count(matches, "process")
 	if more {
@@ -117,11 +117,7 @@ func (g *group) confirmCutoff(cmd *cobra.Command, olderThan time.Duration, filte
 	}
 	question := fmt.Sprintf("This deletes %s last updated before %s\n"+
 		"(cluster clock), with all its data and attached children: currently %s.\nType yes to continue: ", which, ui.Time(cutoffMs), what)
-	agreed, err := g.term.Ask(cmd.Context(), question)
-	if err == nil && !agreed {
-		err = registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "not confirmed; nothing was deleted")
-	}
-	return cutoffMs, agreed, err
+	return cutoffMs, g.term.Confirm(cmd.Context(), question, ui.NotConfirmed("not confirmed; nothing was deleted"))
 }
 
 // clusterClock returns the current time on the cluster clock. A read only reports the time of the

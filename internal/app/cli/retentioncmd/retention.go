@@ -2,6 +2,7 @@
 package retentioncmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -195,12 +196,7 @@ func countOutlived(ctx context.Context, s remote.Server, rule registry.Retention
 	})
 }
 
-func ofKind(kind string) string {
-	if kind == "" {
-		return "all other kinds"
-	}
-	return kind
-}
+func ofKind(kind string) string { return cmp.Or(kind, "all other kinds") }
 
 func keptFor(ms uint64, archived bool) string {
 	after := "deleted after " + (time.Duration(ms) * time.Millisecond).String()

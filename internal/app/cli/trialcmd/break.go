@@ -217,9 +217,7 @@ func (g *group) breakWorker(ctx context.Context, f *breakFlags) error {
 	ctx, restore := signal.NotifyContext(ctx, syscall.SIGHUP)
 	defer restore()
 	f.Progress = func(at time.Duration, line string) {
-		if g.term.Format == ui.FormatText {
-			fmt.Fprintf(g.term.Stderr, "%6.1f s  %s\n", at.Seconds(), ui.OneLine(line))
-		}
+		g.term.Remark(fmt.Sprintf("%6.1f s  %s", at.Seconds(), line))
 	}
 	f.Progress(0, fmt.Sprintf("seed %d, logs in %s", f.Seed, f.Dir))
 	began := time.Now()

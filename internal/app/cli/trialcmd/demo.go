@@ -32,9 +32,7 @@ object at the end.`,
 		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().StringVar(&worker, "worker", "", "run as the demo worker with this `name`")
-	if err := cmd.Flags().MarkHidden("worker"); err != nil {
-		panic(err)
-	}
+	cmd.Flag("worker").Hidden = true
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx, cancel := context.WithTimeout(cmd.Context(), demo.Timeout)
 		defer cancel()

@@ -89,12 +89,7 @@ func Text(value *string) string {
 }
 
 // Dash returns "-" for a nil or empty string.
-func Dash(value *string) string {
-	if Text(value) == "" {
-		return "-"
-	}
-	return *value
-}
+func Dash(value *string) string { return cmp.Or(Text(value), "-") }
 
 func Count(n int, noun string) string {
 	switch {

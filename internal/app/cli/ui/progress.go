@@ -9,11 +9,16 @@ import (
 	"time"
 )
 
-// Notice prints a line on stderr, except with --output json, whose callers parse stderr.
-func (term *Terminal) Notice(format string, args ...any) {
+// Remark prints a line on stderr, except with --output json, whose callers parse stderr.
+func (term *Terminal) Remark(text string) {
 	if term.Format == FormatText {
-		fmt.Fprintln(term.Stderr, "holdfast: "+OneLine(fmt.Sprintf(format, args...)))
+		fmt.Fprintln(term.Stderr, OneLine(text))
 	}
+}
+
+// Notice prints a remark that starts with the name of the program.
+func (term *Terminal) Notice(format string, args ...any) {
+	term.Remark("holdfast: " + fmt.Sprintf(format, args...))
 }
 
 // Every calls report at an interval, unless notices are off, until stop is called. stop waits for a

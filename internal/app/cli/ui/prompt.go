@@ -8,6 +8,9 @@ import (
 	"io"
 	"os"
 	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // IsTerminal reports whether file is a character device other than /dev/null.
@@ -20,26 +23,36 @@ func IsTerminal(file *os.File) bool {
 	return err == nil && !os.SameFile(info, null)
 }
 
-// Ask writes a prompt to stderr and reports whether the reply is exactly "yes". If ctx is canceled
-// first, the reading goroutine leaks, which is harmless because the command is about to exit.
-func (term *Terminal) Ask(ctx context.Context, question string) (bool, error) {
+// CannotConfirm returns the usage error for a command that needs --yes, because nobody can answer
+// its prompt.
+func CannotConfirm(action string) error {
+	return cmdline.Usagef("--yes", "cannot ask for confirmation because stdin is not a terminal: pass --yes to %s", action)
+}
+
+// NotConfirmed returns the error for a prompt that was declined.
+func NotConfirmed(message string) error {
+	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--yes"}, "%s", message)
+}
+
+// Confirm writes a prompt to stderr, and returns declined unless the reply is exactly "yes". If ctx
+// is canceled first, the reading goroutine leaks, which is harmless because the command is about to exit.
+func (term *Terminal) Confirm(ctx context.Context, question string, declined error) error {
 	fmt.Fprint(term.Stderr, question)
-	type reply struct {
-		line string
-		err  error
-	}
-	replies := make(chan reply, 1)
+	replied := make(chan error, 1)
 	go func() {
-		line, err := bufio.NewReader(io.LimitReader(term.Stdin, 1<<10)).ReadString('\n')
-		replies <- reply{line, err}
+		switch line, err := bufio.NewReader(io.LimitReader(term.Stdin, 1<<10)).ReadString('\n'); {
+		case err != nil && !errors.Is(err, io.EOF):
+			replied <- fmt.Errorf("read confirmation: %w", err)
+		case strings.TrimSpace(line) != "yes":
+			replied <- declined
+		default:
+			replied <- nil
+		}
 	}()
 	select {
-	case r := <-replies:
-		if r.err != nil && !errors.Is(r.err, io.EOF) {
-			return false, fmt.Errorf("read confirmation: %w", r.err)
-		}
-		return strings.TrimSpace(r.line) == "yes", nil
+	case err := <-replied:
+		return err
 	case <-ctx.Done():
-		return false, ctx.Err()
+		return ctx.Err()
 	}
 }

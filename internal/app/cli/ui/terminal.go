@@ -7,9 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"text/tabwriter"
 
+	"github.com/spf13/cobra"
+
+	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -34,6 +38,11 @@ type Terminal struct {
 const (
 	FormatText = "text"
 	FormatJSON = "json"
+	// Only a command with [ExportsAnnotation] takes these two.
+	FormatJSONLines = "jsonl"
+	FormatCSV       = "csv"
+
+	ExportsAnnotation = "holdfast_exports"
 )
 
 // Emit prints a result: value with --output json, otherwise the table that text writes.
@@ -51,7 +60,7 @@ func (term *Terminal) Emit(value any, text func(t *Table)) error {
 	return t.flush()
 }
 
-// EmitLine is like [app.emit] for one item of a stream: its JSON takes exactly one line.
+// EmitLine is like [Terminal.Emit] for one item of a stream: its JSON takes exactly one line.
 func (term *Terminal) EmitLine(value any, text func(t *Table)) error {
 	if term.Format == FormatJSON {
 		_, err := io.WriteString(term.Stdout, JSON(value)+"\n")
@@ -76,9 +85,57 @@ func (term *Terminal) Report(err error) {
 	}
 }
 
-// ExportsAnnotation marks a command that also takes these values of --output.
-const (
-	ExportsAnnotation = "holdfast_exports"
-	FormatJSONLines   = "jsonl"
-	FormatCSV         = "csv"
-)
+// Table writes aligned columns and remembers the first write error.
+type Table struct {
+	w   *tabwriter.Writer
+	err error
+}
+
+func (t *Table) Row(cells ...string) {
+	for i, cell := range cells {
+		cells[i] = OneLine(cell)
+	}
+	t.Line(strings.Join(cells, "\t"))
+}
+
+// Header writes the column titles of a list, or the line empty if the list has no rows.
+func (t *Table) Header(rows int, empty string, titles ...string) {
+	if rows == 0 {
+		t.Line(empty)
+	} else {
+		t.Row(titles...)
+	}
+}
+
+// Fact writes a name-value row, unless the value is empty.
+func (t *Table) Fact(name, value string) {
+	if value != "" {
+		t.Row(name, value)
+	}
+}
+
+// Line writes a line without columns.
+func (t *Table) Line(text string) {
+	if _, err := io.WriteString(t.w, text+"\n"); err != nil && t.err == nil {
+		t.err = err
+	}
+}
+
+func (t *Table) flush() error { return errors.Join(t.err, t.w.Flush()) }
+
+// Log returns the log that --log-level and --log-format describe.
+func (term *Terminal) Log(byDefault slog.Level) *node.Log {
+	level, given := node.LogLevels[term.LogLevel]
+	if !given {
+		level = byDefault
+	}
+	return node.NewLog(term.Stderr, level, term.LogFormat == FormatJSON)
+}
+
+// WarnOfSetting logs a setting that looks mistyped, but that a node with data depends on.
+func (term *Terminal) WarnOfSetting(cmd *cobra.Command, problem *registry.Error) {
+	// With --output json, callers of other commands parse stderr as a single object.
+	if term.Format == FormatText || cmd.Name() == "serve" {
+		term.Log(slog.LevelWarn).Logger().Warn("setting looks mistyped; using it as written", "problem", problem.Message)
+	}
+}

@@ -64,7 +64,7 @@ A second signal ends the worker at once.`,
 		Example: `  holdfast worker run resize --concurrency 4 -- ./resize.sh
   holdfast worker run shout -- tr a-z A-Z
   holdfast worker run report --ttl 1m --drain-timeout 5m -- python3 report.py`,
-		Args: workerArgs,
+		Args: cmdline.OneAndCommand("kind", false),
 	}
 	f := workerFlags{ttlMs: uint64(work.DefaultLeaseTTL.Milliseconds())}
 	flags := cmd.Flags()
@@ -83,19 +83,6 @@ A second signal ends the worker at once.`,
 		return g.runWorker(cmd.Context(), &f, args[0], args[1:])
 	}
 	return cmd
-}
-
-// workerArgs requires a kind, two dashes and a command.
-func workerArgs(cmd *cobra.Command, args []string) error {
-	switch dash := cmd.ArgsLenAtDash(); {
-	case len(args) == 0 || dash == 0 || args[0] == "":
-		return cmdline.Usagef("kind", "%s needs the kind: %s", cmd.CommandPath(), cmd.UseLine())
-	case dash < 0 || dash == len(args):
-		return cmdline.Usagef("command", "%s needs a command after two dashes: %s", cmd.CommandPath(), cmd.UseLine())
-	case dash > 1:
-		return cmdline.Usagef("kind", "%s takes one kind before the two dashes, but got %d arguments", cmd.CommandPath(), dash)
-	}
-	return nil
 }
 
 func (f *workerFlags) check() error {
@@ -164,8 +151,7 @@ func checkExecutable(name string) error {
 // runWorker processes jobs until ctx is canceled and the worker has drained.
 func (g *group) runWorker(ctx context.Context, f *workerFlags, kind string, command []string) error {
 	g.term.LockStderr()
-	log := g.term.Log(slog.LevelInfo)
-	logger := log.Logger()
+	logger := g.term.Log(slog.LevelInfo).Logger()
 	options := []work.WorkerOption{
 		work.WithConcurrency(f.concurrency), work.WithMaxHung(0), work.WithLeaseTTL(time.Duration(f.ttlMs) * time.Millisecond), work.WithDrainTimeout(f.drain),
 		// Starting a process takes longer than a claim, so prefetching would gain little.

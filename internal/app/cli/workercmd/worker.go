@@ -60,11 +60,7 @@ to other jobs.`,
 }
 
 func workerRows(t *ui.Table, list *registry.WorkerList) {
-	if list.Total == 0 {
-		t.Line("no workers are known")
-	} else {
-		t.Row("NAME", "HOST", "VERSION", "SLOTS", "LAST CONTACT", "KINDS")
-	}
+	t.Header(int(list.Total), "no workers are known", "NAME", "HOST", "VERSION", "SLOTS", "LAST CONTACT", "KINDS")
 	for _, w := range list.Workers {
 		slots, contact, kinds := "?", "-", strings.Join(w.Kinds, ", ")
 		if w.Slots > 0 {

@@ -7,8 +7,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,22 +26,23 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// onEach calls every member concurrently at its own address, and records dial errors in failures.
-// Calls are not retried, because a dead member would delay the result for the whole timeout.
-func (g *group) onEach(members []registry.MemberStatus, call func(i int, s remote.Server), failures []error) {
+// onEach calls every member concurrently at its own address, and returns the error of each. Calls
+// are not retried, because a dead member would delay the result for the whole timeout.
+func (g *group) onEach(members []registry.MemberStatus, call func(i int, s remote.Server) error) []error {
+	failures := make([]error, len(members))
 	var called sync.WaitGroup
 	for i, m := range members {
 		called.Go(func() {
 			s, err := g.conn.Dial([]string{m.Addr}, g.conn.Timeout, client.WithoutSessions(), client.WithRetryTimeout(0))
-			if err != nil {
-				failures[i] = err
-				return
+			if err == nil {
+				defer func() { _ = s.Close() }()
+				err = call(i, s)
 			}
-			defer func() { _ = s.Close() }()
-			call(i, s)
+			failures[i] = err
 		})
 	}
 	called.Wait()
+	return failures
 }
 
 const (
@@ -111,8 +114,8 @@ func (g *group) collectDebug(ctx context.Context, s remote.Server, cpu time.Dura
 	progress, done := g.term.NewProgress(), atomic.Int64{}
 	var showing sync.Mutex
 	all := len(status.Members) * len(registry.DiagnosticFiles)
-	ofNode, failures := make([][]debugFile, len(status.Members)), make([]error, len(status.Members))
-	g.onEach(status.Members, func(i int, s remote.Server) {
+	ofNode := make([][]debugFile, len(status.Members))
+	failures := g.onEach(status.Members, func(i int, s remote.Server) error {
 		id := status.Members[i].ID
 		for _, file := range registry.DiagnosticFiles {
 			if file.Name == "cpu.pprof" && cpu <= 0 {
@@ -122,16 +125,15 @@ func (g *group) collectDebug(ctx context.Context, s remote.Server, cpu time.Dura
 			data, err := s.Diagnose(fileCtx, file.Name, uint64(cpu.Milliseconds()))
 			cancel()
 			if code := registry.CodeOf(err); code == registry.CodeNoLeader || code == registry.CodePermissionDenied || code == registry.CodeUnauthenticated {
-				// The remaining files would fail in the same way.
-				failures[i] = err
-				return
+				return err // the remaining files would fail in the same way
 			}
 			ofNode[i] = append(ofNode[i], newDebugFile(path.Join(id, file.Name), file.Holds, data, err))
 			showing.Lock()
 			progress.Show("%d of %d files, last: %s from %s", done.Add(1), all, file.Name, id)
 			showing.Unlock()
 		}
-	}, failures)
+		return nil
+	})
 	progress.End()
 	for i, m := range status.Members {
 		files = append(files, ofNode[i]...)
@@ -162,4 +164,62 @@ func writeArchive(to io.Writer, files []debugFile) error {
 		}
 	}
 	return errors.Join(archive.Close(), packed.Close())
+}
+
+func (g *group) clusterLogLevel() *cobra.Command {
+	var nodes []string
+	during := 30 * time.Minute
+	cmd := &cobra.Command{
+		Use:   "log-level {debug | info | warn | error | configured}",
+		Short: "Change the log level of running nodes",
+		Long: `Changes the log level without a restart. Each node reverts to its configured level after
+--for, or immediately if the level is "configured". The change applies to all reachable
+nodes, or to those named by --node.`,
+		Example: "  holdfast cluster log-level debug --node n2 --for 5m\n  holdfast cluster log-level configured",
+		Args:    cmdline.One("level"),
+	}
+	cmdline.BindList(cmd.Flags(), &nodes, "node", nil, "change only these `nodes`")
+	cmd.Flags().DurationVar(&during, "for", during, "how long until the configured level is restored; 0 means until the next restart")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if during < 0 {
+			return cmdline.Usagef("--for", "--for must not be negative")
+		}
+		level := strings.ToLower(args[0])
+		if level == "configured" {
+			level = ""
+		}
+		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
+			status, err := s.ClusterStatus(ctx)
+			if err != nil {
+				return err
+			}
+			members, err := chosenMembers(status.Members, nodes)
+			if err != nil {
+				return err
+			}
+			failures := g.onEach(members, func(_ int, s remote.Server) error { return s.SetLogLevel(ctx, level, uint64(during.Milliseconds())) })
+			for i, failure := range failures {
+				if failure != nil {
+					failures[i] = fmt.Errorf("%s: %w", members[i].ID, failure)
+				}
+			}
+			return errors.Join(failures...)
+		})(cmd, args)
+	}
+	return cmd
+}
+
+func chosenMembers(members []registry.MemberStatus, ids []string) ([]registry.MemberStatus, error) {
+	if len(ids) == 0 {
+		return members, nil
+	}
+	var chosen []registry.MemberStatus
+	for _, id := range ids {
+		i := slices.IndexFunc(members, func(m registry.MemberStatus) bool { return m.ID == id })
+		if i < 0 {
+			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "--node"}, "%s is not a member of this cluster: see `holdfast cluster status`", id)
+		}
+		chosen = append(chosen, members[i])
+	}
+	return chosen, nil
 }
