@@ -213,6 +213,13 @@ var rules = []rule{
 		exampleFrom: "/embedded", example: "net/http/pprof",
 	},
 	{
+		name:        "the CLI's shared parts import no command",
+		reason:      "every command is built on them",
+		from:        func(name string) bool { return strings.HasPrefix(name, "/internal/app/cli/") && !isCommandGroup(name) },
+		banned:      isCommandGroup,
+		exampleFrom: "/internal/app/cli/ui", example: "/internal/app/cli/jobcmd",
+	},
+	{
 		name:        "the client knows nothing of work",
 		reason:      "one way to do one thing: client has calls, leases and watches, and work is made of them",
 		from:        within("/client", "/registry", "/transport", "/decide", "/fsm", "/cluster"),
@@ -280,6 +287,10 @@ func within(roots ...string) func(string) bool {
 
 func either(a, b func(string) bool) func(string) bool {
 	return func(name string) bool { return a(name) || b(name) }
+}
+
+func isCommandGroup(name string) bool {
+	return strings.HasPrefix(name, "/internal/app/cli/") && strings.HasSuffix(name, "cmd")
 }
 
 func ours(name string) bool { return strings.HasPrefix(name, "/") }

@@ -5,6 +5,8 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"io/fs"
+	"os"
 	"path"
 	"strings"
 	"testing"
@@ -14,12 +16,20 @@ import (
 // be understood alone. Such a function belongs to the part whose state it uses.
 func TestMethodCount_StaysUnderLimit(t *testing.T) {
 	sources := readTree(t, ".go")
-	for _, hub := range []struct {
+	type hub struct {
 		dir, name string
 		limit     int
-	}{
-		{"cluster", "Node", 100},
-	} {
+	}
+	const cli = "internal/app/cli"
+	hubs := []hub{{"cluster", "Node", 100}, {cli, "app", 25}, {cli + "/ui", "Terminal", 25}, {cli + "/remote", "Connector", 25}}
+	groups, err := fs.Glob(os.DirFS(root), cli+"/*cmd")
+	if err != nil || len(groups) == 0 {
+		t.Fatalf("the CLI has no command groups: %v", err)
+	}
+	for _, dir := range groups {
+		hubs = append(hubs, hub{dir, "group", 50})
+	}
+	for _, hub := range hubs {
 		var files []string
 		for name, content := range sources {
 			if path.Dir(name) == hub.dir && !strings.HasSuffix(name, "_test.go") {
