@@ -19,14 +19,19 @@ const (
 	DefaultLongestWait = time.Hour
 )
 
+// DefaultPolicy returns the policy of a job without options.
+func DefaultPolicy() registry.ProcessPolicy {
+	backoff := registry.Backoff{FirstMs: uint64(DefaultFirstWait.Milliseconds()), LongestMs: uint64(DefaultLongestWait.Milliseconds())}
+	return registry.ProcessPolicy{MaxFailures: DefaultAttempts, Backoff: backoff}
+}
+
 // NoTimeLeftMs is the timeout of a job whose deadline has already passed.
 const NoTimeLeftMs = 1
 
 // New returns the registration of a job with a generated ID and the default options.
 func New(kind string, input registry.JSON, nowMs uint64) registry.ProcessRegistration {
 	job := journal.NewJob(newID(kind, nowMs), kind, input)
-	job.Policy.MaxFailures = DefaultAttempts
-	job.Policy.Backoff = registry.Backoff{FirstMs: uint64(DefaultFirstWait.Milliseconds()), LongestMs: uint64(DefaultLongestWait.Milliseconds())}
+	job.Policy = DefaultPolicy()
 	return job
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -99,18 +100,18 @@ func (f *Policy) Edit(old registry.ProcessPolicy) registry.ProcessPolicy {
 			*n.of(&policy) = *n.of(&f.Fields)
 		}
 	}
-	policy.Labels = WithoutLabels(policy.Labels, f.removeLabels...)
+	policy.Labels = withoutLabels(policy.Labels, f.removeLabels...)
 	for key, value := range f.labels {
 		key = strings.TrimSpace(key) // pflag keeps whitespace after a comma
-		policy.Labels = append(WithoutLabels(policy.Labels, key), registry.Label{Key: key, Value: strings.TrimSpace(value)})
+		policy.Labels = jobs.WithLabel(policy.Labels, registry.Label{Key: key, Value: strings.TrimSpace(value)})
 	}
 	slices.SortFunc(policy.Labels, func(a, b registry.Label) int { return cmp.Compare(a.Key, b.Key) })
 	f.noteRemoved(&old, &policy)
 	return policy
 }
 
-// WithoutLabels returns a copy of the list, which a stored record may share.
-func WithoutLabels(labels []registry.Label, keys ...string) []registry.Label {
+// withoutLabels returns a copy of the list, which a stored record may share.
+func withoutLabels(labels []registry.Label, keys ...string) []registry.Label {
 	return slices.DeleteFunc(slices.Clone(labels), func(l registry.Label) bool { return slices.Contains(keys, l.Key) })
 }
 
@@ -125,7 +126,7 @@ func (f *Policy) noteRemoved(old, policy *registry.ProcessPolicy) {
 	for _, n := range policyNumbers {
 		note(*n.of(old) > 0 && *n.of(policy) == 0 && !f.Flags.Changed(n.flag), n.json, *n.of(old))
 	}
-	for _, label := range WithoutLabels(old.Labels, f.removeLabels...) {
+	for _, label := range withoutLabels(old.Labels, f.removeLabels...) {
 		note(!slices.ContainsFunc(policy.Labels, func(l registry.Label) bool { return l.Key == label.Key }), "label "+label.Key, label.Value)
 	}
 }

@@ -9,88 +9,65 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
-	"github.com/holdfast-registry/holdfast/internal/app/cli/jobflags"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 	"github.com/holdfast-registry/holdfast/registry"
-	"github.com/holdfast-registry/holdfast/work"
 )
 
 // jobSpec is a job to submit. Copies share their slices and pointers, so a field is only ever
 // replaced as a whole.
 type jobSpec struct {
 	// line is the number of the job's line in --jobs, or 0.
-	line         int
-	kind         string
-	input        registry.JSON
-	id, causedBy *string
-	once         bool
-	policy       registry.ProcessPolicy
-	notBefore    registry.Moment
-	limitKeys    []string
-	unique       *registry.UniqueKey
-	debounce     *registry.DebounceKey
-	serial       *registry.SerialKey
+	line  int
+	kind  string
+	input registry.JSON
+	// policy comes from the policy flags, and the options override it.
+	policy *registry.ProcessPolicy
+	jobs.Options
 }
 
-func (j *jobSpec) options() []work.Option {
-	options := []work.Option{work.LimitKeys(j.limitKeys...), func(r *registry.ProcessRegistration) {
-		r.Policy, r.NotBefore = j.policy, j.notBefore
-		r.Unique, r.Debounce, r.Serial = j.unique, j.debounce, j.serial
-	}}
-	if j.id != nil {
-		options = append(options, work.ID(*j.id))
-	}
-	if j.causedBy != nil {
-		options = append(options, work.CausedBy(*j.causedBy))
-	}
-	if j.once {
-		options = append(options, work.Once())
-	}
-	return options
+func (j *jobSpec) registration() (registry.ProcessRegistration, error) {
+	job := jobs.New(j.kind, j.input, uint64(time.Now().UnixMilli()))
+	job.Policy = *j.policy
+	j.Apply(&job)
+	err := jobs.Complete(&job)
+	return job, err
 }
 
-// validate applies the checks of package work and of a node. It also generates a missing ID, so
-// that an error can name a job whose submission has an unknown outcome.
-func (j *jobSpec) validate() error {
-	if j.id != nil {
-		if err := rules.ValidateID("id", *j.id); err != nil {
-			return err
-		}
+// prepare validates the job and compacts its input. It also generates a missing ID, so that an error
+// can name a job whose submission has an unknown outcome.
+func (j *jobSpec) prepare() (err error) {
+	if err := cmp.Or(checkID("id", j.ID), checkID("caused_by", j.CausedBy), jobs.CheckKind(j.kind)); err != nil {
+		return err
 	}
-	if j.causedBy != nil {
-		if err := rules.ValidateID("caused_by", *j.causedBy); err != nil {
-			return err
-		}
+	if j.input, err = journal.Marshal(j.input); err != nil {
+		return err
 	}
-	job, err := work.Submit(context.Background(), validator{}, j.kind, j.input, j.options()...)
-	j.id = new(job.ID)
-	return err
+	job, err := j.registration()
+	if err != nil {
+		return err
+	}
+	j.ID = new(job.ID)
+	return jobs.Validate(job)
 }
 
-// validator is a registry that checks registrations and stores nothing.
-type validator struct {
-	registry.Registry
-	registry.Values
-}
-
-func (validator) RegisterProcess(_ context.Context, r registry.ProcessRegistration) (registry.ProcessRecord, error) {
-	rules.CompleteRegistration(&r)
-	return registry.ProcessRecord{ProcessRegistration: r}, rules.ValidateRegistration(r)
-}
-
-func (validator) StoreValue(_ context.Context, value registry.JSON) (registry.LargeValue, error) {
-	large := rules.DescribeValue(value)
-	large.Receipt = "not stored"
-	return large, rules.ValidateUpload(large)
+func checkID(field string, id *string) error {
+	if id == nil {
+		return nil
+	}
+	return rules.ValidateID(field, *id)
 }
 
 // Limits of --jobs, which is held in memory so that all of it is validated first.
@@ -132,17 +109,17 @@ func (g *group) readJobs(ctx context.Context, file string, defaults *jobSpec) ([
 		}
 		err := spec.read(text)
 		if err == nil {
-			err = spec.validate()
+			err = spec.prepare()
 		}
 		if err == nil {
-			err = spec.checkRepeat(byID[*spec.id])
+			err = spec.checkRepeat(byID[*spec.ID])
 		}
 		if err != nil {
 			located := *registry.AsError(err)
 			located.Message = fmt.Sprintf("%s:%d: %s", sourceName(file), spec.line, located.Message)
 			return nil, &cmdline.UsageError{Err: &located}
 		}
-		specs, byID[*spec.id] = append(specs, &spec), &spec
+		specs, byID[*spec.ID] = append(specs, &spec), &spec
 	}
 	return specs, nil
 }
@@ -166,10 +143,10 @@ func (g *group) readJobsFile(file string) (content []byte, err error) {
 
 // checkRepeat rejects a job that the cluster would reject because of an earlier one with its ID.
 func (j *jobSpec) checkRepeat(earlier *jobSpec) error {
-	if earlier == nil || earlier.kind == j.kind && earlier.once == j.once && registry.EqualJSON(earlier.input, j.input) {
+	if earlier == nil || earlier.kind == j.kind && *earlier.Once == *j.Once && registry.EqualJSON(earlier.input, j.input) {
 		return nil
 	}
-	return cmdline.Usagef("id", "line %d has a different job with the ID %q", earlier.line, *j.id)
+	return cmdline.Usagef("id", "line %d has a different job with the ID %q", earlier.line, *j.ID)
 }
 
 // read sets the fields that a line has. As in the HTTP API, a null field counts as absent.
@@ -183,15 +160,14 @@ func (j *jobSpec) read(line []byte) error {
 		return cmdline.Usagef("--jobs", "%s", shape)
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		read, known := jobFields[name]
-		if !known {
+		if !slices.Contains(lineFields, name) {
 			return cmdline.Usagef(name, `unknown field %q: the job's own data belongs in "input", and the other fields are %s`,
-				ui.Shorten(name, ui.MaxNameBytes), cmdline.Listed(slices.DeleteFunc(slices.Sorted(maps.Keys(jobFields)), func(name string) bool { return name == "input" })))
+				ui.Shorten(name, ui.MaxNameBytes), cmdline.Listed(slices.DeleteFunc(slices.Clone(lineFields), func(name string) bool { return name == "input" })))
 		}
 		if string(fields[name]) == "null" {
 			continue
 		}
-		if err := read(j, fields[name]); err != nil {
+		if err := j.readField(name, fields[name]); err != nil {
 			refusal := *registry.AsError(err)
 			if !strings.HasPrefix(refusal.Message, name) {
 				refusal.Message = name + ": " + refusal.Message
@@ -206,76 +182,66 @@ func (j *jobSpec) read(line []byte) error {
 	return nil
 }
 
-// jobFields reads the fields of a line, which are those of the message JobSpec.
-var jobFields = map[string]func(j *jobSpec, raw registry.JSON) error{
-	"kind": func(j *jobSpec, raw registry.JSON) error { return readPlain(raw, &j.kind, "a string") },
-	"input": func(j *jobSpec, raw registry.JSON) error {
+// optionIndex finds the fields of [jobs.Options] by their JSON names.
+var optionIndex = func() map[string][]int {
+	index := make(map[string][]int)
+	for field := range reflect.TypeFor[jobs.Options]().Fields() {
+		index[field.Tag.Get("json")] = field.Index
+	}
+	return index
+}()
+
+// lineFields are the fields of a line, which are those of the message JobSpec, in alphabetical order.
+var lineFields = slices.Sorted(slices.Values(slices.AppendSeq([]string{"kind", "input"}, maps.Keys(optionIndex))))
+
+func (j *jobSpec) readField(name string, raw registry.JSON) error {
+	switch name {
+	case "kind":
+		return readValue(raw, reflect.ValueOf(&j.kind).Elem())
+	case "input":
 		j.input = raw
 		return cmdline.CheckJSON(registry.MaxValueBytes, "input", raw)
-	},
-	"id":                 func(j *jobSpec, raw registry.JSON) error { return readID(raw, &j.id) },
-	"caused_by":          func(j *jobSpec, raw registry.JSON) error { return readID(raw, &j.causedBy) },
-	"priority":           func(j *jobSpec, raw registry.JSON) error { return readPlain(raw, &j.policy.Priority, priorityRange) },
-	"attempts":           func(j *jobSpec, raw registry.JSON) error { return readPlain(raw, &j.policy.MaxFailures, wholeNumber) },
-	"attempt_timeout_ms": func(j *jobSpec, raw registry.JSON) error { return readPlain(raw, &j.policy.AttemptMs, wholeNumber) },
-	"timeout_ms":         func(j *jobSpec, raw registry.JSON) error { return readPlain(raw, &j.policy.TotalMs, wholeNumber) },
-	"cleanup_timeout_ms": func(j *jobSpec, raw registry.JSON) error { return readPlain(raw, &j.policy.CleanupMs, wholeNumber) },
-	"once":               func(j *jobSpec, raw registry.JSON) error { return readPlain(raw, &j.once, "true or false") },
-	"limit_keys":         func(j *jobSpec, raw registry.JSON) error { return readPlain(raw, &j.limitKeys, "an array of strings") },
-	"not_before":         func(j *jobSpec, raw registry.JSON) error { return registry.UnmarshalStrict(raw, &j.notBefore) },
-	"unique": func(j *jobSpec, raw registry.JSON) error {
-		j.unique = new(registry.UniqueKey)
-		return registry.UnmarshalStrict(raw, j.unique)
-	},
-	"debounce": func(j *jobSpec, raw registry.JSON) error {
-		j.debounce = new(registry.DebounceKey)
-		return registry.UnmarshalStrict(raw, j.debounce)
-	},
-	"serial": func(j *jobSpec, raw registry.JSON) error {
-		j.serial = new(registry.SerialKey)
-		return registry.UnmarshalStrict(raw, j.serial)
-	},
-	"backoff": func(j *jobSpec, raw registry.JSON) error {
-		policy, err := readPolicyField("backoff", raw)
-		j.policy.Backoff = policy.Backoff
+	case "backoff":
+		policy, err := readPolicyField(name, raw)
+		j.Backoff = &policy.Backoff
 		return err
-	},
-	"labels": func(j *jobSpec, raw registry.JSON) error {
-		policy, err := readPolicyField("labels", raw)
+	case "labels":
+		policy, err := readPolicyField(name, raw)
+		j.Labels = j.policy.Labels
 		for _, label := range policy.Labels {
-			j.policy.Labels = append(jobflags.WithoutLabels(j.policy.Labels, label.Key), label)
-			if len(j.policy.Labels) > registry.MaxLabels {
+			j.Labels = jobs.WithLabel(j.Labels, label)
+			if len(j.Labels) > registry.MaxLabels {
 				return cmdline.Usagef("", "a job has at most %d", registry.MaxLabels)
 			}
 		}
-		slices.SortFunc(j.policy.Labels, func(a, b registry.Label) int { return cmp.Compare(a.Key, b.Key) })
 		return err
-	},
+	}
+	return readValue(raw, reflect.ValueOf(&j.Options).Elem().FieldByIndex(optionIndex[name]))
 }
 
-const wholeNumber = "a whole number that is not negative"
+// expected describes the JSON value for each type of field that has no JSON form of its own.
+var expected = map[string]string{
+	"string":   "a string",
+	"[]string": "an array of strings",
+	"bool":     "true or false",
+	"uint8":    fmt.Sprint("a whole number from 0 to ", registry.MaxPriority),
+	"uint64":   "a whole number that is not negative",
+}
 
-var priorityRange = fmt.Sprint("a whole number from 0 to ", registry.MaxPriority)
-
-// readPlain replaces a value with one that shares no memory with it.
-func readPlain[T any](raw registry.JSON, into *T, expected string) error {
-	var value T
-	if json.Unmarshal(raw, &value) != nil {
-		return cmdline.Usagef("", "expected %s, not %s", expected, ui.Shorten(string(raw), ui.MaxNameBytes))
+// readValue replaces a field with a value that shares no memory with it.
+func readValue(raw registry.JSON, field reflect.Value) error {
+	field.SetZero()
+	if string(raw) == `""` && field.Type() == reflect.TypeFor[*string]() {
+		return nil // an empty ID is none, as in the job API
 	}
-	*into = value
+	if field.Type().Implements(reflect.TypeFor[json.Unmarshaler]()) {
+		field.Set(reflect.New(field.Type().Elem()))
+		return registry.UnmarshalStrict(raw, field.Interface().(json.Unmarshaler))
+	}
+	if json.Unmarshal(raw, field.Addr().Interface()) != nil {
+		return cmdline.Usagef("", "expected %s, not %s", expected[strings.TrimPrefix(field.Type().String(), "*")], ui.Shorten(string(raw), ui.MaxNameBytes))
+	}
 	return nil
-}
-
-// readID treats an empty ID as none, as the job API does.
-func readID(raw registry.JSON, into **string) error {
-	var id string
-	err := readPlain(raw, &id, "a string")
-	*into = nil
-	if id != "" {
-		*into = &id
-	}
-	return err
 }
 
 // readPolicyField decodes a value that has a JSON form only as part of a policy.

@@ -1,7 +1,6 @@
 package submitcmd
 
 import (
-	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -22,7 +21,7 @@ func TestJobsFile_HasFieldsOfJobSpec(t *testing.T) {
 			want = append(want, field[1])
 		}
 	}
-	if got := slices.Sorted(maps.Keys(jobFields)); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
-		t.Errorf("a line has %v, and JobSpec %v", got, want)
+	if !slices.Equal(lineFields, slices.Sorted(slices.Values(want))) {
+		t.Errorf("a line has %v, and JobSpec %v", lineFields, want)
 	}
 }

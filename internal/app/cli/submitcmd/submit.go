@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -29,8 +30,8 @@ type group struct {
 }
 
 type submitFlags struct {
-	// spec has the values of the flags that need no further processing.
-	spec    jobSpec
+	// options has the values of the flags that need no further processing.
+	options jobs.Options
 	policy  jobflags.Policy
 	setKeys func(*registry.ProcessRegistration) error
 	file    *string
@@ -87,24 +88,23 @@ is submitted unless every line is valid. The output has a line for each job, in 
 
 func (f *submitFlags) bind(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	cmdline.BindOptional(flags, &f.spec.id, "id", "job `id`, which is also the idempotency key (default generated)")
+	cmdline.BindOptional(flags, &f.options.ID, "id", "job `id`, which is also the idempotency key (default generated)")
 	cmdline.BindOptional(flags, &f.file, "jobs", "JSON Lines `file` with one job per line, or - for stdin")
 	flags.BoolVar(&f.wait, "wait", false, "wait for the job to finish, and print its result")
-	flags.BoolVar(&f.spec.once, "once", false, "at-most-once execution: never start the job a second time")
-	cmdline.BindMs(flags, &f.spec.notBefore.AfterMs, "after", 0, registry.MaxDelayMs*time.Millisecond, "delay before the first attempt, for example 5m")
+	f.options.NotBefore = new(registry.Moment)
+	f.options.Once = flags.Bool("once", false, "at-most-once execution: never start the job a second time")
+	cmdline.BindMs(flags, &f.options.NotBefore.AfterMs, "after", 0, registry.MaxDelayMs*time.Millisecond, "delay before the first attempt, for example 5m")
 	flags.Var(&cmdline.Field{Kind: cmdline.KindText, Parse: func(text string) error {
 		at, err := time.Parse(time.RFC3339, strings.TrimSpace(text))
 		if err != nil {
 			return fmt.Errorf("%q is not an RFC 3339 time: write 2030-01-31T09:00:00Z or 2030-01-31T09:00:00+01:00, or use --after for a delay", text)
 		}
-		f.spec.notBefore.AtMs = uint64(max(1, at.UnixMilli()))
+		f.options.NotBefore.AtMs = uint64(max(1, at.UnixMilli()))
 		return nil
 	}}, "not-before", "earliest `time` of the first attempt, such as 2030-01-31T09:00:00Z")
-	cmdline.BindList(flags, &f.spec.limitKeys, "limit-keys", nil, "comma-separated `keys` whose concurrency and rate limits apply")
-	cmdline.BindOptional(flags, &f.spec.causedBy, "caused-by", "`id` of a job that must finish before retention deletes this one")
-	f.policy.Fields = registry.ProcessPolicy{MaxFailures: work.DefaultAttempts, Backoff: registry.Backoff{
-		FirstMs: uint64(work.DefaultFirstWait.Milliseconds()), LongestMs: uint64(work.DefaultLongestWait.Milliseconds()),
-	}}
+	cmdline.BindList(flags, &f.options.LimitKeys, "limit-keys", nil, "comma-separated `keys` whose concurrency and rate limits apply")
+	cmdline.BindOptional(flags, &f.options.CausedBy, "caused-by", "`id` of a job that must finish before retention deletes this one")
+	f.policy.Fields = jobs.DefaultPolicy()
 	f.policy.BindValues(flags, "set a label")
 	cmdline.AddAlias(flags, "attempts", "max-failures")
 	f.setKeys = jobflags.BindKeys(cmd, cmdline.JobSubject)
@@ -132,9 +132,8 @@ func (g *group) jobsToSubmit(ctx context.Context, f *submitFlags, args []string)
 	if err := f.setKeys(&keys); err != nil {
 		return nil, err
 	}
-	spec := f.spec
-	spec.unique, spec.debounce, spec.serial = keys.Unique, keys.Debounce, keys.Serial
-	spec.policy, spec.input = f.policy.Edit(f.policy.Fields), registry.JSON("null")
+	spec := jobSpec{input: registry.JSON("null"), policy: new(f.policy.Edit(f.policy.Fields)), Options: f.options}
+	spec.Unique, spec.Debounce, spec.Serial = keys.Unique, keys.Debounce, keys.Serial
 	if backoff := &spec.policy.Backoff; !f.policy.Flags.Changed("backoff-longest") {
 		// The default must not cap a delay that was asked for.
 		backoff.LongestMs = max(backoff.LongestMs, backoff.FirstMs)
@@ -153,7 +152,7 @@ func (g *group) jobsToSubmit(ctx context.Context, f *submitFlags, args []string)
 	if len(args) == 0 {
 		checked.kind = "default"
 	}
-	if err := checked.validate(); err != nil {
+	if err := checked.prepare(); err != nil {
 		return nil, &cmdline.UsageError{Err: registry.AsError(err)}
 	}
 	if f.file == nil {
@@ -179,8 +178,8 @@ type jobError struct {
 	Message string `json:"message"`
 }
 
-func newSubmitted(spec *jobSpec, job *work.Job) submitted {
-	return submitted{Line: spec.line, ID: job.ID, Kind: job.Kind, State: job.State.String(), Duplicate: job.Duplicate}
+func newSubmitted(spec *jobSpec, job *jobs.Submitted) submitted {
+	return submitted{Line: spec.line, ID: job.ID, Kind: job.Identity.Kind, State: job.Status.State.String(), Duplicate: job.Duplicate}
 }
 
 // await waits for the job and fills in its outcome. failure is nil if it has succeeded.
@@ -200,18 +199,22 @@ func (j *submitted) await(ctx context.Context, s remote.Server) (failure *work.F
 }
 
 func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, wait bool) error {
+	registration, err := spec.registration()
+	if err != nil {
+		return err
+	}
 	answered := g.term.Every(remote.SilentFor, func() { g.term.Notice("no response from %s yet, still trying", strings.Join(g.conn.Addrs, ", ")) })
-	job, err := work.Submit(ctx, s, spec.kind, spec.input, spec.options()...)
+	job, err := jobs.Submit(ctx, s, registration)
 	answered()
 	if err != nil && !registry.IsDefinite(err) {
-		return fmt.Errorf("job `%s` may have been submitted; to retry safely, pass that as --id: %w", *spec.id, err)
+		return fmt.Errorf("job `%s` may have been submitted; to retry safely, pass that as --id: %w", *spec.ID, err)
 	} else if err != nil {
 		return err
 	}
 	if job.Duplicate {
 		g.term.Notice("no job was created: the submission was merged into %s, which has the same key", job.ID)
-	} else if job.State.Terminal() {
-		g.term.Notice("job %s already exists and is %s; it does not run again", job.ID, job.State)
+	} else if job.Status.State.Terminal() {
+		g.term.Notice("job %s already exists and is %s; it does not run again", job.ID, job.Status.State)
 	}
 	out := newSubmitted(spec, &job)
 	if !wait {
@@ -221,7 +224,7 @@ func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, w
 	var last string
 	finished := g.term.Every(remote.SilentFor, func() {
 		// Only changes are reported, because the wait may take days.
-		if status := waitStatus(ctx, s, &job); status != last && ctx.Err() == nil {
+		if status := waitStatus(ctx, s, &out); status != last && ctx.Err() == nil {
 			last = status
 			g.term.Notice("waiting for job %s%s", job.ID, status)
 		}
@@ -244,7 +247,7 @@ func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, w
 }
 
 // waitStatus explains why a job has not finished, as the end of a sentence.
-func waitStatus(ctx context.Context, s remote.Server, job *work.Job) string {
+func waitStatus(ctx context.Context, s remote.Server, job *submitted) string {
 	ctx, cancel := context.WithTimeout(ctx, remote.AnswerWithin)
 	defer cancel()
 	record, err := s.GetProcess(ctx, job.ID)
@@ -269,32 +272,32 @@ const submitChunk = 1000
 // submitMany submits the jobs of a file, and stops at the first error. With wait, the exit code is
 // that of the first job that did not succeed.
 func (g *group) submitMany(ctx context.Context, s remote.Server, source string, specs []*jobSpec, wait bool) error {
-	jobs, err := g.submitChunks(ctx, s, source, specs, !wait)
+	all, err := g.submitChunks(ctx, s, source, specs, !wait)
 	if err != nil {
 		if wait {
-			_ = g.showIDs(jobs) // the first error matters more
+			_ = g.showIDs(all) // the first error matters more
 		}
 		return err
 	}
 	merged := 0
-	for i := range jobs {
-		if jobs[i].Duplicate {
+	for i := range all {
+		if all[i].Duplicate {
 			merged++
 		}
 	}
 	if merged > 0 {
-		g.term.Notice("submitted %s; %d merged into a job with the same key", ui.Count(len(jobs), "job"), merged)
+		g.term.Notice("submitted %s; %d merged into a job with the same key", ui.Count(len(all), "job"), merged)
 	} else {
-		g.term.Notice("submitted %s", ui.Count(len(jobs), "job"))
+		g.term.Notice("submitted %s", ui.Count(len(all), "job"))
 	}
 	if !wait {
 		return nil
 	}
 
 	var done atomic.Int64
-	defer g.term.Every(remote.SilentFor, g.term.Progress("waiting: the first %d of %d jobs have finished", &done, len(jobs)))()
+	defer g.term.Every(remote.SilentFor, g.term.Progress("waiting: the first %d of %d jobs have finished", &done, len(all)))()
 	var exit error
-	for _, job := range jobs {
+	for _, job := range all {
 		failure, err := job.await(ctx, s)
 		if err != nil {
 			return err
@@ -322,20 +325,18 @@ func (g *group) submitChunks(ctx context.Context, s remote.Server, source string
 		calls, cancel = context.WithDeadline(calls, deadline)
 	}
 	defer cancel()
+	submit := func(job registry.ProcessRegistration) (jobs.Submitted, error) { return jobs.Submit(calls, s, job) }
 	all := make([]submitted, 0, len(specs))
 	for chunk := range slices.Chunk(specs, submitChunk) {
 		if ctx.Err() != nil {
 			return all, partlySubmitted(source, specs, all, errors.New("--timeout expired or the command was interrupted"))
 		}
-		submissions := make([]work.Submission, len(chunk))
-		for i, spec := range chunk {
-			submissions[i] = work.Submission{Kind: spec.kind, Input: spec.input, Options: spec.options()}
-		}
-		jobs, err := work.SubmitAll(calls, s, submissions)
+		build := func(i int) (registry.ProcessRegistration, error) { return chunk[i].registration() }
+		results, err := jobs.SubmitAll(len(chunk), jobs.ClientConcurrency, build, submit)
 		first := len(all)
-		for i := range jobs {
-			if jobs[i].ID != "" {
-				all = append(all, newSubmitted(chunk[i], &jobs[i]))
+		for i := range results {
+			if results[i].ID != "" {
+				all = append(all, newSubmitted(chunk[i], &results[i]))
 			}
 		}
 		if err != nil {
@@ -352,8 +353,8 @@ func (g *group) submitChunks(ctx context.Context, s remote.Server, source string
 	return all, nil
 }
 
-func (g *group) showIDs(jobs []submitted) error {
-	for _, job := range jobs {
+func (g *group) showIDs(all []submitted) error {
+	for _, job := range all {
 		if err := g.term.EmitLine(job, func(t *ui.Table) { t.Row(job.ID) }); err != nil {
 			return err
 		}
@@ -381,7 +382,7 @@ func partlySubmitted(source string, specs []*jobSpec, done []submitted, err erro
 			done, inRange = done[1:], false
 			continue
 		}
-		if *spec.id == id {
+		if *spec.ID == id {
 			source, id = fmt.Sprintf("%s:%d", source, spec.line), ""
 		}
 		if !inRange {
