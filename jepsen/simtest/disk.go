@@ -1,0 +1,64 @@
+package simtest
+
+import (
+	"encoding/binary"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// syncTime is how long an append to the log takes.
+const syncTime = 500 * time.Microsecond
+
+// errCrashed is the result of a write that a crash has interrupted.
+var errCrashed = errors.New("the process has crashed")
+
+// logStore is a node's Raft log with the latency of a disk, and with its faults.
+type logStore struct {
+	raft.LogStore
+	// fault, if set, is called instead of each append, which it performs by calling write.
+	fault atomic.Pointer[func(write func() error) error]
+}
+
+// StoreLog implements [raft.LogStore].
+func (l *logStore) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
+
+// StoreLogs implements [raft.LogStore].
+func (l *logStore) StoreLogs(logs []*raft.Log) error {
+	write := func() error {
+		time.Sleep(syncTime)
+		return l.LogStore.StoreLogs(logs)
+	}
+	if fault := l.fault.Load(); fault != nil {
+		return (*fault)(write)
+	}
+	return write()
+}
+
+// inject replaces the appends with fault until repair is called.
+func (l *logStore) inject(fault func(write func() error) error) (repair func()) {
+	l.fault.Store(&fault)
+	return func() { l.fault.CompareAndSwap(&fault, nil) }
+}
+
+// undoLastStableWrite leaves a data directory as a crash just before its last write to the stable
+// store would have. bbolt commits by overwriting the older of two meta pages, and falls back to the
+// other one if the newer is invalid.
+func undoLastStableWrite(dir string) error {
+	const magicOffset, pageSizeOffset, transactionOffset = 16, 24, 64
+	path := filepath.Join(dir, "raft.db")
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	newer, older := data, data[binary.NativeEndian.Uint32(data[pageSizeOffset:]):]
+	if binary.NativeEndian.Uint64(newer[transactionOffset:]) < binary.NativeEndian.Uint64(older[transactionOffset:]) {
+		newer = older
+	}
+	newer[magicOffset]++
+	return os.WriteFile(path, data, 0o600)
+}

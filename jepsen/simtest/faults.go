@@ -1,0 +1,253 @@
+package simtest
+
+import (
+	"context"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"time"
+)
+
+// Healing need not restart a node, because awaitRecovery does.
+func nothing() {}
+
+func (s *simulation) crashNode(victim *member) (heal func()) {
+	s.crash(victim)
+	return nothing
+}
+
+func (s *simulation) crashAll(*member) (heal func()) {
+	for _, m := range s.members {
+		s.crash(m)
+	}
+	return nothing
+}
+
+// crashInAppend crashes a node just before or after it writes entries. A leader has already sent
+// them to its followers.
+func (s *simulation) crashInAppend(victim *member) (heal func()) {
+	if !victim.running() {
+		return nothing
+	}
+	p, afterWrite := victim.process, s.random.IntN(2) == 0
+	return p.log.inject(func(write func() error) error {
+		if afterWrite {
+			_ = write() // the process does not live to see the result
+		}
+		time.Sleep(2 * maxLatency)
+		p.endpoint.kill()
+		<-p.discarded
+		return errCrashed
+	})
+}
+
+func (s *simulation) restartNode(victim *member) (heal func()) {
+	s.stop(victim)
+	return nothing
+}
+
+// linksFrom returns the links from a host to every node, and optionally to the lease clients, the
+// producer and the workers.
+func linksFrom(host netip.Addr, clients bool) (links []link) {
+	for i := range voters + 1 {
+		links = append(links, link{host, nodeHost(i)})
+	}
+	if clients {
+		links = append(links, link{host, producerHost})
+		for _, i := range slices.Concat(leaseHosts, workerHosts) {
+			links = append(links, link{host, clientHost(i)})
+		}
+	}
+	return links
+}
+
+func reversed(links []link) (back []link) {
+	for _, l := range links {
+		back = append(back, l.reversed())
+	}
+	return back
+}
+
+func bothWays(links []link) []link { return slices.Concat(links, reversed(links)) }
+
+// partition cuts links. When it heals, the bytes in flight either arrive late or are lost with their
+// connections.
+func (s *simulation) partition(links []link) (heal func()) {
+	mend, lose := s.network.cut(links...), s.random.IntN(2) == 0
+	return func() {
+		if lose {
+			s.network.reset(links...)
+		}
+		mend()
+	}
+}
+
+// isolate separates a node from the others, and half of the time from its clients too.
+func (s *simulation) isolate(victim *member) (heal func()) {
+	return s.partition(bothWays(linksFrom(victim.host, s.random.IntN(2) == 0)))
+}
+
+// cutOneWay lets a node only send, or only receive.
+func (s *simulation) cutOneWay(victim *member) (heal func()) {
+	links := linksFrom(victim.host, s.random.IntN(2) == 0)
+	if s.random.IntN(2) == 0 {
+		links = reversed(links)
+	}
+	return s.partition(links)
+}
+
+// cutOneLink separates two nodes that both still reach the third.
+func (s *simulation) cutOneLink(victim *member) (heal func()) {
+	return s.partition(bothWays([]link{{victim.host, s.others(victim)[0].host}}))
+}
+
+func (s *simulation) slowNetwork(victim *member) (heal func()) {
+	return s.network.slow(victim.host, between(s.random, 10*time.Millisecond, time.Second))
+}
+
+func (s *simulation) resetConnections(victim *member) (heal func()) {
+	for range 20 {
+		s.network.reset(linksFrom(victim.host, true)...)
+		time.Sleep(between(s.random, 0, 200*time.Millisecond))
+	}
+	return nothing
+}
+
+func (m message) involves(id string) bool { return m.from == id || m.to == id }
+
+func (s *simulation) loseMessages(victim *member) (heal func()) {
+	share := 0.1 + s.random.Float64()/2
+	return s.messages.drop(func(m message) bool { return m.involves(victim.id) && rand.Float64() < share })
+}
+
+func (s *simulation) delayMessages(victim *member) (heal func()) {
+	return s.messages.intercept(func(m message) error {
+		if m.involves(victim.id) && rand.IntN(4) == 0 {
+			time.Sleep(rand.N(3 * time.Second))
+		}
+		return nil
+	})
+}
+
+// compactBehind stops a node while the others compact their logs, so that it needs a snapshot.
+func (s *simulation) compactBehind(victim *member) (heal func()) {
+	s.crash(victim)
+	s.await(5*time.Second, func() bool { return s.leader() != nil })
+	s.appendEntries(trailingLogs + 1)
+	for _, m := range s.members {
+		s.takeSnapshot(m)
+	}
+	return nothing
+}
+
+// appendEntries makes the leader append n entries that change nothing, unless it fails first.
+func (s *simulation) appendEntries(n int) {
+	leader := s.leader()
+	if leader == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, 5*time.Second)
+	defer cancel()
+	for range n {
+		if err := leader.SetRetention(ctx, retentionRule); err != nil {
+			return
+		}
+	}
+}
+
+func (s *simulation) takeSnapshot(m *member) {
+	if !m.running() {
+		return
+	}
+	// Raft declines while a membership change is uncommitted.
+	if err := m.TakeSnapshot(s.ctx); err != nil {
+		s.trace.printf("%s takes no snapshot: %v", m.id, err)
+	}
+}
+
+func (s *simulation) moveLeadership(victim *member) (heal func()) {
+	if leader := s.leader(); leader != nil {
+		if victim == leader {
+			victim = s.others(leader)[0]
+		}
+		s.transfer(leader, victim)
+	}
+	return nothing
+}
+
+func (s *simulation) anyWorker() *worker { return s.workers[s.random.IntN(len(s.workers))] }
+
+// crashWorker disconnects a worker for good, so that its leases expire.
+func (s *simulation) crashWorker(*member) (heal func()) {
+	w := s.workers[0]
+	w.shutDown()
+	w.endpoint.kill()
+	return func() { s.startWorker(w) }
+}
+
+// restartWorker drains a different worker than crashWorker crashes, since the two may overlap.
+func (s *simulation) restartWorker(*member) (heal func()) {
+	w := s.workers[1]
+	w.shutDown()
+	return func() {
+		if !s.await(2*time.Minute, func() bool { return isClosed(w.stopped) }) {
+			s.abort("the worker on %s does not shut down", w.host)
+		}
+		s.startWorker(w)
+	}
+}
+
+func (s *simulation) isolateWorker(*member) (heal func()) {
+	links := linksFrom(s.anyWorker().host, false)
+	if s.random.IntN(2) == 0 {
+		// Its writes arrive, but it does not learn that.
+		return s.partition(reversed(links))
+	}
+	return s.partition(bothWays(links))
+}
+
+// replaceMember adds a node and removes another, and crashes the leader during one of the changes.
+func (s *simulation) replaceMember(leader *member) {
+	old := s.members[s.random.IntN(len(s.members))]
+	added := s.newMember()
+	s.start(added)
+	crashes := s.random.IntN(3)
+	s.changeMembers("add "+added.id, crashes == 0, func(ctx context.Context, leader *process) error {
+		return leader.AddMember(ctx, added.id, addrOf(added.host), false)
+	})
+	s.awaitRecovery("adding " + added.id)
+	old.removed.Store(true)
+	s.changeMembers("remove "+old.id, crashes == 1, func(ctx context.Context, leader *process) error {
+		return leader.RemoveMember(ctx, old.id, false)
+	})
+	s.crash(old)
+	s.members = slices.DeleteFunc(s.members, func(m *member) bool { return m == old })
+}
+
+// changeMembers repeats a membership change until it succeeds. It calls the leader directly, because
+// a client's retry would wait for a mutex that the first try holds.
+func (s *simulation) changeMembers(what string, crash bool, change func(context.Context, *process) error) {
+	var err error
+	changed := s.await(2*recoveryLimit, func() bool {
+		for _, m := range s.members {
+			s.start(m)
+		}
+		leader := s.leader()
+		if leader == nil {
+			return false
+		}
+		if crash {
+			crash = false
+			defer leader.endpoint.kill()
+			time.AfterFunc(between(s.random, 0, 30*time.Millisecond), leader.endpoint.kill)
+		}
+		ctx, cancel := context.WithTimeout(s.ctx, 15*time.Second)
+		defer cancel()
+		err = change(ctx, leader.process)
+		s.trace.printf("%s on %s: %v", what, leader.id, err)
+		return err == nil
+	})
+	if !changed {
+		s.abort("%s does not succeed: %v", what, err)
+	}
+}

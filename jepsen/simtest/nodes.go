@@ -1,0 +1,237 @@
+package simtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// voters is the size of the cluster. One more host is free for a node that replaces a member.
+const voters = 3
+
+// slowCommit replaces the default commit timeout of 10 ms, whose idle messages would take most of
+// the CPU time of a run.
+const slowCommit = time.Second
+
+// The snapshot settings compact the log about every two minutes, as far as `holdfast serve` allows.
+const (
+	snapshotEntries  = 512
+	snapshotInterval = 5 * time.Second
+	trailingLogs     = 64
+)
+
+// member is a node across its restarts. Only the goroutine that injects faults uses it.
+type member struct {
+	id   string
+	host netip.Addr
+	// founders is empty if the node joined later.
+	founders []node.Peer
+	dir      string
+	removed  atomic.Bool
+	// process is nil while the node is down.
+	*process
+}
+
+// process is one run of a node.
+type process struct {
+	*node.Node
+	simulation *simulation
+	id         string
+	endpoint   *endpoint
+	log        logStore
+	// mayExit is set by a fault that a watchdog should respond to.
+	mayExit atomic.Bool
+	// leaving is set once the operator has begun to remove the node.
+	leaving *atomic.Bool
+	// snapshotIndex is that of the last snapshot that the process wrote.
+	snapshotIndex atomic.Uint64
+	// afterSnapshot, if set, is called between writing a snapshot and compacting the log.
+	afterSnapshot atomic.Pointer[func()]
+	// discarded is closed once the data directory has been copied after a crash.
+	discarded chan struct{}
+}
+
+// nodeHost and clientHost return addresses that exist only in the simulated network.
+func nodeHost(i int) netip.Addr   { return netip.AddrFrom4([4]byte{127, 0, 1, byte(i + 1)}) }
+func clientHost(i int) netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 2, byte(i + 1)}) }
+
+func addrOf(host netip.Addr) string { return netip.AddrPortFrom(host, nodePort).String() }
+
+// bootstrap starts the initial members.
+func (s *simulation) bootstrap() {
+	var founders []node.Peer
+	for range voters {
+		m := s.newMember()
+		founders = append(founders, node.Peer{ID: m.id, Addr: addrOf(m.host)})
+	}
+	for _, m := range s.members {
+		m.founders = founders
+		s.start(m)
+	}
+}
+
+// newMember adds a node with a new ID on a free host, without starting it.
+func (s *simulation) newMember() *member {
+	s.lastID++
+	m := &member{id: fmt.Sprint("n", s.lastID), host: nodeHost(0), dir: s.newDir()}
+	for slices.ContainsFunc(s.members, func(other *member) bool { return other.host == m.host }) {
+		m.host = m.host.Next()
+	}
+	s.members = append(s.members, m)
+	return m
+}
+
+func (s *simulation) newDir() string {
+	s.lastDir++
+	return filepath.Join(s.dir, fmt.Sprint(s.lastDir))
+}
+
+// start starts a node unless it is running. Like a service manager, it replaces one that has exited.
+func (s *simulation) start(m *member) { s.startWith(m, cluster.Timing{Commit: slowCommit}) }
+
+func (s *simulation) startWith(m *member, timing cluster.Timing) {
+	if m.running() {
+		return
+	}
+	s.crash(m)
+	p := &process{simulation: s, id: m.id, leaving: &m.removed, endpoint: s.network.attach(m.host), discarded: make(chan struct{})}
+	started, err := node.Start(context.Background(), node.Config{
+		ID: m.id, DataDir: m.dir, Socket: p.endpoint, Peers: m.founders, Advertise: addrOf(m.host), CountFromOne: true,
+		Timing: timing, SnapshotEntries: snapshotEntries, SnapshotInterval: snapshotInterval, TrailingLogs: trailingLogs,
+		// Faults cause more snapshot transfers than the watchdog tolerates. See process.installed.
+		Limits: cluster.Limits{Installs: 1000, LagInterval: 15 * time.Second},
+		Logger: slog.New(nodeLog{p}), Fatal: p.fatal,
+		WrapLogStore: func(store raft.LogStore) raft.LogStore {
+			p.log.LogStore = store
+			return &p.log
+		},
+		WrapTransport: func(t *raft.NetworkTransport) raft.Transport { return raftTransport{t, p} },
+	})
+	if err != nil {
+		s.abort("%s does not start: %v", m.id, err)
+	}
+	p.Node, m.process = started, p
+}
+
+// crash stops a node without a shutdown. Goroutines cannot be killed, so it disconnects the process
+// and continues with a copy of its files.
+func (s *simulation) crash(m *member) {
+	p, dir := m.process, m.dir
+	if p == nil {
+		return
+	}
+	p.endpoint.kill()
+	// No file changes while all other goroutines are blocked.
+	synctest.Wait()
+	m.process, m.dir = nil, s.newDir()
+	s.must(os.CopyFS(m.dir, os.DirFS(dir)))
+	close(p.discarded)
+	s.background.Go(func() {
+		// A process without a network cannot shut down cleanly.
+		_ = p.Close(context.Background())
+		_ = os.RemoveAll(dir)
+	})
+}
+
+// stop shuts a node down gracefully.
+func (s *simulation) stop(m *member) {
+	if !m.running() {
+		s.crash(m)
+		return
+	}
+	if err := m.Close(context.Background()); err != nil {
+		s.violated("%s does not shut down: %v", m.id, err)
+	}
+	m.endpoint.kill()
+	m.process = nil
+}
+
+func (m *member) running() bool { return m.process != nil && !m.exited() }
+
+func (p *process) exited() bool { return isClosed(p.endpoint.killed) }
+
+// exitTime is how long a node with a faulty disk takes to exit.
+const exitTime = 50 * time.Millisecond
+
+// fatal exits the process, as `holdfast serve` does.
+func (p *process) fatal(err error) {
+	if p.exited() {
+		return
+	}
+	if p.mayExit.Load() {
+		// The response to a failed append is still sent.
+		time.AfterFunc(exitTime, p.endpoint.kill)
+	} else {
+		p.endpoint.kill()
+	}
+	p.simulation.trace.printf("%s exits: %v", p.id, err)
+	// Any interrupted leadership transfer can leave Raft rejecting writes (its issue 696).
+	stuckTransfer := strings.Contains(err.Error(), "raft has rejected")
+	switch {
+	case errors.Is(err, cluster.ErrDisplaced):
+		p.simulation.violated("committed entries are lost: %s: %v", p.id, err)
+	case errors.Is(err, cluster.ErrRemoved) && p.leaving.Load():
+	case stuckTransfer:
+		p.simulation.count("watchdog exits")
+	case !p.mayExit.Load():
+		p.simulation.violated("%s exits unexpectedly: %v", p.id, err)
+	}
+}
+
+// status returns the zero value for a node that is down.
+func (m *member) status() registry.NodeStatus {
+	if !m.running() {
+		return registry.NodeStatus{}
+	}
+	status, _ := m.NodeStatus(context.Background()) // it cannot fail locally
+	return status
+}
+
+func (m *member) serves() bool {
+	if !m.running() {
+		return false
+	}
+	_, _, self := m.Leader()
+	return self
+}
+
+// leader returns the member that serves in the latest term, or nil.
+func (s *simulation) leader() (leader *member) {
+	for _, m := range s.members {
+		if m.serves() && (leader == nil || m.CurrentTerm() > leader.CurrentTerm()) {
+			leader = m
+		}
+	}
+	return leader
+}
+
+// others returns the members except one, in random order.
+func (s *simulation) others(except *member) []*member {
+	others := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return m == except })
+	s.random.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	return others
+}
+
+// transfer asks a leader to hand over. Faults may make that fail.
+func (s *simulation) transfer(from, to *member) {
+	if !from.running() {
+		return
+	}
+	err := from.TransferLeadership(context.Background(), to.id)
+	s.trace.printf("transfer from %s to %s: %v", from.id, to.id, err)
+}

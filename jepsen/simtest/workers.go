@@ -1,0 +1,151 @@
+package simtest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"net/netip"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+const (
+	jobKind      = "job"
+	scheduleName = "tick"
+	tickInterval = 30 * time.Second
+	signalName   = "go"
+	// leaseTTL is shorter than many faults.
+	leaseTTL = 10 * time.Second
+)
+
+// plan is the input of a job, and says what its handler does between its first and its last step.
+type plan struct {
+	// StepTime is how long the first step takes, and Flaky makes half of its runs fail.
+	StepTime time.Duration
+	Flaky    bool
+	Parallel int
+	Timer    time.Duration
+	Signal   bool
+	Children int
+	// AwaitChild waits for a submitted job while a step runs.
+	AwaitChild bool
+}
+
+func drawPlan(random *rand.Rand) plan {
+	p := plan{StepTime: between(random, 0, 50*time.Millisecond), Flaky: random.IntN(10) == 0}
+	switch random.IntN(12) {
+	case 0, 1:
+		p.StepTime = between(random, time.Second, 2*leaseTTL)
+	case 2:
+		p.Timer = between(random, time.Second, 2*time.Minute)
+	case 3:
+		p.Signal = true
+	case 4:
+		p.Parallel = 2 + random.IntN(2)
+	case 5:
+		p.Children = 1 + random.IntN(2)
+	case 6:
+		p.AwaitChild = true
+	}
+	return p
+}
+
+// worker is a worker process across its restarts.
+type worker struct {
+	host     netip.Addr
+	endpoint *endpoint
+	// shutDown begins a graceful shutdown, and stopped is closed at its end.
+	shutDown context.CancelFunc
+	stopped  chan struct{}
+}
+
+func (s *simulation) startWorker(w *worker) {
+	ctx, cancel := context.WithCancel(s.ctx)
+	endpoint, stopped := s.network.attach(w.host), make(chan struct{})
+	w.endpoint, w.shutDown, w.stopped = endpoint, cancel, stopped
+	started := work.NewWorker(s.dial(endpoint), work.WithLeaseTTL(leaseTTL), work.WithDrainTimeout(5*time.Second),
+		work.WithSweepInterval(time.Minute), work.WithWorkerID(w.host.String()), work.WithLogger(slog.New(slog.DiscardHandler)))
+	work.Handle(started, jobKind, s.jobs.handle)
+	work.Schedule(started, scheduleName, "@every "+tickInterval.String(), jobKind, plan{})
+	s.background.Go(func() {
+		defer close(stopped)
+		defer endpoint.kill()
+		err := started.Run(ctx)
+		if ctx.Err() == nil {
+			s.violated("the worker on %s exits unexpectedly: %v", w.host, err)
+		}
+	})
+}
+
+// handle runs a job. Its result is that of its last step.
+func (l *ledger) handle(ctx context.Context, run *work.Run, p plan) (int, error) {
+	if _, err := l.step(ctx, run, "first", p.StepTime, p.Flaky); err != nil {
+		return 0, err
+	}
+	var err error
+	switch {
+	case p.Timer > 0:
+		_, err = work.Timer(ctx, run, "timer", p.Timer).Await(ctx)
+	case p.Signal:
+		_, err = work.OnSignal[string](ctx, run, signalName).Await(ctx)
+	case p.Parallel > 0:
+		_, err = work.Map(ctx, run, "parallel", []string{"a", "b", "c"}[:p.Parallel], p.Parallel, func(ctx context.Context, name string) (int, error) {
+			return l.step(ctx, run, name, rand.N(time.Second), false)
+		})
+	case p.Children > 0:
+		var children []*work.Future[int]
+		for i := range p.Children {
+			children = append(children, work.Spawn[int](ctx, run, fmt.Sprint("child-", i), jobKind, plan{StepTime: time.Duration(i) * time.Second}))
+		}
+		_, err = work.All(ctx, children...)
+	case p.AwaitChild:
+		err = l.awaitChild(ctx, run)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return l.step(ctx, run, lastStep, 0, false)
+}
+
+func (l *ledger) awaitChild(ctx context.Context, run *work.Run) error {
+	child, err := work.Submit(ctx, l.producer, jobKind, plan{StepTime: time.Second}, work.ID(run.ID()+"-child"), work.CausedBy(run.ID()))
+	if err != nil {
+		return err
+	}
+	stepErr := make(chan error, 1)
+	go func() {
+		_, err := l.step(ctx, run, "beside", rand.N(2*time.Second), false)
+		stepErr <- err
+	}()
+	_, err = work.AwaitChild[int](ctx, run, child.ID)
+	return cmp.Or(<-stepErr, err)
+}
+
+const lastStep = "last"
+
+func (l *ledger) step(ctx context.Context, run *work.Run, name string, takes time.Duration, flaky bool) (int, error) {
+	result, err := work.Do(ctx, run, name, func(ctx context.Context) (int, error) {
+		return l.runStep(ctx, run, name, takes, flaky)
+	}, work.StepAttempts(100), work.StepBackoff(time.Second, 5*time.Second))
+	if err == nil {
+		l.stepReturned(run, name, result)
+	}
+	return result, err
+}
+
+// runStep is the function of every step. Each of its runs has a different result.
+func (l *ledger) runStep(ctx context.Context, run *work.Run, name string, takes time.Duration, flaky bool) (int, error) {
+	result := l.stepBegan(run, name)
+	if takes > 0 && !retry.Sleep(ctx, takes) {
+		return 0, ctx.Err()
+	}
+	if flaky && rand.IntN(2) == 0 {
+		return 0, errors.New("a transient failure")
+	}
+	return result, nil
+}
