@@ -113,9 +113,9 @@ func (c *childCache) forgetFailures() {
 
 func (c *call) childProgress(id string) progress {
 	if child, ok := c.run.journal.children.finished[id]; ok {
-		return progress{done: true, failed: child.Failed(), atMs: child.EndedAtMs}
+		return progress{WaitState: jobs.WaitState{ReadyMs: child.EndedAtMs}, done: true, failed: child.Failed()}
 	}
-	return progress{condition: condition{children: []registry.ChildWait{{ProcessIDs: []string{id}}}}}
+	return progressOf(jobs.WaitState{Condition: jobs.ChildCondition(id)})
 }
 
 // childOutcome returns the entry for a child that is known to have finished, or else nil.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 )
 
@@ -235,7 +236,7 @@ func (f *future) progress(c *call) progress {
 	if outcome := f.recorded(c); outcome != nil {
 		p := progress{done: true, failed: outcome.Failure() || len(outcome.Causes) > 0}
 		if !f.awaited {
-			p.atMs = c.replay.ReadyMs(outcome)
+			p.ReadyMs = c.replay.ReadyMs(outcome)
 		}
 		return p
 	}
@@ -308,11 +309,11 @@ func (c *call) recordStart(ctx context.Context, entry *journal.Entry) error {
 func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[time.Time] {
 	f := new(Future[time.Time])
 	f.check = func(c *call) progress {
-		dueMs := c.replay.Start(f.path).DueMs()
-		return progress{done: c.run.journal.nowMs() >= dueMs, atMs: dueMs, condition: condition{untilMs: dueMs}}
+		return progressOf(jobs.CheckTimer(f.path, c.replay.Start(f.path).DueMs(), c.run.journal.nowMs()))
 	}
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
-		return &journal.Entry{Kind: journal.KindFired}, c.awaitTime(ctx, c.replay.Start(f.path).DueMs())
+		p, err := c.awaitReady(ctx, f.check)
+		return p.Outcome, err
 	}
 	f.result = func(_ context.Context, c *call, _ *journal.Entry) (time.Time, error) {
 		start := c.replay.Start(f.path)
@@ -333,10 +334,6 @@ func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[
 	})
 }
 
-func (c *call) awaitTime(ctx context.Context, ms uint64) error {
-	return c.block(ctx, &wait{condition: condition{untilMs: ms}, ready: func() bool { return c.run.journal.nowMs() >= ms }})
-}
-
 // missing ends the attempt because an outcome refers to an event that is not in the journal.
 func (c *call) missing(path journal.Path, what string) error {
 	return c.end(Code(FailureStepChanged, fmt.Errorf("the journal has the outcome of %q, but not its %s", path, what)))
@@ -350,20 +347,13 @@ func (c *call) missing(path journal.Path, what string) error {
 // on the job as a warning.
 func OnSignal[T any](ctx context.Context, run *Run, name string) *Future[T] {
 	f := new(Future[T])
-	f.check = func(c *call) progress {
-		p := progress{condition: signalCondition(name)}
-		if signal := c.replay.NextSignal(name); signal != nil {
-			p.done, p.atMs = true, signal.AtMs
-		}
-		return p
-	}
+	f.check = func(c *call) progress { return progressOf(jobs.CheckSignal(c.replay, f.path, name)) }
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
-		signal, _, err := takeSignal[T](ctx, c, name)
-		if err != nil {
-			return nil, err
+		p, _, err := awaitSignal[T](ctx, c, f.check)
+		if err == nil {
+			c.replay.Reserve(p.Offer)
 		}
-		c.replay.Reserve(signal)
-		return &journal.Entry{Kind: journal.KindReceived, Signal: name, Ordinal: signal.Ordinal}, nil
+		return p.Outcome, err
 	}
 	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (T, error) {
 		signal := c.replay.Signal(outcome.Signal, outcome.Ordinal)
@@ -381,36 +371,29 @@ func OnSignal[T any](ctx context.Context, run *Run, name string) *Future[T] {
 	})
 }
 
-// takeSignal returns the oldest free signal that decodes. The caller marks it as taken.
-func takeSignal[T any](ctx context.Context, c *call, name string) (signal *journal.Entry, value T, err error) {
-	arrived := func() bool { return c.replay.NextSignal(name) != nil }
+// awaitSignal blocks until the wait is offered a signal that decodes. The caller marks that as taken.
+func awaitSignal[T any](ctx context.Context, c *call, check func(*call) progress) (progress, T, error) {
 	for {
-		if !arrived() {
-			if err = c.read(ctx, c.fresh); err == nil && !arrived() {
-				err = c.awaitEvent(ctx, &wait{condition: signalCondition(name), ready: arrived})
-			}
-			if err != nil {
-				return nil, value, err
-			}
+		var value, none T
+		p, err := c.awaitReady(ctx, check)
+		if err != nil {
+			return p, none, err
 		}
-		var decoded T
-		signal = c.replay.NextSignal(name)
-		if err = c.decode(signal.Value, &decoded); err == nil {
-			return signal, decoded, nil
+		if err = c.decode(p.Offer.Value, &value); err == nil {
+			return p, value, nil
 		}
-		err = fmt.Errorf("cannot decode signal %q into %T: %w", name, value, err)
-		c.replay.Reserve(signal)
-		if err = c.skip(ctx, signal, &journal.Entry{Signal: name, Ordinal: signal.Ordinal}, err); err != nil {
-			c.replay.Release(signal)
-			return nil, value, err
+		c.replay.Reserve(p.Offer)
+		if err = c.skip(ctx, p.Offer, fmt.Errorf("cannot decode signal %q into %T: %w", p.Offer.Name, none, err)); err != nil {
+			c.replay.Release(p.Offer)
+			return p, none, err
 		}
 		if c.probing {
-			return nil, value, errPending
+			return p, none, errPending
 		}
 	}
 }
 
-// awaitEvent blocks for a signal, an answer or a child.
+// awaitEvent blocks for a time, a signal, an answer or a child.
 func (c *call) awaitEvent(ctx context.Context, w *wait) error {
 	if c.probing && !w.ready() {
 		return errPending
@@ -422,12 +405,12 @@ func (c *call) awaitEvent(ctx context.Context, w *wait) error {
 }
 
 // skip records that a signal or answer does not decode, so that it cannot block the job.
-func (c *call) skip(ctx context.Context, bad, note *journal.Entry, why error) error {
+func (c *call) skip(ctx context.Context, offer *journal.Entry, why error) error {
 	// A deprecated wait does not record what it took. If the job has moved past this value, it did
 	// decode once, and the fault is in the new code.
-	if !c.named && c.replay.MovedPast(bad) {
+	if !c.named && c.replay.MovedPast(offer) {
 		return why
 	}
 	c.run.worker.logger.Warn("skipping a signal or answer that does not decode", "job", c.run.process.ID, "error", why)
-	return c.record(ctx, journal.Skipped(note, why.Error()))
+	return c.record(ctx, jobs.Skipped(offer, why.Error()))
 }

@@ -397,7 +397,7 @@ func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
 		j.backoffs = &jobs.Backoffs{Job: &c.run.process, ClaimedAtMs: c.run.granted.ClaimedAtMs, Inherited: j.inherited, LimitMs: maxBackoffsMs}
 	}
 	plan := j.backoffs.Plan(retry, c.run.stopRequests(), j.nowMs())
-	w := &wait{condition: condition{untilMs: retry.DueMs()}, backoff: true, inPlace: plan.InWorker}
+	w := &wait{Condition: jobs.Condition{UntilMs: retry.DueMs()}, backoff: true, inPlace: plan.InWorker}
 	w.ready = func() bool {
 		return !plan.NeedsClaim && j.nowMs() >= retry.DueMs() || plan.Waivable && c.backoffsWaived
 	}

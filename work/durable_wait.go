@@ -3,6 +3,7 @@ package work
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -31,10 +32,10 @@ func WaitFor[T any](ctx context.Context, run *Run, name string) (T, error) {
 	if err := c.loadDeprecated(ctx, name); err != nil {
 		return none, err
 	}
-	signal, value, err := takeSignal[T](ctx, c, name)
+	p, value, err := awaitSignal[T](ctx, c, func(c *call) progress { return progressOf(jobs.CheckSignal(c.replay, "", name)) })
 	if err == nil {
-		c.replay.Consume(c.step.frame, name, signal.Ordinal)
-		c.passedWait(signal.AtMs)
+		c.replay.Consume(c.step.frame, name, p.Offer.Ordinal)
+		c.passedWait(p.ReadyMs)
 	}
 	return value, err
 }
@@ -56,10 +57,8 @@ func Sleep(ctx context.Context, run *Run, d time.Duration) error {
 		return now.Add(d).UnixMilli(), err
 	})
 	untilMs := uint64(max(0, until))
-	if err == nil && untilMs > run.journal.nowMs() {
-		if err = c.prepare(ctx, ""); err == nil {
-			err = c.awaitTime(ctx, untilMs)
-		}
+	if err == nil {
+		_, err = c.awaitReady(ctx, func(*call) progress { return progressOf(jobs.CheckTimer("", untilMs, run.journal.nowMs())) })
 	}
 	if err == nil {
 		c.passedWait(untilMs)
@@ -95,7 +94,7 @@ func awaitChild[T any](ctx context.Context, run *Run, id string, siblings []stri
 		if errors.Is(err, registry.ErrLifeEnded) {
 			// The child was continued before its failure was recorded. A second call in this run would
 			// record the first as failed, so a replay has to read the child again.
-			err = c.block(ctx, &wait{child: id, ready: func() bool { return false }})
+			err = c.block(ctx, &wait{Condition: jobs.Condition{JobID: id}, ready: func() bool { return false }})
 		}
 		return output, err
 	}()
@@ -106,33 +105,55 @@ func awaitChild[T any](ctx context.Context, run *Run, id string, siblings []stri
 }
 
 // awaitOutput returns the output of another job, and blocks until it has one.
-func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (registry.ProcessAwaitOutput, error) {
+func awaitOutput(ctx context.Context, run *Run, id string, siblings []string) (none registry.ProcessAwaitOutput, err error) {
 	child, err := getJob(ctx, run.registry, id)
-	if err == nil {
-		err = handlerError(jobs.CheckDeadlock(ctx, run.registry, &run.process, &child))
-	}
 	if err == nil && child.Status.AwaitOutput == nil {
-		ctx = unwatched(ctx)
-		c := run.enter(ctx, deprecatedCall)
-		defer c.leave()
-		err = c.awaitEvent(ctx, &wait{
-			child: id, siblings: siblings, ready: func() bool { return child.Status.AwaitOutput != nil },
-			poll: func() {
-				var latest registry.ProcessRecord
-				run.journal.unlocked(func() { latest, _ = getJob(ctx, run.registry, id) })
-				child = latest
-			},
-		})
+		err = handlerError(run.checkDeadlock(ctx, &child, siblings))
 	}
 	if err != nil {
-		return registry.ProcessAwaitOutput{}, err
+		return none, err
+	}
+	if cause := child.Provenance.CausedBy; siblings == nil && cause != nil && cause.ProcessID == run.ID() {
+		siblings = []string{id}
+	}
+	if child.Status.AwaitOutput != nil && child.LargeResult == nil {
+		return *child.Status.AwaitOutput, nil
+	}
+	ctx = unwatched(ctx)
+	c := run.enter(ctx, deprecatedCall)
+	defer c.leave()
+	if child.Status.AwaitOutput == nil {
+		w := &wait{Condition: jobs.Condition{JobID: id}, siblings: siblings, ready: func() bool { return child.Status.AwaitOutput != nil }}
+		w.poll = func() {
+			var latest registry.ProcessRecord
+			run.journal.unlocked(func() { latest, _ = getJob(ctx, run.registry, id) })
+			child = latest
+		}
+		if err := c.awaitEvent(ctx, w); err != nil {
+			return none, err
+		}
 	}
 	output := *child.Status.AwaitOutput
 	if at := largeResultOf(&child); at != nil {
-		ctx = unwatched(ctx)
-		c := run.enter(ctx, deprecatedCall)
-		defer c.leave()
 		output.Value, err = c.download(*at)
 	}
 	return output, err
+}
+
+// checkDeadlock returns an error if a job, or one of the siblings that the suspension also waits for,
+// cannot start before this one has finished.
+func (r *Run) checkDeadlock(ctx context.Context, child *registry.ProcessRecord, siblings []string) error {
+	err := jobs.CheckDeadlock(ctx, r.registry, &r.process, child)
+	if mayHoldKey := r.process.Serial != nil || r.process.Parent != nil; err != nil || siblings == nil || !mayHoldKey {
+		return err
+	}
+	for sibling, err := range r.causedJobs(ctx) {
+		if err == nil && sibling.SerialWait != nil && slices.Contains(siblings, sibling.ID) {
+			err = jobs.CheckDeadlock(ctx, r.registry, &r.process, &sibling)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -43,7 +43,7 @@ const (
 	// have taken effect.
 	FailureInterrupted = rules.FailureInterrupted
 	// FailureNoAnswer means that a [Question] has expired.
-	FailureNoAnswer = "no_answer"
+	FailureNoAnswer = jobs.FailureNoAnswer
 	// FailureChildDeleted means that a [Detached] child was deleted before its parent read its result.
 	FailureChildDeleted = jobs.FailureChildDeleted
 	// FailureSpawnDenied means that the worker's token may not use the kind of a child.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -15,11 +14,11 @@ import (
 )
 
 // ErrNoAnswer matches the error of a [Question] or [Ask] whose deadline has passed.
-var ErrNoAnswer = errors.New("question expired without an answer")
+var ErrNoAnswer = jobs.ErrNoAnswer
 
 // ErrQuestionClosed is returned by [Answer] when no open question has the number: it was already
 // answered, has expired, or was never asked.
-var ErrQuestionClosed = errors.New("question is closed: already answered, expired or never asked")
+var ErrQuestionClosed = jobs.ErrQuestionClosed
 
 // Question asks a person or another system for an answer, within a time. It calls send with the number
 // of the question, for example to mail a link that contains it. The recipient calls [Answer] with that
@@ -35,10 +34,10 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 	// current is the latest round that has been opened.
 	var current round
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
-		next = round{name: f.path.String(), n: previous.n + 1}
+		next = round{path: f.path, n: previous.n + 1}
 		start := c.replay.Round(f.path, next.n)
 		if start == nil {
-			start = &journal.Entry{Kind: journal.KindQuestion, Path: f.path, N: next.n, Value: registry.JSON(fmt.Sprint(newNumber()))}
+			start = jobs.NewRound(f.path, next.n)
 			if err := c.recordStart(ctx, start); err != nil {
 				return next, err
 			}
@@ -55,21 +54,10 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 		}
 		return next, err
 	}
-	f.check = func(c *call) progress {
-		p := progress{condition: current.condition()}
-		if closing, _ := c.replay.Closing(current.number); closing != nil && closing.Answer() != nil {
-			p.done, p.atMs = true, closing.AtMs
-		} else if closing != nil || c.run.journal.nowMs() >= p.untilMs {
-			p.done, p.failed, p.atMs = true, true, p.untilMs
-		}
-		return p
-	}
+	f.check = func(c *call) progress { return current.check(c) }
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
-		last, _, err := awaitAnswer[T](ctx, c, name, current, open)
-		if err == ErrNoAnswer {
-			return &journal.Entry{Kind: journal.KindExpired, Error: &journal.Error{Code: FailureNoAnswer, Message: err.Error()}}, nil
-		}
-		return &journal.Entry{Kind: journal.KindAnswered, Question: last.number}, err
+		outcome, _, err := awaitAnswer[T](ctx, c, current, open)
+		return outcome, err
 	}
 	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (T, error) {
 		closing, _ := c.replay.Closing(outcome.Question)
@@ -111,8 +99,8 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	c := run.enter(ctx, deprecatedCall)
 	defer c.leave()
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
-		next = round{name: name, n: previous.n + 1}
-		if next.number, err = countedStep(ctx, c, rules.QuestionStep+name, func(context.Context) (uint64, error) { return newNumber(), nil }); err != nil {
+		next = round{path: journal.Path("").Child(name), n: previous.n + 1}
+		if next.number, err = countedStep(ctx, c, rules.QuestionStep+name, func(context.Context) (uint64, error) { return jobs.NewQuestionNumber(), nil }); err != nil {
 			return next, err
 		}
 		next.untilMs, err = countedStep(ctx, c, fmt.Sprint(rules.AskedStep, next.number), func(ctx context.Context) (int64, error) {
@@ -128,19 +116,22 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	if err != nil {
 		return none, err
 	}
-	_, answer, err := awaitAnswer[T](ctx, c, name, first, open)
+	outcome, answer, err := awaitAnswer[T](ctx, c, first, open)
+	if err == nil && outcome.Failure() {
+		err = ErrNoAnswer
+	}
 	return answer, err
 }
 
 // round is one sending of a question. There is another after each answer that does not decode.
 type round struct {
-	name      string
+	path      journal.Path
 	n, number uint64
 	untilMs   int64
 }
 
-func (r round) condition() condition {
-	return condition{signals: true, untilMs: uint64(max(0, r.untilMs)), names: jobs.WaitNames{Questions: []string{r.name}}}
+func (r round) check(c *call) progress {
+	return progressOf(jobs.CheckQuestion(c.replay.Journal, r.path, r.number, uint64(max(0, r.untilMs)), c.run.journal.nowMs()))
 }
 
 // send sends the round unless its time is over, and returns its deadline.
@@ -154,62 +145,46 @@ func (r round) send(ctx context.Context, run *Run, previous round, now time.Time
 	return previous.untilMs, send(ctx, r.number)
 }
 
-// newNumber draws a number. Counting would repeat one when a deleted job's ID is used again.
-func newNumber() uint64 { return 1 + rand.Uint64N(journal.MaxQuestionNumber) }
-
-// awaitAnswer returns the first answer that decodes, and its round. open starts the next round.
-func awaitAnswer[T any](ctx context.Context, c *call, name string, r round, open func(context.Context, *call, round) (round, error)) (round, T, error) {
-	var none T
+// awaitAnswer returns the first answer that decodes, or the expiry. open starts the next round.
+func awaitAnswer[T any](ctx context.Context, c *call, r round, open func(context.Context, *call, round) (round, error)) (*journal.Entry, T, error) {
 	for {
-		if err := c.awaitClosing(ctx, r); err != nil {
-			return r, none, err
+		var answer, none T
+		p, err := c.awaitClosing(ctx, r)
+		if err != nil || p.Offer == nil {
+			return p.Outcome, none, err
 		}
-		closing, skipped := c.replay.Closing(r.number)
-		if closing == nil || closing.Answer() == nil {
-			return r, none, ErrNoAnswer
-		}
-		var err error
-		if !skipped {
-			var answer T
-			if err = c.decode(closing.Answer(), &answer); err == nil {
-				return r, answer, nil
+		if _, skipped := c.replay.Closing(r.number); !skipped {
+			if err = c.decode(p.Offer.Answer(), &answer); err == nil {
+				return p.Outcome, answer, nil
 			}
-			err = c.skip(ctx, closing, &journal.Entry{Question: r.number}, fmt.Errorf("cannot decode the answer to question %q into %T: %w", name, none, err))
+			err = c.skip(ctx, p.Offer, fmt.Errorf("cannot decode the answer to question %q into %T: %w", r.path, none, err))
 		}
 		if err == nil {
 			r, err = open(ctx, c, r)
 		}
-		if err != nil {
-			return r, none, err
+		if err == nil && c.probing {
+			err = errPending
 		}
-		if c.probing {
-			return r, none, errPending
+		if err != nil {
+			return nil, none, err
 		}
 	}
 }
 
 // awaitClosing blocks until a round is answered, and closes it at its deadline.
-func (c *call) awaitClosing(ctx context.Context, r round) error {
-	j, untilMs := &c.run.journal, uint64(max(0, r.untilMs))
-	closed := func() bool { closing, _ := c.replay.Closing(r.number); return closing != nil }
-	if closed() {
-		return nil
+func (c *call) awaitClosing(ctx context.Context, r round) (progress, error) {
+	p, err := c.awaitReady(ctx, r.check)
+	if err != nil || p.Closing == nil {
+		return p, err
 	}
-	err := c.read(ctx, c.fresh)
-	if err == nil && !closed() {
-		err = c.awaitEvent(ctx, &wait{condition: r.condition(), ready: func() bool { return closed() || j.nowMs() >= untilMs }})
-	}
-	if err != nil || closed() {
-		return err
-	}
-	// An answer that arrives at this moment is either first, and counts, or is rejected.
-	switch err = c.run.record(ctx, journal.Closing(r.number, nil, newNumber())); {
-	case errors.Is(err, registry.ErrReplayConflict):
-		return c.read(ctx, j.reads+1)
+	switch err = c.run.record(ctx, p.Closing); {
+	case errors.Is(err, registry.ErrReplayConflict): // an answer came first
+		err = c.read(ctx, c.run.journal.reads+1)
+		return r.check(c), err
 	case journal.NeverStored(err):
-		return nil // the log is full, for answers too
+		return p, nil // the log is full, for answers too
 	}
-	return c.workerError(err)
+	return p, c.workerError(err)
 }
 
 // Answer replies to the [Question] with the given number. If it returns nil, the job receives this
@@ -234,7 +209,7 @@ func Answer(ctx context.Context, r registry.Registry, id string, number uint64, 
 		return err
 	}
 	if question != nil {
-		err = appendEntry(ctx, r, id, journal.Closing(number, text, newNumber()))
+		err = appendEntry(ctx, r, id, journal.Closing(number, text, jobs.NewQuestionNumber()))
 	}
 	if question == nil || errors.Is(err, registry.ErrReplayConflict) {
 		return fmt.Errorf("job `%s`, question %d: %w", id, number, ErrQuestionClosed)

@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -333,14 +334,12 @@ func appendEntry(ctx context.Context, r registry.Registry, id string, entry *jou
 	return err
 }
 
-// checkRunning rejects an event for a finished job. The registry would store it, but no handler
-// would ever read it.
 func checkRunning(ctx context.Context, r registry.Registry, id string) error {
 	record, err := getJob(ctx, r, id)
-	if err == nil && record.Status.State.Terminal() {
-		return registry.Errorf(registry.CodeTerminal, registry.Fields{ProcessID: id}, "job `%s` is %s: a finished job cannot receive signals or answers", id, record.Status.State)
+	if err != nil {
+		return err
 	}
-	return err
+	return jobs.CheckReceives(&record)
 }
 
 // Cancel requests the cancellation of a job, and does not wait for it. If the job is running, its

@@ -63,9 +63,9 @@ type Run struct {
 	// withholdsCancel keeps a cancel request from the handler's context during the prelude of a replay.
 	withholdsCancel  bool
 	withholdingTimer *time.Timer
-	// parking is what the suspended job waits for; see [suspension] for plainParking.
-	parking, plainParking *registry.Parking
-	provisional           *provisional
+	// parking is what the suspended job waits for.
+	parking     *parking
+	provisional *provisional
 	// aborted is set if the attempt ended for a reason that was not the handler's, such as a failed write.
 	aborted bool
 	// unstorable is the error of a step whose result can never be stored.

@@ -23,7 +23,7 @@ const releaseTimeout = 5 * time.Second
 type result struct {
 	outcome Outcome
 	jobs.End
-	parking, plainParking *registry.Parking
+	parking *parking
 	// err is for the log.
 	err error
 }
@@ -64,7 +64,7 @@ func (r *Run) interruptedResult(err error) (result, bool) {
 		return result{outcome: OutcomeReleased, err: ErrProcessEnded}, true
 	case output != nil:
 	case r.parking != nil:
-		return result{outcome: OutcomeWaiting, parking: r.parking, plainParking: r.plainParking}, true
+		return result{outcome: OutcomeWaiting, parking: r.parking}, true
 	case r.unstorable != nil:
 		// A code that the handler chose takes precedence over the step's.
 		failure := failureOf(errors.Join(err, r.unstorable))
@@ -127,25 +127,11 @@ func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end *result) 
 func (e *result) release(ctx context.Context, lease *client.Lease) error {
 	switch {
 	case e.parking != nil:
-		return e.park(ctx, lease)
+		return e.parking.write(ctx, lease)
 	case e.Retry != nil:
 		return lease.ReleaseForRetry(ctx, *e.Retry)
 	}
 	return lease.Release(ctx)
-}
-
-// park suspends the job, without what the cluster's storage format lacks.
-func (e *result) park(ctx context.Context, lease *client.Lease) error {
-	parking := *e.parking
-	err := lease.Park(ctx, parking)
-	if errors.Is(err, registry.ErrUnsupported) {
-		parking.Provisional, parking.Signals, parking.Questions = false, nil, nil
-		err = lease.Park(ctx, parking)
-	}
-	if len(parking.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || journal.NeverStored(err)) {
-		return lease.Park(ctx, *e.plainParking)
-	}
-	return err
 }
 
 // complete finishes the job. If the registry rejects the output, the job fails instead, with that

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -203,7 +204,7 @@ func (g *group) skipInterruptedWaits(c *call, outcome *journal.Entry) {
 // refresh brings the members up to date. It returns the error with which one could not be created or
 // awaited, unless that has become its outcome.
 func (g *group) refresh(ctx context.Context, c *call, check func(*call) progress) error {
-	if err := c.refresh(ctx, check(c).condition); err != nil {
+	if err := c.refresh(ctx, check(c).Condition); err != nil {
 		return err
 	}
 	for _, m := range g.members {
@@ -222,27 +223,27 @@ func (g *group) checkAll(c *call) progress {
 		p := m.progress(c)
 		switch {
 		case p.done:
-			all.atMs = max(all.atMs, p.atMs)
+			all.ReadyMs = max(all.ReadyMs, p.ReadyMs)
 			if p.failed {
-				all.failed, firstFailureMs = true, min(firstFailureMs, p.atMs)
+				all.failed, firstFailureMs = true, min(firstFailureMs, p.ReadyMs)
 			}
 			all.actionable = all.actionable || m.child == nil && m.recorded(c) == nil && !m.empty && m.err == nil
 			continue
 		case m.child != nil:
 			children.ProcessIDs = append(children.ProcessIDs, m.child.Child)
-		case !p.signals && len(p.children) == 0:
-			timersMs = max(timersMs, p.untilMs)
+		case !p.Signals && len(p.Children) == 0:
+			timersMs = max(timersMs, p.UntilMs)
 		default:
-			all.add(p.condition)
+			all.Add(p.Condition)
 		}
 		all.done, all.actionable = false, all.actionable || p.actionable
 	}
 	if all.failed && g.failFast {
-		return progress{done: true, failed: true, atMs: firstFailureMs}
+		return progress{WaitState: jobs.WaitState{ReadyMs: firstFailureMs}, done: true, failed: true}
 	}
-	all.add(condition{untilMs: timersMs})
+	all.Add(jobs.Condition{UntilMs: timersMs})
 	if len(children.ProcessIDs) > 0 {
-		all.children = append(all.children, children)
+		all.Children = append(all.Children, children)
 	}
 	return all
 }
@@ -355,7 +356,7 @@ func (g *group) passed(c *call) {
 func (g *group) first(c *call) (winner *future) {
 	var best progress
 	for _, m := range g.members {
-		if p := m.progress(c); p.done && !c.resolving[m.path] && (winner == nil || p.atMs < best.atMs) {
+		if p := m.progress(c); p.done && !c.resolving[m.path] && (winner == nil || p.ReadyMs < best.ReadyMs) {
 			winner, best = m, p
 		}
 	}
@@ -365,7 +366,7 @@ func (g *group) first(c *call) (winner *future) {
 func (g *group) checkAny(c *call) (some progress) {
 	for _, m := range g.members {
 		p := m.progress(c)
-		some.add(p.condition)
+		some.Add(p.Condition)
 		some.actionable = some.actionable || p.actionable && !c.resolving[m.path]
 	}
 	some.done = g.first(c) != nil

@@ -42,7 +42,7 @@ func (f *future) yieldToEarlier(ctx context.Context, c *call) error {
 	if order := c.step.order; order.Gap(order.End()) != nil { // it is early, and may hold a slot that the missing call needs
 		return nil
 	}
-	if err := c.refresh(ctx, f.progress(c).condition); err != nil {
+	if err := c.refresh(ctx, f.progress(c).Condition); err != nil {
 		return err
 	}
 	ready := f.progress(c)
@@ -50,7 +50,7 @@ func (f *future) yieldToEarlier(ctx context.Context, c *call) error {
 		return nil
 	}
 	// Times are greater than sequences, so the outcomes of steps come first.
-	t := &turn{Place: journal.Place{Position: c.step.order.End()}, path: f.path, rank: ready.atMs}
+	t := &turn{Place: journal.Place{Position: c.step.order.End()}, path: f.path, rank: ready.ReadyMs}
 	c.leaveRace()
 	c.step.enqueue(t)
 	c.racing = t

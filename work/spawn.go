@@ -38,7 +38,7 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 	f.check = func(c *call) progress { return c.childProgress(f.child.Child) }
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
 		for {
-			if err := c.refresh(ctx, f.check(c).condition); err != nil {
+			if err := c.refresh(ctx, f.check(c).Condition); err != nil {
 				return nil, err
 			}
 			if outcome := c.childOutcome(&f.future); outcome != nil {

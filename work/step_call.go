@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/probe"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
@@ -442,5 +443,5 @@ func (c *call) skipInDryRun(ctx context.Context, name string, path journal.Path)
 	if !resumes && dry.WouldRun(name, !inFlight && len(c.replay.Unreached()) > 0) {
 		return errDryRun
 	}
-	return c.block(context.WithoutCancel(ctx), &wait{condition: condition{signals: true}, ready: func() bool { return false }})
+	return c.block(context.WithoutCancel(ctx), &wait{Condition: jobs.Condition{Signals: true}, ready: func() bool { return false }})
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -44,10 +45,8 @@ type suspension struct {
 	// backoffsWaived is set when an operator has released the job from its backoff.
 	backoffsWaived bool
 
-	// parking is what the job waits for. plainParking replaces it if the registry does not accept the
-	// children of AwaitChildren.
-	parking, plainParking registry.Parking
-	suspendedAt           time.Time
+	parking     *parking
+	suspendedAt time.Time
 	// late has the calls that arrived after the suspension, the last of them lateBy after it.
 	late   map[string]bool
 	lateBy time.Duration
@@ -69,10 +68,9 @@ type suspension struct {
 // wait is the condition of a blocked call.
 type wait struct {
 	ready func() bool
-	condition
-	// child is the job that AwaitChild waits for. siblings, if any, are all that AwaitChildren still
-	// needs, including child.
-	child    string
+	jobs.Condition
+	// siblings can replace the JobID of AwaitChild, which is among them: they are that child alone, or all
+	// that AwaitChildren still needs.
 	siblings []string
 	// poll looks for the children.
 	poll func()
@@ -132,7 +130,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		defer func() { delete(c.waits, w); c.inFlight++ }()
 	}
 	interval := pollInterval
-	if len(w.children) > 0 {
+	if len(w.Children) > 0 {
 		interval = firstPoll
 	}
 	for polled := time.Now(); ; {
@@ -159,7 +157,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if c.stop != nil {
 			continue
 		}
-		if (c.inFlight > 0 || lingers) && (w.signals || w.poll != nil) {
+		if (c.inFlight > 0 || lingers) && (w.Signals || w.poll != nil) {
 			if time.Since(polled) >= interval {
 				began := time.Now()
 				c.poll(ctx, w)
@@ -187,7 +185,7 @@ func (c *call) stepWithCanceledCalls() *stepRun {
 
 // mayLinger reports whether a wait may be over within moments, and keeps no other job from starting.
 func (c *call) mayLinger(w *wait) bool {
-	soon := len(w.children) > 0 || w.untilMs > 0 && !w.backoff && c.run.journal.until(w.untilMs) < lingerTime
+	soon := len(w.Children) > 0 || w.UntilMs > 0 && !w.backoff && c.run.journal.until(w.UntilMs) < lingerTime
 	return c.named && soon && c.run.slots.hasFreeSlot()
 }
 
@@ -203,7 +201,7 @@ func (c *call) poll(ctx context.Context, w *wait) {
 // sleep returns when the condition of a wait may have changed, and after longest at the latest.
 func (c *call) sleep(ctx context.Context, w *wait, longest time.Duration) {
 	j := &c.run.journal
-	if left := j.until(w.untilMs); left > 0 {
+	if left := j.until(w.UntilMs); left > 0 {
 		longest = min(longest, left)
 	}
 	c.sleepUnlocked(ctx, nil, c.nextChange(), longest)
@@ -235,48 +233,42 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	if left := quiet - time.Since(p.quietSince); p.named && left > 0 {
 		return min(left, recheckInterval)
 	}
-	var plain, siblings condition
-	child, backoffs := "", false
+	var fallback, preferred jobs.Condition
+	backoffs := false
 	for w := range p.waits {
 		if p.named && (w.ready() || w.ctx.Err() != nil) {
 			return time.Millisecond // its goroutine is about to proceed
 		}
-		plain.add(w.condition)
-		if w.siblings != nil {
-			siblings.children = append(siblings.children, registry.ChildWait{ProcessIDs: w.siblings})
+		fallback.Add(w.Condition)
+		if len(w.siblings) > 1 || w.siblings != nil && len(p.waits) > 1 {
+			preferred.Children = append(preferred.Children, registry.ChildWait{ProcessIDs: w.siblings})
+		} else {
+			preferred.Add(w.Condition)
 		}
-		child, backoffs = max(child, w.child), backoffs || w.backoff
+		backoffs = backoffs || w.backoff
 	}
-	read := p.run.journal.read
-	if !plain.signals && !p.run.stopRequested() {
-		read = 0
-	}
-	parking := plain.parking(read)
-	parking.ProcessID = child
-	if backoffs && !p.backoffsWaived && p.wokenByOperator(parking) {
+	j, stop := &p.run.journal, p.run.stopRequests()
+	if backoffs && !p.backoffsWaived && !j.progressed && fallback.WokenByOperator(&p.run.process, j.entries, stop) {
 		p.backoffsWaived = true
 		p.notify()
 		return 0
 	}
-	p.parking, p.plainParking, p.suspendedAt = parking, parking, time.Now()
-	if len(siblings.children) > 0 {
-		siblings.add(plain)
-		p.parking = siblings.parking(read)
-		for w := range p.waits {
-			if w.siblings == nil {
-				p.parking.ProcessID = max(p.parking.ProcessID, w.child)
-			}
-		}
+	read := j.read
+	if !fallback.Signals && !stop.Requested() {
+		read = 0
 	}
+	p.suspend(&parking{preferred.Parking(read, p.named), fallback.Parking(read, p.named)})
+	return 0
+}
+
+// suspend stops the pass, which then ends with the suspension.
+func (p *pass) suspend(parking *parking) {
+	p.parking, p.suspendedAt = parking, time.Now()
 	for w := range p.waits {
+		p.branchWaited = p.branchWaited || w.inBranch
 		if w.besideStep != "" {
 			p.run.warnOnce("a goroutine of a step suspends the job, so the step's function runs again: put its own work into an inner step", w.besideStep.String())
 		}
-	}
-	p.parking.Provisional = p.named
-	plain.names.Record(&p.parking)
-	for w := range p.waits {
-		p.branchWaited = p.branchWaited || w.inBranch
 	}
 	// A lenient job gets ErrWaiting at once. If that may have canceled a branch, its next attempt finds out.
 	if p.named && p.unlink != nil && !p.run.stopRequested() {
@@ -284,13 +276,26 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	} else {
 		p.cancel(p.halt(ErrWaiting))
 	}
-	return 0
 }
 
-// wokenByOperator reports that the job was woken although nothing that it waits for has happened.
-func (p *pass) wokenByOperator(parking registry.Parking) bool {
-	j := &p.run.journal
-	return !j.progressed && !p.run.stopRequested() && j.entries.Released(&p.run.process, parking.EventTypes != nil)
+// parking is what a suspended job waits for. fallback is for a registry that does not accept the jobs of
+// AwaitChild and AwaitChildren as children.
+type parking struct{ preferred, fallback registry.Parking }
+
+// write suspends the job, without what the cluster's storage format lacks.
+func (p *parking) write(ctx context.Context, lease *client.Lease) error {
+	park := func(parking registry.Parking) error {
+		if err := lease.Park(ctx, parking); !errors.Is(err, registry.ErrUnsupported) {
+			return err
+		}
+		parking.Provisional, parking.Signals, parking.Questions = false, nil, nil
+		return lease.Park(ctx, parking)
+	}
+	err := park(p.preferred)
+	if len(p.preferred.Children) > 0 && (errors.Is(err, registry.ErrUnsupported) || journal.NeverStored(err)) {
+		return park(p.fallback)
+	}
+	return err
 }
 
 // checkSuspendable returns an error if the job cannot start again after a wait, or would repeat a step whose

@@ -58,7 +58,7 @@ func (p *pass) requestSuspension() {
 	r := p.run
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.parking, r.plainParking, r.provisional = new(p.parking), new(p.plainParking), p.provisional
+	r.parking, r.provisional = p.parking, p.provisional
 }
 
 // awaitUnwinding blocks the wait of a goroutine that runs on. Its error could make an errgroup cancel the

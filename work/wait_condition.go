@@ -4,56 +4,51 @@ import (
 	"context"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// condition is what a pending wait needs to make progress. Any one of its parts may be enough.
-type condition struct {
-	untilMs  uint64
-	signals  bool
-	names    jobs.WaitNames
-	children []registry.ChildWait
-}
-
-func (c *condition) add(other condition) {
-	if other.untilMs > 0 && (c.untilMs == 0 || other.untilMs < c.untilMs) {
-		c.untilMs = other.untilMs
-	}
-	c.signals, c.children = c.signals || other.signals, append(c.children, other.children...)
-	c.names.Add(other.names)
-}
-
-func signalCondition(name string) condition {
-	return condition{signals: true, names: jobs.WaitNames{Signals: []string{name}}}
-}
-
-func (c *condition) childIDs() (ids []string) {
-	for _, wait := range c.children {
+func childIDs(c jobs.Condition) (ids []string) {
+	for _, wait := range c.Children {
 		ids = append(ids, wait.ProcessIDs...)
 	}
 	return ids
 }
 
-// progress is the state of a future, as far as the attempt knows.
+// progress is the state of a future, as far as the attempt knows. ReadyMs is 0 once it has been awaited.
+// Only a timer, signal wait or question that is ready has an Outcome here.
 type progress struct {
-	// done means that it has been ready since atMs, which is 0 once it has been awaited.
+	jobs.WaitState
 	done, failed bool
-	atMs         uint64
 	// actionable means that a member of a group is ready, and its outcome is not recorded.
 	actionable bool
-	condition
+}
+
+func progressOf(state jobs.WaitState) progress {
+	return progress{WaitState: state, done: state.Outcome != nil, failed: state.Outcome != nil && state.Outcome.Failure()}
+}
+
+// awaitReady blocks until a timer, signal wait or question is ready.
+func (c *call) awaitReady(ctx context.Context, check func(*call) progress) (p progress, err error) {
+	p = check(c)
+	if p.Signals {
+		err = c.read(ctx, c.fresh)
+		p = check(c)
+	}
+	if err == nil && !p.done {
+		err = c.awaitEvent(ctx, c.waitFor(ctx, check))
+		p = check(c)
+	}
+	return p, err
 }
 
 // refresh reads what may have met a condition since the attempt last looked. Its errors are those of
 // prepare, because what it reads may be that the job is canceled.
-func (c *call) refresh(ctx context.Context, on condition) error {
-	if on.signals {
+func (c *call) refresh(ctx context.Context, on jobs.Condition) error {
+	if on.Signals {
 		if err := c.read(ctx, c.run.journal.reads+1); err != nil {
 			return err
 		}
 	}
-	if err := c.run.readChildren(ctx, on.childIDs()); err != nil {
+	if err := c.run.readChildren(ctx, childIDs(on)); err != nil {
 		return c.workerError(err)
 	}
 	return c.prepare(ctx, "")
@@ -61,19 +56,13 @@ func (c *call) refresh(ctx context.Context, on condition) error {
 
 // waitFor returns the wait that ends when a future can make progress.
 func (c *call) waitFor(ctx context.Context, check func(*call) progress) *wait {
-	w := &wait{condition: check(c).condition, ready: func() bool { p := check(c); return p.done || p.actionable }}
-	if ids := w.childIDs(); len(ids) > 0 {
+	w := &wait{Condition: check(c).Condition, ready: func() bool { p := check(c); return p.done || p.actionable }}
+	if ids := childIDs(w.Condition); len(ids) > 0 {
 		w.poll = func() {
-			if c.run.readChildren(ctx, ids) == nil && w.signals {
+			if c.run.readChildren(ctx, ids) == nil && w.Signals {
 				_ = c.run.readJournal(ctx, c.run.journal.reads+1) // the next poll sees what it has missed
 			}
 		}
 	}
 	return w
-}
-
-// parking returns the request that suspends a job until the condition is met. read is the last event
-// that the attempt has seen.
-func (c *condition) parking(read uint64) registry.Parking {
-	return journal.Parking(read, c.untilMs, c.signals, c.children)
 }

@@ -173,10 +173,8 @@ func All() []Mutant {
 		{
 			Name: "answer_next", Breaks: "an answer also answers the job's next question",
 			Edits: []variant.Edit{
-				{File: "work/human_question.go", Old: `closing, skipped := c.replay.Closing(r.number)`, New: `closing, skipped := c.replay.Closing(1)`},
-				{File: "work/human_question.go", Old: `closing, _ := c.replay.Closing(r.number)`, New: `closing, _ := c.replay.Closing(1)`},
-				{File: "work/human_question.go", Old: `c.replay.Closing(outcome.Question)`, New: `c.replay.Closing(1)`},
-				{File: "work/human_question.go", Old: `journal.Closing(r.number, nil,`, New: `journal.Closing(1, nil,`},
+				{File: "work/human_question.go", Old: `r.path, r.number,`, New: `r.path, 1,`},
+				{File: "work/human_question.go", Old: `c.replay.Closing(r.number)`, New: `c.replay.Closing(1)`},
 				{File: "work/human_question.go", Old: `journal.Closing(number, text,`, New: `journal.Closing(1, text,`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.AnswersArrive}},

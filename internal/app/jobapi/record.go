@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -176,7 +175,7 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 	case *pb.JobRecord_Signal:
 		w.Entry = &journal.Entry{Kind: journal.KindListen, Path: path, Signal: what.Signal}
 	case *pb.JobRecord_Question:
-		w.Entry = newRound(path, 1)
+		w.Entry = jobs.NewRound(path, 1)
 		if jobs.AtMostOnce(&d.job) {
 			err = jobs.ErrAtMostOnce
 		}
@@ -242,10 +241,6 @@ func (d *advance) afterFailure(path journal.Path, m *pb.JobStepFailure) (_ *jour
 		}
 	}
 	return policy.AfterFailure(d.replay.Journal, path, failureFromPB(m.GetFailure())), nil
-}
-
-func newRound(path journal.Path, n uint64) *journal.Entry {
-	return &journal.Entry{Kind: journal.KindQuestion, Path: path, N: n, Value: number(numberFrom(rand.Text()))}
 }
 
 // afterSending returns the result of the step that sends a question, which is its deadline.

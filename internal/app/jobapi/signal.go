@@ -12,11 +12,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
-	"github.com/holdfast-registry/holdfast/work"
 )
 
 // signalKey is the prefix of the replay key of a signal with a request ID.
@@ -45,8 +45,8 @@ func (s *Service) SignalJob(ctx context.Context, in *pb.SignalJobRequest) (*pb.S
 		// The first request may be what has finished the job.
 		repeated = slices.ContainsFunc(events, func(e registry.ProcessEvent) bool { return e.ReplayKey == request.Replay.Key })
 	}
-	if record.Status.State.Terminal() && !repeated {
-		return nil, errFinished(&record)
+	if err := jobs.CheckReceives(&record); err != nil && !repeated {
+		return nil, err
 	}
 	release() // a write may wait for a stalled disk
 	if _, err = s.node.AppendEvent(ctx, in.JobId, request, nil); errors.Is(err, registry.ErrReplayConflict) {
@@ -61,10 +61,6 @@ func checkRequestID(id string) error {
 		return nil
 	}
 	return rules.ValidateID("request_id", id)
-}
-
-func errFinished(record *registry.ProcessRecord) error {
-	return registry.Errorf(registry.CodeTerminal, registry.Fields{ProcessID: record.ID}, "job `%s` is %s: a finished job cannot receive signals or answers", record.ID, record.Status.State)
 }
 
 // AnswerJob implements [pb.JobsServer].
@@ -90,8 +86,8 @@ func (s *Service) AnswerJob(ctx context.Context, in *pb.AnswerJobRequest) (*pb.A
 			return &pb.AnswerJobResponse{Number: e.Question}, nil
 		}
 	}
-	if record.Status.State.Terminal() {
-		return nil, errFinished(&record)
+	if err := jobs.CheckReceives(&record); err != nil {
+		return nil, err
 	}
 	number, err := chooseQuestion(in, journal.OpenQuestions(events))
 	if err != nil {
@@ -126,7 +122,7 @@ func chooseQuestion(in *pb.AnswerJobRequest, open []journal.OpenQuestion) (numbe
 }
 
 func errClosed(jobID string) error {
-	return registry.Errorf(registry.CodeReplayConflict, registry.Fields{ProcessID: jobID}, "job `%s`: %v", jobID, work.ErrQuestionClosed)
+	return registry.Errorf(registry.CodeReplayConflict, registry.Fields{ProcessID: jobID}, "job `%s`: %v", jobID, jobs.ErrQuestionClosed)
 }
 
 // numberFrom hashes a text to a number that every language reads exactly.
@@ -140,5 +136,6 @@ func (s *Service) CancelJob(ctx context.Context, in *pb.CancelJobRequest) (*pb.C
 	if err := cmp.Or(rules.ValidateID("job_id", in.JobId), rules.ValidateString("reason", in.Reason)); err != nil {
 		return nil, err
 	}
-	return new(pb.CancelJobResponse), work.Cancel(ctx, s.node, in.JobId, in.Reason)
+	_, err := s.node.AppendEvent(ctx, in.JobId, registry.CancelRequest(in.JobId, &in.Reason), nil)
+	return new(pb.CancelJobResponse), err
 }

@@ -12,26 +12,35 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/transport/pb"
-	"github.com/holdfast-registry/holdfast/work"
 )
 
-// This file decides which waits are over, and records their outcomes. Spec 9.4 and 9.10.
+// This file offers signals and answers to the worker, and records the outcomes of waits. Spec 9.4 and 9.10.
 
-// progress is the state of one wait.
+// progress is the state of one wait. The worker gets its Outcome once writes are stored.
 type progress struct {
-	// result is nil while the wait is pending. Otherwise it is what the worker gets once writes are
-	// stored, and it has been ready since atMs.
-	result *journal.Entry
+	jobs.WaitState
 	writes []*journal.Entry
-	atMs   uint64
-	// offer is the signal or closing that the worker must accept first.
-	offer *journal.Entry
-	condition
+	// inPlace keeps the job from being suspended.
+	inPlace bool
+	// backoff is the retry of an earlier attempt, whose delay an operator can waive.
+	backoff *journal.Entry
 }
 
-// outcome is the progress of a wait that ends with a new entry.
-func outcome(entry *journal.Entry, atMs uint64) progress {
-	return progress{result: entry, writes: []*journal.Entry{entry}, atMs: atMs}
+// unrecorded is the progress of a wait whose outcome, if it has one, is new.
+func unrecorded(state jobs.WaitState) progress {
+	p := progress{WaitState: state}
+	if state.Closing != nil {
+		p.writes = append(p.writes, state.Closing)
+	}
+	if state.Outcome != nil {
+		p.writes = append(p.writes, state.Outcome)
+	}
+	return p
+}
+
+// recorded is the progress of a wait that ends with an entry of the journal.
+func recorded(entry *journal.Entry, readyMs uint64) progress {
+	return progress{WaitState: jobs.WaitState{Outcome: entry, ReadyMs: readyMs}}
 }
 
 // wait resolves the waits of a request, and suspends the job if none is over.
@@ -50,15 +59,15 @@ func (d *advance) wait(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return err
-		case p.offer != nil:
-			d.addOffer(w, member, p.offer)
+		case p.Offer != nil:
+			d.addOffer(w, member, p.Offer)
 			pending.more = true
-			firstOfferMs = min(firstOfferMs, p.atMs)
-		case p.result != nil:
+			firstOfferMs = min(firstOfferMs, p.ReadyMs)
+		case p.Outcome != nil:
 			over = append(over, p)
-			pending.addOver(w, p.result)
+			pending.addOver(w, p.Outcome)
 		default:
-			pending.add(w, p.condition)
+			pending.add(w, p)
 		}
 	}
 	// The handler must learn of a cancellation first, or it would take the end of its children for
@@ -69,7 +78,7 @@ func (d *advance) wait(ctx context.Context) error {
 	}
 	// A wait that became ready after an offered signal must not win a race against it. The worker's
 	// verdict follows at once, with all its waits.
-	over = slices.DeleteFunc(over, func(p progress) bool { return len(p.writes) > 0 && p.atMs > firstOfferMs })
+	over = slices.DeleteFunc(over, func(p progress) bool { return len(p.writes) > 0 && p.ReadyMs > firstOfferMs })
 	if err := d.resolve(ctx, notes, over); err != nil {
 		return err
 	}
@@ -87,23 +96,22 @@ func (d *advance) decide(ctx context.Context, w *pb.JobWait, notes *[]journal.Wr
 		} else {
 			p, member, err = d.checkSelect(ctx, path, pathsOf(w.Members))
 		}
-		if err != nil || p.offer == nil {
+		if err != nil || p.Offer == nil {
 			return p, member, err
 		}
-		if p.offer.Kind == journal.KindSignal {
-			d.replay.Reserve(p.offer)
+		if p.Offer.Kind == journal.KindSignal {
+			d.replay.Reserve(p.Offer)
 		}
 		switch {
-		case offerID(member, p.offer) != w.OfferId:
+		case offerID(member, p.Offer) != w.OfferId:
 			return p, member, nil
 		case w.Rejection == "":
-			p.offer = nil
+			p.Offer = nil
 			return p, member, nil
-		case p.offer.Kind == journal.KindSignal:
-			*notes = append(*notes, journal.Write{Entry: journal.Skipped(&journal.Entry{Signal: p.offer.Name, Ordinal: p.offer.Ordinal}, w.Rejection)})
-		default:
-			*notes = append(*notes, journal.Write{Entry: journal.Skipped(&journal.Entry{Question: p.offer.Question}, w.Rejection)})
-			return outcome(newRound(path, d.replay.LastRound(path).N+1), p.atMs), member, nil
+		}
+		*notes = append(*notes, journal.Write{Entry: jobs.Skipped(p.Offer, w.Rejection)})
+		if p.Offer.Kind == journal.KindClosing {
+			return d.nextRound(path, p.ReadyMs), member, nil
 		}
 	}
 }
@@ -126,7 +134,7 @@ func (d *advance) addOffer(w *pb.JobWait, member journal.Path, offer *journal.En
 
 // resolve stores the outcomes in the order in which they became ready, and adds them to the status.
 func (d *advance) resolve(ctx context.Context, writes []journal.Write, over []progress) error {
-	slices.SortStableFunc(over, func(a, b progress) int { return cmp.Compare(a.atMs, b.atMs) })
+	slices.SortStableFunc(over, func(a, b progress) int { return cmp.Compare(a.ReadyMs, b.ReadyMs) })
 	result, written := make([]*journal.Entry, 0, len(over)), make(map[journal.Path]bool)
 	for _, p := range over {
 		for _, entry := range p.writes {
@@ -140,10 +148,10 @@ func (d *advance) resolve(ctx context.Context, writes []journal.Write, over []pr
 		return err
 	}
 	for _, p := range over {
-		if winner := d.replay.Outcome(p.result.Winner); winner != nil && p.result.Kind == journal.KindSelected {
+		if winner := d.replay.Outcome(p.Outcome.Winner); winner != nil && p.Outcome.Kind == journal.KindSelected {
 			result = append(result, winner)
 		}
-		result = append(result, cmp.Or(d.replay.Outcome(p.result.Path), p.result))
+		result = append(result, cmp.Or(d.replay.Outcome(p.Outcome.Path), p.Outcome))
 	}
 	slices.SortStableFunc(result, func(a, b *journal.Entry) int { return cmp.Compare(a.Sequence, b.Sequence) })
 	for _, entry := range slices.Compact(result) {
@@ -165,8 +173,8 @@ func (d *advance) resolve(ctx context.Context, writes []journal.Write, over []pr
 
 // check returns the progress of a single wait.
 func (d *advance) check(ctx context.Context, path journal.Path) (progress, error) {
-	if recorded := d.replay.Outcome(path); recorded != nil {
-		return progress{result: recorded, atMs: d.replay.ReadyMs(recorded)}, nil
+	if outcome := d.replay.Outcome(path); outcome != nil {
+		return recorded(outcome, d.replay.ReadyMs(outcome)), nil
 	}
 	if round := d.replay.LastRound(path); round != nil {
 		return d.checkQuestion(round), nil
@@ -176,18 +184,12 @@ func (d *advance) check(ctx context.Context, path journal.Path) (progress, error
 	}
 	switch start := cmp.Or(d.replay.StartOfWait(path), new(journal.Entry)); start.Kind {
 	case journal.KindTimer:
-		if now, due := d.node.NowMs(), start.DueMs(); now < due {
-			return progress{condition: condition{untilMs: due, inPlace: due-now <= shortTimerMs}}, nil
-		}
-		return outcome(&journal.Entry{Kind: journal.KindFired, Path: path}, start.DueMs()), nil
-	case journal.KindListen:
-		signal := d.replay.NextSignal(start.Signal)
-		if signal == nil {
-			return progress{condition: condition{signals: true, names: jobs.WaitNames{Signals: []string{start.Signal}}}}, nil
-		}
-		p := outcome(&journal.Entry{Kind: journal.KindReceived, Path: path, Signal: start.Signal, Ordinal: signal.Ordinal}, signal.AtMs)
-		p.offer = signal
+		nowMs := d.node.NowMs()
+		p := unrecorded(jobs.CheckTimer(path, start.DueMs(), nowMs))
+		p.inPlace = p.Outcome == nil && p.UntilMs <= nowMs+shortTimerMs
 		return p, nil
+	case journal.KindListen:
+		return unrecorded(jobs.CheckSignal(d.replay, path, start.Signal)), nil
 	case journal.KindSpawn:
 		return d.checkChild(ctx, path, start)
 	}
@@ -197,32 +199,26 @@ func (d *advance) check(ctx context.Context, path journal.Path) (progress, error
 func (d *advance) checkChild(ctx context.Context, path journal.Path, spawn *journal.Entry) (progress, error) {
 	child, err := jobs.ReadChild(ctx, d.node, &d.job, spawn.Child)
 	if child == nil {
-		return progress{condition: condition{children: []string{spawn.Child}}}, err
+		return unrecorded(jobs.WaitState{Condition: jobs.ChildCondition(spawn.Child)}), err
 	}
-	return outcome(child.Outcome(path, spawn), child.EndedAtMs), nil
+	return unrecorded(jobs.WaitState{Outcome: child.Outcome(path, spawn), ReadyMs: child.EndedAtMs}), nil
 }
 
 func (d *advance) checkQuestion(round *journal.Entry) progress {
 	sent := d.replay.Outcome(sendPath(round))
 	if sent == nil || sent.Failure() { // the worker has missed the start of this round
-		return progress{result: round}
+		return recorded(round, 0)
 	}
-	deadlineMs := sent.Number()
-	expired := &journal.Entry{Kind: journal.KindExpired, Path: round.Path, Error: &journal.Error{Code: work.FailureNoAnswer, Message: work.ErrNoAnswer.Error()}}
-	switch closing, skipped := d.replay.Closing(round.Number()); {
-	case closing == nil && d.node.NowMs() < deadlineMs:
-		return progress{condition: condition{signals: true, untilMs: deadlineMs, names: jobs.WaitNames{Questions: []string{round.Path.String()}}}}
-	case closing == nil: // an answer that arrives at this moment is either first, and counts, or is rejected
-		return progress{result: expired, writes: []*journal.Entry{journal.Closing(round.Number(), nil, round.Number()), expired}, atMs: deadlineMs}
-	case closing.Answer() == nil:
-		return outcome(expired, deadlineMs)
-	case skipped:
-		return outcome(newRound(round.Path, round.N+1), closing.AtMs)
-	default:
-		p := outcome(&journal.Entry{Kind: journal.KindAnswered, Path: round.Path, Question: round.Number()}, closing.AtMs)
-		p.offer = closing
-		return p
+	state := jobs.CheckQuestion(d.replay.Journal, round.Path, round.Number(), sent.Number(), d.node.NowMs())
+	if _, skipped := d.replay.Closing(round.Number()); skipped && state.Offer != nil {
+		return d.nextRound(round.Path, state.ReadyMs)
 	}
+	return unrecorded(state)
+}
+
+// nextRound asks a question again after an answer that does not decode.
+func (d *advance) nextRound(path journal.Path, readyMs uint64) progress {
+	return unrecorded(jobs.WaitState{Outcome: jobs.NewRound(path, d.replay.LastRound(path).N+1), ReadyMs: readyMs})
 }
 
 func (d *advance) checkBackoff(retry *journal.Entry) progress {
@@ -230,13 +226,14 @@ func (d *advance) checkBackoff(retry *journal.Entry) progress {
 	nowMs := d.node.NowMs()
 	plan := backoffs.Plan(retry, d.stop(), nowMs)
 	if nowMs >= retry.DueMs() && !plan.NeedsClaim {
-		return progress{result: retry}
+		return recorded(retry, 0)
 	}
-	waiting := condition{untilMs: retry.DueMs(), inPlace: plan.InWorker}
+	p := progress{inPlace: plan.InWorker}
+	p.UntilMs = retry.DueMs()
 	if plan.Waivable {
-		waiting.backoff = retry
+		p.backoff = retry
 	}
-	return progress{condition: waiting}
+	return p
 }
 
 // checkSelect returns the progress of the member that became ready first, with the outcome of the select.
@@ -244,7 +241,7 @@ func (d *advance) checkSelect(ctx context.Context, path journal.Path, members []
 	if want := journal.GroupSelect.Path(path.Parent(), members); path != want {
 		return first, "", jobs.Fatal(rules.FailureInvalidStep, "the path of this select is %q", rules.CutText(string(want), journal.MaxPathBytes))
 	}
-	var pending condition
+	var pending progress
 	for _, member := range members {
 		if d.replay.StartOfWait(member) == nil && d.replay.Outcome(member) == nil {
 			return first, "", jobs.Fatal(rules.FailureInvalidStep, "%q is not a timer, signal wait or child that has been started", rules.CutText(string(member), journal.MaxPathBytes))
@@ -253,15 +250,16 @@ func (d *advance) checkSelect(ctx context.Context, path journal.Path, members []
 		if err != nil {
 			return first, "", err
 		}
-		pending.add(p.condition)
-		if p.result != nil && (winner == "" || p.atMs < first.atMs) {
+		pending.Add(p.Condition)
+		pending.inPlace = pending.inPlace || p.inPlace
+		if p.Outcome != nil && (winner == "" || p.ReadyMs < first.ReadyMs) {
 			first, winner = p, member
 		}
 	}
 	if winner == "" {
-		return progress{condition: pending}, "", nil
+		return pending, "", nil
 	}
-	first.result = &journal.Entry{Kind: journal.KindSelected, Path: path, Winner: winner}
-	first.writes = append(first.writes, first.result)
+	first.Outcome = &journal.Entry{Kind: journal.KindSelected, Path: path, Winner: winner}
+	first.writes = append(first.writes, first.Outcome)
 	return first, winner, nil
 }

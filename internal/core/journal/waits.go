@@ -2,7 +2,6 @@ package journal
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"strings"
 
@@ -13,37 +12,6 @@ import (
 // MaxQuestionNumber is the greatest integer that JavaScript reads exactly.
 const MaxQuestionNumber = 1<<53 - 1
 
-// Parking returns the request that suspends a job until a time, a signal or one of the conditions on
-// its children. read is the last event that the attempt has seen. Spec 9.4.
-func Parking(read, untilMs uint64, signals bool, children []registry.ChildWait) registry.Parking {
-	parking := registry.Parking{AfterSequence: read, Until: registry.Moment{AtMs: min(untilMs, math.MaxInt64)}}
-	if signals {
-		parking.EventTypes = []string{rules.EventSignal}
-	}
-	// Waits for single children are merged. So are all waits if they exceed a limit, which can only
-	// wake the job too early.
-	count := 0
-	for _, wait := range children {
-		count += len(wait.ProcessIDs)
-	}
-	merged := registry.ChildWait{Any: true}
-	for _, wait := range children {
-		if len(wait.ProcessIDs) == 1 || count > registry.MaxChildren || len(parking.Children) == registry.MaxChildWaits-1 {
-			merged.ProcessIDs = append(merged.ProcessIDs, wait.ProcessIDs...)
-		} else {
-			parking.Children = append(parking.Children, wait)
-		}
-	}
-	if len(merged.ProcessIDs) > 0 {
-		parking.Children = append(parking.Children, merged)
-	}
-	for i := range parking.Children {
-		ids := &parking.Children[i].ProcessIDs
-		*ids = slices.Compact(slices.Sorted(slices.Values(*ids)))
-	}
-	return parking
-}
-
 // PreviousLease returns the lease of the attempt before the current one. It is zero for the first.
 func PreviousLease(job *registry.ProcessRecord) (lease registry.PastLease) {
 	if past := job.Runs.PastLeases; len(past) > 0 {
@@ -52,20 +20,8 @@ func PreviousLease(job *registry.ProcessRecord) (lease registry.PastLease) {
 	return lease
 }
 
-// Released reports that neither a signal that the job waits for, nor a late call or the end of a
-// provisional suspension, explains why it was woken. That leaves `holdfast job release`, after which the
-// operator expects a retry.
-func (j *Journal) Released(job *registry.ProcessRecord, waitsForSignals bool) bool {
-	previous := PreviousLease(job)
-	signaled := waitsForSignals && j.lastSignalMs >= previous.ClaimedAtMs
-	return previous.EndedAtMs > 0 && previous.Code == "" && !signaled && job.Runs.LateCall == nil
-}
-
-// Skipped completes the note that a signal or answer does not decode.
-func Skipped(note *Entry, why string) *Entry {
-	note.Kind, note.Error = KindSkipped, &Error{Message: rules.CutText(Truncate("skipped: "+why), 1024)}
-	return note
-}
+// LastSignalMs returns when the latest signal or answer arrived, or 0.
+func (j *Journal) LastSignalMs() uint64 { return j.lastSignalMs }
 
 // The codes of warnings about a handler's code, which are the same in all languages.
 const (
