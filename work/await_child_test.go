@@ -12,9 +12,8 @@ import (
 func TestAwaitChildren_FailsIfAnyChildNeedsTheParentsSerialKey(t *testing.T) {
 	var r work.Registry
 	worktest.Run(t, func(w *work.Worker) {
-		work.Handle(w, "child", func(context.Context, *work.Run, any) (int, error) {
-			time.Sleep(time.Minute)
-			return 1, nil
+		work.Handle(w, "child", func(ctx context.Context, run *work.Run, _ any) (time.Time, error) {
+			return work.Timer(ctx, run, "nap", time.Minute).Await(ctx)
 		})
 		work.Handle(w, "parent", func(ctx context.Context, run *work.Run, _ any) ([]int, error) {
 			_, err := work.SubmitAll(ctx, r, []work.Submission{

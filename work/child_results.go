@@ -118,15 +118,6 @@ func (c *call) childProgress(id string) progress {
 	return progressOf(jobs.WaitState{Condition: jobs.ChildCondition(id)})
 }
 
-// childOutcome returns the entry for a child that is known to have finished, or else nil.
-func (c *call) childOutcome(f *future) *journal.Entry {
-	child, ok := c.run.journal.children.finished[f.child.Child]
-	if !ok {
-		return nil
-	}
-	return child.Outcome(f.path, f.child)
-}
-
 // childResult returns the result of a child that has succeeded.
 func (c *call) childResult(ctx context.Context, start, outcome *journal.Entry) (registry.JSON, error) {
 	if start.Detached {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -92,11 +93,7 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 func (w *Worker) activeRuns() []*Run {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var runs []*Run
-	for run := range w.runs {
-		runs = append(runs, run)
-	}
-	return runs
+	return slices.Collect(maps.Keys(w.runs))
 }
 
 // await returns false if the time runs out before done is closed.

@@ -17,7 +17,7 @@ func (p *pass) droppedSteps(of *stepRun) (names []string) {
 			names = append(names, s.source)
 		}
 	}
-	return firstNames(names)
+	return journal.FirstNames(names)
 }
 
 func (r *Run) warnOfDropped(names []string) {

@@ -257,7 +257,8 @@ func ownDeadline(ctx, outer context.Context) bool {
 	return has && !deadline.Equal(inherited)
 }
 
-// create claims the future's name, and calls start unless the outcome is recorded.
+// create claims the future's name, and calls start unless the outcome is recorded, or the start of a timer or
+// signal wait.
 func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind journal.Kind, start func(c *call) error) *Future[T] {
 	if present(ctx, "run", run) != nil {
 		return f // Await reports it
@@ -272,10 +273,11 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 		return f
 	}
 	outcome, err := c.claim(ctx, c.step.path, f.path, kind)
+	started := c.replay.Start(f.path)
 	if kind == journal.KindSpawn && err == nil {
-		f.child = c.replay.Start(f.path)
+		f.child = started
 	}
-	if err == nil && outcome == nil {
+	if err == nil && outcome == nil && (started == nil || kind == journal.KindSpawn) {
 		err = f.adopt(c, start(c))
 	}
 	f.err = err
@@ -323,9 +325,6 @@ func Timer(ctx context.Context, run *Run, name string, d time.Duration) *Future[
 		return timeOf(start.DueMs()), nil
 	}
 	return f.create(ctx, run, name, journal.KindTimer, func(c *call) error {
-		if c.replay.Start(f.path) != nil {
-			return nil
-		}
 		delayMs := uint64(max(0, d/time.Millisecond))
 		if d%time.Millisecond > 0 {
 			delayMs++
@@ -355,20 +354,19 @@ func OnSignal[T any](ctx context.Context, run *Run, name string) *Future[T] {
 		}
 		return p.Outcome, err
 	}
-	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (T, error) {
-		signal := c.replay.Signal(outcome.Signal, outcome.Ordinal)
-		if signal == nil {
-			var none T
-			return none, c.missing(f.path, "signal")
-		}
-		return decodeResult[T](c, &journal.Entry{Name: outcome.Name, Sequence: outcome.Sequence, Value: signal.Value})
-	}
+	f.result = takenValue[T]
 	return f.create(ctx, run, name, journal.KindListen, func(c *call) error {
-		if c.replay.Start(f.path) != nil {
-			return nil
-		}
 		return c.recordStart(ctx, &journal.Entry{Kind: journal.KindListen, Path: f.path, Signal: name})
 	})
+}
+
+// takenValue decodes the signal or answer that an outcome refers to.
+func takenValue[T any](_ context.Context, c *call, outcome *journal.Entry) (none T, err error) {
+	taken := c.replay.Taken(outcome)
+	if taken == nil {
+		return none, c.missing(outcome.Path, "signal or answer")
+	}
+	return decodeResult[T](c, &journal.Entry{Name: outcome.Name, Sequence: outcome.Sequence, Value: taken.Sent()})
 }
 
 // awaitSignal blocks until the wait is offered a signal that decodes. The caller marks that as taken.

@@ -269,13 +269,6 @@ func (c *call) warnOfMissingVersion(path journal.Path) {
 	}
 }
 
-// passedOutcome is called when this attempt has recorded the outcome of a path.
-func (c *call) passedOutcome(path journal.Path) {
-	if c.replay.StoppedAt(path) {
-		c.passFrontier()
-	}
-}
-
 // runObserved is runOnce between the calls of the worker's hooks.
 func (c *call) runObserved(ctx context.Context, path journal.Path, fn func(context.Context) (any, error), o stepOptions) (entry *journal.Entry, err error) {
 	if c.run.hooks != nil {

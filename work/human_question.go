@@ -59,14 +59,7 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 		outcome, _, err := awaitAnswer[T](ctx, c, current, open)
 		return outcome, err
 	}
-	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (T, error) {
-		closing, _ := c.replay.Closing(outcome.Question)
-		if closing == nil {
-			var none T
-			return none, c.missing(f.path, "answer")
-		}
-		return decodeResult[T](c, &journal.Entry{Name: outcome.Name, Sequence: outcome.Sequence, Value: closing.Answer()})
-	}
+	f.result = takenValue[T]
 	return f.create(ctx, run, name, journal.KindQuestion, func(c *call) (err error) {
 		if err := rules.ValidatePresent("send", send); err != nil {
 			return c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", name, err)))
@@ -78,49 +71,6 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 		_, err = open(ctx, c, round{})
 		return err
 	})
-}
-
-// Ask is [Question] for handlers that use [Step]: each call asks a new question and waits for it, and
-// an error of send is returned. Errors: [ErrWaiting], [ErrNoAnswer].
-//
-// Deprecated: Use [Question]. Questions of one name are told apart by their order.
-func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration, send func(ctx context.Context, number uint64) error) (T, error) {
-	var none T
-	if err := cmp.Or(present(ctx, "run", run), rules.ValidatePresent("send", send)); err != nil {
-		return none, err
-	}
-	if name == "" {
-		return none, Fail(FailureCannotWait, invalid("name", "name is empty: give the question a name"))
-	}
-	if err := run.checkSuspendable(); err != nil {
-		return none, err
-	}
-	ctx = unwatched(ctx)
-	c := run.enter(ctx, deprecatedCall)
-	defer c.leave()
-	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
-		next = round{path: journal.Path("").Child(name), n: previous.n + 1}
-		if next.number, err = countedStep(ctx, c, rules.QuestionStep+name, func(context.Context) (uint64, error) { return jobs.NewQuestionNumber(), nil }); err != nil {
-			return next, err
-		}
-		next.untilMs, err = countedStep(ctx, c, fmt.Sprint(rules.AskedStep, next.number), func(ctx context.Context) (int64, error) {
-			now, err := clusterClock(ctx, run.registry)
-			if err != nil {
-				return 0, err
-			}
-			return next.send(ctx, run, previous, now, within, send)
-		})
-		return next, err
-	}
-	first, err := open(ctx, c, round{})
-	if err != nil {
-		return none, err
-	}
-	outcome, answer, err := awaitAnswer[T](ctx, c, first, open)
-	if err == nil && outcome.Failure() {
-		err = ErrNoAnswer
-	}
-	return answer, err
 }
 
 // round is one sending of a question. There is another after each answer that does not decode.

@@ -78,11 +78,8 @@ func jobOf(record registry.ProcessRecord) Job {
 	if record.FirstStarted != nil {
 		job.StartedAt = timeOf(record.FirstStarted.StartedAtMs)
 	}
-	for _, label := range record.Policy.Labels {
-		if job.Labels == nil {
-			job.Labels = make(map[string]string)
-		}
-		job.Labels[label.Key] = label.Value
+	if len(record.Policy.Labels) > 0 {
+		job.Labels = labelMap(record.Policy.Labels)
 	}
 	return job
 }

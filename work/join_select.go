@@ -290,8 +290,8 @@ func (g *group) recordChildren(ctx context.Context, c *call) error {
 		if m.child == nil || m.recorded(c) != nil || seen[m] {
 			continue
 		}
-		if outcome := c.childOutcome(m); outcome != nil && (outcome.Failure() || m.child.Detached) {
-			writes, seen[m] = append(writes, journal.Write{Entry: outcome}), true
+		if child := c.run.journal.children.finished[m.child.Child]; child != nil && (child.Failed() || m.child.Detached) {
+			writes, seen[m] = append(writes, journal.Write{Entry: child.Outcome(m.path, m.child)}), true
 		}
 	}
 	slices.SortStableFunc(writes, func(a, b journal.Write) int { return cmp.Compare(a.Entry.EndedMs, b.Entry.EndedMs) })

@@ -70,13 +70,6 @@ type pass struct {
 // errReturned stops the goroutines that outlive their handler or step.
 var errReturned = errors.New("the handler or step that this call belongs to has already returned")
 
-// divergence stops a pass in which a stand-in error led the handler off its recorded course.
-type divergence struct{ step string }
-
-func (d divergence) Error() string {
-	return fmt.Sprintf("the handler restarts, because it did not repeat step %q as recorded", d.step)
-}
-
 // begin makes p the current pass, and returns the handler's context.
 func (p *pass) begin(run *Run) context.Context {
 	strict, leased := rules.Strict(&run.process), run.lease.Context()
@@ -246,14 +239,6 @@ func (p *pass) checkReturn(ctx context.Context, err error) {
 	}
 }
 
-// warnOfFailedStep is called when the handler carries on, which it may do after a failed Step.
-func (p *pass) warnOfFailedStep() {
-	if p.failedStep != "" {
-		p.run.warnOnce("handler carried on after work.Step failed; the failure is not recorded, so the step may run again in a replay: use work.Do", p.failedStep)
-		p.failedStep = ""
-	}
-}
-
 // warnOnce logs a problem of the handler's code once per worker and job kind.
 func (r *Run) warnOnce(message, step string) {
 	kind := r.process.Identity.Kind
@@ -298,18 +283,13 @@ func (p *pass) unusedSteps() (names []string) {
 			names = append(names, strings.TrimPrefix(entry.Path.String(), rules.QuestionStep))
 		}
 	}
-	return firstNames(names)
+	return journal.FirstNames(names)
 }
 
 func (p *pass) startReplay() {
 	j := &p.run.journal
 	p.replay, p.running = journal.NewReplay(j.entries, j.inherited, !p.noStandIns), make(map[*stepRun]bool)
 	p.resolving = make(map[journal.Path]bool)
-}
-
-func firstNames(names []string) []string {
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	return names[:min(len(names), registry.MaxPreviewed)]
 }
 
 // reportUnused logs the recorded steps that do not fit the handler, and shows them on the job. It is
@@ -331,5 +311,5 @@ func (r *Run) reportUnused() {
 		r.recordWarning("", fmt.Sprintf("%s: %q", message, names))
 	}
 	report(journal.UnreachedWarning, j.pass.unusedSteps())
-	report("recorded steps have fields that the handler's types lack", firstNames(j.reshaped))
+	report("recorded steps have fields that the handler's types lack", journal.FirstNames(j.reshaped))
 }

@@ -41,8 +41,8 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 			if err := c.refresh(ctx, f.check(c).Condition); err != nil {
 				return nil, err
 			}
-			if outcome := c.childOutcome(&f.future); outcome != nil {
-				return outcome, nil
+			if child := c.run.journal.children.finished[f.child.Child]; child != nil {
+				return child.Outcome(f.path, f.child), nil
 			}
 			if err := c.awaitEvent(ctx, c.waitFor(ctx, f.check)); err != nil {
 				return nil, err

@@ -276,24 +276,6 @@ func (c *call) prepareStart(ctx context.Context, step string) error {
 	return check()
 }
 
-// alignmentTime is how long another goroutine may take to replay its results after a stand-in.
-const alignmentTime = 250 * time.Millisecond
-
-// awaitAlignment restarts the handler if a stand-in error has led it to this call.
-func (c *call) awaitAlignment(step string) error {
-	const interval = 5 * time.Millisecond
-	for waited := time.Duration(0); ; waited += interval {
-		diverging := c.replay.Diverges(step)
-		if diverging == "" {
-			return nil
-		}
-		if waited >= alignmentTime {
-			return c.end(divergence{diverging})
-		}
-		c.run.journal.unlocked(func() { time.Sleep(interval) })
-	}
-}
-
 // checkEventLimit keeps a step from running if its result could not be recorded.
 func (c *call) checkEventLimit(name string) error {
 	if events := c.run.journal.read; events >= registry.MaxEventsPerProcess {

@@ -167,7 +167,10 @@ func (c *call) block(ctx context.Context, w *wait) error {
 			}
 			sleep = min(sleep, interval-time.Since(polled))
 		}
-		c.sleep(ctx, w, sleep)
+		if left := c.run.journal.until(w.UntilMs); left > 0 {
+			sleep = min(sleep, left)
+		}
+		c.sleepUnlocked(ctx, nil, c.nextChange(), sleep)
 	}
 }
 
@@ -196,15 +199,6 @@ func (c *call) poll(ctx context.Context, w *wait) {
 	} else if time.Since(j.readAt) >= pollInterval {
 		_ = c.run.readJournal(ctx, j.reads+1)
 	}
-}
-
-// sleep returns when the condition of a wait may have changed, and after longest at the latest.
-func (c *call) sleep(ctx context.Context, w *wait, longest time.Duration) {
-	j := &c.run.journal
-	if left := j.until(w.UntilMs); left > 0 {
-		longest = min(longest, left)
-	}
-	c.sleepUnlocked(ctx, nil, c.nextChange(), longest)
 }
 
 // recheckInterval bounds a sleep, so that a call under context.WithoutCancel notices a drain or a
@@ -311,16 +305,3 @@ func (r *Run) checkSuspendable() error {
 	}
 	return nil
 }
-
-// passedWait notes that the handler got past a deprecated wait whose condition was met at a time.
-// Such a wait records no outcome, so only the time shows that no earlier attempt got past it.
-func (p *pass) passedWait(metAtMs uint64) {
-	if previous := journal.PreviousLease(&p.run.process); previous.EndedAtMs > 0 && metAtMs > previous.EndedAtMs {
-		p.run.journal.progressed = true
-		p.passFrontier()
-	}
-}
-
-// passFrontier notes that the handler has passed the point at which the previous attempt stopped.
-// With goroutines, that attempt may have stopped at other points as well.
-func (p *pass) passFrontier() { p.beyond = p.beyond || !p.concurrent }

@@ -159,7 +159,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "step_lost", Breaks: "a step's result is not recorded",
-			Edits: []variant.Edit{{File: "work/step_deprecated.go", Old: `if err = c.record(ctx, entry); err != nil {`, New: `if err != nil {`}},
+			Edits: []variant.Edit{{File: "work/deprecated_step.go", Old: `if err = c.record(ctx, entry); err != nil {`, New: `if err != nil {`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{

@@ -42,6 +42,6 @@ func journalRules() []Mutant {
 		rule("no_stand_in", "a failed Step gets the next result", counted, "call.StandIn != nil && r.standIns", "false", "TestStep_InALoopGetsItsOwnResult"),
 		rule("inner_counts", "a replay does not skip nested counts", counted, "r.skip(f, e.Used)", "", "TestStep_ReplaySkipsNestedCalls"),
 		rule("overlap_replays", "overlapping Steps are replayed", counted, "if e.Overlapped {", "if false {", "TestStep_ReplayOfOverlappingCallsFailsTheJob"),
-		rule("stand_in_misleads", "a step runs because of a stand-in error", "work/step_call.go", `if diverging == "" {`, "if true {", "TestStep_RetryLoopWorksAsReleased"),
+		rule("stand_in_misleads", "a step runs because of a stand-in error", "work/deprecated_step.go", `if diverging == "" {`, "if true {", "TestStep_RetryLoopWorksAsReleased"),
 	}
 }

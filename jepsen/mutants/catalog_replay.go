@@ -49,7 +49,7 @@ func replayRules() []Mutant {
 			with("race timers", "a strict replay writes"),
 		rule("expires_early", "a replay waits no longer than the first run did", order, "longestDelayOutsideSteps)) + c.run.replayTimeout()", "longestDelayOutsideSteps))", "TestReplayOrder_FanOutWithOtherDelaysDoesNotRestart").
 			with("race", "waits for its timeout"),
-		rule("not_provisional", "a suspension has no fallback wake", suspend, "p.parking.Provisional = p.named", "p.parking.Provisional = false", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").
+		rule("not_provisional", "a suspension has no fallback wake", suspend, "preferred.Parking(read, p.named)", "preferred.Parking(read, false)", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").
 			with("request", "never sent"),
 		rule("map_unbounded", "Map ignores its limit", "work/map.go", "min(limit, len(items))", "len(items)", "TestMap_RunsEveryItemWithinItsLimit").
 			with("map", "exceeds its limit"),

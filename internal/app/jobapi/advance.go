@@ -103,15 +103,15 @@ func (d *advance) loadJournal(ctx context.Context, caughtUp func() error) error 
 	return d.refresh(ctx)
 }
 
-// store writes entries and adds them to the journal.
-func (d *advance) store(ctx context.Context, writes []journal.Write) error {
+// store writes entries and adds them to the journal. Progress reports share their commit.
+func (d *advance) store(ctx context.Context, writes []journal.Write, reports ...journal.Write) error {
 	for _, w := range writes {
 		if err := d.offload(ctx, w.Entry); err != nil {
 			return err
 		}
 	}
 	traced, attached := d.withTrace(writes)
-	if err := d.write(ctx, traced); err != nil {
+	if err := d.write(ctx, append(reports, traced...)); err != nil {
 		return err
 	}
 	d.traceStored = d.traceStored || attached
@@ -140,7 +140,8 @@ func (a *attempt) write(ctx context.Context, writes []journal.Write) error {
 			if slices.ContainsFunc(writes[:len(appends)], func(w journal.Write) bool { return w.Child != nil }) {
 				return jobs.Fatal(rules.FailureInvalidStep, "cannot spawn children: %v", err)
 			}
-			return jobs.Fatal(rules.FailureOutput, "the outcome of %q cannot be stored: %v", writes[0].Entry.Path, err)
+			last := writes[len(appends)-1].Entry
+			return jobs.Fatal(rules.FailureOutput, "cannot store %s %q: %v", last.Kind, last.Path, err)
 		} else if err != nil {
 			return err
 		}

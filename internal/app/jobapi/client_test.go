@@ -19,7 +19,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-func TestASubmissionIsTheSameAsInGo(t *testing.T) {
+func TestSubmitJobs_RegistersTheSameAsGo(t *testing.T) {
 	a := start(t, 3, nil)
 	a.twice("SubmitJobs", `{"jobs": [{"kind": "job", "id": "plain", "input": {"n": 9007199254740993}}, {"kind": "job", "id": "full", "priority": 3,
 		"attempts": 0, "backoff": {"first_ms": 5, "longest_ms": 50}, "attempt_timeout_ms": 1000, "timeout_ms": 600000, "cleanup_timeout_ms": 3000,
@@ -46,7 +46,7 @@ func TestASubmissionIsTheSameAsInGo(t *testing.T) {
 		has(`{"jobs": [{"id": "u1", "duplicate": false}, {"id": "u1", "duplicate": true}]}`)
 }
 
-func TestAnInvalidRequestChangesNothing(t *testing.T) {
+func TestJobs_InvalidRequestChangesNothing(t *testing.T) {
 	a := start(t, 1, nil)
 	for _, method := range pb.Jobs_ServiceDesc.Methods {
 		if r := a.call(method.MethodName, `{}`).has(`{"code": "InvalidArgument"}`); r.at("field").value == nil {
@@ -65,7 +65,7 @@ func TestAnInvalidRequestChangesNothing(t *testing.T) {
 	a.call("AwaitJob", `{"job_id": "first", "wait_ms": 60001}`).has(`{"field": "wait_ms"}`)
 }
 
-func TestOneCallSubmitsAndAwaits(t *testing.T) {
+func TestSubmitJobs_AwaitsASingleJob(t *testing.T) {
 	a := start(t, 3, nil)
 	result := make(chan []byte)
 	go func() {
@@ -79,7 +79,7 @@ func TestOneCallSubmitsAndAwaits(t *testing.T) {
 	a.call("AwaitJob", `{"job_id": "j", "wait_ms": 60000}`).has(`{"state": "completed", "result": 7, "attempts": 1}`)
 }
 
-func TestARepeatedSignalArrivesOnce(t *testing.T) {
+func TestSignalJob_RepeatArrivesOnce(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	const signal = `{"job_id": "j", "name": "go", "value": 1, "request_id": "r"}`
@@ -92,7 +92,7 @@ func TestARepeatedSignalArrivesOnce(t *testing.T) {
 	a.call("SignalJob", `{"job_id": "j", "name": "go", "request_id": "other"}`).has(`{"code": "Terminal"}`)
 }
 
-func TestARepeatedAnswerAnswersOneQuestion(t *testing.T) {
+func TestAnswerJob_RepeatAnswersOneQuestion(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	const answer = `{"job_id": "j", "value": true, "request_id": "r"}`
@@ -109,7 +109,7 @@ func TestARepeatedAnswerAnswersOneQuestion(t *testing.T) {
 	a.get("j").has(`{"questions": [{"name": "b"}]}`)
 }
 
-func TestSchedulesAreDeclared(t *testing.T) {
+func TestScheduleJobs_DeclaresSchedules(t *testing.T) {
 	a := start(t, 1, nil)
 	const schedule = `{"name": "tick", "cron": %q, "job": {"kind": "job", "input": 5}, "overlap": "skip"}`
 	a.twice("ScheduleJobs", `{"worker_id": "w", "schedules": [`+schedule+`, `+schedule+`]}`, "0 3 1 1 *", "@every 1s").has(`{"warnings": []}`)
@@ -118,7 +118,7 @@ func TestSchedulesAreDeclared(t *testing.T) {
 	a.call("ScheduleJobs", `{"worker_id": "w", "schedules": [`+schedule+`, {"name": "tick", "cron": "@daily", "job": {"kind": "job"}}]}`, "@hourly").has(`{"field": "schedules[1].name"}`)
 }
 
-func TestATokenIsLimitedToItsKinds(t *testing.T) {
+func TestToken_IsLimitedToItsKinds(t *testing.T) {
 	authority, err := certs.NewAuthority()
 	check(t, err)
 	dir := t.TempDir()

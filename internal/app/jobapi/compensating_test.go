@@ -10,7 +10,7 @@ import (
 
 const spawnRefund = `"records": [{"path": "refund", "spawn": {"job": {"kind": "job"}, "compensating": true}}]`
 
-func TestCompensatingChildSurvivesAnEarlierCancelAPruneAndARestart(t *testing.T) {
+func TestCompensatingChild_SurvivesAnEarlierCancelAPruneAndARestart(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("older", "")
 	a.poll().finish(`"result": 1`)
@@ -37,7 +37,7 @@ func TestCompensatingChildSurvivesAnEarlierCancelAPruneAndARestart(t *testing.T)
 	}
 }
 
-func TestCompensatingChildIsACleanupChildInFormat3(t *testing.T) {
+func TestCompensatingChild_IsACleanupChildInFormat3(t *testing.T) {
 	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 3 })
 	a.submit("j", "")
 	a.poll().advance(spawnRefund)

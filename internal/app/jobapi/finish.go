@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -46,13 +45,13 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 }
 
 func (a *attempt) succeed(ctx context.Context, finish *pb.JobFinish) error {
-	if unreached := finish.Unreached; len(unreached) > 0 {
+	if len(finish.Unreached) > 0 {
 		var names []string
-		for _, path := range slices.Compact(slices.Sorted(slices.Values(unreached))) {
+		for _, path := range finish.Unreached {
 			names = append(names, journal.Path(path).String())
 		}
-		message := journal.Truncate(fmt.Sprintf("%s: %q", journal.UnreachedWarning, names[:min(len(names), registry.MaxPreviewed)]))
-		_ = a.write(ctx, []journal.Write{{Entry: &journal.Entry{Kind: journal.KindWarning, Error: &journal.Error{Message: message}}}}) // no reason to lose the result
+		warning := journal.Warning("", fmt.Sprintf("%s: %q", journal.UnreachedWarning, journal.FirstNames(names)))
+		_ = a.write(ctx, []journal.Write{{Entry: warning}}) // no reason to lose the result
 	}
 	var err error
 	if finish.GetLargeResult() != nil {

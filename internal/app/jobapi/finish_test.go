@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestAReplayFailureUsesNoAttempt(t *testing.T) {
+func TestFinishJobs_ReplayFailureUsesNoAttempt(t *testing.T) {
 	a := start(t, 1, nil)
 	release := func(id string) {
 		_, err := a.registry.UpdateProcess(t.Context(), id, registry.ProcessUpdate{NotBefore: new(registry.Moment)})
@@ -36,7 +36,7 @@ func TestAReplayFailureUsesNoAttempt(t *testing.T) {
 	a.get("cleans").has(`{"state": "running"}`)
 }
 
-func TestContinueIsRejectedAfterACleanup(t *testing.T) {
+func TestContinue_IsRejectedAfterACleanup(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	x := a.poll()
@@ -52,7 +52,7 @@ func TestContinueIsRejectedAfterACleanup(t *testing.T) {
 	a.poll().has(`{"journal": [{"path": "charge"}]}`)
 }
 
-func TestContinueIsRejectedAfterACompensation(t *testing.T) {
+func TestContinue_IsRejectedAfterACompensation(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	x := a.poll()

@@ -28,7 +28,7 @@ func version(n int) string {
 	return fmt.Sprintf(`, "handler_versions": [{"kind": "job", "version": %d}]`, n)
 }
 
-func TestHandlerVersionMakesAJobStrictAndDerivesItsChildsKeys(t *testing.T) {
+func TestHandlerVersion_MakesAJobStrictAndDerivesItsChildsKeys(t *testing.T) {
 	a := start(t, 3, nil)
 	a.submit("order", "")
 	parent := attempt{a, a.pollAs(version(2), 30_000).at("attempts", 0)}
@@ -45,7 +45,7 @@ func TestHandlerVersionMakesAJobStrictAndDerivesItsChildsKeys(t *testing.T) {
 	a.pollAs(version(3), 0).has(`{"attempts": [{"lease": {"job_id": "order"}, "handler_version": 2}]}`)
 }
 
-func TestHandlerVersionIsNotSetByAnAbandonedPoll(t *testing.T) {
+func TestHandlerVersion_IsNotSetByAnAbandonedPoll(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("order", "")
 	const poll = `{"worker": {"id": "w", "kinds": ["job"] %s}, "poll_id": "abandoned", "lease_ms": 600000, %s}`
@@ -61,7 +61,7 @@ func TestHandlerVersionIsNotSetByAnAbandonedPoll(t *testing.T) {
 	a.pollsNothing("")
 }
 
-func TestHandlerVersionIsValidated(t *testing.T) {
+func TestHandlerVersion_IsValidated(t *testing.T) {
 	a := start(t, 1, nil)
 	for _, fields := range []string{
 		version(0), version(rules.MaxHandlerVersion + 1),
@@ -74,7 +74,7 @@ func TestHandlerVersionIsValidated(t *testing.T) {
 	}
 }
 
-func TestHandlerVersionWaitsForFormat4(t *testing.T) {
+func TestHandlerVersion_WaitsForFormat4(t *testing.T) {
 	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 3 })
 	a.submit("order", "")
 	if r := a.pollAs(version(1), 30_000).String(); !strings.Contains(strings.ToLower(r), "overloaded") || !strings.Contains(r, "--hold-format") {

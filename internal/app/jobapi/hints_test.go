@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestHintsAreReplayedWithTheirResult(t *testing.T) {
+func TestHints_AreReplayedWithTheirResult(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	x := a.poll()
@@ -30,7 +30,7 @@ func TestHintsAreReplayedWithTheirResult(t *testing.T) {
 	a.holds(x.at("journal", 2, "large_value"), "j", "3", text)
 }
 
-func TestInvalidHintsFailTheJob(t *testing.T) {
+func TestHints_InvalidOnesFailTheJob(t *testing.T) {
 	a := start(t, 1, nil)
 	for id, hints := range map[string]string{
 		"array":     `[1]`,
@@ -42,7 +42,7 @@ func TestInvalidHintsFailTheJob(t *testing.T) {
 	}
 }
 
-func TestRequiredHintsKeepAJobFromOlderWorkers(t *testing.T) {
+func TestHints_RequiredOnesKeepAJobFromOlderWorkers(t *testing.T) {
 	a := start(t, 1, nil)
 	for _, required := range []bool{true, false} {
 		a.submit(fmt.Sprint(required), "")

@@ -6,13 +6,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 const day = 86_400_000
 
-func TestStepsAreRecordedOnceAndReplayed(t *testing.T) {
+func TestStep_IsRecordedOnceAndReplayed(t *testing.T) {
 	a := start(t, 3, nil)
 	a.submit("j", `, "attempts": 2, "backoff": {"first_ms": 1}`)
 	x := a.poll()
@@ -36,7 +37,7 @@ func TestStepsAreRecordedOnceAndReplayed(t *testing.T) {
 	}
 }
 
-func TestInvalidRecordsFailTheJob(t *testing.T) {
+func TestAdvanceJobs_InvalidRecordFailsTheJob(t *testing.T) {
 	a := start(t, 1, nil)
 	for i, fields := range []string{
 		`"records": [{"path": "a//b", "result": 1}]`, `"records": [{"path": "work.x", "timer_ms": 1}]`, `"records": [{"path": "a"}]`,
@@ -51,7 +52,7 @@ func TestInvalidRecordsFailTheJob(t *testing.T) {
 	}
 }
 
-func TestBackoffs(t *testing.T) {
+func TestBackoff_WaitsInTheWorkerOrInTheQueue(t *testing.T) {
 	a := start(t, 1, nil)
 	const failure = `"records": [{"path": "a", "failure": {"failure": {"retry_after_ms": %d}}}], "waits": [{"path": "a"}]`
 	a.submit("short", "")
@@ -67,7 +68,7 @@ func TestBackoffs(t *testing.T) {
 	a.poll().advance(`"waits": [{"path": "a"}], "suspend": true`).has(`{"state": "running", "resolved": [{"path": "a"}]}`)
 }
 
-func TestASelectTakesOnlyASignalThatDecodes(t *testing.T) {
+func TestSelect_TakesOnlyASignalThatDecodes(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	path := journal.GroupSelect.Path("", []journal.Path{"ok", "ok timeout"})
@@ -88,7 +89,7 @@ func TestASelectTakesOnlyASignalThatDecodes(t *testing.T) {
 	}
 }
 
-func TestTimersFireInTheOrderOfTheirDeadlines(t *testing.T) {
+func TestTimer_FiresInTheOrderOfDeadlines(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	const waits = `"waits": [{"path": "never"}, {"path": "second"}, {"path": "first"}]`
@@ -98,7 +99,7 @@ func TestTimersFireInTheOrderOfTheirDeadlines(t *testing.T) {
 	a.poll().advance(waits).has(`{"resolved": [{"path": "first", "done": true}, {"path": "second"}]}`)
 }
 
-func TestAQuestionKeepsItsDeadlineAfterABadAnswer(t *testing.T) {
+func TestQuestion_KeepsItsDeadlineAfterABadAnswer(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	x := a.poll()
@@ -121,7 +122,7 @@ func TestAQuestionKeepsItsDeadlineAfterABadAnswer(t *testing.T) {
 	a.call("AnswerJob", `{"job_id": "j", "value": true}`).has(`{"code": "ReplayConflict"}`)
 }
 
-func TestAGroupOfChildrenWakesItsParentOnce(t *testing.T) {
+func TestGroup_WakesItsParentOnce(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("parent", `, "priority": 2, "labels": {"tenant": "a"}`)
 	const waits = `"waits": [{"path": "a", "group": 1, "settle": true}, {"path": "b", "group": 1, "settle": true}]`
@@ -143,7 +144,7 @@ func TestAGroupOfChildrenWakesItsParentOnce(t *testing.T) {
 	a.call("ReadJournal", `{"job_id": "parent"}`).has(`{"journal": [{"child_kind": "job"}, {}, {"path": "b", "value": "done"}]}`)
 }
 
-func TestContinueRepeatsAnInterruptedStepUnlessAnotherFollowed(t *testing.T) {
+func TestContinue_RepeatsAnInterruptedStepUnlessAnotherFollowed(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	x := a.poll()
@@ -154,7 +155,7 @@ func TestContinueRepeatsAnInterruptedStepUnlessAnotherFollowed(t *testing.T) {
 	a.poll().has(`{"journal": [{"path": "replaced"}]}`)
 }
 
-func TestOnlyTheEndOfAGroupPreventsASuspension(t *testing.T) {
+func TestGroup_OnlyItsEndPreventsASuspension(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("parent", "")
 	x := a.poll()
@@ -177,7 +178,7 @@ func TestOnlyTheEndOfAGroupPreventsASuspension(t *testing.T) {
 	a.poll().advance(`"suspend": true, ` + waits).has(`{"state": "running", "resolved": [{"value": 1}, {}, {"value": 2}]}`)
 }
 
-func TestASuspendedJobSurvivesAPruneAndASnapshot(t *testing.T) {
+func TestSuspension_SurvivesAPruneAndASnapshot(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("parent", "")
 	x := a.poll()
@@ -201,7 +202,7 @@ func TestASuspendedJobSurvivesAPruneAndASnapshot(t *testing.T) {
 	x.advance(`"waits": [{"path": "unread"}]`).has(`{"resolved": [{"error": {"code": "child_deleted"}}]}`)
 }
 
-func TestLargeValuesComeInPages(t *testing.T) {
+func TestReadJournal_ReturnsLargeValuesInPages(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("parent", "")
 	x, large := a.poll(), strings.Repeat("x", 900_000)
@@ -216,7 +217,7 @@ func TestLargeValuesComeInPages(t *testing.T) {
 	a.call("ReadJournal", `{"job_id": "parent", "after": %s}`, after).has(`{"journal": [{"path": "c", "value": %q}], "journal_after": null}`, large)
 }
 
-func TestWhatCannotBeReplayedMatchesNoCall(t *testing.T) {
+func TestPollJobs_UnreplayableEntryMatchesNoCall(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	for key, payload := range map[string]string{"work.outcome:future": `{"kind": "newer"}`, "work.step:2:loop": `{"name": "loop", "value": 2}`, "work.outcome:s/empty": `{"kind": "result"}`} {
@@ -224,4 +225,39 @@ func TestWhatCannotBeReplayedMatchesNoCall(t *testing.T) {
 		check(t, err)
 	}
 	a.poll().has(`{"journal": [{"type": "other"}, {"type": "other"}, {"type": "other"}]}`)
+}
+
+func TestBackoff_LimitIsForEachBackoff(t *testing.T) {
+	a := start(t, 1, nil)
+	const failure = `"records": [{"path": "%d", "failure": {"failure": {"retry_after_ms": %d}}}], "waits": [{"path": "%[1]d"}], "suspend": true, "cleaning_up": true`
+	a.submit("j", "")
+	x := a.poll()
+	for step := range 4 {
+		x.advance(failure, step, 2000).has(`{"state": "running"}`)
+	}
+	a.call("CancelJob", `{"job_id": "j"}`)
+	for step := 4; step < 8; step++ {
+		x.advance(failure, step, 60_000).has(`{"state": "running"}`)
+	}
+	x.advance(failure, 8, 120_000).has(`{"state": "ended"}`)
+}
+
+func TestAdvanceJobs_ProgressSharesTheLogEntryOfAResult(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	x := a.poll()
+	applied := func() (index uint64) {
+		check(t, a.nodes.Nodes[0].Read(t.Context(), func(v fsm.View) { index = v.Position().Index }))
+		return index
+	}
+	const requests = 20
+	before := applied()
+	for i := range requests {
+		a.call("AdvanceJobs", `{"attempts": [{"lease": %s, "records": [{"progress": %d, "progress_number": %[2]d}, {"path": "%[2]d", "result": 1}]}]}`, x.at("lease"), i).
+			has(`{"statuses": [{"state": "running"}]}`)
+	}
+	if entries := applied() - before; entries >= 2*requests { // the leader adds a few of its own
+		t.Errorf("%d requests took %d log entries", requests, entries)
+	}
+	a.get("j").has(`{"progress": %d}`, requests-1)
 }

@@ -28,7 +28,7 @@ func (a *api) holds(stored reply, id, entry, value string) {
 	}
 }
 
-func TestLargeValuesOfAJob(t *testing.T) {
+func TestLargeValues_OfInputStepAndResult(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("format", "")
 	a.poll().finish(`"result": 1`)
@@ -53,7 +53,7 @@ func TestLargeValuesOfAJob(t *testing.T) {
 	a.holds(a.get("j").has(`{"state": "completed", "result": null, "input": null}`).at("large_result"), "j", "result", marginal)
 }
 
-func TestAParentCopiesOnlyADetachedChildsLargeResult(t *testing.T) {
+func TestLargeValues_ParentCopiesOnlyADetachedChildsResult(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("parent", "")
 	parent := a.poll()

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestARepeatedPollGetsTheSameJobsFromANewLeader(t *testing.T) {
+func TestPollJobs_RepeatGetsTheSameJobsFromANewLeader(t *testing.T) {
 	a := start(t, 3, nil)
 	for i := range 3 {
 		a.submit(fmt.Sprint("j", i), "")
@@ -23,7 +23,7 @@ func TestARepeatedPollGetsTheSameJobsFromANewLeader(t *testing.T) {
 	a.poll().has(`{"lease": {"job_id": "j2"}}`)
 }
 
-func TestARepeatEndsAPollThatIsStillWaiting(t *testing.T) {
+func TestPollJobs_RepeatEndsTheWaitingOriginal(t *testing.T) {
 	a := start(t, 1, nil)
 	abandoned := make(chan struct{})
 	go func() {
@@ -44,7 +44,7 @@ func TestARepeatEndsAPollThatIsStillWaiting(t *testing.T) {
 	<-abandoned
 }
 
-func TestAnAtMostOnceJobStartsOnlyWhenItsWorkerConfirms(t *testing.T) {
+func TestPollJobs_AtMostOnceJobStartsOnlyWhenConfirmed(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", `, "once": true`)
 	a.poll().finish(`"release": true`)
@@ -55,7 +55,7 @@ func TestAnAtMostOnceJobStartsOnlyWhenItsWorkerConfirms(t *testing.T) {
 	a.get("j").has(`{"state": "abandoned"}`)
 }
 
-func TestASupersededWorkerChangesNothing(t *testing.T) {
+func TestLease_SupersededWorkerChangesNothing(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", `, "backoff": {"first_ms": 1}`)
 	stale := a.poll()
@@ -79,7 +79,7 @@ func TestASupersededWorkerChangesNothing(t *testing.T) {
 	a.get("j").has(`{"result": 2, "failures": 1}`)
 }
 
-func TestHowAttemptsEnd(t *testing.T) {
+func TestFinishJobs_RetriesReleasesOrFinishes(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", `, "backoff": {"first_ms": 1}`)
 	a.poll().finish(`"release": true`).has(`{"state": "ended"}`)
@@ -101,7 +101,7 @@ func TestHowAttemptsEnd(t *testing.T) {
 	}
 }
 
-func TestOneJobsErrorSparesTheOthersInItsRequest(t *testing.T) {
+func TestJobs_ErrorOfOneAttemptSparesTheOthers(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("bad", "")
 	a.submit("good", "")
@@ -112,7 +112,7 @@ func TestOneJobsErrorSparesTheOthersInItsRequest(t *testing.T) {
 	a.call("ReadJournal", `{"job_id": "bad"}`).has(`{"journal": [{"path": "paid"}]}`)
 }
 
-func TestCancellation(t *testing.T) {
+func TestCancelJob_StopsTheJobOrLetsItCleanUp(t *testing.T) {
 	a := start(t, 1, nil)
 	const wait = `"records": [{"path": "never", "signal": "never"}], "waits": [{"path": "never"}]`
 	a.submit("plain", "")
@@ -148,7 +148,7 @@ func TestCancellation(t *testing.T) {
 	}
 }
 
-func TestAFullStateDelaysAStepUntilItsJobIsCanceled(t *testing.T) {
+func TestAdvanceJobs_FullStateDelaysAStepUntilItsJobIsCanceled(t *testing.T) {
 	a := start(t, 1, func(c *node.Config) { c.Limits.StateBytes = 1 << 20 })
 	a.submit("j", "")
 	x, large := a.poll(), strings.Repeat("x", 200_000)
@@ -170,7 +170,7 @@ func TestAFullStateDelaysAStepUntilItsJobIsCanceled(t *testing.T) {
 	a.get("j").has(`{"state": "cancelled"}`)
 }
 
-func TestASuspensionFreesASlotUnderALimit(t *testing.T) {
+func TestSuspension_FreesASlotUnderALimit(t *testing.T) {
 	a := start(t, 1, nil)
 	check(t, a.registry.SetLimit(t.Context(), registry.LimitTarget{Key: "k"}, registry.Limit{Running: new(uint64(1))}))
 	a.submit("first", `, "limit_keys": ["k"]`)
@@ -181,13 +181,13 @@ func TestASuspensionFreesASlotUnderALimit(t *testing.T) {
 	a.poll().has(`{"lease": {"job_id": "second"}}`)
 }
 
-func TestWorkersNeedFormat3(t *testing.T) {
+func TestPollJobs_NeedsFormat3(t *testing.T) {
 	a := start(t, 1, func(c *node.Config) { c.HoldFormat = 2 })
 	a.submit("j", "")
 	a.call("PollJobs", `{`+worker+`, "poll_id": "p", "lease_ms": 1000, "limit": 1}`).has(`{"code": "Overloaded", "field": "format"}`)
 }
 
-func TestAPlainProcessCanBeRunAsAJob(t *testing.T) {
+func TestPollJobs_RunsAPlainProcess(t *testing.T) {
 	a := start(t, 1, nil)
 	a.call("RegisterProcess", `{"registration": {"id": "j", "input": {"type": "external"}, "disposition": "rerunnable", "identity": {"kind": "job"}}}`)
 	x := a.poll()

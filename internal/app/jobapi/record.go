@@ -24,16 +24,17 @@ func needsJournal(r *pb.JobRecord) bool {
 // record stores the records of a request. An invalid one fails the job, but only after the others have
 // been stored, because their effects have happened.
 func (d *advance) record(ctx context.Context) error {
-	var writes []journal.Write
+	var reports, writes []journal.Write
 	var firstInvalid error
 	var unspawned []string
 	entries, children := make([]*journal.Entry, len(d.in.Records)), 0
 	for i, r := range d.in.Records {
 		if r.GetProgress() != nil {
-			if err := d.reportProgress(ctx, r); journal.NeverStored(err) {
+			if err := registry.CheckJSON("progress", r.GetProgress()); err != nil {
 				firstInvalid = cmp.Or[error](firstInvalid, jobs.Fatal(rules.FailureOutput, "cannot store progress: %v", err))
-			} else if err != nil {
-				return err
+			} else {
+				report := &journal.Entry{Kind: journal.KindProgress, Value: r.GetProgress(), FencingToken: d.lease.FencingToken, N: r.ProgressNumber}
+				reports = append(reports, journal.Write{Entry: report})
 			}
 			continue
 		}
@@ -67,9 +68,9 @@ func (d *advance) record(ctx context.Context) error {
 			journal.DowngradeCompensating(writes)
 		}
 	}
-	err := d.store(ctx, writes)
+	err := d.store(ctx, writes, reports...)
 	// Warnings must not keep a job from finishing, which may be what frees memory.
-	if retry.StateFull(err) && !slices.ContainsFunc(writes, isNoWarning) && !d.in.StoreTrace {
+	if retry.StateFull(err) && !slices.ContainsFunc(writes, isNoWarning) && len(reports) == 0 && !d.in.StoreTrace {
 		err = nil
 	}
 	if err := cmp.Or(err, firstInvalid); err != nil {
@@ -117,15 +118,6 @@ func isResultOf(call *pb.JobCall, r *pb.JobRecord) bool {
 }
 
 func sameHints(a, b registry.JSON) bool { return a == nil && b == nil || registry.EqualJSON(a, b) }
-
-func (d *advance) reportProgress(ctx context.Context, r *pb.JobRecord) error {
-	if err := jobs.DeclareEventTypes(ctx, d.node, &d.job); err != nil {
-		return err
-	}
-	key := fmt.Sprintf("%s%d:%d", journal.ProgressKey, d.lease.FencingToken, r.ProgressNumber)
-	_, err := d.node.AppendEvent(ctx, d.job.ID, registry.ProcessEventAppendRequest{EventType: rules.EventProgress, Payload: r.GetProgress(), Replay: &registry.Replay{Key: key}}, d.fence())
-	return err
-}
 
 // recordedBefore returns the entry that makes a record a repeat, or nil.
 func (d *advance) recordedBefore(r *pb.JobRecord) *journal.Entry {

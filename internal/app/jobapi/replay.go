@@ -169,18 +169,13 @@ func ownValue(job *registry.ProcessRecord, e *journal.Entry) (registry.JSON, *pb
 
 // valueOf returns the signal, answer or result that an outcome refers to, or nothing if it is missing.
 func (s *Service) valueOf(ctx context.Context, job *registry.ProcessRecord, j *journal.Journal, outcome *journal.Entry) (value registry.JSON, large *pb.StoredValue, err error) {
-	switch spawn := j.StartOfWait(outcome.Path); {
-	case outcome.Kind == journal.KindReceived:
-		if signal := j.Signal(outcome.Signal, outcome.Ordinal); signal != nil {
-			value = orNull(signal.Value)
-		}
-	case outcome.Kind == journal.KindAnswered:
-		if closing, _ := j.Closing(outcome.Question); closing != nil {
-			value = closing.Answer()
-		}
-	case spawn != nil && spawn.Detached:
+	switch spawn, taken := j.StartOfWait(outcome.Path), j.Taken(outcome); {
+	case taken != nil:
+		value = orNull(taken.Sent())
+	case spawn == nil || outcome.Kind != journal.KindJoined:
+	case spawn.Detached:
 		value, large = ownValue(job, outcome)
-	case spawn != nil:
+	default:
 		child, err := s.node.GetProcess(ctx, spawn.Child)
 		if err == nil && child.Status.State == registry.StateCompleted && journal.CheckChild(job.ID, &child) == nil {
 			value, large = resultOf(&child)

@@ -1,6 +1,7 @@
 // Package jobapi implements the Jobs service, with which clients in any language submit and run jobs.
-// It does on the leader what package work does in a Go worker, with the same journal rules and registry
-// calls, and keeps no state between requests. See docs/reference/job-api.md and ADR 0038.
+// It does on the leader what package work does in a Go worker, with the decisions of package jobs and the
+// same registry calls, and keeps no state between requests.
+// See docs/reference/job-api.md and ADR 0038.
 package jobapi
 
 import (

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestStreamsOfAnAttempt(t *testing.T) {
+func TestWriteStreams_StoresTheTextOfAnAttempt(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("j", "")
 	x := a.poll()

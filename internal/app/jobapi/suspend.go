@@ -40,10 +40,6 @@ type suspension struct {
 	began   time.Time
 }
 
-func newSuspension(d *advance) *suspension {
-	return &suspension{advance: d, groups: make(map[uint32]*registry.ChildWait), began: time.Now()}
-}
-
 func (s *suspension) add(w *pb.JobWait, p progress) {
 	if w.Group > 0 && len(w.Members) == 0 && len(p.Children) > 0 {
 		s.groups[w.Group] = cmp.Or(s.groups[w.Group], &registry.ChildWait{FailFast: !w.Settle})

@@ -40,7 +40,7 @@ func TestView_IsServedThroughAFollowerOnlyOnRequest(t *testing.T) {
 	for accept, view := range map[string]string{"": "null", "large-values": "null", "large-values, view": `{"phase": "running", "holder": "w", "progress": null}`} {
 		a.accept = accept
 		for method, body := range map[string]string{"ListProcesses": `{}`, "ListNonTerminal": `{}`, "SearchProcesses": `{"query": {}}`} {
-			a.call(method, body).has(`{"records": [{"id": "j", "view": %s}]}`, view)
+			a.call(method, "%s", body).has(`{"records": [{"id": "j", "view": %s}]}`, view)
 		}
 	}
 	a.accept = "view"

@@ -5,12 +5,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
@@ -45,7 +47,7 @@ func recorded(entry *journal.Entry, readyMs uint64) progress {
 
 // wait resolves the waits of a request, and suspends the job if none is over.
 func (d *advance) wait(ctx context.Context) error {
-	pending := newSuspension(d)
+	pending := &suspension{advance: d, groups: make(map[uint32]*registry.ChildWait), began: time.Now()}
 	var over []progress
 	var notes []journal.Write
 	firstOfferMs := ^uint64(0)
@@ -121,10 +123,7 @@ func offerID(member journal.Path, offer *journal.Entry) string {
 }
 
 func (d *advance) addOffer(w *pb.JobWait, member journal.Path, offer *journal.Entry) {
-	value := offer.Value
-	if offer.Kind == journal.KindClosing {
-		value = offer.Answer()
-	}
+	value := offer.Sent()
 	if !d.room.take(len(value) + 3*len(w.Path)) {
 		d.status.RecheckMs = 1
 		return

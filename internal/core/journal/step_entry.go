@@ -45,6 +45,8 @@ const (
 	KindSignal  Kind = "signal"
 	// KindClosing closes a question, with or without an answer.
 	KindClosing Kind = "closing"
+	// KindProgress is the Nth progress report of an attempt. It can be written like an entry, but is never read as one.
+	KindProgress Kind = "progress"
 )
 
 // The prefixes of replay keys.
@@ -146,6 +148,9 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 	request := registry.ProcessEventAppendRequest{EventType: rules.EventStep, Large: e.Large}
 	var key string
 	switch path := string(e.Path); e.Kind {
+	case KindProgress:
+		key = fmt.Sprintf("%s%d:%d", ProgressKey, e.FencingToken, e.N)
+		return registry.ProcessEventAppendRequest{EventType: rules.EventProgress, Payload: e.Value, Replay: &registry.Replay{Key: key}}, nil
 	case KindSignal:
 		request.EventType = rules.EventSignal
 	case KindClosing:

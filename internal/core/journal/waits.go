@@ -51,19 +51,11 @@ func (j *Journal) LastRound(path Path) (last *Entry) {
 
 // ReadyMs returns since when the wait with this outcome had been ready. Spec 9.10.
 func (j *Journal) ReadyMs(outcome *Entry) uint64 {
-	var cause *Entry
-	switch outcome.Kind {
-	case KindFired:
-		if start := j.Start(outcome.Path); start != nil {
-			return start.DueMs()
-		}
-	case KindReceived:
-		cause = j.Signal(outcome.Signal, outcome.Ordinal)
-	case KindAnswered:
-		cause = j.closings[outcome.Question]
+	if start := j.Start(outcome.Path); start != nil && outcome.Kind == KindFired {
+		return start.DueMs()
 	}
-	if cause != nil {
-		return cause.AtMs
+	if taken := j.Taken(outcome); taken != nil {
+		return taken.AtMs
 	}
 	return cmp.Or(outcome.EndedMs, outcome.AtMs)
 }
@@ -125,4 +117,29 @@ func Load(events []registry.ProcessEvent) *Journal {
 		}
 	}
 	return j
+}
+
+// Taken returns the signal or closing that the outcome of a wait refers to, or nil.
+func (j *Journal) Taken(outcome *Entry) *Entry {
+	switch outcome.Kind {
+	case KindReceived:
+		return j.Signal(outcome.Signal, outcome.Ordinal)
+	case KindAnswered:
+		return j.closings[outcome.Question]
+	}
+	return nil
+}
+
+// Sent returns the value of a signal, or the answer in a closing.
+func (e *Entry) Sent() registry.JSON {
+	if e.Kind == KindClosing {
+		return e.Answer()
+	}
+	return e.Value
+}
+
+// FirstNames returns as many of the names of steps as a warning shows, in order and each once.
+func FirstNames(names []string) []string {
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	return names[:min(len(names), registry.MaxPreviewed)]
 }

@@ -183,6 +183,13 @@ var rules = []rule{
 		exampleFrom: "/work", example: "/decide",
 	},
 	{
+		name:        "jobapi does not import work",
+		reason:      "the rules that both apply are in internal/core/jobs",
+		from:        exactly("/internal/app/jobapi"),
+		banned:      within("/work"),
+		exampleFrom: "/internal/app/jobapi", example: "/work",
+	},
+	{
 		name:        "work needs go-cron only",
 		reason:      "every module that it needs becomes one of its users'",
 		from:        exactly("/work", "/internal/core/jobs", "/internal/core/journal", "/internal/core/probe", "/internal/core/retry", "/internal/core/cron"),

@@ -73,3 +73,14 @@ func (c *call) recordVersion(ctx context.Context, path journal.Path, latest uint
 	marker := &journal.Entry{Kind: journal.KindVersion, Path: path, Value: registry.JSON(value)}
 	return marker, c.record(ctx, marker)
 }
+
+// passedOutcome is called when this attempt has recorded the outcome of a path.
+func (c *call) passedOutcome(path journal.Path) {
+	if c.replay.StoppedAt(path) {
+		c.passFrontier()
+	}
+}
+
+// passFrontier notes that the handler has passed the point at which the previous attempt stopped.
+// With goroutines, that attempt may have stopped at other points as well.
+func (p *pass) passFrontier() { p.beyond = p.beyond || !p.concurrent }

@@ -4,11 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
+
+// The files deprecated_*.go are frozen: stored jobs depend on exactly what they do, so a new feature goes
+// into the named calls only. Spec 9.7.
 
 // Step runs fn and records its result, so that a replay of the handler gets the result without
 // running fn again. An error of fn is returned and not recorded: the step runs again in the next
@@ -143,4 +147,37 @@ func (c *call) runCounted(ctx context.Context, name string, next journal.Counted
 		abort()
 	}
 	return err
+}
+
+// divergence stops a pass in which a stand-in error led the handler off its recorded course.
+type divergence struct{ step string }
+
+func (d divergence) Error() string {
+	return fmt.Sprintf("the handler restarts, because it did not repeat step %q as recorded", d.step)
+}
+
+// alignmentTime is how long another goroutine may take to replay its results after a stand-in.
+const alignmentTime = 250 * time.Millisecond
+
+// awaitAlignment restarts the handler if a stand-in error has led it to this call.
+func (c *call) awaitAlignment(step string) error {
+	const interval = 5 * time.Millisecond
+	for waited := time.Duration(0); ; waited += interval {
+		diverging := c.replay.Diverges(step)
+		if diverging == "" {
+			return nil
+		}
+		if waited >= alignmentTime {
+			return c.end(divergence{diverging})
+		}
+		c.run.journal.unlocked(func() { time.Sleep(interval) })
+	}
+}
+
+// warnOfFailedStep is called when the handler carries on, which it may do after a failed Step.
+func (p *pass) warnOfFailedStep() {
+	if p.failedStep != "" {
+		p.run.warnOnce("handler carried on after work.Step failed; the failure is not recorded, so the step may run again in a replay: use work.Do", p.failedStep)
+		p.failedStep = ""
+	}
 }
