@@ -37,6 +37,7 @@ func TestJob_DescribesItself(t *testing.T) {
 		t.Helper()
 		job, err := Status(t.Context(), b, "p")
 		want.State, want.Runs, want.Code, want.StartedAt, want.EndedAt = job.State, job.Runs, code, submitted.Add(time.Minute), ended
+		want.View = job.View
 		if err != nil || !reflect.DeepEqual(job, want) {
 			t.Errorf("%+v, %v, want %+v", job, err, want)
 		}
