@@ -28,7 +28,7 @@ func (w *watchedTransport) receive(log *raftfix.SnapshotLog) {
 				request.Respond(answer, nil)
 				continue
 			}
-			if log.Intercept(request, w.raft.CurrentTerm()) {
+			if log.Intercept(&request, w.raft.CurrentTerm()) {
 				continue
 			}
 			request.Command = w.elections.withoutSilentLeader(request.Command)

@@ -87,6 +87,33 @@ func (c installCluster) appendUncommitted(last uint64) {
 	}
 }
 
+// header is the header of the leader's requests.
+func (c installCluster) header() raft.RPCHeader {
+	id := []byte(c.leader().config.ID)
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: id, Addr: id}
+}
+
+// sendSnapshot sends the leader's newest snapshot to the node away.
+func (c installCluster) sendSnapshot() {
+	c.t.Helper()
+	leader := c.leader()
+	store := leader.config.Storage.snapshots
+	meta, file, err := store.Open(store.Newest())
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer file.Close()
+	request := &raft.InstallSnapshotRequest{
+		RPCHeader:       c.header(),
+		SnapshotVersion: meta.Version, Term: leader.CurrentTerm(), LastLogIndex: meta.Index, LastLogTerm: meta.Term, Size: meta.Size,
+		Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
+	}
+	var response raft.InstallSnapshotResponse
+	if err := leader.config.Transport.InstallSnapshot(raft.ServerID(c.away), "", request, &response, file); err != nil || !response.Success {
+		c.t.Fatalf("the request was rejected: %+v, %v", response, err)
+	}
+}
+
 // mustReplicate checks that all nodes apply a new entry, and then have the same state.
 func (c installCluster) mustReplicate() {
 	c.t.Helper()
@@ -117,8 +144,11 @@ func TestInstallSnapshot_ConflictInNextEntryIsResolved(t *testing.T) {
 	c := newInstallCluster(t)
 	c.newTerm("second")
 	index := c.compact()
-	c.start(c.away, c.peers)
-	c.awaitCaughtUp()
+	follower := c.start(c.away, c.peers)
+	c.eventually("the snapshot has replaced the log", func() bool {
+		last, err := follower.log.LastIndex()
+		return err == nil && last == 0
+	})
 	c.stop(c.away)
 	c.appendUncommitted(index + 40)
 	c.newTerm("third")
@@ -128,32 +158,53 @@ func TestInstallSnapshot_ConflictInNextEntryIsResolved(t *testing.T) {
 
 func TestInstallSnapshot_LateRequestKeepsAcknowledgedEntries(t *testing.T) {
 	t.Parallel()
+	for name, compacted := range map[string]bool{"the log has its last entry": false, "the log is compacted past it": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newInstallCluster(t)
+			c.newTerm("second")
+			c.compact()
+			follower := c.start(c.away, c.peers)
+			c.awaitCaughtUp()
+			c.register("third")
+			c.register("fourth")
+			c.awaitCaughtUp()
+			if compacted {
+				if err := follower.TakeSnapshot(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			acknowledged := follower.raft.LastIndex()
+			c.sendSnapshot()
+			if last, err := follower.log.LastIndex(); err != nil || last < acknowledged {
+				t.Fatalf("the log ends at %d (%v), but entry %d was acknowledged", last, err, acknowledged)
+			}
+			c.mustReplicate()
+		})
+	}
+}
+
+// A leader repeats a request whose response was lost. If that were rejected, it would send its
+// snapshot forever, since the follower does not install an older one.
+func TestAppendEntries_RepeatOfCompactedEntriesIsAccepted(t *testing.T) {
+	t.Parallel()
 	c := newInstallCluster(t)
-	c.newTerm("second")
-	c.compact()
-	follower := c.start(c.away, c.peers)
-	c.awaitCaughtUp()
+	follower, leader := c.start(c.away, c.peers), c.leader()
+	request := &raft.AppendEntriesRequest{RPCHeader: c.header(), Term: leader.CurrentTerm(), PrevLogEntry: leader.raft.LastIndex(), PrevLogTerm: leader.CurrentTerm()}
+	c.register("second")
 	c.register("third")
 	c.awaitCaughtUp()
-	acknowledged, leader := follower.raft.LastIndex(), c.leader()
-
-	store := leader.config.Storage.snapshots
-	meta, file, err := store.Open(store.Newest())
-	if err != nil {
+	if err := follower.TakeSnapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	defer file.Close()
-	request := &raft.InstallSnapshotRequest{
-		RPCHeader:       raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.config.ID), Addr: []byte(leader.config.ID)},
-		SnapshotVersion: meta.Version, Term: leader.CurrentTerm(), LastLogIndex: meta.Index, LastLogTerm: meta.Term, Size: meta.Size,
-		Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
+	var entry raft.Log
+	if err := leader.log.GetLog(request.PrevLogEntry+1, &entry); err != nil {
+		t.Fatal(err)
 	}
-	var response raft.InstallSnapshotResponse
-	if err := leader.config.Transport.InstallSnapshot(raft.ServerID(c.away), "", request, &response, file); err != nil || !response.Success {
+	request.Entries = []*raft.Log{&entry}
+	var response raft.AppendEntriesResponse
+	if err := leader.config.Transport.AppendEntries(raft.ServerID(c.away), "", request, &response); err != nil || !response.Success {
 		t.Fatalf("the request was rejected: %+v, %v", response, err)
-	}
-	if last, err := follower.log.LastIndex(); err != nil || last < acknowledged {
-		t.Fatalf("the log ends at %d (%v), but entry %d was acknowledged", last, err, acknowledged)
 	}
 	c.mustReplicate()
 }

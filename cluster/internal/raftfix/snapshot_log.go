@@ -70,23 +70,47 @@ func (l *SnapshotLog) StoreLogs(logs []*raft.Log) error {
 
 // Intercept adjusts a peer's request before Raft sees it, or responds to it and returns true. term
 // is this node's current term.
-func (l *SnapshotLog) Intercept(rpc raft.RPC, term uint64) (responded bool) {
+func (l *SnapshotLog) Intercept(rpc *raft.RPC, term uint64) (responded bool) {
 	switch request := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		// At the index that it remembers, Raft compares with the remembered term instead of the log.
 		if removed := l.removed.Load(); removed != nil && removed.Index == request.PrevLogEntry && l.has(request.PrevLogEntry, request.PrevLogTerm) {
 			request.PrevLogTerm = removed.Term
 		}
+		if first, err := l.FirstIndex(); err == nil && 0 < request.PrevLogEntry && request.PrevLogEntry < first {
+			rpc.Command = l.withoutKnownEntries(*request)
+		}
 	case *raft.InstallSnapshotRequest:
 		// The entries after a matching one may have been acknowledged, so the log must be retained
 		// (Raft paper, figure 13). A leader of a later term tries again after its heartbeat.
-		if l.has(request.LastLogIndex, request.LastLogTerm) {
+		if l.has(request.LastLogIndex, request.LastLogTerm) || l.matchedUpTo(request.Term) >= request.LastLogIndex {
 			_, err := io.Copy(io.Discard, rpc.Reader)
 			rpc.Respond(&raft.InstallSnapshotResponse{Term: term, Success: request.Term == term}, err)
 			return true
 		}
 	}
 	return false
+}
+
+// withoutKnownEntries makes a request that begins among the compacted entries begin after the last
+// entry instead, if the log is known to match the leader's.
+func (l *SnapshotLog) withoutKnownEntries(request raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	if last := l.matchedUpTo(request.Term); last > request.PrevLogEntry {
+		request.Entries = request.Entries[min(last-request.PrevLogEntry, uint64(len(request.Entries))):]
+		request.PrevLogEntry, request.PrevLogTerm = last, request.Term
+	}
+	return &request
+}
+
+// matchedUpTo returns the last index if that entry is of the given term, or else 0. The log is then
+// a prefix of the log of that term's leader, including the entries that can no longer be compared.
+func (l *SnapshotLog) matchedUpTo(term uint64) uint64 {
+	last, err := l.LastIndex()
+	last = max(last, l.Applied())
+	if err != nil || !l.has(last, term) {
+		return 0
+	}
+	return last
 }
 
 func (l *SnapshotLog) has(index, term uint64) bool {
