@@ -239,6 +239,22 @@ def test_a_step_is_not_recorded_without_the_text_that_an_outage_cost(cluster, ki
             assert text_of(app.sync.follow(submitted, "log")) == "text"
 
 
+def test_a_step_is_not_recorded_without_the_text_that_it_wrote_after_a_lost_lease(app, kind):
+    runs = []
+
+    def write(run):
+        runs.append(None)
+        if len(runs) == 1:
+            run._attempt.lease.lose()  # as after a pause; the node still accepts the lease
+        run.stream("log").write("text")
+
+    job = app.job(kind)(lambda run, _: run.step("write", write, run))
+    submitted = app.sync.submit(job, None, attempts=0, backoff=SOON)
+    with running(app):
+        assert text_of(app.sync.follow(submitted, "log")) == "text"
+    assert len(runs) == 2
+
+
 def test_a_reader_and_a_writer_survive_the_loss_of_each_node(tmp_path):
     with Nodes(tmp_path, 3) as nodes:
         app, reader, read = Holdfast(nodes.http), Holdfast(nodes.http), threading.Semaphore(0)

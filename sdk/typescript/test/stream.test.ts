@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
-import { execSync, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { EventEmitter } from "node:events";
+import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { type Holdfast, RetryableError, type StreamChunk, Transcript } from "holdfast-sdk";
@@ -208,17 +210,28 @@ test("a superseded worker adds no text", async (t) => {
 
 test("a step is not recorded without the text that it wrote after a pause", async (t) => {
   const f = new Fixture(t, [node()]);
-  // A signal also stops the thread that renews leases.
-  const pause = () => execSync(`kill -STOP ${process.pid}; sleep 1; kill -CONT ${process.pid}`);
+  // After a real pause, the step's record races with the thread that drops the lease. Here only the
+  // handler sees the time that has passed, so the record always wins.
+  const afterPause = (write: () => unknown) => {
+    const [uptime, hrtime] = [os.uptime() + 3600, process.hrtime.bigint() + 3600_000_000_000n];
+    t.mock.method(os, "uptime", () => uptime);
+    t.mock.method(process.hrtime, "bigint", () => hrtime);
+    syncBuiltinESMExports();
+    write();
+    t.mock.restoreAll();
+    syncBuiltinESMExports();
+  };
   let runs = 0;
-  const job = f.app.job(f.kind, { attempts: 0, backoff: { firstMs: 1 } }, (run) =>
+  const job = f.app.job(f.kind, (run) =>
     run.step("s", () => {
-      if (++runs === 1) pause();
-      void run.stream("out").write("text");
+      const write = () => run.stream("out").write("text");
+      if (++runs === 1) afterPause(write);
+      else void write();
     }),
   );
-  f.work({ leaseTtlMs: 1000, concurrency: 1 });
+  f.work();
   assert.equal((await read(f.app, (await job.submit(null)).id)).text, "text");
+  assert.equal(runs, 2);
 });
 
 test("text is whole in spite of split characters, its size and lost responses", async (t) => {
