@@ -34,6 +34,9 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 	if options.View {
 		ctx = wire.Accept(ctx, wire.View)
 	}
+	if name == "WriteStreams" && ctx != nil {
+		ctx = wire.Accept(ctx, wire.CountedSources)
+	}
 	if claim, ok := request.(*pb.ClaimNextRequest); ok && ctx != nil {
 		ctx = c.withClaimMetadata(ctx, claim)
 	}

@@ -40,6 +40,8 @@ type streamMark struct {
 	Reset   bool   `codec:"4,omitempty"`
 	// Empty marks a reset without text. It covers one byte all the same, so that it has a cursor.
 	Empty bool `codec:"5,omitempty"`
+	// Calls is the number of named calls before a handler's own text, or 0 if that is not known.
+	Calls uint32 `codec:"6,omitempty,format=4"`
 }
 
 // size counts toward the cap, so it changes only with a format.
@@ -191,7 +193,7 @@ func (s *state) writeStreams(w *registry.StreamWrite, discard bool) (refusal *re
 		row.Fencing, row.Sequence = p.fencing, w.Sequence
 		for _, text := range w.Texts[i:] {
 			if text.Stream == row.Name && !discard {
-				row.append(text)
+				row.append(text, s.Format)
 			}
 		}
 		if discard {
@@ -215,8 +217,15 @@ func (t *streams) names(processID string) (names []string) {
 	return names
 }
 
-func (r *stream) append(text registry.StreamText) {
-	next := streamMark{Offset: r.end(), Source: text.Source, Fencing: r.Fencing, Reset: text.First && r.mayHaveText(text.Source)}
+func (r *stream) append(text registry.StreamText, format uint32) {
+	next := streamMark{Source: text.Source, Fencing: r.Fencing}
+	if source, calls, ok := parsePlace(text.Source); ok && format >= firstPlaceFormat {
+		next.Source, next.Calls = source, calls
+		if text.First {
+			r.resetAliases(&next)
+		}
+	}
+	next.Offset, next.Reset = r.end(), text.First && r.mayHaveText(next.Source)
 	if last := len(r.Marks) - 1; last < 0 || next.Reset || r.Marks[last].Empty || r.Marks[last].Source != next.Source || r.Marks[last].Fencing != next.Fencing {
 		r.addMark(next)
 	}
@@ -225,6 +234,12 @@ func (r *stream) append(text registry.StreamText) {
 
 func (r *stream) addMark(m streamMark) {
 	r.Marks, r.marksSize = append(r.Marks, m), r.marksSize+m.size()
+}
+
+// addReset ends the text of a mark's source with a reset that has no text.
+func (r *stream) addReset(m streamMark, fencing uint64) {
+	r.addMark(streamMark{Offset: r.end(), Source: m.Source, Fencing: fencing, Reset: true, Empty: true, Calls: m.Calls})
+	r.Text = append(r.Text, 0)
 }
 
 // lastMark returns the latest retained mark of a source that this generation's readers get, or nil.
@@ -258,8 +273,7 @@ func (t *streams) reset(p *process, obsolete *ObsoleteText) {
 	for _, old := range t.of(p.id) {
 		if last := old.lastMark(obsolete.Source); last != nil && !last.Empty && (obsolete.Retried || last.Fencing != p.fencing) {
 			row := *old
-			row.addMark(streamMark{Offset: row.end(), Source: obsolete.Source, Fencing: p.fencing, Reset: true, Empty: true})
-			row.Text = append(row.Text, 0)
+			row.addReset(*last, p.fencing)
 			row.trim()
 			t.put(&row)
 		}

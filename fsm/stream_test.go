@@ -129,6 +129,54 @@ func TestAnotherRunOfAStepResetsItsText(t *testing.T) {
 	r.reads(cursor, "!c: running")
 }
 
+func TestWriteStreams_ResetsTextAtTheSamePlace(t *testing.T) {
+	// Go numbers by named calls. The SDKs also count awaits, and those of 0.3.0 do not send the count.
+	for name, c := range map[string]struct {
+		format         uint32
+		earlier        []string
+		source, resets string
+	}{
+		"Go after an SDK":                 {4, []string{"/2@1", "/3@2", "/4@2"}, "/2", "!/4@2: !/3@2: /2:new"},
+		"an SDK after Go":                 {4, []string{"/2", "/3"}, "/2@3", "!/3: /2@3:new"},
+		"an SDK after another":            {4, []string{"/3@1", "/4@2"}, "/3@2", "!/4@2: /3@2:new"},
+		"the same source":                 {4, []string{"/3@2", "/4@2"}, "/3@2", "!/4@2: !/3@2:new"},
+		"an SDK after its release":        {4, []string{"/2@", "/3@"}, "/3@2", "!/3: /3@2:new"},
+		"a release after its successor":   {4, []string{"/2@1", "/3@2"}, "/3@", "!/3@2: /3:new"},
+		"an SDK after an upgrade":         {3, []string{"/2", "/3"}, "/3@2", "!/3: /3@2:new"},
+		"a release after an upgrade":      {3, []string{"/2", "/3"}, "/3@", "!/3:new"},
+		"steps and goroutines":            {4, []string{"2", "a@2", "/a/2", "/5@b"}, "/3@2", "/3@2:new"},
+		"a step with a name like a place": {4, []string{"/2", "a@1"}, "a@2", "a@2:new"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newStreamRig(t)
+			r.must(&RaiseFormat{Format: c.format})
+			for _, source := range c.earlier {
+				r.write(begins(source, "old"))
+			}
+			page, _ := r.readStream(registry.StreamQuery{Stream: "out"})
+			r.must(&RaiseFormat{Format: 4})
+			r.lease()
+			r.write(begins(c.source, "n"), adds(c.source, "ew"))
+			r.reads(page.Cursor, c.resets+" running")
+		})
+	}
+}
+
+func TestWriteStreams_KeepsTheSourcesOfOneLeaseApart(t *testing.T) {
+	r := newStreamRig(t)
+	r.must(&RaiseFormat{Format: 4})
+	r.write(begins("/3@2", "a"), begins("/4@2", "b"))
+	r.reads("", "/3@2:a /4@2:b running")
+}
+
+func TestWriteStreams_Format3ComparesNoPlaces(t *testing.T) {
+	r := newStreamRig(t)
+	r.write(begins("/3@2", "a"))
+	r.lease()
+	r.write(begins("/2", "b"), begins("/3@", "c"))
+	r.reads("", "/3@2:a /2:b /3@:c running")
+}
+
 func TestAJobHasALimitedNumberOfStreams(t *testing.T) {
 	r := newStreamRig(t)
 	for i := range registry.MaxStreamsPerProcess {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -56,17 +57,13 @@ var takeoverScenarios = map[string]faultScenario{
 	"a step that runs again replaces the text of a killed worker": func(t *testing.T, start starter, submit submitter) {
 		doomed := start(shortLease)
 		j := submit(ops(write("a"), step("first", write("b")), step("outer", write("c"), step("slow"), write("d"))), scripts{"slow": newGate().then(returns("1"))})
-		for chunk, err := range work.Follow(t.Context(), j.client, j.id, "out", "") {
-			check(t, err)
-			if chunk.Text == "c" {
-				break
-			}
-		}
+		j.awaitText("c")
 		j.awaitEffect("slow", 1)
 		check(t, doomed.Process.Kill())
 		start()
 		j.wrote("abcd")
 	},
+	"text outside steps is neither repeated nor replaced": takeOverText,
 	"a superseded worker changes nothing, and starts no step": func(t *testing.T, start starter, submit submitter) {
 		stalled, g := start(shortLease), newGate()
 		j := submit(ops(step("slow"), step("next")), scripts{"slow": g.then(func(_ context.Context, n int) response { return succeed(n) })})
@@ -94,6 +91,42 @@ var takeoverScenarios = map[string]faultScenario{
 		}
 		j.had(map[string]int{"first": 1, "slow": 2})
 	},
+}
+
+// takeOver runs a scenario whose first worker has one language, and whose others have another.
+func takeOver(t *testing.T, w *world, scenario faultScenario, kind, from, to string) {
+	next := from
+	start := func(settings ...string) *worker {
+		started := w.start(t, next, kind, settings...)
+		next = to
+		return started
+	}
+	scenario(t, start, w.submitter(t, kind))
+}
+
+// takeOverText has text between calls of every type. The second worker writes "g" again, because no
+// recorded call follows it, and then enough further text to reach each number that the first has used.
+func takeOverText(t *testing.T, start starter, submit submitter) {
+	first := start("SCENARIO_DRAIN_MS=100")
+	timer := func(name string) op { return op{Op: "timer", Name: name, Ms: 1} }
+	calls := []op{
+		write("a"), timer("pause"), write("b"), step("outer", step("inner")), write("c"),
+		{Op: "signal", Name: "late", Ms: 1}, write("d"), caught(op{Op: "ask", Name: "ignored", Ms: 1}), write("e"),
+		{Op: "version", Name: "v", Latest: 1}, parallel([]op{step("x")}, []op{timer("y")}), write("f"),
+		scope("last", signalWait("go")), write("g"), step("slow"),
+	}
+	want := "abcdefg"
+	for _, letter := range strings.Split("hijklmnopq", "") {
+		calls = append(calls, write(letter), step(letter))
+		want += letter
+	}
+	j := submit(ops(calls...), scripts{"slow": newGate().then(returns("1"))})
+	j.signal("go", true)
+	j.awaitText("g")
+	j.awaitEffect("slow", 1)
+	first.shutDown(t)
+	start()
+	j.wrote(want)
 }
 
 var leaseScenarios = map[string]faultScenario{

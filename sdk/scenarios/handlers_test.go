@@ -332,6 +332,7 @@ func TestAJobChangesItsLanguage(t *testing.T) {
 			if from != to || len(languageNames()) == 1 {
 				tests[from+" to "+to] = func(t *testing.T) { handOver(t, w, from, to) }
 				tests[from+" to "+to+" with large values"] = func(t *testing.T) { handOverLargeValues(t, w, from, to) }
+				tests[from+" to "+to+" with text"] = func(t *testing.T) { takeOver(t, w, takeOverText, from+"-"+to+"-text", from, to) }
 			}
 		}
 	}

@@ -275,6 +275,18 @@ func (j *job) had(want map[string]int) {
 	}
 }
 
+// awaitText waits until the job's stream has a chunk with this text.
+func (j *job) awaitText(text string) {
+	j.t.Helper()
+	for chunk, err := range work.Follow(j.t.Context(), j.client, j.id, "out", "") {
+		check(j.t, err)
+		if chunk.Text == text {
+			return
+		}
+	}
+	j.t.Fatalf("the job has not written %q; %s", text, j.describe())
+}
+
 // wrote waits until the job has finished, and checks the text of its stream.
 func (j *job) wrote(want string) {
 	j.t.Helper()

@@ -61,15 +61,7 @@ func addTakeovers(tests map[string]func(*testing.T), w *world, from, to string) 
 	tests[pair+"/large values"] = func(t *testing.T) { handOverLargeValues(t, w, from, to) }
 	for name, scenario := range takeoverScenarios {
 		kind := fmt.Sprint("takeover", len(tests))
-		tests[pair+"/"+name] = func(t *testing.T) {
-			next := from
-			start := func(settings ...string) *worker {
-				started := w.start(t, next, kind, settings...)
-				next = to
-				return started
-			}
-			scenario(t, start, w.submitter(t, kind))
-		}
+		tests[pair+"/"+name] = func(t *testing.T) { takeOver(t, w, scenario, kind, from, to) }
 	}
 }
 

@@ -26,7 +26,7 @@ type JobStreamText struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the stream, at most 64 bytes. A job has at most 16 streams.
 	Stream string `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"` // required
-	// The path of the step that wrote it. Outside steps: "/" and the number of calls that the handler has made.
+	// The path of the step that wrote it. Outside steps: "/" and the number of calls that the handler has made, as in "/3@2". See spec 10.4.
 	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"` // required
 	// This run of the source has not written to the stream before.
 	First         bool   `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"`

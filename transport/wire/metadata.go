@@ -74,6 +74,9 @@ const (
 	IsolateCrashes Feature = "crash-isolation"
 )
 
+// CountedSources says that the number in a stream source such as "/2" counts named calls. Spec 10.1.
+const CountedSources Feature = "counted-sources"
+
 // Accept adds a feature to the outgoing metadata.
 func Accept(ctx context.Context, feature Feature) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, AcceptKey, string(feature))
@@ -95,7 +98,7 @@ func Accepts(ctx context.Context, feature Feature) bool {
 // ForwardAccepted copies the features of the incoming call to the outgoing metadata. Each gets a value
 // of its own, because an older leader does not split them.
 func ForwardAccepted(ctx context.Context) context.Context {
-	for _, feature := range []Feature{LargeValues, View, DerivesKeys, IsolateCrashes} {
+	for _, feature := range []Feature{LargeValues, View, DerivesKeys, IsolateCrashes, CountedSources} {
 		if Accepts(ctx, feature) {
 			ctx = Accept(ctx, feature)
 		}

@@ -111,6 +111,7 @@ export function claim(attempt: Attempt, site: Site, type: wire.CallType): void {
     attempt.fail("invalid_step", `the name "${used}" is used twice: add an ID to it, or use run.scope`);
   if (frame.names.has(path)) taken(path);
   frame.names.set(path, "call");
+  frame.namedCalls++;
   for (const outer of scopesOf(path)) {
     if (outer.length <= frame.path.length) break;
     if (frame.names.get(outer) === "call") taken(outer);

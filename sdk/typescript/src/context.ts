@@ -23,6 +23,8 @@ export class Frame {
   calls = 0;
   /** How many it has made. In the handler's own frame, that identifies a stretch of text in every replay. */
   callsMade = 0;
+  /** How many of them have a name. Unlike the number of all calls, it is the same in every language. */
+  namedCalls = 0;
   /** For each stream: the source that it has last written as, and half a character that it has held back. */
   readonly streams = new Map<string, { source: string; half: string }>();
   returned = false;

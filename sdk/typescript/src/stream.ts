@@ -55,7 +55,7 @@ export class Streams {
     }
     // A step in flight keeps the job from being suspended anyway.
     if (!frame.parent || !frame.inFlight) attempt.active();
-    const source = frame.parent ? frame.path : `/${frame.callsMade}`;
+    const source = frame.parent ? frame.path : handlerSource(frame, attempt.job.traced);
     const replaying = !frame.parent && !this.#advanced && attempt.journal.unreached.size > 0;
     if (replaying) this.#held.push([this.#output, frame, stream, source, text]);
     else send(this.#output, frame, stream, source, text);
@@ -71,6 +71,11 @@ export class Streams {
     this.#advanced = true;
     for (const write of this.#held.splice(0)) send(...write);
   }
+}
+
+/** A worker of 0.3.0 goes by the first number, and another language by the second. */
+function handlerSource({ callsMade, namedCalls }: Frame, traced = false): string {
+  return traced && namedCalls > 0 ? `/${callsMade}@${namedCalls}` : `/${callsMade}`;
 }
 
 function send(output: Output, frame: Frame, stream: string, source: string, written: string): void {

@@ -94,7 +94,7 @@ class Output:
         """It has given up text that a later attempt can write, so this one must record nothing."""
 
         # The current run of the handler.
-        self._calls = 0
+        self._calls = self._named_calls = 0
         self._ahead: set[str] = set()
         """The recorded calls that it has yet to reach. It is replaying as long as there are any."""
         self._diverged = False
@@ -113,14 +113,16 @@ class Output:
 
     def begin_replay(self) -> None:
         with self._lock:
-            self._calls, self._diverged = 0, False
+            self._calls, self._named_calls, self._diverged = 0, 0, False
             self._ahead = self._attempt.journal.replayable()
             self._discard_held()
 
     def note_call(self, frame: Frame, path: str = "", starts: bool = False) -> None:
         """Notes a durable call, and whether it `starts` something that the journal lacks."""
         with self._lock:
-            self._calls += not frame.caller
+            if not frame.caller:
+                self._calls += 1
+                self._named_calls += bool(path)
             # A step that has no record yet may contain calls that have one.
             inside = starts and self._held and any(p.startswith(f"{path}/") for p in self._ahead)
             if inside or path in self._ahead:
@@ -168,11 +170,16 @@ class Output:
             decoder = frame.decoders.get(stream) or _Decoder("replace")
             frame.decoders[stream] = decoder
             text = decoder.decode(text.encode("utf-16-le", "surrogatepass"))
-            source = frame.path or f"/{self._calls}"
+            source = frame.path or self._handler_source()
             for i in range(0, len(text), _MAX_PIECE_CHARACTERS):
                 part = text[i : i + _MAX_PIECE_CHARACTERS]
                 piece = _Piece(stream, source, frame, part, len(part.encode()))
                 (self._hold if self._ahead and not frame.caller else self._queue)(piece)
+
+    def _handler_source(self) -> str:
+        """A worker of 0.3.0 goes by the first number, and another language by the second."""
+        counted = self._attempt.traced and self._named_calls
+        return f"/{self._calls}@{self._named_calls}" if counted else f"/{self._calls}"
 
     def _await_room(self) -> bool:
         with self._lock:
