@@ -40,10 +40,7 @@ func Main() {
 
 // run executes one command line with real clients and nodes, and returns its exit code.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	interactive := func() bool {
-		file, ok := stdin.(*os.File)
-		return ok && ui.IsTerminal(file)
-	}
+	interactive := func() bool { return ui.IsTerminal(stdin) }
 	a := &app{
 		term:      ui.Terminal{Program: programName(), Stdin: stdin, Stdout: stdout, Stderr: stderr, Interactive: interactive},
 		env:       cmdline.Environment{Lookup: os.LookupEnv},

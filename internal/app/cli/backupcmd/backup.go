@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -223,21 +224,13 @@ If FILE is -, it reads stdin.`,
 			defer file.Close()
 			source, name = file, args[0]
 		}
-		var bytes counter
-		summary, err := fsm.SummarizeSnapshot(io.TeeReader(source, &bytes))
+		unread := &io.LimitedReader{R: source, N: math.MaxInt64} // only to count the bytes
+		summary, err := fsm.SummarizeSnapshot(unread)
 		if err != nil {
 			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "file"}, "%s is not a complete backup, use another one: %v", args[0], err)
 		}
-		report := newBackupReport(name, int64(bytes), summary)
+		report := newBackupReport(name, math.MaxInt64-unread.N, summary)
 		return g.term.Emit(report, report.rows)
 	}
 	return cmd
-}
-
-// counter counts the bytes that are written to it.
-type counter int64
-
-func (c *counter) Write(p []byte) (int, error) {
-	*c += counter(len(p))
-	return len(p), nil
 }

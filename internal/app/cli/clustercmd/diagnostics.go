@@ -2,7 +2,6 @@ package clustercmd
 
 import (
 	"archive/tar"
-	"bytes"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -101,12 +100,9 @@ func (g *group) collectDebug(ctx context.Context, s remote.Server, cpu time.Dura
 	statusCtx, cancel := context.WithTimeout(ctx, g.conn.Timeout)
 	defer cancel()
 	status, err := s.ClusterStatus(statusCtx)
-	var files []debugFile
-	if err == nil {
-		text, _ := json.MarshalIndent(status, "", "  ")
-		files = append(files, newDebugFile("status.json", "the status of the cluster", text, nil))
-	} else {
-		files = append(files, newDebugFile("status.json", "", nil, err))
+	text, _ := json.MarshalIndent(status, "", "  ")
+	files := []debugFile{newDebugFile("status.json", "the status of the cluster", text, err)}
+	if err != nil {
 		for _, addr := range g.conn.Addrs {
 			status.Members = append(status.Members, registry.MemberStatus{ID: strings.ReplaceAll(addr, ":", "-"), Addr: addr})
 		}
@@ -159,7 +155,7 @@ func writeArchive(to io.Writer, files []debugFile) error {
 		if err := archive.WriteHeader(&tar.Header{Name: path.Join("holdfast-debug", f.Name), Mode: 0o600, Size: int64(len(f.data)), ModTime: now}); err != nil {
 			return err
 		}
-		if _, err := io.Copy(archive, bytes.NewReader(f.data)); err != nil {
+		if _, err := archive.Write(f.data); err != nil {
 			return err
 		}
 	}

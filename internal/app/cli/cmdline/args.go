@@ -45,6 +45,7 @@ func One(name string) cobra.PositionalArgs {
 	}
 }
 
+// AtLeastOne is like [One], but allows more arguments.
 func AtLeastOne(name string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {

@@ -42,11 +42,12 @@ type UsageError struct {
 func (e *UsageError) Error() string { return e.Err.Error() }
 func (e *UsageError) Unwrap() error { return e.Err }
 
+// Usagef returns a [UsageError] about a flag or an argument.
 func Usagef(field, format string, args ...any) *UsageError {
 	return &UsageError{Err: registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, format, args...)}
 }
 
-// BadFlag returns a [usageError] for an invalid flag value.
+// BadFlag returns a [UsageError] for an invalid flag value.
 func BadFlag(flag string, err error) *UsageError {
 	var refusal *registry.Error
 	if !errors.As(err, &refusal) {

@@ -26,7 +26,7 @@ func AddAlias(flags *pflag.FlagSet, alias, name string) {
 	flag := flags.Lookup(name)
 	hidden := flags.VarPF(&recordingValue{Value: flag.Value}, alias, "", flag.Usage)
 	hidden.Hidden = true
-	annotate(hidden, aliasAnnotation, name)
+	hidden.Annotations = map[string][]string{aliasAnnotation: {name}}
 	flag.Value = &recordingValue{Value: flag.Value}
 }
 
@@ -54,11 +54,4 @@ func ResolveAliases(flags *pflag.FlagSet) (err error) {
 		flag.Changed = true
 	})
 	return err
-}
-
-func annotate(flag *pflag.Flag, name, value string) {
-	if flag.Annotations == nil {
-		flag.Annotations = make(map[string][]string)
-	}
-	flag.Annotations[name] = []string{value}
 }

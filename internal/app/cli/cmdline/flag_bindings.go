@@ -167,6 +167,7 @@ type list struct {
 	given bool
 }
 
+// BindList binds a flag to a comma-separated list.
 func BindList(flags *pflag.FlagSet, members *[]string, name string, byDefault []string, usage string) {
 	*members = byDefault
 	flags.Var(&list{members: members}, name, usage)

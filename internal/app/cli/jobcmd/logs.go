@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"unicode"
@@ -150,8 +149,7 @@ type streamPrinter struct {
 }
 
 func (g *group) newStreamPrinter(live bool) *streamPrinter {
-	file, ok := g.term.Stdout.(*os.File)
-	p := &streamPrinter{term: g.term, terminal: ok && ui.IsTerminal(file), printed: make(map[string]bool)}
+	p := &streamPrinter{term: g.term, terminal: ui.IsTerminal(g.term.Stdout), printed: make(map[string]bool)}
 	if !live {
 		p.transcript = new(work.Transcript)
 	}

@@ -3,7 +3,6 @@ package ui
 import (
 	"fmt"
 	"io"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -76,8 +75,8 @@ type ProgressLine struct {
 }
 
 func (term *Terminal) NewProgress() *ProgressLine {
-	if file, ok := term.Stderr.(*os.File); ok && IsTerminal(file) {
-		return &ProgressLine{to: file, next: time.Now().Add(time.Second)}
+	if IsTerminal(term.Stderr) {
+		return &ProgressLine{to: term.Stderr, next: time.Now().Add(time.Second)}
 	}
 	return &ProgressLine{}
 }

@@ -13,8 +13,12 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// IsTerminal reports whether file is a character device other than /dev/null.
-func IsTerminal(file *os.File) bool {
+// IsTerminal reports whether a stream is a character device other than /dev/null.
+func IsTerminal(stream any) bool {
+	file, ok := stream.(*os.File)
+	if !ok {
+		return false
+	}
 	info, err := file.Stat()
 	if err != nil || info.Mode()&os.ModeCharDevice == 0 {
 		return false
