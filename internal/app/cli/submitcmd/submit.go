@@ -56,10 +56,11 @@ has no time limit unless --timeout is given on the command line, and ending it d
 the job. To limit the job itself, use --attempt-timeout or --total-timeout.
 
 --jobs submits up to 1,000,000 jobs from a JSON Lines file, or from stdin with -. Each line is an
-object such as {"kind":"resize","input":{"file":"a.png"},"id":"a"}, and may also have priority,
-attempts, backoff, attempt_timeout_ms, timeout_ms, cleanup_timeout_ms, not_before, once, labels,
-limit_keys, unique, debounce, serial and caused_by. KIND and the flags are the defaults. Nothing
-is submitted unless every line is valid. The output has a line for each job, in the same order.`,
+object such as {"kind":"resize","input":{"file":"a.png"},"id":"a"}, and may also have the job API's
+options, such as priority, attempts, backoff, attempt_timeout_ms, timeout_ms, cleanup_timeout_ms,
+not_before, once, labels, limit_keys, unique, debounce, serial and caused_by. KIND and the flags
+are the defaults. Nothing is submitted unless every line is valid. The output has a line for each
+job, in the same order.`,
 		Example: `  holdfast job submit resize '{"file":"a.png"}' --wait
   holdfast job submit email @input.json --id welcome-ann --max-failures 3 --label team=mail
   holdfast job submit reindex --after 10m --unique products
