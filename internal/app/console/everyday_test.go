@@ -276,7 +276,7 @@ func testAround(t *testing.T, s *site, b *browser) {
 	b.click("Pause schedule")
 	b.see("Schedule yearly is paused")
 	b.click("Release all matching")
-	b.see("released. Each becomes ready")
+	b.see("released. Each is queued")
 	b.press(kb.Escape)
 
 	for i := range 3 {
@@ -314,7 +314,7 @@ func testSomeKinds(t *testing.T, s *site, b *browser) {
 			return http.StatusForbidden, map[string]string{"code": "PermissionDenied", "message": "the token is for some kinds"}
 		}))
 	}
-	for address, text := range map[string]string{"": "own\t", "processes?kind=own": "1 process matches", "process?id=own-1": "Ready for the next available worker"} {
+	for address, text := range map[string]string{"": "own\t", "processes?kind=own": "1 process matches", "process?id=own-1": "Queued for the next available worker"} {
 		b.open(address)
 		b.see(text)
 	}
@@ -341,7 +341,7 @@ func testOlderLeader(t *testing.T, s *site, b *browser) {
 	refuse(func(string) bool { return true })
 	for address, text := range map[string]string{
 		"": "need attention cannot be listed", "processes": "page is unavailable until all nodes are upgraded",
-		"activity": "Activity is unavailable until all nodes are upgraded", "process?id=old-1": "Ready for the next available worker",
+		"activity": "Activity is unavailable until all nodes are upgraded", "process?id=old-1": "Queued for the next available worker",
 	} {
 		b.open(address)
 		b.see(text)

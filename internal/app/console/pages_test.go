@@ -170,7 +170,7 @@ func testTimeline(t *testing.T, s *site, b *browser) {
 		t.Fatal(err)
 	}
 	b.open("process?id=" + job.ID)
-	b.see("Ready for the next available worker", "Registered", "Lisbon")
+	b.see("Queued for the next available worker", "Registered", "Lisbon")
 	claimed := s.next(t, "trip")
 	b.see("Running on worker-7", fmt.Sprint("token ", claimed.Lease.FencingToken))
 	if _, err := s.AppendEvent(ctx, job.ID, registry.ProcessEventAppendRequest{EventType: work.EventStep, Payload: registry.JSON(`{"name":"book","value":214}`)}, nil); err != nil {
@@ -196,7 +196,7 @@ func testActions(t *testing.T, s *site, b *browser) {
 	b.fill("reason", "the budget allows it")
 	b.picture()
 	b.click("Send")
-	b.see("Signal approve", "Ready for the next available worker")
+	b.see("Signal approve", "Queued for the next available worker")
 	claimed := s.next(t, "trip")
 	b.see("Running on worker-7")
 	b.click("Release lease")
@@ -213,7 +213,7 @@ func testActions(t *testing.T, s *site, b *browser) {
 	b.click("Retry")
 	b.fill("reason", "the trip is on")
 	b.click("Retry process")
-	b.see("caused by trip-1", "the trip is on", "Ready for the next available worker")
+	b.see("caused by trip-1", "the trip is on", "Queued for the next available worker")
 	b.open("process?id=trip-1")
 	b.click("Retry")
 	b.fill("reason", "a second click")
@@ -236,7 +236,7 @@ func testActions(t *testing.T, s *site, b *browser) {
 	b.click("Release")
 	b.fill("reason", "there is a new card")
 	b.click("Release process")
-	b.see("Resumed", "there is a new card", "Ready for the next available worker")
+	b.see("Resumed", "there is a new card", "Queued for the next available worker")
 }
 
 func testSchedules(t *testing.T, s *site, b *browser) {
@@ -261,7 +261,7 @@ func testSchedules(t *testing.T, s *site, b *browser) {
 	b.await("nothing is paused", `!document.querySelector('main').textContent.includes('paused')`)
 	b.click("Run")
 	b.click("Run schedule")
-	b.see("-by-hand-", "Ready for the next available worker")
+	b.see("-by-hand-", "Queued for the next available worker")
 }
 
 func testLimits(t *testing.T, s *site, b *browser) {
@@ -309,7 +309,7 @@ func testRepairs(t *testing.T, s *site, b *browser) {
 	b.see("It keeps its ID")
 	b.fill("reason", "it is needed")
 	b.click("Continue process")
-	b.see("Generation finished as cancelled", "continued the process", "it is needed", "Ready for the next available worker")
+	b.see("Generation finished as cancelled", "continued the process", "it is needed", "Queued for the next available worker")
 	b.open("processes?status=cancelled&kind=fax")
 	b.click("Continue")
 	b.see("2 of 3 continued, 1 rejected (once)", "3 × fax: cancelled")

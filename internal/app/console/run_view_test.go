@@ -79,7 +79,7 @@ func testWaterfall(t *testing.T, s *site, b *browser) {
 	}
 	until("the agent has asked", func(job registry.ProcessRecord) bool { return job.Runs.Parked != nil && job.Runs.NotBeforeMs > 0 })
 	b.open("process?id=run")
-	b.see("Question approve is waiting for an answer.", "research, waiting for an answer until ")
+	b.see("Question approve is waiting for an answer.", "research, waiting for an answer to approve until ")
 	b.await("the retried step's text is there once", `document.querySelector('.output .text').innerText.match(/Heat pumps work|yearly output/g).length === 2`)
 	b.click("Fold all")
 	b.outlined("run .plan .search .write .approve")
@@ -212,7 +212,7 @@ func testOpenQuestions(t *testing.T, s *site, b *browser) {
 	s.submit(t, "publish", "publish-1")
 	b.open("process?id=publish-1")
 	b.await("the deadline has a date and a zone", `/It expires in 1 day, on \w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.questions').innerText)`)
-	b.await("so has the summary", `/waiting for an answer until \w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.lead').innerText)`)
+	b.await("so has the summary", `/waiting for an answer to approve until \w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.lead').innerText)`)
 	b.hear("treeitem", "which, question, waiting")
 	b.click("Answer which")
 	b.fill("value", "seven")

@@ -36,7 +36,7 @@ func TestWorkersAndCutLists(t *testing.T) {
 	}
 	stub("ListWorkers", registry.WorkerList{Workers: []registry.Worker{}, Complete: true, Unmatched: []registry.WorkCount{{Kind: "order", Ready: 1}}})
 	b.open("workers")
-	b.see("order: no worker has the handler version or client library for 1 ready job")
+	b.see("order: no worker has the handler version or client library for 1 queued job")
 
 	counts := make([]registry.WorkCount, registry.MaxWorkCounts)
 	for i := range counts {

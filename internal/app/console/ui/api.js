@@ -43,7 +43,7 @@ async function bodyOf(response, method) {
 
 // request returns a successful response with its body unread. options are those of fetch.
 export async function request(method, options) {
-  const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console', 'Holdfast-Accept': 'large-values' }
+  const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console', 'Holdfast-Accept': 'large-values, view' }
   if (token.get()) headers.Authorization = `Bearer ${token.get()}`
   const response = await fetch(address(method), { headers, ...options }).catch(unreachable)
   if (response.ok) return response

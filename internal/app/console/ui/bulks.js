@@ -14,7 +14,7 @@ const pageSize = 50
 const actions = {
   continue: { name: 'Continue', done: 'continued', effect: 'Each keeps its ID and its step results.' },
   restart: { name: 'Restart', done: 'restarted', effect: 'Each keeps its ID and runs all of its steps again.' },
-  release: { name: 'Release', done: 'released', effect: 'Each becomes ready for the next available worker.' },
+  release: { name: 'Release', done: 'released', effect: 'Each is queued for the next available worker.' },
   cancel: { name: 'Cancel', done: 'asked to cancel', effect: 'Those that no worker is running are canceled immediately.' },
 }
 

@@ -124,7 +124,7 @@ function processTimes(record, lease, now) {
   if (state === 'running') {
     const { attempt, step } = failing(record)
     if (attempt || step) state = 'retrying'
-    else if (runs.parked || runs.not_before_ms > now || !runs.attempts && !started) state = 'waiting'
+    else if (record.view && record.view.phase !== 'running') state = 'waiting'
   }
   return { state, spans: [{ kind: 'life', from, to }, ...attempts.filter((span) => span.from >= from && span.to >= span.from)] }
 }

@@ -82,7 +82,7 @@ function workTable(all, params) {
       h('th', { scope: 'col' }, 'Kind'),
       h('td', {}),
       h('th', { scope: 'col' }, h('i', { class: 'running' }), 'Running'),
-      h('th', { scope: 'col' }, h('i', { class: 'ready' }), 'Ready'),
+      h('th', { scope: 'col' }, h('i', { class: 'ready' }), 'Queued'),
       h('th', { scope: 'col' }, h('i', { class: 'waiting' }), 'Waiting'),
       h('th', { scope: 'col' }, 'Failing'))),
     h('tbody', {}, work.map((kind) => h('tr', { 'data-key': kind.kind, 'data-row': true },

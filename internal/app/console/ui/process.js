@@ -15,7 +15,7 @@ import { kindAddress, processLink, ranFor, stateMark } from './rows.js'
 import { json, short, spaced } from './text.js'
 import { eventValue, inputAndResult } from './values.js'
 import { Waterfall } from './waterfall.js'
-import { ago, author, awaited, canceling, clock, count, date, dayAndClock, descendantsTold, failure, instant, number, sentence, span, stepFailure, told, zone } from './words.js'
+import { ago, author, canceling, clock, count, date, dayAndClock, descendantsTold, doing, failure, instant, number, sentence, span, stepFailure, told, zone } from './words.js'
 import { noWorker, unserved } from './workers.js'
 
 export const title = (params) => short(params.get('id') ?? 'Process')
@@ -49,7 +49,7 @@ export async function load(params) {
   for (const known of [record, ...children.records]) run.learn(known)
   const [history] = await Promise.all([run.readHistory(record), waterfall.readChildren()])
   const { kind } = record.identity
-  const needsWorker = record.status.state === 'running' && record.disposition !== 'externally_owned' && !live(lease)
+  const needsWorker = record.view && !['running', 'finished'].includes(record.view.phase)
   const [around, alone, questions] = await Promise.all([aroundProcess(record), needsWorker && unserved(kind).then((kinds) => kinds.has(kind)), openQuestions(record, history)])
   return {
     record, lease, history, questions, waterfall, output, wakes: wakes.events, grants: grants.grants, moreGrants: Boolean(grants.next_page_token),
@@ -64,7 +64,7 @@ export function show(data) {
   return [
     h('section', { class: 'lead process' },
       h('h1', {}, short(record.id)),
-      h('p', {}, stateMark(record), h('span', {}, summary(record, lease, questions))),
+      h('p', {}, stateMark(record), h('span', {}, summary(record, lease))),
       data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
       replayAdvice(record),
       h('div', { class: 'actions' }, actionsOf(record, lease).map(({ name, act }) => action(name, null, act)))),
@@ -109,20 +109,18 @@ function omitted({ record: { runs = {} }, lease, children, childCount }) {
   return parts.length > 0 && h('p', { class: 'more' }, `Not shown: ${parts.join(' and ')}.`)
 }
 
-const live = (lease) => lease && lease.expires_at_epoch_ms > now()
+// The lease is read by a call of its own, so it may be another than the one in the view.
+const isHolder = (lease, { view }) => lease && lease.owner.owner_id === view?.holder
 
-const awaitedSignal = (questions) => questions.length > 0 ? 'an answer' : 'a signal'
-
-function summary(record, lease, questions) {
+function summary(record, lease) {
   const kind = short(record.identity.kind)
   if (record.status.state !== 'running') return `${kind}, ${short(told(record, now()), 150)}`
-  const lead = [kind, canceling(record)].filter(Boolean).join(', ')
-  if (live(lease)) return `${lead}, running on ${short(lease.owner.owner_id)} for ${span(now() - lease.claimed_at_epoch_ms)}`
-  return `${lead}, ${awaited(record, now(), awaitedSignal(questions)) || (record.disposition === 'externally_owned' ? 'externally owned' : 'ready for the next available worker')}`
+  const text = [kind, canceling(record), doing(record, now())].filter(Boolean).join(', ')
+  return isHolder(lease, record) ? `${text} for ${span(now() - lease.claimed_at_epoch_ms)}` : text
 }
 
 // timeline returns what happened, the newest first, around the events from start to end.
-function timeline({ record, lease, history, wakes, children, questions }, start, end) {
+function timeline({ record, lease, history, wakes, children }, start, end) {
   const events = history.events.slice(start, end)
   const newest = end === history.events.length && !history.more
   const [since, until] = [start > 0 ? history.events[start - 1].at_ms : 0, newest ? Infinity : events.at(-1)?.at_ms]
@@ -131,7 +129,7 @@ function timeline({ record, lease, history, wakes, children, questions }, start,
     ...record.past_lives?.flatMap(pastLife) ?? [{ at: record.created_at_ms, key: 'registered', mark: 'begin', text: 'Registered', detail: cause(record) }],
     ...holds(record, lease),
     ...children.filter((child) => !history.children.has(child.id)).map((child) => ({
-      at: child.created_at_ms, key: `child ${child.id}`, text: ['Started child ', processLink(child.id)], detail: told(child, now()) || 'unfinished',
+      at: child.created_at_ms, key: `child ${child.id}`, text: ['Started child ', processLink(child.id)], detail: told(child, now()),
     })),
     ...events.map((event) => eventMoment(event, waking.has(event.sequence), children, record, history)),
   ]
@@ -158,7 +156,7 @@ function timeline({ record, lease, history, wakes, children, questions }, start,
     if (moment.ends) held = false
   }
   if (before && date(before.at) !== date(now())) rows.push(dayRow(before, held))
-  if (record.status.state === 'running' && newest) rows.push(present(record, lease, held, questions))
+  if (record.status.state === 'running' && newest) rows.push(present(record, lease, held))
   return rows.reverse()
 }
 
@@ -200,16 +198,15 @@ function row({ at, key, mark, text, detail }, held, before) {
 }
 
 // present is the row of what goes on now.
-function present(record, lease, held, questions) {
+function present(record, lease, held) {
   const says = (text, detail) => h('li', { 'data-key': 'now', class: `now${held ? ' held' : ''}` },
     h('time', {}, 'now'), h('div', {}, h('p', {}, text), detail && h('p', { class: 'detail' }, detail)))
-  if (live(lease)) {
+  if (isHolder(lease, record)) {
     return says(['Running on ', h('b', {}, short(lease.owner.owner_id))], `The lease expires in ${span(lease.expires_at_epoch_ms - now())} unless it is renewed.`)
   }
-  const waits = awaited(record, now(), awaitedSignal(questions))
-  if (waits) return says(waits[0].toUpperCase() + waits.slice(1), record.runs?.not_before_ms > now() && !waits.includes(' until ') && `until ${dayAndClock(record.runs.not_before_ms, now())}`)
-  if (record.disposition === 'externally_owned') return says('Externally owned')
-  return says('Ready for the next available worker')
+  const text = doing(record, now())
+  const due = record.view?.waits?.find((wait) => wait.until_ms)?.until_ms
+  return says(text[0].toUpperCase() + text.slice(1), due > now() && !text.includes(' until ') && `until ${dayAndClock(due, now())}`)
 }
 
 function cause(record) {
@@ -223,7 +220,7 @@ const ends = { 'process.completed': 'Completed', 'process.failed': 'Failed', 'pr
 function eventMoment(event, waking, children, record, history) {
   const moment = { at: event.at_ms, key: `event ${event.sequence}`, event, ...eventTold(event, record, eventValue(history, event)) }
   const child = event.line?.kind === 'spawn' && children.find(({ id }) => id === event.line.child)
-  if (child) moment.detail = told(child, now()) || 'unfinished'
+  if (child) moment.detail = told(child, now())
   const { wake } = event
   if (wake !== undefined) moment.detail = [moment.detail, h('p', { class: 'detail' }, waking ? 'Woke its session (not yet acknowledged): ' : 'Woke its session: ', wake)]
   return moment

@@ -32,7 +32,7 @@ export function rowDetails(item, start) {
       to > 0 && fact(untimed ? 'Recorded' : 'Started', `${dayAndClock(from, now())} (+${elapsed(from - start)})`),
       to > from && fact(inProgress(state) ? 'So far' : 'Duration', elapsed(to - from)),
       untimed && fact('Run time', 'under 1 ms, or not recorded by this worker'),
-      level > 1 && job && fact('Process', [processLink(job), record && `, ${short(told(record, now()) || 'unfinished', 150)}`])),
+      level > 1 && job && fact('Process', [processLink(job), record && `, ${short(told(record, now()), 150)}`])),
     level > 1 && record && inputAndResult(record, 'h4'),
     row.events.length > events.length && h('p', { class: 'detail' }, `The timeline has ${count(row.events.length - events.length, 'earlier entry', 'earlier entries')}.`),
     h('ol', {}, events.map((event) => {

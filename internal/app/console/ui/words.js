@@ -104,27 +104,31 @@ export function failing({ wait, runs = {} }) {
   return { attempt: failedLast && !parked && !wait ? last : undefined, step: parked && !notBefore ? undefined : steps?.at(-1) }
 }
 
-// awaited says what a process waits for, '' if for nothing but a worker.
-export function awaited(record, now, signal = 'a signal') {
-  const { parked, not_before_ms: notBefore, last_failure: failed, failing_steps: steps } = record.runs ?? {}
-  const things = []
-  if (parked?.event_types) things.push(parked.event_types.includes('work.signal') ? signal : parked.event_types.join(' or '))
-  if (parked?.process_id) things.push(`${short(parked.process_id)} to finish`)
-  if (parked?.children) {
-    const ids = parked.children.flatMap((wait) => wait.process_ids)
-    things.push(ids.length === 1 ? `child ${short(ids[0])}` : `up to ${number(ids.length)} children`)
-  }
-  if (parked && notBefore && steps) {
-    const retry = `retrying step ${short(steps.at(-1).step)} ${within(notBefore, now)}`
-    return things.length ? `${retry}, and waiting for ${things.join(' or ')}` : retry
-  }
-  if (parked && notBefore) return `waiting ${things.length ? `for ${things.join(' or ')} ` : ''}until ${dayAndClock(notBefore, now)}`
-  if (things.length) return `waiting for ${things.join(' or ')}`
-  if (notBefore > now) return `${failed ? 'retrying' : 'starting'} ${within(notBefore, now)}`
-  if (record.serial_wait) return `queued behind ${short(record.serial_wait.ahead)}`
-  if (record.held_back_by) return `throttled by ${list(record.held_back_by.map((key) => short(key)))}`
-  if (record.wait) return `waiting for signal ${record.wait.kind.name}`
-  return ''
+const awaitedThings = {
+  signal: ({ name }) => name ? `signal ${short(name)}` : 'a signal or an answer',
+  answer: ({ name }) => `an answer to ${short(name)}`,
+  event: ({ name }) => short(name),
+  process: ({ name }) => `${short(name)} to finish`,
+  children: ({ name, count }) => name ? `child ${short(name)}` : `up to ${number(count)} children`,
+  serial_key: ({ name }) => `its turn after ${short(name)}`,
+  crash_isolation: () => 'crash isolation',
+}
+
+// doing puts the view of an unfinished process into words. A leader of 0.3.0 serves none.
+export function doing({ view, disposition, runs = {} }, now) {
+  if (!view) return 'unfinished'
+  if (view.holder) return `running on ${short(view.holder)}`
+  const waits = view.waits ?? []
+  const [retry, time] = ['retry', 'time'].map((type) => waits.find((wait) => wait.type === type))
+  const limits = waits.filter((wait) => wait.type === 'limit').map(({ name }) => short(name))
+  const things = waits.flatMap((wait) => awaitedThings[wait.type]?.(wait) ?? []).join(' or ')
+  const waiting = things ? `waiting for ${things}` : 'waiting'
+  if (retry) return `retrying ${retry.name ? `step ${short(retry.name)} ` : ''}${within(retry.until_ms, now)}${things && `, and ${waiting}`}`
+  if (time) return things || runs.attempts ? `${waiting} until ${dayAndClock(time.until_ms, now)}` : `starting ${within(time.until_ms, now)}`
+  if (limits.length) return `throttled by ${list(limits)}`
+  if (things) return view.phase === 'waiting' ? waiting : `${view.phase}, ${waiting}`
+  if (view.phase === 'queued') return 'queued for the next available worker'
+  return disposition === 'externally_owned' ? 'externally owned' : view.phase
 }
 
 export const canceling = ({ runs, policy }) => runs?.cancellation ? policy?.cleanup_ms ? 'cleaning up' : 'canceling' : ''
@@ -143,15 +147,15 @@ export function told(record, now) {
     case 'cancelled': return output.message ? `cancelled: ${output.message}` : 'cancelled'
     default: return 'abandoned'
   }
-  const waits = [canceling(record), awaited(record, now)].filter(Boolean).join(', ')
+  const waits = [canceling(record), doing(record, now)].filter(Boolean).join(', ')
   const { attempt, step } = failing(record)
-  if (step && !(attempt?.at_ms >= step.at_ms)) return waits ? `${stepFailure(step)}; ${waits}` : stepFailure(step)
+  if (step && !(attempt?.at_ms >= step.at_ms)) return `${stepFailure(step)}; ${waits}`
   if (attempt) {
     // Some failures use no attempt, and show only in the past leases.
     const inARow = runs.past_leases.length - 1 - runs.past_leases.findLastIndex((lease) => !lease.code)
     const times = Math.max(runs.failures ?? 0, inARow)
     const last = `failed ${times === 1 ? 'once' : `${times} times`}: ${failure(attempt)}`
-    return waits ? `${last}; ${waits}` : last
+    return `${last}; ${waits}`
   }
   if (record.abandon_request) return 'abandon requested'
   return waits

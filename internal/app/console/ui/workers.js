@@ -31,11 +31,11 @@ export function show({ workers, total, complete, unserved: kinds = [], unmatched
       !complete && h('p', {}, 'The list may be incomplete: a new leader needs 90 seconds to hear from all workers, and longer for older ones that are busy.')),
     kinds.length > 0 && h('section', { 'data-key': 'unserved' }, h('h2', {}, 'Kinds without a worker'),
       h('ul', { class: 'around' }, kinds.map(({ kind, ready, waiting }) => h('li', { 'data-key': kind, 'data-row': true },
-        h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), ': ', h('em', {}, noWorker), `. ${number(ready)} ready, ${number(waiting)} waiting.`)))),
+        h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), ': ', h('em', {}, noWorker), `. ${number(ready)} queued, ${number(waiting)} waiting.`)))),
       kinds.length === mostKinds && h('p', { class: 'more' }, `Only the first ${number(mostKinds)} are shown.`)),
     unmatched.length > 0 && h('section', { 'data-key': 'unmatched' }, h('h2', {}, 'Jobs that need a newer worker'),
       h('ul', { class: 'around' }, unmatched.map(({ kind, ready }) => h('li', { 'data-key': kind, 'data-row': true },
-        h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), `: no worker has the handler version or client library for ${count(ready, 'ready job')}.`))))),
+        h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), `: no worker has the handler version or client library for ${count(ready, 'queued job')}.`))))),
     workers?.length > 0 ? h('section', { class: 'cards', 'data-key': 'workers' }, workers.map(card)) : h('p', { class: 'empty' }, 'No workers are known.'),
     total > workers?.length && h('p', { class: 'more' }, `Showing ${number(workers.length)} of ${count(total, 'worker')}. Choose a kind, or run `, h('code', {}, 'holdfast worker list'), '.'),
   ]
