@@ -128,7 +128,7 @@ export class Client {
     return jobOf(job);
   }
 
-  /** Returns a job with its input, progress and open questions. */
+  /** Returns a job with its input, progress, open questions and view. */
   async get(id: string, { signal }: CallOptions = {}): Promise<Job> {
     return this.#load(await this.transport.call<wire.Job>("GetJob", { job_id: id }, signal), signal);
   }

@@ -24,10 +24,18 @@ export interface Job {
   input?: unknown;
   progress?: unknown;
   questions: { name: string; number: number; deadline?: Date }[];
+  /** What the job is doing. Only `get` returns it, and not from a node of 0.3.0. */
+  view?: {
+    phase: "queued" | "running" | "waiting" | "backing_off" | "finished";
+    /** The worker that holds the job's lease. */
+    holder?: string;
+    /** What it is waiting for, such as a `signal`, an `answer`, `children`, a `time`, a `retry` or a `limit`. */
+    waits: { type: string; name: string; count: number; until?: Date }[];
+  };
 }
 
 /** @internal */
-export function jobOf({ submitted_at_ms, started_at_ms, finished_at_ms, questions, ...job }: wire.Job): Job {
+export function jobOf({ submitted_at_ms, started_at_ms, finished_at_ms, questions, view, ...job }: wire.Job): Job {
   const date = (ms: number) => (ms > 0 ? new Date(ms) : undefined);
   return {
     ...job,
@@ -35,6 +43,11 @@ export function jobOf({ submitted_at_ms, started_at_ms, finished_at_ms, question
     startedAt: date(started_at_ms),
     finishedAt: date(finished_at_ms),
     questions: questions.map(({ name, number, deadline_ms }) => ({ name, number, deadline: date(deadline_ms) })),
+    view: view && {
+      phase: view.phase,
+      holder: view.holder || undefined,
+      waits: view.waits.map(({ type, name, count, until_ms }) => ({ type, name, count, until: date(until_ms) })),
+    },
   };
 }
 

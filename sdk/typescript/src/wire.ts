@@ -43,6 +43,11 @@ export interface Job {
   input?: unknown;
   progress?: unknown;
   questions: { name: string; number: number; deadline_ms: number }[];
+  view?: {
+    phase: "queued" | "running" | "waiting" | "backing_off" | "finished";
+    holder: string;
+    waits: { type: string; name: string; count: number; until_ms: number }[];
+  };
   large_input?: StoredValue;
   large_result?: StoredValue;
 }

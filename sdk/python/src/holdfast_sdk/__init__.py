@@ -2,7 +2,7 @@
 
 from ._app import Holdfast
 from ._chunks import StreamChunk, StreamToken, Transcript
-from ._client import Job, Question, Submission, SyncClient
+from ._client import Job, JobView, OpenWait, Question, Submission, SyncClient
 from ._errors import (
     ClusterError,
     JobFailedError,
@@ -27,6 +27,8 @@ __all__ = [
     "JobDefinition",
     "JobFailedError",
     "JobOptions",
+    "JobView",
+    "OpenWait",
     "Operation",
     "PermanentError",
     "Question",

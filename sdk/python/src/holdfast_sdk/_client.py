@@ -39,8 +39,31 @@ class Question:
 
 
 @dataclass(frozen=True)
+class OpenWait:
+    """One thing that a job is waiting for."""
+
+    type: str
+    """For example signal, answer, children, time, retry or limit."""
+    name: str
+    count: int
+    """The number of children."""
+    until: datetime | None
+
+
+@dataclass(frozen=True)
+class JobView:
+    """What a job is doing."""
+
+    phase: str
+    """One of queued, running, waiting, backing_off and finished."""
+    holder: str | None
+    """The worker that holds the job's lease."""
+    waits: Sequence[OpenWait]
+
+
+@dataclass(frozen=True)
 class Job(Generic[Out]):
-    """A snapshot of a job. Only `get` fills in `input`, `progress` and `questions`."""
+    """A snapshot of a job. Only `get` fills in `input`, `progress`, `questions` and `view`."""
 
     id: str
     kind: str
@@ -62,6 +85,8 @@ class Job(Generic[Out]):
     progress: Any
     questions: Sequence[Question]
     _result_type: Any = field(repr=False, compare=False)
+    view: JobView | None = None
+    """A node of 0.3.0 reports none."""
 
 
 class Submission(Generic[Out]):
@@ -436,6 +461,14 @@ def _time_of(epoch_ms: int) -> datetime | None:
     return datetime.fromtimestamp(epoch_ms / 1000, timezone.utc) if epoch_ms else None
 
 
+def _view_of(view: Message) -> JobView:
+    waits = [
+        OpenWait(each["type"], each["name"], each["count"], _time_of(each["until_ms"]))
+        for each in view["waits"]
+    ]
+    return JobView(view["phase"], view["holder"] or None, waits)
+
+
 def _job_of(job: Message, result_type: Any) -> Job[Any]:
     return Job(
         id=job["id"],
@@ -457,4 +490,5 @@ def _job_of(job: Message, result_type: Any) -> Job[Any]:
             for each in job["questions"]
         ],
         _result_type=result_type,
+        view=_view_of(job["view"]) if "view" in job else None,
     )
