@@ -31,7 +31,7 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 	if options.LargeValues && (!call.Write || call.Grants || name == "Batch") { // no other call can be rejected without it
 		ctx = wire.Accept(ctx, wire.LargeValues)
 	}
-	if options.View {
+	if options.View && !call.Write {
 		ctx = wire.Accept(ctx, wire.View)
 	}
 	if name == "WriteStreams" && ctx != nil {

@@ -60,7 +60,7 @@ func (c *Client) mayShare(ctx context.Context, bytes int) bool {
 	}
 	_, headers := metadata.FromOutgoingContext(ctx)
 	options := registry.OptionsFrom(ctx)
-	options.LargeValues = false // it has no effect on these writes
+	options.LargeValues, options.View = false, false // they have no effect on these writes
 	return !headers && options == (registry.CallOptions{})
 }
 

@@ -198,6 +198,9 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 		return a.env.Blame(err)
 	}
 	a.conn.FallsBack = !cmd.Flags().Changed("addrs")
+	if a.term.Format == ui.FormatText { // scripts compare the JSON of a read with that of a write
+		cmd.SetContext(registry.WithView(cmd.Context()))
+	}
 	if showsLargeValues(cmd) {
 		cmd.SetContext(registry.WithLargeValues(cmd.Context()))
 	}

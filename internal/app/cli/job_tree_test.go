@@ -113,7 +113,7 @@ func TestJobCommands_ShowParentAndDescendants(t *testing.T) {
 	if err := d.Park(t.Context(), lease, registry.Parking{Children: []registry.ChildWait{{ProcessIDs: []string{"a", "b"}}}}); err != nil {
 		t.Fatal(err)
 	}
-	d.sees("job get run", "descendants 2 unfinished", "suspended for up to 2 children")
+	d.sees("job get run", "descendants 2 unfinished", "waiting for up to 2 children")
 	d.sees("job get a", "parent run, as part/a")
 	d.sees("job list", "PARENT DESCENDANTS", "up to 2 children", "ago run -", "ago - 2 unfinished")
 	d.shows(t, "job list --roots", `UPDATED DESCENDANTS run order [^/]*$`)

@@ -57,6 +57,7 @@ func TestJobStatus_DistinguishesUnfinishedJobs(t *testing.T) {
 		d.shows(t, "job get p", "^id p status "+status+" ")
 		d.shows(t, "job list", " p external "+status+` \d`)
 		d.shows(t, "job get p --output json", `"state": ?"running"`)
+		d.shows(t, "job tree p", " "+status+" ")
 	}
 	d.must("process", "register", "--id", "p", "--disposition", "rerunnable", "--input", `{"type":"external"}`, "--after", "1h", "--policy", `{"backoff":{"first_ms":60000}}`)
 	expect("waiting")
@@ -101,7 +102,20 @@ func TestJobGet_ShowsProgressAndOpenWaits(t *testing.T) {
 	}
 	d.must("event", "append", "p", "--type", work.EventProgress, "--payload", "1")
 	d.must("event", "append", "p", "--type", work.EventProgress, "--payload", "2")
-	d.shows(t, "job get p", "status queued progress 2 waiting for signal shipped kind order")
+	d.shows(t, "job get p", "status queued progress 2 kind order")
+
+	for want, parking := range map[string]registry.Parking{
+		"signal paid, an answer to approve": {Signals: []string{"paid"}, Questions: []string{"approve"}},
+		"a signal or an answer":             {}, // as a worker of 0.3.0 suspends a job
+	} {
+		parking.EventTypes = []string{work.EventSignal}
+		if err := d.Park(t.Context(), registry.ProcessLeaseCompletion{ProcessID: "p", LeaseToken: d.claim("p", "w").LeaseToken}, parking); err != nil {
+			t.Fatal(err)
+		}
+		d.shows(t, "job get p", "status waiting progress 2 waiting for "+want+" kind order")
+		d.shows(t, "job list", " p order waiting 0 0 "+want)
+		d.shows(t, "job tree p", "waits for "+want)
+	}
 }
 
 func TestQueue_ReportsTruncation(t *testing.T) {

@@ -212,7 +212,7 @@ func testOpenQuestions(t *testing.T, s *site, b *browser) {
 	s.submit(t, "publish", "publish-1")
 	b.open("process?id=publish-1")
 	b.await("the deadline has a date and a zone", `/It expires in 1 day, on \w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.questions').innerText)`)
-	b.await("so has the summary", `/waiting for an answer to approve until \w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.lead').innerText)`)
+	b.await("so has the summary", `/waiting for an answer to which until \w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.lead').innerText)`)
 	b.hear("treeitem", "which, question, waiting")
 	b.click("Answer which")
 	b.fill("value", "seven")

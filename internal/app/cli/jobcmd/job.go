@@ -55,7 +55,7 @@ func (g *group) jobGet(n cmdline.Subject) *cobra.Command {
 	return &cobra.Command{
 		Use:   "get ID",
 		Short: "Show the status of a {job}",
-		Long: `Prints the current record of a {job}: its input, status and attempts, its recent progress, and
+		Long: `Prints the current record of a {job}: its input, status and attempts, its latest progress, and
 its output once it has finished. Of a large input or result it shows only the size, the hash
 and the command that prints it.
 
@@ -67,7 +67,7 @@ and the command that prints it.
 			if err != nil {
 				return err
 			}
-			return g.printer.RecordWith(r, func(t *ui.Table) { jobtext.LiveRows(ctx, t, s, &r) })
+			return g.printer.RecordWith(r, func(t *ui.Table) { jobtext.LiveRows(ctx, t, s, r) })
 		}),
 	}
 }

@@ -63,7 +63,7 @@ func newTreeNode(r *registry.ProcessRecord, parent *treeNode) *treeNode {
 		n.detail = ui.ErrorText(output.Code, output.Message)
 	} else if len(r.Runs.FailingSteps) > 0 {
 		n.detail = jobtext.FailingStepCell(r.Runs.FailingSteps)
-	} else if waits := jobtext.WaitsFor(r); waits != "-" {
+	} else if waits := jobtext.WaitsFor(r); waits != "" {
 		n.detail = ui.Shorten("waits for "+waits, ui.MaxDetailBytes)
 	} else {
 		n.detail = ui.Shorten(n.Code, ui.MaxNameBytes)

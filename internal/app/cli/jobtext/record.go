@@ -23,7 +23,7 @@ func (p Printer) Record(r registry.ProcessRecord, err error) error {
 	if err != nil {
 		return err
 	}
-	return p.RecordWith(r, func(t *ui.Table) { t.Row("status", RecordStatus(&r)) })
+	return p.RecordWith(r, func(t *ui.Table) { statusRows(t, &r) })
 }
 
 // RecordWith prints a record. status writes the rows that follow the ID.
@@ -60,9 +60,6 @@ func (p Printer) RecordWith(r registry.ProcessRecord, status func(*ui.Table)) er
 		}
 		if r.FirstStarted != nil {
 			t.Row("started", ui.Time(r.FirstStarted.StartedAtMs)+" by "+ownerText(r.FirstStarted.Owner))
-		}
-		if r.Wait != nil {
-			t.Row("waiting for", r.Wait.Kind.String()+" "+r.Wait.Name)
 		}
 		handlerVersionRow(t, &r)
 		runsRows(t, &r)
@@ -129,7 +126,7 @@ func cancellationRows(t *ui.Table, r *registry.ProcessRecord) {
 	}
 }
 
-// runsRows prints the policy, attempts, failures and waits of a process.
+// runsRows prints the policy, attempts and failures of a process.
 func runsRows(t *ui.Table, r *registry.ProcessRecord) {
 	if text := ui.JSON(r.Policy); text != "{}" {
 		t.Row("policy", text)
@@ -151,19 +148,8 @@ func runsRows(t *ui.Table, r *registry.ProcessRecord) {
 	for _, step := range r.Runs.FailingSteps {
 		t.Row("failing step", fmt.Sprintf("%s %s, attempt %d: %s", ui.Time(step.AtMs), step.Step, step.Attempts, ui.CodeAndMessage(step.Code, step.Message)))
 	}
-	if step, ok := stepInBackoff(&r.Runs); ok {
-		t.Row("backing off", "until "+ui.Time(r.Runs.NotBeforeMs)+", to retry "+step)
-	} else if r.Runs.NotBeforeMs > 0 {
+	if r.Runs.NotBeforeMs > 0 {
 		t.Row("not before", ui.Time(r.Runs.NotBeforeMs))
-	}
-	switch p := r.Runs.Parked; {
-	case p == nil:
-	case len(p.Children) > 0:
-		t.Row("suspended for", WaitsFor(r))
-	case len(p.EventTypes) > 0 || p.ProcessID != "" || r.Runs.NotBeforeMs == 0: // a timer has the row above
-		conditions := *p
-		conditions.Provisional = false // that is between the worker and the cluster
-		t.Row("suspended for", ui.JSON(conditions))
 	}
 	cancellationRows(t, r)
 	if r.Runs.FailureRead {
@@ -222,11 +208,11 @@ func (p Printer) Records(ctx context.Context, s remote.Server, n cmdline.Subject
 		}
 		row("PARENT", "DESCENDANTS", "ERROR", "FAILING STEP", "ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED")
 		unfinished := make(map[string]bool)
-		for i, status := range readStatuses(ctx, s, records) {
+		for i := range records {
 			r := &records[i]
 			row(cmp.Or(CauseID(r), "-"), cmp.Or(CountsOf(r.Descendants).String(), "-"),
 				cmp.Or(ui.Shorten(rules.FailureCode(r), ui.MaxNameBytes), "-"), FailingStepCell(r.Runs.FailingSteps),
-				r.ID, r.Identity.Kind, status+CancelingMark(r), ui.Number(r.Runs.Attempts), ui.Number(r.Runs.Failures), WaitsFor(r),
+				r.ID, r.Identity.Kind, RecordStatus(r)+CancelingMark(r), ui.Number(r.Runs.Attempts), ui.Number(r.Runs.Failures), cmp.Or(WaitsFor(r), "-"),
 				ui.Since(r.CreatedAtMs, nowMs), ui.Since(r.UpdatedAtMs, nowMs)+" ago")
 			if !r.Status.State.Terminal() {
 				unfinished[r.Identity.Kind] = true
@@ -249,59 +235,6 @@ func FailingStepCell(steps []registry.StepFailure) string {
 		text += fmt.Sprintf(" (and %d more)", len(steps)-1)
 	}
 	return text
-}
-
-// stepInBackoff returns the newest failing step of a job that is suspended until a retry time.
-func stepInBackoff(runs *registry.ProcessRuns) (step string, ok bool) {
-	if runs.Parked == nil || runs.NotBeforeMs == 0 || len(runs.FailingSteps) == 0 {
-		return "", false
-	}
-	return runs.FailingSteps[len(runs.FailingSteps)-1].Step, true
-}
-
-// WaitsFor describes what a process is waiting for, or returns "-".
-func WaitsFor(r *registry.ProcessRecord) string {
-	runs := &r.Runs
-	var things []string
-	if r.SerialWait != nil {
-		things = append(things, "its turn after "+r.SerialWait.Ahead)
-	}
-	if r.Suspect {
-		things = append(things, "crash isolation")
-	}
-	for _, key := range r.HeldBackBy {
-		things = append(things, "limit "+key)
-	}
-	if p := runs.Parked; p != nil {
-		things = append(things, p.EventTypes...)
-		if p.ProcessID != "" {
-			things = append(things, "completion of "+p.ProcessID)
-		}
-		if len(p.Children) > 0 {
-			things = append(things, childWaitText(p.Children))
-		}
-	}
-	if step, ok := stepInBackoff(runs); ok {
-		things = append(things, "retry of "+ui.Shorten(step, ui.MaxNameBytes)+" at "+ui.Time(runs.NotBeforeMs))
-	} else if runs.NotBeforeMs > 0 && !r.Status.State.Terminal() {
-		things = append(things, ui.Time(runs.NotBeforeMs))
-	}
-	if len(things) == 0 {
-		return "-"
-	}
-	return strings.Join(things, ", ")
-}
-
-// childWaitText summarizes a wait for children. The record may still list some that have finished.
-func childWaitText(waits []registry.ChildWait) string {
-	count := 0
-	for _, wait := range waits {
-		count += len(wait.ProcessIDs)
-	}
-	if count == 1 && len(waits) == 1 {
-		return "child " + waits[0].ProcessIDs[0]
-	}
-	return fmt.Sprintf("up to %d children", count)
 }
 
 // referenceText describes a large value, and says how to print it.
@@ -345,8 +278,8 @@ func keyRows(t *ui.Table, r *registry.ProcessRecord) {
 		t.Row("serial key", r.Serial.Key)
 	}
 	if wait := r.SerialWait; wait != nil && wait.Ahead != wait.Holder {
-		t.Row("queued behind", wait.Ahead+"; "+wait.Holder+" has the key")
+		t.Row("waiting behind", wait.Ahead+"; "+wait.Holder+" has the key")
 	} else if wait != nil {
-		t.Row("queued behind", wait.Ahead)
+		t.Row("waiting behind", wait.Ahead)
 	}
 }

@@ -329,16 +329,19 @@ func (g *group) leaseList() *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List live leases",
-		Long:    "Lists unexpired leases and their owners, ordered by process ID. It makes one request per unfinished process, so it is slow when there are many.",
+		Long:    "Lists unexpired leases and their owners, ordered by process ID. It reads all unfinished processes, and makes one request per lease.",
 		Example: "  holdfast lease list\n  holdfast lease list --output json",
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			var answer registry.AnswerInfo
 			ctx = registry.WithAnswerInfo(ctx, &answer)
 			leases := []registry.ProcessLease{}
-			for record, err := range registry.Each(ctx, s.ListNonTerminal) {
+			for record, err := range registry.Each(registry.WithView(ctx), s.ListNonTerminal) {
 				if err != nil {
 					return err
+				}
+				if record.View != nil && record.View.Holder == "" {
+					continue
 				}
 				lease, err := s.GetProcessLease(ctx, record.ID)
 				if err != nil {

@@ -25,7 +25,7 @@ func Queue(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
 		Short: "Show queue depth by job kind; pause or resume a kind",
 		Long: `Counts unfinished processes by kind:
 
-  READY      can be dispatched now
+  QUEUED     can be dispatched now; in JSON, ready
   RUNNING    leased to a worker
   WAITING    waiting for a timer, an event or another process, or throttled
   FAILING    their last attempt failed, or a step is being retried
@@ -54,7 +54,7 @@ Kinds that no worker has asked for are named below the table. The table ends aft
 					t.Line("the queue is empty")
 					return
 				}
-				t.Row("KIND", "READY", "RUNNING", "WAITING", "FAILING", "OLDEST READY", "THROTTLED")
+				t.Row("KIND", "QUEUED", "RUNNING", "WAITING", "FAILING", "OLDEST QUEUED", "THROTTLED")
 				for _, c := range counts {
 					oldest := "-"
 					if c.Ready > 0 {

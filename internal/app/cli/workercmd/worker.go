@@ -85,6 +85,6 @@ func workerRows(t *ui.Table, list *registry.WorkerList) {
 	}
 	jobtext.UnservedLines(t, list.Unserved)
 	for _, c := range list.Unmatched {
-		t.Line(ui.OneLine(ui.Shorten(c.Kind, ui.MaxNameBytes)) + ": no worker has the handler version or client library for " + ui.Count(int(c.Ready), "ready job"))
+		t.Line(ui.OneLine(ui.Shorten(c.Kind, ui.MaxNameBytes)) + ": no worker has the handler version or client library for " + ui.Count(int(c.Ready), "queued job"))
 	}
 }
