@@ -21,7 +21,7 @@ func TestQueue(t *testing.T) {
 	d.next("--kind", "email")
 	d.must("process", "update", "c", "--after", "1h")
 	d.nowMs += 90_000
-	if text := d.must("queue"); !strings.Contains(text, "email  1      1        0        0        1m30s         0\n") || !strings.Contains(text, "fax    0      0        1        0        -             0\n") {
+	if text := d.must("queue"); !strings.Contains(text, "email  1       1        0        0        1m30s          0\n") || !strings.Contains(text, "fax    0       0        1        0        -              0\n") {
 		t.Errorf("text:\n%s", text)
 	}
 	if text := d.must("process", "list", "--kind", "fax"); !strings.Contains(text, "c ") || strings.Contains(text, "email") {
@@ -56,7 +56,7 @@ func TestProcessGet_ShowsAttemptsAndFailures(t *testing.T) {
 	d.must("process", "update", "p", "--after", "0s")
 	second := d.next()[0].Lease
 	d.must("lease", "park", "p", "--lease-token", second.LeaseToken, "--event", "go", "--after", "1h")
-	if text := d.must("process", "get", "p"); !strings.Contains(text, `{"event_types":["go"]}`) {
+	if text := d.must("process", "get", "p"); !strings.Contains(text, "event go") {
 		t.Errorf("what it waits for is not in\n%s", text)
 	}
 	d.must("event", "append", "p", "--type", "go", "--payload", "1")

@@ -107,7 +107,7 @@ function again(record) {
 // recordOnly are the members of a record that its registration does not have.
 const recordOnly = [
   'registration_hash', 'created_at_ms', 'updated_at_ms', 'external_ref', 'first_started', 'abandon_request', 'wait', 'status', 'life', 'revision', 'runs', 'ended_at_ms',
-  'held_back_by', 'descendants', 'serial_wait', 'merged', 'suspect', 'past_lives', 'large_result',
+  'held_back_by', 'descendants', 'serial_wait', 'merged', 'suspect', 'past_lives', 'large_result', 'view',
 ]
 
 const registrationOf = ({ parent, debounce, ...record }) => Object.fromEntries(Object.entries(record).filter(([name]) => !recordOnly.includes(name)))
