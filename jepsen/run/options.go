@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
+	"github.com/holdfast-registry/holdfast/jepsen/netns"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
 )
 
@@ -186,7 +187,7 @@ func prepare(o Options) (s *setup, err error) {
 	case NetProxy:
 		s.network = faultnet.NewProxy()
 	case NetNS:
-		if s.network, err = faultnet.NewNamespaces(); err != nil {
+		if s.network, err = netns.New(); err != nil {
 			return nil, err
 		}
 	default:

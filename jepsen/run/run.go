@@ -19,6 +19,7 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/coverage"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
+	"github.com/holdfast-registry/holdfast/jepsen/netns"
 	"github.com/holdfast-registry/holdfast/jepsen/sdkload"
 	"github.com/holdfast-registry/holdfast/jepsen/volume"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
@@ -152,7 +153,7 @@ func (r *run) build() (err error) {
 	switch n := r.network.(type) {
 	case *faultnet.Proxy:
 		options.Front = n.Front
-	case *faultnet.Namespaces:
+	case *netns.Namespaces:
 		options.Place = n.Place
 	}
 	if r.cluster, err = localcluster.NewCluster(options); err != nil {

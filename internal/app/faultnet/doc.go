@@ -1,10 +1,8 @@
 // Package faultnet injects network faults between the nodes of a cluster under test, and between
 // the nodes and their clients. Faults can be switched on and off at run time.
 //
-// There are two implementations of [Network]. [Proxy] is an unprivileged TCP proxy in front of each
-// node. It identifies the dialer from the TLS ClientHello, and can partition, delay, throttle and
-// reset connections. [Namespaces] puts each node in its own network namespace on a bridge. It needs
-// root on Linux and supports only partitions.
+// [Proxy] implements [Network] as an unprivileged TCP proxy in front of each node. It identifies the
+// dialer from the TLS ClientHello, and can partition, delay, throttle and reset connections.
 //
 // A fault applies to a [Link], which has a direction, so partitions can be asymmetric.
 package faultnet

@@ -1,4 +1,4 @@
-package faultnet
+package netns
 
 import (
 	"errors"
@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
 )
 
 // Name prefixes for namespaces and interfaces. The process ID follows, to tell leftovers from those
@@ -30,7 +32,7 @@ type Namespaces struct {
 
 	mu    sync.Mutex
 	hosts map[string]*host
-	cuts  map[Link]bool
+	cuts  map[faultnet.Link]bool
 }
 
 // host is an endpoint of links.
@@ -41,11 +43,11 @@ type host struct {
 	namespace, device, outside string
 }
 
-var _ Network = (*Namespaces)(nil)
+var _ faultnet.Network = (*Namespaces)(nil)
 
-// NewNamespaces creates the bridge and removes leftovers of earlier runs. It requires root and the
+// New creates the bridge and removes leftovers of earlier runs. It requires root and the
 // ip command.
-func NewNamespaces() (*Namespaces, error) {
+func New() (*Namespaces, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("network namespaces need root; use the proxy")
 	}
@@ -55,13 +57,13 @@ func NewNamespaces() (*Namespaces, error) {
 	if err := cleanUp(); err != nil {
 		return nil, err
 	}
-	n := &Namespaces{bridge: linkPrefix + strconv.Itoa(os.Getpid()), hosts: make(map[string]*host), cuts: make(map[Link]bool)}
+	n := &Namespaces{bridge: linkPrefix + strconv.Itoa(os.Getpid()), hosts: make(map[string]*host), cuts: make(map[faultnet.Link]bool)}
 	subnet, err := freeSubnet()
 	if err != nil {
 		return nil, err
 	}
 	n.subnet = subnet
-	n.hosts[Clients] = &host{ip: subnet + ".1", device: n.bridge}
+	n.hosts[faultnet.Clients] = &host{ip: subnet + ".1", device: n.bridge}
 	for _, args := range [][]string{
 		{"link", "add", n.bridge, "type", "bridge"},
 		{"addr", "add", subnet + ".1/24", "dev", n.bridge},
@@ -126,25 +128,25 @@ func (n *Namespaces) Place(id string) (address string, enter []string, err error
 	return h.ip, []string{"ip", "netns", "exec", h.namespace}, nil
 }
 
-// Name implements Network.
+// Name implements [faultnet.Network].
 func (n *Namespaces) Name() string { return "netns" }
 
-// CanDelay implements Network.
+// CanDelay implements [faultnet.Network].
 func (n *Namespaces) CanDelay() bool { return false }
 
-// Reset implements Network. It does nothing, because the kernel owns the connections; they recover
+// Reset implements [faultnet.Network]. It does nothing, because the kernel owns the connections; they recover
 // or time out on their own.
-func (n *Namespaces) Reset(Link) {}
+func (n *Namespaces) Reset(faultnet.Link) {}
 
-// Set implements Network.
-func (n *Namespaces) Set(link Link, rule Rule) error {
-	if rule != (Rule{Cut: rule.Cut}) {
+// Set implements [faultnet.Network].
+func (n *Namespaces) Set(link faultnet.Link, rule faultnet.Rule) error {
+	if rule != (faultnet.Rule{Cut: rule.Cut}) {
 		return errors.New("network namespaces support only partitions: use the proxy")
 	}
 	return n.set(link, rule.Cut)
 }
 
-func (n *Namespaces) set(link Link, cut bool) error {
+func (n *Namespaces) set(link faultnet.Link, cut bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	from, to := n.hosts[link.From], n.hosts[link.To]
@@ -168,10 +170,10 @@ func (n *Namespaces) set(link Link, cut bool) error {
 	return nil
 }
 
-// Heal implements Network.
+// Heal implements [faultnet.Network].
 func (n *Namespaces) Heal() (err error) {
 	n.mu.Lock()
-	var cut []Link
+	var cut []faultnet.Link
 	for link, is := range n.cuts {
 		if is {
 			cut = append(cut, link)
@@ -184,7 +186,7 @@ func (n *Namespaces) Heal() (err error) {
 	return err
 }
 
-// Close implements Network. All processes in the namespaces must have exited.
+// Close implements [faultnet.Network]. All processes in the namespaces must have exited.
 func (n *Namespaces) Close() (err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -1,6 +1,6 @@
 //go:build slow
 
-package faultnet_test
+package netns_test
 
 import (
 	"errors"
@@ -17,6 +17,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
+	"github.com/holdfast-registry/holdfast/jepsen/netns"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
@@ -28,7 +29,7 @@ func TestCallsThroughAFollowerGoOnSoonAfterACut(t *testing.T) {
 	prereqtest.Binary(t, "ip")
 	paralleltest.Await(t)
 	paralleltest.ChangesNetwork(t)
-	net, err := faultnet.NewNamespaces()
+	net, err := netns.New()
 	if err != nil {
 		t.Fatal(err)
 	}

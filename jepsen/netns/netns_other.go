@@ -1,14 +1,18 @@
 //go:build !linux
 
-package faultnet
+package netns
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+)
 
 // Namespaces is available only on Linux.
-type Namespaces struct{ Proxy }
+type Namespaces struct{ faultnet.Proxy }
 
-// NewNamespaces always returns an error.
-func NewNamespaces() (*Namespaces, error) {
+// New always returns an error.
+func New() (*Namespaces, error) {
 	return nil, errors.New("network namespaces are available only on Linux: use the proxy")
 }
 

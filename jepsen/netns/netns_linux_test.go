@@ -1,6 +1,6 @@
 //go:build slow
 
-package faultnet
+package netns
 
 import (
 	"fmt"
@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
@@ -51,7 +52,7 @@ func inside(t *testing.T, n *Namespaces, id string, do func() error) {
 // where it cannot be had.
 func newNamespaces(t *testing.T) *Namespaces {
 	paralleltest.ChangesNetwork(t)
-	n, err := NewNamespaces()
+	n, err := New()
 	_, missing := exec.LookPath("ip")
 	if os.Geteuid() != 0 || missing != nil {
 		if err == nil || !strings.Contains(err.Error(), "use the proxy") {
@@ -79,7 +80,7 @@ func newNamespaces(t *testing.T) *Namespaces {
 func TestNamespacesCutOneDirectionOfOnePair(t *testing.T) {
 	n := newNamespaces(t)
 	packets := make(map[string]net.PacketConn)
-	address := map[string]string{Clients: n.hosts[Clients].ip}
+	address := map[string]string{faultnet.Clients: n.hosts[faultnet.Clients].ip}
 	for _, id := range []string{"n1", "n2"} {
 		ip, enter, err := n.Place(id)
 		if err != nil {
@@ -112,41 +113,41 @@ func TestNamespacesCutOneDirectionOfOnePair(t *testing.T) {
 		}
 		return false
 	}
-	expectLinks := func(when string, cut ...Link) {
+	expectLinks := func(when string, cut ...faultnet.Link) {
 		t.Helper()
-		for _, from := range []string{"n1", "n2", Clients} {
-			for _, to := range []string{"n1", "n2", Clients} {
+		for _, from := range []string{"n1", "n2", faultnet.Clients} {
+			for _, to := range []string{"n1", "n2", faultnet.Clients} {
 				want := true
 				for _, link := range cut {
-					want = want && link != (Link{from, to})
+					want = want && link != (faultnet.Link{From: from, To: to})
 				}
 				if from != to && arrives(from, to) != want {
-					t.Errorf("%s: %s works: %v", when, Link{from, to}, !want)
+					t.Errorf("%s: %s works: %v", when, faultnet.Link{From: from, To: to}, !want)
 				}
 			}
 		}
 	}
 	expectLinks("at first")
-	for _, link := range []Link{{"n1", "n2"}, {Clients, "n1"}, {"n2", Clients}} {
+	for _, link := range []faultnet.Link{{From: "n1", To: "n2"}, {From: faultnet.Clients, To: "n1"}, {From: "n2", To: faultnet.Clients}} {
 		for range 2 { // again changes nothing
-			if err := n.Set(link, Rule{Cut: true}); err != nil {
+			if err := n.Set(link, faultnet.Rule{Cut: true}); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	expectLinks("cut", Link{"n1", "n2"}, Link{Clients, "n1"}, Link{"n2", Clients})
-	if err := n.Set(Link{"n1", "n2"}, Rule{}); err != nil {
+	expectLinks("cut", faultnet.Link{From: "n1", To: "n2"}, faultnet.Link{From: faultnet.Clients, To: "n1"}, faultnet.Link{From: "n2", To: faultnet.Clients})
+	if err := n.Set(faultnet.Link{From: "n1", To: "n2"}, faultnet.Rule{}); err != nil {
 		t.Fatal(err)
 	}
-	expectLinks("one mended", Link{Clients, "n1"}, Link{"n2", Clients})
+	expectLinks("one mended", faultnet.Link{From: faultnet.Clients, To: "n1"}, faultnet.Link{From: "n2", To: faultnet.Clients})
 	if err := n.Heal(); err != nil {
 		t.Fatal(err)
 	}
 	expectLinks("healed")
-	if err := n.Set(Link{"n1", "n2"}, Rule{Delay: 1}); err == nil {
+	if err := n.Set(faultnet.Link{From: "n1", To: "n2"}, faultnet.Rule{Delay: 1}); err == nil {
 		t.Error("a delay was taken")
 	}
-	if err := n.Set(Link{"n1", "n9"}, Rule{Cut: true}); err == nil {
+	if err := n.Set(faultnet.Link{From: "n1", To: "n9"}, faultnet.Rule{Cut: true}); err == nil {
 		t.Error("a link to nobody was cut")
 	}
 }
