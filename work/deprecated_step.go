@@ -103,7 +103,7 @@ func (c *call) prepareCounted(ctx context.Context, name string, next journal.Cou
 func (c *call) runCounted(ctx context.Context, name string, next journal.Counted, fn func(context.Context) (any, error)) (returned error) {
 	if c.run.hooks != nil && !journal.Internal(name) {
 		var ends runEnds
-		ctx, ends = c.run.beginStep(ctx, name)
+		ctx, ends = c.run.beginHooks(ctx, new(name))
 		returned = errUnwound
 		defer func() { ends.call(stepOutcome(nil, returned)) }()
 	}

@@ -273,7 +273,7 @@ func (c *call) warnOfMissingVersion(path journal.Path) {
 func (c *call) runObserved(ctx context.Context, path journal.Path, fn func(context.Context) (any, error), o stepOptions) (entry *journal.Entry, err error) {
 	if c.run.hooks != nil {
 		var ends runEnds
-		ctx, ends = c.run.beginStep(ctx, path.String())
+		ctx, ends = c.run.beginHooks(ctx, new(path.String()))
 		err = errUnwound
 		defer func() { ends.call(stepOutcome(entry, err)) }()
 	}

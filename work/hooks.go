@@ -104,29 +104,18 @@ func (p *pass) endSpawns(children []journal.Write, err error) {
 // runEnds has the functions that the hooks of one attempt, or of one run of a step, have returned.
 type runEnds []func(Outcome, string, error)
 
-func (r *Run) beginAttempt(ctx context.Context) (context.Context, runEnds) {
-	var ends runEnds
-	r.hooks = hooksOf(ctx)
-	for _, h := range r.hooks {
-		if h.Attempt == nil {
-			continue
-		}
-		var end func(Outcome, string, error)
-		if ctx, end = h.Attempt(ctx, r); end != nil {
-			ends = append(ends, end)
-		}
-	}
-	return ctx, ends
-}
-
-func (r *Run) beginStep(ctx context.Context, name string) (context.Context, runEnds) {
+// beginHooks calls the Step hooks, or the Attempt hooks if step is nil.
+func (r *Run) beginHooks(ctx context.Context, step *string) (context.Context, runEnds) {
 	var ends runEnds
 	for _, h := range r.hooks {
-		if h.Step == nil {
-			continue
-		}
 		var end func(Outcome, string, error)
-		if ctx, end = h.Step(ctx, r, name); end != nil {
+		switch {
+		case step == nil && h.Attempt != nil:
+			ctx, end = h.Attempt(ctx, r)
+		case step != nil && h.Step != nil:
+			ctx, end = h.Step(ctx, r, *step)
+		}
+		if end != nil {
 			ends = append(ends, end)
 		}
 	}

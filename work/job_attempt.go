@@ -238,7 +238,8 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 		defer w.mu.Unlock()
 		delete(w.runs, run)
 	}()
-	writeCtx, ends := run.beginAttempt(writeCtx)
+	run.hooks = hooksOf(writeCtx)
+	writeCtx, ends := run.beginHooks(writeCtx, nil)
 	lease, err := client.Keep(writeCtx, w.registry, run.granted, sent, w.leaseTTL)
 	if err != nil {
 		// The handler was not started, so another worker may get the process.

@@ -231,7 +231,7 @@ func (g *group) checkAll(c *call) progress {
 			continue
 		case m.child != nil:
 			children.ProcessIDs = append(children.ProcessIDs, m.child.Child)
-		case !p.Signals && len(p.Children) == 0:
+		case !p.Listens() && len(p.Children) == 0:
 			timersMs = max(timersMs, p.UntilMs)
 		default:
 			all.Add(p.Condition)

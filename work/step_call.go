@@ -425,5 +425,5 @@ func (c *call) skipInDryRun(ctx context.Context, name string, path journal.Path)
 	if !resumes && dry.WouldRun(name, !inFlight && len(c.replay.Unreached()) > 0) {
 		return errDryRun
 	}
-	return c.block(context.WithoutCancel(ctx), &wait{Condition: jobs.Condition{Signals: true}, ready: func() bool { return false }})
+	return c.block(context.WithoutCancel(ctx), &wait{Condition: jobs.Condition{Signals: []string{name}}, ready: func() bool { return false }})
 }

@@ -157,7 +157,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if c.stop != nil {
 			continue
 		}
-		if (c.inFlight > 0 || lingers) && (w.Signals || w.poll != nil) {
+		if (c.inFlight > 0 || lingers) && (w.Listens() || w.poll != nil) {
 			if time.Since(polled) >= interval {
 				began := time.Now()
 				c.poll(ctx, w)
@@ -248,7 +248,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 		return 0
 	}
 	read := j.read
-	if !fallback.Signals && !stop.Requested() {
+	if !fallback.Listens() && !stop.Requested() {
 		read = 0
 	}
 	p.suspend(&parking{preferred.Parking(read, p.named), fallback.Parking(read, p.named)})

@@ -29,7 +29,7 @@ func progressOf(state jobs.WaitState) progress {
 // awaitReady blocks until a timer, signal wait or question is ready.
 func (c *call) awaitReady(ctx context.Context, check func(*call) progress) (p progress, err error) {
 	p = check(c)
-	if p.Signals {
+	if p.Listens() {
 		err = c.read(ctx, c.fresh)
 		p = check(c)
 	}
@@ -43,7 +43,7 @@ func (c *call) awaitReady(ctx context.Context, check func(*call) progress) (p pr
 // refresh reads what may have met a condition since the attempt last looked. Its errors are those of
 // prepare, because what it reads may be that the job is canceled.
 func (c *call) refresh(ctx context.Context, on jobs.Condition) error {
-	if on.Signals {
+	if on.Listens() {
 		if err := c.read(ctx, c.run.journal.reads+1); err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ func (c *call) waitFor(ctx context.Context, check func(*call) progress) *wait {
 	w := &wait{Condition: check(c).Condition, ready: func() bool { p := check(c); return p.done || p.actionable }}
 	if ids := childIDs(w.Condition); len(ids) > 0 {
 		w.poll = func() {
-			if c.run.readChildren(ctx, ids) == nil && w.Signals {
+			if c.run.readChildren(ctx, ids) == nil && w.Listens() {
 				_ = c.run.readJournal(ctx, c.run.journal.reads+1) // the next poll sees what it has missed
 			}
 		}

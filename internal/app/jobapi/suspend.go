@@ -91,7 +91,7 @@ func (s *suspension) settle(ctx context.Context) error {
 
 func (s *suspension) recheckMs() uint64 {
 	ms := uint64(maxRecheckMs)
-	if s.any.Signals || len(s.any.Children)+len(s.groups) > 0 {
+	if s.any.Listens() || len(s.any.Children)+len(s.groups) > 0 {
 		ms = max(pollMs, pollShare*uint64((time.Since(s.began)+s.loading).Milliseconds()))
 	}
 	// A backoff that needs a new claim stays pending after its time.

@@ -3,6 +3,7 @@ package jobs
 import (
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -13,13 +14,17 @@ import (
 
 // Condition is what pending waits need. Any one of its parts may be enough.
 type Condition struct {
-	UntilMs  uint64
-	Signals  bool
-	Names    WaitNames
-	Children []registry.ChildWait
+	UntilMs uint64
+	// Signals and Questions are names, and any signal or answer meets them. The job's view cannot take them
+	// from the journal, where a wait that has lost its select looks like a pending one.
+	Signals, Questions []string
+	Children           []registry.ChildWait
 	// JobID names another job to finish, which need not be a child. A suspension has room for one.
 	JobID string
 }
+
+// Listens reports whether a signal or an answer may meet the condition.
+func (c *Condition) Listens() bool { return len(c.Signals)+len(c.Questions) > 0 }
 
 // ChildCondition is met when a child has finished.
 func ChildCondition(id string) Condition {
@@ -31,8 +36,8 @@ func (c *Condition) Add(other Condition) {
 	if other.UntilMs > 0 && (c.UntilMs == 0 || other.UntilMs < c.UntilMs) {
 		c.UntilMs = other.UntilMs
 	}
-	c.Signals = c.Signals || other.Signals
-	c.Names.Add(other.Names)
+	c.Signals = append(c.Signals, other.Signals...)
+	c.Questions = append(c.Questions, other.Questions...)
 	c.Children = append(c.Children, other.Children...)
 	c.JobID = max(c.JobID, other.JobID)
 }
@@ -40,9 +45,11 @@ func (c *Condition) Add(other Condition) {
 // Parking returns the request that suspends a job until the condition is met. read is the last event
 // that the attempt has seen.
 func (c *Condition) Parking(read uint64, provisional bool) registry.Parking {
-	parking := registry.Parking{AfterSequence: read, Until: registry.Moment{AtMs: min(c.UntilMs, math.MaxInt64)}, ProcessID: c.JobID, Provisional: provisional}
-	c.Names.Record(&parking)
-	if c.Signals {
+	parking := registry.Parking{
+		AfterSequence: read, Until: registry.Moment{AtMs: min(c.UntilMs, math.MaxInt64)}, ProcessID: c.JobID,
+		Signals: storable(c.Signals), Questions: storable(c.Questions), Provisional: provisional,
+	}
+	if c.Listens() {
 		parking.EventTypes = []string{rules.EventSignal}
 	}
 	// Waits for single children are merged. So are all waits if they exceed a limit, which can only
@@ -74,6 +81,16 @@ func (c *Condition) Parking(read uint64, provisional bool) registry.Parking {
 // was woken. That leaves `holdfast job release`, after which the operator expects a retry.
 func (c *Condition) WokenByOperator(job *registry.ProcessRecord, j *journal.Journal, stop Stop) bool {
 	previous := journal.PreviousLease(job)
-	signaled := c.Signals && j.LastSignalMs() >= previous.ClaimedAtMs
+	signaled := c.Listens() && j.LastSignalMs() >= previous.ClaimedAtMs
 	return previous.EndedAtMs > 0 && previous.Code == "" && !signaled && !stop.Requested() && job.Runs.LateCall == nil
+}
+
+// storable cuts names to the limits, because they are only for display and must never make a suspension fail.
+func storable(names []string) (cut []string) {
+	for _, name := range names {
+		cut = append(cut, rules.CutText(strings.ToValidUTF8(name, "\uFFFD"), registry.MaxParkedNameBytes))
+	}
+	slices.Sort(cut)
+	cut = slices.Compact(cut)
+	return cut[:min(len(cut), registry.MaxParkedNames)]
 }

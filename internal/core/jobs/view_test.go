@@ -76,16 +76,16 @@ func TestViewOf(t *testing.T) {
 	}
 }
 
-func TestWaitNames_NeverMakeASuspensionInvalid(t *testing.T) {
-	names := WaitNames{Questions: []string{"b", "a", "b"}}
+func TestParking_NamesNeverMakeItInvalid(t *testing.T) {
+	names := Condition{Questions: []string{"b", "a", "b"}}
 	for i := range 2 * registry.MaxParkedNames {
-		names.Add(WaitNames{Signals: []string{fmt.Sprint(i, "\xff\n", strings.Repeat("é", registry.MaxParkedNameBytes))}})
+		names.Add(Condition{Signals: []string{fmt.Sprint(i, "\xff\n", strings.Repeat("é", registry.MaxParkedNameBytes))}})
 	}
 	parking := registry.Parking{EventTypes: []string{rules.EventSignal}, Signals: names.Signals}
 	if rules.ValidateParking(parking) == nil {
 		t.Error("the names are accepted as they are")
 	}
-	names.Record(&parking)
+	parking = names.Parking(0, false)
 	if err := rules.ValidateParking(parking); err != nil || len(parking.Signals) != registry.MaxParkedNames || fmt.Sprint(parking.Questions) != "[a b]" {
 		t.Errorf("%v: %d signals, and the questions %q", err, len(parking.Signals), parking.Questions)
 	}

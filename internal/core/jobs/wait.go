@@ -48,7 +48,7 @@ func CheckTimer(path journal.Path, dueMs, nowMs uint64) WaitState {
 func CheckSignal(replay *journal.Replay, path journal.Path, name string) WaitState {
 	signal := replay.NextSignal(name)
 	if signal == nil {
-		return WaitState{Condition: Condition{Signals: true, Names: WaitNames{Signals: []string{name}}}}
+		return WaitState{Condition: Condition{Signals: []string{name}}}
 	}
 	received := &journal.Entry{Kind: journal.KindReceived, Path: path, Signal: name, Ordinal: signal.Ordinal}
 	return WaitState{Outcome: received, ReadyMs: signal.AtMs, Offer: signal}
@@ -60,7 +60,7 @@ func CheckQuestion(j *journal.Journal, path journal.Path, number, deadlineMs, no
 	closing, _ := j.Closing(number)
 	switch {
 	case closing == nil && nowMs < deadlineMs:
-		return WaitState{Condition: Condition{Signals: true, UntilMs: deadlineMs, Names: WaitNames{Questions: []string{path.String()}}}}
+		return WaitState{Condition: Condition{Questions: []string{path.String()}, UntilMs: deadlineMs}}
 	case closing != nil && closing.Answer() != nil:
 		return WaitState{Outcome: &journal.Entry{Kind: journal.KindAnswered, Path: path, Question: number}, ReadyMs: closing.AtMs, Offer: closing}
 	}
