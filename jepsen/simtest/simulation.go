@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/jepsen/check"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
@@ -117,8 +118,7 @@ func inBubble(t *testing.T, f func()) {
 		// The bubble begins in the year 2000, but packages measure time from their initialization.
 		time.Sleep(time.Until(realStart.Add(time.Hour)))
 		go func() {
-			for t.Context().Err() == nil {
-				time.Sleep(time.Second)
+			for retry.Sleep(t.Context(), time.Second) {
 				seconds.Add(1)
 			}
 		}()
