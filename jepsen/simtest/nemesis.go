@@ -122,6 +122,7 @@ func (s *simulation) inject(leader *member, chosen ...fault) {
 	}
 	enter := func(phase history.Phase) {
 		record.Phase = phase
+		s.faulty.Store(phase != history.Recovered)
 		s.recorder.Fault(record)
 		s.trace.printf("=== fault %d, %s%s", record.Number, record.Name, phase)
 	}

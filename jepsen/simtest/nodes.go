@@ -182,11 +182,13 @@ func (p *process) fatal(err error) {
 	p.simulation.trace.printf("%s exits: %v", p.id, err)
 	// Any interrupted leadership transfer can leave Raft rejecting writes (its issue 696).
 	stuckTransfer := strings.Contains(err.Error(), "raft has rejected")
+	// A new leader gives up if its heartbeats get through but its entries do not.
+	stuckTakeover := strings.Contains(err.Error(), "takeover") && p.simulation.faulty.Load()
 	switch {
 	case errors.Is(err, cluster.ErrDisplaced):
 		p.simulation.violated("committed entries are lost: %s: %v", p.id, err)
 	case errors.Is(err, cluster.ErrRemoved) && p.leaving.Load():
-	case stuckTransfer:
+	case stuckTransfer, stuckTakeover:
 		p.simulation.count("watchdog exits")
 	case !p.mayExit.Load():
 		p.simulation.violated("%s exits unexpectedly: %v", p.id, err)

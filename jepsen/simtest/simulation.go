@@ -57,6 +57,8 @@ type simulation struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	background sync.WaitGroup
+	// faulty is set from the beginning of a fault until the cluster has recovered.
+	faulty atomic.Bool
 
 	// Only the goroutine that injects faults uses these.
 	random                     *rand.Rand
@@ -90,8 +92,11 @@ func Run(t *testing.T, options Options) Result {
 		main.Go(s.run)
 		main.Wait()
 	})
-	s.result.Trace = s.trace.String()
-	return s.result
+	result := s.result
+	result.Trace = s.trace.String()
+	// Goroutines that Raft has leaked would retain the whole run.
+	*s = simulation{}
+	return result
 }
 
 // frozenAfter is the real time after which a simulated clock that has not advanced is reported.
