@@ -146,3 +146,29 @@ func TestJobStatus_ExplainsCrashIsolation(t *testing.T) {
 	d.shows(t, "job get p", "crash isolation it has lost two leases in a row")
 	d.shows(t, "job list", "crash isolation")
 }
+
+// olderNode serves no view, like a node of 0.3.0.
+type olderNode struct{ *desk }
+
+func (n olderNode) GetProcess(ctx context.Context, id string) (registry.ProcessRecord, error) {
+	record, err := n.desk.GetProcess(ctx, id)
+	record.View = nil
+	return record, err
+}
+
+func (n olderNode) ListProcesses(ctx context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+	return n.desk.ListProcesses(registry.WithOptions(ctx, registry.CallOptions{}), filter, page)
+}
+
+func TestJobStatus_OlderNodeGivesNoWrongPhase(t *testing.T) {
+	d := newDesk(t)
+	d.server = olderNode{d}
+	if _, err := work.Submit(t.Context(), d, "order", 1, work.ID("p")); err != nil {
+		t.Fatal(err)
+	}
+	d.shows(t, "job get p", "status queued kind order")
+	d.must("event", "append", "p", "--type", work.EventProgress, "--payload", "2")
+	d.claim("p", "w")
+	d.shows(t, "job get p", "status running worker w progress 2 kind order")
+	d.shows(t, "job list", " p order unfinished ")
+}

@@ -11,7 +11,7 @@ def test_view_names_the_holder_and_the_open_waits(app, kind, start):
     @app.job(kind)
     async def job(run, _):
         seen.append((await app.get(run.job_id)).view)
-        await run.wait_for("paid")
+        await run.wait_for("paid", bool)
 
     submitted = start(job)
     waiting = JobView("waiting", None, [OpenWait("signal", "paid", 0, None)])
