@@ -133,8 +133,8 @@ func (f *Policy) noteRemoved(old, policy *registry.ProcessPolicy) {
 
 // WarnOfRemoved names what --policy has dropped, with the values needed to restore it.
 func (f *Policy) WarnOfRemoved(term *ui.Terminal) {
-	if len(f.removed) > 0 && term.Format == ui.FormatText {
-		fmt.Fprintln(term.Stderr, ui.OneLine("warning: --policy replaces the whole policy, and removed "+strings.Join(f.removed, ", ")+
-			". To change one field, use its own flag, such as --priority or --max-failures"))
+	if len(f.removed) > 0 {
+		term.Remark("warning: --policy replaces the whole policy, and removed " + strings.Join(f.removed, ", ") +
+			". To change one field, use its own flag, such as --priority or --max-failures")
 	}
 }

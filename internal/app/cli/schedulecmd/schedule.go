@@ -46,19 +46,12 @@ no jobs until a worker declares it again.`,
 		Example: "  holdfast schedule list\n  holdfast schedule list --output json",
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
-			schedules, err := registry.Collect(ctx, s.ListSchedules)
+			schedules, err := remote.Collect(ctx, s.ListSchedules)
 			if err != nil {
 				return err
 			}
-			if schedules == nil {
-				schedules = []registry.ScheduleRecord{} // encodes as [], not null
-			}
 			return g.term.Emit(schedules, func(t *ui.Table) {
-				if len(schedules) == 0 {
-					t.Line("no schedules: declare one in a worker, or create one with schedule set")
-					return
-				}
-				t.Row("NAME", "KIND", "CRON", "NEXT", "LAST", "STATUS", "SET BY")
+				t.Header(len(schedules), "no schedules: declare one in a worker, or create one with schedule set", "NAME", "KIND", "CRON", "NEXT", "LAST", "STATUS", "SET BY")
 				for i := range schedules {
 					r := &schedules[i]
 					last, ended := "-", "-"
