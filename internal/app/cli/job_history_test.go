@@ -177,4 +177,16 @@ func TestJobCommands_ShowFailingStep(t *testing.T) {
 	const failure = "order/charge, attempt 2: bank_down: no route"
 	d.sees("process get p", "failing step 1970-01-01 00:16:40.001 UTC "+failure,
 		"status backing off waiting for retry of order/charge at 1970-01-01 00:17:40.002 UTC", "warning the step audit is no longer called")
+	for _, filter := range []string{"--stuck", "--code bank_down"} {
+		if output := d.sees("process list "+filter, "FAILING STEP", "retry of order/charge at", failure); strings.Contains(output, "healthy") {
+			t.Errorf("%s lists a healthy job:\n%s", filter, output)
+		}
+	}
+	d.sees("queue", "order 1 0 1 1 ")
+	d.sees("process release --kind order --dry-run", "1 order: bank_down")
+
+	d.must("process", "cancel", "p")
+	if output := d.sees("process get p", "warning the step audit"); strings.Contains(output, "failing step") {
+		t.Errorf("a finished job has a failing step:\n%s", output)
+	}
 }

@@ -91,6 +91,7 @@ func TestJobGet_ShowsProgressAndOpenWaits(t *testing.T) {
 		{Kind: journal.KindListen, Path: "paid", Signal: "paid"},
 		{Kind: journal.KindReceived, Path: "paid", Signal: "paid", Ordinal: 1},
 		{Kind: journal.KindListen, Path: "shipped", Signal: "shipped"},
+		{Kind: journal.KindQuestion, Path: "review", N: 1, Value: registry.JSON("7")},
 	} {
 		request, err := entry.Request()
 		if err == nil {
@@ -112,10 +113,34 @@ func TestJobGet_ShowsProgressAndOpenWaits(t *testing.T) {
 		if err := d.Park(t.Context(), registry.ProcessLeaseCompletion{ProcessID: "p", LeaseToken: d.claim("p", "w").LeaseToken}, parking); err != nil {
 			t.Fatal(err)
 		}
-		d.shows(t, "job get p", "status waiting progress 2 waiting for "+want+" kind order")
+		fromJournal := ""
+		if parking.Signals == nil {
+			fromJournal = " possibly for signal shipped, an answer to review"
+		}
+		d.shows(t, "job get p", "status waiting progress 2 waiting for "+want+fromJournal+" kind order")
 		d.shows(t, "job list", " p order waiting 0 0 "+want)
 		d.shows(t, "job tree p", "waits for "+want)
 	}
+}
+
+// nodeWithoutViews lists jobs as a node of 0.3.0 does.
+type nodeWithoutViews struct{ *desk }
+
+func (n nodeWithoutViews) ListProcesses(ctx context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+	list, err := n.desk.ListProcesses(ctx, filter, page)
+	for i := range list.Items {
+		list.Items[i].View = nil
+	}
+	return list, err
+}
+
+func TestJobList_TellsQueuedFromRunningOnOlderNode(t *testing.T) {
+	d := newDesk(t)
+	d.server = nodeWithoutViews{d}
+	d.job("p")
+	d.job("q")
+	d.claim("p", "w")
+	d.sees("job list", "p order running", "q order queued")
 }
 
 func TestQueue_ReportsTruncation(t *testing.T) {

@@ -180,6 +180,9 @@ func declaredTypes(types []registry.ProcessEventType) string {
 	return strings.Join(names, ", ")
 }
 
+// maxLeaseReads limits the calls that a list makes to a node of 0.3.0.
+const maxLeaseReads = 500
+
 func (p Printer) Records(ctx context.Context, s remote.Server, n cmdline.Subject, records []registry.ProcessRecord, nowMs uint64) error {
 	return p.Term.Emit(records, func(t *ui.Table) {
 		if len(records) == 0 {
@@ -208,8 +211,13 @@ func (p Printer) Records(ctx context.Context, s remote.Server, n cmdline.Subject
 		}
 		row("PARENT", "DESCENDANTS", "ERROR", "FAILING STEP", "ID", "KIND", "STATUS", "ATTEMPTS", "FAILED", "WAITS FOR", "AGE", "UPDATED")
 		unfinished := make(map[string]bool)
+		leaseReads := 0
 		for i := range records {
 			r := &records[i]
+			if RecordStatus(r) == statusUnfinished && leaseReads < maxLeaseReads {
+				r.View = viewFromOlderNode(ctx, s, r)
+				leaseReads++
+			}
 			row(cmp.Or(CauseID(r), "-"), cmp.Or(CountsOf(r.Descendants).String(), "-"),
 				cmp.Or(ui.Shorten(rules.FailureCode(r), ui.MaxNameBytes), "-"), FailingStepCell(r.Runs.FailingSteps),
 				r.ID, r.Identity.Kind, RecordStatus(r)+CancelingMark(r), ui.Number(r.Runs.Attempts), ui.Number(r.Runs.Failures), cmp.Or(WaitsFor(r), "-"),

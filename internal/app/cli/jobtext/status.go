@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -76,8 +78,14 @@ func LiveRows(ctx context.Context, t *ui.Table, s remote.Server, r registry.Proc
 	}
 	if r.View == nil {
 		r.View = viewFromOlderNode(ctx, s, &r)
+		if job, err := work.Status(ctx, s, r.ID); err == nil {
+			r.View.Progress = job.Progress
+		}
 	}
 	statusRows(t, &r)
+	if slices.Contains(r.View.Waits, registry.OpenWait{Type: jobs.AwaitsSignal}) {
+		t.Fact("possibly for", waitsInJournal(ctx, s, r.ID))
+	}
 	if r.Suspect {
 		t.Row("crash isolation", "it has lost two leases in a row, and each worker runs one such job at a time; if it was not at fault, release it")
 	}
@@ -94,18 +102,40 @@ func LiveRows(ctx context.Context, t *ui.Table, s remote.Server, r registry.Proc
 	}
 }
 
-// viewFromOlderNode reads the parts of a view that a node of 0.3.0 does not serve. It leaves out what
-// it cannot read: the session role may read a record, but not its lease.
+// viewFromOlderNode derives the view that a node of 0.3.0 does not serve. It leaves out what it cannot
+// read: the session role may read a record, but not its lease.
 func viewFromOlderNode(ctx context.Context, s remote.Server, r *registry.ProcessRecord) *registry.ProcessView {
 	view := jobs.ServedView(r)
 	var answer registry.AnswerInfo
 	if lease, err := s.GetProcessLease(registry.WithAnswerInfo(ctx, &answer), r.ID); err == nil {
 		view = jobs.ViewOf(r, lease, answer.ClockMs)
 	}
-	if job, err := work.Status(ctx, s, r.ID); err == nil {
-		view.Progress = job.Progress
-	}
 	return &view
+}
+
+// recentEvents is how far back waitsInJournal looks.
+const recentEvents = 200
+
+// waitsInJournal lists the signal waits and questions that have no outcome, for a suspension that does
+// not name them. One of them may have lost its select.
+func waitsInJournal(ctx context.Context, s remote.Server, id string) string {
+	events, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+		return s.RecentEvents(ctx, id, recentEvents, page)
+	})
+	if err != nil {
+		return "cannot read events: " + err.Error()
+	}
+	var things []string
+	recent := journal.Load(events)
+	for i := range events {
+		if entry := journal.Parse(&events[i]); entry != nil && entry.Kind == journal.KindListen && recent.Outcome(entry.Path) == nil {
+			things = append(things, waitText(registry.OpenWait{Type: jobs.AwaitsSignal, Name: entry.Signal}))
+		}
+	}
+	for _, question := range journal.OpenQuestions(events) {
+		things = append(things, waitText(registry.OpenWait{Type: jobs.AwaitsAnswer, Name: question.Name}))
+	}
+	return strings.Join(things, ", ")
 }
 
 // CleaningUp reports whether an unfinished process has been canceled and given time to clean up.
