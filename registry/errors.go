@@ -268,8 +268,7 @@ func Errorf(code Code, fields Fields, format string, args ...any) *Error {
 // AsError returns the [Error] in err's chain. If there is none, it returns an Internal error with
 // the text of err, which must not be nil.
 func AsError(err error) *Error {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
 	return Errorf(CodeInternal, Fields{}, "%v", err)

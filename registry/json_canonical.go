@@ -2,6 +2,7 @@ package registry
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 )
@@ -58,10 +59,7 @@ func CheckJSON(field string, raw JSON) error {
 }
 
 func refuseJSON(field string, err error) error {
-	subject := field
-	if subject == "" {
-		subject = "JSON value"
-	}
+	subject := cmp.Or(field, "JSON value")
 	refusal := Errorf(CodeInvalidArgument, Fields{Field: field}, "%s is not valid JSON: %v", subject, err)
 	if syntax, ok := err.(*jsontext.SyntaxError); ok && syntax.TooDeep {
 		limit, value := uint64(MaxJSONDepth), uint64(MaxJSONDepth+1)

@@ -223,8 +223,7 @@ func optional[T any](o *object, name string, read reader[T]) *T {
 	if raw == nil {
 		return nil
 	}
-	value := readAt(o, name, raw, read)
-	return &value
+	return new(readAt(o, name, raw, read))
 }
 
 // optionalOr reads a member that may be absent or null, which both stand for the
@@ -252,12 +251,7 @@ func (o *object) u32(name string) uint32     { return required(o, name, readU32)
 func (o *object) free(name string) JSON { return required(o, name, readFree) }
 
 // optText reads a text that is "" if the member is absent or null.
-func (o *object) optText(name string) string {
-	if text := o.optStr(name); text != nil {
-		return *text
-	}
-	return ""
-}
+func (o *object) optText(name string) string { return optionalOr(o, name, "", readString) }
 
 func (o *object) optU64(name string) uint64 { return orDefault(o, name, 0, readU64) }
 

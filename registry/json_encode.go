@@ -52,6 +52,13 @@ func (e *encoder) key(name string) {
 	e.buf = append(e.buf, '"', ':')
 }
 
+// freeKey begins a member whose name may need escapes.
+func (e *encoder) freeKey(name string) {
+	e.next()
+	e.string(name)
+	e.buf = append(e.buf, ':')
+}
+
 func (e *encoder) string(s string) {
 	if !utf8.ValidString(s) {
 		e.fail("a string is not valid UTF-8")

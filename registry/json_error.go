@@ -13,8 +13,7 @@ type ErrorJSON struct {
 // ErrorToJSON returns the JSON representation of err, which may be of any type.
 func ErrorToJSON(err error) ErrorJSON {
 	form := ErrorJSON{Code: CodeOf(err).String(), Message: err.Error(), Definite: IsDefinite(err)}
-	var refusal *Error
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*Error](err); ok {
 		form.Fields = refusal.Fields
 	}
 	return form

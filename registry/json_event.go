@@ -49,10 +49,7 @@ func readInvocation(in source) (string, error) {
 		subject := readObject(in)
 		return subject.str("type"), subject.done()
 	})
-	replay := optional(o, "replay", readReplay)
-	if replay == nil {
-		return "", o.done()
-	}
+	replay := optionalOr(o, "replay", Replay{}, readReplay)
 	return replay.Key, o.done()
 }
 
@@ -84,9 +81,7 @@ func (v ProcessEvent) encode(e *encoder) {
 	e.u64("secs_since_epoch", v.OccurredAtMs/msPerSecond)
 	e.u64("nanos_since_epoch", v.OccurredAtMs%msPerSecond*nanosPerMs)
 	e.close('}')
-	if v.Large != nil {
-		e.object("large", *v.Large)
-	}
+	encodeOptional(e, "large", v.Large)
 	e.close('}')
 }
 

@@ -39,8 +39,7 @@ func readProcessStatus(in source) (ProcessStatus, error) {
 	o := readObject(in)
 	s := ProcessStatus{State: required(o, "state", readWord[ProcessState])}
 	if o.err == nil && s.State.Terminal() {
-		output := required(o, "await_output", readProcessAwaitOutput)
-		s.AwaitOutput = &output
+		s.AwaitOutput = new(required(o, "await_output", readProcessAwaitOutput))
 	}
 	return s, o.done()
 }
@@ -87,12 +86,9 @@ func readProcessAwaitOutput(in source) (ProcessAwaitOutput, error) {
 		p.Message = o.str("message")
 		p.Raw = o.optFree("raw")
 	case OutputAbandoned:
-		evidence := required(o, "evidence", readAbandonEvidence)
-		p.Evidence = &evidence
+		p.Evidence = new(required(o, "evidence", readAbandonEvidence))
 	}
-	if control := optional(o, "control", readControl); control != nil {
-		p.Control = *control
-	}
+	p.Control = optionalOr(o, "control", nil, readControl)
 	return p, o.done()
 }
 
@@ -155,9 +151,7 @@ func readPastLease(in source) (PastLease, error) {
 func (a Author) encode(e *encoder) {
 	e.open('{')
 	e.str("name", a.Name)
-	if a.Unverified {
-		e.free("unverified", JSON("true"))
-	}
+	e.optBool("unverified", a.Unverified)
 	e.close('}')
 }
 

@@ -48,8 +48,7 @@ func readCausalRef(in source) (CausalRef, error) {
 	switch c.Kind {
 	case CausalTurn:
 		c.SessionID = o.str("session_id")
-		turn := o.str("turn_id")
-		c.TurnID = &turn
+		c.TurnID = new(o.str("turn_id"))
 	case CausalEffect:
 		c.SessionID = o.str("session_id")
 		c.TurnID = o.optStr("turn_id")
@@ -86,8 +85,7 @@ func readOriginator(in source) (Originator, error) {
 	o := readObject(in)
 	var origin Originator
 	if required(o, "type", oneOf("host", "session")) == "session" {
-		scope := required(o, "scope", readSessionScope)
-		origin.Scope = &scope
+		origin.Scope = new(required(o, "scope", readSessionScope))
 	}
 	return origin, o.done()
 }
@@ -150,9 +148,7 @@ func (s Selector) encode(e *encoder) {
 		e.key("fields")
 		e.open('{')
 		for _, field := range s.SortedFields() {
-			e.next()
-			e.string(field.Name)
-			e.buf = append(e.buf, ':')
+			e.freeKey(field.Name)
 			field.Selector.encode(e)
 		}
 		e.close('}')
@@ -360,9 +356,7 @@ type labels []Label
 func (l labels) encode(e *encoder) {
 	e.open('{')
 	for _, label := range l {
-		e.next()
-		e.string(label.Key)
-		e.buf = append(e.buf, ':')
+		e.freeKey(label.Key)
 		e.string(label.Value)
 	}
 	e.close('}')

@@ -176,9 +176,7 @@ func writeToolEntries(e *encoder, o *object) error {
 	}
 	e.open('{')
 	for _, m := range o.members {
-		e.next()
-		e.string(m.name)
-		e.buf = append(e.buf, ':')
+		e.freeKey(m.name)
 		if err := writeToolValue(e, source{m.value, o.strict}); err != nil {
 			return inMember(m.name, err)
 		}

@@ -1,6 +1,7 @@
 package registrytest
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"math"
@@ -59,9 +60,7 @@ func terminalType(name string, state registry.ProcessState, output *registry.Sel
 }
 
 func wakeType(name string, wake registry.WakeSpec) registry.ProcessEventType {
-	if wake.DedupeKey.Kind == 0 {
-		wake.DedupeKey.Kind = registry.DedupeEventIdentity
-	}
+	wake.DedupeKey.Kind = cmp.Or(wake.DedupeKey.Kind, registry.DedupeEventIdentity)
 	t := eventType(name)
 	t.Semantics.Wake = &wake
 	return t
@@ -88,8 +87,6 @@ func template(text string, fields ...registry.TemplateField) registry.Selector {
 func field(name string, selector registry.Selector) registry.TemplateField {
 	return registry.TemplateField{Name: name, Selector: selector}
 }
-
-func ref[T any](value T) *T { return &value }
 
 // event returns an append request. Without a key it is not idempotent.
 func event(eventType, payload, key string) registry.ProcessEventAppendRequest {

@@ -8,11 +8,16 @@ import (
 
 // The calls that a check expects to succeed.
 
-func (s *scene) register(registration registry.ProcessRegistration) registry.ProcessRecord {
+// record wants the outcome of a call to be a record.
+func (s *scene) record(record registry.ProcessRecord, err error) registry.ProcessRecord {
 	s.Helper()
-	record, err := s.RegisterProcess(s.ctx, registration)
 	s.done(err)
 	return record
+}
+
+func (s *scene) register(registration registry.ProcessRegistration) registry.ProcessRecord {
+	s.Helper()
+	return s.record(s.RegisterProcess(s.ctx, registration))
 }
 
 // process registers a plain process and returns its id.
@@ -23,9 +28,7 @@ func (s *scene) process(name string) string {
 
 func (s *scene) get(processID string) registry.ProcessRecord {
 	s.Helper()
-	record, err := s.GetProcess(s.ctx, processID)
-	s.done(err)
-	return record
+	return s.record(s.GetProcess(s.ctx, processID))
 }
 
 func (s *scene) append(processID string, request registry.ProcessEventAppendRequest) registry.ProcessEventAppendResult {
@@ -53,9 +56,7 @@ func (s *scene) note(processID, payload string) registry.ProcessEvent {
 
 func (s *scene) complete(processID string, output registry.ProcessAwaitOutput) registry.ProcessRecord {
 	s.Helper()
-	record, err := s.CompleteProcess(s.ctx, processID, output, nil)
-	s.done(err)
-	return record
+	return s.record(s.CompleteProcess(s.ctx, processID, output, nil))
 }
 
 // ended registers a plain process and completes it.
@@ -195,37 +196,27 @@ func (s *scene) deleteSession(sessionID string) registry.ProcessSessionDeleteRep
 
 func (s *scene) wait(processID string, wait registry.WaitState) registry.ProcessRecord {
 	s.Helper()
-	record, err := s.SetProcessWait(s.ctx, processID, wait, nil)
-	s.done(err)
-	return record
+	return s.record(s.SetProcessWait(s.ctx, processID, wait, nil))
 }
 
 func (s *scene) clearWait(processID string) registry.ProcessRecord {
 	s.Helper()
-	record, err := s.ClearProcessWait(s.ctx, processID, nil)
-	s.done(err)
-	return record
+	return s.record(s.ClearProcessWait(s.ctx, processID, nil))
 }
 
 func (s *scene) firstStarted(processID string, started registry.ProcessStarted) registry.ProcessRecord {
 	s.Helper()
-	record, err := s.RecordFirstStarted(s.ctx, processID, started, nil)
-	s.done(err)
-	return record
+	return s.record(s.RecordFirstStarted(s.ctx, processID, started, nil))
 }
 
 func (s *scene) requestAbandon(processID string, request registry.AbandonRequest) registry.ProcessRecord {
 	s.Helper()
-	record, err := s.RequestProcessAbandon(s.ctx, processID, request, nil)
-	s.done(err)
-	return record
+	return s.record(s.RequestProcessAbandon(s.ctx, processID, request, nil))
 }
 
 func (s *scene) externalRef(processID string, ref registry.ProcessExternalRef) registry.ProcessRecord {
 	s.Helper()
-	record, err := s.SetExternalRef(s.ctx, processID, ref, nil)
-	s.done(err)
-	return record
+	return s.record(s.SetExternalRef(s.ctx, processID, ref, nil))
 }
 
 // acquired wants the outcome of a claim or reclaim to be a lease.
@@ -293,4 +284,20 @@ func (s *scene) prune(cutoffMs uint64) registry.ProcessPruneReport {
 	report, err := s.PruneTerminalProcesses(s.ctx, cutoffMs)
 	s.done(err)
 	return report
+}
+
+// revision returns the revision of the whole registry.
+func (s *scene) revision() uint64 {
+	s.Helper()
+	var info registry.AnswerInfo
+	s.done(failure(s.GetProcessLease(registry.WithAnswerInfo(s.ctx, &info), s.id("p"))))
+	return info.Revision
+}
+
+// pruneOwn prunes the finished processes of this check's kind, and returns their number.
+func (s *scene) pruneOwn() uint64 {
+	s.Helper()
+	report, err := s.Registry.(registry.Pruning).PruneProcesses(s.ctx, 1<<63, registry.ProcessListFilter{Kind: s.prefix})
+	s.done(err)
+	return report.PrunedProcesses
 }

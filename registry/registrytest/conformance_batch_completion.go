@@ -4,9 +4,8 @@ import "github.com/holdfast-registry/holdfast/registry"
 
 var finishChecks = []Check{
 	{
-		Name:  "ends that travel together have each their own fence and answer",
-		Why:   "spec 5.48: a superseded owner changes nothing, and holds up nobody",
-		Needs: NeedsFinisher,
+		Name: "ends that travel together have each their own fence and answer",
+		Why:  "spec 5.48: a superseded owner changes nothing, and holds up nobody",
 		check: func(s *scene) {
 			finisher := s.Registry.(registry.Finisher)
 			late, good := s.work("a", registry.Rerunnable), s.work("b", registry.Rerunnable)
@@ -27,9 +26,8 @@ var finishChecks = []Check{
 		},
 	},
 	{
-		Name:  "a claim starts rerunnable work if it is asked to",
-		Why:   "spec 5.33: never work that starts once, or that somebody asked to cancel",
-		Needs: NeedsFinisher,
+		Name: "a claim starts rerunnable work if it is asked to",
+		Why:  "spec 5.33: never work that starts once, or that somebody asked to cancel",
 		check: func(s *scene) {
 			unasked, plain, _, cancelled := s.work("a", registry.Rerunnable), s.work("b", registry.Rerunnable), s.work("c", registry.OwnerBound), s.work("d", registry.Rerunnable)
 			s.holds(s.handedOut(1, unasked)[0].Record.FirstStarted == nil, "a claim has started work without being asked to")

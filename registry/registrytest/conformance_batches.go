@@ -103,7 +103,7 @@ var operationKinds = []struct {
 	}},
 	{"ack", func(g stage) registry.Operation { return operation.AckWake{ProcessID: g.id, Sequence: 1} }},
 	{"grant", func(g stage) registry.Operation {
-		return operation.GrantHandle{Scope: g.scope, ProcessID: g.id, Descriptor: registry.ProcessHandleDescriptor{Label: ref("new")}}
+		return operation.GrantHandle{Scope: g.scope, ProcessID: g.id, Descriptor: registry.ProcessHandleDescriptor{Label: new("new")}}
 	}},
 	{"transfer", func(g stage) registry.Operation {
 		to := registry.SessionScope{SessionID: g.scope.SessionID, AgentFrameID: "f"}
@@ -126,18 +126,14 @@ var operationKinds = []struct {
 		return operation.ReclaimProcessLease{ProcessID: g.id, Owner: claimant, Observed: g.lease, Verdict: registry.VerdictDead, TTLMs: longTTL}
 	}},
 	{"release", func(g stage) registry.Operation {
-		return operation.CompleteProcessLease{Completion: g.completion()}
+		return operation.CompleteProcessLease{Completion: completionOf(g.lease)}
 	}},
 	{"release for retry", func(g stage) registry.Operation {
-		return operation.ReleaseForRetry{Completion: g.completion(), Retry: registry.Retry{NotBefore: registry.Moment{AfterMs: 1000}}}
+		return operation.ReleaseForRetry{Completion: completionOf(g.lease), Retry: registry.Retry{NotBefore: registry.Moment{AfterMs: 1000}}}
 	}},
 	{"complete", func(g stage) registry.Operation {
 		return operation.CompleteProcess{ProcessID: g.id, Output: success(`1`), Fence: g.lease.Fence()}
 	}},
-}
-
-func (g stage) completion() registry.ProcessLeaseCompletion {
-	return registry.ProcessLeaseCompletion{ProcessID: g.id, LeaseToken: g.lease.LeaseToken}
 }
 
 // seen is everything that a stage shows. When a lease ends is shown roughly:
@@ -169,9 +165,8 @@ func (s *scene) answerForm(a registry.OperationAnswer, stage string) string {
 
 var batchChecks = []Check{
 	{
-		Name:  "operations are done in their order, and each sees those before it",
-		Why:   "spec A26: in their order; each operation is decided on what those before it did, sees their effect",
-		Needs: NeedsBatches,
+		Name: "operations are done in their order, and each sees those before it",
+		Why:  "spec A26: in their order; each operation is decided on what those before it did, sees their effect",
 		check: func(s *scene) {
 			id, a, b := s.id("p"), s.session("a"), s.session("b")
 			answers := s.batched(
@@ -198,9 +193,8 @@ var batchChecks = []Check{
 		},
 	},
 	{
-		Name:  "every operation is answered as it would be alone",
-		Why:   "spec A26: is answered as it would be alone",
-		Needs: NeedsBatches,
+		Name: "every operation is answered as it would be alone",
+		Why:  "spec A26: is answered as it would be alone",
 		check: func(s *scene) {
 			alone, ok := s.Registry.(registry.Batchable)
 			if !ok {
@@ -217,9 +211,8 @@ var batchChecks = []Check{
 		},
 	},
 	{
-		Name:  "every operation has a revision of its own",
-		Why:   "spec A26",
-		Needs: NeedsBatches,
+		Name: "every operation has a revision of its own",
+		Why:  "spec A26",
 		check: func(s *scene) {
 			id := s.process("p")
 			var info registry.AnswerInfo
@@ -235,9 +228,8 @@ var batchChecks = []Check{
 		},
 	},
 	{
-		Name:  "a refused operation undoes every kind of operation before it",
-		Why:   "spec 5.38: all or none; if one is refused, nothing of the batch is done",
-		Needs: NeedsBatches,
+		Name: "a refused operation undoes every kind of operation before it",
+		Why:  "spec 5.38: all or none; if one is refused, nothing of the batch is done",
 		check: func(s *scene) {
 			for _, kind := range operationKinds {
 				s.Logf("operation: %s", kind.name)
@@ -254,28 +246,20 @@ var batchChecks = []Check{
 	{
 		Name:  "a refused batch moves no revision, and takes no fencing token away",
 		Why:   "spec 5.38: what an operation took in the meantime, nobody was told of, and it is given to the next",
-		Needs: NeedsBatches,
 		Alone: true,
 		check: func(s *scene) {
 			id, other := s.process("p"), s.process("q")
 			first := s.claim(id, owner("w", "1"), longTTL)
-			revision := func() uint64 {
-				s.Helper()
-				var info registry.AnswerInfo
-				s.done(failure(s.GetProcessLease(registry.WithAnswerInfo(s.ctx, &info), id)))
-				return info.Revision
-			}
-			before := revision()
+			before := s.revision()
 			s.batchRefused(failure(s.batch(s.ctx, operation.ClaimProcessLease{ProcessID: other, Owner: owner("v", "1"), TTLMs: longTTL},
 				noting(id, `1`), s.impossible())), 2, "NotFound")
-			equal(s, "revision", revision(), before)
+			equal(s, "revision", s.revision(), before)
 			equal(s, "the next fencing token", s.claim(other, owner("v", "1"), longTTL).FencingToken, first.FencingToken+1)
 		},
 	},
 	{
-		Name:  "a claim that finds a live lease refuses the batch",
-		Why:   "spec 5.38: or a claim finds a live lease; operation_code is Busy",
-		Needs: NeedsBatches,
+		Name: "a claim that finds a live lease refuses the batch",
+		Why:  "spec 5.38: or a claim finds a live lease; operation_code is Busy",
 		check: func(s *scene) {
 			id, leased := s.process("p"), s.process("q")
 			held := s.claim(leased, owner("w", "1"), longTTL)
@@ -291,9 +275,8 @@ var batchChecks = []Check{
 		},
 	},
 	{
-		Name:  "a refused batch has the fields of the operation's refusal",
-		Why:   "spec 5.38: operation, operation_code and the fields of its refusal; with its own arguments and fence",
-		Needs: NeedsBatches,
+		Name: "a refused batch has the fields of the operation's refusal",
+		Why:  "spec 5.38: operation, operation_code and the fields of its refusal; with its own arguments and fence",
 		check: func(s *scene) {
 			id, ended, other := s.process("p"), s.ended("ended"), s.id("other")
 			lease := s.claim(id, owner("w", "1"), longTTL)
@@ -320,9 +303,8 @@ var batchChecks = []Check{
 		},
 	},
 	{
-		Name:  "an operation that is wrong by itself is refused with its own code",
-		Why:   "spec 5.38: before the log with its own code, naming the operation",
-		Needs: NeedsBatches,
+		Name: "an operation that is wrong by itself is refused with its own code",
+		Why:  "spec 5.38: before the log with its own code, naming the operation",
 		check: func(s *scene) {
 			id := s.process("p")
 			f := s.refused(registry.CodeInvalidArgument, failure(s.batch(s.ctx, noting(id, `1`), noting("", `1`), s.impossible()))).Fields
@@ -333,9 +315,8 @@ var batchChecks = []Check{
 		},
 	},
 	{
-		Name:  "a batch has 1 to 100 operations",
-		Why:   "spec A26, A16: up to 100 operations",
-		Needs: NeedsBatches,
+		Name: "a batch has 1 to 100 operations",
+		Why:  "spec A26, A16: up to 100 operations",
 		check: func(s *scene) {
 			id := s.process("p")
 			operations := slices.Repeat([]registry.Operation{noting(id, `1`)}, 101)
@@ -347,9 +328,8 @@ var batchChecks = []Check{
 		},
 	},
 	{
-		Name:  "a batch is done once under its stamp, and answered again",
-		Why:   "spec 5.38, A9: a batch carries one stamp, for all of it",
-		Needs: NeedsBatches,
+		Name: "a batch is done once under its stamp, and answered again",
+		Why:  "spec 5.38, A9: a batch carries one stamp, for all of it",
 		check: func(s *scene) {
 			if _, ok := s.Registry.(registry.Sessions); !ok {
 				return
@@ -381,9 +361,8 @@ var batchChecks = []Check{
 		},
 	},
 	{
-		Name:  "a batch is seen whole",
-		Why:   "spec 5.38: as one log entry",
-		Needs: NeedsBatches,
+		Name: "a batch is seen whole",
+		Why:  "spec 5.38: as one log entry",
 		check: func(s *scene) {
 			const n = 20
 			scope, a, b := s.session("s"), s.id("a"), s.id("b")

@@ -32,9 +32,8 @@ func (s *scene) noteAs(session string, sequence uint64, processID, payload strin
 
 var sessionChecks = []Check{
 	{
-		Name:  "a write that is sent again is done once and answered alike",
-		Why:   "spec A9: a kept answer is given again",
-		Needs: NeedsSessions,
+		Name: "a write that is sent again is done once and answered alike",
+		Why:  "spec A9: a kept answer is given again",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
 			var first registry.ProcessEvent
@@ -50,9 +49,8 @@ var sessionChecks = []Check{
 		},
 	},
 	{
-		Name:  "what could not be repeated can be under a stamp",
-		Why:   "spec A9, W-09: transfer, reclaim, deletion of a session, a claim of an expired lease",
-		Needs: NeedsSessions,
+		Name: "what could not be repeated can be under a stamp",
+		Why:  "spec A9, W-09: transfer, reclaim, deletion of a session, a claim of an expired lease",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
 			holder, claimant := neighbours()
@@ -74,14 +72,12 @@ var sessionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a refusal is kept like any answer",
-		Why:   "spec A9: answers are kept, refusals included",
-		Needs: NeedsSessions,
+		Name: "a refusal is kept like any answer",
+		Why:  "spec A9: answers are kept, refusals included",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
 			for i := range 2 {
-				refusal := s.refused(registry.CodeNotGranted, s.TransferHandleGrants(s.stamped(session, 1), s.session("a"), s.session("b"), []string{id}))
-				equal(s, "process_id", refusal.Fields.ProcessID, id)
+				s.refusedFor(id, registry.CodeNotGranted, s.TransferHandleGrants(s.stamped(session, 1), s.session("a"), s.session("b"), []string{id}))
 				if i == 0 {
 					s.grant(s.session("a"), id)
 				}
@@ -90,9 +86,8 @@ var sessionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a record in a repeated answer may be newer",
-		Why:   "spec A9: records are read again and may be newer",
-		Needs: NeedsSessions,
+		Name: "a record in a repeated answer may be newer",
+		Why:  "spec A9: records are read again and may be newer",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
 			s.done(failure(s.RecordFirstStarted(s.stamped(session, 1), id, started("w", 1), nil)))
@@ -103,9 +98,8 @@ var sessionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a session that is not known applies nothing",
-		Why:   "spec A9: SessionExpired, before anything else is looked at",
-		Needs: NeedsSessions,
+		Name: "a session that is not known applies nothing",
+		Why:  "spec A9: SessionExpired, before anything else is looked at",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
 			s.done(s.sessions().CloseSession(s.ctx, session))
@@ -118,9 +112,8 @@ var sessionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a write below the floor is too late",
-		Why:   "spec A9: a sequence below the recorded floor is SessionExpired (a late duplicate)",
-		Needs: NeedsSessions,
+		Name: "a write below the floor is too late",
+		Why:  "spec A9: a sequence below the recorded floor is SessionExpired (a late duplicate)",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
 			s.done(s.noteAs(session, 1, id, `1`))
@@ -133,9 +126,8 @@ var sessionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a stamp has a number from 1 and a floor up to it",
-		Why:   "spec A9: what breaks that is InvalidArgument",
-		Needs: NeedsSessions,
+		Name: "a stamp has a number from 1 and a floor up to it",
+		Why:  "spec A9: what breaks that is InvalidArgument",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
 			for _, stamp := range []registry.SessionStamp{{ID: session, Floor: 0}, {ID: session, Sequence: 1, Floor: 2}, {ID: "nonsense", Sequence: 1, Floor: 1}} {
@@ -145,9 +137,8 @@ var sessionChecks = []Check{
 		},
 	},
 	{
-		Name:  "another kind of write under a number is invalid",
-		Why:   "spec A9: a command of another kind under it is InvalidArgument",
-		Needs: NeedsSessions,
+		Name: "another kind of write under a number is invalid",
+		Why:  "spec A9: a command of another kind under it is InvalidArgument",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
 			s.done(s.noteAs(session, 1, id, `1`))
@@ -155,9 +146,8 @@ var sessionChecks = []Check{
 		},
 	},
 	{
-		Name:  "sessions count for themselves",
-		Why:   "spec A9: the writes of a session are numbered",
-		Needs: NeedsSessions,
+		Name: "sessions count for themselves",
+		Why:  "spec A9: the writes of a session are numbered",
 		check: func(s *scene) {
 			id, a, b := s.process("p"), s.open(), s.open()
 			s.holds(a != b && leaseToken.MatchString(a), "the sessions are %q and %q", a, b)
@@ -169,23 +159,17 @@ var sessionChecks = []Check{
 		},
 	},
 	{
-		Name:  "attempts at the same time are one write",
-		Why:   "spec A9: exactly once under retry",
-		Needs: NeedsSessions,
+		Name: "attempts at the same time are one write",
+		Why:  "spec A9: exactly once under retry",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
-			var errs [6]error
-			atOnce(len(errs), func(i int) { errs[i] = s.noteAs(session, 1, id, `1`) })
-			for _, err := range errs {
-				s.done(err)
-			}
+			s.many(6, func(int) error { return s.noteAs(session, 1, id, `1`) })
 			equal(s, "events", len(s.eventsAfter(id, 0)), 1)
 		},
 	},
 	{
-		Name:  "a session keeps 256 answers",
-		Why:   "spec A9: at most 256 a session, checked before apply, then Overloaded",
-		Needs: NeedsSessions,
+		Name: "a session keeps 256 answers",
+		Why:  "spec A9: at most 256 a session, checked before apply, then Overloaded",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
 			s.many(256, func(i int) error { return s.noteAs(session, uint64(i+1), id, `1`) })
@@ -208,9 +192,8 @@ var sessionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a write can be settled",
-		Why:   "spec 5.41: done, with its refusal if it had one, or not done, and then never",
-		Needs: NeedsSessions,
+		Name: "a write can be settled",
+		Why:  "spec 5.41: done, with its refusal if it had one, or not done, and then never",
 		check: func(s *scene) {
 			id, session := s.process("p"), s.open()
 			settle := func(sequence uint64) registry.WriteOutcome {
@@ -234,17 +217,11 @@ var sessionChecks = []Check{
 	{
 		Name:  "sessions move no revision",
 		Why:   "spec A9",
-		Needs: NeedsSessions,
 		Alone: true,
 		check: func(s *scene) {
-			revision := func() uint64 {
-				var info registry.AnswerInfo
-				s.done(failure(s.GetProcessLease(registry.WithAnswerInfo(s.ctx, &info), "p")))
-				return info.Revision
-			}
-			before := revision()
+			before := s.revision()
 			s.done(s.sessions().CloseSession(s.ctx, s.open()))
-			equal(s, "revision", revision(), before)
+			equal(s, "revision", s.revision(), before)
 		},
 	},
 	{
@@ -276,9 +253,8 @@ var sessionChecks = []Check{
 
 var fenceChecks = []Check{
 	{
-		Name:  "a token can be asked about from outside",
-		Why:   "spec 5.32, A24: current, live, the last token and the time left",
-		Needs: NeedsFences,
+		Name: "a token can be asked about from outside",
+		Why:  "spec 5.32, A24: current, live, the last token and the time left",
 		check: func(s *scene) {
 			id := s.process("p")
 			ask := func(token uint64) registry.FenceStatus {

@@ -32,9 +32,7 @@ func (s *scene) workUnder(name, key string) string {
 func (s *scene) handedOutSoon(id string) {
 	s.Helper()
 	s.eventually("room for "+id, func() bool {
-		if s.Advance != nil {
-			s.Advance(5)
-		}
+		s.pass(5)
 		claimed, err := s.next("1", 9, longTTL, 0)
 		s.done(err)
 		s.holds(len(claimed) == 0 || len(claimed) == 1 && claimed[0].Record.ID == id, "handed out %s", s.form(claimed))
@@ -44,9 +42,8 @@ func (s *scene) handedOutSoon(id string) {
 
 var limitKeyChecks = []Check{
 	{
-		Name:  "a slot is a live lease",
-		Why:   "spec A31: also one that was claimed by id, which is never refused, or whose process has ended",
-		Needs: NeedsLimits,
+		Name: "a slot is a live lease",
+		Why:  "spec A31: also one that was claimed by id, which is never refused, or whose process has ended",
 		check: func(s *scene) {
 			api := s.limit("api", slots(1))
 			a, b, c, free := s.workUnder("a", "api"), s.workUnder("b", "api"), s.workUnder("c", "api"), s.work("free", registry.Rerunnable)
@@ -62,9 +59,8 @@ var limitKeyChecks = []Check{
 		},
 	},
 	{
-		Name:  "keys are no part of the policy or of the hash",
-		Why:   "spec A31: a program that knows no keys neither deletes them nor gets AlreadyExists; a lease keeps its keys",
-		Needs: NeedsLimits,
+		Name: "keys are no part of the policy or of the hash",
+		Why:  "spec A31: a program that knows no keys neither deletes them nor gets AlreadyExists; a lease keeps its keys",
 		check: func(s *scene) {
 			api := s.limit("api", slots(1))
 			a, b := s.workUnder("a", "api"), s.workUnder("b", "api")
@@ -78,9 +74,8 @@ var limitKeyChecks = []Check{
 		},
 	},
 	{
-		Name:  "the keys of a prefix take turns, each under its own limit",
-		Why:   "spec A31: an exact key wins, and else the longest prefix",
-		Needs: NeedsLimits,
+		Name: "the keys of a prefix take turns, each under its own limit",
+		Why:  "spec A31: an exact key wins, and else the longest prefix",
 		check: func(s *scene) {
 			s.limit("c/", slots(2))
 			s.limit("c/small/", slots(1))
@@ -101,9 +96,8 @@ var limitKeyChecks = []Check{
 		},
 	},
 	{
-		Name:  "a rate lets the next job start when the window has passed",
-		Why:   "spec A31: a window that is not empty keeps lease time moving",
-		Needs: NeedsLimits,
+		Name: "a rate lets the next job start when the window has passed",
+		Why:  "spec A31: a window that is not empty keeps lease time moving",
 		check: func(s *scene) {
 			s.limit("api", registry.Limit{Starts: 1, PerMs: 100})
 			a, b := s.workUnder("a", "api"), s.workUnder("b", "api")
@@ -115,9 +109,8 @@ var limitKeyChecks = []Check{
 		},
 	},
 	{
-		Name:  "a paused kind waits, and its running work goes on",
-		Why:   "spec A31: held-back work counts as waiting; a pause outlives changes of the limit",
-		Needs: NeedsLimits,
+		Name: "a paused kind waits, and its running work goes on",
+		Why:  "spec A31: held-back work counts as waiting; a pause outlives changes of the limit",
 		check: func(s *scene) {
 			kind := registry.LimitTarget{Key: registry.KindKeyPrefix + s.prefix}
 			a, b := s.work("a", registry.Rerunnable), s.work("b", registry.Rerunnable)
@@ -138,9 +131,8 @@ var limitKeyChecks = []Check{
 		},
 	},
 	{
-		Name:  "wrong keys and limits are refused",
-		Why:   "spec 5.45, A16",
-		Needs: NeedsLimits,
+		Name: "wrong keys and limits are refused",
+		Why:  "spec 5.45, A16",
 		check: func(s *scene) {
 			job, id := s.job("a", registry.Rerunnable), s.work("b", registry.Rerunnable)
 			for code, lists := range map[registry.Code][][]string{

@@ -102,13 +102,13 @@ var stateChecks = []Check{
 			s.append(id, event("wake", `{"x":1}`, "k"))
 			s.append(id, event("wake", `2`, ""))
 			s.ack(id, 1)
-			s.grantAs(s.frame("s", "f"), id, registry.ProcessHandleDescriptor{Label: ref("l")})
+			s.grantAs(s.frame("s", "f"), id, registry.ProcessHandleDescriptor{Label: new("l")})
 			s.externalRef(id, registry.ProcessExternalRef{Backend: "b", ID: "i", Metadata: registry.JSON(`{ "a" : 1.0 }`)})
 			s.firstStarted(id, started("w", 1))
 			s.requestAbandon(id, registry.AbandonRequest{RequestedBy: "a", RequestedAtMs: 2})
 			s.wait(id, signal("go", 1))
 			lease := s.claim(id, owner("w", "1"), longTTL)
-			released := s.claim(s.second(), owner("w", "1"), longTTL)
+			released := s.claim(s.process("second"), owner("w", "1"), longTTL)
 			s.release(released)
 			records := []registry.ProcessRecord{s.get(id), s.get(ended)}
 			events, grants := s.eventsAfter(id, 0), s.grantsOf(id)
@@ -125,13 +125,7 @@ var stateChecks = []Check{
 			s.same("registering again", s.register(waking(id, &target)).ID, id)
 			next := s.claim(released.ProcessID, owner("v", "1"), longTTL)
 			s.holds(next.FencingToken > max(lease.FencingToken, released.FencingToken), "the fencing token is %d after %d and %d", next.FencingToken, lease.FencingToken, released.FencingToken)
-			s.holds(s.note(s.second(), `1`).OccurredAtMs >= records[0].UpdatedAtMs, "time went back")
+			s.holds(s.note(s.process("second"), `1`).OccurredAtMs >= records[0].UpdatedAtMs, "time went back")
 		},
 	},
-}
-
-// second returns the ID of the second process in the check that reopens the registry.
-func (s *scene) second() string {
-	s.Helper()
-	return s.register(plain(s.id("second"))).ID
 }

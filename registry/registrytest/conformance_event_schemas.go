@@ -10,8 +10,7 @@ var schemaChecks = []Check{
 		Why:  "spec 4.2, 5.12 step 6; A8: PayloadRejected",
 		check: func(s *scene) {
 			id := s.register(declaring(s.id("p"), schemaType("t", `{"type":"object","required":["a"]}`))).ID
-			refusal := s.refused(registry.CodePayloadRejected, failure(s.AppendEvent(s.ctx, id, event("t", `{"b":1}`, ""), nil)))
-			equal(s, "process_id", refusal.Fields.ProcessID, id)
+			refusal := s.refusedFor(id, registry.CodePayloadRejected, failure(s.AppendEvent(s.ctx, id, event("t", `{"b":1}`, ""), nil)))
 			equal(s, "event_type", refusal.Fields.EventType, "t")
 			s.append(id, event("t", `{"a":1}`, ""))
 		},

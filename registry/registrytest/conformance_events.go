@@ -34,8 +34,8 @@ var eventChecks = []Check{
 		Name: "the answer to an append is what is read later",
 		Why:  "spec 5.12 step 10: equal, as JSON, to what events_after returns",
 		check: func(s *scene) {
-			registration := waking(s.id("p"), ref(s.session("s")))
-			registration.EventTypes = append(registration.EventTypes, terminalType("end", registry.StateFailed, ref(payload())))
+			registration := waking(s.id("p"), new(s.session("s")))
+			registration.EventTypes = append(registration.EventTypes, terminalType("end", registry.StateFailed, new(payload())))
 			id := s.register(registration).ID
 			var answers []registry.ProcessEvent
 			for _, request := range []registry.ProcessEventAppendRequest{event("note", `1`, ""), event("wake", `{"b":1}`, "k"), event("end", `"x"`, "e")} {
@@ -58,8 +58,7 @@ var eventChecks = []Check{
 		Name: "an append to an unknown process is not found",
 		Why:  "spec 5.12 step 1",
 		check: func(s *scene) {
-			refusal := s.refused(registry.CodeNotFound, failure(s.AppendEvent(s.ctx, s.id("none"), event("note", `1`, ""), nil)))
-			equal(s, "process_id", refusal.Fields.ProcessID, s.id("none"))
+			s.refusedFor(s.id("none"), registry.CodeNotFound, failure(s.AppendEvent(s.ctx, s.id("none"), event("note", `1`, ""), nil)))
 		},
 	},
 	{
@@ -68,8 +67,7 @@ var eventChecks = []Check{
 		check: func(s *scene) {
 			id := s.process("p")
 			for _, name := range []string{"other", "Note", "note ", "process.Waiting", ""} {
-				refusal := s.refused(registry.CodeUndeclaredEvent, failure(s.AppendEvent(s.ctx, id, event(name, `1`, ""), nil)))
-				equal(s, "process_id", refusal.Fields.ProcessID, id)
+				refusal := s.refusedFor(id, registry.CodeUndeclaredEvent, failure(s.AppendEvent(s.ctx, id, event(name, `1`, ""), nil)))
 				equal(s, "event_type", refusal.Fields.EventType, name)
 			}
 		},
@@ -118,8 +116,7 @@ var eventChecks = []Check{
 			for _, key := range []*registry.Replay{nil, {}} {
 				request := event("process.cancel_requested", `{"reason":null}`, "")
 				request.Replay = key
-				refusal := s.refused(registry.CodeMissingReplayKey, failure(s.AppendEvent(s.ctx, id, request, nil)))
-				equal(s, "process_id", refusal.Fields.ProcessID, id)
+				refusal := s.refusedFor(id, registry.CodeMissingReplayKey, failure(s.AppendEvent(s.ctx, id, request, nil)))
 				equal(s, "event_type", refusal.Fields.EventType, "process.cancel_requested")
 			}
 		},
@@ -152,7 +149,7 @@ var eventChecks = []Check{
 		Name: "plain events are taken after the end",
 		Why:  "spec 5.12: wakes included; 5: they move updated_at",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("p"), ref(s.session("s")))).ID
+			id := s.register(waking(s.id("p"), new(s.session("s")))).ID
 			s.complete(id, success(`1`))
 			ended := s.get(id).Status
 			for _, request := range []registry.ProcessEventAppendRequest{event("note", `1`, ""), event("wake", `1`, "")} {
@@ -170,20 +167,10 @@ var eventChecks = []Check{
 		Why:  "spec 5.12: one atomic step per process",
 		check: func(s *scene) {
 			id := s.process("p")
-			const callers, each = 8, 4
-			var errs [callers]error
-			atOnce(callers, func(i int) {
-				for range each {
-					if _, err := s.AppendEvent(s.ctx, id, event("note", `1`, ""), nil); err != nil {
-						errs[i] = err
-					}
-				}
-			})
-			for _, err := range errs {
-				s.done(err)
-			}
+			const appends = 64
+			s.fill(id, appends)
 			events := s.eventsAfter(id, 0)
-			equal(s, "events", len(events), callers*each)
+			equal(s, "events", len(events), appends)
 			for i, e := range events {
 				equal(s, "sequence", e.Sequence, uint64(i+1))
 				s.holds(i == 0 || e.OccurredAtMs >= events[i-1].OccurredAtMs, "time goes back at event %d", i+1)
@@ -262,7 +249,7 @@ var eventChecks = []Check{
 		Name: "an append aimed elsewhere leaves the record's target alone",
 		Why:  "spec 4.6, 5.12: the target belongs to the request",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("p"), ref(s.session("s")))).ID
+			id := s.register(waking(s.id("p"), new(s.session("s")))).ID
 			s.append(id, aimed(event("wake", `1`, ""), s.session("other")))
 			equal(s, "wake target", *s.get(id).WakeTarget, s.session("s"))
 		},
@@ -367,12 +354,10 @@ var replayChecks = []Check{
 		Why:  "spec 5.12: one atomic step per process",
 		check: func(s *scene) {
 			id := s.process("p")
-			const callers = 8
-			var results [callers]registry.ProcessEventAppendResult
-			var errs [callers]error
-			atOnce(callers, func(i int) { results[i], errs[i] = s.AppendEvent(s.ctx, id, event("note", `1`, "k"), nil) })
-			for i := range callers {
-				s.done(errs[i])
+			results := together(s, 8, func(int) (registry.ProcessEventAppendResult, error) {
+				return s.AppendEvent(s.ctx, id, event("note", `1`, "k"), nil)
+			})
+			for i := range results {
 				s.same("the answers", results[i].Event, results[0].Event)
 			}
 			equal(s, "events", len(s.eventsAfter(id, 0)), 1)

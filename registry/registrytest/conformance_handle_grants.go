@@ -10,7 +10,7 @@ var handleChecks = []Check{
 		Why:  "spec 5.4, 3.18: the frame is not in the grant",
 		check: func(s *scene) {
 			id := s.process("p")
-			descriptor := registry.ProcessHandleDescriptor{Kind: ref("tool"), Label: ref("")}
+			descriptor := registry.ProcessHandleDescriptor{Kind: new("tool"), Label: new("")}
 			want := registry.ProcessHandleGrant{SessionID: s.id("s"), ProcessID: id, Descriptor: descriptor}
 			s.same("the answer", s.grantAs(s.frame("s", "f"), id, descriptor), want)
 			s.same("the list", s.grantsOf(id), []registry.ProcessHandleGrant{want})
@@ -20,8 +20,7 @@ var handleChecks = []Check{
 		Name: "an unknown process can not be granted",
 		Why:  "spec 5.4: unknown is an error",
 		check: func(s *scene) {
-			refusal := s.refused(registry.CodeNotFound, failure(s.GrantHandle(s.ctx, s.session("s"), s.id("none"), registry.ProcessHandleDescriptor{})))
-			equal(s, "process_id", refusal.Fields.ProcessID, s.id("none"))
+			s.refusedFor(s.id("none"), registry.CodeNotFound, failure(s.GrantHandle(s.ctx, s.session("s"), s.id("none"), registry.ProcessHandleDescriptor{})))
 			equal(s, "grants", len(s.grants(s.session("s"))), 0)
 		},
 	},
@@ -30,10 +29,10 @@ var handleChecks = []Check{
 		Why:  "spec 5.4: upsert on (scope, process)",
 		check: func(s *scene) {
 			id := s.process("p")
-			s.grantAs(s.session("s"), id, registry.ProcessHandleDescriptor{Kind: ref("a"), Label: ref("b")})
-			s.grantAs(s.session("s"), id, registry.ProcessHandleDescriptor{Label: ref("c")})
-			s.same("the list", s.grantsOf(id), []registry.ProcessHandleGrant{{SessionID: s.id("s"), ProcessID: id, Descriptor: registry.ProcessHandleDescriptor{Label: ref("c")}}})
-			s.same("the same grant again", s.grantAs(s.session("s"), id, registry.ProcessHandleDescriptor{Label: ref("c")}), s.grantsOf(id)[0])
+			s.grantAs(s.session("s"), id, registry.ProcessHandleDescriptor{Kind: new("a"), Label: new("b")})
+			s.grantAs(s.session("s"), id, registry.ProcessHandleDescriptor{Label: new("c")})
+			s.same("the list", s.grantsOf(id), []registry.ProcessHandleGrant{{SessionID: s.id("s"), ProcessID: id, Descriptor: registry.ProcessHandleDescriptor{Label: new("c")}}})
+			s.same("the same grant again", s.grantAs(s.session("s"), id, registry.ProcessHandleDescriptor{Label: new("c")}), s.grantsOf(id)[0])
 		},
 	},
 	{
@@ -139,12 +138,12 @@ var handleChecks = []Check{
 		Why:  "spec 5.7: each entry pairs the grant with the CURRENT record; terminal processes included",
 		check: func(s *scene) {
 			p, q := s.process("p"), s.process("q")
-			s.grantAs(s.session("s"), p, registry.ProcessHandleDescriptor{Kind: ref("k")})
+			s.grantAs(s.session("s"), p, registry.ProcessHandleDescriptor{Kind: new("k")})
 			s.grant(s.session("s"), q)
 			s.note(p, `1`)
 			s.complete(q, success(`1`))
 			s.same("entries", s.grants(s.session("s")), []registry.ProcessHandleGrantEntry{
-				{Grant: registry.ProcessHandleGrant{SessionID: s.id("s"), ProcessID: p, Descriptor: registry.ProcessHandleDescriptor{Kind: ref("k")}}, Record: s.get(p)},
+				{Grant: registry.ProcessHandleGrant{SessionID: s.id("s"), ProcessID: p, Descriptor: registry.ProcessHandleDescriptor{Kind: new("k")}}, Record: s.get(p)},
 				{Grant: registry.ProcessHandleGrant{SessionID: s.id("s"), ProcessID: q}, Record: s.get(q)},
 			})
 		},
@@ -187,7 +186,7 @@ var handleChecks = []Check{
 			id := s.process("p")
 			type grant struct{ session, frame, label string }
 			for _, g := range []grant{{"b", "", "3"}, {"a", "y", "2"}, {"B", "", "0"}, {"a", "x", "1"}, {"b", "z", "4"}} {
-				s.grantAs(s.frame(g.session, g.frame), id, registry.ProcessHandleDescriptor{Label: ref(g.label)})
+				s.grantAs(s.frame(g.session, g.frame), id, registry.ProcessHandleDescriptor{Label: new(g.label)})
 			}
 			var got []string
 			for _, g := range s.grantsOf(id) {
@@ -224,7 +223,7 @@ var transferChecks = []Check{
 		Why:  "spec 5.6: same descriptor and to.session_id",
 		check: func(s *scene) {
 			p, q, r := s.process("p"), s.process("q"), s.process("r")
-			descriptor := registry.ProcessHandleDescriptor{Kind: ref("k"), Label: ref("l")}
+			descriptor := registry.ProcessHandleDescriptor{Kind: new("k"), Label: new("l")}
 			for _, id := range []string{p, q, r} {
 				s.grantAs(s.session("a"), id, descriptor)
 			}
@@ -240,10 +239,10 @@ var transferChecks = []Check{
 		Why:  "spec 5.6: replacing any grant already there",
 		check: func(s *scene) {
 			id := s.process("p")
-			s.grantAs(s.session("a"), id, registry.ProcessHandleDescriptor{Label: ref("a")})
-			s.grantAs(s.session("b"), id, registry.ProcessHandleDescriptor{Label: ref("b"), Kind: ref("k")})
+			s.grantAs(s.session("a"), id, registry.ProcessHandleDescriptor{Label: new("a")})
+			s.grantAs(s.session("b"), id, registry.ProcessHandleDescriptor{Label: new("b"), Kind: new("k")})
 			s.transfer(s.session("a"), s.session("b"), id)
-			s.same("grants", s.grantsOf(id), []registry.ProcessHandleGrant{{SessionID: s.id("b"), ProcessID: id, Descriptor: registry.ProcessHandleDescriptor{Label: ref("a")}}})
+			s.same("grants", s.grantsOf(id), []registry.ProcessHandleGrant{{SessionID: s.id("b"), ProcessID: id, Descriptor: registry.ProcessHandleDescriptor{Label: new("a")}}})
 		},
 	},
 	{
@@ -252,8 +251,7 @@ var transferChecks = []Check{
 		check: func(s *scene) {
 			id := s.process("p")
 			s.grant(s.frame("a", "f"), id)
-			refusal := s.refused(registry.CodeNotGranted, s.TransferHandleGrants(s.ctx, s.session("a"), s.session("b"), []string{id}))
-			equal(s, "process_id", refusal.Fields.ProcessID, id)
+			refusal := s.refusedFor(id, registry.CodeNotGranted, s.TransferHandleGrants(s.ctx, s.session("a"), s.session("b"), []string{id}))
 			equal(s, "session_id", refusal.Fields.SessionID, s.id("a"))
 			s.refused(registry.CodeNotGranted, s.TransferHandleGrants(s.ctx, s.session("a"), s.session("b"), []string{s.id("none")}))
 		},
@@ -263,11 +261,10 @@ var transferChecks = []Check{
 		Why:  "spec 5.6: must be all-or-nothing",
 		check: func(s *scene) {
 			p, q, r := s.process("p"), s.process("q"), s.process("r")
-			s.grantAs(s.session("a"), p, registry.ProcessHandleDescriptor{Label: ref("a")})
+			s.grantAs(s.session("a"), p, registry.ProcessHandleDescriptor{Label: new("a")})
 			s.grant(s.session("a"), r)
-			s.grantAs(s.session("b"), p, registry.ProcessHandleDescriptor{Label: ref("b")})
-			refusal := s.refused(registry.CodeNotGranted, s.TransferHandleGrants(s.ctx, s.session("a"), s.session("b"), []string{p, r, q}))
-			equal(s, "process_id", refusal.Fields.ProcessID, q)
+			s.grantAs(s.session("b"), p, registry.ProcessHandleDescriptor{Label: new("b")})
+			s.refusedFor(q, registry.CodeNotGranted, s.TransferHandleGrants(s.ctx, s.session("a"), s.session("b"), []string{p, r, q}))
 			s.same("from", grantedIn(s.grants(s.session("a"))), []string{p, r})
 			s.same("to", grantedIn(s.grants(s.session("b"))), []string{p})
 			equal(s, "label of the grant that was there", *s.grants(s.session("b"))[0].Grant.Descriptor.Label, "b")
@@ -279,8 +276,7 @@ var transferChecks = []Check{
 		check: func(s *scene) {
 			p := s.process("p")
 			s.grant(s.session("a"), p)
-			refusal := s.refused(registry.CodeNotGranted, s.TransferHandleGrants(s.ctx, s.session("a"), s.session("b"), []string{p, s.id("z"), s.id("c")}))
-			equal(s, "process_id", refusal.Fields.ProcessID, s.id("z"))
+			s.refusedFor(s.id("z"), registry.CodeNotGranted, s.TransferHandleGrants(s.ctx, s.session("a"), s.session("b"), []string{p, s.id("z"), s.id("c")}))
 		},
 	},
 	{
@@ -300,10 +296,10 @@ var transferChecks = []Check{
 		Why:  "spec 5.6: from == to: Ok, duplicates too",
 		check: func(s *scene) {
 			id := s.process("p")
-			s.grantAs(s.session("a"), id, registry.ProcessHandleDescriptor{Label: ref("a")})
+			s.grantAs(s.session("a"), id, registry.ProcessHandleDescriptor{Label: new("a")})
 			s.transfer(s.session("a"), s.session("a"), id)
 			s.transfer(s.session("a"), s.frame("a", ""), id, id)
-			s.same("grants", s.grantsOf(id), []registry.ProcessHandleGrant{{SessionID: s.id("a"), ProcessID: id, Descriptor: registry.ProcessHandleDescriptor{Label: ref("a")}}})
+			s.same("grants", s.grantsOf(id), []registry.ProcessHandleGrant{{SessionID: s.id("a"), ProcessID: id, Descriptor: registry.ProcessHandleDescriptor{Label: new("a")}}})
 			s.refused(registry.CodeNotGranted, s.TransferHandleGrants(s.ctx, s.session("a"), s.session("a"), []string{s.id("none")}))
 		},
 	},
@@ -353,7 +349,7 @@ var transferChecks = []Check{
 		Name: "a transfer leaves wake targets alone",
 		Why:  "spec 5.6, W-25: a transferred handle still wakes the old session",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("p"), ref(s.session("a")))).ID
+			id := s.register(waking(s.id("p"), new(s.session("a")))).ID
 			s.grant(s.session("a"), id)
 			s.transfer(s.session("a"), s.session("b"), id)
 			equal(s, "target", s.delivered(id, event("wake", `1`, "")).TargetSessionID, s.id("a"))
@@ -367,22 +363,14 @@ var transferChecks = []Check{
 			s.grant(s.session("a"), p)
 			s.grant(s.session("a"), q)
 			const callers = 6
-			var errs [callers]error
-			atOnce(callers, func(i int) {
-				errs[i] = s.TransferHandleGrants(s.ctx, s.session("a"), s.session(string(rune('b'+i))), []string{p, q})
+			winner := s.race(callers, registry.CodeNotGranted, func(i int) error {
+				return s.TransferHandleGrants(s.ctx, s.session("a"), s.session(string(rune('b'+i))), []string{p, q})
 			})
-			won := 0
-			for i, err := range errs {
-				to := s.session(string(rune('b' + i)))
-				if err != nil {
-					s.refused(registry.CodeNotGranted, err)
-					equal(s, "grants of who failed", len(s.grants(to)), 0)
-					continue
-				}
-				won++
-				equal(s, "grants of who succeeded", len(s.grants(to)), 2)
+			var want [callers]int
+			want[winner] = 2
+			for i := range callers {
+				equal(s, "grants of a caller", len(s.grants(s.session(string(rune('b'+i))))), want[i])
 			}
-			equal(s, "transfers that succeeded", won, 1)
 		},
 	},
 }

@@ -49,9 +49,8 @@ func (s *scene) begunBy(name string, version uint32) string {
 
 var handlerVersionChecks = []Check{
 	{
-		Name:  "a job goes only to its version or a higher one, and blocks no other",
-		Why:   "spec 9.13: the first claim records the version, even if it is 0",
-		Needs: NeedsReplay,
+		Name: "a job goes only to its version or a higher one, and blocks no other",
+		Why:  "spec 9.13: the first claim records the version, even if it is 0",
 		check: func(s *scene) {
 			third, second, none := s.begunBy("a", 3), s.begunBy("b", 2), s.begunBy("c", 0)
 			fresh := s.work("d", registry.Rerunnable)
@@ -61,9 +60,8 @@ var handlerVersionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a job that no handler has begun takes the next claim's version",
-		Why:   "spec 9.13: it was returned unstarted, or its claim did not start it",
-		Needs: NeedsReplay,
+		Name: "a job that no handler has begun takes the next claim's version",
+		Why:  "spec 9.13: it was returned unstarted, or its claim did not start it",
 		check: func(s *scene) {
 			id := s.work("prefetched", registry.Rerunnable)
 			for _, version := range []uint32{3, 0} {
@@ -77,9 +75,8 @@ var handlerVersionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a continue keeps the version, and a restart takes a new one",
-		Why:   "spec 9.13: a job that never started has none to keep",
-		Needs: NeedsReplay,
+		Name: "a continue keeps the version, and a restart takes a new one",
+		Why:  "spec 9.13: a job that never started has none to keep",
 		check: func(s *scene) {
 			for _, version := range []uint32{2, 0} {
 				id := s.begunBy(fmt.Sprint("job-", version), version)
@@ -100,9 +97,8 @@ var handlerVersionChecks = []Check{
 		},
 	},
 	{
-		Name:  "the registry derives a child's keys from its parent's",
-		Why:   "spec 9.13: no caller chooses them, only a restart changes them, and a claim must announce that it uses them",
-		Needs: NeedsReplay,
+		Name: "the registry derives a child's keys from its parent's",
+		Why:  "spec 9.13: no caller chooses them, only a restart changes them, and a claim must announce that it uses them",
 		check: func(s *scene) {
 			parent := s.get(s.begunBy("parent", 1))
 			child := s.register(s.childOf(parent.ID, "child", &registry.ParentLink{KeyID: "pay", KeyEpoch: 7}))
@@ -122,9 +118,8 @@ var handlerVersionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a claim has at most one version for each of its kinds",
-		Why:   "spec 5.33: from 1 to 1,000",
-		Needs: NeedsReplay,
+		Name: "a claim has at most one version for each of its kinds",
+		Why:  "spec 5.33: from 1 to 1,000",
 		check: func(s *scene) {
 			for _, versions := range [][]registry.HandlerVersion{
 				{{Kind: s.prefix}},

@@ -28,9 +28,7 @@ func (s *scene) park(lease registry.ProcessLease, parking registry.Parking) {
 
 func (s *scene) update(id string, change registry.ProcessUpdate) registry.ProcessRecord {
 	s.Helper()
-	record, err := s.queue().UpdateProcess(s.ctx, id, change)
-	s.done(err)
-	return record
+	return s.record(s.queue().UpdateProcess(s.ctx, id, change))
 }
 
 func completionOf(lease registry.ProcessLease) registry.ProcessLeaseCompletion {
@@ -48,9 +46,8 @@ func (s *scene) endsAs(id string, class registry.FailureClass, code string) {
 
 var runChecks = []Check{
 	{
-		Name:  "a greater priority comes first, and of one priority the older",
-		Why:   "spec 5.33: nothing is overtaken by later work of its own priority",
-		Needs: NeedsQueue,
+		Name: "a greater priority comes first, and of one priority the older",
+		Why:  "spec 5.33: nothing is overtaken by later work of its own priority",
 		check: func(s *scene) {
 			low, late := s.work("low", registry.Rerunnable), s.work("late", registry.Rerunnable)
 			high := s.workWith("high", registry.ProcessPolicy{Priority: 5})
@@ -60,9 +57,8 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "a failed attempt is counted, and waits for its backoff",
-		Why:   "spec A28, 3.21: failures; what is given back without one is none",
-		Needs: NeedsQueue,
+		Name: "a failed attempt is counted, and waits for its backoff",
+		Why:  "spec A28, 3.21: failures; what is given back without one is none",
 		check: func(s *scene) {
 			id := s.workWith("p", registry.ProcessPolicy{Backoff: registry.Backoff{FirstMs: longTTL}})
 			s.giveBack(s.handedOut(1, id)[0].Lease, registry.Retry{})
@@ -87,9 +83,8 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "a process ends with its last failure",
-		Why:   "spec A28: max_failures",
-		Needs: NeedsQueue,
+		Name: "a process ends with its last failure",
+		Why:  "spec A28: max_failures",
 		check: func(s *scene) {
 			id := s.workWith("p", registry.ProcessPolicy{MaxFailures: 2})
 			for range 2 {
@@ -101,15 +96,12 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "a lease that runs out is a failure, and so is a holder that died",
-		Why:   "spec A28: lease_expired, holder_died",
-		Needs: NeedsQueue,
+		Name: "a lease that runs out is a failure, and so is a holder that died",
+		Why:  "spec A28: lease_expired, holder_died",
 		check: func(s *scene) {
 			id := s.workWith("p", registry.ProcessPolicy{MaxFailures: 1})
 			s.claim(id, owner("w", "1"), 1)
-			if s.Advance != nil {
-				s.Advance(1)
-			}
+			s.pass(1)
 			s.endsAs(id, registry.ClassExecution, registry.FailureLeaseExpired)
 			holder, claimant := neighbours()
 			id = s.workWith("q", registry.ProcessPolicy{MaxFailures: 1})
@@ -118,15 +110,12 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "an attempt and a process take no longer than they may",
-		Why:   "spec A28: attempt_ms, total_ms; a lease is never cut short",
-		Needs: NeedsQueue,
+		Name: "an attempt and a process take no longer than they may",
+		Why:  "spec A28: attempt_ms, total_ms; a lease is never cut short",
 		check: func(s *scene) {
 			attempt := s.workWith("attempt", registry.ProcessPolicy{AttemptMs: 1, MaxFailures: 1})
 			lease := s.handedOut(1, attempt)[0].Lease
-			if s.Advance != nil {
-				s.Advance(1)
-			}
+			s.pass(1)
 			s.eventually("the lease cannot be renewed", func() bool {
 				return registry.CodeOf(failure(s.RenewProcessLease(s.ctx, lease, longTTL))) == registry.CodeLeaseExpired
 			})
@@ -134,16 +123,13 @@ var runChecks = []Check{
 			s.release(lease)
 			s.endsAs(attempt, registry.ClassTimeout, registry.FailureAttemptTimeout)
 			total := s.workWith("total", registry.ProcessPolicy{TotalMs: 1})
-			if s.Advance != nil {
-				s.Advance(1)
-			}
+			s.pass(1)
 			s.endsAs(total, registry.ClassTimeout, registry.FailureTimeout)
 		},
 	},
 	{
-		Name:  "work can begin later, and submitting it again changes nothing",
-		Why:   "spec A25: not_before; 5.2: policy and not_before are no part of the hash",
-		Needs: NeedsQueue,
+		Name: "work can begin later, and submitting it again changes nothing",
+		Why:  "spec A25: not_before; 5.2: policy and not_before are no part of the hash",
 		check: func(s *scene) {
 			registration := s.job("p", registry.Rerunnable)
 			registration.NotBefore = registry.Moment{AfterMs: longTTL}
@@ -157,9 +143,8 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "a parked process is ready when an event comes, and no event is missed",
-		Why:   "spec 5.35: what has come already counts",
-		Needs: NeedsQueue,
+		Name: "a parked process is ready when an event comes, and no event is missed",
+		Why:  "spec 5.35: what has come already counts",
 		check: func(s *scene) {
 			id := s.work("p", registry.Rerunnable)
 			seen := s.note(id, `1`).Sequence
@@ -176,9 +161,8 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "a parked process is ready when another one ends",
-		Why:   "spec 5.35: an end that has come counts",
-		Needs: NeedsQueue,
+		Name: "a parked process is ready when another one ends",
+		Why:  "spec 5.35: an end that has come counts",
 		check: func(s *scene) {
 			id, child := s.work("p", registry.Rerunnable), s.process("child")
 			s.park(s.handedOut(1, id)[0].Lease, registry.Parking{ProcessID: child})
@@ -189,9 +173,8 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "what cannot wait is not parked",
-		Why:   "spec 5.35",
-		Needs: NeedsQueue,
+		Name: "what cannot wait is not parked",
+		Why:  "spec 5.35",
 		check: func(s *scene) {
 			id := s.work("p", registry.OwnerBound)
 			lease := s.handedOut(1, id)[0].Lease
@@ -211,9 +194,8 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "a request to cancel or abandon ends what nobody runs",
-		Why:   "spec A28: in the same step, without a fence; the same request again is answered as before",
-		Needs: NeedsQueue,
+		Name: "a request to cancel or abandon ends what nobody runs",
+		Why:  "spec A28: in the same step, without a fence; the same request again is answered as before",
 		check: func(s *scene) {
 			registration := s.job("cancelled", registry.Rerunnable)
 			registration.Fencing = registry.FencingRequired
@@ -242,9 +224,8 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "work is counted by kind",
-		Why:   "spec 5.37",
-		Needs: NeedsQueue,
+		Name: "work is counted by kind",
+		Why:  "spec 5.37",
 		check: func(s *scene) {
 			first := s.work("a", registry.Rerunnable)
 			s.claim(s.work("b", registry.Rerunnable), owner("w", "1"), longTTL)
@@ -264,9 +245,8 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "lists can be of a kind and of labels",
-		Why:   "spec 3.20: a record has all labels of the filter",
-		Needs: NeedsQueue,
+		Name: "lists can be of a kind and of labels",
+		Why:  "spec 3.20: a record has all labels of the filter",
 		check: func(s *scene) {
 			mail, urgent := registry.Label{Key: "team", Value: "mail"}, registry.Label{Key: "urgent", Value: ""}
 			one := s.workWith("1", registry.ProcessPolicy{Labels: []registry.Label{mail}})
@@ -276,11 +256,8 @@ var runChecks = []Check{
 			lists := func(filter registry.ProcessListFilter, want ...string) {
 				s.Helper()
 				filter.Kind = s.prefix
-				var got []string
-				for _, record := range s.list(filter) {
-					got = append(got, record.ID)
-				}
-				s.same("the list", got, want)
+				got := idsOf(s.list(filter))
+				s.same("the list", got, append([]string{}, want...))
 			}
 			lists(registry.ProcessListFilter{}, one, both)
 			lists(registry.ProcessListFilter{Labels: []registry.Label{mail, urgent}}, both)
@@ -290,9 +267,8 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "lists filter by id, owner, cause, time, code, and by what needs a look",
-		Why:   "spec 3.20",
-		Needs: NeedsQueue,
+		Name: "lists filter by id, owner, cause, time, code, and by what needs a look",
+		Why:  "spec 3.20",
 		check: func(s *scene) {
 			failing, held, ended := s.work("1-failing", registry.Rerunnable), s.work("2-held", registry.Rerunnable), s.work("2-ended", registry.Rerunnable)
 			caused := s.job("3-caused", registry.Rerunnable)
@@ -306,13 +282,10 @@ var runChecks = []Check{
 			lists := func(filter registry.ProcessListFilter, want ...string) {
 				s.Helper()
 				filter.Kind = s.prefix
-				var got []string
-				for _, record := range s.list(filter) {
-					got = append(got, record.ID)
-				}
+				got := idsOf(s.list(filter))
 				slices.Sort(got)
 				slices.Sort(want)
-				s.same("the list", got, want)
+				s.same("the list", got, append([]string{}, want...))
 			}
 			lists(registry.ProcessListFilter{IDPrefix: held[:len(held)-len("held")], Status: registry.StatusAny}, held, ended)
 			lists(registry.ProcessListFilter{IDPrefix: held}, held)
@@ -335,9 +308,8 @@ var runChecks = []Check{
 		},
 	},
 	{
-		Name:  "a running process gets further event types",
-		Why:   "spec 5.36, A12: they are added, a declared type never changes, and the registration's hash stays",
-		Needs: NeedsQueue,
+		Name: "a running process gets further event types",
+		Why:  "spec 5.36, A12: they are added, a declared type never changes, and the registration's hash stays",
 		check: func(s *scene) {
 			registration := s.job("typed", registry.Rerunnable)
 			registration.EventTypes = []registry.ProcessEventType{{Name: "old", PayloadSchema: registry.JSON(`{"type":"integer"}`)}}

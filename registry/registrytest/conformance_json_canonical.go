@@ -23,12 +23,12 @@ var jsonChecks = []Check{
 		check: func(s *scene) {
 			id := s.id("p")
 			tmpl := template("{a}", field("b", payload()), field("a", present("/x")))
-			registration := declaring(id, wakeType("w", registry.WakeSpec{When: ref(pointer("/on")), Input: tmpl,
+			registration := declaring(id, wakeType("w", registry.WakeSpec{When: new(pointer("/on")), Input: tmpl,
 				DedupeKey: registry.DedupeKey{Kind: registry.DedupeConst, Const: "<&>"}}))
 			registration.Input = registry.ProcessInput{Kind: registry.InputEngine, Engine: "lua", Payload: registry.JSON(`{ "z":1E16, "a":"\u00e9\u2028" }`)}
-			registration.EnvRef = ref("env")
+			registration.EnvRef = new("env")
 			registration.Disposition = registry.OwnerBound
-			registration.Identity = registry.ProcessIdentity{Kind: "lua", Label: ref("l"), Definition: registry.JSON(`[-0]`)}
+			registration.Identity = registry.ProcessIdentity{Kind: "lua", Label: new("l"), Definition: registry.JSON(`[-0]`)}
 			registration.Provenance = registry.Provenance{Originator: registry.Originator{Scope: &registry.SessionScope{SessionID: "s", AgentFrameID: "f"}},
 				CausedBy: &registry.CausalRef{Kind: registry.CausalEffect, SessionID: "s", EffectID: "e"}}
 			registration.WakeTarget = &registry.SessionScope{SessionID: "t"}
@@ -138,7 +138,7 @@ var jsonChecks = []Check{
 			equal(s, "digest of a reason", sha(`["process.cancel_requested",{"reason":"stop"}]`), "85a6238fa9840bc3105d1a06ca03df61803080fefa838ab687d36662275be019")
 			equal(s, "digest without one", sha(`["process.cancel_requested",{"reason":null}]`), "5532b5f3befaa3efc27b125b501ee870e6405e058b099410f23165e543d2a782")
 			// What clients send is what the contract says.
-			for payload, reason := range map[string]*string{`{"reason":"stop"}`: ref("stop"), `{"reason":null}`: nil} {
+			for payload, reason := range map[string]*string{`{"reason":"stop"}`: new("stop"), `{"reason":null}`: nil} {
 				s.same("the request", registry.CancelRequest("proc-terminal", reason), cancel("proc-terminal", payload))
 			}
 		},

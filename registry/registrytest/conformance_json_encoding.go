@@ -28,7 +28,7 @@ var formChecks = []Check{
 			id := s.register(registration).ID
 			fence := s.claim(id, owner("w", "1"), longTTL).Fence()
 			s.externalRef(id, registry.ProcessExternalRef{Backend: "b", ID: "i", Metadata: registry.JSON(`{"m":1}`)})
-			s.requestAbandon(id, registry.AbandonRequest{RequestedBy: "a", RequestedAtMs: 2, Reason: ref("r")})
+			s.requestAbandon(id, registry.AbandonRequest{RequestedBy: "a", RequestedAtMs: 2, Reason: new("r")})
 			s.done(failure(s.RecordFirstStarted(s.ctx, id, registry.ProcessStarted{Owner: local("w", "1", "h", "b", 7), StartedAtMs: 1}, fence)))
 			s.done(failure(s.SetProcessWait(s.ctx, id, registry.WaitState{Kind: registry.WaitSignal, Name: "n", EventType: "signal.n", Key: "k", Ordinal: 4, SinceMs: 3}, fence)))
 			r := s.get(id)
@@ -75,7 +75,7 @@ var formChecks = []Check{
 				registration := plain(s.id(fmt.Sprint(i)))
 				registration.Input = c.input
 				if c.input.Kind == registry.InputToolCall || c.input.Kind == registry.InputEngine {
-					registration.EnvRef = ref("env")
+					registration.EnvRef = new("env")
 				}
 				s.register(registration)
 				equal(s, "input", s.form(s.get(registration.ID).Input), c.form)
@@ -92,7 +92,7 @@ var formChecks = []Check{
 				registration := plain(s.id("p"))
 				registration.Input = input
 				if input.Kind == registry.InputToolCall {
-					registration.EnvRef = ref("env")
+					registration.EnvRef = new("env")
 				}
 				s.refused(registry.CodeInvalidArgument, failure(s.RegisterProcess(s.ctx, registration)))
 			}
@@ -106,8 +106,8 @@ var formChecks = []Check{
 				cause registry.CausalRef
 				form  string
 			}{
-				{registry.CausalRef{Kind: registry.CausalTurn, SessionID: "s", TurnID: ref("t")}, `{"type":"turn","session_id":"s","turn_id":"t"}`},
-				{registry.CausalRef{Kind: registry.CausalEffect, SessionID: "s", TurnID: ref("t"), EffectID: "e"}, `{"type":"effect","session_id":"s","turn_id":"t","effect_id":"e"}`},
+				{registry.CausalRef{Kind: registry.CausalTurn, SessionID: "s", TurnID: new("t")}, `{"type":"turn","session_id":"s","turn_id":"t"}`},
+				{registry.CausalRef{Kind: registry.CausalEffect, SessionID: "s", TurnID: new("t"), EffectID: "e"}, `{"type":"effect","session_id":"s","turn_id":"t","effect_id":"e"}`},
 				{registry.CausalRef{Kind: registry.CausalEffect, SessionID: "s", EffectID: "e"}, `{"type":"effect","session_id":"s","effect_id":"e"}`},
 				{registry.CausalRef{Kind: registry.CausalToolCall, SessionID: "s", CallID: "c"}, `{"type":"tool_call","session_id":"s","call_id":"c"}`},
 				{registry.CausalRef{Kind: registry.CausalProcess, ProcessID: "p"}, `{"type":"process","process_id":"p"}`},
@@ -126,8 +126,8 @@ var formChecks = []Check{
 		Name: "all event types are kept and have their forms",
 		Why:  "spec 3.8",
 		check: func(s *scene) {
-			dedupe := registry.DedupeKey{Kind: registry.DedupeSelector, Selector: ref(constant(`{"a":1}`))}
-			wake := wakeType("w", registry.WakeSpec{When: ref(present("/a")), Input: template("{x}", field("x", payload())), DedupeKey: dedupe})
+			dedupe := registry.DedupeKey{Kind: registry.DedupeSelector, Selector: new(constant(`{"a":1}`))}
+			wake := wakeType("w", registry.WakeSpec{When: new(present("/a")), Input: template("{x}", field("x", payload())), DedupeKey: dedupe})
 			r := s.register(declaring(s.id("p"), wake, wakeType("v", registry.WakeSpec{Input: pointer("/b")}), terminalType("t", registry.StateCompleted, nil)))
 			for i, form := range []string{
 				`{"name":"w","payload_schema":{"schema":{}},"semantics":{"wake":{"when":{"present":"/a"},"input":{"template":{"template":"{x}","fields":{"x":"payload"}}},"dedupe_key":{"selector":{"const":{"a":1}}}}}}`,
@@ -195,7 +195,7 @@ var formChecks = []Check{
 		Why:  "spec 3.18, 3.19: an entry is the pair [grant, record]",
 		check: func(s *scene) {
 			id := s.process("p")
-			s.grantAs(s.frame("s", "f"), id, registry.ProcessHandleDescriptor{Label: ref("l")})
+			s.grantAs(s.frame("s", "f"), id, registry.ProcessHandleDescriptor{Label: new("l")})
 			entry := s.grants(s.frame("s", "f"))[0]
 			equal(s, "entry", s.form(entry), fmt.Sprintf(`[{"session_id":"%s","process_id":"%s","descriptor":{"label":"l"}},%s]`, s.id("s"), id, s.form(s.get(id))))
 			equal(s, "report", s.form(s.deleteSession(s.id("s"))), fmt.Sprintf(

@@ -56,9 +56,8 @@ func (s *scene) finish(claimed registry.ClaimedProcess, output registry.ProcessA
 
 var keyChecks = []Check{
 	{
-		Name:  "a unique key admits one unfinished process of a kind",
-		Why:   "spec A35: through its lease and its backoff. A duplicate changes no record",
-		Needs: NeedsKeys,
+		Name: "a unique key admits one unfinished process of a kind",
+		Why:  "spec A35: through its lease and its backoff. A duplicate changes no record",
 		check: func(s *scene) {
 			a := s.yields(s.unique("a", false), "a", "a").ID
 			before := s.get(a).Revision
@@ -79,9 +78,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "the first lease frees a key that is unique until started",
-		Why:   "spec A35: for good, even if the process is retried or continued",
-		Needs: NeedsKeys,
+		Name: "the first lease frees a key that is unique until started",
+		Why:  "spec A35: for good, even if the process is retried or continued",
 		check: func(s *scene) {
 			a := s.register(s.unique("a", true)).ID
 			s.yields(s.unique("b", true), "a", "a")
@@ -94,9 +92,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "a debounce key keeps the latest input until the first lease",
-		Why:   "spec A35: a registration never vanishes into a process that has started",
-		Needs: NeedsKeys,
+		Name: "a debounce key keeps the latest input until the first lease",
+		Why:  "spec A35: a registration never vanishes into a process that has started",
 		check: func(s *scene) {
 			first := s.register(s.debounced("a", longTTL, 0))
 			second := s.debounced("b", 1, 0)
@@ -110,9 +107,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "registrations cannot postpone a debounced process for ever",
-		Why:   "spec A35: max_wait_ms counts from the first",
-		Needs: NeedsKeys,
+		Name: "registrations cannot postpone a debounced process for ever",
+		Why:  "spec A35: max_wait_ms counts from the first",
 		check: func(s *scene) {
 			first := s.register(s.debounced("a", longTTL, longTTL+1))
 			equal(s, "the first delay", first.Runs.NotBeforeMs, first.CreatedAtMs+longTTL)
@@ -124,9 +120,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "a repeated registration changes nothing, even if it was merged",
-		Why:   "spec A35: without a session, also after the process has finished",
-		Needs: NeedsKeys,
+		Name: "a repeated registration changes nothing, even if it was merged",
+		Why:  "spec A35: without a session, also after the process has finished",
 		check: func(s *scene) {
 			a, b, c := s.debounced("a", longTTL, 0), s.debounced("b", longTTL, 0), s.debounced("c", longTTL, 0)
 			s.register(a)
@@ -146,9 +141,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "a rejected batch takes no key and merges nothing",
-		Why:   "spec A26, A35",
-		Needs: NeedsKeys,
+		Name: "a rejected batch takes no key and merges nothing",
+		Why:  "spec A26, A35",
 		check: func(s *scene) {
 			s.register(s.debounced("a", longTTL, 0))
 			first, second := s.queued("first", "k"), s.queued("second", "k")
@@ -162,9 +156,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "a continued process needs its unique key back",
-		Why:   "spec A35, A33: a bulk operation continues one process of each key",
-		Needs: NeedsKeys,
+		Name: "a continued process needs its unique key back",
+		Why:  "spec A35, A33: a bulk operation continues one process of each key",
 		check: func(s *scene) {
 			a := s.complete(s.register(s.unique("a", false)).ID, outage).ID
 			b := s.register(s.unique("b", false)).ID
@@ -180,9 +173,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "a serial key runs one process at a time, in order",
-		Why:   "spec A35: across retries, waits, priorities and kinds, without holding up other keys",
-		Needs: NeedsKeys,
+		Name: "a serial key runs one process at a time, in order",
+		Why:  "spec A35: across retries, waits, priorities and kinds, without holding up other keys",
 		check: func(s *scene) {
 			urgent, foreign := s.serial(s.withInput("c"), "k"), s.serial(s.withInput("d"), "k")
 			urgent.Policy.Priority, foreign.Identity.Kind = 9, s.prefix+"other"
@@ -207,9 +199,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "a finished process keeps its serial key until its lease is over",
-		Why:   "spec A35: its handler may still be running",
-		Needs: NeedsKeys,
+		Name: "a finished process keeps its serial key until its lease is over",
+		Why:  "spec A35: its handler may still be running",
 		check: func(s *scene) {
 			a, b := s.queued("a", "k"), s.queued("b", "k")
 			lease := s.handedOut(9, a)[0].Lease
@@ -220,9 +211,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "a started owner_bound process that loses its lease gives up its key",
-		Why:   "spec A35: no other worker would take it over",
-		Needs: NeedsKeys,
+		Name: "a started owner_bound process that loses its lease gives up its key",
+		Why:  "spec A35: no other worker would take it over",
 		check: func(s *scene) {
 			a, b := s.register(s.serial(s.job("a", registry.OwnerBound), "k")).ID, s.queued("b", "k")
 			s.renew(s.start(a), 50)
@@ -231,9 +221,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "continued processes rejoin the back of a serial queue",
-		Why:   "spec A35: a bulk operation keeps their order, whatever their IDs",
-		Needs: NeedsKeys,
+		Name: "continued processes rejoin the back of a serial queue",
+		Why:  "spec A35: a bulk operation keeps their order, whatever their IDs",
 		check: func(s *scene) {
 			var ids []string
 			for n := 8; n <= 11; n++ {
@@ -247,9 +236,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "a child that would wait for its own ancestor is rejected",
-		Why:   "spec A35: directly, or through the holder of another key",
-		Needs: NeedsKeys,
+		Name: "a child that would wait for its own ancestor is rejected",
+		Why:  "spec A35: directly, or through the holder of another key",
 		check: func(s *scene) {
 			child := func(parentID, name, key string) registry.ProcessRegistration {
 				return s.serial(s.childOf(parentID, name, new(registry.ParentLink)), key)
@@ -267,9 +255,8 @@ var keyChecks = []Check{
 		},
 	},
 	{
-		Name:  "invalid keys are rejected by name",
-		Why:   "spec A35, A16",
-		Needs: NeedsKeys,
+		Name: "invalid keys are rejected by name",
+		Why:  "spec A35, A16",
 		check: func(s *scene) {
 			both, timed, attached := s.debounced("x", 1, 0), s.debounced("x", 1000, 0), s.childOf(s.work("parent", registry.Rerunnable), "x", new(registry.ParentLink))
 			both.Unique, timed.Policy.TotalMs, attached.Unique = &registry.UniqueKey{Key: "k"}, 10_000, &registry.UniqueKey{Key: "k"}

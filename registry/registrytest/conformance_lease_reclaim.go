@@ -162,17 +162,13 @@ var reclaimChecks = []Check{
 			holder, claimant := neighbours()
 			id := s.process("p")
 			observed := s.claim(id, holder, longTTL)
-			const callers = 6
-			var outcomes [callers]registry.ProcessLeaseClaimOutcome
-			var errs [callers]error
-			atOnce(callers, func(i int) {
+			outcomes := together(s, 6, func(i int) (registry.ProcessLeaseClaimOutcome, error) {
 				who := claimant
 				who.IncarnationID = string(rune('a' + i))
-				outcomes[i], errs[i] = s.ReclaimProcessLease(s.ctx, id, who, observed, registry.VerdictDead, longTTL)
+				return s.ReclaimProcessLease(s.ctx, id, who, observed, registry.VerdictDead, longTTL)
 			})
 			won := 0
-			for i, outcome := range outcomes {
-				s.done(errs[i])
+			for _, outcome := range outcomes {
 				if outcome.Acquired != nil {
 					won++
 				}

@@ -262,8 +262,7 @@ var leaseChecks = []Check{
 					s.Errorf("%s was renewed", name)
 					continue
 				}
-				refusal := s.refused(registry.CodeLeaseExpired, err)
-				equal(s, "process_id", refusal.Fields.ProcessID, changed.ProcessID)
+				s.refusedFor(changed.ProcessID, registry.CodeLeaseExpired, err)
 			}
 			s.renew(lease, longTTL)
 			s.release(lease)
@@ -286,8 +285,7 @@ var leaseChecks = []Check{
 		Name: "neither unknown nor ended processes can be claimed",
 		Why:  "spec A6: NotFound, and Terminal",
 		check: func(s *scene) {
-			refusal := s.refused(registry.CodeNotFound, failure(s.ClaimProcessLease(s.ctx, s.id("none"), owner("w", "1"), longTTL)))
-			equal(s, "process_id", refusal.Fields.ProcessID, s.id("none"))
+			refusal := s.refusedFor(s.id("none"), registry.CodeNotFound, failure(s.ClaimProcessLease(s.ctx, s.id("none"), owner("w", "1"), longTTL)))
 			id := s.process("p")
 			s.claim(id, owner("w", "1"), longTTL)
 			s.complete(id, success(`1`))
@@ -378,16 +376,12 @@ var leaseChecks = []Check{
 		Why:  "spec 1: at most one lease per process; 5.26",
 		check: func(s *scene) {
 			id := s.process("p")
-			const callers = 8
-			var outcomes [callers]registry.ProcessLeaseClaimOutcome
-			var errs [callers]error
-			atOnce(callers, func(i int) {
-				outcomes[i], errs[i] = s.ClaimProcessLease(s.ctx, id, owner("w", string(rune('a'+i))), longTTL)
+			outcomes := together(s, 8, func(i int) (registry.ProcessLeaseClaimOutcome, error) {
+				return s.ClaimProcessLease(s.ctx, id, owner("w", string(rune('a'+i))), longTTL)
 			})
 			held := s.held(id)
 			won := 0
-			for i, outcome := range outcomes {
-				s.done(errs[i])
+			for _, outcome := range outcomes {
 				if outcome.Acquired != nil {
 					won++
 					equal(s, "token of who acquired", outcome.Acquired.LeaseToken, held.LeaseToken)

@@ -123,12 +123,12 @@ var listChecks = []Check{
 			s.wait(waiting, signal("go", 1))
 			filter := s.mine(0)
 			s.same("either", idsOf(s.list(filter)), []string{idle, waiting})
-			filter.Waiting = ref(true)
+			filter.Waiting = new(true)
 			s.same("waiting", idsOf(s.list(filter)), []string{waiting})
-			filter.Waiting = ref(false)
+			filter.Waiting = new(false)
 			s.same("not waiting", idsOf(s.list(filter)), []string{idle})
 			s.complete(waiting, success(`1`))
-			filter.Waiting, filter.Status = ref(true), registry.StatusAny
+			filter.Waiting, filter.Status = new(true), registry.StatusAny
 			s.same("waiting after the end", idsOf(s.list(filter)), []string{})
 		},
 	},
@@ -140,7 +140,7 @@ var listChecks = []Check{
 			s.wait(one, signal("go", 1))
 			s.wait(other, signal("go", 1))
 			filter := s.mine(registry.StatusRunning)
-			filter.Waiting = ref(true)
+			filter.Waiting = new(true)
 			s.same("all match", idsOf(s.list(filter)), []string{one})
 			filter.Status = registry.StatusFilter(registry.StateFailed)
 			s.same("the status does not", idsOf(s.list(filter)), []string{})
@@ -380,7 +380,5 @@ func (s *scene) many(n int, call func(i int) error) {
 			errs[caller] = call(i)
 		}
 	})
-	for _, err := range errs {
-		s.done(err)
-	}
+	s.done(errs[:]...)
 }

@@ -158,7 +158,7 @@ var selectorChecks = []Check{
 		Name: "every number is true, and so is what is not empty",
 		Why:  "spec 4.3: truthiness",
 		check: func(s *scene) {
-			id := s.register(declaring(s.id("p"), wakeType("t", registry.WakeSpec{When: ref(payload()), Input: payload()}))).ID
+			id := s.register(declaring(s.id("p"), wakeType("t", registry.WakeSpec{When: new(payload()), Input: payload()}))).ID
 			for value, truth := range map[string]bool{
 				`null`: false, `false`: false, `""`: false, `[]`: false, `{}`: false, ` [ ] `: false,
 				`true`: true, `0`: true, `0.0`: true, `-0`: true, `" "`: true, `"false"`: true, `[null]`: true, `{"a":null}`: true,

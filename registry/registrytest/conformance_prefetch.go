@@ -7,19 +7,13 @@ func (s *scene) prefetched(slots int, ids ...string) []registry.ClaimedProcess {
 	s.Helper()
 	claims, err := s.queue().ClaimNext(s.ctx, registry.ClaimNextRequest{Owner: owner("w", "1"), TTLMs: longTTL, Limit: slots + 9, Prefetch: 9, Kinds: []string{s.prefix}})
 	s.done(err)
-	got := []string{}
-	for _, c := range claims {
-		got = append(got, c.Record.ID)
-	}
-	s.same("the claimed processes", got, append([]string{}, ids...))
-	return claims
+	return s.areClaimsOf(claims, ids)
 }
 
 var prefetchChecks = []Check{
 	{
-		Name:  "prefetching stops at a process that a delay or a crash could harm",
-		Why:   "spec 5.33: such a process gets a free slot, and nothing overtakes it",
-		Needs: NeedsAppender,
+		Name: "prefetching stops at a process that a delay or a crash could harm",
+		Why:  "spec 5.33: such a process gets a free slot, and nothing overtakes it",
 		check: func(s *scene) {
 			failed := s.work("failed", registry.Rerunnable)
 			s.giveBack(s.handedOut(1, failed)[0].Lease, registry.Retry{Failure: &registry.RunFailure{Code: "down"}})
@@ -45,9 +39,8 @@ var prefetchChecks = []Check{
 		},
 	},
 	{
-		Name:  "an unstarted first attempt does not count",
-		Why:   "spec 5.34: but its fencing token is never used again, and a later attempt counts",
-		Needs: NeedsAppender,
+		Name: "an unstarted first attempt does not count",
+		Why:  "spec 5.34: but its fencing token is never used again, and a later attempt counts",
 		check: func(s *scene) {
 			id := s.work("a", registry.Rerunnable)
 			first := s.prefetched(0, id)[0].Lease
@@ -63,9 +56,8 @@ var prefetchChecks = []Check{
 		},
 	},
 	{
-		Name:  "appends that share a call each have their own fence and result",
-		Why:   "spec 5.52: a superseded owner changes nothing and holds up nobody, and a repeat stores nothing",
-		Needs: NeedsAppender,
+		Name: "appends that share a call each have their own fence and result",
+		Why:  "spec 5.52: a superseded owner changes nothing and holds up nobody, and a repeat stores nothing",
 		check: func(s *scene) {
 			appender := s.Registry.(registry.Appender)
 			late, good := s.work("a", registry.Rerunnable), s.work("b", registry.Rerunnable)

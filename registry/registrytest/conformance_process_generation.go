@@ -20,9 +20,7 @@ func (s *scene) failed(name string, disposition registry.RecoveryDisposition) st
 
 func (s *scene) goOn(id string, how registry.Continuation) registry.ProcessRecord {
 	s.Helper()
-	record, err := s.lives().ContinueProcess(s.ctx, id, how)
-	s.done(err)
-	return record
+	return s.record(s.lives().ContinueProcess(s.ctx, id, how))
 }
 
 // bulk starts a bulk operation over the jobs of this check.
@@ -49,9 +47,8 @@ func (s *scene) bulkComesTo(id uint64, want string) {
 
 var lifeChecks = []Check{
 	{
-		Name:  "a process goes on under its id, with its events and grants",
-		Why:   "spec 5.46, A32: the next life has the same hash, a log from 1, and no valid old fence",
-		Needs: NeedsLives,
+		Name: "a process goes on under its id, with its events and grants",
+		Why:  "spec 5.46, A32: the next life has the same hash, a log from 1, and no valid old fence",
 		check: func(s *scene) {
 			id := s.work("a", registry.Rerunnable)
 			s.grant(s.session("s"), id)
@@ -84,9 +81,8 @@ var lifeChecks = []Check{
 		},
 	},
 	{
-		Name:  "only a process that did not succeed goes on, as often as needed",
-		Why:   "spec A32: and one that was to start once only if the caller says so",
-		Needs: NeedsLives,
+		Name: "only a process that did not succeed goes on, as often as needed",
+		Why:  "spec A32: and one that was to start once only if the caller says so",
 		check: func(s *scene) {
 			once := s.failed("once", registry.OwnerBound)
 			for _, id := range []string{once, s.failed("external", registry.ExternallyOwned), s.work("running", registry.Rerunnable), s.complete(s.work("done", registry.Rerunnable), success(`1`)).ID} {

@@ -31,6 +31,12 @@ func (s *scene) handedOut(limit int, ids ...string) []registry.ClaimedProcess {
 	s.Helper()
 	claimed, err := s.next("1", limit, longTTL, 0)
 	s.done(err)
+	return s.areClaimsOf(claimed, ids)
+}
+
+// areClaimsOf asserts that the claims are of the processes, in order, and returns them.
+func (s *scene) areClaimsOf(claimed []registry.ClaimedProcess, ids []string) []registry.ClaimedProcess {
+	s.Helper()
 	got := []string{}
 	for _, c := range claimed {
 		got = append(got, c.Record.ID)
@@ -41,9 +47,8 @@ func (s *scene) handedOut(limit int, ids ...string) []registry.ClaimedProcess {
 
 var queueChecks = []Check{
 	{
-		Name:  "work is handed out in the order in which it was registered",
-		Why:   "spec 5.33: the one that was registered first coming first, each with a fencing token of its own",
-		Needs: NeedsQueue,
+		Name: "work is handed out in the order in which it was registered",
+		Why:  "spec 5.33: the one that was registered first coming first, each with a fencing token of its own",
 		check: func(s *scene) {
 			ids := []string{s.work("c", registry.Rerunnable), s.work("a", registry.OwnerBound), s.work("b", registry.Rerunnable)}
 			first := s.handedOut(2, ids[0], ids[1])
@@ -63,9 +68,8 @@ var queueChecks = []Check{
 		},
 	},
 	{
-		Name:  "only what is ready is handed out",
-		Why:   "spec A25: what ready is",
-		Needs: NeedsQueue,
+		Name: "only what is ready is handed out",
+		Why:  "spec A25: what ready is",
 		check: func(s *scene) {
 			s.complete(s.work("ended", registry.Rerunnable), success(`1`))
 			s.requestAbandon(s.work("to be abandoned", registry.Rerunnable), registry.AbandonRequest{RequestedBy: "a"})
@@ -83,9 +87,8 @@ var queueChecks = []Check{
 		},
 	},
 	{
-		Name:  "attempts count what claim-next handed out",
-		Why:   "spec 5.33: other claims do not count",
-		Needs: NeedsQueue,
+		Name: "attempts count what claim-next handed out",
+		Why:  "spec 5.33: other claims do not count",
 		check: func(s *scene) {
 			id := s.work("p", registry.Rerunnable)
 			for attempt := uint64(1); attempt <= 3; attempt++ {
@@ -97,20 +100,18 @@ var queueChecks = []Check{
 		},
 	},
 	{
-		Name:  "of workers that ask at the same time each gets its own work",
-		Why:   "spec 5.33: one atomic step",
-		Needs: NeedsQueue,
+		Name: "of workers that ask at the same time each gets its own work",
+		Why:  "spec 5.33: one atomic step",
 		check: func(s *scene) {
 			const n, workers = 24, 8
 			for i := range n {
 				s.work(fmt.Sprint(i), registry.Rerunnable)
 			}
-			var claimed [workers][]registry.ClaimedProcess
-			var errs [workers]error
-			atOnce(workers, func(i int) { claimed[i], errs[i] = s.next(fmt.Sprint(i), n/workers, longTTL, 0) })
+			claimed := together(s, workers, func(i int) ([]registry.ClaimedProcess, error) {
+				return s.next(fmt.Sprint(i), n/workers, longTTL, 0)
+			})
 			seen := map[string]bool{}
 			for i := range workers {
-				s.done(errs[i])
 				for _, c := range claimed[i] {
 					s.holds(!seen[c.Record.ID], "%s was handed out twice", c.Record.ID)
 					seen[c.Record.ID] = true
@@ -120,9 +121,8 @@ var queueChecks = []Check{
 		},
 	},
 	{
-		Name:  "a process that is to be tried later is left alone until then",
-		Why:   "spec 5.34, A25: other claims may still have it",
-		Needs: NeedsQueue,
+		Name: "a process that is to be tried later is left alone until then",
+		Why:  "spec 5.34, A25: other claims may still have it",
 		check: func(s *scene) {
 			id := s.work("p", registry.Rerunnable)
 			queue := s.Registry.(registry.Queue)
@@ -147,9 +147,8 @@ var queueChecks = []Check{
 		},
 	},
 	{
-		Name:  "a stale token delays nothing",
-		Why:   "spec 5.34: as a release does, 5.30",
-		Needs: NeedsQueue,
+		Name: "a stale token delays nothing",
+		Why:  "spec 5.34: as a release does, 5.30",
 		check: func(s *scene) {
 			id := s.work("p", registry.Rerunnable)
 			s.done(s.Registry.(registry.Queue).ReleaseForRetry(s.ctx, registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: "stale"}, registry.Retry{NotBefore: registry.Moment{AfterMs: longTTL}}))
@@ -158,9 +157,8 @@ var queueChecks = []Check{
 		},
 	},
 	{
-		Name:  "who waits gets the work that comes",
-		Why:   "spec 5.33: the call waits until something is ready",
-		Needs: NeedsQueue,
+		Name: "who waits gets the work that comes",
+		Why:  "spec 5.33: the call waits until something is ready",
 		check: func(s *scene) {
 			var claimed []registry.ClaimedProcess
 			var err, registered error
@@ -171,15 +169,13 @@ var queueChecks = []Check{
 					_, registered = s.RegisterProcess(s.ctx, s.job("p", registry.Rerunnable))
 				}
 			})
-			s.done(err)
-			s.done(registered)
+			s.done(err, registered)
 			s.holds(len(claimed) == 1 && claimed[0].Record.ID == s.id("p"), "%d processes were handed out", len(claimed))
 		},
 	},
 	{
-		Name:  "what is asked for has bounds",
-		Why:   "spec A25, A16: limit 1 to 100, ttl from 1, 64 kinds, a wait of 60 s, a delay of 366 days",
-		Needs: NeedsQueue,
+		Name: "what is asked for has bounds",
+		Why:  "spec A25, A16: limit 1 to 100, ttl from 1, 64 kinds, a wait of 60 s, a delay of 366 days",
 		check: func(s *scene) {
 			queue := s.Registry.(registry.Queue)
 			sound := registry.ClaimNextRequest{Owner: owner("w", "1"), TTLMs: 1, Limit: 1, Kinds: []string{s.prefix}}

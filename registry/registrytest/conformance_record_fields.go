@@ -44,8 +44,7 @@ var waitChecks = []Check{
 		check: func(s *scene) {
 			id := s.ended("p")
 			s.unchanged(id, func() {
-				refusal := s.refused(registry.CodeTerminal, failure(s.SetProcessWait(s.ctx, id, signal("go", 1), nil)))
-				equal(s, "process_id", refusal.Fields.ProcessID, id)
+				refusal := s.refusedFor(id, registry.CodeTerminal, failure(s.SetProcessWait(s.ctx, id, signal("go", 1), nil)))
 				equal(s, "state", refusal.Fields.State, "completed")
 			})
 		},
@@ -127,14 +126,10 @@ var firstStartedChecks = []Check{
 		Why:  "spec 5.18: the caller learns whether it won by comparing the returned owner",
 		check: func(s *scene) {
 			id := s.process("p")
-			const callers = 6
-			var records [callers]registry.ProcessRecord
-			var errs [callers]error
-			atOnce(callers, func(i int) {
-				records[i], errs[i] = s.RecordFirstStarted(s.ctx, id, started(string(rune('a'+i)), uint64(i)), nil)
+			records := together(s, 6, func(i int) (registry.ProcessRecord, error) {
+				return s.RecordFirstStarted(s.ctx, id, started(string(rune('a'+i)), uint64(i)), nil)
 			})
-			for i := range callers {
-				s.done(errs[i])
+			for i := range records {
 				s.same("first_started", records[i].FirstStarted, records[0].FirstStarted)
 			}
 		},
@@ -175,7 +170,7 @@ var abandonChecks = []Check{
 				registration.Disposition = disposition
 				id := s.register(registration).ID
 				s.claim(id, owner("w", "1"), longTTL)
-				request := registry.AbandonRequest{RequestedBy: "op", RequestedAtMs: maxUint64, Reason: ref("")}
+				request := registry.AbandonRequest{RequestedBy: "op", RequestedAtMs: maxUint64, Reason: new("")}
 				var r registry.ProcessRecord
 				s.moved(id, func() { r = s.requestAbandon(id, request) })
 				s.same("the answer", r.AbandonRequest, request)
@@ -192,7 +187,7 @@ var abandonChecks = []Check{
 			id := s.process("p")
 			first := s.requestAbandon(id, registry.AbandonRequest{RequestedBy: "a", RequestedAtMs: 1})
 			s.unchanged(id, func() {
-				s.same("the answer", s.requestAbandon(id, registry.AbandonRequest{RequestedBy: "b", RequestedAtMs: 2, Reason: ref("r")}), first)
+				s.same("the answer", s.requestAbandon(id, registry.AbandonRequest{RequestedBy: "b", RequestedAtMs: 2, Reason: new("r")}), first)
 			})
 		},
 	},
@@ -209,8 +204,7 @@ var abandonChecks = []Check{
 			request.RequestedAtMs++
 			for _, id := range []string{with, without} {
 				s.unchanged(id, func() {
-					refusal := s.refused(registry.CodeTerminal, failure(s.RequestProcessAbandon(s.ctx, id, request, nil)))
-					equal(s, "process_id", refusal.Fields.ProcessID, id)
+					s.refusedFor(id, registry.CodeTerminal, failure(s.RequestProcessAbandon(s.ctx, id, request, nil)))
 				})
 			}
 		},
@@ -300,21 +294,10 @@ var externalRefChecks = []Check{
 		Why:  "spec 5.3, A10",
 		check: func(s *scene) {
 			id := s.process("p")
-			const callers = 6
-			var errs [callers]error
-			atOnce(callers, func(i int) {
-				_, errs[i] = s.SetExternalRef(s.ctx, id, registry.ProcessExternalRef{Backend: "b", ID: string(rune('a' + i))}, nil)
+			winner := s.race(6, registry.CodeAlreadyExists, func(i int) error {
+				return failure(s.SetExternalRef(s.ctx, id, registry.ProcessExternalRef{Backend: "b", ID: string(rune('a' + i))}, nil))
 			})
-			won := 0
-			for i, err := range errs {
-				if err != nil {
-					s.refused(registry.CodeAlreadyExists, err)
-					continue
-				}
-				won++
-				equal(s, "id", s.get(id).ExternalRef.ID, string(rune('a'+i)))
-			}
-			equal(s, "calls that succeeded", won, 1)
+			equal(s, "id", s.get(id).ExternalRef.ID, string(rune('a'+winner)))
 		},
 	},
 }

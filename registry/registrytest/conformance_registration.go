@@ -36,8 +36,7 @@ var registrationChecks = []Check{
 		Name: "an unknown process is not found",
 		Why:  "spec 5.22, A7: a record or NotFound, so that an outage never looks like an unknown process",
 		check: func(s *scene) {
-			refusal := s.refused(registry.CodeNotFound, failure(s.GetProcess(s.ctx, s.id("none"))))
-			equal(s, "process_id", refusal.Fields.ProcessID, s.id("none"))
+			s.refusedFor(s.id("none"), registry.CodeNotFound, failure(s.GetProcess(s.ctx, s.id("none"))))
 		},
 	},
 	{
@@ -53,7 +52,7 @@ var registrationChecks = []Check{
 		Name: "core types that are declared stay where they are",
 		Why:  "spec 4.1: declared ones are left as the producer wrote them",
 		check: func(s *scene) {
-			completed := terminalType("process.completed", registry.StateCompleted, ref(pointer("/await_output")))
+			completed := terminalType("process.completed", registry.StateCompleted, new(pointer("/await_output")))
 			r := s.register(declaring(s.id("p"), completed, eventType("note"), eventType("process.waiting")))
 			wantTypes(s, r, "process.completed", "note", "process.waiting", "process.cancel_requested", "process.resumed",
 				"process.failed", "process.cancelled", "process.abandoned")
@@ -81,11 +80,11 @@ var registrationChecks = []Check{
 		Name: "a core type may be declared again only as it is",
 		Why:  "spec A17: identical semantics and the any-schema",
 		check: func(s *scene) {
-			output := ref(pointer("/await_output"))
+			output := new(pointer("/await_output"))
 			wakes := wakeType("process.waiting", registry.WakeSpec{Input: payload()})
 			for name, t := range map[string]registry.ProcessEventType{
 				"no semantics":     eventType("process.completed"),
-				"other pointer":    terminalType("process.completed", registry.StateCompleted, ref(pointer("/output"))),
+				"other pointer":    terminalType("process.completed", registry.StateCompleted, new(pointer("/output"))),
 				"no pointer":       terminalType("process.completed", registry.StateCompleted, nil),
 				"other state":      terminalType("process.completed", registry.StateFailed, output),
 				"a schema":         schemaType("process.resumed", `{"type":"object"}`),
@@ -165,8 +164,6 @@ var registrationChecks = []Check{
 			first := s.register(plain(s.id("p")))
 			other := plain(first.ID)
 			other.Identity.Kind = "other"
-			elsewhere := other
-			elsewhere.ID = s.id("q")
 			s.unchanged(first.ID, func() {
 				refusal := s.refused(registry.CodeAlreadyExists, failure(s.RegisterProcess(s.ctx, other)))
 				equal(s, "existing_hash", refusal.Fields.ExistingHash, first.RegistrationHash)
@@ -190,12 +187,10 @@ var registrationChecks = []Check{
 		Name: "equal registrations at the same time all succeed",
 		Why:  "spec 5.2: concurrent equal registrations",
 		check: func(s *scene) {
-			const callers = 8
-			var records [callers]registry.ProcessRecord
-			var errs [callers]error
-			atOnce(callers, func(i int) { records[i], errs[i] = s.RegisterProcess(s.ctx, plain(s.id("p"))) })
-			for i := range callers {
-				s.done(errs[i])
+			records := together(s, 8, func(int) (registry.ProcessRecord, error) {
+				return s.RegisterProcess(s.ctx, plain(s.id("p")))
+			})
+			for i := range records {
 				s.same("the answers", records[i], records[0])
 			}
 		},
@@ -204,22 +199,11 @@ var registrationChecks = []Check{
 		Name: "of different registrations at the same time one wins",
 		Why:  "spec 5.2: insert if absent, keyed by id",
 		check: func(s *scene) {
-			const callers = 8
-			var errs [callers]error
-			atOnce(callers, func(i int) {
+			s.race(8, registry.CodeAlreadyExists, func(i int) error {
 				registration := plain(s.id("p"))
-				registration.Identity.Label = ref(string(rune('a' + i)))
-				_, errs[i] = s.RegisterProcess(s.ctx, registration)
+				registration.Identity.Label = new(string(rune('a' + i)))
+				return failure(s.RegisterProcess(s.ctx, registration))
 			})
-			won := 0
-			for _, err := range errs {
-				if err == nil {
-					won++
-				} else {
-					s.refused(registry.CodeAlreadyExists, err)
-				}
-			}
-			equal(s, "registrations that succeeded", won, 1)
 		},
 	},
 	{
@@ -264,7 +248,7 @@ var registrationChecks = []Check{
 				registration.Input = input
 				refusal := s.refused(registry.CodeInvalidArgument, failure(s.RegisterProcess(s.ctx, registration)))
 				equal(s, "field", refusal.Fields.Field, "env_ref")
-				registration.ID, registration.EnvRef = s.id(input.Kind.String()), ref("anything")
+				registration.ID, registration.EnvRef = s.id(input.Kind.String()), new("anything")
 				equal(s, "env_ref", *s.register(registration).EnvRef, "anything")
 			}
 		},
@@ -276,7 +260,7 @@ var registrationChecks = []Check{
 			turn := registry.ProcessInput{Kind: registry.InputSessionTurn, CreateRequest: registry.JSON(`{}`), TurnInput: registry.JSON(`{}`), OutputContract: registry.JSON(`{}`)}
 			for _, input := range []registry.ProcessInput{{Kind: registry.InputExternal}, turn} {
 				registration := plain(s.id("p"))
-				registration.Input, registration.EnvRef = input, ref("env")
+				registration.Input, registration.EnvRef = input, new("env")
 				refusal := s.refused(registry.CodeInvalidArgument, failure(s.RegisterProcess(s.ctx, registration)))
 				equal(s, "field", refusal.Fields.Field, "env_ref")
 			}
@@ -318,9 +302,9 @@ var registrationChecks = []Check{
 				mend  func()
 			}{
 				{"id", func() { broken.ID = s.id("p") }},
-				{"env_ref", func() { broken.EnvRef = ref("env") }},
+				{"env_ref", func() { broken.EnvRef = new("env") }},
 				{"event_types[1]", func() { broken.EventTypes[1].Name = "b" }},
-				{"event_types[2]", func() { broken.EventTypes[2].Semantics.Terminal.AwaitOutput = ref(payload()) }},
+				{"event_types[2]", func() { broken.EventTypes[2].Semantics.Terminal.AwaitOutput = new(payload()) }},
 				{"event_types[3]", func() { broken.EventTypes[3].Name = "c" }},
 			} {
 				refusal := s.refused(registry.CodeInvalidArgument, failure(s.RegisterProcess(s.ctx, broken)))
@@ -363,9 +347,9 @@ var registrationChecks = []Check{
 			registration.Identity = registry.ProcessIdentity{Kind: "k", Definition: registry.JSON(`{"z":1, "a":[]}`)}
 			s.same("identity", s.register(registration).Identity, registration.Identity)
 			registration.ID, registration.Identity = s.id("q"), registry.ProcessIdentity{}
-			s.same("identity of none", s.register(registration).Identity, registry.ProcessIdentity{Kind: "external", Label: ref("not this")})
-			registration.ID, registration.Identity = s.id("r"), registry.ProcessIdentity{Label: ref("")}
-			s.same("identity of a label", s.register(registration).Identity, registry.ProcessIdentity{Kind: "external", Label: ref("")})
+			s.same("identity of none", s.register(registration).Identity, registry.ProcessIdentity{Kind: "external", Label: new("not this")})
+			registration.ID, registration.Identity = s.id("r"), registry.ProcessIdentity{Label: new("")}
+			s.same("identity of a label", s.register(registration).Identity, registry.ProcessIdentity{Kind: "external", Label: new("")})
 		},
 	},
 	{
@@ -414,7 +398,7 @@ func variants(id string) []registry.ProcessRegistration {
 	for _, change := range []func(*registry.ProcessRegistration){
 		func(r *registry.ProcessRegistration) { r.Input.Metadata = registry.JSON(`{}`) },
 		func(r *registry.ProcessRegistration) { r.Disposition = registry.OwnerBound },
-		func(r *registry.ProcessRegistration) { r.Identity.Label = ref("") },
+		func(r *registry.ProcessRegistration) { r.Identity.Label = new("") },
 		func(r *registry.ProcessRegistration) { r.EventTypes = append(r.EventTypes, eventType("more")) },
 		func(r *registry.ProcessRegistration) {
 			r.EventTypes = []registry.ProcessEventType{eventType("process.cancel_requested"), eventType("note")}

@@ -30,9 +30,8 @@ func (s *scene) failAndRelease(id string, uncounted bool) (backoffMs uint64) {
 
 var replayStateChecks = []Check{
 	{
-		Name:  "a provisional suspension ends after 30 s unless it is confirmed",
-		Why:   "spec 5.35, 5.36: its worker may have died while a branch was running",
-		Needs: NeedsReplay,
+		Name: "a provisional suspension ends after 30 s unless it is confirmed",
+		Why:  "spec 5.35, 5.36: its worker may have died while a branch was running",
 		check: func(s *scene) {
 			confirmed := s.work("confirmed", registry.Rerunnable)
 			lease := s.suspendProvisionally(confirmed)
@@ -58,9 +57,8 @@ var replayStateChecks = []Check{
 		},
 	},
 	{
-		Name:  "a late call wakes the job until another lease has had it",
-		Why:   "spec 5.36: also after the confirmation. The call stays on the record until the next suspension",
-		Needs: NeedsReplay,
+		Name: "a late call wakes the job until another lease has had it",
+		Why:  "spec 5.36: also after the confirmation. The call stays on the record until the next suspension",
 		check: func(s *scene) {
 			id := s.work("p", registry.Rerunnable)
 			first := s.suspendProvisionally(id)
@@ -79,9 +77,8 @@ var replayStateChecks = []Check{
 		},
 	},
 	{
-		Name:  "a release by an operator leaves no late call",
-		Why:   "spec 5.36: the next attempt must skip its backoffs",
-		Needs: NeedsReplay,
+		Name: "a release by an operator leaves no late call",
+		Why:  "spec 5.36: the next attempt must skip its backoffs",
 		check: func(s *scene) {
 			id, release := s.work("p", registry.Rerunnable), registry.ProcessUpdate{NotBefore: new(registry.Moment)}
 			lease := s.suspendProvisionally(id)
@@ -95,9 +92,8 @@ var replayStateChecks = []Check{
 		},
 	},
 	{
-		Name:  "an uncounted failure has a growing backoff, and uses no attempt",
-		Why:   "spec A28, 5.34: the job is failing, whatever its policy",
-		Needs: NeedsReplay,
+		Name: "an uncounted failure has a growing backoff, and uses no attempt",
+		Why:  "spec A28, 5.34: the job is failing, whatever its policy",
 		check: func(s *scene) {
 			id := s.workWith("p", registry.ProcessPolicy{MaxFailures: 1})
 			s.failAndRelease(id, true) // its backoff may be over before the record is read
@@ -115,9 +111,8 @@ var replayStateChecks = []Check{
 		},
 	},
 	{
-		Name:  "only its time bounds a cleanup",
-		Why:   "spec A34: its failures use no attempts, and their backoff leaves time for another one",
-		Needs: NeedsReplay,
+		Name: "only its time bounds a cleanup",
+		Why:  "spec A34: its failures use no attempts, and their backoff leaves time for another one",
 		check: func(s *scene) {
 			id := s.workWith("p", registry.ProcessPolicy{MaxFailures: 1, CleanupMs: 2 * minute})
 			s.release(s.start(id))
@@ -133,9 +128,8 @@ var replayStateChecks = []Check{
 		},
 	},
 	{
-		Name:  "a compensating child outlives a parent that is canceled without force",
-		Why:   "spec A34: even if the request came first, and unlike a cleanup child. Any other end of the parent cancels it",
-		Needs: NeedsReplay,
+		Name: "a compensating child outlives a parent that is canceled without force",
+		Why:  "spec A34: even if the request came first, and unlike a cleanup child. Any other end of the parent cancels it",
 		check: func(s *scene) {
 			compensating := func(root string) string {
 				return s.register(s.childOf(root, "refund of "+root[len(s.prefix):], &registry.ParentLink{Compensating: true})).ID
@@ -165,24 +159,18 @@ var replayStateChecks = []Check{
 		},
 	},
 	{
-		Name:  "a tree is not pruned while a compensating child is unfinished",
-		Why:   "spec A34: at any depth",
-		Needs: NeedsReplay,
+		Name: "a tree is not pruned while a compensating child is unfinished",
+		Why:  "spec A34: at any depth",
 		check: func(s *scene) {
-			prune := func() uint64 {
-				report, err := s.Registry.(registry.Pruning).PruneProcesses(s.ctx, 1<<63, registry.ProcessListFilter{Kind: s.prefix})
-				s.done(err)
-				return report.PrunedProcesses
-			}
 			root := s.work("root", registry.Rerunnable)
 			child := s.spawn(root, "child")
 			refund := s.register(s.childOf(child, "refund", &registry.ParentLink{Compensating: true})).ID
 			s.append(root, registry.CancelRequest(root, nil))
 			s.canceledByParent(child, registry.StateCancelled)
-			equal(s, "pruned during the refund", prune(), 0)
+			equal(s, "pruned during the refund", s.pruneOwn(), 0)
 			s.notCanceled(refund)
 			s.complete(refund, success(`1`))
-			equal(s, "pruned after the refund", prune(), 3)
+			equal(s, "pruned after the refund", s.pruneOwn(), 3)
 		},
 	},
 }

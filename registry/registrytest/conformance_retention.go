@@ -10,9 +10,8 @@ import (
 // what others left is gone.
 var retentionChecks = []Check{
 	{
-		Name:  "a prune takes ended processes that are older than the cutoff, strictly",
-		Why:   "spec 5.31: every TERMINAL row with updated_at < cutoff (strict)",
-		Alone: true,
+		Name: "a prune takes ended processes that are older than the cutoff, strictly",
+		Why:  "spec 5.31: every TERMINAL row with updated_at < cutoff (strict)",
 		check: func(s *scene) {
 			s.prune(maxUint64)
 			id := s.ended("p")
@@ -24,9 +23,8 @@ var retentionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a prune goes by the last update",
-		Why:   "spec 5: a late plain event or clear_process_wait on a terminal row postpones its pruning",
-		Alone: true,
+		Name: "a prune goes by the last update",
+		Why:  "spec 5: a late plain event or clear_process_wait on a terminal row postpones its pruning",
 		check: func(s *scene) {
 			noted, cleared, still := s.ended("noted"), s.ended("cleared"), s.ended("still")
 			cutoff := s.get(still).UpdatedAtMs + 1
@@ -40,9 +38,8 @@ var retentionChecks = []Check{
 		},
 	},
 	{
-		Name:  "running processes are never pruned",
-		Why:   "spec 5.31: whatever the cutoff",
-		Alone: true,
+		Name: "running processes are never pruned",
+		Why:  "spec 5.31: whatever the cutoff",
 		check: func(s *scene) {
 			id := s.process("p")
 			s.wait(id, signal("go", 1))
@@ -53,9 +50,8 @@ var retentionChecks = []Check{
 		},
 	},
 	{
-		Name:  "cutoffs up to the end of the numbers work",
-		Why:   "spec 5.31: cutoff 2^63-1 must work; A14: up to 2^64-1",
-		Alone: true,
+		Name: "cutoffs up to the end of the numbers work",
+		Why:  "spec 5.31: cutoff 2^63-1 must work; A14: up to 2^64-1",
 		check: func(s *scene) {
 			s.prune(maxUint64)
 			for _, cutoff := range []uint64{1<<63 - 1, 1 << 63, maxUint64} {
@@ -67,9 +63,8 @@ var retentionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a prune counts rows and events, and a repeat reports zeros",
-		Why:   "spec 5.31: rows and event rows deleted; idempotent",
-		Alone: true,
+		Name: "a prune counts rows and events, and a repeat reports zeros",
+		Why:  "spec 5.31: rows and event rows deleted; idempotent",
 		check: func(s *scene) {
 			s.prune(maxUint64)
 			for i, c := range outputs {
@@ -85,11 +80,10 @@ var retentionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a pruned process is unknown to every call",
-		Why:   "spec 5.31: every read treats the id as unknown; has_handle_grant false; lists omit it",
-		Alone: true,
+		Name: "a pruned process is unknown to every call",
+		Why:  "spec 5.31: every read treats the id as unknown; has_handle_grant false; lists omit it",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("p"), ref(s.session("s")))).ID
+			id := s.register(waking(s.id("p"), new(s.session("s")))).ID
 			s.append(id, event("wake", `1`, ""))
 			s.grant(s.session("s"), id)
 			s.grant(s.frame("t", "f"), id)
@@ -112,9 +106,8 @@ var retentionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a pruned id is free for a new life",
-		Why:   "spec 5.31: sequence 1, a fresh lease row; 5.2: a new life",
-		Alone: true,
+		Name: "a pruned id is free for a new life",
+		Why:  "spec 5.31: sequence 1, a fresh lease row; 5.2: a new life",
 		check: func(s *scene) {
 			registration := waking(s.id("p"), nil)
 			first := s.register(registration)
@@ -142,9 +135,8 @@ var retentionChecks = []Check{
 		},
 	},
 	{
-		Name:  "fencing tokens go on over pruning and a new life",
-		Why:   "spec A1: per process id strictly increasing over all of its lives",
-		Alone: true,
+		Name: "fencing tokens go on over pruning and a new life",
+		Why:  "spec A1: per process id strictly increasing over all of its lives",
 		check: func(s *scene) {
 			id := s.process("p")
 			first := s.claim(id, owner("w", "1"), longTTL)
@@ -161,9 +153,8 @@ var retentionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a page token of an earlier life has ended",
-		Why:   "spec A15, A8: LifeEnded",
-		Alone: true,
+		Name: "a page token of an earlier life has ended",
+		Why:  "spec A15, A8: LifeEnded",
 		check: func(s *scene) {
 			id := s.process("p")
 			s.fill(id, 3)
@@ -174,16 +165,14 @@ var retentionChecks = []Check{
 			s.refused(registry.CodeNotFound, failure(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Token: page.NextToken})))
 			s.process("p")
 			s.fill(id, 3)
-			refusal := s.refused(registry.CodeLifeEnded, failure(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Token: page.NextToken})))
-			equal(s, "process_id", refusal.Fields.ProcessID, id)
+			s.refusedFor(id, registry.CodeLifeEnded, failure(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Token: page.NextToken})))
 		},
 	},
 	{
-		Name:  "what is not pruned keeps all it has",
-		Why:   "spec 5.31: deletes the row together with all its own",
-		Alone: true,
+		Name: "what is not pruned keeps all it has",
+		Why:  "spec 5.31: deletes the row together with all its own",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("stays"), ref(s.session("s")))).ID
+			id := s.register(waking(s.id("stays"), new(s.session("s")))).ID
 			s.append(id, event("wake", `1`, "k"))
 			s.append(id, event("wake", `2`, ""))
 			s.ack(id, 1)
@@ -201,9 +190,8 @@ var retentionChecks = []Check{
 		},
 	},
 	{
-		Name:  "a prune of more rows than one entry takes sums up",
-		Why:   "spec A10: entries of at most 1,000 rows; the call sums up",
-		Alone: true,
+		Name: "a prune of more rows than one entry takes sums up",
+		Why:  "spec A10: entries of at most 1,000 rows; the call sums up",
 		check: func(s *scene) {
 			s.prune(maxUint64)
 			const n = 1100
@@ -221,7 +209,6 @@ var retentionChecks = []Check{
 	{
 		Name:  "a prune by filter takes what the filter selects, and nothing else",
 		Why:   "spec 5.39: every ended process that matches and was last updated before the cutoff",
-		Alone: true,
 		Needs: NeedsPruning,
 		check: func(s *scene) {
 			s.prune(maxUint64)
@@ -254,7 +241,6 @@ var retentionChecks = []Check{
 	{
 		Name:  "what has ended long ago is deleted by itself, unless another one may need it",
 		Why:   "spec 5.40, A29: the rules of retention, and what stays",
-		Alone: true,
 		Needs: NeedsClock,
 		check: func(s *scene) {
 			pruning, ok := s.Registry.(registry.Pruning)
@@ -295,9 +281,8 @@ var retentionChecks = []Check{
 		},
 	},
 	{
-		Name:  "prunes and appends at the same time never tear a process apart",
-		Why:   "spec A10: prune is atomic per process; W-20: a late event must not lose its history",
-		Alone: true,
+		Name: "prunes and appends at the same time never tear a process apart",
+		Why:  "spec A10: prune is atomic per process; W-20: a late event must not lose its history",
 		check: func(s *scene) {
 			const n = 12
 			var cutoff uint64
@@ -350,7 +335,6 @@ func (s *scene) gone(id string) {
 		failure(s.ClaimProcessLease(s.ctx, id, owner("w", "1"), longTTL)),
 		s.AckWake(s.ctx, id, 1),
 	} {
-		refusal := s.refused(registry.CodeNotFound, err)
-		equal(s, "process_id", refusal.Fields.ProcessID, id)
+		s.refusedFor(id, registry.CodeNotFound, err)
 	}
 }

@@ -53,9 +53,8 @@ var scheduleChecks = []Check{
 		},
 	},
 	{
-		Name:  "each time has one job, which is there at its time",
-		Why:   "spec A30: and if nobody lives, one job waits, and the others are made when somebody does",
-		Needs: NeedsClock,
+		Name: "each time has one job, which is there at its time",
+		Why:  "spec A30: and if nobody lives, one job waits, and the others are made when somebody does",
 		check: func(s *scene) {
 			all, ok := s.Registry.(registry.Schedules)
 			if !ok {
@@ -77,9 +76,8 @@ var scheduleChecks = []Check{
 		},
 	},
 	{
-		Name:  "of the specs that living workers declare, the one that first appeared last counts",
-		Why:   "spec A30: an older worker that restarts in a deploy changes nothing, and a rollback counts",
-		Needs: NeedsClock,
+		Name: "of the specs that living workers declare, the one that first appeared last counts",
+		Why:  "spec A30: an older worker that restarts in a deploy changes nothing, and a rollback counts",
 		check: func(s *scene) {
 			all, ok := s.Registry.(registry.Schedules)
 			if !ok {
@@ -103,9 +101,8 @@ var scheduleChecks = []Check{
 		},
 	},
 	{
-		Name:  "a schedule that a release has dropped rests, and its times are made up once it is declared again",
-		Why:   "spec A30: workers of its kind live, and none declares it",
-		Needs: NeedsClock,
+		Name: "a schedule that a release has dropped rests, and its times are made up once it is declared again",
+		Why:  "spec A30: workers of its kind live, and none declares it",
 		check: func(s *scene) {
 			all, ok := s.Registry.(registry.Schedules)
 			if !ok {
@@ -131,9 +128,8 @@ var scheduleChecks = []Check{
 		},
 	},
 	{
-		Name:  "times in a pause are not made up, and those before it are",
-		Why:   "spec A30",
-		Needs: NeedsClock,
+		Name: "times in a pause are not made up, and those before it are",
+		Why:  "spec A30",
 		check: func(s *scene) {
 			all, ok := s.Registry.(registry.Schedules)
 			if !ok {
@@ -144,13 +140,11 @@ var scheduleChecks = []Check{
 			s.Advance(next - s.now()) // one job waits, and the next two times are missed
 			equal(s, "jobs", len(s.jobs("s")), 1)
 			s.Advance(2*hour + 2*minute)
-			_, err := all.PauseSchedule(s.ctx, key, "")
-			s.done(err)
+			s.done(failure(all.PauseSchedule(s.ctx, key, "")))
 			s.Advance(5 * hour)
 			s.asks()
 			equal(s, "jobs in a pause", len(s.jobs("s")), 1)
-			_, err = all.ResumeSchedule(s.ctx, key)
-			s.done(err)
+			s.done(failure(all.ResumeSchedule(s.ctx, key)))
 			s.asks()
 			s.Advance(1000)
 			equal(s, "jobs after the pause", len(s.jobs("s")), 3)
@@ -185,8 +179,7 @@ func (s *scene) jobs(name string) []string {
 // asks shows that a worker lives.
 func (s *scene) asks() {
 	s.Helper()
-	_, err := s.Registry.(registry.Queue).ClaimNext(s.ctx, registry.ClaimNextRequest{Owner: owner("w", "1"), TTLMs: minute, Limit: 1, Kinds: []string{s.id("kind")}})
-	s.done(err)
+	s.done(failure(s.Registry.(registry.Queue).ClaimNext(s.ctx, registry.ClaimNextRequest{Owner: owner("w", "1"), TTLMs: minute, Limit: 1, Kinds: []string{s.id("kind")}})))
 }
 
 // now is the registry's clock.

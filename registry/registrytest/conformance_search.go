@@ -22,9 +22,8 @@ func (s *scene) searched(query registry.ProcessQuery) []string {
 
 var searchChecks = []Check{
 	{
-		Name:  "a search has each process once, in its order",
-		Why:   "spec 5.49",
-		Needs: NeedsSearch,
+		Name: "a search has each process once, in its order",
+		Why:  "spec 5.49",
 		check: func(s *scene) {
 			c, a, b := s.work("c", registry.Rerunnable), s.work("a", registry.Rerunnable), s.work("b", registry.Rerunnable)
 			s.release(s.handedOut(1, c)[0].Lease)
@@ -40,9 +39,8 @@ var searchChecks = []Check{
 		},
 	},
 	{
-		Name:  "a search refuses an unknown order, and the page token of another one",
-		Why:   "spec 5.49, A15",
-		Needs: NeedsSearch,
+		Name: "a search refuses an unknown order, and the page token of another one",
+		Why:  "spec 5.49, A15",
 		check: func(s *scene) {
 			search := s.Registry.(registry.Search)
 			s.process("a")

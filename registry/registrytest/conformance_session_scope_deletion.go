@@ -71,7 +71,7 @@ var sessionDeletionChecks = []Check{
 		Name: "deleting again reports zeros",
 		Why:  "spec 5.11: idempotent, but a repeat reports zeros",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("p"), ref(s.session("s")))).ID
+			id := s.register(waking(s.id("p"), new(s.session("s")))).ID
 			s.grant(s.session("s"), id)
 			equal(s, "revoked_handle_count", s.deleteSession(s.id("s")).RevokedHandleCount, 1)
 			s.unchanged(id, func() {
@@ -85,9 +85,9 @@ var sessionDeletionChecks = []Check{
 		Name: "every process loses the session as wake target",
 		Why:  "spec 5.11: EVERY process, terminal too, granted or not; updated_at = now",
 		check: func(s *scene) {
-			running := s.register(waking(s.id("running"), ref(s.session("s")))).ID
-			inFrame := s.register(waking(s.id("frame"), ref(s.frame("s", "f")))).ID
-			ended := s.register(waking(s.id("ended"), ref(s.session("s")))).ID
+			running := s.register(waking(s.id("running"), new(s.session("s")))).ID
+			inFrame := s.register(waking(s.id("frame"), new(s.frame("s", "f")))).ID
+			ended := s.register(waking(s.id("ended"), new(s.session("s")))).ID
 			s.complete(ended, success(`1`))
 			s.later(s.get(ended).UpdatedAtMs)
 			before := map[string]registry.ProcessRecord{running: s.get(running), inFrame: s.get(inFrame), ended: s.get(ended)}
@@ -108,7 +108,7 @@ var sessionDeletionChecks = []Check{
 		check: func(s *scene) {
 			granted := s.process("granted")
 			s.grant(s.session("s"), granted)
-			other := s.register(waking(s.id("other"), ref(s.session("t")))).ID
+			other := s.register(waking(s.id("other"), new(s.session("t")))).ID
 			s.unchanged(granted, func() { s.unchanged(other, func() { s.deleteSession(s.id("s")) }) })
 			equal(s, "wake target", *s.get(other).WakeTarget, s.session("t"))
 		},
@@ -117,8 +117,8 @@ var sessionDeletionChecks = []Check{
 		Name: "processes, events, leases and originators stay",
 		Why:  "spec 5.11: no event is written, nothing is cancelled",
 		check: func(s *scene) {
-			registration := waking(s.id("p"), ref(s.session("s")))
-			registration.Provenance.Originator.Scope = ref(s.session("s"))
+			registration := waking(s.id("p"), new(s.session("s")))
+			registration.Provenance.Originator.Scope = new(s.session("s"))
 			id := s.register(registration).ID
 			s.append(id, event("wake", `1`, ""))
 			s.grant(s.session("s"), id)
@@ -149,7 +149,7 @@ var sessionDeletionChecks = []Check{
 		Name: "a replay after the deletion delivers nothing",
 		Why:  "spec 5.12 step 3: the record's CURRENT wake_target",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("p"), ref(s.session("s")))).ID
+			id := s.register(waking(s.id("p"), new(s.session("s")))).ID
 			s.holds(s.append(id, event("wake", `1`, "k")).WakeDelivery != nil, "nothing was delivered")
 			s.deleteSession(s.id("s"))
 			s.holds(s.append(id, event("wake", `1`, "k")).WakeDelivery == nil, "the replay was delivered to the deleted session")

@@ -126,7 +126,7 @@ var limitChecks = []Check{
 				return template("{00}", fields...)
 			}
 			id := s.register(declaring(s.id("p"), wakeType("fits", registry.WakeSpec{Input: double(16)}), wakeType("over", registry.WakeSpec{Input: double(17)}),
-				wakeType("key", registry.WakeSpec{Input: constant(`1`), DedupeKey: registry.DedupeKey{Kind: registry.DedupeSelector, Selector: ref(double(17))}}))).ID
+				wakeType("key", registry.WakeSpec{Input: constant(`1`), DedupeKey: registry.DedupeKey{Kind: registry.DedupeSelector, Selector: new(double(17))}}))).ID
 			equal(s, "length of the text", len(s.append(id, event("fits", `1`, "")).Event.Semantics.Wake.Input), 1<<20)
 			for _, name := range []string{"over", "key"} {
 				refusal := s.refused(registry.CodeTooLarge, failure(s.AppendEvent(s.ctx, id, event(name, `1`, ""), nil)))
@@ -203,9 +203,7 @@ var limitChecks = []Check{
 			var pages []int
 			for request := (registry.PageRequest{}); ; {
 				page, err := s.EventsAfter(s.ctx, id, 0, request)
-				if err != nil {
-					s.Fatalf("a page of events: %v", err)
-				}
+				s.done(err)
 				pages = append(pages, len(page.Items))
 				if request.Token = page.NextToken; request.Token == "" {
 					break
@@ -219,16 +217,15 @@ var limitChecks = []Check{
 // countedLimitChecks need so many writes that they run only where writes are cheap.
 var countedLimitChecks = []Check{
 	{
-		Name:  "a session has up to 10,000 grants",
-		Why:   "spec A16: grants per session, over all of its frames",
-		Needs: NeedsCheapWrites,
+		Name: "a session has up to 10,000 grants",
+		Why:  "spec A16: grants per session, over all of its frames",
 		check: func(s *scene) {
 			id := s.process("p")
 			s.many(10_000, func(i int) error {
 				return failure(s.GrantHandle(s.ctx, s.frame("s", fmt.Sprint(i)), id, registry.ProcessHandleDescriptor{}))
 			})
 			s.overLimit(failure(s.GrantHandle(s.ctx, s.session("s"), id, registry.ProcessHandleDescriptor{})), "grants", 10_000, 10_001)
-			s.grantAs(s.frame("s", "7"), id, registry.ProcessHandleDescriptor{Label: ref("replaced")})
+			s.grantAs(s.frame("s", "7"), id, registry.ProcessHandleDescriptor{Label: new("replaced")})
 			s.grant(s.session("t"), id)
 			s.overLimit(s.TransferHandleGrants(s.ctx, s.session("t"), s.session("s"), []string{id}), "grants", 10_000, 10_001)
 			s.holds(s.has(s.session("t"), id), "a transfer that was refused moved the grant")
@@ -238,23 +235,21 @@ var countedLimitChecks = []Check{
 		},
 	},
 	{
-		Name:  "a session is the wake target of up to 10,000 processes",
-		Why:   "spec A16",
-		Needs: NeedsCheapWrites,
+		Name: "a session is the wake target of up to 10,000 processes",
+		Why:  "spec A16",
 		check: func(s *scene) {
 			s.many(10_000, func(i int) error {
-				return failure(s.RegisterProcess(s.ctx, waking(s.id(fmt.Sprint(i)), ref(s.frame("s", fmt.Sprint(i%3))))))
+				return failure(s.RegisterProcess(s.ctx, waking(s.id(fmt.Sprint(i)), new(s.frame("s", fmt.Sprint(i%3))))))
 			})
-			s.overLimit(failure(s.RegisterProcess(s.ctx, waking(s.id("one more"), ref(s.session("s"))))), "targets", 10_000, 10_001)
-			s.register(waking(s.id("7"), ref(s.frame("s", "1"))))
+			s.overLimit(failure(s.RegisterProcess(s.ctx, waking(s.id("one more"), new(s.session("s"))))), "targets", 10_000, 10_001)
+			s.register(waking(s.id("7"), new(s.frame("s", "1"))))
 			s.deleteSession(s.id("s"))
-			s.register(waking(s.id("one more"), ref(s.session("s"))))
+			s.register(waking(s.id("one more"), new(s.session("s"))))
 		},
 	},
 	{
-		Name:  "a page ends after 10,000 rows that were looked at, even if it is empty",
-		Why:   "spec A15: only a missing page token ends the list",
-		Needs: NeedsCheapWrites,
+		Name: "a page ends after 10,000 rows that were looked at, even if it is empty",
+		Why:  "spec A15: only a missing page token ends the list",
 		check: func(s *scene) {
 			s.many(10_000, func(i int) error {
 				return failure(s.RegisterProcess(s.ctx, declaring(s.id(fmt.Sprintf("a %d", i)))))
@@ -267,9 +262,8 @@ var countedLimitChecks = []Check{
 		},
 	},
 	{
-		Name:  "a process has up to 100,000 events, and can still end",
-		Why:   "spec A16: the four terminal types exempt",
-		Needs: NeedsCheapWrites,
+		Name: "a process has up to 100,000 events, and can still end",
+		Why:  "spec A16: the four terminal types exempt",
 		check: func(s *scene) {
 			id := s.register(declaring(s.id("p"), eventType("note"), terminalType("end", registry.StateCompleted, nil))).ID
 			s.fill(id, 100_000)
@@ -306,8 +300,7 @@ type use struct {
 // idUses returns a call for each kind of ID argument.
 func (s *scene) idUses() []use {
 	s.Helper()
-	p := s.id("the process")
-	s.register(plain(p))
+	p := s.process("the process")
 	frame := func(text string) registry.SessionScope {
 		return registry.SessionScope{SessionID: "s", AgentFrameID: text}
 	}
@@ -323,7 +316,7 @@ func (s *scene) idUses() []use {
 		}},
 		{"frame id of an originator", true, func(text string) error {
 			registration := plain(s.id(sha(text)))
-			registration.Provenance.Originator.Scope = ref(frame(text))
+			registration.Provenance.Originator.Scope = new(frame(text))
 			return failure(s.RegisterProcess(s.ctx, registration))
 		}},
 		{"owner id", false, func(text string) error { return failure(s.ClaimProcessLease(s.ctx, p, owner(text, "1"), 0)) }},
@@ -335,8 +328,7 @@ func (s *scene) idUses() []use {
 // stringUses returns calls whose string arguments are not IDs.
 func (s *scene) stringUses() []use {
 	s.Helper()
-	p := s.id("the process")
-	s.register(plain(p))
+	p := s.process("the process")
 	fresh := 0
 	register := func(change func(*registry.ProcessRegistration)) error {
 		fresh++
@@ -367,12 +359,11 @@ func (s *scene) stringUses() []use {
 		}},
 		{"engine", true, func(text string) error {
 			return register(func(r *registry.ProcessRegistration) {
-				r.Input, r.EnvRef = registry.ProcessInput{Kind: registry.InputEngine, Engine: text, Payload: registry.JSON(`1`)}, ref("e")
+				r.Input, r.EnvRef = registry.ProcessInput{Kind: registry.InputEngine, Engine: text, Payload: registry.JSON(`1`)}, new("e")
 			})
 		}},
 		{"backend", true, func(text string) error {
-			id := s.id("backend " + sha(text)[:8])
-			s.register(plain(id))
+			id := s.process("backend " + sha(text)[:8])
 			return failure(s.SetExternalRef(s.ctx, id, registry.ProcessExternalRef{Backend: text, ID: "i"}, nil))
 		}},
 		{"requester", true, func(text string) error {
@@ -403,8 +394,7 @@ func (s *scene) stringUses() []use {
 			return s.CompleteProcessLease(s.ctx, registry.ProcessLeaseCompletion{ProcessID: p, LeaseToken: text})
 		}},
 		{"failure message", true, func(text string) error {
-			id := s.id("failure " + sha(text)[:8])
-			s.register(plain(id))
+			id := s.process("failure " + sha(text)[:8])
 			return failure(s.CompleteProcess(s.ctx, id, failed(text), nil))
 		}},
 	}

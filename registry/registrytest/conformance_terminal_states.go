@@ -113,7 +113,7 @@ var terminalChecks = []Check{
 			equal(s, "events", len(s.eventsAfter(id, 0)), 1)
 			s.refused(registry.CodeReplayConflict, failure(s.CompleteProcess(s.ctx, id, abandoned(registry.WriterOwnerDrain, 5), nil)))
 			owned := abandoned(registry.WriterSweep, 5)
-			owned.Evidence.Owner = ref(owner("w", "i"))
+			owned.Evidence.Owner = new(owner("w", "i"))
 			s.refused(registry.CodeReplayConflict, failure(s.CompleteProcess(s.ctx, id, owned, nil)))
 		},
 	},
@@ -148,20 +148,9 @@ var terminalChecks = []Check{
 		Why:  "spec 1: written exactly once, and never changes afterwards",
 		check: func(s *scene) {
 			id := s.process("p")
-			var errs [4]error
-			atOnce(4, func(i int) { _, errs[i] = s.CompleteProcess(s.ctx, id, outputs[i].output, nil) })
-			won := -1
-			for i, err := range errs {
-				if err == nil {
-					s.holds(won < 0, "two completions of different kinds succeeded")
-					won = i
-					continue
-				}
-				s.refused(registry.CodeTerminal, err)
-			}
-			if won < 0 {
-				s.Fatalf("no completion succeeded")
-			}
+			won := s.race(len(outputs), registry.CodeTerminal, func(i int) error {
+				return failure(s.CompleteProcess(s.ctx, id, outputs[i].output, nil))
+			})
 			equal(s, "state", s.get(id).Status.State, outputs[won].state)
 			equal(s, "events", len(s.eventsAfter(id, 0)), 1)
 		},
@@ -190,7 +179,7 @@ var terminalChecks = []Check{
 			full.Raw = registry.JSON(`{"trace":[1, 2]}`)
 			full.Control = registry.JSON(`{"type":"switch_agent_frame","frame_id":"f","initial_nodes":[{"n":1}],"task":"t"}`)
 			owned := abandoned(registry.WriterReconciledRequest, maxUint64)
-			owned.Evidence.Owner = ref(local("w", "i", "h", "b", 7))
+			owned.Evidence.Owner = new(local("w", "i", "h", "b", 7))
 			for i, output := range []registry.ProcessAwaitOutput{full, owned} {
 				id := s.process(fmt.Sprint(i))
 				s.complete(id, output)
@@ -218,7 +207,7 @@ var terminalChecks = []Check{
 		check: func(s *scene) {
 			id := s.register(declaring(s.id("p"), terminalType("end", registry.StateCompleted, nil))).ID
 			e := s.append(id, event("end", `{"type":"failure", "n":1.0}`, "k")).Event
-			s.same("status", s.get(id).Status, registry.ProcessStatus{State: registry.StateCompleted, AwaitOutput: ref(success(`{"type":"failure", "n":1.0}`))})
+			s.same("status", s.get(id).Status, registry.ProcessStatus{State: registry.StateCompleted, AwaitOutput: new(success(`{"type":"failure", "n":1.0}`))})
 			equal(s, "updated_at_ms", s.get(id).UpdatedAtMs, e.OccurredAtMs)
 		},
 	},
@@ -295,7 +284,7 @@ var terminalChecks = []Check{
 		Name: "a terminal event needs a replay key, before its payload is looked at",
 		Why:  "spec 5.12: step 5 before steps 6 and 7",
 		check: func(s *scene) {
-			end := terminalType("end", registry.StateFailed, ref(pointer("/a")))
+			end := terminalType("end", registry.StateFailed, new(pointer("/a")))
 			end.PayloadSchema = registry.JSON(`{"type":"object"}`)
 			id := s.register(declaring(s.id("p"), end)).ID
 			for _, replay := range []*registry.Replay{nil, {}} {
@@ -323,7 +312,7 @@ var terminalChecks = []Check{
 		Name: "a payload is judged before the status",
 		Why:  "spec 5.12: steps 6 and 7 before step 8",
 		check: func(s *scene) {
-			end := terminalType("end", registry.StateFailed, ref(pointer("/a")))
+			end := terminalType("end", registry.StateFailed, new(pointer("/a")))
 			end.PayloadSchema = registry.JSON(`{"type":"object"}`)
 			id := s.register(declaring(s.id("p"), end)).ID
 			s.complete(id, success(`1`))
@@ -350,9 +339,9 @@ var terminalChecks = []Check{
 		Why:  "spec 4.5: terminal is evaluated before wake; a type may have both",
 		check: func(s *scene) {
 			both := wakeType("end", registry.WakeSpec{Input: pointer("/wake")})
-			both.Semantics.Terminal = &registry.TerminalSpec{State: registry.StateCancelled, AwaitOutput: ref(pointer("/why"))}
+			both.Semantics.Terminal = &registry.TerminalSpec{State: registry.StateCancelled, AwaitOutput: new(pointer("/why"))}
 			registration := declaring(s.id("p"), both)
-			registration.WakeTarget = ref(s.session("s"))
+			registration.WakeTarget = new(s.session("s"))
 			id := s.register(registration).ID
 			s.refused(registry.CodePayloadRejected, failure(s.AppendEvent(s.ctx, id, event("end", `{"why":"x"}`, "k"), nil)))
 			equal(s, "state", s.get(id).Status.State, registry.StateRunning)
@@ -370,7 +359,7 @@ var terminalChecks = []Check{
 func ends(s *scene, state registry.ProcessState, value string, want registry.ProcessAwaitOutput) {
 	s.Helper()
 	id := s.id(strings.Join([]string{"ends", state.String(), sha(value)[:12]}, " "))
-	s.register(declaring(id, terminalType("end", state, ref(pointer("/v")))))
+	s.register(declaring(id, terminalType("end", state, new(pointer("/v")))))
 	result, err := s.AppendEvent(s.ctx, id, event("end", `{"v":`+value+`}`, "k"), nil)
 	if err != nil {
 		s.Errorf("%s by %s: %v", state, value, err)

@@ -46,9 +46,8 @@ func (s *scene) notCanceled(ids ...string) {
 
 var treeChecks = []Check{
 	{
-		Name:  "a child needs an unfinished parent, and the registry completes its link",
-		Why:   "spec A34: a tree has at most 32 levels below its root, and a detached child starts a new one",
-		Needs: NeedsTrees,
+		Name: "a child needs an unfinished parent, and the registry completes its link",
+		Why:  "spec A34: a tree has at most 32 levels below its root, and a detached child starts a new one",
 		check: func(s *scene) {
 			link := &registry.ParentLink{Name: "n", Life: 1, Depth: 7}
 			s.refused(registry.CodeNotFound, failure(s.RegisterProcess(s.ctx, s.childOf(s.id("none"), "x", link))))
@@ -68,9 +67,8 @@ var treeChecks = []Check{
 		},
 	},
 	{
-		Name:  "a record counts its attached descendants, and a list can have only roots",
-		Why:   "spec A34, 3.20: descendants, roots and caused_by",
-		Needs: NeedsTrees,
+		Name: "a record counts its attached descendants, and a list can have only roots",
+		Why:  "spec A34, 3.20: descendants, roots and caused_by",
 		check: func(s *scene) {
 			root := s.work("a", registry.Rerunnable)
 			child, detached := s.spawn(root, "b"), s.register(s.childOf(root, "c", &registry.ParentLink{Detached: true})).ID
@@ -85,9 +83,8 @@ var treeChecks = []Check{
 		},
 	},
 	{
-		Name:  "a parent's end cancels its attached descendants, and no other process",
-		Why:   "spec A34: however it finishes. A child that a worker is running only gets the request",
-		Needs: NeedsTrees,
+		Name: "a parent's end cancels its attached descendants, and no other process",
+		Why:  "spec A34: however it finishes. A child that a worker is running only gets the request",
 		check: func(s *scene) {
 			for i, output := range []registry.ProcessAwaitOutput{success(`1`), outage, cancelled("stop")} {
 				name := func(role string) string { return fmt.Sprint(role, i) }
@@ -107,9 +104,8 @@ var treeChecks = []Check{
 		},
 	},
 	{
-		Name:  "a started job with cleanup_ms is woken by a cancel request, and may spawn for its cleanup",
-		Why:   "spec A34: other children are canceled at once, and those marked cleanup when it finishes",
-		Needs: NeedsTrees,
+		Name: "a started job with cleanup_ms is woken by a cancel request, and may spawn for its cleanup",
+		Why:  "spec A34: other children are canceled at once, and those marked cleanup when it finishes",
 		check: func(s *scene) {
 			policy := registry.ProcessPolicy{CleanupMs: longTTL, Backoff: registry.Backoff{FirstMs: longTTL}}
 			fresh, root := s.workWith("fresh", policy), s.workWith("root", policy)
@@ -117,8 +113,8 @@ var treeChecks = []Check{
 			equal(s, "a job that had not started", s.get(fresh).Status.State, registry.StateCancelled)
 
 			s.giveBack(s.start(root), registry.Retry{NotBefore: registry.Moment{AfterMs: longTTL}})
-			request := s.append(root, registry.CancelRequest(root, ref("enough"))).Event
-			s.append(root, registry.CancelRequest(root, ref("again")))
+			request := s.append(root, registry.CancelRequest(root, new("enough"))).Event
+			s.append(root, registry.CancelRequest(root, new("again")))
 			s.same("the cancellation", s.get(root).Runs.Cancellation, registry.Cancellation{AtMs: request.OccurredAtMs, Reason: "enough"})
 			s.giveBack(s.handedOut(1, root)[0].Lease, registry.Retry{Failure: &registry.RunFailure{Code: "down"}, NotBefore: registry.Moment{AfterMs: longTTL}})
 			s.handedOut(1, root)
@@ -130,9 +126,8 @@ var treeChecks = []Check{
 		},
 	},
 	{
-		Name:  "a job whose time for cleanup has elapsed finishes as canceled",
-		Why:   "spec A34: cleanup_ms",
-		Needs: NeedsTrees,
+		Name: "a job whose time for cleanup has elapsed finishes as canceled",
+		Why:  "spec A34: cleanup_ms",
 		check: func(s *scene) {
 			id := s.workWith("p", registry.ProcessPolicy{CleanupMs: 1})
 			s.release(s.start(id))
@@ -142,9 +137,8 @@ var treeChecks = []Check{
 		},
 	},
 	{
-		Name:  "a forced request finishes a tree although workers are running it",
-		Why:   "spec A34: also in the middle of a cleanup. The leases remain",
-		Needs: NeedsTrees,
+		Name: "a forced request finishes a tree although workers are running it",
+		Why:  "spec A34: also in the middle of a cleanup. The leases remain",
 		check: func(s *scene) {
 			root := s.workWith("root", registry.ProcessPolicy{CleanupMs: longTTL})
 			child := s.spawn(root, "child")
@@ -160,9 +154,8 @@ var treeChecks = []Check{
 		},
 	},
 	{
-		Name:  "a parent is not continued while its children are being canceled",
-		Why:   "spec A32, A34: Busy. A child that is continued after its parent's end keeps running",
-		Needs: NeedsTrees,
+		Name: "a parent is not continued while its children are being canceled",
+		Why:  "spec A32, A34: Busy. A child that is continued after its parent's end keeps running",
 		check: func(s *scene) {
 			root := s.work("root", registry.Rerunnable)
 			child := s.spawn(root, "child")
@@ -178,9 +171,8 @@ var treeChecks = []Check{
 		},
 	},
 	{
-		Name:  "a suspension ends when its children meet a condition, and not before",
-		Why:   "spec 5.35: all, any and fail_fast. A condition that is already met counts",
-		Needs: NeedsTrees,
+		Name: "a suspension ends when its children meet a condition, and not before",
+		Why:  "spec 5.35: all, any and fail_fast. A condition that is already met counts",
 		check: func(s *scene) {
 			// The children finish in the order b, a, c, and only a fails.
 			for i, wait := range []registry.ChildWait{{Any: true}, {FailFast: true}, {}} {
@@ -200,9 +192,8 @@ var treeChecks = []Check{
 		},
 	},
 	{
-		Name:  "a suspension names its own children, in ascending order",
-		Why:   "spec 5.35: a deleted one counts as failed, and the record omits the finished ones at the front",
-		Needs: NeedsTrees,
+		Name: "a suspension names its own children, in ascending order",
+		Why:  "spec 5.35: a deleted one counts as failed, and the record omits the finished ones at the front",
 		check: func(s *scene) {
 			root := s.work("root", registry.Rerunnable)
 			a, b, deleted := s.spawn(root, "a"), s.register(s.childOf(root, "b", nil)).ID, s.id("deleted")
@@ -219,9 +210,8 @@ var treeChecks = []Check{
 		},
 	},
 	{
-		Name:  "a journal entry that records a child's failure marks the child",
-		Why:   "spec A34: failure_read, or LifeEnded if the child was continued",
-		Needs: NeedsTrees,
+		Name: "a journal entry that records a child's failure marks the child",
+		Why:  "spec A34: failure_read, or LifeEnded if the child was continued",
 		check: func(s *scene) {
 			registration := s.job("root", registry.Rerunnable)
 			registration.EventTypes = []registry.ProcessEventType{eventType("work.step")}
@@ -238,23 +228,17 @@ var treeChecks = []Check{
 		},
 	},
 	{
-		Name:  "a tree is deleted with its root, and never in part",
-		Why:   "spec A34: a descendant that is still running is deleted when it finishes",
-		Needs: NeedsTrees,
+		Name: "a tree is deleted with its root, and never in part",
+		Why:  "spec A34: a descendant that is still running is deleted when it finishes",
 		check: func(s *scene) {
-			prune := func() uint64 {
-				report, err := s.Registry.(registry.Pruning).PruneProcesses(s.ctx, 1<<63, registry.ProcessListFilter{Kind: s.prefix})
-				s.done(err)
-				return report.PrunedProcesses
-			}
 			root := s.work("root", registry.Rerunnable)
 			child, leased := s.spawn(root, "child"), s.spawn(root, "leased")
 			s.start(leased)
 			s.complete(s.spawn(child, "grandchild"), success(`1`))
 			s.complete(child, success(`1`))
-			equal(s, "pruned below an unfinished root", prune(), 0)
+			equal(s, "pruned below an unfinished root", s.pruneOwn(), 0)
 			s.complete(root, success(`1`))
-			equal(s, "pruned with the root", prune(), 3)
+			equal(s, "pruned with the root", s.pruneOwn(), 3)
 			s.canceledByParent(leased, registry.StateRunning)
 			s.complete(leased, cancelled("stop"))
 			s.eventually("the last child is deleted", func() bool { return registry.CodeOf(failure(s.GetProcess(s.ctx, leased))) == registry.CodeNotFound })

@@ -9,8 +9,8 @@ var wakeChecks = []Check{
 		Name: "a wake is delivered to the record's target with all that belongs to it",
 		Why:  "spec 4.6: the fields of a delivery",
 		check: func(s *scene) {
-			registration := waking(s.id("p"), ref(s.frame("s", "f")))
-			registration.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalTurn, SessionID: "s1", TurnID: ref("t1")}
+			registration := waking(s.id("p"), new(s.frame("s", "f")))
+			registration.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalTurn, SessionID: "s1", TurnID: new("t1")}
 			id := s.register(registration).ID
 			s.note(id, `1`)
 			result := s.append(id, event("wake", `{"b":1,"a":2}`, "k"))
@@ -47,7 +47,7 @@ var wakeChecks = []Check{
 		Name: "the target of the request comes before the record's",
 		Why:  "spec 4.6: the request's wake_target_scope if given",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("p"), ref(s.session("s")))).ID
+			id := s.register(waking(s.id("p"), new(s.session("s")))).ID
 			equal(s, "target", s.delivered(id, aimed(event("wake", `1`, ""), s.session("other"))).TargetSessionID, s.id("other"))
 			equal(s, "target", s.delivered(id, event("wake", `1`, "")).TargetSessionID, s.id("s"))
 		},
@@ -64,7 +64,7 @@ var wakeChecks = []Check{
 		Name: "plain events deliver nothing",
 		Why:  "spec 4.6: only if the event has a materialised wake",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("p"), ref(s.session("s")))).ID
+			id := s.register(waking(s.id("p"), new(s.session("s")))).ID
 			s.holds(s.append(id, aimed(event("note", `1`, ""), s.session("s"))).WakeDelivery == nil, "a plain event was delivered")
 		},
 	},
@@ -72,9 +72,9 @@ var wakeChecks = []Check{
 		Name: "a wake whose when is not true is none, and nothing else is evaluated",
 		Why:  "spec 4.5: input and dedupe are not evaluated",
 		check: func(s *scene) {
-			dedupe := registry.DedupeKey{Kind: registry.DedupeSelector, Selector: ref(pointer("/none"))}
-			registration := declaring(s.id("p"), wakeType("wake", registry.WakeSpec{When: ref(pointer("/on")), Input: pointer("/none"), DedupeKey: dedupe}))
-			registration.WakeTarget = ref(s.session("s"))
+			dedupe := registry.DedupeKey{Kind: registry.DedupeSelector, Selector: new(pointer("/none"))}
+			registration := declaring(s.id("p"), wakeType("wake", registry.WakeSpec{When: new(pointer("/on")), Input: pointer("/none"), DedupeKey: dedupe}))
+			registration.WakeTarget = new(s.session("s"))
 			id := s.register(registration).ID
 			result := s.append(id, event("wake", `{"on":false}`, ""))
 			s.holds(result.WakeDelivery == nil && result.Event.Semantics.Wake == nil, "there is a wake: %s", s.form(result))
@@ -86,7 +86,7 @@ var wakeChecks = []Check{
 		Name: "present makes a when of a member that may be missing",
 		Why:  "spec 4.5: use present for optional fields",
 		check: func(s *scene) {
-			id := s.register(declaring(s.id("p"), wakeType("wake", registry.WakeSpec{When: ref(present("/a")), Input: constant(`"in"`)}))).ID
+			id := s.register(declaring(s.id("p"), wakeType("wake", registry.WakeSpec{When: new(present("/a")), Input: constant(`"in"`)}))).ID
 			s.holds(s.append(id, event("wake", `{}`, "")).Event.Semantics.Wake == nil, "an absent member wakes")
 			s.holds(s.append(id, event("wake", `{"a":null}`, "")).Event.Semantics.Wake != nil, "a member that is null does not wake")
 		},
@@ -95,7 +95,7 @@ var wakeChecks = []Check{
 		Name: "a dedupe key is the event's identity, a selected text or a constant",
 		Why:  "spec 4.5",
 		check: func(s *scene) {
-			selected := registry.DedupeKey{Kind: registry.DedupeSelector, Selector: ref(pointer("/k"))}
+			selected := registry.DedupeKey{Kind: registry.DedupeSelector, Selector: new(pointer("/k"))}
 			id := s.register(declaring(s.id("p"), wakeType("identity", registry.WakeSpec{Input: payload()}),
 				wakeType("selected", registry.WakeSpec{Input: payload(), DedupeKey: selected}),
 				wakeType("constant", registry.WakeSpec{Input: payload(), DedupeKey: registry.DedupeKey{Kind: registry.DedupeConst, Const: "the key"}}))).ID
@@ -130,7 +130,7 @@ var wakeChecks = []Check{
 		Why:  "spec 4.6: the registry does not enforce dedupe",
 		check: func(s *scene) {
 			registration := declaring(s.id("p"), wakeType("wake", registry.WakeSpec{Input: payload(), DedupeKey: registry.DedupeKey{Kind: registry.DedupeConst, Const: "k"}}))
-			registration.WakeTarget = ref(s.session("s"))
+			registration.WakeTarget = new(s.session("s"))
 			id := s.register(registration).ID
 			first, second := s.append(id, event("wake", `1`, "")).WakeDelivery, s.append(id, event("wake", `2`, "")).WakeDelivery
 			if first == nil || second == nil {
@@ -144,7 +144,7 @@ var wakeChecks = []Check{
 		Name: "wakes are read behind a sequence, ascending, and only those",
 		Why:  "spec 5.16: events whose when was false are not included, those without a target are",
 		check: func(s *scene) {
-			id := s.register(declaring(s.id("p"), eventType("note"), wakeType("wake", registry.WakeSpec{When: ref(payload()), Input: payload()}))).ID
+			id := s.register(declaring(s.id("p"), eventType("note"), wakeType("wake", registry.WakeSpec{When: new(payload()), Input: payload()}))).ID
 			for _, request := range []registry.ProcessEventAppendRequest{
 				event("wake", `1`, ""), event("note", `1`, ""), event("wake", `false`, ""), event("wake", `2`, ""), event("wake", `3`, ""),
 			} {
@@ -164,7 +164,7 @@ var wakeChecks = []Check{
 		Name: "a replayed wake is one wake",
 		Why:  "spec 5.12 step 3: no new row",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("p"), ref(s.session("s")))).ID
+			id := s.register(waking(s.id("p"), new(s.session("s")))).ID
 			first, again := s.append(id, event("wake", `1`, "k")).WakeDelivery, s.append(id, event("wake", `1`, "k")).WakeDelivery
 			s.same("the delivery", again, first)
 			s.same("wakes", sequencesOf(s.wakesAfter(id, 0)), []uint64{1})
@@ -251,7 +251,7 @@ var ackChecks = []Check{
 		Name: "acks survive the deletion of a session",
 		Why:  "spec 5.24, 5.11: wake acks are not touched",
 		check: func(s *scene) {
-			id := s.register(waking(s.id("p"), ref(s.session("s")))).ID
+			id := s.register(waking(s.id("p"), new(s.session("s")))).ID
 			s.append(id, event("wake", `1`, ""))
 			s.append(id, event("wake", `1`, ""))
 			s.ack(id, 1)
@@ -268,11 +268,7 @@ var ackChecks = []Check{
 			for range n {
 				s.append(id, event("wake", `1`, ""))
 			}
-			var errs [n]error
-			atOnce(n, func(i int) { errs[i] = s.AckWake(s.ctx, id, uint64(i+1)) })
-			for _, err := range errs {
-				s.done(err)
-			}
+			s.many(n, func(i int) error { return s.AckWake(s.ctx, id, uint64(i+1)) })
 			equal(s, "wakes", len(s.wakesAfter(id, 0)), 0)
 		},
 	},

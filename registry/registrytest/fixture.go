@@ -2,9 +2,11 @@ package registrytest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -53,10 +55,18 @@ func (s *scene) refused(code registry.Code, err error) *registry.Error {
 	return refusal
 }
 
-// done asserts that a call succeeded.
-func (s *scene) done(err error) {
+// refusedFor is like refused, and also asserts that the error names the process.
+func (s *scene) refusedFor(processID string, code registry.Code, err error) *registry.Error {
 	s.Helper()
-	if err != nil {
+	refusal := s.refused(code, err)
+	equal(s, "process_id", refusal.Fields.ProcessID, processID)
+	return refusal
+}
+
+// done asserts that calls succeeded.
+func (s *scene) done(errs ...error) {
+	s.Helper()
+	if err := cmp.Or(errs...); err != nil {
 		s.Fatalf("the call failed with %v: %v", registry.CodeOf(err), err)
 	}
 }
@@ -110,6 +120,13 @@ func (s *scene) eventually(what string, holds func() bool) {
 	}
 }
 
+// pass advances a frozen clock. A real one advances by itself.
+func (s *scene) pass(ms uint64) {
+	if s.Advance != nil {
+		s.Advance(ms)
+	}
+}
+
 // later lets the registry's clock advance past than, so that later writes have a distinct
 // timestamp.
 func (s *scene) later(than uint64) {
@@ -137,6 +154,31 @@ func atOnce(n int, call func(i int)) {
 	}
 	close(start)
 	calls.Wait()
+}
+
+// together makes n concurrent calls that must all succeed, and returns their results.
+func together[T any](s *scene, n int, call func(i int) (T, error)) []T {
+	s.Helper()
+	results, errs := make([]T, n), make([]error, n)
+	atOnce(n, func(i int) { results[i], errs[i] = call(i) })
+	s.done(errs...)
+	return results
+}
+
+// race makes n concurrent calls, of which one must succeed and the others fail with the code. It
+// returns the index of the winner.
+func (s *scene) race(n int, code registry.Code, call func(i int) error) int {
+	s.Helper()
+	errs := make([]error, n)
+	atOnce(n, func(i int) { errs[i] = call(i) })
+	winner := slices.Index(errs, nil)
+	if winner < 0 {
+		s.Fatalf("no call succeeded: %v", errs)
+	}
+	for _, err := range slices.Delete(errs, winner, winner+1) {
+		s.refused(code, err)
+	}
+	return winner
 }
 
 // unchanged asserts that during leaves a record byte for byte the same, although the clock

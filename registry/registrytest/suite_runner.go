@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -117,41 +117,29 @@ func (h Harness) offers(need Need) bool {
 	case NeedsCheapWrites:
 		return !h.Costly
 	case NeedsSessions:
-		_, ok := h.Registry.(registry.Sessions)
-		return ok
+		return implements[registry.Sessions](h.Registry)
 	case NeedsFences:
-		_, ok := h.Registry.(registry.Fences)
-		return ok
+		return implements[registry.Fences](h.Registry)
 	case NeedsQueue:
-		_, ok := h.Registry.(registry.Queue)
-		return ok
+		return implements[registry.Queue](h.Registry)
 	case NeedsBatches:
-		_, ok := h.Registry.(registry.Batches)
-		return ok
+		return implements[registry.Batches](h.Registry)
 	case NeedsPruning:
-		_, ok := h.Registry.(registry.Pruning)
-		return ok
+		return implements[registry.Pruning](h.Registry)
 	case NeedsLimits:
-		_, ok := h.Registry.(registry.Limits)
-		return ok && h.offers(NeedsQueue)
+		return implements[registry.Limits](h.Registry) && h.offers(NeedsQueue)
 	case NeedsLives:
-		_, ok := h.Registry.(registry.Lives)
-		return ok && h.offers(NeedsQueue)
+		return implements[registry.Lives](h.Registry) && h.offers(NeedsQueue)
 	case NeedsBulks:
-		_, ok := h.Registry.(registry.Bulks)
-		return ok && h.offers(NeedsLives)
+		return implements[registry.Bulks](h.Registry) && h.offers(NeedsLives)
 	case NeedsFinisher:
-		_, ok := h.Registry.(registry.Finisher)
-		return ok && h.offers(NeedsQueue)
+		return implements[registry.Finisher](h.Registry) && h.offers(NeedsQueue)
 	case NeedsAppender:
-		_, ok := h.Registry.(registry.Appender)
-		return ok && h.Keys && h.offers(NeedsLimits)
+		return implements[registry.Appender](h.Registry) && h.Keys && h.offers(NeedsLimits)
 	case NeedsSearch:
-		_, ok := h.Registry.(registry.Search)
-		return ok && h.offers(NeedsQueue)
+		return implements[registry.Search](h.Registry) && h.offers(NeedsQueue)
 	case NeedsActivities:
-		_, ok := h.Registry.(registry.Activities)
-		return ok
+		return implements[registry.Activities](h.Registry)
 	case NeedsTrees:
 		return h.Trees && h.offers(NeedsLives) && h.offers(NeedsPruning)
 	case NeedsReplay:
@@ -159,10 +147,14 @@ func (h Harness) offers(need Need) bool {
 	case NeedsKeys:
 		return h.Keys && h.offers(NeedsTrees) && h.offers(NeedsBulks) && h.offers(NeedsBatches)
 	case NeedsSchedules:
-		_, ok := h.Registry.(registry.Schedules)
-		return ok
+		return implements[registry.Schedules](h.Registry)
 	}
 	return true
+}
+
+func implements[T any](r registry.Registry) bool {
+	_, ok := r.(T)
+	return ok
 }
 
 // topic is a group of related checks, in reading order.
@@ -258,18 +250,12 @@ func (n noted) Fatalf(format string, args ...any) {
 	n.TB.Fatalf("%s\n(%s)", fmt.Sprintf(format, args...), n.why)
 }
 
-var prefixes struct {
-	sync.Mutex
-	next uint64
-}
+var prefixes atomic.Uint64
 
 // run distinguishes this run's IDs from those that earlier runs left in the same registry.
 var run = rand.Uint64()
 
 // newPrefix returns a unique prefix for the IDs of one check.
 func newPrefix() string {
-	prefixes.Lock()
-	defer prefixes.Unlock()
-	prefixes.next++
-	return fmt.Sprintf("c%x.%d.", run, prefixes.next)
+	return fmt.Sprintf("c%x.%d.", run, prefixes.Add(1))
 }

@@ -1,6 +1,9 @@
 package registrytest
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // topics lists all checks, in the order of the spec.
 var topics = []topic{
@@ -25,23 +28,39 @@ var topics = []topic{
 	{"Leases", leaseChecks},
 	{"Reclaim", reclaimChecks},
 	{"Fencing", fencingChecks},
-	{"Questions about fences", fenceChecks},
-	{"Sessions", sessionChecks},
-	{"Queue", queueChecks},
-	{"Runs", runChecks},
-	{"Starts and ends", finishChecks},
-	{"Search", searchChecks},
-	{"Batches", batchChecks},
+	{"Questions about fences", needing(NeedsFences, fenceChecks)},
+	{"Sessions", needing(NeedsSessions, sessionChecks)},
+	{"Queue", needing(NeedsQueue, queueChecks)},
+	{"Runs", needing(NeedsQueue, runChecks)},
+	{"Starts and ends", needing(NeedsFinisher, finishChecks)},
+	{"Search", needing(NeedsSearch, searchChecks)},
+	{"Batches", needing(NeedsBatches, batchChecks)},
 	{"Lists and pages", listChecks},
-	{"Limits", slices.Concat(limitChecks, countedLimitChecks)},
+	{"Limits", slices.Concat(limitChecks, needing(NeedsCheapWrites, countedLimitChecks))},
 	{"State", stateChecks},
-	{"Retention", retentionChecks},
-	{"Schedules", scheduleChecks},
-	{"Limit keys", limitKeyChecks},
-	{"Lives and bulks", lifeChecks},
-	{"Trees", treeChecks},
-	{"Keys", keyChecks},
-	{"Prefetch and shared appends", prefetchChecks},
-	{"Handler versions", handlerVersionChecks},
-	{"Suspensions and cleanups", replayStateChecks},
+	{"Retention", alone(retentionChecks)},
+	{"Schedules", needing(NeedsClock, scheduleChecks)},
+	{"Limit keys", needing(NeedsLimits, limitKeyChecks)},
+	{"Lives and bulks", needing(NeedsLives, lifeChecks)},
+	{"Trees", needing(NeedsTrees, treeChecks)},
+	{"Keys", needing(NeedsKeys, keyChecks)},
+	{"Prefetch and shared appends", needing(NeedsAppender, prefetchChecks)},
+	{"Handler versions", needing(NeedsReplay, handlerVersionChecks)},
+	{"Suspensions and cleanups", needing(NeedsReplay, replayStateChecks)},
+}
+
+// needing gives the checks that name no capability of their own that of their topic.
+func needing(need Need, checks []Check) []Check {
+	for i := range checks {
+		checks[i].Needs = cmp.Or(checks[i].Needs, need)
+	}
+	return checks
+}
+
+// alone marks all checks of a topic as interfering with others.
+func alone(checks []Check) []Check {
+	for i := range checks {
+		checks[i].Alone = true
+	}
+	return checks
 }
