@@ -14,20 +14,13 @@ var _ registry.Archiving = (*Registry)(nil)
 
 // RegisterArchive implements registry.Archiving.
 func (r *Registry) RegisterArchive(ctx context.Context, id, description string) error {
-	if err := cmp.Or(rules.ValidateID("id", id), rules.ValidateString("description", description)); err != nil {
-		return err
-	}
-	_, err := r.propose(ctx, command(&fsm.RegisterArchive{ID: id, Description: description}, nil))
-	return tooOld(err)
+	invalid := cmp.Or(rules.ValidateID("id", id), rules.ValidateString("description", description))
+	return tooOld(r.write(ctx, invalid, &fsm.RegisterArchive{ID: id, Description: description}))
 }
 
 // DropArchive implements registry.Archiving.
 func (r *Registry) DropArchive(ctx context.Context, id string) error {
-	if err := rules.ValidateID("id", id); err != nil {
-		return err
-	}
-	_, err := r.propose(ctx, command(&fsm.DropArchive{ID: id}, nil))
-	return tooOld(err)
+	return tooOld(r.write(ctx, rules.ValidateID("id", id), &fsm.DropArchive{ID: id}))
 }
 
 // GetArchive implements registry.Archiving.

@@ -101,11 +101,7 @@ func (r *Registry) CreateToken(ctx context.Context, request registry.TokenReques
 
 // RevokeToken implements registry.Tokens.
 func (r *Registry) RevokeToken(ctx context.Context, id string) error {
-	if err := rules.ValidateID("id", id); err != nil {
-		return err
-	}
-	_, err := r.propose(ctx, command(&fsm.RevokeToken{ID: id}, nil))
-	return err
+	return r.write(ctx, rules.ValidateID("id", id), &fsm.RevokeToken{ID: id})
 }
 
 // ListTokens implements registry.Tokens.

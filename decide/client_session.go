@@ -70,11 +70,7 @@ func (r *Registry) OpenSession(ctx context.Context) (string, error) {
 // CloseSession implements registry.Sessions.
 func (r *Registry) CloseSession(ctx context.Context, id string) error {
 	binary, err := sessionID(id)
-	if err != nil {
-		return err
-	}
-	_, err = r.propose(unstamped(ctx), command(&fsm.CloseSession{ID: binary}, nil))
-	return err
+	return r.write(unstamped(ctx), err, &fsm.CloseSession{ID: binary})
 }
 
 // SettleWrite implements registry.Sessions.

@@ -34,11 +34,7 @@ func (r *Registry) ResumeLimit(ctx context.Context, target registry.LimitTarget)
 
 // changeLimit proposes a command, unless the target or another argument is invalid.
 func (r *Registry) changeLimit(ctx context.Context, target registry.LimitTarget, invalid error, body fsm.Body) error {
-	if err := cmp.Or(rules.ValidateLimitTarget(target), invalid); err != nil {
-		return err
-	}
-	_, err := r.propose(ctx, command(body, nil))
-	return tooOld(err)
+	return tooOld(r.write(ctx, cmp.Or(rules.ValidateLimitTarget(target), invalid), body))
 }
 
 // ListLimits implements registry.Limits.

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/fsm"
@@ -138,9 +139,7 @@ func (p *plan) addChildren(parentID string, j *journal.Plan) *lifeRefusal {
 			return nil
 		}
 		if refusal := p.addChild(child); refusal != nil {
-			if refusal.child == "" {
-				refusal.child = spawned.ID
-			}
+			refusal.child = cmp.Or(refusal.child, spawned.ID)
 			return refusal
 		}
 		if p.partial {

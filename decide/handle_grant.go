@@ -23,41 +23,34 @@ func (r *Registry) GrantHandle(ctx context.Context, scope registry.SessionScope,
 
 // RevokeHandle implements registry.Handles.
 func (r *Registry) RevokeHandle(ctx context.Context, scope registry.SessionScope, processID string) error {
-	if err := cmp.Or(rules.ValidateScope("scope", scope), rules.ValidateID("process_id", processID)); err != nil {
-		return err
-	}
-	_, err := r.propose(ctx, command(&fsm.RevokeHandle{Scope: scope, ProcessID: processID}, nil))
-	return err
+	invalid := cmp.Or(rules.ValidateScope("scope", scope), rules.ValidateID("process_id", processID))
+	return r.write(ctx, invalid, &fsm.RevokeHandle{Scope: scope, ProcessID: processID})
 }
 
 // TransferHandleGrants implements registry.Handles.
 func (r *Registry) TransferHandleGrants(ctx context.Context, from, to registry.SessionScope, processIDs []string) error {
-	err := cmp.Or(rules.ValidateScope("from", from), rules.ValidateScope("to", to), rules.ValidateTransferIDs(processIDs))
-	if err != nil {
-		return err
-	}
-	_, err = r.propose(ctx, command(&fsm.TransferHandleGrants{From: from, To: to, ProcessIDs: processIDs}, nil))
-	return err
+	invalid := cmp.Or(rules.ValidateScope("from", from), rules.ValidateScope("to", to), rules.ValidateTransferIDs(processIDs))
+	return r.write(ctx, invalid, &fsm.TransferHandleGrants{From: from, To: to, ProcessIDs: processIDs})
 }
 
 // ListHandleGrants implements registry.Handles.
 func (r *Registry) ListHandleGrants(ctx context.Context, scope registry.SessionScope, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
-	if err := cmp.Or(rules.ValidateScope("scope", scope), checkScope(ctx, scope)); err != nil {
-		return registry.Page[registry.ProcessHandleGrantEntry]{}, err
-	}
-	list, err := readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.ProcessHandleGrantEntry], error) {
-		return v.ListHandleGrants(scope, page)
-	})
-	return visible(ctx, list, kindOfEntry), err
+	return r.listGrants(ctx, scope, page, fsm.View.ListHandleGrants)
 }
 
 // ListLiveHandleGrants implements registry.Handles.
 func (r *Registry) ListLiveHandleGrants(ctx context.Context, scope registry.SessionScope, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
+	return r.listGrants(ctx, scope, page, fsm.View.ListLiveHandleGrants)
+}
+
+func (r *Registry) listGrants(ctx context.Context, scope registry.SessionScope, page registry.PageRequest,
+	query func(fsm.View, registry.SessionScope, registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error),
+) (registry.Page[registry.ProcessHandleGrantEntry], error) {
 	if err := cmp.Or(rules.ValidateScope("scope", scope), checkScope(ctx, scope)); err != nil {
 		return registry.Page[registry.ProcessHandleGrantEntry]{}, err
 	}
 	list, err := readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.ProcessHandleGrantEntry], error) {
-		return v.ListLiveHandleGrants(scope, page)
+		return query(v, scope, page)
 	})
 	return visible(ctx, list, kindOfEntry), err
 }

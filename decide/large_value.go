@@ -33,6 +33,9 @@ func (r *Registry) claimsLargeValues(ctx context.Context) bool {
 
 // readEvents reads a page of events, and rejects it if the caller would take a placeholder for a value.
 func (r *Registry) readEvents(ctx context.Context, processID string, page registry.PageRequest, read func(fsm.View) (registry.Page[registry.ProcessEvent], error)) (registry.Page[registry.ProcessEvent], error) {
+	if err := rules.ValidateID("process_id", processID); err != nil {
+		return registry.Page[registry.ProcessEvent]{}, err
+	}
 	events, err := readPage(ctx, r, processID, page, read)
 	if !registry.OptionsFrom(ctx).LargeValues && slices.ContainsFunc(events.Items, func(e registry.ProcessEvent) bool { return e.Large != nil }) {
 		return registry.Page[registry.ProcessEvent]{}, rules.LargeValueUnsupported(processID)

@@ -87,19 +87,14 @@ func (r *Registry) GetProcessLease(ctx context.Context, processID string) (*regi
 		return nil, err
 	}
 	var lease *registry.ProcessLease
-	if err := r.read(ctx, processID, func(v fsm.View) { lease = v.Lease(processID, registry.OptionsFrom(ctx).Caller) }); err != nil {
-		return nil, err
-	}
-	return lease, nil
+	err := r.read(ctx, processID, func(v fsm.View) { lease = v.Lease(processID, registry.OptionsFrom(ctx).Caller) })
+	return lease, err
 }
 
 // CompleteProcessLease implements registry.Leases.
 func (r *Registry) CompleteProcessLease(ctx context.Context, completion registry.ProcessLeaseCompletion) error {
-	if err := validateCompletion(completion); err != nil {
-		return err
-	}
-	_, err := r.propose(ctx, command(&fsm.CompleteProcessLease{ProcessID: completion.ProcessID, LeaseToken: completion.LeaseToken}, nil))
-	return err
+	invalid := validateCompletion(completion)
+	return r.write(ctx, invalid, &fsm.CompleteProcessLease{ProcessID: completion.ProcessID, LeaseToken: completion.LeaseToken})
 }
 
 // CheckFence implements registry.Fences. It ignores the context's read level, because a stale read

@@ -142,9 +142,6 @@ func (r *Registry) materialise(work *rules.Work, body *fsm.AppendEvent, types []
 
 // EventsAfter implements registry.Events.
 func (r *Registry) EventsAfter(ctx context.Context, processID string, afterSequence uint64, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-	if err := rules.ValidateID("process_id", processID); err != nil {
-		return registry.Page[registry.ProcessEvent]{}, err
-	}
 	return r.readEvents(ctx, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
 		return v.EventsAfter(processID, afterSequence, page)
 	})
@@ -152,9 +149,6 @@ func (r *Registry) EventsAfter(ctx context.Context, processID string, afterSeque
 
 // WakeEventsAfter implements registry.Events.
 func (r *Registry) WakeEventsAfter(ctx context.Context, processID string, afterSequence uint64, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-	if err := rules.ValidateID("process_id", processID); err != nil {
-		return registry.Page[registry.ProcessEvent]{}, err
-	}
 	return r.readEvents(ctx, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
 		return v.WakeEventsAfter(processID, afterSequence, page)
 	})
@@ -162,11 +156,7 @@ func (r *Registry) WakeEventsAfter(ctx context.Context, processID string, afterS
 
 // AckWake implements registry.Events.
 func (r *Registry) AckWake(ctx context.Context, processID string, sequence uint64) error {
-	if err := rules.ValidateID("process_id", processID); err != nil {
-		return err
-	}
-	_, err := r.propose(ctx, command(&fsm.AckWake{ProcessID: processID, Sequence: sequence}, nil))
-	return err
+	return r.write(ctx, rules.ValidateID("process_id", processID), &fsm.AckWake{ProcessID: processID, Sequence: sequence})
 }
 
 // CountEventsThrough implements registry.Events.
@@ -177,17 +167,12 @@ func (r *Registry) CountEventsThrough(ctx context.Context, processID, eventType 
 	}
 	var count uint64
 	var refusal error
-	if err := r.read(ctx, processID, func(v fsm.View) { count, refusal = v.CountEventsThrough(processID, eventType, upToSequence) }); err != nil {
-		return 0, err
-	}
-	return count, refusal
+	err = r.read(ctx, processID, func(v fsm.View) { count, refusal = v.CountEventsThrough(processID, eventType, upToSequence) })
+	return count, cmp.Or(err, refusal)
 }
 
 // RecentEvents implements registry.Events.
 func (r *Registry) RecentEvents(ctx context.Context, processID string, limit uint64, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-	if err := rules.ValidateID("process_id", processID); err != nil {
-		return registry.Page[registry.ProcessEvent]{}, err
-	}
 	return r.readEvents(ctx, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
 		return v.RecentEvents(processID, limit, page)
 	})

@@ -112,9 +112,6 @@ func (r *Registry) readOn(ctx context.Context, failure *error) func(func(fsm.Vie
 
 // EarlierEvents implements registry.Lives.
 func (r *Registry) EarlierEvents(ctx context.Context, processID string, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-	if err := rules.ValidateID("process_id", processID); err != nil {
-		return registry.Page[registry.ProcessEvent]{}, err
-	}
 	return r.readEvents(ctx, processID, page, func(v fsm.View) (registry.Page[registry.ProcessEvent], error) {
 		return v.EarlierEvents(processID, page)
 	})

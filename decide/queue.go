@@ -127,15 +127,11 @@ func (r *Registry) awaitReady(ctx context.Context, request registry.ClaimNextReq
 
 // ReleaseForRetry implements registry.Queue.
 func (r *Registry) ReleaseForRetry(ctx context.Context, completion registry.ProcessLeaseCompletion, retry registry.Retry) error {
-	if err := cmp.Or(validateCompletion(completion), rules.ValidateRetry(retry)); err != nil {
-		return err
-	}
 	body := &fsm.ReleaseForRetry{
 		ProcessID: completion.ProcessID, LeaseToken: completion.LeaseToken,
 		NotBefore: retry.NotBefore, Failure: retry.Failure, Unstarted: retry.Unstarted, Uncounted: retry.Uncounted,
 	}
-	_, err := r.propose(ctx, command(body, nil))
-	return err
+	return r.write(ctx, cmp.Or(validateCompletion(completion), rules.ValidateRetry(retry)), body)
 }
 
 func validateCompletion(c registry.ProcessLeaseCompletion) error {

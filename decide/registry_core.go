@@ -118,6 +118,15 @@ func (r *Registry) propose(ctx context.Context, decide Decision) (fsm.Result, er
 		"the call conflicted %d times with concurrent changes (a new generation, new event types or a schedule change): nothing was applied, try again", maxDecisions)
 }
 
+// write proposes a command that has no result, unless an argument is invalid.
+func (r *Registry) write(ctx context.Context, invalid error, body fsm.Body) error {
+	if invalid != nil {
+		return invalid
+	}
+	_, err := r.propose(ctx, command(body, nil))
+	return err
+}
+
 // by adds the caller, if any, to the command.
 func (d Decision) by(caller *fsm.Caller) Decision {
 	if caller == nil {

@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -42,9 +43,7 @@ func interruptedPrune(done registry.ProcessPruneReport, cause error) error {
 // and prunes each page in steps.
 func (r *Registry) PruneProcesses(ctx context.Context, cutoffEpochMs uint64, filter registry.ProcessListFilter) (registry.ProcessPruneReport, error) {
 	var report registry.ProcessPruneReport
-	if filter.Status == 0 {
-		filter.Status = registry.StatusAny
-	}
+	filter.Status = cmp.Or(filter.Status, registry.StatusAny)
 	if err := rules.ValidateFilter(filter); err != nil {
 		return report, err
 	}
@@ -60,10 +59,7 @@ func (r *Registry) PruneProcesses(ctx context.Context, cutoffEpochMs uint64, fil
 			cutoffEpochMs = min(cutoffEpochMs, v.Position().ClockMs+1)
 			list, refusal = v.ListProcesses(filter, page)
 		})
-		if err == nil {
-			err = refusal
-		}
-		if err == nil {
+		if err = cmp.Or(err, refusal); err == nil {
 			err = r.prune(ctx, &report, prunable(list.Items, cutoffEpochMs), false)
 		}
 		if err != nil {
@@ -141,20 +137,12 @@ func tooOld(err error) error {
 
 // SetRetention implements registry.Pruning.
 func (r *Registry) SetRetention(ctx context.Context, rule registry.RetentionRule) error {
-	if err := rules.ValidateRetention(rule); err != nil {
-		return err
-	}
-	_, err := r.propose(ctx, command(&fsm.SetRetention{Rule: rule}, nil))
-	return tooOld(err)
+	return tooOld(r.write(ctx, rules.ValidateRetention(rule), &fsm.SetRetention{Rule: rule}))
 }
 
 // RemoveRetention implements registry.Pruning.
 func (r *Registry) RemoveRetention(ctx context.Context, kind string) error {
-	if err := rules.ValidateString("kind", kind); err != nil {
-		return err
-	}
-	_, err := r.propose(ctx, command(&fsm.RemoveRetention{OfKind: kind}, nil))
-	return tooOld(err)
+	return tooOld(r.write(ctx, rules.ValidateString("kind", kind), &fsm.RemoveRetention{OfKind: kind}))
 }
 
 // ListRetention implements registry.Pruning.

@@ -16,10 +16,7 @@ func (r *Registry) SearchProcesses(ctx context.Context, query registry.ProcessQu
 	if err := cmp.Or(rules.ValidateQuery(query), rules.ValidatePage(page)); err != nil {
 		return registry.SearchResult{}, err
 	}
-	caller, nowMs := registry.OptionsFrom(ctx).Caller, uint64(0)
-	if r.clock != nil {
-		nowMs = r.clock.NowMs()
-	}
+	caller, nowMs := registry.OptionsFrom(ctx).Caller, r.nowOrZero()
 	search, err := fsm.NewSearch(query, page, nowMs, func(kind string) bool { return caller == nil || caller.MayUse(kind) })
 	if err != nil {
 		return registry.SearchResult{}, err

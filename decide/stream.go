@@ -34,10 +34,7 @@ func (r *Registry) ReadStream(ctx context.Context, query registry.StreamQuery) (
 	if err := rules.ValidateStreamQuery(query); err != nil {
 		return page, err
 	}
-	var nowMs uint64
-	if r.clock != nil {
-		nowMs = r.clock.NowMs()
-	}
+	nowMs := r.nowOrZero()
 	var refusal error
 	err = r.log.Read(ctx, func(v fsm.View) { page, refusal = v.ReadStream(registry.OptionsFrom(ctx).Caller, query, nowMs) })
 	return page, cmp.Or(err, refusal)
