@@ -19,10 +19,7 @@ const (
 
 // Delay returns the backoff after the given number of consecutive failures.
 func Delay(failed *registry.Error, failures int) time.Duration {
-	wait := lastDelay
-	if doubled := firstDelay << min(failures-1, 10); doubled < lastDelay {
-		wait = doubled
-	}
+	wait := min(firstDelay<<min(failures-1, 10), lastDelay)
 	wait -= rand.N(wait / 2)
 	if hint := failed.Fields.RetryAfterMs; hint != nil {
 		// The node's retry-after hint is a lower bound, capped at an hour.

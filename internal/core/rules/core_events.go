@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -64,9 +65,7 @@ func CompleteRegistration(r *registry.ProcessRegistration) {
 	if r.Identity.Kind == "" {
 		derived := registry.DeriveIdentity(r.Input)
 		r.Identity.Kind = derived.Kind
-		if r.Identity.Label == nil {
-			r.Identity.Label = derived.Label
-		}
+		r.Identity.Label = cmp.Or(r.Identity.Label, derived.Label)
 	}
 	r.EventTypes = CompleteEventTypes(r.EventTypes)
 }

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"strconv"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
@@ -149,10 +150,7 @@ func (e evaluation) wake(spec *registry.WakeSpec) (*MaterialisedWake, error) {
 // or no target is known. The target is override, which comes with the append,
 // or else that of the process. Spec 4.6.
 func WakeDeliveryFor(process *registry.ProcessRegistration, event *registry.ProcessEvent, override *registry.SessionScope) *registry.ProcessWakeDelivery {
-	target := override
-	if target == nil {
-		target = process.WakeTarget
-	}
+	target := cmp.Or(override, process.WakeTarget)
 	wake := event.Semantics.Wake
 	if wake == nil || target == nil {
 		return nil

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"unicode"
@@ -127,20 +128,14 @@ func ValidateScope(field string, s registry.SessionScope) error {
 }
 
 func ValidateDescriptor(d registry.ProcessHandleDescriptor) error {
-	if err := validateOptional("descriptor.kind", d.Kind); err != nil {
-		return err
-	}
-	return validateOptional("descriptor.label", d.Label)
+	return cmp.Or(validateOptional("descriptor.kind", d.Kind), validateOptional("descriptor.label", d.Label))
 }
 
 // ValidateOwner checks the identity of an owner. A local process must name its host and boot.
 // Otherwise two owners without them would appear to be on the same host, and one could declare the
 // other dead. Spec 3.17, A5.
 func ValidateOwner(field string, o registry.LeaseOwnerIdentity) error {
-	if err := ValidateID(field+".owner_id", o.OwnerID); err != nil {
-		return err
-	}
-	if err := ValidateID(field+".incarnation_id", o.IncarnationID); err != nil {
+	if err := cmp.Or(ValidateID(field+".owner_id", o.OwnerID), ValidateID(field+".incarnation_id", o.IncarnationID)); err != nil {
 		return err
 	}
 	live, at := o.Liveness, field+".liveness"
@@ -229,17 +224,14 @@ func ValidateAppendRequest(r registry.ProcessEventAppendRequest) (Payload, error
 func ValidateStarted(s registry.ProcessStarted) error { return ValidateOwner("owner", s.Owner) }
 
 func ValidateAbandonRequest(r registry.AbandonRequest) error {
-	if err := ValidateString("requested_by", r.RequestedBy); err != nil {
-		return err
-	}
-	return validateOptional("reason", r.Reason)
+	return cmp.Or(ValidateString("requested_by", r.RequestedBy), validateOptional("reason", r.Reason))
 }
 
 func ValidateExternalRef(r registry.ProcessExternalRef) error {
-	if err := validateStrings(text{"external_ref.backend", r.Backend}, text{"external_ref.id", r.ID}); err != nil {
-		return err
-	}
-	return checkOptional("external_ref.metadata", r.Metadata)
+	return cmp.Or(
+		validateStrings(text{"external_ref.backend", r.Backend}, text{"external_ref.id", r.ID}),
+		checkOptional("external_ref.metadata", r.Metadata),
+	)
 }
 
 func checkOptional(field string, raw registry.JSON) error {
@@ -278,15 +270,9 @@ func validateOutputParts(o registry.ProcessAwaitOutput) error {
 		if !o.Class.Known() {
 			return invalid("output.class", "failure class %q is not known", o.Class)
 		}
-		if err := validateStrings(text{"output.code", o.Code}, text{"output.message", o.Message}); err != nil {
-			return err
-		}
-		return checkOptional("output.raw", o.Raw)
+		return cmp.Or(validateStrings(text{"output.code", o.Code}, text{"output.message", o.Message}), checkOptional("output.raw", o.Raw))
 	case registry.OutputCancelled:
-		if err := ValidateString("output.message", o.Message); err != nil {
-			return err
-		}
-		return checkOptional("output.raw", o.Raw)
+		return cmp.Or(ValidateString("output.message", o.Message), checkOptional("output.raw", o.Raw))
 	case registry.OutputAbandoned:
 		return validateEvidence(o.Evidence)
 	default:
@@ -309,10 +295,7 @@ func validateEvidence(v *registry.AbandonEvidence) error {
 
 // ValidateEventWatch checks a watch.
 func ValidateEventWatch(w registry.EventWatch) error {
-	if err := ValidateID("process_id", w.ProcessID); err != nil {
-		return err
-	}
-	return ValidateString("event_type", w.EventType)
+	return cmp.Or(ValidateID("process_id", w.ProcessID), ValidateString("event_type", w.EventType))
 }
 
 // CutText truncates a text to at most limit bytes, at a character boundary.

@@ -8,10 +8,7 @@ import (
 )
 
 func ValidateClaimNext(r registry.ClaimNextRequest) error {
-	if err := ValidateOwner("owner", r.Owner); err != nil {
-		return err
-	}
-	if err := ValidateTTL(r.TTLMs); err != nil {
+	if err := cmp.Or(ValidateOwner("owner", r.Owner), ValidateTTL(r.TTLMs)); err != nil {
 		return err
 	}
 	switch {

@@ -80,16 +80,12 @@ func validateTypeRules(processID string, types []registry.ProcessEventType) erro
 			return invalid(typeField(i, "name"), "process `%s` declares an empty event type", processID)
 		}
 		if _, ok := seen[t.Name]; ok {
-			refusal := invalid(typeField(i, "name"), "process `%s` declares duplicate event type `%s`", processID, t.Name)
-			refusal.Fields.EventType = t.Name
-			return refusal
+			return invalidType(t, typeField(i, "name"), "process `%s` declares duplicate event type `%s`", processID, t.Name)
 		}
 		seen[t.Name] = struct{}{}
 		if spec := t.Semantics.Terminal; spec != nil && spec.State != registry.StateCompleted && spec.AwaitOutput == nil {
-			refusal := invalid(typeField(i, "semantics.terminal.await_output"),
+			return invalidType(t, typeField(i, "semantics.terminal.await_output"),
 				"terminal event `%s` for process `%s` must declare await output", t.Name, processID)
-			refusal.Fields.EventType = t.Name
-			return refusal
 		}
 	}
 	return nil
@@ -109,9 +105,7 @@ func validateCoreTypes(processID string, types []registry.ProcessEventType) erro
 			continue
 		}
 		if !registry.EqualJSON(t.PayloadSchema, core.PayloadSchema) || !equalCoreSemantics(&t.Semantics, &core.Semantics) {
-			refusal := invalid(typeField(i, "semantics"), "process `%s` must not change the core event type `%s`", processID, t.Name)
-			refusal.Fields.EventType = t.Name
-			return refusal
+			return invalidType(t, typeField(i, "semantics"), "process `%s` must not change the core event type `%s`", processID, t.Name)
 		}
 	}
 	return nil
@@ -132,28 +126,22 @@ func equalCoreSemantics(declared, core *registry.EventSemanticsSpec) bool {
 }
 
 func validateParts(r *registry.ProcessRegistration) error {
-	if err := ValidateID(fieldRegistrationID, r.ID); err != nil {
-		return err
-	}
-	if err := validateInput(&r.Input); err != nil {
-		return err
-	}
-	if err := ValidateLargeValue("large_input", r.LargeInput, r.Input.Metadata); err != nil {
+	if err := cmp.Or(
+		ValidateID(fieldRegistrationID, r.ID),
+		validateInput(&r.Input),
+		ValidateLargeValue("large_input", r.LargeInput, r.Input.Metadata),
+	); err != nil {
 		return err
 	}
 	if !r.Disposition.Known() {
 		return invalid("disposition", "disposition %q is not known", r.Disposition)
 	}
-	if err := validateIdentity(&r.Identity); err != nil {
-		return err
-	}
-	if err := validateTypeParts(r.EventTypes); err != nil {
-		return err
-	}
-	if err := validateProvenance(&r.Provenance); err != nil {
-		return err
-	}
-	if err := validateOptional("env_ref", r.EnvRef); err != nil {
+	if err := cmp.Or(
+		validateIdentity(&r.Identity),
+		validateTypeParts(r.EventTypes),
+		validateProvenance(&r.Provenance),
+		validateOptional("env_ref", r.EnvRef),
+	); err != nil {
 		return err
 	}
 	if r.WakeTarget != nil {
@@ -190,18 +178,13 @@ func validateInput(p *registry.ProcessInput) error {
 	case registry.InputToolCall:
 		return registry.CheckJSON("input.call", p.Call)
 	case registry.InputEngine:
-		if err := ValidateString("input.kind", p.Engine); err != nil {
-			return err
-		}
-		return checkOptional("input.payload", p.Payload)
+		return cmp.Or(ValidateString("input.kind", p.Engine), checkOptional("input.payload", p.Payload))
 	case registry.InputSessionTurn:
-		if err := registry.CheckJSON("input.create_request", p.CreateRequest); err != nil {
-			return err
-		}
-		if err := registry.CheckJSON("input.turn_input", p.TurnInput); err != nil {
-			return err
-		}
-		return registry.CheckJSON("input.output_contract", p.OutputContract)
+		return cmp.Or(
+			registry.CheckJSON("input.create_request", p.CreateRequest),
+			registry.CheckJSON("input.turn_input", p.TurnInput),
+			registry.CheckJSON("input.output_contract", p.OutputContract),
+		)
 	case registry.InputExternal:
 		return checkOptional("input.metadata", p.Metadata)
 	default:
@@ -210,13 +193,11 @@ func validateInput(p *registry.ProcessInput) error {
 }
 
 func validateIdentity(p *registry.ProcessIdentity) error {
-	if err := ValidateString("identity.kind", p.Kind); err != nil {
-		return err
-	}
-	if err := validateOptional("identity.label", p.Label); err != nil {
-		return err
-	}
-	return checkOptional("identity.definition", p.Definition)
+	return cmp.Or(
+		ValidateString("identity.kind", p.Kind),
+		validateOptional("identity.label", p.Label),
+		checkOptional("identity.definition", p.Definition),
+	)
 }
 
 func validateProvenance(p *registry.Provenance) error {
@@ -378,4 +359,9 @@ func selectorSize(s *registry.Selector, each int) int {
 		size += len(s.Fields[i].Name) + selectorSize(&s.Fields[i].Selector, each)
 	}
 	return size
+}
+
+// invalidType is like invalid, but also names the event type.
+func invalidType(t *registry.ProcessEventType, field, format string, args ...any) error {
+	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field, EventType: t.Name}, format, args...)
 }

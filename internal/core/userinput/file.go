@@ -41,8 +41,7 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 	}
 	defer f.Close()
 	text, err := Read(f, path, limit)
-	var large *TooLargeError
-	if errors.As(err, &large) {
+	if large, ok := errors.AsType[*TooLargeError](err); ok {
 		if info, err := f.Stat(); err == nil && info.Size() > limit {
 			large.Size = info.Size()
 		}
