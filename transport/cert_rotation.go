@@ -2,8 +2,10 @@ package transport
 
 import (
 	"crypto/x509"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -196,10 +198,7 @@ func (c *clientConn) leave() {
 // recycleOutdated recycles connections that are due, and closes those whose certificate is invalid.
 func (c *clients) recycleOutdated(source *certs.Source) {
 	c.mu.Lock()
-	conns := make([]*clientConn, 0, len(c.conns))
-	for conn := range c.conns {
-		conns = append(conns, conn)
-	}
+	conns := slices.Collect(maps.Keys(c.conns))
 	c.mu.Unlock()
 	for _, conn := range conns {
 		if !conn.shouldReconnect(source) {

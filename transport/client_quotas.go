@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"net"
@@ -33,15 +34,9 @@ const (
 
 // Filled returns the effective limits, with defaults and the file descriptor cap applied.
 func (l Limits) Filled() Limits {
-	if l.Connections == 0 {
-		l.Connections = DefaultConnections
-	}
-	if l.RequestBytes == 0 {
-		l.RequestBytes = DefaultRequestBytes
-	}
-	if l.Calls == 0 {
-		l.Calls = DefaultCalls
-	}
+	l.Connections = cmp.Or(l.Connections, DefaultConnections)
+	l.RequestBytes = cmp.Or(l.RequestBytes, DefaultRequestBytes)
+	l.Calls = cmp.Or(l.Calls, DefaultCalls)
 	l.Connections = min(l.Connections, maxFiles()/2)
 	return l
 }

@@ -94,7 +94,7 @@ func NewListener(inner net.Listener, config Config) *Listener {
 		inner:        inner,
 		identity:     config.Identity,
 		certificates: config.Certificates,
-		logger:       config.Logger,
+		logger:       cmp.Or(config.Logger, slog.New(slog.DiscardHandler)),
 		timeout:      config.HandshakeTimeout,
 		silence:      config.Silence,
 		metrics:      config.Metrics,
@@ -105,9 +105,6 @@ func NewListener(inner net.Listener, config Config) *Listener {
 	}
 	if l.metrics == nil {
 		l.metrics = NewMetrics()
-	}
-	if l.logger == nil {
-		l.logger = slog.New(slog.DiscardHandler)
 	}
 	if l.timeout <= 0 {
 		l.timeout = DefaultHandshakeTimeout
@@ -131,9 +128,8 @@ func NewListener(inner net.Listener, config Config) *Listener {
 	l.clients = newClients(limits, l.metrics, l.logger)
 	l.clients.identified, l.clients.identifyTimeout = l.certificates != nil, l.timeout
 	l.ctx, l.cancel = context.WithCancel(context.Background())
-	l.tasks.Add(2)
-	go l.acceptLoop()
-	go l.recheck()
+	l.tasks.Go(l.acceptLoop)
+	l.tasks.Go(l.recheck)
 	return l
 }
 
@@ -174,7 +170,6 @@ func (l *Listener) Close() error {
 
 // acceptLoop never waits for a peer: each handshake runs in its own goroutine.
 func (l *Listener) acceptLoop() {
-	defer l.tasks.Done()
 	const minDelay, maxDelay = 5 * time.Millisecond, time.Second
 	delay := minDelay
 	for {
@@ -213,12 +208,10 @@ func (l *Listener) admitHandshake(conn net.Conn) {
 		l.logger.Debug("too many concurrent handshakes; closed the oldest connection", "limit", l.handshaking.limit)
 	}
 	// Under the lock that Close takes first, so that its Wait sees the task.
-	l.tasks.Add(1)
-	go func() {
-		defer l.tasks.Done()
+	l.tasks.Go(func() {
 		l.split(conn)
 		remove()
-	}()
+	})
 }
 
 // offerClient hands a connection to the public server, subject to the client limits.

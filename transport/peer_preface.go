@@ -9,6 +9,8 @@ import (
 	"io"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 // The preface is the first message on a peer connection, sent inside TLS. The dialer states its
@@ -295,13 +297,6 @@ func checkHello(self, peer Hello, purpose Purpose) error {
 
 // refusal builds a rejection frame, truncating the reason to fit.
 func refusal(self Hello, reason error) frame {
-	text := strings.ToValidUTF8(reason.Error(), "?")
-	if len(text) > maxLastFieldBytes {
-		cut := maxLastFieldBytes
-		for !utf8.RuneStart(text[cut]) {
-			cut--
-		}
-		text = text[:cut]
-	}
+	text := rules.CutText(strings.ToValidUTF8(reason.Error(), "?"), maxLastFieldBytes)
 	return frame{kind: statusRefused, hello: self, last: text}
 }

@@ -5,7 +5,9 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -66,10 +68,7 @@ func (l *Listener) admit(conn *tls.Conn, peer Hello, purpose Purpose, calls bool
 // closeAdmitted closes the streams for which pick returns true.
 func (l *Listener) closeAdmitted(pick func(*nodeStream) bool) {
 	l.mu.Lock()
-	streams := make([]*nodeStream, 0, len(l.admitted))
-	for stream := range l.admitted {
-		streams = append(streams, stream)
-	}
+	streams := slices.Collect(maps.Keys(l.admitted))
 	l.mu.Unlock()
 	for _, stream := range streams {
 		if pick(stream) {

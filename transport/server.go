@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -126,10 +127,7 @@ const (
 
 // NewServer returns a server. The caller must serve it on a listener and eventually drain it.
 func NewServer(config ServerConfig) *Server {
-	log := config.Log
-	if log == nil {
-		log = slog.Default()
-	}
+	log := cmp.Or(config.Log, slog.Default())
 	if config.Metrics == nil {
 		config.Metrics = NewMetrics()
 	}
@@ -366,8 +364,7 @@ func (c *calls) answer(ctx context.Context, request any, info *grpc.UnaryServerI
 // statusOfStream is status for streams.
 func statusOfStream(service any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	err := handle(service, stream)
-	var refusal *registry.Error
-	if errors.As(err, &refusal) {
+	if refusal, ok := errors.AsType[*registry.Error](err); ok {
 		return wire.ErrorToStatus(refusal)
 	}
 	return err

@@ -68,10 +68,7 @@ func (s *adminService) SaveBackup(_ *pb.SaveBackupRequest, stream grpc.ServerStr
 	if err != nil && !errors.As(err, &refusal) {
 		err = registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "backup interrupted, start it again on any node: %v", err)
 	}
-	if err != nil {
-		return wire.ErrorToStatus(err)
-	}
-	return nil
+	return wire.ErrorToStatus(err)
 }
 
 // nodeService implements the Node service.

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,25 +67,13 @@ const (
 )
 
 func (l WatchLimits) filled() WatchLimits {
-	fill := func(limit *int, byDefault int) {
-		if *limit == 0 {
-			*limit = byDefault
-		}
-	}
-	fill(&l.Streams, defaultWatchStreams)
-	fill(&l.PerStream, defaultWatchPerStream)
-	fill(&l.PerNode, defaultWatchPerNode)
-	l.SendWait = orDefault(l.SendWait, defaultWatchSendWait)
-	l.Silence = orDefault(l.Silence, defaultWatchSilence)
-	l.Contact = orDefault(l.Contact, defaultWatchContact)
+	l.Streams = cmp.Or(l.Streams, defaultWatchStreams)
+	l.PerStream = cmp.Or(l.PerStream, defaultWatchPerStream)
+	l.PerNode = cmp.Or(l.PerNode, defaultWatchPerNode)
+	l.SendWait = cmp.Or(l.SendWait, defaultWatchSendWait)
+	l.Silence = cmp.Or(l.Silence, defaultWatchSilence)
+	l.Contact = cmp.Or(l.Contact, defaultWatchContact)
 	return l
-}
-
-func orDefault(d, byDefault time.Duration) time.Duration {
-	if d == 0 {
-		return byDefault
-	}
-	return d
 }
 
 // watchService implements the Watches service.
@@ -107,13 +96,13 @@ func newWatchService(backend WatchBackend, limits WatchLimits, log *slog.Logger,
 
 func (s *watchService) WatchEvents(stream grpc.BidiStreamingServer[pb.WatchEventsRequest, pb.WatchEventsResponse]) error {
 	return s.serve(stream.Context(), "events", func(p *pushing) {
-		newEventStream(s, p, stream).run()
+		newEventStream(p, stream).run()
 	})
 }
 
 func (s *watchService) WatchChanges(request *pb.WatchChangesRequest, stream grpc.ServerStreamingServer[pb.WatchChangesResponse]) error {
 	return s.serve(stream.Context(), "changes", func(p *pushing) {
-		(&changeStream{service: s, pushing: p, stream: stream, after: wire.ChangeCursorFromPB(request.GetAfter())}).run()
+		(&changeStream{pushing: p, stream: stream, after: wire.ChangeCursorFromPB(request.GetAfter())}).run()
 	})
 }
 

@@ -13,9 +13,8 @@ import (
 // changeStream is one stream of WatchChanges.
 type changeStream struct {
 	*pushing
-	service *watchService
-	stream  grpc.ServerStreamingServer[pb.WatchChangesResponse]
-	after   registry.ChangeCursor
+	stream grpc.ServerStreamingServer[pb.WatchChangesResponse]
+	after  registry.ChangeCursor
 }
 
 func (s *changeStream) run() {

@@ -22,8 +22,7 @@ import (
 // that. The backend is never called under mu, because it calls wake under its own lock.
 type eventStream struct {
 	*pushing
-	service *watchService
-	stream  grpc.BidiStreamingServer[pb.WatchEventsRequest, pb.WatchEventsResponse]
+	stream grpc.BidiStreamingServer[pb.WatchEventsRequest, pb.WatchEventsResponse]
 
 	mu      sync.Mutex
 	closed  bool
@@ -61,8 +60,8 @@ type eventWatch struct {
 	told bool
 }
 
-func newEventStream(service *watchService, p *pushing, stream grpc.BidiStreamingServer[pb.WatchEventsRequest, pb.WatchEventsResponse]) *eventStream {
-	return &eventStream{pushing: p, service: service, stream: stream, watches: make(map[uint64]*eventWatch), signal: make(chan struct{}, 1)}
+func newEventStream(p *pushing, stream grpc.BidiStreamingServer[pb.WatchEventsRequest, pb.WatchEventsResponse]) *eventStream {
+	return &eventStream{pushing: p, stream: stream, watches: make(map[uint64]*eventWatch), signal: make(chan struct{}, 1)}
 }
 
 // run sends until the stream ends.

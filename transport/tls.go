@@ -99,14 +99,10 @@ func (l *Listener) proof(conn *tls.Conn, magic string) (string, error) {
 
 // tcpOf returns the innermost connection, which is the TCP connection.
 func tcpOf(conn net.Conn) net.Conn {
-	for {
-		switch c := conn.(type) {
-		case interface{ NetConn() net.Conn }:
-			conn = c.NetConn()
-		default:
-			return conn
-		}
+	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		return tcpOf(wrapper.NetConn())
 	}
+	return conn
 }
 
 // checkProofs verifies the peer's identity and, except for a peer handshake, its membership in this
@@ -131,7 +127,6 @@ const recheckEvery = time.Second
 // recheck closes connections that would be rejected if opened again, because the node was removed
 // or its certificate or CA is invalid.
 func (l *Listener) recheck() {
-	defer l.tasks.Done()
 	ticker := time.NewTicker(recheckEvery)
 	defer ticker.Stop()
 	for {

@@ -68,8 +68,7 @@ func optional[M, T any](d *decoder, m *M, field string, read func(*decoder, *M) 
 	if m == nil {
 		return nil
 	}
-	value := nested(d, m, field, read)
-	return &value
+	return new(nested(d, m, field, read))
 }
 
 func list[M, T any](d *decoder, messages []*M, field string, read func(*decoder, *M) T) []T {

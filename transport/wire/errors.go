@@ -86,8 +86,7 @@ func ErrorToStatus(err error) error {
 // ErrorFromStatus extracts the registry error from a failed call. It returns false if the status
 // has no [pb.ErrorDetail], which means that no Holdfast node responded; see [CallError].
 func ErrorFromStatus(err error) (*registry.Error, bool) {
-	var e *registry.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*registry.Error](err); ok {
 		return e, true
 	}
 	s, ok := status.FromError(err)
