@@ -173,4 +173,16 @@ var replayStateChecks = []Check{
 			equal(s, "pruned after the refund", s.pruneOwn(), 3)
 		},
 	},
+	{
+		Name: "a record has a view only on request",
+		Why:  "spec 3.22: it is derived for each read",
+		check: func(s *scene) {
+			id := s.work("p", registry.Rerunnable)
+			s.same("the view without a request", s.get(id).View, nil)
+			viewing := registry.WithView(s.ctx)
+			equal(s, "the phase", s.record(s.GetProcess(viewing, id)).View.Phase, registry.PhaseQueued)
+			s.handedOut(1, id)
+			equal(s, "the phase with a lease", s.record(s.GetProcess(viewing, id)).View.Phase, registry.PhaseRunning)
+		},
+	},
 }
