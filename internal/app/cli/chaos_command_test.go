@@ -161,8 +161,8 @@ func TestBreak_UsageErrors(t *testing.T) {
 	for args, says := range map[string]string{
 		"--jobs " + shopJobs:            "needs at least one WORKER",
 		"-- sh":                         "either --submit COMMAND or --jobs FILE",
-		"--jobs chaos_command.go -- sh": "--jobs chaos_command.go: line 1",
-		"--submit x --accept chaos_command.go -- sh": "--accept chaos_command.go: line 1",
+		"--jobs chaos_command_test.go -- sh": "--jobs chaos_command_test.go: line 1",
+		"--submit x --accept chaos_command_test.go -- sh": "--accept chaos_command_test.go: line 1",
 		"--submit x -- no-such-worker":               `"no-such-worker" cannot be started`,
 		"--submit x --next ./none -- sh":             "--next",
 		"--submit x --copies 0 -- sh":                "--copies is 0",
