@@ -123,26 +123,6 @@ func TestJobGet_ShowsProgressAndOpenWaits(t *testing.T) {
 	}
 }
 
-// nodeWithoutViews lists jobs as a node of 0.3.0 does.
-type nodeWithoutViews struct{ *desk }
-
-func (n nodeWithoutViews) ListProcesses(ctx context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-	list, err := n.desk.ListProcesses(ctx, filter, page)
-	for i := range list.Items {
-		list.Items[i].View = nil
-	}
-	return list, err
-}
-
-func TestJobList_TellsQueuedFromRunningOnOlderNode(t *testing.T) {
-	d := newDesk(t)
-	d.server = nodeWithoutViews{d}
-	d.job("p")
-	d.job("q")
-	d.claim("p", "w")
-	d.sees("job list", "p order running", "q order queued")
-}
-
 func TestQueue_ReportsTruncation(t *testing.T) {
 	d := newDesk(t)
 	for i := range registry.MaxWorkCounts + 1 {
@@ -192,8 +172,9 @@ func TestJobStatus_OlderNodeGivesNoWrongPhase(t *testing.T) {
 		t.Fatal(err)
 	}
 	d.shows(t, "job get p", "status queued kind order")
+	d.shows(t, "job list", " p order queued ")
 	d.must("event", "append", "p", "--type", work.EventProgress, "--payload", "2")
 	d.claim("p", "w")
 	d.shows(t, "job get p", "status running worker w progress 2 kind order")
-	d.shows(t, "job list", " p order unfinished ")
+	d.shows(t, "job list", " p order running ")
 }
