@@ -365,9 +365,7 @@ var batchChecks = []Check{
 		Why:  "spec 5.38: as one log entry",
 		check: func(s *scene) {
 			const n = 20
-			scope, a, b := s.session("s"), s.id("a"), s.id("b")
-			s.process("a")
-			s.process("b")
+			scope, a, b := s.session("s"), s.process("a"), s.process("b")
 			s.grant(scope, a)
 			s.grant(scope, b)
 			var over atomic.Bool
@@ -389,8 +387,7 @@ var batchChecks = []Check{
 					}
 				}
 			})
-			s.done(wrote)
-			s.holds(read == nil, "%v", read)
+			s.done(wrote, read)
 			equal(s, "the last", s.get(b).Wait.Ordinal, n)
 		},
 	},

@@ -182,9 +182,7 @@ var eventChecks = []Check{
 		Why:  "spec 5.13: sequence > n; beyond the end empty; A14: up to 2^64-1",
 		check: func(s *scene) {
 			id := s.process("p")
-			for range 3 {
-				s.note(id, `1`)
-			}
+			s.fill(id, 3)
 			for _, c := range []struct {
 				after uint64
 				want  []uint64
@@ -220,9 +218,7 @@ var eventChecks = []Check{
 		Why:  "spec 5.15: limit 0 empty; a limit over the length gives all; A14",
 		check: func(s *scene) {
 			id := s.process("p")
-			for range 3 {
-				s.note(id, `1`)
-			}
+			s.fill(id, 3)
 			for _, c := range []struct {
 				limit uint64
 				want  []uint64
@@ -379,10 +375,7 @@ var replayChecks = []Check{
 		check: func(s *scene) {
 			id := s.register(waking(s.id("p"), nil)).ID
 			s.holds(s.append(id, event("wake", `"x"`, "k")).WakeDelivery == nil, "a wake without a target was delivered")
-			again := s.append(id, aimed(event("wake", `"x"`, "k"), s.session("s"))).WakeDelivery
-			if again == nil {
-				s.Fatalf("the replay was not delivered")
-			}
+			again := s.delivered(id, aimed(event("wake", `"x"`, "k"), s.session("s")))
 			equal(s, "target", again.TargetSessionID, s.id("s"))
 			equal(s, "input", again.Input, "x")
 			s.holds(s.append(id, event("wake", `"x"`, "k")).WakeDelivery == nil, "a replay without a target was delivered")

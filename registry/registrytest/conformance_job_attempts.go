@@ -253,15 +253,9 @@ var runChecks = []Check{
 			both := s.workWith("2", registry.ProcessPolicy{Labels: []registry.Label{mail, urgent}})
 			ended := s.workWith("3", registry.ProcessPolicy{Labels: []registry.Label{urgent}})
 			s.complete(ended, success(`1`))
-			lists := func(filter registry.ProcessListFilter, want ...string) {
-				s.Helper()
-				filter.Kind = s.prefix
-				got := idsOf(s.list(filter))
-				s.same("the list", got, append([]string{}, want...))
-			}
-			lists(registry.ProcessListFilter{}, one, both)
-			lists(registry.ProcessListFilter{Labels: []registry.Label{mail, urgent}}, both)
-			lists(registry.ProcessListFilter{Status: registry.StatusAny, Labels: []registry.Label{urgent}}, both, ended)
+			s.listed(registry.ProcessListFilter{}, one, both)
+			s.listed(registry.ProcessListFilter{Labels: []registry.Label{mail, urgent}}, both)
+			s.listed(registry.ProcessListFilter{Status: registry.StatusAny, Labels: []registry.Label{urgent}}, both, ended)
 			unsorted := registry.ProcessUpdate{Policy: &registry.ProcessPolicy{Labels: []registry.Label{urgent, mail}}}
 			s.refused(registry.CodeInvalidArgument, failure(s.queue().UpdateProcess(s.ctx, one, unsorted)))
 		},
@@ -279,32 +273,24 @@ var runChecks = []Check{
 			holder := owner("holder", "1")
 			s.claim(held, holder, longTTL)
 			s.complete(ended, success(`1`))
-			lists := func(filter registry.ProcessListFilter, want ...string) {
-				s.Helper()
-				filter.Kind = s.prefix
-				got := idsOf(s.list(filter))
-				slices.Sort(got)
-				slices.Sort(want)
-				s.same("the list", got, append([]string{}, want...))
-			}
-			lists(registry.ProcessListFilter{IDPrefix: held[:len(held)-len("held")], Status: registry.StatusAny}, held, ended)
-			lists(registry.ProcessListFilter{IDPrefix: held}, held)
-			lists(registry.ProcessListFilter{Owner: holder.OwnerID}, held)
-			lists(registry.ProcessListFilter{CausedBy: held}, child)
-			lists(registry.ProcessListFilter{Stuck: true}, failing)
+			s.listed(registry.ProcessListFilter{IDPrefix: held[:len(held)-len("held")], Status: registry.StatusAny}, held, ended)
+			s.listed(registry.ProcessListFilter{IDPrefix: held}, held)
+			s.listed(registry.ProcessListFilter{Owner: holder.OwnerID}, held)
+			s.listed(registry.ProcessListFilter{CausedBy: held}, child)
+			s.listed(registry.ProcessListFilter{Stuck: true}, failing)
 			end := s.get(ended).UpdatedAtMs
-			lists(registry.ProcessListFilter{Status: registry.StatusAny, EndedSinceMs: end, EndedUntilMs: end + 1}, ended)
-			lists(registry.ProcessListFilter{Status: registry.StatusAny, EndedUntilMs: end})
+			s.listed(registry.ProcessListFilter{Status: registry.StatusAny, EndedSinceMs: end, EndedUntilMs: end + 1}, ended)
+			s.listed(registry.ProcessListFilter{Status: registry.StatusAny, EndedUntilMs: end})
 			born := s.get(child).CreatedAtMs
-			lists(registry.ProcessListFilter{RegisteredSinceMs: born + 1})
-			lists(registry.ProcessListFilter{RegisteredUntilMs: born + 1}, failing, held, child)
-			lists(registry.ProcessListFilter{Code: "down"}, failing)
+			s.listed(registry.ProcessListFilter{RegisteredSinceMs: born + 1})
+			s.listed(registry.ProcessListFilter{RegisteredUntilMs: born + 1}, failing, held, child)
+			s.listed(registry.ProcessListFilter{Code: "down"}, failing)
 			equal(s, "ended_at_ms while it runs", s.get(failing).EndedAtMs, 0)
 			// A finished process matches by its final code, not by that of a failed attempt.
 			s.later(s.complete(failing, failed("too late")).EndedAtMs)
 			equal(s, "ended_at_ms", s.get(failing).EndedAtMs, s.recent(failing, 1)[0].OccurredAtMs)
-			lists(registry.ProcessListFilter{Status: registry.StatusAny, Code: "down"})
-			lists(registry.ProcessListFilter{Status: registry.StatusFailed, Code: failed("").Code}, failing)
+			s.listed(registry.ProcessListFilter{Status: registry.StatusAny, Code: "down"})
+			s.listed(registry.ProcessListFilter{Status: registry.StatusFailed, Code: failed("").Code}, failing)
 		},
 	},
 	{
@@ -319,11 +305,7 @@ var runChecks = []Check{
 			further := registry.ProcessEventType{Name: "new", PayloadSchema: registry.JSON(`{ "type":"integer" }`),
 				Semantics: registry.EventSemanticsSpec{Terminal: &registry.TerminalSpec{State: registry.StateCompleted}}}
 			record := s.update(id, registry.ProcessUpdate{EventTypes: []registry.ProcessEventType{registration.EventTypes[0], further}})
-			var names []string
-			for _, t := range record.EventTypes[:3] {
-				names = append(names, t.Name)
-			}
-			s.same("the declared types", names, []string{"old", "new", registry.EventCancelRequested})
+			wantTypes(s, record.EventTypes[:3], "old", "new", registry.EventCancelRequested)
 			further.PayloadSchema = registry.JSON(`{"type":"integer"}`)
 			again := s.update(id, registry.ProcessUpdate{EventTypes: []registry.ProcessEventType{further}})
 			equal(s, "the revision after an equal type", again.Revision, record.Revision)
@@ -341,4 +323,12 @@ var runChecks = []Check{
 			equal(s, "process_id", f.Fields.ProcessID, id)
 		},
 	},
+}
+
+// listed asserts which processes of this check's kind a filter selects. Lists are sorted by ID.
+func (s *scene) listed(filter registry.ProcessListFilter, want ...string) {
+	s.Helper()
+	filter.Kind = s.prefix
+	slices.Sort(want)
+	s.same("the list", idsOf(s.list(filter)), append([]string{}, want...))
 }

@@ -74,15 +74,12 @@ var leaseChecks = []Check{
 			for i := range ids {
 				ids[i] = s.process(string(rune('a' + i)))
 			}
-			var leases [n]registry.ProcessLease
-			atOnce(n, func(i int) {
-				outcome, err := s.ClaimProcessLease(s.ctx, ids[i], owner("w", "1"), longTTL)
-				if err == nil && outcome.Acquired != nil {
-					leases[i] = *outcome.Acquired
-				}
+			outcomes := together(s, n, func(i int) (registry.ProcessLeaseClaimOutcome, error) {
+				return s.ClaimProcessLease(s.ctx, ids[i], owner("w", "1"), longTTL)
 			})
 			seen := map[uint64]bool{}
-			for _, lease := range leases {
+			for _, outcome := range outcomes {
+				lease := s.acquired(outcome, nil)
 				s.holds(lease.FencingToken > 0 && !seen[lease.FencingToken], "the fencing token %d is none or comes twice", lease.FencingToken)
 				seen[lease.FencingToken] = true
 			}

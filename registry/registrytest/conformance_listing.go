@@ -218,9 +218,7 @@ var listChecks = []Check{
 		Why:  "spec 5.15, A15",
 		check: func(s *scene) {
 			id := s.process("p")
-			for range 7 {
-				s.note(id, `1`)
-			}
+			s.fill(id, 7)
 			got := paged(s, 2, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 				return s.RecentEvents(ctx, id, 5, page)
 			})

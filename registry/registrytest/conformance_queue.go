@@ -125,19 +125,14 @@ var queueChecks = []Check{
 		Why:  "spec 5.34, A25: other claims may still have it",
 		check: func(s *scene) {
 			id := s.work("p", registry.Rerunnable)
-			queue := s.Registry.(registry.Queue)
-			later := func(lease registry.ProcessLease, ms uint64) {
-				s.Helper()
-				s.done(queue.ReleaseForRetry(s.ctx, registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: lease.LeaseToken}, registry.Retry{NotBefore: registry.Moment{AfterMs: ms}}))
-			}
-			later(s.handedOut(1, id)[0].Lease, longTTL)
+			s.giveBack(s.handedOut(1, id)[0].Lease, registry.Retry{NotBefore: registry.Moment{AfterMs: longTTL}})
 			s.holds(s.lease(id) == nil, "the lease is still held")
 			s.handedOut(1)
 			direct := s.claim(id, owner("other", "1"), longTTL)
 			if s.Advance == nil {
 				return
 			}
-			later(direct, 1000)
+			s.giveBack(direct, registry.Retry{NotBefore: registry.Moment{AfterMs: 1000}})
 			s.Advance(999)
 			s.handedOut(1)
 			s.Advance(1)
@@ -177,7 +172,6 @@ var queueChecks = []Check{
 		Name: "what is asked for has bounds",
 		Why:  "spec A25, A16: limit 1 to 100, ttl from 1, 64 kinds, a wait of 60 s, a delay of 366 days",
 		check: func(s *scene) {
-			queue := s.Registry.(registry.Queue)
 			sound := registry.ClaimNextRequest{Owner: owner("w", "1"), TTLMs: 1, Limit: 1, Kinds: []string{s.prefix}}
 			for name, change := range map[string]func(*registry.ClaimNextRequest){
 				"no limit":      func(r *registry.ClaimNextRequest) { r.Limit = 0 },
@@ -190,14 +184,14 @@ var queueChecks = []Check{
 				request := sound
 				change(&request)
 				s.Logf("asked with %s", name)
-				s.refused(registry.CodeInvalidArgument, failure(queue.ClaimNext(s.ctx, request)))
+				s.refused(registry.CodeInvalidArgument, failure(s.queue().ClaimNext(s.ctx, request)))
 			}
 			sound.Kinds = make([]string, 65)
-			s.overLimit(failure(queue.ClaimNext(s.ctx, sound)), "kinds", 64, 65)
+			s.overLimit(failure(s.queue().ClaimNext(s.ctx, sound)), "kinds", 64, 65)
 			const year = 366 * 24 * 60 * 60 * 1000
 			completion := registry.ProcessLeaseCompletion{ProcessID: s.id("p"), LeaseToken: "t"}
-			s.done(queue.ReleaseForRetry(s.ctx, completion, registry.Retry{NotBefore: registry.Moment{AfterMs: year}}))
-			s.refused(registry.CodeInvalidArgument, queue.ReleaseForRetry(s.ctx, completion, registry.Retry{NotBefore: registry.Moment{AfterMs: year + 1}}))
+			s.done(s.queue().ReleaseForRetry(s.ctx, completion, registry.Retry{NotBefore: registry.Moment{AfterMs: year}}))
+			s.refused(registry.CodeInvalidArgument, s.queue().ReleaseForRetry(s.ctx, completion, registry.Retry{NotBefore: registry.Moment{AfterMs: year + 1}}))
 		},
 	},
 }

@@ -44,7 +44,7 @@ var registrationChecks = []Check{
 		Why:  "spec 4.1: each of the seven that is not declared is appended, in this order",
 		check: func(s *scene) {
 			r := s.register(declaring(s.id("p"), eventType("b"), eventType("a")))
-			wantTypes(s, r, "b", "a", "process.cancel_requested", "process.waiting", "process.resumed",
+			wantTypes(s, r.EventTypes, "b", "a", "process.cancel_requested", "process.waiting", "process.resumed",
 				"process.completed", "process.failed", "process.cancelled", "process.abandoned")
 		},
 	},
@@ -54,7 +54,7 @@ var registrationChecks = []Check{
 		check: func(s *scene) {
 			completed := terminalType("process.completed", registry.StateCompleted, new(pointer("/await_output")))
 			r := s.register(declaring(s.id("p"), completed, eventType("note"), eventType("process.waiting")))
-			wantTypes(s, r, "process.completed", "note", "process.waiting", "process.cancel_requested", "process.resumed",
+			wantTypes(s, r.EventTypes, "process.completed", "note", "process.waiting", "process.cancel_requested", "process.resumed",
 				"process.failed", "process.cancelled", "process.abandoned")
 		},
 	},
@@ -382,10 +382,10 @@ var registrationChecks = []Check{
 	},
 }
 
-func wantTypes(s *scene, record registry.ProcessRecord, names ...string) {
+func wantTypes(s *scene, types []registry.ProcessEventType, names ...string) {
 	s.Helper()
 	var got []string
-	for _, t := range record.EventTypes {
+	for _, t := range types {
 		got = append(got, t.Name)
 	}
 	s.same("the types", got, names)

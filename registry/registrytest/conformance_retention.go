@@ -247,7 +247,6 @@ var retentionChecks = []Check{
 			if !ok {
 				return
 			}
-			const hour = 3_600_000
 			s.refused(registry.CodeInvalidArgument, pruning.SetRetention(s.ctx, registry.RetentionRule{CompletedMs: 1}))
 			rules := []registry.RetentionRule{{CompletedMs: hour}, {Kind: "kept"}}
 			for _, rule := range rules {

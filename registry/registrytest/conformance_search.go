@@ -10,9 +10,7 @@ func (s *scene) searched(query registry.ProcessQuery) []string {
 	for page := (registry.PageRequest{Size: 2}); ; {
 		result, err := s.Registry.(registry.Search).SearchProcesses(s.ctx, query, page)
 		s.done(err)
-		for _, record := range result.Records {
-			ids = append(ids, record.ID)
-		}
+		ids = append(ids, idsOf(result.Records)...)
 		if page.Token = result.NextPageToken; page.Token == "" {
 			equal(s, "the total", result.Total, uint64(len(ids)))
 			return ids

@@ -132,10 +132,7 @@ var wakeChecks = []Check{
 			registration := declaring(s.id("p"), wakeType("wake", registry.WakeSpec{Input: payload(), DedupeKey: registry.DedupeKey{Kind: registry.DedupeConst, Const: "k"}}))
 			registration.WakeTarget = new(s.session("s"))
 			id := s.register(registration).ID
-			first, second := s.append(id, event("wake", `1`, "")).WakeDelivery, s.append(id, event("wake", `2`, "")).WakeDelivery
-			if first == nil || second == nil {
-				s.Fatalf("deliveries %v and %v, want two", first, second)
-			}
+			first, second := s.delivered(id, event("wake", `1`, "")), s.delivered(id, event("wake", `2`, ""))
 			equal(s, "wake_id", second.WakeID, first.WakeID)
 			s.same("wakes", sequencesOf(s.wakesAfter(id, 0)), []uint64{1, 2})
 		},
