@@ -228,6 +228,7 @@ func (g *group) checkAll(c *call) progress {
 				all.failed, firstFailureMs = true, min(firstFailureMs, p.ReadyMs)
 			}
 			all.actionable = all.actionable || m.child == nil && m.recorded(c) == nil && !m.empty && m.err == nil
+			all.Signals = append(all.Signals, p.Signals...) // another wait may take the signal first
 			continue
 		case m.child != nil:
 			children.ProcessIDs = append(children.ProcessIDs, m.child.Child)

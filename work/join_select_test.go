@@ -160,6 +160,20 @@ func TestSelect_UndecodableAnswerDoesNotWin(t *testing.T) {
 	})
 }
 
+func TestSelect_UnreadAnswerWinsAfterItsDeadline(t *testing.T) {
+	var number atomic.Uint64
+	playTree(t, func(ctx context.Context, s script) (any, error) {
+		question := work.Question[bool](ctx, s.run, "ok?", 30*time.Second, func(_ context.Context, n uint64) error { number.Store(n); return nil })
+		reminder := work.Timer(ctx, s.run, "reminder", 20*time.Second)
+		time.Sleep(time.Minute)
+		first, err := work.Select(ctx, question, reminder)
+		return first == question, err
+	}, func(s *treeScenario) {
+		time.AfterFunc(10*time.Second, func() { _ = work.Answer(s.Context(), s.r, "job", number.Load(), true) })
+		s.completes("true")
+	})
+}
+
 func TestSelect_LosersRemainPending(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		approval, child := work.OnSignal[string](ctx, s.run, "approve"), s.spawn(ctx, task{Name: "child", Took: 2 * time.Minute})

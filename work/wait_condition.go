@@ -29,7 +29,7 @@ func progressOf(state jobs.WaitState) progress {
 // awaitReady blocks until a timer, signal wait or question is ready.
 func (c *call) awaitReady(ctx context.Context, check func(*call) progress) (p progress, err error) {
 	p = check(c)
-	if p.Listens() {
+	if p.Listens() && p.Offer == nil {
 		err = c.read(ctx, c.fresh)
 		p = check(c)
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -73,5 +74,14 @@ func TestStop_LeavesTimeOnlyForACleanup(t *testing.T) {
 		if finishes := c.stop.Output(job, false, 1) != nil; finishes != c.stop.Requested() {
 			t.Errorf("%s: after the cleanup, finishes is %v", name, finishes)
 		}
+	}
+}
+
+// A select that blocks while a member is ready must still be woken if another wait takes the signal.
+func TestCheckSignal_ListensWhileItOffers(t *testing.T) {
+	signal := registry.ProcessEvent{Sequence: 1, EventType: rules.EventSignal, Payload: registry.JSON(`{"name":"go"}`)}
+	replay := journal.NewReplay(journal.Load([]registry.ProcessEvent{signal}), 0, false)
+	if state := CheckSignal(replay, "go", "go"); state.Offer == nil || !state.Listens() {
+		t.Errorf("got %+v, want an offer and a condition", state)
 	}
 }

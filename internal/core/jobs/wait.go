@@ -23,7 +23,8 @@ const FailureNoAnswer = "no_answer"
 
 // WaitState is the state of a wait that has no recorded outcome.
 type WaitState struct {
-	// Condition is what the wait needs, while Outcome is nil.
+	// Condition is what the wait needs, while Outcome is nil. A signal wait or an unclosed question also has
+	// it beside an Outcome, because another wait may take the signal, and an answer may be stored but unread.
 	Condition
 	// Outcome is the entry that ends the wait, which has been ready since ReadyMs.
 	Outcome *journal.Entry
@@ -46,28 +47,29 @@ func CheckTimer(path journal.Path, dueMs, nowMs uint64) WaitState {
 
 // CheckSignal returns the state of a wait for a signal.
 func CheckSignal(replay *journal.Replay, path journal.Path, name string) WaitState {
-	signal := replay.NextSignal(name)
+	condition, signal := Condition{Signals: []string{name}}, replay.NextSignal(name)
 	if signal == nil {
-		return WaitState{Condition: Condition{Signals: []string{name}}}
+		return WaitState{Condition: condition}
 	}
 	received := &journal.Entry{Kind: journal.KindReceived, Path: path, Signal: name, Ordinal: signal.Ordinal}
-	return WaitState{Outcome: received, ReadyMs: signal.AtMs, Offer: signal}
+	return WaitState{Condition: condition, Outcome: received, ReadyMs: signal.AtMs, Offer: signal}
 }
 
 // CheckQuestion returns the state of the round of a question that has been sent with a number. It
 // offers even an answer that has been skipped, which [journal.Journal.Closing] tells.
 func CheckQuestion(j *journal.Journal, path journal.Path, number, deadlineMs, nowMs uint64) WaitState {
+	condition := Condition{Questions: []string{path.String()}, UntilMs: deadlineMs}
 	closing, _ := j.Closing(number)
 	switch {
 	case closing == nil && nowMs < deadlineMs:
-		return WaitState{Condition: Condition{Questions: []string{path.String()}, UntilMs: deadlineMs}}
+		return WaitState{Condition: condition}
 	case closing != nil && closing.Answer() != nil:
 		return WaitState{Outcome: &journal.Entry{Kind: journal.KindAnswered, Path: path, Question: number}, ReadyMs: closing.AtMs, Offer: closing}
 	}
 	expired := &journal.Entry{Kind: journal.KindExpired, Path: path, Error: &journal.Error{Code: FailureNoAnswer, Message: ErrNoAnswer.Error()}}
 	state := WaitState{Outcome: expired, ReadyMs: deadlineMs}
 	if closing == nil {
-		state.Closing = journal.Closing(number, nil, number)
+		state.Condition, state.Closing = condition, journal.Closing(number, nil, number)
 	}
 	return state
 }
