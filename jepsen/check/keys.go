@@ -182,6 +182,10 @@ func (m *keyModel) checkHolders() {
 // firstClaimMs returns the time of a job's first lease grant on the cluster's clock, or 0 if the
 // record may no longer list it.
 func firstClaimMs(r *registry.ProcessRecord) uint64 {
+	// A stopping worker releases an unstarted job without a past lease. Only the start shows that claim.
+	if leases := r.Runs.PastLeases; r.FirstStarted != nil && len(leases) > 0 && r.FirstStarted.StartedAtMs < leases[0].ClaimedAtMs {
+		return r.FirstStarted.StartedAtMs
+	}
 	if leases := r.Runs.PastLeases; len(leases) > 0 && len(leases) < registry.MaxPastLeases {
 		return leases[0].ClaimedAtMs
 	}

@@ -113,3 +113,16 @@ func TestWhatWentWrongWithAKeyIsFound(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckKeys_ClaimThatWasReleasedUnstarted(t *testing.T) {
+	h := keyHistory(history.UntilStartedKey)
+	first := h.Jobs[0].Record
+	first.Runs.PastLeases[0].ClaimedAtMs = 65 // after the second job was created
+	if violations, _, _ := checkKeys(newView(h, Options{})); len(violations) == 0 {
+		t.Fatal("the key was free before the first claim")
+	}
+	first.FirstStarted = &registry.ProcessStarted{StartedAtMs: 28}
+	if violations, _, _ := checkKeys(newView(h, Options{})); len(violations) > 0 {
+		t.Error(violations)
+	}
+}

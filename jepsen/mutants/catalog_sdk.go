@@ -14,6 +14,14 @@ func ofSDKs() []Mutant {
 		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: new}}, Run: Run{"sdk", "none", 30 * time.Second, broken}}
 	}
 	return []Mutant{
+		mutant("submit_twice", "a repeated submission creates another job",
+			"internal/app/jobapi/submit.go", `registrations[i] = job`, `job.ID += time.Now().Format("-150405.000000"); registrations[i] = job`, check.SubmittedOnce),
+		mutant("journal_short", "a poll omits the last call of the journal",
+			"internal/app/jobapi/poll.go", `= page.Journal, page.Trace,`, `= page.Journal[:max(0, len(page.Journal)-1)], page.Trace,`, check.StepsAreKept),
+		mutant("signal_repeat", "a repeated signal is stored again",
+			"internal/app/jobapi/signal.go", `signalKey + in.RequestId}`, `signalKey + in.RequestId + rand.Text()}`, check.SignalsArrive),
+		mutant("child_id", "a parent gets its child's ID in place of its result",
+			"internal/app/jobapi/replay.go", `resultOf(&child)`, "[]byte(`\"` + child.ID + `\"`), nil", check.ChildrenArrive),
 		mutant("stream_unfenced", "a stream accepts the text of a superseded attempt",
 			"fsm/stream.go", `checkFence(Command{Fence: &w.Fence}, p, true)`, `(*registry.Error)(nil)`, check.SupersededIsFenced, check.ReadersGetAllText),
 		mutant("stream_repeat", "a repeated stream write is stored again",

@@ -52,6 +52,16 @@ func TestEveryMutantIsInTheTableOfTheDocs(t *testing.T) {
 	}
 }
 
+func TestCatalog_NamesAreUnique(t *testing.T) {
+	seen := make(map[string]bool)
+	for _, m := range append(All(), Rules()...) {
+		if seen[m.Name] {
+			t.Errorf("two mutants are named %s", m.Name)
+		}
+		seen[m.Name] = true
+	}
+}
+
 func TestChoosing(t *testing.T) {
 	names := func(chosen []Mutant) (names []string) {
 		for _, m := range chosen {

@@ -23,8 +23,8 @@ const (
 	// Each language has this many workers, and one client with this many unfinished jobs. A bound
 	// on the jobs, unlike a rate, leaves a slow machine no backlog to drain.
 	workersPerLanguage, jobsPerClient = 2, 10
-	// The shares of responses that are dropped during the load.
-	clientLossPercent, workerLossPercent = 8, 2
+	// lossPercent is the share of responses that are dropped during the load.
+	lossPercent = 8
 	// finishTimeout bounds finishing the jobs after the load.
 	finishTimeout = 90 * time.Second
 )
@@ -114,10 +114,10 @@ func New(ctx context.Context, options Options) (*Load, error) {
 // faults. They then keep running for [Load.Finish].
 func (l *Load) Start(load context.Context) {
 	for _, in := range l.languages {
-		client, _ := l.newProgram(load, in, "client", 1, clientLossPercent)
+		client, _ := l.newProgram(load, in, "client", 1)
 		l.clients.run(func(ctx context.Context) error { return l.runClient(ctx, load, client) })
 		for number := range workersPerLanguage {
-			worker, network := l.newProgram(load, in, "worker", number+1, workerLossPercent)
+			worker, network := l.newProgram(load, in, "worker", number+1)
 			l.workers.run(func(ctx context.Context) error {
 				return l.supervise(ctx, load, worker, func(p *process) syscall.Signal { return l.harmWorker(load, p, network) })
 			})
@@ -127,7 +127,7 @@ func (l *Load) Start(load context.Context) {
 }
 
 // newProgram returns a worker or client, with its own gateway.
-func (l *Load) newProgram(load context.Context, in language, role string, number int, lossPercent int32) (program, *gateway) {
+func (l *Load) newProgram(load context.Context, in language, role string, number int) (program, *gateway) {
 	name := fmt.Sprint(in.name, "-", role, number)
 	network := newGateway(len(l.Addrs), l.HTTPAddr, func(call string, of lease) {
 		l.mu.Lock()

@@ -81,7 +81,9 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 		return err
 	}
 	w.random = rand.New(rand.NewPCG(w.Seed, 0))
-	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(noteRejections, w.dropLease))}
+	ctx, shutdown := newShutdown(ctx)
+	defer shutdown.stop()
+	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(noteRejections, w.dropLease, shutdown.interruptClaim))}
 	if w.CA != "" {
 		options = append(options, client.WithTLS(client.TLSFiles{CA: w.CA}), client.WithToken(w.Token))
 	}
@@ -104,14 +106,12 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	// Roots are strict, and their branches are lenient with derived keys.
 	work.HandleWith(trees, RootKind, w.handleTree, work.HandlerVersion(1))
 	work.Handle(trees, BranchKind, w.handleTree)
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
 	stopped := make(chan error)
 	for _, each := range []*work.Worker{worker, trees} {
 		go func() { stopped <- each.Run(ctx) }()
 	}
 	err = <-stopped
-	stop()
+	shutdown.stop()
 	return errors.Join(err, <-stopped)
 }
 
