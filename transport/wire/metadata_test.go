@@ -31,3 +31,13 @@ func TestTrailersWithoutAnswerInfo(t *testing.T) {
 		}
 	}
 }
+
+func TestAcceptLargeValues_ReachesTheServer(t *testing.T) {
+	sent, _ := metadata.FromOutgoingContext(AcceptLargeValues(t.Context()))
+	if !AcceptsLargeValues(metadata.NewIncomingContext(t.Context(), sent)) {
+		t.Errorf("a call with the metadata %v does not accept large values", sent)
+	}
+	if AcceptsLargeValues(t.Context()) {
+		t.Error("a call without metadata accepts large values")
+	}
+}
