@@ -95,9 +95,14 @@ type attempt struct {
 	steps   []*step
 }
 
-type step struct {
+// place identifies a step across the attempts of a job.
+type place struct {
 	name  string
 	index int
+}
+
+type step struct {
+	place
 	span
 }
 
@@ -196,7 +201,7 @@ func (a *attempt) record(now time.Duration, report probe.Report) {
 			a.lost = now
 		}
 	case probe.StepBegan:
-		a.steps = append(a.steps, &step{report.Name, report.Index, span{from: now}})
+		a.steps = append(a.steps, &step{place{report.Name, report.Index}, span{from: now}})
 	case probe.StepReturned:
 		for _, s := range a.steps {
 			if s.name == report.Name && s.to == 0 {

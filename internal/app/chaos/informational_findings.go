@@ -74,10 +74,6 @@ const (
 
 // keysOfRepeats classifies each step of one job that ran more than once.
 func keysOfRepeats(attempts []*attempt, requests []*payment) map[string]repeatKeys {
-	type place struct {
-		name  string
-		index int
-	}
 	runs := make(map[place][][]string)
 	for _, a := range attempts {
 		for _, s := range a.steps {
@@ -87,7 +83,7 @@ func keysOfRepeats(attempts []*attempt, requests []*payment) map[string]repeatKe
 					keys = append(keys, p.key)
 				}
 			}
-			runs[place{s.name, s.index}] = append(runs[place{s.name, s.index}], slices.Compact(keys))
+			runs[s.place] = append(runs[s.place], slices.Compact(keys))
 		}
 	}
 	repeats := make(map[string]repeatKeys)

@@ -3,6 +3,7 @@
 package chaos
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,7 +93,7 @@ func (r *run) playRound(ctx context.Context, number int) (_ *history, err error)
 		return nil, fmt.Errorf("%w; see %s", err, logPath(r.Dir, nodesLog))
 	}
 	if err := d.play(ctx); err != nil || ctx.Err() != nil {
-		return nil, firstCause(ctx, err)
+		return nil, cmp.Or(context.Cause(ctx), err) // once the context has ended, other errors follow from that
 	}
 	err = d.readJobs(ctx)
 	// Late reports must not change a history that is being checked.
@@ -100,14 +101,6 @@ func (r *run) playRound(ctx context.Context, number int) (_ *history, err error)
 	defer d.mu.Unlock()
 	clear(d.byID)
 	return d.history, err
-}
-
-// firstCause prefers the reason for which the context has ended: other errors follow from it.
-func firstCause(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return err
 }
 
 func (d *round) makeCluster(data string) (err error) {

@@ -16,10 +16,6 @@ func uninterruptedSteps(rounds []*history) (found []Finding) {
 	interrupted := make(map[string]map[string]bool) // by kind and step name
 	for _, h := range rounds {
 		for _, attempts := range h.byJob {
-			type place struct {
-				name  string
-				index int
-			}
 			atRisk := make(map[place]bool)
 			for _, a := range attempts {
 				kind := cmp.Or(a.kind, noKind)
@@ -27,11 +23,11 @@ func uninterruptedSteps(rounds []*history) (found []Finding) {
 					interrupted[kind] = make(map[string]bool)
 				}
 				for _, s := range a.steps {
-					interrupted[kind][s.name] = interrupted[kind][s.name] || atRisk[place{s.name, s.index}]
+					interrupted[kind][s.name] = interrupted[kind][s.name] || atRisk[s.place]
 				}
 				if h.struck(a) {
 					for _, s := range a.steps {
-						atRisk[place{s.name, s.index}] = true
+						atRisk[s.place] = true
 					}
 				}
 			}

@@ -97,21 +97,14 @@ var yamlMistakes = []struct {
 	{regexp.MustCompile("^```"), "remove the Markdown code fence"},
 }
 
-// findMistake returns the first of yamlMistakes in a file that could not be parsed, or nil.
-func (c *configFile) findMistake(content []byte) error {
+// syntaxError reports the first of yamlMistakes in the file, or else the parser's error.
+func (c *configFile) syntaxError(content []byte, err error) error {
 	for i, line := range bytes.Split(content, []byte{'\n'}) {
 		for _, mistake := range yamlMistakes {
 			if mistake.line.Match(line) {
 				return c.errorf(i+1, "", "%s", mistake.advice)
 			}
 		}
-	}
-	return nil
-}
-
-func (c *configFile) syntaxError(content []byte, err error) error {
-	if mistake := c.findMistake(content); mistake != nil {
-		return mistake
 	}
 	line, text := 0, err.Error()
 	if at := yamlLine.FindStringSubmatch(text); at != nil {

@@ -2,6 +2,7 @@ package config
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -89,10 +90,7 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.DurationVar(&s.streamRetention, "stream-retention", cluster.DefaultStreamRetention, "how long output streams are retained after their job has finished")
 	flags.StringVar(&s.streamOrigins, "stream-origins", "", OriginsUsage)
 
-	own := []string{"id", "data-dir", "addr", "peers", "join", "advertise-addr", "http-addr", "insecure", "pprof", "audit-all", "heartbeat-timeout", "election-timeout",
-		"leader-lease-timeout", "snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "state-quota", "append-limit",
-		"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata",
-		"value-store", "value-grace", "stream-retention", "stream-origins"}
+	own := slices.DeleteFunc(Names(), func(name string) bool { return strings.HasPrefix(name, "tls-") || strings.HasPrefix(name, "log-") })
 	FromEnv(flags, append([]string{"config"}, own...)...)
 	FromFile(flags, own...)
 	return s

@@ -50,10 +50,7 @@ func (s *Settings) Resolve() (node.Config, error) {
 	if s.holdFormat > fsm.NewestFormat {
 		return node.Config{}, invalid("--hold-format", "--hold-format is %d, but this version supports formats only up to %d: remove the flag", s.holdFormat, fsm.NewestFormat)
 	}
-	if err := s.checkTZData(); err != nil {
-		return node.Config{}, err
-	}
-	if err := s.checkTunables(); err != nil {
+	if err := cmp.Or(s.checkTZData(), s.checkTunables()); err != nil {
 		return node.Config{}, err
 	}
 	if s.valueStore != "" {
@@ -127,8 +124,7 @@ func (s *Settings) checkTLS() error {
 	}
 	for _, file := range files {
 		// An error from OpenNode either starts with the path or is a PathError for it.
-		var system *fs.PathError
-		if err != nil && (errors.As(err, &system) && system.Path == file.path || strings.HasPrefix(err.Error(), file.path)) {
+		if system, ok := errors.AsType[*fs.PathError](err); err != nil && (ok && system.Path == file.path || strings.HasPrefix(err.Error(), file.path)) {
 			return transient(file.flag, "%v", err)
 		}
 	}

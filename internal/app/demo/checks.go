@@ -79,8 +79,7 @@ func (d *demo) lateWrite(ctx context.Context, stale *registry.ProcessLease) erro
 
 // awaitAll waits until all jobs have finished, and reports the workers' progress.
 func (d *demo) awaitAll(ctx context.Context, ids []string) error {
-	again := time.NewTicker(pollInterval)
-	defer again.Stop()
+	again := time.Tick(pollInterval)
 	for len(ids) > 0 {
 		record, err := d.client.GetProcess(ctx, ids[0])
 		if err != nil {
@@ -95,7 +94,7 @@ func (d *demo) awaitAll(ctx context.Context, ids []string) error {
 			if event.Action == actionCompleted {
 				d.logf("  %s sent %s", event.Worker, event.ID)
 			}
-		case <-again.C:
+		case <-again:
 		case <-ctx.Done():
 			return fmt.Errorf("%s did not finish: %w", ids[0], ctx.Err())
 		}

@@ -4,11 +4,10 @@ package demo
 
 import (
 	"bufio"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os/exec"
+	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
@@ -33,36 +32,29 @@ func (e workerEvent) age() time.Duration { return time.Since(time.UnixMilli(e.At
 // workerPool manages the worker processes and merges their events.
 type workerPool struct {
 	binary, addrs string
-	workers       map[string]*workerProcess
+	workers       map[string]*exec.Cmd
 	// events delivers the workers' events until closed is closed.
 	events chan workerEvent
 	closed chan struct{}
-}
-
-type workerProcess struct {
-	command *exec.Cmd
-	// read is closed when the worker's stdout has been drained.
-	read chan struct{}
+	// readers is done when the stdout of every worker has been drained.
+	readers sync.WaitGroup
 }
 
 func newWorkerPool(binary, addrs string) *workerPool {
-	return &workerPool{binary: binary, addrs: addrs, workers: make(map[string]*workerProcess), events: make(chan workerEvent), closed: make(chan struct{})}
+	return &workerPool{binary: binary, addrs: addrs, workers: make(map[string]*exec.Cmd), events: make(chan workerEvent), closed: make(chan struct{})}
 }
 
 func (p *workerPool) start(name string) error {
-	w := &workerProcess{exec.Command(p.binary, "demo", "--worker", name, "--addrs", p.addrs), make(chan struct{})}
-	stdout, err := w.command.StdoutPipe()
+	w := exec.Command(p.binary, "demo", "--worker", name, "--addrs", p.addrs)
+	stdout, err := w.StdoutPipe()
 	if err == nil {
-		err = localcluster.Spawn(w.command)
+		err = localcluster.Spawn(w)
 	}
 	if err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
 	p.workers[name] = w
-	go func() {
-		defer close(w.read)
-		p.relay(stdout)
-	}()
+	p.readers.Go(func() { p.relay(stdout) })
 	return nil
 }
 
@@ -79,19 +71,9 @@ func (p *workerPool) relay(stdout io.Reader) {
 	}
 }
 
-// next returns the next event of any worker.
-func (p *workerPool) next(ctx context.Context) (workerEvent, error) {
-	select {
-	case event := <-p.events:
-		return event, nil
-	case <-ctx.Done():
-		return workerEvent{}, errors.New("the workers stopped reporting progress")
-	}
-}
-
 // kill kills a worker and reaps it, because the other workers would not consider a zombie dead.
 func (p *workerPool) kill(name string) error {
-	process := p.workers[name].command.Process
+	process := p.workers[name].Process
 	if err := process.Kill(); err != nil {
 		return err
 	}
@@ -102,10 +84,10 @@ func (p *workerPool) kill(name string) error {
 func (p *workerPool) close() {
 	close(p.closed)
 	for _, w := range p.workers {
-		_ = w.command.Process.Kill()
+		_ = w.Process.Kill()
 	}
+	p.readers.Wait()
 	for _, w := range p.workers {
-		<-w.read
-		_ = w.command.Wait()
+		_ = w.Wait()
 	}
 }

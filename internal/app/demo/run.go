@@ -52,6 +52,7 @@ type demo struct {
 	started  time.Time
 	progress func(elapsed time.Duration, line string)
 	cluster  *localcluster.Cluster
+	killed   *localcluster.Node
 	client   clusterClient
 	workers  *workerPool
 	report   Report

@@ -62,8 +62,7 @@ func (d *demo) submit(ctx context.Context) (ids []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	d.report.KilledLeader = d.cluster.Node(leader).ID
-	d.logf("%s is the leader; every write reaches a quorum before it is acknowledged", d.report.KilledLeader)
+	d.logf("%s is the leader; every write reaches a quorum before it is acknowledged", d.cluster.Node(leader).ID)
 	for i := range emailCount {
 		id := fmt.Sprintf("email-%d", i+1)
 		if _, err := work.Submit(ctx, d.client, jobKind, nil, work.ID(id)); err != nil {
@@ -78,15 +77,16 @@ func (d *demo) submit(ctx context.Context) (ids []string, err error) {
 // follow reports the workers' progress until done returns true for an event.
 func (d *demo) follow(ctx context.Context, done func(workerEvent) bool) error {
 	for {
-		event, err := d.workers.next(ctx)
-		if err != nil {
-			return err
-		}
-		if event.Action == actionCompleted {
-			d.logf("  %s sent %s", event.Worker, event.ID)
-		}
-		if done(event) {
-			return nil
+		select {
+		case event := <-d.workers.events:
+			if event.Action == actionCompleted {
+				d.logf("  %s sent %s", event.Worker, event.ID)
+			}
+			if done(event) {
+				return nil
+			}
+		case <-ctx.Done():
+			return errors.New("the workers stopped reporting progress")
 		}
 	}
 }
@@ -106,8 +106,9 @@ func (d *demo) killLeader(ctx context.Context, completed map[string]bool) error 
 	if err != nil {
 		return err
 	}
-	d.report.KilledLeader = d.cluster.Node(leader).ID
-	if err := d.cluster.Node(leader).Kill(); err != nil {
+	d.killed = d.cluster.Node(leader)
+	d.report.KilledLeader = d.killed.ID
+	if err := d.killed.Kill(); err != nil {
 		return err
 	}
 	killed := time.Now()
@@ -169,13 +170,8 @@ func (d *demo) killWorker(ctx context.Context) error {
 
 // restartKilled restarts the killed node and compares the state of all nodes.
 func (d *demo) restartKilled(ctx context.Context) error {
-	for _, n := range d.cluster.Nodes() {
-		if n.ID != d.report.KilledLeader {
-			continue
-		}
-		if err := errors.Join(n.Start(), n.AwaitReady(ctx)); err != nil {
-			return err
-		}
+	if err := errors.Join(d.killed.Start(), d.killed.AwaitReady(ctx)); err != nil {
+		return err
 	}
 	d.logf("restarted %s from its data directory", d.report.KilledLeader)
 	d.check(d.statesAgree(ctx), "all %d nodes have identical state, including the one that was killed", Nodes)

@@ -28,27 +28,27 @@ const identifyTimeout = 10 * time.Second
 func identify(conn net.Conn) (from string, first []byte, err error) {
 	conn.SetReadDeadline(time.Now().Add(identifyTimeout))
 	defer conn.SetReadDeadline(time.Time{})
-	first = make([]byte, 1, recordHeader)
-	if _, err := io.ReadFull(conn, first); err != nil {
+	var read bytes.Buffer
+	if _, err := io.CopyN(&read, conn, 1); err != nil {
 		return "", nil, err
 	}
-	if first[0] != tlsRecord {
-		return Clients, first, nil
+	if read.Bytes()[0] != tlsRecord {
+		return Clients, read.Bytes(), nil
 	}
-	if first, err = readMore(conn, first, recordHeader); err != nil {
+	if _, err := io.CopyN(&read, conn, recordHeader-1); err != nil {
 		return "", nil, err
 	}
-	n := int(binary.BigEndian.Uint16(first[3:]))
+	n := int64(binary.BigEndian.Uint16(read.Bytes()[3:]))
 	if n > maxRecordLength {
 		return "", nil, errors.New("TLS record too large")
 	}
-	if first, err = readMore(conn, first, recordHeader+n); err != nil {
+	if _, err := io.CopyN(&read, conn, n); err != nil {
 		return "", nil, err
 	}
 	from = Clients
 	seen := errors.New("seen")
 	// Let crypto/tls parse the ClientHello, and abort before it responds.
-	err = tls.Server(oneWay{bytes.NewReader(first)}, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	err = tls.Server(oneWay{bytes.NewReader(read.Bytes())}, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if slices.Contains(hello.SupportedProtos, nodeProtocol) {
 			from = hello.ServerName
 		}
@@ -57,15 +57,7 @@ func identify(conn net.Conn) (from string, first []byte, err error) {
 	if !errors.Is(err, seen) {
 		return "", nil, err
 	}
-	return from, first, nil
-}
-
-// readMore extends have to want bytes.
-func readMore(conn net.Conn, have []byte, want int) ([]byte, error) {
-	all := make([]byte, want)
-	copy(all, have)
-	_, err := io.ReadFull(conn, all[len(have):])
-	return all, err
+	return from, read.Bytes(), nil
 }
 
 // oneWay is a read-only connection that discards writes.

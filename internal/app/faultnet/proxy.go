@@ -2,8 +2,10 @@ package faultnet
 
 import (
 	"errors"
+	"maps"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -181,7 +183,7 @@ func (p *Proxy) gate(link Link) *gate {
 	defer p.mu.Unlock()
 	g := p.gates[link]
 	if g == nil {
-		g = newGate()
+		g = &gate{changed: make(chan struct{}), sessions: make(map[*session]struct{})}
 		p.gates[link] = g
 	}
 	return g
@@ -210,10 +212,7 @@ func (p *Proxy) LoseAnswers(perMille int) { p.lost.Store(int32(perMille)) }
 // Heal implements Network.
 func (p *Proxy) Heal() error {
 	p.mu.Lock()
-	var all []*gate
-	for _, g := range p.gates {
-		all = append(all, g)
-	}
+	all := slices.Collect(maps.Values(p.gates))
 	p.mu.Unlock()
 	for _, g := range all {
 		if rule, _ := g.look(); rule != (Rule{}) {
@@ -239,10 +238,7 @@ func (p *Proxy) Close() error {
 	for conn := range p.open {
 		conn.Close()
 	}
-	gates := make([]*gate, 0, len(p.gates))
-	for _, g := range p.gates {
-		gates = append(gates, g)
-	}
+	gates := slices.Collect(maps.Values(p.gates))
 	p.fronts = nil
 	p.mu.Unlock()
 	for _, g := range gates {

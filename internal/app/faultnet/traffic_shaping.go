@@ -1,7 +1,9 @@
 package faultnet
 
 import (
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 )
@@ -17,10 +19,6 @@ type gate struct {
 	// changed is closed and replaced with every new rule.
 	changed  chan struct{}
 	sessions map[*session]struct{}
-}
-
-func newGate() *gate {
-	return &gate{changed: make(chan struct{}), sessions: make(map[*session]struct{})}
 }
 
 func (g *gate) set(rule Rule) {
@@ -52,10 +50,7 @@ func (g *gate) leave(s *session) {
 // reset resets every connection on the link.
 func (g *gate) reset() {
 	g.mu.Lock()
-	var all []*session
-	for s := range g.sessions {
-		all = append(all, s)
-	}
+	all := slices.Collect(maps.Keys(g.sessions))
 	g.mu.Unlock()
 	for _, s := range all {
 		s.reset()
@@ -98,22 +93,18 @@ func (p *pacer) pass(arrived time.Time, size int, done <-chan struct{}) bool {
 			due = p.due
 		}
 		if wait := time.Until(due); wait > 0 {
-			timer := time.NewTimer(wait)
 			select {
-			case <-timer.C:
+			case <-time.After(wait):
 			case <-changed:
-				timer.Stop()
 				continue
 			case <-done:
-				timer.Stop()
 				return false
 			}
 		}
 		p.due = due
 		if rule.BytesPerSecond > 0 {
 			// The segment occupies the link for its transmission time.
-			now := time.Now()
-			p.due = now.Add(time.Duration(size) * time.Second / time.Duration(rule.BytesPerSecond))
+			p.due = time.Now().Add(time.Duration(size) * time.Second / time.Duration(rule.BytesPerSecond))
 		}
 		return true
 	}

@@ -3,6 +3,7 @@
 package junit
 
 import (
+	"cmp"
 	"encoding/xml"
 	"os"
 	"strconv"
@@ -58,9 +59,7 @@ func WriteFile(path, name string, seconds float64, cases []Case) error {
 	// The schemas allow no exponent in a duration, and some allow no zone in a timestamp.
 	s := suite{Name: name, Tests: len(cases), Seconds: strconv.FormatFloat(seconds, 'f', 3, 64), Timestamp: began.UTC().Format("2006-01-02T15:04:05")}
 	for _, c := range cases {
-		if c.Class == "" {
-			c.Class = name
-		}
+		c.Class = cmp.Or(c.Class, name)
 		switch {
 		case c.Error != nil:
 			s.Errors++

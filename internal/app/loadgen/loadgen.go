@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -121,9 +122,15 @@ func Run(ctx context.Context, r registry.Registry, config Config) (Result, error
 	for _, c := range callers {
 		working.Go(func() { c.repeat(ctx) })
 	}
-	stop := shared.report(callers)
-	working.Wait()
-	stop()
+	finished := make(chan struct{})
+	go func() {
+		working.Wait()
+		close(finished)
+	}()
+	if config.Progress != nil {
+		shared.report(callers, finished)
+	}
+	<-finished
 	return shared.result(callers), nil
 }
 
@@ -145,23 +152,15 @@ func newCallers(shared *run) []*caller {
 const maxSetups = 64
 
 func setUpAll(ctx context.Context, callers []*caller, setUp setUpWorkload) error {
-	var first error
-	var once sync.Once
-	var working sync.WaitGroup
-	slots := make(chan struct{}, maxSetups)
+	var setups errgroup.Group
+	setups.SetLimit(maxSetups)
 	for _, c := range callers {
-		working.Go(func() {
-			slots <- struct{}{}
-			defer func() { <-slots }()
-			workload, err := setUp(ctx, c)
-			if err != nil {
-				once.Do(func() { first = err })
-			}
-			c.workload = workload
+		setups.Go(func() (err error) {
+			c.workload, err = setUp(ctx, c)
+			return err
 		})
 	}
-	working.Wait()
-	return first
+	return setups.Wait()
 }
 
 // repeat repeats the workload until the run is over.
@@ -207,35 +206,22 @@ func (c *caller) record(due, done time.Time, ops uint64, err error) {
 	_ = c.latency.RecordValue(us) // fails only beyond the limits
 }
 
-// report calls Progress about once a second until it is stopped.
-func (r *run) report(callers []*caller) (stop func()) {
-	if r.config.Progress == nil {
-		return func() {}
-	}
-	done, stopped := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(stopped)
-		ticker := time.NewTicker(time.Second)
-		defer ticker.Stop()
-		for {
-			select {
-			case <-done:
-				return
-			case <-ticker.C:
-				p := Progress{Elapsed: time.Since(r.begin), WarmingUp: time.Now().Before(r.measureFrom)}
-				for _, c := range callers {
-					c.mu.Lock()
-					p.Iterations += c.iterations
-					p.Errors += c.failed
-					c.mu.Unlock()
-				}
-				r.config.Progress(p)
+// report calls Progress about once a second until finished is closed.
+func (r *run) report(callers []*caller, finished <-chan struct{}) {
+	for ticks := time.Tick(time.Second); ; {
+		select {
+		case <-finished:
+			return
+		case <-ticks:
+			p := Progress{Elapsed: time.Since(r.begin), WarmingUp: time.Now().Before(r.measureFrom)}
+			for _, c := range callers {
+				c.mu.Lock()
+				p.Iterations += c.iterations
+				p.Errors += c.failed
+				c.mu.Unlock()
 			}
+			r.config.Progress(p)
 		}
-	}()
-	return func() {
-		close(done)
-		<-stopped
 	}
 }
 

@@ -1,6 +1,7 @@
 package localcluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,9 +60,7 @@ type Cluster struct {
 
 // NewCluster allocates ports and creates the directories. It starts no processes.
 func NewCluster(options Options) (*Cluster, error) {
-	if options.Nodes == 0 {
-		options.Nodes = 3
-	}
+	options.Nodes = cmp.Or(options.Nodes, 3)
 	dir, err := filepath.Abs(options.Dir)
 	if err != nil {
 		return nil, err

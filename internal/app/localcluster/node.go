@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -79,7 +80,6 @@ func (n *Node) Twin() (*Node, error) {
 // running is one run of a node's process.
 type running struct {
 	command *exec.Cmd
-	log     *os.File
 	// ended is closed once the process has been reaped; err is its exit error.
 	ended chan struct{}
 	err   error
@@ -98,7 +98,8 @@ func (n *Node) Start() error {
 		"--addr", n.Bind, "--http-addr", n.HTTPAddr)
 	argv = append(append(argv, n.args...), n.extra...)
 	r.command = exec.Command(argv[0], argv[1:]...)
-	r.command.Env = append(cleanEnv(), n.env...)
+	inherited := slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "HOLDFAST_") })
+	r.command.Env = append(inherited, n.env...)
 	// A node must not depend on the caller's working directory.
 	r.command.Dir = filepath.Dir(n.logPath)
 	if n.stderr != nil {
@@ -108,36 +109,18 @@ func (n *Node) Start() error {
 		if err != nil {
 			return err
 		}
-		r.log, r.command.Stderr = log, log
+		defer log.Close() // the process gets its own descriptor
+		r.command.Stderr = log
 	}
 	if err := Spawn(r.command); err != nil {
-		return errors.Join(fmt.Errorf("start node %s: %w", n.ID, err), r.closeLog())
+		return fmt.Errorf("start node %s: %w", n.ID, err)
 	}
 	n.current = r
 	go func() {
 		r.err = r.command.Wait()
-		r.err = errors.Join(r.err, r.closeLog())
 		close(r.ended)
 	}()
 	return nil
-}
-
-func (r *running) closeLog() error {
-	if r.log == nil {
-		return nil
-	}
-	return r.log.Close()
-}
-
-// cleanEnv returns the environment without the HOLDFAST_ variables.
-func cleanEnv() []string {
-	var env []string
-	for _, entry := range os.Environ() {
-		if len(entry) < 9 || entry[:9] != "HOLDFAST_" {
-			env = append(env, entry)
-		}
-	}
-	return env
 }
 
 // Running reports whether the process was started and has not been stopped, killed or awaited. A
@@ -230,8 +213,6 @@ func (n *Node) Stop() error {
 	if err != nil && !errors.Is(err, os.ErrProcessDone) {
 		return err
 	}
-	limit := time.NewTimer(stopTimeout)
-	defer limit.Stop()
 	select {
 	case <-r.ended:
 		n.forget(r)
@@ -239,7 +220,7 @@ func (n *Node) Stop() error {
 			return fmt.Errorf("node %s exited: %w", n.ID, r.err)
 		}
 		return nil
-	case <-limit.C:
+	case <-time.After(stopTimeout):
 		return errors.Join(fmt.Errorf("node %s did not stop within %v", n.ID, stopTimeout), n.Kill())
 	}
 }
@@ -260,15 +241,14 @@ func (n *Node) AwaitReady(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
-	again := time.NewTicker(pollInterval)
-	defer again.Stop()
+	again := time.Tick(pollInterval)
 	for {
 		err := n.checkReady(ctx)
 		if err == nil {
 			return nil
 		}
 		select {
-		case <-again.C:
+		case <-again:
 		case <-r.ended:
 			return fmt.Errorf("node %s exited: %v; see its log: %s", n.ID, r.err, n.logPath)
 		case <-ctx.Done():

@@ -38,7 +38,7 @@ func FreePorts(distances ...int) (int, error) {
 			return first, nil
 		}
 	}
-	return 0, errNoPorts
+	return 0, errors.New("too few free ports on the loopback address")
 }
 
 // reserve reports whether the port was free, and is now reserved.
@@ -65,8 +65,6 @@ func reserve(port int) bool {
 }
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
-
-var errNoPorts = errors.New("too few free ports on the loopback address")
 
 // FreeAddrs returns unused loopback addresses; see [FreePorts].
 func FreeAddrs(count int) ([]string, error) {

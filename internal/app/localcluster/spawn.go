@@ -11,26 +11,18 @@ import (
 // when the spawning thread exits, and the Go runtime may terminate threads.
 func Spawn(command *exec.Cmd) error {
 	command.SysProcAttr = childAttributes()
-	spawner.start.Do(func() {
-		spawner.requests = make(chan spawnRequest)
-		go func() {
-			runtime.LockOSThread()
-			for request := range spawner.requests {
-				request.done <- request.command.Start()
-			}
-		}()
-	})
 	done := make(chan error, 1)
-	spawner.requests <- spawnRequest{command, done}
+	spawner() <- func() { done <- command.Start() }
 	return <-done
 }
 
-type spawnRequest struct {
-	command *exec.Cmd
-	done    chan error
-}
-
-var spawner struct {
-	start    sync.Once
-	requests chan spawnRequest
-}
+var spawner = sync.OnceValue(func() chan<- func() {
+	calls := make(chan func())
+	go func() {
+		runtime.LockOSThread()
+		for call := range calls {
+			call()
+		}
+	}()
+	return calls
+})

@@ -32,10 +32,8 @@ var errStopping = errors.New("the node is shutting down")
 // checkReady performs one linearizable read, locally or through the leader. A node is ready if that
 // succeeds and it has caught up since it started; until then it cannot contribute to a quorum.
 func (n *Node) checkReady(ctx context.Context) error {
-	select {
-	case <-n.stopping:
+	if n.running.Err() != nil {
 		return errStopping
-	default:
 	}
 	if _, _, self := n.Leader(); self {
 		return n.Read(ctx, func(fsm.View) {})
@@ -57,8 +55,7 @@ func (n *Node) checkReady(ctx context.Context) error {
 
 // AwaitLeader blocks until linearizable reads through this node succeed, or it begins to stop.
 func (n *Node) AwaitLeader(ctx context.Context) error {
-	poll := time.NewTicker(readyPoll)
-	defer poll.Stop()
+	poll := time.Tick(readyPoll)
 	for {
 		attempt, cancel := context.WithTimeout(ctx, readyTimeout)
 		err := n.checkReady(attempt)
@@ -69,9 +66,9 @@ func (n *Node) AwaitLeader(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("no leader available: %w", err)
-		case <-n.stopping:
+		case <-n.running.Done():
 			return errStopping
-		case <-poll.C:
+		case <-poll:
 		}
 	}
 }
@@ -105,14 +102,11 @@ func (n *Node) watchHealth() {
 		if err != nil {
 			wait = healthPollNotReady
 		}
-		again := time.NewTimer(wait)
 		select {
-		case <-n.stopping:
-			again.Stop()
+		case <-n.running.Done():
 			return
-		case <-again.C:
+		case <-time.After(wait):
 		case <-changed:
-			again.Stop()
 		}
 	}
 }

@@ -29,12 +29,7 @@ func (n *Node) newMetrics() *prometheus.Registry {
 	ready := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "holdfast_ready", Help: "1 if linearizable reads through this node succeed, as reported by the health service; otherwise 0.",
 	}, func() float64 {
-		select {
-		case <-n.stopping:
-			return 0
-		default:
-		}
-		if n.ready.Load() {
+		if n.running.Err() == nil && n.ready.Load() {
 			return 1
 		}
 		return 0
@@ -65,8 +60,7 @@ func (n *Node) serveHTTP(ctx context.Context) error {
 	if n.config.HTTPAddr == "" {
 		return nil
 	}
-	var listen net.ListenConfig
-	socket, err := listen.Listen(ctx, "tcp", n.config.HTTPAddr)
+	socket, err := new(net.ListenConfig).Listen(ctx, "tcp", n.config.HTTPAddr)
 	if err != nil {
 		return fmt.Errorf("node %s: HTTP: %w", n.config.ID, err)
 	}

@@ -28,9 +28,8 @@ type Log struct {
 	mu sync.Mutex
 	// reset restores the configured level.
 	reset *time.Timer
-	// recent is a ring buffer; next is the write position once it is full.
+	// recent is the end of the log, at most recentLogBytes long.
 	recent []byte
-	next   int
 }
 
 // NewLog writes lines of this level and above to out, as JSON or as text.
@@ -60,26 +59,17 @@ func (w logWriter) Write(line []byte) (int, error) {
 func (l *Log) keep(line []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	line = line[max(0, len(line)-recentLogBytes):]
-	if room := recentLogBytes - len(l.recent); room > 0 {
-		n := min(room, len(line))
-		l.recent = append(l.recent, line[:n]...)
-		line = line[n:]
-	}
-	for len(line) > 0 {
-		n := copy(l.recent[l.next:], line)
-		l.next = (l.next + n) % len(l.recent)
-		line = line[n:]
-	}
+	l.recent = append(l.recent, line...)
+	l.recent = l.recent[max(0, len(l.recent)-recentLogBytes):]
 }
 
 // Recent returns the last lines.
 func (l *Log) Recent() []byte {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	lines := append(bytes.Clone(l.recent[l.next:]), l.recent[:l.next]...)
+	lines := bytes.Clone(l.recent)
 	if len(l.recent) == recentLogBytes {
-		// The first line is partly overwritten.
+		// The first line may have lost its beginning.
 		lines = lines[bytes.IndexByte(lines, '\n')+1:]
 	}
 	return lines

@@ -133,8 +133,9 @@ type Node struct {
 	// caughtUp is set once the node has applied what the leader had when it
 	// started.
 	caughtUp atomic.Bool
-	// stopping is closed when the node begins to stop.
-	stopping chan struct{}
+	// running is canceled by beginStop when the node begins to stop.
+	running   context.Context
+	beginStop context.CancelFunc
 	// failed is set after an unrecoverable error.
 	failed atomic.Bool
 
@@ -155,10 +156,8 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{
-		config: config, logger: config.Logger.With("node", config.ID),
-		stopping: make(chan struct{}), calls: transport.NewMetrics(),
-	}
+	n := &Node{config: config, logger: config.Logger.With("node", config.ID), calls: transport.NewMetrics()}
+	n.running, n.beginStop = context.WithCancel(context.Background())
 	defer func() {
 		if err != nil {
 			n.undoStart()
@@ -220,9 +219,7 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	sweeping, stop := context.WithCancel(context.Background())
-	n.serving.Go(func() { <-n.stopping; stop() })
-	n.serving.Go(func() { n.values.Sweep(sweeping) })
+	n.serving.Go(func() { n.values.Sweep(n.running) })
 	n.metrics = n.newMetrics()
 	n.serveRPC()
 	if err = n.serveHTTP(ctx); err != nil {
@@ -357,7 +354,7 @@ func (n *Node) HTTPAddr() string { return n.httpAddr }
 
 // undoStart stops what a failed Start has started.
 func (n *Node) undoStart() {
-	close(n.stopping)
+	n.beginStop()
 	if n.public != nil {
 		n.public.Stop()
 		n.internal.Stop()

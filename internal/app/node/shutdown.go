@@ -43,7 +43,7 @@ func (n *Node) close(ctx context.Context) error {
 	if n.failed.Load() {
 		grace, raftLimit = failedStopLimit, failedStopLimit
 	}
-	close(n.stopping)
+	n.beginStop()
 	n.public.Health.Shutdown()
 	n.handOver(ctx)
 	n.drain(ctx, grace)
@@ -96,12 +96,10 @@ func (n *Node) drain(ctx context.Context, grace time.Duration) {
 func (n *Node) stopRaft(limit time.Duration) error {
 	stopped := make(chan error, 1)
 	go func() { stopped <- n.Node.Close() }()
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
 	select {
 	case err := <-stopped:
 		return err
-	case <-timer.C:
+	case <-time.After(limit):
 	}
 	if n.Writes() {
 		return fmt.Errorf("node %s: raft did not stop within %v; its log store is hung", n.config.ID, limit)

@@ -89,9 +89,7 @@ func Start(command Command) (*Process, error) {
 // report. If the lease is lost first, Wait sends SIGTERM, kills the command and its descendants
 // when [Lease.TrustLeft] has elapsed, and returns [Lease.Err].
 func (p *Process) Wait(lease Lease, signals <-chan os.Signal) (code int, lost error) {
-	kill := time.NewTimer(0)
-	kill.Stop()
-	defer kill.Stop()
+	var trustOver <-chan time.Time
 	defer p.kill()
 	leaseLost := lease.Lost()
 	for {
@@ -103,8 +101,8 @@ func (p *Process) Wait(lease Lease, signals <-chan os.Signal) (code int, lost er
 		case <-leaseLost:
 			leaseLost, lost = nil, lease.Err()
 			p.terminate()
-			kill.Reset(lease.TrustLeft())
-		case <-kill.C:
+			trustOver = time.After(lease.TrustLeft())
+		case <-trustOver:
 			p.kill()
 		case err := <-p.exited:
 			if lost != nil {
@@ -156,8 +154,7 @@ func exitCode(state *os.ProcessState, err error) int {
 	if signal, ok := killedBy(state); ok {
 		return 128 + signal
 	}
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
+	if err != nil && !errors.As(err, new(*exec.ExitError)) {
 		// The command succeeded, but its output could not be copied.
 		return exitFailure
 	}
