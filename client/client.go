@@ -179,22 +179,14 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	o.pipeline = !slices.ContainsFunc(o.dial, mayObserveCalls)
-	targets := newTargets(o.connect)
+	targets := &targets{connect: o.connect, byAddr: make(map[string]*target)}
 	o.dial = append(append(who, grpc.WithPerRPCCredentials(targets)), o.dial...)
 	if addrs = rules.Members(addrs); len(addrs) == 0 {
-		targets.close()
 		return nil, invalid("addrs", "address list is empty: give at least one host:port, for example %s", DefaultAddrs)
 	}
-	for _, written := range addrs {
-		addr, err := rules.Address(written)
-		if err != nil {
-			targets.close()
-			return nil, invalid("addrs", "%v", err)
-		}
-		if err := targets.addGiven(addr); err != nil {
-			targets.close()
-			return nil, invalid("addrs", "cannot dial %q: %v", addr, err)
-		}
+	if err := targets.addGiven(addrs); err != nil {
+		targets.close()
+		return nil, err
 	}
 	if fallsBack {
 		devWarning.Do(o.warnOfDev)
@@ -208,7 +200,7 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 	if !o.noSessions {
 		c.sessions = &sessionPool{open: c.OpenSession}
 	}
-	c.watches = newWatchStream(c)
+	c.watches = &watchStream{client: c, watches: make(map[*EventWatch]struct{}), hasWork: make(chan struct{}, 1)}
 	c.ctx, c.close = context.WithCancel(context.Background())
 	return c, nil
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/connectivity"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/wire"
 )
@@ -49,8 +50,8 @@ type targets struct {
 	mu      sync.Mutex
 	closed  bool
 	byAddr  map[string]*target // keys are lowercase, because host names are case-insensitive
-	given   []*target
-	current int // index in given
+	given   []*target          // does not change after Dial, so it can be read without the lock
+	current int                // index in given
 	leader  *target
 	// former is the last discovered leader that failed. failures counts the failures since a given
 	// address last responded. Once all have failed, they may have been replaced, so the former
@@ -66,22 +67,25 @@ type targets struct {
 	seen    seen
 }
 
-func newTargets(connect func(addr string) (*grpc.ClientConn, error)) *targets {
-	return &targets{connect: connect, byAddr: make(map[string]*target)}
-}
-
-func (t *targets) addGiven(addr string) error {
+// addGiven adds the addresses passed to Dial.
+func (t *targets) addGiven(addrs []string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.byAddr[strings.ToLower(addr)] != nil {
-		return nil
+	for _, written := range addrs {
+		addr, err := rules.Address(written)
+		if err != nil {
+			return invalid("addrs", "%v", err)
+		}
+		if t.byAddr[strings.ToLower(addr)] != nil {
+			continue
+		}
+		added, err := t.add(addr)
+		if err != nil {
+			return invalid("addrs", "cannot dial %q: %v", addr, err)
+		}
+		added.given = true
+		t.given = append(t.given, added)
 	}
-	added, err := t.add(addr)
-	if err != nil {
-		return err
-	}
-	added.given = true
-	t.given = append(t.given, added)
 	return nil
 }
 
@@ -242,11 +246,4 @@ func (t *targets) close() {
 	for _, target := range t.byAddr {
 		target.conn.Close()
 	}
-}
-
-// count returns the number of given addresses.
-func (t *targets) count() int {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return len(t.given)
 }

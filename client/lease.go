@@ -19,8 +19,10 @@ import (
 // Always call [Lease.Release] or [Lease.Close]; otherwise the handle keeps renewing the lease until
 // the client is closed.
 type Lease struct {
-	timings
+	leaseOptions
 	registry registry.Registry
+	// lifetime is canceled when the client closes.
+	lifetime context.Context
 	// clock is the boot clock, which continues while the machine is suspended.
 	clock  func() time.Duration
 	logger *slog.Logger
@@ -73,15 +75,13 @@ func (c *Client) Claim(ctx context.Context, processID string, owner registry.Lea
 // Claim is like [Client.Claim] for any registry, such as the in-memory one in tests. The methods of
 // r must return when their context is done.
 func Claim(ctx context.Context, r registry.Registry, processID string, owner registry.LeaseOwnerIdentity, ttl time.Duration, opts ...LeaseOption) (*Lease, error) {
-	o, err := newLeaseOptions(ttl, opts)
-	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err); err != nil {
+	l, err := newLease(ctx, r, ttl, opts)
+	if err != nil {
 		return nil, err
 	}
-	l, lifetime := newLease(r)
-	l.prepare(ctx, o.timings)
 	l.sent = l.clock()
 	claim := l.registry.ClaimProcessLease
-	if o.reclaim {
+	if l.reclaim {
 		claim = func(ctx context.Context, processID string, owner registry.LeaseOwnerIdentity, ttlMs uint64) (registry.ProcessLeaseClaimOutcome, error) {
 			return ClaimOrReclaim(ctx, l.registry, processID, owner, ttlMs)
 		}
@@ -95,7 +95,7 @@ func Claim(ctx context.Context, r registry.Registry, processID string, owner reg
 		return nil, err
 	}
 	l.lease = *outcome.Acquired
-	if _, err := l.startKeeper(lifetime); err != nil {
+	if _, err := l.startKeeper(); err != nil {
 		l.releaseUnused(ctx)
 		return nil, err
 	}
@@ -119,14 +119,12 @@ func (l *Lease) releaseUnused(ctx context.Context) {
 // due, as after a long poll, Keep renews the lease first. Errors are as for [Client.Claim], except
 // for BusyError.
 func Keep(ctx context.Context, r registry.Registry, granted registry.ProcessLease, sent, ttl time.Duration, opts ...LeaseOption) (*Lease, error) {
-	o, err := newLeaseOptions(ttl, opts)
-	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err); err != nil {
+	l, err := newLease(ctx, r, ttl, opts)
+	if err != nil {
 		return nil, err
 	}
-	l, lifetime := newLease(r)
-	l.prepare(ctx, o.timings)
 	l.lease, l.sent = granted, sent
-	if l.clock() >= l.firstDue() {
+	if l.clock() >= sent+l.renewEvery {
 		renewal := l.renew(withAttemptTimeout(ctx, l.renewEvery))
 		if renewal.err != nil {
 			l.cancel(renewal.err)
@@ -134,7 +132,7 @@ func Keep(ctx context.Context, r registry.Registry, granted registry.ProcessLeas
 		}
 		l.recordRenewal(renewal, 0)
 	}
-	return l.startKeeper(lifetime)
+	return l.startKeeper()
 }
 
 // Clock returns the monotonic clock that measures the trust window of r's leases. For a [Client] it
@@ -152,21 +150,20 @@ func Clock(r registry.Registry) func() time.Duration {
 
 var noLogger = slog.New(slog.DiscardHandler)
 
-// newLease returns a handle without a lease, and a context that is canceled when the client closes.
-func newLease(r registry.Registry) (l *Lease, lifetime context.Context) {
-	l = &Lease{registry: r, clock: Clock(r), logger: noLogger}
-	if c, ok := r.(*Client); ok {
-		l.logger = c.options.logger
-		return l, c.ctx
+// newLease validates the arguments, and returns a handle without a lease.
+func newLease(ctx context.Context, r registry.Registry, ttl time.Duration, opts []LeaseOption) (*Lease, error) {
+	o, err := newLeaseOptions(ttl, opts)
+	if err = cmp.Or(rules.ValidateContext(ctx), rules.ValidatePresent("registry", r), err); err != nil {
+		return nil, err
 	}
-	return l, context.Background()
-}
-
-func (l *Lease) prepare(ctx context.Context, t timings) {
-	l.timings = t
+	l := &Lease{leaseOptions: o, registry: r, lifetime: context.Background(), clock: Clock(r), logger: noLogger}
+	if c, ok := r.(*Client); ok {
+		l.lifetime, l.logger = c.ctx, c.options.logger
+	}
 	l.lost, l.keeperDone = make(chan struct{}), make(chan struct{})
 	// Call options of the claim, such as a request ID, must not apply to the work.
 	l.ctx, l.cancel = context.WithCancelCause(registry.WithOptions(ctx, registry.CallOptions{}))
+	return l, nil
 }
 
 // Context returns the context for work done under the lease. It is canceled when the handle is

@@ -20,17 +20,17 @@ type renewal struct {
 	err   error
 }
 
-// startKeeper renews the lease until the handle ends or lifetime is canceled. Most leases are
+// startKeeper renews the lease until the handle ends or the client closes. Most leases are
 // released before their first renewal, so the goroutine is started lazily, by a timer.
-func (l *Lease) startKeeper(lifetime context.Context) (*Lease, error) {
+func (l *Lease) startKeeper() (*Lease, error) {
 	now := l.lockAndCheckTime()
 	defer l.mu.Unlock()
 	if l.end != nil {
 		return nil, l.end
 	}
 	ended := make(chan struct{})
-	timer := time.AfterFunc(min(clockCheckInterval, l.sent+l.renewEvery-now), func() { l.keepRenewed(lifetime, ended) })
-	forget := context.AfterFunc(lifetime, l.Close)
+	timer := time.AfterFunc(min(clockCheckInterval, l.sent+l.renewEvery-now), func() { l.keepRenewed(ended) })
+	forget := context.AfterFunc(l.lifetime, l.Close)
 	l.stopKeeper = func() {
 		forget()
 		close(ended)
@@ -43,10 +43,10 @@ func (l *Lease) startKeeper(lifetime context.Context) (*Lease, error) {
 
 // keepRenewed renews the lease until the handle has ended. One renewal at a time runs in a goroutine
 // of its own.
-func (l *Lease) keepRenewed(lifetime context.Context, ended <-chan struct{}) {
+func (l *Lease) keepRenewed(ended <-chan struct{}) {
 	defer close(l.keeperDone)
 	// An attempt that hangs must leave time for one at another node.
-	ctx, cancel := context.WithCancel(withAttemptTimeout(lifetime, l.renewEvery))
+	ctx, cancel := context.WithCancel(withAttemptTimeout(l.lifetime, l.renewEvery))
 	answers := make(chan renewal, 1)
 	underWay := false
 	defer func() {
@@ -56,7 +56,7 @@ func (l *Lease) keepRenewed(lifetime context.Context, ended <-chan struct{}) {
 		}
 	}()
 
-	due, failures := l.firstDue(), 0
+	due, failures := l.sent+l.renewEvery, 0 // only this goroutine changes l.sent
 	for {
 		now := l.lockAndCheckTime()
 		over, wait := l.end != nil, min(clockCheckInterval, l.sent+l.workTime()-now)
@@ -80,18 +80,12 @@ func (l *Lease) keepRenewed(lifetime context.Context, ended <-chan struct{}) {
 			if failures = l.recordRenewal(answer, failures); failures == 0 {
 				due = answer.sent + l.renewEvery
 			} else {
-				due = l.clock() + min(retry.Delay(l.lastFailure(), failures), l.renewEvery)
+				due = l.clock() + min(retry.Delay(registry.AsError(answer.err), failures), l.renewEvery)
 			}
 		case <-ended:
 			return
 		}
 	}
-}
-
-func (l *Lease) firstDue() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.sent + l.renewEvery
 }
 
 // renew sends one renewal. Each is a new request, because the trust window starts when the
@@ -115,12 +109,6 @@ func (l *Lease) recordRenewal(answer renewal, failures int) int {
 	l.logger.Debug("lease renewal failed", "process", l.lease.ProcessID, "failures", failures+1, "error", answer.err)
 	l.endIfRefused(answer.err)
 	return failures + 1
-}
-
-func (l *Lease) lastFailure() *registry.Error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return registry.AsError(l.failed)
 }
 
 // endIfRefused ends the handle if the cluster says that the lease has expired

@@ -211,9 +211,7 @@ func (c *Client) attempt(ctx context.Context, call *wire.Call, to *target, reque
 		switch {
 		case failed.Code != registry.CodeNoLeader && failed.Code != registry.CodeOutcomeUnknown:
 			// The request is at fault, not the node: see wire.CallError.
-		case caller.Err() == nil:
-			c.targets.markFailed(to, silent)
-		case caller.Err() == context.DeadlineExceeded && time.Since(began) >= minSilence+wait:
+		case caller.Err() == nil, caller.Err() == context.DeadlineExceeded && time.Since(began) >= minSilence+wait:
 			// A timeout counts against the node only if the caller gave it enough time.
 			c.targets.markFailed(to, silent)
 		}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -94,12 +95,7 @@ func (p *sessionPool) openOne(ctx context.Context) error {
 func (p *sessionPool) drop(gone *openSession) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for i, s := range p.sessions {
-		if s == gone {
-			p.sessions = append(p.sessions[:i:i], p.sessions[i+1:]...)
-			return
-		}
-	}
+	p.sessions = slices.DeleteFunc(p.sessions, func(s *openSession) bool { return s == gone })
 }
 
 // close closes all sessions, or gives up after closeTimeout.

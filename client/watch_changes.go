@@ -105,10 +105,7 @@ func (w *ChangeWatch) nextPage(ctx context.Context) error {
 // All iterates over [ChangeWatch.Next], up to and including the first error. It closes the watch
 // when the iteration stops.
 func (w *ChangeWatch) All(ctx context.Context) iter.Seq2[registry.ProcessChange, error] {
-	return func(yield func(registry.ProcessChange, error) bool) {
-		defer w.Close()
-		each(ctx, w.Next, yield)
-	}
+	return each(ctx, w.Next, w.Close)
 }
 
 // Cursor returns the position from which another watch can resume. The changes of one revision are
@@ -142,7 +139,7 @@ func (w *ChangeWatch) run(ctx context.Context, after registry.ChangeCursor) {
 			return
 		case failed.Code == registry.CodeOtherCluster && w.client.otherCluster(to, failed):
 			continue
-		case retry.Permanent(failed), compacted >= w.client.targets.count():
+		case retry.Permanent(failed), compacted >= len(w.client.targets.given):
 			w.err = failed
 			return
 		}

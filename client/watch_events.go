@@ -71,17 +71,17 @@ func (w *EventWatch) Next(ctx context.Context) (registry.ProcessEvent, error) {
 // All iterates over [EventWatch.Next], up to and including the first error. It closes the watch
 // when the iteration stops.
 func (w *EventWatch) All(ctx context.Context) iter.Seq2[registry.ProcessEvent, error] {
-	return func(yield func(registry.ProcessEvent, error) bool) {
-		defer w.Close()
-		each(ctx, w.Next, yield)
-	}
+	return each(ctx, w.Next, w.Close)
 }
 
-func each[T any](ctx context.Context, next func(context.Context) (T, error), yield func(T, error) bool) {
-	for {
-		item, err := next(ctx)
-		if !yield(item, err) || err != nil {
-			return
+func each[T any](ctx context.Context, next func(context.Context) (T, error), stop func()) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		defer stop()
+		for {
+			item, err := next(ctx)
+			if !yield(item, err) || err != nil {
+				return
+			}
 		}
 	}
 }

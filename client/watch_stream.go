@@ -59,10 +59,6 @@ type watchStream struct {
 	hasWork chan struct{}
 }
 
-func newWatchStream(c *Client) *watchStream {
-	return &watchStream{client: c, watches: make(map[*EventWatch]struct{}), hasWork: make(chan struct{}, 1)}
-}
-
 // close ends all watches; end cancels the client's context.
 func (s *watchStream) close(end func()) {
 	s.mu.Lock()
@@ -351,7 +347,7 @@ func (s *watchStream) receiveOne(answer *pb.WatchedEvents, events []registry.Pro
 	}
 	if answer.GetEnded() != nil {
 		why := wire.ErrorFromPB(answer.GetEnded())
-		if why.Code == registry.CodeCorrupt && w.tries+1 < s.client.targets.count() {
+		if why.Code == registry.CodeCorrupt && w.tries+1 < len(s.client.targets.given) {
 			w.tries++
 			return why // the node is broken, and the next one may not be
 		}
@@ -430,8 +426,7 @@ func streamError(ctx context.Context, err error) *registry.Error {
 	if cause := context.Cause(ctx); cause != nil {
 		err = cause
 	}
-	var failed *registry.Error
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*registry.Error](err); ok {
 		return failed
 	}
 	if failed, answered := wire.ErrorFromStatus(err); answered {

@@ -24,12 +24,6 @@ type life struct {
 	kill context.CancelCauseFunc
 }
 
-func newLife(r *trial) *life {
-	l := &life{trial: r}
-	l.ctx, l.kill = context.WithCancelCause(context.Background())
-	return l
-}
-
 // Read implements [decide.Log].
 func (l *life) Read(ctx context.Context, read func(fsm.View)) error {
 	if l.ctx.Err() != nil {

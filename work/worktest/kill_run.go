@@ -73,7 +73,8 @@ func (r *trial) start(setup func(*work.Worker, work.Registry)) {
 
 // startWorker starts a worker, and a replacement if it is killed.
 func (r *trial) startWorker(setup func(*work.Worker, work.Registry)) {
-	l := newLife(r)
+	l := &life{trial: r}
+	l.ctx, l.kill = context.WithCancelCause(context.Background())
 	view := r.through(func(log decide.Log) decide.Log { l.Log = log; return l })
 	w := work.NewWorker(view, slices.Concat(options(l, &r.goroutines), []work.WorkerOption{work.WithConcurrency(1), work.WithMiddleware(l.endContext)}, r.opts)...)
 	setup(w, view)
@@ -107,13 +108,10 @@ func (r *trial) abandonStarted() {
 	}
 }
 
-func (r *trial) running() (records []registry.ProcessRecord) {
-	for record, err := range registry.Each(r.ctx, r.registry.ListNonTerminal) {
-		if err != nil {
-			r.t.Error(err)
-			break
-		}
-		records = append(records, record)
+func (r *trial) running() []registry.ProcessRecord {
+	records, err := registry.Collect(r.ctx, r.registry.ListNonTerminal)
+	if err != nil {
+		r.t.Error(err)
 	}
 	return records
 }

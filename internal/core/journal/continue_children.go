@@ -9,19 +9,8 @@ import (
 
 // This file decides what a continue does with the children of a job. Spec 9.6.
 
-// allOutcomes returns the outcomes of waits, children and groups, whether or not they are kept.
-func (p *Plan) allOutcomes() map[Path]*plannedEvent {
-	outcomes := make(map[Path]*plannedEvent)
-	for i := range p.events {
-		if event := &p.events[i]; event.Entry.place == keyOutcome {
-			outcomes[event.Entry.Path] = event
-		}
-	}
-	return outcomes
-}
-
-// latestOutcomes is like allOutcomes, but has a child's repeated waits under the child's path. The
-// child's own outcome takes precedence over the interruptions. Spec 9.15.
+// latestOutcomes returns the outcomes, kept or not, with a child's repeated waits under the child's
+// path. The child's own outcome takes precedence over the interruptions. Spec 9.15.
 func (p *Plan) latestOutcomes() map[Path]*plannedEvent {
 	outcomes := make(map[Path]*plannedEvent)
 	for i := range p.events {
@@ -68,7 +57,8 @@ func (p *Plan) findChildFailure(name string, children Children) int {
 // discardStaleGroups discards the outcomes of groups that rest on a discarded outcome, so that the
 // next generation decides them again. An inner group precedes the one around it.
 func (p *Plan) discardStaleGroups() {
-	outcomes, childDiscarded := p.allOutcomes(), false
+	outcomes := p.byPath(func(e *plannedEvent) bool { return e.Entry.place == keyOutcome }) // kept or not
+	childDiscarded := false
 	// A winner has no entry if another group implies its success.
 	gone := func(path Path) bool { return outcomes[path] != nil && outcomes[path].discarded }
 	for i := range p.events {

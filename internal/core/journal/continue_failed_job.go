@@ -152,14 +152,20 @@ func (p *Plan) find(name string) int {
 
 // outcomes returns the outcomes that are kept so far.
 func (p *Plan) outcomes() map[Path]*plannedEvent {
-	outcomes := make(map[Path]*plannedEvent)
+	return p.byPath(func(e *plannedEvent) bool {
+		return !e.discarded && (e.Entry.place == keyOutcome || e.Entry.place == keyCounted && e.Entry.N == 1)
+	})
+}
+
+// byPath returns the last wanted event of each path.
+func (p *Plan) byPath(wanted func(*plannedEvent) bool) map[Path]*plannedEvent {
+	events := make(map[Path]*plannedEvent)
 	for i := range p.events {
-		event := &p.events[i]
-		if e := event.Entry; !event.discarded && (e.place == keyOutcome || e.place == keyCounted && e.N == 1) {
-			outcomes[e.Path] = event
+		if event := &p.events[i]; wanted(event) {
+			events[event.Entry.Path] = event
 		}
 	}
-	return outcomes
+	return events
 }
 
 // finished reports whether a path, or a step around it, has an outcome that is kept.

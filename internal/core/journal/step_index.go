@@ -174,10 +174,5 @@ func (j *Journal) Causes(paths []Path) (causes []Path) {
 
 // Exhausted reports whether one of the causes ran out of attempts.
 func (j *Journal) Exhausted(causes []Path) bool {
-	for _, path := range causes {
-		if j.Outcome(path).Exhausted {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(causes, func(path Path) bool { return j.Outcome(path).Exhausted })
 }

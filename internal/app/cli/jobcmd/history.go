@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -64,9 +65,7 @@ func readHistory(ctx context.Context, r registry.Registry, id string) (journal.H
 	}
 	events := []registry.ProcessEvent{}
 	for read := 1; read <= maxHistoryReads; read++ {
-		more, readErr := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-			return r.EventsAfter(ctx, id, uint64(len(events)), page)
-		})
+		more, readErr := jobs.ReadEvents(ctx, r, id, uint64(len(events)))
 		if readErr != nil && registry.CodeOf(readErr) != registry.CodeLifeEnded {
 			return journal.History{}, readErr
 		}

@@ -119,8 +119,8 @@ effects. It cannot be made strict again.` + withFilters,
 		if spec.Reason != "" {
 			return cmdline.Usagef("--reason", "--reason is only recorded for bulk operations: omit it for a single %s", n.Name)
 		}
-		if lenient {
-			return g.printer.Record(releaseLeniently(ctx, s, id))
+		if lenient { // ends the strict replay and its backoff
+			return g.printer.Record(s.UpdateProcess(ctx, id, registry.ProcessUpdate{Lenient: true, NotBefore: new(registry.Moment)}))
 		}
 		return g.printer.Record(endWait(ctx, s, id))
 	})
@@ -238,9 +238,4 @@ func readinessText(spec registry.BulkSpec, p registry.BulkPreview) string {
 		return "all would keep their delay, and be ready " + due
 	}
 	return fmt.Sprintf("%d would keep their delay, and be ready %s; the other %d %s", p.Delayed, due, changed-p.Delayed, ready)
-}
-
-// releaseLeniently ends a job's strict replay and its backoff.
-func releaseLeniently(ctx context.Context, s remote.Server, id string) (registry.ProcessRecord, error) {
-	return s.UpdateProcess(ctx, id, registry.ProcessUpdate{Lenient: true, NotBefore: new(registry.Moment)})
 }

@@ -136,9 +136,7 @@ func nextRetry(ctx context.Context, s remote.Server, ended registry.ProcessRecor
 	}
 	retries := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: first, IDPrefix: first + rules.RetryMark}
 	count := uint64(0)
-	for record, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-		return s.ListProcesses(ctx, retries, page)
-	}) {
+	for record, err := range eachRecord(ctx, s, retries, 0) {
 		if err != nil {
 			return next, nil, err
 		}

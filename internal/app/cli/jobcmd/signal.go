@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -113,9 +114,7 @@ func chooseQuestion(ctx context.Context, s remote.Server, id string, name *strin
 	if state := record.Status.State; state.Terminal() {
 		return 0, registry.Errorf(registry.CodeTerminal, registry.Fields{ProcessID: id}, "job `%s` is %s: a finished job cannot receive answers", id, state)
 	}
-	events, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-		return s.EventsAfter(ctx, id, 0, page)
-	})
+	events, err := jobs.ReadEvents(ctx, s, id, 0)
 	if err != nil {
 		return 0, err
 	}

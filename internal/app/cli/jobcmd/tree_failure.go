@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -59,10 +60,7 @@ func firstCause(ctx context.Context, r registry.Registry, record *registry.Proce
 		return cause, nil
 	}
 	failures := make(map[journal.Path]*journal.Entry)
-	for event, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-		page.Size = registry.MaxPageSize
-		return r.EventsAfter(ctx, record.ID, 0, page)
-	}) {
+	for event, err := range jobs.Events(ctx, r, record.ID, 0) {
 		if err != nil {
 			return cause, err
 		}

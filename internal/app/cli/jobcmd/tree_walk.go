@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
@@ -126,15 +127,9 @@ const treeReaders = 32
 func walkTree(ctx context.Context, s remote.Server, root *treeNode, limit int, visit func(context.Context, *treeNode) (bool, error)) (nodes []*treeNode, complete bool, err error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	var mu sync.Mutex
-	count := 1
+	var below atomic.Int64
 	// admit counts processes that were read, and reports whether to read more.
-	admit := func(read int) bool {
-		mu.Lock()
-		defer mu.Unlock()
-		count += read
-		return count <= limit
-	}
+	admit := func(read int64) bool { return 1+below.Add(read) <= int64(limit) }
 	expand := func(n *treeNode) error {
 		if descend, err := visit(ctx, n); err != nil || !descend {
 			return err

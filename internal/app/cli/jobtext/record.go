@@ -55,11 +55,9 @@ func (p Printer) RecordWith(r registry.ProcessRecord, status func(*ui.Table)) er
 		}
 		t.Fact("created", ui.Time(r.CreatedAtMs))
 		t.Fact("updated", ui.Time(r.UpdatedAtMs))
-		if r.EndedAtMs > 0 {
-			t.Row("finished", ui.Time(r.EndedAtMs))
-		}
-		if r.FirstStarted != nil {
-			t.Row("started", ui.Time(r.FirstStarted.StartedAtMs)+" by "+ownerText(r.FirstStarted.Owner))
+		t.Fact("finished", ui.Time(r.EndedAtMs))
+		if start := r.FirstStarted; start != nil {
+			t.Row("started", fmt.Sprintf("%s by %s (incarnation %s)", ui.Time(start.StartedAtMs), start.Owner.OwnerID, start.Owner.IncarnationID))
 		}
 		handlerVersionRow(t, &r)
 		runsRows(t, &r)
@@ -148,9 +146,7 @@ func runsRows(t *ui.Table, r *registry.ProcessRecord) {
 	for _, step := range r.Runs.FailingSteps {
 		t.Row("failing step", fmt.Sprintf("%s %s, attempt %d: %s", ui.Time(step.AtMs), step.Step, step.Attempts, ui.CodeAndMessage(step.Code, step.Message)))
 	}
-	if r.Runs.NotBeforeMs > 0 {
-		t.Row("not before", ui.Time(r.Runs.NotBeforeMs))
-	}
+	t.Fact("not before", ui.Time(r.Runs.NotBeforeMs))
 	cancellationRows(t, r)
 	if r.Runs.FailureRead {
 		t.Row("failure read", "its parent has recorded this failure, and may have done the work another way")
@@ -256,10 +252,6 @@ func LargeEventText(event *registry.ProcessEvent) string {
 		return ""
 	}
 	return fmt.Sprintf("[large value of %d bytes, entry %d]", event.Large.Size, event.Sequence)
-}
-
-func ownerText(owner registry.LeaseOwnerIdentity) string {
-	return owner.OwnerID + " (incarnation " + owner.IncarnationID + ")"
 }
 
 // Registered prints the response to a registration, and says so if it was merged.
