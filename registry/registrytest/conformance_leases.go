@@ -282,12 +282,12 @@ var leaseChecks = []Check{
 		Name: "neither unknown nor ended processes can be claimed",
 		Why:  "spec A6: NotFound, and Terminal",
 		check: func(s *scene) {
-			refusal := s.refusedFor(s.id("none"), registry.CodeNotFound, failure(s.ClaimProcessLease(s.ctx, s.id("none"), owner("w", "1"), longTTL)))
+			s.refusedFor(s.id("none"), registry.CodeNotFound, failure(s.ClaimProcessLease(s.ctx, s.id("none"), owner("w", "1"), longTTL)))
 			id := s.process("p")
 			s.claim(id, owner("w", "1"), longTTL)
 			s.complete(id, success(`1`))
 			for _, who := range []registry.LeaseOwnerIdentity{owner("w", "1"), owner("v", "1")} {
-				refusal = s.refused(registry.CodeTerminal, failure(s.ClaimProcessLease(s.ctx, id, who, longTTL)))
+				refusal := s.refused(registry.CodeTerminal, failure(s.ClaimProcessLease(s.ctx, id, who, longTTL)))
 				equal(s, "state", refusal.Fields.State, "completed")
 			}
 		},
