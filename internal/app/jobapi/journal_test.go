@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -260,4 +261,16 @@ func TestAdvanceJobs_ProgressSharesTheLogEntryOfAResult(t *testing.T) {
 		t.Errorf("%d requests took %d log entries", requests, entries)
 	}
 	a.get("j").has(`{"progress": %d}`, requests-1)
+}
+
+func TestAdvanceJobs_RejectedProgressCostsNoResult(t *testing.T) {
+	a := start(t, 1, nil)
+	a.call("RegisterProcess", `{"registration": {"id": "j", "input": {"type": "external"}, "disposition": "rerunnable", "identity": {"kind": "job"},
+		"event_types": [{"name": "work.progress", "payload_schema": {"schema": {"type": "string"}}}]}}`)
+	a.poll().advance(`"records": [{"progress": 1}, {"path": "charge", "result": 1}]`).has(`{"state": "ended"}`)
+	events, err := jobs.ReadEvents(t.Context(), a.nodes.Nodes[0], "j", 0)
+	check(t, err)
+	if journal.Load(events).Outcome("charge") == nil {
+		t.Error("the step has run, but its result is not stored")
+	}
 }

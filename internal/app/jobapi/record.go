@@ -69,6 +69,11 @@ func (d *advance) record(ctx context.Context) error {
 		}
 	}
 	err := d.store(ctx, writes, reports...)
+	if _, rejected := errors.AsType[*jobs.Failure](err); rejected && len(reports) > 0 {
+		// A report may be the cause, and must not cost the steps their outcomes.
+		firstInvalid = cmp.Or(firstInvalid, err)
+		err = d.store(ctx, writes)
+	}
 	// Warnings must not keep a job from finishing, which may be what frees memory.
 	if retry.StateFull(err) && !slices.ContainsFunc(writes, isNoWarning) && len(reports) == 0 && !d.in.StoreTrace {
 		err = nil
