@@ -74,3 +74,36 @@ func TestAwaitChild_EachGoroutineWakesTheJob(t *testing.T) {
 		})
 	}
 }
+
+func TestAwaitChild_EachGoroutineWakesAHandlerWithoutNamedCalls(t *testing.T) {
+	var r work.Registry
+	worktest.Run(t, func(w *work.Worker) {
+		work.Handle(w, "child", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+			return work.OnSignal[any](ctx, run, "go").Await(ctx)
+		})
+		work.Handle(w, "parent", func(ctx context.Context, run *work.Run, _ any) (int, error) {
+			for _, id := range []string{"first", "second"} {
+				if _, err := work.Submit(ctx, r, "child", nil, work.ID(id), work.CausedBy(run.ID())); err != nil {
+					return 0, err
+				}
+			}
+			return 1, group(ctx, func(ctx context.Context) error {
+				time.Sleep(50 * time.Millisecond) // simulated: the other goroutine waits first
+				if _, err := work.AwaitChild[any](ctx, run, "first"); err != nil {
+					return err
+				}
+				_ = work.Signal(ctx, r, "second", "go", nil) // a replay finds it finished
+				return nil
+			}, func(ctx context.Context) error {
+				_, err := work.AwaitChild[any](ctx, run, "second")
+				return err
+			})
+		})
+	}, func(t *testing.T, memory work.Registry) {
+		r = memory
+		submit(t, r, "parent", nil)
+		time.Sleep(time.Hour)
+		check(t, work.Signal(t.Context(), r, "first", "go", nil))
+		mustResult(t, r, "parent", 1)
+	})
+}

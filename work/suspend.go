@@ -83,6 +83,8 @@ type wait struct {
 	// suspended handler runs on, and nor does one that is held.
 	inBranch, held bool
 	inStep         bool
+	// expectsSiblings marks an AwaitChild on another goroutine in a pass without named calls.
+	expectsSiblings bool
 	// besideStep is the step whose function has started that goroutine, if any.
 	besideStep journal.Path
 }
@@ -110,12 +112,14 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if c.pass.named {
 			stack = inspectStack()
 			w.inBranch = !stack.handler
+		} else if w.JobID != "" {
+			w.expectsSiblings = !inspectStack().handler
 		}
 		if w.inBranch && stack.steps == 0 && c.step.parent != nil {
 			w.besideStep = c.step.path
 		}
 		w.ctx, w.inStep, w.quiet = ctx, c.step.parent != nil, quietTime
-		if w.inBranch {
+		if w.inBranch || w.expectsSiblings {
 			w.quiet = concurrentQuietTime
 		}
 		if lingers = c.mayLinger(w); lingers {
@@ -208,7 +212,8 @@ const recheckInterval = time.Second
 // suspendIfQuiet suspends the job if nothing can make progress. Otherwise it returns how soon that
 // may change without a notify.
 func (p *pass) suspendIfQuiet() time.Duration {
-	if p.named && p.inFlight > 0 {
+	awaitsQuiet := p.named || p.expectsSiblings()
+	if awaitsQuiet && p.inFlight > 0 {
 		return recheckInterval
 	}
 	if p.run.cancelWithheld() { // nothing would wake the job for its cleanup
@@ -224,7 +229,7 @@ func (p *pass) suspendIfQuiet() time.Duration {
 		// A branch that was late once may be a loop. Each round would cost a replay, which repeats all pauses.
 		quiet = max(quiet, min(p.hold, longestQuietTime, p.run.longestWait(time.Since(p.quietSince))))
 	}
-	if left := quiet - time.Since(p.quietSince); p.named && left > 0 {
+	if left := quiet - time.Since(p.quietSince); awaitsQuiet && left > 0 {
 		return min(left, recheckInterval)
 	}
 	var fallback, preferred jobs.Condition
@@ -253,6 +258,18 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	}
 	p.suspend(&parking{preferred.Parking(read, p.named), fallback.Parking(read, p.named)})
 	return 0
+}
+
+// expectsSiblings reports whether a pass without named calls lets other goroutines reach their waits.
+// It is otherwise suspended at its first wait, whose child may depend on one of those goroutines.
+func (p *pass) expectsSiblings() (expects bool) {
+	for w := range p.waits {
+		if w.ctx.Err() != nil {
+			return false
+		}
+		expects = expects || w.expectsSiblings
+	}
+	return expects
 }
 
 // suspend stops the pass, which then ends with the suspension.
