@@ -159,17 +159,17 @@ func TestBreak_SameHost(t *testing.T) {
 func TestBreak_UsageErrors(t *testing.T) {
 	t.Parallel()
 	for args, says := range map[string]string{
-		"--jobs " + shopJobs:            "needs at least one WORKER",
-		"-- sh":                         "either --submit COMMAND or --jobs FILE",
+		"--jobs " + shopJobs:                 "needs at least one WORKER",
+		"-- sh":                              "either --submit COMMAND or --jobs FILE",
 		"--jobs chaos_command_test.go -- sh": "--jobs chaos_command_test.go: line 1",
 		"--submit x --accept chaos_command_test.go -- sh": "--accept chaos_command_test.go: line 1",
-		"--submit x -- no-such-worker":               `"no-such-worker" cannot be started`,
-		"--submit x --next ./none -- sh":             "--next",
-		"--submit x --copies 0 -- sh":                "--copies is 0",
-		"--submit x --time 0s -- sh":                 "--time is 0s",
-		"--submit x --faults kill -- sh":             "kill-worker, pause-worker",
-		"--submit x --env UNSET_NAME -- sh":          "no such variable",
-		"--submit x --env HOLDFAST_ADDRS=a:1 -- sh":  "sets this variable itself",
+		"--submit x -- no-such-worker":                    `"no-such-worker" cannot be started`,
+		"--submit x --next ./none -- sh":                  "--next",
+		"--submit x --copies 0 -- sh":                     "--copies is 0",
+		"--submit x --time 0s -- sh":                      "--time is 0s",
+		"--submit x --faults kill -- sh":                  "kill-worker, pause-worker",
+		"--submit x --env UNSET_NAME -- sh":               "no such variable",
+		"--submit x --env HOLDFAST_ADDRS=a:1 -- sh":       "sets this variable itself",
 	} {
 		if out, _ := runBreak(t, strings.Fields(args)...); out.code != cmdline.ExitUsage || !strings.Contains(out.stderr, says) {
 			t.Errorf("%s: %+v", args, out)
