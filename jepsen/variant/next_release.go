@@ -45,8 +45,8 @@ func (*Touch) apply(s *state, _ Command) Result {
 		{File: "registry/list.go", Old: "MaxPageBytes    = 1 << 20", New: "MaxPageBytes    = 1 << 16"},
 		// The leader proposes the new kind instead of a tick as soon as the format allows it.
 		{
-			File: "cluster/proposer.go", Old: "encoded, err = n.replica.machine.Encode(command)",
-			New: "encoded, err = n.replica.machine.Encode(fsm.Command{Body: &fsm.Touch{}})\n\t\tif err != nil || command.Body.Kind() != fsm.KindTick {\n\t\t\tencoded, err = n.replica.machine.Encode(command)\n\t\t}",
+			File: "cluster/proposer.go", Old: "encoded, err = r.machine.Encode(command)",
+			New: "encoded, err = r.machine.Encode(fsm.Command{Body: &fsm.Touch{}})\n\t\tif err != nil || command.Body.Kind() != fsm.KindTick {\n\t\t\tencoded, err = r.machine.Encode(command)\n\t\t}",
 		},
 	}
 	for i := range edits {
