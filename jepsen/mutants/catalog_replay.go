@@ -16,7 +16,7 @@ func replayRules() []Mutant {
 			with("step caught", "another path [timeout"),
 		rule("hold_misleads", "a withheld outcome loses against a timer", divergence, "if losers == nil {", "if true {", "TestReplayOrder_RecordedCallThatOvertakesAWithheldOutcomeRestartsTheHandler").
 			with("timeout join", "another path [timeout"),
-		rule("waits_race", "a race of waits ignores when they were ready", "work/replay_waits.go", "rank: ready.ReadyMs}", "rank: 0}", "TestReplayOrder_WaitsRaceByTheTimeOfReadiness").
+		rule("waits_race", "a race of waits ignores when they were ready", "work/replay_waits.go", "rank: ready.ReadyMs}", "rank: math.MaxUint64}", "TestReplayOrder_WaitsRaceByTheTimeOfReadiness").
 			with("race timers", "time of readiness [race"),
 		rule("winner_first", "the winner of a Select wins the next", "work/durable_future.go", "if !f.awaited {", "if false {", "TestSelect_MemberThatWonBeforeGoesByItsTime").
 			with("select timers", "time of readiness [select"),
