@@ -26,7 +26,7 @@ func journalRules() []Mutant {
 		rule("starts_canceled", "a step starts after a cancel", "work/step_call.go", "return errInterrupted", "return nil", "TestDo_OnlyCleanupRunsAfterCancel"),
 		rule("cancel_completes", "a canceled job completes without its steps", "work/replay_pass.go", "else if p.canceled {", "else if false {", "TestDo_OnlyCleanupRunsAfterCancel"),
 		rule("trouble_ignored", "the handler's result overrides a failed registry call", "work/replay_pass.go", "case stop != errReturned:", "case false:", "TestDo_EngineErrorEndsTheAttempt"),
-		rule("wait_cancels", "a wait cancels steps in flight", "work/suspend.go", "if p.named && p.inFlight > 0 {", "if false {", "TestWait_LetsConcurrentStepsFinish"),
+		rule("wait_cancels", "a wait cancels steps in flight", "work/suspend.go", "if awaitsQuiet && p.inFlight > 0 {", "if false {", "TestWait_LetsConcurrentStepsFinish"),
 		rule("late_lost", "a slow goroutine's step waits for the wake-up", "work/suspend_late_calls.go", "len(p.late) == 0 ||", "true ||", "TestWait_LetsConcurrentStepsFinish"),
 		rule("signal_twice", "a recorded signal is consumed again", replay, "!r.taken[id] && !r.consumed[id]", "!r.consumed[id]", "TestSignal_IsConsumedOnce"),
 		rule("deadline_renewed", "resending a question extends its deadline", "internal/core/journal/waits.go", "return round > 1 &&", "return false &&", "TestQuestion_UndecodableAnswerIsAskedAgain"),
