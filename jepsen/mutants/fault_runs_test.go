@@ -65,6 +65,7 @@ func TestJudge(t *testing.T) {
 			f := Finding{Mutant: m, Control: test.control}
 			result := &run.Result{History: h, Verdicts: check.Verdicts{{Violations: test.violations}}}
 			result.Config.Time = 10 * time.Second
+			result.Ops = len(h.Ops)
 			found := m.judge(&f, result, test.control)
 			if found != (test.caught != "") || f.Caught != string(test.caught) || f.Ops != test.ops || f.Took != test.took {
 				t.Errorf("found %v: %+v", found, f)
