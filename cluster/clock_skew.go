@@ -88,9 +88,11 @@ func (p clockPoll) check(clusterMs uint64, report func(subject string, skewed bo
 		report("member "+id, ms+health.MaxClockSkewMs < p.majority || ms > p.ceiling+health.MaxClockSkewMs,
 			"member's clock is skewed from the majority: synchronize it, for example with NTP", "member", id, "its_time", at(ms), "majority", at(p.majority))
 	}
-	report("voters", p.ceiling > p.majority+health.MaxClockSkewMs,
-		"voters' clocks disagree, and no majority shows which are wrong: synchronize all of them, for example with NTP", "earlier", at(p.majority), "later", at(p.ceiling))
-	report("cluster", clusterMs > p.ceiling+health.MaxClockSkewMs,
+	// Pruning goes by the earlier time, so it also stops for a cluster clock that no majority contradicts.
+	ahead, pruningSuspended := clusterMs > p.ceiling+health.MaxClockSkewMs, clusterMs > p.majority+health.MaxClockSkewMs
+	report("voters", p.ceiling > p.majority+health.MaxClockSkewMs || pruningSuspended && !ahead,
+		"voters' clocks disagree, and no majority shows which are wrong, so pruning may be suspended: synchronize all of them, for example with NTP", "earlier", at(p.majority), "later", at(p.ceiling))
+	report("cluster", ahead,
 		"cluster clock is ahead of the members' clocks, so pruning is suspended: run `holdfast cluster reset-clock`", "cluster_time", at(clusterMs), "majority", at(p.majority))
 }
 
@@ -149,14 +151,19 @@ func (n *Node) mayPrune(ctx context.Context) error {
 // checkClock returns the majority's time. It fails if the cluster's clock is ahead of that time, or
 // if no majority responds.
 func (n *Node) checkClock(ctx context.Context) (majority uint64, err error) {
-	if majority = n.wallClocks(ctx).majority; majority == 0 {
+	poll := n.wallClocks(ctx)
+	if majority = poll.majority; majority == 0 {
 		return 0, registry.Errorf(registry.CodeOverloaded, registry.Fields{RetryAfterMs: new(uint64(1000))},
 			"a majority of voters did not report their time within %v: nothing was changed, try again", clocksWait)
 	}
 	if state := n.replica.position().ClockMs; state > majority+health.MaxClockSkewMs {
+		advice := "run `holdfast cluster reset-clock`"
+		if state <= poll.ceiling+health.MaxClockSkewMs { // a reset might adopt the wrong clock
+			advice = "synchronize the voters' clocks, which disagree"
+		}
 		return majority, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "clock", Limit: &majority, Value: &state},
-			"the cluster clock is %v ahead of the members' clocks, so nothing was deleted: run `holdfast cluster reset-clock`, then try again",
-			(time.Duration(state-majority) * time.Millisecond).Round(time.Second))
+			"the cluster clock is %v ahead of the members' clocks, so nothing was deleted: %s, then try again",
+			(time.Duration(state-majority) * time.Millisecond).Round(time.Second), advice)
 	}
 	return majority, nil
 }

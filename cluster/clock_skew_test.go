@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -95,6 +96,25 @@ func TestClockAlarm_NamesOnlyAMemberThatAMajorityContradicts(t *testing.T) {
 	c.stop(third)
 	if got := blamed(); !slices.Equal(got, []string{"voters"}) {
 		t.Errorf("with one voter down, the alarms are about %q, want only the voters' disagreement", got)
+	}
+	if _, err := leader.PruneTerminalProcesses(t.Context(), 1); err == nil || !strings.Contains(err.Error(), "synchronize") {
+		t.Errorf("with one voter down, pruning returns %v, want advice to synchronize the clocks", err)
+	}
+}
+
+func TestClockAlarm_IsRaisedWheneverPruningIsSuspended(t *testing.T) {
+	const now = yearMs
+	poll := clockPoll{majority: now, ceiling: now + 40_000}
+	for aheadMs, want := range map[uint64][]string{60_000: nil, 90_000: {"voters"}, 101_000: {"cluster"}} {
+		var got []string
+		poll.check(now+aheadMs, func(subject string, skewed bool, _ string, _ ...any) {
+			if skewed {
+				got = append(got, subject)
+			}
+		})
+		if !slices.Equal(got, want) {
+			t.Errorf("%d ms ahead, the alarms are about %q, want %q", aheadMs, got, want)
+		}
 	}
 }
 

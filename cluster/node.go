@@ -35,7 +35,7 @@ type Node struct {
 	identity *Identity
 	notices  *raftfix.CommitNotifier
 
-	// No part refers to the node. Each names the parts that it uses; see newNode.
+	// The parts reach each other and the node only through what newNode passes them.
 	elections  *elections
 	divergence *divergenceCheck
 	rollback   *rollbackCheck

@@ -24,13 +24,13 @@ type SnapshotLog struct {
 	removed atomic.Pointer[raft.Log]
 }
 
-// Placeholder is the type of the entries that [SnapshotLog.GetLog] makes up. They must not be sent.
+// Placeholder is the type of the entries that [SnapshotLog.GetLog] generates. They must not be sent.
 const Placeholder raft.LogType = 255
 
 // IsMonotonic implements [raft.MonotonicLogStore], so that Raft empties the log.
 func (l *SnapshotLog) IsMonotonic() bool { return true }
 
-// GetLog implements [raft.LogStore]. It makes up two kinds of missing entries, of which Raft reads
+// GetLog implements [raft.LogStore]. It generates two kinds of missing entries, of which Raft reads
 // only the term. The last entry of a restored snapshot has its real term. The removed entries after
 // it have term 0, so that they conflict with any leader's and are overwritten.
 func (l *SnapshotLog) GetLog(index uint64, log *raft.Log) error {
@@ -46,8 +46,8 @@ func (l *SnapshotLog) GetLog(index uint64, log *raft.Log) error {
 		return nil
 	}
 	// A leader would read entry 1 in order to send it, since there is no previous one to miss.
-	if kept, err := l.Snapshots.List(); err == nil && len(kept) > 0 && kept[0].Index == index && index > 1 {
-		*log = raft.Log{Index: index, Term: kept[0].Term, Type: Placeholder}
+	if retained, err := l.Snapshots.List(); err == nil && len(retained) > 0 && retained[0].Index == index && index > 1 {
+		*log = raft.Log{Index: index, Term: retained[0].Term, Type: Placeholder}
 		return nil
 	}
 	return missing

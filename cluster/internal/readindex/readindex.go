@@ -315,12 +315,12 @@ func (c *Confirmer) quorumRound() uint64 {
 			confirmed = append(confirmed, 0)
 		}
 	}
-	return Quorum(confirmed)
+	return quorumValue(confirmed)
 }
 
-// Quorum returns the highest value that a majority of the values reach, or 0 if there are none. It
+// quorumValue returns the highest value that a majority of the values reach, or 0 if there are none. It
 // sorts values in place.
-func Quorum(values []uint64) uint64 {
+func quorumValue(values []uint64) uint64 {
 	if len(values) == 0 {
 		return 0
 	}

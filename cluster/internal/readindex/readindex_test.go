@@ -14,7 +14,7 @@ func TestQuorum_HighestValueOfMajority(t *testing.T) {
 		{[]uint64{9, 4, 3, 0}, 3},
 		{[]uint64{9, 8, 7, 0, 0}, 7},
 	} {
-		if got := Quorum(append([]uint64(nil), test.confirmed...)); got != test.want {
+		if got := quorumValue(append([]uint64(nil), test.confirmed...)); got != test.want {
 			t.Errorf("quorum of %v is %d, want %d", test.confirmed, got, test.want)
 		}
 	}
