@@ -42,6 +42,7 @@ func waitText(wait registry.OpenWait) string {
 		if name == "" {
 			return "a signal or an answer"
 		}
+		return "signal " + name
 	case jobs.AwaitsAnswer:
 		return "an answer to " + name
 	case jobs.AwaitsProcess:

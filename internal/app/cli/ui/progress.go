@@ -15,7 +15,7 @@ func (term *Terminal) Remark(text string) {
 	}
 }
 
-// Notice prints a remark that starts with the name of the program.
+// Notice prints a remark that starts with "holdfast: ".
 func (term *Terminal) Notice(format string, args ...any) {
 	term.Remark("holdfast: " + fmt.Sprintf(format, args...))
 }
