@@ -120,7 +120,7 @@ const (
 	ChildrenArrive     Sentence = "each spawn creates one child, and its parent gets that child's result"
 	ReadersGetAllText  Sentence = "a stream's reader gets the text of each recorded step, and the text between steps, once and in order; any other text is withdrawn by a reset"
 	ValuesAreWhole     Sentence = "an input, a step's result or a job's result is read as it was written, however large it is"
-	ArchiveIsExact     Sentence = "the archive has each finished job once, with its state, result and events, and nothing else"
+	ArchiveIsExact     Sentence = "the archive has each finished job once, with its state, result and events, and nothing else that is not marked lost"
 )
 
 // Violation is evidence that a guarantee did not hold.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/testkit/pgtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -60,14 +61,14 @@ func (l *Load) startArchivers(load context.Context) {
 		}
 		l.archivers.run(func(ctx context.Context) error {
 			return l.supervise(ctx, load, archiver, func(p *process) syscall.Signal {
-				sleep(load, l.between(4*time.Second, 10*time.Second))
+				retry.Sleep(load, l.between(4*time.Second, 10*time.Second))
 				return l.drawEnd(load, p)
 			})
 		})
 	}
 	l.archivers.run(func(ctx context.Context) error {
 		for {
-			sleep(load, l.between(6*time.Second, 14*time.Second))
+			retry.Sleep(load, l.between(6*time.Second, 14*time.Second))
 			if load.Err() != nil {
 				return nil
 			}
@@ -118,7 +119,7 @@ func (l *Load) readJobs(ctx context.Context) (jobs []history.Job, err error) {
 
 // awaitArchive returns the length of the backlog, once it is empty or the time is up.
 func (l *Load) awaitArchive(ctx context.Context) (backlog uint64, err error) {
-	for deadline := time.Now().Add(archiveTimeout); ; sleep(ctx, 100*time.Millisecond) {
+	for deadline := time.Now().Add(archiveTimeout); ; retry.Sleep(ctx, 100*time.Millisecond) {
 		archive, err := l.Admin.GetArchive(ctx)
 		backlog = archive.Last - archive.Cursor.Position
 		if err == nil && archive.ID != "" && backlog == 0 || time.Now().After(deadline) {

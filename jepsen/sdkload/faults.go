@@ -4,6 +4,8 @@ import (
 	"context"
 	"syscall"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 )
 
 // supervise runs one process of a program after another, until ctx is done. During the load, harm
@@ -31,7 +33,7 @@ func (l *Load) supervise(ctx, load context.Context, from program, harm func(*pro
 		if err := p.end(signal); err != nil {
 			return err
 		}
-		sleep(ctx, l.between(100*time.Millisecond, time.Second))
+		retry.Sleep(ctx, l.between(100*time.Millisecond, time.Second))
 	}
 	return nil
 }
@@ -39,10 +41,10 @@ func (l *Load) supervise(ctx, load context.Context, from program, harm func(*pro
 // harmWorker partitions a worker once or twice, and then chooses its end.
 func (l *Load) harmWorker(load context.Context, p *process, network *gateway) syscall.Signal {
 	for range 1 + l.draw(2) {
-		sleep(load, l.between(time.Second, 4*time.Second))
+		retry.Sleep(load, l.between(time.Second, 4*time.Second))
 		l.partition(load, p, network)
 	}
-	sleep(load, l.between(time.Second, 3*time.Second))
+	retry.Sleep(load, l.between(time.Second, 3*time.Second))
 	return l.drawEnd(load, p)
 }
 
@@ -72,7 +74,7 @@ func (l *Load) drawEnd(load context.Context, p *process) syscall.Signal {
 		return syscall.SIGKILL
 	case 2, 3:
 		p.pause(load, l.between(leaseTTL/2, 2*leaseTTL))
-		sleep(load, l.between(time.Second, 2*time.Second))
+		retry.Sleep(load, l.between(time.Second, 2*time.Second))
 	}
 	return syscall.SIGTERM
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 )
 
@@ -43,7 +44,7 @@ type process struct {
 	exit, garbled error
 }
 
-// start starts a program for the given time, counting from 0.
+// start starts a worker, client or archiver. number counts its restarts.
 func (l *Load) start(from program, number int) (*process, error) {
 	log, err := os.OpenFile(filepath.Join(l.Dir, from.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -104,7 +105,7 @@ func (p *process) readReports(stdout io.Reader, observe func(history.Report)) er
 func (p *process) pause(ctx context.Context, duration time.Duration) {
 	p.life.Lost, p.life.PausedNs = true, p.recorder.NowNs()
 	p.signal(syscall.SIGSTOP)
-	sleep(ctx, duration)
+	retry.Sleep(ctx, duration)
 	p.life.ResumedNs = p.recorder.NowNs()
 	p.signal(syscall.SIGCONT)
 }
@@ -128,17 +129,10 @@ func (p *process) end(s syscall.Signal) error {
 		p.signal(s)
 		<-p.exited
 	}
-	if exit, ok := errors.AsType[*exec.ExitError](p.exit); ok && exit.Exited() {
+	if exit, ok := errors.AsType[*exec.ExitError](p.exit); ok && exit.Sys().(syscall.WaitStatus).Signal() != s {
 		p.life.Error = exit.Error()
 	}
 	p.life.Lost, p.life.EndNs = p.life.Lost || s == syscall.SIGKILL, p.recorder.NowNs()
 	p.recorder.Life(p.life)
 	return p.garbled
-}
-
-func sleep(ctx context.Context, duration time.Duration) {
-	select {
-	case <-time.After(duration):
-	case <-ctx.Done():
-	}
 }

@@ -73,12 +73,12 @@ func bothWays(links []link) []link { return slices.Concat(links, reversed(links)
 // partition cuts links. When it heals, the bytes in flight either arrive late or are lost with their
 // connections.
 func (s *simulation) partition(links []link) (heal func()) {
-	mend, lose := s.network.cut(links...), s.random.IntN(2) == 0
+	restore, lose := s.network.cut(links...), s.random.IntN(2) == 0
 	return func() {
 		if lose {
 			s.network.reset(links...)
 		}
-		mend()
+		restore()
 	}
 }
 

@@ -109,10 +109,10 @@ func (s *simulation) interruptTransfers(leader *member) {
 	// The first transfer's request stays in the replication queue, and the second waits for room.
 	s.transfer(leader, target)
 	s.transfer(leader, target)
-	mend := s.network.cut(bothWays(linksFrom(leader.host, false))...)
+	restore := s.network.cut(bothWays(linksFrom(leader.host, false))...)
 	s.await(5*time.Second, next.serves)
 	release()
-	mend()
+	restore()
 	if successor := s.awaitRecovery("an interrupted transfer"); successor != leader {
 		s.transfer(successor, leader)
 	}

@@ -20,8 +20,8 @@ type network struct {
 	// cuts counts the faults that cut each link, and delays holds the added latency of each host.
 	cuts   map[link]int
 	delays map[netip.Addr]time.Duration
-	// mended is closed and replaced whenever a cut is removed.
-	mended   chan struct{}
+	// restored is closed and replaced whenever a cut is removed.
+	restored chan struct{}
 	lastPort uint16
 }
 
@@ -39,12 +39,12 @@ const nodePort = 1
 func newNetwork() *network {
 	return &network{
 		listeners: make(map[netip.Addr]*endpoint), conns: make(map[*conn]struct{}),
-		cuts: make(map[link]int), delays: make(map[netip.Addr]time.Duration), mended: make(chan struct{}),
+		cuts: make(map[link]int), delays: make(map[netip.Addr]time.Duration), restored: make(chan struct{}),
 	}
 }
 
-// cut holds back the traffic on links until mend is called.
-func (n *network) cut(links ...link) (mend func()) {
+// cut delays the traffic on links until restore is called.
+func (n *network) cut(links ...link) (restore func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range links {
@@ -56,8 +56,8 @@ func (n *network) cut(links ...link) (mend func()) {
 		for _, l := range links {
 			n.cuts[l]--
 		}
-		close(n.mended)
-		n.mended = make(chan struct{})
+		close(n.restored)
+		n.restored = make(chan struct{})
 		for c := range n.conns {
 			c.wake()
 		}
@@ -161,12 +161,12 @@ func (e *endpoint) DialContext(ctx context.Context, _, addr string) (net.Conn, e
 	}
 	time.Sleep(2 * minLatency)
 	for {
-		c, mended, err := e.connect(target.Addr())
-		if mended == nil {
+		c, restored, err := e.connect(target.Addr())
+		if restored == nil {
 			return c, err
 		}
 		select {
-		case <-mended:
+		case <-restored:
 		case <-ctx.Done():
 			return nil, fmt.Errorf("dial %s: %w", addr, ctx.Err())
 		}
@@ -174,12 +174,12 @@ func (e *endpoint) DialContext(ctx context.Context, _, addr string) (net.Conn, e
 }
 
 // connect makes one attempt. If the link is cut, it returns a channel to wait on instead.
-func (e *endpoint) connect(to netip.Addr) (_ net.Conn, mended <-chan struct{}, _ error) {
+func (e *endpoint) connect(to netip.Addr) (_ net.Conn, restored <-chan struct{}, _ error) {
 	n, out := e.network, link{e.host, to}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.cuts[out] > 0 || n.cuts[out.reversed()] > 0 {
-		return nil, n.mended, nil
+		return nil, n.restored, nil
 	}
 	listener := n.listeners[to]
 	if isClosed(e.killed) || listener == nil || isClosed(listener.killed) || isClosed(listener.unlistened) || len(listener.backlog) == cap(listener.backlog) {

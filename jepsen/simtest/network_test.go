@@ -68,12 +68,12 @@ func TestNetwork_SlowLinkKeepsOrder(t *testing.T) {
 func TestNetwork_CutHoldsBackOneDirection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := connect(t)
-		mend := p.cut(p.up)
+		restore := p.cut(p.up)
 		send(t, p.dialed, "up")
 		send(t, p.accepted, "down")
 		expect(t, p.dialed, "down", os.ErrDeadlineExceeded)
 		expect(t, p.accepted, "", os.ErrDeadlineExceeded)
-		time.AfterFunc(time.Second, mend)
+		time.AfterFunc(time.Second, restore)
 		expect(t, p.accepted, "up", os.ErrDeadlineExceeded)
 	})
 }

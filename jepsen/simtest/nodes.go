@@ -183,7 +183,7 @@ func (p *process) fatal(err error) {
 	// Any interrupted leadership transfer can leave Raft rejecting writes (its issue 696).
 	stuckTransfer := strings.Contains(err.Error(), "raft has rejected")
 	// A new leader gives up if its heartbeats get through but its entries do not.
-	stuckTakeover := strings.Contains(err.Error(), "takeover") && p.simulation.faulty.Load()
+	stuckTakeover := strings.Contains(err.Error(), "was not applied and raft made no progress") && p.simulation.faulty.Load()
 	switch {
 	case errors.Is(err, cluster.ErrDisplaced):
 		p.simulation.violated("committed entries are lost: %s: %v", p.id, err)

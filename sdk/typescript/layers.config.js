@@ -1,4 +1,4 @@
-// The layers of src/, from the top down, for dependency-cruiser. README.md describes the modules.
+// The layers of src/, from the top down, for dependency-cruiser. README.md describes them.
 const layers = {
   application: "index|testing|otel|app|client|worker|hooks|hung|suspension|shutdown|chaos",
   calls: "run|definition|step|future|group|map|calls",
