@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"cmp"
 	"context"
 	"sync"
 
@@ -30,8 +29,9 @@ func (s *pipelineService) Carry(stream pb.Pipeline_CarryServer) error {
 	defer done()
 	conn, carrying := connOfCall(ctx), &carryingStream{Pipeline_CarryServer: stream, unsent: make(map[uint64]func())}
 	return s.server.Serve(ctx, carrying, pipeline.Handler{
+		Admit: conn.beginCarried,
 		Call: func(ctx context.Context, call *pb.CarriedCall) *pb.CarriedAnswer {
-			defer conn.beginCarried()()
+			defer conn.endCarried()
 			local := &localCall{method: call.GetMethod(), whenSent: func(sent func()) { carrying.whenSent(call.GetId(), sent) }}
 			return s.call(ctx, local, call)
 		},
@@ -87,7 +87,7 @@ func (s *pipelineService) call(ctx context.Context, local *localCall, call *pb.C
 }
 
 func (s *pipelineService) carryOut(ctx context.Context, local *localCall, call *pb.CarriedCall) (proto.Message, error) {
-	if refused := cmp.Or(wire.CheckKnown(call), tooManyCalls(ctx)); refused != nil {
+	if refused := wire.CheckKnown(call); refused != nil {
 		return nil, refused
 	}
 	if pairs := call.GetMetadata(); len(pairs) > 0 {
@@ -108,13 +108,21 @@ func (s *pipelineService) carryOut(ctx context.Context, local *localCall, call *
 	})
 }
 
-// beginCarried counts a pipelined call as in flight until end is called.
-func (c *clientConn) beginCarried() (end func()) {
+// beginCarried counts a pipelined call as in flight until endCarried, unless there are too many.
+func (c *clientConn) beginCarried() error {
 	if c == nil {
-		return func() {}
+		return nil
 	}
-	c.owner.calls.count(c.caller)
-	return func() { c.owner.calls.give(c.caller, 1) }
+	if rejected := c.owner.calls.take(c.caller); rejected != nil {
+		return rejected
+	}
+	return nil
+}
+
+func (c *clientConn) endCarried() {
+	if c != nil {
+		c.owner.calls.give(c.caller, 1)
+	}
 }
 
 // gaveUp records pipelined calls that the client canceled.

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/pipeline"
+	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
 // newCarriedTo connects to a server and makes calls until one of them goes in a
@@ -93,6 +94,32 @@ func TestCallsInAPipelineCountToTheLimits(t *testing.T) {
 	for range cap(answers) {
 		if err := <-answers; err != nil {
 			t.Error(err)
+		}
+	}
+}
+
+// Goroutines for these calls would pile up behind any stalled lock, and would respond out of order.
+func TestPipeline_RejectsExcessCallsWithoutGoroutines(t *testing.T) {
+	node, _ := serveClients(t, Limits{Calls: 2}) // the stream takes the caller's share
+	stream := openPipeline(t, node.address())
+	const calls = 10_000
+	var flood pb.CarryRequest
+	for id := range uint64(calls) {
+		flood.Calls = append(flood.Calls, &pb.CarriedCall{Id: id + 1})
+	}
+	if err := stream.Send(&flood); err != nil {
+		t.Fatal(err)
+	}
+	for next := uint64(1); next <= calls; {
+		message, err := stream.Recv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, response := range message.Answers {
+			if response.Id != next || wire.ErrorFromPB(response.Error).Code != registry.CodeOverloaded {
+				t.Fatalf("response %d is %v, want Overloaded", next, response)
+			}
+			next++
 		}
 	}
 }

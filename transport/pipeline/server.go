@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/transport/pb"
+	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
 const (
@@ -26,6 +27,9 @@ const (
 
 // Handler handles the calls of a stream.
 type Handler struct {
+	// Admit, if set, runs before a call gets a goroutine, so that it can bound their number. Its
+	// error is the response. Otherwise Call follows.
+	Admit func() error
 	// Call runs one call. Its context is canceled when the client cancels or the call times out.
 	Call func(ctx context.Context, call *pb.CarriedCall) *pb.CarriedAnswer
 	// GaveUp is called with the number of calls that the client has canceled.
@@ -43,8 +47,7 @@ type Server struct {
 	starting chan struct{}
 }
 
-// maxStarting keeps streams from creating goroutines faster than a busy node runs them. The limit on
-// calls applies only once they run.
+// maxStarting keeps streams from creating goroutines faster than a busy node runs them.
 const maxStarting = 256
 
 // maxIdle is how many goroutines wait for work.
@@ -146,9 +149,19 @@ func (s *served) receive(ctx context.Context, stream pb.Pipeline_CarryServer) {
 			if !ok {
 				return
 			}
-			s.server.carryOut(func() { s.answer(s.handler.Call(ctx, call)) })
+			s.start(ctx, call)
 		}
 	}
+}
+
+func (s *served) start(ctx context.Context, call *pb.CarriedCall) {
+	if s.handler.Admit != nil {
+		if err := s.handler.Admit(); err != nil {
+			s.answer(&pb.CarriedAnswer{Id: call.GetId(), Error: wire.ErrorToPB(err)})
+			return
+		}
+	}
+	s.server.carryOut(func() { s.answer(s.handler.Call(ctx, call)) })
 }
 
 // take returns the context of a call, and false if no more are taken.
