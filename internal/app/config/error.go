@@ -2,6 +2,7 @@ package config
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -19,24 +20,27 @@ type Error struct {
 func (e *Error) Error() string { return e.Err.Error() }
 func (e *Error) Unwrap() error { return e.Err }
 
-func invalid(field, format string, args ...any) *Error {
+// Invalid returns an error about a flag, a variable or a key.
+func Invalid(field, format string, args ...any) *Error {
 	return &Error{Err: registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, format, args...)}
 }
 
 func transient(field, format string, args ...any) *Error {
-	err := invalid(field, format, args...)
+	err := Invalid(field, format, args...)
 	err.Transient = true
 	return err
 }
 
-// invalidValue prefixes err with the flag. A [registry.Error] keeps its code and fields.
-func invalidValue(flag string, err error) *Error {
+// InvalidValue prefixes err with the flag. A [registry.Error] keeps its code and fields.
+func InvalidValue(flag string, err error) *Error {
 	var cause *registry.Error
 	if !errors.As(err, &cause) {
-		return invalid(flag, "%s: %v", flag, err)
+		return Invalid(flag, "%s: %v", flag, err)
 	}
 	named := *cause
-	named.Message = flag + ": " + cause.Message
+	if !strings.HasPrefix(named.Message, flag) {
+		named.Message = flag + ": " + cause.Message
+	}
 	if named.Fields.Field == "" {
 		named.Fields.Field = flag
 	}

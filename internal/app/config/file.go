@@ -41,7 +41,7 @@ func (c *configFile) errorf(line int, key, format string, args ...any) error {
 	if key != "" {
 		where += ": key " + key
 	}
-	return invalid(key, "%s: %s", where, fmt.Sprintf(format, args...))
+	return Invalid(key, "%s: %s", where, fmt.Sprintf(format, args...))
 }
 
 func (c *configFile) read() error {
@@ -49,7 +49,7 @@ func (c *configFile) read() error {
 	if system := new(fs.PathError); errors.As(err, &system) {
 		return transient("--config", "--config: %v", err)
 	} else if err != nil {
-		return invalid("", "%v", err)
+		return Invalid("", "%v", err)
 	}
 	if err := userinput.CheckUTF8(content); err != nil {
 		return c.errorf(0, "", "%v", err)

@@ -18,7 +18,7 @@ func ParseOrigins(list string) (origins []string, _ error) {
 	for _, text := range rules.Members(strings.Split(list, ",")) {
 		origin, problem := parseOrigin(text)
 		if problem != "" {
-			return nil, invalid("--stream-origins", "--stream-origins %q: %s", text, problem)
+			return nil, Invalid("--stream-origins", "--stream-origins %q: %s", text, problem)
 		}
 		origins = append(origins, origin)
 	}

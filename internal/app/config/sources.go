@@ -92,7 +92,7 @@ func (s Sources) loadEnv(flags *pflag.FlagSet, lookupEnv func(string) (string, b
 			return
 		}
 		if err := set(flags, flag, value); err != nil {
-			failure = invalid(variable, "environment variable %s: %v", variable, explain(flag, value, errors.Unwrap(err)))
+			failure = Invalid(variable, "environment variable %s: %v", variable, explain(flag, value, errors.Unwrap(err)))
 			return
 		}
 		s[flag.Name] = Source{SourceEnv, variable}

@@ -44,7 +44,7 @@ func TestPrecedence(t *testing.T) {
 		"--election-timeout": "HOLDFAST_ELECTION_TIMEOUT: bad",
 		"--append-limit":     path + ":6: key append-limit: bad",
 	} {
-		if got := sources.Locate(invalid(flag, "bad").Err).Message; got != want {
+		if got := sources.Locate(Invalid(flag, "bad").Err).Message; got != want {
 			t.Errorf("an error about %s reads %q, want %q", flag, got, want)
 		}
 	}

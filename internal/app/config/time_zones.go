@@ -12,7 +12,7 @@ func (s *Settings) checkTZData() error {
 		return nil
 	}
 	if _, err := cron.ReadZones(os.DirFS(s.tzdata)); err != nil {
-		return invalid("--tzdata", "cannot use --tzdata %s: %v; name a zoneinfo directory such as /usr/share/zoneinfo, or remove the setting", s.tzdata, err)
+		return Invalid("--tzdata", "cannot use --tzdata %s: %v; name a zoneinfo directory such as /usr/share/zoneinfo, or remove the setting", s.tzdata, err)
 	}
 	return nil
 }

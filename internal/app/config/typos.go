@@ -32,7 +32,7 @@ func (s *Settings) hasData() bool {
 func (s *Settings) typos() (found []*Error) {
 	add := func(flag, value, reason string) {
 		if reason != "" {
-			found = append(found, invalid(flag, "%s %q: %s", flag, value, reason))
+			found = append(found, Invalid(flag, "%s %q: %s", flag, value, reason))
 		}
 	}
 	reason, _ := userinput.Typo(s.id)
@@ -41,7 +41,7 @@ func (s *Settings) typos() (found []*Error) {
 	add("--http-addr", s.httpAddr, addressTypo(s.httpAddr))
 	add("--advertise-addr", s.advertise, addressTypo(s.advertise))
 	if _, err := rules.Address(s.advertise); s.advertise != "" && err != nil {
-		found = append(found, invalid("--advertise-addr", "--advertise-addr %v", err))
+		found = append(found, Invalid("--advertise-addr", "--advertise-addr %v", err))
 	}
 	peers, _ := node.ParsePeers(s.peers) // Resolve reports the error
 	seen := make(map[string]string)

@@ -22,9 +22,9 @@ import (
 func (s *Settings) Resolve() (node.Config, error) {
 	switch typos := s.typos(); {
 	case s.id == "":
-		return node.Config{}, invalid("--id", "--id is empty: name this node, for example n1")
+		return node.Config{}, Invalid("--id", "--id is empty: name this node, for example n1")
 	case s.dataDir == "":
-		return node.Config{}, invalid("--data-dir", "--data-dir is empty: name a directory, for example /var/lib/holdfast")
+		return node.Config{}, Invalid("--data-dir", "--data-dir is empty: name a directory, for example /var/lib/holdfast")
 	case len(typos) > 0 && !s.hasData():
 		return node.Config{}, typos[0]
 	}
@@ -45,10 +45,10 @@ func (s *Settings) Resolve() (node.Config, error) {
 		return node.Config{}, err
 	}
 	if s.pprof && s.httpAddr == "" {
-		return node.Config{}, invalid("--pprof", "--pprof requires --http-addr")
+		return node.Config{}, Invalid("--pprof", "--pprof requires --http-addr")
 	}
 	if s.holdFormat > fsm.NewestFormat {
-		return node.Config{}, invalid("--hold-format", "--hold-format is %d, but this version supports formats only up to %d: remove the flag", s.holdFormat, fsm.NewestFormat)
+		return node.Config{}, Invalid("--hold-format", "--hold-format is %d, but this version supports formats only up to %d: remove the flag", s.holdFormat, fsm.NewestFormat)
 	}
 	if err := cmp.Or(s.checkTZData(), s.checkTunables()); err != nil {
 		return node.Config{}, err
@@ -63,7 +63,7 @@ func (s *Settings) Resolve() (node.Config, error) {
 		return node.Config{}, err
 	}
 	if len(origins) > 0 && s.httpAddr == "" {
-		return node.Config{}, invalid("--stream-origins", "--stream-origins requires --http-addr")
+		return node.Config{}, Invalid("--stream-origins", "--stream-origins requires --http-addr")
 	}
 	return node.Config{
 		ID: s.id, DataDir: s.dataDir, Addr: s.addr, HTTPAddr: s.httpAddr, AuditAll: s.auditAll, TLS: *s.tls, Peers: peers, Advertise: advertise, FencingFloor: s.fencingFloor,
@@ -85,18 +85,18 @@ func (s *Settings) Pprof() bool { return s.pprof }
 func checkBind(flag string, given *string, safe bool) error {
 	addr, err := rules.Address(*given)
 	if err != nil {
-		return invalid(flag, "%s %v", flag, err)
+		return Invalid(flag, "%s %v", flag, err)
 	}
 	*given = addr
 	host, port, _ := net.SplitHostPort(addr)
 	if _, err := net.LookupPort("tcp", port); err != nil {
-		return invalid(flag, "%s %q: %s", flag, addr, addressTypo(addr))
+		return Invalid(flag, "%s %q: %s", flag, addr, addressTypo(addr))
 	}
 	ip := net.ParseIP(host)
 	if safe || rules.IsLocalhost(host) || ip != nil && ip.IsLoopback() {
 		return nil
 	}
-	return invalid(flag, "%s %s is reachable from other machines, and without TLS callers are not authenticated: "+
+	return Invalid(flag, "%s %s is reachable from other machines, and without TLS callers are not authenticated: "+
 		"set --tls-ca, --tls-cert and --tls-key (`holdfast cert init` creates the files), listen on a loopback address, or pass --insecure if the network is trusted", flag, addr)
 }
 
@@ -116,11 +116,11 @@ func (s *Settings) checkTLS() error {
 		}
 	}
 	if len(missing) > 0 {
-		return invalid(given, "--tls-ca, --tls-cert and --tls-key must be set together: missing %s", strings.Join(missing, " and "))
+		return Invalid(given, "--tls-ca, --tls-cert and --tls-key must be set together: missing %s", strings.Join(missing, " and "))
 	}
 	_, err := certs.OpenNode(*s.tls, s.id)
 	if foreign := new(certs.ForeignError); errors.As(err, &foreign) {
-		return invalid("--tls-cert", "%v", err)
+		return Invalid("--tls-cert", "%v", err)
 	}
 	for _, file := range files {
 		// An error from OpenNode either starts with the path or is a PathError for it.
@@ -140,12 +140,12 @@ func (s *Settings) checkTLS() error {
 func (s *Settings) membership() (peers []node.Peer, advertise string, err error) {
 	switch {
 	case !s.join && s.peers == "":
-		return nil, "", invalid("--peers", "set --peers to bootstrap a new cluster, or --join to join an existing one")
+		return nil, "", Invalid("--peers", "set --peers to bootstrap a new cluster, or --join to join an existing one")
 	case !s.join && s.advertise != "":
-		return nil, "", invalid("--advertise-addr", "--advertise-addr requires --join: an initial member advertises its entry in --peers")
+		return nil, "", Invalid("--advertise-addr", "--advertise-addr requires --join: an initial member advertises its entry in --peers")
 	case s.peers != "":
 		if peers, err = node.ParsePeers(s.peers); err != nil {
-			return nil, "", invalidValue("--peers", err)
+			return nil, "", InvalidValue("--peers", err)
 		}
 	}
 	for _, peer := range peers {
@@ -154,7 +154,7 @@ func (s *Settings) membership() (peers []node.Peer, advertise string, err error)
 		}
 	}
 	if !s.join {
-		return nil, "", invalid("--id", "--id %s is not listed in --peers %s: add --join to join an existing cluster", s.id, s.peers)
+		return nil, "", Invalid("--id", "--id %s is not listed in --peers %s: add --join to join an existing cluster", s.id, s.peers)
 	}
 	return nil, s.advertised(), checkReachable(s.advertised())
 }
@@ -172,7 +172,7 @@ func checkReachable(addr string) error {
 	if ip := net.ParseIP(host); err == nil && host != "" && port != "" && port != "0" && (ip == nil || !ip.IsUnspecified()) {
 		return nil
 	}
-	return invalid("--advertise-addr", "other nodes cannot reach this node at %q: set --advertise-addr, for example 10.0.0.4:7400", addr)
+	return Invalid("--advertise-addr", "other nodes cannot reach this node at %q: set --advertise-addr, for example 10.0.0.4:7400", addr)
 }
 
 // maxFencingFloor keeps fencing tokens below 2^53, the limit up to which every JSON parser
@@ -201,7 +201,7 @@ func (s *Settings) checkTunables() error {
 		{"--snapshot-interval", s.snapshotInterval}, {"--append-limit", s.appendLimit},
 	} {
 		if d.value < minTimeout {
-			return invalid(d.flag, "%s %v is too short: use at least %v, for example 1s", d.flag, d.value, minTimeout)
+			return Invalid(d.flag, "%s %v is too short: use at least %v, for example 1s", d.flag, d.value, minTimeout)
 		}
 	}
 	for _, n := range []struct {
@@ -211,7 +211,7 @@ func (s *Settings) checkTunables() error {
 		{"--max-connections", uint64(s.maxConnections)}, {"--max-calls", uint64(s.maxCalls)},
 	} {
 		if n.value == 0 {
-			return invalid(n.flag, "%s must be at least 1", n.flag)
+			return Invalid(n.flag, "%s must be at least 1", n.flag)
 		}
 	}
 	for _, size := range []struct {
@@ -219,26 +219,26 @@ func (s *Settings) checkTunables() error {
 		value byteSize
 	}{{"--snapshot-bytes", s.snapshotBytes}, {"--trailing-bytes", s.trailingBytes}, {"--state-quota", s.stateQuota}} {
 		if size.value > 0 && size.value < minBytes {
-			return invalid(size.flag, "%s is %d bytes: did you mean %dMiB, or %dGiB?", size.flag, size.value, size.value, size.value)
+			return Invalid(size.flag, "%s is %d bytes: did you mean %dMiB, or %dGiB?", size.flag, size.value, size.value, size.value)
 		}
 	}
 	switch {
 	case s.requestBytes < registry.MaxRequestBytes:
-		return invalid("--request-bytes", "--request-bytes %v is less than the maximum size of a single request, %d bytes", &s.requestBytes, registry.MaxRequestBytes)
+		return Invalid("--request-bytes", "--request-bytes %v is less than the maximum size of a single request, %d bytes", &s.requestBytes, registry.MaxRequestBytes)
 	case s.valueGrace < time.Minute:
-		return invalid("--value-grace", "--value-grace %v is too short: it also limits how long an upload may take, so use at least 1m", s.valueGrace)
+		return Invalid("--value-grace", "--value-grace %v is too short: it also limits how long an upload may take, so use at least 1m", s.valueGrace)
 	case s.streamRetention < time.Second:
-		return invalid("--stream-retention", "--stream-retention %v is too short for readers to get the end of a stream: use at least 1s", s.streamRetention)
+		return Invalid("--stream-retention", "--stream-retention %v is too short for readers to get the end of a stream: use at least 1s", s.streamRetention)
 	case s.fencingFloor > maxFencingFloor:
-		return invalid("--fencing-floor", "--fencing-floor %d exceeds %d: JSON clients could not represent the tokens exactly", s.fencingFloor, uint64(maxFencingFloor))
+		return Invalid("--fencing-floor", "--fencing-floor %d exceeds %d: JSON clients could not represent the tokens exactly", s.fencingFloor, uint64(maxFencingFloor))
 	case s.election < s.heartbeat:
-		return invalid("--election-timeout", "--election-timeout %v is shorter than --heartbeat-timeout %v: "+
+		return Invalid("--election-timeout", "--election-timeout %v is shorter than --heartbeat-timeout %v: "+
 			"a candidate must wait for votes at least as long as a follower waits for its leader", s.election, s.heartbeat)
 	case s.leaderLease > s.heartbeat:
-		return invalid("--leader-lease-timeout", "--leader-lease-timeout %v is longer than --heartbeat-timeout %v: "+
+		return Invalid("--leader-lease-timeout", "--leader-lease-timeout %v is longer than --heartbeat-timeout %v: "+
 			"a partitioned leader would not step down before the other nodes elect a new one", s.leaderLease, s.heartbeat)
 	case s.appendLimit < s.heartbeat:
-		return invalid("--append-limit", "--append-limit %v is shorter than --heartbeat-timeout %v: "+
+		return Invalid("--append-limit", "--append-limit %v is shorter than --heartbeat-timeout %v: "+
 			"a node would exit over a disk stall that its followers tolerate", s.appendLimit, s.heartbeat)
 	}
 	return nil

@@ -12,14 +12,14 @@ import (
 func OpenValueStore(name, location string) (valuestore.Store, error) {
 	store, err := valuestore.Open(location)
 	if err != nil {
-		return nil, invalid(name, "%s: %v", name, err)
+		return nil, Invalid(name, "%s: %v", name, err)
 	}
 	info, missing := os.Stat(location)
 	if typo, _ := userinput.Typo(location); typo != "" && missing != nil {
-		return nil, invalid(name, "%s %q: %s", name, location, typo)
+		return nil, Invalid(name, "%s %q: %s", name, location, typo)
 	}
 	if missing == nil && !info.IsDir() {
-		return nil, invalid(name, "%s: %s is not a directory", name, location)
+		return nil, Invalid(name, "%s: %s is not a directory", name, location)
 	}
 	return store, nil
 }

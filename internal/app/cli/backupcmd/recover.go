@@ -86,7 +86,7 @@ read the files.`,
 			store, err = config.OpenValueStore("--value-store", f.valueStore)
 		}
 		if err != nil {
-			return g.env.Blame(cmdline.AsUsageError(err))
+			return g.env.Blame(err)
 		}
 		return g.recover(cmd.Context(), &f, peers[0], store, g.term.Log(slog.LevelWarn).Logger())
 	}

@@ -65,7 +65,7 @@ the new --value-store.`,
 			c.to, err = config.OpenValueStore("TO", args[1])
 		}
 		if err != nil {
-			return cmdline.AsUsageError(err)
+			return err
 		}
 		if c.from.String() == c.to.String() {
 			return cmdline.Usagef("TO", "FROM and TO are the same store")

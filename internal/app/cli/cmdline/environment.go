@@ -19,7 +19,7 @@ type Environment struct {
 // Load sets the flags that are still unset from the environment and the configuration file.
 func (e *Environment) Load(flags *pflag.FlagSet) error {
 	e.Sources = make(config.Sources)
-	return AsUsageError(e.Sources.Load(flags, e.Lookup, refuseValue))
+	return e.Sources.Load(flags, e.Lookup, refuseValue)
 }
 
 // Blame prefixes a usage error with the variable, or the file and line, that set the flag at fault.
@@ -28,5 +28,5 @@ func (e *Environment) Blame(err error) error {
 	if !errors.As(err, &usage) {
 		return err
 	}
-	return &UsageError{e.Sources.Locate(usage.Err), usage.Transient}
+	return &UsageError{Err: e.Sources.Locate(usage.Err), Transient: usage.Transient}
 }

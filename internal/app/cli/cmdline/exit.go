@@ -1,9 +1,7 @@
 package cmdline
 
 import (
-	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -21,47 +19,16 @@ const (
 	ExitRemoved = 5
 )
 
-// AsUsageError converts an error about a setting, usually a [config.Error], to a [UsageError].
-func AsUsageError(err error) error {
-	if err == nil {
-		return nil
-	}
-	if invalid, ok := errors.AsType[*config.Error](err); ok {
-		return &UsageError{invalid.Err, invalid.Transient}
-	}
-	return Usagef("", "%v", err)
-}
-
-// UsageError reports an invalid command line. No change was sent to the cluster.
-type UsageError struct {
-	Err *registry.Error
-	// Transient marks a transient failure: see [config.Error].
-	Transient bool
-}
-
-func (e *UsageError) Error() string { return e.Err.Error() }
-func (e *UsageError) Unwrap() error { return e.Err }
+// UsageError reports an invalid command line or setting. No change was sent to the cluster.
+type UsageError = config.Error
 
 // Usagef returns a [UsageError] about a flag or an argument.
 func Usagef(field, format string, args ...any) *UsageError {
-	return &UsageError{Err: registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, format, args...)}
+	return config.Invalid(field, format, args...)
 }
 
 // BadFlag returns a [UsageError] for an invalid flag value.
-func BadFlag(flag string, err error) *UsageError {
-	var refusal *registry.Error
-	if !errors.As(err, &refusal) {
-		return Usagef(flag, "%s: %v", flag, err)
-	}
-	renamed := *refusal
-	if !strings.HasPrefix(renamed.Message, flag) {
-		renamed.Message = flag + ": " + refusal.Message
-	}
-	if renamed.Fields.Field == "" {
-		renamed.Fields.Field = flag
-	}
-	return &UsageError{Err: &renamed}
-}
+func BadFlag(flag string, err error) *UsageError { return config.InvalidValue(flag, err) }
 
 // Exit codes of await for a process that did not succeed.
 const (

@@ -61,7 +61,7 @@ values.`,
 	config.FromEnv(cmd.Flags(), "stream-origins")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if f.streamOrigins, err = config.ParseOrigins(*origins); err != nil {
-			return g.env.Blame(cmdline.AsUsageError(err))
+			return g.env.Blame(err)
 		}
 		if err := f.check(cmd.Flags().Changed("http-port")); err != nil {
 			return err

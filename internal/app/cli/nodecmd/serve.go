@@ -232,7 +232,7 @@ func (g *group) bindSettings(cmd *cobra.Command) *config.Settings {
 func (g *group) nodeConfig(settings *config.Settings) (node.Config, error) {
 	resolved, err := settings.Resolve()
 	if err != nil {
-		return node.Config{}, g.env.Blame(cmdline.AsUsageError(err))
+		return node.Config{}, g.env.Blame(err)
 	}
 	resolved.Version = g.version
 	if settings.Pprof() {

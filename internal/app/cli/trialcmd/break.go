@@ -114,7 +114,7 @@ func (f *breakFlags) checkNumbers() error {
 // findCommands resolves the executables up front, because the user's processes get a different PATH.
 func (f *breakFlags) findCommands(worker []string) (err error) {
 	if f.Program, err = os.Executable(); err != nil {
-		return cmdline.AsUsageError(err)
+		return cmdline.Usagef("", "%v", err)
 	}
 	if f.Worker, err = findCommand("WORKER", worker); err != nil {
 		return err
