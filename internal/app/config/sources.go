@@ -42,22 +42,17 @@ func FromEnv(flags *pflag.FlagSet, names ...string) {
 		variable := "HOLDFAST_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		flag := flags.Lookup(name)
 		flag.Usage += " [$" + variable + "]"
-		annotate(flag, envAnnotation, variable)
+		_ = flags.SetAnnotation(name, envAnnotation, []string{variable}) // the flag exists
 	}
 }
 
 // FromFile lets the configuration file set the named flags, under keys of the same names.
 func FromFile(flags *pflag.FlagSet, names ...string) {
 	for _, name := range names {
-		annotate(flags.Lookup(name), fileAnnotation, name)
+		if err := flags.SetAnnotation(name, fileAnnotation, []string{name}); err != nil {
+			panic(err)
+		}
 	}
-}
-
-func annotate(flag *pflag.Flag, name, value string) {
-	if flag.Annotations == nil {
-		flag.Annotations = make(map[string][]string)
-	}
-	flag.Annotations[name] = []string{value}
 }
 
 // Variable returns the environment variable of a flag, or "" if it has none.

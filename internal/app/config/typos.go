@@ -25,7 +25,7 @@ func (s *Settings) Warnings() []*Error {
 
 // hasData also returns true if the directory cannot be read, as when another user checks the file.
 func (s *Settings) hasData() bool {
-	entries, err := os.ReadDir(s.dataDir)
+	entries, err := os.ReadDir(s.config.DataDir)
 	return os.IsPermission(err) || slices.ContainsFunc(entries, func(entry fs.DirEntry) bool { return entry.Name() != "lost+found" })
 }
 
@@ -35,10 +35,10 @@ func (s *Settings) typos() (found []*Error) {
 			found = append(found, Invalid(flag, "%s %q: %s", flag, value, reason))
 		}
 	}
-	reason, _ := userinput.Typo(s.id)
-	add("--id", s.id, reason)
-	add("--addr", s.addr, addressTypo(s.addr))
-	add("--http-addr", s.httpAddr, addressTypo(s.httpAddr))
+	reason, _ := userinput.Typo(s.config.ID)
+	add("--id", s.config.ID, reason)
+	add("--addr", s.config.Addr, addressTypo(s.config.Addr))
+	add("--http-addr", s.config.HTTPAddr, addressTypo(s.config.HTTPAddr))
 	add("--advertise-addr", s.advertise, addressTypo(s.advertise))
 	if _, err := rules.Address(s.advertise); s.advertise != "" && err != nil {
 		found = append(found, Invalid("--advertise-addr", "--advertise-addr %v", err))

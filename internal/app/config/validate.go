@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
@@ -21,9 +20,9 @@ import (
 // files, if there are any. The caller adds what is not a setting, such as the logger and the version.
 func (s *Settings) Resolve() (node.Config, error) {
 	switch typos := s.typos(); {
-	case s.id == "":
+	case s.config.ID == "":
 		return node.Config{}, Invalid("--id", "--id is empty: name this node, for example n1")
-	case s.dataDir == "":
+	case s.config.DataDir == "":
 		return node.Config{}, Invalid("--data-dir", "--data-dir is empty: name a directory, for example /var/lib/holdfast")
 	case len(typos) > 0 && !s.hasData():
 		return node.Config{}, typos[0]
@@ -32,11 +31,11 @@ func (s *Settings) Resolve() (node.Config, error) {
 		return node.Config{}, err
 	}
 	secure := *s.tls != (certs.Files{})
-	if err := checkBind("--addr", &s.addr, secure || s.insecure); err != nil {
+	if err := checkBind("--addr", &s.config.Addr, secure || s.insecure); err != nil {
 		return node.Config{}, err
 	}
-	if s.httpAddr != "" {
-		if err := checkBind("--http-addr", &s.httpAddr, secure || s.insecure); err != nil {
+	if s.config.HTTPAddr != "" {
+		if err := checkBind("--http-addr", &s.config.HTTPAddr, secure || s.insecure); err != nil {
 			return node.Config{}, err
 		}
 	}
@@ -44,17 +43,17 @@ func (s *Settings) Resolve() (node.Config, error) {
 	if err != nil {
 		return node.Config{}, err
 	}
-	if s.pprof && s.httpAddr == "" {
+	if s.pprof && s.config.HTTPAddr == "" {
 		return node.Config{}, Invalid("--pprof", "--pprof requires --http-addr")
 	}
-	if s.holdFormat > fsm.NewestFormat {
-		return node.Config{}, Invalid("--hold-format", "--hold-format is %d, but this version supports formats only up to %d: remove the flag", s.holdFormat, fsm.NewestFormat)
+	if s.config.HoldFormat > fsm.NewestFormat {
+		return node.Config{}, Invalid("--hold-format", "--hold-format is %d, but this version supports formats only up to %d: remove the flag", s.config.HoldFormat, fsm.NewestFormat)
 	}
 	if err := cmp.Or(s.checkTZData(), s.checkTunables()); err != nil {
 		return node.Config{}, err
 	}
-	if s.valueStore != "" {
-		if _, err := OpenValueStore("--value-store", s.valueStore); err != nil {
+	if s.config.ValueStore != "" {
+		if _, err := OpenValueStore("--value-store", s.config.ValueStore); err != nil {
 			return node.Config{}, err
 		}
 	}
@@ -62,19 +61,17 @@ func (s *Settings) Resolve() (node.Config, error) {
 	if err != nil {
 		return node.Config{}, err
 	}
-	if len(origins) > 0 && s.httpAddr == "" {
+	if len(origins) > 0 && s.config.HTTPAddr == "" {
 		return node.Config{}, Invalid("--stream-origins", "--stream-origins requires --http-addr")
 	}
-	return node.Config{
-		ID: s.id, DataDir: s.dataDir, Addr: s.addr, HTTPAddr: s.httpAddr, AuditAll: s.auditAll, TLS: *s.tls, Peers: peers, Advertise: advertise, FencingFloor: s.fencingFloor,
-		Timing:          cluster.Timing{Heartbeat: s.heartbeat, Election: s.election, LeaderLease: s.leaderLease},
-		SnapshotEntries: s.snapshotEntries, SnapshotInterval: s.snapshotInterval, TrailingLogs: max(s.trailingLogs, minTrailingLogs),
-		Limits:       cluster.Limits{Append: s.appendLimit, LogBytes: uint64(s.snapshotBytes), TrailingBytes: uint64(s.trailingBytes), StateBytes: uint64(s.stateQuota)},
-		ClientLimits: transport.Limits{Connections: int(s.maxConnections), Calls: int(s.maxCalls), RequestBytes: uint64(s.requestBytes)},
-		HoldFormat:   s.holdFormat,
-		TZData:       s.tzdata,
-		ValueStore:   s.valueStore, ValueGrace: s.valueGrace, StreamRetention: s.streamRetention, StreamOrigins: origins,
-	}, nil
+	config := s.config
+	config.TLS, config.Peers, config.Advertise, config.StreamOrigins = *s.tls, peers, advertise, origins
+	config.TrailingLogs = max(config.TrailingLogs, minTrailingLogs)
+	config.Limits.LogBytes = uint64(s.snapshotBytes)
+	config.Limits.TrailingBytes = uint64(s.trailingBytes)
+	config.Limits.StateBytes = uint64(s.stateQuota)
+	config.ClientLimits = transport.Limits{Connections: int(s.maxConnections), Calls: int(s.maxCalls), RequestBytes: uint64(s.requestBytes)}
+	return config, nil
 }
 
 // Pprof reports whether the node should serve Go's runtime profiles.
@@ -118,7 +115,7 @@ func (s *Settings) checkTLS() error {
 	if len(missing) > 0 {
 		return Invalid(given, "--tls-ca, --tls-cert and --tls-key must be set together: missing %s", strings.Join(missing, " and "))
 	}
-	_, err := certs.OpenNode(*s.tls, s.id)
+	_, err := certs.OpenNode(*s.tls, s.config.ID)
 	if foreign := new(certs.ForeignError); errors.As(err, &foreign) {
 		return Invalid("--tls-cert", "%v", err)
 	}
@@ -149,12 +146,12 @@ func (s *Settings) membership() (peers []node.Peer, advertise string, err error)
 		}
 	}
 	for _, peer := range peers {
-		if peer.ID == s.id {
+		if peer.ID == s.config.ID {
 			return peers, "", nil
 		}
 	}
 	if !s.join {
-		return nil, "", Invalid("--id", "--id %s is not listed in --peers %s: add --join to join an existing cluster", s.id, s.peers)
+		return nil, "", Invalid("--id", "--id %s is not listed in --peers %s: add --join to join an existing cluster", s.config.ID, s.peers)
 	}
 	return nil, s.advertised(), checkReachable(s.advertised())
 }
@@ -163,7 +160,7 @@ func (s *Settings) advertised() string {
 	if addr, err := rules.Address(s.advertise); err == nil {
 		return addr
 	}
-	return cmp.Or(s.advertise, s.addr)
+	return cmp.Or(s.advertise, s.config.Addr)
 }
 
 // checkReachable rejects addresses that can be bound but not dialed.
@@ -197,8 +194,8 @@ func (s *Settings) checkTunables() error {
 		flag  string
 		value time.Duration
 	}{
-		{"--heartbeat-timeout", s.heartbeat}, {"--election-timeout", s.election}, {"--leader-lease-timeout", s.leaderLease},
-		{"--snapshot-interval", s.snapshotInterval}, {"--append-limit", s.appendLimit},
+		{"--heartbeat-timeout", s.config.Timing.Heartbeat}, {"--election-timeout", s.config.Timing.Election}, {"--leader-lease-timeout", s.config.Timing.LeaderLease},
+		{"--snapshot-interval", s.config.SnapshotInterval}, {"--append-limit", s.config.Limits.Append},
 	} {
 		if d.value < minTimeout {
 			return Invalid(d.flag, "%s %v is too short: use at least %v, for example 1s", d.flag, d.value, minTimeout)
@@ -207,7 +204,7 @@ func (s *Settings) checkTunables() error {
 	for _, n := range []struct {
 		flag  string
 		value uint64
-	}{{"--snapshot-entries", s.snapshotEntries}, {"--snapshot-bytes", uint64(s.snapshotBytes)}, {"--trailing-logs", s.trailingLogs}, {"--trailing-bytes", uint64(s.trailingBytes)},
+	}{{"--snapshot-entries", s.config.SnapshotEntries}, {"--snapshot-bytes", uint64(s.snapshotBytes)}, {"--trailing-logs", s.config.TrailingLogs}, {"--trailing-bytes", uint64(s.trailingBytes)},
 		{"--max-connections", uint64(s.maxConnections)}, {"--max-calls", uint64(s.maxCalls)},
 	} {
 		if n.value == 0 {
@@ -225,21 +222,21 @@ func (s *Settings) checkTunables() error {
 	switch {
 	case s.requestBytes < registry.MaxRequestBytes:
 		return Invalid("--request-bytes", "--request-bytes %v is less than the maximum size of a single request, %d bytes", &s.requestBytes, registry.MaxRequestBytes)
-	case s.valueGrace < time.Minute:
-		return Invalid("--value-grace", "--value-grace %v is too short: it also limits how long an upload may take, so use at least 1m", s.valueGrace)
-	case s.streamRetention < time.Second:
-		return Invalid("--stream-retention", "--stream-retention %v is too short for readers to get the end of a stream: use at least 1s", s.streamRetention)
-	case s.fencingFloor > maxFencingFloor:
-		return Invalid("--fencing-floor", "--fencing-floor %d exceeds %d: JSON clients could not represent the tokens exactly", s.fencingFloor, uint64(maxFencingFloor))
-	case s.election < s.heartbeat:
+	case s.config.ValueGrace < time.Minute:
+		return Invalid("--value-grace", "--value-grace %v is too short: it also limits how long an upload may take, so use at least 1m", s.config.ValueGrace)
+	case s.config.StreamRetention < time.Second:
+		return Invalid("--stream-retention", "--stream-retention %v is too short for readers to get the end of a stream: use at least 1s", s.config.StreamRetention)
+	case s.config.FencingFloor > maxFencingFloor:
+		return Invalid("--fencing-floor", "--fencing-floor %d exceeds %d: JSON clients could not represent the tokens exactly", s.config.FencingFloor, uint64(maxFencingFloor))
+	case s.config.Timing.Election < s.config.Timing.Heartbeat:
 		return Invalid("--election-timeout", "--election-timeout %v is shorter than --heartbeat-timeout %v: "+
-			"a candidate must wait for votes at least as long as a follower waits for its leader", s.election, s.heartbeat)
-	case s.leaderLease > s.heartbeat:
+			"a candidate must wait for votes at least as long as a follower waits for its leader", s.config.Timing.Election, s.config.Timing.Heartbeat)
+	case s.config.Timing.LeaderLease > s.config.Timing.Heartbeat:
 		return Invalid("--leader-lease-timeout", "--leader-lease-timeout %v is longer than --heartbeat-timeout %v: "+
-			"a partitioned leader would not step down before the other nodes elect a new one", s.leaderLease, s.heartbeat)
-	case s.appendLimit < s.heartbeat:
+			"a partitioned leader would not step down before the other nodes elect a new one", s.config.Timing.LeaderLease, s.config.Timing.Heartbeat)
+	case s.config.Limits.Append < s.config.Timing.Heartbeat:
 		return Invalid("--append-limit", "--append-limit %v is shorter than --heartbeat-timeout %v: "+
-			"a node would exit over a disk stall that its followers tolerate", s.appendLimit, s.heartbeat)
+			"a node would exit over a disk stall that its followers tolerate", s.config.Limits.Append, s.config.Timing.Heartbeat)
 	}
 	return nil
 }
