@@ -90,10 +90,7 @@ func (g *group) tokenList() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			tokens, err := s.ListTokens(ctx)
-			if err != nil {
-				return err
-			}
-			return g.term.Emit(tokens, func(t *ui.Table) {
+			return g.term.EmitResult(tokens, err, func(t *ui.Table) {
 				t.Header(len(tokens), "no tokens", "ID", "NAME", "ROLE", "RESTRICTED TO", "EXPIRES", "CREATED BY")
 				for _, token := range tokens {
 					t.Row(token.ID, token.Name, token.Role.String(), limits(&token), ui.Time(token.EndsAtMs), token.MadeBy)
@@ -127,12 +124,8 @@ token that does not exist is not an error.`,
 				return cmdline.Usagef("token id", "this is not the id of a token: expected 16 lowercase hex digits, as shown by `holdfast token list`")
 			}
 			return g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-				if err := s.RevokeToken(ctx, args[0]); err != nil {
-					return err
-				}
-				return g.term.Emit(struct {
-					ID string `json:"id"`
-				}{args[0]}, func(t *ui.Table) { t.Line("revoked token " + args[0]) })
+				err := s.RevokeToken(ctx, args[0])
+				return g.term.EmitResult(map[string]string{"id": args[0]}, err, ui.Message("revoked token "+args[0]))
 			})(cmd, args)
 		},
 	}

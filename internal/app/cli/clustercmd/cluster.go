@@ -258,7 +258,7 @@ The observer role is sufficient.`,
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		report := newCheckReport(remote.Get(g.conn, cmd, remote.Server.ClusterStatus))
-		if err := g.term.Emit(report, func(t *ui.Table) { t.Row(report.State + ": " + report.Text) }); err != nil {
+		if err := g.term.Emit(report, ui.Message(report.State+": "+report.Text)); err != nil {
 			return err
 		}
 		if report.Code != checkOK {

@@ -55,10 +55,7 @@ otherwise the append is rejected with Fenced.`,
 			request.Replay = &replay
 		}
 		result, err := s.AppendEvent(ctx, args[0], request, fence())
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(result, func(t *ui.Table) {
+		return g.term.EmitResult(result, err, func(t *ui.Table) {
 			event := result.Event
 			t.Row("process", event.ProcessID)
 			t.Row("sequence", ui.Number(event.Sequence))
@@ -136,19 +133,13 @@ is 0 for a type that never occurred, whether or not it is declared.`,
 			through = math.MaxUint64
 		}
 		count, err := s.CountEventsThrough(ctx, args[0], eventType, through)
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(count, func(t *ui.Table) { t.Line(ui.Number(count)) })
+		return g.term.EmitResult(count, err, func(t *ui.Table) { t.Line(ui.Number(count)) })
 	})
 	return cmd
 }
 
 func (g *group) showEvents(events []registry.ProcessEvent, err error) error {
-	if err != nil {
-		return err
-	}
-	return g.term.Emit(events, func(t *ui.Table) {
+	return g.term.EmitResult(events, err, func(t *ui.Table) {
 		t.Header(len(events), "no events", "SEQUENCE", "OCCURRED", "TYPE", "REPLAY KEY", "PAYLOAD")
 		for _, event := range events {
 			t.Row(eventCells(event)...)

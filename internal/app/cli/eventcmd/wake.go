@@ -35,10 +35,7 @@ beginning or after --after. Wakes without a target are included.`,
 		events, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 			return s.WakeEventsAfter(ctx, args[0], after, page)
 		})
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(events, func(t *ui.Table) {
+		return g.term.EmitResult(events, err, func(t *ui.Table) {
 			t.Header(len(events), "no pending wakes", "SEQUENCE", "OCCURRED", "TYPE", "DEDUPE KEY", "INPUT")
 			for _, event := range events {
 				wake := event.Semantics.Wake
@@ -67,12 +64,8 @@ idempotent, and the event need not exist yet.`,
 	cmd.Flags().Uint64Var(&sequence, "sequence", 0, "`sequence` number of the event")
 	cmdline.Require(cmd, "sequence")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		if err := s.AckWake(ctx, args[0], sequence); err != nil {
-			return err
-		}
-		return g.term.Emit(ack{args[0], sequence}, func(t *ui.Table) {
-			t.Line(ui.OneLine("acknowledged the wake of event " + ui.Number(sequence) + " of " + args[0]))
-		})
+		err := s.AckWake(ctx, args[0], sequence)
+		return g.term.EmitResult(ack{args[0], sequence}, err, ui.Message("acknowledged the wake of event "+ui.Number(sequence)+" of "+args[0]))
 	})
 	return cmd
 }

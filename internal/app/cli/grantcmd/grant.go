@@ -46,10 +46,7 @@ replaces the grant's kind and label. Finished processes can be granted too.`,
 	cmdline.Require(cmd, "session")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 		grant, err := s.GrantHandle(ctx, scope, args[0], descriptor)
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(grant, func(t *ui.Table) {
+		return g.term.EmitResult(grant, err, func(t *ui.Table) {
 			t.Row("process", grant.ProcessID)
 			t.Row("scope", scope.ScopeID())
 			t.Fact("kind", ui.Text(grant.Descriptor.Kind))
@@ -71,12 +68,8 @@ func (g *group) grantRevoke() *cobra.Command {
 	cmdline.BindScope(cmd, &scope, "session", "frame")
 	cmdline.Require(cmd, "session")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		if err := s.RevokeHandle(ctx, scope, args[0]); err != nil {
-			return err
-		}
-		return g.term.Emit(scopedProcess{scope, args[0]}, func(t *ui.Table) {
-			t.Line(ui.OneLine(scope.ScopeID() + " no longer holds a grant of " + args[0]))
-		})
+		err := s.RevokeHandle(ctx, scope, args[0])
+		return g.term.EmitResult(scopedProcess{scope, args[0]}, err, ui.Message(scope.ScopeID()+" no longer holds a grant of "+args[0]))
 	})
 	return cmd
 }
@@ -105,12 +98,8 @@ outcome, check both scopes before you retry.`,
 	cmdline.BindScope(cmd, &to, "to", "to-frame")
 	cmdline.Require(cmd, "from", "to")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		if err := s.TransferHandleGrants(ctx, from, to, args); err != nil {
-			return err
-		}
-		return g.term.Emit(transfer{from, to, args}, func(t *ui.Table) {
-			t.Line(ui.OneLine(fmt.Sprintf("transferred %s from %s to %s", ui.Count(len(args), "grant"), from.ScopeID(), to.ScopeID())))
-		})
+		err := s.TransferHandleGrants(ctx, from, to, args)
+		return g.term.EmitResult(transfer{from, to, args}, err, ui.Message(fmt.Sprintf("transferred %s from %s to %s", ui.Count(len(args), "grant"), from.ScopeID(), to.ScopeID())))
 	})
 	return cmd
 }
@@ -135,10 +124,7 @@ process or scope is no.`,
 	cmdline.Require(cmd, "session")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 		has, err := s.HasHandleGrant(ctx, scope, args[0])
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(has, func(t *ui.Table) { t.Line(ui.YesNo(has)) })
+		return g.term.EmitResult(has, err, func(t *ui.Table) { t.Line(ui.YesNo(has)) })
 	})
 	return cmd
 }
@@ -176,10 +162,7 @@ With --process, lists every scope that holds a grant of the process.`,
 		entries, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
 			return list(ctx, scope, page)
 		})
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(entries, func(t *ui.Table) {
+		return g.term.EmitResult(entries, err, func(t *ui.Table) {
 			t.Header(len(entries), "no grants", "ID", "STATUS", "KIND", "LABEL", "UPDATED")
 			for _, entry := range entries {
 				t.Row(entry.Record.ID, entry.Record.Status.State.String(), ui.Dash(entry.Grant.Descriptor.Kind),
@@ -194,10 +177,7 @@ func (g *group) listGrantsOf(ctx context.Context, s remote.Server, process strin
 	grants, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrant], error) {
 		return s.HandleGrantsForProcess(ctx, process, page)
 	})
-	if err != nil {
-		return err
-	}
-	return g.term.Emit(grants, func(t *ui.Table) {
+	return g.term.EmitResult(grants, err, func(t *ui.Table) {
 		t.Header(len(grants), "no grants", "SESSION", "KIND", "LABEL")
 		for _, grant := range grants {
 			t.Row(grant.SessionID, ui.Dash(grant.Descriptor.Kind), ui.Dash(grant.Descriptor.Label))
@@ -225,10 +205,7 @@ preserved. It is printed only once: deleting the session again reports nothing.`
 		Args:    cmdline.One("session id"),
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 			report, err := s.DeleteSessionProcessState(ctx, args[0])
-			if err != nil {
-				return err
-			}
-			return g.term.Emit(report, func(t *ui.Table) {
+			return g.term.EmitResult(report, err, func(t *ui.Table) {
 				t.Row("session", report.SessionID)
 				t.Row("grants revoked", ui.Number(report.RevokedHandleCount))
 				t.Fact("orphaned", strings.Join(report.OrphanedProcessIDs, ", "))

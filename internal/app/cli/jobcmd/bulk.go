@@ -50,10 +50,7 @@ func (g *group) bulkList() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			bulks, err := remote.Collect(ctx, s.ListBulks)
-			if err != nil {
-				return err
-			}
-			return g.term.Emit(bulks, func(t *ui.Table) {
+			return g.term.EmitResult(bulks, err, func(t *ui.Table) {
 				t.Header(len(bulks), "no bulk operations", "ID", "STATE", "PROGRESS", "STARTED", "BY", "REASON")
 				for _, b := range bulks {
 					t.Row(ui.Number(b.ID), b.State.String(), progressText(&b), ui.Time(b.BeganAtMs), ui.Author(b.By), b.Reason)
@@ -90,10 +87,7 @@ func (g *group) bulkShow() *cobra.Command {
 }
 
 func (g *group) showBulk(b registry.BulkRecord, err error) error {
-	if err != nil {
-		return err
-	}
-	return g.term.Emit(b, func(t *ui.Table) {
+	return g.term.EmitResult(b, err, func(t *ui.Table) {
 		t.Line(ui.OneLine(strings.TrimSuffix(progressText(&b)+"   by "+ui.Author(b.By)+", since "+ui.Time(b.BeganAtMs)+": "+b.Reason, ": ")))
 		state := b.State.String()
 		if halt := b.Halted; halt != nil {
@@ -166,10 +160,7 @@ or retry that the reason refers to. The reasons are:
 		refusals, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.BulkRefusal], error) {
 			return s.ListBulkRefusals(ctx, *id, page)
 		})
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(refusals, func(t *ui.Table) {
+		return g.term.EmitResult(refusals, err, func(t *ui.Table) {
 			t.Row("PROCESS", "REASON", "RELATED")
 			for _, r := range refusals {
 				t.Row(r.ProcessID, r.Reason, ui.Dash(&r.OtherID))
@@ -226,10 +217,8 @@ func (g *group) bulkRemove() *cobra.Command {
 	}
 	id := bindBulkID(cmd)
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
-		if err := s.RemoveBulk(ctx, *id); err != nil {
-			return err
-		}
-		return g.term.Emit(map[string]uint64{"id": *id}, func(t *ui.Table) { t.Line("deleted bulk operation " + ui.Number(*id)) })
+		err := s.RemoveBulk(ctx, *id)
+		return g.term.EmitResult(map[string]uint64{"id": *id}, err, func(t *ui.Table) { t.Line("deleted bulk operation " + ui.Number(*id)) })
 	})
 	return cmd
 }

@@ -73,10 +73,7 @@ safe to repeat, and have no time limit unless --timeout is given on the command 
 // showCancelRequest prints the appended event as JSON, and its effect as text.
 func (g *group) showCancelRequest(ctx context.Context, s remote.Server, id string, reason *string) error {
 	result, err := s.AppendEvent(ctx, id, registry.CancelRequest(id, reason), nil)
-	if err != nil {
-		return err
-	}
-	return g.term.Emit(result, func(t *ui.Table) {
+	return g.term.EmitResult(result, err, func(t *ui.Table) {
 		record, err := s.GetProcess(ctx, id)
 		if err != nil {
 			t.Line("requested cancellation of " + ui.OneLine(id))

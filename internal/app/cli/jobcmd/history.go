@@ -39,10 +39,7 @@ file. The file contains all inputs and results, so check it for secrets before y
 			if err == nil && g.term.Format == ui.FormatJSON {
 				history.Children, err = spawnedChildren(ctx, s, &history)
 			}
-			if err != nil {
-				return err
-			}
-			return g.term.Emit(history, func(t *ui.Table) {
+			return g.term.EmitResult(history, err, func(t *ui.Table) {
 				historyRows(t, &history)
 				if slices.ContainsFunc(history.Events, func(e registry.ProcessEvent) bool { return e.Large != nil }) {
 					t.Line(ui.OneLine("to print a large value: " + g.term.Program + " job value " + rules.ShellOperand(args[0]) + " ENTRY"))

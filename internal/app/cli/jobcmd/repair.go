@@ -65,10 +65,7 @@ func (g *group) continues(n cmdline.Subject, cmd *cobra.Command, spec *registry.
 			return g.printer.Record(s.ContinueProcess(ctx, id, rules.ContinuationOf(*spec)))
 		}
 		preview, err := s.PreviewContinue(ctx, id, rules.ContinuationOf(*spec))
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(preview, func(t *ui.Table) {
+		return g.term.EmitResult(preview, err, func(t *ui.Table) {
 			t.Line(ui.OneLine("dry run: " + id + " would " + previewText(preview)))
 			if preview.NotBeforeMs > 0 {
 				t.Line("it would keep its delay, and be ready at " + ui.Time(preview.NotBeforeMs))
@@ -178,10 +175,7 @@ func (g *group) repairs(n cmdline.Subject, cmd *cobra.Command, spec *registry.Bu
 			return g.previewBulk(ctx, s, *spec)
 		}
 		bulk, err := s.StartBulk(ctx, *spec)
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(bulk, func(t *ui.Table) {
+		return g.term.EmitResult(bulk, err, func(t *ui.Table) {
 			t.Line(fmt.Sprintf("started bulk operation %d; to follow it: %s bulk show %d --wait", bulk.ID, g.term.Program, bulk.ID))
 		})
 	})
@@ -190,10 +184,7 @@ func (g *group) repairs(n cmdline.Subject, cmd *cobra.Command, spec *registry.Bu
 
 func (g *group) previewBulk(ctx context.Context, s remote.Server, spec registry.BulkSpec) error {
 	p, err := s.PreviewBulk(ctx, spec)
-	if err != nil {
-		return err
-	}
-	return g.term.Emit(p, func(t *ui.Table) {
+	return g.term.EmitResult(p, err, func(t *ui.Table) {
 		t.Line("dry run, nothing was changed. Expected result: " + progressText(&registry.BulkRecord{
 			Action: spec.Action, Selected: p.Selected, Done: p.Selected - sumOf(p.Refused), Refused: p.Refused, Children: p.Children,
 		}))

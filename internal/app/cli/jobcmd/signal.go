@@ -52,7 +52,7 @@ A handler skips a signal whose value does not have the type that it expects.`,
 				return g.term.Emit(struct {
 					ID   string `json:"id"`
 					Name string `json:"name"`
-				}{id, name}, func(t *ui.Table) { t.Row(fmt.Sprintf("sent signal %s to %s", name, id)) })
+				}{id, name}, ui.Message(fmt.Sprintf("sent signal %s to %s", name, id)))
 			})(cmd, args)
 		},
 	}
@@ -98,7 +98,7 @@ type that the handler expects, the job asks again with a new number.`,
 			return g.term.Emit(struct {
 				ID     string `json:"id"`
 				Number uint64 `json:"number"`
-			}{id, number}, func(t *ui.Table) { t.Row(fmt.Sprintf("answered question %d of %s", number, id)) })
+			}{id, number}, ui.Message(fmt.Sprintf("answered question %d of %s", number, id)))
 		})(cmd, args)
 	}
 	return cmd

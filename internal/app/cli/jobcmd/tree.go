@@ -42,10 +42,7 @@ command reads at most 50,000 {jobs}, and does not see a snapshot of a tree that 
 			return err
 		}
 		view, err := readTree(ctx, s, &record, cmp.Or(*limit, maxTreeSize), maxTreeSize)
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(view, func(t *ui.Table) { g.treeRows(t, n, &record, view) })
+		return g.term.EmitResult(view, err, func(t *ui.Table) { g.treeRows(t, n, &record, view) })
 	})
 	return cmd
 }

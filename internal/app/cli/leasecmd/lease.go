@@ -151,10 +151,7 @@ has expired, was released, or has passed to another owner.`,
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 		lease.ProcessID = args[0]
 		renewed, err := s.RenewProcessLease(ctx, lease, ttlMs)
-		if err != nil {
-			return err
-		}
-		return g.term.Emit(renewed, func(t *ui.Table) { leaseRows(t, &renewed) })
+		return g.term.EmitResult(renewed, err, func(t *ui.Table) { leaseRows(t, &renewed) })
 	})
 	return cmd
 }
@@ -243,10 +240,7 @@ the process is claimed again.`,
 				// Distinguish a mistyped ID from a process without a lease.
 				_, err = s.GetProcess(registry.WithLargeValues(ctx), args[0])
 			}
-			if err != nil {
-				return err
-			}
-			return g.term.Emit(lease, func(t *ui.Table) {
+			return g.term.EmitResult(lease, err, func(t *ui.Table) {
 				if lease == nil {
 					t.Line("no lease")
 					return
@@ -263,10 +257,7 @@ the process is claimed again.`,
 // showClaim prints the outcome of a claim and selects the exit code for a lease that another owner
 // holds. reason explains a failed reclaim.
 func (g *group) showClaim(outcome registry.ProcessLeaseClaimOutcome, err error, reason string) error {
-	if err != nil {
-		return err
-	}
-	err = g.term.Emit(outcome, func(t *ui.Table) {
+	err = g.term.EmitResult(outcome, err, func(t *ui.Table) {
 		if outcome.Busy != nil {
 			t.Line("busy: the lease is held by")
 			leaseRows(t, outcome.Busy)
@@ -308,10 +299,7 @@ also remember the highest token it has accepted, and reject lower ones.`,
 	cmdline.Require(cmd, cmdline.FencingTokenFlag)
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 		status, err := s.CheckFence(ctx, args[0], fencingToken)
-		if err != nil {
-			return err
-		}
-		err = g.term.Emit(status, func(t *ui.Table) {
+		err = g.term.EmitResult(status, err, func(t *ui.Table) {
 			t.Row("current", ui.YesNo(status.Current))
 			t.Row("live", ui.YesNo(status.Live))
 			t.Row("fencing token", ui.Number(status.FencingToken))
@@ -393,10 +381,7 @@ command says so and still exits with code 0.`,
 		wait := time.Duration(request.WaitMs) * time.Millisecond
 		return g.conn.CallsWithin(g.conn.Timeout+wait, func(ctx context.Context, s remote.Server, _ []string) error {
 			claimed, err := s.ClaimNext(ctx, request)
-			if err != nil {
-				return err
-			}
-			return g.term.Emit(append([]registry.ClaimedProcess{}, claimed...), func(t *ui.Table) {
+			return g.term.EmitResult(append([]registry.ClaimedProcess{}, claimed...), err, func(t *ui.Table) {
 				if len(claimed) == 0 {
 					t.Line("nothing is ready")
 				}
@@ -441,12 +426,8 @@ the command succeeds and changes nothing.`,
 	cmdline.BindMs(flags, &parking.Until.AfterMs, "after", 0, registry.MaxDelayMs*time.Millisecond, "wait at most this long, for example 1h")
 	cmdline.Require(cmd, cmdline.LeaseTokenFlag)
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		if err := s.Park(ctx, registry.ProcessLeaseCompletion{ProcessID: args[0], LeaseToken: token}, parking); err != nil {
-			return err
-		}
-		return g.term.Emit(parked{args[0], token, parking}, func(t *ui.Table) {
-			t.Line("the lease on " + ui.OneLine(args[0]) + " is no longer held with this token")
-		})
+		err := s.Park(ctx, registry.ProcessLeaseCompletion{ProcessID: args[0], LeaseToken: token}, parking)
+		return g.term.EmitResult(parked{args[0], token, parking}, err, ui.Message("the lease on "+args[0]+" is no longer held with this token"))
 	})
 	return cmd
 }

@@ -66,7 +66,7 @@ but do not restart it.`,
 		if report.Answer, err = askHealth(ctx, report.URL); err != nil {
 			return err
 		}
-		return g.term.Emit(report, func(t *ui.Table) { t.Row(report.Answer) })
+		return g.term.Emit(report, ui.Message(report.Answer))
 	}
 	return cmd
 }

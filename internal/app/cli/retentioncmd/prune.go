@@ -70,10 +70,7 @@ a process partly deleted; run it again to finish. Raise --timeout for large dele
 				prune = func() (registry.ProcessPruneReport, error) { return s.PruneTerminalProcesses(ctx, cutoffMs) }
 			}
 			report, err := prune()
-			if err != nil {
-				return err
-			}
-			return g.term.Emit(report, func(t *ui.Table) {
+			return g.term.EmitResult(report, err, func(t *ui.Table) {
 				t.Row("deleted processes", ui.Number(report.PrunedProcesses))
 				t.Row("deleted events", ui.Number(report.PrunedEvents))
 				t.Row("last updated before", ui.Time(cutoffMs))

@@ -220,10 +220,7 @@ func (g *group) retentionList() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			rules, err := s.ListRetention(ctx)
-			if err != nil {
-				return err
-			}
-			return g.term.Emit(rules, func(t *ui.Table) {
+			return g.term.EmitResult(rules, err, func(t *ui.Table) {
 				if len(rules) == 0 {
 					t.Line("no retention rules: finished processes are retained forever")
 					return
@@ -263,12 +260,8 @@ returns, the rule deletes nothing more. It succeeds even if there is no such rul
 			return cmdline.Usagef("--kind", "--kind is empty: omit it to remove the default rule")
 		}
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
-			if err := s.RemoveRetention(ctx, kind); err != nil {
-				return err
-			}
-			return g.term.Emit(struct {
-				Kind string `json:"kind"`
-			}{kind}, func(t *ui.Table) { t.Line(ui.OneLine("no retention rule remains for " + ofKind(kind))) })
+			err := s.RemoveRetention(ctx, kind)
+			return g.term.EmitResult(map[string]string{"kind": kind}, err, ui.Message("no retention rule remains for "+ofKind(kind)))
 		})(cmd, args)
 	}
 	return cmd

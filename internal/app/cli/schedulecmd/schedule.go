@@ -47,10 +47,7 @@ no jobs until a worker declares it again.`,
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			schedules, err := remote.Collect(ctx, s.ListSchedules)
-			if err != nil {
-				return err
-			}
-			return g.term.Emit(schedules, func(t *ui.Table) {
+			return g.term.EmitResult(schedules, err, func(t *ui.Table) {
 				t.Header(len(schedules), "no schedules: declare one in a worker, or create one with schedule set", "NAME", "KIND", "CRON", "NEXT", "LAST", "STATUS", "SET BY")
 				for i := range schedules {
 					r := &schedules[i]
@@ -131,10 +128,7 @@ func atTimeOf(r *registry.ScheduleRecord, epochMs uint64) string {
 }
 
 func (g *group) showSchedule(r registry.ScheduleRecord, err error) error {
-	if err != nil {
-		return err
-	}
-	return g.term.Emit(r, func(t *ui.Table) {
+	return g.term.EmitResult(r, err, func(t *ui.Table) {
 		t.Row("name", r.Name)
 		t.Row("kind", r.Kind)
 		for _, job := range r.Spec.Jobs {

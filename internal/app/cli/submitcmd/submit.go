@@ -219,7 +219,7 @@ func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, w
 	}
 	out := newSubmitted(spec, &job)
 	if !wait {
-		return g.term.EmitLine(out, func(t *ui.Table) { t.Row(out.ID) })
+		return g.term.EmitLine(out, ui.Message(out.ID))
 	}
 
 	var last string
@@ -356,7 +356,7 @@ func (g *group) submitChunks(ctx context.Context, s remote.Server, source string
 
 func (g *group) showIDs(all []submitted) error {
 	for _, job := range all {
-		if err := g.term.EmitLine(job, func(t *ui.Table) { t.Row(job.ID) }); err != nil {
+		if err := g.term.EmitLine(job, ui.Message(job.ID)); err != nil {
 			return err
 		}
 	}

@@ -82,10 +82,7 @@ The processes of a run remain in the cluster, so use a cluster with no other dat
 		}
 		return g.conn.WithClient(func(s remote.Server) error {
 			result, err := loadgen.Run(cmd.Context(), s, config)
-			if err != nil {
-				return err
-			}
-			return g.term.Emit(result, func(t *ui.Table) { benchRows(t, &result) })
+			return g.term.EmitResult(result, err, func(t *ui.Table) { benchRows(t, &result) })
 		}, options...)
 	}
 	return cmd

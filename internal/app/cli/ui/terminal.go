@@ -60,6 +60,20 @@ func (term *Terminal) Emit(value any, text func(t *Table)) error {
 	return t.flush()
 }
 
+// EmitResult is like [Terminal.Emit] for the result of a call. If the call has failed, it prints
+// nothing and returns err.
+func (term *Terminal) EmitResult(value any, err error, text func(t *Table)) error {
+	if err != nil {
+		return err
+	}
+	return term.Emit(value, text)
+}
+
+// Message returns the text of a result that is one line.
+func Message(line string) func(*Table) {
+	return func(t *Table) { t.Row(line) }
+}
+
 // EmitLine is like [Terminal.Emit] for one item of a stream: its JSON takes exactly one line.
 func (term *Terminal) EmitLine(value any, text func(t *Table)) error {
 	if term.Format == FormatJSON {
