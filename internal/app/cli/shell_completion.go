@@ -130,11 +130,8 @@ func (a *app) complete(list lister) cobra.CompletionFunc {
 }
 
 func runningProcesses(ctx context.Context, s remote.Server, prefix string) (found []string, err error) {
-	list := func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-		return s.ListProcesses(ctx, registry.ProcessListFilter{}, page)
-	}
 	// Records are sorted by ID, so the scan can stop after the prefix.
-	for record, err := range registry.Each(ctx, list) {
+	for record, err := range remote.EachRecord(ctx, s, registry.ProcessListFilter{}, 0) {
 		if err != nil || len(found) == maxProposals || record.ID > prefix && !strings.HasPrefix(record.ID, prefix) {
 			return found, err
 		}

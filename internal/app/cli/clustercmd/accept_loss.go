@@ -52,11 +52,9 @@ were lost, nothing changes.`,
 		}
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			var answer registry.AnswerInfo
-			if err := s.AcceptLoss(registry.WithAnswerInfo(ctx, &answer)); err != nil {
-				return err
-			}
+			err := s.AcceptLoss(registry.WithAnswerInfo(ctx, &answer))
 			accepted := lossResult{true, answer.Revision}
-			return g.term.Emit(accepted, accepted.rows)
+			return g.term.EmitResult(accepted, err, accepted.rows)
 		})(cmd, args)
 	}
 	return cmd

@@ -232,6 +232,9 @@ const (
 // monitoring systems read as CRITICAL.
 const CheckPath = "holdfast cluster check"
 
+// severityCodes has the severities that are worse than checkOK.
+var severityCodes = map[string]int{registry.SeverityWarning: checkWarning, registry.SeverityCritical: checkCritical}
+
 var checkStates = map[int]string{checkOK: "OK", checkWarning: "WARNING", checkCritical: "CRITICAL", CheckUnknown: "UNKNOWN"}
 
 // checkReport is the result of cluster check.
@@ -261,10 +264,7 @@ The observer role is sufficient.`,
 		if err := g.term.Emit(report, ui.Message(report.State+": "+report.Text)); err != nil {
 			return err
 		}
-		if report.Code != checkOK {
-			return cmdline.ExitStatus(report.Code)
-		}
-		return nil
+		return cmdline.ExitStatus(report.Code)
 	}
 	return cmd
 }
@@ -274,13 +274,7 @@ func newCheckReport(status registry.ClusterStatus, err error) checkReport {
 	report := checkReport{Findings: status.Findings, Text: fmt.Sprintf("%s leads %s", status.Leader, ui.Count(len(status.Members), "node"))}
 	var texts []string
 	for _, f := range status.Findings {
-		code := checkOK
-		switch f.Severity {
-		case registry.SeverityCritical:
-			code = checkCritical
-		case registry.SeverityWarning:
-			code = checkWarning
-		}
+		code := severityCodes[f.Severity]
 		if code != checkOK {
 			texts = append(texts, about(f))
 		}

@@ -12,29 +12,30 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func (g *group) clusterResetClock() *cobra.Command {
-	return g.resetsClock(&cobra.Command{Use: "reset-clock"})
-}
-
 // clusterMendClock returns the hidden alias of reset-clock. It is a command of its own, rather than
 // a cobra alias, so that the API lists include it.
 func (g *group) clusterMendClock() *cobra.Command {
-	return g.resetsClock(&cobra.Command{Use: "mend-clock", Hidden: true})
+	cmd := g.clusterResetClock()
+	cmd.Use, cmd.Hidden = "mend-clock", true
+	return cmd
 }
 
-func (g *group) resetsClock(cmd *cobra.Command) *cobra.Command {
+func (g *group) clusterResetClock() *cobra.Command {
 	var yes bool
-	cmd.Short = "Reset a cluster clock that is ahead of the nodes' clocks"
-	cmd.Long = `The cluster clock timestamps processes and decides when they can be pruned. It follows the
+	cmd := &cobra.Command{
+		Use:   "reset-clock",
+		Short: "Reset a cluster clock that is ahead of the nodes' clocks",
+		Long: `The cluster clock timestamps processes and decides when they can be pruned. It follows the
 system clocks of a majority of nodes and never moves backward on its own. If those clocks
 jumped ahead and were then corrected, it stays ahead and "process prune" is rejected.
 
 This command shows the clocks, asks for confirmation, and resets the cluster clock to the
 majority's time. A clock that is not ahead is left unchanged. Leases, revisions and fencing
 tokens do not depend on it. Records with future timestamps keep them, and can be pruned
-once that time has passed.`
-	cmd.Example = "  holdfast cluster reset-clock\n  holdfast cluster reset-clock --yes --output json"
-	cmd.Args = cobra.NoArgs
+once that time has passed.`,
+		Example: "  holdfast cluster reset-clock\n  holdfast cluster reset-clock --yes --output json",
+		Args:    cobra.NoArgs,
+	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes && !g.term.Interactive() {
@@ -52,13 +53,8 @@ once that time has passed.`
 		}
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			var answer registry.AnswerInfo
-			if err := s.MendClock(registry.WithAnswerInfo(ctx, &answer)); err != nil {
-				return err
-			}
-			reset := struct {
-				ClockMs uint64 `json:"clock_ms"`
-			}{answer.ClockMs}
-			return g.term.Emit(reset, func(t *ui.Table) { t.Row("cluster clock", ui.Time(answer.ClockMs)) })
+			err := s.MendClock(registry.WithAnswerInfo(ctx, &answer))
+			return g.term.EmitResult(map[string]uint64{"clock_ms": answer.ClockMs}, err, func(t *ui.Table) { t.Row("cluster clock", ui.Time(answer.ClockMs)) })
 		})(cmd, args)
 	}
 	return cmd

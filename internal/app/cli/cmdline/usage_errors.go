@@ -120,11 +120,6 @@ const (
 	KindTexts    = "stringArray"
 	kindBool     = "bool"
 	kindDuration = "duration"
-	kindNumber   = "uint64"
-	kindSmall    = "uint32"
-	kindByte     = "uint8"
-	kindCount    = "int"
-	kindNatural  = "uint"
 	kindRate     = "float64"
 	KindBytes    = "bytes"
 )
@@ -135,7 +130,7 @@ func refuseValue(flag *pflag.Flag, text string, refusal error) error {
 	switch flag.Value.Type() {
 	case kindBool:
 		return errors.New(strconv.Quote(text) + " is neither true nor false")
-	case kindNumber, kindSmall, kindByte, kindCount, kindNatural:
+	case "int", "uint", "uint8", "uint32", "uint64":
 		return errors.New(strconv.Quote(text) + " " + integerFault(text, refusal))
 	case kindRate:
 		return errors.New(strconv.Quote(text) + " is not a number")

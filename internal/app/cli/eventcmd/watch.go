@@ -1,9 +1,11 @@
 package eventcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -35,18 +37,21 @@ With --until-terminal it stops after the event that finished the process.`,
 	cmd.Flags().BoolVar(&untilTerminal, "until-terminal", false, "exit when the process finishes")
 	cmd.RunE = g.conn.Waits(func(ctx context.Context, s remote.Server, w remote.Streams, args []string) error {
 		watch.ProcessID, watch.LargeValues = args[0], true
-		var err error
 		if untilTerminal {
-			err = g.followUntilTerminal(ctx, s, w, watch)
-		} else {
-			_, err = g.followEvents(ctx, w, watch)
+			return unlessInterrupted(ctx, g.followUntilTerminal(ctx, s, w, watch))
 		}
-		if remote.Interrupted(ctx, err) {
-			return nil
-		}
-		return err
+		_, err := g.followEvents(ctx, w, watch)
+		return unlessInterrupted(ctx, err)
 	})
 	return cmd
+}
+
+// unlessInterrupted drops the error of an interrupt or of --timeout, which is how a watch normally ends.
+func unlessInterrupted(ctx context.Context, err error) error {
+	if remote.Interrupted(ctx, err) {
+		return nil
+	}
+	return err
 }
 
 // followEvents prints events until an error occurs, and returns the last sequence number.
@@ -70,17 +75,13 @@ var errProcessEnded = errors.New("the process has finished")
 // terminal event, so it detects the finish with a second watch.
 func (g *group) followUntilTerminal(ctx context.Context, s remote.Server, w remote.Streams, watch registry.EventWatch) error {
 	following, end := context.WithCancelCause(ctx)
-	waiting := make(chan struct{})
-	defer func() { <-waiting }()
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
 	defer end(nil)
-	go func() {
-		defer close(waiting)
+	waiting.Go(func() {
 		_, err := remote.AwaitEnd(following, w, watch.ProcessID)
-		if err == nil {
-			err = errProcessEnded
-		}
-		end(err)
-	}()
+		end(cmp.Or(err, errProcessEnded))
+	})
 	through, err := g.followEvents(following, w, watch)
 	if context.Cause(following) != errProcessEnded {
 		return err
@@ -134,11 +135,7 @@ after --timeout if that is given on the command line.`,
 			return cmdline.Usagef("--after", "--after %q is not a valid cursor: use one printed by changes watch", after)
 		}
 		return g.conn.Waits(func(ctx context.Context, _ remote.Server, w remote.Streams, _ []string) error {
-			err := g.followChanges(ctx, w, cursor)
-			if remote.Interrupted(ctx, err) {
-				return nil
-			}
-			return err
+			return unlessInterrupted(ctx, g.followChanges(ctx, w, cursor))
 		})(cmd, args)
 	}
 	return cmd

@@ -24,7 +24,7 @@ func (brokenList) ListProcesses(_ context.Context, _ registry.ProcessListFilter,
 func TestExport_PrintsAsItReads(t *testing.T) {
 	var out strings.Builder
 	g := &group{term: &ui.Terminal{Stdout: &out, Export: ui.FormatCSV}}
-	err := g.exportRecords(eachRecord(t.Context(), brokenList{}, registry.ProcessListFilter{}, 0))
+	err := g.exportRecords(remote.EachRecord(t.Context(), brokenList{}, registry.ProcessListFilter{}, 0))
 	if !errors.Is(err, registry.ErrNoLeader) || strings.Count(out.String(), "\n") != 1001 || !strings.HasSuffix(out.String(), "\n") {
 		t.Errorf("%v after %d lines", err, strings.Count(out.String(), "\n"))
 	}

@@ -3,7 +3,6 @@ package jobcmd
 import (
 	"context"
 	"fmt"
-	"iter"
 	"strings"
 	"time"
 
@@ -70,14 +69,14 @@ that is safe to open in a spreadsheet). Both print as they read, and have no tim
 		if g.term.Export != "" {
 			ctx, cancel := g.conn.WithTypedTimeout(cmd.Context(), cmd)
 			defer cancel()
-			return g.conn.WithClient(func(s remote.Server) error { return g.exportRecords(eachRecord(ctx, s, filter, limit)) }, client.WithoutSessions())
+			return g.conn.WithClient(func(s remote.Server) error { return g.exportRecords(remote.EachRecord(ctx, s, filter, limit)) }, client.WithoutSessions())
 		}
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			// Non-nil, so that an empty list encodes as [].
 			records := []registry.ProcessRecord{}
 			var answer registry.AnswerInfo
 			ctx = registry.WithAnswerInfo(ctx, &answer)
-			for record, err := range eachRecord(ctx, s, filter, limit) {
+			for record, err := range remote.EachRecord(ctx, s, filter, limit) {
 				if err != nil {
 					return err
 				}
@@ -93,24 +92,6 @@ that is safe to open in a spreadsheet). Both print as they read, and have no tim
 		})(cmd, args)
 	}
 	return cmd
-}
-
-// eachRecord yields the records that match a filter, and at most limit unless that is 0.
-func eachRecord(ctx context.Context, s remote.Server, filter registry.ProcessListFilter, limit int) iter.Seq2[registry.ProcessRecord, error] {
-	return func(yield func(registry.ProcessRecord, error) bool) {
-		count := 0
-		for record, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-			if limit > 0 {
-				page.Size = min(limit-count, registry.MaxPageSize)
-			}
-			return s.ListProcesses(ctx, filter, page)
-		}) {
-			count++
-			if !yield(record, err) || count == limit {
-				return
-			}
-		}
-	}
 }
 
 // periodFlags selects the processes that were registered, or have finished, in a period.

@@ -136,7 +136,7 @@ func nextRetry(ctx context.Context, s remote.Server, ended registry.ProcessRecor
 	}
 	retries := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: first, IDPrefix: first + rules.RetryMark}
 	count := uint64(0)
-	for record, err := range eachRecord(ctx, s, retries, 0) {
+	for record, err := range remote.EachRecord(ctx, s, retries, 0) {
 		if err != nil {
 			return next, nil, err
 		}

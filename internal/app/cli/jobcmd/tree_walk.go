@@ -3,6 +3,7 @@ package jobcmd
 import (
 	"context"
 	"iter"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -175,8 +176,5 @@ func walkTree(ctx context.Context, s remote.Server, root *treeNode, limit int, v
 
 // eachChild iterates over the processes that a process has caused.
 func eachChild(ctx context.Context, r registry.Registry, id string) iter.Seq2[registry.ProcessRecord, error] {
-	return registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-		page.Size = registry.MaxPageSize
-		return r.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: id}, page)
-	})
+	return remote.EachRecord(ctx, r, registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: id}, math.MaxInt)
 }

@@ -256,8 +256,8 @@ func LargeEventText(event *registry.ProcessEvent) string {
 
 // Registered prints the response to a registration, and says so if it was merged.
 func (p Printer) Registered(id string, record registry.ProcessRecord, err error) error {
-	if err == nil && record.ID != id && p.Term.Format == ui.FormatText {
-		fmt.Fprintln(p.Term.Stderr, ui.OneLine(fmt.Sprintf("%s was not created: it was merged into %s, which has the same key", id, record.ID)))
+	if err == nil && record.ID != id {
+		p.Term.Remark(fmt.Sprintf("%s was not created: it was merged into %s, which has the same key", id, record.ID))
 	}
 	return p.Record(record, err)
 }

@@ -135,10 +135,7 @@ func (g *group) hold(ctx context.Context, s remote.Server, processID string, fla
 		g.term.Report(err)
 		return cmdline.ExitStatus(cmdline.ExitLost)
 	}
-	if code != cmdline.ExitOK {
-		return cmdline.ExitStatus(code)
-	}
-	return nil
+	return cmdline.ExitStatus(code)
 }
 
 // registerName registers a process that is only a name for the lease, if there

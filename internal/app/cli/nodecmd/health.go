@@ -53,20 +53,18 @@ but do not restart it.`,
 		if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 			host = "127.0.0.1"
 		}
-		report := healthReport{URL: "http"}
+		scheme, path := "http://", "/healthz"
 		if g.conn.TLS.CA != "" {
-			report.URL += "s"
+			scheme = "https://"
 		}
-		report.URL += "://" + net.JoinHostPort(host, port) + "/healthz"
 		if ready {
-			report.URL = strings.TrimSuffix(report.URL, "healthz") + "readyz"
+			path = "/readyz"
 		}
+		report := healthReport{URL: scheme + net.JoinHostPort(host, port) + path}
 		ctx, cancel := context.WithTimeout(cmd.Context(), g.conn.Timeout)
 		defer cancel()
-		if report.Answer, err = askHealth(ctx, report.URL); err != nil {
-			return err
-		}
-		return g.term.Emit(report, ui.Message(report.Answer))
+		report.Answer, err = askHealth(ctx, report.URL)
+		return g.term.EmitResult(report, err, ui.Message(report.Answer))
 	}
 	return cmd
 }

@@ -158,6 +158,17 @@ func bindEventTypes(cmd *cobra.Command, into *[]registry.ProcessEventType) {
 	}}, name, "declare an event type, as `JSON` or a bare name; may be repeated")
 }
 
+// fencedWrite makes cmd change the process that its argument names, and print the new record. It adds
+// the flags of an optional fence.
+func (g *group) fencedWrite(cmd *cobra.Command, write func(context.Context, remote.Server, string, *registry.Fence) (registry.ProcessRecord, error)) *cobra.Command {
+	fence := cmdline.BindFence(cmd)
+	cmd.Args = cmdline.One("process id")
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		return g.printer.Record(write(ctx, s, args[0], fence()))
+	})
+	return cmd
+}
+
 func (g *group) processStarted() *cobra.Command {
 	var started registry.ProcessStarted
 	cmd := &cobra.Command{
@@ -166,16 +177,13 @@ func (g *group) processStarted() *cobra.Command {
 		Long: `Records which owner first started a process, and when. Only the first call has an effect.
 Every call prints the record, so compare the owner in it with your own.`,
 		Example: "  holdfast process started hello --owner me --incarnation i1\n  holdfast process started hello --owner me --incarnation i1 --lease-token 5f0c --fencing-token 7",
-		Args:    cmdline.One("process id"),
 	}
 	cmdline.BindOwner(cmd, &started.Owner, "incarnation `id` of the owner")
 	bindTime(cmd, &started.StartedAtMs, "started-at-ms", "start time")
 	cmdline.Require(cmd, "incarnation")
-	fence := cmdline.BindFence(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return g.printer.Record(s.RecordFirstStarted(ctx, args[0], started, fence()))
+	return g.fencedWrite(cmd, func(ctx context.Context, s remote.Server, id string, fence *registry.Fence) (registry.ProcessRecord, error) {
+		return s.RecordFirstStarted(ctx, id, started, fence)
 	})
-	return cmd
 }
 
 func (g *group) processComplete() *cobra.Command {
@@ -192,15 +200,12 @@ Repeating the command with an equal output is a no-op. It does not release the l
 --lease-token and --fencing-token, the write applies only while that lease is current.`,
 		Example: `  holdfast process complete hello --result '{"type":"success","value":42}'
   holdfast process complete hello --result @output.json --lease-token 5f0c --fencing-token 7`,
-		Args: cmdline.One("process id"),
 	}
 	cmdline.BindForm(cmd, &output, "result", "process output, as `JSON`")
 	cmdline.Require(cmd, "result")
-	fence := cmdline.BindFence(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return g.printer.Record(s.CompleteProcess(ctx, args[0], output, fence()))
+	return g.fencedWrite(cmd, func(ctx context.Context, s remote.Server, id string, fence *registry.Fence) (registry.ProcessRecord, error) {
+		return s.CompleteProcess(ctx, id, output, fence)
 	})
-	return cmd
 }
 
 // bindTime binds a flag to a time in Unix milliseconds, which defaults to now.
@@ -279,7 +284,6 @@ func (g *group) waitSet() *cobra.Command {
 record. By default the event type and key are derived from the signal and the ordinal.`,
 		Example: `  holdfast process wait set hello --signal approve --ordinal 1
   holdfast process wait set hello --signal approve --ordinal 2 --lease-token 5f0c --fencing-token 7`,
-		Args: cmdline.One("process id"),
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&wait.Name, "signal", "", "signal `name`")
@@ -288,17 +292,15 @@ record. By default the event type and key are derived from the signal and the or
 	flags.StringVar(&wait.Key, "key", "", "wait `key` (default process:ID:signal.NAME:NUMBER)")
 	bindTime(cmd, &wait.SinceMs, "since-ms", "start of the wait")
 	cmdline.Require(cmd, "signal", "ordinal")
-	fence := cmdline.BindFence(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+	return g.fencedWrite(cmd, func(ctx context.Context, s remote.Server, id string, fence *registry.Fence) (registry.ProcessRecord, error) {
 		if !flags.Changed("event-type") {
 			wait.EventType = "signal." + wait.Name
 		}
 		if !flags.Changed("key") {
-			wait.Key = fmt.Sprintf("process:%s:signal.%s:%d", args[0], wait.Name, wait.Ordinal)
+			wait.Key = fmt.Sprintf("process:%s:signal.%s:%d", id, wait.Name, wait.Ordinal)
 		}
-		return g.printer.Record(s.SetProcessWait(ctx, args[0], wait, fence()))
+		return s.SetProcessWait(ctx, id, wait, fence)
 	})
-	return cmd
 }
 
 func (g *group) waitClear() *cobra.Command {
@@ -308,13 +310,10 @@ func (g *group) waitClear() *cobra.Command {
 		Long: `Clears the recorded wait of a process and prints its record. It also succeeds if the process
 is not waiting or has finished, and always advances the process's update time.`,
 		Example: "  holdfast process wait clear hello\n  holdfast process wait clear hello --lease-token 5f0c --fencing-token 7",
-		Args:    cmdline.One("process id"),
 	}
-	fence := cmdline.BindFence(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return g.printer.Record(s.ClearProcessWait(ctx, args[0], fence()))
+	return g.fencedWrite(cmd, func(ctx context.Context, s remote.Server, id string, fence *registry.Fence) (registry.ProcessRecord, error) {
+		return s.ClearProcessWait(ctx, id, fence)
 	})
-	return cmd
 }
 
 func (g *group) processAbandonRequest() *cobra.Command {
@@ -326,17 +325,14 @@ func (g *group) processAbandonRequest() *cobra.Command {
 the process acts on the request; a process that is not being run is abandoned immediately.
 Only the first request is stored. To ask a process to stop gracefully, use "process cancel".`,
 		Example: "  holdfast process abandon-request hello --by operator --reason 'its host is gone'",
-		Args:    cmdline.One("process id"),
 	}
 	cmd.Flags().StringVar(&request.RequestedBy, "by", "", "`name` of the requester")
 	cmdline.BindOptional(cmd.Flags(), &request.Reason, "reason", "`reason` for the request")
 	bindTime(cmd, &request.RequestedAtMs, "at-ms", "request time")
 	cmdline.Require(cmd, "by")
-	fence := cmdline.BindFence(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return g.printer.Record(s.RequestProcessAbandon(ctx, args[0], request, fence()))
+	return g.fencedWrite(cmd, func(ctx context.Context, s remote.Server, id string, fence *registry.Fence) (registry.ProcessRecord, error) {
+		return s.RequestProcessAbandon(ctx, id, request, fence)
 	})
-	return cmd
 }
 
 func (g *group) processExternalRef() *cobra.Command {
@@ -350,15 +346,12 @@ Repeating the same reference is a no-op; a different one is rejected.
 The metadata can also be read from a file with @file, or from stdin with -.`,
 		Example: `  holdfast process external-ref hello --backend restate --ref Workflow/hello
   holdfast process external-ref hello --backend restate --ref Workflow/hello --metadata '{"invocation_id":"i-1"}'`,
-		Args: cmdline.One("process id"),
 	}
 	cmd.Flags().StringVar(&ref.Backend, "backend", "", "backend `name`")
 	cmd.Flags().StringVar(&ref.ID, "ref", "", "`id` of the process in that backend")
 	cmdline.BindForm(cmd, &ref.Metadata, "metadata", "metadata to store with the reference, as `JSON`")
 	cmdline.Require(cmd, "backend", "ref")
-	fence := cmdline.BindFence(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return g.printer.Record(s.SetExternalRef(ctx, args[0], ref, fence()))
+	return g.fencedWrite(cmd, func(ctx context.Context, s remote.Server, id string, fence *registry.Fence) (registry.ProcessRecord, error) {
+		return s.SetExternalRef(ctx, id, ref, fence)
 	})
-	return cmd
 }

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"fmt"
+	"iter"
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -43,4 +44,23 @@ func AwaitEnd(ctx context.Context, w Streams, id string) (registry.ProcessEvent,
 		err = registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: id}, "unknown process `%s`", id)
 	}
 	return event, err
+}
+
+// EachRecord yields the records that match a filter, and at most limit unless that is 0. With a
+// limit, which may be [math.MaxInt], it asks for the largest pages.
+func EachRecord(ctx context.Context, s registry.Registry, filter registry.ProcessListFilter, limit int) iter.Seq2[registry.ProcessRecord, error] {
+	return func(yield func(registry.ProcessRecord, error) bool) {
+		count := 0
+		for record, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+			if limit > 0 {
+				page.Size = min(limit-count, registry.MaxPageSize)
+			}
+			return s.ListProcesses(ctx, filter, page)
+		}) {
+			count++
+			if !yield(record, err) || count == limit {
+				return
+			}
+		}
+	}
 }

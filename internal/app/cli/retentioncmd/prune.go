@@ -135,11 +135,7 @@ func countPrunable(ctx context.Context, s remote.Server, filter registry.Process
 		states = []registry.StatusFilter{registry.StatusCompleted, registry.StatusFailed, registry.StatusCancelled, registry.StatusAbandoned}
 	}
 	for _, filter.Status = range states {
-		list := func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-			page.Size = registry.MaxPageSize
-			return s.ListProcesses(ctx, filter, page)
-		}
-		for record, err := range registry.Each(ctx, list) {
+		for record, err := range remote.EachRecord(ctx, s, filter, maxLookedAt) {
 			if err != nil {
 				return matches, more, err
 			}

@@ -31,9 +31,15 @@ code; operators can pause them, trigger them manually, override them or create t
 		g.scheduleList(), g.scheduleShow(), g.scheduleSet(), g.schedulePause(), g.scheduleResume(), g.scheduleRun(), g.scheduleRemove())
 }
 
-// bindKind adds --kind, which disambiguates schedules that share a name.
-func bindKind(cmd *cobra.Command) *string {
-	return cmd.Flags().String("kind", "", "job `kind`, if several schedules have this name")
+// callsWithKey makes cmd act on the schedule that its argument names. It adds --kind, which
+// disambiguates schedules that share a name.
+func (g *group) callsWithKey(cmd *cobra.Command, body func(context.Context, remote.Server, registry.ScheduleKey) error) *cobra.Command {
+	kind := cmd.Flags().String("kind", "", "job `kind`, if several schedules have this name")
+	cmd.Args = cmdline.One("name")
+	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+		return body(ctx, s, registry.ScheduleKey{Name: args[0], Kind: *kind})
+	})
+	return cmd
 }
 
 func (g *group) scheduleList() *cobra.Command {
@@ -170,17 +176,14 @@ func (g *group) scheduleShow() *cobra.Command {
 		Short:   "Show a schedule",
 		Long:    "Shows a schedule with its job input, its last run, and any problem that kept it from creating a job.",
 		Example: "  holdfast schedule show nightly\n  holdfast schedule show cleanup --kind mail --output json",
-		Args:    cmdline.One("name"),
 	}
-	kind := bindKind(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return g.showSchedule(g.findSchedule(ctx, s, registry.ScheduleKey{Name: args[0], Kind: *kind}))
+	return g.callsWithKey(cmd, func(ctx context.Context, s remote.Server, key registry.ScheduleKey) error {
+		return g.showSchedule(findSchedule(ctx, s, key))
 	})
-	return cmd
 }
 
 // findSchedule looks up a schedule by name, and also by kind if that is set.
-func (g *group) findSchedule(ctx context.Context, s remote.Server, key registry.ScheduleKey) (found registry.ScheduleRecord, err error) {
+func findSchedule(ctx context.Context, s remote.Server, key registry.ScheduleKey) (found registry.ScheduleRecord, err error) {
 	for r, err := range registry.Each(ctx, s.ListSchedules) {
 		switch {
 		case err != nil:
@@ -218,10 +221,8 @@ file with @file, or from stdin with -.
   holdfast schedule set reports --cron "0 6 * * *"
   holdfast schedule set reports --missed 1 --overlap skip
   holdfast schedule set reports --max-failures 3 --total-timeout 1h`,
-		Args: cmdline.One("name"),
 	}
 	flags := cmd.Flags()
-	kind := bindKind(cmd)
 	flags.StringVar(&change.times, "cron", "", "cron `expression`, optionally prefixed with TZ=ZONE")
 	cmdline.AddAlias(flags, "times", "cron")
 	cmdline.BindForm(cmd, &change.input, "input", "input of each job, as `JSON`")
@@ -229,21 +230,19 @@ file with @file, or from stdin with -.
 	change.policy.BindFields(flags)
 	flags.Uint64Var(&change.missed, "missed", change.missed, "maximum `number` of missed runs to backfill, keeping the latest: 0 to 10000")
 	cmdline.BindWord(flags, &change.overlap, "overlap", "`action` if the previous job is still unfinished: start another, skip the run, or wait")
-	flags.Lookup("kind").Usage = "job `kind`; required for a new schedule, or if several have this name"
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
+	g.callsWithKey(cmd, func(ctx context.Context, s remote.Server, key registry.ScheduleKey) error {
 		change.missedGiven = flags.Changed("missed")
 		change.cronField = "--times"
 		if flags.Changed("cron") && !flags.Changed("times") {
 			change.cronField = "--cron"
 		}
-		key := registry.ScheduleKey{Name: args[0], Kind: *kind}
-		present, err := g.findSchedule(ctx, s, key)
+		present, err := findSchedule(ctx, s, key)
 		if registry.CodeOf(err) == registry.CodeNotFound {
 			if err := change.create(ctx, s, key); err != nil {
 				return err
 			}
 			change.policy.WarnOfRemoved(g.term)
-			return g.showSchedule(g.findSchedule(ctx, s, key))
+			return g.showSchedule(findSchedule(ctx, s, key))
 		}
 		if err == nil {
 			err = change.apply(&present.Spec)
@@ -257,6 +256,7 @@ file with @file, or from stdin with -.
 		}
 		return g.showSchedule(record, err)
 	})
+	flags.Lookup("kind").Usage = "job `kind`; required for a new schedule, or if several have this name"
 	return cmd
 }
 
@@ -322,14 +322,11 @@ func (g *group) schedulePause() *cobra.Command {
 		Long: `Stops a schedule from creating jobs until it is resumed. The pause survives deploys, and runs
 missed during it are not backfilled. Existing jobs keep running; use "job cancel" to stop them.`,
 		Example: "  holdfast schedule pause nightly --reason \"month end\"\n  holdfast schedule resume nightly",
-		Args:    cmdline.One("name"),
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "`reason` to show to other operators")
-	kind := bindKind(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return g.showSchedule(s.PauseSchedule(ctx, registry.ScheduleKey{Name: args[0], Kind: *kind}, reason))
+	return g.callsWithKey(cmd, func(ctx context.Context, s remote.Server, key registry.ScheduleKey) error {
+		return g.showSchedule(s.PauseSchedule(ctx, key, reason))
 	})
-	return cmd
 }
 
 func (g *group) scheduleResume() *cobra.Command {
@@ -338,13 +335,10 @@ func (g *group) scheduleResume() *cobra.Command {
 		Short:   "Resume a paused schedule",
 		Long:    "Resumes a paused schedule from its next scheduled time. Use \"schedule run\" to create a job immediately.",
 		Example: "  holdfast schedule resume nightly",
-		Args:    cmdline.One("name"),
 	}
-	kind := bindKind(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return g.showSchedule(s.ResumeSchedule(ctx, registry.ScheduleKey{Name: args[0], Kind: *kind}))
+	return g.callsWithKey(cmd, func(ctx context.Context, s remote.Server, key registry.ScheduleKey) error {
+		return g.showSchedule(s.ResumeSchedule(ctx, key))
 	})
-	return cmd
 }
 
 func (g *group) scheduleRun() *cobra.Command {
@@ -354,13 +348,10 @@ func (g *group) scheduleRun() *cobra.Command {
 		Long: `Creates an extra job like that of the next run, even if the schedule is paused. Scheduled
 runs are not affected.`,
 		Example: "  holdfast schedule run nightly",
-		Args:    cmdline.One("name"),
 	}
-	kind := bindKind(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return jobtext.Printer{Term: g.term}.Record(s.RunSchedule(ctx, registry.ScheduleKey{Name: args[0], Kind: *kind}))
+	return g.callsWithKey(cmd, func(ctx context.Context, s remote.Server, key registry.ScheduleKey) error {
+		return jobtext.Printer{Term: g.term}.Record(s.RunSchedule(ctx, key))
 	})
-	return cmd
 }
 
 func (g *group) scheduleRemove() *cobra.Command {
@@ -371,12 +362,9 @@ func (g *group) scheduleRemove() *cobra.Command {
 worker declares the schedule, it is deleted; its jobs are kept. A schedule that workers
 declare cannot be deleted: pause it instead.`,
 		Example: "  holdfast schedule remove reports",
-		Args:    cmdline.One("name"),
 	}
-	kind := bindKind(cmd)
-	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		key := registry.ScheduleKey{Name: args[0], Kind: *kind}
-		before, err := g.findSchedule(ctx, s, key)
+	return g.callsWithKey(cmd, func(ctx context.Context, s remote.Server, key registry.ScheduleKey) error {
+		before, err := findSchedule(ctx, s, key)
 		if err != nil && registry.CodeOf(err) != registry.CodeNotFound {
 			return err
 		}
@@ -384,7 +372,7 @@ declare cannot be deleted: pause it instead.`,
 			return err
 		}
 		result := "deleted schedule " + key.Name + "; its jobs are kept"
-		switch _, err := g.findSchedule(ctx, s, key); {
+		switch _, err := findSchedule(ctx, s, key); {
 		case before.Name == "":
 			result = "schedule " + key.Name + " does not exist; nothing was removed"
 		case err == nil:
@@ -397,5 +385,4 @@ declare cannot be deleted: pause it instead.`,
 			t.Fact("problem", before.Problem)
 		})
 	})
-	return cmd
 }
