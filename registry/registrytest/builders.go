@@ -164,29 +164,26 @@ func cancel(processID, payload string) registry.ProcessEventAppendRequest {
 		"process:"+processID+":cancel_requested:"+sha(`["process.cancel_requested",`+payload+`]`))
 }
 
+// mapped converts each item. The result is never nil, so that it encodes as a JSON array.
+func mapped[T, R any](items []T, convert func(T) R) []R {
+	results := []R{}
+	for _, item := range items {
+		results = append(results, convert(item))
+	}
+	return results
+}
+
 // idsOf returns the IDs of records, in order.
 func idsOf(records []registry.ProcessRecord) []string {
-	ids := []string{}
-	for _, record := range records {
-		ids = append(ids, record.ID)
-	}
-	return ids
+	return mapped(records, func(r registry.ProcessRecord) string { return r.ID })
 }
 
 // sequencesOf returns the sequence numbers of events, in order.
 func sequencesOf(events []registry.ProcessEvent) []uint64 {
-	sequences := []uint64{}
-	for _, event := range events {
-		sequences = append(sequences, event.Sequence)
-	}
-	return sequences
+	return mapped(events, func(e registry.ProcessEvent) uint64 { return e.Sequence })
 }
 
 // grantedIn returns the process IDs of entries, in order.
 func grantedIn(entries []registry.ProcessHandleGrantEntry) []string {
-	ids := []string{}
-	for _, entry := range entries {
-		ids = append(ids, entry.Grant.ProcessID)
-	}
-	return ids
+	return mapped(entries, func(e registry.ProcessHandleGrantEntry) string { return e.Grant.ProcessID })
 }

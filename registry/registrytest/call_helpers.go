@@ -8,16 +8,19 @@ import (
 
 // The calls that a check expects to succeed.
 
-// record wants the outcome of a call to be a record.
-func (s *scene) record(record registry.ProcessRecord, err error) registry.ProcessRecord {
-	s.Helper()
-	s.done(err)
-	return record
+// must returns the result of a call, and ends the check if it has failed: must(call())(s). The scene
+// comes second because Go passes several results on only as the whole argument list.
+func must[T any](result T, err error) func(*scene) T {
+	return func(s *scene) T {
+		s.Helper()
+		s.done(err)
+		return result
+	}
 }
 
 func (s *scene) register(registration registry.ProcessRegistration) registry.ProcessRecord {
 	s.Helper()
-	return s.record(s.RegisterProcess(s.ctx, registration))
+	return must(s.RegisterProcess(s.ctx, registration))(s)
 }
 
 // process registers a plain process and returns its id.
@@ -28,14 +31,12 @@ func (s *scene) process(name string) string {
 
 func (s *scene) get(processID string) registry.ProcessRecord {
 	s.Helper()
-	return s.record(s.GetProcess(s.ctx, processID))
+	return must(s.GetProcess(s.ctx, processID))(s)
 }
 
 func (s *scene) append(processID string, request registry.ProcessEventAppendRequest) registry.ProcessEventAppendResult {
 	s.Helper()
-	result, err := s.AppendEvent(s.ctx, processID, request, nil)
-	s.done(err)
-	return result
+	return must(s.AppendEvent(s.ctx, processID, request, nil))(s)
 }
 
 // delivered appends an event whose wake has a target.
@@ -56,7 +57,7 @@ func (s *scene) note(processID, payload string) registry.ProcessEvent {
 
 func (s *scene) complete(processID string, output registry.ProcessAwaitOutput) registry.ProcessRecord {
 	s.Helper()
-	return s.record(s.CompleteProcess(s.ctx, processID, output, nil))
+	return must(s.CompleteProcess(s.ctx, processID, output, nil))(s)
 }
 
 // ended registers a plain process and completes it.
@@ -65,6 +66,23 @@ func (s *scene) ended(name string) string {
 	id := s.process(name)
 	s.complete(id, success(`1`))
 	return id
+}
+
+// pages reads one page of a list.
+type pages[T any] func(context.Context, registry.PageRequest) (registry.Page[T], error)
+
+// pagesOf binds the argument of a list call.
+func pagesOf[A, T any](list func(context.Context, A, registry.PageRequest) (registry.Page[T], error), of A) pages[T] {
+	return func(ctx context.Context, page registry.PageRequest) (registry.Page[T], error) {
+		return list(ctx, of, page)
+	}
+}
+
+// eventPages is pagesOf for the lists of events, which also take a sequence number or a limit.
+func eventPages[T any](list func(context.Context, string, uint64, registry.PageRequest) (registry.Page[T], error), processID string, n uint64) pages[T] {
+	return func(ctx context.Context, page registry.PageRequest) (registry.Page[T], error) {
+		return list(ctx, processID, n, page)
+	}
 }
 
 // all reads a whole list.
@@ -79,8 +97,7 @@ func paged[T any](s *scene, size int, list func(context.Context, registry.PageRe
 	var items []T
 	request := registry.PageRequest{Size: size}
 	for {
-		page, err := list(s.ctx, request)
-		s.done(err)
+		page := must(list(s.ctx, request))(s)
 		if size > 0 && len(page.Items) > size {
 			s.Fatalf("a page of %d rows was asked for and one of %d came", size, len(page.Items))
 		}
@@ -94,30 +111,22 @@ func paged[T any](s *scene, size int, list func(context.Context, registry.PageRe
 
 func (s *scene) eventsAfter(processID string, after uint64) []registry.ProcessEvent {
 	s.Helper()
-	return all(s, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-		return s.EventsAfter(ctx, processID, after, page)
-	})
+	return all(s, eventPages(s.EventsAfter, processID, after))
 }
 
 func (s *scene) recent(processID string, limit uint64) []registry.ProcessEvent {
 	s.Helper()
-	return all(s, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-		return s.RecentEvents(ctx, processID, limit, page)
-	})
+	return all(s, eventPages(s.RecentEvents, processID, limit))
 }
 
 func (s *scene) wakesAfter(processID string, after uint64) []registry.ProcessEvent {
 	s.Helper()
-	return all(s, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-		return s.WakeEventsAfter(ctx, processID, after, page)
-	})
+	return all(s, eventPages(s.WakeEventsAfter, processID, after))
 }
 
 func (s *scene) count(processID, eventType string, through uint64) uint64 {
 	s.Helper()
-	n, err := s.CountEventsThrough(s.ctx, processID, eventType, through)
-	s.done(err)
-	return n
+	return must(s.CountEventsThrough(s.ctx, processID, eventType, through))(s)
 }
 
 func (s *scene) ack(processID string, sequence uint64) {
@@ -127,9 +136,7 @@ func (s *scene) ack(processID string, sequence uint64) {
 
 func (s *scene) list(filter registry.ProcessListFilter) []registry.ProcessRecord {
 	s.Helper()
-	return all(s, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-		return s.ListProcesses(ctx, filter, page)
-	})
+	return all(s, pagesOf(s.ListProcesses, filter))
 }
 
 func (s *scene) nonTerminal() []registry.ProcessRecord {
@@ -144,9 +151,7 @@ func (s *scene) grant(scope registry.SessionScope, processID string) registry.Pr
 
 func (s *scene) grantAs(scope registry.SessionScope, processID string, descriptor registry.ProcessHandleDescriptor) registry.ProcessHandleGrant {
 	s.Helper()
-	grant, err := s.GrantHandle(s.ctx, scope, processID, descriptor)
-	s.done(err)
-	return grant
+	return must(s.GrantHandle(s.ctx, scope, processID, descriptor))(s)
 }
 
 func (s *scene) revoke(scope registry.SessionScope, processID string) {
@@ -161,62 +166,52 @@ func (s *scene) transfer(from, to registry.SessionScope, processIDs ...string) {
 
 func (s *scene) grants(scope registry.SessionScope) []registry.ProcessHandleGrantEntry {
 	s.Helper()
-	return all(s, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
-		return s.ListHandleGrants(ctx, scope, page)
-	})
+	return all(s, pagesOf(s.ListHandleGrants, scope))
 }
 
 func (s *scene) liveGrants(scope registry.SessionScope) []registry.ProcessHandleGrantEntry {
 	s.Helper()
-	return all(s, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
-		return s.ListLiveHandleGrants(ctx, scope, page)
-	})
+	return all(s, pagesOf(s.ListLiveHandleGrants, scope))
 }
 
 func (s *scene) grantsOf(processID string) []registry.ProcessHandleGrant {
 	s.Helper()
-	return all(s, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrant], error) {
-		return s.HandleGrantsForProcess(ctx, processID, page)
-	})
+	return all(s, pagesOf(s.HandleGrantsForProcess, processID))
 }
 
 func (s *scene) has(scope registry.SessionScope, processID string) bool {
 	s.Helper()
-	has, err := s.HasHandleGrant(s.ctx, scope, processID)
-	s.done(err)
-	return has
+	return must(s.HasHandleGrant(s.ctx, scope, processID))(s)
 }
 
 func (s *scene) deleteSession(sessionID string) registry.ProcessSessionDeleteReport {
 	s.Helper()
-	report, err := s.DeleteSessionProcessState(s.ctx, sessionID)
-	s.done(err)
-	return report
+	return must(s.DeleteSessionProcessState(s.ctx, sessionID))(s)
 }
 
 func (s *scene) wait(processID string, wait registry.WaitState) registry.ProcessRecord {
 	s.Helper()
-	return s.record(s.SetProcessWait(s.ctx, processID, wait, nil))
+	return must(s.SetProcessWait(s.ctx, processID, wait, nil))(s)
 }
 
 func (s *scene) clearWait(processID string) registry.ProcessRecord {
 	s.Helper()
-	return s.record(s.ClearProcessWait(s.ctx, processID, nil))
+	return must(s.ClearProcessWait(s.ctx, processID, nil))(s)
 }
 
 func (s *scene) firstStarted(processID string, started registry.ProcessStarted) registry.ProcessRecord {
 	s.Helper()
-	return s.record(s.RecordFirstStarted(s.ctx, processID, started, nil))
+	return must(s.RecordFirstStarted(s.ctx, processID, started, nil))(s)
 }
 
 func (s *scene) requestAbandon(processID string, request registry.AbandonRequest) registry.ProcessRecord {
 	s.Helper()
-	return s.record(s.RequestProcessAbandon(s.ctx, processID, request, nil))
+	return must(s.RequestProcessAbandon(s.ctx, processID, request, nil))(s)
 }
 
 func (s *scene) externalRef(processID string, ref registry.ProcessExternalRef) registry.ProcessRecord {
 	s.Helper()
-	return s.record(s.SetExternalRef(s.ctx, processID, ref, nil))
+	return must(s.SetExternalRef(s.ctx, processID, ref, nil))(s)
 }
 
 // acquired wants the outcome of a claim or reclaim to be a lease.
@@ -251,9 +246,7 @@ func (s *scene) reclaim(processID string, owner registry.LeaseOwnerIdentity, obs
 
 func (s *scene) renew(lease registry.ProcessLease, ttlMs uint64) registry.ProcessLease {
 	s.Helper()
-	renewed, err := s.RenewProcessLease(s.ctx, lease, ttlMs)
-	s.done(err)
-	return renewed
+	return must(s.RenewProcessLease(s.ctx, lease, ttlMs))(s)
 }
 
 func (s *scene) release(lease registry.ProcessLease) {
@@ -264,9 +257,7 @@ func (s *scene) release(lease registry.ProcessLease) {
 // lease reads the held lease; nil is none.
 func (s *scene) lease(processID string) *registry.ProcessLease {
 	s.Helper()
-	lease, err := s.GetProcessLease(s.ctx, processID)
-	s.done(err)
-	return lease
+	return must(s.GetProcessLease(s.ctx, processID))(s)
 }
 
 // held reads the lease that somebody must hold.
@@ -281,9 +272,7 @@ func (s *scene) held(processID string) registry.ProcessLease {
 
 func (s *scene) prune(cutoffMs uint64) registry.ProcessPruneReport {
 	s.Helper()
-	report, err := s.PruneTerminalProcesses(s.ctx, cutoffMs)
-	s.done(err)
-	return report
+	return must(s.PruneTerminalProcesses(s.ctx, cutoffMs))(s)
 }
 
 // revision returns the revision of the whole registry.
@@ -297,7 +286,5 @@ func (s *scene) revision() uint64 {
 // pruneOwn prunes the finished processes of this check's kind, and returns their number.
 func (s *scene) pruneOwn() uint64 {
 	s.Helper()
-	report, err := s.Registry.(registry.Pruning).PruneProcesses(s.ctx, 1<<63, registry.ProcessListFilter{Kind: s.prefix})
-	s.done(err)
-	return report.PrunedProcesses
+	return must(s.Registry.(registry.Pruning).PruneProcesses(s.ctx, 1<<63, registry.ProcessListFilter{Kind: s.prefix}))(s).PrunedProcesses
 }

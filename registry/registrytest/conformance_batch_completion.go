@@ -15,8 +15,7 @@ var finishChecks = []Check{
 				ends = append(ends, registry.ProcessEnd{ProcessID: id, Output: success(`1`), Fence: *lease.Fence()})
 			}
 			next := s.claim(late, owner("w", "2"), longTTL)
-			refused, err := finisher.FinishProcesses(s.ctx, ends)
-			s.done(err)
+			refused := must(finisher.FinishProcesses(s.ctx, ends))(s)
 			s.holds(len(refused) == 1 && refused[0].Index == 0 && s.refused(registry.CodeFenced, refused[0].Refusal) != nil, "refused: %+v", refused)
 			equal(s, "the process of the late owner", s.get(late).Status.State, registry.StateRunning)
 			equal(s, "its lease", s.held(late).FencingToken, next.FencingToken)
@@ -34,8 +33,7 @@ var finishChecks = []Check{
 			lease := s.claim(cancelled, owner("w", "1"), longTTL)
 			s.append(cancelled, registry.CancelRequest(cancelled, nil))
 			s.release(lease)
-			claims, err := s.queue().ClaimNext(s.ctx, registry.ClaimNextRequest{Owner: owner("w", "2"), TTLMs: longTTL, Limit: 9, Kinds: []string{s.prefix}, Start: true})
-			s.done(err)
+			claims := must(s.queue().ClaimNext(s.ctx, registry.ClaimNextRequest{Owner: owner("w", "2"), TTLMs: longTTL, Limit: 9, Kinds: []string{s.prefix}, Start: true}))(s)
 			equal(s, "claims", len(claims), 3)
 			for _, c := range claims {
 				equal(s, "started: "+c.Record.ID, c.Record.FirstStarted != nil, c.Record.ID == plain)

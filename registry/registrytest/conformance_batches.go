@@ -21,8 +21,7 @@ func (s *scene) batch(ctx context.Context, operations ...registry.Operation) ([]
 // batched wants a batch to be done, and as many answers as operations.
 func (s *scene) batched(operations ...registry.Operation) []registry.OperationAnswer {
 	s.Helper()
-	answers, err := s.batch(s.ctx, operations...)
-	s.done(err)
+	answers := must(s.batch(s.ctx, operations...))(s)
 	if len(answers) != len(operations) {
 		s.Fatalf("%d operations have %d answers", len(operations), len(answers))
 	}
@@ -203,8 +202,7 @@ var batchChecks = []Check{
 			for i, kind := range operationKinds {
 				s.Logf("operation: %s", kind.name)
 				one, two := fmt.Sprintf("a%02d", i), fmt.Sprintf("b%02d", i)
-				want, err := kind.make(s.stage(one)).Do(s.ctx, alone)
-				s.done(err)
+				want := must(kind.make(s.stage(one)).Do(s.ctx, alone))(s)
 				got := s.batched(kind.make(s.stage(two)))
 				equal(s, "answer", s.answerForm(got[0], two), s.answerForm(want, one))
 			}
@@ -344,8 +342,7 @@ var batchChecks = []Check{
 			}
 			var first []registry.OperationAnswer
 			for i := range 3 {
-				answers, err := s.batch(s.stamped(session, 1), operations...)
-				s.done(err)
+				answers := must(s.batch(s.stamped(session, 1), operations...))(s)
 				if i == 0 {
 					first = answers
 				}

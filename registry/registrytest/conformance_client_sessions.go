@@ -14,9 +14,7 @@ func (s *scene) sessions() registry.Sessions { return s.Registry.(registry.Sessi
 // open opens a session that is closed when the check is over.
 func (s *scene) open() string {
 	s.Helper()
-	id, err := s.sessions().OpenSession(s.ctx)
-	s.done(err)
-	return id
+	return must(s.sessions().OpenSession(s.ctx))(s)
 }
 
 // stamped is the context of a write with a stamp; the floor is 1, so every
@@ -38,8 +36,7 @@ var sessionChecks = []Check{
 			id, session := s.process("p"), s.open()
 			var first registry.ProcessEvent
 			for i := range 3 {
-				result, err := s.AppendEvent(s.stamped(session, 1), id, event("note", `1`, ""), nil)
-				s.done(err)
+				result := must(s.AppendEvent(s.stamped(session, 1), id, event("note", `1`, ""), nil))(s)
 				if i == 0 {
 					first = result.Event
 				}
@@ -64,8 +61,7 @@ var sessionChecks = []Check{
 				s.done(s.TransferHandleGrants(s.stamped(session, 2), s.session("a"), s.session("b"), []string{id}))
 				lease := s.acquired(s.ReclaimProcessLease(s.stamped(session, 3), id, claimant, observed, registry.VerdictDead, longTTL))
 				equal(s, "the held token", s.held(id).LeaseToken, lease.LeaseToken)
-				report, err := s.DeleteSessionProcessState(s.stamped(session, 4), s.id("b"))
-				s.done(err)
+				report := must(s.DeleteSessionProcessState(s.stamped(session, 4), s.id("b")))(s)
 				equal(s, "revoked_handle_count", report.RevokedHandleCount, 1)
 				s.same("orphaned", report.OrphanedProcessIDs, []string{id})
 			}
@@ -92,8 +88,7 @@ var sessionChecks = []Check{
 			id, session := s.process("p"), s.open()
 			s.done(failure(s.RecordFirstStarted(s.stamped(session, 1), id, started("w", 1), nil)))
 			s.note(id, `1`)
-			again, err := s.RecordFirstStarted(s.stamped(session, 1), id, started("w", 1), nil)
-			s.done(err)
+			again := must(s.RecordFirstStarted(s.stamped(session, 1), id, started("w", 1), nil))(s)
 			s.same("the record", again, s.get(id))
 		},
 	},
@@ -198,9 +193,7 @@ var sessionChecks = []Check{
 			id, session := s.process("p"), s.open()
 			settle := func(sequence uint64) registry.WriteOutcome {
 				s.Helper()
-				outcome, err := s.sessions().SettleWrite(s.ctx, registry.SessionStamp{ID: session, Sequence: sequence, Floor: 1})
-				s.done(err)
-				return outcome
+				return must(s.sessions().SettleWrite(s.ctx, registry.SessionStamp{ID: session, Sequence: sequence, Floor: 1}))(s)
 			}
 			s.done(s.noteAs(session, 1, id, `1`))
 			s.refused(registry.CodeNotFound, s.noteAs(session, 2, s.id("none"), `1`))
@@ -259,9 +252,7 @@ var fenceChecks = []Check{
 			id := s.process("p")
 			ask := func(token uint64) registry.FenceStatus {
 				s.Helper()
-				status, err := s.Registry.(registry.Fences).CheckFence(s.ctx, id, token)
-				s.done(err)
-				return status
+				return must(s.Registry.(registry.Fences).CheckFence(s.ctx, id, token))(s)
 			}
 			equal(s, "never leased", ask(0), registry.FenceStatus{})
 			first := s.claim(id, owner("w", "1"), 0).FencingToken

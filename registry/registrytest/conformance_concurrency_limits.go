@@ -1,7 +1,6 @@
 package registrytest
 
 import (
-	"context"
 	"slices"
 	"strings"
 
@@ -33,8 +32,7 @@ func (s *scene) handedOutSoon(id string) {
 	s.Helper()
 	s.eventually("room for "+id, func() bool {
 		s.pass(5)
-		claimed, err := s.next("1", 9, longTTL, 0)
-		s.done(err)
+		claimed := must(s.next("1", 9, longTTL, 0))(s)
 		s.holds(len(claimed) == 0 || len(claimed) == 1 && claimed[0].Record.ID == id, "handed out %s", s.form(claimed))
 		return len(claimed) > 0
 	})
@@ -87,9 +85,7 @@ var limitKeyChecks = []Check{
 			}
 			s.handedOut(99, s.id("c/a1"), s.id("c/small/b1"), s.id("c/small/vip1"), s.id("c/a2"), s.id("c/small/vip2"), s.id("c/small/vip3"))
 			var counts []uint64
-			for _, key := range paged(s, 2, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.LimitRecord], error) {
-				return s.limits().ListLimitKeys(ctx, s.id("c/"), page)
-			}) {
+			for _, key := range paged(s, 2, pagesOf(s.limits().ListLimitKeys, s.id("c/"))) {
 				counts = append(counts, key.Running, key.HeldBack)
 			}
 			s.same("running and held back", counts, []uint64{2, 2, 1, 3, 3, 1})
@@ -120,8 +116,7 @@ var limitKeyChecks = []Check{
 			s.done(s.limits().RemoveLimit(s.ctx, kind))
 			s.handedOut(9)
 			s.renew(lease, longTTL)
-			counts, err := s.queue().WorkCounts(s.ctx)
-			s.done(err)
+			counts := must(s.queue().WorkCounts(s.ctx))(s)
 			s.holds(slices.Contains(counts, registry.WorkCount{Kind: s.prefix, Running: 1, Waiting: 1, HeldBack: 1}), "the counts are %+v", counts)
 			s.holds(slices.ContainsFunc(all(s, s.limits().ListLimits), func(r registry.LimitRecord) bool {
 				return r.Key == kind.Key && r.Paused != nil && r.Paused.Reason == "down"

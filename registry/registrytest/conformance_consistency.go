@@ -24,11 +24,9 @@ var stateChecks = []Check{
 			ways := append([]registry.Registry{s.Registry}, s.Others...)
 			for i := range 5 {
 				writer, id := ways[i%len(ways)], s.id(fmt.Sprint(i))
-				record, err := writer.RegisterProcess(s.ctx, plain(id))
-				s.done(err)
+				record := must(writer.RegisterProcess(s.ctx, plain(id)))(s)
 				for _, reader := range ways {
-					seen, err := reader.GetProcess(s.ctx, id)
-					s.done(err)
+					seen := must(reader.GetProcess(s.ctx, id))(s)
 					s.same("the record elsewhere", seen, record)
 				}
 			}
@@ -41,8 +39,7 @@ var stateChecks = []Check{
 			ways := append([]registry.Registry{s.Registry}, s.Others...)
 			last := uint64(0)
 			for i := range 8 {
-				record, err := ways[i%len(ways)].RegisterProcess(s.ctx, plain(s.id(fmt.Sprint(i))))
-				s.done(err)
+				record := must(ways[i%len(ways)].RegisterProcess(s.ctx, plain(s.id(fmt.Sprint(i)))))(s)
 				s.holds(record.CreatedAtMs >= last, "created at %d after %d", record.CreatedAtMs, last)
 				last = s.note(record.ID, `1`).OccurredAtMs
 				s.holds(last >= record.CreatedAtMs, "occurred at %d after %d", last, record.CreatedAtMs)
@@ -55,22 +52,16 @@ var stateChecks = []Check{
 		check: func(s *scene) {
 			id := s.process("p")
 			var last registry.AnswerInfo
-			for i, call := range []func(info *registry.AnswerInfo) error{
-				func(info *registry.AnswerInfo) error {
-					return failure(s.AppendEvent(registry.WithAnswerInfo(s.ctx, info), id, event("note", `1`, ""), nil))
-				},
-				func(info *registry.AnswerInfo) error {
-					return failure(s.AppendEvent(registry.WithAnswerInfo(s.ctx, info), id, event("undeclared", `1`, ""), nil))
-				},
-				func(info *registry.AnswerInfo) error {
-					return failure(s.GetProcess(registry.WithAnswerInfo(s.ctx, info), id))
-				},
-				func(info *registry.AnswerInfo) error {
-					return failure(s.ClaimProcessLease(registry.WithAnswerInfo(s.ctx, info), id, owner("w", "1"), longTTL))
-				},
+			var info registry.AnswerInfo
+			ctx := registry.WithAnswerInfo(s.ctx, &info)
+			for i, call := range []func() error{
+				func() error { return failure(s.AppendEvent(ctx, id, event("note", `1`, ""), nil)) },
+				func() error { return failure(s.AppendEvent(ctx, id, event("undeclared", `1`, ""), nil)) },
+				func() error { return failure(s.GetProcess(ctx, id)) },
+				func() error { return failure(s.ClaimProcessLease(ctx, id, owner("w", "1"), longTTL)) },
 			} {
-				var info registry.AnswerInfo
-				err := call(&info)
+				info = registry.AnswerInfo{}
+				err := call()
 				s.holds((err != nil) == (i == 1), "call %d: %v", i, err)
 				s.holds(info.Revision > 0 && info.ClockMs > 0 && info.Term > 0 && info.LeaderID != "", "call %d tells %+v", i, info)
 				s.holds(info.Revision >= last.Revision && info.ClockMs >= last.ClockMs && info.LeaseTimeMs >= last.LeaseTimeMs && info.Term >= last.Term,

@@ -1,8 +1,6 @@
 package registrytest
 
-import (
-	"github.com/holdfast-registry/holdfast/registry"
-)
+import "github.com/holdfast-registry/holdfast/registry"
 
 var eventChecks = []Check{
 	{
@@ -285,9 +283,8 @@ var replayChecks = []Check{
 			s.append(id, event("note", `1`, "k"))
 			s.unchanged(id, func() {
 				for _, request := range []registry.ProcessEventAppendRequest{event("note", `2`, "k"), event("more", `1`, "k")} {
-					refusal := s.refused(registry.CodeReplayConflict, failure(s.AppendEvent(s.ctx, id, request, nil)))
+					refusal := s.refusedFor(id, registry.CodeReplayConflict, failure(s.AppendEvent(s.ctx, id, request, nil)))
 					equal(s, "replay_key", refusal.Fields.ReplayKey, "k")
-					equal(s, "process_id", refusal.Fields.ProcessID, id)
 				}
 			})
 			equal(s, "events", len(s.eventsAfter(id, 0)), 1)

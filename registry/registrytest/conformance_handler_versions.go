@@ -19,12 +19,8 @@ func (s *scene) versionedClaim(version uint32) registry.ClaimNextRequest {
 // claimedBy claims with a version. It wants exactly these processes, each as [versioned] names it.
 func (s *scene) claimedBy(version uint32, want ...string) []registry.ClaimedProcess {
 	s.Helper()
-	claims, err := s.queue().ClaimNext(s.ctx, s.versionedClaim(version))
-	s.done(err)
-	got := []string{}
-	for _, c := range claims {
-		got = append(got, versioned(c.Record.ID, c.Record.Runs.HandlerVersion))
-	}
+	claims := must(s.queue().ClaimNext(s.ctx, s.versionedClaim(version)))(s)
+	got := mapped(claims, func(c registry.ClaimedProcess) string { return versioned(c.Record.ID, c.Record.Runs.HandlerVersion) })
 	s.same("the claimed processes", got, append([]string{}, want...))
 	return claims
 }

@@ -28,7 +28,7 @@ func (s *scene) park(lease registry.ProcessLease, parking registry.Parking) {
 
 func (s *scene) update(id string, change registry.ProcessUpdate) registry.ProcessRecord {
 	s.Helper()
-	return s.record(s.queue().UpdateProcess(s.ctx, id, change))
+	return must(s.queue().UpdateProcess(s.ctx, id, change))(s)
 }
 
 func completionOf(lease registry.ProcessLease) registry.ProcessLeaseCompletion {
@@ -233,8 +233,7 @@ var runChecks = []Check{
 			s.complete(s.work("d", registry.Rerunnable), success(`1`))
 			waits := s.workWith("e", registry.ProcessPolicy{Priority: 1, Backoff: registry.Backoff{FirstMs: longTTL}})
 			s.giveBack(s.claim(waits, owner("w", "1"), longTTL), registry.Retry{Failure: &registry.RunFailure{Code: "down"}})
-			counts, err := s.queue().WorkCounts(s.ctx)
-			s.done(err)
+			counts := must(s.queue().WorkCounts(s.ctx))(s)
 			var of registry.WorkCount
 			for _, count := range counts {
 				if count.Kind == s.prefix {

@@ -166,8 +166,7 @@ var keyChecks = []Check{
 			s.complete(b, outage)
 			bulk := s.bulk(registry.BulkContinue)
 			s.bulkComesTo(bulk, "done 1/2")
-			skipped, err := s.bulks().ListBulkRefusals(s.ctx, bulk, registry.PageRequest{})
-			s.done(err)
+			skipped := must(s.bulks().ListBulkRefusals(s.ctx, bulk, registry.PageRequest{}))(s)
 			s.same("the skipped processes", skipped.Items, []registry.BulkRefusal{{ProcessID: b, Reason: "duplicate", OtherID: a}})
 			s.yields(s.unique("c", false), "a", "a")
 		},

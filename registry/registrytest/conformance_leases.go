@@ -164,8 +164,7 @@ var leaseChecks = []Check{
 			lease := s.claim(id, owner("w", "1"), shortTTL)
 			var next registry.ProcessLease
 			s.eventually("the lease expires", func() bool {
-				outcome, err := s.ClaimProcessLease(s.ctx, id, owner("v", "1"), longTTL)
-				s.done(err)
+				outcome := must(s.ClaimProcessLease(s.ctx, id, owner("v", "1"), longTTL))(s)
 				if outcome.Acquired != nil {
 					next = *outcome.Acquired
 				}

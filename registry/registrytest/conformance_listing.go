@@ -3,6 +3,7 @@ package registrytest
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -10,13 +11,7 @@ import (
 
 // own are the ids of this check among records, in their order.
 func (s *scene) own(records []registry.ProcessRecord) []string {
-	ids := []string{}
-	for _, record := range records {
-		if strings.HasPrefix(record.ID, s.prefix) {
-			ids = append(ids, record.ID)
-		}
-	}
-	return ids
+	return slices.DeleteFunc(idsOf(records), func(id string) bool { return !strings.HasPrefix(id, s.prefix) })
 }
 
 // mine is a filter that only processes of this check match which were
@@ -186,30 +181,14 @@ var listChecks = []Check{
 				s.append(id, event("wake", `1`, ""))
 			}
 			for size := 1; size <= 6; size++ {
-				pagesAgree(s, size, "processes", func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-					return s.ListProcesses(ctx, s.mine(0), page)
-				})
-				pagesAgree(s, size, "ended processes", func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-					return s.ListProcesses(ctx, s.mine(registry.StatusAny), page)
-				})
-				pagesAgree(s, size, "events", func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-					return s.EventsAfter(ctx, id, 0, page)
-				})
-				pagesAgree(s, size, "recent events", func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-					return s.RecentEvents(ctx, id, maxUint64, page)
-				})
-				pagesAgree(s, size, "wakes", func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-					return s.WakeEventsAfter(ctx, id, 0, page)
-				})
-				pagesAgree(s, size, "grants of a scope", func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
-					return s.ListHandleGrants(ctx, s.session("s"), page)
-				})
-				pagesAgree(s, size, "live grants of a scope", func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
-					return s.ListLiveHandleGrants(ctx, s.session("s"), page)
-				})
-				pagesAgree(s, size, "grants of a process", func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrant], error) {
-					return s.HandleGrantsForProcess(ctx, id, page)
-				})
+				pagesAgree(s, size, "processes", pagesOf(s.ListProcesses, s.mine(0)))
+				pagesAgree(s, size, "ended processes", pagesOf(s.ListProcesses, s.mine(registry.StatusAny)))
+				pagesAgree(s, size, "events", eventPages(s.EventsAfter, id, 0))
+				pagesAgree(s, size, "recent events", eventPages(s.RecentEvents, id, maxUint64))
+				pagesAgree(s, size, "wakes", eventPages(s.WakeEventsAfter, id, 0))
+				pagesAgree(s, size, "grants of a scope", pagesOf(s.ListHandleGrants, s.session("s")))
+				pagesAgree(s, size, "live grants of a scope", pagesOf(s.ListLiveHandleGrants, s.session("s")))
+				pagesAgree(s, size, "grants of a process", pagesOf(s.HandleGrantsForProcess, id))
 			}
 		},
 	},
@@ -219,9 +198,7 @@ var listChecks = []Check{
 		check: func(s *scene) {
 			id := s.process("p")
 			s.fill(id, 7)
-			got := paged(s, 2, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-				return s.RecentEvents(ctx, id, 5, page)
-			})
+			got := paged(s, 2, eventPages(s.RecentEvents, id, 5))
 			s.same("sequences", sequencesOf(got), []uint64{3, 4, 5, 6, 7})
 		},
 	},
@@ -236,8 +213,7 @@ var listChecks = []Check{
 			}
 			request, seen := registry.PageRequest{Size: 2}, map[string]int{}
 			for i := 0; ; i++ {
-				page, err := s.ListProcesses(s.ctx, s.mine(0), request)
-				s.done(err)
+				page := must(s.ListProcesses(s.ctx, s.mine(0), request))(s)
 				for _, record := range page.Items {
 					seen[record.ID]++
 				}
@@ -265,12 +241,10 @@ var listChecks = []Check{
 			const n = 501
 			id := s.process("p")
 			s.fill(id, n)
-			page, err := s.EventsAfter(s.ctx, id, 0, registry.PageRequest{})
-			s.done(err)
+			page := must(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{}))(s)
 			equal(s, "rows of the default page", len(page.Items), 500)
 			s.holds(page.NextToken != "", "the default page is the last one")
-			page, err = s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Size: 5000})
-			s.done(err)
+			page = must(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Size: 5000}))(s)
 			equal(s, "rows of a large page", len(page.Items), n)
 			equal(s, "token of the last page", page.NextToken, "")
 		},
@@ -284,8 +258,7 @@ var listChecks = []Check{
 			for range 4 {
 				s.note(id, large)
 			}
-			page, err := s.EventsAfter(s.ctx, id, 0, registry.PageRequest{})
-			s.done(err)
+			page := must(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{}))(s)
 			s.holds(len(page.Items) > 0 && len(page.Items) <= 2 && page.NextToken != "", "the page has %d rows of 600,000 bytes", len(page.Items))
 			s.same("all of them", sequencesOf(s.eventsAfter(id, 0)), []uint64{1, 2, 3, 4})
 		},
@@ -327,10 +300,8 @@ var listChecks = []Check{
 			s.marked("q")
 			s.note(id, `1`)
 			s.note(id, `1`)
-			processes, err := s.ListProcesses(s.ctx, registry.ProcessListFilter{}, registry.PageRequest{Size: 1})
-			s.done(err)
-			events, err := s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Size: 1})
-			s.done(err)
+			processes := must(s.ListProcesses(s.ctx, registry.ProcessListFilter{}, registry.PageRequest{Size: 1}))(s)
+			events := must(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Size: 1}))(s)
 			s.refused(registry.CodeInvalidArgument, failure(s.ListProcesses(s.ctx, registry.ProcessListFilter{}, registry.PageRequest{Token: events.NextToken})))
 			s.refused(registry.CodeInvalidArgument, failure(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Token: processes.NextToken})))
 		},

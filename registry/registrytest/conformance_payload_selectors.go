@@ -86,9 +86,8 @@ var selectorChecks = []Check{
 		Why:  "spec 4.3: no match is an error; it fails the whole append",
 		check: func(s *scene) {
 			id := s.register(declaring(s.id("p"), wakeType("t", registry.WakeSpec{Input: pointer("/a")}))).ID
-			refusal := s.refused(registry.CodePayloadRejected, failure(s.AppendEvent(s.ctx, id, event("t", `{}`, ""), nil)))
+			refusal := s.refusedFor(id, registry.CodePayloadRejected, failure(s.AppendEvent(s.ctx, id, event("t", `{}`, ""), nil)))
 			equal(s, "event_type", refusal.Fields.EventType, "t")
-			equal(s, "process_id", refusal.Fields.ProcessID, id)
 			equal(s, "events", len(s.eventsAfter(id, 0)), 0)
 		},
 	},

@@ -5,8 +5,7 @@ import "github.com/holdfast-registry/holdfast/registry"
 // prefetched claims with this many free slots, and room to prefetch. It wants exactly these processes.
 func (s *scene) prefetched(slots int, ids ...string) []registry.ClaimedProcess {
 	s.Helper()
-	claims, err := s.queue().ClaimNext(s.ctx, registry.ClaimNextRequest{Owner: owner("w", "1"), TTLMs: longTTL, Limit: slots + 9, Prefetch: 9, Kinds: []string{s.prefix}})
-	s.done(err)
+	claims := must(s.queue().ClaimNext(s.ctx, registry.ClaimNextRequest{Owner: owner("w", "1"), TTLMs: longTTL, Limit: slots + 9, Prefetch: 9, Kinds: []string{s.prefix}}))(s)
 	return s.areClaimsOf(claims, ids)
 }
 
@@ -69,8 +68,7 @@ var prefetchChecks = []Check{
 			s.release(s.held(late))
 			s.handedOut(1, late)
 			for range 2 {
-				results, err := appender.AppendEvents(s.ctx, appends)
-				s.done(err)
+				results := must(appender.AppendEvents(s.ctx, appends))(s)
 				s.holds(len(results) == 2 && results[0].Refusal != nil, "results: %+v", results)
 				s.refused(registry.CodeFenced, results[0].Refusal)
 				events := s.eventsAfter(good, 0)
@@ -78,8 +76,7 @@ var prefetchChecks = []Check{
 				equal(s, "the result", results[1], registry.AppendedEvent{Sequence: 1, OccurredAtMs: events[0].OccurredAtMs})
 			}
 			appends[1].Payload = registry.JSON(`2`)
-			results, err := appender.AppendEvents(s.ctx, appends[1:])
-			s.done(err)
+			results := must(appender.AppendEvents(s.ctx, appends[1:]))(s)
 			s.holds(results[0].Refusal != nil && results[0].Refusal.Code == registry.CodeReplayConflict, "results: %+v", results)
 			s.release(s.held(good))
 			s.holds(!s.handedOut(1, good)[0].EmptyLog, "a process with an event has an empty log")

@@ -1,7 +1,6 @@
 package registrytest
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -20,23 +19,20 @@ func (s *scene) failed(name string, disposition registry.RecoveryDisposition) st
 
 func (s *scene) goOn(id string, how registry.Continuation) registry.ProcessRecord {
 	s.Helper()
-	return s.record(s.lives().ContinueProcess(s.ctx, id, how))
+	return must(s.lives().ContinueProcess(s.ctx, id, how))(s)
 }
 
 // bulk starts a bulk operation over the jobs of this check.
 func (s *scene) bulk(action registry.BulkAction) uint64 {
 	s.Helper()
-	bulk, err := s.bulks().StartBulk(s.ctx, registry.BulkSpec{Action: action, Filter: registry.ProcessListFilter{Kind: s.prefix}, Reason: "back"})
-	s.done(err)
-	return bulk.ID
+	return must(s.bulks().StartBulk(s.ctx, registry.BulkSpec{Action: action, Filter: registry.ProcessListFilter{Kind: s.prefix}, Reason: "back"}))(s).ID
 }
 
 // bulkComesTo waits until a bulk operation has the given state and counts, such as "running 1/3".
 func (s *scene) bulkComesTo(id uint64, want string) {
 	s.Helper()
 	s.eventually("the bulk is "+want, func() bool {
-		bulk, err := s.bulks().GetBulk(s.ctx, id)
-		s.done(err)
+		bulk := must(s.bulks().GetBulk(s.ctx, id))(s)
 		got := fmt.Sprintf("%s %d/%d", bulk.State, bulk.Done, bulk.Selected)
 		if bulk.State.Ended() {
 			equal(s, "the bulk", got, want)
@@ -59,8 +55,7 @@ var lifeChecks = []Check{
 			s.refused(registry.CodeBusy, failure(s.lives().ContinueProcess(s.ctx, id, registry.Continuation{})))
 			s.renew(lease, 0)
 			log := s.eventsAfter(id, 0)
-			page, err := s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Size: 1})
-			s.done(err)
+			page := must(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Size: 1}))(s)
 
 			next := s.goOn(id, registry.Continuation{Reason: "back"})
 			s.holds(next.Life > ended.Life && next.RegistrationHash == ended.RegistrationHash, "the next life is %s", s.form(next))
@@ -69,11 +64,8 @@ var lifeChecks = []Check{
 			kept := log[1]
 			kept.Sequence = 1
 			s.same("the new log", s.eventsAfter(id, 0), []registry.ProcessEvent{kept})
-			s.same("the earlier log", paged(s, 2, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-				return s.lives().EarlierEvents(ctx, id, page)
-			}), log)
-			page, err = s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Token: page.NextToken})
-			s.done(err)
+			s.same("the earlier log", paged(s, 2, pagesOf(s.lives().EarlierEvents, id)), log)
+			page = must(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Token: page.NextToken}))(s)
 			s.same("the rest of a list of the earlier life", page.Items, log[1:])
 			s.holds(s.has(s.session("s"), id), "the grant is gone")
 			s.refused(registry.CodeFenced, failure(s.CompleteProcess(s.ctx, id, outage, lease.Fence())))
@@ -106,8 +98,7 @@ var lifeChecks = []Check{
 			busy, free, once, late := s.work("a", registry.Rerunnable), s.failed("b", registry.Rerunnable), s.failed("c", registry.OwnerBound), s.work("d", registry.Rerunnable)
 			lease := s.claim(busy, owner("w", "1"), longTTL)
 			s.complete(busy, outage)
-			preview, err := s.bulks().PreviewBulk(s.ctx, registry.BulkSpec{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: s.prefix}})
-			s.done(err)
+			preview := must(s.bulks().PreviewBulk(s.ctx, registry.BulkSpec{Action: registry.BulkContinue, Filter: registry.ProcessListFilter{Kind: s.prefix}}))(s)
 			s.same("the preview", preview, registry.BulkPreview{
 				Selected: 3, Busy: 1, Refused: []registry.BulkCount{{Name: "once", Count: 1}}, Causes: []registry.BulkCount{{Name: s.prefix + ": down", Count: 3}},
 			})
@@ -124,8 +115,7 @@ var lifeChecks = []Check{
 			for process, lives := range map[string]int{busy: 1, free: 1, once: 0, late: 0} {
 				equal(s, "past lives of "+process, len(s.get(process).PastLives), lives)
 			}
-			refusals, err := s.bulks().ListBulkRefusals(s.ctx, id, registry.PageRequest{})
-			s.done(err)
+			refusals := must(s.bulks().ListBulkRefusals(s.ctx, id, registry.PageRequest{}))(s)
 			s.same("the refusals", refusals.Items, []registry.BulkRefusal{{ProcessID: once, Reason: "once"}})
 			s.holds(slices.ContainsFunc(paged(s, 1, s.bulks().ListBulks), func(b registry.BulkRecord) bool { return b.ID == id && b.Reason == "back" }), "the bulk is not listed")
 			s.done(s.bulks().RemoveBulk(s.ctx, id))

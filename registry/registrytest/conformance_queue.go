@@ -29,18 +29,14 @@ func (s *scene) next(incarnation string, limit int, ttlMs, waitMs uint64) ([]reg
 // handedOut asks for work and wants exactly these processes.
 func (s *scene) handedOut(limit int, ids ...string) []registry.ClaimedProcess {
 	s.Helper()
-	claimed, err := s.next("1", limit, longTTL, 0)
-	s.done(err)
+	claimed := must(s.next("1", limit, longTTL, 0))(s)
 	return s.areClaimsOf(claimed, ids)
 }
 
 // areClaimsOf asserts that the claims are of the processes, in order, and returns them.
 func (s *scene) areClaimsOf(claimed []registry.ClaimedProcess, ids []string) []registry.ClaimedProcess {
 	s.Helper()
-	got := []string{}
-	for _, c := range claimed {
-		got = append(got, c.Record.ID)
-	}
+	got := mapped(claimed, func(c registry.ClaimedProcess) string { return c.Record.ID })
 	s.same("what was handed out", got, append([]string{}, ids...))
 	return claimed
 }

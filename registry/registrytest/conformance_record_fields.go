@@ -1,8 +1,6 @@
 package registrytest
 
-import (
-	"github.com/holdfast-registry/holdfast/registry"
-)
+import "github.com/holdfast-registry/holdfast/registry"
 
 var waitChecks = []Check{
 	{
@@ -255,10 +253,9 @@ var externalRefChecks = []Check{
 				{Backend: "b", ID: "i", Metadata: registry.JSON(`1.0`)}, {Backend: "b", ID: "i"},
 			} {
 				s.unchanged(id, func() {
-					refusal := s.refused(registry.CodeAlreadyExists, failure(s.SetExternalRef(s.ctx, id, other, nil)))
+					refusal := s.refusedFor(id, registry.CodeAlreadyExists, failure(s.SetExternalRef(s.ctx, id, other, nil)))
 					equal(s, "existing", refusal.Fields.Existing, `{"backend":"b","id":"i","metadata":1}`)
 					equal(s, "new", refusal.Fields.New, s.form(other))
-					equal(s, "process_id", refusal.Fields.ProcessID, id)
 				})
 			}
 		},

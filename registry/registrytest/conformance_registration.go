@@ -384,10 +384,7 @@ var registrationChecks = []Check{
 
 func wantTypes(s *scene, types []registry.ProcessEventType, names ...string) {
 	s.Helper()
-	var got []string
-	for _, t := range types {
-		got = append(got, t.Name)
-	}
+	got := mapped(types, func(t registry.ProcessEventType) string { return t.Name })
 	s.same("the types", got, names)
 }
 

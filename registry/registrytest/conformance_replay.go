@@ -102,8 +102,7 @@ var replayStateChecks = []Check{
 				equal(s, "the backoff", s.failAndRelease(id, true), 1000*seconds)
 			}
 			equal(s, "failures", s.get(id).Runs.Failures, 0)
-			page, err := s.ListProcesses(s.ctx, registry.ProcessListFilter{IDPrefix: id, Stuck: true, Code: "down"}, registry.PageRequest{})
-			s.done(err)
+			page := must(s.ListProcesses(s.ctx, registry.ProcessListFilter{IDPrefix: id, Stuck: true, Code: "down"}, registry.PageRequest{}))(s)
 			equal(s, "failing jobs", len(page.Items), 1)
 			equal(s, "lenient", s.update(id, registry.ProcessUpdate{Lenient: true}).Runs.Lenient, true)
 			lease := s.handedOut(1, id)[0].Lease
@@ -180,9 +179,9 @@ var replayStateChecks = []Check{
 			id := s.work("p", registry.Rerunnable)
 			s.same("the view without a request", s.get(id).View, nil)
 			viewing := registry.WithView(s.ctx)
-			equal(s, "the phase", s.record(s.GetProcess(viewing, id)).View.Phase, registry.PhaseQueued)
+			equal(s, "the phase", must(s.GetProcess(viewing, id))(s).View.Phase, registry.PhaseQueued)
 			s.handedOut(1, id)
-			equal(s, "the phase with a lease", s.record(s.GetProcess(viewing, id)).View.Phase, registry.PhaseRunning)
+			equal(s, "the phase with a lease", must(s.GetProcess(viewing, id))(s).View.Phase, registry.PhaseRunning)
 		},
 	},
 }

@@ -158,8 +158,7 @@ var retentionChecks = []Check{
 		check: func(s *scene) {
 			id := s.process("p")
 			s.fill(id, 3)
-			page, err := s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Size: 1})
-			s.done(err)
+			page := must(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Size: 1}))(s)
 			s.complete(id, success(`1`))
 			s.prune(maxUint64)
 			s.refused(registry.CodeNotFound, failure(s.EventsAfter(s.ctx, id, 0, registry.PageRequest{Token: page.NextToken})))
@@ -227,8 +226,7 @@ var retentionChecks = []Check{
 				{"no status", maxUint64, registry.ProcessListFilter{IDPrefix: s.id("a")}, []string{done}},
 				{"nothing", maxUint64, registry.ProcessListFilter{}, []string{other}},
 			} {
-				report, err := pruning.PruneProcesses(s.ctx, c.cutoff, c.filter)
-				s.done(err)
+				report := must(pruning.PruneProcesses(s.ctx, c.cutoff, c.filter))(s)
 				s.same("the report for "+c.what, report, registry.ProcessPruneReport{PrunedProcesses: uint64(len(c.takes)), PrunedEvents: uint64(len(c.takes))})
 				for _, id := range c.takes {
 					s.gone(id)
@@ -252,8 +250,7 @@ var retentionChecks = []Check{
 			for _, rule := range rules {
 				s.done(pruning.SetRetention(s.ctx, rule))
 			}
-			list, err := pruning.ListRetention(s.ctx)
-			s.done(err)
+			list := must(pruning.ListRetention(s.ctx))(s)
 			s.same("the rules", list, rules)
 			parent, done, broken := s.process("parent"), s.ended("done"), s.process("broken")
 			s.complete(broken, failed("c"))

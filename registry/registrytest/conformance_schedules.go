@@ -21,29 +21,23 @@ var scheduleChecks = []Check{
 			s.refused(registry.CodeNotFound, failure(all.PauseSchedule(s.ctx, key, "")))
 			s.refused(registry.CodeInvalidArgument, failure(all.SetSchedule(s.ctx, s.schedule("never", "0 0 30 2 *"))))
 			for range 2 {
-				record, err := all.SetSchedule(s.ctx, spec)
-				s.done(err)
+				record := must(all.SetSchedule(s.ctx, spec))(s)
 				s.same("the spec", record.Spec, spec)
 				next := time.UnixMilli(int64(record.NextMs)).UTC()
 				s.holds(next.YearDay() == 1 && next.Hour() == 0, "the next time is %v", next)
 			}
 			other := spec
 			other.Jobs = []registry.ScheduledJob{{Times: "@every 1h", Registration: spec.Jobs[0].Registration}}
-			declared, err := all.DeclareSchedule(s.ctx, registry.ScheduleDeclaration{Spec: other, Worker: "w", TTLMs: hour})
-			s.done(err)
+			declared := must(all.DeclareSchedule(s.ctx, registry.ScheduleDeclaration{Spec: other, Worker: "w", TTLMs: hour}))(s)
 			s.same("the spec that counts", declared.Spec, spec)
-			paused, err := all.PauseSchedule(s.ctx, key, "month end")
-			s.done(err)
+			paused := must(all.PauseSchedule(s.ctx, key, "month end"))(s)
 			s.holds(paused.Paused != nil && paused.Paused.Reason == "month end", "the pause is %+v", paused.Paused)
-			job, err := all.RunSchedule(s.ctx, key)
-			s.done(err)
+			job := must(all.RunSchedule(s.ctx, key))(s)
 			s.holds(strings.HasPrefix(job.ID, s.id("yearly-by-hand-")), "a job by hand is called %s", job.ID)
-			record, err := all.ResumeSchedule(s.ctx, key)
-			s.done(err)
+			record := must(all.ResumeSchedule(s.ctx, key))(s)
 			s.holds(record.Paused == nil && record.Last != nil && record.Last.ProcessID == job.ID, "after the pause: %+v", record)
 			s.done(all.RemoveSchedule(s.ctx, key))
-			found, err := registry.Collect(s.ctx, all.ListSchedules)
-			s.done(err)
+			found := must(registry.Collect(s.ctx, all.ListSchedules))(s)
 			for _, record := range found {
 				if record.Name == key.Name {
 					s.same("the spec of the workers", record.Spec, other)
@@ -85,8 +79,7 @@ var scheduleChecks = []Check{
 			}
 			declare := func(times, want string) {
 				s.Helper()
-				record, err := all.DeclareSchedule(s.ctx, registry.ScheduleDeclaration{Spec: s.schedule("s", times), Worker: times, TTLMs: minute})
-				s.done(err)
+				record := must(all.DeclareSchedule(s.ctx, registry.ScheduleDeclaration{Spec: s.schedule("s", times), Worker: times, TTLMs: minute}))(s)
 				equal(s, "the times that count", record.Spec.Jobs[0].Times, want)
 				s.holds(record.ByWorker && record.SetBy.Name == want, "set by %+v", record.SetBy)
 			}
@@ -109,9 +102,7 @@ var scheduleChecks = []Check{
 				return
 			}
 			declare := func() registry.ScheduleRecord {
-				record, err := all.DeclareSchedule(s.ctx, registry.ScheduleDeclaration{Spec: s.schedule("s", "0 * * * *"), Worker: "w", TTLMs: minute})
-				s.done(err)
-				return record
+				return must(all.DeclareSchedule(s.ctx, registry.ScheduleDeclaration{Spec: s.schedule("s", "0 * * * *"), Worker: "w", TTLMs: minute}))(s)
 			}
 			next := declare().NextMs
 			for s.now() < next+hour {
@@ -119,8 +110,7 @@ var scheduleChecks = []Check{
 				s.Advance(minute / 4)
 			}
 			s.same("jobs of a schedule that rests", s.jobs("s"), []string{})
-			list, err := all.ListSchedules(s.ctx, registry.PageRequest{})
-			s.done(err)
+			list := must(all.ListSchedules(s.ctx, registry.PageRequest{}))(s)
 			s.holds(list.Items[0].Resting, "the schedule does not rest: %+v", list.Items[0])
 			s.holds(!declare().Resting, "the schedule rests although it is declared")
 			s.Advance(1000)
@@ -165,9 +155,7 @@ func (s *scene) schedule(name, times string) registry.ScheduleSpec {
 
 func (s *scene) set(all registry.Schedules, name, times string) registry.ScheduleRecord {
 	s.Helper()
-	record, err := all.SetSchedule(s.ctx, s.schedule(name, times))
-	s.done(err)
-	return record
+	return must(all.SetSchedule(s.ctx, s.schedule(name, times)))(s)
 }
 
 // jobs returns the ids of the jobs of a schedule.

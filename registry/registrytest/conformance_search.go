@@ -8,8 +8,7 @@ func (s *scene) searched(query registry.ProcessQuery) []string {
 	query.Filter.Kind = s.prefix
 	ids := []string{}
 	for page := (registry.PageRequest{Size: 2}); ; {
-		result, err := s.Registry.(registry.Search).SearchProcesses(s.ctx, query, page)
-		s.done(err)
+		result := must(s.Registry.(registry.Search).SearchProcesses(s.ctx, query, page))(s)
 		ids = append(ids, idsOf(result.Records)...)
 		if page.Token = result.NextPageToken; page.Token == "" {
 			equal(s, "the total", result.Total, uint64(len(ids)))
@@ -43,8 +42,7 @@ var searchChecks = []Check{
 			search := s.Registry.(registry.Search)
 			s.process("a")
 			s.process("b")
-			first, err := search.SearchProcesses(s.ctx, registry.ProcessQuery{}, registry.PageRequest{Size: 1})
-			s.done(err)
+			first := must(search.SearchProcesses(s.ctx, registry.ProcessQuery{}, registry.PageRequest{Size: 1}))(s)
 			s.refused(registry.CodeInvalidArgument, failure(search.SearchProcesses(s.ctx, registry.ProcessQuery{Order: registry.OrderEnded}, registry.PageRequest{Token: first.NextPageToken})))
 			s.refused(registry.CodeInvalidArgument, failure(search.SearchProcesses(s.ctx, registry.ProcessQuery{Order: 99}, registry.PageRequest{})))
 		},
@@ -56,8 +54,7 @@ var searchChecks = []Check{
 		check: func(s *scene) {
 			activities := s.Registry.(registry.Activities)
 			s.work("a", registry.Rerunnable)
-			activity, err := activities.Activity(s.ctx, 0)
-			s.done(err)
+			activity := must(activities.Activity(s.ctx, 0))(s)
 			submitted := uint64(0)
 			for _, of := range activity.Kinds {
 				equal(s, "points", len(of.Points), registry.MaxActivityPoints)

@@ -202,8 +202,7 @@ var limitChecks = []Check{
 			}
 			var pages []int
 			for request := (registry.PageRequest{}); ; {
-				page, err := s.EventsAfter(s.ctx, id, 0, request)
-				s.done(err)
+				page := must(s.EventsAfter(s.ctx, id, 0, request))(s)
 				pages = append(pages, len(page.Items))
 				if request.Token = page.NextToken; request.Token == "" {
 					break
@@ -255,8 +254,7 @@ var countedLimitChecks = []Check{
 				return failure(s.RegisterProcess(s.ctx, declaring(s.id(fmt.Sprintf("a %d", i)))))
 			})
 			last := s.marked("z")
-			page, err := s.ListProcesses(s.ctx, s.mine(0), registry.PageRequest{Size: 1})
-			s.done(err)
+			page := must(s.ListProcesses(s.ctx, s.mine(0), registry.PageRequest{Size: 1}))(s)
 			s.holds(len(page.Items) == 0 && page.NextToken != "", "the first page has %d rows and the token %q", len(page.Items), page.NextToken)
 			s.same("the whole list", idsOf(s.list(s.mine(0))), []string{last})
 		},

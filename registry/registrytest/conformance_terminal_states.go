@@ -97,9 +97,8 @@ var terminalChecks = []Check{
 		check: func(s *scene) {
 			id := s.ended("p")
 			s.unchanged(id, func() {
-				refusal := s.refused(registry.CodeTerminal, failure(s.CompleteProcess(s.ctx, id, cancelled("no"), nil)))
+				refusal := s.refusedFor(id, registry.CodeTerminal, failure(s.CompleteProcess(s.ctx, id, cancelled("no"), nil)))
 				equal(s, "state", refusal.Fields.State, "completed")
-				equal(s, "process_id", refusal.Fields.ProcessID, id)
 			})
 		},
 	},

@@ -31,33 +31,22 @@ var onlyWith = map[registry.Code]Need{
 }
 
 // codeLog records the error codes seen during a run.
-type codeLog struct {
-	mu   sync.Mutex
-	seen map[registry.Code]bool
-}
+type codeLog struct{ seen sync.Map }
 
-func newCodeLog() *codeLog { return &codeLog{seen: make(map[registry.Code]bool)} }
-
-func (l *codeLog) add(code registry.Code) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.seen[code] = true
-}
+func (l *codeLog) add(code registry.Code) { l.seen.Store(code, true) }
 
 // judge compares the codes seen with the error catalog.
 func (l *codeLog) judge(t TB, h Harness) {
 	t.Helper()
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	for _, info := range registry.Codes() {
 		if !h.offers(onlyWith[info.Code]) {
 			continue
 		}
 		reason := notProvoked[info.Code]
-		switch {
-		case !l.seen[info.Code] && reason == "":
+		switch _, seen := l.seen.Load(info.Code); {
+		case !seen && reason == "":
 			t.Errorf("no call was refused with %s, and no reason is given why none can be", info.Name)
-		case l.seen[info.Code] && reason != "":
+		case seen && reason != "":
 			t.Errorf("a call was refused with %s, which the list says cannot be: %s", info.Name, reason)
 		}
 	}

@@ -24,7 +24,7 @@ func (c *complaints) Errorf(format string, args ...any) {
 // TestCodesAreAccountedFor: a code that no call was refused with is missed, and
 // so is one that the list says cannot come.
 func TestCodesAreAccountedFor(t *testing.T) {
-	log := newCodeLog()
+	log := new(codeLog)
 	for _, info := range registry.Codes() {
 		if notProvoked[info.Code] == "" && info.Code != registry.CodeTerminal {
 			log.add(info.Code)

@@ -109,47 +109,30 @@ const (
 
 // offers reports whether the harness has the capability.
 func (h Harness) offers(need Need) bool {
-	switch need {
-	case NeedsReopen:
-		return h.Reopen != nil
-	case NeedsClock:
-		return h.Advance != nil
-	case NeedsCheapWrites:
-		return !h.Costly
-	case NeedsSessions:
-		return implements[registry.Sessions](h.Registry)
-	case NeedsFences:
-		return implements[registry.Fences](h.Registry)
-	case NeedsQueue:
-		return implements[registry.Queue](h.Registry)
-	case NeedsBatches:
-		return implements[registry.Batches](h.Registry)
-	case NeedsPruning:
-		return implements[registry.Pruning](h.Registry)
-	case NeedsLimits:
-		return implements[registry.Limits](h.Registry) && h.offers(NeedsQueue)
-	case NeedsLives:
-		return implements[registry.Lives](h.Registry) && h.offers(NeedsQueue)
-	case NeedsBulks:
-		return implements[registry.Bulks](h.Registry) && h.offers(NeedsLives)
-	case NeedsFinisher:
-		return implements[registry.Finisher](h.Registry) && h.offers(NeedsQueue)
-	case NeedsAppender:
-		return implements[registry.Appender](h.Registry) && h.Keys && h.offers(NeedsLimits)
-	case NeedsSearch:
-		return implements[registry.Search](h.Registry) && h.offers(NeedsQueue)
-	case NeedsActivities:
-		return implements[registry.Activities](h.Registry)
-	case NeedsTrees:
-		return h.Trees && h.offers(NeedsLives) && h.offers(NeedsPruning)
-	case NeedsReplay:
-		return h.Replay && h.offers(NeedsTrees)
-	case NeedsKeys:
-		return h.Keys && h.offers(NeedsTrees) && h.offers(NeedsBulks) && h.offers(NeedsBatches)
-	case NeedsSchedules:
-		return implements[registry.Schedules](h.Registry)
+	r := h.Registry
+	has := map[Need]bool{
+		NeedsReopen:      h.Reopen != nil,
+		NeedsClock:       h.Advance != nil,
+		NeedsCheapWrites: !h.Costly,
+		NeedsSessions:    implements[registry.Sessions](r),
+		NeedsFences:      implements[registry.Fences](r),
+		NeedsQueue:       implements[registry.Queue](r),
+		NeedsBatches:     implements[registry.Batches](r),
+		NeedsPruning:     implements[registry.Pruning](r),
+		NeedsActivities:  implements[registry.Activities](r),
+		NeedsSchedules:   implements[registry.Schedules](r),
 	}
-	return true
+	has[NeedsLimits] = implements[registry.Limits](r) && has[NeedsQueue]
+	has[NeedsLives] = implements[registry.Lives](r) && has[NeedsQueue]
+	has[NeedsFinisher] = implements[registry.Finisher](r) && has[NeedsQueue]
+	has[NeedsSearch] = implements[registry.Search](r) && has[NeedsQueue]
+	has[NeedsBulks] = implements[registry.Bulks](r) && has[NeedsLives]
+	has[NeedsAppender] = implements[registry.Appender](r) && h.Keys && has[NeedsLimits]
+	has[NeedsTrees] = h.Trees && has[NeedsLives] && has[NeedsPruning]
+	has[NeedsReplay] = h.Replay && has[NeedsTrees]
+	has[NeedsKeys] = h.Keys && has[NeedsTrees] && has[NeedsBulks] && has[NeedsBatches]
+	offered, known := has[need]
+	return offered || !known
 }
 
 func implements[T any](r registry.Registry) bool {
@@ -180,7 +163,7 @@ func Checks() []Check {
 func Run(t *testing.T, open func(t *testing.T) Harness) {
 	t.Helper()
 	first := open(t)
-	codes := newCodeLog()
+	codes := new(codeLog)
 	ran := 0
 	for _, topic := range topics {
 		t.Run(topic.name, func(t *testing.T) {
@@ -214,7 +197,7 @@ func (c Check) Judge(t TB, h Harness) {
 	if !h.offers(c.Needs) {
 		t.Fatalf("the check needs %s, which the harness does not offer", c.Needs)
 	}
-	c.judge(t, h, newCodeLog())
+	c.judge(t, h, new(codeLog))
 }
 
 // checkTimeout makes a check fail instead of hanging if the registry does not respond.
