@@ -1,14 +1,15 @@
 package faultnet
 
 import (
+	"context"
 	"errors"
-	"maps"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 )
 
 // dialTimeout bounds dialing a node, which is on the same machine.
@@ -18,8 +19,9 @@ const dialTimeout = 5 * time.Second
 // address, and the proxy forwards the connection to that front's node.
 type Proxy struct {
 	tasks sync.WaitGroup
-	// done is closed by Close.
-	done chan struct{}
+	// ctx is canceled by Close, which closes all connections.
+	ctx    context.Context
+	cancel context.CancelFunc
 	// lost is the per-mille rate at which responses to clients are dropped.
 	lost atomic.Int32
 	// dialers maps the local address of each backend connection to its dialer. An entry outlives
@@ -27,18 +29,16 @@ type Proxy struct {
 	dialers sync.Map
 
 	mu     sync.Mutex
-	closed bool
 	fronts []net.Listener
 	gates  map[Link]*gate
-	// open holds all connections, including those whose dialer is not identified yet.
-	open map[net.Conn]struct{}
 }
 
 var _ Network = (*Proxy)(nil)
 
 // NewProxy returns a proxy without fronts.
 func NewProxy() *Proxy {
-	return &Proxy{done: make(chan struct{}), gates: make(map[Link]*gate), open: make(map[net.Conn]struct{})}
+	ctx, cancel := context.WithCancel(context.Background())
+	return &Proxy{ctx: ctx, cancel: cancel, gates: make(map[Link]*gate)}
 }
 
 // Front opens an address that forwards to the node listening on backend. It stays open while the
@@ -56,7 +56,7 @@ func (p *Proxy) FrontFor(dialer, node, backend string) (addr string, err error) 
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closed {
+	if p.ctx.Err() != nil {
 		l.Close()
 		return "", net.ErrClosed
 	}
@@ -73,42 +73,17 @@ func (p *Proxy) accept(l net.Listener, there Link, backend string) {
 		}
 		if err != nil {
 			// Errors such as running out of file descriptors are transient.
-			select {
-			case <-time.After(10 * time.Millisecond):
-			case <-p.done:
-			}
+			retry.Sleep(p.ctx, 10*time.Millisecond)
 			continue
 		}
-		if !p.enter(conn) {
-			return
-		}
-		p.tasks.Go(func() {
-			defer p.exit(conn)
-			p.serve(conn, there, backend)
-		})
+		p.tasks.Go(func() { p.serve(conn, there, backend) })
 	}
-}
-
-func (p *Proxy) enter(conn net.Conn) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.closed {
-		conn.Close()
-		return false
-	}
-	p.open[conn] = struct{}{}
-	return true
-}
-
-func (p *Proxy) exit(conn net.Conn) {
-	conn.Close()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.open, conn)
 }
 
 // serve proxies one connection.
 func (p *Proxy) serve(conn net.Conn, there Link, backend string) {
+	defer conn.Close()
+	defer context.AfterFunc(p.ctx, func() { conn.Close() })()
 	var first []byte
 	if there.From == "" {
 		var err error
@@ -133,11 +108,8 @@ func (p *Proxy) serve(conn net.Conn, there Link, backend string) {
 	if err != nil {
 		return
 	}
-	if !p.enter(onward) {
-		return
-	}
-	defer p.exit(onward)
 	s := &session{dialer: conn, node: onward, done: make(chan struct{})}
+	defer context.AfterFunc(p.ctx, s.close)()
 	p.dialers.Store(onward.LocalAddr().String(), there.From)
 	if there.From == Clients {
 		s.lost = &p.lost
@@ -163,7 +135,7 @@ func (p *Proxy) awaitOpen(link Link) (waited, open bool) {
 		waited = true
 		select {
 		case <-changed:
-		case <-p.done:
+		case <-p.ctx.Done():
 			return waited, false
 		}
 	}
@@ -212,9 +184,8 @@ func (p *Proxy) LoseAnswers(perMille int) { p.lost.Store(int32(perMille)) }
 // Heal implements Network.
 func (p *Proxy) Heal() error {
 	p.mu.Lock()
-	all := slices.Collect(maps.Values(p.gates))
-	p.mu.Unlock()
-	for _, g := range all {
+	defer p.mu.Unlock()
+	for _, g := range p.gates {
 		if rule, _ := g.look(); rule != (Rule{}) {
 			g.set(Rule{})
 		}
@@ -223,28 +194,14 @@ func (p *Proxy) Heal() error {
 }
 
 // Close implements Network. It waits for all connections to close.
-func (p *Proxy) Close() error {
+func (p *Proxy) Close() (err error) {
 	p.mu.Lock()
-	if p.closed {
-		p.mu.Unlock()
-		return nil
-	}
-	p.closed = true
-	close(p.done)
-	var err error
+	p.cancel()
 	for _, l := range p.fronts {
 		err = errors.Join(err, l.Close())
 	}
-	for conn := range p.open {
-		conn.Close()
-	}
-	gates := slices.Collect(maps.Values(p.gates))
 	p.fronts = nil
 	p.mu.Unlock()
-	for _, g := range gates {
-		g.reset()
-		g.set(Rule{})
-	}
 	p.tasks.Wait()
 	return err
 }
