@@ -38,13 +38,10 @@ func (j *roundChecker) checkOutcomes() {
 // excuses returns, by job ID, how the faults and the job's own policy explain that it did not
 // complete.
 func (j *roundChecker) excuses() map[string]string {
-	excuses, parents := make(map[string]string), make(map[string]string)
+	excuses, parents := make(map[string]string), j.parents()
 	// A fault can cost each job one attempt, and a faulty payment response one more.
 	harm := uint64(len(j.faults)) + 1
 	for _, job := range j.jobs {
-		if cause := job.Provenance.CausedBy; cause != nil {
-			parents[job.ID] = cause.ProcessID
-		}
 		failures, most := job.Runs.Failures, job.Policy.MaxFailures
 		switch {
 		case job.Status.State == registry.StateCompleted:
@@ -104,13 +101,11 @@ func (j *roundChecker) describe(job job) string {
 	return "is still waiting"
 }
 
-func (h *history) submittedFromOutside() (count int) {
-	for _, j := range h.jobs {
-		if _, ok := h.byWorker[j.ID]; !ok {
-			count++
-		}
-	}
-	return count
+func (h *history) submittedFromOutside() int {
+	return countFunc(h.jobs, func(j job) bool {
+		_, byWorker := h.byWorker[j.ID]
+		return !byWorker
+	})
 }
 
 // checkCounts finds jobs that were duplicated or lost under faults. A job that may descend from a

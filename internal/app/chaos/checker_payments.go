@@ -28,13 +28,8 @@ func byName(payments []*payment) map[string][]*payment {
 	return groups
 }
 
-func (h *history) spoiled() (count int) {
-	for _, p := range h.payments {
-		if p.spoiled != "" {
-			count++
-		}
-	}
-	return count
+func (h *history) spoiled() int {
+	return countFunc(h.payments, func(p *payment) bool { return p.spoiled != "" })
 }
 
 func (j *roundChecker) checkPayments() {

@@ -86,16 +86,13 @@ func stableIDs(rounds []*history) map[string]string {
 
 // disturbedJobs returns the IDs of the jobs that a fault may have affected, and of their ancestors.
 func (h *history) disturbedJobs() map[string]bool {
-	disturbed, parents := make(map[string]bool), make(map[string]string)
+	disturbed, parents := make(map[string]bool), h.parents()
 	for _, p := range h.payments {
 		if p.spoiled != "" {
 			disturbed[p.job] = true
 		}
 	}
 	for _, j := range h.jobs {
-		if cause := j.Provenance.CausedBy; cause != nil {
-			parents[j.ID] = cause.ProcessID
-		}
 		if attempts := h.byJob[j.ID]; j.Runs.Failures > 0 || len(attempts) > 1 && slices.ContainsFunc(attempts[:len(attempts)-1], h.struck) {
 			disturbed[j.ID] = true
 		}

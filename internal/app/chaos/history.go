@@ -288,16 +288,31 @@ func (h *history) standstill(f *fault) (longest time.Duration) {
 }
 
 // open counts the jobs that have not ended.
-func (h *history) open() (count int) {
-	for _, j := range h.jobs {
-		if !j.Status.State.Terminal() {
-			count++
-		}
-	}
-	return count
+func (h *history) open() int {
+	return countFunc(h.jobs, func(j job) bool { return !j.Status.State.Terminal() })
 }
 
 // asksForWork is false for a program that claims its jobs by their ids.
 func (h *history) asksForWork() bool {
 	return slices.ContainsFunc(h.workers, func(w *worker) bool { return w.asked != 0 })
+}
+
+// parents returns the ID of the job that caused each job.
+func (h *history) parents() map[string]string {
+	parents := make(map[string]string)
+	for _, j := range h.jobs {
+		if cause := j.Provenance.CausedBy; cause != nil {
+			parents[j.ID] = cause.ProcessID
+		}
+	}
+	return parents
+}
+
+func countFunc[T any](items []T, matches func(T) bool) (count int) {
+	for _, item := range items {
+		if matches(item) {
+			count++
+		}
+	}
+	return count
 }

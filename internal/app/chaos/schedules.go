@@ -30,14 +30,9 @@ func (s schedules) created(job *registry.ProcessRecord) bool {
 // scheduleOffspring returns the IDs of the jobs that may descend from a scheduled job. A job need
 // not name its parent. If it does not, the parent may be any job that its submitter was running.
 func (h *history) scheduleOffspring() map[string]bool {
-	offspring, parents := make(map[string]bool), make(map[string]string)
+	offspring, parents := make(map[string]bool), h.parents()
 	if len(h.scheduled) == 0 {
 		return offspring
-	}
-	for _, j := range h.jobs {
-		if cause := j.Provenance.CausedBy; cause != nil {
-			parents[j.ID] = cause.ProcessID
-		}
 	}
 	var suspects []*attempt
 	for id := range h.scheduled {
