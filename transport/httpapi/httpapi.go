@@ -102,19 +102,23 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serveStream(w, r, call, serve)
 		return
 	}
+	if err := h.serveCall(w, r, call); err != nil {
+		h.refuse(w, err)
+	}
+}
+
+// serveCall serves a method that has one response. It returns an error only if it has written nothing.
+func (h *handler) serveCall(w http.ResponseWriter, r *http.Request, call *wire.Call) error {
 	ctx := transport.HTTPContext(r)
 	if err := h.admit(ctx, w, r, call); err != nil {
-		h.refuse(w, err)
-		return
+		return err
 	}
 	if call.Stream {
-		transfers[call.Name](h, ctx, w, r, call)
-		return
+		return transfers[call.Name](h, ctx, w, r, call)
 	}
 	request := call.Request.New()
 	if err := h.readRequest(w, r, request); err != nil {
-		h.refuse(w, err)
-		return
+		return err
 	}
 	limit := callLimit
 	if waiting, ok := request.Interface().(interface{ GetWaitMs() uint64 }); ok {
@@ -127,15 +131,14 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(AnswerHeader, string(text))
 	}
 	if err != nil {
-		h.refuse(w, err)
-		return
+		return err
 	}
 	text, err := appendAnswer(nil, answer.ProtoReflect())
 	if err != nil {
-		h.refuse(w, err)
-		return
+		return err
 	}
 	writeJSON(w, http.StatusOK, text)
+	return nil
 }
 
 // admitSite reports whether the request is to be served. Otherwise it has rejected it as coming from

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/internal/footprint"
+	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
 func invalid(field, format string, args ...any) *registry.Error {
@@ -161,11 +162,7 @@ func readLabels(m protoreflect.Message, field protoreflect.FieldDescriptor, raw 
 	}
 	list := m.Mutable(field).List()
 	for _, label := range policy.Labels {
-		element := list.NewElement()
-		fields := element.Message().Descriptor().Fields()
-		element.Message().Set(fields.ByName("key"), protoreflect.ValueOfString(label.Key))
-		element.Message().Set(fields.ByName("value"), protoreflect.ValueOfString(label.Value))
-		list.Append(element)
+		list.Append(protoreflect.ValueOfMessage((&pb.Label{Key: label.Key, Value: label.Value}).ProtoReflect()))
 	}
 	return nil
 }

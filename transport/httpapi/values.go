@@ -17,17 +17,16 @@ import (
 
 // transfers lists the methods for large values. A value is the whole body of its request or response,
 // and the other arguments are in the query.
-var transfers = map[string]func(*handler, context.Context, http.ResponseWriter, *http.Request, *wire.Call){
+var transfers = map[string]func(*handler, context.Context, http.ResponseWriter, *http.Request, *wire.Call) error{
 	"UploadValue": (*handler).uploadValue,
 	"ReadValue":   (*handler).readValue,
 }
 
 // uploadValue serves Values.UploadValue.
-func (h *handler) uploadValue(ctx context.Context, w http.ResponseWriter, r *http.Request, call *wire.Call) {
+func (h *handler) uploadValue(ctx context.Context, w http.ResponseWriter, r *http.Request, call *wire.Call) error {
 	// Requiring this type also rules out HTML form posts.
 	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); kind != "application/octet-stream" || isEncoded(r) {
-		h.refuse(w, invalid("Content-Type", "send the value uncompressed, with the header Content-Type: application/octet-stream"))
-		return
+		return invalid("Content-Type", "send the value uncompressed, with the header Content-Type: application/octet-stream")
 	}
 	control, body := http.NewResponseController(w), http.MaxBytesReader(w, r.Body, registry.MaxValueBytes+1)
 	ctx, cancel := context.WithCancel(ctx)
@@ -59,18 +58,17 @@ func (h *handler) uploadValue(ctx context.Context, w http.ResponseWriter, r *htt
 	cancel()
 	<-drained
 	if err != nil {
-		h.refuse(w, err)
-		return
+		return err
 	}
 	writeJSON(w, http.StatusOK, text)
+	return nil
 }
 
 // readValue serves Values.ReadValue.
-func (h *handler) readValue(ctx context.Context, w http.ResponseWriter, r *http.Request, call *wire.Call) {
+func (h *handler) readValue(ctx context.Context, w http.ResponseWriter, r *http.Request, call *wire.Call) error {
 	at := new(pb.JobValueLocation)
 	if err := readQuery(r, at.ProtoReflect()); err != nil {
-		h.refuse(w, err)
-		return
+		return err
 	}
 	begun := false
 	err := h.server.Stream(ctx, call.Service, call.Name, only(&pb.ReadValueRequest{Location: at}), func(response proto.Message) error {
@@ -88,7 +86,8 @@ func (h *handler) readValue(ctx context.Context, w http.ResponseWriter, r *http.
 		return err
 	})
 	// After the headers, a body that is shorter than announced tells the client of an error.
-	if err != nil && !begun {
-		h.refuse(w, err)
+	if begun {
+		return nil
 	}
+	return err
 }
