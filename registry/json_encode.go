@@ -52,6 +52,12 @@ func (e *encoder) key(name string) {
 	e.buf = append(e.buf, '"', ':')
 }
 
+// openObject begins a member whose value is an object.
+func (e *encoder) openObject(name string) {
+	e.key(name)
+	e.open('{')
+}
+
 // freeKey begins a member whose name may need escapes.
 func (e *encoder) freeKey(name string) {
 	e.next()
@@ -200,15 +206,11 @@ func MarshalJSONText(v any) ([]byte, error) {
 }
 
 func appendText(dst []byte, v reflect.Value) ([]byte, error) {
-	if !v.IsValid() {
-		return append(dst, "null"...), nil
-	}
-	isNil := (v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface || v.Kind() == reflect.Map) && v.IsNil()
 	switch {
-	case isNil:
+	case !v.IsValid(), v.Kind() == reflect.Map && v.IsNil():
 		return append(dst, "null"...), nil
 	case v.Kind() == reflect.Pointer || v.Kind() == reflect.Interface:
-		return appendText(dst, v.Elem())
+		return appendText(dst, v.Elem()) // which is invalid for nil
 	}
 	switch value := v.Interface().(type) {
 	case encodable:

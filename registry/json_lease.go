@@ -56,8 +56,7 @@ func (c ProcessLeaseClaimOutcome) encode(e *encoder) {
 	case c.Acquired != nil:
 		e.object("Acquired", *c.Acquired)
 	default:
-		e.key("Busy")
-		e.open('{')
+		e.openObject("Busy")
 		e.object("holder", *c.Busy)
 		e.close('}')
 	}

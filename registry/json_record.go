@@ -97,8 +97,7 @@ func (w WaitState) encode(e *encoder) {
 		e.fail("unknown wait kind %q", w.Kind)
 	}
 	e.open('{')
-	e.key("kind")
-	e.open('{')
+	e.openObject("kind")
 	e.word("kind", w.Kind)
 	e.str("name", w.Name)
 	e.str("event_type", w.EventType)

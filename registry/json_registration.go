@@ -142,11 +142,9 @@ func (s Selector) encode(e *encoder) {
 	case SelectConst:
 		e.free(s.Kind.String(), s.Const)
 	case SelectTemplate:
-		e.key(s.Kind.String())
-		e.open('{')
+		e.openObject(s.Kind.String())
 		e.str("template", s.Text)
-		e.key("fields")
-		e.open('{')
+		e.openObject("fields")
 		for _, field := range s.SortedFields() {
 			e.freeKey(field.Name)
 			field.Selector.encode(e)
@@ -173,14 +171,9 @@ func (s Selector) SortedFields() []TemplateField {
 
 // sortFields sorts in place.
 func sortFields(fields []TemplateField) []TemplateField {
+	slices.Reverse(fields) // CompactFunc keeps the first of equal names
 	slices.SortStableFunc(fields, func(a, b TemplateField) int { return strings.Compare(a.Name, b.Name) })
-	kept := fields[:0]
-	for i, field := range fields {
-		if i+1 == len(fields) || fields[i+1].Name != field.Name {
-			kept = append(kept, field)
-		}
-	}
-	return kept
+	return slices.CompactFunc(fields, func(a, b TemplateField) bool { return a.Name == b.Name })
 }
 
 // readVariant reads a word, or an object with exactly one member. The text of the
@@ -313,8 +306,7 @@ func readDedupeKey(in source) (DedupeKey, error) {
 func (t ProcessEventType) encode(e *encoder) {
 	e.open('{')
 	e.str("name", t.Name)
-	e.key("payload_schema")
-	e.open('{')
+	e.openObject("payload_schema")
 	e.free("schema", t.PayloadSchema)
 	e.close('}')
 	e.object("semantics", t.Semantics)
