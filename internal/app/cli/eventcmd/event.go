@@ -86,7 +86,7 @@ func (g *group) eventList() *cobra.Command {
 	earlier := cmd.Flags().Bool("earlier", false, "list the events of the previous generation, before the last continue or restart")
 	cmd.MarkFlagsMutuallyExclusive("after", "earlier")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return g.showEvents(remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+		return g.showEvents(registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 			if *earlier {
 				return s.EarlierEvents(ctx, args[0], page)
 			}
@@ -107,7 +107,7 @@ func (g *group) eventRecent() *cobra.Command {
 	}
 	cmd.Flags().Uint64Var(&limit, "limit", 10, "maximum `number` of events")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		return g.showEvents(remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+		return g.showEvents(registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 			return s.RecentEvents(ctx, args[0], limit, page)
 		}))
 	})

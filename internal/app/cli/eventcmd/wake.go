@@ -32,7 +32,7 @@ beginning or after --after. Wakes without a target are included.`,
 	}
 	cmd.Flags().Uint64Var(&after, "after", 0, "only events after this `sequence` number")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		events, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+		events, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 			return s.WakeEventsAfter(ctx, args[0], after, page)
 		})
 		return g.term.EmitResult(events, err, func(t *ui.Table) {

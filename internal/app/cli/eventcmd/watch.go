@@ -86,7 +86,7 @@ func (g *group) followUntilTerminal(ctx context.Context, s remote.Server, w remo
 	if context.Cause(following) != errProcessEnded {
 		return err
 	}
-	rest, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+	rest, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
 		return s.EventsAfter(ctx, watch.ProcessID, through, page)
 	})
 	for _, event := range rest {

@@ -159,7 +159,7 @@ With --process, lists every scope that holds a grant of the process.`,
 		if live {
 			list = s.ListLiveHandleGrants
 		}
-		entries, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
+		entries, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrantEntry], error) {
 			return list(ctx, scope, page)
 		})
 		return g.term.EmitResult(entries, err, func(t *ui.Table) {
@@ -174,7 +174,7 @@ With --process, lists every scope that holds a grant of the process.`,
 }
 
 func (g *group) listGrantsOf(ctx context.Context, s remote.Server, process string) error {
-	grants, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrant], error) {
+	grants, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessHandleGrant], error) {
 		return s.HandleGrantsForProcess(ctx, process, page)
 	})
 	return g.term.EmitResult(grants, err, func(t *ui.Table) {

@@ -49,7 +49,7 @@ func (g *group) bulkList() *cobra.Command {
 		Example: "  holdfast bulk list\n  holdfast bulk list --output json",
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
-			bulks, err := remote.Collect(ctx, s.ListBulks)
+			bulks, err := registry.Collect(ctx, s.ListBulks)
 			return g.term.EmitResult(bulks, err, func(t *ui.Table) {
 				t.Header(len(bulks), "no bulk operations", "ID", "STATE", "PROGRESS", "STARTED", "BY", "REASON")
 				for _, b := range bulks {
@@ -157,7 +157,7 @@ or retry that the reason refers to. The reasons are:
 	}
 	id := bindBulkID(cmd)
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
-		refusals, err := remote.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.BulkRefusal], error) {
+		refusals, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.BulkRefusal], error) {
 			return s.ListBulkRefusals(ctx, *id, page)
 		})
 		return g.term.EmitResult(refusals, err, func(t *ui.Table) {

@@ -72,8 +72,7 @@ that is safe to open in a spreadsheet). Both print as they read, and have no tim
 			return g.conn.WithClient(func(s remote.Server) error { return g.exportRecords(remote.EachRecord(ctx, s, filter, limit)) }, client.WithoutSessions())
 		}
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
-			// Non-nil, so that an empty list encodes as [].
-			records := []registry.ProcessRecord{}
+			var records []registry.ProcessRecord
 			var answer registry.AnswerInfo
 			ctx = registry.WithAnswerInfo(ctx, &answer)
 			for record, err := range remote.EachRecord(ctx, s, filter, limit) {

@@ -45,7 +45,7 @@ type treeNode struct {
 	finished bool
 	// status and detail are for text output.
 	status, detail                    string
-	life, createdAtMs, endedAtMs      uint64
+	life, endedAtMs                   uint64
 	continuedAtMs, runningDescendants uint64
 	cancellation                      *registry.Cancellation
 	// cleansUp is set if the policy allows for cleanup, and cleanup if the process is part of the
@@ -58,7 +58,7 @@ type treeNode struct {
 func newTreeNode(r *registry.ProcessRecord, parent *treeNode) *treeNode {
 	n := &treeNode{
 		ID: r.ID, Kind: r.Identity.Kind, State: r.Status.State.String(), Code: rules.FailureCode(r), parent: parent, finished: r.Status.State.Terminal(),
-		status: jobtext.RecordStatus(r) + jobtext.CancelingMark(r), life: r.Life, createdAtMs: r.CreatedAtMs, endedAtMs: r.EndedAtMs,
+		status: jobtext.RecordStatus(r) + jobtext.CancelingMark(r), life: r.Life, endedAtMs: r.EndedAtMs,
 		cancellation: r.Runs.Cancellation, cleansUp: r.Policy.CleanupMs > 0,
 	}
 	if output := r.Status.AwaitOutput; output != nil {

@@ -381,7 +381,7 @@ command says so and still exits with code 0.`,
 		wait := time.Duration(request.WaitMs) * time.Millisecond
 		return g.conn.CallsWithin(g.conn.Timeout+wait, func(ctx context.Context, s remote.Server, _ []string) error {
 			claimed, err := s.ClaimNext(ctx, request)
-			return g.term.EmitResult(append([]registry.ClaimedProcess{}, claimed...), err, func(t *ui.Table) {
+			return g.term.EmitResult(claimed, err, func(t *ui.Table) {
 				if len(claimed) == 0 {
 					t.Line("nothing is ready")
 				}

@@ -297,7 +297,7 @@ age of the oldest of them.`,
 			} else {
 				records, notes, err = g.limitsWithKeys(ctx, s)
 			}
-			return g.term.EmitResult(append([]registry.LimitRecord{}, records...), err, func(t *ui.Table) {
+			return g.term.EmitResult(records, err, func(t *ui.Table) {
 				if len(records) == 0 {
 					t.Line([]string{"no limits: create one with limit set", "no job currently has a key with this prefix"}[len(args)])
 					return

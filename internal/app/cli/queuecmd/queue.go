@@ -41,9 +41,6 @@ Kinds that no worker has asked for are named below the table. The table ends aft
 			if err != nil {
 				return err
 			}
-			if counts == nil {
-				counts = []registry.WorkCount{}
-			}
 			if len(counts) == registry.MaxWorkCounts {
 				// On stderr, so that readers of the JSON see it too.
 				defer fmt.Fprintf(g.term.Stderr, "holdfast: only the first %d kinds are shown; for any other, run: %s job list --kind KIND\n", len(counts), g.term.Program)

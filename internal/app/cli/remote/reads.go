@@ -10,15 +10,6 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Collect reads all pages of a list. It never returns nil, so an empty list encodes as [].
-func Collect[T any](ctx context.Context, list func(context.Context, registry.PageRequest) (registry.Page[T], error)) ([]T, error) {
-	items, err := registry.Collect(ctx, list)
-	if items == nil {
-		items = []T{}
-	}
-	return items, err
-}
-
 // ReadLarge returns the value that an earlier read found at a location.
 func ReadLarge(ctx context.Context, s Server, at registry.ValueLocation, found *registry.LargeValue) (registry.JSON, error) {
 	value, err := s.ReadValue(ctx, at)

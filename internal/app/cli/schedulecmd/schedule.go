@@ -52,7 +52,7 @@ no jobs until a worker declares it again.`,
 		Example: "  holdfast schedule list\n  holdfast schedule list --output json",
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
-			schedules, err := remote.Collect(ctx, s.ListSchedules)
+			schedules, err := registry.Collect(ctx, s.ListSchedules)
 			return g.term.EmitResult(schedules, err, func(t *ui.Table) {
 				t.Header(len(schedules), "no schedules: declare one in a worker, or create one with schedule set", "NAME", "KIND", "CRON", "NEXT", "LAST", "STATUS", "SET BY")
 				for i := range schedules {

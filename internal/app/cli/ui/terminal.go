@@ -45,7 +45,8 @@ const (
 	ExportsAnnotation = "holdfast_exports"
 )
 
-// Emit prints a result: value with --output json, otherwise the table that text writes.
+// Emit prints a result: value with --output json, otherwise the table that text writes. If value is
+// a nil slice, its JSON is [].
 func (term *Terminal) Emit(value any, text func(t *Table)) error {
 	if term.Format == FormatJSON {
 		line, err := registry.MarshalJSONText(value)
