@@ -328,10 +328,7 @@ var batchChecks = []Check{
 	{
 		Name: "a batch is done once under its stamp, and answered again",
 		Why:  "spec 5.38, A9: a batch carries one stamp, for all of it",
-		check: func(s *scene) {
-			if _, ok := s.Registry.(registry.Sessions); !ok {
-				return
-			}
+		check: ifImplemented(func(s *scene, _ registry.Sessions) {
 			id, session := s.process("p"), s.open()
 			s.grant(s.session("a"), id)
 			operations := []registry.Operation{
@@ -355,7 +352,7 @@ var batchChecks = []Check{
 			}
 			s.refused(registry.CodeInvalidArgument, s.noteAs(session, 1, id, `3`))
 			equal(s, "events", len(s.eventsAfter(id, 0)), 1)
-		},
+		}),
 	},
 	{
 		Name: "a batch is seen whole",

@@ -221,10 +221,7 @@ var sessionChecks = []Check{
 		Name:  "a session ends after 15 minutes of lease time without a write",
 		Why:   "spec A9",
 		Needs: NeedsClock,
-		check: func(s *scene) {
-			if _, ok := s.Registry.(registry.Sessions); !ok {
-				return
-			}
+		check: ifImplemented(func(s *scene, _ registry.Sessions) {
 			id, session := s.process("p"), s.open()
 			const step, steps = 2000, 15 * 60 / 2
 			pass := func(steps int) {
@@ -240,7 +237,7 @@ var sessionChecks = []Check{
 			s.done(s.noteAs(session, 1, id, `1`))
 			pass(steps)
 			s.refused(registry.CodeSessionExpired, s.noteAs(session, 1, id, `1`))
-		},
+		}),
 	},
 }
 

@@ -240,11 +240,7 @@ var retentionChecks = []Check{
 		Name:  "what has ended long ago is deleted by itself, unless another one may need it",
 		Why:   "spec 5.40, A29: the rules of retention, and what stays",
 		Needs: NeedsClock,
-		check: func(s *scene) {
-			pruning, ok := s.Registry.(registry.Pruning)
-			if !ok {
-				return
-			}
+		check: ifImplemented(func(s *scene, pruning registry.Pruning) {
 			s.refused(registry.CodeInvalidArgument, pruning.SetRetention(s.ctx, registry.RetentionRule{CompletedMs: 1}))
 			rules := []registry.RetentionRule{{CompletedMs: hour}, {Kind: "kept"}}
 			for _, rule := range rules {
@@ -274,7 +270,7 @@ var retentionChecks = []Check{
 			s.done(pruning.RemoveRetention(s.ctx, ""))
 			s.Advance(10 * hour)
 			s.get(parent)
-		},
+		}),
 	},
 	{
 		Name: "prunes and appends at the same time never tear a process apart",

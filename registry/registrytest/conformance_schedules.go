@@ -49,11 +49,7 @@ var scheduleChecks = []Check{
 	{
 		Name: "each time has one job, which is there at its time",
 		Why:  "spec A30: and if nobody lives, one job waits, and the others are made when somebody does",
-		check: func(s *scene) {
-			all, ok := s.Registry.(registry.Schedules)
-			if !ok {
-				return
-			}
+		check: ifImplemented(func(s *scene, all registry.Schedules) {
 			next := s.set(all, "hourly", "0 * * * *").NextMs
 			s.asks()
 			s.Advance(next - s.now() - 1)
@@ -67,16 +63,12 @@ var scheduleChecks = []Check{
 			s.asks()
 			s.Advance(1000)
 			equal(s, "jobs when somebody lives again", len(s.jobs("hourly")), 4)
-		},
+		}),
 	},
 	{
 		Name: "of the specs that living workers declare, the one that first appeared last counts",
 		Why:  "spec A30: an older worker that restarts in a deploy changes nothing, and a rollback counts",
-		check: func(s *scene) {
-			all, ok := s.Registry.(registry.Schedules)
-			if !ok {
-				return
-			}
+		check: ifImplemented(func(s *scene, all registry.Schedules) {
 			declare := func(times, want string) {
 				s.Helper()
 				record := must(all.DeclareSchedule(s.ctx, registry.ScheduleDeclaration{Spec: s.schedule("s", times), Worker: times, TTLMs: minute}))(s)
@@ -91,16 +83,12 @@ var scheduleChecks = []Check{
 			s.Advance(1)
 			declare("0 3 * * *", "0 3 * * *")
 			declare("0 5 * * *", "0 5 * * *")
-		},
+		}),
 	},
 	{
 		Name: "a schedule that a release has dropped rests, and its times are made up once it is declared again",
 		Why:  "spec A30: workers of its kind live, and none declares it",
-		check: func(s *scene) {
-			all, ok := s.Registry.(registry.Schedules)
-			if !ok {
-				return
-			}
+		check: ifImplemented(func(s *scene, all registry.Schedules) {
 			declare := func() registry.ScheduleRecord {
 				return must(all.DeclareSchedule(s.ctx, registry.ScheduleDeclaration{Spec: s.schedule("s", "0 * * * *"), Worker: "w", TTLMs: minute}))(s)
 			}
@@ -115,16 +103,12 @@ var scheduleChecks = []Check{
 			s.holds(!declare().Resting, "the schedule rests although it is declared")
 			s.Advance(1000)
 			equal(s, "jobs of the missed times", len(s.jobs("s")), 2)
-		},
+		}),
 	},
 	{
 		Name: "times in a pause are not made up, and those before it are",
 		Why:  "spec A30",
-		check: func(s *scene) {
-			all, ok := s.Registry.(registry.Schedules)
-			if !ok {
-				return
-			}
+		check: ifImplemented(func(s *scene, all registry.Schedules) {
 			next := s.set(all, "s", "0 * * * *").NextMs
 			key := registry.ScheduleKey{Name: s.id("s")}
 			s.Advance(next - s.now()) // one job waits, and the next two times are missed
@@ -142,7 +126,7 @@ var scheduleChecks = []Check{
 			s.asks()
 			s.Advance(1000)
 			equal(s, "jobs after the next time", len(s.jobs("s")), 4)
-		},
+		}),
 	},
 }
 

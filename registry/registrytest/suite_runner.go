@@ -140,6 +140,15 @@ func implements[T any](r registry.Registry) bool {
 	return ok
 }
 
+// ifImplemented is for a check that uses an optional interface besides its [Need]. It passes without it.
+func ifImplemented[T any](check func(*scene, T)) func(*scene) {
+	return func(s *scene) {
+		if optional, ok := s.Registry.(T); ok {
+			check(s, optional)
+		}
+	}
+}
+
 // topic is a group of related checks, in reading order.
 type topic struct {
 	name   string
