@@ -30,12 +30,21 @@ func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit 
 		return nil, Fail(FailureInvalidStep, fmt.Errorf("map %q has the limit %d: give at least 1", name, limit))
 	}
 	results, errs := make([]R, len(items)), make([]error, len(items))
-	slots := make(chan struct{}, min(limit, len(items)))
+	// finished has the errors of the items whose slots have not been taken over.
+	finished := make(chan error, min(limit, len(items)))
+	slots := cap(finished)
 	outer := Scope(ctx, name)
 	var running sync.WaitGroup
 	for i, item := range items {
-		slots <- struct{}{}
-		if errs[i] = run.passStopped(ctx); errs[i] != nil {
+		// An item that waits keeps its slot, or the next one would look like a late call.
+		for i >= cap(finished) && slots > 0 && errors.Is(<-finished, ErrWaiting) {
+			slots--
+		}
+		if slots == 0 {
+			break
+		}
+		ctx := Scope(outer, strconv.Itoa(i))
+		if errs[i] = run.mayProceedIn(ctx); errs[i] != nil {
 			break
 		}
 		running.Go(func() {
@@ -44,9 +53,9 @@ func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit 
 				if panicked := recover(); panicked != nil {
 					errs[i] = panicError(panicked)
 				}
-				<-slots
+				finished <- errs[i]
 			}()
-			results[i], errs[i] = fn(Scope(outer, strconv.Itoa(i)), item)
+			results[i], errs[i] = fn(ctx, item)
 		})
 	}
 	running.Wait()
@@ -54,13 +63,18 @@ func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit 
 	if first == nil {
 		return results, nil
 	}
-	if stop := run.passStopped(ctx); stop != nil { // the handler must not react to a failure yet
+	// The handler must not react to a failure before all items have run.
+	all := errors.Join(errs...)
+	if errors.Is(all, ErrWaiting) {
+		return results, ErrWaiting
+	}
+	if stop := run.mayProceedIn(outer); stop != nil {
 		return results, stop
 	}
 	if len(stepErrorPaths(first)) == 0 {
 		return results, first
 	}
-	return results, &mapError{first, stepErrorPaths(errors.Join(errs...))}
+	return results, &mapError{first, stepErrorPaths(all)}
 }
 
 // mapError is the first error. It has the failed steps of all items, so that one continue runs them all again.
@@ -71,12 +85,13 @@ type mapError struct {
 
 func (e *mapError) Unwrap() error { return e.error }
 
-// passStopped returns why the run of the handler that ctx belongs to can start no further step, or nil.
-func (r *Run) passStopped(ctx context.Context) error {
+// mayProceedIn is mayProceed for the scope of ctx. Skipping a scope skips its calls, so it too must wake a
+// suspended job, and keep the steps around it from being recorded.
+func (r *Run) mayProceedIn(ctx context.Context) error {
 	r.journal.mu.Lock()
 	defer r.journal.mu.Unlock()
-	if s := scopeOf(ctx).step; s != nil {
-		return s.pass.stop
-	}
-	return r.journal.pass.stop
+	s := scopeOf(ctx)
+	step := cmp.Or(s.step, &r.journal.pass.root)
+	c := &call{pass: step.pass, step: step}
+	return c.mayProceed(string(s.path))
 }

@@ -59,3 +59,54 @@ func TestMap_RejectsAnInvalidLimitAndReportsAPanic(t *testing.T) {
 		}, func(s *scenario) { s.fails(want, "") }, work.Attempts(1))
 	}
 }
+
+func TestMap_LateItemWakesTheJob(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		return work.Map(ctx, s.run, "m", []string{"reply", "pause", "request"}, 2, func(ctx context.Context, item string) (any, error) {
+			switch item {
+			case "reply":
+				return nil, s.listen(ctx, item)
+			case "pause":
+				time.Sleep(30 * time.Second) // it outlasts the confirmation
+				return nil, nil
+			}
+			return nil, s.do(ctx, item, nil)
+		})
+	}, func(s *scenario) {
+		time.Sleep(5 * time.Minute)
+		s.did("request")
+	})
+}
+
+func TestMap_ItemAfterAWaitingOneDoesNotWakeTheJob(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		return work.Map(ctx, s.run, "m", []string{"a", "b"}, 1, func(ctx context.Context, item string) (any, error) {
+			return nil, s.listen(ctx, item)
+		})
+	}, func(s *scenario) {
+		time.Sleep(time.Hour)
+		s.ran(1, 0)
+	})
+}
+
+func TestMap_StepThatIgnoresSkippedItemsIsNotRecorded(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		if s.run.Attempt() == 1 {
+			// This ends the attempt during the first item, as a shutdown would.
+			time.AfterFunc(time.Second, func() { _ = s.do(ctx, "", nil) })
+		}
+		return work.Do(ctx, s.run, "batch", func(ctx context.Context) ([]string, error) {
+			sent, _ := work.Map(ctx, s.run, "m", []string{"a", "b"}, 1, func(ctx context.Context, item string) (string, error) {
+				return item, s.take(ctx, item, 2*time.Second)
+			})
+			return sent, nil
+		})
+	}, func(s *scenario) {
+		s.fails(work.FailureInvalidStep, "")
+		for _, entry := range s.entries() {
+			if entry.Name == "batch" {
+				s.Errorf("the step is recorded with %s", entry.Value)
+			}
+		}
+	})
+}
