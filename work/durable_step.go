@@ -359,6 +359,7 @@ func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Con
 			}
 		}()
 		value, err = fn(ctx)
+		probeError(err)
 	})
 	exited, timedOut = false, errors.Is(ctx.Err(), context.DeadlineExceeded)
 	var dropped []string

@@ -137,6 +137,15 @@ func failureOf(err error) *jobs.Failure {
 	return failure
 }
 
+// probeError calls the methods of an application's error while a panic is still recovered. They usually
+// panic if it is a nil pointer, which would end the worker's process later.
+func probeError(err error) {
+	if err != nil {
+		failureOf(err)
+		_ = errors.Is(err, errFinal)
+	}
+}
+
 // handlerError converts a failure that package jobs has decided on. It returns other errors as they are.
 func handlerError(err error) error {
 	if failure, ok := err.(*jobs.Failure); ok {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"testing"
 	"time"
 
@@ -58,5 +59,26 @@ func TestFailure_HasACode(t *testing.T) {
 		if attempts != test.attempts {
 			t.Errorf("%v: it was tried %d times, want %d", test.returns, attempts, test.attempts)
 		}
+	}
+}
+
+func TestFailure_NilPointerInAnErrorCountsAsAPanic(t *testing.T) {
+	var broken *fs.PathError
+	for name, handler := range map[string]scenarioHandler{
+		"handler": func(context.Context, script) (any, error) { return nil, broken },
+		"wrapped": func(context.Context, script) (any, error) { return nil, fmt.Errorf("read: %w", broken) },
+		"step": func(ctx context.Context, s script) (any, error) {
+			return nil, group(ctx, func(ctx context.Context) error { return s.do(ctx, "read", broken) })
+		},
+		"map": func(ctx context.Context, s script) (any, error) {
+			return nil, group(ctx, func(ctx context.Context) error {
+				_, err := work.Map(ctx, s.run, "m", []int{1}, 1, func(context.Context, int) (any, error) { return nil, broken })
+				return err
+			})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, handler, func(s *scenario) { s.fails(work.FailurePanic, "nil pointer") }, work.Attempts(1))
+		})
 	}
 }

@@ -409,6 +409,7 @@ func (w *Worker) callHandler(ctx context.Context, p *pass) (registry.ProcessAwai
 		call = func(ctx context.Context) error { return around(ctx, p.run, next) }
 	}
 	if err := call(ctx); err != nil {
+		probeError(err)
 		return registry.ProcessAwaitOutput{}, err
 	}
 	return success(value), nil

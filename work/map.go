@@ -56,6 +56,7 @@ func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit 
 				finished <- errs[i]
 			}()
 			results[i], errs[i] = fn(ctx, item)
+			probeError(errs[i])
 		})
 	}
 	running.Wait()
