@@ -112,7 +112,7 @@ func (w *Worker) checkRequests(ctx context.Context, run *Run) error {
 		return nil
 	}
 	run.noteRequests(jobs.StopOf(&record)) // a cancel request has no event if the log is full
-	if _, known := run.CancelRequested(); known {
+	if run.stopRequests().Cancel != nil {
 		return nil
 	}
 	// Before storage format 3, only an event shows the request. Counting spares most jobs a read of their log.

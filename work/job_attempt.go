@@ -132,7 +132,11 @@ func (r *Run) unstorableResult(step string, why error) error {
 }
 
 // CancelRequested reports whether cancellation of the job was requested, and the reason, if any.
+// The replay of a job with a [HandlerVersion] learns of it when its context is canceled.
 func (r *Run) CancelRequested() (reason string, requested bool) {
+	if !r.cancelDelivered() {
+		return "", false
+	}
 	return reasonOf(r.stopRequests().Cancel)
 }
 

@@ -460,3 +460,22 @@ func TestMap_ReportsASuspensionBeforeAFailure(t *testing.T) {
 		s.did("a alarm")
 	})
 }
+
+func TestCancellation_IsNotReportedWhileItIsWithheld(t *testing.T) {
+	playStrict(t, func(ctx context.Context, s script) (any, error) {
+		if _, canceled := s.run.CancelRequested(); canceled {
+			return nil, work.ErrCancelRequested
+		}
+		_ = s.do(ctx, "reserve", nil)
+		err := s.listen(ctx, "paid")
+		if _, canceled := s.run.CancelRequested(); canceled {
+			_ = s.do(context.WithoutCancel(ctx), "release", nil)
+		}
+		return nil, err
+	}, func(s *scenario) {
+		s.suspends()
+		s.cancel()
+		s.isCanceled()
+		s.did("reserve release")
+	}, work.CleanupTimeout(time.Hour))
+}
