@@ -100,8 +100,12 @@ func awaitAnswer[T any](ctx context.Context, c *call, r round, open func(context
 	for {
 		var answer, none T
 		p, err := c.awaitClosing(ctx, r)
-		if err != nil || p.Offer == nil {
-			return p.Outcome, none, err
+		if err != nil {
+			return nil, none, err
+		}
+		if p.Offer == nil {
+			p.Outcome.EndedMs = p.ReadyMs // a Select goes by the deadline, however late this is recorded
+			return p.Outcome, none, nil
 		}
 		if _, skipped := c.replay.Closing(r.number); !skipped {
 			if err = c.decode(p.Offer.Answer(), &answer); err == nil {

@@ -39,7 +39,8 @@ func Settle[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
 }
 
 // Select waits until one of the futures has succeeded or failed, and returns it. Its Await then
-// returns at once. The others remain pending: no signal is consumed, and no child is canceled.
+// returns at once. The others remain pending: no signal is consumed, and no child is canceled. But a
+// [Join] takes its signals as they come, so select the same Join again instead of creating new waits.
 //
 // The winner is recorded, so a replay gets the same one, and so does another Select of the same
 // futures in the same scope. If several are ready, one that has been awaited wins, and otherwise the
@@ -274,11 +275,12 @@ func (g *group) resolveAll(ctx context.Context, c *call) (*journal.Entry, error)
 			return nil, err
 		}
 		causes := g.causes(c)
-		if p := g.checkAll(c); g.failFast && len(causes) == 0 && (p.failed || !p.done) {
+		p := g.checkAll(c)
+		if g.failFast && len(causes) == 0 && (p.failed || !p.done) {
 			continue // the failure that ends the wait is not recorded yet
 		}
 		g.passed(c)
-		return &journal.Entry{Kind: journal.KindJoined, Causes: causes}, nil
+		return &journal.Entry{Kind: journal.KindJoined, Causes: causes, EndedMs: p.ReadyMs}, nil
 	}
 }
 
@@ -380,12 +382,17 @@ func (g *group) resolveAny(ctx context.Context, c *call) (*journal.Entry, error)
 			return nil, err
 		}
 		winner := g.first(c)
+		// A group knows its time only when it has taken its signals: one may not decode, or be counted twice.
+		tentative := winner != nil && winner.progress(c).actionable
 		for _, m := range g.members {
 			if m == winner || winner == nil && m.progress(c).actionable {
 				if err := m.advance(ctx, c); err != nil {
 					return nil, err
 				}
 			}
+		}
+		if tentative && g.first(c) != winner {
+			continue
 		}
 		if winner != nil && (winner.recorded(c) != nil || winner.empty || winner.err == errDryRun) {
 			g.passed(c)

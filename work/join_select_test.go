@@ -282,3 +282,35 @@ func TestGroup_ErrgroupReportsTheSameOneInEveryReplay(t *testing.T) {
 		s.didInAnyOrder("first first first second")
 	})
 }
+
+func TestSelect_JoinGoesByTheLastSignalThatItTakes(t *testing.T) {
+	for want, second := range map[string]time.Duration{"true": 10 * time.Second, "false": 30 * time.Second} {
+		playBoth(t, func(ctx context.Context, s script) (any, error) {
+			votes := work.Join(ctx, work.OnSignal[bool](ctx, s.run, "vote"), work.OnSignal[bool](work.Scope(ctx, "second"), s.run, "vote"))
+			deadline := work.Timer(ctx, s.run, "deadline", 20*time.Second)
+			if s.run.Attempt() == 1 {
+				return nil, work.Snooze(time.Minute)
+			}
+			first, err := work.Select(ctx, votes, deadline)
+			return first == votes, err
+		}, func(s *scenario) {
+			s.signal("vote", true)
+			time.Sleep(second)
+			s.signal("vote", true)
+			s.completes(want)
+		})
+	}
+}
+
+func TestSelect_RecordedGroupKeepsItsTime(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		expired := work.Settle(ctx, work.Question[bool](ctx, s.run, "ok?", 10*time.Second, func(context.Context, uint64) error { return nil }))
+		deadline := work.Timer(ctx, s.run, "deadline", 20*time.Second)
+		if s.run.Attempt() == 1 {
+			return nil, work.Snooze(time.Minute)
+		}
+		_, _ = work.Select(ctx, expired)
+		first, err := work.Select(ctx, expired, deadline)
+		return first == expired, err
+	}, func(s *scenario) { s.completes("true") })
+}

@@ -98,6 +98,7 @@ type Entry struct {
 	Ordinal  uint64 `json:"ordinal,omitempty"`
 	Question uint64 `json:"question,omitempty"`
 	// Child is the ID of the job that was spawned or has failed, and EndedMs when it finished.
+	// For a group or an expired question, EndedMs is when it became ready.
 	Child    string `json:"child,omitempty"`
 	JobKind  string `json:"job_kind,omitempty"`
 	Detached bool   `json:"detached,omitempty"`
