@@ -156,11 +156,11 @@ class Attempt(AttemptState):
         await self.lease.report("handler_returned")
         if self._verdict is not None or self.released:
             return self._verdict or RELEASE
-        if not root.error:  # a handler that fails may not have reached the end of its replay
+        if root.error is None:  # a handler that fails may not have reached the end of its replay
             self.output.end_replay()
         if self.cancellation.known_to_handler:
             return {"failure": {"code": "cancelled", "message": self.lease.cancel_reason}}
-        if root.error:
+        if root.error is not None:
             return {"failure": await self.failure_in(root, root.error)}
         self.carry_on(root)
         try:
@@ -189,7 +189,10 @@ class Attempt(AttemptState):
             # The traceback of a recorded failure was logged when it occurred.
             trace = None if isinstance(error, StepError) else error
             message = f"{failure['code']}: {failure['message']}"
-            log.warning("job %s: %s failed: %s", self.lease.job_id, what, message, exc_info=trace)
+            with suppress(Exception):  # formatting the traceback runs the error's own code
+                log.warning(
+                    "job %s: %s failed: %s", self.lease.job_id, what, message, exc_info=trace
+                )
         if failure["causes"] and frame.given_up:
             # The failure is final. The journal must show which steps may have had an effect.
             await self.advancer.flush()
@@ -305,7 +308,7 @@ class Attempt(AttemptState):
 
     async def _conclude(self, frame: Frame) -> None:
         self.suspension.note_return(frame.path)
-        if not frame.caller and frame.error and not is_final(frame.error):
+        if not frame.caller and frame.error is not None and not is_final(frame.error):
             self.cancellation.note_failure()
         self._divergence.conclude(frame)
         # Its outcome must not be recorded without its children.

@@ -112,20 +112,30 @@ def failure_of(error: BaseException) -> Message:
     causes = [path for link in chain if isinstance(link, StepError) for path in link._causes]
     failure: Message = {"causes": list(dict.fromkeys(causes))[:_MAX_CAUSES]}
     for link in chain:
-        if isinstance(link, Snooze):
-            failure.update(snooze=True, retry_after_ms=milliseconds(link.delay))
+        if isinstance(link, Snooze) and (delay := _retry_after(link, "delay")):
+            failure.update(delay, snooze=True)
             break
         if isinstance(link, PermanentError | RetryableError | StepError):
-            code = link.code
+            # A subclass, such as a dataclass, may not have called the constructor.
+            code = getattr(link, "code", code)
             if isinstance(link, StepError):
                 message = str(link) if link is error else f"{message}: {link}"
             else:
-                message = link.message or (_text(link.__cause__) if link.__cause__ else "")
+                cause = "" if link.__cause__ is None else _text(link.__cause__)
+                message = getattr(link, "message", type(link).__name__) or cause
             failure["final"] = isinstance(link, PermanentError)
-            if isinstance(link, RetryableError) and link.after is not None:
-                failure["retry_after_ms"] = milliseconds(link.after)
+            if isinstance(link, RetryableError):
+                failure.update(_retry_after(link, "after"))
             break
     return failure | {"code": truncate(str(code)), "message": truncate(str(message))}
+
+
+def _retry_after(error: BaseException, attribute: str) -> Message:
+    """Returns the field for an error's own delay. Without a valid one, the backoff applies."""
+    try:
+        return {"retry_after_ms": milliseconds(getattr(error, attribute))}
+    except (AttributeError, TypeError, ValueError, OverflowError):
+        return {}
 
 
 def is_final(error: BaseException) -> bool:
@@ -139,11 +149,18 @@ def _chain(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
         return
     seen.add(id(error))
     yield error
-    # Python 3.10 has no ExceptionGroup, but libraries backport it.
-    members = getattr(error, "exceptions", ())
-    for inner in (*(members if isinstance(members, tuple) else ()), error.__cause__):
+    for inner in (*_members_of(error), error.__cause__):
         if isinstance(inner, BaseException):
             yield from _chain(inner, seen)
+
+
+def _members_of(error: BaseException) -> tuple[object, ...]:
+    """Python 3.10 has no ExceptionGroup, but libraries backport it."""
+    try:
+        members = getattr(error, "exceptions", ())
+    except Exception:  # as from a `__getattr__` that looks into a response
+        return ()
+    return members if isinstance(members, tuple) else ()
 
 
 def drop_tracebacks(error: BaseException) -> None:

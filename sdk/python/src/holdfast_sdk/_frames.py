@@ -87,6 +87,7 @@ class Frame:
     finished: bool = False
     value: Any = None
     error: BaseException | None = None
+    """Compare it with None: an exception that has `__len__` or `__bool__` can be false."""
 
     # Its part in the replay, which `Replay.begin` starts.
     order: Order = field(init=False)

@@ -94,7 +94,7 @@ async def _complete(
         call.running = frame
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
         record["took_ms"] = max(1, frame.elapsed_ms())
-        if not frame.error and not frame.told:
+        if frame.error is None and not frame.told:
             await _transactions.check_return(attempt, where, frame)
             # A thread that could not be interrupted has had its effect, so its result is recorded.
             try:
@@ -108,7 +108,7 @@ async def _complete(
         elif not canceled:
             if frame.told or attempt.interrupter(where):
                 await attempt.proceed(where)  # raises unless the step has merely timed out
-            cause = frame.error or asyncio.CancelledError()
+            cause = asyncio.CancelledError() if frame.error is None else frame.error
             failure = await attempt.failure_in(frame, cause)
             if not is_final(cause):
                 attempt.replay.note_retry(frame)
@@ -178,16 +178,16 @@ async def _run(
         canceled = await attempt.execute(Position(frame, frame.path, where.cleanup), function, args)
         if timer:
             timer.cancel()
-            if frame.interrupted and (frame.error or frame.told):
+            if frame.interrupted and (frame.error is not None or frame.told):
                 frame.drop_outcome()
                 frame.error = RetryableError("step_timeout", f"the step timed out after {timeout}")
-        if not frame.error and not frame.told:
+        if frame.error is None and not frame.told:
             operation.outcome = "completed"
         elif attempt.ending.get("state") == "suspended":
             operation.outcome = "waiting"
         elif attempt.verdict is RELEASE:
             operation.outcome = "lost" if attempt.lease.lost else "released"
-        elif frame.error and not canceled and not attempt.interrupter(where):
+        elif frame.error is not None and not canceled and not attempt.interrupter(where):
             note_failure(operation, failure_of(frame.error))
     try:
         await attempt.lease.report("step_returned", name=frame.path)

@@ -102,6 +102,6 @@ def on_loop(loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Aw
         work.report()
     value: T
     value, error = outcome
-    if error:
+    if error is not None:
         raise error
     return value

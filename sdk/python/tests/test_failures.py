@@ -1,0 +1,61 @@
+"""Whatever a function raises is recorded as its failure."""
+
+import dataclasses
+
+import pytest
+
+from holdfast_sdk import Backoff, JobFailedError, PermanentError, RetryableError, Snooze, StepError
+
+
+class EmptyError(Exception):
+    def __len__(self):
+        return 0
+
+
+class ResponseError(Exception):
+    def __getattr__(self, name):
+        return {"status": 500}[name]
+
+
+@dataclasses.dataclass
+class DeclinedError(PermanentError):
+    card: str
+
+
+def throw(error):
+    raise error
+
+
+@pytest.mark.parametrize(
+    ("error", "code", "runs"),
+    [
+        (EmptyError, "handler_failed", 2),
+        (ResponseError, "handler_failed", 2),
+        (lambda: DeclinedError("visa"), "handler_failed", 1),
+        (lambda: RetryableError("busy", after="120"), "busy", 2),
+        (lambda: Snooze(None), "handler_failed", 2),
+    ],
+)
+def test_step_records_an_unusual_error(app, kind, result, effects, error, code, runs):
+    def charge():
+        effects.append("charge")
+        raise error()
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        try:
+            await run.step("charge", charge, attempts=2, backoff=Backoff(0.001))
+        except StepError as failure:
+            return failure.code
+
+    assert result(job, attempts=1) == code
+    assert len(effects) == runs
+
+
+def test_handler_fails_with_an_error_that_is_false(app, kind, result):
+    @app.job(kind, version=1)
+    def job(run, _):
+        run.map("rows", [EmptyError()], throw, limit=1)
+
+    with pytest.raises(JobFailedError, match="EmptyError"):
+        result(job, attempts=1)
