@@ -3,6 +3,7 @@
 import dataclasses
 
 import pytest
+from support import eventually
 
 from holdfast_sdk import Backoff, JobFailedError, PermanentError, RetryableError, Snooze, StepError
 
@@ -59,3 +60,16 @@ def test_handler_fails_with_an_error_that_is_false(app, kind, result):
 
     with pytest.raises(JobFailedError, match="EmptyError"):
         result(job, attempts=1)
+
+
+def test_step_timeout_does_not_retry_a_permanent_error(app, kind, result):
+    @app.job(kind, version=1)
+    def job(run, _):
+        def charge():
+            eventually(lambda: run._where.frame.interrupted)
+            raise PermanentError("declined")
+
+        run.step("charge", charge, timeout=0.2, attempts=1)
+
+    with pytest.raises(JobFailedError, match="declined"):
+        result(job)

@@ -178,7 +178,9 @@ async def _run(
         canceled = await attempt.execute(Position(frame, frame.path, where.cleanup), function, args)
         if timer:
             timer.cancel()
-            if frame.interrupted and (frame.error is not None or frame.told):
+            # A thread may outlast its timeout, and then fail for good.
+            retried = frame.error is not None and not is_final(frame.error)
+            if frame.interrupted and (retried or frame.told):
                 frame.drop_outcome()
                 frame.error = RetryableError("step_timeout", f"the step timed out after {timeout}")
         if frame.error is None and not frame.told:
