@@ -276,3 +276,33 @@ def test_the_keys_of_a_strict_job_s_child_derive_from_its_spawn(app, kind, resul
         return await run.spawn("child", child, None)
 
     assert result(job) is False
+
+
+@both_modes
+@pytest.mark.parametrize("form", ["sequential", "branch", "unwinding"])
+def test_cancel_during_a_cleanup_block_reaches_the_handler_once(
+    app, kind, result, step, effects, version, form
+):
+    @app.job(kind, version=version)
+    async def job(run, _):
+        async def release():
+            with run.cleanup():
+                await run.step("cancel", app.cancel, run.job_id)
+                await step(run, "release")
+
+        try:
+            if form == "sequential":
+                await release()
+                await forever()
+            branches = asyncio.create_task(release()), run.step("work", forever)
+            await asyncio.gather(*branches, forever(), return_exceptions=form == "branch")
+        finally:
+            if form == "unwinding":
+                await branches[0]
+                await app.get(run.job_id)
+            with run.cleanup():
+                await step(run, "refund")
+
+    with pytest.raises(JobFailedError, match="cancelled"):
+        result(job, cleanup_timeout=60)
+    assert effects == ["release", "refund"]

@@ -39,6 +39,10 @@ class Cancellation:
         self._deadline: float | None = None
         self._canceling: asyncio.Task[None] | None = None
         self._task_canceled = False
+        self._postponed = False
+        """A cleanup block has kept the handler's task from being canceled."""
+        self._blocked_on: object = None
+        """What that task was awaiting then."""
 
     @property
     def known_to_handler(self) -> bool:
@@ -66,6 +70,19 @@ class Cancellation:
                 each.open_cleanups -= 1
             if spared and not frame.told:  # it may keep working
                 attempt.loop.call_soon_threadsafe(attempt.stop_obstructed)
+            if self._postponed and not self._root.open_cleanups:
+                attempt.loop.call_soon_threadsafe(self._after_cleanups)
+
+    def _after_cleanups(self) -> None:
+        """Cancels the handler after all, unless a CancelledError may already be unwinding it."""
+        root = self._root
+        if root.task is None or self._attempt.halted:
+            return
+        if not root.told or self._awaited() is self._blocked_on:
+            self._start_canceling()
+
+    def _awaited(self) -> object:
+        return getattr(self._root.task, "_fut_waiter", None)
 
     def notice(self, from_start: bool = False) -> None:
         if self._attempt.cancel_requested and not self._noticed:
@@ -149,6 +166,9 @@ class Cancellation:
             self._task_canceled = True
             self._root.cancel_task()
             await attempt.tasks.settle()
+        elif not self._task_canceled and not self._postponed:
+            self._postponed = True
+            self._blocked_on = self._awaited()
         attempt.stop_obstructed()
 
     def note_failure(self) -> None:
