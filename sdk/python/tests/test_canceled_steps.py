@@ -5,7 +5,7 @@ import contextlib
 import threading
 
 import pytest
-from support import both_modes, crash, forever
+from support import both_modes, crash, first, forever
 
 from holdfast_sdk import Snooze
 
@@ -187,3 +187,34 @@ def test_a_cancellation_with_which_the_handler_has_failed_is_not_awaited_again(
         return paid
 
     assert result(job) == "paid"
+
+
+@both_modes
+def test_race_whose_loser_is_done_does_not_repeat_a_running_step(
+    app, kind, result, step, effects, replay_once, version
+):
+    @app.job(kind, version=version)
+    async def job(run, _):
+        notified = asyncio.Event()
+
+        async def upload():
+            effects.append("upload")
+            await notified.wait()
+
+        async def wait(timer, name):
+            await timer
+            return name
+
+        uploading = asyncio.create_task(run.step("upload", upload))
+        early, late = run.timer("early", 0.001), run.timer("late", 0.002)
+        await run.sleep("until both are due", 0.003)
+        winner, tasks = await first(wait(early, "early"), wait(late, "late"))
+        for task in tasks:
+            task.cancel()
+        await step(run, f"notify {winner}")
+        notified.set()
+        await uploading
+        await replay_once(run)
+
+    result(job)
+    assert effects == ["upload", "notify early"]

@@ -121,6 +121,8 @@ class Call(CallState):
         """The latest run of a step's function, until its outcome is no longer needed."""
         self._latest_failure = attempt.journal.latest_failure
         self._over = False
+        self._outrun = False
+        """It was canceled while its outcome was queued, after another had been delivered."""
 
     def __enter__(self) -> Self:
         attempt, frame = self.attempt, self.where.frame
@@ -160,13 +162,25 @@ class Call(CallState):
             attempt.restarts.note_strike(self)
         # asyncio gives no reason. Unless another call has failed, assume a timeout.
         deadline = not obstacle and self._latest_failure == attempt.journal.latest_failure
-        if self.recordable and not self.was_done:
+        if self.recordable and not self.was_done and not self._stays_lost():
             give_up(attempt, where, self.path, deadline, self.overlapped)
             return
         if not self.recordable or attempt.journal.interrupted(self.path):
             frame.abandoned.add(self.path)
         event = frame.event("gave_up", self.path, deadline=deadline, overlapped=self.overlapped)
         frame.unnoted[self.path] = event
+
+    def _stays_lost(self) -> bool:
+        """Reports whether the loser of a race is given up as in a replay, only in the trace.
+
+        Its interruption would restart the handler, and so repeat the steps that are running.
+        """
+        attempt = self.attempt
+        if not self._outrun or not attempt.traced or attempt.cancel_requested:
+            return False
+        # If a timeout was the cause after all, only a restart delivers what a wait has consumed.
+        call_type = attempt.journal.calls.get(self.path, {}).get("type")
+        return call_type in ("step", "timer", "child") and attempt.step_in_flight()
 
     async def begin(self) -> None:
         """Precedes a step, question or version marker."""
@@ -240,6 +254,7 @@ class Call(CallState):
 
     def _note_outcome(self) -> None:
         attempt, replay, frame = self.attempt, self.attempt.replay, self.where.frame
+        frame.outcomes_delivered += 1
         given_up = False
         if frame.order.replays:
             frame.delivered_at = now()
@@ -264,9 +279,11 @@ class Call(CallState):
         attempt, where = self.attempt, self.where
         if self.was_done:
             self.audience = attempt.tasks.branches.audience(self.task)
+        delivered = where.frame.outcomes_delivered
         try:
             await attempt.ordering.turn(self, entry, downloads.values())
         except asyncio.CancelledError:
+            self._outrun = where.frame.outcomes_delivered > delivered
             replayable = not attempt.lease.job["confirm_start"]
             if attempt.ordering.stalled and replayable and not attempt.obstacle(where):
                 # A timeout has struck only because of a download, and would change the replay.

@@ -50,6 +50,7 @@ class Frame:
     calls: int = 0
     """How many of its calls have not returned."""
     calls_made: int = 0
+    outcomes_delivered: int = 0
     given_up: dict[str, Message] = field(default_factory=dict)
     """The interruptions to record if the function carries on."""
     abandoned: set[str] = field(default_factory=set)
