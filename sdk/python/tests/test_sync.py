@@ -1,4 +1,5 @@
 import asyncio
+import functools
 import sys
 import threading
 import time
@@ -97,3 +98,11 @@ def test_a_thread_notices_the_timeout_of_its_step(app, kind, result):
 def test_no_exception_stops_the_worker(app, kind, result, function):
     job = app.job(kind)(lambda run, _: function() if run.attempt == 1 else "retried")
     assert result(job, backoff=Backoff(0.001)) == "retried"
+
+
+def test_handler_that_is_a_partial_of_an_async_object_is_async(app, kind, result, step):
+    class Handler:
+        async def __call__(self, name, run, _):
+            return await step(run, name)
+
+    assert result(app.job(kind)(functools.partial(Handler(), "charge"))) == "charge"

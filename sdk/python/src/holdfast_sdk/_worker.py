@@ -3,9 +3,11 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import functools
 import inspect
 import os
 import socket
+from collections.abc import Callable
 from typing import Any
 
 from . import _event_loop, _io, _signals, _thread_pool
@@ -277,7 +279,7 @@ class Worker:
             if attempt.released or lease.cancel_reason is not None or not lease.trusted():
                 return RELEASE
         definition, handler, _ = attempt.kind.handler
-        run_class = Run if is_async(handler) or is_async(inspect.unwrap(handler)) else SyncRun
+        run_class = Run if _wraps_async(handler) else SyncRun
 
         def arguments() -> tuple[Any, ...]:
             try:
@@ -328,6 +330,13 @@ class Worker:
                     raise
                 log.warning("failed to declare schedules; will retry: %s", error)
             await asyncio.sleep(_SCHEDULE_SECONDS)
+
+
+def _wraps_async(handler: Callable[..., object]) -> bool:
+    inner = inspect.unwrap(handler)
+    if is_async(handler) or is_async(inner):
+        return True
+    return isinstance(inner, functools.partial) and _wraps_async(inner.func)
 
 
 def _refused(lease: Lease, error: ProxyError) -> Message:
