@@ -218,3 +218,30 @@ def test_race_whose_loser_is_done_does_not_repeat_a_running_step(
 
     result(job)
     assert effects == ["upload", "notify early"]
+
+
+def test_race_whose_loser_is_awaited_again_can_be_replayed(
+    app, kind, result, step, effects, replay_once
+):
+    child = app.job(f"{kind}-child")(lambda run, name: name)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        children = {name: run.spawn(name, child, name) for name in "abc"}
+        for name, each in children.items():
+            await run.step(
+                f"until {name} is done", app.result, await run.child_id(each), returns=str
+            )
+        while children:
+            winner, tasks = await first(*map(value_of, children.values()))
+            for task in tasks:
+                task.cancel()
+            del children[winner]
+            await step(run, f"notify {winner}")
+        await replay_once(run)
+
+    async def value_of(future):
+        return await future
+
+    result(job)
+    assert sorted(effects) == ["notify a", "notify b", "notify c"]

@@ -119,6 +119,9 @@ class Restarts:
         if received is not None:
             # New code may cancel what the old code awaited, and that must not stop a lenient job.
             explained = exhausted and reacts and not self._attempt.strict
+            # The loser of a race, which the first run has canceled too, and then awaited again.
+            gave_up = order.earlier("gave_up", call.path)
+            explained |= reacts and gave_up is not None and order.acted_on(gave_up)
             struck = order.is_missing(received) and not explained
         else:
             # The run that recorded this outcome has ended before it could store the `received`.
