@@ -168,7 +168,8 @@ async function callFunction(
   try {
     attempt.proceed(); // a report can take longer than the lease lasts
     frame.order.lastEventAt = performance.now();
-    const value = await contexts.run(context, fn, step);
+    // A future that the function returns makes its call when it is awaited, which has to be inside the step.
+    const value = await contexts.run(context, async () => await fn(step));
     const what = `the result of step "${path}"`;
     const result = attempt.encode(what, value, maxLargeBytes);
     // Once recorded, a result that the schema rejects would fail every replay.
