@@ -67,8 +67,6 @@ export class Attempt implements AttemptState {
   progressReports: number;
   /** The handler knows of the cancellation, so the job cannot complete. */
   toldOfCancel = false;
-  /** How many functions are running in `Run.cleanup`. */
-  cleanups = 0;
   /** Two calls of one function have overlapped. */
   concurrent = false;
   /** Set once no further call may proceed, to the outcome that replaces the handler's. */
@@ -184,11 +182,14 @@ export class Attempt implements AttemptState {
       if (this.rules.trace.overlapped) watchTimers(frame, ({ order }) => this.restarts.timerStarts(order));
       void this.#outcomeOf(handler).then(async (returned) => {
         outcome = returned;
-        // Promise.all rejects after the first branch, while the others may still be cleaning up.
-        if (this.toldOfCancel && !this.halted) await this.until(() => this.halted || frame.calls + this.cleanups === 0);
+        const canceled = this.toldOfCancel || ("failure" in returned && this.cancellation.reason !== undefined);
+        const cleansUp = canceled && !this.halted;
+        if (cleansUp) await this.awaitBranches(frame);
         frame.end("result" in returned && !this.unwinding.started);
         this.delivery.schedule();
-        this.active(endPath(frame.path));
+        // A suspension during the cleanup came after the return, which thus is no late call.
+        if (cleansUp) this.changed();
+        else this.active(endPath(frame.path));
       });
       const blocked = () => this.#halt !== undefined && frame.calls > 0 && this.delivery.empty;
       await this.until(() => {
@@ -208,6 +209,12 @@ export class Attempt implements AttemptState {
     const ending = restarts ? undefined : await this.#finish(succeeded ? outcome : (this.#halt ?? outcome));
     this.#close(ending ?? { outcome: "released" });
     return ending;
+  }
+
+  /** Lets the branches of a canceled function clean up: Promise.all has rejected after the first of them. */
+  awaitBranches(frame: Frame): Promise<void> {
+    this.active(endPath(frame.path));
+    return this.until(() => this.halted || frame.abandoned || !frame.busy);
   }
 
   async #outcomeOf(handler: () => Promise<Encoded>): Promise<wire.Outcome> {
@@ -365,7 +372,7 @@ export class Attempt implements AttemptState {
 
   expectStop(after: string): void {
     const frames = [this.root.frame, ...this.steps];
-    const cleansUp = (frame: Frame) => (frame.parent ? frame.cleanup : this.cleanups > 0);
+    const cleansUp = (frame: Frame) => (frame.parent ? frame.cleanup : frame.cleanups > 0);
     for (const frame of frames)
       if (this.#stop.signal.aborted || !cleansUp(frame)) this.warnings.expectStop(frame, after);
   }

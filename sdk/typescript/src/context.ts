@@ -21,7 +21,9 @@ export class Frame {
   readonly waits = new Map<string, number>();
   /** How many of its calls are pending. */
   calls = 0;
-  /** How many it has made. In the handler's own frame, that identifies a stretch of text in every replay. */
+  /** How many of its branches are running in `Run.cleanup`. */
+  cleanups = 0;
+  /** How many calls it has made. In the handler's own frame, that identifies a stretch of text in every replay. */
   callsMade = 0;
   /** How many of them have a name. Unlike the number of all calls, it is the same in every language. */
   namedCalls = 0;
@@ -55,6 +57,11 @@ export class Frame {
   /** A step is in flight from before its function starts until its outcome is stored, except during its own calls. */
   get inFlight(): boolean {
     return this.returned || this.calls === 0;
+  }
+
+  /** One of its branches is in a call or a cleanup. */
+  get busy(): boolean {
+    return this.calls + this.cleanups > 0;
   }
 
   /** This function, or one around it, has returned, so its waits no longer matter. */

@@ -259,11 +259,11 @@ export class Run {
     const attempt = this.#attempt;
     const context = { ...attempt.context, signal: attempt.cleanupSignal, cleanup: true, timeout: undefined };
     return this.#within(context, async () => {
-      attempt.cleanups++;
+      context.frame.cleanups++;
       try {
         return await fn();
       } finally {
-        attempt.cleanups--;
+        context.frame.cleanups--;
         attempt.changed();
       }
     });

@@ -141,6 +141,11 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
 
 /** Resolves when the run of a function that has returned may be recorded. */
 async function endRun(attempt: Attempt, context: Context, frame: Frame, failure?: wire.Failure): Promise<void> {
+  const canceled = context.signal.aborted && attempt.cancellation.reason !== undefined;
+  if (canceled && frame.busy && (failure || frame.givenUp.size > 0)) {
+    await attempt.awaitBranches(frame);
+    attempt.proceed();
+  }
   if (attempt.exchange.suspending && !attempt.unwinding.isCause) attempt.warnings.repeatsWork(frame);
   const counts = attempt.replay.returned(frame, failure);
   frame.end(failure === undefined);
