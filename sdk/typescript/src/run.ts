@@ -165,8 +165,10 @@ export class Run {
   select(futures: Record<string, Future<unknown>>): Promise<{ key: unknown; value: unknown }> {
     const { context } = this.#attempt;
     return enter(this.#attempt, context, async () => {
+      // The caller may change the object during the wait.
+      const keys = Object.keys(futures);
       const [index, value] = await select(this.#attempt, context, Object.values(futures));
-      return { key: Object.keys(futures)[index], value };
+      return { key: keys[index], value };
     });
   }
 
@@ -187,7 +189,7 @@ export class Run {
   #join(futures: Futures, settle: boolean): Promise<unknown[]> {
     const { context } = this.#attempt;
     return enter(this.#attempt, context, () =>
-      join(this.#attempt, context, futures, { group: ++this.#groups, settle }),
+      join(this.#attempt, context, [...futures], { group: ++this.#groups, settle }),
     );
   }
 

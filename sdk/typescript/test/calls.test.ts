@@ -1,6 +1,7 @@
 // Unusual but valid arguments of steps and groups.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { z } from "zod";
 import { Fixture, sharedNode } from "./helpers.js";
 
 const node = sharedNode();
@@ -17,4 +18,22 @@ test("Step_ReturnedFutureIsAwaitedInside", limit, async (t) => {
   f.work({ concurrency: 1 });
   const { id } = await job.submit(null);
   assert.deepEqual([await job.result(id, { signal: t.signal }), f.warnings], [2, []]);
+});
+
+test("Group_ArgumentChangesDuringWait", limit, async (t) => {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, async (run) => {
+    const count = run.onSignal("count", { schema: z.coerce.number() });
+    const batch = [count];
+    const all = run.all(batch);
+    batch.length = 0;
+    const pending: Record<string, typeof count> = { other: run.onSignal("other"), count };
+    const first = run.select(pending);
+    delete pending.other;
+    return Promise.all([all, first]);
+  });
+  f.work();
+  const { id } = await job.submit(null);
+  await f.app.signal(id, "count", "7");
+  assert.deepEqual(await job.result(id), [[7], { key: "count", value: 7 }]);
 });
