@@ -94,7 +94,8 @@ async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: S
 
 /** Runs the function and records the run, unless the context's signal has interrupted it. */
 async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, spec: StepSpec): Promise<Ending> {
-  const { path, ticket, attempts, withinMs } = spec;
+  const { path, ticket, withinMs } = spec;
+  const attempts = spec.attempts === Infinity ? 0 : spec.attempts;
   const { exchange, journal, replay, rules } = attempt;
   const backoff = backoffSpec(spec.backoff);
   const after = journal.lastFailure?.path;

@@ -37,3 +37,14 @@ test("Group_ArgumentChangesDuringWait", limit, async (t) => {
   await f.app.signal(id, "count", "7");
   assert.deepEqual(await job.result(id), [[7], { key: "count", value: 7 }]);
 });
+
+test("Step_InfiniteAttempts", limit, async (t) => {
+  const f = new Fixture(t, [node()]);
+  let runs = 0;
+  const flaky = () => (++runs < 2 ? Promise.reject(new Error("down")) : runs);
+  const job = f.app.job(f.kind, { attempts: 1 }, (run) =>
+    run.step("flaky", flaky, { attempts: Infinity, backoff: { firstMs: 1 } }),
+  );
+  f.work();
+  assert.equal(await job.result((await job.submit(null)).id), 2);
+});
