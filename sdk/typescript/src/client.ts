@@ -42,7 +42,7 @@ export class Client {
 
   /** Nothing is read or opened before the first call, so a module can create its instance when it is loaded. */
   constructor(options: HoldfastOptions = {}) {
-    this.logger = options.logger ?? console;
+    this.logger = options.logger ? guarded(options.logger) : console;
     this.hooks = options.hooks ?? [];
     this.#options = options;
   }
@@ -208,4 +208,18 @@ export class Client {
   async cancel(id: string, { reason, signal }: CallOptions & { reason?: string } = {}): Promise<void> {
     await this.transport.call("CancelJob", { job_id: id, reason }, signal);
   }
+}
+
+/** A logger can throw, as JSON.stringify does for the circular errors of HTTP clients. That must not affect a job. */
+function guarded(logger: Logger): Logger {
+  return {
+    warn(message, fields) {
+      try {
+        logger.warn(message, fields);
+      } catch (error) {
+        // The fields may have secrets that the logger would have redacted.
+        console.warn("the logger failed", { message, error });
+      }
+    },
+  };
 }

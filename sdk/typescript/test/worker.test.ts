@@ -172,3 +172,18 @@ test("the first program runs as a minified bundle, and exits", async (t) => {
   assert.match(stdout, /^charging 20 .*\norder completed: {"payment":"payment-1"}\n$/);
   assert.equal(stderr, "");
 });
+
+test("Logger_ErrorDoesNotReachHandler", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const fallback = t.mock.method(console, "warn", () => undefined);
+  // The fixture's logger appends to this list.
+  f.warnings.push = (message: string) => (message.startsWith("step failed") ? assert.fail("circular") : 0);
+  let runs = 0;
+  const flaky = () => (++runs < 2 ? Promise.reject(new Error("down")) : runs);
+  const job = f.app.job(f.kind, { attempts: 1 }, (run) =>
+    run.step("flaky", flaky, { attempts: 2, backoff: { firstMs: 1 } }),
+  );
+  f.work();
+  assert.equal(await job.result((await job.submit(null)).id), 2);
+  assert.equal(fallback.mock.callCount(), 1);
+});
