@@ -79,6 +79,14 @@ func (s *state) passedProbation(p *process) bool {
 	return addClamped(s.ClockMs, 0, p.lease.ClaimedAtMs) > probationMs
 }
 
+// reachesTimeout reports whether a renewal is among the last before the attempt's timeout. The lease of
+// a hung handler then expires although its worker is alive, and as a suspect the process would keep the
+// others waiting through each of its attempts. The rejected renewal would be proof, but changes nothing.
+func (s *state) reachesTimeout(p *process, ttlMs uint64) bool {
+	timeoutMs := p.common.Policy.AttemptMs
+	return timeoutMs > 0 && addClamped(p.lease.BeganMs, timeoutMs, s.LeaseTimeMs) <= min(ttlMs, timeoutMs)/2
+}
+
 // workerOf identifies a worker across its kinds.
 func workerOf(owner *registry.LeaseOwnerIdentity, caller string) holder {
 	return holder{ownerID: owner.OwnerID, hostID: owner.Liveness.HostID, caller: caller, pid: owner.Liveness.PID}

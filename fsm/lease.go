@@ -172,6 +172,9 @@ func (s *state) extendLease(p *process, ttlMs uint64) Result {
 	if s.passedProbation(p) {
 		extended.LostBefore = suspectAfter - 1 // another loss makes it a suspect again
 	}
+	if s.reachesTimeout(p, ttlMs) {
+		extended.LostBefore = 0
+	}
 	next.lease = &extended
 	return s.putLease(p, &next)
 }
