@@ -42,12 +42,14 @@ async function bodyOf(response, method) {
 }
 
 // request returns a successful response with its body unread. options are those of fetch.
-export async function request(method, options) {
-  const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console', 'Holdfast-Accept': 'large-values, view' }
+export async function request(method, options, accept = 'large-values, view') {
+  const headers = { 'Content-Type': 'application/json', 'Holdfast-Author': 'console', 'Holdfast-Accept': accept }
   if (token.get()) headers.Authorization = `Bearer ${token.get()}`
   const response = await fetch(address(method), { headers, ...options }).catch(unreachable)
   if (response.ok) return response
   const error = await bodyOf(response, method)
+  // A node of 0.3.0 does not split the header at commas, and a browser cannot send it twice.
+  if (error?.code === 'Unsupported' && accept !== 'large-values') return request(method, options, 'large-values')
   throw new CallError(error?.code ?? 'Internal', sentence(error?.message ?? `the node responded with status ${response.status}`))
 }
 
