@@ -20,7 +20,7 @@ func TestKeysAreShownAndRetriesRespectThem(t *testing.T) {
 	})
 	s.submit(t, "turn", "second", work.Serial("<b>chat</b>"))
 	b.open("process?id=second")
-	b.see("waiting for its turn after first", "<b>chat</b>", "Key held by")
+	b.see("waiting for its turn after first", "<b>chat</b>", "Waiting behind", "Key held by")
 
 	for name, key := range map[string]work.Option{"unique": work.Unique("k"), "debounced": work.Debounce("k", time.Hour)} {
 		s.submit(t, name, name+"-old", key)

@@ -138,6 +138,8 @@ func testBusy(t *testing.T, s *site, b *browser) {
 		t.Fatal(err)
 	}
 	b.see("Nothing needs attention.", "thumbnail", "159") // one failed attempt is no reason
+	b.await("a narrow window labels the counts like the columns", `[...document.querySelectorAll('.work td[data-name]')].every((cell) =>
+		cell.dataset.name === cell.closest('table').rows[0].cells[cell.cellIndex].textContent.toLowerCase())`)
 	s.fail(t, "report-000", work.FailureHandler, "the printer is out of paper")
 	b.see("1 process needs attention.", "report-000", "out of paper")
 	b.picture()

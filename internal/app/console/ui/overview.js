@@ -89,7 +89,7 @@ function workTable(all, params) {
       h('th', { scope: 'row' }, h('a', { href: kindAddress(kind.kind) }, short(kind.kind, 30))),
       h('td', { class: 'bar' }, bar(kind, most), kind.unserved && h('small', {}, h('a', { href: 'workers', class: 'alarm' }, noWorker))),
       h('td', { 'data-name': 'running' }, number(kind.running)),
-      h('td', { 'data-name': 'ready' }, number(kind.ready), overdue(kind) && h('small', { class: 'alarm' }, `for ${span(now() - kind.oldest_ready_ms)}`)),
+      h('td', { 'data-name': 'queued' }, number(kind.ready), overdue(kind) && h('small', { class: 'alarm' }, `for ${span(now() - kind.oldest_ready_ms)}`)),
       h('td', { 'data-name': 'waiting' }, number(kind.waiting), kind.held_back > 0 && h('small', {}, h('a', { href: `processes?kind=${encodeURIComponent(kind.kind)}` }, `${number(kind.held_back)} throttled`))),
       h('td', { 'data-name': 'failing', class: kind.failing ? 'alarm' : undefined }, number(kind.failing)))))),
   work.length < all.length && h('p', { class: 'more' }, h('a', { href: './?kinds=all' }, `${cut ? 'The first' : 'All'} ${number(all.length)} kinds`)),

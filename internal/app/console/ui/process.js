@@ -321,7 +321,7 @@ function facts({ record, grants, moreGrants, childCount }) {
     fact('Merged submissions', record.merged && number(record.merged)),
     fact('Serial key', record.serial?.key),
     fact('Crash isolation', record.suspect && 'It has lost two leases in a row, and each worker runs one such job at a time.'),
-    fact('Queued behind', record.serial_wait && processLink(record.serial_wait.ahead)),
+    fact('Waiting behind', record.serial_wait && processLink(record.serial_wait.ahead)),
     fact('Key held by', record.serial_wait && processLink(record.serial_wait.holder)),
     fact('Priority', policy.priority),
     fact('Timeout', [policy.attempt_ms && `${span(policy.attempt_ms)} per attempt`, policy.total_ms && `${span(policy.total_ms)} in total`, policy.cleanup_ms && `${span(policy.cleanup_ms)} for cleanup`].filter(Boolean).join(', ')),
