@@ -125,7 +125,9 @@ token that does not exist is not an error.`,
 			}
 			return g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 				err := s.RevokeToken(ctx, args[0])
-				return g.term.EmitResult(map[string]string{"id": args[0]}, err, ui.Message("revoked token "+args[0]))
+				return g.term.EmitResult(struct {
+					ID string `json:"id"`
+				}{args[0]}, err, ui.Message("revoked token "+args[0]))
 			})(cmd, args)
 		},
 	}

@@ -54,7 +54,9 @@ once that time has passed.`,
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			var answer registry.AnswerInfo
 			err := s.MendClock(registry.WithAnswerInfo(ctx, &answer))
-			return g.term.EmitResult(map[string]uint64{"clock_ms": answer.ClockMs}, err, func(t *ui.Table) { t.Row("cluster clock", ui.Time(answer.ClockMs)) })
+			return g.term.EmitResult(struct {
+				ClockMs uint64 `json:"clock_ms"`
+			}{answer.ClockMs}, err, func(t *ui.Table) { t.Row("cluster clock", ui.Time(answer.ClockMs)) })
 		})(cmd, args)
 	}
 	return cmd

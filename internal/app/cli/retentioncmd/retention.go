@@ -261,7 +261,9 @@ returns, the rule deletes nothing more. It succeeds even if there is no such rul
 		}
 		return g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 			err := s.RemoveRetention(ctx, kind)
-			return g.term.EmitResult(map[string]string{"kind": kind}, err, ui.Message("no retention rule remains for "+ofKind(kind)))
+			return g.term.EmitResult(struct {
+				Kind string `json:"kind"`
+			}{kind}, err, ui.Message("no retention rule remains for "+ofKind(kind)))
 		})(cmd, args)
 	}
 	return cmd
