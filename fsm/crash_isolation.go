@@ -79,12 +79,16 @@ func (s *state) passedProbation(p *process) bool {
 	return addClamped(s.ClockMs, 0, p.lease.ClaimedAtMs) > probationMs
 }
 
-// reachesTimeout reports whether a renewal is among the last before the attempt's timeout. The lease of
-// a hung handler then expires although its worker is alive, and as a suspect the process would keep the
-// others waiting through each of its attempts. The rejected renewal would be proof, but changes nothing.
-func (s *state) reachesTimeout(p *process, ttlMs uint64) bool {
-	timeoutMs := p.common.Policy.AttemptMs
-	return timeoutMs > 0 && addClamped(p.lease.BeganMs, timeoutMs, s.LeaseTimeMs) <= min(ttlMs, timeoutMs)/2
+// clearSuspicion is called for a renewal that a timeout rejects. The lease of a hung handler will expire,
+// but its worker is alive. As a suspect, the process would keep the others waiting through each attempt.
+func (s *state) clearSuspicion(old *process) {
+	if !old.lease.Isolated {
+		return
+	}
+	p := *old
+	p.lease = new(*old.lease)
+	p.lease.Isolated, p.lease.LostBefore = false, 0
+	s.put(old, &p)
 }
 
 // workerOf identifies a worker across its kinds.

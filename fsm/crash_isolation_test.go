@@ -145,25 +145,28 @@ func TestCrashIsolationCountsTheLossesOfACleanupAnew(t *testing.T) {
 
 func TestCrashIsolation_TellsAHangFromACrash(t *testing.T) {
 	for name, test := range map[string]struct {
-		timeoutMs, renewedForMs uint64
-		claimed                 string
+		alive   bool
+		claimed string
 	}{
-		"renewed until the timeout":     {4500, 4000, "a b"},
-		"crash a TTL before it":         {6000, 4000, "a"},
-		"crash early in a short period": {500, 0, "a"},
+		"hang":  {true, "a b"},
+		"crash": {false, "a"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newLimitRig(t)
 			for _, id := range []string{"a", "b"} {
 				r.submit("mail", id)
-				r.must(&UpdateProcess{ProcessID: id, Policy: &registry.ProcessPolicy{AttemptMs: test.timeoutMs}})
+				r.must(&UpdateProcess{ProcessID: id, Policy: &registry.ProcessPolicy{AttemptMs: 500}})
 			}
 			for range 2 {
 				claims := r.wantClaimed("w", "a b")
-				for range 1 + test.renewedForMs/1000 {
-					r.must(renewal(*claims[0].Lease, 2000))
-					r.must(renewal(*claims[1].Lease, 2000))
-					r.tick(1000)
+				for _, claim := range claims {
+					r.must(renewal(*claim.Lease, 2000))
+				}
+				r.tick(1000)
+				for _, claim := range claims {
+					if test.alive && r.do(renewal(*claim.Lease, 2000)).Refusal == nil {
+						t.Fatal("the lease was renewed after the timeout")
+					}
 				}
 				r.tick(1000)
 			}

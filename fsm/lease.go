@@ -172,9 +172,6 @@ func (s *state) extendLease(p *process, ttlMs uint64) Result {
 	if s.passedProbation(p) {
 		extended.LostBefore = suspectAfter - 1 // another loss makes it a suspect again
 	}
-	if s.reachesTimeout(p, ttlMs) {
-		extended.LostBefore = 0
-	}
 	next.lease = &extended
 	return s.putLease(p, &next)
 }
@@ -208,6 +205,7 @@ func (c *RenewProcessLease) apply(s *state, _ Command) Result {
 		return refuse(registry.CodeLeaseExpired, registry.Fields{ProcessID: c.ProcessID})
 	}
 	if s.lastLease(p) {
+		s.clearSuspicion(p)
 		return refuse(registry.CodeLeaseExpired, registry.Fields{ProcessID: c.ProcessID, Field: "policy"})
 	}
 	return s.extendLease(p, c.TTLMs)

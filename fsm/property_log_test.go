@@ -150,12 +150,16 @@ func (h *harness) commit(t *rapid.T, decidedIn, committedIn uint64, commands ...
 
 // commitQuiet applies an entry on the quiet replica, with refused commands
 // left out: that the replicas stay equal says that a refusal changes nothing,
-// be it of a whole batch. Those of sessions stay, since they are kept.
+// be it of a whole batch. Those of sessions stay, since they are kept, and so
+// does a renewal after a timeout, which proves that the worker is alive.
 func (h *harness) commitQuiet(t *rapid.T, r record, e fsm.Entry, result fsm.EntryResult) {
 	if !result.Refused {
 		var applied []fsm.Command
 		for i, c := range e.Commands {
-			if got := result.Results[i]; c.Session != nil || got.Refusal == nil && !got.LifeMismatch {
+			got := result.Results[i]
+			_, renews := c.Body.(*fsm.RenewProcessLease)
+			timedOut := renews && got.Refusal != nil && got.Refusal.Fields.Field == "policy"
+			if c.Session != nil || timedOut || got.Refusal == nil && !got.LifeMismatch {
 				applied = append(applied, c)
 			}
 		}

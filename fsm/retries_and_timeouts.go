@@ -213,6 +213,10 @@ func (s *state) release(p *process) {
 	if s.tooLong(p) {
 		s.fail(p, registry.RunFailure{Code: registry.FailureAttemptTimeout})
 	}
+	if runs := p.runs(); s.Format >= 4 && p.leased() && len(runs.FailingSteps) > 0 && runs.LateCall == nil {
+		// Otherwise the next attempt would take this for an operator's release, and skip the steps' backoff.
+		p.setLateCall(new(registry.LateCall))
+	}
 	s.endLease(p, nil)
 	p.lease = nil
 }

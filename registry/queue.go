@@ -291,7 +291,8 @@ type ProcessRuns struct {
 	HandlerVersion uint32 `codec:"11,omitempty,format=4" form:"handler_version,omitempty"`
 	Lenient        bool   `codec:"12,omitempty,format=4" form:"lenient,omitempty"`
 	// LateCall is set when a late call or the lack of a confirmation wakes the job, until it is
-	// suspended again or finishes. See spec 9.14.
+	// suspended again or finishes. It is also set, and empty, after a worker has released a job that has
+	// FailingSteps. See spec 9.14.
 	LateCall *LateCall `codec:"13,omitempty,format=4" form:"late_call"`
 }
 

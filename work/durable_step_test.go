@@ -201,6 +201,22 @@ func TestStepRetry_MarksTheJobAsFailing(t *testing.T) {
 	})
 }
 
+func TestStepRetry_ShutdownDoesNotShortenTheBackoff(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		return nil, s.do(ctx, "charge", work.Retry(time.Hour, errors.New("503")))
+	}, func(s *scenario) {
+		s.suspends()
+		// Another worker has the job when it shuts down.
+		claim, err := s.r.ClaimProcessLease(s.Context(), "job", registry.LeaseOwnerIdentity{OwnerID: "other", IncarnationID: "1"}, 1000)
+		check(s.T, err)
+		completion := registry.ProcessLeaseCompletion{ProcessID: "job", LeaseToken: claim.Acquired.LeaseToken}
+		check(s.T, s.r.ReleaseForRetry(s.Context(), completion, registry.Retry{}))
+		s.suspends()
+		s.ran(2, 0)
+		s.did("charge")
+	})
+}
+
 func TestStepRetry_SignalDoesNotShortenTheBackoff(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return nil, group(ctx,

@@ -52,8 +52,4 @@ func (s *State) endProbation(p *Process) {
 	if outlived && ranMs > 60_000 || ranMs > 3_600_000 || s.descendants(p).Running > 0 {
 		p.Lease.LostBefore = min(1, p.Lease.LostBefore)
 	}
-	timeoutMs, ttlMs := p.Registration.Policy.AttemptMs, p.Lease.EndMs-s.LeaseTimeMs
-	if timeoutMs > 0 && s.LeaseTimeMs-p.Lease.BeganMs+min(ttlMs, timeoutMs)/2 >= timeoutMs {
-		p.Lease.LostBefore = 0
-	}
 }

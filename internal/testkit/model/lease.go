@@ -109,6 +109,7 @@ func (s *State) renewProcessLease(op RenewProcessLease) Answer {
 		return refuse(registry.CodeLeaseExpired, id)
 	}
 	if s.isLastLease(p) {
+		p.Lease.Isolated, p.Lease.LostBefore = false, 0
 		return refuse(registry.CodeLeaseExpired, id)
 	}
 	s.setLeaseEnd(p, op.TTLMs)
@@ -147,6 +148,9 @@ func (p *Process) isHeldUnder(c registry.ProcessLeaseCompletion) bool {
 func (s *State) release(p *Process) {
 	if s.tookTooLong(p) {
 		s.fail(p, registry.RunFailure{Code: "attempt_timeout"})
+	}
+	if s.HasVersions && s.live(p.Lease) && !p.Lease.Over && len(p.Runs.FailingSteps) > 0 && p.Runs.LateCall == nil {
+		p.Runs.LateCall = &registry.LateCall{}
 	}
 	s.endLease(p, registry.RunFailure{})
 	p.Lease = Lease{Fencing: p.Lease.Fencing}
