@@ -130,7 +130,12 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	}
 	next := plannedLife{NextLife: fsm.NextLife{ProcessID: life.ID, Revision: life.Revision, Restart: how.Restart}}
 	next.Discards = p.epochs && how.From != "" && how.From != journal.FromEnd
-	p.read(func(v fsm.View) { next.Serial = missingOverlapKey(v, life) })
+	p.read(func(v fsm.View) {
+		next.Serial = missingOverlapKey(v, life)
+		if v.Position().Format >= rules.VersionFormat {
+			next.IntactTrace = j.IntactTrace
+		}
+	})
 	for sequence, kept := range j.Events {
 		next.eventsSoFar = sequence
 		if kept {

@@ -84,6 +84,8 @@ type NextLife struct {
 	NeedsParent bool `codec:"6,omitempty,format=3"`
 	// Serial is the serial key for a process that has none, because its schedule forbids overlap.
 	Serial *registry.SerialKey `codec:"7,omitempty,format=3"`
+	// IntactTrace becomes [registry.PastLife.IntactTrace].
+	IntactTrace uint64 `codec:"8,omitempty,format=4"`
 }
 
 // Keep marks the event with the given sequence number to be carried over.
@@ -229,6 +231,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	told.Life, told.State, told.Code, told.EndedAtMs = old.life, end.State, end.AwaitOutput.Code, old.terminal.OccurredAtMs
 	told.Message = strings.Clone(rules.CutText(end.AwaitOutput.Message, registry.MaxPastLeaseMessageBytes))
 	told.ContinuedAtMs, told.KeptEvents = s.ClockMs, uint64(len(p.events))
+	told.IntactTrace = next.IntactTrace
 	if s.Format >= 3 {
 		told.Epoch = old.epoch()
 		if next.Discards || next.Restart {

@@ -566,6 +566,7 @@ func (x PastLife) encode(e *encoder) {
 	e.optU64("bulk", uint64(x.Bulk))
 	e.optU64("kept_events", uint64(x.KeptEvents))
 	e.optU64("epoch", uint64(x.Epoch))
+	e.optU64("intact_trace", uint64(x.IntactTrace))
 	e.close('}')
 }
 
@@ -583,6 +584,7 @@ func readPastLife(in source) (PastLife, error) {
 		Bulk:          o.optU64("bulk"),
 		KeptEvents:    o.optU64("kept_events"),
 		Epoch:         o.optU64("epoch"),
+		IntactTrace:   o.optU64("intact_trace"),
 	}, o.done()
 }
 

@@ -89,4 +89,7 @@ type PastLife struct {
 	// derived: the job's first generation, or the latest one started with From or Restart. It is 0
 	// if the job was continued before the cluster used storage format 3.
 	Epoch uint64 `codec:"11,omitempty,format=3" form:"epoch,omitempty"`
+	// IntactTrace is the sequence, in the next generation, of the last kept event up to which the job's
+	// trace has lost nothing. It is 0 before storage format 4. See spec 9.11.
+	IntactTrace uint64 `codec:"12,omitempty,format=4" form:"intact_trace,omitempty"`
 }

@@ -137,7 +137,7 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 }
 
 func (r *Run) loadTrace() {
-	r.journal.trace = r.journal.entries.Trace(r.keptEvents())
+	r.journal.trace = r.journal.entries.Trace(journal.LastContinue(&r.process))
 	r.journal.trace.Strict = rules.Strict(&r.process)
 }
 
@@ -241,4 +241,4 @@ func (j *runJournal) noteOwnEvent(sequence uint64) {
 }
 
 // keptEvents is how many events the job took over from its previous generation.
-func (r *Run) keptEvents() uint64 { return journal.KeptEvents(&r.process) }
+func (r *Run) keptEvents() uint64 { return journal.LastContinue(&r.process).KeptEvents }

@@ -3,6 +3,7 @@ package work_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"testing"
@@ -417,6 +418,35 @@ func TestReplayOrder_ReplayThatBeginsLateInTheAttemptKeepsTheOrder(t *testing.T)
 		s.completes("done")
 		s.logs("replay timed out", 0)
 	}, work.AttemptTimeout(10*time.Second))
+}
+
+func TestContinue_KeepsTheWinnerOfARace(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		winner, wait := race(func() {
+			_ = s.take(ctx, "a", time.Second)
+			time.Sleep(time.Second)
+		}, func() { _ = s.take(ctx, "b", 5*time.Second) })
+		defer wait()
+		return work.Do(ctx, s.run, fmt.Sprint("book-", winner), func(context.Context) (int, error) {
+			time.Sleep(10 * time.Second)
+			return winner, s.down()
+		}, work.StepAttempts(1))
+	}, func(s *scenario) {
+		s.fails("down", "503")
+		check(s.T, s.resume(registry.Continuation{}))
+		s.completes("0")
+	})
+}
+
+func TestContinue_StrictJobStaysStrict(t *testing.T) {
+	playStrict(t, renamedStep, func(s *scenario) {
+		s.suspends()
+		check(s.T, work.Cancel(s.Context(), s.r, "job", "stop"))
+		s.deployed.Store(true)
+		check(s.T, s.resume(registry.Continuation{}))
+		s.diverges(`"pay"`, `"charge"`)
+		s.did("charge")
+	})
 }
 
 func TestContinue_OnceJobRepeatsItsTimeout(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
@@ -173,7 +174,7 @@ func TestReplayOrder_CallOfAnEarlierRunDoesNotSeemSlower(t *testing.T) {
 	}, func(s *scenario) {
 		s.completes("<nil>")
 		for _, entry := range s.entries() {
-			for _, event := range entry.Events(0, nil) {
+			for _, event := range entry.Events(registry.PastLife{}, nil) {
 				if event.Type == journal.Received && event.Path == "flaky" && event.AtMs > 1000 {
 					s.Errorf("an instant step seems to have taken %d ms", event.AtMs)
 				}

@@ -2626,7 +2626,10 @@ type PastLife struct {
 	KeptEvents uint64 `protobuf:"varint,10,opt,name=kept_events,json=keptEvents,proto3" json:"kept_events,omitempty"`
 	// The epoch of the next generation, from which the idempotency keys of its steps are derived. 0
 	// if the job was continued before the cluster had format 3.
-	Epoch         uint64 `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Epoch uint64 `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// The sequence, in the next generation, of the last kept event up to which the job's trace has
+	// lost nothing. 0 before format 4.
+	IntactTrace   uint64 `protobuf:"varint,12,opt,name=intact_trace,json=intactTrace,proto3" json:"intact_trace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2734,6 +2737,13 @@ func (x *PastLife) GetKeptEvents() uint64 {
 func (x *PastLife) GetEpoch() uint64 {
 	if x != nil {
 		return x.Epoch
+	}
+	return 0
+}
+
+func (x *PastLife) GetIntactTrace() uint64 {
+	if x != nil {
+		return x.IntactTrace
 	}
 	return 0
 }
@@ -4311,7 +4321,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x19\n" +
-	"\buntil_ms\x18\x04 \x01(\x04R\auntilMs\"\xcd\x02\n" +
+	"\buntil_ms\x18\x04 \x01(\x04R\auntilMs\"\xf0\x02\n" +
 	"\bPastLife\x12\x12\n" +
 	"\x04life\x18\x01 \x01(\x04R\x04life\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\x12\x12\n" +
@@ -4325,7 +4335,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\vkept_events\x18\n" +
 	" \x01(\x04R\n" +
 	"keptEvents\x12\x14\n" +
-	"\x05epoch\x18\v \x01(\x04R\x05epoch\"\xa1\x04\n" +
+	"\x05epoch\x18\v \x01(\x04R\x05epoch\x12!\n" +
+	"\fintact_trace\x18\f \x01(\x04R\vintactTrace\"\xa1\x04\n" +
 	"\x11ProcessListFilter\x12#\n" +
 	"\n" +
 	"definition\x18\x01 \x01(\fH\x00R\n" +

@@ -1990,6 +1990,7 @@ func fillPastLife(out *pb.PastLife, in *registry.PastLife) {
 	out.Bulk = in.Bulk
 	out.KeptEvents = in.KeptEvents
 	out.Epoch = in.Epoch
+	out.IntactTrace = in.IntactTrace
 }
 
 func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
@@ -2008,6 +2009,7 @@ func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
 		Bulk:          m.Bulk,
 		KeptEvents:    m.KeptEvents,
 		Epoch:         m.Epoch,
+		IntactTrace:   m.IntactTrace,
 	}
 }
 

@@ -67,7 +67,7 @@ func traceOf(job *registry.ProcessRecord, e *journal.Entry, whole func() (*journ
 	if e == nil {
 		return nil, nil
 	}
-	events := e.Events(journal.KeptEvents(job), func() (j *journal.Journal) {
+	events := e.Events(journal.LastContinue(job), func() (j *journal.Journal) {
 		j, err = whole()
 		return j
 	})

@@ -41,6 +41,8 @@ type Plan struct {
 	// Spawned are the children whose spawn is kept, and Replaced the attached ones whose spawn is not.
 	Spawned  []SpawnedChild
 	Replaced []string
+	// IntactTrace is the value for [registry.PastLife.IntactTrace].
+	IntactTrace uint64
 
 	events []plannedEvent
 	// stoppedAt is the sequence of the request with which the job was canceled for its parent, or 0.
@@ -111,10 +113,30 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 	plain := how.From == "" && !how.Restart
 	p.discardChildFailures(nowMs, children, plain)
 	if plain && p.Unsafe == nil {
-		p.Unsafe = p.findCleanup(KeptEvents(job))
+		p.Unsafe = p.findCleanup(LastContinue(job).KeptEvents)
 	}
 	p.sortSpawned()
+	p.IntactTrace = p.intactTrace(LastContinue(job))
 	return p
+}
+
+// intactTrace returns how far the kept trace is one that a crash could have left. Beyond that, the
+// handler may have acted on an outcome or a cancellation that it will not get again.
+func (p *Plan) intactTrace(previous registry.PastLife) (sequence uint64) {
+	cancels := func(event Event) bool { return event.Type == Canceled }
+	for i, event := range p.events {
+		if event.discarded {
+			break
+		}
+		if len(event.Entry.Trace) == 0 {
+			continue
+		}
+		if event.Entry.followsGap(previous) || slices.ContainsFunc(event.Entry.events(), cancels) {
+			break
+		}
+		sequence = uint64(i + 1)
+	}
+	return sequence
 }
 
 // findCleanup returns nil unless the job has begun to clean up. Even a step that failed may have undone

@@ -126,3 +126,27 @@ func TestContinueWithTraceNotes(t *testing.T) {
 		}
 	})
 }
+
+func TestContinue_FindsTheIntactTrace(t *testing.T) {
+	failure := Entry{Kind: KindFailure, Path: "book", Error: down}
+	for name, test := range map[string]struct {
+		second   Entry
+		previous registry.PastLife
+		want     uint64
+	}{
+		"nothing is discarded":           {chargeStep, registry.PastLife{}, 3},
+		"a failure is discarded":         {failure, registry.PastLife{}, 1},
+		"the handler was canceled":       {traceNote("x"), registry.PastLife{}, 1},
+		"an earlier continue left a gap": {traceNote("r book"), registry.PastLife{KeptEvents: 2, IntactTrace: 1}, 1},
+		"an earlier continue left none":  {chargeStep, registry.PastLife{KeptEvents: 2, IntactTrace: 1}, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			job := failedOf("book")
+			job.PastLives = []registry.PastLife{test.previous}
+			p := planOf(t, job, registry.Continuation{}, traceNote("c book"), test.second, traceNote("c ship"))
+			if p.IntactTrace != test.want {
+				t.Errorf("it is intact up to event %d, want %d", p.IntactTrace, test.want)
+			}
+		})
+	}
+}

@@ -40,12 +40,12 @@ func MissingEventTypes(record *registry.ProcessRecord) (missing []registry.Proce
 	return missing
 }
 
-// KeptEvents returns how many events a job took over from its previous generation.
-func KeptEvents(job *registry.ProcessRecord) uint64 {
+// LastContinue returns what a job took over from its previous generation, or the zero value.
+func LastContinue(job *registry.ProcessRecord) registry.PastLife {
 	if lives := job.PastLives; len(lives) > 0 {
-		return lives[len(lives)-1].KeptEvents
+		return lives[len(lives)-1]
 	}
-	return 0
+	return registry.PastLife{}
 }
 
 // Input returns the caller-supplied payload of an input.

@@ -1,5 +1,7 @@
 package journal
 
+import "github.com/holdfast-registry/holdfast/registry"
+
 // Trace is what the functions of a job have done, in all attempts so far. Spec 9.11.
 type Trace struct {
 	// Strict is set for a strict job. Spec 9.13.
@@ -34,11 +36,11 @@ type eventKey struct {
 	Path
 }
 
-// Trace returns the trace that is stored in the entries. kept is as for [Entry.Events].
-func (j *Journal) Trace(kept uint64) *Trace {
+// Trace returns the trace that is stored in the entries. continued is as for [Entry.Events].
+func (j *Journal) Trace(continued registry.PastLife) *Trace {
 	t := &Trace{functions: make(map[Path]*history)}
 	for _, entry := range j.traced {
-		for _, event := range entry.Events(kept, func() *Journal { return j }) {
+		for _, event := range entry.Events(continued, func() *Journal { return j }) {
 			t.add(event)
 		}
 	}

@@ -113,15 +113,20 @@ func (e *Entry) events() (events []Event) {
 	return events
 }
 
-// Events returns an entry's part of the trace. kept is the number of events that the job took over
-// from its previous generation, and whole is called only for an entry among those.
-func (e *Entry) Events(kept uint64, whole func() *Journal) []Event {
-	if len(e.Trace) == 0 || e.Sequence > kept {
+// followsGap reports whether a continue has kept the entry, but not all that led to it.
+func (e *Entry) followsGap(continued registry.PastLife) bool {
+	return continued.IntactTrace < e.Sequence && e.Sequence <= continued.KeptEvents
+}
+
+// Events returns an entry's part of the trace. continued is the job's [LastContinue], and whole is
+// called only for an entry that it has kept.
+func (e *Entry) Events(continued registry.PastLife, whole func() *Journal) []Event {
+	if len(e.Trace) == 0 || !e.followsGap(continued) {
 		return e.events()
 	}
 	j := whole()
 	retained := func(entries ...*Entry) bool {
-		return slices.ContainsFunc(entries, func(e *Entry) bool { return e != nil && e.Sequence <= kept })
+		return slices.ContainsFunc(entries, func(e *Entry) bool { return e != nil && e.Sequence <= continued.KeptEvents })
 	}
 	events, proceeded := e.events(), false
 	for i, event := range slices.Backward(events) {

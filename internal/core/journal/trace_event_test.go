@@ -26,7 +26,7 @@ func stored(t *testing.T, entries ...*Entry) (events []registry.ProcessEvent) {
 
 func eventsOf(j *Journal, kept uint64) (events []Event) {
 	for _, entry := range j.traced {
-		events = append(events, entry.Events(kept, func() *Journal { return j })...)
+		events = append(events, entry.Events(registry.PastLife{KeptEvents: kept}, func() *Journal { return j })...)
 	}
 	return events
 }
@@ -68,7 +68,7 @@ func TestAttach_StoresEveryEventInOrder(t *testing.T) {
 	}
 }
 
-func TestEvents_ContinueRetainsOnlyThoseOfRetainedEntries(t *testing.T) {
+func TestEvents_AfterAGapAreOnlyThoseOfRetainedEntries(t *testing.T) {
 	kept := &Entry{Kind: KindResult, Path: "a", Value: registry.JSON("1"), Trace: []string{"c", "c b", "r b", "x", "r"}}
 	again := &Entry{Kind: KindResult, Path: "b", Value: registry.JSON("2"), Trace: []string{"c"}}
 	want := []Event{{Type: Called, Path: "a"}, {Type: Received, Path: "a"}, {Type: Retried}, {Type: Called, Path: "b"}}
@@ -96,7 +96,7 @@ func FuzzTrace(f *testing.F) {
 	f.Fuzz(func(t *testing.T, items string) {
 		j := New()
 		j.Add(&Entry{Kind: KindResult, Path: "own", Sequence: 1, Trace: strings.Split(items, "\n")})
-		trace := j.Trace(0)
+		trace := j.Trace(registry.PastLife{})
 		trace.Prelude(j)
 		for step := range trace.functions {
 			order := trace.Order(step)
