@@ -49,7 +49,7 @@ func All() []Mutant {
 		{
 			Name: "sessions_snapshot", Breaks: "snapshots omit client sessions",
 			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `s.sessions.Scan(`, New: `if true { return }; s.sessions.Scan(`}},
-			Run:   Run{"mixed", "snapshot,kill", 10 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays}},
+			Run:   Run{"mixed", "snapshot,restart", 10 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays}},
 		},
 		{
 			Name: "transfer_atomic", Breaks: "a rejected transfer moves the grants before the missing one",
