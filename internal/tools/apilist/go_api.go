@@ -205,7 +205,8 @@ func (n *namer) text(t types.Type) string {
 		}
 		return p.Name()
 	})
-	parsed, err := parser.ParseExpr(text)
+	// The compiler names the results of a function that returns from a loop over an iterator.
+	parsed, err := parser.ParseExpr(strings.ReplaceAll(text, "#rv", "rv"))
 	if err != nil {
 		return text
 	}

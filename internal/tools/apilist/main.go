@@ -28,7 +28,11 @@ var lists = []list{
 	{"go.txt", func() ([]string, error) {
 		return exportedNames(present("./client/...", "./embedded/...", "./registry/...", "./work/...")...)
 	}},
-	{"go-inside.txt", func() ([]string, error) { return exportedNames("./cluster", "./decide", "./fsm", "./transport") }},
+	{"go-inside.txt", func() ([]string, error) {
+		// buf checks transport/pb.
+		return exportedNames(present("./cluster", "./cluster/wal", "./decide", "./fsm", "./transport",
+			"./transport/httpapi", "./transport/pipeline", "./transport/wire/...")...)
+	}},
 	{"commands.txt", commandLines},
 	{"settings.txt", settingLines},
 	{"http.txt", httpLines},
