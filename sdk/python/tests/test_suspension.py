@@ -1,7 +1,9 @@
 """Provisional suspension: a handler whose branches may still be running gives up its slot."""
 
 import asyncio
+import contextlib
 import dataclasses
+import itertools
 import json
 import threading
 
@@ -10,6 +12,7 @@ from support import error, eventually, forever, proxy, running
 
 from holdfast_sdk import Holdfast, SyncRun, _leftovers
 from holdfast_sdk._delays import Delays
+from holdfast_sdk._extensions import Extensions
 
 
 @pytest.fixture(autouse=True)
@@ -289,3 +292,48 @@ def test_a_worker_with_versions_waits_for_the_upgrade_of_a_node(cluster, kind):
         with running(app):
             assert app.sync.result(app.sync.submit(job, None), timeout=10) == 3
     assert rejected == ["PollJobs"] * 2
+
+
+@pytest.mark.parametrize(("version", "workers"), [(None, 1), (1, 2)])
+def test_a_slow_branch_makes_its_call_although_another_keeps_waking_the_job(
+    cluster, kind, step, effects, version, workers
+):
+    client = Holdfast(cluster.urls)
+
+    def wake(method, _, response):
+        if method == "AdvanceJobs" and b'"suspended"' in response:
+            client.sync.signal(submitted, "tick", True)
+
+    async def job(run, _):
+        async def poll():
+            for number in itertools.count():
+                with run.scope(str(number)):
+                    await run.wait_for("tick", bool)
+
+        polling = asyncio.create_task(poll())
+        await asyncio.sleep(0.2)
+        await step(run, "mail")
+        polling.cancel()
+
+    submitted = client.sync.submit(kind, None)
+    with proxy(cluster.urls[0], tamper=wake) as url, contextlib.ExitStack() as stack:
+        app = Holdfast(url)
+        app.job(kind, version=version)(job)
+        for _ in range(workers):
+            stack.enter_context(running(app))
+        client.sync.result(submitted, timeout=10)
+    assert effects == ["mail"]
+
+
+def test_extensions_double_and_leave_slots_for_other_jobs():
+    extensions = Extensions(slots=2)
+    granted = []
+    for _ in range(9):
+        extensions.end_attempt("a", has_branches=True)
+        extensions.earn("a", 1)
+        extensions.earn("b", 1)
+        granted.append(extensions.begin_attempt("a"))
+    assert granted == [0, 0, 3, 0, 0, 0, 0, 0, 6]
+    assert extensions.begin_attempt("b") == 0
+    extensions.end_attempt("a", has_branches=False)
+    assert extensions.begin_attempt("b") == 9

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 from . import _io
 from ._attempt import Attempt
 from ._errors import ClusterError
+from ._extensions import Extensions
 from ._io import log, now
 from ._suspension import STOPPED
 from ._transport import Transport
@@ -42,8 +43,8 @@ class _Job(NamedTuple):
 
 
 class Leftovers:
-    def __init__(self, transport: Transport) -> None:
-        self._transport = transport
+    def __init__(self, transport: Transport, extensions: Extensions) -> None:
+        self._transport, self._extensions = transport, extensions
         self._attempts: dict[str, Attempt] = {}
         self._displaced: dict[str, tuple[_Job, asyncio.TimerHandle]] = {}
         self._handlers: dict[str, asyncio.Task[None]] = {}
@@ -75,6 +76,9 @@ class Leftovers:
         """Stops what is left of a job's handler, and does not wake the job."""
         if attempt := self._attempts.pop(job_id, None):
             attempt.stop()
+            if not attempt.suspension.stops:  # otherwise its time already doubles, without a slot
+                lingered = now() - attempt.suspension.suspended_at
+                self._extensions.earn(job_id, attempt.delays.grace + lingered)
         if job_id in self._displaced:
             _, timer = self._displaced.pop(job_id)
             timer.cancel()

@@ -49,6 +49,9 @@ class Suspension:
         self._pauses = self._expected is not None
         """Its branches pause between calls, and each replay would repeat all earlier pauses."""
         self._calls_at_request: int | None = None
+        self.extension = 0.0
+        """For how many seconds of its run the handler is not suspended provisionally."""
+        self.suspended_at = 0.0
         self.confirming = False
         """The worker has sent a confirmation, so the job may no longer wake by itself."""
         self.late: Message | None = None
@@ -105,6 +108,8 @@ class Suspension:
             return None
         if now() < max(self._seen[1] + attempt.delays.grace, self._expected_until()):
             return None
+        if now() < min(attempt.root.began + self.extension, attempt.deadline_for(attempt.began)):
+            return None
         return "provisional"
 
     def _loses_work(self) -> bool:
@@ -128,6 +133,7 @@ class Suspension:
         provisional, self._attempt.may_linger = self._attempt.may_linger, False
         if calls is None or not suspended:
             return
+        self.suspended_at = now()
         if step := self._attempt.tasks.busy_step():
             self._attempt.kind.warn_of_busy_step(step)
         if not self._attempt.traced:

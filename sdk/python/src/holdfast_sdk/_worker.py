@@ -17,6 +17,7 @@ from ._batch import Batcher
 from ._delays import Delays
 from ._errors import ClusterError, ProxyError, truncate
 from ._exits import guard_callbacks, pass_to_host
+from ._extensions import Extensions
 from ._hung import HungHandlers
 from ._io import log
 from ._kinds import Kind
@@ -135,7 +136,8 @@ class Worker:
         ]
         self._transport = self._app._transport
         self._leases = Leases(self._transport, worker, versions, self._ttl)
-        self._leftovers = Leftovers(self._transport)
+        self._extensions = Extensions(self._concurrency)
+        self._leftovers = Leftovers(self._transport, self._extensions)
         self._advances = Batcher(self._transport, "AdvanceJobs", self._ttl)
         self._finishes = Batcher(self._transport, "FinishJobs", self._ttl)
         self._sender = OutputSender(self._transport, self._ttl)
@@ -203,6 +205,7 @@ class Worker:
                 self._kinds[lease.job["kind"]],
                 self._delays,
             )
+            attempt.suspension.extension = self._extensions.begin_attempt(lease.job_id)
             task = asyncio.create_task(self._work(attempt))
             self._attempts[task] = attempt
             self._hung.watch(attempt)
@@ -216,7 +219,9 @@ class Worker:
         attempt = self._attempts.pop(task)
         self._leases.forget(attempt.lease)
         self._hung.forget(attempt)
-        if attempt.lingering or attempt.suspension.late:
+        has_branches = attempt.lingering or attempt.suspension.late is not None
+        self._extensions.end_attempt(attempt.lease.job_id, has_branches)
+        if has_branches:
             self._leftovers.adopt(attempt)
             if any(each.lease.job_id == attempt.lease.job_id for each in self._attempts.values()):
                 attempt.stop()  # the job has been woken already
