@@ -245,3 +245,76 @@ def test_race_whose_loser_is_awaited_again_can_be_replayed(
 
     result(job)
     assert sorted(effects) == ["notify a", "notify b", "notify c"]
+
+
+@both_modes
+@pytest.mark.parametrize("loser", ["step", "thread", "signal"])
+def test_race_whose_loser_gets_an_outcome_does_not_repeat_a_running_step(
+    app, kind, result, step, effects, replay_once, version, loser
+):
+    @app.job(kind, version=version)
+    async def job(run, _):
+        notified, won, canceled = asyncio.Event(), asyncio.Event(), threading.Event()
+
+        async def upload():
+            effects.append("upload")
+            await notified.wait()
+
+        async def win():
+            await timer
+            won.set()
+
+        async def lose():
+            if loser == "signal":
+                await run.wait_for("late", bool)
+            else:
+                await run.step("late", won.wait if loser == "step" else lambda: canceled.wait(20))
+
+        uploading = asyncio.create_task(run.step("upload", upload))
+        timer = run.timer("early", 0.001)
+        await run.sleep("until it is due", 0.003)
+        await run.step("send", app.signal, run.job_id, "late", True)
+        _, tasks = await first(win(), lose())
+        tasks[1].cancel()
+        canceled.set()
+        await asyncio.wait(tasks)
+        await step(run, "notify")
+        notified.set()
+        await uploading
+        await replay_once(run)
+
+    result(job)
+    assert effects == ["upload", "notify"]
+
+
+def test_timeout_at_the_end_of_another_branch_is_not_taken_for_a_race(
+    app, kind, result, step, effects
+):
+    started, over = threading.Event(), threading.Event()
+
+    def card():
+        started.set()
+        return over.wait(20)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        paid = asyncio.Event()
+
+        async def pay():
+            try:
+                await run.step("card", card)
+            except asyncio.CancelledError:
+                await step(run, "wallet")
+            paid.set()
+
+        async def check():
+            await run.step("check", started.wait)
+            if not over.is_set():
+                paying.cancel()
+            over.set()
+
+        paying = asyncio.create_task(pay())
+        await asyncio.gather(run.step("upload", paid.wait), paying, check())
+
+    result(job)
+    assert effects == []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from ._batch import Batcher
 from ._errors import ClusterError, ProxyError, truncate
@@ -60,6 +60,8 @@ class Advancer:
         """A proxy has refused a request, so records and waits no longer share one."""
         self._news = asyncio.Event()
         self._sender: asyncio.Task[None] | None = None
+        self.losers: dict[str, list[asyncio.Task[Any]]] = {}
+        """The `CallState.losers` of the calls that were given up, by path."""
         self.spawners: set[Frame] = set()
         """The functions that have queued a spawn beside a call that they may have canceled."""
 
@@ -225,11 +227,23 @@ class Advancer:
         attempt = self._attempt
         if attempt.lease.job["confirm_start"]:  # it has no replay
             return False
+        if self.avoids_restart() and all(map(self._has_lost_race, overtaken)):
+            return False
         # A cleanup has to learn of the results, and a wait may be awaited again.
         steps = all(attempt.journal.calls[path].get("type") == "step" for path in overtaken)
         repeatable = steps and attempt.traced and not attempt.cancel_requested
         unwinding = any(frame.interrupted for frame in attempt.frames())
         return not repeatable or (overtaken == given_up and not unwinding)
+
+    def avoids_restart(self) -> bool:
+        """Reports whether a restart would repeat a step, and a replay can do without one."""
+        attempt = self._attempt
+        return attempt.traced and not attempt.cancel_requested and attempt.step_in_flight()
+
+    def _has_lost_race(self, path: str) -> bool:
+        """A restart would only cancel such a call again. A task with a timeout lives on instead."""
+        is_child = self._attempt.journal.calls[path].get("type") == "child"
+        return not is_child and any(task.cancelled() for task in self.losers.get(path, ()))
 
     def _discard(self, unwanted: Callable[[Message], bool]) -> None:
         queue, self._queue = self._queue, deque()

@@ -247,6 +247,7 @@ class Attempt(AttemptState):
         carries on meanwhile must not keep a retry from running the step.
         """
         frame = call.where.frame
+        self.ordering.note_canceled(call)
         if not self.obstacle(call.where):  # a canceled job may have to enter it again
             frame.unnoted[call.path] = frame.event("gave_up", end_path(call.path))
 

@@ -1,13 +1,14 @@
 """Which task has started which, and who waits for it.
 
 asyncio does not say that a timeout has fired, or what it was meant for. These are the signs of one.
-They only ever restart a handler, and never choose its path.
+They only ever decide whether a handler restarts, and never choose its path.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Iterator
+from itertools import pairwise
 from typing import Any, NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -61,6 +62,15 @@ class Branches:
         """Reports whether the current task, or its thread, may have started a branch."""
         current = asyncio.current_task()
         return current in self._on_main_thread or any(t is current for t in self._lineage(branch))
+
+    def rivals(self, winner: Task | None, branch: Task | None) -> list[Task]:
+        """Returns the tasks of a branch whose creators have just learned of a winner's outcome."""
+        informed = set()
+        for task in self._lineage(winner):
+            informed.add(task)
+            if not task.done():
+                break
+        return [task for task, creator in pairwise(self._lineage(branch)) if creator in informed]
 
     # Timeouts of the first run.
 

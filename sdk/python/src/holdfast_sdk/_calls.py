@@ -121,8 +121,6 @@ class Call(CallState):
         """The latest run of a step's function, until its outcome is no longer needed."""
         self._latest_failure = attempt.journal.latest_failure
         self._over = False
-        self._outrun = False
-        """It was canceled while its outcome was queued, after another had been delivered."""
 
     def __enter__(self) -> Self:
         attempt, frame = self.attempt, self.where.frame
@@ -162,7 +160,9 @@ class Call(CallState):
             attempt.restarts.note_strike(self)
         # asyncio gives no reason. Unless another call has failed, assume a timeout.
         deadline = not obstacle and self._latest_failure == attempt.journal.latest_failure
+        attempt.ordering.note_canceled(self)
         if self.recordable and not self.was_done and not self._stays_lost():
+            attempt.advancer.losers[self.path] = self.losers or []
             give_up(attempt, where, self.path, deadline, self.overlapped)
             return
         if not self.recordable or attempt.journal.interrupted(self.path):
@@ -171,16 +171,15 @@ class Call(CallState):
         frame.unnoted[self.path] = event
 
     def _stays_lost(self) -> bool:
-        """Reports whether the loser of a race is given up as in a replay, only in the trace.
+        """Reports whether a child that has lost a race is given up only in the trace.
 
-        Its interruption would restart the handler, and so repeat the steps that are running.
+        The advancer decides that for other calls, which is too late for the path of the next wait.
         """
         attempt = self.attempt
-        if not self._outrun or not attempt.traced or attempt.cancel_requested:
+        if not self.losers or not attempt.journal.done(self.path):
             return False
-        # If a timeout was the cause after all, only a restart delivers what a wait has consumed.
-        call_type = attempt.journal.calls.get(self.path, {}).get("type")
-        return call_type in ("step", "timer", "child") and attempt.step_in_flight()
+        is_child = attempt.journal.calls[self.path].get("type") == "child"
+        return is_child and attempt.advancer.avoids_restart()
 
     async def begin(self) -> None:
         """Precedes a step, question or version marker."""
@@ -254,7 +253,6 @@ class Call(CallState):
 
     def _note_outcome(self) -> None:
         attempt, replay, frame = self.attempt, self.attempt.replay, self.where.frame
-        frame.outcomes_delivered += 1
         given_up = False
         if frame.order.replays:
             frame.delivered_at = now()
@@ -279,11 +277,9 @@ class Call(CallState):
         attempt, where = self.attempt, self.where
         if self.was_done:
             self.audience = attempt.tasks.branches.audience(self.task)
-        delivered = where.frame.outcomes_delivered
         try:
             await attempt.ordering.turn(self, entry, downloads.values())
         except asyncio.CancelledError:
-            self._outrun = where.frame.outcomes_delivered > delivered
             replayable = not attempt.lease.job["confirm_start"]
             if attempt.ordering.stalled and replayable and not attempt.obstacle(where):
                 # A timeout has struck only because of a download, and would change the replay.

@@ -50,7 +50,6 @@ class Frame:
     calls: int = 0
     """How many of its calls have not returned."""
     calls_made: int = 0
-    outcomes_delivered: int = 0
     given_up: dict[str, Message] = field(default_factory=dict)
     """The interruptions to record if the function carries on."""
     abandoned: set[str] = field(default_factory=set)
@@ -187,6 +186,8 @@ class CallState:
         """How long the instant mode waits for the handler to give it up again."""
         self.due_since: float | None = None
         """When the events before its `gave_up` had all happened."""
+        self.losers: list[asyncio.Task[Any]] | None = None
+        """Once it is canceled: those of its tasks that may have just lost a race."""
         self.dawdled = False
         self.races = False
         """Its turn goes by its time of readiness, because a select has recorded it out of order."""

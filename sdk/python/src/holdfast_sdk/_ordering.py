@@ -46,6 +46,8 @@ class Ordering:
         self._dispatcher: asyncio.Task[None] | None = None
         self._news: asyncio.Event
         """It exists while the dispatcher does."""
+        self._winner: asyncio.Task[Any] | None = None
+        """The task that has got the latest outcome, until the others have reacted to that."""
         self.busy = False
         """An outcome may be about to be delivered."""
         self.stalled = False
@@ -63,6 +65,10 @@ class Ordering:
     def calls(self) -> Iterator[CallState]:
         """Yields the calls whose outcomes have not been delivered."""
         return (turn.call for turn in self._turns if not turn.come.done())
+
+    def note_canceled(self, call: CallState) -> None:
+        if call.losers is None:
+            call.losers = self._attempt.tasks.branches.rivals(self._winner, call.task)
 
     def reconsider(self) -> None:
         if self._dispatcher:
@@ -128,6 +134,7 @@ class Ordering:
         while self._turns or self._gates or attempt.cancel_withheld:
             # The task that got the previous outcome may now reach an earlier one, or cancel others.
             await attempt.tasks.settle()
+            self._winner = None
             self._news.clear()
             until = min(attempt.review_cancellation(), self._deliver())
             if until == math.inf:  # nothing waits for a time, so the lists are empty
@@ -155,6 +162,7 @@ class Ordering:
                 return delayed
             else:
                 turn.come.set_result(None)
+                self._winner = turn.call.task
                 return math.inf
         self.busy = False
         return min(until, self._open_gates())
