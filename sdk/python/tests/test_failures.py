@@ -1,5 +1,6 @@
 """Whatever a function raises is recorded as its failure."""
 
+import asyncio
 import dataclasses
 
 import pytest
@@ -73,3 +74,16 @@ def test_step_timeout_does_not_retry_a_permanent_error(app, kind, result):
 
     with pytest.raises(JobFailedError, match="declined"):
         result(job)
+
+
+def test_failure_with_the_code_interrupted_is_no_interruption(app, kind, result, replay_once):
+    child = app.job(f"{kind}-child")(lambda run, _: throw(PermanentError("interrupted")))
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        calls = run.step("call", throw, PermanentError("interrupted")), run.spawn("c", child, None)
+        errors = await asyncio.gather(*calls, return_exceptions=True)
+        await replay_once(run)
+        return [type(error).__name__ for error in errors]
+
+    assert result(job) == ["StepError"] * 2

@@ -54,7 +54,7 @@ def idempotency_key(job_id: str, epoch: int, path: str) -> str:
 
 
 def is_interruption(call: Message) -> bool:
-    return bool(call.get("error", {}).get("code") == "interrupted")
+    return "interruption" in call
 
 
 class Journal:
@@ -75,6 +75,9 @@ class Journal:
         path = news["path"]
         call = self.calls.setdefault(path, {})
         call.update(news)
+        # Any failure can have the code "interrupted", but only an interruption has no type.
+        if "error" in news and "type" not in news:
+            call["interruption"] = True
         parent = path.rpartition("/")[0]
         while parent and parent not in self.parents:
             self.parents.add(parent)
