@@ -2,8 +2,10 @@
 
 import asyncio
 import dataclasses
+from typing import Annotated
 
 import pytest
+from pydantic import AfterValidator
 from support import eventually
 
 from holdfast_sdk import Backoff, JobFailedError, PermanentError, RetryableError, Snooze, StepError
@@ -17,6 +19,11 @@ class EmptyError(Exception):
 class ResponseError(Exception):
     def __getattr__(self, name):
         return {"status": 500}[name]
+
+
+class UnprintableError(Exception):
+    def __str__(self):
+        raise AttributeError
 
 
 @dataclasses.dataclass
@@ -35,6 +42,8 @@ def throw(error):
         (ResponseError, "handler_failed", 2),
         (lambda: DeclinedError("visa"), "handler_failed", 1),
         (lambda: RetryableError("busy", after="120"), "busy", 2),
+        (UnprintableError, "handler_failed", 2),
+        (lambda: PermanentError("declined", UnprintableError()), "declined", 1),
         (lambda: Snooze(None), "handler_failed", 2),
     ],
 )
@@ -87,3 +96,12 @@ def test_failure_with_the_code_interrupted_is_no_interruption(app, kind, result,
         return [type(error).__name__ for error in errors]
 
     assert result(job) == ["StepError"] * 2
+
+
+def test_input_whose_validator_raises_an_unprintable_error_fails_the_job(app, kind, result):
+    @app.job(kind)
+    async def job(run, _: Annotated[int, AfterValidator(lambda _: throw(UnprintableError()))]):
+        pass
+
+    with pytest.raises(JobFailedError, match="UnprintableError"):
+        result(kind, 1, attempts=1)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from ._batch import Batcher
-from ._errors import ClusterError, ProxyError, truncate
+from ._errors import ClusterError, ProxyError, text_of, truncate
 from ._frames import Frame
 from ._io import log, now
 from ._replay import Replay
@@ -355,6 +355,6 @@ class Advancer:
                 try:
                     decode(offer["value"], waiter.types[member])
                 except BaseException as error:  # a validator may raise anything
-                    verdict["rejection"] = truncate(f"cannot decode the value: {error}")
+                    verdict["rejection"] = truncate(f"cannot decode the value: {text_of(error)}")
                 self._recheck_at = 0
                 return

@@ -9,7 +9,7 @@ from typing_extensions import Self
 
 from . import _dropped, _transactions
 from ._attempt import Attempt
-from ._errors import InterruptedStepError, StepError
+from ._errors import InterruptedStepError, StepError, text_of
 from ._foreign_calls import identify
 from ._frames import CallState, Frame, Position
 from ._io import now
@@ -297,7 +297,7 @@ class Call(CallState):
             return decode(data, annotation, self.attempt.journal.hints(path).get("python"))
         except Exception as error:
             message = f"the recorded value of {path!r} does not fit its type, so correct the type"
-            self.attempt.abort(self.where, "step_changed", f"{message}: {error}")
+            self.attempt.abort(self.where, "step_changed", f"{message}: {text_of(error)}")
 
 
 def error_of(attempt: Attempt, path: str) -> StepError:

@@ -108,7 +108,7 @@ class SignalTimeoutError(PermanentError, AnyTimeoutError):
 def failure_of(error: BaseException) -> Message:
     """Returns the JobFailure for an exception. The outermost error with a code decides."""
     chain = list(_chain(error, set()))
-    code, message = "handler_failed", f"{type(error).__name__}: {_text(error)}"
+    code, message = "handler_failed", f"{type(error).__name__}: {text_of(error)}"
     causes = [path for link in chain if isinstance(link, StepError) for path in link._causes]
     failure: Message = {"causes": list(dict.fromkeys(causes))[:_MAX_CAUSES]}
     for link in chain:
@@ -119,15 +119,15 @@ def failure_of(error: BaseException) -> Message:
             # A subclass, such as a dataclass, may not have called the constructor.
             code = getattr(link, "code", code)
             if isinstance(link, StepError):
-                message = str(link) if link is error else f"{message}: {link}"
+                message = text_of(link) if link is error else f"{message}: {text_of(link)}"
             else:
-                cause = "" if link.__cause__ is None else _text(link.__cause__)
+                cause = "" if link.__cause__ is None else text_of(link.__cause__)
                 message = getattr(link, "message", type(link).__name__) or cause
             failure["final"] = isinstance(link, PermanentError)
             if isinstance(link, RetryableError):
                 failure.update(_retry_after(link, "after"))
             break
-    return failure | {"code": truncate(str(code)), "message": truncate(str(message))}
+    return failure | {"code": truncate(text_of(code)), "message": truncate(text_of(message))}
 
 
 def _retry_after(error: BaseException, attribute: str) -> Message:
@@ -169,7 +169,7 @@ def drop_tracebacks(error: BaseException) -> None:
         BaseException.with_traceback(link, None)  # a frozen dataclass would reject an assignment
 
 
-def _text(error: BaseException) -> str:
+def text_of(error: object) -> str:
     try:
         return str(error)
     except Exception:

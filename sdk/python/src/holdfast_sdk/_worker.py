@@ -15,7 +15,7 @@ from ._app import Holdfast
 from ._attempt import Attempt, is_async
 from ._batch import Batcher
 from ._delays import Delays
-from ._errors import ClusterError, ProxyError, truncate
+from ._errors import ClusterError, ProxyError, text_of, truncate
 from ._exits import guard_callbacks, pass_to_host
 from ._extensions import Extensions
 from ._hung import HungHandlers
@@ -351,7 +351,7 @@ def _refused(lease: Lease, error: ProxyError) -> Message:
 
 def _crash(lease: Lease, error: BaseException) -> Message:
     log.error("job %s: failed to run the attempt", lease.job_id, exc_info=error)
-    return {"failure": {"message": truncate(f"{type(error).__name__}: {error}")}}
+    return {"failure": {"message": truncate(f"{type(error).__name__}: {text_of(error)}")}}
 
 
 def _note(operation: Operation, outcome: Message, status: Message) -> None:
