@@ -2,6 +2,7 @@
 
 import asyncio
 import dataclasses
+import math
 from typing import Annotated
 
 import pytest
@@ -105,3 +106,29 @@ def test_input_whose_validator_raises_an_unprintable_error_fails_the_job(app, ki
 
     with pytest.raises(JobFailedError, match="UnprintableError"):
         result(kind, 1, attempts=1)
+
+
+@pytest.mark.parametrize(
+    ("version", "options", "outcome", "runs"),
+    [
+        (1, {"backoff": 5}, "TypeError", 0),
+        (None, {"backoff": 5}, "charged", 2),
+        (1, {"attempts": math.inf}, "charged", 2),
+    ],
+)
+def test_retry_options_do_not_fail_after_the_step_has_run(
+    app, kind, result, effects, version, options, outcome, runs
+):
+    def charge():
+        effects.append("charge")
+        return "charged" if len(effects) > 1 else throw(ConnectionError())
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        try:
+            return await run.step("charge", charge, **options)
+        except Exception as error:
+            return type(error).__name__
+
+    assert result(job, backoff=Backoff(0.001)) == outcome
+    assert len(effects) == runs

@@ -53,6 +53,9 @@ class Kind:
             step,
         )
 
+    def warn_of_invalid_backoff(self, error: Exception) -> None:
+        self._warn_once("a step of kind %r uses the job's backoff instead of its own: %s", error)
+
     def _warn_once(self, message: str, *args: object) -> None:
         if message not in self._warned:
             self._warned.add(message)

@@ -98,6 +98,8 @@ def check_options(options: Mapping[str, object], known: Any) -> None:
 
 
 def backoff_message(backoff: Backoff) -> Message:
+    if not hasattr(backoff, "first"):
+        raise TypeError(f"backoff must be a Backoff, such as Backoff(first=5), not {backoff!r}")
     return {
         "first_ms": milliseconds(backoff.first),
         "factor_percent": round(backoff.factor * 100),

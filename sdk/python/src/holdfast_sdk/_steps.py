@@ -1,6 +1,7 @@
 """Steps, and the calls that are built on them or recorded like them."""
 
 import asyncio
+import math
 from collections.abc import Callable
 from typing import Any
 
@@ -40,6 +41,7 @@ async def step(
 ) -> Any:
     """`hints` are stored beside the result, if the cluster can store them."""
     check_options(options, StepOptions)
+    options = _with_valid_retries(attempt, options)
     if not callable(function):
         raise TypeError(f"step {name!r} needs a function and its arguments, not {function!r}")
     try:  # before the step has its effect
@@ -68,6 +70,23 @@ async def step(
         await call.begin()
         await _complete(call, path, function, args, options, success, shape_for(returns))
         return await call.outcome(returns)
+
+
+def _with_valid_retries(attempt: Attempt, options: StepOptions) -> StepOptions:
+    """Checks the options that are first used when the step has failed, and has to be recorded."""
+    if options.get("attempts") == math.inf:
+        options = {**options, "attempts": 0}
+    try:
+        if backoff := options.get("backoff"):
+            backoff_message(backoff)
+    except (TypeError, ValueError, OverflowError) as error:
+        if attempt.lease.job.get("handler_version"):
+            raise
+        # With 0.3.0, such a step works as long as it does not fail.
+        attempt.kind.warn_of_invalid_backoff(error)
+        options = options.copy()
+        del options["backoff"]
+    return options
 
 
 async def _complete(
