@@ -98,3 +98,9 @@ def test_a_fork_after_first_use(cluster, kind):
     command = [sys.executable, "-c", FORK, kind]
     done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=20)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_an_option_that_is_none_keeps_the_default_of_the_definition(app, kind):
+    job = app.job(kind, once=True)(lambda run, _: None)
+    assert Submission(job, None, once=None)._spec["once"] is True
+    assert Submission(job, None, once=False)._spec["once"] is False
