@@ -132,3 +132,12 @@ def test_retry_options_do_not_fail_after_the_step_has_run(
 
     assert result(job, backoff=Backoff(0.001)) == outcome
     assert len(effects) == runs
+
+
+def test_record_that_cannot_be_encoded_does_not_hang_the_attempt(app, kind, result):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        run.spawn("child", kind, None, priority=math.nan)
+
+    with pytest.raises(JobFailedError, match="ValueError"):
+        result(job, attempts=1)

@@ -67,12 +67,12 @@ class Advancer:
 
     def record(self, record: Message) -> None:
         """Queues a record. Records are stored in their order."""
+        # A large value goes alone, because a request to suspend would be stale after its upload.
+        size = MAX_VALUE_BYTES if _large_in(record) else len(dumps(record))
         if "progress" in record and self._queue and "progress" in self._queue[-1].record:
             sent = self._queue.pop().sent  # only the latest report matters
         else:
             sent = self._last_sent = asyncio.Event()
-        # A large value goes alone, because a request to suspend would be stale after its upload.
-        size = MAX_VALUE_BYTES if _large_in(record) else len(dumps(record))
         self._queue.append(_Pending(record, size, len(self._replay.trace.events), sent))
         self._wake()
 
