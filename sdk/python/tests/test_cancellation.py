@@ -306,3 +306,26 @@ def test_cancel_during_a_cleanup_block_reaches_the_handler_once(
     with pytest.raises(JobFailedError, match="cancelled"):
         result(job, cleanup_timeout=60)
     assert effects == ["release", "refund"]
+
+
+@both_modes
+def test_every_branch_of_a_canceled_step_cleans_up(app, kind, result, step, effects, version):
+    @app.job(kind, version=version)
+    async def job(run, _):
+        async def room():
+            try:
+                await app.cancel(run.job_id)
+                await run.wait_for("paid", bool)
+            finally:
+                with run.cleanup():
+                    await step(run, "release")
+                    await step(run, "refund")
+
+        async def book():
+            await asyncio.gather(room(), forever())
+
+        await run.step("book", book)
+
+    with pytest.raises(JobFailedError, match="cancelled"):
+        result(job, cleanup_timeout=60)
+    assert effects == ["release", "refund"]

@@ -287,8 +287,8 @@ class Attempt(AttemptState):
                 self.stop()  # the shutdown must not cost the job an attempt
         frame.task = None
         await self._conclude(frame)
-        if not frame.caller and self.cancel_requested:
-            await self.cancellation.finish_cleanups()
+        if self.cancel_requested:
+            await self.cancellation.finish_cleanups(frame)
         stopped = frame.told or self.halted or self.cancel_requested
         frame.returned, frame.succeeded = True, frame.error is None and not stopped
         self.ordering.reconsider()

@@ -175,12 +175,14 @@ class Cancellation:
         """Applies to an error of the handler that is retried."""
         self._missed = self._attempt.cancel_withheld
 
-    async def finish_cleanups(self) -> None:
+    async def finish_cleanups(self, frame: Frame) -> None:
         """Waits for the other branches of a canceled gather, which raises after the first."""
         attempt = self._attempt
+        if frame.caller and (attempt.cancel_withheld or not attempt.cancel_reaches(frame.caller)):
+            return
         while attempt.cancel_requested and not attempt.halted:
             await attempt.tasks.settle()
-            if not self._root.open_cleanups and not self._root.calls:
+            if not frame.open_cleanups and not frame.calls:
                 return
             with attempt.tasks.parked(asyncio.current_task(), attempt.loop.create_future()):
                 await asyncio.sleep(_CLEANUP_CHECK_SECONDS)
