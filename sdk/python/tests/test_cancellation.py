@@ -329,3 +329,29 @@ def test_every_branch_of_a_canceled_step_cleans_up(app, kind, result, step, effe
     with pytest.raises(JobFailedError, match="cancelled"):
         result(job, cleanup_timeout=60)
     assert effects == ["release", "refund"]
+
+
+def test_a_canceled_map_enters_the_items_that_were_in_flight(app, kind, start, step, effects):
+    suspended = threading.Event()
+
+    @app.job(kind)
+    async def job(run, _):
+        async def book(room):
+            if room == 0:
+                if run.cancel_reason is not None:  # the replay is slower than the cancellation
+                    await forever()
+                return
+            try:
+                await run.wait_for("paid", bool)
+            finally:
+                suspended.set()
+                if run.cancel_reason is not None:
+                    with run.cleanup():
+                        await step(run, f"release {room}")
+
+        await run.map("rooms", range(5), book, limit=2)
+
+    submitted = start(job, cleanup_timeout=60)
+    assert suspended.wait(10)
+    cancel(app, submitted)
+    assert sorted(effects) == ["release 1", "release 2"]

@@ -30,14 +30,21 @@ async def map_items(
     remaining = enumerate(items)
 
     async def work() -> None:
+        canceled = False
         for index, item in remaining:
+            if canceled and f"{where.scope}/{index}" not in attempt.journal.parents:
+                continue
             try:
                 with at(where._replace(scope=claim(attempt, where, str(index), "scope")[1])):
                     results[index] = await function(item)
             except asyncio.CancelledError:
-                raise
+                if attempt.halted or attempt.cancel_reason is None or where.cleanup:
+                    raise
+                canceled = True  # an earlier run may have begun later items, which have to clean up
             except BaseException as error:  # in a task, SystemExit would stop the worker
                 errors[index] = error
+        if canceled:
+            raise asyncio.CancelledError
 
     workers = [work() for _ in range(min(limit, len(items)))]
     for stop in await asyncio.gather(*workers, return_exceptions=True):
