@@ -100,7 +100,9 @@ def test_a_fork_after_first_use(cluster, kind):
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_an_option_that_is_none_keeps_the_default_of_the_definition(app, kind):
-    job = app.job(kind, once=True)(lambda run, _: None)
+def test_none_clears_a_default_except_for_once(app, kind):
+    job = app.job(kind, once=True, serial_key="a")(lambda run, _: None)
+    assert "serial" in Submission(job, None)._spec
+    assert "serial" not in Submission(job, None, serial_key=None)._spec
     assert Submission(job, None, once=None)._spec["once"] is True
     assert Submission(job, None, once=False)._spec["once"] is False

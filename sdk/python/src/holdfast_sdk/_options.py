@@ -133,9 +133,9 @@ def job_spec(
     options: Message = {**job.options, **overrides}
     check_options(options, JobOptions)
     spec: Message = {"kind": job.kind} | field_for("input", encode(input, job.input_type, large))
-    defaults: Message = {**job.options}
-    for name, given in options.items():
-        value = defaults.get(name) if given is None else given
+    if options.get("once") is None:  # None clears other defaults, but must not allow a second run
+        options["once"] = job.options.get("once")
+    for name, value in options.items():
         if value is None:
             continue
         match name:
