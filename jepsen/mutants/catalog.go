@@ -48,7 +48,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "sessions_snapshot", Breaks: "snapshots omit client sessions",
-			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `s.sessions.Scan(`, New: `if true { return }; s.sessions.Scan(`}},
+			Edits: []variant.Edit{{File: "fsm/snapshot.go", Old: `f.write(frameSession, `, New: `if true { return false }; f.write(frameSession, `}},
 			Run:   Run{"mixed", "snapshot,restart", 10 * time.Second, []check.Sentence{check.ReplicasAgree, check.AnswersAgree, check.AckedStays}},
 		},
 		{
