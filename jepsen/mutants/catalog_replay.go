@@ -23,7 +23,7 @@ func replayRules() []Mutant {
 		rule("start_unstored", "a strict step starts before its call is stored", order, "c.mustStore = trace.Len()", "_ = trace", "TestReplayOrder_OnlyStrictJobsStoreTheStartOfOverlappingSteps").
 			with("race close", ", strict: a replay takes another path"),
 		rule("strict_proceeds", "a strict replay starts a new step", order, "if !known && !c.replay.Has(path) {", "if false {", "TestStrict_DivergesUntilTheCodeIsRolledBack").
-			with("race cancel", ", strict: a step of another path starts"),
+			with("race close", ", strict: a replay takes another path"),
 		rule("strict_returns", "a strict replay completes without its calls", divergence, "if missing == nil {", "if true {", "TestStrict_ReturningEarlyDiverges"),
 		rule("diverged_counts", "a divergence uses an attempt", "internal/core/jobs/completion.go", "rules.ReplayFailure(f.Code)", "rules.ReplayFailure(f.Code) && false", "TestStrict_DivergesUntilTheCodeIsRolledBack"),
 		rule("never_paced", "a deadline between steps stops the job", divergence, "if c.mode != paced && !c.run.attemptEndsSoon() {", "if false {", "TestStrict_DeadlineBetweenStepsFiresAgain"),
