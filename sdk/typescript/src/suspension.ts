@@ -12,8 +12,19 @@ import type * as wire from "./wire.js";
 
 /** One slow job must not make all others of its kind hold their slots for long. */
 const maxKindLingerMs = 5000;
-const maxRememberedJobs = 1000;
+const maxRememberedJobs = 10_000;
 const unwindCheckMs = 100;
+/** After so many of a job's unwindings have disturbed a branch, one handler is spared when the job resumes. */
+const maxDisturbances = 2;
+
+/** The latest late call of a job. */
+interface LateHistory {
+  readonly call: wire.LateCall;
+  /** Two handlers in a row have made it. A single one may come from a timer that has lost its race since. */
+  readonly recurs: boolean;
+  /** The fencing token of the attempt that has waited for it. */
+  awaitedBy?: number;
+}
 
 /**
  * JavaScript cannot tell whether another branch is still on its way to a step, so every suspension is
@@ -23,9 +34,12 @@ export class Suspensions {
   readonly #transport: Transport;
   readonly #logger: Logger;
   readonly #delays: Delays;
-  /** These two are by the IDs of the jobs. */
+  /** These are by the IDs of the jobs. */
   readonly #confirmations = new Map<string, { fencingToken: number; timer: NodeJS.Timeout }>();
   readonly #unwindings = new Map<string, { fencingToken: number; unwind: () => void }>();
+  readonly #lateCalls = new Map<string, LateHistory>();
+  readonly #disturbances = new Map<string, number>();
+  readonly #spared = new Map<string, { fencingToken: number; unwind: () => void; until?: number }>();
   /**
    * The worker learns to linger for late calls. A branch that polls beside a wait would otherwise need a replay for
    * each of its pauses, and a cluster before storage format 4 does not store even the first.
@@ -39,6 +53,26 @@ export class Suspensions {
     this.#transport = transport;
     this.#logger = logger;
     this.#delays = delays;
+  }
+
+  /**
+   * Returns the late call that a new attempt waits for. The cluster ignores one that comes after the job has
+   * resumed, which happens every time if another branch polls faster.
+   */
+  takeLateCall({ lease, late_call }: wire.Attempt): wire.LateCall | undefined {
+    const history = this.#lateCalls.get(lease.job_id);
+    if (!history || history.awaitedBy !== undefined) return late_call;
+    const call = late_call ?? (history.recurs ? history.call : undefined);
+    if (call?.path === history.call.path) history.awaitedBy = lease.fencing_token;
+    return call;
+  }
+
+  #noteLateCall({ job_id: job, fencing_token }: wire.Lease, call: wire.LateCall): void {
+    const history = this.#lateCalls.get(job);
+    if (fencing_token < (history?.awaitedBy ?? 0)) return;
+    const spared = this.#spared.get(job)?.fencingToken === fencing_token;
+    if (spared) this.#disturbances.delete(job);
+    remember(this.#lateCalls, job, { call, recurs: spared || history?.call.path === call.path });
   }
 
   lingerMs({ kind, lease, traced, late_call }: wire.Attempt): number {
@@ -84,13 +118,19 @@ export class Suspensions {
     const frames = [root.frame, ...steps];
     const pendingTimers = () => frames.flatMap((frame) => frame.timers?.pending ?? []);
     const timeouts = pendingTimers().filter(isTimeout);
-    const patient = wokenInVain || frames.some((frame) => frame.parent);
+    const spared = !wokenInVain && this.#spares(job);
+    const deferred = spared ? this.#spared : this.#unwindings;
+    const older = this.#spared.get(job);
+    // This attempt has reached its waits, so it needed nothing that the older handler holds.
+    if (older) older.until = undefined;
+    const patient = spared || wokenInVain || frames.some((frame) => frame.parent);
     const confirmAt = performance.now() + this.#delays.confirmMs;
     const mayProceed = () =>
       timeouts.some(isPending) || (performance.now() < confirmAt && (patient || pendingTimers().length > 0));
     if (!wokenInVain) {
       unwinding.disturbed = () => {
         unwinding.disturbed = undefined;
+        remember(this.#disturbances, job, (this.#disturbances.get(job) ?? 0) + 1);
         this.#doubt(lease);
       };
     }
@@ -100,26 +140,39 @@ export class Suspensions {
     }
     const unwind = () => {
       clearInterval(check);
-      this.#unwindings.delete(job);
+      deferred.delete(job);
       unwinding.start();
     };
     const check = setInterval(() => {
-      if (!mayProceed()) unwind();
+      const expired = spared && performance.now() >= (this.#spared.get(job)?.until ?? Infinity);
+      if (expired || !mayProceed()) unwind();
     }, unwindCheckMs).unref();
-    this.#unwindings.get(job)?.unwind();
-    this.#unwindings.set(job, { fencingToken: fencing_token, unwind });
+    deferred.get(job)?.unwind();
+    deferred.set(job, { fencingToken: fencing_token, unwind });
+  }
+
+  /** Decides whether a handler outlives the resumes of its job, so that its branch can reach a call after all. */
+  #spares(job: string): boolean {
+    if ((this.#disturbances.get(job) ?? 0) < maxDisturbances) return false;
+    // Unless it makes a late call, the branch is background work, and no further handler is spared.
+    this.#disturbances.set(job, -Infinity);
+    return true;
   }
 
   /** The job is no longer suspended. */
   forget(job: string): void {
     this.#withdraw(job);
     this.#unwindings.get(job)?.unwind();
+    const spared = this.#spared.get(job);
+    // It may hold a lock that the new attempt needs.
+    if (spared) spared.until ??= performance.now() + this.#delays.timeoutMs;
   }
 
   /** The worker has stopped. The jobs that it has not confirmed wake by themselves. */
   stop(): void {
     this.#stopped = true;
     for (const job of [...this.#confirmations.keys(), ...this.#unwindings.keys()]) this.forget(job);
+    for (const { unwind } of this.#spared.values()) unwind();
   }
 
   /** Wakes a job that was suspended too early. It might otherwise wait for the reply to a request it never sent. */
@@ -127,19 +180,19 @@ export class Suspensions {
     const { job_id: job, fencing_token } = lease;
     this.#logger.warn("handler was still running when its job was suspended; move slow code into a step", { job });
     if (this.#confirmations.get(job)?.fencingToken === fencing_token) this.#withdraw(job);
-    const deferred = this.#unwindings.get(job);
-    if (deferred?.fencingToken === fencing_token) deferred.unwind();
-    this.#learn(kind, job, Math.ceil(2 * idleMs + 250));
     const late = { path: path === "" || Buffer.byteLength(path) > maxPathBytes ? unnamedCall : path, at_ms };
+    if (traced) this.#noteLateCall(lease, late);
+    for (const deferred of [this.#unwindings.get(job), this.#spared.get(job)]) {
+      if (deferred?.fencingToken === fencing_token) deferred.unwind();
+    }
+    this.#learn(kind, job, Math.ceil(2 * idleMs + 250));
     const update = traced ? { suspension: { fencing_token, late } } : { not_before: {} };
     await this.#update("failed to wake job", job, update);
   }
 
   #learn(kind: string, job: string, lingerMs: number): void {
     this.#lingerByKind.set(kind, Math.max(this.#lingerByKind.get(kind) ?? 0, Math.min(lingerMs, maxKindLingerMs)));
-    if (lingerMs > maxKindLingerMs) this.#lingerByJob.set(job, lingerMs);
-    const [oldest] = this.#lingerByJob.keys();
-    if (oldest !== undefined && this.#lingerByJob.size > maxRememberedJobs) this.#lingerByJob.delete(oldest);
+    if (lingerMs > maxKindLingerMs) remember(this.#lingerByJob, job, lingerMs);
   }
 
   async #update(warning: string, job: string, update: object): Promise<void> {
@@ -154,4 +207,10 @@ export class Suspensions {
       if (!deleted) this.#logger.warn(warning, { job, error });
     }
   }
+}
+
+function remember<T>(byJob: Map<string, T>, job: string, value: T): void {
+  byJob.set(job, value);
+  const [oldest] = byJob.keys();
+  if (oldest !== undefined && byJob.size > maxRememberedJobs) byJob.delete(oldest);
 }

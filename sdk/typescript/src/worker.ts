@@ -198,6 +198,7 @@ export class Worker {
 
   async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
     this.#suspensions.forget(job.lease.job_id);
+    job.late_call = this.#suspensions.takeLateCall(job);
     const host: Host = {
       transport: this.#transport,
       outbox: this.#outbox,

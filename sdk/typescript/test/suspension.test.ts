@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Run } from "holdfast-sdk";
-import { codeOf, deferred, eventually, Fixture, recordOf, sharedNode, suspended } from "./helpers.js";
+import { codeOf, deferred, eventually, Fixture, limiter, recordOf, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
 const nothing = () => null;
@@ -72,6 +72,68 @@ void describe("suspension", { concurrency: true }, () => {
       assert.deepEqual([attempts, warnings.length], [2, 1]);
     });
   }
+});
+
+void describe("a job that resumes before its late call", { concurrency: true, timeout: 20_000 }, () => {
+  for (const shape of ["lenient", "strict", "aborted by finally"]) {
+    test(`LateCall_BesidePoller: ${shape}`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      let latest = 0;
+      let mails = 0;
+      const job = f.app.job(f.kind, { version: shape === "lenient" ? undefined : 1 }, async (run) => {
+        latest = run.attempt;
+        const client = new AbortController();
+        const work = async () => {
+          // It ends only once the job has resumed, or if the worker does not suspend the job.
+          for (let i = 0; i < 20 && latest === run.attempt; i++) await sleep(20, null, { signal: client.signal });
+          await sleep(20, null, { signal: client.signal });
+          await run.step("mail", () => mails++);
+        };
+        const poll = async () => {
+          for (let i = 0; ; i++) await run.waitFor(`tick ${i}`);
+        };
+        try {
+          await Promise.race([work(), poll()]);
+        } finally {
+          if (shape === "aborted by finally") client.abort();
+        }
+      });
+      f.work();
+      const { id } = await job.submit(null);
+      let ticks = 0;
+      await eventually(async () => {
+        assert.ok(ticks < 20);
+        if (await isProvisional(id)) await f.app.signal(id, `tick ${ticks++}`).catch(nothing);
+        return mails > 0;
+      });
+      await job.result(id);
+      assert.equal(mails, 1);
+    });
+  }
+
+  test("LateCall_SparedHandlerFreesItsLock", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const lock = limiter(1);
+    const names = ["a", "b", "c", "d"];
+    const job = f.app.job(f.kind, { version: 1 }, (run) =>
+      lock(async () => {
+        const background = new AbortController();
+        sleep(3_600_000, null, { signal: background.signal }).catch(nothing);
+        try {
+          for (const name of names) await run.waitFor(name);
+        } finally {
+          background.abort();
+        }
+      }),
+    );
+    f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "200" });
+    const { id } = await job.submit(null);
+    for (const name of names) {
+      await suspended(node(), id);
+      await f.app.signal(id, name);
+    }
+    await job.result(id, { signal: t.signal });
+  });
 });
 
 void describe("cancellation", { concurrency: true }, () => {
