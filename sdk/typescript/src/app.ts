@@ -1,7 +1,7 @@
 import { Client } from "./client.js";
 import type { DefinitionOptions, JobDefinition } from "./definition.js";
 import { encode, maxLargeBytes, type Stored, stringify } from "./json.js";
-import { type JobOptions, jobSpec } from "./options.js";
+import { type JobOptions, jobSpec, withDefaults } from "./options.js";
 import { changeOf, changeThrough, reportChange } from "./roundtrip.js";
 import type { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
@@ -66,14 +66,18 @@ export class Holdfast extends Client {
     return {
       kind,
       options,
-      submit: async (input, own) => this.submit(kind, await checked(input), { ...options, ...own }),
+      submit: async (input, own) => this.submit(kind, await checked(input), withDefaults(options, own)),
       submitMany: async (jobs, call) => {
-        const specs = Array.from(jobs, async (job) => ({ ...options, ...job, kind, input: await checked(job.input) }));
+        const specs = Array.from(jobs, async (job) => ({
+          ...withDefaults(options, job),
+          kind,
+          input: await checked(job.input),
+        }));
         return this.submitMany(await Promise.all(specs), call);
       },
       result: async (id, call) => validate(options.result, await this.result(id, call)),
       schedule: (name, cron, input, own = {}) => {
-        const job = jobSpec(kind, encode(input), { ...options, ...own });
+        const job = jobSpec(kind, encode(input), withDefaults(options, own));
         // A schema may restore what JSON loses.
         if (!options.input) reportChange(this.logger, what, changeOf(input));
         this.#schedules.push(stringify({ name, cron, job, missed: own.missed, overlap: own.overlap }));

@@ -68,6 +68,12 @@ export interface CallOptions {
   signal?: AbortSignal;
 }
 
+/** @internal Unlike in a spread, an option that is undefined keeps its default. */
+export function withDefaults<D extends object, O extends object>(defaults: D | undefined, own: O | undefined): D & O {
+  const given = Object.entries(own ?? {}).filter(([, value]) => value !== undefined);
+  return { ...defaults, ...Object.fromEntries(given) } as D & O;
+}
+
 /** @internal */
 export function jobSpec(kind: string, input: Encoded | Upload, options: SubmitOptions): object {
   const { notBefore, unique, debounce, serialKey } = options;

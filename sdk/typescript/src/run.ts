@@ -6,7 +6,7 @@ import { awaitNews, Future, type WriteStart } from "./future.js";
 import { join, select } from "./group.js";
 import { maxLargeBytes, type Stored } from "./json.js";
 import { mapItems } from "./map.js";
-import { jobSpec, type SpawnOptions } from "./options.js";
+import { jobSpec, type SpawnOptions, withDefaults } from "./options.js";
 import { childPath } from "./path.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { type Schema, validate } from "./schema.js";
@@ -133,13 +133,13 @@ export class Run {
       if (recorded !== kind) attempt.fail("step_changed", `child "${path}" is recorded with the kind "${recorded}"`);
       if (!write) return;
       // The hooks see the labels that the child inherits too, because those count against its limit.
-      const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
+      const labels = withDefaults(this.labels, options.labels ?? defaults?.labels);
       const what = `the input of child "${path}"`;
       const encoded = attempt.encode(what, input, maxLargeBytes);
       if (defaults?.input) attempt.warnings.checkLater(what, changeThrough(defaults.input, input, encoded));
       else attempt.accept(what, changeOf(input));
       const upload = Upload.of(encoded);
-      const spec = jobSpec(kind, upload ?? encoded, { ...defaults, ...options, labels });
+      const spec = jobSpec(kind, upload ?? encoded, { ...withDefaults(defaults, options), labels });
       const submission = attempt.host.observeChild({ kind, labels });
       const spawn = {
         job: spec,

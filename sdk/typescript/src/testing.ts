@@ -69,7 +69,7 @@ function clusterOf(child: ChildProcess, nodes: string[]): TestCluster {
       const shutdown = new AbortController();
       app.connect({ nodes, env: {} });
       // If the worker fails, the unhandled rejection fails the test, which would otherwise wait for ever.
-      const worker = app.work({ drainTimeoutMs: 0, ...options, signal: shutdown.signal });
+      const worker = app.work({ ...options, drainTimeoutMs: options?.drainTimeoutMs ?? 0, signal: shutdown.signal });
       const stop = () => {
         workers.delete(stop);
         shutdown.abort();

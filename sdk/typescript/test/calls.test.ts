@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { Fixture, sharedNode } from "./helpers.js";
+import { deferred, Fixture, proxy, sharedNode } from "./helpers.js";
 
 const node = sharedNode();
 const limit = { timeout: 20_000 };
@@ -47,4 +47,25 @@ test("Step_InfiniteAttempts", limit, async (t) => {
   );
   f.work();
   assert.equal(await job.result((await job.submit(null)).id), 2);
+});
+
+test("Options_UndefinedKeepsDefault", limit, async (t) => {
+  const specs = new Set<string>();
+  const scheduled = deferred();
+  const watching = await proxy(t, node(), ({ method, body, forward }) => {
+    if (method === "ScheduleJobs") scheduled.resolve();
+    for (const [, how = ""] of body.matchAll(/"input":"(\w+)"[^}]*"once":true/g)) specs.add(how);
+    return forward();
+  });
+  const f = new Fixture(t, [watching]);
+  const unset = { once: undefined };
+  const job = f.app.job(f.kind, { once: true }, (_run, how: string) => how);
+  const parent = f.app.job(`${f.kind}-parent`, async (run) => run.spawn("child", job, "spawn", unset));
+  job.schedule(f.kind, "0 0 1 1 *", "schedule", unset);
+  f.work();
+  await job.submit("submit", unset);
+  await job.submitMany([{ input: "submitMany", ...unset }]);
+  await parent.result((await parent.submit(null)).id);
+  await scheduled.promise;
+  assert.deepEqual([...specs].sort(), ["schedule", "spawn", "submit", "submitMany"]);
 });
