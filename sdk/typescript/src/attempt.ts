@@ -467,7 +467,7 @@ export class Attempt implements AttemptState {
     for (const { path, interrupted } of frame.unsent.splice(0)) {
       const stored = this.exchange.record({ path, interrupted: { ...interrupted, followed } }).then((call) => {
         // The call had got another outcome first, so a replay would not follow the handler.
-        if (call.error?.code !== "interrupted") this.halt();
+        if (!call.interrupted) this.halt();
       });
       void handled(stored);
     }

@@ -40,6 +40,12 @@ export class Journal {
     return call?.done ? call : undefined;
   }
 
+  /** The code alone does not tell an interruption, because a step or child can fail with any code. */
+  isInterruption({ path, code }: { path: string; code: string }): boolean {
+    const outcome = this.outcome(path);
+    return code === "interrupted" && (outcome?.error?.code !== code || outcome.interrupted === true);
+  }
+
   merge(news: wire.Call): wire.Call {
     // The error of a run that was retried is not part of a later outcome.
     const call = { ...this.#calls.get(news.path), ...news, error: news.error };

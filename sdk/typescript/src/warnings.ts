@@ -65,7 +65,7 @@ export class Warnings {
   /** Warns of the failures in branches that the handler has never awaited. */
   reportUnhandled(): void {
     for (const error of this.unhandled.values()) {
-      if (!(error instanceof StepError) || error.code === "interrupted") continue;
+      if (!(error instanceof StepError) || this.#attempt.journal.isInterruption(error)) continue;
       const message = `"${displayPath(error.path)}" failed in a branch that the handler did not wait for: await it`;
       this.add("step_dropped", message, error.path);
     }

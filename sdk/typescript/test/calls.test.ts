@@ -1,6 +1,7 @@
 // Unusual but valid arguments of steps and groups.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { PermanentError } from "holdfast-sdk";
 import { z } from "zod";
 import { deferred, Fixture, proxy, sharedNode } from "./helpers.js";
 
@@ -68,4 +69,16 @@ test("Options_UndefinedKeepsDefault", limit, async (t) => {
   await parent.result((await parent.submit(null)).id);
   await scheduled.promise;
   assert.deepEqual([...specs].sort(), ["schedule", "spawn", "submit", "submitMany"]);
+});
+
+test("Step_OwnCodeInterruptedIsAFailure", limit, async (t) => {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, async (run) => {
+    const failed = run.step("call", () => Promise.reject(new PermanentError("interrupted")));
+    void failed.then(() => null);
+    await failed.catch(() => run.step("next", () => null));
+  });
+  f.work();
+  await job.result((await job.submit(null)).id);
+  assert.match(f.warnings.join(), /"call" failed in a branch/);
 });
