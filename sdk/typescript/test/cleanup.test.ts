@@ -51,3 +51,37 @@ for (const [name, shape] of Object.entries(shapes)) {
     });
   }
 }
+
+for (const [version, limit] of [
+  [undefined, 2],
+  [1, 1],
+] as const) {
+  test(`Cleanup_MapItemInFlight, with version ${version ?? 0}`, { timeout: 20_000 }, async (t) => {
+    const f = new Fixture(t, [node()]);
+    const started: number[] = [];
+    const undone: number[] = [];
+    const job = f.app.job(f.kind, { version, cleanupTimeoutMs: 60_000 }, (run) => {
+      const book = async (item: number) => {
+        try {
+          await run.step("book", async (step) => {
+            if (item === 0) return;
+            started.push(item);
+            await untilAborted(step);
+          });
+        } catch (error) {
+          await run.cleanup(() => run.step("undo", () => undone.push(item)));
+          throw error;
+        }
+      };
+      return run.map("items", [0, 1, 2, 3, 4], book, { limit });
+    });
+    const stop = f.work();
+    const { id } = await job.submit(null);
+    await eventually(() => started.length === limit);
+    await stop();
+    await f.app.cancel(id);
+    f.work();
+    const { state } = await f.app.wait(id, { signal: t.signal });
+    assert.deepEqual([state, undone.sort()], ["cancelled", started.sort()]);
+  });
+}
