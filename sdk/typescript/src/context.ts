@@ -107,3 +107,26 @@ export function handled<T>(promise: Promise<T>): Promise<T> {
   promise.catch(() => undefined);
   return promise;
 }
+
+/** A promise whose work starts only when something waits for its value. A mere `catch` does not. */
+export class LazyPromise<T> extends Promise<T> {
+  static override readonly [Symbol.species] = Promise;
+  readonly #start: () => Promise<T>;
+  #started: Promise<T> | undefined;
+
+  constructor(start: () => Promise<T>) {
+    super(() => undefined);
+    this.#start = start;
+  }
+
+  override then<A = T, B = never>(
+    onFulfilled?: ((value: T) => A | PromiseLike<A>) | null,
+    onRejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
+  ): Promise<A | B> {
+    const chain = () => {
+      this.#started ??= this.#start();
+      return this.#started.then(onFulfilled, onRejected);
+    };
+    return onFulfilled ? chain() : new LazyPromise(chain);
+  }
+}

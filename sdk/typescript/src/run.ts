@@ -1,6 +1,6 @@
 import type { Attempt } from "./attempt.js";
 import { checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
-import { type Context, contexts, handled, Parked } from "./context.js";
+import { type Context, contexts, handled, LazyPromise, Parked } from "./context.js";
 import type { JobDefinition } from "./definition.js";
 import { awaitNews, Future, type WriteStart } from "./future.js";
 import { join, select } from "./group.js";
@@ -313,13 +313,16 @@ export class Run {
     const { context } = attempt;
     // It does not use enter, because a report that is not awaited must not make later calls count as concurrent.
     attempt.active();
-    return attempt.call(context, async () => {
+    const report = async () => {
       if (attempt.root.frame.returned) return;
       const progress = attempt.encode("the progress", value);
       const change = changeOf(value);
       if (change) attempt.warnings.add("value_changed", `the progress ${change.message}`);
       await attempt.exchange.record({ progress, progress_number: ++attempt.progressReports });
       attempt.reactions.begin();
-    });
+    };
+    const call = () => attempt.call(context, report);
+    // A function with a parked call counts as stopped, which it is only if it awaits that call.
+    return attempt.halted && !attempt.suspended ? new LazyPromise(call) : call();
   }
 }

@@ -1,6 +1,8 @@
 // Unusual but valid arguments of steps and groups.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { PermanentError } from "holdfast-sdk";
 import { z } from "zod";
 import { deferred, Fixture, proxy, sharedNode } from "./helpers.js";
@@ -82,3 +84,25 @@ test("Step_OwnCodeInterruptedIsAFailure", limit, async (t) => {
   await job.result((await job.submit(null)).id);
   assert.match(f.warnings.join(), /"call" failed in a branch/);
 });
+
+for (const awaited of [false, true]) {
+  test(`Progress_AfterDrainTimeout, awaited: ${awaited}`, limit, async (t) => {
+    const f = new Fixture(t, [node()]);
+    const started = deferred();
+    const job = f.app.job(f.kind, (run) =>
+      run.step("upload", async ({ signal }) => {
+        started.resolve();
+        if (run.attempt === 1) await once(signal, "abort");
+        const report = run.progress(1).catch(() => null);
+        await (awaited ? report : sleep(50));
+        return run.attempt;
+      }),
+    );
+    const stop = f.work();
+    const { id } = await job.submit(null);
+    await started.promise;
+    await stop();
+    f.work();
+    assert.equal(await job.result(id), awaited ? 2 : 1);
+  });
+}
