@@ -137,6 +137,11 @@ export class Attempt implements AttemptState {
     return this.#halt !== undefined;
   }
 
+  /** The handler is about to be replayed, and its steps in flight are left to finish first. */
+  get awaitsSteps(): boolean {
+    return this.halted && this.held && this.recording && !this.#stop.signal.aborted;
+  }
+
   get suspended(): boolean {
     return this.#state === "suspended";
   }
@@ -440,11 +445,11 @@ export class Attempt implements AttemptState {
   }
 
   /** Runs a call of the handler. If `body` is parked, the promise settles only if the attempt unwinds. */
-  call<T>({ frame }: Context, body: () => Promise<T>): Promise<T> {
+  call<T>({ frame }: Context, body: () => Promise<T>, despiteHalt = false): Promise<T> {
     frame.calls++;
     const settle = async () => {
       try {
-        this.proceed();
+        if (!despiteHalt) this.proceed();
         const value = await body();
         frame.calls--;
         return value;
@@ -467,7 +472,7 @@ export class Attempt implements AttemptState {
     for (const { path, interrupted } of frame.unsent.splice(0)) {
       const stored = this.exchange.record({ path, interrupted: { ...interrupted, followed } }).then((call) => {
         // The call had got another outcome first, so a replay would not follow the handler.
-        if (!call.interrupted) this.halt();
+        if (!call.interrupted) this.pause();
       });
       void handled(stored);
     }

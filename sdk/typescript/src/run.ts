@@ -321,6 +321,8 @@ export class Run {
       await attempt.exchange.record({ progress, progress_number: ++attempt.progressReports });
       attempt.reactions.begin();
     };
+    // Parking the report would make the replay repeat its step.
+    if (context.frame.parent && attempt.awaitsSteps) return attempt.call(context, report, true);
     const call = () => attempt.call(context, report);
     // A function with a parked call counts as stopped, which it is only if it awaits that call.
     return attempt.halted && !attempt.suspended ? new LazyPromise(call) : call();

@@ -106,3 +106,36 @@ for (const awaited of [false, true]) {
     assert.equal(await job.result(id), awaited ? 2 : 1);
   });
 }
+
+test("Replay_LetsRunningStepFinish", limit, async (t) => {
+  const overtaken = deferred();
+  const watching = await proxy(t, node(), async ({ body, forward }) => {
+    const response = await forward();
+    if (body.includes('"interrupted"')) overtaken.resolve();
+    return response;
+  });
+  const f = new Fixture(t, [watching]);
+  const job = f.app.job(f.kind, async (run) => {
+    const upload = run.step("upload", async ({ signal }) => {
+      await overtaken.promise;
+      // The first report returns after the worker has read that response.
+      await run.progress(1);
+      await run.progress(2);
+      await run.stream("log").write("uploaded");
+      signal.throwIfAborted();
+      return run.attempt;
+    });
+    const reply = run.onSignal("reply");
+    const received = reply.then();
+    // The wait gets an outcome after this step has given it up, which forces a replay.
+    const impatient = async () => {
+      await reply.then(undefined, () => f.app.signal(run.id, "reply"));
+      await received;
+    };
+    await run.step("impatient", impatient, { timeoutMs: 1 });
+    await run.step("next", () => null);
+    return [await upload, run.attempt];
+  });
+  f.work();
+  assert.deepEqual(await job.result((await job.submit(null)).id), [1, 2]);
+});
