@@ -534,7 +534,8 @@ export class Attempt implements AttemptState {
     // A download counts as an outcome that has not been delivered.
     const replaying = !this.delivery.empty || this.cancellation.pending;
     const idle = this.exchange.waiting && !replaying && this.output.empty && !this.stepInFlight(this.root.frame);
-    if (!this.#linger.check(idle)) return false;
+    const keepsSlot = (step: Frame) => step.keepsSlot && !step.abandoned;
+    if (!this.#linger.check(idle && ![...this.steps].some(keepsSlot))) return false;
     // A step that the handler has given up must not start again in the replay.
     for (const frame of [this.root.frame, ...this.steps]) this.recordInterruptions(frame);
     return this.exchange.waiting;

@@ -38,6 +38,8 @@ export class Frame {
   hasHeld = false;
   /** It has spent noticeable time outside of calls. */
   hasWorked = false;
+  /** The job is not suspended while it waits. */
+  keepsSlot = false;
 
   constructor(parent: Frame | undefined, path: string, order: Order, strict: boolean) {
     this.parent = parent;

@@ -3,6 +3,7 @@ import { clearance, knownOutcome, outcomeOf } from "./calls.js";
 import { type Context, contexts, Frame, Parked, sharedController } from "./context.js";
 import { RetryableError } from "./errors.js";
 import { describe, type Ending, endingOf, isFinal } from "./failure.js";
+import { Future } from "./future.js";
 import { type Encoded, maxLargeBytes, parse } from "./json.js";
 import { type Backoff, backoffSpec } from "./options.js";
 import { Order, type Ticket } from "./order.js";
@@ -174,8 +175,12 @@ async function callFunction(
   try {
     attempt.proceed(); // a report can take longer than the lease lasts
     frame.order.lastEventAt = performance.now();
-    // A future that the function returns makes its call when it is awaited, which has to be inside the step.
-    const value = await contexts.run(context, async () => await fn(step));
+    const returned = contexts.run(context, fn, step);
+    // Handlers written for 0.3.0 rely on this wait neither repeating the function nor timing out.
+    frame.keepsSlot = returned instanceof Future && !attempt.rules.strict;
+    const waiting = frame.keepsSlot ? { ...context, signal: outer.signal, timeout: outer.timeout } : context;
+    // A future makes its call when it is awaited, which has to be inside the step.
+    const value = await contexts.run(waiting, async () => await returned);
     const what = `the result of step "${path}"`;
     const result = attempt.encode(what, value, maxLargeBytes);
     // Once recorded, a result that the schema rejects would fail every replay.

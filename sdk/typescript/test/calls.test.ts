@@ -139,3 +139,23 @@ test("Replay_LetsRunningStepFinish", limit, async (t) => {
   f.work();
   assert.deepEqual(await job.result((await job.submit(null)).id), [1, 2]);
 });
+
+test("Step_ReturnedFutureDoesNotRepeatLenientStep", limit, async (t) => {
+  const f = new Fixture(t, [node()]);
+  const asked = deferred();
+  let requests = 0;
+  const job = f.app.job(f.kind, (run) => {
+    const request = () => {
+      requests++;
+      asked.resolve();
+      return run.onSignal("reply");
+    };
+    return run.step("request", request, { timeoutMs: 200, attempts: 1 });
+  });
+  f.work();
+  const { id } = await job.submit(null);
+  await asked.promise;
+  await sleep(300); // outlasts the linger time and the timeout
+  await f.app.signal(id, "reply", "pong");
+  assert.deepEqual([await job.result(id), requests], ["pong", 1]);
+});
