@@ -42,7 +42,7 @@ export class Client {
 
   /** Nothing is read or opened before the first call, so a module can create its instance when it is loaded. */
   constructor(options: HoldfastOptions = {}) {
-    this.logger = options.logger ? guarded(options.logger) : console;
+    this.logger = guarded(options.logger ?? console);
     this.hooks = options.hooks ?? [];
     this.#options = options;
   }

@@ -9,6 +9,15 @@ const maxDelayMs = 366 * 24 * 3600 * 1000;
 
 /** `recorded` tells whether the journal has the failure of a path. */
 export function failureOf(thrown: unknown, recorded: (path: string) => boolean): wire.Failure {
+  try {
+    return readFailure(thrown, recorded);
+  } catch {
+    // A getter of the error has thrown, which must not end the worker's process.
+    return { code: "handler_failed", message: "the error cannot be read" };
+  }
+}
+
+function readFailure(thrown: unknown, recorded: (path: string) => boolean): wire.Failure {
   const errors = errorTree(thrown);
   const steps = errors.filter((error) => error instanceof StepError);
   const coded = errors.find(hasCode);

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { PermanentError } from "holdfast-sdk";
 import { z } from "zod";
-import { deferred, Fixture, proxy, sharedNode } from "./helpers.js";
+import { codeOf, deferred, Fixture, proxy, sharedNode } from "./helpers.js";
 
 const node = sharedNode();
 const limit = { timeout: 20_000 };
@@ -159,3 +159,22 @@ test("Step_ReturnedFutureDoesNotRepeatLenientStep", limit, async (t) => {
   await f.app.signal(id, "reply", "pong");
   assert.deepEqual([await job.result(id), requests], ["pong", 1]);
 });
+
+const unreadable = Object.defineProperty(new Error(), "message", { get: () => assert.fail("no response") });
+
+for (const [name, thrown] of Object.entries<unknown>({ Undefined: undefined, Unreadable: unreadable })) {
+  test(`Failure_${name}`, limit, async (t) => {
+    const f = new Fixture(t, [node()]);
+    const fail = () => {
+      throw thrown;
+    };
+    let stepCode = "";
+    const job = f.app.job(f.kind, { attempts: 1 }, async (run) => {
+      stepCode = await run.step("fail", fail).catch(codeOf);
+      await run.map("items", [1], fail, { limit: 1 });
+    });
+    f.work();
+    const { state, error } = await f.app.wait((await job.submit(null)).id, { signal: t.signal });
+    assert.deepEqual([stepCode, state], ["handler_failed", "failed"], error?.message);
+  });
+}
