@@ -68,10 +68,9 @@ export interface CallOptions {
   signal?: AbortSignal;
 }
 
-/** @internal Unlike in a spread, an option that is undefined keeps its default. */
-export function withDefaults<D extends object, O extends object>(defaults: D | undefined, own: O | undefined): D & O {
-  const given = Object.entries(own ?? {}).filter(([, value]) => value !== undefined);
-  return { ...defaults, ...Object.fromEntries(given) } as D & O;
+/** @internal An option that is undefined clears its default, but must not allow a second run. */
+export function withDefaults<D extends JobOptions, O extends JobOptions>(defaults?: D, own?: O): D & O {
+  return { ...defaults, ...own, once: own?.once ?? defaults?.once } as D & O;
 }
 
 /** @internal */

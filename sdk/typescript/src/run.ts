@@ -133,7 +133,7 @@ export class Run {
       if (recorded !== kind) attempt.fail("step_changed", `child "${path}" is recorded with the kind "${recorded}"`);
       if (!write) return;
       // The hooks see the labels that the child inherits too, because those count against its limit.
-      const labels = withDefaults(this.labels, options.labels ?? defaults?.labels);
+      const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
       const what = `the input of child "${path}"`;
       const encoded = attempt.encode(what, input, maxLargeBytes);
       if (defaults?.input) attempt.warnings.checkLater(what, changeThrough(defaults.input, input, encoded));

@@ -52,7 +52,7 @@ test("Step_InfiniteAttempts", limit, async (t) => {
   assert.equal(await job.result((await job.submit(null)).id), 2);
 });
 
-test("Options_UndefinedKeepsDefault", limit, async (t) => {
+test("Options_UndefinedKeepsOnce", limit, async (t) => {
   const specs = new Set<string>();
   const scheduled = deferred();
   const watching = await proxy(t, node(), ({ method, body, forward }) => {
