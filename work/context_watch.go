@@ -12,6 +12,8 @@ import (
 type watchedContext struct {
 	context.Context
 	contextChecks *atomic.Int64
+	// checkedByBranch is usually nil, because it takes a look at the stack.
+	checkedByBranch *atomic.Bool
 }
 
 type watchKey struct{}
@@ -19,6 +21,9 @@ type watchKey struct{}
 // Done is also called to derive a context, which is then canceled when the handler returns.
 func (c *watchedContext) Done() <-chan struct{} {
 	c.contextChecks.Add(1)
+	if c.checkedByBranch != nil && !inspectStack().handler {
+		c.checkedByBranch.Store(true)
+	}
 	return c.Context.Done()
 }
 

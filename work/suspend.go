@@ -55,6 +55,9 @@ type suspension struct {
 	expected, awaited map[string]bool
 	hold              time.Duration
 	latePasses        int
+	// idleAt is when the job could first have been suspended, and patience how long it stays after that.
+	idleAt   time.Time
+	patience time.Duration
 
 	// provisional is set once the suspension is decided, unless the pass has only deprecated calls.
 	provisional *provisional
@@ -161,7 +164,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if c.stop != nil {
 			continue
 		}
-		if (c.inFlight > 0 || lingers) && (w.Listens() || w.poll != nil) {
+		if (c.inFlight > 0 || lingers || c.patience > 0) && (w.Listens() || w.poll != nil) {
 			if time.Since(polled) >= interval {
 				began := time.Now()
 				c.poll(ctx, w)
@@ -223,9 +226,12 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	for w := range p.waits {
 		quiet = max(quiet, w.quiet)
 	}
-	if len(p.expected) > 0 {
+	switch {
+	case p.hold > 0 && time.Since(p.root.began) > p.hold+longestDelayOutsideSteps && p.polls():
+		// Each poll begins the quiet time anew, so the job would keep its slot for ever.
+	case len(p.expected) > 0:
 		quiet += p.hold
-	} else {
+	default:
 		// A branch that was late once may be a loop. Each round would cost a replay, which repeats all pauses.
 		quiet = max(quiet, min(p.hold, longestQuietTime, p.run.longestWait(time.Since(p.quietSince))))
 	}
@@ -251,6 +257,9 @@ func (p *pass) suspendIfQuiet() time.Duration {
 		p.backoffsWaived = true
 		p.notify()
 		return 0
+	}
+	if left := p.patienceLeft(); left > 0 {
+		return min(left, pollInterval)
 	}
 	read := j.read
 	if !fallback.Listens() && !stop.Requested() {
