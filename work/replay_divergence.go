@@ -44,7 +44,14 @@ type replaying struct {
 }
 
 // restart stops a pass, so that the handler runs again in another mode.
-type restart struct{ mode replayMode }
+type restart struct {
+	mode replayMode
+	// deadline is when the steps that are still running are canceled.
+	deadline time.Time
+}
+
+// longestRestartDelay bounds the wait for those steps, because one may run until the handler cancels it.
+const longestRestartDelay = time.Minute
 
 func (restart) Error() string {
 	return "the handler restarts, because its replay did not make the recorded calls"
@@ -143,7 +150,30 @@ func (c *call) restartIn(mode replayMode) error {
 	if jobs.AtMostOnce(&c.run.process) {
 		return nil
 	}
-	return c.abort(restart{mode})
+	return c.end(restart{mode, time.Now().Add(min(longestRestartDelay, c.run.longestWait(0)/2))})
+}
+
+// unwindForRestart cancels a handler that has to restart, once its running steps have finished: they would
+// run again. No call returns before that, since its error could make an errgroup cancel them.
+func (p *pass) unwindForRestart() {
+	again, restarts := p.stop.(restart)
+	if !restarts {
+		return
+	}
+	for p.root.ctx.Err() == nil && time.Now().Before(again.deadline) && p.stepMayFinish() {
+		p.sleepUnlocked(p.root.ctx, nil, nil, min(time.Until(again.deadline), recheckInterval))
+	}
+	p.cancel(again)
+}
+
+// stepMayFinish reports whether a step of a stopped pass can still get a result.
+func (p *pass) stepMayFinish() bool {
+	for s := range p.running {
+		if s.calls == 0 && !s.stopped && s.ctx.Err() == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // abort ends the pass, and cancels the branches that make no call.

@@ -341,10 +341,10 @@ func (c *call) timeLeft(owner *stepRun, gap *journal.Gap) time.Duration {
 }
 
 // sleepUnlocked releases the lock until one of the channels is ready, ctx is done, or d has passed.
-func (c *call) sleepUnlocked(ctx context.Context, wake, changed <-chan struct{}, d time.Duration) {
+func (p *pass) sleepUnlocked(ctx context.Context, wake, changed <-chan struct{}, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
-	c.run.journal.unlocked(func() {
+	p.run.journal.unlocked(func() {
 		select {
 		case <-wake:
 		case <-changed:

@@ -166,6 +166,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	if p.stop == nil && p.replay != nil {
 		p.checkReturn(ctx, err)
 	}
+	p.unwindForRestart()
 	p.returned = true
 	if p.stop == nil && err == nil {
 		p.goLive()

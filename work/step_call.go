@@ -142,6 +142,7 @@ func (c *call) place() {
 
 func (c *call) leave() {
 	c.leaveRace()
+	c.unwindForRestart()
 	c.over = true
 	s := c.step
 	s.calls--
