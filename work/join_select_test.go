@@ -314,3 +314,20 @@ func TestSelect_RecordedGroupKeepsItsTime(t *testing.T) {
 		return first == expired, err
 	}, func(s *scenario) { s.completes("true") })
 }
+
+func TestSelect_JoinThatHasLostKeepsItsSignals(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		votes := work.Join(ctx, work.OnSignal[int](ctx, s.run, "a"), work.OnSignal[int](ctx, s.run, "b"))
+		for _, name := range []string{"reminder", "deadline"} {
+			if _, err := work.Select(ctx, votes, work.Timer(ctx, s.run, name, time.Minute)); err != nil {
+				return nil, err
+			}
+		}
+		return votes.Await(ctx)
+	}, func(s *scenario) {
+		s.signal("a", 1)
+		time.Sleep(90 * time.Second)
+		s.signal("b", 2)
+		s.completes("[1 2]")
+	})
+}
