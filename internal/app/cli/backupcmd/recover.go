@@ -82,6 +82,9 @@ read the files.`,
 		var store valuestore.Store
 		if f.valueStore == "" {
 			store, err = valuestore.Open(values.DefaultLocation(f.dataDir))
+			if err != nil {
+				return cmdline.Usagef("", "%v", err)
+			}
 		} else {
 			store, err = config.OpenValueStore("--value-store", f.valueStore)
 		}
