@@ -5,15 +5,13 @@ import (
 	"sync/atomic"
 )
 
-// Go cannot list the goroutines of a handler. But one can only be lost to a canceled context if it looks
+// Listing the goroutines of a handler is slow. But one can only be lost to a canceled context if it looks
 // at that context, so this file notes whether the handler's code has done so. Spec 9.14.
 
 // watchedContext is the handler's context.
 type watchedContext struct {
 	context.Context
 	contextChecks *atomic.Int64
-	// checkedByBranch is usually nil, because it takes a look at the stack.
-	checkedByBranch *atomic.Bool
 }
 
 type watchKey struct{}
@@ -21,9 +19,6 @@ type watchKey struct{}
 // Done is also called to derive a context, which is then canceled when the handler returns.
 func (c *watchedContext) Done() <-chan struct{} {
 	c.contextChecks.Add(1)
-	if c.checkedByBranch != nil && !inspectStack().handler {
-		c.checkedByBranch.Store(true)
-	}
 	return c.Context.Done()
 }
 

@@ -23,8 +23,6 @@ type pass struct {
 	cancel context.CancelCauseFunc
 	// contextChecks counts how often the handler's code has looked at its context. It outlives the pass.
 	contextChecks *atomic.Int64
-	// checkedByBranch means that another goroutine has done so. Only a patient attempt finds out.
-	checkedByBranch atomic.Bool
 	// derived means that middleware can cancel that context.
 	derived bool
 	// replay is nil until the first call.
@@ -112,12 +110,11 @@ func (p *pass) enterHandler(ctx context.Context) context.Context {
 	p.run.journal.mu.Lock()
 	defer p.run.journal.mu.Unlock()
 	p.derived = p.derived || ctx.Done() != p.root.ctx.Done()
-	p.root.ctx = ctx
-	watched := &watchedContext{Context: ctx, contextChecks: p.contextChecks}
 	if p.run.patient() {
-		watched.checkedByBranch = &p.checkedByBranch
+		ctx = p.labelBranches(ctx)
 	}
-	return watched
+	p.root.ctx = ctx
+	return &watchedContext{ctx, p.contextChecks}
 }
 
 func (p *pass) notify() {

@@ -55,9 +55,9 @@ type suspension struct {
 	expected, awaited map[string]bool
 	hold              time.Duration
 	latePasses        int
-	// idleAt is when the job could first have been suspended, and patience how long it stays after that.
-	idleAt   time.Time
-	patience time.Duration
+	// staysUntil is when a patient attempt is suspended, unless a wait's deadline is closer than its margin.
+	staysUntil time.Time
+	margins    map[time.Time]time.Duration
 
 	// provisional is set once the suspension is decided, unless the pass has only deprecated calls.
 	provisional *provisional
@@ -164,7 +164,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if c.stop != nil {
 			continue
 		}
-		if (c.inFlight > 0 || lingers || c.patience > 0) && (w.Listens() || w.poll != nil) {
+		if (c.inFlight > 0 || lingers || !c.staysUntil.IsZero()) && (w.Listens() || w.poll != nil) {
 			if time.Since(polled) >= interval {
 				began := time.Now()
 				c.poll(ctx, w)

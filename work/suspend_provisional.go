@@ -38,16 +38,11 @@ type provisional struct {
 	// cancelRisks is positive if the handler's context was canceled and it may have had branches. One may have given
 	// up on its way to a call, so the job has to wake by itself.
 	cancelRisks *atomic.Int64
-	// idleAt is when the job would have been suspended without patience. For patient, see [Run.patient].
-	idleAt  time.Time
-	patient bool
 
 	mu sync.Mutex
 	// parked is set once the job is suspended.
 	parked bool
 	late   *registry.LateCall
-	// lateBy is how long a replay has to stay for that call, or 0 if it is probably a reaction.
-	lateBy time.Duration
 	// notifiedAt is when the handler last learned of the suspension, from an error or from its context.
 	// It is zero while all its waits are blocked.
 	notifiedAt time.Time
@@ -66,7 +61,7 @@ func (p *pass) newProvisional() *provisional {
 	}
 	s := &provisional{
 		worker: r.worker, jobID: r.process.ID, token: r.granted.FencingToken, unwind: p.cancel,
-		spuriousWake: len(p.expected) > 0, cancelRisks: cancelRisks, idleAt: p.suspendedAt.Add(-p.patience), patient: r.patient(),
+		spuriousWake: len(p.expected) > 0, cancelRisks: cancelRisks,
 	}
 	if !p.runsOn || p.handlerWaited {
 		s.notifiedAt = time.Now()
@@ -132,9 +127,6 @@ func (s *provisional) wake(key string, at time.Duration) {
 	if mayReact {
 		at = 0 // the replay need not wait long. If the call is real, it comes outside of this moment then
 	}
-	if !mayReact || s.patient {
-		s.lateBy = time.Since(s.idleAt)
-	}
 	s.late = &registry.LateCall{Path: key, AtMs: uint64(at.Milliseconds())}
 	s.endLocked()
 	s.worker.logger.Warn("handler was still running when its job was suspended; move slow code into a step", "job", s.jobID, "step", key)
@@ -149,12 +141,8 @@ func (s *provisional) update(late *registry.LateCall) {
 	defer cancel()
 	change := registry.ProcessUpdate{Suspension: &registry.SuspensionUpdate{FencingToken: s.token, Late: late}}
 	for tries := 1; ; tries++ {
-		job, err := s.worker.registry.UpdateProcess(ctx, s.jobID, change)
+		_, err := s.worker.registry.UpdateProcess(ctx, s.jobID, change)
 		if err == nil {
-			stored := job.Runs.LateCall
-			if late != nil && s.lateBy > 0 && (stored == nil || *stored != *late) {
-				s.worker.noteMissedCall(s.jobID, s.lateBy)
-			}
 			return
 		}
 		if !retry.Transient(err) || !retry.Sleep(ctx, retry.Delay(registry.AsError(err), tries)) {

@@ -45,8 +45,6 @@ type Worker struct {
 	suspended sync.Map
 	// runningOn has the handlers of suspended jobs that have not returned, by the job's ID.
 	runningOn sync.Map
-	// missedCalls has how late a call was that came after its job had been woken, by the job's ID.
-	missedCalls sync.Map
 
 	// warned has the warnings about handlers that have been logged.
 	warned sync.Map
