@@ -88,6 +88,8 @@ export class Worker {
   readonly #thread: Thread;
   readonly #post = perTurn<ToThread>((messages) => this.#thread.postMessage(messages));
   readonly #attempts = new Map<number, Attempt>();
+  /** By the ID of a job, the key of its latest attempt, until that ends. */
+  readonly #latest = new Map<string, number>();
   readonly #replies = new Map<number, (reply: Reply) => void>();
   #draining = false;
   #polling = true;
@@ -197,6 +199,7 @@ export class Worker {
   }
 
   async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
+    this.#latest.set(job.lease.job_id, key);
     this.#suspensions.forget(job.lease.job_id);
     job.late_call = this.#suspensions.takeLateCall(job);
     const host: Host = {
@@ -234,15 +237,18 @@ export class Worker {
     const observation = Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(run));
     observation.end(await observation.around(runToEnd));
     this.#hung.remove(key);
-    if (attempt.suspended) this.#afterSuspension(attempt);
+    // The next attempt can overtake the response to the suspension, and may need a lock that this handler holds.
+    const resumed = this.#latest.get(job.lease.job_id) !== key;
+    if (!resumed) this.#latest.delete(job.lease.job_id);
+    if (attempt.suspended) this.#afterSuspension(attempt, resumed);
     this.#attempts.delete(key);
     this.#post({ type: "free", key });
     this.#stopIfDrained();
   }
 
-  #afterSuspension(attempt: Attempt): void {
+  #afterSuspension(attempt: Attempt, resumed: boolean): void {
     const { job, staysSuspended, unwinding } = attempt;
-    const waits = staysSuspended && !this.#stopped;
+    const waits = staysSuspended && !resumed && !this.#stopped;
     if (waits && job.traced) this.#suspensions.confirmLater(job.lease);
     if (waits && job.strict) this.#suspensions.unwindLater(attempt);
     else if (job.strict) unwinding.start();

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Run } from "holdfast-sdk";
-import { codeOf, deferred, eventually, Fixture, limiter, recordOf, sharedNode, suspended } from "./helpers.js";
+import { codeOf, deferred, eventually, Fixture, limiter, proxy, recordOf, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
 const nothing = () => null;
@@ -111,27 +111,26 @@ void describe("a job that resumes before its late call", { concurrency: true, ti
     });
   }
 
-  test("LateCall_SparedHandlerFreesItsLock", async (t) => {
-    const f = new Fixture(t, [node()]);
+  test("Unwinding_ResumeOvertakesSuspension", async (t) => {
+    const resumed = deferred();
+    const delaying = await proxy(t, node(), async ({ body, forward }) => {
+      const response = await forward();
+      if (body.includes('"suspend":true')) await resumed.promise;
+      return response;
+    });
+    const f = new Fixture(t, [delaying]);
     const lock = limiter(1);
-    const names = ["a", "b", "c", "d"];
-    const job = f.app.job(f.kind, { version: 1 }, (run) =>
-      lock(async () => {
-        const background = new AbortController();
-        sleep(3_600_000, null, { signal: background.signal }).catch(nothing);
-        try {
-          for (const name of names) await run.waitFor(name);
-        } finally {
-          background.abort();
-        }
-      }),
-    );
-    f.work({}, { HOLDFAST_REPLAY_TIMEOUT_MS: "200" });
+    const job = f.app.job(f.kind, { version: 1 }, (run) => {
+      if (run.attempt > 1) resumed.resolve();
+      return lock(async () => {
+        const timer = setTimeout(nothing, 3_600_000).unref();
+        await run.waitFor("go").finally(() => clearTimeout(timer));
+      });
+    });
+    f.work();
     const { id } = await job.submit(null);
-    for (const name of names) {
-      await suspended(node(), id);
-      await f.app.signal(id, name);
-    }
+    await suspended(node(), id);
+    await f.app.signal(id, "go");
     await job.result(id, { signal: t.signal });
   });
 });
