@@ -17,6 +17,7 @@ import { Replay, rulesFor } from "./replay.js";
 import { Restarts } from "./restarts.js";
 import type { Change } from "./roundtrip.js";
 import type { AttemptState, FaultCode, Host } from "./state.js";
+import { Stay } from "./stay.js";
 import { Streams } from "./stream.js";
 import type { Trust } from "./time.js";
 import { unwatchTimers, watchTimers } from "./timer-watch.js";
@@ -62,6 +63,7 @@ export class Attempt implements AttemptState {
   readonly #interrupt = sharedController();
   readonly #trust: Trust;
   readonly #linger: Linger;
+  readonly #stay: Stay | undefined;
   readonly #watchers = new Set<() => void>();
 
   progressReports: number;
@@ -97,6 +99,7 @@ export class Attempt implements AttemptState {
     this.progressReports = previous?.progressReports ?? 0;
     this.#linger = new Linger(host.lingerMs, () => this.changed());
     if (job.late_call) this.#linger.expect(job.late_call, rules.delays.timeoutMs);
+    this.#stay = Stay.of(this);
 
     this.unwinding = new Unwinding(frame, host.delays);
     this.exchange = new Exchange(
@@ -204,6 +207,7 @@ export class Attempt implements AttemptState {
       });
     }
     this.#finishing = true;
+    this.#stay?.stop();
     unwatchTimers(this.root.frame);
     for (const cancel of this.timeouts) cancel();
     for (const step of this.steps) await this.host.report("step_returned", step.path);
@@ -536,6 +540,7 @@ export class Attempt implements AttemptState {
     const idle = this.exchange.waiting && !replaying && this.output.empty && !this.stepInFlight(this.root.frame);
     const keepsSlot = (step: Frame) => step.keepsSlot && !step.abandoned;
     if (!this.#linger.check(idle && ![...this.steps].some(keepsSlot))) return false;
+    if (this.#stay?.holds()) return false;
     // A step that the handler has given up must not start again in the replay.
     for (const frame of [this.root.frame, ...this.steps]) this.recordInterruptions(frame);
     return this.exchange.waiting;

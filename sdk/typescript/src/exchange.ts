@@ -74,6 +74,10 @@ export class Exchange {
     return this.#records.length === 0 && this.#waiters.size > 0;
   }
 
+  get waiters(): Waiting[] {
+    return [...this.#waiters];
+  }
+
   /** The node may be about to end a wait. */
   get asking(): boolean {
     return this.#waiters.size > 0 && (this.#waitsDue || this.#request !== undefined);
@@ -187,6 +191,8 @@ export class Exchange {
       this.#waitsDue = true;
       this.#changed();
     }, status.recheck_ms || 100);
+    // It has the async context of the handler, and must not look like a branch that sleeps.
+    this.#recheck.unref();
   }
 
   #traceStored(status: wire.Status | undefined, sent: number): void {

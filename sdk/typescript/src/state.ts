@@ -23,7 +23,10 @@ export interface Host {
   readonly delays: Delays;
   /** How long the handler must have been idle before the job is suspended. */
   readonly lingerMs: number;
+  /** Unwinding an earlier handler of the job has disturbed a branch. */
+  readonly disturbed: boolean;
   readonly leaseMs: number;
+  draining(): boolean;
   request(method: Method, fields: object): Promise<Reply>;
   /** Reports an event to `holdfast break`, if that started the worker. */
   report(event: string, step?: string): Promise<void> | undefined;

@@ -14,8 +14,6 @@ import type * as wire from "./wire.js";
 const maxKindLingerMs = 5000;
 const maxRememberedJobs = 10_000;
 const unwindCheckMs = 100;
-/** After so many of a job's unwindings have disturbed a branch, one handler is spared when the job resumes. */
-const maxDisturbances = 2;
 
 /** The latest late call of a job. */
 interface LateHistory {
@@ -38,8 +36,7 @@ export class Suspensions {
   readonly #confirmations = new Map<string, { fencingToken: number; timer: NodeJS.Timeout }>();
   readonly #unwindings = new Map<string, { fencingToken: number; unwind: () => void }>();
   readonly #lateCalls = new Map<string, LateHistory>();
-  readonly #disturbances = new Map<string, number>();
-  readonly #spared = new Map<string, { fencingToken: number; unwind: () => void; until?: number }>();
+  readonly #disturbed = new Map<string, true>();
   /**
    * The worker learns to linger for late calls. A branch that polls beside a wait would otherwise need a replay for
    * each of its pauses, and a cluster before storage format 4 does not store even the first.
@@ -70,9 +67,7 @@ export class Suspensions {
   #noteLateCall({ job_id: job, fencing_token }: wire.Lease, call: wire.LateCall): void {
     const history = this.#lateCalls.get(job);
     if (fencing_token < (history?.awaitedBy ?? 0)) return;
-    const spared = this.#spared.get(job)?.fencingToken === fencing_token;
-    if (spared) this.#disturbances.delete(job);
-    remember(this.#lateCalls, job, { call, recurs: spared || history?.call.path === call.path });
+    remember(this.#lateCalls, job, { call, recurs: history?.call.path === call.path });
   }
 
   lingerMs({ kind, lease, traced, late_call }: wire.Attempt): number {
@@ -118,19 +113,14 @@ export class Suspensions {
     const frames = [root.frame, ...steps];
     const pendingTimers = () => frames.flatMap((frame) => frame.timers?.pending ?? []);
     const timeouts = pendingTimers().filter(isTimeout);
-    const spared = !wokenInVain && this.#spares(job);
-    const deferred = spared ? this.#spared : this.#unwindings;
-    const older = this.#spared.get(job);
-    // This attempt has reached its waits, so it needed nothing that the older handler holds.
-    if (older) older.until = undefined;
-    const patient = spared || wokenInVain || frames.some((frame) => frame.parent);
+    const patient = wokenInVain || frames.some((frame) => frame.parent);
     const confirmAt = performance.now() + this.#delays.confirmMs;
     const mayProceed = () =>
       timeouts.some(isPending) || (performance.now() < confirmAt && (patient || pendingTimers().length > 0));
     if (!wokenInVain) {
       unwinding.disturbed = () => {
         unwinding.disturbed = undefined;
-        remember(this.#disturbances, job, (this.#disturbances.get(job) ?? 0) + 1);
+        remember(this.#disturbed, job, true);
         this.#doubt(lease);
       };
     }
@@ -140,39 +130,31 @@ export class Suspensions {
     }
     const unwind = () => {
       clearInterval(check);
-      deferred.delete(job);
+      this.#unwindings.delete(job);
       unwinding.start();
     };
     const check = setInterval(() => {
-      const expired = spared && performance.now() >= (this.#spared.get(job)?.until ?? Infinity);
-      if (expired || !mayProceed()) unwind();
+      if (!mayProceed()) unwind();
     }, unwindCheckMs).unref();
-    deferred.get(job)?.unwind();
-    deferred.set(job, { fencingToken: fencing_token, unwind });
+    this.#unwindings.get(job)?.unwind();
+    this.#unwindings.set(job, { fencingToken: fencing_token, unwind });
   }
 
-  /** Decides whether a handler outlives the resumes of its job, so that its branch can reach a call after all. */
-  #spares(job: string): boolean {
-    if ((this.#disturbances.get(job) ?? 0) < maxDisturbances) return false;
-    // Unless it makes a late call, the branch is background work, and no further handler is spared.
-    this.#disturbances.set(job, -Infinity);
-    return true;
+  /** Reports whether unwinding a handler of the job has disturbed one of its branches. */
+  hasDisturbed(job: string): boolean {
+    return this.#disturbed.has(job);
   }
 
   /** The job is no longer suspended. */
   forget(job: string): void {
     this.#withdraw(job);
     this.#unwindings.get(job)?.unwind();
-    const spared = this.#spared.get(job);
-    // It may hold a lock that the new attempt needs.
-    if (spared) spared.until ??= performance.now() + this.#delays.timeoutMs;
   }
 
   /** The worker has stopped. The jobs that it has not confirmed wake by themselves. */
   stop(): void {
     this.#stopped = true;
     for (const job of [...this.#confirmations.keys(), ...this.#unwindings.keys()]) this.forget(job);
-    for (const { unwind } of this.#spared.values()) unwind();
   }
 
   /** Wakes a job that was suspended too early. It might otherwise wait for the reply to a request it never sent. */
@@ -182,9 +164,8 @@ export class Suspensions {
     if (this.#confirmations.get(job)?.fencingToken === fencing_token) this.#withdraw(job);
     const late = { path: path === "" || Buffer.byteLength(path) > maxPathBytes ? unnamedCall : path, at_ms };
     if (traced) this.#noteLateCall(lease, late);
-    for (const deferred of [this.#unwindings.get(job), this.#spared.get(job)]) {
-      if (deferred?.fencingToken === fencing_token) deferred.unwind();
-    }
+    const deferred = this.#unwindings.get(job);
+    if (deferred?.fencingToken === fencing_token) deferred.unwind();
     this.#learn(kind, job, Math.ceil(2 * idleMs + 250));
     const update = traced ? { suspension: { fencing_token, late } } : { not_before: {} };
     await this.#update("failed to wake job", job, update);

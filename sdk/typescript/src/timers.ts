@@ -7,7 +7,7 @@ import { createHook } from "node:async_hooks";
  * hook, which tracks the garbage collection of every promise. Without these fields a timer counts as pending,
  * which can delay the unwinding, but cannot strand a job.
  */
-type Timer = NodeJS.Timeout & { _destroyed?: boolean; _repeat?: number | null };
+type Timer = NodeJS.Timeout & { _destroyed?: boolean; _repeat?: number | null; _idleTimeout?: number };
 
 const minPruneLength = 64;
 
@@ -37,6 +37,11 @@ export function isPending(timer: Timer): boolean {
 /** An interval never ends, and usually belongs to background work. */
 export function isTimeout(timer: Timer): boolean {
   return !timer._repeat;
+}
+
+/** Reports whether a branch may be sleeping on the timer for at most `ms`. It would not have called `unref`. */
+export function endsWithin(timer: Timer, ms: number): boolean {
+  return isTimeout(timer) && timer.hasRef() && (timer._idleTimeout ?? 0) <= ms;
 }
 
 /** Adds each new timer to the `current` list, until the returned function is called. */

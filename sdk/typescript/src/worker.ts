@@ -209,7 +209,9 @@ export class Worker {
       kind: this.#kinds.get(job.kind) as Kind,
       delays: this.#delays,
       lingerMs: this.#suspensions.lingerMs(job),
+      disturbed: this.#suspensions.hasDisturbed(job.lease.job_id),
       leaseMs: this.#leaseMs,
+      draining: () => this.#draining,
       wake: (late) => void this.#suspensions.wake(job, late),
       gone: () => this.#hung.watch(key, attempt, observation),
       report: (event, step) => this.#report?.(job.lease, event, step),
@@ -274,6 +276,7 @@ export class Worker {
     if (this.#draining) return;
     this.#draining = true;
     this.#post({ type: "drain" });
+    for (const attempt of this.#attempts.values()) attempt.changed();
     this.#timer = setTimeout(() => {
       this.#post({ type: "hurry" });
       for (const attempt of this.#attempts.values()) attempt.halt(undefined, "the worker is shutting down");

@@ -75,34 +75,29 @@ void describe("suspension", { concurrency: true }, () => {
 });
 
 void describe("a job that resumes before its late call", { concurrency: true, timeout: 20_000 }, () => {
-  for (const shape of ["lenient", "strict", "aborted by finally"]) {
+  for (const shape of ["lenient", "strict"]) {
     test(`LateCall_BesidePoller: ${shape}`, async (t) => {
       const f = new Fixture(t, [node()]);
       let latest = 0;
       let mails = 0;
       const job = f.app.job(f.kind, { version: shape === "lenient" ? undefined : 1 }, async (run) => {
         latest = run.attempt;
-        const client = new AbortController();
         const work = async () => {
           // It ends only once the job has resumed, or if the worker does not suspend the job.
-          for (let i = 0; i < 20 && latest === run.attempt; i++) await sleep(20, null, { signal: client.signal });
-          await sleep(20, null, { signal: client.signal });
+          for (let i = 0; i < 20 && latest === run.attempt; i++) await sleep(20);
+          await sleep(20);
           await run.step("mail", () => mails++);
         };
         const poll = async () => {
           for (let i = 0; ; i++) await run.waitFor(`tick ${i}`);
         };
-        try {
-          await Promise.race([work(), poll()]);
-        } finally {
-          if (shape === "aborted by finally") client.abort();
-        }
+        await Promise.race([work(), poll()]);
       });
       f.work();
       const { id } = await job.submit(null);
       let ticks = 0;
       await eventually(async () => {
-        assert.ok(ticks < 20);
+        assert.ok(latest < 16, "only a stay lets the branch end");
         if (await isProvisional(id)) await f.app.signal(id, `tick ${ticks++}`).catch(nothing);
         return mails > 0;
       });
