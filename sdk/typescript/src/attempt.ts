@@ -30,6 +30,8 @@ import type * as wire from "./wire.js";
 
 const release: wire.Outcome = { release: true };
 const maxUnreached = 20;
+const maxBlockedMs = 60_000;
+const blockedShare = 2 / 5;
 
 /**
  * One attempt at a job. It decides when to suspend the job, and how the attempt ends. If the handler has to
@@ -78,6 +80,8 @@ export class Attempt implements AttemptState {
   #state: wire.Status["state"] = "running";
   #endedWith: wire.JobError | undefined;
   #finishing = false;
+  /** The replay no longer waits for the steps in flight. */
+  #stepsGivenUp = false;
   /** The handler has ended without a cancellation, which it would receive in another attempt. */
   #missedCancel = false;
 
@@ -142,7 +146,7 @@ export class Attempt implements AttemptState {
 
   /** The handler is about to be replayed, and its steps in flight are left to finish first. */
   get awaitsSteps(): boolean {
-    return this.halted && this.held && this.recording && !this.#stop.signal.aborted;
+    return this.halted && this.held && this.recording && !this.#stepsGivenUp && !this.#stop.signal.aborted;
   }
 
   get suspended(): boolean {
@@ -201,6 +205,7 @@ export class Attempt implements AttemptState {
       });
       const blocked = () => this.#halt !== undefined && frame.calls > 0 && this.delivery.empty;
       await this.until(() => {
+        if (this.#stepsGivenUp) return this.exchange.flushed;
         if (!(frame.returned || blocked()) || this.stepInFlight(frame)) return false;
         if (frame.succeeded) this.warnings.reportUnhandled();
         return this.exchange.flushed;
@@ -264,8 +269,8 @@ export class Attempt implements AttemptState {
       return;
     }
     if (this.#state === "running") this.#state = "ended";
-    this.pause();
-    if (this.restarts.next) this.halt(release, "the handler is restarting");
+    this.#pause();
+    if (this.restarts.next || this.#stepsGivenUp) this.halt(release, "the handler is restarting");
     // Only now can a catch block no longer affect what is recorded. A restarted handler needs its own locks back.
     if (this.rules.strict || this.restarts.next) this.unwinding.start();
   }
@@ -338,7 +343,7 @@ export class Attempt implements AttemptState {
       this.halt();
       return undefined;
     }
-    if (this.#state !== "running") return undefined;
+    if (!this.recording) return undefined;
     const reply = await this.#request("AdvanceJobs", request);
     if ("rejected" in reply) {
       const parts = reply.proxyFault ? splitAdvance(request) : undefined;
@@ -368,14 +373,45 @@ export class Attempt implements AttemptState {
     return undefined;
   }
 
-  pause(outcome: wire.Outcome = release): void {
+  pauseForReplay(): void {
+    if (this.halted) return;
+    this.#pause();
+    // A step may end only through code of the handler that this run will not reach.
+    this.#after(this.#longestBlockMs, () => {
+      if (!this.awaitsSteps) return;
+      this.warn("running steps delay a replay; they are aborted, and will run again");
+      this.#interrupt.abort(own(new DOMException("the handler is restarting", "AbortError")));
+      this.#after(this.rules.delays.timeoutMs, () => (this.#stepsGivenUp = this.awaitsSteps));
+    });
+  }
+
+  /** How long to wait for something that may in turn be waiting for the handler. */
+  get #longestBlockMs(): number {
+    return Math.max(0, Math.min(maxBlockedMs, blockedShare * (this.rules.timeoutAt - performance.now())));
+  }
+
+  /** Calls `action` later, unless the attempt ends or the returned function is called. */
+  #after(ms: number, action: () => void): () => void {
+    const timer = setTimeout(() => {
+      action();
+      this.changed();
+    }, ms).unref();
+    const cancel = () => {
+      clearTimeout(timer);
+      this.timeouts.delete(cancel);
+    };
+    this.timeouts.add(cancel);
+    return cancel;
+  }
+
+  #pause(outcome: wire.Outcome = release): void {
     this.#halt ??= outcome;
     this.delivery.schedule();
     this.changed();
   }
 
   halt(outcome: wire.Outcome = release, why = "the attempt has ended"): void {
-    this.pause(outcome);
+    this.#pause(outcome);
     for (const controller of [this.#stop, this.#interrupt]) controller.abort(own(new DOMException(why, "AbortError")));
   }
 
@@ -394,7 +430,7 @@ export class Attempt implements AttemptState {
     this.transfers.abort();
     if (state === "suspended") {
       // The signals stay as they are: an abort would stop the branches that are still running.
-      this.pause();
+      this.#pause();
     } else {
       this.warn(state === "lost" ? "lease lost; stopping the handler" : "the node ended the job attempt", { ...error });
       if (state === "lost") void this.host.report("lease_lost");
@@ -476,7 +512,7 @@ export class Attempt implements AttemptState {
     for (const { path, interrupted } of frame.unsent.splice(0)) {
       const stored = this.exchange.record({ path, interrupted: { ...interrupted, followed } }).then((call) => {
         // The call had got another outcome first, so a replay would not follow the handler.
-        if (!call.interrupted) this.pause();
+        if (!call.interrupted) this.pauseForReplay();
       });
       void handled(stored);
     }

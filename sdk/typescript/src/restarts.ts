@@ -143,6 +143,6 @@ export class Restarts {
     // A cleanup has no time to lose, and an at-most-once handler has had its only start.
     if (attempt.halted || canceled || attempt.job.confirm_start || performance.now() >= deadline) return;
     this.next = { ...this.#mode, ...change };
-    attempt.pause();
+    attempt.pauseForReplay();
   }
 }

@@ -66,9 +66,9 @@ export interface AttemptState {
   persists(tries: number): boolean;
   /** Parks the caller if the attempt has halted, or if its lease is no longer trusted. */
   proceed(): void;
-  /** Lets no further call proceed. */
-  pause(outcome?: wire.Outcome): void;
-  /** Like `pause`, but it also interrupts the steps in flight. */
+  /** Lets no further call proceed, and gives the steps in flight a limited time to finish. */
+  pauseForReplay(): void;
+  /** Lets no further call proceed, and interrupts the steps in flight. */
   halt(outcome?: wire.Outcome, why?: string): void;
   /** Ends the attempt with a failure that replaces the handler's outcome. */
   fault(failure: wire.Failure): void;

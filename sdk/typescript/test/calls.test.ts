@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PermanentError } from "holdfast-sdk";
+import { PermanentError, type Run } from "holdfast-sdk";
 import { z } from "zod";
 import { codeOf, deferred, Fixture, proxy, sharedNode } from "./helpers.js";
 
@@ -107,6 +107,18 @@ for (const awaited of [false, true]) {
   });
 }
 
+/** A wait gets an outcome after a step has given it up. */
+async function forceReplay(f: Fixture, run: Run): Promise<void> {
+  const reply = run.onSignal("reply");
+  const received = reply.then();
+  const impatient = async () => {
+    await reply.then(undefined, () => f.app.signal(run.id, "reply"));
+    await received;
+  };
+  await run.step("impatient", impatient, { timeoutMs: 1 });
+  await run.step("next", () => null);
+}
+
 test("Replay_LetsRunningStepFinish", limit, async (t) => {
   const overtaken = deferred();
   const watching = await proxy(t, node(), async ({ body, forward }) => {
@@ -125,19 +137,36 @@ test("Replay_LetsRunningStepFinish", limit, async (t) => {
       signal.throwIfAborted();
       return run.attempt;
     });
-    const reply = run.onSignal("reply");
-    const received = reply.then();
-    // The wait gets an outcome after this step has given it up, which forces a replay.
-    const impatient = async () => {
-      await reply.then(undefined, () => f.app.signal(run.id, "reply"));
-      await received;
-    };
-    await run.step("impatient", impatient, { timeoutMs: 1 });
-    await run.step("next", () => null);
+    await forceReplay(f, run);
     return [await upload, run.attempt];
   });
   f.work();
   assert.deepEqual(await job.result((await job.submit(null)).id), [1, 2]);
+});
+
+test("Replay_GivesUpStepThatNeedsHandler", limit, async (t) => {
+  // Only the worker sees this timeout, so that a slow machine cannot exceed it.
+  const hurrying = await proxy(t, node(), async ({ method, forward }) => {
+    const response = await forward();
+    if (method !== "PollJobs") return response;
+    const { attempts } = (await response.json()) as { attempts: object[] };
+    return Response.json({ attempts: attempts.map((attempt) => ({ ...attempt, timeout_ms: 500 })) });
+  });
+  const f = new Fixture(t, [hurrying]);
+  const signals: AbortSignal[] = [];
+  const job = f.app.job(f.kind, { attempts: 1 }, async (run) => {
+    const done = deferred();
+    const monitor = run.step("monitor", ({ signal }) => {
+      signals.push(signal);
+      return done.promise;
+    });
+    await forceReplay(f, run);
+    done.resolve();
+    await monitor;
+    return signals.map((signal) => signal.aborted);
+  });
+  f.work();
+  assert.deepEqual(await job.result((await job.submit(null)).id, { signal: t.signal }), [true, false]);
 });
 
 test("Step_ReturnedFutureDoesNotRepeatLenientStep", limit, async (t) => {
