@@ -518,6 +518,17 @@ export class Attempt implements AttemptState {
     }
   }
 
+  /** Resolves when the handler may proceed after it has lent its slot. */
+  async reclaimSlot(): Promise<void> {
+    const { slots, key } = this.host;
+    const proceeds = () => this.halted || this.rules.canceled || slots.tryTake(key, () => this.changed());
+    if (proceeds()) return;
+    // The borrower may need a lock that this handler holds.
+    const cancel = this.#after(this.#longestBlockMs, () => slots.take(key));
+    await this.until(proceeds);
+    cancel();
+  }
+
   stepInFlight(inside: Frame): boolean {
     for (const step of this.steps) if (step.inFlight && step.isInside(inside)) return true;
     return false;
@@ -574,8 +585,10 @@ export class Attempt implements AttemptState {
     // A download counts as an outcome that has not been delivered.
     const replaying = !this.delivery.empty || this.cancellation.pending;
     const idle = this.exchange.waiting && !replaying && this.output.empty && !this.stepInFlight(this.root.frame);
-    const keepsSlot = (step: Frame) => step.keepsSlot && !step.abandoned;
-    if (!this.#linger.check(idle && ![...this.steps].some(keepsSlot))) return false;
+    const pins = idle ? [...this.steps].flatMap((step) => (step.abandoned ? [] : (step.pinnedBy ?? []))) : [];
+    const needsWorker = (path: string) => this.host.handles(this.journal.get(path)?.child_kind ?? "");
+    if (this.recording) this.host.slots.setLent(this.host.key, pins.some(needsWorker));
+    if (!this.#linger.check(idle && pins.length === 0)) return false;
     if (this.#stay?.holds()) return false;
     // A step that the handler has given up must not start again in the replay.
     for (const frame of [this.root.frame, ...this.steps]) this.recordInterruptions(frame);

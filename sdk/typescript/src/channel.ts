@@ -32,6 +32,7 @@ export type ToThread =
   | { type: "request"; key: number; method: Method; body: string }
   | { type: "free"; key: number }
   | { type: "hung"; count: number }
+  | { type: "lent"; count: number }
   | { type: "trust"; certificates: string[] }
   | { type: "drain" }
   | { type: "hurry" };

@@ -38,8 +38,8 @@ export class Frame {
   hasHeld = false;
   /** It has spent noticeable time outside of calls. */
   hasWorked = false;
-  /** The job is not suspended while it waits. */
-  keepsSlot = false;
+  /** The path of the future that it has returned, if the job must not be suspended while it waits for that. */
+  pinnedBy: string | undefined;
 
   constructor(parent: Frame | undefined, path: string, order: Order, strict: boolean) {
     this.parent = parent;

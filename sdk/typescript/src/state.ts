@@ -10,6 +10,7 @@ import type { Observation, Submission } from "./observation.js";
 import type { Rules } from "./order.js";
 import type { Outbox } from "./output.js";
 import type { Reactions } from "./reactions.js";
+import type { Slots } from "./slots.js";
 import type { Transport } from "./transport.js";
 import type { Unwinding } from "./unwinding.js";
 import type * as wire from "./wire.js";
@@ -26,6 +27,10 @@ export interface Host {
   /** Unwinding an earlier handler of the job has disturbed a branch. */
   readonly disturbed: boolean;
   readonly leaseMs: number;
+  readonly slots: Slots;
+  /** Identifies the attempt in its worker. */
+  readonly key: number;
+  handles(kind: string): boolean;
   draining(): boolean;
   request(method: Method, fields: object): Promise<Reply>;
   /** Reports an event to `holdfast break`, if that started the worker. */

@@ -68,6 +68,7 @@ export async function runStep(attempt: Attempt, context: Context, spec: StepSpec
     try {
       await prepare(attempt, context, spec);
       if (!outcome()) await runOnce(attempt, context, frame, spec);
+      if (frame.pinnedBy) await attempt.reclaimSlot();
     } finally {
       attempt.steps.delete(frame);
     }
@@ -177,8 +178,8 @@ async function callFunction(
     frame.order.lastEventAt = performance.now();
     const returned = contexts.run(context, fn, step);
     // Handlers written for 0.3.0 rely on this wait neither repeating the function nor timing out.
-    frame.keepsSlot = returned instanceof Future && !attempt.rules.strict;
-    const waiting = frame.keepsSlot ? { ...context, signal: outer.signal, timeout: outer.timeout } : context;
+    if (returned instanceof Future && !attempt.rules.strict) frame.pinnedBy = returned.path;
+    const waiting = frame.pinnedBy ? { ...context, signal: outer.signal, timeout: outer.timeout } : context;
     // A future makes its call when it is awaited, which has to be inside the step.
     const value = await contexts.run(waiting, async () => await returned);
     const what = `the result of step "${path}"`;

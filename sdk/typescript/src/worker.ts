@@ -21,6 +21,7 @@ import { changeOf, changeThrough } from "./roundtrip.js";
 import { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
 import { Shutdown } from "./shutdown.js";
+import { Slots } from "./slots.js";
 import type { Host } from "./state.js";
 import { Suspensions } from "./suspension.js";
 import { threadSource } from "./thread-source.js";
@@ -83,6 +84,7 @@ export class Worker {
   readonly #leaseMs: number;
   readonly #drainTimeoutMs: number;
   readonly #hung: HungHandlers;
+  readonly #slots: Slots;
   readonly #suspensions: Suspensions;
   readonly #report: ReturnType<typeof chaosReporter>;
   readonly #thread: Thread;
@@ -122,6 +124,7 @@ export class Worker {
     this.#signal = options.signal;
     this.#exit = options.exit;
     this.#hung = new HungHandlers(logger, slots, maxHung, (count) => this.#post({ type: "hung", count }));
+    this.#slots = new Slots(slots, (count) => this.#post({ type: "lent", count }));
     this.#drainTimeoutMs = Math.min(duration("drainTimeoutMs", options.drainTimeoutMs ?? 10_000), maxTimerMs);
     this.#suspensions = new Suspensions(transport, logger, this.#delays);
     this.#report = chaosReporter(logger);
@@ -199,6 +202,7 @@ export class Worker {
   }
 
   async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
+    this.#slots.take(key);
     this.#latest.set(job.lease.job_id, key);
     this.#suspensions.forget(job.lease.job_id);
     job.late_call = this.#suspensions.takeLateCall(job);
@@ -211,9 +215,15 @@ export class Worker {
       lingerMs: this.#suspensions.lingerMs(job),
       disturbed: this.#suspensions.hasDisturbed(job.lease.job_id),
       leaseMs: this.#leaseMs,
+      slots: this.#slots,
+      key,
+      handles: (kind) => this.#handlers.has(kind),
       draining: () => this.#draining,
       wake: (late) => void this.#suspensions.wake(job, late),
-      gone: () => this.#hung.watch(key, attempt, observation),
+      gone: () => {
+        this.#slots.free(key);
+        this.#hung.watch(key, attempt, observation);
+      },
       report: (event, step) => this.#report?.(job.lease, event, step),
       observeStep: (path) =>
         Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.step?.(run, displayPath(path))),
@@ -244,6 +254,7 @@ export class Worker {
     if (!resumed) this.#latest.delete(job.lease.job_id);
     if (attempt.suspended) this.#afterSuspension(attempt, resumed);
     this.#attempts.delete(key);
+    this.#slots.free(key);
     this.#post({ type: "free", key });
     this.#stopIfDrained();
   }

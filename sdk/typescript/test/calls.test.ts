@@ -189,6 +189,28 @@ test("Step_ReturnedFutureDoesNotRepeatLenientStep", limit, async (t) => {
   assert.deepEqual([await job.result(id), requests], ["pong", 1]);
 });
 
+test("Step_ReturnedChildBorrowsSlot", limit, async (t) => {
+  const f = new Fixture(t, [node()]);
+  const inputs = [0, 1, 2, 3];
+  let effects = 0;
+  let running = 0;
+  const child = f.app.job(`${f.kind}-child`, () => null);
+  const job = f.app.job(f.kind, async (run) => {
+    await run.step("outer", () => {
+      effects++;
+      return run.spawn("child", child, null);
+    });
+    const others = running++;
+    await sleep(50);
+    running--;
+    return others;
+  });
+  const jobs = await Promise.all(inputs.map(() => job.submit(null)));
+  f.work({ concurrency: 1 });
+  const overlaps = await Promise.all(jobs.map(({ id }) => job.result(id, { signal: t.signal })));
+  assert.deepEqual([overlaps, effects], [[0, 0, 0, 0], 4]);
+});
+
 const unreadable = Object.defineProperty(new Error(), "message", { get: () => assert.fail("no response") });
 
 for (const [name, thrown] of Object.entries<unknown>({ Undefined: undefined, Unreadable: unreadable })) {

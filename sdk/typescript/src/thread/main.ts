@@ -35,6 +35,8 @@ parentPort?.on("message", (messages: ToThread[]) => {
       poller.free(message.key);
     } else if (message.type === "hung") {
       poller.setHung(message.count);
+    } else if (message.type === "lent") {
+      poller.setLent(message.count);
     } else if (message.type === "trust") {
       trustCertificates(message.certificates);
     } else if (message.type === "drain") {

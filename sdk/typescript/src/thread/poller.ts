@@ -18,6 +18,7 @@ export class Poller {
   readonly #leases: Leases;
   readonly #finishes: Requests;
   #busy = 0;
+  #lent = 0;
   #wake: () => void = () => undefined;
 
   constructor(link: Link, leases: Leases, finishes: Requests) {
@@ -28,7 +29,13 @@ export class Poller {
 
   get #free(): number {
     const { config, hung } = this.#link;
-    return config.worker.slots + Math.min(hung, config.maxHung) - this.#busy;
+    // Each lender retains a lease, so the worker borrows only what it needs to make progress.
+    return Math.max(config.worker.slots, this.#lent + 1) + Math.min(hung, config.maxHung) - this.#busy;
+  }
+
+  setLent(count: number): void {
+    this.#lent = count;
+    this.#wake();
   }
 
   setHung(count: number): void {
@@ -79,7 +86,8 @@ export class Poller {
     const waitMs = Math.min(Math.floor(leaseMs / 5), maxWaitMs);
     for (let tries = 0; !stop.aborted; tries++) {
       try {
-        return await send(Math.min(this.#free, maxJobsPerPoll), waitMs, tries, stop);
+        // A lender may have returned since the first try.
+        return await send(Math.min(Math.max(this.#free, 1), maxJobsPerPoll), waitMs, tries, stop);
       } catch (error) {
         if (error === stop.reason) break;
         link.failed("PollJobs", error);
