@@ -75,6 +75,7 @@ export class Attempt implements AttemptState {
   concurrent = false;
   /** Set once no further call may proceed, to the outcome that replaces the handler's. */
   #halt: wire.Outcome | undefined;
+  #haltedAt = -Infinity;
   /** The halt has kept a call from settling. */
   #parked = false;
   #state: wire.Status["state"] = "running";
@@ -145,8 +146,17 @@ export class Attempt implements AttemptState {
   }
 
   /** The handler is about to be replayed, and its steps in flight are left to finish first. */
-  get awaitsSteps(): boolean {
+  get #awaitsSteps(): boolean {
     return this.halted && this.held && this.recording && !this.#stepsGivenUp && !this.#stop.signal.aborted;
+  }
+
+  /**
+   * A step may report progress in spite of the halt. After the drain timeout that lasts only briefly, so that
+   * a long step stops at a report while its job can still be released.
+   */
+  get acceptsProgress(): boolean {
+    const inGrace = this.host.draining() && performance.now() < this.#haltedAt + this.host.delays.graceMs / 5;
+    return this.#awaitsSteps || (inGrace && this.held && this.recording);
   }
 
   get suspended(): boolean {
@@ -378,10 +388,10 @@ export class Attempt implements AttemptState {
     this.#pause();
     // A step may end only through code of the handler that this run will not reach.
     this.#after(this.#longestBlockMs, () => {
-      if (!this.awaitsSteps) return;
+      if (!this.#awaitsSteps) return;
       this.warn("running steps delay a replay; they are aborted, and will run again");
       this.#interrupt.abort(own(new DOMException("the handler is restarting", "AbortError")));
-      this.#after(this.rules.delays.timeoutMs, () => (this.#stepsGivenUp = this.awaitsSteps));
+      this.#after(this.rules.delays.timeoutMs, () => (this.#stepsGivenUp = this.#awaitsSteps));
     });
   }
 
@@ -405,6 +415,7 @@ export class Attempt implements AttemptState {
   }
 
   #pause(outcome: wire.Outcome = release): void {
+    if (!this.#halt) this.#haltedAt = performance.now();
     this.#halt ??= outcome;
     this.delivery.schedule();
     this.changed();

@@ -322,7 +322,7 @@ export class Run {
       attempt.reactions.begin();
     };
     // Parking the report would make the replay repeat its step.
-    if (context.frame.parent && attempt.awaitsSteps) return attempt.call(context, report, true);
+    if (context.frame.parent && attempt.acceptsProgress) return attempt.call(context, report, true);
     const call = () => attempt.call(context, report);
     // A function with a parked call counts as stopped, which it is only if it awaits that call.
     return attempt.halted && !attempt.suspended ? new LazyPromise(call) : call();

@@ -85,8 +85,12 @@ test("Step_OwnCodeInterruptedIsAFailure", limit, async (t) => {
   assert.match(f.warnings.join(), /"call" failed in a branch/);
 });
 
-for (const awaited of [false, true]) {
-  test(`Progress_AfterDrainTimeout, awaited: ${awaited}`, limit, async (t) => {
+for (const [awaited, graceMs, attempts] of [
+  [false, 0, 1],
+  [true, 0, 2],
+  [true, 100_000, 1],
+] as const) {
+  test(`Progress_AfterDrainTimeout, awaited: ${awaited}, grace: ${graceMs} ms`, limit, async (t) => {
     const f = new Fixture(t, [node()]);
     const started = deferred();
     const job = f.app.job(f.kind, (run) =>
@@ -98,12 +102,12 @@ for (const awaited of [false, true]) {
         return run.attempt;
       }),
     );
-    const stop = f.work();
+    const stop = f.work({}, { HOLDFAST_TEST_GRACE_MS: String(graceMs) });
     const { id } = await job.submit(null);
     await started.promise;
     await stop();
     f.work();
-    assert.equal(await job.result(id), awaited ? 2 : 1);
+    assert.equal(await job.result(id), attempts);
   });
 }
 
