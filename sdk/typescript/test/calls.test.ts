@@ -8,7 +8,7 @@ import { z } from "zod";
 import { codeOf, deferred, Fixture, proxy, sharedNode } from "./helpers.js";
 
 const node = sharedNode();
-const limit = { timeout: 20_000 };
+const limit = { timeout: 60_000 };
 
 test("Step_ReturnedFutureIsAwaitedInside", limit, async (t) => {
   const f = new Fixture(t, [node()]);

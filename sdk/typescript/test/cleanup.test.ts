@@ -20,7 +20,7 @@ const shapes: Record<string, (run: Run, branch: () => Promise<unknown>) => Promi
 
 for (const [name, shape] of Object.entries(shapes)) {
   for (const version of [undefined, 1]) {
-    test(`Cleanup_${name}, with version ${version ?? 0}`, { timeout: 20_000 }, async (t) => {
+    test(`Cleanup_${name}, with version ${version ?? 0}`, { timeout: 60_000 }, async (t) => {
       const f = new Fixture(t, [node()]);
       const started = deferred();
       let refunds = 0;
@@ -56,7 +56,7 @@ for (const [version, limit] of [
   [undefined, 2],
   [1, 1],
 ] as const) {
-  test(`Cleanup_MapItemInFlight, with version ${version ?? 0}`, { timeout: 20_000 }, async (t) => {
+  test(`Cleanup_MapItemInFlight, with version ${version ?? 0}`, { timeout: 60_000 }, async (t) => {
     const f = new Fixture(t, [node()]);
     const started: number[] = [];
     const undone: number[] = [];

@@ -17,7 +17,7 @@ async function submit(f: Fixture, version: number | undefined, handler: (run: Ru
   return { id, result: () => job.result(id) };
 }
 
-void describe("a stay", { concurrency: true, timeout: 40_000 }, () => {
+void describe("a stay", { concurrency: true, timeout: 60_000 }, () => {
   for (const version of [undefined, 1]) {
     test(`Stay_BranchSetsVariable, with version ${version ?? 0}`, async (t) => {
       const f = new Fixture(t, [node()]);

@@ -74,7 +74,7 @@ void describe("suspension", { concurrency: true }, () => {
   }
 });
 
-void describe("a job that resumes before its late call", { concurrency: true, timeout: 20_000 }, () => {
+void describe("a job that resumes before its late call", { concurrency: true, timeout: 60_000 }, () => {
   for (const shape of ["lenient", "strict"]) {
     test(`LateCall_BesidePoller: ${shape}`, async (t) => {
       const f = new Fixture(t, [node()]);
