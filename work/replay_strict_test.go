@@ -438,6 +438,47 @@ func TestContinue_KeepsTheWinnerOfARace(t *testing.T) {
 	})
 }
 
+func TestContinue_DoesNotRestartACanceledLoser(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		losing, cancel := context.WithCancel(ctx)
+		_, wait := race(func() { _ = s.take(ctx, "a", time.Second) }, func() {
+			_, _ = work.Do(losing, s.run, "b", func(ctx context.Context) (any, error) {
+				time.Sleep(2 * time.Second)
+				s.note("b")
+				return nil, ctx.Err()
+			})
+		})
+		cancel()
+		defer wait()
+		return nil, s.do(ctx, "book", s.down())
+	}, func(s *scenario) {
+		s.fails("down", "503")
+		check(s.T, s.resume(registry.Continuation{}))
+		s.completes("<nil>")
+		s.did("a book b book")
+	})
+}
+
+func TestContinue_FailedItemKeepsItsPlaceInAMap(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		_, err := work.Map(ctx, s.run, "m", []int{3, 5, 7, 11, 13, 17}, 2, func(ctx context.Context, ms int) (any, error) {
+			return work.Do(ctx, s.run, "x", func(context.Context) (any, error) {
+				time.Sleep(time.Duration(ms) * time.Millisecond)
+				if ms == 3 {
+					return nil, s.down()
+				}
+				return nil, nil
+			})
+		})
+		return nil, err
+	}, func(s *scenario) {
+		s.fails("down", "503")
+		check(s.T, s.resume(registry.Continuation{From: "work.end"}))
+		s.completes("<nil>")
+		s.logs("replay timed out", 0)
+	})
+}
+
 func TestContinue_StrictJobStaysStrict(t *testing.T) {
 	playStrict(t, renamedStep, func(s *scenario) {
 		s.suspends()

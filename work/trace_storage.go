@@ -24,7 +24,7 @@ func (r *Run) withTrace(ctx context.Context, entry *journal.Entry, write func() 
 	switch {
 	case !entry.Carries():
 		return write()
-	case !entry.HasRoomForTrace():
+	case !entry.Takes(j.trace.Unstored()):
 		if err := r.storeTrace(ctx, j.trace.Len()); err != nil {
 			return err
 		}

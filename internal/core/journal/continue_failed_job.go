@@ -116,27 +116,8 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 		p.Unsafe = p.findCleanup(LastContinue(job).KeptEvents)
 	}
 	p.sortSpawned()
-	p.IntactTrace = p.intactTrace(LastContinue(job))
+	p.keepTrace(LastContinue(job))
 	return p
-}
-
-// intactTrace returns how far the kept trace is one that a crash could have left. Beyond that, the
-// handler may have acted on an outcome or a cancellation that it will not get again.
-func (p *Plan) intactTrace(previous registry.PastLife) (sequence uint64) {
-	cancels := func(event Event) bool { return event.Type == Canceled }
-	for i, event := range p.events {
-		if event.discarded {
-			break
-		}
-		if len(event.Entry.Trace) == 0 {
-			continue
-		}
-		if event.Entry.followsGap(previous) || slices.ContainsFunc(event.Entry.events(), cancels) {
-			break
-		}
-		sequence = uint64(i + 1)
-	}
-	return sequence
 }
 
 // findCleanup returns nil unless the job has begun to clean up. Even a step that failed may have undone

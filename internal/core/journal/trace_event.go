@@ -133,11 +133,12 @@ func (e *Entry) Events(continued registry.PastLife, whole func() *Journal) []Eve
 		keep := event.Type != Canceled && event.Type != Left
 		switch path := event.Path; event.Type {
 		case Called:
-			keep = retained(j.Outcome(path), j.Start(path), j.Round(path, 1))
+			keep = event.Overlapped || retained(j.Outcome(path), j.Start(path), j.Round(path, 1))
 			proceeded = proceeded || keep
 		case Received, GaveUp:
 			// A group of an SDK has no entry. It has succeeded if the call after it is retained.
-			keep = retained(j.Outcome(path)) || path.IsGroup() && event.Type == Received && proceeded
+			// A failed item of a map keeps its place too, because the next item needs its slot.
+			keep = retained(j.Outcome(path)) || (path.IsGroup() || event.Overlapped) && event.Type == Received && proceeded
 		}
 		if !keep {
 			events = slices.Delete(events, i, i+1)
@@ -157,8 +158,14 @@ const (
 // payload, or belong to deprecated calls.
 func (e *Entry) Carries() bool { return e.Path != "" && e.Kind != KindCounted }
 
-// HasRoomForTrace is false for an entry whose events go into a note before it.
-func (e *Entry) HasRoomForTrace() bool { return len(e.Value) <= maxCarrierBytes }
+// Takes is false if the events go into a note before the entry: it has no room, or a continue may discard
+// it, and the other branches need their events.
+func (e *Entry) Takes(events []Event) bool {
+	if e.Failure() || e.Kind == KindRetry {
+		return !slices.ContainsFunc(events, func(event Event) bool { return event.Overlapped })
+	}
+	return len(e.Value) <= maxCarrierBytes
+}
 
 // Attach stores events with an entry that [Entry.Carries] them, or that is nil. It returns the notes
 // for those that do not fit, which must be written first. fencingToken is that of the attempt.
@@ -168,7 +175,7 @@ func Attach(events []Event, carrier *Entry, fencingToken uint64) (notes []Write)
 		for bytes := 0; n < len(events) && bytes < maxTraceBytes; n++ {
 			bytes += len(events[n].Step) + len(events[n].Path) + len(`"@","r*~!1234567890 ",`)
 		}
-		if n == len(events) && carrier != nil && carrier.HasRoomForTrace() {
+		if n == len(events) && carrier != nil && carrier.Takes(events) {
 			carrier.Trace = encodeEvents(events, carrier.Path)
 			break
 		}
