@@ -337,3 +337,14 @@ def test_extensions_double_and_leave_slots_for_other_jobs():
     assert extensions.begin_attempt("b") == 0
     extensions.end_attempt("a", has_branches=False)
     assert extensions.begin_attempt("b") == 9
+
+
+def test_extensions_cost_about_a_second_for_each_attempt():
+    extensions = Extensions(slots=1)
+    granted = []
+    for _ in range(100):
+        extensions.earn("a", 60)
+        granted.append(extensions.begin_attempt("a"))
+        extensions.end_attempt("a", has_branches=True)
+        assert sum(granted) <= len(granted) + 6
+    assert [seconds for seconds in granted if seconds] == [9, 18, 36]

@@ -3,13 +3,16 @@
 Each attempt starts that branch again, so it needs one that lasts long enough. Keeping the suspended
 handler alive instead would let its locks and `finally` blocks interfere with the next one.
 
-A background task looks the same and never ends. So a job has to earn each extension by being
-suspended for as long, and only some of a worker's slots are used in this way. Spec 9.14.
+A background task looks the same and never ends. So a job has to earn each extension, with about a
+second for each attempt, and only some of a worker's slots are used in this way. Spec 9.14.
 """
 
 from dataclasses import dataclass
 
 _MIN_SUSPENSIONS = 3
+_MAX_EARNED_SECONDS = 1.0
+# Most slow branches need only the first extension, if that is not too short.
+_MAX_EARNED_SECONDS_AT_FIRST = 3.0
 _MAX_JOBS = 10_000
 
 
@@ -31,7 +34,8 @@ class Extensions:
         """Notes for how long the branches of a suspended handler have run in vain."""
         account = self._accounts.pop(job_id, None) or _Account()
         account.suspensions += 1
-        account.seconds += seconds
+        most = _MAX_EARNED_SECONDS if account.previous else _MAX_EARNED_SECONDS_AT_FIRST
+        account.seconds += min(seconds, most)
         self._accounts[job_id] = account
         if len(self._accounts) > _MAX_JOBS:
             del self._accounts[next(iter(self._accounts))]
