@@ -8,6 +8,7 @@ import pytest
 from support import both_modes, crash, first, forever
 
 from holdfast_sdk import Snooze
+from holdfast_sdk._delays import Delays
 
 
 class Upload:
@@ -288,7 +289,7 @@ def test_race_whose_loser_gets_an_outcome_does_not_repeat_a_running_step(
 
 
 def test_timeout_at_the_end_of_another_branch_is_not_taken_for_a_race(
-    app, kind, result, step, effects
+    app, kind, result, step, effects, monkeypatch
 ):
     started, over = threading.Event(), threading.Event()
 
@@ -316,5 +317,6 @@ def test_timeout_at_the_end_of_another_branch_is_not_taken_for_a_race(
         paying = asyncio.create_task(pay())
         await asyncio.gather(run.step("upload", paid.wait), paying, check())
 
+    monkeypatch.setattr(Delays, "from_environment", lambda: Delays(restart=0.05))
     result(job)
     assert effects == []

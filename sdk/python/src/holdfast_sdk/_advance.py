@@ -220,8 +220,19 @@ class Advancer:
             return True
         attempt.restart()
         self._replay.trace.forget_give_ups(paths)
-        self._discard(lambda record: not record.keys() & _STEP_OUTCOMES)
+        self._discard_calls()
         return True
+
+    def _discard_calls(self) -> None:
+        """Retains only the outcomes of steps, unless a step would be stored without its child."""
+        spawns = [each.record["path"] for each in self._queue if "spawn" in each.record]
+
+        def has_spawned(step: str) -> bool:
+            return any(path.startswith(f"{step}/") for path in spawns)
+
+        for frame in self._attempt.frames():
+            frame.told |= has_spawned(frame.path)
+        self._discard(lambda each: not each.keys() & _STEP_OUTCOMES or has_spawned(each["path"]))
 
     def _can_take_back(self, overtaken: set[str], given_up: set[str]) -> bool:
         attempt = self._attempt
@@ -236,7 +247,7 @@ class Advancer:
         return not repeatable or (overtaken == given_up and not unwinding)
 
     def avoids_restart(self) -> bool:
-        """Reports whether a restart would repeat a step, and a replay can do without one."""
+        """Reports whether a restart would await or repeat a step, and a replay can do without."""
         attempt = self._attempt
         return attempt.traced and not attempt.cancel_requested and attempt.step_in_flight()
 

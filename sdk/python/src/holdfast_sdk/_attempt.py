@@ -18,7 +18,7 @@ from ._errors import StepError, failure_of, is_final
 from ._exits import pass_to_host
 from ._frames import CallState, Frame, Position, position
 from ._hung import warn_unless_stopped
-from ._io import log
+from ._io import log, now
 from ._iterators import drain
 from ._job_warnings import JobWarnings
 from ._journal import end_path
@@ -35,6 +35,7 @@ from ._round_trip import CHANGED, check
 from ._signals import broke_pool
 from ._state import RELEASE, RESTART, AttemptState
 from ._suspension import Suspension
+from ._tasks import start_untracked
 from ._threads import in_thread
 from ._transfers import Transfers
 from ._transport import Transport
@@ -42,6 +43,7 @@ from ._values import Message, encode, field_for, shape_for
 from ._withholding import Withholding
 
 _MAX_UNREACHED = 100
+_DRAIN_CHECK_SECONDS = 0.02
 
 
 def is_async(function: Callable[..., object]) -> bool:
@@ -82,6 +84,9 @@ class Attempt(AttemptState):
         """The status with which the node has ended the attempt."""
         self.overlapped = False
         self.progress_reports = 0
+        self._drainer: asyncio.Task[None] | None = None
+        self._endless: set[str] = set()
+        """The steps that a restart has waited for in vain. They do not delay the next one."""
         lease.on_change = lambda: self.loop.call_soon_threadsafe(self._notice_lease)
 
     def _prepare_run(self) -> None:
@@ -127,6 +132,7 @@ class Attempt(AttemptState):
                 outcome = await self._run_once(handler, arguments(), returns)
             finally:
                 self.root.drop_outcome()
+            await self.await_drain()
             if self.root.succeeded:
                 await self.tasks.settle_leftovers()
             self._warnings.closed = True
@@ -305,12 +311,13 @@ class Attempt(AttemptState):
         # A function that has outlasted its interruption has had its effect, so its result counts.
         if self.obstacle(where) and not inspect.isgeneratorfunction(function):
             return drain(value, shape, lambda: None)
-        return drain(value, shape, lambda: self.check(where))
+        return drain(value, shape, lambda: self.check_interrupted(where))
 
     async def _conclude(self, frame: Frame) -> None:
         self.suspension.note_return(frame.path)
         if not frame.caller and frame.error is not None and not is_final(frame.error):
             self.cancellation.note_failure()
+        frame.told |= self.draining and self._is_disturbed(frame)
         self._divergence.conclude(frame)
         # Its outcome must not be recorded without its children.
         if frame.held and (frame.error is None or is_final(frame.error)):
@@ -319,9 +326,57 @@ class Attempt(AttemptState):
             frame.told |= self.halted
         frame.told |= self.lingering
 
+    # Restarting the handler.
+
+    def restart(self) -> None:
+        if self.halted:
+            return
+        # A release would skip the cleanup of a canceled job, but some jobs may start only once.
+        if self.lease.job["confirm_start"]:
+            self.stop()
+        elif self._finishing_steps():
+            self._drained.clear()
+            self._verdict = RESTART
+            self._drainer = start_untracked(self._await_steps())
+            self._drainer.add_done_callback(lambda _: self._stop_run(self.root))
+        else:
+            self.halt(RESTART)
+
+    def _finishing_steps(self) -> set[str]:
+        """Returns the steps that can get an outcome although no call returns."""
+        steps = (f for f in self._running if f.caller and not f.calls)
+        return {f.path for f in steps if not f.told and not f.interrupted} - self._endless
+
+    async def _await_steps(self) -> None:
+        began = now()
+        limit = min(self.delays.restart, (self.deadline_for(began) - began) / 2)
+        while self.draining and self._finishing_steps() and now() < began + limit:
+            await asyncio.sleep(_DRAIN_CHECK_SECONDS)
+            if self.cancel_requested:  # the cleanup needs most of its time
+                limit = min(limit, self.lease.job.get("cleanup_ms", 0) / 4000 or limit)
+        await self.tasks.settle()  # the callers record the outcomes
+        self._endless |= self._finishing_steps()
+
+    async def await_drain(self) -> None:
+        """Delays a call's CancelledError, which could cancel running steps or close their files.
+
+        It ignores timeouts for the same reason.
+        """
+        while self.draining:
+            with suppress(asyncio.CancelledError):
+                await self._drained.wait()
+
+    def _is_disturbed(self, frame: Frame) -> bool:
+        """Reports whether a function's outcome may be due to the restart, or to its cause."""
+        if frame.calls or frame.given_up or frame.struck or self.replay.missing(frame) is not None:
+            return True
+        # The trace would lack its `retried`, and a handler that is over has closed its resources.
+        return frame.error is not None and (frame.calls_made > 0 or self.root.concluded)
+
     # Stopping the handler.
 
     def _stop_run(self, root: Frame) -> None:
+        self._drained.set()
         self.interrupt(root)
         self.ordering.reconsider()
         if self.stopped and not self.stopped.done():

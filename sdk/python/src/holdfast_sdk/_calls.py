@@ -26,6 +26,8 @@ def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple
     except ValueError as error:
         attempt.check_halted(where)
         attempt.abort(where, "invalid_step", str(error))
+    if attempt.draining:  # the call will not start, and only an await can delay its error
+        return where, path
     is_scope = call_type == "scope"
     if not is_scope:
         _dropped.note_call(attempt, where, path)
@@ -45,7 +47,8 @@ def announce(attempt: Attempt, where: Position, path: str) -> None:
     """Raises CancelledError if the attempt has ended. It wakes a job that is suspended."""
     if not where.frame.returned:
         attempt.suspension.note_call(path)
-    attempt.check_halted(where)
+    if not attempt.draining:
+        attempt.check_halted(where)
 
 
 def _reach(attempt: Attempt, where: Position, path: str, call_type: str) -> None:
@@ -122,7 +125,7 @@ class Call(CallState):
         self._latest_failure = attempt.journal.latest_failure
         self._over = False
 
-    def __enter__(self) -> Self:
+    async def __aenter__(self) -> Self:
         attempt, frame = self.attempt, self.where.frame
         if asyncio.get_running_loop() is not attempt.loop:
             raise RuntimeError("a Run can be used only on the event loop of its worker")
@@ -131,12 +134,13 @@ class Call(CallState):
         attempt.overlapped |= frame.calls > 1
         return self
 
-    def __exit__(
+    async def __aexit__(
         self, kind: type[BaseException] | None, _: BaseException | None, __: TracebackType | None
     ) -> None:
         frame = self.where.frame
         if kind is not None and issubclass(kind, asyncio.CancelledError):
             self._give_up()
+            await self.attempt.await_drain()
         frame.calls -= 1
         self.drop_outcome()
         if self.budget:

@@ -54,7 +54,7 @@ class Cancellation:
         attempt, caller = self._attempt, step.caller
         if not step.open_cleanups or caller is None or attempt.cancel_reason is None:
             return False
-        return attempt.cancel_reaches(caller) and attempt.lease.trusted() and not attempt.halted
+        return attempt.cancel_reaches(caller) and attempt.lease.trusted() and not attempt.unwinding
 
     @contextmanager
     def cleanup(self, frame: Frame) -> Iterator[None]:

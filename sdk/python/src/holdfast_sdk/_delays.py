@@ -17,13 +17,15 @@ class Delays:
     """How long after the latest call a job is suspended, if a branch may still be running."""
     patience: float = 10
     """Replaces the grace if a late call cannot wake the job, would repeat a step, or has come."""
+    restart: float = 60
+    """How long a restart waits for running steps. One may run until the handler cancels it."""
     chaos: float = 0
     """The longest random delay of a recorded outcome."""
 
     @classmethod
     def from_environment(cls) -> "Delays":
         if os.environ.get("HOLDFAST_TEST_NO_DELAYS") == "1":
-            return cls(expiry=0, early=0, failure=0, grace=0, patience=0)
+            return cls(expiry=0, early=0, failure=0, grace=0, patience=0, restart=0)
         expiry = cls.expiry
         if configured := os.environ.get("HOLDFAST_REPLAY_TIMEOUT_MS"):
             if not configured.isdecimal():

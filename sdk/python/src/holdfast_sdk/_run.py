@@ -99,7 +99,7 @@ class BaseRun:
 
         A thread cannot be interrupted, so sync code that runs for long should call this regularly.
         """
-        self._attempt.check(self._where)
+        self._attempt.check_interrupted(self._where)
 
     def progress(self, value: object) -> None:
         """Reports progress in the background. `get` and the console show the latest value."""

@@ -55,6 +55,8 @@ class AttemptState(ABC):
         self._verdict: Message | None = None
         """How the attempt ends, whatever the handler does from now on."""
         self._running: set[Frame] = set()
+        self._drained = asyncio.Event()
+        self._drained.set()
 
     def add_task(self, task: "asyncio.Task[Any]", frame: Frame) -> None:
         self.tasks.add(task, frame)
@@ -69,6 +71,16 @@ class AttemptState(ABC):
     @property
     def halted(self) -> bool:
         return self._verdict is not None
+
+    @property
+    def draining(self) -> bool:
+        """A restart is waiting for the steps that are running. No call starts or returns."""
+        return self._verdict is RESTART and not self._drained.is_set()
+
+    @property
+    def unwinding(self) -> bool:
+        """The handler and its steps have to stop now."""
+        return self.halted and not self.draining
 
     @property
     def verdict(self) -> Message | None:
@@ -120,10 +132,6 @@ class AttemptState(ABC):
     def stop(self) -> None:
         self.halt(RELEASE)
 
-    def restart(self) -> None:
-        # A release would skip the cleanup of a canceled job, but some jobs may start only once.
-        self.halt(RELEASE if self.lease.job["confirm_start"] else RESTART)
-
     def fail(self, code: str, message: str) -> None:
         """Fails the attempt in a way that the handler cannot catch."""
         log.warning("job %s: %s: %s", self.lease.job_id, code, message)
@@ -139,7 +147,7 @@ class AttemptState(ABC):
 
     def interrupter(self, where: Position) -> Frame | None:
         """Returns the outermost frame whose interruption reaches this position, if any."""
-        if self._verdict is not None or not (self.lease.trusted() or self.lingering):
+        if self.unwinding or not (self.lease.trusted() or self.lingering):
             return self.root
         if where.cleanup is None and self.cancel_reason is not None:
             return self.root
@@ -152,11 +160,18 @@ class AttemptState(ABC):
 
     def obstacle(self, where: Position) -> Frame | None:
         """Returns the frame that prevents new calls, if any. It is thread-safe."""
+        if self.halted:
+            return self.root
         return self.interrupter(where) or where.frame.innermost_returned()
 
     def check(self, where: Position) -> None:
-        """Raises CancelledError if the code at this position has to stop. It is thread-safe."""
+        """Raises CancelledError if nothing may start at this position. It is thread-safe."""
         if obstacle := self.obstacle(where):
+            self.tell(where, obstacle)
+
+    def check_interrupted(self, where: Position) -> None:
+        """Raises CancelledError if the code at this position has to stop. It is thread-safe."""
+        if obstacle := self.interrupter(where) or where.frame.innermost_returned():
             self.tell(where, obstacle)
 
     def check_halted(self, where: Position) -> None:
@@ -185,6 +200,10 @@ class AttemptState(ABC):
     @abstractmethod
     def accept(self, status: Message) -> bool:
         """Applies the status from AdvanceJobs, and returns whether the attempt is still running."""
+
+    @abstractmethod
+    def restart(self) -> None:
+        """Runs the handler again, once the steps that are running have had time to finish."""
 
     @abstractmethod
     def carry_on(self, frame: Frame, to_step: bool = False) -> None:

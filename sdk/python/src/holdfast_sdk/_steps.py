@@ -66,7 +66,7 @@ async def step(
             fields["hints"] = (hints or {}) | (verdict.hints or {})
         return fields
 
-    with Call(attempt, where, path) as call:
+    async with Call(attempt, where, path) as call:
         await call.begin()
         await _complete(call, path, function, args, options, success, shape_for(returns))
         return await call.outcome(returns)
@@ -125,7 +125,8 @@ async def _complete(
             attempt.carry_on(frame)
             advancer.record(record)
         elif not canceled:
-            if frame.told or attempt.interrupter(where):
+            timed_out = attempt.draining and frame.interrupted and not frame.calls_made
+            if (frame.told and not timed_out) or attempt.interrupter(where):
                 await attempt.proceed(where)  # raises unless the step has merely timed out
             cause = asyncio.CancelledError() if frame.error is None else frame.error
             failure = await attempt.failure_in(frame, cause)
@@ -229,7 +230,7 @@ async def ask(
     sent = {"sent_within_ms": milliseconds(timeout)}
     journal = attempt.journal
     where, path = claim(attempt, where, name, "question")
-    with Call(attempt, where, path) as call:
+    async with Call(attempt, where, path) as call:
         await call.begin()
         await _record_once(attempt, where, {"path": path, "question": True})
         while not journal.done(path):  # an answer that does not decode starts another round
@@ -243,7 +244,7 @@ async def ask(
 
 async def version(attempt: Attempt, where: Position, name: str, latest: int) -> int:
     where, path = claim(attempt, where, name, "version")
-    with Call(attempt, where, path) as call:
+    async with Call(attempt, where, path) as call:
         await call.begin()
         if path not in attempt.journal.calls:
             marker = {

@@ -32,7 +32,7 @@ class Future(Generic[T_co]):
         self._selected = False
         """It has won a select, and has not been awaited since."""
         self._spawned = "child_id" in attempt.journal.calls.get(path, {})
-        if call := attempt.journal.calls.get(path):
+        if not attempt.draining and (call := attempt.journal.calls.get(path)):
             wanted = start["spawn"]["job"]["kind"] if kind == "child" else None
             if wanted and (recorded := call.get("child_kind", wanted)) != wanted:
                 message = f"{path!r} spawns a {wanted!r}, but was recorded with {recorded!r}"
@@ -80,7 +80,7 @@ class Future(Generic[T_co]):
         where = locate(attempt, self._where)
         path = self._wait_path(where.frame)
         attempt.output.note_call(where.frame)
-        with Call(attempt, where, path, self._path) as call:
+        async with Call(attempt, where, path, self._path) as call:
             await _await_starts(call, [self])
             if self._selected:
                 self._selected = False
@@ -157,7 +157,7 @@ async def select(attempt: Attempt, where: Position, futures: Sequence[Future[Any
     members = {each._wait_path(where.frame): each for each in futures}
     path = group_path(where.scope, "select", members)
     attempt.output.note_call(where.frame)
-    with Call(attempt, where, path, origin) as call:
+    async with Call(attempt, where, path, origin) as call:
         await _await_starts(call, futures)
         while not attempt.journal.done(path):
             await call.wait([{"path": path, "members": list(members)}], _signal_types(futures))
@@ -179,7 +179,7 @@ async def join(
     # members pending. Later waits for it are only in the trace.
     group = group_path(where.scope, "settle" if settle else "all", origins)
     paths = [each._wait_path(where.frame, settle) for each in futures]
-    with Call(attempt, where, _next_wait(attempt, where.frame, group), origins[0]) as call:
+    async with Call(attempt, where, _next_wait(attempt, where.frame, group), origins[0]) as call:
         call.recordable = call.path == group
         await _await_starts(call, futures)
         if journal.interrupted(call.path):
@@ -218,6 +218,14 @@ async def _await_members(call: Call, members: dict[str, Future[Any]], settle: bo
 async def child_id(attempt: Attempt, where: Position, child: Future[Any]) -> str:
     if child._kind != "child":
         raise ValueError(f"{child!r} is not a child")
+    try:
+        return await _await_spawn(attempt, where, child)
+    except asyncio.CancelledError:
+        await attempt.await_drain()
+        raise
+
+
+async def _await_spawn(attempt: Attempt, where: Position, child: Future[Any]) -> str:
     if child._unstarted is not None:
         await attempt.ordering.wait(hold(attempt, child._where, child._start))
     if child._path not in attempt.journal.calls:
