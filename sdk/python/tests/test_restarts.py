@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 
 import pytest
-from support import both_modes, eventually, forever
+from support import both_modes, crash, eventually, forever, needs_311
 
 from holdfast_sdk import JobFailedError, PermanentError, StepError
 from holdfast_sdk._delays import Delays
@@ -149,3 +149,45 @@ def test_neither_a_shutdown_nor_a_cancellation_waits_for_the_steps(app, cluster,
         app.sync.cancel(submitted)
         with pytest.raises(JobFailedError, match="cancel"):
             app.sync.result(submitted, timeout=20)
+
+
+@needs_311
+@both_modes
+@pytest.mark.parametrize("place", ["member", "wrapped", "body"])
+def test_a_timeout_that_only_the_replay_has_does_not_fail_a_task_group(
+    app, kind, result, step, effects, version, place
+):
+    runs = []
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        runs.append(run.attempt)
+        uploading, booked = asyncio.Event(), asyncio.Event()
+
+        async def upload():
+            if len(runs) == 1:
+                await booked.wait()
+                crash(run)
+                await forever()
+            uploading.set()
+            await outlast_restart(run, effects)
+
+        async def book():
+            if len(runs) == 2:
+                await uploading.wait()
+            try:
+                async with asyncio.timeout(0 if len(runs) == 2 else None):
+                    await step(run, "quote")
+            except TimeoutError as error:
+                if place == "wrapped":
+                    raise ConnectionError from error
+                raise
+            await step(run, "book")
+            booked.set()
+
+        async with asyncio.TaskGroup() as group:
+            group.create_task(run.step("upload", upload))
+            await (book() if place == "body" else group.create_task(book()))
+
+    result(job, attempts=1)
+    assert effects == ["quote", "book", "upload"]

@@ -233,9 +233,10 @@ class Attempt(AttemptState):
                 await joined
             except asyncio.CancelledError as error:
                 canceled = error.with_traceback(None)  # which would be a cycle
+                spared = frame.call and self.restarts.spares(frame.call)
                 if frame.call:
                     self._note_canceled(frame.call)
-                if not self.cancellation.spares(frame):
+                if not spared and not self.cancellation.spares(frame):
                     self.interrupt(frame)
             self.tasks.joins.remove(joined)
         return canceled

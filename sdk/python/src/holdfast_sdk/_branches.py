@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
+from types import FrameType
 from typing import Any, NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -72,6 +73,15 @@ class Branches:
                 break
         return [task for task, creator in pairwise(self._lineage(branch)) if creator in informed]
 
+    def group_errors(self, branch: Task | None) -> list[BaseException]:
+        """Returns the errors for which task groups are canceling a branch."""
+        errors: list[BaseException] = []
+        for task in self._lineage(branch):
+            for callback, _ in getattr(task, "_callbacks", None) or ():
+                if getattr(callback, "__qualname__", "") == "TaskGroup._on_task_done":
+                    errors += _errors_of(callback.__self__)
+        return errors
+
     # Timeouts of the first run.
 
     def doubt(self, tasks: Iterable[Task]) -> None:
@@ -118,6 +128,25 @@ class Branches:
             if origin and self._followed_at.get(origin.creator, 0) < audience.at:
                 return True
         return False
+
+
+def _errors_of(group: object) -> list[BaseException]:
+    """If a release of Python renames these fields, a restart only repeats the group's steps."""
+    errors = list(getattr(group, "_errors", None) or ())
+    parent = getattr(group, "_parent_task", None)
+    waiting = innermost_frame(parent) if parent else None
+    # The error of the block itself is added only when all members have ended.
+    if waiting and waiting.f_locals.get("self") is group:
+        errors.append(waiting.f_locals.get("exc"))
+    return [each for each in errors if isinstance(each, Exception)]
+
+
+def innermost_frame(task: Task) -> FrameType | None:
+    coroutine: Any = task.get_coro()
+    while hasattr(getattr(coroutine, "cr_await", None), "cr_frame"):
+        coroutine = coroutine.cr_await
+    frame: FrameType | None = getattr(coroutine, "cr_frame", None)
+    return frame
 
 
 def _callbacks_of(task: Task) -> set[str]:

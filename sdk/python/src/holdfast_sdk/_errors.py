@@ -144,6 +144,12 @@ def is_final(error: BaseException) -> bool:
     return bool(failure.get("final") or failure["causes"])
 
 
+def stems_from_timeout(error: BaseException) -> bool:
+    """Looks into exception groups, and at the errors in whose place others were raised."""
+    links = (each for link in _chain(error, set()) for each in (link, link.__context__))
+    return any(isinstance(each, TimeoutError | asyncio.TimeoutError) for each in links)
+
+
 def _chain(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
     if id(error) in seen:
         return

@@ -6,6 +6,7 @@ import asyncio
 import enum
 from typing import Any
 
+from ._errors import stems_from_timeout
 from ._frames import CallState, Frame
 from ._io import log, now
 from ._ordering import Ordering
@@ -212,8 +213,30 @@ class Restarts:
             self.after_strike(frame)
             self.check_departure(frame)
         elif isinstance(frame.error, TimeoutError | asyncio.TimeoutError | asyncio.CancelledError):
-            # Any other error has canceled the call itself, as in a task group.
             self.after_strike(frame)
+        elif frame.error is not None:
+            self._check_error(frame, frame.error)
+
+    def _check_error(self, frame: Frame, error: BaseException) -> None:
+        """Any error but a timeout has canceled the call itself, as in a task group.
+
+        So may a real timeout of another member, which has to count as a failure in the end.
+        """
+        if self._strikes < _MAX_STRIKES and stems_from_timeout(error):
+            self.after_strike(frame)
+
+    def spares(self, call: CallState) -> bool:
+        """Reports whether a step runs on, although its task group has failed and canceled it.
+
+        The restart takes that failure back, and the group keeps the step's resources open.
+        """
+        frame = call.where.frame
+        if not frame.struck and not self._attempt.draining:
+            return False
+        errors = self._attempt.tasks.branches.group_errors(call.task)
+        for error in errors:
+            self._check_error(frame, error)
+        return bool(errors) and self._attempt.draining
 
     def check_departure(self, frame: Frame) -> None:
         """Restarts the handler if the way of replaying may be why it does something new."""

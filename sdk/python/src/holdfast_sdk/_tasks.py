@@ -9,10 +9,9 @@ import sys
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from types import FrameType
 from typing import Any
 
-from ._branches import Branches
+from ._branches import Branches, innermost_frame
 from ._exits import Guarded
 from ._frames import Frame, position
 
@@ -100,7 +99,7 @@ class Tasks:
             return True
         if gathered := getattr(awaited, "_children", None):
             return self._tracks(gathered)
-        join = _innermost_frame(task)
+        join = innermost_frame(task)
         if not join or join.f_code.co_name not in _JOINS.get(
             join.f_globals.get("__name__", ""), ()
         ):
@@ -123,14 +122,6 @@ class Tasks:
         for _ in range(_SETTLE_ITERATIONS):
             if self._frames:
                 await asyncio.sleep(0)
-
-
-def _innermost_frame(task: "asyncio.Task[Any]") -> FrameType | None:
-    coroutine: Any = task.get_coro()
-    while hasattr(getattr(coroutine, "cr_await", None), "cr_frame"):
-        coroutine = coroutine.cr_await
-    frame: FrameType | None = getattr(coroutine, "cr_frame", None)
-    return frame
 
 
 class _TaskFactory:
