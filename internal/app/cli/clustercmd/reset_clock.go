@@ -12,30 +12,29 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
+func (g *group) clusterResetClock() *cobra.Command {
+	return g.resetsClock(&cobra.Command{Use: "reset-clock"})
+}
+
 // clusterMendClock returns the hidden alias of reset-clock. It is a command of its own, rather than
 // a cobra alias, so that the API lists include it.
 func (g *group) clusterMendClock() *cobra.Command {
-	cmd := g.clusterResetClock()
-	cmd.Use, cmd.Hidden = "mend-clock", true
-	return cmd
+	return g.resetsClock(&cobra.Command{Use: "mend-clock", Hidden: true})
 }
 
-func (g *group) clusterResetClock() *cobra.Command {
+func (g *group) resetsClock(cmd *cobra.Command) *cobra.Command {
 	var yes bool
-	cmd := &cobra.Command{
-		Use:   "reset-clock",
-		Short: "Reset a cluster clock that is ahead of the nodes' clocks",
-		Long: `The cluster clock timestamps processes and decides when they can be pruned. It follows the
+	cmd.Short = "Reset a cluster clock that is ahead of the nodes' clocks"
+	cmd.Long = `The cluster clock timestamps processes and decides when they can be pruned. It follows the
 system clocks of a majority of nodes and never moves backward on its own. If those clocks
 jumped ahead and were then corrected, it stays ahead and "process prune" is rejected.
 
 This command shows the clocks, asks for confirmation, and resets the cluster clock to the
 majority's time. A clock that is not ahead is left unchanged. Leases, revisions and fencing
 tokens do not depend on it. Records with future timestamps keep them, and can be pruned
-once that time has passed.`,
-		Example: "  holdfast cluster reset-clock\n  holdfast cluster reset-clock --yes --output json",
-		Args:    cobra.NoArgs,
-	}
+once that time has passed.`
+	cmd.Example = "  holdfast cluster reset-clock\n  holdfast cluster reset-clock --yes --output json"
+	cmd.Args = cobra.NoArgs
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !yes && !g.term.Interactive() {
