@@ -26,6 +26,8 @@ import (
 // safe for concurrent use. On a follower, calls that require the leader fail with NotLeader or
 // NoLeader.
 type Node struct {
+	valueStore valueStoreHealth
+
 	*decide.Registry
 
 	*env

@@ -19,6 +19,7 @@ const statusTimeout = 2 * time.Second
 func (n *Node) NodeStatus(context.Context) (registry.NodeStatus, error) {
 	status := n.ownStatus()
 	status.Credentials, status.Alarm = n.credentials(), n.alarms.last()
+	status.ValueStore = n.valueStore.status()
 	return status, nil
 }
 

@@ -248,6 +248,15 @@ func (s *state) mayUse(caller *registry.Caller, processID string) bool {
 	return !ok || caller.MayUse(p.common.Identity.Kind)
 }
 
+// callerMayUse is like mayUse for the caller of a command that has passed checkCaller.
+func (s *state) callerMayUse(c Command, processID string) bool {
+	if c.Caller == nil || c.Caller.TokenID == "" {
+		return true
+	}
+	t := s.liveToken(c.Caller.TokenID, s.ClockMs)
+	return t != nil && s.mayUse(&registry.Caller{Role: t.Role, Kinds: t.Kinds, Scope: t.Scope}, processID)
+}
+
 // MayUse reports whether a caller may read a process.
 func (v View) MayUse(caller *registry.Caller, processID string) bool {
 	return v.state.mayUse(caller, processID)

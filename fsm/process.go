@@ -61,6 +61,7 @@ func (c *RegisterProcess) apply(s *state, _ Command) Result {
 	s.waitFor(p, r.NotBefore)
 	r.NotBefore = registry.Moment{}
 	s.register(p, r, ancestorKey)
+	s.joinTree(p)
 	s.enqueue(p)
 	if r.Debounce != nil {
 		s.debounce(p)

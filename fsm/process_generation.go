@@ -214,6 +214,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 		registration.Parent.KeyEpoch = p.life
 	}
 	s.register(p, registration, old.ancestorKey())
+	p.setRootLife(old.rootLife)
 	s.enqueue(p)
 	if !next.Restart {
 		p.externalRef = old.externalRef

@@ -47,6 +47,8 @@ type row struct {
 	LostLeases uint8 `codec:"17,omitempty,format=4"`
 	// RequiresHints is set once a step has had [StepEffect.RequiresHints].
 	RequiresHints bool `codec:"18,omitempty,format=4"`
+	// RootLife is set for an attached child. It is the generation of the root that began its tree.
+	RootLife uint64 `codec:"19,omitempty,format=4"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -112,6 +114,7 @@ type details struct {
 	// keyed is nil unless the process has a unique, debounce or serial key.
 	keyed      *processKeys
 	largeInput *registry.LargeValue
+	rootLife   uint64 // as in row
 }
 
 var noDetails details
@@ -154,6 +157,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 		p.setRuns(record.Runs)
 	}
 	p.common = share(s.split(p, &record.ProcessRegistration, r.AncestorKey))
+	p.setRootLife(r.RootLife)
 	if p.serialKey() == "" && (r.QueuedBehind || r.AncestorKey != "") {
 		return nil, errors.New("a process without a serial key is in a serial queue")
 	}
@@ -171,7 +175,9 @@ func (s *state) amend(p *process, change func(*registry.ProcessRegistration)) {
 	r.EventTypes = rules.DeclaredEventTypes(r.EventTypes)
 	change(&r)
 	p.bytes -= p.memory()
+	rootLife := p.rootLife
 	s.register(p, r, p.ancestorKey())
+	p.setRootLife(rootLife)
 	p.bytes += p.memory()
 }
 
@@ -187,7 +193,10 @@ func (s *state) split(p *process, whole *registry.ProcessRegistration, ancestorK
 		r.Unique, r.Debounce, r.Serial = nil, nil, nil
 	}
 	if r.Identity.Label != nil || r.Policy.Labels != nil || r.Provenance != (registry.Provenance{}) || r.EnvRef != nil || r.Parent != nil || r.WakeTarget != nil || keyed != nil || r.LargeInput != nil {
-		p.details = &details{r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.Parent, r.WakeTarget, keyed, r.LargeInput}
+		p.details = &details{
+			label: r.Identity.Label, labels: r.Policy.Labels, provenance: r.Provenance, envRef: r.EnvRef,
+			parent: r.Parent, wakeTarget: r.WakeTarget, keyed: keyed, largeInput: r.LargeInput,
+		}
 	}
 	r.ID, r.Identity.Label, r.Policy.Labels, r.Provenance, r.EnvRef, r.WakeTarget = "", nil, nil, registry.Provenance{}, nil, nil
 	p.keys = nil
@@ -279,6 +288,7 @@ func (p *process) row() row {
 	r := row{Record: p.Record(), Lease: p.lease, Fencing: p.fencing, BeganMs: p.beganMs, DueMs: p.dueMs, OutOfTime: p.outOfTime, Stop: p.stop}
 	r.QueuedBehind, r.AncestorKey = p.queuedBehind, p.ancestorKey()
 	r.LostLeases, r.RequiresHints = p.lostLeases, p.requiresHints
+	r.RootLife = p.rootLife
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash

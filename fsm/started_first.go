@@ -17,6 +17,26 @@ func (p *process) started() bool {
 	return p.firstStarted != nil || p.ran != nil && p.ran.Attempts > 0 || cause != nil && cause.Kind == registry.CausalProcess
 }
 
+// treeLife identifies the tree of a process, and orders trees by age.
+func (p *process) treeLife() uint64 { return cmp.Or(p.rootLife, p.life) }
+
+// joinTree records the tree of a new attached child.
+func (s *state) joinTree(p *process) {
+	if p.parent == nil || s.Format < 4 {
+		return
+	}
+	if parent, ok := s.processes.Get(p.provenance.CausedBy.ProcessID); ok {
+		p.setRootLife(parent.treeLife())
+	}
+}
+
+// setRootLife must follow [state.register] directly, while no other version shares the details.
+func (p *process) setRootLife(life uint64) {
+	if p.parent != nil {
+		p.rootLife = life
+	}
+}
+
 // startedPlace is the position of a sub-queue's first started process. It is zero if there is none.
 // The order ignores round-robin turns, which only matter while there is memory for every job.
 type startedPlace struct {

@@ -222,6 +222,8 @@ type NodeStatus struct {
 	// RetentionWaitMs is how much longer a new leader waits before it applies retention rules. It
 	// is 0 afterwards, and on followers.
 	RetentionWaitMs uint64 `json:"retention_wait_ms,omitempty"`
+	// ValueStore is nil if the node has no value store, or does not report on it.
+	ValueStore *ValueStoreStatus `json:"value_store,omitempty"`
 	// LogAppendUs is the median latency of the last 100 log appends, in microseconds.
 	LogAppendUs uint64 `json:"log_append_us"`
 	// BackedUpMs is when a backup was last taken from this node, or 0 if never.
@@ -273,6 +275,14 @@ type Credential struct {
 	Role    string `json:"role,omitempty"`
 	SinceMs uint64 `json:"since_ms"`
 	EndsMs  uint64 `json:"ends_ms"`
+}
+
+// ValueStoreStatus describes a node's access to the value store. An error is empty while that
+// operation works.
+type ValueStoreStatus struct {
+	ReadError   string `json:"read_error,omitempty"`
+	WriteError  string `json:"write_error,omitempty"`
+	DeleteError string `json:"delete_error,omitempty"`
 }
 
 // Alarm is a problem detected by one of a node's watchdogs.

@@ -834,8 +834,10 @@ type NodeStatus struct {
 	// How much longer a new leader waits before it applies retention rules; 0 afterwards, and on
 	// followers.
 	RetentionWaitMs uint64 `protobuf:"varint,30,opt,name=retention_wait_ms,json=retentionWaitMs,proto3" json:"retention_wait_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Absent if the node has no value store, or does not report on it.
+	ValueStore    *ValueStoreStatus `protobuf:"bytes,31,opt,name=value_store,json=valueStore,proto3" json:"value_store,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -1078,6 +1080,74 @@ func (x *NodeStatus) GetRetentionWaitMs() uint64 {
 	return 0
 }
 
+func (x *NodeStatus) GetValueStore() *ValueStoreStatus {
+	if x != nil {
+		return x.ValueStore
+	}
+	return nil
+}
+
+// A node's access to the value store. An error is empty while that operation works.
+type ValueStoreStatus struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ReadError     string                 `protobuf:"bytes,1,opt,name=read_error,json=readError,proto3" json:"read_error,omitempty"`
+	WriteError    string                 `protobuf:"bytes,2,opt,name=write_error,json=writeError,proto3" json:"write_error,omitempty"`
+	DeleteError   string                 `protobuf:"bytes,3,opt,name=delete_error,json=deleteError,proto3" json:"delete_error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ValueStoreStatus) Reset() {
+	*x = ValueStoreStatus{}
+	mi := &file_holdfast_v1_admin_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ValueStoreStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ValueStoreStatus) ProtoMessage() {}
+
+func (x *ValueStoreStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_admin_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ValueStoreStatus.ProtoReflect.Descriptor instead.
+func (*ValueStoreStatus) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ValueStoreStatus) GetReadError() string {
+	if x != nil {
+		return x.ReadError
+	}
+	return ""
+}
+
+func (x *ValueStoreStatus) GetWriteError() string {
+	if x != nil {
+		return x.WriteError
+	}
+	return ""
+}
+
+func (x *ValueStoreStatus) GetDeleteError() string {
+	if x != nil {
+		return x.DeleteError
+	}
+	return ""
+}
+
 // Credentials lists the certificates and tokens that a node knows.
 type Credentials struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1091,7 +1161,7 @@ type Credentials struct {
 
 func (x *Credentials) Reset() {
 	*x = Credentials{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[12]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1173,7 @@ func (x *Credentials) String() string {
 func (*Credentials) ProtoMessage() {}
 
 func (x *Credentials) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[12]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1186,7 @@ func (x *Credentials) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credentials.ProtoReflect.Descriptor instead.
 func (*Credentials) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Credentials) GetRefused() string {
@@ -1149,7 +1219,7 @@ type Credential struct {
 
 func (x *Credential) Reset() {
 	*x = Credential{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[13]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1231,7 @@ func (x *Credential) String() string {
 func (*Credential) ProtoMessage() {}
 
 func (x *Credential) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[13]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,7 +1244,7 @@ func (x *Credential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credential.ProtoReflect.Descriptor instead.
 func (*Credential) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Credential) GetKind() string {
@@ -1228,7 +1298,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[14]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1310,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[14]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1323,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Alarm) GetWatchdog() string {
@@ -1308,7 +1378,7 @@ type LostEntries struct {
 
 func (x *LostEntries) Reset() {
 	*x = LostEntries{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[15]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1390,7 @@ func (x *LostEntries) String() string {
 func (*LostEntries) ProtoMessage() {}
 
 func (x *LostEntries) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[15]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1403,7 @@ func (x *LostEntries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostEntries.ProtoReflect.Descriptor instead.
 func (*LostEntries) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LostEntries) GetFolder() string {
@@ -1424,7 +1494,7 @@ type MissingWrites struct {
 
 func (x *MissingWrites) Reset() {
 	*x = MissingWrites{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[16]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1506,7 @@ func (x *MissingWrites) String() string {
 func (*MissingWrites) ProtoMessage() {}
 
 func (x *MissingWrites) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[16]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1519,7 @@ func (x *MissingWrites) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingWrites.ProtoReflect.Descriptor instead.
 func (*MissingWrites) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MissingWrites) GetRevision() uint64 {
@@ -1498,7 +1568,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[17]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1580,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[17]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1593,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TransferLeadershipRequest) GetToId() string {
@@ -1542,7 +1612,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[18]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1624,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[18]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1637,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 // FormClusterRequest names the nodes to leave out.
@@ -1580,7 +1650,7 @@ type FormClusterRequest struct {
 
 func (x *FormClusterRequest) Reset() {
 	*x = FormClusterRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[19]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +1662,7 @@ func (x *FormClusterRequest) String() string {
 func (*FormClusterRequest) ProtoMessage() {}
 
 func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[19]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +1675,7 @@ func (x *FormClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterRequest.ProtoReflect.Descriptor instead.
 func (*FormClusterRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FormClusterRequest) GetLeaveOut() []string {
@@ -1624,7 +1694,7 @@ type FormClusterResponse struct {
 
 func (x *FormClusterResponse) Reset() {
 	*x = FormClusterResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[20]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1706,7 @@ func (x *FormClusterResponse) String() string {
 func (*FormClusterResponse) ProtoMessage() {}
 
 func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[20]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1719,7 @@ func (x *FormClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormClusterResponse.ProtoReflect.Descriptor instead.
 func (*FormClusterResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 // AddMemberRequest names the new node.
@@ -1666,7 +1736,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[21]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1678,7 +1748,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[21]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1691,7 +1761,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AddMemberRequest) GetId() string {
@@ -1724,7 +1794,7 @@ type AddMemberResponse struct {
 
 func (x *AddMemberResponse) Reset() {
 	*x = AddMemberResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[22]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1806,7 @@ func (x *AddMemberResponse) String() string {
 func (*AddMemberResponse) ProtoMessage() {}
 
 func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[22]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1819,7 @@ func (x *AddMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberResponse.ProtoReflect.Descriptor instead.
 func (*AddMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 // RemoveMemberRequest names the node to remove.
@@ -1764,7 +1834,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[23]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1846,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[23]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1859,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -1815,7 +1885,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[24]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1897,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[24]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1910,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 // TakeSnapshotRequest has no arguments.
@@ -1852,7 +1922,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[25]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1864,7 +1934,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[25]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1877,7 +1947,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 // TakeSnapshotResponse is empty.
@@ -1889,7 +1959,7 @@ type TakeSnapshotResponse struct {
 
 func (x *TakeSnapshotResponse) Reset() {
 	*x = TakeSnapshotResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[26]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1901,7 +1971,7 @@ func (x *TakeSnapshotResponse) String() string {
 func (*TakeSnapshotResponse) ProtoMessage() {}
 
 func (x *TakeSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[26]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1914,7 +1984,7 @@ func (x *TakeSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 // VerifyStateRequest has no arguments.
@@ -1926,7 +1996,7 @@ type VerifyStateRequest struct {
 
 func (x *VerifyStateRequest) Reset() {
 	*x = VerifyStateRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[27]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1938,7 +2008,7 @@ func (x *VerifyStateRequest) String() string {
 func (*VerifyStateRequest) ProtoMessage() {}
 
 func (x *VerifyStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[27]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1951,7 +2021,7 @@ func (x *VerifyStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyStateRequest.ProtoReflect.Descriptor instead.
 func (*VerifyStateRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 // VerifyStateResponse is the state's hash at one index on every member.
@@ -1967,7 +2037,7 @@ type VerifyStateResponse struct {
 
 func (x *VerifyStateResponse) Reset() {
 	*x = VerifyStateResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[28]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2049,7 @@ func (x *VerifyStateResponse) String() string {
 func (*VerifyStateResponse) ProtoMessage() {}
 
 func (x *VerifyStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[28]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2062,7 @@ func (x *VerifyStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyStateResponse.ProtoReflect.Descriptor instead.
 func (*VerifyStateResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *VerifyStateResponse) GetIndex() uint64 {
@@ -2028,7 +2098,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[29]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2110,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[29]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2123,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MemberState) GetId() string {
@@ -2086,7 +2156,7 @@ type MendClockRequest struct {
 
 func (x *MendClockRequest) Reset() {
 	*x = MendClockRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[30]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2098,7 +2168,7 @@ func (x *MendClockRequest) String() string {
 func (*MendClockRequest) ProtoMessage() {}
 
 func (x *MendClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[30]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2111,7 +2181,7 @@ func (x *MendClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MendClockRequest.ProtoReflect.Descriptor instead.
 func (*MendClockRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 // MendClockResponse is empty.
@@ -2123,7 +2193,7 @@ type MendClockResponse struct {
 
 func (x *MendClockResponse) Reset() {
 	*x = MendClockResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[31]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2205,7 @@ func (x *MendClockResponse) String() string {
 func (*MendClockResponse) ProtoMessage() {}
 
 func (x *MendClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[31]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2148,7 +2218,7 @@ func (x *MendClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MendClockResponse.ProtoReflect.Descriptor instead.
 func (*MendClockResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 // AcceptLossRequest has no arguments.
@@ -2160,7 +2230,7 @@ type AcceptLossRequest struct {
 
 func (x *AcceptLossRequest) Reset() {
 	*x = AcceptLossRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[32]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2172,7 +2242,7 @@ func (x *AcceptLossRequest) String() string {
 func (*AcceptLossRequest) ProtoMessage() {}
 
 func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[32]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2185,7 +2255,7 @@ func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
 func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 // AcceptLossResponse is empty.
@@ -2197,7 +2267,7 @@ type AcceptLossResponse struct {
 
 func (x *AcceptLossResponse) Reset() {
 	*x = AcceptLossResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[33]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2209,7 +2279,7 @@ func (x *AcceptLossResponse) String() string {
 func (*AcceptLossResponse) ProtoMessage() {}
 
 func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[33]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2222,7 +2292,7 @@ func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
 func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 // SetLogLevelRequest sets the minimum log level.
@@ -2238,7 +2308,7 @@ type SetLogLevelRequest struct {
 
 func (x *SetLogLevelRequest) Reset() {
 	*x = SetLogLevelRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[34]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2320,7 @@ func (x *SetLogLevelRequest) String() string {
 func (*SetLogLevelRequest) ProtoMessage() {}
 
 func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[34]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2333,7 @@ func (x *SetLogLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetLogLevelRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SetLogLevelRequest) GetLevel() string {
@@ -2289,7 +2359,7 @@ type SetLogLevelResponse struct {
 
 func (x *SetLogLevelResponse) Reset() {
 	*x = SetLogLevelResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[35]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2301,7 +2371,7 @@ func (x *SetLogLevelResponse) String() string {
 func (*SetLogLevelResponse) ProtoMessage() {}
 
 func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[35]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2314,7 +2384,7 @@ func (x *SetLogLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLogLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetLogLevelResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 // DiagnoseRequest names the file.
@@ -2331,7 +2401,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[36]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2343,7 +2413,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[36]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2356,7 +2426,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DiagnoseRequest) GetFile() string {
@@ -2383,7 +2453,7 @@ type DiagnoseResponse struct {
 
 func (x *DiagnoseResponse) Reset() {
 	*x = DiagnoseResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[37]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2465,7 @@ func (x *DiagnoseResponse) String() string {
 func (*DiagnoseResponse) ProtoMessage() {}
 
 func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[37]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2478,7 @@ func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
 func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DiagnoseResponse) GetData() []byte {
@@ -2427,7 +2497,7 @@ type SaveBackupRequest struct {
 
 func (x *SaveBackupRequest) Reset() {
 	*x = SaveBackupRequest{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[38]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2439,7 +2509,7 @@ func (x *SaveBackupRequest) String() string {
 func (*SaveBackupRequest) ProtoMessage() {}
 
 func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[38]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2452,7 +2522,7 @@ func (x *SaveBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupRequest.ProtoReflect.Descriptor instead.
 func (*SaveBackupRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 // SaveBackupResponse is one chunk of a backup. The backup is complete only if the stream finishes
@@ -2469,7 +2539,7 @@ type SaveBackupResponse struct {
 
 func (x *SaveBackupResponse) Reset() {
 	*x = SaveBackupResponse{}
-	mi := &file_holdfast_v1_admin_proto_msgTypes[39]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2551,7 @@ func (x *SaveBackupResponse) String() string {
 func (*SaveBackupResponse) ProtoMessage() {}
 
 func (x *SaveBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_admin_proto_msgTypes[39]
+	mi := &file_holdfast_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2564,7 @@ func (x *SaveBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveBackupResponse.ProtoReflect.Descriptor instead.
 func (*SaveBackupResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SaveBackupResponse) GetData() []byte {
@@ -2571,7 +2641,7 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12/\n" +
 	"\x06status\x18\x04 \x01(\v2\x17.holdfast.v1.NodeStatusR\x06status\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\x92\b\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xd2\b\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
@@ -2608,7 +2678,15 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\x05alarm\x18\x1b \x01(\v2\x12.holdfast.v1.AlarmR\x05alarm\x12\x16\n" +
 	"\x06tzdata\x18\x1c \x01(\tR\x06tzdata\x12!\n" +
 	"\fmemory_bytes\x18\x1d \x01(\x04R\vmemoryBytes\x12*\n" +
-	"\x11retention_wait_ms\x18\x1e \x01(\x04R\x0fretentionWaitMs\"V\n" +
+	"\x11retention_wait_ms\x18\x1e \x01(\x04R\x0fretentionWaitMs\x12>\n" +
+	"\vvalue_store\x18\x1f \x01(\v2\x1d.holdfast.v1.ValueStoreStatusR\n" +
+	"valueStore\"u\n" +
+	"\x10ValueStoreStatus\x12\x1d\n" +
+	"\n" +
+	"read_error\x18\x01 \x01(\tR\treadError\x12\x1f\n" +
+	"\vwrite_error\x18\x02 \x01(\tR\n" +
+	"writeError\x12!\n" +
+	"\fdelete_error\x18\x03 \x01(\tR\vdeleteError\"V\n" +
 	"\vCredentials\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12-\n" +
 	"\x05known\x18\x02 \x03(\v2\x17.holdfast.v1.CredentialR\x05known\"|\n" +
@@ -2728,7 +2806,7 @@ func file_holdfast_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_holdfast_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_holdfast_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_holdfast_v1_admin_proto_goTypes = []any{
 	(Role)(0),                          // 0: holdfast.v1.Role
 	(*CreateTokenRequest)(nil),         // 1: holdfast.v1.CreateTokenRequest
@@ -2743,87 +2821,89 @@ var file_holdfast_v1_admin_proto_goTypes = []any{
 	(*Finding)(nil),                    // 10: holdfast.v1.Finding
 	(*MemberStatus)(nil),               // 11: holdfast.v1.MemberStatus
 	(*NodeStatus)(nil),                 // 12: holdfast.v1.NodeStatus
-	(*Credentials)(nil),                // 13: holdfast.v1.Credentials
-	(*Credential)(nil),                 // 14: holdfast.v1.Credential
-	(*Alarm)(nil),                      // 15: holdfast.v1.Alarm
-	(*LostEntries)(nil),                // 16: holdfast.v1.LostEntries
-	(*MissingWrites)(nil),              // 17: holdfast.v1.MissingWrites
-	(*TransferLeadershipRequest)(nil),  // 18: holdfast.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 19: holdfast.v1.TransferLeadershipResponse
-	(*FormClusterRequest)(nil),         // 20: holdfast.v1.FormClusterRequest
-	(*FormClusterResponse)(nil),        // 21: holdfast.v1.FormClusterResponse
-	(*AddMemberRequest)(nil),           // 22: holdfast.v1.AddMemberRequest
-	(*AddMemberResponse)(nil),          // 23: holdfast.v1.AddMemberResponse
-	(*RemoveMemberRequest)(nil),        // 24: holdfast.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),       // 25: holdfast.v1.RemoveMemberResponse
-	(*TakeSnapshotRequest)(nil),        // 26: holdfast.v1.TakeSnapshotRequest
-	(*TakeSnapshotResponse)(nil),       // 27: holdfast.v1.TakeSnapshotResponse
-	(*VerifyStateRequest)(nil),         // 28: holdfast.v1.VerifyStateRequest
-	(*VerifyStateResponse)(nil),        // 29: holdfast.v1.VerifyStateResponse
-	(*MemberState)(nil),                // 30: holdfast.v1.MemberState
-	(*MendClockRequest)(nil),           // 31: holdfast.v1.MendClockRequest
-	(*MendClockResponse)(nil),          // 32: holdfast.v1.MendClockResponse
-	(*AcceptLossRequest)(nil),          // 33: holdfast.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),         // 34: holdfast.v1.AcceptLossResponse
-	(*SetLogLevelRequest)(nil),         // 35: holdfast.v1.SetLogLevelRequest
-	(*SetLogLevelResponse)(nil),        // 36: holdfast.v1.SetLogLevelResponse
-	(*DiagnoseRequest)(nil),            // 37: holdfast.v1.DiagnoseRequest
-	(*DiagnoseResponse)(nil),           // 38: holdfast.v1.DiagnoseResponse
-	(*SaveBackupRequest)(nil),          // 39: holdfast.v1.SaveBackupRequest
-	(*SaveBackupResponse)(nil),         // 40: holdfast.v1.SaveBackupResponse
-	(*SessionScope)(nil),               // 41: holdfast.v1.SessionScope
+	(*ValueStoreStatus)(nil),           // 13: holdfast.v1.ValueStoreStatus
+	(*Credentials)(nil),                // 14: holdfast.v1.Credentials
+	(*Credential)(nil),                 // 15: holdfast.v1.Credential
+	(*Alarm)(nil),                      // 16: holdfast.v1.Alarm
+	(*LostEntries)(nil),                // 17: holdfast.v1.LostEntries
+	(*MissingWrites)(nil),              // 18: holdfast.v1.MissingWrites
+	(*TransferLeadershipRequest)(nil),  // 19: holdfast.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 20: holdfast.v1.TransferLeadershipResponse
+	(*FormClusterRequest)(nil),         // 21: holdfast.v1.FormClusterRequest
+	(*FormClusterResponse)(nil),        // 22: holdfast.v1.FormClusterResponse
+	(*AddMemberRequest)(nil),           // 23: holdfast.v1.AddMemberRequest
+	(*AddMemberResponse)(nil),          // 24: holdfast.v1.AddMemberResponse
+	(*RemoveMemberRequest)(nil),        // 25: holdfast.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),       // 26: holdfast.v1.RemoveMemberResponse
+	(*TakeSnapshotRequest)(nil),        // 27: holdfast.v1.TakeSnapshotRequest
+	(*TakeSnapshotResponse)(nil),       // 28: holdfast.v1.TakeSnapshotResponse
+	(*VerifyStateRequest)(nil),         // 29: holdfast.v1.VerifyStateRequest
+	(*VerifyStateResponse)(nil),        // 30: holdfast.v1.VerifyStateResponse
+	(*MemberState)(nil),                // 31: holdfast.v1.MemberState
+	(*MendClockRequest)(nil),           // 32: holdfast.v1.MendClockRequest
+	(*MendClockResponse)(nil),          // 33: holdfast.v1.MendClockResponse
+	(*AcceptLossRequest)(nil),          // 34: holdfast.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),         // 35: holdfast.v1.AcceptLossResponse
+	(*SetLogLevelRequest)(nil),         // 36: holdfast.v1.SetLogLevelRequest
+	(*SetLogLevelResponse)(nil),        // 37: holdfast.v1.SetLogLevelResponse
+	(*DiagnoseRequest)(nil),            // 38: holdfast.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),           // 39: holdfast.v1.DiagnoseResponse
+	(*SaveBackupRequest)(nil),          // 40: holdfast.v1.SaveBackupRequest
+	(*SaveBackupResponse)(nil),         // 41: holdfast.v1.SaveBackupResponse
+	(*SessionScope)(nil),               // 42: holdfast.v1.SessionScope
 }
 var file_holdfast_v1_admin_proto_depIdxs = []int32{
 	0,  // 0: holdfast.v1.CreateTokenRequest.role:type_name -> holdfast.v1.Role
-	41, // 1: holdfast.v1.CreateTokenRequest.scope:type_name -> holdfast.v1.SessionScope
+	42, // 1: holdfast.v1.CreateTokenRequest.scope:type_name -> holdfast.v1.SessionScope
 	3,  // 2: holdfast.v1.CreateTokenResponse.token:type_name -> holdfast.v1.Token
 	0,  // 3: holdfast.v1.Token.role:type_name -> holdfast.v1.Role
-	41, // 4: holdfast.v1.Token.scope:type_name -> holdfast.v1.SessionScope
+	42, // 4: holdfast.v1.Token.scope:type_name -> holdfast.v1.SessionScope
 	3,  // 5: holdfast.v1.ListTokensResponse.tokens:type_name -> holdfast.v1.Token
 	11, // 6: holdfast.v1.ClusterStatusResponse.members:type_name -> holdfast.v1.MemberStatus
 	10, // 7: holdfast.v1.ClusterStatusResponse.findings:type_name -> holdfast.v1.Finding
 	12, // 8: holdfast.v1.MemberStatus.status:type_name -> holdfast.v1.NodeStatus
-	16, // 9: holdfast.v1.NodeStatus.lost:type_name -> holdfast.v1.LostEntries
-	17, // 10: holdfast.v1.NodeStatus.missing:type_name -> holdfast.v1.MissingWrites
-	13, // 11: holdfast.v1.NodeStatus.credentials:type_name -> holdfast.v1.Credentials
-	15, // 12: holdfast.v1.NodeStatus.alarm:type_name -> holdfast.v1.Alarm
-	14, // 13: holdfast.v1.Credentials.known:type_name -> holdfast.v1.Credential
-	30, // 14: holdfast.v1.VerifyStateResponse.members:type_name -> holdfast.v1.MemberState
-	8,  // 15: holdfast.v1.Admin.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
-	18, // 16: holdfast.v1.Admin.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
-	20, // 17: holdfast.v1.Admin.FormCluster:input_type -> holdfast.v1.FormClusterRequest
-	22, // 18: holdfast.v1.Admin.AddMember:input_type -> holdfast.v1.AddMemberRequest
-	24, // 19: holdfast.v1.Admin.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
-	26, // 20: holdfast.v1.Admin.TakeSnapshot:input_type -> holdfast.v1.TakeSnapshotRequest
-	28, // 21: holdfast.v1.Admin.VerifyState:input_type -> holdfast.v1.VerifyStateRequest
-	31, // 22: holdfast.v1.Admin.MendClock:input_type -> holdfast.v1.MendClockRequest
-	33, // 23: holdfast.v1.Admin.AcceptLoss:input_type -> holdfast.v1.AcceptLossRequest
-	35, // 24: holdfast.v1.Admin.SetLogLevel:input_type -> holdfast.v1.SetLogLevelRequest
-	37, // 25: holdfast.v1.Admin.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
-	39, // 26: holdfast.v1.Admin.SaveBackup:input_type -> holdfast.v1.SaveBackupRequest
-	1,  // 27: holdfast.v1.Admin.CreateToken:input_type -> holdfast.v1.CreateTokenRequest
-	4,  // 28: holdfast.v1.Admin.RevokeToken:input_type -> holdfast.v1.RevokeTokenRequest
-	6,  // 29: holdfast.v1.Admin.ListTokens:input_type -> holdfast.v1.ListTokensRequest
-	9,  // 30: holdfast.v1.Admin.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
-	19, // 31: holdfast.v1.Admin.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
-	21, // 32: holdfast.v1.Admin.FormCluster:output_type -> holdfast.v1.FormClusterResponse
-	23, // 33: holdfast.v1.Admin.AddMember:output_type -> holdfast.v1.AddMemberResponse
-	25, // 34: holdfast.v1.Admin.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
-	27, // 35: holdfast.v1.Admin.TakeSnapshot:output_type -> holdfast.v1.TakeSnapshotResponse
-	29, // 36: holdfast.v1.Admin.VerifyState:output_type -> holdfast.v1.VerifyStateResponse
-	32, // 37: holdfast.v1.Admin.MendClock:output_type -> holdfast.v1.MendClockResponse
-	34, // 38: holdfast.v1.Admin.AcceptLoss:output_type -> holdfast.v1.AcceptLossResponse
-	36, // 39: holdfast.v1.Admin.SetLogLevel:output_type -> holdfast.v1.SetLogLevelResponse
-	38, // 40: holdfast.v1.Admin.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
-	40, // 41: holdfast.v1.Admin.SaveBackup:output_type -> holdfast.v1.SaveBackupResponse
-	2,  // 42: holdfast.v1.Admin.CreateToken:output_type -> holdfast.v1.CreateTokenResponse
-	5,  // 43: holdfast.v1.Admin.RevokeToken:output_type -> holdfast.v1.RevokeTokenResponse
-	7,  // 44: holdfast.v1.Admin.ListTokens:output_type -> holdfast.v1.ListTokensResponse
-	30, // [30:45] is the sub-list for method output_type
-	15, // [15:30] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	17, // 9: holdfast.v1.NodeStatus.lost:type_name -> holdfast.v1.LostEntries
+	18, // 10: holdfast.v1.NodeStatus.missing:type_name -> holdfast.v1.MissingWrites
+	14, // 11: holdfast.v1.NodeStatus.credentials:type_name -> holdfast.v1.Credentials
+	16, // 12: holdfast.v1.NodeStatus.alarm:type_name -> holdfast.v1.Alarm
+	13, // 13: holdfast.v1.NodeStatus.value_store:type_name -> holdfast.v1.ValueStoreStatus
+	15, // 14: holdfast.v1.Credentials.known:type_name -> holdfast.v1.Credential
+	31, // 15: holdfast.v1.VerifyStateResponse.members:type_name -> holdfast.v1.MemberState
+	8,  // 16: holdfast.v1.Admin.ClusterStatus:input_type -> holdfast.v1.ClusterStatusRequest
+	19, // 17: holdfast.v1.Admin.TransferLeadership:input_type -> holdfast.v1.TransferLeadershipRequest
+	21, // 18: holdfast.v1.Admin.FormCluster:input_type -> holdfast.v1.FormClusterRequest
+	23, // 19: holdfast.v1.Admin.AddMember:input_type -> holdfast.v1.AddMemberRequest
+	25, // 20: holdfast.v1.Admin.RemoveMember:input_type -> holdfast.v1.RemoveMemberRequest
+	27, // 21: holdfast.v1.Admin.TakeSnapshot:input_type -> holdfast.v1.TakeSnapshotRequest
+	29, // 22: holdfast.v1.Admin.VerifyState:input_type -> holdfast.v1.VerifyStateRequest
+	32, // 23: holdfast.v1.Admin.MendClock:input_type -> holdfast.v1.MendClockRequest
+	34, // 24: holdfast.v1.Admin.AcceptLoss:input_type -> holdfast.v1.AcceptLossRequest
+	36, // 25: holdfast.v1.Admin.SetLogLevel:input_type -> holdfast.v1.SetLogLevelRequest
+	38, // 26: holdfast.v1.Admin.Diagnose:input_type -> holdfast.v1.DiagnoseRequest
+	40, // 27: holdfast.v1.Admin.SaveBackup:input_type -> holdfast.v1.SaveBackupRequest
+	1,  // 28: holdfast.v1.Admin.CreateToken:input_type -> holdfast.v1.CreateTokenRequest
+	4,  // 29: holdfast.v1.Admin.RevokeToken:input_type -> holdfast.v1.RevokeTokenRequest
+	6,  // 30: holdfast.v1.Admin.ListTokens:input_type -> holdfast.v1.ListTokensRequest
+	9,  // 31: holdfast.v1.Admin.ClusterStatus:output_type -> holdfast.v1.ClusterStatusResponse
+	20, // 32: holdfast.v1.Admin.TransferLeadership:output_type -> holdfast.v1.TransferLeadershipResponse
+	22, // 33: holdfast.v1.Admin.FormCluster:output_type -> holdfast.v1.FormClusterResponse
+	24, // 34: holdfast.v1.Admin.AddMember:output_type -> holdfast.v1.AddMemberResponse
+	26, // 35: holdfast.v1.Admin.RemoveMember:output_type -> holdfast.v1.RemoveMemberResponse
+	28, // 36: holdfast.v1.Admin.TakeSnapshot:output_type -> holdfast.v1.TakeSnapshotResponse
+	30, // 37: holdfast.v1.Admin.VerifyState:output_type -> holdfast.v1.VerifyStateResponse
+	33, // 38: holdfast.v1.Admin.MendClock:output_type -> holdfast.v1.MendClockResponse
+	35, // 39: holdfast.v1.Admin.AcceptLoss:output_type -> holdfast.v1.AcceptLossResponse
+	37, // 40: holdfast.v1.Admin.SetLogLevel:output_type -> holdfast.v1.SetLogLevelResponse
+	39, // 41: holdfast.v1.Admin.Diagnose:output_type -> holdfast.v1.DiagnoseResponse
+	41, // 42: holdfast.v1.Admin.SaveBackup:output_type -> holdfast.v1.SaveBackupResponse
+	2,  // 43: holdfast.v1.Admin.CreateToken:output_type -> holdfast.v1.CreateTokenResponse
+	5,  // 44: holdfast.v1.Admin.RevokeToken:output_type -> holdfast.v1.RevokeTokenResponse
+	7,  // 45: holdfast.v1.Admin.ListTokens:output_type -> holdfast.v1.ListTokensResponse
+	31, // [31:46] is the sub-list for method output_type
+	16, // [16:31] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_admin_proto_init() }
@@ -2838,7 +2918,7 @@ func file_holdfast_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_admin_proto_rawDesc), len(file_holdfast_v1_admin_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   40,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

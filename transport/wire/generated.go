@@ -1676,6 +1676,7 @@ func fillNodeStatus(out *pb.NodeStatus, in *registry.NodeStatus) {
 	out.StateFullMs = in.StateFullMs
 	out.MemoryBytes = in.MemoryBytes
 	out.RetentionWaitMs = in.RetentionWaitMs
+	out.ValueStore = pointer(in.ValueStore, valueStoreStatusToPB)
 	out.LogAppendUs = in.LogAppendUs
 	out.BackedUpMs = in.BackedUpMs
 	if in.Lost != (registry.LostEntries{}) {
@@ -1719,6 +1720,7 @@ func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
 		StateFullMs:       m.StateFullMs,
 		MemoryBytes:       m.MemoryBytes,
 		RetentionWaitMs:   m.RetentionWaitMs,
+		ValueStore:        optional(d, m.ValueStore, "value_store", (*decoder).valueStoreStatus),
 		LogAppendUs:       m.LogAppendUs,
 		BackedUpMs:        m.BackedUpMs,
 		Lost:              nested(d, m.Lost, "lost", (*decoder).lostEntries),
@@ -3613,6 +3615,37 @@ func (d *decoder) uniqueKey(m *pb.UniqueKey) registry.UniqueKey {
 	return registry.UniqueKey{
 		Key:          m.Key,
 		UntilStarted: m.UntilStarted,
+	}
+}
+
+func ValueStoreStatusToPB(in registry.ValueStoreStatus) *pb.ValueStoreStatus {
+	return valueStoreStatusToPB(&in)
+}
+
+func ValueStoreStatusFromPB(m *pb.ValueStoreStatus) (registry.ValueStoreStatus, error) {
+	return decode(m, "valueStoreStatus", (*decoder).valueStoreStatus)
+}
+
+func valueStoreStatusToPB(in *registry.ValueStoreStatus) *pb.ValueStoreStatus {
+	out := new(pb.ValueStoreStatus)
+	fillValueStoreStatus(out, in)
+	return out
+}
+
+func fillValueStoreStatus(out *pb.ValueStoreStatus, in *registry.ValueStoreStatus) {
+	out.ReadError = in.ReadError
+	out.WriteError = in.WriteError
+	out.DeleteError = in.DeleteError
+}
+
+func (d *decoder) valueStoreStatus(m *pb.ValueStoreStatus) registry.ValueStoreStatus {
+	if m == nil {
+		return registry.ValueStoreStatus{}
+	}
+	return registry.ValueStoreStatus{
+		ReadError:   m.ReadError,
+		WriteError:  m.WriteError,
+		DeleteError: m.DeleteError,
 	}
 }
 

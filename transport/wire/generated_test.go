@@ -115,6 +115,7 @@ var trips = []trip{
 	newTrip(TokenToPB, TokenFromPB),
 	newTrip(TreeCountsToPB, TreeCountsFromPB),
 	newTrip(UniqueKeyToPB, UniqueKeyFromPB),
+	newTrip(ValueStoreStatusToPB, ValueStoreStatusFromPB),
 	newTrip(WaitStateToPB, WaitStateFromPB),
 	newTrip(WakeSpecToPB, WakeSpecFromPB),
 	newTrip(WorkCountToPB, WorkCountFromPB),
