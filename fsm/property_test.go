@@ -3,6 +3,7 @@ package fsm_test
 import (
 	"flag"
 	"fmt"
+	"runtime/debug"
 	"sync/atomic"
 	"testing"
 
@@ -15,8 +16,10 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// The command line is parsed later, so -rapid.checks still overrides this.
 func init() {
+	// The heap is mostly small, so at the default a quarter of the time goes to collecting it.
+	debug.SetGCPercent(400)
+	// The command line is parsed later, so -rapid.checks still overrides this.
 	if err := flag.Set("rapid.checks", slowtest.Choose("10", "100")); err != nil {
 		panic(err)
 	}
