@@ -12,6 +12,8 @@ const (
 	archiveLag             = 5 * time.Minute
 	archiveWarningPercent  = 20
 	archiveCriticalPercent = 50
+	// archiveProblemLag applies while the archiver reports an error. It exceeds the default linger.
+	archiveProblemLag = 30 * time.Second
 )
 
 func (c *Checker) archive() {
@@ -20,11 +22,12 @@ func (c *Checker) archive() {
 	if leader := c.leader(); leader != nil && leader.StateQuota > 0 {
 		percent = a.BacklogBytes / max(1, leader.StateQuota/100)
 	}
+	failing := a.Problem != "" && lag >= archiveProblemLag
 	severity := registry.SeverityWarning
 	switch {
 	case percent >= archiveCriticalPercent:
 		severity = registry.SeverityCritical
-	case percent < archiveWarningPercent && lag < archiveLag:
+	case percent < archiveWarningPercent && lag < archiveLag && !failing:
 		return
 	}
 	text := fmt.Sprintf("the archive is %v behind: %d finished jobs are waiting, whose %.1f MiB (%d%% of the memory quota) no prune can free",

@@ -13,7 +13,7 @@ func TestArchiveFinding_LagOrSize(t *testing.T) {
 		"warning the archive is 5m0s behind: 7 finished jobs": {LagMs: 300_000, Last: 9, Cursor: registry.ArchiveCursor{Position: 2}},
 		"20.0 MiB (20% of the memory quota)":                  {BacklogBytes: 20 << 20},
 		"critical":                                            {BacklogBytes: 50 << 20},
-		"the archiver reported: disk full":                    {LagMs: 300_000, Problem: "disk full"},
+		"the archiver reported: disk full":                    {LagMs: 30_000, Problem: "disk full"},
 	} {
 		c := healthyChecker()
 		c.leader().StateQuota, c.Archive = 100<<20, archive
