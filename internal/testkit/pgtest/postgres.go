@@ -64,15 +64,15 @@ func Create(addr string, settings ...string) (*Postgres, error) {
 			return nil, errors.Join(err, p.Close())
 		}
 	}
-	initdb := p.command("initdb", "--pgdata=data", "--username=test", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync")
+	initdb := p.command(filepath.Join(p.bin, "initdb"), "--pgdata=data", "--username=test", "--auth=trust", "--encoding=UTF8", "--locale=C", "--no-sync")
 	if output, err := initdb.CombinedOutput(); err != nil {
 		return nil, errors.Join(fmt.Errorf("initdb: %w\n%s", err, output), p.Close())
 	}
 	return p, nil
 }
 
-func (p *Postgres) command(name string, args ...string) *exec.Cmd {
-	cmd := exec.Command(filepath.Join(p.bin, name), args...)
+func (p *Postgres) command(path string, args ...string) *exec.Cmd {
+	cmd := exec.Command(path, args...)
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = p.dir, []string{}, sysProcAttr()
 	if os.Getuid() == 0 {
 		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: nobody, Gid: nobody}
@@ -123,7 +123,7 @@ func (p *Postgres) spawn() error {
 		return err
 	}
 	defer log.Close()
-	cmd, exited := p.command("postgres", args...), make(chan struct{})
+	cmd, exited := p.command(filepath.Join(p.bin, "postgres"), args...), make(chan struct{})
 	cmd.Stderr = log
 	if err := cmd.Start(); err != nil {
 		return err
