@@ -8,7 +8,9 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -62,10 +64,10 @@ type archiver struct {
 	// lingering has the positions that were stored, but not yet confirmed to the cluster, oldest first.
 	lingering []lingering
 
-	copied                 int
-	nextReport, nextExpiry time.Time
-	// expiryProblem is why the last expiry failed.
-	expiryProblem string
+	copied                                 int
+	nextReport, nextExpiry, nextSetupCheck time.Time
+	// Why the last copy and the last expiry failed, and what the role lacks. Every renewal reports them.
+	copyProblem, expiryProblem, setupProblem string
 }
 
 // lingering is measured in lease time, which stops during an outage of the cluster, as its clients do.
@@ -105,7 +107,9 @@ func Run(ctx context.Context, config Config) (err error) {
 			}
 			// Another copy may be able to reach the database.
 			a.release(ctx, err)
-			a.Database.reconnect()
+			if !errors.As(err, new(*registry.Error)) {
+				closeIdle(a.Database.db) // the server may have become read-only
+			}
 			wait = min(pollInterval<<min(failures, 8), maxBackoff)
 			failures++
 		}
@@ -124,17 +128,22 @@ func (a *archiver) release(ctx context.Context, cause error) {
 	defer cancel()
 	progress := registry.ArchiveProgress{ID: a.id, Holder: a.holder}
 	if cause != nil {
-		progress.Problem = journal.Truncate(cause.Error())
+		progress.Problem = joinProblems(cause.Error(), a.setupProblem)
 	}
 	_ = a.Cluster.AdvanceArchive(ctx, progress)
 	a.attached = false
+}
+
+func joinProblems(problems ...string) string {
+	problems = slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
+	return journal.Truncate(strings.Join(problems, "; "))
 }
 
 // step does one round of work, and returns how long to wait for the next.
 func (a *archiver) step(ctx context.Context) (time.Duration, error) {
 	if !a.attached {
 		if err := a.attach(ctx); err != nil {
-			return 0, err
+			return 0, a.unblock(ctx, err)
 		}
 	}
 	var err error
@@ -145,18 +154,38 @@ func (a *archiver) step(ctx context.Context) (time.Duration, error) {
 	if err == nil {
 		a.setRole("archiving", "holder", a.holder)
 		more, err = a.copy(ctx)
+		err = a.unblock(ctx, err)
+		a.noteCopy(err)
 	}
 	if errors.Is(err, registry.ErrBusy) {
 		a.setRole("standing by", "reason", registry.AsError(err).Message)
+		closeIdle(a.Database.db) // a standby would not notice that a SQLite file is replaced
 		return renewInterval, nil
 	}
 	if err != nil {
 		return 0, err
 	}
+	if a.setupProblem != "" && time.Now().After(a.nextSetupCheck) {
+		if err := a.checkSetup(ctx); err != nil {
+			return 0, err
+		}
+	}
+	if a.Database.file != nil {
+		a.Database.file.tidy()
+	}
 	if more = a.expire(ctx) || more; more {
 		return 0, nil
 	}
 	return pollInterval, nil
+}
+
+// noteCopy keeps the database's error until a copy succeeds, so that the status shows it during retries.
+func (a *archiver) noteCopy(err error) {
+	if err == nil {
+		a.copyProblem = ""
+	} else if !errors.Is(err, errChanged) && !errors.As(err, new(*registry.Error)) {
+		a.copyProblem = err.Error()
+	}
 }
 
 func (a *archiver) setRole(role string, args ...any) {
@@ -166,14 +195,36 @@ func (a *archiver) setRole(role string, args ...any) {
 	}
 }
 
+func (a *archiver) progress(stored cursor) registry.ArchiveProgress {
+	return registry.ArchiveProgress{
+		ID: a.id, Holder: a.holder, TTLMs: uint64(leaseTTL.Milliseconds()), Stored: stored,
+		Problem: joinProblems(a.copyProblem, a.setupProblem, a.expiryProblem), Description: journal.Truncate(a.Database.String()),
+	}
+}
+
+// storeWithLease renews the lease for as long as a batch takes to store. To the database, a slow upload
+// looks like a dead archiver, so two copies would otherwise take turns at terminating each other's.
+func (a *archiver) storeWithLease(ctx context.Context, held *contents, batch *registry.BacklogPage) error {
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	began, progress := time.Now(), a.progress(cursor{})
+	renewing.Go(func() {
+		for retry.Sleep(ctx, renewInterval) {
+			if took := time.Since(began); took > stallTimeout {
+				progress.Problem = fmt.Sprintf("storing one batch has taken %v so far: check the database and the network", took.Round(time.Second))
+			}
+			_ = a.Cluster.AdvanceArchive(ctx, progress) // the transaction is safe without the lease
+		}
+	})
+	return a.Database.store(ctx, held, batch.Archive.ClusterID, batch.Finishes)
+}
+
 // advance renews the lease, and confirms the finishes up to stored, unless that is zero.
 func (a *archiver) advance(ctx context.Context, stored cursor) error {
 	sent := time.Now()
-	err := a.Cluster.AdvanceArchive(registry.WithOptions(ctx, registry.CallOptions{Answer: &a.answer}),
-		registry.ArchiveProgress{
-			ID: a.id, Holder: a.holder, TTLMs: uint64(leaseTTL.Milliseconds()), Stored: stored,
-			Problem: a.expiryProblem, Description: journal.Truncate(a.Database.String()),
-		})
+	err := a.Cluster.AdvanceArchive(registry.WithOptions(ctx, registry.CallOptions{Answer: &a.answer}), a.progress(stored))
 	switch registry.CodeOf(err) {
 	case registry.CodeNotFound, registry.CodeInvalidArgument:
 		return errChanged
@@ -210,7 +261,7 @@ func (a *archiver) copy(ctx context.Context) (more bool, err error) {
 	}
 	a.tip, a.confirmed = held.tip, batch.Archive.Cursor.Position
 	if count := len(batch.Finishes); count > 0 {
-		if err := a.Database.store(ctx, held, batch.Archive.ClusterID, batch.Finishes); err != nil {
+		if err := a.storeWithLease(ctx, held, &batch); err != nil {
 			first := batch.Finishes[0]
 			return false, fmt.Errorf("store %d finishes, beginning with job %q: %w", count, first.Record.ID, err)
 		}
@@ -269,13 +320,14 @@ func (a *archiver) expire(ctx context.Context) (more bool) {
 	before := timestamp(min(uint64(time.Now().UnixMilli()), a.answer.ClockMs)).Add(-a.Keep)
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	err := a.Database.transact(ctx, func(tx *sql.Tx) (err error) {
+	err := a.Database.transact(ctx, forWrite, func(tx *sql.Tx) (err error) {
 		more, err = a.Database.expire(ctx, tx, before)
 		return err
 	})
+	err = a.unblock(ctx, err)
 	a.expiryProblem = ""
 	if err != nil {
-		a.expiryProblem = journal.Truncate("delete expired rows: " + err.Error())
+		a.expiryProblem = "delete expired rows: " + err.Error()
 		a.Logger.Warn("deleting expired rows failed; will retry", "error", err)
 	}
 	if more = more && err == nil; !more {

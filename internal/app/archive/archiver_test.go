@@ -187,7 +187,7 @@ func TestADatabaseServesOneCluster(t *testing.T) {
 		empty := newSite(s.T, "sqlite:"+s.TempDir()+"/empty.db")
 		empty.cluster = s.cluster
 		empty.wantFatal(empty.archiver(), "is empty", "up to position 2", s.db.String())
-		if _, err := os.Stat(empty.db.file); err == nil {
+		if _, err := os.Stat(empty.db.file.path); err == nil {
 			s.Error("the wrong database was created")
 		}
 
@@ -338,7 +338,7 @@ func TestATransactionIsDurableAndCannotIdleWhateverTheServerSays(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, pgtest.Start(t, "fsync=off", "synchronous_commit=off").Database(""))
 	var got string
-	s.must(s.db.transact(t.Context(), func(tx *sql.Tx) error {
+	s.must(s.db.transact(t.Context(), forWrite, func(tx *sql.Tx) error {
 		return tx.QueryRow(`SELECT current_setting('synchronous_commit') || ' ' || current_setting('idle_in_transaction_session_timeout')`).Scan(&got)
 	}))
 	if got != "on 15s" {

@@ -7,8 +7,6 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"strings"
 	"time"
 )
@@ -17,8 +15,8 @@ import (
 type dialect interface {
 	// types replaces the placeholders of a migration.
 	types() *strings.Replacer
-	// begin configures a transaction that writes.
-	begin(ctx context.Context, tx *sql.Tx) error
+	// begin configures a transaction.
+	begin(ctx context.Context, tx *sql.Tx, purpose purpose) error
 	// lockSchema excludes other migrations until the transaction ends.
 	lockSchema(ctx context.Context, tx *sql.Tx) error
 	// hasState returns a query for whether the table archive_state exists.
@@ -40,8 +38,8 @@ type Database struct {
 	db *sql.DB
 	// name is its URL without passwords.
 	name string
-	// file is the path of a SQLite database.
-	file string
+	// file is nil for PostgreSQL.
+	file *sqliteFile
 }
 
 // Open checks a URL and returns its database, without connecting to it. Unless it is opened for writing,
@@ -62,23 +60,37 @@ func (d *Database) String() string { return d.name }
 // Close closes its connections.
 func (d *Database) Close() error { return d.db.Close() }
 
-// reconnect closes the idle connections, which may lead to a server that has become read-only.
-func (d *Database) reconnect() {
-	// An idle connection to SQLite would keep writing to a file that has been deleted or replaced.
-	d.db.SetMaxIdleConns(0)
-	if d.file == "" {
-		d.db.SetMaxIdleConns(1)
-	}
+// closeIdle closes the idle connections, so that the next transaction opens a new one.
+func closeIdle(db *sql.DB) {
+	db.SetMaxIdleConns(0)
+	db.SetMaxIdleConns(1)
 }
 
-// transact runs a transaction that writes.
-func (d *Database) transact(ctx context.Context, body func(*sql.Tx) error) error {
-	tx, err := d.db.BeginTx(ctx, nil)
+// A purpose is what a transaction is for.
+type purpose int
+
+const (
+	forLookup purpose = iota // a read by a user
+	forRead                  // a read by the archiver
+	forWrite
+	forCreate // a write that may create the tables
+)
+
+// transact runs a transaction. Every statement needs one, since it selects the schema.
+func (d *Database) transact(ctx context.Context, purpose purpose, body func(*sql.Tx) error) error {
+	if d.file == nil || purpose == forLookup {
+		return d.runTransaction(ctx, purpose, body)
+	}
+	return d.file.use(func() error { return d.runTransaction(ctx, purpose, body) })
+}
+
+func (d *Database) runTransaction(ctx context.Context, purpose purpose, body func(*sql.Tx) error) error {
+	tx, err := d.db.BeginTx(ctx, &sql.TxOptions{ReadOnly: purpose == forLookup || purpose == forRead})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = tx.Rollback() }()
-	if err := d.begin(ctx, tx); err != nil {
+	if err := d.begin(ctx, tx, purpose); err != nil {
 		return err
 	}
 	if err := body(tx); err != nil {
@@ -98,10 +110,13 @@ var errEmpty = errors.New("it has no archive")
 
 // migrate upgrades the tables. If there are none, it creates them or else returns errEmpty.
 func (d *Database) migrate(ctx context.Context, create bool) error {
-	if _, err := os.Stat(d.file); d.file != "" && errors.Is(err, fs.ErrNotExist) && !create {
+	purpose := forWrite
+	if create {
+		purpose = forCreate
+	} else if d.file != nil && d.file.missing() {
 		return errEmpty
 	}
-	return d.transact(ctx, func(tx *sql.Tx) error {
+	return d.transact(ctx, purpose, func(tx *sql.Tx) error {
 		if err := d.lockSchema(ctx, tx); err != nil {
 			return err
 		}

@@ -28,12 +28,15 @@ const maxOthers = 20
 
 // Get returns the finish of a job with a revision. With 0, it returns the latest, and prefers one that is
 // not lost. The result is nil if there is none.
-func (d *Database) Get(ctx context.Context, id string, revision uint64) (*Job, error) {
-	tx, err := d.db.BeginTx(ctx, &sql.TxOptions{ReadOnly: true})
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = tx.Rollback() }()
+func (d *Database) Get(ctx context.Context, id string, revision uint64) (job *Job, err error) {
+	err = d.transact(ctx, forLookup, func(tx *sql.Tx) (err error) {
+		job, err = d.get(ctx, tx, id, revision)
+		return err
+	})
+	return job, err
+}
+
+func (d *Database) get(ctx context.Context, tx *sql.Tx, id string, revision uint64) (*Job, error) {
 	if version, err := d.installedVersion(ctx, tx); err != nil {
 		return nil, err
 	} else if version == 0 {

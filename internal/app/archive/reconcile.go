@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -23,10 +24,19 @@ func (a *archiver) attach(ctx context.Context) error {
 		return err
 	}
 	archive, err := a.Cluster.GetArchive(ctx)
+	if err != nil {
+		return err
+	}
+	if archive.ID != "" && archive.ID != held.archiveID {
+		return otherArchive(a.Database, held, &archive)
+	}
+	if err := a.checkSetup(ctx); err != nil {
+		return err
+	}
 	switch {
-	case err != nil || archive.ID == held.archiveID:
-	case archive.ID != "":
-		err = otherArchive(a.Database, held, &archive)
+	case archive.ID == held.archiveID:
+	case held.tip == cursor{} && a.setupProblem != "":
+		err = fatal("%v: %s", a.Database, a.setupProblem)
 	case held.tip == cursor{}:
 		err = a.register(ctx, held)
 	case held.clusterID == archive.ClusterID:
@@ -55,12 +65,34 @@ func (a *archiver) prepare(ctx context.Context) error {
 	}
 	err = a.Database.migrate(ctx, archive.ID == "")
 	if errors.Is(err, errEmpty) {
+		if schemas := a.Database.schemasWithArchive(ctx); schemas != "" {
+			return fatal("%v is empty on its search path, but these schemas have an archive: %s; if one is this cluster's, which was registered as %s, "+
+				"name it with search_path in the URL and grant the role USAGE on it, and otherwise restore the database", a.Database, schemas, archive.Description)
+		}
 		return otherArchive(a.Database, new(contents), &archive)
 	} else if cause := a.Database.misconfiguration(err); cause != nil {
 		return fatal("%v: %w", a.Database, cause)
 	}
 	a.migrated = err == nil
 	return err
+}
+
+// checkSetup looks for what would stop the archive later. That is no error, since it works until then.
+func (a *archiver) checkSetup(ctx context.Context) error {
+	fixes, err := a.Database.completeSetup(ctx, a.Keep > 0)
+	if err != nil {
+		return fmt.Errorf("check the role's privileges: %w", err)
+	}
+	problem := ""
+	if len(fixes) > 0 {
+		statements := strings.Join(fixes, "; ")
+		problem = "the role lacks privileges that the archive will need; as an administrator, run: " + statements
+		if problem != a.setupProblem {
+			a.Logger.Warn("the role lacks privileges that the archive will need", "fix", statements)
+		}
+	}
+	a.setupProblem, a.nextSetupCheck = problem, time.Now().Add(reportInterval)
+	return nil
 }
 
 func otherArchive(d *Database, held *contents, archive *registry.Archive) error {

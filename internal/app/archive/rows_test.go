@@ -155,7 +155,7 @@ func TestOddTextIsStoredAndReadBack(t *testing.T) {
 			}
 		}
 		s.want(`SELECT count(*) FROM jobs WHERE input->>'x' IS NULL AND details->>'label' LIKE 'nul %'`, fmt.Sprint(len(oddValues)))
-		if _, ok := s.db.dialect.(postgres); ok {
+		if _, ok := s.db.dialect.(*postgres); ok {
 			s.want(`SELECT count(input::jsonb) FROM jobs`, fmt.Sprint(len(oddValues)))
 		}
 	})

@@ -19,6 +19,9 @@ import (
 
 type sqlite struct{}
 
+// busyTimeout is the pragma for how many milliseconds a statement waits for a lock.
+const busyTimeout = "busy_timeout(10000)"
+
 // openSQLite takes what follows the scheme: a path, optionally after two slashes.
 func openSQLite(rest string, write bool) (*Database, error) {
 	path := strings.TrimPrefix(rest, "//")
@@ -44,14 +47,12 @@ func openSQLite(rest string, write bool) (*Database, error) {
 	if _, err := os.Stat(needed); err != nil {
 		return nil, err
 	}
-	location := url.URL{Scheme: "file", Path: "/" + strings.TrimPrefix(filepath.ToSlash(path), "/"), RawQuery: "_pragma=busy_timeout(10000)&" + options}
+	location := url.URL{Scheme: "file", Path: "/" + strings.TrimPrefix(filepath.ToSlash(path), "/"), RawQuery: "_pragma=" + busyTimeout + "&" + options}
 	db, err := sql.Open("sqlite", location.String())
 	if err != nil {
 		return nil, err
 	}
-	d := &Database{dialect: sqlite{}, db: db, name: "sqlite:" + path, file: path}
-	d.reconnect()
-	return d, nil
+	return &Database{dialect: sqlite{}, db: db, name: "sqlite:" + path, file: &sqliteFile{path: path, db: db}}, nil
 }
 
 func (sqlite) types() *strings.Replacer {
@@ -59,8 +60,8 @@ func (sqlite) types() *strings.Replacer {
 }
 
 // A transaction that writes has the whole file to itself.
-func (sqlite) begin(context.Context, *sql.Tx) error      { return nil }
-func (sqlite) lockSchema(context.Context, *sql.Tx) error { return nil }
+func (sqlite) begin(context.Context, *sql.Tx, purpose) error { return nil }
+func (sqlite) lockSchema(context.Context, *sql.Tx) error     { return nil }
 
 func (sqlite) hasState() string {
 	return `SELECT EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'archive_state')`

@@ -14,11 +14,19 @@ import (
 var errChanged = errors.New("the archive changed while it was being read")
 
 // load reads what the database has stored.
-func (d *Database) load(ctx context.Context) (*contents, error) {
+func (d *Database) load(ctx context.Context) (held *contents, err error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
+	err = d.transact(ctx, forRead, func(tx *sql.Tx) (err error) {
+		held, err = readContents(ctx, tx)
+		return err
+	})
+	return held, err
+}
+
+func readContents(ctx context.Context, tx *sql.Tx) (*contents, error) {
 	c, version := new(contents), 0
-	err := d.db.QueryRowContext(ctx, `SELECT schema_version, archive_id, cluster_id, history, position FROM archive_state`).
+	err := tx.QueryRowContext(ctx, `SELECT schema_version, archive_id, cluster_id, history, position FROM archive_state`).
 		Scan(&version, &c.archiveID, &c.clusterID, &c.tip.History, &c.tip.Position)
 	if err != nil {
 		return nil, fmt.Errorf("read archive_state: %w", err)
@@ -27,7 +35,7 @@ func (d *Database) load(ctx context.Context) (*contents, error) {
 		return nil, err
 	}
 	// Spans only grow, so these include the tip.
-	result, err := d.db.QueryContext(ctx, `SELECT history, first_position, last_position, previous_history, previous_position FROM archive_ranges ORDER BY first_position`)
+	result, err := tx.QueryContext(ctx, `SELECT history, first_position, last_position, previous_history, previous_position FROM archive_ranges ORDER BY first_position`)
 	return c, each(result, err, func(scan func(...any) error) error {
 		var s span
 		err := scan(&s.history, &s.first, &s.last, &s.previous.History, &s.previous.Position)
@@ -39,7 +47,7 @@ func (d *Database) load(ctx context.Context) (*contents, error) {
 // moveTip runs a transaction that moves the tip, provided that it is still where held has it. That
 // comparison, not the lease, keeps a paused archiver from storing anything twice.
 func (d *Database) moveTip(ctx context.Context, held *contents, clusterID string, tip cursor, body func(*sql.Tx) error) error {
-	return d.transact(ctx, func(tx *sql.Tx) error {
+	return d.transact(ctx, forWrite, func(tx *sql.Tx) error {
 		result, err := tx.ExecContext(ctx,
 			`UPDATE archive_state SET cluster_id = $1, history = $2, position = $3 WHERE archive_id = $4 AND history = $5 AND position = $6 AND schema_version = $7`,
 			clusterID, integer(tip.History), integer(tip.Position), held.archiveID, integer(held.tip.History), integer(held.tip.Position), schemaVersion)
