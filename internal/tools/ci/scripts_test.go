@@ -44,7 +44,7 @@ const (
 )
 
 func TestRun(t *testing.T) {
-	const lastStep = "FAIL=go test -tags=slow *"
+	const lastStep = "FAIL=go test -tags=slow * @(./...|pkg)"
 	const injection = "FAIL=jepsen run --nodes 5 *"
 	for name, test := range map[string]struct {
 		args, env []string
@@ -55,10 +55,11 @@ func TestRun(t *testing.T) {
 		ends      string
 	}{
 		"all pass":                 {prints: "strict=1", ends: passed},
-		"flaky test":               {env: []string{lastStep, "EXITS=1"}, lists: "FLAKY: go test -tags=slow -run='^(TestOne)$' pkg\n", ends: passed},
+		"flaky test":               {env: []string{lastStep, "EXITS=1"}, lists: "FLAKY: go test -tags=slow -timeout=40m -run='^(TestOne)$' pkg\n", ends: passed},
 		"failing test":             {env: []string{lastStep, "EXITS=1 1"}, fails: true, lists: "FAILED AGAIN: go test", ends: failed},
 		"data race":                {env: []string{lastStep, "EXITS=66"}, fails: true},
 		"flaky in the background":  {env: []string{"FAIL=go test -race -timeout*", "EXITS=1"}, lists: "FLAKY: go test -race", ends: passed},
+		"failing in the idle time": {env: []string{"FAIL=go test -tags=slow * ./api *", "EXITS=66"}, fails: true},
 		"flaky, then a failure":    {env: []string{"FAIL=jepsen @(run --nodes 5|mutants) *", "EXITS=2 0 1"}, fails: true, lists: "FLAKY: jepsen run"},
 		"injection has no verdict": {env: []string{injection, "EXITS=2"}, lists: "FLAKY: jepsen run --nodes 5", ends: passed},
 		"injection never has one":  {env: []string{injection, "EXITS=2 2"}, fails: true, lists: "FAILED AGAIN: jepsen run --nodes 5"},
@@ -123,7 +124,7 @@ func run(t *testing.T, script, absent string, args, env []string) (string, error
 			write(t, filepath.Join(bin, name), fake)
 		}
 	}
-	for _, name := range strings.Fields("bash env awk cat cp dirname grep mktemp rm sed sort tail tee timeout touch wc") {
+	for _, name := range strings.Fields("bash env awk cat cp dirname grep mktemp nice rm sed sort tail tee timeout touch wc") {
 		must(t, os.Symlink(prereqtest.Binary(t, name), filepath.Join(bin, name)))
 	}
 	for _, name := range []string{"deploy/check", "deploy/check-packages", "sdk/check", ".ci/race-packages"} {
