@@ -26,6 +26,8 @@ type Value struct {
 	ProcessID string `codec:"6,omitempty"`
 	// SinceMs is when it was announced or lost its process, and 0 while it has one.
 	SinceMs uint64 `codec:"7,omitempty"`
+	// By is the name of the caller that began an upload, until that is used. It is empty without TLS.
+	By string `codec:"8,omitempty,format=4"`
 }
 
 // Key returns the name of the object in the value store.
@@ -43,15 +45,21 @@ type values struct {
 	// the same hash will do.
 	owned tree[*Value]
 	// unowned has the other rows by SinceMs.
-	unowned        tree[moment]
-	uploads, bytes int
-	undo           *undoLog
+	unowned tree[moment]
+	// uploads has those of them that are uploads, by caller and SinceMs.
+	uploads tree[*Value]
+	bytes   int
+	undo    *undoLog
 }
 
 func newValues(undo *undoLog) values {
-	return values{rows: newOrderedMap[string, *Value](), unowned: newTimeline(), undo: undo, owned: newTree(func(a, b *Value) bool {
+	owned := newTree(func(a, b *Value) bool {
 		return cmp.Or(cmp.Compare(a.ProcessID, b.ProcessID), cmp.Compare(a.SHA256, b.SHA256), cmp.Compare(a.ID, b.ID)) < 0
-	})}
+	})
+	uploads := newTree(func(a, b *Value) bool {
+		return cmp.Or(cmp.Compare(a.By, b.By), cmp.Compare(a.SinceMs, b.SinceMs), cmp.Compare(a.ID, b.ID)) < 0
+	})
+	return values{rows: newOrderedMap[string, *Value](), owned: owned, unowned: newTimeline(), uploads: uploads, undo: undo}
 }
 
 // replace replaces one version of a row with another. Either may be nil.
@@ -60,7 +68,8 @@ func (t *values) replace(old, row *Value) {
 		t.rows.Delete(old.ID)
 		t.owned.Delete(old)
 		t.unowned.Delete(moment{old.SinceMs, old.ID})
-		t.uploads, t.bytes = t.uploads-one(old.Secret != ""), t.bytes-valueBytes
+		t.uploads.Delete(old)
+		t.bytes -= valueBytes + len(old.By)
 	}
 	if row != nil {
 		t.rows.Set(row.ID, row)
@@ -69,7 +78,10 @@ func (t *values) replace(old, row *Value) {
 		} else {
 			t.unowned.Set(moment{row.SinceMs, row.ID})
 		}
-		t.uploads, t.bytes = t.uploads+one(row.Secret != ""), t.bytes+valueBytes
+		if row.Secret != "" {
+			t.uploads.Set(row)
+		}
+		t.bytes += valueBytes + len(row.By)
 	}
 	if t.undo.active {
 		t.undo.note(func() { t.replace(row, old) })
@@ -117,7 +129,7 @@ func (t *values) adopt(processID string, presented *registry.LargeValue) (*regis
 		return nil, &registry.Error{Code: registry.CodeNotFound, Fields: registry.Fields{ProcessID: processID, Field: registry.FieldReceipt}}
 	}
 	row := *old
-	row.Secret, row.ProcessID, row.SinceMs = "", processID, 0
+	row.Secret, row.By, row.ProcessID, row.SinceMs = "", "", processID, 0
 	t.replace(old, &row)
 	return &registry.LargeValue{Size: row.Size, SHA256: row.SHA256}, nil
 }
@@ -138,12 +150,16 @@ func (*BeginUpload) Kind() Kind { return KindBeginUpload }
 // An upload belongs to no process yet, so a token for some kinds may begin one.
 func (*BeginUpload) processes() []string { return nil }
 
-func (c *BeginUpload) apply(s *state, _ Command) Result {
-	if s.values.uploads >= maxUploads {
+func (c *BeginUpload) apply(s *state, command Command) Result {
+	if s.values.uploads.Len() >= maxUploads {
 		return Result{Refusal: overloaded("uploads", maxUploads, maxUploads+1)}
 	}
+	row := &Value{ID: c.ID, ClusterID: s.ClusterID, Size: c.Size, SHA256: c.SHA256, Secret: c.Secret, SinceMs: s.ClockMs}
+	if s.Format >= 4 && command.Caller != nil {
+		row.By = command.Caller.Name
+	}
 	if _, taken := s.values.rows.Get(c.ID); !taken {
-		s.values.replace(nil, &Value{ID: c.ID, ClusterID: s.ClusterID, Size: c.Size, SHA256: c.SHA256, Secret: c.Secret, SinceMs: s.ClockMs})
+		s.values.replace(nil, row)
 	}
 	return Result{}
 }
@@ -177,6 +193,13 @@ func (v View) Value(id string) (Value, bool) {
 // Values iterates over the values that belong to processes, by process ID.
 func (v View) Values() iter.Seq[Value] {
 	return func(yield func(Value) bool) { v.state.values.owned.Scan(func(row *Value) bool { return yield(*row) }) }
+}
+
+// Uploads iterates over the unused uploads by caller and then by time, starting at the given position.
+func (v View) Uploads(by string, sinceMs uint64) iter.Seq[Value] {
+	return func(yield func(Value) bool) {
+		v.state.values.uploads.Ascend(&Value{By: by, SinceMs: sinceMs}, func(row *Value) bool { return yield(*row) })
+	}
 }
 
 // UnownedValues returns up to most values that have belonged to no process since before a time.

@@ -176,3 +176,27 @@ func TestAWatchEndsBeforeALargeValueThatItCannotRead(t *testing.T) {
 	page, _ = r.watch(registry.EventWatch{ProcessID: "p", LargeValues: true})
 	want(t, "the events with LargeValues", len(page.Events), 2)
 }
+
+func TestUploads_ByCaller(t *testing.T) {
+	r := newValueRig(t)
+	begin := func(id, by string) {
+		r.command(Command{Caller: &Caller{Name: by}, Body: &BeginUpload{ID: id, Secret: "secret"}})
+	}
+	begin("format-3", "b")
+	r.must(&RaiseFormat{Format: 4})
+	begin("1", "b")
+	begin("2", "a")
+	begin("used", "a")
+	r.must(withInput("p", &registry.LargeValue{Receipt: "used.secret"}))
+	undone, _ := NewBatch([]Command{{Body: withInput("q", &registry.LargeValue{Receipt: "1.secret"})}, {Body: note("nobody", "1", "")}})
+	r.refused(r.do(undone), registry.CodeBatchRefused)
+	for _, r := range []*rig{r, r.replica()} {
+		var got []string
+		r.m.Read(func(v View) {
+			for row := range v.Uploads("", 0) {
+				got = append(got, row.By+":"+row.ID)
+			}
+		})
+		want(t, "the uploads", strings.Join(got, " "), ":format-3 a:2 b:1")
+	}
+}
