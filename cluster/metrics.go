@@ -207,7 +207,7 @@ func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 		descs <- g.desc
 	}
 	for _, desc := range []*prometheus.Desc{
-		workDesc, workFailingDesc, workHeldBackDesc, workOldestDesc, credentialEndDesc, credentialRenewDesc,
+		workDesc, workFailingDesc, workHeldBackDesc, workOldestDesc, credentialEndDesc, credentialRenewDesc, valueStoreUpDesc,
 		limitSlotsDesc, limitRunningDesc, limitHeldBackDesc, limitPausedDesc,
 	} {
 		descs <- desc
@@ -228,6 +228,7 @@ func (n *Node) Collect(out chan<- prometheus.Metric) {
 	collectWork(out, work, r.position.ClockMs)
 	collectLimits(out, n.replica.limitRecords())
 	collectCredentials(out, n.credentials())
+	n.valueStore.collect(out)
 	for _, g := range gauges {
 		out <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.read(r))
 	}

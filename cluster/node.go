@@ -26,8 +26,6 @@ import (
 // safe for concurrent use. On a follower, calls that require the leader fail with NotLeader or
 // NoLeader.
 type Node struct {
-	valueStore valueStoreHealth
-
 	*decide.Registry
 
 	*env
@@ -48,6 +46,7 @@ type Node struct {
 	quota      *stateQuota
 	missing    *lossReports
 	workers    workerTable
+	valueStore valueStoreHealth
 
 	// backups is the number of backups in progress. backedUpMs is when the last one completed, or
 	// 0.

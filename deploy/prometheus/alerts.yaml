@@ -174,6 +174,25 @@ groups:
           summary: 'The archive is behind, and its backlog is filling the memory.'
           description: 'Run "holdfast archive status", and check the archiver and its database. At the quota, new jobs are rejected.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/archive.md#what-it-guarantees
+      - alert: HoldfastValueStoreFailing
+        # An average, because a small probe can succeed between two uploads that fail.
+        expr: avg_over_time(holdfast_value_store_up{operation!="delete"}[2m]) < 0.75
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} cannot {{ $labels.operation }} large values.'
+          description: 'Run "holdfast cluster status" for the error of the value store. Jobs with large values are delayed.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/value-store.md#when-the-store-fails
+      - alert: HoldfastValueCleanupFailing
+        expr: holdfast_value_store_up{operation="delete"} == 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} cannot delete expired values.'
+          description: 'Run "holdfast cluster status" for the error of the value store. Jobs are unaffected, but the store keeps growing.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/value-store.md#when-the-store-fails
       - alert: HoldfastOverloaded
         expr: rate(holdfast_proposer_overloaded_total[5m]) > 0
         for: 5m

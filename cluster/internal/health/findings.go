@@ -66,6 +66,7 @@ func (c *Checker) Run() {
 		c.credentials()
 		c.backup()
 		c.archive()
+		c.valueStore()
 		c.missing()
 		c.pauses()
 	}

@@ -153,8 +153,8 @@ func TestTheDocumentedMetricsAreThose(t *testing.T) {
 		t.Error(difference)
 	}
 	for name, m := range nodes {
-		// No snapshot was sent, no replay has failed, and the nodes have no certificates.
-		if m.kind == "" && name != "holdfast_snapshot_installs_total" && !strings.HasPrefix(name, "holdfast_replay_") && !strings.HasPrefix(name, "holdfast_credential_") {
+		// No snapshot was sent, no replay has failed, and the nodes have no certificates or value store.
+		if m.kind == "" && name != "holdfast_snapshot_installs_total" && name != "holdfast_value_store_up" && !strings.HasPrefix(name, "holdfast_replay_") && !strings.HasPrefix(name, "holdfast_credential_") {
 			t.Errorf("%s is described and not served", name)
 		}
 	}
