@@ -14,8 +14,8 @@ func TestConfig_ValueStoreAndStreams(t *testing.T) {
 	d.env["HOLDFAST_VALUE_GRACE"] = "72h"
 	path := writeConfig(t, complete+"http-addr: 127.0.0.1:1\nvalue-store: s3://values/a?endpoint=http://127.0.0.1:1\n"+
 		"stream-origins:\n  - HTTPS://App.Example.com:443/\n  - http://localhost:3000\n  - http://[::1]\n")
-	got := served(t, d, "--config", path, "--stream-retention", "5m")
-	if got.ValueStore != "s3://values/a?endpoint=http://127.0.0.1:1" || got.ValueGrace != 72*time.Hour || got.StreamRetention != 5*time.Minute ||
+	got := served(t, d, "--config", path, "--stream-retention", "5m", "--upload-quota", "1GiB")
+	if got.ValueStore != "s3://values/a?endpoint=http://127.0.0.1:1" || got.ValueGrace != 72*time.Hour || got.StreamRetention != 5*time.Minute || got.UploadQuota != 1<<30 ||
 		!slices.Equal(got.StreamOrigins, []string{"https://app.example.com", "http://localhost:3000", "http://[::1]"}) {
 		t.Errorf("the node has %+v", got)
 	}
@@ -25,6 +25,7 @@ func TestConfig_ValueStoreAndStreams(t *testing.T) {
 		"--value-store=s3://id:hunter2@values":          "AWS_SECRET_ACCESS_KEY",
 		"--value-store=${STATE}/values":                 "${STATE}",
 		"--value-grace=59s":                             "at least 1m",
+		"--upload-quota=8":                              "at least 64MiB",
 		"--stream-retention=0s":                         "at least 1s",
 		"--stream-origins=https://*.example.com":        "wildcard",
 		"--stream-origins=null":                         "scheme://host",

@@ -51,6 +51,9 @@ func TestValueStoreCopy_RejectsMistakes(t *testing.T) {
 	d := newDesk(t)
 	t.Chdir(t.TempDir())
 	writeFiles(t, "data", map[string]string{"log/1": "x", "values/" + someCluster + "a": "1"})
+	if err := os.Mkdir("empty", 0o700); err != nil {
+		t.Fatal(err)
+	}
 	for _, test := range []struct {
 		args, says string
 		code       int
@@ -61,6 +64,7 @@ func TestValueStoreCopy_RejectsMistakes(t *testing.T) {
 		{"data/values ${BACKUP}/values", "${BACKUP}", cmdline.ExitUsage},
 		{"data/values ftp://127.0.0.1/values", "unsupported URL", cmdline.ExitUsage},
 		{"missing to", "missing", cmdline.ExitError},
+		{"empty to", "has no values", cmdline.ExitOK},
 		{"data to", "DATA-DIR/values", cmdline.ExitError},
 	} {
 		if got := d.run(strings.Fields("value-store copy " + test.args)...); got.code != test.code || !strings.Contains(got.stderr, test.says) {

@@ -24,7 +24,7 @@ type Settings struct {
 	join, insecure, pprof                       bool
 	maxConnections, maxCalls                    uint32
 	snapshotBytes, trailingBytes                byteSize
-	stateQuota, requestBytes                    byteSize
+	stateQuota, requestBytes, uploadQuota       byteSize
 }
 
 // Names returns the names of all settings of a node, in display order. The TLS and logging settings
@@ -36,7 +36,7 @@ var names = []string{
 	"heartbeat-timeout", "election-timeout", "leader-lease-timeout",
 	"snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "state-quota", "append-limit",
 	"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata",
-	"value-store", "value-grace", "stream-retention", "stream-origins",
+	"value-store", "value-grace", "upload-quota", "stream-retention", "stream-origins",
 }
 
 // Bind defines the flags of a node in flags. tls holds the values of --tls-ca, --tls-cert and
@@ -77,6 +77,8 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.StringVar(&s.config.ValueStore, "value-store", "", "`location` of values over 1 MiB, the same for all nodes: a directory, or s3://BUCKET/PREFIX?endpoint=URL&region=REGION "+
 		"(default DATA-DIR/values while the cluster has one member)")
 	flags.DurationVar(&s.config.ValueGrace, "value-grace", values.DefaultGrace, "how long a large value is retained after its job was deleted, for the sake of backups")
+	s.uploadQuota = values.DefaultUploadQuota
+	flags.Var(&s.uploadQuota, "upload-quota", "maximum `bytes` of large values that one caller has uploaded and no job has used yet")
 	flags.DurationVar(&s.config.StreamRetention, "stream-retention", cluster.DefaultStreamRetention, "how long output streams are retained after their job has finished")
 	flags.StringVar(&s.streamOrigins, "stream-origins", "", OriginsUsage)
 

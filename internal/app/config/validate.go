@@ -70,6 +70,7 @@ func (s *Settings) Resolve() (node.Config, error) {
 	config.Limits.LogBytes = uint64(s.snapshotBytes)
 	config.Limits.TrailingBytes = uint64(s.trailingBytes)
 	config.Limits.StateBytes = uint64(s.stateQuota)
+	config.UploadQuota = uint64(s.uploadQuota)
 	config.ClientLimits = transport.Limits{Connections: int(s.maxConnections), Calls: int(s.maxCalls), RequestBytes: uint64(s.requestBytes)}
 	return config, nil
 }
@@ -224,6 +225,8 @@ func (s *Settings) checkTunables() error {
 		return Invalid("--request-bytes", "--request-bytes %v is less than the maximum size of a single request, %d bytes", &s.requestBytes, registry.MaxRequestBytes)
 	case s.config.ValueGrace < time.Minute:
 		return Invalid("--value-grace", "--value-grace %v is too short: it also limits how long an upload may take, so use at least 1m", s.config.ValueGrace)
+	case s.uploadQuota < registry.MaxValueBytes:
+		return Invalid("--upload-quota", "--upload-quota %v is less than the maximum size of a single value: use at least 64MiB", &s.uploadQuota)
 	case s.config.StreamRetention < time.Second:
 		return Invalid("--stream-retention", "--stream-retention %v is too short for readers to get the end of a stream: use at least 1s", s.config.StreamRetention)
 	case s.config.FencingFloor > maxFencingFloor:

@@ -117,7 +117,15 @@ func TestAChangedOrMissingValueIsAnError(t *testing.T) {
 func TestAnEmptyMountPointIsAnOutage(t *testing.T) {
 	t.Parallel()
 	dir, away := filepath.Join(t.TempDir(), "values"), filepath.Join(t.TempDir(), "away")
-	_, c := startWithValues(t, 1, func(c *node.Config) { c.ValueStore = dir })
+	nodes, c := startWithValues(t, 1, func(c *node.Config) { c.ValueStore = dir })
+	awaitGauge := func(value string) {
+		nodetest.Eventually(t, "the store's health", func() error {
+			if _, text := get(t, "http://"+nodes.Nodes[0].HTTPAddr()+"/metrics"); !strings.Contains(text, `holdfast_value_store_up{operation="read"} `+value) {
+				return errors.New("the gauge is not " + value)
+			}
+			return nil
+		})
+	}
 	must(work.Submit(t.Context(), c, "k", document, work.ID("job")))
 	if err := errors.Join(os.Rename(dir, away), os.Mkdir(dir, 0o700)); err != nil {
 		t.Fatal(err)
@@ -133,10 +141,12 @@ func TestAnEmptyMountPointIsAnOutage(t *testing.T) {
 	if <-written == nil {
 		t.Error("a write has succeeded")
 	}
+	awaitGauge("0")
 	if err := errors.Join(os.Remove(dir), os.Rename(away, dir)); err != nil {
 		t.Fatal(err)
 	}
 	must(c.ReadValue(t.Context(), at))
+	awaitGauge("1")
 	must(work.Submit(t.Context(), c, "k", document))
 }
 

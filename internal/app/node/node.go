@@ -75,9 +75,10 @@ type Config struct {
 	// TZData is passed to [cluster.Config].
 	TZData string
 	// ValueStore locates the store for large values, and ValueGrace is how long they outlive their jobs.
-	// See [values.Config].
-	ValueStore string
-	ValueGrace time.Duration
+	// UploadQuota bounds each caller's unused uploads. See [values.Config].
+	ValueStore  string
+	ValueGrace  time.Duration
+	UploadQuota uint64
 	// StreamRetention is passed to [cluster.Config]. StreamOrigins are the origins whose pages may
 	// follow output streams.
 	StreamRetention time.Duration
@@ -215,11 +216,12 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.values, err = values.New(n.Node, values.Config{Location: config.ValueStore, DataDir: config.DataDir, Grace: config.ValueGrace, Logger: n.logger})
+	n.values, err = values.New(n.Node, values.Config{Location: config.ValueStore, DataDir: config.DataDir, Grace: config.ValueGrace, UploadQuota: config.UploadQuota, Logger: n.logger})
 	if err != nil {
 		return nil, err
 	}
 	n.serving.Go(func() { n.values.Sweep(n.running) })
+	n.serving.Go(func() { n.values.Watch(n.running) })
 	n.metrics = n.newMetrics()
 	n.serveRPC()
 	if err = n.serveHTTP(ctx); err != nil {

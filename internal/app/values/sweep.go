@@ -1,6 +1,7 @@
 package values
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -15,6 +16,8 @@ const (
 	expiryInterval = time.Minute
 	// listInterval is how often the store is searched for objects that have no row.
 	listInterval = time.Hour
+	// relistInterval replaces it after a failure, which only a complete search can clear.
+	relistInterval = 5 * time.Minute
 	// newLeaderPause is how long a new leader deletes nothing, because the cluster's clock can jump
 	// forward only in an election.
 	newLeaderPause = 10 * time.Minute
@@ -29,32 +32,59 @@ func (s *Service) Sweep(ctx context.Context) {
 	for followed := time.Now(); retry.Sleep(ctx, min(expiryInterval, s.grace/2)); {
 		if _, _, leads := s.node.Leader(); !leads {
 			followed = time.Now()
+			s.health.recordDelete(nil)
 		}
 		if time.Since(followed) < min(newLeaderPause, s.grace) {
 			continue
 		}
-		err := s.deleteExpired(ctx)
-		if err == nil && time.Since(listed) >= min(listInterval, s.grace) {
-			listed, err = time.Now(), s.deleteOrphans(ctx)
+		interval := listInterval
+		if s.health.get().DeleteError != "" {
+			interval = relistInterval
 		}
-		if err != nil && ctx.Err() == nil {
+		list := time.Since(listed) >= min(interval, s.grace)
+		if list {
+			listed = time.Now()
+		}
+		if err := s.sweepOnce(ctx, s.node.NowMs(), list); err != nil && ctx.Err() == nil {
 			s.logger.Warn("value store cleanup failed; will retry", "store", s.store.String(), "error", err)
 		}
 	}
 }
 
-func (s *Service) cutoffMs() uint64 {
-	nowMs := s.node.NowMs()
-	return nowMs - min(nowMs, uint64(s.grace.Milliseconds()))
+// before subtracts an age from a time on the cluster's clock.
+func before(nowMs uint64, age time.Duration) uint64 {
+	return nowMs - min(nowMs, uint64(age.Milliseconds()))
 }
 
-// deleteExpired deletes the values of deleted jobs, and the uploads that were never used. Their rows go
+// A sweep is one round of deletions.
+type sweep struct {
+	*Service
+	// failure is the first error of the store.
+	failure error
+}
+
+// sweepOnce deletes what has expired at a time, and with list also the orphans.
+func (s *Service) sweepOnce(ctx context.Context, nowMs uint64, list bool) error {
+	round := &sweep{Service: s}
+	expiredErr := round.deleteExpired(ctx, before(nowMs, s.grace), fsm.View.UnownedValues)
+	excessErr := round.deleteExpired(ctx, before(nowMs, earlyExpiry), s.quota.excess)
+	err := cmp.Or(expiredErr, excessErr)
+	if err == nil && list {
+		err = round.deleteOrphans(ctx, before(nowMs, s.grace))
+	}
+	if complete := err == nil && list; complete || round.failure != nil {
+		s.health.recordDelete(round.failure)
+	}
+	return cmp.Or(err, round.failure)
+}
+
+// deleteExpired deletes the values of deleted jobs, or the unused uploads, that find returns. Their rows go
 // first, so that no write can refer to them any more. What it then fails to delete is an orphan.
-func (s *Service) deleteExpired(ctx context.Context) error {
+func (s *sweep) deleteExpired(ctx context.Context, beforeMs uint64, find func(v fsm.View, beforeMs uint64, most int) []fsm.Value) error {
 	for {
-		forget := &fsm.ForgetValues{BeforeMs: s.cutoffMs()}
+		forget := &fsm.ForgetValues{BeforeMs: beforeMs}
 		var rows []fsm.Value
-		if err := s.read(ctx, func(v fsm.View) { rows = v.UnownedValues(forget.BeforeMs, maxForgotten) }); err != nil || len(rows) == 0 {
+		if err := s.read(ctx, func(v fsm.View) { rows = find(v, beforeMs, maxForgotten) }); err != nil || len(rows) == 0 {
 			return err
 		}
 		for _, row := range rows {
@@ -72,14 +102,15 @@ func (s *Service) deleteExpired(ctx context.Context) error {
 }
 
 // deleteOrphans deletes the old objects that have no row, such as those of writes that were lost.
-func (s *Service) deleteOrphans(ctx context.Context) error {
-	var clusterID string
-	if err := s.read(ctx, func(v fsm.View) { clusterID = v.Position().ClusterID }); err != nil {
+func (s *sweep) deleteOrphans(ctx context.Context, beforeMs uint64) error {
+	clusterID, err := s.clusterID(ctx)
+	if err != nil {
 		return err
 	}
-	cutoff := time.UnixMilli(int64(s.cutoffMs()))
+	cutoff := time.UnixMilli(int64(beforeMs))
 	for object, err := range s.store.List(ctx, clusterID+"/") {
 		if err != nil {
+			s.failure = cmp.Or(s.failure, err)
 			return err
 		}
 		if !object.Modified.Before(cutoff) || !s.unknown(ctx, object.Key) {
@@ -107,10 +138,17 @@ func (s *Service) unknown(ctx context.Context, key string) (unknown bool) {
 	return unknown
 }
 
-func (s *Service) deleteIfUnknown(ctx context.Context, key string) error {
+// deleteIfUnknown returns an error only if the sweep should stop. One object that cannot be deleted must
+// not keep all those after it.
+func (s *sweep) deleteIfUnknown(ctx context.Context, key string) error {
 	if !s.unknown(ctx, key) {
 		return nil
 	}
 	s.logger.Debug("deleting large value", "key", key)
-	return s.store.Delete(ctx, key)
+	err := s.store.Delete(ctx, key)
+	s.failure = cmp.Or(s.failure, err)
+	if ctx.Err() != nil || s.health.get().failedProbes > 0 {
+		return err
+	}
+	return nil
 }

@@ -1,5 +1,5 @@
 // Package values connects a node to its value store. It moves the bytes of large values, verifies them,
-// and deletes the objects that no job needs any more. See spec 11 and ADR 0040.
+// reports the store's health, and deletes the objects that no job needs any more. See spec 11 and ADR 0040.
 package values
 
 import (
@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/cluster"
@@ -32,7 +33,9 @@ type Config struct {
 	// Location is as for [valuestore.Open]. If it is empty, the store is in DataDir.
 	Location, DataDir string
 	Grace             time.Duration
-	Logger            *slog.Logger
+	// UploadQuota is how many bytes of unused uploads one caller may have.
+	UploadQuota uint64
+	Logger      *slog.Logger
 }
 
 // Service serves the large values of one node. It is safe for concurrent use.
@@ -43,21 +46,36 @@ type Service struct {
 	private bool
 	grace   time.Duration
 	logger  *slog.Logger
+	quota   uploadQuota
+	health  health
+	// probing is set while a probe waits for the store.
+	probing atomic.Bool
 }
 
 // New returns the service of a node.
 func New(node *cluster.Node, config Config) (*Service, error) {
 	store, err := valuestore.Open(cmp.Or(config.Location, DefaultLocation(config.DataDir)))
-	return &Service{node: node, store: store, private: config.Location == "", grace: cmp.Or(config.Grace, DefaultGrace), logger: config.Logger}, err
+	return &Service{
+		node: node, store: store, private: config.Location == "", grace: cmp.Or(config.Grace, DefaultGrace), logger: config.Logger,
+		quota:  uploadQuota{limit: cmp.Or(config.UploadQuota, DefaultUploadQuota), pending: make(map[string]uint64)},
+		health: health{node: node, logger: config.Logger, current: condition{workingSince: time.Now()}},
+	}, err
 }
 
 const setStore = "start all nodes with the same --value-store, such as s3://bucket/prefix"
+
+var errNoStore = errors.New("this node has none: " + setStore)
 
 // unshared reports whether other nodes exist, and could not read what this one stores.
 func (s *Service) unshared() bool { return s.private && s.node.HasPeers() }
 
 func (s *Service) read(ctx context.Context, read func(fsm.View)) error {
 	return s.node.Read(registry.WithOptions(ctx, registry.CallOptions{ReadLevel: registry.Stale}), read)
+}
+
+func (s *Service) clusterID(ctx context.Context) (id string, err error) {
+	err = s.read(ctx, func(v fsm.View) { id = v.Position().ClusterID })
+	return id, err
 }
 
 // lookUp finds a row in the local state, after catching up with the leader. A lagging node could miss
@@ -82,6 +100,15 @@ func (s *Service) anyStored(ctx context.Context) (row fsm.Value, ok bool) {
 	return row, ok
 }
 
+// checkMounted must precede every write. One to an empty mount point would be hidden later, and make the
+// other values look lost.
+func (s *Service) checkMounted(ctx context.Context) error {
+	if stored, ok := s.anyStored(ctx); ok {
+		return valuestore.CheckMounted(s.store, stored.ClusterID)
+	}
+	return nil
+}
+
 // CheckGrowth rejects a second node while jobs have values that only this one can read.
 func (s *Service) CheckGrowth(ctx context.Context) error {
 	if row, ok := s.anyStored(ctx); ok && s.private && !s.node.HasPeers() {
@@ -100,6 +127,11 @@ func (s *Service) BeginUpload(ctx context.Context, value registry.LargeValue) (u
 		return "", registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: rules.FieldValueStore, Limit: new(uint64(registry.MaxJSONBytes)), Value: &value.Size},
 			"a value of %d bytes needs a value store, and this cluster has none: %s", value.Size, setStore)
 	}
+	release, err := s.admit(ctx, value.Size)
+	if err != nil {
+		return "", err
+	}
+	defer release()
 	return s.node.BeginUpload(ctx, value)
 }
 
@@ -118,23 +150,21 @@ func (s *Service) PutValue(ctx context.Context, uploadID string, data io.Reader)
 		return registry.LargeValue{}, err
 	}
 	if s.unshared() { // the leader has a store, so this node has yet to be restarted with it
-		return registry.LargeValue{}, s.unavailable(errors.New("this node has none: " + setStore))
+		return registry.LargeValue{}, s.unavailable(errNoStore)
 	}
-	// A write to an empty mount point would be hidden later, and make the other values look lost.
-	if stored, ok := s.anyStored(ctx); ok {
-		if err := valuestore.CheckMounted(s.store, stored.ClusterID); err != nil {
-			return registry.LargeValue{}, s.unavailable(err)
-		}
+	if err := s.checkMounted(ctx); err != nil {
+		return registry.LargeValue{}, s.writeFailed(ctx, err)
 	}
 	source := newVerifier(data, row, func(why string) error {
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "data"}, "the data is not what BeginUpload announced: %s", why)
 	})
-	if err := s.store.Put(ctx, row.Key(), int64(row.Size), source); err != nil {
+	if err := s.store.Put(ctx, row.Key(), int64(row.Size), row.SHA256, source); err != nil {
 		if failed := source.failure(); failed != nil {
 			return registry.LargeValue{}, failed
 		}
-		return registry.LargeValue{}, s.unavailable(err)
+		return registry.LargeValue{}, s.writeFailed(ctx, err)
 	}
+	s.health.recordWrite(nil)
 	return row.Reference(), nil
 }
 
@@ -159,11 +189,11 @@ func (s *Service) OpenValue(ctx context.Context, caller *registry.Caller, at reg
 	}
 	switch {
 	case err != nil && s.unshared():
-		err = s.unavailable(errors.New("this node has none: " + setStore))
+		err = s.unavailable(errNoStore)
 	case errors.Is(err, fs.ErrNotExist):
 		err = lost("it is missing")
 	case err != nil:
-		err = s.unavailable(err)
+		err = s.readFailed(ctx, row, err)
 	}
 	if err != nil {
 		return registry.LargeValue{}, nil, err
@@ -171,21 +201,39 @@ func (s *Service) OpenValue(ctx context.Context, caller *registry.Caller, at reg
 	return registry.LargeValue{Size: row.Size, SHA256: row.SHA256}, struct {
 		io.Reader
 		io.Closer
-	}{newVerifier(storeReader{s, object}, row, lost), object}, nil
+	}{newVerifier(storeReader{ctx, s, row, object}, row, lost), object}, nil
 }
 
 // storeReader reports a broken download as an unavailable store.
 type storeReader struct {
+	ctx     context.Context
 	service *Service
+	row     fsm.Value
 	object  io.Reader
 }
 
 func (r storeReader) Read(p []byte) (int, error) {
 	n, err := r.object.Read(p)
 	if err != nil && err != io.EOF {
-		err = r.service.unavailable(err)
+		err = r.service.readFailed(r.ctx, r.row, err)
 	}
 	return n, err
+}
+
+// readFailed is [Service.unavailable] for a download. A caller that gives up is no fault of the store.
+func (s *Service) readFailed(ctx context.Context, row fsm.Value, cause error) error {
+	if ctx.Err() == nil {
+		s.health.recordRead(row, cause)
+	}
+	return s.unavailable(cause)
+}
+
+// writeFailed is [Service.readFailed] for an upload.
+func (s *Service) writeFailed(ctx context.Context, cause error) error {
+	if ctx.Err() == nil {
+		s.health.recordWrite(cause)
+	}
+	return s.unavailable(cause)
 }
 
 // unavailable returns a transient error, so that a job waits for the store instead of failing.

@@ -1,7 +1,6 @@
 package valuestore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,13 +19,16 @@ type bucket struct {
 	name     string
 	prefix   string // empty, or ends with a slash
 	location string
+
+	credentials *credentialChain
+	checksums   checksums
 }
 
 func (b *bucket) String() string { return b.location }
 
 // Put uses one request, not a multipart upload, which buffers whole parts and leaves them in the
 // bucket after a crash.
-func (b *bucket) Put(ctx context.Context, key string, size int64, r io.Reader) error {
+func (b *bucket) Put(ctx context.Context, key string, size int64, sha256 string, r io.Reader) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
@@ -36,8 +38,16 @@ func (b *bucket) Put(ctx context.Context, key string, size int64, r io.Reader) e
 			return err
 		}
 	}
-	_, err := b.client.PutObject(ctx, b.name, b.prefix+key, src, size, "", "", minio.PutObjectOptions{ContentType: "application/json"})
-	return cmp.Or(src.finish(), b.failed(ctx, err))
+	checksum, err := b.checksums.header(sha256)
+	if err != nil {
+		return err
+	}
+	_, err = b.client.PutObject(ctx, b.name, b.prefix+key, src, size, "", "", minio.PutObjectOptions{ContentType: "application/json", UserMetadata: checksum})
+	if err := src.finish(); err != nil {
+		return err
+	}
+	b.checksums.record(checksum != nil, err)
+	return b.failed(ctx, err)
 }
 
 func (b *bucket) Get(ctx context.Context, key string) (io.ReadCloser, error) {
@@ -106,7 +116,7 @@ func (b *bucket) failed(ctx context.Context, err error) error {
 		advice = "check the region"
 	case response.StatusCode == http.StatusForbidden, response.StatusCode == http.StatusUnauthorized:
 		advice = "check the credentials (AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, a profile or a role), " +
-			"and that they allow s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket"
+			"and that they allow s3:GetObject, s3:PutObject, s3:DeleteObject and s3:ListBucket; sources of credentials: " + b.credentials.String()
 	}
 	return fmt.Errorf("value store %s: %s: %s; %s", b, response.Code, strings.TrimRight(err.Error(), ".\n"), advice)
 }

@@ -11,7 +11,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -20,8 +19,9 @@ import (
 
 const useEnvironment = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead"
 
-// openBucket parses s3://bucket/prefix?endpoint=URL&region=R.
-func openBucket(location string) (Store, error) {
+// openBucket parses s3://bucket/prefix?endpoint=URL&region=R. transport is nil except in tests, and
+// role is the last source of credentials.
+func openBucket(location string, transport http.RoundTripper, role credentials.Provider) (Store, error) {
 	// Look before parsing: a secret key may contain slashes, and would then be read as the path.
 	if decoded, _ := url.QueryUnescape(location); strings.Contains(location+decoded, "@") {
 		return nil, errors.New("the URL must not contain credentials: " + useEnvironment)
@@ -45,7 +45,7 @@ func openBucket(location string) (Store, error) {
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil || u.Port() != "" {
 		return nil, errors.New("invalid bucket name: use s3://BUCKET/PREFIX, and name the server with ?endpoint=URL")
 	}
-	b := &bucket{name: u.Host, location: location}
+	b := &bucket{name: u.Host, location: location, credentials: newCredentialChain(role)}
 	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
 		if !fs.ValidPath(prefix) || prefix == "." {
 			return nil, fmt.Errorf("invalid prefix %q", prefix)
@@ -59,16 +59,14 @@ func openBucket(location string) (Store, error) {
 		return nil, errors.New("the endpoint must be http://HOST[:PORT] or https://HOST[:PORT]")
 	}
 	secure := endpoint.Scheme == "https"
-	transport, err := minio.DefaultTransport(secure)
-	if err != nil {
-		return nil, err
+	if transport == nil {
+		transport, err = minio.DefaultTransport(secure)
+		if err != nil {
+			return nil, err
+		}
 	}
 	b.client, err = minio.NewCore(endpoint.Host, &minio.Options{
-		Creds: credentials.NewChainCredentials([]credentials.Provider{
-			&credentials.EnvAWS{},
-			&credentials.FileAWSCredentials{},
-			&credentials.IAM{Client: &http.Client{Timeout: 5 * time.Second}},
-		}),
+		Creds:     credentials.New(b.credentials),
 		Secure:    secure,
 		Transport: guardedTransport{transport},
 		// Without a region, the library asks the server.
@@ -78,5 +76,8 @@ func openBucket(location string) (Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("invalid endpoint: %w", err)
 	}
+	// The library would replace an Amazon endpoint with its dual-stack name, which a firewall or a VPC
+	// endpoint may not cover. That remains the default, since hosts with only IPv6 need it.
+	b.client.SetS3EnableDualstack(!query.Has("endpoint") || strings.Contains(endpoint.Host, "dualstack."))
 	return b, nil
 }

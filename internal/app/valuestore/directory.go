@@ -40,6 +40,12 @@ func (d directory) failed(err error) error {
 	return fmt.Errorf("value store %s: %v; check that the directory is mounted, has free space and belongs to this user", d, err)
 }
 
+// IsDirectory reports whether a store is a directory. Its String method then returns the path.
+func IsDirectory(store Store) bool {
+	_, ok := store.(directory)
+	return ok
+}
+
 // CheckMounted returns an error if a store is a directory without the subdirectory of a cluster that has
 // written to it. Nothing deletes that subdirectory, so this is an empty mount point or another directory.
 func CheckMounted(store Store, clusterID string) error {
@@ -54,7 +60,7 @@ func CheckMounted(store Store, clusterID string) error {
 	return d.failed(err)
 }
 
-func (d directory) Put(ctx context.Context, key string, size int64, r io.Reader) error {
+func (d directory) Put(ctx context.Context, key string, size int64, _ string, r io.Reader) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}

@@ -3,7 +3,9 @@ package valuestore
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"maps"
@@ -26,9 +28,11 @@ func open(t *testing.T, location string) Store {
 	return s
 }
 
+func hashOf(value string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(value))) }
+
 func put(t *testing.T, s Store, key, value string) {
 	t.Helper()
-	if err := s.Put(t.Context(), key, int64(len(value)), strings.NewReader(value)); err != nil {
+	if err := s.Put(t.Context(), key, int64(len(value)), hashOf(value), strings.NewReader(value)); err != nil {
 		t.Errorf("Put(%s): %v", key, err)
 	}
 }
@@ -89,7 +93,7 @@ func conformance(t *testing.T, s Store) {
 		},
 	} {
 		for _, key := range []string{"c1/rejected", "c10/small"} {
-			err := s.Put(ctx, key, int64(len(large)), r())
+			err := s.Put(ctx, key, int64(len(large)), hashOf(large), r())
 			if err == nil || strings.HasPrefix(name, "error") && !errors.Is(err, rejected) {
 				t.Errorf("Put(%s), %s: %v", key, name, err)
 			}
@@ -97,7 +101,7 @@ func conformance(t *testing.T, s Store) {
 	}
 	for _, key := range []string{"", "../x", "/x", "c1/", "c1/.x", ".tmp/x"} {
 		_, getErr := s.Get(ctx, key)
-		for _, err := range []error{getErr, s.Put(ctx, key, 0, new(bytes.Buffer)), s.Delete(ctx, key)} {
+		for _, err := range []error{getErr, s.Put(ctx, key, 0, hashOf(""), new(bytes.Buffer)), s.Delete(ctx, key)} {
 			if err == nil || !strings.Contains(err.Error(), "invalid object key") {
 				t.Errorf("key %q: %v", key, err)
 			}
@@ -121,7 +125,7 @@ func conformance(t *testing.T, s Store) {
 	cancel()
 	_, listErr := sizes(canceled, s, "")
 	_, getErr := get(canceled, s, "c1/large")
-	for i, err := range []error{listErr, getErr, s.Put(canceled, "c1/rejected", 1, strings.NewReader("x")), s.Delete(canceled, "c1/empty")} {
+	for i, err := range []error{listErr, getErr, s.Put(canceled, "c1/rejected", 1, hashOf("x"), strings.NewReader("x")), s.Delete(canceled, "c1/empty")} {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("canceled call %d: %v", i, err)
 		}

@@ -36,7 +36,7 @@ func WithUpload(upload func() (registry.LargeValue, error), write func(registry.
 			return err
 		}
 		if uploads == maxUploads { // NotFound would mean that the job is gone
-			return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: rules.FieldValueStore}, "%d uploads have expired before they were used: raise --value-grace", uploads)
+			return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: rules.FieldValueStore}, "%d uploads have expired before they were used: raise --value-grace or --upload-quota", uploads)
 		}
 	}
 }

@@ -3,13 +3,13 @@ package backupcmd
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"sync"
@@ -81,7 +81,7 @@ the new --value-store.`,
 }
 
 // storeDirectory returns the path of a store, unless it is a bucket.
-func storeDirectory(s valuestore.Store) (string, bool) { return s.String(), filepath.IsAbs(s.String()) }
+func storeDirectory(s valuestore.Store) (string, bool) { return s.String(), valuestore.IsDirectory(s) }
 
 // objectSizes lists a store.
 func objectSizes(ctx context.Context, s valuestore.Store) (map[string]int64, error) {
@@ -207,14 +207,20 @@ func (g *group) valuesToCopy(ctx context.Context, from valuestore.Store) (map[st
 		}
 	}
 	sizes, err := objectSizes(ctx, from)
+	if err != nil {
+		return nil, err
+	}
 	all := len(sizes)
+	if all == 0 { // not an error, since a scheduled copy may run before the first large value
+		g.term.Notice("warning: %s has no values; unless the cluster has none, check that this is the nodes' --value-store", from)
+	}
 	maps.DeleteFunc(sizes, func(key string, _ int64) bool { return !valueKey.MatchString(key) })
 	if others := all - len(sizes); others > 0 && len(sizes) == 0 {
 		return nil, fmt.Errorf("%s has %s, but no values: name the nodes' --value-store, by default DATA-DIR/values", from, ui.Count(others, "file"))
 	} else if others > 0 {
 		g.term.Notice("ignoring %s not named like values", ui.Count(others, "file"))
 	}
-	return sizes, err
+	return sizes, nil
 }
 
 // withRetries keeps one dropped connection from ending a long copy.
@@ -227,21 +233,25 @@ func withRetries(ctx context.Context, try func() error) error {
 	}
 }
 
-// copy copies one value and reads it back.
+// copy copies one value and reads it back. It reads the source twice, because a bucket needs the hash
+// before the contents.
 func (c *storeCopy) copy(ctx context.Context, key string, size int64) error {
-	r, err := c.from.Get(ctx, key)
+	var r io.ReadCloser
+	want, err := hashObject(ctx, c.from, key)
+	if err == nil {
+		r, err = c.from.Get(ctx, key)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return errSwept
 	} else if err != nil {
 		return err
 	}
 	defer r.Close()
-	sent := sha256.New()
-	if err := c.to.Put(ctx, key, size, io.TeeReader(r, sent)); err != nil {
+	if err := c.to.Put(ctx, key, size, want, r); err != nil {
 		return err
 	}
 	stored, err := hashObject(ctx, c.to, key)
-	if err == nil && stored != string(sent.Sum(nil)) {
+	if err == nil && stored != want {
 		// The next run would accept it by its size.
 		return errors.Join(errors.New("the copy reads back differently"), c.to.Delete(ctx, key))
 	}
@@ -270,5 +280,5 @@ func hashObject(ctx context.Context, s valuestore.Store, key string) (string, er
 	defer r.Close()
 	hash := sha256.New()
 	_, err = io.Copy(hash, r)
-	return string(hash.Sum(nil)), err
+	return hex.EncodeToString(hash.Sum(nil)), err
 }
