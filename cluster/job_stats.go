@@ -177,7 +177,7 @@ func (a *activity) read(nowMs, spanMs uint64, caller *registry.Caller) registry.
 			add(registry.KindActivity{Kind: kind}, a.kinds[kind])
 		}
 	}
-	if caller == nil || len(caller.Kinds) == 0 {
+	if !caller.Restricted() {
 		add(registry.KindActivity{Others: true}, &a.others)
 	}
 	return result

@@ -98,7 +98,9 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 		Status: &status, Now: time.UnixMilli(int64(n.config.Clock.WallMs())), Offsets: make([]time.Duration, len(status.Members)),
 		Heartbeat: n.config.Timing.Heartbeat, LagEntries: n.config.Limits.LagEntries,
 	}
-	if caller := registry.OptionsFrom(ctx).Caller; caller == nil || len(caller.Kinds) == 0 {
+	caller := registry.OptionsFrom(ctx).Caller
+	seesShared := caller == nil || !caller.Restricted() && caller.Role != registry.RoleSubmitter
+	if seesShared {
 		checker.Limits = n.replica.limitRecords() // keys are shared by all kinds
 		checker.Archive = n.replica.archive()
 	}
@@ -125,11 +127,29 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 			m.Error = err.Error()
 			return
 		}
+		if !seesShared {
+			m.ValueStore = withoutErrorTexts(m.ValueStore)
+		}
 		checker.Offsets[i] = health.ClockOffset(m.WallMs, asked, n.config.Clock.WallMs())
 	})
 	asking.Wait()
 	n.leader.answer(ctx, nil)
 	return status, nil
+}
+
+// withoutErrorTexts returns a status that shows only which operations fail. The store's errors can
+// name its address, its bucket and an access key.
+func withoutErrorTexts(status *registry.ValueStoreStatus) *registry.ValueStoreStatus {
+	if status == nil {
+		return nil
+	}
+	hidden := *status
+	for _, text := range []*string{&hidden.ReadError, &hidden.WriteError, &hidden.DeleteError} {
+		if *text != "" {
+			*text = "ask an operator for the error"
+		}
+	}
+	return &hidden
 }
 
 // LastContactMs returns the time since this node last heard from the leader, or 0 on the leader.

@@ -60,10 +60,8 @@ func identifyWorker(ctx context.Context, owner registry.LeaseOwnerIdentity, kind
 		return workerID{}, nil, registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
 			"the token is restricted to other kinds than %q: remove that kind, or use another token", kinds[i])
 	}
-	if len(kinds) == 0 {
-		kinds = caller.Kinds
-	}
-	return workerID{owner.OwnerID, owner.Liveness.HostID, caller.Name, owner.Liveness.PID}, kinds, nil
+	kinds, err := rules.ClaimKinds(caller, kinds)
+	return workerID{owner.OwnerID, owner.Liveness.HostID, caller.Name, owner.Liveness.PID}, kinds, err
 }
 
 // ListWorkers implements [registry.Workers]. It joins the leader's table with the leases in the

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -50,7 +51,7 @@ func denied(caller *registry.Caller, fields registry.Fields, what string, args .
 
 // visible removes the items that the caller may not see from a page.
 func visible[T any](ctx context.Context, page registry.Page[T], kind func(*T) string) registry.Page[T] {
-	if caller := registry.OptionsFrom(ctx).Caller; caller != nil && len(caller.Kinds) > 0 {
+	if caller := registry.OptionsFrom(ctx).Caller; caller.Restricted() {
 		page.Items = slices.DeleteFunc(page.Items, func(item T) bool { return !caller.MayUse(kind(&item)) })
 	}
 	return page
@@ -64,23 +65,18 @@ func (r *Registry) CreateToken(ctx context.Context, request registry.TokenReques
 	if err := rules.ValidateTokenRequest(request); err != nil {
 		return "", registry.Token{}, err
 	}
-	t := registry.Token{Name: request.Name, Role: request.Role, Kinds: request.Kinds, Scope: request.Scope}
+	t := registry.Token{Name: request.Name, Role: request.Role, Kinds: request.Kinds, KindPrefixes: request.KindPrefixes, Scope: request.Scope}
 	if caller := registry.OptionsFrom(ctx).Caller; caller != nil {
 		t.MadeBy = caller.Name
 		if request.Role == registry.RoleSession {
 			t.MadeWith = caller.TokenID
 		}
-		if caller.Role != registry.RoleOperator {
-			if request.Role != registry.RoleSession {
-				return "", t, denied(caller, registry.Fields{}, "create a token of role %s", request.Role)
-			}
-			if len(t.Kinds) == 0 {
-				t.Kinds = caller.Kinds
-			}
-			if i := slices.IndexFunc(t.Kinds, func(kind string) bool { return !caller.MayUse(kind) }); i >= 0 {
-				return "", t, denied(caller, registry.Fields{}, "create a token for the kind `%s`", t.Kinds[i])
-			}
+		if err := restrictToCreator(&t, caller); err != nil {
+			return "", t, err
 		}
+	}
+	if err := r.checkObserverFormat(ctx, &t); err != nil {
+		return "", t, err
 	}
 	var random [32]byte
 	if _, err := io.ReadFull(r.entropy, random[:]); err != nil {
@@ -97,6 +93,50 @@ func (r *Registry) CreateToken(ctx context.Context, request registry.TokenReques
 		}
 	})
 	return secret, t, err
+}
+
+// restrictToCreator rejects a token that would allow more than its creator may pass on. One that
+// names no kinds inherits the creator's.
+func restrictToCreator(t *registry.Token, creator *registry.Caller) error {
+	if creator.Role != registry.RoleOperator && t.Role != registry.RoleSession {
+		return denied(creator, registry.Fields{}, "create a token of role %s", t.Role)
+	}
+	if !creator.Restricted() {
+		return nil
+	}
+	if !rules.CallerWith(t).Restricted() {
+		t.Kinds, t.KindPrefixes = creator.Kinds, creator.KindPrefixes
+	}
+	for _, kind := range t.Kinds {
+		if !creator.MayUse(kind) {
+			return denied(creator, registry.Fields{}, "create a token for the kind `%s`", kind)
+		}
+	}
+	for _, prefix := range t.KindPrefixes {
+		if !slices.ContainsFunc(creator.KindPrefixes, func(own string) bool { return strings.HasPrefix(prefix, own) }) {
+			return denied(creator, registry.Fields{}, "create a token for the kind prefix `%s`", prefix)
+		}
+	}
+	return nil
+}
+
+// restrictedObserverFormat is the first storage format in which an observer can have kinds.
+const restrictedObserverFormat = 4
+
+// checkObserverFormat rejects an observer with kinds while the cluster may have older nodes. They can
+// store such a token, but would show it the metrics of all kinds and the names of all callers.
+func (r *Registry) checkObserverFormat(ctx context.Context, t *registry.Token) error {
+	if t.Role != registry.RoleObserver || len(t.Kinds) == 0 {
+		return nil
+	}
+	var format uint32
+	err := r.log.Read(ctx, func(v fsm.View) { format = v.Position().Format })
+	if err != nil || format >= restrictedObserverFormat {
+		return err
+	}
+	return registry.Errorf(registry.CodeUnsupported, registry.Fields{Field: "kinds"},
+		"an observer with kinds needs storage format %d, and the cluster has format %d: upgrade all nodes and remove --hold-format",
+		restrictedObserverFormat, format)
 }
 
 // RevokeToken implements registry.Tokens.

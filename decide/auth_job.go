@@ -2,7 +2,7 @@ package decide
 
 import (
 	"context"
-	"slices"
+	"net/url"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/fsm"
@@ -16,7 +16,8 @@ import (
 
 // checkEntry rejects an event that the caller may not add to a journal.
 func checkEntry(caller *registry.Caller, records Records, body *fsm.AppendEvent) error {
-	if caller == nil || caller.Role != registry.RoleSession && len(caller.Kinds) == 0 {
+	onlySignals := caller != nil && (caller.Role == registry.RoleSession || caller.Role == registry.RoleSubmitter)
+	if !onlySignals && !caller.Restricted() {
 		return nil
 	}
 	event := &registry.ProcessEvent{EventType: body.EventType, Payload: body.Payload}
@@ -24,8 +25,8 @@ func checkEntry(caller *registry.Caller, records Records, body *fsm.AppendEvent)
 		event.ReplayKey = body.Replay.Key
 	}
 	fields := registry.Fields{ProcessID: body.ProcessID}
-	if caller.Role == registry.RoleSession && journal.WorkersOnly(event) {
-		return denied(caller, fields, "write the journal of `%s`: it may send signals, answers and cancel requests", body.ProcessID)
+	if onlySignals && journal.WorkersOnly(event) {
+		return denied(caller, fields, "write the journal of `%s`: send a signal or an answer instead", body.ProcessID)
 	}
 	// Released workers trust the journal, and may hold a token for more kinds.
 	id, mustExist := journal.NamedJob(event)
@@ -47,12 +48,11 @@ func checkEntry(caller *registry.Caller, records Records, body *fsm.AppendEvent)
 // stop that schedule.
 func checkSerialKey(ctx context.Context, job *registry.ProcessRegistration) error {
 	caller := registry.OptionsFrom(ctx).Caller
-	if caller == nil || len(caller.Kinds) == 0 || job.Serial == nil {
+	if !caller.Restricted() || job.Serial == nil {
 		return nil
 	}
 	key := job.Serial.Key
-	isOwn := func(kind string) bool { return strings.HasPrefix(key, overlapKeyPrefix(kind)) }
-	allowed := !scheduleKey.MatchString(key) || slices.ContainsFunc(caller.Kinds, isOwn)
+	allowed := !scheduleKey.MatchString(key) || namesOwnKind(caller, key)
 	// A hashed key does not show its kind. A copy of a scheduled job has the schedule's name in its ID.
 	if match := scheduledID.FindStringSubmatch(job.ID); !allowed && match != nil {
 		allowed = key == serialKeyOf(registry.ScheduleKey{Name: match[1], Kind: job.Identity.Kind})
@@ -61,4 +61,11 @@ func checkSerialKey(ctx context.Context, job *registry.ProcessRegistration) erro
 		return nil
 	}
 	return denied(caller, registry.Fields{ProcessID: job.ID}, "use the serial key %q, which is reserved for the schedules of another kind: choose one that does not begin with %q", key, rules.ScheduleKeyPrefix)
+}
+
+// namesOwnKind reports whether a schedule's serial key shows a kind that the caller may use.
+func namesOwnKind(caller *registry.Caller, key string) bool {
+	escaped, _, _ := strings.Cut(strings.TrimPrefix(key, rules.ScheduleKeyPrefix), "/")
+	kind, err := url.PathUnescape(escaped)
+	return err == nil && caller.MayUse(kind) && strings.HasPrefix(key, overlapKeyPrefix(kind))
 }

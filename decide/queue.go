@@ -29,12 +29,12 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 		return nil, err
 	}
 	caller := registry.OptionsFrom(ctx).Caller
-	if caller != nil && len(request.Kinds) == 0 {
-		request.Kinds = caller.Kinds
+	var err error
+	if request.Kinds, err = rules.ClaimKinds(caller, request.Kinds); err != nil {
+		return nil, err
 	}
 	tokens := make([]string, request.Limit)
 	for i := range tokens {
-		var err error
 		if tokens[i], err = r.newToken(); err != nil {
 			return nil, err
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -179,10 +180,14 @@ func (s *state) checkCaller(c Command) *registry.Error {
 	if t == nil {
 		return refuse(registry.CodeUnauthenticated, registry.Fields{}).Refusal
 	}
-	if len(t.Kinds) == 0 && t.Role != registry.RoleSession {
+	if t.Role == registry.RoleSubmitter && !submitterMay(c) {
+		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
+			"a submitter may only send signals and answers, and submit jobs that have no parent, cause or wake target: use a token of role app")
+	}
+	caller := rules.CallerWith(&t.Token)
+	if !caller.Restricted() && t.Role != registry.RoleSession {
 		return nil
 	}
-	caller := &registry.Caller{Role: t.Role, Kinds: t.Kinds, Scope: t.Scope}
 	denied := func(id string) *registry.Error {
 		return refuse(registry.CodePermissionDenied, registry.Fields{ProcessID: id}).Refusal
 	}
@@ -224,21 +229,42 @@ func (s *state) checkCaller(c Command) *registry.Error {
 	return nil
 }
 
+// submitterMay reports whether the role submitter allows a command. The check of the call is not
+// enough, because a batch can contain any operation.
+func submitterMay(c Command) bool {
+	switch body := c.Body.(type) {
+	case *OpenSession, *CloseSession, *SettleWrite, *Batch, *BeginUpload, *CreateStreamToken:
+		return true
+	case *RegisterProcess:
+		// A job with a parent or a cause counts as started work, which quotas and dispatch favor.
+		job := &body.Registration
+		return job.Parent == nil && job.Provenance.CausedBy == nil && job.WakeTarget == nil
+	case *AppendEvent:
+		// So does an event with a fence.
+		return body.EventType == rules.EventSignal && !body.TerminalType && !body.hasReservedKey() && c.Fence == nil
+	}
+	return false
+}
+
+// hasReservedKey reports whether an event's replay key is of the form that terminal events and
+// cancellation requests use.
+func (c *AppendEvent) hasReservedKey() bool {
+	return c.Replay != nil && strings.HasPrefix(c.Replay.Key, "process:"+c.ProcessID+":")
+}
+
 // isSignal reports whether an event is non-terminal and does not take a replay key reserved for the
 // terminal event or for another cancellation request.
 func (c *AppendEvent) isSignal() bool {
 	if c.TerminalType || endsProcess(c.EventType) {
 		return false
 	}
-	reserved := "process:" + c.ProcessID + ":"
-	return c.Replay == nil || !strings.HasPrefix(c.Replay.Key, reserved) ||
-		c.Replay.Key == reserved+"cancel_requested:"+hex.EncodeToString(c.PayloadHash[:])
+	return !c.hasReservedKey() || c.Replay.Key == "process:"+c.ProcessID+":cancel_requested:"+hex.EncodeToString(c.PayloadHash[:])
 }
 
 // mayUse reports whether the caller's kinds and session scope allow access to a process. Kinds are
 // ignored for a process that does not exist.
 func (s *state) mayUse(caller *registry.Caller, processID string) bool {
-	if caller == nil || len(caller.Kinds) == 0 && caller.Role != registry.RoleSession {
+	if caller == nil || !caller.Restricted() && caller.Role != registry.RoleSession {
 		return true
 	}
 	p, ok := s.processes.Get(processID)
@@ -254,7 +280,7 @@ func (s *state) callerMayUse(c Command, processID string) bool {
 		return true
 	}
 	t := s.liveToken(c.Caller.TokenID, s.ClockMs)
-	return t != nil && s.mayUse(&registry.Caller{Role: t.Role, Kinds: t.Kinds, Scope: t.Scope}, processID)
+	return t != nil && s.mayUse(rules.CallerWith(&t.Token), processID)
 }
 
 // MayUse reports whether a caller may read a process.

@@ -22,7 +22,9 @@ const (
 
 // laterWords maps the enum values that format 1 lacks to the first format that has them. Fields
 // declare their format in their tags, and command kinds in the kinds table.
-var laterWords = map[registry.Word]uint32{}
+var laterWords = map[registry.Word]uint32{
+	registry.RoleSubmitter: 4, registry.RoleMonitor: 4, registry.RoleArchiver: 4, registry.RoleBackup: 4,
+}
 
 // FormatError is returned for a snapshot or entry written by a newer version.
 type FormatError struct {

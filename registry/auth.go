@@ -3,6 +3,7 @@ package registry
 import (
 	"context"
 	"slices"
+	"strings"
 )
 
 // Role is a caller's role for access control (RBAC) in a cluster with TLS. The numbers are stored
@@ -19,6 +20,15 @@ const (
 	RoleApp Role = 3
 	// RoleSession may read, signal and cancel the processes for which its scope has a handle grant.
 	RoleSession Role = 4
+	// RoleSubmitter may submit, signal and read jobs, but not run or cancel them. A token of this
+	// role or of the following ones needs storage format 4.
+	RoleSubmitter Role = 5
+	// RoleMonitor may read metrics, the cluster's status and the list of workers, but no process.
+	RoleMonitor Role = 6
+	// RoleArchiver may run the archiver, which reads every finished process.
+	RoleArchiver Role = 7
+	// RoleBackup may save backups, which contain every process.
+	RoleBackup Role = 8
 )
 
 // Caller is an authenticated caller. A node adds it to the [CallOptions] after verifying the
@@ -27,10 +37,11 @@ type Caller struct {
 	// Name is the name in the certificate or token, qualified by its source.
 	Name string
 	Role Role
-	// TokenID, Kinds and Scope come from the token. TokenID is empty for a certificate.
-	TokenID string
-	Kinds   []string
-	Scope   *SessionScope
+	// The remaining fields come from the token. TokenID is empty for a certificate.
+	TokenID      string
+	Kinds        []string
+	KindPrefixes []string
+	Scope        *SessionScope
 }
 
 // Tokens manages bearer tokens, the credentials of callers without a client certificate.
@@ -40,7 +51,8 @@ type Tokens interface {
 	// not stored and cannot be retrieved again. A caller with [RoleApp] may create only
 	// [RoleSession] tokens, which cannot outlive its own token or cover other kinds.
 	//
-	// Errors: InvalidArgument, PermissionDenied, Overloaded (too many tokens), OutcomeUnknown.
+	// Errors: InvalidArgument, PermissionDenied, Overloaded (too many tokens), Unsupported (the
+	// storage format is too old), OutcomeUnknown.
 	CreateToken(ctx context.Context, request TokenRequest) (secret string, token Token, err error)
 	// RevokeToken revokes a token and the tokens created with it. Once it returns, no write is
 	// accepted with them. It is idempotent: revoking an unknown token is not an error.
@@ -63,9 +75,12 @@ type TokenRequest struct {
 	// when you rotate a token.
 	Name string `json:"name"`
 	Role Role   `json:"role"`
-	// Kinds restricts [RoleApp] and [RoleSession] to processes of at most [MaxClaimKinds] kinds.
-	// Empty means all kinds.
-	Kinds []string `json:"kinds,omitempty"`
+	// Kinds restricts [RoleApp], [RoleSubmitter], [RoleObserver] and [RoleSession] to processes of
+	// these kinds, and of those that begin with one of KindPrefixes. Each list has at most
+	// [MaxClaimKinds] entries. If both are empty, the token covers all kinds that its creator may use.
+	// Prefixes and restricted observers need storage format 4.
+	Kinds        []string `json:"kinds,omitempty"`
+	KindPrefixes []string `json:"kind_prefixes,omitempty"`
 	// Scope is the session scope of a [RoleSession] token.
 	Scope *SessionScope `json:"scope,omitempty"`
 	// TTLMs is how long the token is valid, at most [MaxTokenTTLMs].
@@ -87,9 +102,17 @@ type Token struct {
 	MadeWith string `codec:"8,omitempty" json:"made_with,omitempty"`
 	// MadeAtMs is the creation time, or 0 for a token created in storage format 1.
 	MadeAtMs uint64 `codec:"9,omitempty,format=2" json:"made_at_ms,omitempty"`
+	// KindPrefixes adds to Kinds: see [TokenRequest].
+	KindPrefixes []string `codec:"10,omitempty,format=4" json:"kind_prefixes,omitempty"`
+}
+
+// Restricted reports whether the caller is restricted to some kinds of processes. A nil caller is not.
+func (c *Caller) Restricted() bool {
+	return c != nil && len(c.Kinds)+len(c.KindPrefixes) > 0
 }
 
 // MayUse reports whether the caller may access processes of this kind.
 func (c *Caller) MayUse(kind string) bool {
-	return c == nil || len(c.Kinds) == 0 || slices.Contains(c.Kinds, kind)
+	return !c.Restricted() || slices.Contains(c.Kinds, kind) ||
+		slices.ContainsFunc(c.KindPrefixes, func(prefix string) bool { return strings.HasPrefix(kind, prefix) })
 }

@@ -83,8 +83,11 @@ var (
 	}
 	dedupeKinds     = words[DedupeKind]{DedupeEventIdentity: "event_identity", DedupeSelector: "selector", DedupeConst: "const"}
 	durabilityTiers = words[DurabilityTier]{TierInline: "Inline", TierDurable: "Durable"}
-	roles           = words[Role]{RoleOperator: "operator", RoleObserver: "observer", RoleApp: "app", RoleSession: "session"}
-	changeKinds     = words[ChangeKind]{
+	roles           = words[Role]{
+		RoleOperator: "operator", RoleObserver: "observer", RoleApp: "app", RoleSession: "session",
+		RoleSubmitter: "submitter", RoleMonitor: "monitor", RoleArchiver: "archiver", RoleBackup: "backup",
+	}
+	changeKinds = words[ChangeKind]{
 		ChangeRegistered: "registered", ChangeAppended: "appended", ChangeEnded: "ended", ChangeStarted: "started",
 		ChangeExternalRef: "external_ref", ChangeAbandonRequested: "abandon_requested", ChangeWait: "wait",
 		ChangeLease: "lease", ChangeLeaseExtended: "lease_extended", ChangeGrant: "grant", ChangeAck: "ack",

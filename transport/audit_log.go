@@ -38,7 +38,9 @@ const (
 func (l *auditLog) record(caller *registry.Caller, request any, fullMethod string, err error) {
 	write := auditedWrites{caller.Name, fullMethod[strings.LastIndexByte(fullMethod, '/')+1:]}
 	level := slog.LevelDebug
-	if l.all || l.count(write, caller.Role == registry.RoleOperator || registry.CodeOf(err) == registry.CodePermissionDenied) {
+	// Registering an archive changes what the whole cluster retains, whoever does it.
+	administrative := caller.Role == registry.RoleOperator || fullMethod == pb.Registry_RegisterArchive_FullMethodName
+	if l.all || l.count(write, administrative || registry.CodeOf(err) == registry.CodePermissionDenied) {
 		level = slog.LevelInfo
 	}
 	if !l.logger.Enabled(context.Background(), level) {

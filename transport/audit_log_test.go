@@ -43,6 +43,10 @@ func TestTheAuditHasWhatPeopleAskAbout(t *testing.T) {
 	if !strings.Contains(out.String(), "method=PauseLimit key=api each=false reason=down") {
 		t.Errorf("a pause has %q", out.String())
 	}
+	audit.record(&registry.Caller{Role: registry.RoleArchiver}, new(pb.RegisterArchiveRequest), pb.Registry_RegisterArchive_FullMethodName, nil)
+	if !strings.Contains(out.String(), "method=RegisterArchive") {
+		t.Errorf("a new archive has %q", out.String())
+	}
 	audit.all = true
 	if got := strings.Count(write(1000, worker, nil), "\n"); got != 1000 {
 		t.Errorf("1000 writes have %d lines, where all should have one", got)

@@ -2,9 +2,9 @@ package transport
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/tap"
 
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/transport/wire"
@@ -102,16 +103,17 @@ func (g *authGate) identify(ctx context.Context, aboutNode bool) (*registry.Call
 		if token == nil {
 			return nil, registry.Errorf(registry.CodeUnauthenticated, registry.Fields{}, "invalid token: it has expired, was revoked, or belongs to another cluster")
 		}
-		name := "token/" + token.Name
+		caller := rules.CallerWith(token)
+		caller.Name = "token/" + token.Name
 		if token.Role == registry.RoleSession {
 			// The creator chooses the name, so qualify it to prevent impersonation.
-			name = "session/" + token.MadeBy + "/" + token.Name
+			caller.Name = "session/" + token.MadeBy + "/" + token.Name
 		}
-		return &registry.Caller{Name: name, Role: token.Role, TokenID: token.ID, Kinds: token.Kinds, Scope: token.Scope}, nil
+		return caller, nil
 	}
 	name, role := certificateIn(ctx, g.fromNodes)
 	caller := &registry.Caller{Name: "certificate/" + name}
-	if err := caller.Role.UnmarshalText([]byte(role)); name == "" || err != nil || caller.Role == registry.RoleSession {
+	if err := caller.Role.UnmarshalText([]byte(role)); name == "" || err != nil || !slices.Contains(certs.ClientRoles, role) {
 		return nil, errAnonymous()
 	}
 	if conn := connOfCall(ctx); conn.shouldReconnect(g.certificates) && !conn.shown.Load().counts(g.certificates) {
@@ -177,7 +179,7 @@ func (g *authGate) tap(ctx context.Context, info *tap.Info) (context.Context, er
 
 func errAnonymous() *registry.Error {
 	return registry.Errorf(registry.CodeUnauthenticated, registry.Fields{},
-		"authentication required: send a token, or a certificate with the role operator, observer or app")
+		"authentication required: send a token, or a certificate with one of the roles %s", strings.Join(certs.ClientRoles, ", "))
 }
 
 // withForwardedCaller attaches the caller's identity to a forwarded call. The leader checks it again.
@@ -237,10 +239,10 @@ func (g *authGate) preflight(ctx context.Context, method string) *registry.Error
 }
 
 func limitedTo(caller *registry.Caller) string {
-	if len(caller.Kinds) == 0 {
+	if !caller.Restricted() {
 		return ""
 	}
-	return fmt.Sprintf(" with a token for the kinds %s", strings.Join(caller.Kinds, ", "))
+	return " with a token for the kinds " + rules.DescribeKinds(caller)
 }
 
 type callerKey struct{}

@@ -24,8 +24,7 @@ type adminService struct {
 
 func (s *adminService) ClusterStatus(ctx context.Context, _ *pb.ClusterStatusRequest) (*pb.ClusterStatusResponse, error) {
 	status, err := s.backend.ClusterStatus(ctx)
-	if caller := callerOf(ctx); caller != nil && caller.Role == registry.RoleApp {
-		// Applications must not learn the names of other callers.
+	if !seesCredentials(callerOf(ctx)) {
 		for i := range status.Members {
 			status.Members[i].Credentials = nil
 		}
@@ -34,6 +33,13 @@ func (s *adminService) ClusterStatus(ctx context.Context, _ *pb.ClusterStatusReq
 		})
 	}
 	return wire.ClusterStatusResponse(status), err
+}
+
+// seesCredentials reports whether a caller watches over the whole cluster, and so may learn the names
+// of other callers.
+func seesCredentials(caller *registry.Caller) bool {
+	watchers := []registry.Role{registry.RoleOperator, registry.RoleObserver, registry.RoleMonitor}
+	return caller == nil || slices.Contains(watchers, caller.Role) && !caller.Restricted()
 }
 
 func (s *adminService) SaveBackup(_ *pb.SaveBackupRequest, stream grpc.ServerStreamingServer[pb.SaveBackupResponse]) error {

@@ -30,6 +30,10 @@ const (
 	Role_ROLE_OBSERVER    Role = 2
 	Role_ROLE_APP         Role = 3
 	Role_ROLE_SESSION     Role = 4
+	Role_ROLE_SUBMITTER   Role = 5
+	Role_ROLE_MONITOR     Role = 6
+	Role_ROLE_ARCHIVER    Role = 7
+	Role_ROLE_BACKUP      Role = 8
 )
 
 // Enum value maps for Role.
@@ -40,6 +44,10 @@ var (
 		2: "ROLE_OBSERVER",
 		3: "ROLE_APP",
 		4: "ROLE_SESSION",
+		5: "ROLE_SUBMITTER",
+		6: "ROLE_MONITOR",
+		7: "ROLE_ARCHIVER",
+		8: "ROLE_BACKUP",
 	}
 	Role_value = map[string]int32{
 		"ROLE_UNSPECIFIED": 0,
@@ -47,6 +55,10 @@ var (
 		"ROLE_OBSERVER":    2,
 		"ROLE_APP":         3,
 		"ROLE_SESSION":     4,
+		"ROLE_SUBMITTER":   5,
+		"ROLE_MONITOR":     6,
+		"ROLE_ARCHIVER":    7,
+		"ROLE_BACKUP":      8,
 	}
 )
 
@@ -82,11 +94,14 @@ type CreateTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                        // required
 	Role  Role                   `protobuf:"varint,2,opt,name=role,proto3,enum=holdfast.v1.Role" json:"role,omitempty"` // required
-	// Restricts the token to processes of these kinds. Empty means all kinds.
+	// Restricts the token to processes of these kinds. If this and kind_prefixes are empty, the token
+	// covers all kinds that its creator may use.
 	Kinds []string `protobuf:"bytes,3,rep,name=kinds,proto3" json:"kinds,omitempty"`
 	// For ROLE_SESSION.
-	Scope         *SessionScope `protobuf:"bytes,4,opt,name=scope,proto3" json:"scope,omitempty"`
-	TtlMs         uint64        `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // required
+	Scope *SessionScope `protobuf:"bytes,4,opt,name=scope,proto3" json:"scope,omitempty"`
+	TtlMs uint64        `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // required
+	// Like kinds, for every kind that begins with one of these prefixes.
+	KindPrefixes  []string `protobuf:"bytes,6,rep,name=kind_prefixes,json=kindPrefixes,proto3" json:"kind_prefixes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -156,6 +171,13 @@ func (x *CreateTokenRequest) GetTtlMs() uint64 {
 	return 0
 }
 
+func (x *CreateTokenRequest) GetKindPrefixes() []string {
+	if x != nil {
+		return x.KindPrefixes
+	}
+	return nil
+}
+
 // CreateTokenResponse contains the secret, which cannot be retrieved again.
 type CreateTokenResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -221,7 +243,8 @@ type Token struct {
 	MadeBy   string                 `protobuf:"bytes,7,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`
 	MadeWith string                 `protobuf:"bytes,8,opt,name=made_with,json=madeWith,proto3" json:"made_with,omitempty"`
 	// 0 for a token created in format 1.
-	MadeAtMs      uint64 `protobuf:"varint,9,opt,name=made_at_ms,json=madeAtMs,proto3" json:"made_at_ms,omitempty"`
+	MadeAtMs      uint64   `protobuf:"varint,9,opt,name=made_at_ms,json=madeAtMs,proto3" json:"made_at_ms,omitempty"`
+	KindPrefixes  []string `protobuf:"bytes,10,rep,name=kind_prefixes,json=kindPrefixes,proto3" json:"kind_prefixes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -317,6 +340,13 @@ func (x *Token) GetMadeAtMs() uint64 {
 		return x.MadeAtMs
 	}
 	return 0
+}
+
+func (x *Token) GetKindPrefixes() []string {
+	if x != nil {
+		return x.KindPrefixes
+	}
+	return nil
 }
 
 // RevokeTokenRequest names the token.
@@ -2592,16 +2622,17 @@ var File_holdfast_v1_admin_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x17holdfast/v1/admin.proto\x12\vholdfast.v1\x1a\x19holdfast/v1/process.proto\"\xad\x01\n" +
+	"\x17holdfast/v1/admin.proto\x12\vholdfast.v1\x1a\x19holdfast/v1/process.proto\"\xd2\x01\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x11.holdfast.v1.RoleR\x04role\x12\x14\n" +
 	"\x05kinds\x18\x03 \x03(\tR\x05kinds\x12/\n" +
 	"\x05scope\x18\x04 \x01(\v2\x19.holdfast.v1.SessionScopeR\x05scope\x12\x15\n" +
-	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMs\"W\n" +
+	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMs\x12#\n" +
+	"\rkind_prefixes\x18\x06 \x03(\tR\fkindPrefixes\"W\n" +
 	"\x13CreateTokenResponse\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\tR\x06secret\x12(\n" +
-	"\x05token\x18\x02 \x01(\v2\x12.holdfast.v1.TokenR\x05token\"\x8b\x02\n" +
+	"\x05token\x18\x02 \x01(\v2\x12.holdfast.v1.TokenR\x05token\"\xb0\x02\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
@@ -2613,7 +2644,9 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\amade_by\x18\a \x01(\tR\x06madeBy\x12\x1b\n" +
 	"\tmade_with\x18\b \x01(\tR\bmadeWith\x12\x1c\n" +
 	"\n" +
-	"made_at_ms\x18\t \x01(\x04R\bmadeAtMs\"$\n" +
+	"made_at_ms\x18\t \x01(\x04R\bmadeAtMs\x12#\n" +
+	"\rkind_prefixes\x18\n" +
+	" \x03(\tR\fkindPrefixes\"$\n" +
 	"\x12RevokeTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x15\n" +
 	"\x13RevokeTokenResponse\"\x13\n" +
@@ -2766,13 +2799,17 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\x12SaveBackupResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x1c\n" +
 	"\tprocesses\x18\x02 \x01(\x04R\tprocesses\x12#\n" +
-	"\rall_processes\x18\x03 \x01(\x04R\fallProcesses*b\n" +
+	"\rall_processes\x18\x03 \x01(\x04R\fallProcesses*\xac\x01\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rROLE_OPERATOR\x10\x01\x12\x11\n" +
 	"\rROLE_OBSERVER\x10\x02\x12\f\n" +
 	"\bROLE_APP\x10\x03\x12\x10\n" +
-	"\fROLE_SESSION\x10\x042\xee\t\n" +
+	"\fROLE_SESSION\x10\x04\x12\x12\n" +
+	"\x0eROLE_SUBMITTER\x10\x05\x12\x10\n" +
+	"\fROLE_MONITOR\x10\x06\x12\x11\n" +
+	"\rROLE_ARCHIVER\x10\a\x12\x0f\n" +
+	"\vROLE_BACKUP\x10\b2\xee\t\n" +
 	"\x05Admin\x12[\n" +
 	"\rClusterStatus\x12!.holdfast.v1.ClusterStatusRequest\x1a\".holdfast.v1.ClusterStatusResponse\"\x03\x90\x02\x01\x12e\n" +
 	"\x12TransferLeadership\x12&.holdfast.v1.TransferLeadershipRequest\x1a'.holdfast.v1.TransferLeadershipResponse\x12P\n" +

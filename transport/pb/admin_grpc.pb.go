@@ -80,7 +80,7 @@ type AdminClient interface {
 	// form a backup file. Errors: NotLeader, NoLeader, Overloaded.
 	SaveBackup(ctx context.Context, in *SaveBackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SaveBackupResponse], error)
 	// CreateToken creates a bearer token for callers without a certificate. Errors: InvalidArgument,
-	// PermissionDenied, Overloaded, OutcomeUnknown.
+	// PermissionDenied, Overloaded, Unsupported, OutcomeUnknown.
 	CreateToken(ctx context.Context, in *CreateTokenRequest, opts ...grpc.CallOption) (*CreateTokenResponse, error)
 	// RevokeToken revokes a token and all tokens created with it. An unknown ID is not an error.
 	RevokeToken(ctx context.Context, in *RevokeTokenRequest, opts ...grpc.CallOption) (*RevokeTokenResponse, error)
@@ -299,7 +299,7 @@ type AdminServer interface {
 	// form a backup file. Errors: NotLeader, NoLeader, Overloaded.
 	SaveBackup(*SaveBackupRequest, grpc.ServerStreamingServer[SaveBackupResponse]) error
 	// CreateToken creates a bearer token for callers without a certificate. Errors: InvalidArgument,
-	// PermissionDenied, Overloaded, OutcomeUnknown.
+	// PermissionDenied, Overloaded, Unsupported, OutcomeUnknown.
 	CreateToken(context.Context, *CreateTokenRequest) (*CreateTokenResponse, error)
 	// RevokeToken revokes a token and all tokens created with it. An unknown ID is not an error.
 	RevokeToken(context.Context, *RevokeTokenRequest) (*RevokeTokenResponse, error)

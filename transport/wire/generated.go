@@ -3539,6 +3539,7 @@ func fillToken(out *pb.Token, in *registry.Token) {
 	out.MadeBy = in.MadeBy
 	out.MadeWith = in.MadeWith
 	out.MadeAtMs = in.MadeAtMs
+	out.KindPrefixes = in.KindPrefixes
 }
 
 func (d *decoder) token(m *pb.Token) registry.Token {
@@ -3546,15 +3547,16 @@ func (d *decoder) token(m *pb.Token) registry.Token {
 		return registry.Token{}
 	}
 	return registry.Token{
-		ID:       m.Id,
-		Name:     m.Name,
-		Role:     d.role(m.Role, "role"),
-		Kinds:    m.Kinds,
-		Scope:    optional(d, m.Scope, "scope", (*decoder).sessionScope),
-		EndsAtMs: m.EndsAtMs,
-		MadeBy:   m.MadeBy,
-		MadeWith: m.MadeWith,
-		MadeAtMs: m.MadeAtMs,
+		ID:           m.Id,
+		Name:         m.Name,
+		Role:         d.role(m.Role, "role"),
+		Kinds:        m.Kinds,
+		Scope:        optional(d, m.Scope, "scope", (*decoder).sessionScope),
+		EndsAtMs:     m.EndsAtMs,
+		MadeBy:       m.MadeBy,
+		MadeWith:     m.MadeWith,
+		MadeAtMs:     m.MadeAtMs,
+		KindPrefixes: m.KindPrefixes,
 	}
 }
 
@@ -5740,6 +5742,7 @@ func CreateTokenRequest(request registry.TokenRequest) *pb.CreateTokenRequest {
 	out.Name = request.Name
 	out.Role = pb.Role(request.Role)
 	out.Kinds = request.Kinds
+	out.KindPrefixes = request.KindPrefixes
 	out.Scope = pointer(request.Scope, sessionScopeToPB)
 	out.TtlMs = request.TTLMs
 	return out
@@ -5750,6 +5753,7 @@ func CreateTokenArguments(m *pb.CreateTokenRequest) (request registry.TokenReque
 	request.Name = m.Name
 	request.Role = d.role(m.Role, "role")
 	request.Kinds = m.Kinds
+	request.KindPrefixes = m.KindPrefixes
 	request.Scope = optional(d, m.Scope, "scope", (*decoder).sessionScope)
 	request.TTLMs = m.TtlMs
 	return request, d.failure()

@@ -48,14 +48,21 @@ type row struct {
 }
 
 // roles is a set of registry.Role.
-type roles uint8
+type roles uint16
 
 const (
-	observers roles = 1 << registry.RoleObserver
-	apps      roles = 1 << registry.RoleApp
-	sessions  roles = 1 << registry.RoleSession
-	readers         = observers | apps
-	everybody       = readers | sessions
+	observers  roles = 1 << registry.RoleObserver
+	apps       roles = 1 << registry.RoleApp
+	sessions   roles = 1 << registry.RoleSession
+	submitters roles = 1 << registry.RoleSubmitter
+	monitors   roles = 1 << registry.RoleMonitor
+	archivers  roles = 1 << registry.RoleArchiver
+	backups    roles = 1 << registry.RoleBackup
+
+	// readers may list processes, and jobReaders may read one whose ID they know.
+	readers    = observers | apps | submitters
+	jobReaders = readers | sessions
+	everybody  = jobReaders | monitors | archivers | backups
 )
 
 // rowsOfCalls lists every call by name.
@@ -63,12 +70,12 @@ var rowsOfCalls = map[string]row{
 	// Observers may open a session too, so that the error names the write that is denied.
 	"OpenSession":    {Roles: everybody, Repeatable: true},
 	"CloseSession":   {Roles: everybody, Repeatable: true},
-	"SettleWrite":    {Roles: apps | sessions, Repeatable: true},
+	"SettleWrite":    {Roles: apps | sessions | submitters | archivers, Repeatable: true},
 	"DurabilityTier": {Roles: everybody, Local: true},
 
-	"RegisterProcess":        {Roles: apps},
+	"RegisterProcess":        {Roles: apps | submitters},
 	"SetExternalRef":         {Roles: apps},
-	"GetProcess":             {Roles: everybody},
+	"GetProcess":             {Roles: jobReaders},
 	"ListProcesses":          {Roles: readers},
 	"SearchProcesses":        {Roles: readers},
 	"ListNonTerminal":        {Roles: readers},
@@ -83,19 +90,19 @@ var rowsOfCalls = map[string]row{
 	"RemoveRetention":        {},
 	"ListRetention":          {Roles: readers},
 
-	"AppendEvent":        {Roles: apps | sessions},
-	"EventsAfter":        {Roles: everybody},
-	"CountEventsThrough": {Roles: everybody},
-	"RecentEvents":       {Roles: everybody},
-	"WakeEventsAfter":    {Roles: everybody},
+	"AppendEvent":        {Roles: apps | sessions | submitters},
+	"EventsAfter":        {Roles: jobReaders},
+	"CountEventsThrough": {Roles: jobReaders},
+	"RecentEvents":       {Roles: jobReaders},
+	"WakeEventsAfter":    {Roles: jobReaders},
 	"AckWake":            {Roles: apps},
 
 	"GrantHandle":               {Roles: apps},
 	"RevokeHandle":              {Roles: apps},
 	"TransferHandleGrants":      {Roles: apps},
-	"ListHandleGrants":          {Roles: everybody},
-	"ListLiveHandleGrants":      {Roles: everybody},
-	"HasHandleGrant":            {Roles: everybody},
+	"ListHandleGrants":          {Roles: jobReaders},
+	"ListLiveHandleGrants":      {Roles: jobReaders},
+	"HasHandleGrant":            {Roles: jobReaders},
 	"HandleGrantsForProcess":    {Roles: readers},
 	"DeleteSessionProcessState": {Roles: apps, AllKinds: true},
 
@@ -113,9 +120,10 @@ var rowsOfCalls = map[string]row{
 	"Activity":             {Roles: readers},
 	"FinishProcesses":      {Roles: apps},
 	"AppendEvents":         {Roles: apps, Repeatable: true},
-	"Batch":                {Roles: apps},
+	"Batch":                {Roles: apps | submitters},
 
-	"ListWorkers":  {Roles: readers},
+	// A follower's ClusterStatus calls ListWorkers on behalf of its caller.
+	"ListWorkers":  {Roles: readers | monitors},
 	"ReportWorker": {Roles: apps, Repeatable: true},
 
 	"DeclareSchedule": {Roles: apps, Repeatable: true},
@@ -130,32 +138,32 @@ var rowsOfCalls = map[string]row{
 	"RemoveLimit":   {},
 	"PauseLimit":    {},
 	"ResumeLimit":   {},
-	"ListLimits":    {Roles: readers, AllKinds: true},
-	"ListLimitKeys": {Roles: readers, AllKinds: true},
+	"ListLimits":    {Roles: observers | apps, AllKinds: true},
+	"ListLimitKeys": {Roles: observers | apps, AllKinds: true},
 
 	"ContinueProcess":  {Roles: apps},
 	"PreviewContinue":  {Roles: readers},
-	"EarlierEvents":    {Roles: everybody},
+	"EarlierEvents":    {Roles: jobReaders},
 	"StartBulk":        {},
 	"SetBulkState":     {},
 	"RemoveBulk":       {},
-	"PreviewBulk":      {Roles: readers, AllKinds: true, Long: true},
-	"GetBulk":          {Roles: readers, AllKinds: true},
-	"ListBulks":        {Roles: readers, AllKinds: true},
-	"ListBulkRefusals": {Roles: readers, AllKinds: true},
+	"PreviewBulk":      {Roles: observers | apps, AllKinds: true, Long: true},
+	"GetBulk":          {Roles: observers | apps, AllKinds: true},
+	"ListBulks":        {Roles: observers | apps, AllKinds: true},
+	"ListBulkRefusals": {Roles: observers | apps, AllKinds: true},
 
-	"RegisterArchive": {Long: true},
+	"RegisterArchive": {Roles: archivers, Long: true},
 	"DropArchive":     {},
-	"GetArchive":      {Roles: readers, AllKinds: true},
-	"ReadBacklog":     {},
-	"AdvanceArchive":  {Repeatable: true},
+	"GetArchive":      {Roles: observers | apps | archivers, AllKinds: true},
+	"ReadBacklog":     {Roles: archivers},
+	"AdvanceArchive":  {Roles: archivers, Repeatable: true},
 
 	// The Jobs service. The state machine checks a session's access to each job.
-	"SubmitJobs":    {Roles: apps},
-	"GetJob":        {Roles: everybody},
-	"AwaitJob":      {Roles: everybody},
-	"SignalJob":     {Roles: apps | sessions},
-	"AnswerJob":     {Roles: apps | sessions},
+	"SubmitJobs":    {Roles: apps | submitters},
+	"GetJob":        {Roles: jobReaders},
+	"AwaitJob":      {Roles: jobReaders},
+	"SignalJob":     {Roles: apps | sessions | submitters},
+	"AnswerJob":     {Roles: apps | sessions | submitters},
 	"CancelJob":     {Roles: apps | sessions, Repeatable: true},
 	"PollJobs":      {Roles: apps},
 	"ReadJournal":   {Roles: apps},
@@ -165,16 +173,17 @@ var rowsOfCalls = map[string]row{
 	"ScheduleJobs":  {Roles: apps, Repeatable: true},
 
 	"WriteStreams":      {Roles: apps, Repeatable: true},
-	"ReadStream":        {Roles: everybody, AnyNode: true},
-	"CreateStreamToken": {Roles: apps, Repeatable: true},
-	"BeginUpload":       {Roles: apps, Repeatable: true},
-	"UploadValue":       {Roles: apps, AnyNode: true, Long: true},
-	"ReadValue":         {Roles: everybody, AnyNode: true, Long: true},
+	"ReadStream":        {Roles: jobReaders, AnyNode: true},
+	"CreateStreamToken": {Roles: apps | submitters, Repeatable: true},
+	"BeginUpload":       {Roles: apps | submitters, Repeatable: true},
+	"UploadValue":       {Roles: apps | submitters, AnyNode: true, Long: true},
+	"ReadValue":         {Roles: jobReaders, AnyNode: true, Long: true},
 
-	"WatchEvents":  {Roles: everybody},
-	"WatchChanges": {Roles: readers, AllKinds: true},
+	"WatchEvents":  {Roles: jobReaders},
+	"WatchChanges": {Roles: observers | apps, AllKinds: true},
 
-	"ClusterStatus":      {Roles: readers, Local: true},
+	// Every command of the CLI calls ClusterStatus to explain why there is no leader.
+	"ClusterStatus":      {Roles: readers | monitors | archivers | backups, Local: true},
 	"TransferLeadership": {Long: true},
 	"FormCluster":        {Local: true, Long: true},
 	"AddMember":          {Long: true},                   // waits for the node to catch up
@@ -185,7 +194,7 @@ var rowsOfCalls = map[string]row{
 	"AcceptLoss":         {},
 	"SetLogLevel":        {Local: true, Long: true},
 	"Diagnose":           {Local: true, Long: true},
-	"SaveBackup":         {Local: true, Long: true},
+	"SaveBackup":         {Roles: backups, Local: true, Long: true},
 	"CreateToken":        {Roles: apps, Long: true},
 	"RevokeToken":        {Long: true},
 	"ListTokens":         {},
@@ -234,7 +243,7 @@ func messageOf(described protoreflect.MessageDescriptor) protoreflect.MessageTyp
 // Allows reports whether the caller's role permits the call. Access to individual processes is
 // checked against the state.
 func (c *Call) Allows(caller *registry.Caller) bool {
-	if c.AllKinds && len(caller.Kinds) > 0 {
+	if c.AllKinds && caller.Restricted() {
 		return false
 	}
 	return caller.Role == registry.RoleOperator || c.Roles&(1<<caller.Role) != 0

@@ -33,7 +33,7 @@ var renewals = map[string]renewal{
 	registry.CredentialClient: {"certificate", 30 * day, false, "the certificate of client NAME",
 		"run holdfast cert issue --dir DIR --client NAME --role ROLE --renew (DIR contains ca-key.pem), and install both new files on the client"},
 	registry.CredentialToken: {"token", 14 * day, false, "the token NAME",
-		"run holdfast token create --name NAME --role ROLE with the same --kinds, and deploy the new token to its application"},
+		"run holdfast token create --name NAME --role ROLE with the same --kinds and --kind-prefixes, and deploy the new token to its application"},
 }
 
 // renewMs returns when a credential becomes due for renewal.

@@ -437,5 +437,20 @@ func TestLogIn(t *testing.T) {
 	s.fail(t, "trip-1", "full", "no rooms left")
 	b.see("no rooms left")
 	b.await("the child is not shown as deleted or as an error", `!document.querySelector('.waterfall .deleted, .waterfall [role=status].alarm')`)
+
+	// The overview shows a narrow role what it may see.
+	for text, request := range map[string]registry.TokenRequest{
+		"All queues are empty.": {Role: registry.RoleObserver, KindPrefixes: []string{"tr"}}, // but for hotel-1
+		"The cluster is up.":    {Role: registry.RoleMonitor},
+	} {
+		request.Name, request.TTLMs = request.Role.String(), 3_600_000
+		secret, _, err = operator.CreateToken(t.Context(), request)
+		check(t, err)
+		b.do("log out", chromedp.Evaluate[chromedp.Void](`document.getElementById('leave').click()`))
+		b.open("")
+		b.see("Authentication required")
+		b.press(secret + kb.Enter)
+		b.see(text)
+	}
 	b.fine()
 }

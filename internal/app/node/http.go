@@ -93,6 +93,12 @@ func (l httpLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
+// The roles that may read a node's own endpoints, the narrowest first.
+var (
+	monitoringRoles = []registry.Role{registry.RoleMonitor, registry.RoleObserver, registry.RoleOperator}
+	profilingRoles  = []registry.Role{registry.RoleOperator}
+)
+
 func (n *Node) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/healthz", readOnly(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })))
@@ -104,13 +110,13 @@ func (n *Node) handler() http.Handler {
 	mux.Handle(console.Prefix, readOnly(console.Handler()))
 	mux.Handle("/{$}", readOnly(http.RedirectHandler(console.Prefix, http.StatusFound)))
 	metrics := promhttp.HandlerFor(n.metrics, promhttp.HandlerOpts{})
-	mux.Handle("/metrics", readOnly(n.only(registry.RoleObserver, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	mux.Handle("/metrics", readOnly(n.only(monitoringRoles, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Vary", "Accept, Accept-Encoding")
 		metrics.ServeHTTP(w, r)
 	}))))
 	if n.config.Profiles != nil {
 		// "go tool pprof" looks up symbols with POST.
-		mux.Handle("/debug/pprof/", readOnly(n.only(registry.RoleOperator, n.config.Profiles), http.MethodPost))
+		mux.Handle("/debug/pprof/", readOnly(n.only(profilingRoles, n.config.Profiles), http.MethodPost))
 	}
 	return mux
 }
@@ -120,7 +126,7 @@ func (n *Node) serveReady(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	if err := n.checkReady(ctx); err != nil {
 		reason := "not ready"
-		if n.mayRead(r, registry.RoleObserver) == nil {
+		if n.mayRead(r, monitoringRoles) == nil {
 			reason += ": " + err.Error()
 		}
 		unavailable(w, reason)
@@ -154,11 +160,10 @@ func readOnly(handler http.Handler, further ...string) http.Handler {
 	})
 }
 
-// only restricts a handler to operators and the given role. Without certificates it allows every
-// caller.
-func (n *Node) only(role registry.Role, handler http.Handler) http.Handler {
+// only restricts a handler to the given roles. Without certificates it allows every caller.
+func (n *Node) only(roles []registry.Role, handler http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		err := n.mayRead(r, role)
+		err := n.mayRead(r, roles)
 		switch registry.CodeOf(err) {
 		case 0:
 			handler.ServeHTTP(w, r)
@@ -174,13 +179,18 @@ func (n *Node) only(role registry.Role, handler http.Handler) http.Handler {
 }
 
 // mayRead authenticates and authorizes an HTTP request.
-func (n *Node) mayRead(r *http.Request, role registry.Role) error {
+func (n *Node) mayRead(r *http.Request, roles []registry.Role) error {
 	if n.certificates == nil {
 		return nil
 	}
 	caller, err := transport.CallerOfHTTP(n.Node, n.certificates, r)
-	if err == nil && caller.Role != registry.RoleOperator && caller.Role != role {
-		err = registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "%s has the role %s, but this endpoint requires %s", caller.Name, caller.Role, role)
+	switch {
+	case err != nil:
+		return err
+	case !slices.Contains(roles, caller.Role):
+		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "%s has the role %s, but this endpoint requires %s", caller.Name, caller.Role, roles[0])
+	case caller.Restricted():
+		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{}, "%s is restricted to some kinds, but this endpoint covers all: use the role %s", caller.Name, roles[0])
 	}
-	return err
+	return nil
 }

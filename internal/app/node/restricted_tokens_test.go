@@ -56,7 +56,7 @@ func appendToOrder(ctx context.Context, c *client.Client, eventType, key, payloa
 
 func TestSessionToken_Journal(t *testing.T) {
 	s, ctx := startTeams(t), t.Context()
-	session := s.as(t, registry.RoleSession)
+	session, submitter := s.as(t, registry.RoleSession), s.as(t, registry.RoleSubmitter)
 	const signal, answer = `{"name":"paid","value":1}`, `{"name":"work.answer","value":{"answer":null,"once":1}}`
 	for _, event := range [][3]string{
 		{work.EventStep, "work.step:1:charge", `{"name":"charge","kind":"result","value":"paid"}`},
@@ -76,11 +76,13 @@ func TestSessionToken_Journal(t *testing.T) {
 		{work.EventSignal, "work.answer:4", `4`},
 	} {
 		wantCode(t, fmt.Sprint(event), appendToOrder(ctx, session, event[0], event[1], event[2]), registry.CodePermissionDenied)
+		wantCode(t, fmt.Sprint("a submitter: ", event), appendToOrder(ctx, submitter, event[0], event[1], event[2]), registry.CodePermissionDenied)
 		if err := appendToOrder(ctx, s.app, event[0], event[1], event[2]); err != nil {
 			t.Errorf("an app appends %s: %v", event, err)
 		}
 	}
 	for _, event := range [][2]string{{"", signal}, {"work.sent:request", signal}, {"work.done", signal}, {"work.answer:5", answer}} {
+		wantCode(t, fmt.Sprint("a submitter: ", event), appendToOrder(ctx, submitter, work.EventSignal, event[0], event[1]), 0)
 		if err := appendToOrder(ctx, session, work.EventSignal, event[0], event[1]); err != nil {
 			t.Errorf("a session appends %s: %v", event, err)
 		}

@@ -10,34 +10,36 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/calltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
 // allowedRoles repeats who may make each call, so that no role gains a right by accident. o is an
-// observer, a an app, k an app that is limited to kinds, and s a session. Operators may make every call.
+// observer, a an app, k an app that is limited to kinds, s a session, v an observer that is limited to
+// kinds, u a submitter, m a monitor, r an archiver and b a backup. Operators may make every call.
 const allowedRoles = `
-	DurabilityTier:oaks OpenSession:oaks CloseSession:oaks SettleWrite:aks
-	RegisterProcess:ak SetExternalRef:ak GetProcess:oaks ListProcesses:oak ListNonTerminal:oak CompleteProcess:ak RecordFirstStarted:ak
-	RequestProcessAbandon:ak SetProcessWait:ak ClearProcessWait:ak AppendEvent:aks EventsAfter:oaks CountEventsThrough:oaks RecentEvents:oaks
-	WakeEventsAfter:oaks AckWake:ak GrantHandle:ak RevokeHandle:ak TransferHandleGrants:ak ListHandleGrants:oaks ListLiveHandleGrants:oaks
-	HasHandleGrant:oaks HandleGrantsForProcess:oak DeleteSessionProcessState:a ClaimProcessLease:ak ReclaimProcessLease:ak
-	RenewProcessLease:ak GetProcessLease:oak CompleteProcessLease:ak CheckFence:oak ClaimNext:ak ReleaseForRetry:ak Park:ak UpdateProcess:ak
-	WorkCounts:oak Batch:ak FinishProcesses:ak AppendEvents:ak SearchProcesses:oak Activity:oak ListWorkers:oak ReportWorker:ak
-	PruneTerminalProcesses: PruneProcesses: SetRetention: RemoveRetention: ListRetention:oak
-	RegisterArchive: DropArchive: GetArchive:oa ReadBacklog: AdvanceArchive:
-	DeclareSchedule:ak SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:ak ListSchedules:oak
+	DurabilityTier:oaksvumrb OpenSession:oaksvumrb CloseSession:oaksvumrb SettleWrite:aksur
+	RegisterProcess:aku SetExternalRef:ak GetProcess:oaksvu ListProcesses:oakvu ListNonTerminal:oakvu CompleteProcess:ak RecordFirstStarted:ak
+	RequestProcessAbandon:ak SetProcessWait:ak ClearProcessWait:ak AppendEvent:aksu EventsAfter:oaksvu CountEventsThrough:oaksvu RecentEvents:oaksvu
+	WakeEventsAfter:oaksvu AckWake:ak GrantHandle:ak RevokeHandle:ak TransferHandleGrants:ak ListHandleGrants:oaksvu ListLiveHandleGrants:oaksvu
+	HasHandleGrant:oaksvu HandleGrantsForProcess:oakvu DeleteSessionProcessState:a ClaimProcessLease:ak ReclaimProcessLease:ak
+	RenewProcessLease:ak GetProcessLease:oakvu CompleteProcessLease:ak CheckFence:oakvu ClaimNext:ak ReleaseForRetry:ak Park:ak UpdateProcess:ak
+	WorkCounts:oakvu Batch:aku FinishProcesses:ak AppendEvents:ak SearchProcesses:oakvu Activity:oakvu ListWorkers:oakvum ReportWorker:ak
+	PruneTerminalProcesses: PruneProcesses: SetRetention: RemoveRetention: ListRetention:oakvu
+	RegisterArchive:r DropArchive: GetArchive:oar ReadBacklog:r AdvanceArchive:r
+	DeclareSchedule:ak SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:ak ListSchedules:oakvu
 	SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa
-	ContinueProcess:ak PreviewContinue:oak EarlierEvents:oaks
+	ContinueProcess:ak PreviewContinue:oakvu EarlierEvents:oaksvu
 	StartBulk: SetBulkState: RemoveBulk: PreviewBulk:oa GetBulk:oa ListBulks:oa ListBulkRefusals:oa
 
-	SubmitJobs:ak GetJob:oaks AwaitJob:oaks SignalJob:aks AnswerJob:aks CancelJob:aks
+	SubmitJobs:aku GetJob:oaksvu AwaitJob:oaksvu SignalJob:aksu AnswerJob:aksu CancelJob:aks
 	PollJobs:ak ReadJournal:ak HeartbeatJobs:ak AdvanceJobs:ak FinishJobs:ak ScheduleJobs:ak
-	WriteStreams:ak ReadStream:oaks CreateStreamToken:ak BeginUpload:ak UploadValue:ak ReadValue:oaks
-	WatchEvents:oaks WatchChanges:oa
+	WriteStreams:ak ReadStream:oaksvu CreateStreamToken:aku BeginUpload:aku UploadValue:aku ReadValue:oaksvu
+	WatchEvents:oaksvu WatchChanges:oa
 
-	ClusterStatus:oak TransferLeadership: FormCluster: AddMember: RemoveMember: TakeSnapshot: VerifyState: MendClock: AcceptLoss:
-	SetLogLevel: Diagnose: SaveBackup: CreateToken:ak RevokeToken: ListTokens:`
+	ClusterStatus:oakvumrb TransferLeadership: FormCluster: AddMember: RemoveMember: TakeSnapshot: VerifyState: MendClock: AcceptLoss:
+	SetLogLevel: Diagnose: SaveBackup:b CreateToken:ak RevokeToken: ListTokens:`
 
 // publicCalls returns the calls of all services but the peers' and the pipeline, which carries the others.
 func publicCalls() (calls []protoreflect.MethodDescriptor) {
@@ -63,11 +65,22 @@ func (s *secured) certified(t *testing.T, role string) calltest.Caller {
 	return calltest.Dial(t, s.Peers[0].Addr, s.Nodes[0].HTTPAddr(), s.issue(t, "the-"+role, role))
 }
 
-// tokens returns a function that creates tokens.
+// tokens returns a function that creates tokens. A kind that ends in * stands for a prefix.
 func (s *secured) tokens(t *testing.T) func(role registry.Role, kinds ...string) string {
 	operator := s.dial(t, 0, s.with(t, "issuer", certs.RoleOperator))
+	nodetest.Eventually(t, "the cluster has all roles", func() error {
+		_, _, err := operator.CreateToken(t.Context(), registry.TokenRequest{Name: "probe", Role: registry.RoleMonitor, TTLMs: 1})
+		return err
+	})
 	return func(role registry.Role, kinds ...string) string {
-		request := registry.TokenRequest{Name: role.String() + strings.Join(kinds, ""), Role: role, Kinds: kinds, TTLMs: 600_000}
+		request := registry.TokenRequest{Name: role.String() + strings.Join(kinds, ""), Role: role, TTLMs: 600_000}
+		for _, kind := range kinds {
+			if prefix, ok := strings.CutSuffix(kind, "*"); ok {
+				request.KindPrefixes = append(request.KindPrefixes, prefix)
+			} else {
+				request.Kinds = append(request.Kinds, kind)
+			}
+		}
 		if role == registry.RoleSession {
 			request.Scope = &registry.SessionScope{SessionID: "page"}
 		}
@@ -99,6 +112,12 @@ func TestEveryRoleOnEveryCall(t *testing.T) {
 		"an app's certificate":      {s.certified(t, certs.RoleApp), "a"},
 		"a token for one kind":      {anonymous.With(token(registry.RoleApp, "mail")), "k"},
 		"a session token":           {anonymous.With(token(registry.RoleSession)), "s"},
+		"a token for a prefix":      {anonymous.With(token(registry.RoleApp, "mail*")), "k"},
+		"an observer of one kind":   {anonymous.With(token(registry.RoleObserver, "mail")), "v"},
+		"a submitter's token":       {anonymous.With(token(registry.RoleSubmitter)), "u"},
+		"a monitor's token":         {anonymous.With(token(registry.RoleMonitor)), "m"},
+		"an archiver's certificate": {s.certified(t, certs.RoleArchiver), "r"},
+		"a backup's certificate":    {s.certified(t, certs.RoleBackup), "b"},
 		"an operator's token":       {anonymous.With(token(registry.RoleOperator)), operator},
 	}
 	node := s.issue(t, "the-node", certs.RoleNode)

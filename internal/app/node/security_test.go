@@ -259,11 +259,8 @@ func TestASessionHasWhatItWasGranted(t *testing.T) {
 func TestHTTPAsksWhoCalls(t *testing.T) {
 	t.Parallel()
 	s := startSecured(t, 1)
-	operator := s.dial(t, 0, s.with(t, "ann", certs.RoleOperator))
-	secret, _, err := operator.CreateToken(t.Context(), registry.TokenRequest{Name: "prometheus", Role: registry.RoleObserver, TTLMs: 60_000})
-	if err != nil {
-		t.Fatal(err)
-	}
+	token := s.tokens(t)
+	secret := token(registry.RoleObserver)
 	for _, test := range []struct {
 		path, token string
 		status      int
@@ -271,6 +268,8 @@ func TestHTTPAsksWhoCalls(t *testing.T) {
 		{"/healthz", "", http.StatusOK}, {"/readyz", "", http.StatusOK},
 		{"/api/v1/WatchEvents?process_id=nobody", "", http.StatusUnauthorized}, {"/api/v1/WatchEvents?process_id=nobody", secret, http.StatusNotFound},
 		{"/metrics", "", http.StatusUnauthorized}, {"/metrics", "guessed", http.StatusUnauthorized}, {"/metrics", secret, http.StatusOK},
+		{"/metrics", token(registry.RoleMonitor), http.StatusOK}, {"/metrics", token(registry.RoleSubmitter), http.StatusForbidden},
+		{"/metrics", token(registry.RoleObserver, "mail"), http.StatusForbidden}, {"/metrics", token(registry.RoleObserver, "mail*"), http.StatusForbidden},
 	} {
 		if status, _ := s.get(t, 0, test.path, test.token); status != test.status {
 			t.Errorf("%s with the token %q: %d", test.path, test.token, status)

@@ -8,16 +8,20 @@ import (
 	"strings"
 )
 
-// The roles that a certificate can give.
+// The roles that a certificate can give. Submitters and sessions need a token, because the state
+// machine restricts their writes, and knows only the role of a token.
 const (
 	RoleNode     = "node"
 	RoleOperator = "operator"
 	RoleObserver = "observer"
 	RoleApp      = "app"
+	RoleMonitor  = "monitor"
+	RoleArchiver = "archiver"
+	RoleBackup   = "backup"
 )
 
 // ClientRoles are the roles of clients.
-var ClientRoles = []string{RoleApp, RoleObserver, RoleOperator}
+var ClientRoles = []string{RoleApp, RoleObserver, RoleOperator, RoleMonitor, RoleArchiver, RoleBackup}
 
 // Subject is who a certificate is for.
 type Subject struct{ Name, Role string }

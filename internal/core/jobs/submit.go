@@ -52,6 +52,9 @@ func register(ctx context.Context, r registry.Registry, job *registry.ProcessReg
 			"a different job `%s` already exists: %s; submit this one with another ID", job.ID, differs)
 	}
 	err = DeclareEventTypes(ctx, r, &record)
+	if errors.Is(err, registry.ErrPermissionDenied) { // a submitter leaves that to the job's worker
+		err = nil
+	}
 	return Submitted{ProcessRecord: record}, err
 }
 

@@ -247,7 +247,8 @@ existing certificate and its key; a node keeps its hosts unless new ones are giv
 Copy both files to where they are used: they are reloaded without a restart.
 
 Roles: app registers and runs processes, observer has read-only access, and operator
-has full access.`,
+has full access. monitor reads metrics and health, archiver runs the archiver, and backup
+saves backups. The role submitter and restrictions to kinds need a token.`,
 		Example: `  holdfast cert issue --dir certs --node n4=10.0.0.4
   holdfast cert issue --dir certs --node n1 --renew
   holdfast cert issue --dir certs --client mail --role app --days 90
@@ -257,7 +258,7 @@ has full access.`,
 	dir := bindCertDirectory(cmd)
 	cmdline.BindList(cmd.Flags(), &node, "node", nil, "`node` to issue the certificate for, as id=host")
 	cmd.Flags().StringVar(&client, "client", "", "`name` of the client")
-	cmd.Flags().StringVar(&role, "role", "", "role of the client: app, observer or operator")
+	cmd.Flags().StringVar(&role, "role", "", "role of the client: app, observer, operator, monitor, archiver or backup")
 	cmd.Flags().BoolVar(&renew, "renew", false, "replace the existing certificate and key")
 	cmd.MarkFlagsOneRequired("node", "client")
 	cmd.MarkFlagsMutuallyExclusive("node", "client")

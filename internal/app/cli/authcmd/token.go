@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -40,24 +41,40 @@ func (g *group) tokenCreate() *cobra.Command {
 		Long: `Creates a token and prints it once; the cluster stores only its hash. Clients supply it
 through HOLDFAST_TOKEN_FILE or HOLDFAST_TOKEN. The roles are:
 
-  operator  full access
-  observer  read everything except lease tokens
-  app       register, read and run processes, and create session tokens
-  session   read, signal and cancel the processes granted to its session
+  operator   full access
+  observer   read everything except lease tokens
+  app        register, read and run processes, and create session tokens
+  submitter  submit, signal and read jobs
+  session    read, signal and cancel the processes granted to its session
+  monitor    read metrics and health, but no jobs
+  archiver   run "holdfast archive run"
+  backup     run "holdfast backup save"
+
+--kinds and --kind-prefixes restrict an observer, app, submitter or session to the kinds
+that match either. Neither has wildcards.
 
 A lease belongs to the name under which it was claimed, so when you rotate a token,
 give the new one the same name.`,
 		Example: `  holdfast token create --name mailer --role app --kinds email,sms
+  holdfast token create --name shop --role submitter --kind-prefixes shop.
   holdfast token create --name agent-7 --role session --session s1 --ttl 1h
-  holdfast token create --name prometheus --role observer --output json`,
+  holdfast token create --name prometheus --role monitor --output json`,
 		Args: cobra.NoArgs,
 	}
 	cmd.Flags().StringVar(&request.Name, "name", "", "`name` of the client that the token identifies")
-	cmdline.BindWord(cmd.Flags(), &request.Role, "role", "`role` of the token: operator, observer, app or session")
+	cmdline.BindWord(cmd.Flags(), &request.Role, "role", "`role` of the token: operator, observer, app, submitter, session, monitor, archiver or backup")
 	cmdline.BindList(cmd.Flags(), &request.Kinds, "kinds", nil, "restrict the token to these comma-separated process `kinds` (default all)")
+	cmdline.BindList(cmd.Flags(), &request.KindPrefixes, "kind-prefixes", nil, "restrict the token to the kinds that begin with one of these comma-separated `prefixes`")
 	cmdline.BindScope(cmd, &scope, "session", "frame")
 	cmd.Flags().DurationVar(&life, "ttl", 90*24*time.Hour, "`duration` until the token expires, at most 8784h")
 	cmdline.Require(cmd, "name", "role")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		// An unset shell variable must not yield a token for all kinds.
+		if cmd.Flags().Changed("kind-prefixes") && len(request.KindPrefixes) == 0 {
+			return cmdline.Usagef("--kind-prefixes", "--kind-prefixes is empty: name a prefix, or leave the flag out")
+		}
+		return nil
+	}
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
 		if cmd.Flags().Changed("session") {
 			request.Scope = &scope
@@ -102,7 +119,7 @@ func (g *group) tokenList() *cobra.Command {
 
 // limits says what a token is limited to.
 func limits(token *registry.Token) string {
-	text := strings.Join(token.Kinds, ", ")
+	text := rules.DescribeKinds(rules.CallerWith(token))
 	if token.Scope != nil {
 		text = strings.TrimSuffix(fmt.Sprintf("session %s, %s", token.Scope.ScopeID(), text), ", ")
 	}

@@ -198,6 +198,9 @@ func (g *group) emitRecovered(r recovered, nodeID string) error {
 			if len(token.Kinds) > 0 {
 				command += " --kinds " + rules.ShellWord(strings.Join(token.Kinds, ","))
 			}
+			if len(token.KindPrefixes) > 0 {
+				command += " --kind-prefixes " + rules.ShellWord(strings.Join(token.KindPrefixes, ","))
+			}
 			t.Line(command)
 		}
 	})

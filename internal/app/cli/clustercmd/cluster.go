@@ -255,7 +255,7 @@ func (g *group) clusterCheck() *cobra.Command {
 convention of Nagios and Icinga: 0 OK, 1 warning, 2 critical, 3 no node responded.
 Findings that "cluster status" lists as notices are ignored.
 
-The observer role is sufficient.`,
+The monitor role is sufficient.`,
 		Example: "  holdfast cluster check\n  holdfast cluster check --addrs 10.0.0.1:7400,10.0.0.2:7400 --timeout 5s --output json",
 		Args:    cobra.NoArgs,
 	}
