@@ -230,6 +230,15 @@ func testOtherBlocker(s *site) {
 		s.eventuallyCatchUp(a)
 	}
 	wantSpared(s.at(s.url+"&application_name=psql").stall(forLookup, lockCursor))
+
+	// These two have the archiver's application_name.
+	wantSpared(s.at(s.url).stall(forLookup, `UPDATE jobs SET input = NULL; LOCK jobs IN SHARE MODE`))
+	idle, err := s.at(s.url).db.db.BeginTx(s.Context(), nil)
+	s.must(err)
+	var pid uint32
+	s.must(idle.QueryRow(lockCursor + ` RETURNING pg_backend_pid()`).Scan(&pid))
+	wantSpared(pid)
+
 	s.db.dialect.(*postgres).stallTimeout = time.Hour
 	wantSpared(s.at(s.url).stall(forWrite, lockCursor))
 }
