@@ -81,7 +81,13 @@ func (d *Database) transact(ctx context.Context, purpose purpose, body func(*sql
 	if d.file == nil || purpose == forLookup {
 		return d.runTransaction(ctx, purpose, body)
 	}
-	return d.file.use(func() error { return d.runTransaction(ctx, purpose, body) })
+	return d.file.use(func() error {
+		// SQLite would create an empty file, and delete the log of one that has only been moved.
+		if purpose != forCreate && d.file.missing() {
+			return errEmpty
+		}
+		return d.runTransaction(ctx, purpose, body)
+	})
 }
 
 func (d *Database) runTransaction(ctx context.Context, purpose purpose, body func(*sql.Tx) error) error {
@@ -113,8 +119,6 @@ func (d *Database) migrate(ctx context.Context, create bool) error {
 	purpose := forWrite
 	if create {
 		purpose = forCreate
-	} else if d.file != nil && d.file.missing() {
-		return errEmpty
 	}
 	return d.transact(ctx, purpose, func(tx *sql.Tx) error {
 		if err := d.lockSchema(ctx, tx); err != nil {

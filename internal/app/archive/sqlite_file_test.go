@@ -57,3 +57,49 @@ func TestSQLite_ReplacedFileLosesNothing(t *testing.T) {
 		t.Error("the archiver wrote to a deleted file")
 	}
 }
+
+func TestSQLite_DeletedLogLosesNothing(t *testing.T) {
+	t.Parallel()
+	path := t.TempDir() + "/history.db"
+	s := newSite(t, "sqlite:"+path)
+	a := s.archiver()
+	s.must(a.catchUp(t.Context()))
+	deleteLog := func() {
+		s.db.dialect = sqlite{}
+		s.must(os.Remove(path+"-wal"), os.Remove(path+"-shm"))
+	}
+	wantOnDisk := func(id, all string) {
+		s.finish(id)
+		s.must(a.catchUp(t.Context()))
+		contents, err := os.ReadFile(path)
+		s.must(err, os.WriteFile(path+id, contents, 0o600))
+		s.at(s.url + id).wantJobs(all)
+	}
+
+	deleteLog()
+	wantOnDisk("between", "between")
+	s.db.dialect = beforeInsert{sqlite{}, deleteLog}
+	wantOnDisk("during", "between during")
+}
+
+func TestSQLite_MovedFileKeepsItsLog(t *testing.T) {
+	t.Parallel()
+	path := t.TempDir() + "/history.db"
+	s := newSite(t, "sqlite:"+path)
+	a := s.archiver()
+	s.must(a.catchUp(t.Context()))
+	// The reader keeps the next job in the log.
+	reader := s.at(s.url).db
+	report, err := reader.db.Query(`SELECT * FROM archive_state`)
+	s.must(err)
+	s.finish("a")
+	s.must(a.catchUp(t.Context()), os.Rename(path, path+".moved"), report.Close(), reader.Close())
+
+	s.finish("b")
+	if a.catchUp(t.Context()) == nil {
+		t.Fatal("the archiver wrote to a moved file")
+	}
+	s.must(os.Rename(path+".moved", path))
+	s.archive()
+	s.wantJobs("a b")
+}
