@@ -86,9 +86,9 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 		return "the token has expired or was revoked"
 	case registry.CodePermissionDenied:
 		if f.ProcessID == "" {
-			return "the caller's token does not allow this: it is limited to some kinds of processes, or to a session"
+			return "the caller's token does not allow this: it is limited to some kinds of processes, or to what a session or a submitter may do"
 		}
-		return fmt.Sprintf("the caller's token does not allow this for process `%s`: it is limited to some kinds of processes, or to what a session may do", f.ProcessID)
+		return fmt.Sprintf("the caller's token does not allow this for process `%s`: it is limited to some kinds of processes, or to what a session or a submitter may do", f.ProcessID)
 	case registry.CodeSessionExpired:
 		return "the write was settled before it arrived: it was not applied and never will be"
 	case registry.CodeBatchRefused:
