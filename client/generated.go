@@ -391,14 +391,14 @@ func (c *Client) ListSchedules(ctx context.Context, page registry.PageRequest) (
 }
 
 // SetLimit sets or replaces the limit of a key or prefix. It affects neither running work nor a
-// pause. It is idempotent.
+// pause, and keeps the caps that are nil in limit. It is idempotent.
 //
 // Errors: InvalidArgument, TooLarge.
 func (c *Client) SetLimit(ctx context.Context, target registry.LimitTarget, limit registry.Limit) error {
 	return c.call(ctx, "SetLimit", wire.SetLimitRequest(target, limit), new(pb.SetLimitResponse))
 }
 
-// RemoveLimit removes the limit, if any, and leaves a pause in place. It is idempotent.
+// RemoveLimit removes the limit with its caps, and leaves a pause in place. It is idempotent.
 //
 // Errors: InvalidArgument.
 func (c *Client) RemoveLimit(ctx context.Context, target registry.LimitTarget) error {

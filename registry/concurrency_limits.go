@@ -10,12 +10,12 @@ import "context"
 // Every method returns Unsupported if the cluster's version or storage format is too old.
 type Limits interface {
 	// SetLimit sets or replaces the limit of a key or prefix. It affects neither running work nor a
-	// pause. It is idempotent.
+	// pause, and keeps the caps that are nil in limit. It is idempotent.
 	//
 	// Errors: InvalidArgument, TooLarge.
 	SetLimit(ctx context.Context, target LimitTarget, limit Limit) error
 
-	// RemoveLimit removes the limit, if any, and leaves a pause in place. It is idempotent.
+	// RemoveLimit removes the limit with its caps, and leaves a pause in place. It is idempotent.
 	//
 	// Errors: InvalidArgument.
 	RemoveLimit(ctx context.Context, target LimitTarget) error
@@ -63,7 +63,7 @@ type LimitTarget struct {
 	Each bool `codec:"2,omitempty" json:"each,omitempty"`
 }
 
-// Limit is the concurrency limit and rate limit of one key. The zero value is unlimited.
+// Limit is the concurrency limit, rate limit and share of one key. The zero value is unlimited.
 type Limit struct {
 	// Running is the concurrency limit: the number of live leases at which [Queue.ClaimNext] stops
 	// dispatching. Nil means unlimited.
@@ -72,6 +72,12 @@ type Limit struct {
 	// window of PerMs of lease time. Both are 0 if there is no rate limit.
 	Starts uint64 `codec:"2,omitempty" json:"starts,omitempty"`
 	PerMs  uint64 `codec:"3,omitempty" json:"per_ms,omitempty"`
+	// Unfinished and Bytes are the key's share of the state: caps on the number and the size of its
+	// unfinished processes. A registration beyond either fails with QuotaExceeded, unless a schedule
+	// or a started process has caused it. 0 means no cap. Nil keeps the stored cap, and a key without
+	// one inherits it from the longest prefix that has one. Both need storage format 4.
+	Unfinished *uint64 `codec:"4,omitempty,format=4" json:"unfinished,omitempty"`
+	Bytes      *uint64 `codec:"5,omitempty,format=4" json:"bytes,omitempty"`
 }
 
 // LimitRecord is the current state of a limit key or prefix.
@@ -93,6 +99,9 @@ type LimitRecord struct {
 	OldestHeldBackMs uint64 `json:"oldest_held_back_ms,omitempty"`
 	// ReservedFor is the starving process for which the key's last slot or start is held, if any.
 	ReservedFor string `json:"reserved_for,omitempty"`
+	// Unfinished and Bytes are what counts against the caps of the same names in [Limit].
+	Unfinished uint64 `json:"unfinished,omitempty"`
+	Bytes      uint64 `json:"bytes,omitempty"`
 }
 
 // LimitKeys wraps the keys in a [ProcessUpdate], to distinguish an empty list from no change.

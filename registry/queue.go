@@ -198,6 +198,9 @@ const (
 	FailureAttemptTimeout = "attempt_timeout"
 	// FailureTimeout means that the process exceeded [ProcessPolicy.TotalMs].
 	FailureTimeout = "timeout"
+	// FailureSerialDeadlock means that a child was not run, because the holder of its serial key waits
+	// for the key of one of the child's ancestors.
+	FailureSerialDeadlock = "serial_deadlock"
 )
 
 // Parking lists the conditions that a suspended process waits for without occupying a worker. The

@@ -76,15 +76,20 @@ func (x *LimitTarget) GetEach() bool {
 	return false
 }
 
-// Limit is the concurrency limit and rate limit of a key.
+// Limit is the concurrency limit, rate limit and share of a key.
 type Limit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The concurrency limit: ClaimNext stops at this many live leases. Unlimited if absent.
 	Running *uint64 `protobuf:"varint,1,opt,name=running,proto3,oneof" json:"running,omitempty"`
 	// The rate limit: ClaimNext grants at most `starts` leases in any per_ms of lease time. Both are
 	// 0 if there is no rate limit.
-	Starts        uint64 `protobuf:"varint,2,opt,name=starts,proto3" json:"starts,omitempty"`
-	PerMs         uint64 `protobuf:"varint,3,opt,name=per_ms,json=perMs,proto3" json:"per_ms,omitempty"`
+	Starts uint64 `protobuf:"varint,2,opt,name=starts,proto3" json:"starts,omitempty"`
+	PerMs  uint64 `protobuf:"varint,3,opt,name=per_ms,json=perMs,proto3" json:"per_ms,omitempty"`
+	// The key's share: caps on the number and the size of its unfinished processes, beyond which new
+	// work fails with QuotaExceeded. 0 means no cap. SetLimit keeps the stored cap if one is absent, and
+	// a key without one inherits it from the longest prefix that has one.
+	Unfinished    *uint64 `protobuf:"varint,4,opt,name=unfinished,proto3,oneof" json:"unfinished,omitempty"`
+	Bytes         *uint64 `protobuf:"varint,5,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -140,6 +145,20 @@ func (x *Limit) GetPerMs() uint64 {
 	return 0
 }
 
+func (x *Limit) GetUnfinished() uint64 {
+	if x != nil && x.Unfinished != nil {
+		return *x.Unfinished
+	}
+	return 0
+}
+
+func (x *Limit) GetBytes() uint64 {
+	if x != nil && x.Bytes != nil {
+		return *x.Bytes
+	}
+	return 0
+}
+
 // LimitRecord is the current state of a key or prefix. A prefix has no counts.
 type LimitRecord struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -157,7 +176,10 @@ type LimitRecord struct {
 	HeldBack         uint64 `protobuf:"varint,9,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
 	OldestHeldBackMs uint64 `protobuf:"varint,10,opt,name=oldest_held_back_ms,json=oldestHeldBackMs,proto3" json:"oldest_held_back_ms,omitempty"`
 	// The starving process for which the key's last slot or start is held, if any.
-	ReservedFor   string `protobuf:"bytes,11,opt,name=reserved_for,json=reservedFor,proto3" json:"reserved_for,omitempty"`
+	ReservedFor string `protobuf:"bytes,11,opt,name=reserved_for,json=reservedFor,proto3" json:"reserved_for,omitempty"`
+	// What counts against the limit's caps of the same names.
+	Unfinished    uint64 `protobuf:"varint,12,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
+	Bytes         uint64 `protobuf:"varint,13,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -267,6 +289,20 @@ func (x *LimitRecord) GetReservedFor() string {
 		return x.ReservedFor
 	}
 	return ""
+}
+
+func (x *LimitRecord) GetUnfinished() uint64 {
+	if x != nil {
+		return x.Unfinished
+	}
+	return 0
+}
+
+func (x *LimitRecord) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
 }
 
 // SetLimitRequest holds the arguments of SetLimit.
@@ -872,13 +908,19 @@ const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"!holdfast/v1/registry_limits.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x16holdfast/v1/work.proto\"3\n" +
 	"\vLimitTarget\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
-	"\x04each\x18\x02 \x01(\bR\x04each\"a\n" +
+	"\x04each\x18\x02 \x01(\bR\x04each\"\xba\x01\n" +
 	"\x05Limit\x12\x1d\n" +
 	"\arunning\x18\x01 \x01(\x04H\x00R\arunning\x88\x01\x01\x12\x16\n" +
 	"\x06starts\x18\x02 \x01(\x04R\x06starts\x12\x15\n" +
-	"\x06per_ms\x18\x03 \x01(\x04R\x05perMsB\n" +
+	"\x06per_ms\x18\x03 \x01(\x04R\x05perMs\x12#\n" +
 	"\n" +
-	"\b_running\"\xf2\x02\n" +
+	"unfinished\x18\x04 \x01(\x04H\x01R\n" +
+	"unfinished\x88\x01\x01\x12\x19\n" +
+	"\x05bytes\x18\x05 \x01(\x04H\x02R\x05bytes\x88\x01\x01B\n" +
+	"\n" +
+	"\b_runningB\r\n" +
+	"\v_unfinishedB\b\n" +
+	"\x06_bytes\"\xa8\x03\n" +
 	"\vLimitRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04each\x18\x02 \x01(\bR\x04each\x12(\n" +
@@ -891,7 +933,11 @@ const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"\theld_back\x18\t \x01(\x04R\bheldBack\x12-\n" +
 	"\x13oldest_held_back_ms\x18\n" +
 	" \x01(\x04R\x10oldestHeldBackMs\x12!\n" +
-	"\freserved_for\x18\v \x01(\tR\vreservedFor\"\xa2\x01\n" +
+	"\freserved_for\x18\v \x01(\tR\vreservedFor\x12\x1e\n" +
+	"\n" +
+	"unfinished\x18\f \x01(\x04R\n" +
+	"unfinished\x12\x14\n" +
+	"\x05bytes\x18\r \x01(\x04R\x05bytes\"\xa2\x01\n" +
 	"\x0fSetLimitRequest\x120\n" +
 	"\x06target\x18\x01 \x01(\v2\x18.holdfast.v1.LimitTargetR\x06target\x12(\n" +
 	"\x05limit\x18\x02 \x01(\v2\x12.holdfast.v1.LimitR\x05limit\x123\n" +

@@ -1365,6 +1365,8 @@ func fillLimit(out *pb.Limit, in *registry.Limit) {
 	out.Running = in.Running
 	out.Starts = in.Starts
 	out.PerMs = in.PerMs
+	out.Unfinished = in.Unfinished
+	out.Bytes = in.Bytes
 }
 
 func (d *decoder) limit(m *pb.Limit) registry.Limit {
@@ -1372,9 +1374,11 @@ func (d *decoder) limit(m *pb.Limit) registry.Limit {
 		return registry.Limit{}
 	}
 	return registry.Limit{
-		Running: m.Running,
-		Starts:  m.Starts,
-		PerMs:   m.PerMs,
+		Running:    m.Running,
+		Starts:     m.Starts,
+		PerMs:      m.PerMs,
+		Unfinished: m.Unfinished,
+		Bytes:      m.Bytes,
 	}
 }
 
@@ -1429,6 +1433,8 @@ func fillLimitRecord(out *pb.LimitRecord, in *registry.LimitRecord) {
 	out.HeldBack = in.HeldBack
 	out.OldestHeldBackMs = in.OldestHeldBackMs
 	out.ReservedFor = in.ReservedFor
+	out.Unfinished = in.Unfinished
+	out.Bytes = in.Bytes
 }
 
 func (d *decoder) limitRecord(m *pb.LimitRecord) registry.LimitRecord {
@@ -1447,6 +1453,8 @@ func (d *decoder) limitRecord(m *pb.LimitRecord) registry.LimitRecord {
 		HeldBack:         m.HeldBack,
 		OldestHeldBackMs: m.OldestHeldBackMs,
 		ReservedFor:      m.ReservedFor,
+		Unfinished:       m.Unfinished,
+		Bytes:            m.Bytes,
 	}
 }
 
