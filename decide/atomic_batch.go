@@ -117,6 +117,9 @@ func decideBatch(records Records, logs []operationLog, registers map[string]bool
 		if err != nil {
 			return fsm.Command{}, refusedAt(i, err)
 		}
+		if body, ok := c.Body.(*fsm.RegisterProcess); ok && i > 0 {
+			prepareSpawn(records, commands[i-1], body)
+		}
 		seen.add(&c)
 		commands = append(commands, c)
 	}

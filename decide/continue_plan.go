@@ -130,6 +130,7 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	}
 	next := plannedLife{NextLife: fsm.NextLife{ProcessID: life.ID, Revision: life.Revision, Restart: how.Restart}}
 	next.Discards = p.epochs && how.From != "" && how.From != journal.FromEnd
+	next.IfDeadlock = deadlockEnding(p.read, &life.ProcessRegistration)
 	p.read(func(v fsm.View) {
 		next.Serial = missingOverlapKey(v, life)
 		if v.Position().Format >= rules.VersionFormat {

@@ -25,6 +25,8 @@ var rowsOfFormat2 = []any{limitRow{}, window{}, turnRow{}, prunedLease{}, lineID
 
 var rowsOfFormat3 = []any{stream{}, Value{}}
 
+var rowsOfFormat4 = []any{reliance{}}
+
 // stored has the first format that writes each kind, field and word. They are given
 // by name and number.
 func stored() map[string]uint32 {
@@ -72,6 +74,9 @@ func stored() map[string]uint32 {
 	}
 	for _, row := range rowsOfFormat3 {
 		walk(reflect.TypeOf(row), 3)
+	}
+	for _, row := range rowsOfFormat4 {
+		walk(reflect.TypeOf(row), 4)
 	}
 	return formats
 }
@@ -175,9 +180,11 @@ var rebuilt = map[string]string{
 	"ProcessRecord.Merged":      "counted from the merged IDs",
 	"state.keyed":               "made from the processes",
 	"state.merges":              "frames of their own",
+	"state.reliances":           "frames of their own",
 	"state.streams":             "frames of their own",
 	"state.values":              "frames of their own",
 	"state.archive":             "frames of their own",
+	"event.logShareBytes":       "added up",
 	"stream.marksSize":          "added up",
 	"process.largeEvents":       "follows from the events",
 	"ProcessRecord.LargeResult": "that of the event which ended the process",
@@ -245,7 +252,7 @@ func TestEveryFieldIsStoredUnderANumberOfItsOwn(t *testing.T) {
 	for _, known := range kinds {
 		check(reflect.TypeOf(known.body()))
 	}
-	for _, row := range slices.Concat(storedRows, rowsOfFormat2, rowsOfFormat3, []any{state{}}) {
+	for _, row := range slices.Concat(storedRows, rowsOfFormat2, rowsOfFormat3, rowsOfFormat4, []any{state{}}) {
 		check(reflect.TypeOf(row))
 	}
 	maps.DeleteFunc(left, func(name, _ string) bool { return strings.HasPrefix(name, "process.") }) // see TestEveryFieldOfARowComesBackFromASnapshot

@@ -77,7 +77,8 @@ func (t *limitTables) row(target registry.LimitTarget) limitRow {
 }
 
 // inForce returns the effective limit and pause of a key: its own, or else those of the longest
-// prefix. takesTurns is true if any prefix has a limit, so the key is served round-robin.
+// prefix. Each cap is inherited separately, so that a client that does not know it cannot hide it.
+// takesTurns is true if any prefix has a limit, so the key is served round-robin.
 func (t *limitTables) inForce(key string) (row limitRow, takesTurns bool) {
 	row = t.row(registry.LimitTarget{Key: key})
 	// The last row up to rest is the longest prefix of rest, or else no prefix is longer than the
@@ -95,6 +96,8 @@ func (t *limitTables) inForce(key string) (row limitRow, takesTurns bool) {
 		}
 		if row.Limit == nil {
 			row.Limit, row.SetBy, row.SetAtMs = last.Limit, last.SetBy, last.SetAtMs
+		} else {
+			row.Limit = withCapsOf(row.Limit, last.Limit)
 		}
 		if row.Paused == nil {
 			row.Paused = last.Paused
@@ -113,7 +116,7 @@ func commonPrefix(a, b string) string {
 	return a[:n]
 }
 
-// SetLimit replaces the limit of a target. A nil limit removes it.
+// SetLimit replaces the limit of a target, except for the caps that it lacks. A nil limit removes it.
 type SetLimit struct {
 	Target registry.LimitTarget `codec:"1"`
 	Limit  *registry.Limit      `codec:"2,omitempty"`
@@ -131,9 +134,10 @@ func (*PauseLimit) Kind() Kind { return KindPauseLimit }
 
 func (c *SetLimit) apply(s *state, _ Command) Result {
 	row := s.lines.row(c.Target)
-	row.Limit, row.SetBy, row.SetAtMs = c.Limit, c.By, 0
+	stored := row.Limit
+	row.Limit, row.SetBy, row.SetAtMs = nil, c.By, 0
 	if c.Limit != nil {
-		row.SetAtMs = s.ClockMs
+		row.Limit, row.SetAtMs = withCapsOf(c.Limit, stored), s.ClockMs
 	}
 	return s.putLimit(row)
 }
@@ -230,6 +234,7 @@ func (l *lines) record(row limitRow) registry.LimitRecord {
 	if key, ok := l.keys.Get(r.Key); ok {
 		below := key.throttled()
 		r.Running, r.HeldBack, r.OldestHeldBackMs = uint64(key.leases), uint64(below.due), below.oldestDueMs
+		r.Unfinished, r.Bytes = uint64(key.processes), uint64(key.bytes)
 	}
 	if held := l.reservationUnder(r.Key); held != nil {
 		r.ReservedFor = held.ProcessID

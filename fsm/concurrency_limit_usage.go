@@ -15,7 +15,9 @@ type limitKey struct {
 	// processes counts the processes with this key that have not ended, leases the live leases
 	// under it, and lines its lines.
 	processes, leases, lines int
-	branches                 []*branch
+	// bytes is the sum of shareBytes over the processes.
+	bytes    int
+	branches []*branch
 	keyCapacity
 }
 

@@ -63,6 +63,8 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 			*f.Value, f.ProcessID, *f.FencingToken)
 	case registry.CodeTooLarge, registry.CodeOverloaded:
 		return textOfLimit(f)
+	case registry.CodeQuotaExceeded:
+		return textOfShare(f)
 	case registry.CodeInvalidArgument:
 		if f.Field == fieldChildren {
 			return fmt.Sprintf("process `%s` was not caused by the process that waits for it: use parking.process_id", f.ProcessID)
@@ -162,6 +164,15 @@ func textOfLimit(f *registry.Fields) string {
 		subject += fmt.Sprintf(" of session `%s`", f.SessionID)
 	}
 	return fmt.Sprintf("%s: %d would be over the limit of %d: %s", subject, *f.Value, *f.Limit, remedy)
+}
+
+func textOfShare(f *registry.Fields) string {
+	unit := "unfinished jobs"
+	if f.Field == fieldBytes {
+		unit = "bytes in unfinished jobs"
+	}
+	return fmt.Sprintf("the key %q would have %d %s, and its share is %d: try again when some have finished, or raise the share with `limit set --%s`",
+		f.Detail, *f.Value, unit, *f.Limit, f.Field)
 }
 
 // textOfBatch looks up the rejected operation in the batch, which c does not hold if it is a

@@ -213,6 +213,14 @@ func (c *consistency) keys() {
 		}
 		return true
 	})
+	s.reliances.byHolder.Scan(func(row reliance) bool {
+		holder, _ := s.processes.Get(row.HolderID)
+		cause, _ := s.processes.Get(row.CauseID)
+		c.want(holder != nil && cause != nil && !cause.succeeded(), "the reliance %v is obsolete", row)
+		again.reliances.put(row)
+		return true
+	})
+	c.want(slices.Equal(s.reliances.byCause.Items(), again.reliances.byCause.Items()), "the reliances by cause are not those by holder")
 	s.merges.rows.Scan(func(row *mergeRow) bool {
 		p, ok := s.processes.Get(row.ProcessID)
 		c.want(ok && p.firstLife() == row.FirstLife, "%q is merged into %q, which is gone", row.ID, row.ProcessID)
@@ -238,7 +246,11 @@ func (c *consistency) lines() {
 	})
 	l.windows.Scan(func(_ string, w window) bool { again.putWindow(w); return true })
 	l.prunedLeases.Scan(func(lease prunedLease) bool { rebuilt.keepLease(lease); return true })
-	c.state.processes.Reverse(func(_ string, p *process) bool { again.move(nil, p); return true })
+	c.state.processes.Reverse(func(_ string, p *process) bool {
+		again.move(nil, p)
+		again.moveShares(nil, p)
+		return true
+	})
 	got, want := l.dump(), again.dump()
 	c.want(got == want, "the lines are\n%s\nand should be\n%s", got, want)
 }
@@ -249,7 +261,7 @@ func (l *lines) dump() string {
 	strayBranches := len(l.branches)
 	l.keys.Scan(func(name string, key *limitKey) bool {
 		sum := key.summary()
-		fmt.Fprintln(&out, name, key.processes, key.leases, key.lines, sum.due, sum.oldestDueMs)
+		fmt.Fprintln(&out, name, key.processes, key.bytes, key.leases, key.lines, sum.due, sum.oldestDueMs)
 		if key.lines > 0 {
 			fmt.Fprintln(&out, key.keyCapacity)
 		}

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file runs the processes of a serial key one at a time, and rejects children that would
+// This file runs the processes of a serial key one at a time, and rejects or fails children that would
 // deadlock. See spec A35.
 
 // serialKey returns the serial key of a process, or "".
@@ -93,7 +93,8 @@ const fieldSerialKey = "serial.key"
 
 // checkDeadlock rejects an attached child that would wait for one of its ancestors. Otherwise it
 // returns the serial key of the nearest ancestor that has one, if the child has one too.
-func (s *state) checkDeadlock(r *registry.ProcessRegistration) (ancestorKey string, _ *registry.Error) {
+// failsCycle leaves a wait through other keys to endIfDeadlocked.
+func (s *state) checkDeadlock(r *registry.ProcessRegistration, failsCycle bool) (ancestorKey string, _ *registry.Error) {
 	if r.Serial == nil || r.Parent == nil || r.Parent.Detached {
 		return "", nil
 	}
@@ -117,10 +118,36 @@ func (s *state) checkDeadlock(r *registry.ProcessRegistration) (ancestorKey stri
 	switch {
 	case nearest == nil:
 		return "", nil
-	case s.keyed.leadsTo(r.Serial.Key, nearest.serialKey()):
+	case !failsCycle && s.keyed.leadsTo(r.Serial.Key, nearest.serialKey()):
 		return "", deadlock(nearest)
 	}
 	return nearest.serialKey(), nil
+}
+
+// endIfDeadlocked finishes a new generation that closes a cycle, in the revision that began it, unless
+// end is nil. It returns the process.
+func (s *state) endIfDeadlocked(p *process, end *Ending) *process {
+	if end == nil || !s.closesCycle(p) {
+		return p
+	}
+	s.Revision = p.life - 1
+	return s.endByStore(p, end).Process
+}
+
+// closesCycle reports whether the serial key of p waits for that of its nearest unfinished ancestor
+// with one. A finished ancestor blocks nothing: if it is continued, it joins the back of its queue.
+func (s *state) closesCycle(p *process) bool {
+	if p.serialKey() == "" {
+		return false
+	}
+	ancestor := p
+	for depth := 0; ancestor.attached() && depth < registry.MaxTreeDepth; depth++ {
+		ancestor = s.linkedParent(ancestor)
+		if ancestor != nil && !ancestor.ended() && ancestor.serialKey() != "" {
+			return s.keyed.leadsTo(p.serialKey(), ancestor.serialKey())
+		}
+	}
+	return false
 }
 
 // HasSerialQueue reports whether the last process in the queue of a serial key is unfinished.

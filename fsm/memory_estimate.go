@@ -23,6 +23,7 @@ const (
 	// keyEntryBytes applies to an entry in the index of keys.
 	keyEntryBytes    = 112
 	mergeBytes       = 144
+	relianceBytes    = 128
 	recentGrantBytes = 96
 	streamBytes      = 256
 	streamTokenBytes = 48
@@ -128,7 +129,7 @@ func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBy
 // restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.streams.bytes+s.values.bytes+s.archive.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.reliances.byHolder.Len()*relianceBytes+s.streams.bytes+s.values.bytes+s.archive.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
 }
 
 // Grows reports whether a command would add data that only deletion can reclaim: a generation, a

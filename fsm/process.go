@@ -12,6 +12,9 @@ import (
 type RegisterProcess struct {
 	Registration registry.ProcessRegistration `codec:"1"`
 	Hash         [32]byte                     `codec:"2"`
+	// IfDeadlock finishes a child at once whose serial key would close a cycle. Without it, such a
+	// child is rejected.
+	IfDeadlock *Ending `codec:"3,omitempty,format=4"`
 }
 
 func (*RegisterProcess) Kind() Kind { return KindRegisterProcess }
@@ -27,19 +30,46 @@ func (c *RegisterProcess) Record() registry.ProcessRecord {
 	return record
 }
 
-func (c *RegisterProcess) apply(s *state, _ Command) Result {
-	r := c.Registration
-	if p, hash := s.registered(&r); p != nil {
+func (c *RegisterProcess) apply(s *state, command Command) Result {
+	if result, found := c.applyToExisting(s); found {
+		if p := result.Process; p != nil && p.id != c.Registration.ID {
+			s.rely(p, &c.Registration, command)
+		}
+		return result
+	}
+	if refusal := s.checkShares(&c.Registration, command); refusal != nil {
+		return Result{Refusal: refusal}
+	}
+	return c.create(s)
+}
+
+// applyScheduled ignores shares, because the leader would propose a rejected run again and again.
+func (c *RegisterProcess) applyScheduled(s *state) Result {
+	if result, found := c.applyToExisting(s); found {
+		return result
+	}
+	return c.create(s)
+}
+
+// applyToExisting handles a registration that creates no process: a repeat, a conflict or a merge.
+func (c *RegisterProcess) applyToExisting(s *state) (_ Result, found bool) {
+	r := &c.Registration
+	if p, hash := s.registered(r); p != nil {
 		if hash == c.Hash {
-			return Result{Process: p}
+			return Result{Process: p}, true
 		}
-		return refuse(registry.CodeAlreadyExists, registry.Fields{ProcessID: r.ID, ExistingHash: hexOf(hash), NewHash: hexOf(c.Hash)})
+		return refuse(registry.CodeAlreadyExists, registry.Fields{ProcessID: r.ID, ExistingHash: hexOf(hash), NewHash: hexOf(c.Hash)}), true
 	}
-	if rules.Merges(&r) {
+	if rules.Merges(r) {
 		if holder := s.holderOf(mergeName(r.Identity.Kind, r.Unique, r.Debounce)); holder != nil {
-			return s.merge(holder, c)
+			return s.merge(holder, c), true
 		}
 	}
+	return Result{}, false
+}
+
+func (c *RegisterProcess) create(s *state) Result {
+	r := c.Registration
 	if refusal := s.checkWakeTarget(r.WakeTarget); refusal != nil {
 		return Result{Refusal: refusal}
 	}
@@ -48,7 +78,7 @@ func (c *RegisterProcess) apply(s *state, _ Command) Result {
 			return Result{Refusal: refusal}
 		}
 	}
-	ancestorKey, refusal := s.checkDeadlock(&r)
+	ancestorKey, refusal := s.checkDeadlock(&r, c.IfDeadlock != nil)
 	if refusal != nil {
 		return Result{Refusal: refusal}
 	}
@@ -68,7 +98,20 @@ func (c *RegisterProcess) apply(s *state, _ Command) Result {
 	}
 	p.revision = s.changed(p, registry.ChangeRegistered, 0)
 	s.put(nil, p)
-	return Result{Process: p}
+	return Result{Process: s.endIfDeadlocked(p, c.IfDeadlock)}
+}
+
+// runningCause returns the unfinished process that a registration names as its cause, or nil. Any
+// caller can name any process, so one that the caller may not use does not count.
+func (s *state) runningCause(r *registry.ProcessRegistration, command Command) *process {
+	if r.Provenance.CausedBy == nil {
+		return nil
+	}
+	cause, ok := s.processes.Get(r.Provenance.CausedBy.ProcessID)
+	if !ok || cause.ended() || !s.callerMayUse(command, cause.id) {
+		return nil
+	}
+	return cause
 }
 
 // checkWakeTarget refuses one process too many whose wakes go to a session.

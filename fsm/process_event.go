@@ -19,6 +19,9 @@ type event struct {
 	// the same for CompleteProcess, and ignores the timestamp in the evidence.
 	PayloadHash [32]byte `codec:"2"`
 	OutputHash  []byte   `codec:"3,omitempty"`
+	// logShareBytes is what the log up to this event counts against a share. A sum in the process would
+	// push that into a larger size class.
+	logShareBytes int
 }
 
 // AppendEvent is the command for spec 5.12. The leader has validated the event against its type,
@@ -268,6 +271,9 @@ func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake,
 		}
 		e.Semantics.Wake = &stored
 	}
+	if s.Format >= firstTailFormat && !old.ended() && e.passesTail() {
+		s.streams.passTail(old)
+	}
 	p, kind := *old, registry.ChangeAppended
 	p.append(e)
 	if s.undo.active && old.index != nil {
@@ -291,6 +297,7 @@ func (s *state) storeEvent(old *process, e *event, wake *rules.MaterialisedWake,
 
 // append adds an event to the log and the index.
 func (p *process) append(e *event) {
+	e.logShareBytes = p.logShareBytes() + eventShareBytes + len(e.Payload)
 	p.events = append(p.events, e)
 	p.bytes += e.memory()
 	p.largeEvents = p.largeEvents || e.Large != nil

@@ -86,6 +86,8 @@ type NextLife struct {
 	Serial *registry.SerialKey `codec:"7,omitempty,format=3"`
 	// IntactTrace becomes [registry.PastLife.IntactTrace].
 	IntactTrace uint64 `codec:"8,omitempty,format=4"`
+	// IfDeadlock finishes the generation at once if its serial key closes a cycle.
+	IfDeadlock *Ending `codec:"9,omitempty,format=4"`
 }
 
 // Keep marks the event with the given sequence number to be carried over.
@@ -253,7 +255,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	p.revision = s.changed(p, registry.ChangeRegistered, 0)
 	s.put(old, p)
 	s.streams.beginLife(next)
-	return p
+	return s.endIfDeadlocked(p, next.IfDeadlock)
 }
 
 // Life is the current generation of a process, as input to the leader's decisions. It remains valid

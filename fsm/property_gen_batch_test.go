@@ -17,28 +17,35 @@ import (
 // are left out, or hardly any batch were done.
 func (h *harness) batchCall(t *rapid.T, id string) *call {
 	var batch model.Batch
-	var operations []registry.Operation
 	trial := h.model.Clone()
 	for range rapid.IntRange(1, 6).Draw(t, "operations") {
 		if sometimes(t, "another process") {
 			id = pick(t, h.ids, "process of the operation")
 		}
 		op := h.drawCall(t, id).op
-		if operation := model.Operation(op); operation != nil {
+		if model.Operation(op) != nil {
 			if a := trial.Do(op); (a.Code != 0 || a.Busy) && !rarely(t, "refused") {
 				continue
 			}
-			batch.Ops, operations = append(batch.Ops, op), append(operations, operation)
+			batch.Ops = append(batch.Ops, op)
 		}
 	}
 	if sometimes(t, "refused last") {
 		op := model.AckWake{ProcessID: "nobody", Sequence: 1}
-		batch.Ops, operations = append(batch.Ops, op), append(operations, model.Operation(op))
+		batch.Ops = append(batch.Ops, op)
 	}
-	if len(operations) == 0 {
+	if len(batch.Ops) == 0 {
 		return h.grantCall(t, id)
 	}
-	return made(batch, func(ctx context.Context, r *decide.Registry) model.Answer {
+	return batchOf(batch.Ops...)
+}
+
+func batchOf(ops ...model.Op) *call {
+	var operations []registry.Operation
+	for _, op := range ops {
+		operations = append(operations, model.Operation(op))
+	}
+	return made(model.Batch{Ops: ops}, func(ctx context.Context, r *decide.Registry) model.Answer {
 		answers, err := r.Batch(ctx, operations)
 		return answerOf(err, func(a *model.Answer) {
 			for _, answer := range answers {
@@ -129,7 +136,7 @@ func (h *harness) mismatch(op model.Op, command fsm.Command) bool {
 		if otherLife(state, inner) {
 			return true
 		}
-		if a := state.Do(batch.Ops[i]); a.Code != 0 || a.Busy {
+		if a := state.Do(batch.Resolved(i)); a.Code != 0 || a.Busy {
 			return false
 		}
 	}

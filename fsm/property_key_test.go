@@ -3,6 +3,7 @@ package fsm_test
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 
@@ -110,6 +111,9 @@ func (h *harness) submitCall(t *rapid.T, id string) *call {
 	}
 	r := h.keyedJob(t, id)
 	drawKeys(t, &r)
+	if rapid.Bool().Draw(t, "cause") {
+		r.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: h.such(t, id, unfinished)}
+	}
 	return write(model.RegisterProcess{Registration: r})
 }
 
@@ -121,18 +125,36 @@ func (h *harness) serialChildCall(t *rapid.T, id string) *call {
 	}
 	r := h.keyedJob(t, id)
 	parent := h.such(t, id, func(p *model.Process) bool { return unfinished(p) && (p.SerialKey() != "" || p.AncestorKey != "") })
+	if rapid.Bool().Draw(t, "a parent whose key is awaited") {
+		parent = h.such(t, parent, func(p *model.Process) bool {
+			return unfinished(p) && p.SerialKey() != "" &&
+				slices.ContainsFunc(h.model.SerialQueue(p.SerialKey()), func(other *model.Process) bool { return other.AncestorKey != "" })
+		})
+	}
 	if !rarely(t, "no key") {
 		r.Serial = pick(t, serialKeys, "serial key")
 	}
 	if p := h.model.Processes[parent]; p != nil && p.SerialKey() != "" {
 		for _, other := range h.model.SerialQueue(p.SerialKey()) {
-			if other.AncestorKey != "" && rapid.Bool().Draw(t, "close a cycle") {
+			if other.AncestorKey != "" && !rarely(t, "no cycle") {
 				r.Serial = &registry.SerialKey{Key: other.AncestorKey}
 			}
 		}
 	}
 	r.Provenance.CausedBy, r.Parent = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: parent}, pick(t, parentLinks, "link")
+	if rapid.Bool().Draw(t, "with a spawn entry") {
+		return spawnBatch(r)
+	}
 	return write(model.RegisterProcess{Registration: r})
+}
+
+// spawnBatch registers a child after its spawn entry. The model cannot continue a job with a journal,
+// so the entry goes to a job that no other call is drawn for.
+func spawnBatch(child registry.ProcessRegistration) *call {
+	spawner := job("spawner")
+	spawner.Disposition = registry.ExternallyOwned
+	entry := stepEntry(spawner.ID, "work.start:"+child.ID, fmt.Sprintf(`{"kind":"spawn","child":%q}`, child.ID))
+	return batchOf(model.RegisterProcess{Registration: spawner}, entry, model.RegisterProcess{Registration: child})
 }
 
 // serialHolderCall takes the first process of a serial queue one step closer to leaving it, mostly
@@ -189,6 +211,7 @@ func (h *harness) ownerBoundCall(t *rapid.T, id string) *call {
 // checkKeys compares the reads in which keys show.
 func (h *harness) checkKeys(t *rapid.T) {
 	h.checkWorkCounts(t)
+	h.checkRetention(t)
 	for _, filter := range []registry.ProcessListFilter{{Status: registry.StatusAny}, {Stuck: true}} {
 		listed(h, t, model.ListProcesses{Filter: filter}, 100, records, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
 			return h.registry.ListProcesses(ctx, filter, page)
@@ -228,6 +251,10 @@ func (r *reach) countKeys(before, after *model.State) {
 			r.seenIf("a new generation behind a younger process", last.Life > before.Revision && last.FirstLife < queue[0].FirstLife)
 		}
 	}
+	for _, p := range after.Processes {
+		r.seenIf("a child that fails in a cycle", p.Output != nil && p.Output.Code == registry.FailureSerialDeadlock)
+		r.seenIf("a finished holder that is relied on", !unfinished(p) && after.IsReliedOn(p))
+	}
 	for id, old := range before.Processes {
 		if p := after.Processes[id]; p != nil && unfinished(old) && p.State == registry.StateAbandoned {
 			evidence := p.Output.Evidence
@@ -245,6 +272,7 @@ func TestKeysAgreeWithTheModel(t *testing.T) {
 			"merge under a unique key", "merge under a debounce key", "merge that extends a delay", "repeat of a merged ID",
 			"repeat after the holder has finished", "merged ID with another hash", "deadlock with an ancestor", "deadlock through another key",
 			"key that passes on from a pruned lease", "new generation behind a younger process", "lost process that is abandoned", "bulk continue",
+			"child that fails in a cycle", "finished holder that is relied on",
 		},
 		"ClaimProcessLease": {"Busy"}, "ReclaimProcessLease": {"Busy"}, "ContinueProcess": {"AlreadyExists"}, "Undone": {"RegisterProcess"},
 	}, func(t *rapid.T) {

@@ -51,6 +51,10 @@ func (h *harness) limitCall(t *rapid.T, id string) *call {
 		return change(model.PauseLimit{Target: target}, func(ctx context.Context, r *decide.Registry) error { return r.ResumeLimit(ctx, target) })
 	case limit == nil:
 		return change(model.SetLimit{Target: target}, func(ctx context.Context, r *decide.Registry) error { return r.RemoveLimit(ctx, target) })
+	case h.position().Format >= 4 && sometimes(t, "share"):
+		limit = new(*limit)
+		limit.Unfinished = pick(t, []*uint64{new(uint64(4)), nil, new(uint64(1)), new(uint64(0))}, "unfinished")
+		limit.Bytes = pick(t, []*uint64{nil, new(uint64(1600)), new(uint64(0))}, "bytes")
 	}
 	return change(model.SetLimit{Target: target, Limit: limit, By: by}, func(ctx context.Context, r *decide.Registry) error { return r.SetLimit(ctx, target, *limit) })
 }
@@ -75,7 +79,7 @@ func (h *harness) checkWorkCounts(t *rapid.T) {
 // restored from a snapshot, and has to grant the same jobs.
 func TestLimitsAgreeWithTheModel(t *testing.T) {
 	seen := newReach()
-	seen.check(t, map[string][]string{"a": {"turn"}}, func(t *rapid.T) {
+	seen.check(t, map[string][]string{"a": {"turn"}, "RegisterProcess": {"QuotaExceeded"}}, func(t *rapid.T) {
 		h := newHarness(t, seen)
 		h.raiseFormat(t, fsm.NewestFormat)
 		do := func(t *rapid.T, c *call) { h.runBatch(t, []*call{c}) }
@@ -86,6 +90,9 @@ func TestLimitsAgreeWithTheModel(t *testing.T) {
 				Identity: registry.ProcessIdentity{Kind: pick(t, []string{"mail", "external"}, "kind")}, Policy: pick(t, policies[:3], "policy"),
 			}
 			h.maybeKeys(t, &r)
+			if len(ids) > 0 && sometimes(t, "cause") {
+				r.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: pick(t, ids, "job")}
+			}
 			for range rapid.IntRange(1, 3).Draw(t, "jobs") {
 				r.ID = fmt.Sprint("job-", len(ids))
 				ids = append(ids, r.ID)

@@ -22,6 +22,7 @@ func (h *harness) raiseFormat(t *rapid.T, format uint32) {
 	h.model.Remembers, h.model.ShowsSteps, h.model.KeepsDelays, h.model.HasTrees = true, third, third, third
 	h.model.Reserves = third
 	h.model.ProtectsCleanup = h.position().Format >= 4
+	h.model.KeepsRelied = h.position().Format >= 4
 	h.model.HasVersions = h.position().Format >= 4
 }
 

@@ -19,6 +19,7 @@ var (
 	jobIDs        = []string{"j", "k"}
 	streamNames   = []string{"out", "log"}
 	streamSources = []string{"a", "b"}
+	textSources   = []string{"a", "/1", "b", "/2"}
 )
 
 // job returns the registration of a job that has a journal.
@@ -68,6 +69,7 @@ func (h *harness) streamEntryCall(t *rapid.T, id string) *call {
 		stepEntry(id, fmt.Sprintf("work.retry:%d:%s", n, path), fmt.Sprintf(`{"kind":"retry","attempts":%d,"error":{"code":"down"}}`, n)),
 		stepEntry(id, "work.outcome:"+path, `{"kind":"failure","error":{"code":"down"}}`),
 		stepEntry(id, "work.start:"+path, `{"kind":"timer"}`),
+		stepEntry(id, "work.note:"+path, `{"kind":"trace"}`),
 	}, "entry"))
 }
 
@@ -86,7 +88,7 @@ func (h *harness) writeStreamsCall(t *rapid.T, id string) *call {
 		}
 		for i := range rapid.IntRange(1, 3).Draw(t, "texts") {
 			w.Texts = append(w.Texts, registry.StreamText{
-				Stream: pick(t, streamNames, "stream"), Source: pick(t, streamSources, "source"), First: sometimes(t, "first"), Text: fmt.Sprintf("é%d.%d ", h.index, i),
+				Stream: pick(t, streamNames, "stream"), Source: pick(t, textSources, "source"), First: sometimes(t, "first"), Text: fmt.Sprintf("é%d.%d ", h.index, i),
 			})
 		}
 		op.Writes = append(op.Writes, w)
@@ -168,6 +170,7 @@ func (h *harness) read(t *rapid.T, reader *streamReader) {
 		chunks = append(chunks, registry.StreamChunk{Source: piece.Source, Text: piece.Text, Reset: piece.Reset})
 		h.reach.seenIf("a reset", piece.Reset && piece.Text != "")
 		h.reach.seenIf("a reset without text", piece.Text == "")
+		h.reach.seenIf("a reset of a tail", piece.Text == "" && piece.Source[0] == '/')
 	}
 	if want.Gap {
 		chunks = append(chunks, make([]registry.StreamChunk, max(0, 1-len(chunks)))...)
@@ -186,7 +189,7 @@ func (h *harness) read(t *rapid.T, reader *streamReader) {
 func TestStreams_AgreeWithModel(t *testing.T) {
 	seen := newReach()
 	wanted := map[string][]string{
-		"a": {"reset", "reset without text", "gap", "read of the previous generation"}, "ReadStream": {"NotFound", "LifeEnded", "Unauthenticated"},
+		"a": {"reset", "reset without text", "reset of a tail", "gap", "read of the previous generation"}, "ReadStream": {"NotFound", "LifeEnded", "Unauthenticated"},
 	}
 	seen.check(t, wanted, func(t *rapid.T) {
 		h := newHarness(t, seen)

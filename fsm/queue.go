@@ -252,7 +252,7 @@ func (s *state) mayPrefetch(p *process) bool {
 	}
 	return s.lines.limits.Len() == 0 || !slices.ContainsFunc(keysOf(p.common.Identity.Kind, p.limitKeys()), func(key string) bool {
 		row, _ := s.lines.inForce(key)
-		return row.Limit != nil
+		return row.limitsDispatch()
 	})
 }
 
@@ -268,7 +268,7 @@ func (v View) WouldBeReady(r *registry.ProcessRegistration) bool {
 	}
 	return s.lines.limits.Len() == 0 || !slices.ContainsFunc(keysOf(r.Identity.Kind, r.LimitKeys), func(name string) bool {
 		row, _ := s.lines.inForce(name)
-		return row.Limit != nil || row.Paused != nil
+		return row.limitsDispatch() || row.Paused != nil
 	})
 }
 

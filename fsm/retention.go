@@ -54,7 +54,7 @@ func (s *state) findRetention(kind string) (int, bool) {
 // outlived reports whether a finished process may be deleted at nowMs: its retention period has
 // elapsed and no other process needs it, apart from those that are going to be deleted first.
 func (s *state) outlived(p *process, nowMs uint64, going map[string]bool) bool {
-	return s.periodElapsed(p, nowMs) && !s.needed(p, going)
+	return s.periodElapsed(p, nowMs) && !s.needed(p, going) && !s.reliedOn(p, nowMs)
 }
 
 // periodElapsed reports whether the rule of a finished process no longer retains it, by its age or
@@ -90,12 +90,20 @@ func (s *state) needed(p *process, going map[string]bool) bool {
 	if s.queue.wokenBy[p.id] > 0 || s.trees.descendants[p.firstLife()].Running > 0 {
 		return true
 	}
-	if p.provenance.CausedBy == nil || going[p.causeID()] {
-		return false
+	return !going[p.causeID()] && s.retainingCause(p) != nil
+}
+
+// retainingCause returns the cause of p if that retains it, or nil. p may be nil.
+func (s *state) retainingCause(p *process) *process {
+	if p == nil || p.provenance.CausedBy == nil {
+		return nil
 	}
-	cause, ok := s.processes.Get(p.provenance.CausedBy.ProcessID)
+	cause, ok := s.processes.Get(p.causeID())
 	// If two processes name each other as their cause, the older one can be deleted.
-	return ok && (!cause.ended() || !cause.succeeded() && cause.firstLife() < p.firstLife())
+	if ok && (!cause.ended() || !cause.succeeded() && cause.firstLife() < p.firstLife()) {
+		return cause
+	}
+	return nil
 }
 
 // Retention returns the rules, by kind ascending. They must not be changed.
@@ -215,7 +223,7 @@ func (c *retentionScan) look(id string) {
 		c.hold(p)
 		return
 	}
-	if c.guardsAChild(p) {
+	if s.reliedOn(p, c.NowMs) || c.guardsAChild(p) {
 		return
 	}
 	c.going[id], c.found = true, append(c.found, Prunable{ProcessID: id, Revision: p.revision})

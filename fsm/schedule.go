@@ -130,7 +130,7 @@ func (c *ChangeSchedule) apply(s *state, _ Command) (result Result) {
 	begin := s.beginBatch()
 	for i := range c.Jobs {
 		if p, ok := s.processes.Get(c.Jobs[i].Registration.ID); !ok {
-			result = c.Jobs[i].apply(s, Command{})
+			result = c.Jobs[i].applyScheduled(s)
 		} else if p.common.Identity.Kind == row.Key.Kind {
 			result = Result{Process: p}
 		} else {

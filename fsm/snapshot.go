@@ -29,7 +29,7 @@ import (
 //	      review, then each bulk with its items, then the merged IDs by process, then
 //	      the grant histories by key and the reservations, then the streams by process
 //	      and name, then the large values by ID, then the archive and its backlog by
-//	      position, last the end frame
+//	      position, then the reliances by holder, last the end frame
 //
 //	frame
 //	1     frame type, zero is invalid
@@ -69,6 +69,7 @@ const (
 	frameFinish      byte = 26
 	// frameFinishEvent is like frameEvent, for a generation that only the backlog has.
 	frameFinishEvent byte = 27
+	frameReliance    byte = 28
 	frameEnd         byte = 255
 )
 
@@ -289,4 +290,5 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 		}
 		return f.err == nil
 	})
+	s.reliances.Scan(func(row reliance) bool { return f.write(frameReliance, &row) })
 }

@@ -76,6 +76,8 @@ var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 	frameArchive:     (*stateLoader).loadArchive,
 	frameFinish:      (*stateLoader).loadFinish,
 	frameFinishEvent: (*stateLoader).loadFinishEvent,
+
+	frameReliance: (*stateLoader).loadReliance,
 }
 
 func (l *stateLoader) load(frame byte, payload []byte) error {
@@ -462,6 +464,21 @@ func (l *stateLoader) loadMerge(payload []byte) error {
 	}
 	row.ProcessID = p.id
 	table.put(row)
+	return nil
+}
+
+func (l *stateLoader) loadReliance(payload []byte) error {
+	var row reliance
+	if err := decodeMsgpack(payload, &row); err != nil {
+		return err
+	}
+	table := &l.state.reliances
+	holder, _ := l.state.processes.Get(row.HolderID)
+	cause, _ := l.state.processes.Get(row.CauseID)
+	if last, ok := table.byHolder.Max(); holder == nil || cause == nil || ok && !table.byHolder.Less(last, row) {
+		return fmt.Errorf("the reliance of %q on %q comes twice, out of order or without its processes", row.CauseID, row.HolderID)
+	}
+	table.put(reliance{HolderID: holder.id, CauseID: cause.id})
 	return nil
 }
 

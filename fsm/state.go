@@ -51,6 +51,7 @@ type state struct {
 	schedules schedules
 	bulks     bulks
 	merges    merges
+	reliances reliances
 	streams   streams
 	values    values
 	archive   archive
@@ -107,6 +108,7 @@ func newState() *state {
 		trees:       newTrees(),
 		keyed:       newKeyIndex(),
 		merges:      newMerges(undo),
+		reliances:   newReliances(undo),
 		streams:     newStreams(undo),
 		values:      newValues(undo),
 		archive:     newArchive(0),
@@ -145,6 +147,7 @@ type frozen struct {
 	schedules orderedMap[string, *Schedule]
 	bulks     []*bulk
 	merges    tree[*mergeRow]
+	reliances tree[reliance]
 	streams   tree[*stream]
 	values    orderedMap[string, *Value]
 	archive   archiveRow
@@ -157,7 +160,7 @@ func (s *state) freeze() *frozen {
 	return &frozen{
 		Position: s.Position, processes: copyMap(s.processes), members: copyMap(s.members),
 		takeovers: s.takeovers, grants: copyTree(s.grants.byScope), sessions: copyMap(s.sessions.rows), tokens: copyMap(s.tokens.rows), retention: s.retention, schedules: copyMap(s.schedules.rows),
-		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(), merges: copyTree(s.merges.rows),
+		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(), merges: copyTree(s.merges.rows), reliances: copyTree(s.reliances.byHolder),
 		streams: copyTree(s.streams.rows), values: copyMap(s.values.rows), archive: s.archive.archiveRow, backlog: copyMap(s.archive.backlog),
 	}
 }
@@ -179,6 +182,9 @@ func (s *state) put(old, p *process) {
 		if s.archive.ID != "" {
 			s.appendFinish(newFinish(p))
 		}
+		if p.succeeded() {
+			s.reliances.forgetCause(p.id)
+		}
 		s.wakeAwaiting(p.id)
 		s.wakeParent(p)
 	}
@@ -187,8 +193,8 @@ func (s *state) put(old, p *process) {
 	}
 }
 
-// remove removes a process with its events and streams. It returns how many grants, merged IDs and
-// large values it had, which go too.
+// remove removes a process with its events and streams. It returns how many grants, merged IDs,
+// reliances and large values it had, which go too.
 func (s *state) remove(p *process) (rows int) {
 	s.processes.Delete(p.id)
 	s.reindex(p, nil)
@@ -199,7 +205,9 @@ func (s *state) remove(p *process) (rows int) {
 	}
 	if p.keyed != nil {
 		rows = s.merges.forget(p.firstLife(), never)
+		rows += s.reliances.forgetHolder(p.id)
 	}
+	rows += s.reliances.forgetCause(p.id)
 	s.streams.remove(p.id)
 	rows += s.values.releaseAll(p.id, s.ClockMs)
 	revoked := s.grants.process(p.id, s.grants.byProcess.Len())
@@ -257,6 +265,7 @@ func (s *state) reindex(old, p *process) {
 	}
 	s.queue.move(old, p)
 	s.lines.move(old, p)
+	s.lines.moveShares(old, p)
 	s.moveInTrees(old, p)
 	s.keyed.move(old, p)
 	s.streams.move(old, p)

@@ -28,6 +28,9 @@ type stream struct {
 	Base       uint64        `codec:"8,omitempty"`
 	EarlierEnd uint64        `codec:"9,omitempty"`
 	Tokens     []streamToken `codec:"10,omitempty"`
+	// Tail is 1 plus the offset at which the stream ended when the job last recorded a call. It is 0 if
+	// that is not known.
+	Tail uint64 `codec:"11,omitempty,format=4"`
 	// marksSize is the share of Marks in the stream's cap.
 	marksSize int
 }
@@ -189,6 +192,9 @@ func (s *state) writeStreams(w *registry.StreamWrite, discard bool) (refusal *re
 		if row.end() == 0 && len(s.streams.names(p.id)) == registry.MaxStreamsPerProcess {
 			refusal = overLimit(registry.CodeTooLarge, registry.MaxStreamsPerProcess, registry.MaxStreamsPerProcess+1, registry.Fields{ProcessID: p.id, Field: "streams"})
 			continue
+		}
+		if row.end() == 0 && s.Format >= firstTailFormat {
+			row.Tail = 1
 		}
 		row.Fencing, row.Sequence = p.fencing, w.Sequence
 		for _, text := range w.Texts[i:] {

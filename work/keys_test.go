@@ -333,3 +333,49 @@ func TestSerialKey_ContinuedParentKeepsTheOrderOfItsChildren(t *testing.T) {
 	})
 	ran.must(t, "continued 0 1 2")
 }
+
+// Two transfers go in opposite directions, with a serial key for each account.
+func TestSerial_CycleFailsOnlyTheChild(t *testing.T) {
+	var ran effects
+	worktest.Run(t, func(w *work.Worker) {
+		ran.echo(0)(w)
+		work.Handle(w, "transfer", func(ctx context.Context, run *work.Run, to string) (string, error) {
+			if _, err := work.OnSignal[any](ctx, run, "spawn").Await(ctx); err != nil {
+				return "", err
+			}
+			credit := work.Spawn[string](ctx, run, "credit", "echo", "credit-"+to, work.Serial(to))
+			if _, err := work.OnSignal[any](ctx, run, "read").Await(ctx); err != nil {
+				return "", err
+			}
+			result, err := credit.Await(ctx)
+			if failed, ok := errors.AsType[*work.StepError](err); ok {
+				return work.Spawn[string](ctx, run, "undo", "echo", failed.Code).Await(ctx)
+			}
+			return result, err
+		})
+	}, func(t *testing.T, r work.Registry) {
+		signalBoth := func(name string) {
+			for _, id := range []string{"ab", "ba"} {
+				check(t, work.Signal(t.Context(), r, id, name, nil))
+				time.Sleep(time.Second)
+			}
+		}
+		for _, id := range []string{"ab", "ba"} {
+			_, err := work.Submit(t.Context(), r, "transfer", id[1:], work.ID(id), work.Serial(id[:1]))
+			check(t, err)
+		}
+		signalBoth("spawn")
+		failed, err := r.ListProcesses(t.Context(), registry.ProcessListFilter{Status: registry.StatusFailed, CausedBy: "ba"}, registry.PageRequest{})
+		if err != nil || len(failed.Items) != 1 {
+			t.Fatalf("the later transfer has %d failed children: %v", len(failed.Items), err)
+		}
+		continued, err := r.(registry.Lives).ContinueProcess(t.Context(), failed.Items[0].ID, registry.Continuation{})
+		if err != nil || continued.Status.State != registry.StateFailed {
+			t.Fatalf("a child that was continued into the cycle is %v: %v", continued.Status.State, err)
+		}
+		signalBoth("read")
+		mustResult(t, r, "ba", registry.FailureSerialDeadlock)
+		mustResult(t, r, "ab", "credit-b")
+		ran.must(t, "serial_deadlock credit-b")
+	})
+}

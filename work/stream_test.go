@@ -334,3 +334,46 @@ func TestStream_WorkerBatchesAllJobs(t *testing.T) {
 		}
 	})
 }
+
+func TestStream_TextAfterTheLastCall(t *testing.T) {
+	again := errors.New("try again")
+	for _, c := range []struct {
+		name string
+		// first ends the first attempt, and last the second, which runs another step if step is set.
+		first, last error
+		step        bool
+		want        string
+	}{
+		{"is withdrawn by the next step", again, work.Fail("down", nil), true, "begin a1 b1 "},
+		{"is withdrawn by success", again, nil, false, "begin a1 "},
+		{"is withdrawn after a continue", work.Fail("first", nil), nil, false, "begin a1 "},
+		{"stays if the job fails", again, work.Fail("down", nil), false, "begin a1 once "},
+		{"stays if the attempt has not failed", work.Snooze(time.Second), nil, true, "begin a1 once b1 "},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			play(t, func(ctx context.Context, s script) (any, error) {
+				s.say(ctx, "begin ")
+				if err := s.speak(ctx, "a", 0); err != nil {
+					return nil, err
+				}
+				if s.note("attempt") == 1 {
+					s.say(ctx, "once ")
+					return nil, c.first
+				}
+				if c.step {
+					if err := s.speak(ctx, "b", 0); err != nil {
+						return nil, err
+					}
+				}
+				return nil, c.last
+			}, func(s *scenario) {
+				if _, err := s.await(); err != nil && c.last == nil {
+					check(s.T, s.resume(registry.Continuation{}))
+				}
+				if got, _ := follow(s.T, s.r, "job"); got != c.want {
+					s.Errorf("the transcript is %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
+}

@@ -56,7 +56,7 @@ const (
 	keyStart    = "work.start:"
 	keyRetry    = "work.retry:"
 	keyQuestion = "work.question:"
-	keyNote     = "work.note:"
+	keyNote     = rules.NoteKey
 	// ProgressKey belongs to a progress report, which is no entry.
 	ProgressKey = rules.EventProgress + ":"
 )

@@ -17,6 +17,8 @@ const (
 	AskedStep    = "work.asked "
 	// AnswerKey plus the number is the replay key of the signal that closes a question.
 	AnswerKey = "work.answer:"
+	// NoteKey begins the replay key of an entry that records no call, such as a warning.
+	NoteKey = "work.note:"
 )
 
 // AwaitedChild returns the child's ID if replayKey belongs to the first step that awaited a child.

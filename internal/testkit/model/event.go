@@ -101,6 +101,9 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 
 // store appends an event and applies its effects.
 func (s *State) store(p *Process, e Event) {
+	if s.KeepsRelied {
+		p.withdrawTails(e.ProcessEvent)
+	}
 	p.Events = append(p.Events, e)
 	if parked := p.Runs.Parked; parked != nil && signalledBy(*parked, e.ProcessEvent) {
 		p.wake()

@@ -67,7 +67,38 @@ func (s *State) merge(holder *Process, r registry.ProcessRegistration, hash stri
 		s.changed(holder)
 	}
 	holder.Merged = append(slices.Clip(holder.Merged), MergedID{r.ID, hash})
+	s.rely(holder, r)
 	return holder.recordAnswer()
+}
+
+// rely notes that a registration has returned holder.
+func (s *State) rely(holder *Process, r registry.ProcessRegistration) {
+	if !s.KeepsRelied || holder.Registration.ID == r.ID || r.Provenance.CausedBy == nil {
+		return
+	}
+	if cause := s.Processes[r.Provenance.CausedBy.ProcessID]; cause != nil && cause != holder && cause.State == registry.StateRunning {
+		holder.Reliers = append(slices.Clip(holder.Reliers), cause.FirstLife)
+	}
+}
+
+// IsReliedOn reports whether a process is retained for one whose submission it has absorbed.
+func (s *State) IsReliedOn(holder *Process) bool {
+	for _, p := range s.Processes {
+		if slices.Contains(holder.Reliers, p.FirstLife) && p.State != registry.StateCompleted && s.mayStillRun(p) {
+			return true
+		}
+	}
+	return false
+}
+
+func (s *State) mayStillRun(p *Process) bool {
+	if p == nil || p.State == registry.StateRunning {
+		return p != nil
+	}
+	for p != nil && p.IsAttached() {
+		p = s.Parent(p)
+	}
+	return p != nil && (p.State == registry.StateRunning || s.descendants(p).Running > 0 || !s.periodElapsed(p) || s.mayStillRun(s.retainingCause(p)))
 }
 
 // debounce extends the delay of a process that has a debounce key.

@@ -2,6 +2,8 @@ package model
 
 import (
 	"cmp"
+	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -73,7 +75,15 @@ func (s *State) deadlocksWith(p *Process) *Process {
 			return above
 		}
 	}
-	awaited := []string{p.SerialKey()}
+	if s.waitsFor(p.SerialKey(), ancestors[0].SerialKey()) {
+		return ancestors[0]
+	}
+	return nil
+}
+
+// waitsFor reports whether one serial key waits for another, directly or through other keys.
+func (s *State) waitsFor(from, to string) bool {
+	awaited := []string{from}
 	for i := 0; i < len(awaited); i++ {
 		for _, other := range s.Processes {
 			key := other.SerialKey()
@@ -82,8 +92,28 @@ func (s *State) deadlocksWith(p *Process) *Process {
 			}
 		}
 	}
-	if slices.Contains(awaited, ancestors[0].SerialKey()) {
-		return ancestors[0]
+	return slices.Contains(awaited, to)
+}
+
+// failInCycle fails a new generation whose key waits for that of its nearest unfinished serial ancestor.
+func (s *State) failInCycle(p *Process) {
+	ancestors := slices.DeleteFunc(s.SerialAncestors(p), func(above *Process) bool { return above.State != registry.StateRunning })
+	if p.Registration.Serial == nil || len(ancestors) == 0 || !s.waitsFor(p.SerialKey(), ancestors[0].SerialKey()) {
+		return
 	}
-	return nil
+	s.Revision--
+	s.endByStore(p, registry.ProcessAwaitOutput{
+		Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: "serial_deadlock",
+		Message: fmt.Sprintf("not run, because a job with its serial key %q waits for the key of one of its ancestors: take the keys in the same order in all jobs", p.SerialKey()),
+	})
+}
+
+// spawnedBy returns the child whose spawn an operation records, or "".
+func spawnedBy(op Op) string {
+	var entry struct{ Kind, Child string }
+	call, ok := op.(AppendEvent)
+	if !ok || call.Request.EventType != "work.step" || json.Unmarshal(call.Request.Payload, &entry) != nil || entry.Kind != "spawn" {
+		return ""
+	}
+	return entry.Child
 }

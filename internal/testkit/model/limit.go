@@ -68,7 +68,7 @@ type (
 func (op SetLimit) step(s *State) Answer {
 	r := registry.LimitRecord{Paused: s.Limits.Set[op.Target].Paused}
 	if op.Limit != nil {
-		r.Limit, r.SetBy, r.SetAtMs = op.Limit, op.By, s.ClockMs
+		r.Limit, r.SetBy, r.SetAtMs = inheritCaps(op.Limit, s.Limits.Set[op.Target].Limit), op.By, s.ClockMs
 	}
 	return s.putLimit(op.Target, r)
 }
@@ -103,6 +103,7 @@ func (s *State) inForce(key string) (r registry.LimitRecord, takesTurns bool) {
 		if r.Limit == nil {
 			r.Limit, r.SetBy, r.SetAtMs = prefix.Limit, prefix.SetBy, prefix.SetAtMs
 		}
+		r.Limit = inheritCaps(r.Limit, prefix.Limit)
 		r.Paused, takesTurns = cmp.Or(r.Paused, prefix.Paused), takesTurns || prefix.Limit != nil
 	}
 	r.Key = key
@@ -285,6 +286,7 @@ func (op ListLimitKeys) step(s *State) (a Answer) {
 
 func (s *State) counted(r registry.LimitRecord) registry.LimitRecord {
 	r.Running, r.Starts = s.running(r.Key), uint64(len(s.starts(r.Key)))
+	r.Unfinished, r.Bytes = s.shareUsed(r.Key)
 	if reservation := s.reservedFor(r.Key); reservation != nil {
 		r.ReservedFor = reservation.ProcessID
 	}

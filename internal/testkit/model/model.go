@@ -58,6 +58,9 @@ type State struct {
 	// HasVersions enables the behavior of format 4 and later: a continue keeps the handler version, and
 	// lost leases are counted. See spec 9.13 and A25.
 	HasVersions bool
+	// KeepsRelied enables the behavior of format 4 and later: a merge retains its holder, a cycle of
+	// serial keys fails a child, and streams have tails. See spec A35 and 10.1.
+	KeepsRelied bool
 }
 
 // Grant is a scope and a process. See spec A18.
@@ -117,6 +120,8 @@ type Process struct {
 	Leased      bool
 	Merged      []MergedID
 	AncestorKey string
+	// Reliers has the first generations of the processes that rely on this one. See spec A35.
+	Reliers []uint64
 	// Streams has the output streams by name. Clones of the state share it.
 	Streams map[string]Stream
 }

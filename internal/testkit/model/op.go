@@ -52,7 +52,7 @@ func (s *State) do(op Op) Answer {
 	case interface{ step(s *State) Answer }:
 		return op.step(s)
 	case RegisterProcess:
-		return s.registerProcess(op)
+		return register{Registration: op.Registration}.step(s)
 	case SetExternalRef:
 		return s.setExternalRef(op)
 	case CompleteProcess:
@@ -128,8 +128,8 @@ type Batch struct{ Ops []Op }
 func (op Batch) step(s *State) Answer {
 	next := s.Clone()
 	var a Answer
-	for i, one := range op.Ops {
-		answer := next.do(one)
+	for i := range op.Ops {
+		answer := next.do(op.Resolved(i))
 		if answer.Code != 0 || answer.Busy {
 			return refuseBatch(uint64(i), answer)
 		}
@@ -138,6 +138,14 @@ func (op Batch) step(s *State) Answer {
 	}
 	*s = *next
 	return a
+}
+
+// Resolved returns an operation with what its place in the batch adds to it. See spec A35.
+func (op Batch) Resolved(i int) Op {
+	if child, ok := op.Ops[i].(RegisterProcess); ok && i > 0 {
+		return register{Registration: child.Registration, Spawned: spawnedBy(op.Ops[i-1]) == child.Registration.ID}
+	}
+	return op.Ops[i]
 }
 
 func refuseBatch(operation uint64, answer Answer) Answer {

@@ -10,8 +10,14 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// registerProcess models spec 5.2 with A35.
-func (s *State) registerProcess(op RegisterProcess) Answer {
+// register models spec 5.2 with A31 and A35.
+type register struct {
+	Registration registry.ProcessRegistration
+	// Scheduled is true for the job of a schedule, and Spawned if a batch has just recorded its spawn.
+	Scheduled, Spawned bool
+}
+
+func (op register) step(s *State) Answer {
 	r := op.Registration
 	r.EventTypes = completeTypes(r.EventTypes)
 	sum, err := r.Hash()
@@ -21,6 +27,7 @@ func (s *State) registerProcess(op RegisterProcess) Answer {
 	hash := hex.EncodeToString(sum[:])
 	repeat := func(p *Process, existing string) Answer {
 		if existing == hash {
+			s.rely(p, r)
 			return p.recordAnswer()
 		}
 		a := refuse(registry.CodeAlreadyExists, r.ID)
@@ -38,13 +45,17 @@ func (s *State) registerProcess(op RegisterProcess) Answer {
 	if holder := s.Holder(r); holder != nil {
 		return s.merge(holder, r, hash)
 	}
+	if !op.Scheduled && s.exceedsShare(&Process{Registration: r}) {
+		return refuse(registry.CodeQuotaExceeded, r.ID)
+	}
 	if r.Parent != nil {
 		if a := s.link(&r); a.Code != 0 {
 			return a
 		}
 	}
 	p := &Process{Registration: r, Hash: hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs, Acked: map[uint64]bool{}}
-	if ancestor := s.deadlocksWith(p); ancestor != nil {
+	mayFail := s.KeepsRelied && op.Spawned && p.IsAttached() && !r.Parent.Compensating
+	if ancestor := s.deadlocksWith(p); ancestor != nil && (!mayFail || ancestor.SerialKey() == p.SerialKey()) {
 		return refuse(registry.CodeInvalidArgument, ancestor.Registration.ID)
 	}
 	var ok bool
@@ -60,6 +71,9 @@ func (s *State) registerProcess(op RegisterProcess) Answer {
 	s.changed(p)
 	p.Life, p.FirstLife = p.Revision, p.Revision
 	s.Processes[r.ID] = p
+	if mayFail {
+		s.failInCycle(p)
+	}
 	return p.recordAnswer()
 }
 

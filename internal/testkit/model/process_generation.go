@@ -29,7 +29,7 @@ func (op ContinueProcess) step(s *State) Answer {
 		p := &Process{
 			Registration: old.Registration, Hash: old.Hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs,
 			Acked: map[uint64]bool{}, Lease: Lease{Fencing: old.Lease.Fencing}, FirstLife: old.FirstLife, Earlier: old.clone(),
-			Merged: old.Merged, AncestorKey: old.AncestorKey,
+			Merged: old.Merged, AncestorKey: old.AncestorKey, Reliers: old.Reliers,
 		}
 		p.Earlier.Earlier = nil
 		p.inheritStreams(old, op.How.Restart)
@@ -57,6 +57,9 @@ func (op ContinueProcess) step(s *State) Answer {
 		}
 		p.Life, p.PastLives = p.Revision, lives[max(0, len(lives)-8):]
 		s.Processes[op.ProcessID] = p
+		if s.KeepsRelied {
+			s.failInCycle(p)
+		}
 		return p.recordAnswer()
 	})
 }

@@ -51,6 +51,10 @@ func (op RemoveRetention) step(s *State) Answer {
 
 // Outlived reports whether the retention rules allow a process to be deleted.
 func (s *State) Outlived(p *Process) bool {
+	return p.State != registry.StateRunning && !p.IsAttached() && s.periodElapsed(p) && !s.Needed(p)
+}
+
+func (s *State) periodElapsed(p *Process) bool {
 	rule, own := s.Retention[p.Registration.Identity.Kind]
 	if !own {
 		rule = s.Retention[""]
@@ -59,8 +63,7 @@ func (s *State) Outlived(p *Process) bool {
 	if p.State == registry.StateCompleted {
 		keepMs, untilArchived = rule.CompletedMs, rule.CompletedArchived
 	}
-	due := keepMs > 0 && s.ClockMs >= p.UpdatedAtMs+keepMs || untilArchived && s.Archive.has(p)
-	return p.State != registry.StateRunning && !p.IsAttached() && due && !s.Needed(p)
+	return keepMs > 0 && s.ClockMs >= p.UpdatedAtMs+keepMs || untilArchived && s.Archive.has(p)
 }
 
 // Needed reports whether a finished process is retained for the sake of another.
@@ -70,14 +73,16 @@ func (s *State) Needed(p *Process) bool {
 			return true
 		}
 	}
-	if s.descendants(p).Running > 0 {
-		return true
+	return s.descendants(p).Running > 0 || s.retainingCause(p) != nil || s.IsReliedOn(p)
+}
+
+// retainingCause returns the cause of p if that retains it, or nil.
+func (s *State) retainingCause(p *Process) *Process {
+	cause := s.Processes[p.cause()]
+	if cause != nil && (cause.State == registry.StateRunning || cause.State != registry.StateCompleted && cause.FirstLife < p.FirstLife) {
+		return cause
 	}
-	if p.Registration.Provenance.CausedBy == nil {
-		return false
-	}
-	cause := s.Processes[p.Registration.Provenance.CausedBy.ProcessID]
-	return cause != nil && (cause.State == registry.StateRunning || cause.State != registry.StateCompleted && cause.FirstLife < p.FirstLife)
+	return nil
 }
 
 // wakeBy makes a process ready because the one that it waited for has finished.

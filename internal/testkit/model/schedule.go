@@ -42,7 +42,7 @@ func (op ChangeSchedule) step(s *State) Answer {
 		if p := s.Processes[job.ID]; p != nil {
 			a = p.recordAnswer()
 		} else {
-			a = s.registerProcess(RegisterProcess{Registration: job})
+			a = register{Registration: job, Scheduled: true}.step(s)
 		}
 	}
 	s.ScheduleChanges++

@@ -3,7 +3,9 @@ package model
 import (
 	"encoding/json"
 	"maps"
+	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -16,6 +18,8 @@ type Stream struct {
 	// Base is where the readers of the current generation begin, and EarlierEnd where those of the
 	// previous one stop.
 	Base, EarlierEnd int
+	// Tail is where the text after the last recorded call begins.
+	Tail int
 	// Fencing and Sequence identify the latest write.
 	Fencing, Sequence uint64
 	Tokens            []StreamToken
@@ -116,6 +120,32 @@ func (p *Process) withdrawText(e registry.ProcessEvent) {
 			if piece, ok := st.latest(key[1]); ok && piece.Text != "" && (entry.Kind == "retry" || piece.Fencing != p.Lease.Fencing) {
 				st.Pieces = append(st.Pieces, Piece{Source: key[1], Reset: true, Fencing: p.Lease.Fencing})
 			}
+		})
+	}
+}
+
+var handlerSource = regexp.MustCompile(`^/\d+(@\d+)?$`)
+
+// withdrawTails adds the resets for the text of failed attempts that a new event causes. See spec 10.1.
+func (p *Process) withdrawTails(e registry.ProcessEvent) {
+	recordsCall := e.EventType == "work.step" && !strings.HasPrefix(e.ReplayKey, "work.note:")
+	succeeds := e.Semantics.Terminal != nil && e.Semantics.Terminal.State == registry.StateCompleted
+	if p.State != registry.StateRunning || !recordsCall && !succeeds {
+		return
+	}
+	valid := map[uint64]bool{}
+	for _, past := range p.Runs.PastLeases {
+		valid[past.FencingToken] = past.Code == ""
+	}
+	valid[p.Lease.Fencing] = true
+	for name := range p.Streams {
+		p.editStream(name, func(st *Stream) {
+			for _, piece := range slices.Backward(st.Pieces[max(st.Tail, st.Base, st.Dropped):]) {
+				if last, _ := st.latest(piece.Source); handlerSource.MatchString(last.Source) && last.Text != "" && !valid[last.Fencing] {
+					st.Pieces = append(st.Pieces, Piece{Source: last.Source, Reset: true, Fencing: p.Lease.Fencing})
+				}
+			}
+			st.Tail = len(st.Pieces)
 		})
 	}
 }

@@ -1,0 +1,67 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file withdraws the text that a failed attempt wrote outside steps, after the job's last recorded
+// call. A replay writes that text again if it still applies, unlike the text before a recorded call.
+// See spec 10.1.
+
+// firstTailFormat is the first storage format that has [stream.Tail].
+const firstTailFormat = 4
+
+// passesTail reports whether an event shows that the handler has got further than the journal.
+func (e *event) passesTail() bool {
+	if end := e.Semantics.Terminal; end != nil {
+		return end.State == registry.StateCompleted
+	}
+	return e.EventType == rules.EventStep && !strings.HasPrefix(e.ReplayKey, rules.NoteKey)
+}
+
+// passTail resets the obsolete text in the tail of each stream of a process, and begins a new tail.
+func (t *streams) passTail(p *process) {
+	for _, old := range t.of(p.id) {
+		if old.Tail == old.end()+1 {
+			continue
+		}
+		row := *old
+		for _, m := range old.tailMarks() {
+			if !m.Empty && m.Fencing != p.fencing && !p.releasedWithoutFailure(m.Fencing) {
+				row.addReset(m, p.fencing)
+			}
+		}
+		row.trim()
+		row.Tail = row.end() + 1
+		t.put(&row)
+	}
+}
+
+// tailMarks returns the latest mark of each of the handler's own sources in the tail, the newest first.
+// Other goroutines are left out: a replay may order their text before a recorded call, and discard it.
+func (r *stream) tailMarks() (marks []streamMark) {
+	if r.Tail == 0 {
+		return nil
+	}
+	seen := make(map[string]bool)
+	for i := len(r.Marks) - 1; i >= 0 && r.markEnd(i) > max(r.Base, r.Tail-1); i-- {
+		m := r.Marks[i]
+		if _, _, own := parsePlace(m.Source); own && !seen[m.Source] {
+			seen[m.Source] = true
+			marks = append(marks, m)
+		}
+	}
+	return marks
+}
+
+// releasedWithoutFailure is false for a lease that the record no longer lists, such as the one that
+// failed the previous generation.
+func (p *process) releasedWithoutFailure(fencing uint64) bool {
+	return slices.ContainsFunc(p.runs().PastLeases, func(past registry.PastLease) bool {
+		return past.FencingToken == fencing && past.Code == ""
+	})
+}
