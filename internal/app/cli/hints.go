@@ -78,6 +78,9 @@ func (a *app) hint(err error) string {
 	case registry.CodeInvalidArgument:
 		return ""
 	case registry.CodeQuotaExceeded:
+		if field := e.Fields.Field; field == "unfinished" || field == "bytes" {
+			return "to see the shares and their usage: " + call("limit list")
+		}
 		if strings.Contains(e.Message, "the archive") { // the usual remedy would free nothing
 			return "to see why it is behind: " + call("archive status")
 		}

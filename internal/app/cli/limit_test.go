@@ -49,6 +49,14 @@ func TestLimitCommands(t *testing.T) {
 		{"limit list kind/", `kind/external 2 `},
 		{"limit set api --rate 600", `--rate.*600/1m`},
 		{"limit set api --concurrency -1", `--concurrency.*or none`},
+		{"limit set kind/ --each --unfinished 2 --bytes 1MiB", `UNFINISHED BYTES NOTE kind/ \(each\) .* -/2 -/1MiB set by`},
+		{register + "three", `"kind/external" would have 3 unfinished jobs, and its share is 2.* limit list`},
+		{"limit set kind/external --concurrency 9", ` 2/2 1KiB/1MiB `},
+		{"limit set kind/ --each --bytes 1500", ` -/2 -/1.5KiB `},
+		{"limit set kind/external --unfinished none", `kind/external 2 9 .* 2/none 1KiB/1.5KiB `},
+		{register + "three", `bytes in unfinished jobs, and its share is 1500`},
+		{"limit set api --unfinished 0", `--unfinished.*at least 1, or none`},
+		{"limit set api --bytes 1GB", `--bytes.*write 1GiB`},
 	} {
 		d.shows(t, step[0], step[1])
 	}

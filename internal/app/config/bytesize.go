@@ -51,3 +51,10 @@ func (b *byteSize) Set(text string) error {
 }
 
 func (b *byteSize) Type() string { return "bytes" }
+
+// ParseBytes parses a size as the settings of a node do.
+func ParseBytes(text string) (uint64, error) {
+	var size byteSize
+	err := size.Set(text)
+	return uint64(size), err
+}

@@ -14,13 +14,14 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 func Limit(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
 	g := &group{term, conn}
-	return cmdline.Noun("limit", "Manage concurrency limits, rate limits and pauses",
+	return cmdline.Noun("limit", "Manage concurrency limits, rate limits, shares and pauses",
 		`Limits apply per key, across all workers. A job has up to four limit keys, such as a provider
 and a customer, plus the implicit key kind/KIND. It is dispatched only while all of its keys
 have capacity. A concurrency slot is a live lease, so a crashed worker cannot leak one.`,
@@ -28,23 +29,28 @@ have capacity. A concurrency slot is a live lease, so a crashed worker cannot le
 		g.limitList(), g.limitSet(), g.limitPause(), g.limitResume(), g.limitRemove())
 }
 
-// noBound is the value of --concurrency and --rate that removes the limit.
+// noBound is the value of a flag of "limit set" that removes its limit.
 const noBound = "none"
 
 func (g *group) limitSet() *cobra.Command {
 	var given registry.Limit
 	cmd := &cobra.Command{
 		Use:   "set KEY",
-		Short: "Set the concurrency limit or rate limit of a key",
+		Short: "Set the concurrency limit, rate limit or share of a key",
 		Long: `Sets the limits of a key. An omitted limit is unchanged, or is copied from the prefix that
 applied to the key so far. Lowering a limit does not stop running jobs.
+
+--unfinished and --bytes set the key's share of the cluster's memory. Submissions beyond it fail
+with QuotaExceeded, except those of schedules and running jobs. A key without a cap of its own
+follows that of its prefix.
 
 With --each, KEY is a prefix: the limits apply separately to each key that starts with it,
 and those keys are served round-robin. An exact key takes precedence, then the longest prefix.`,
 		Example: `  holdfast limit set openai --concurrency 20 --rate 600/1m
   holdfast limit set customer/ --each --concurrency 3
   holdfast limit set customer/ann --concurrency none
-  holdfast limit set kind/email --rate 10/s`,
+  holdfast limit set kind/email --rate 10/s
+  holdfast limit set kind/ --each --unfinished 100000 --bytes 256MiB`,
 		Args: cmdline.One("key"),
 	}
 	flags := cmd.Flags()
@@ -62,10 +68,12 @@ and those keys are served round-robin. An exact key takes precedence, then the l
 		given.Starts, given.PerMs, err = parseRate(text)
 		return err
 	}}, "rate", "maximum `rate` of job starts, such as 600/1m, or none for no limit")
+	flags.Var(capFlag(&given.Unfinished, parseCount), "unfinished", "maximum `number` of unfinished jobs, or none for no cap")
+	flags.Var(capFlag(&given.Bytes, config.ParseBytes), "bytes", "maximum `size` of the unfinished jobs, such as 256MiB, or none for no cap")
 	cmdline.AddAlias(flags, "running", "concurrency")
 	cmdline.AddAlias(flags, "starts", "rate")
 	each := flags.Bool("each", false, "treat KEY as a prefix, and limit each matching key separately")
-	cmd.MarkFlagsOneRequired("concurrency", "rate", "each")
+	cmd.MarkFlagsOneRequired("concurrency", "rate", "unfinished", "bytes", "each")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 		target := registry.LimitTarget{Key: args[0], Each: *each}
 		if strings.HasSuffix(target.Key, "*") || strings.HasSuffix(target.Key, "/") && !flags.Changed("each") {
@@ -81,6 +89,7 @@ and those keys are served round-robin. An exact key takes precedence, then the l
 		if flags.Changed("rate") {
 			limit.Starts, limit.PerMs = given.Starts, given.PerMs
 		}
+		limit.Unfinished, limit.Bytes = given.Unfinished, given.Bytes // the cluster keeps the omitted ones
 		return g.showLimit(ctx, s, target, s.SetLimit(ctx, target, limit))
 	})
 	return cmd
@@ -284,7 +293,7 @@ func (g *group) limitList() *cobra.Command {
 every key in use that starts with PREFIX, whether or not it has a limit.
 
 THROTTLED counts the jobs that are due while the key is at its limit or paused. OLDEST is the
-age of the oldest of them.`,
+age of the oldest of them. If a key has a share, UNFINISHED and BYTES show the usage and the cap.`,
 		Example: "  holdfast limit list\n  holdfast limit list customer/ --output json",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) (err error) {
@@ -335,7 +344,9 @@ func (g *group) limitsWithKeys(ctx context.Context, s remote.Server) (records []
 		}
 		if len(keys) > busiestKeys {
 			notes = append(notes, "to list all "+ui.Count(len(keys), "key")+" of this prefix: "+g.term.Program+" limit list "+rules.ShellOperand(limit.Key))
-			slices.SortStableFunc(keys, func(a, b registry.LimitRecord) int { return cmp.Compare(b.HeldBack+b.Running, a.HeldBack+a.Running) })
+			slices.SortStableFunc(keys, func(a, b registry.LimitRecord) int {
+				return cmp.Or(cmp.Compare(shareUsage(b), shareUsage(a)), cmp.Compare(b.HeldBack+b.Running, a.HeldBack+a.Running))
+			})
 			keys = keys[:busiestKeys]
 		}
 		records = append(records, keys...)
@@ -353,7 +364,12 @@ func keyText(r *registry.LimitRecord) string {
 }
 
 func limitRows(t *ui.Table, records []registry.LimitRecord, nowMs uint64) {
-	t.Row("KEY", "RUNNING", "CONCURRENCY", "STARTS", "RATE", "THROTTLED", "OLDEST", "NOTE")
+	showShares := slices.ContainsFunc(records, hasShare)
+	header := []string{"KEY", "RUNNING", "CONCURRENCY", "STARTS", "RATE", "THROTTLED", "OLDEST"}
+	if showShares {
+		header = append(header, "UNFINISHED", "BYTES")
+	}
+	t.Row(append(header, "NOTE")...)
 	for _, r := range records {
 		running, most, starts, rate, held, oldest, note := ui.Number(r.Running), "-", "-", "-", ui.Number(r.HeldBack), "-", "no limit, no pause"
 		if limit := r.Limit; limit != nil {
@@ -377,7 +393,11 @@ func limitRows(t *ui.Table, records []registry.LimitRecord, nowMs uint64) {
 		if r.Paused != nil {
 			note = pauseText(r.Paused, nowMs)
 		}
-		t.Row(keyText(&r), running, most, starts, rate, held, oldest, note)
+		cells := []string{keyText(&r), running, most, starts, rate, held, oldest}
+		if showShares {
+			cells = append(cells, shareCells(r)...)
+		}
+		t.Row(append(cells, note)...)
 	}
 }
 
