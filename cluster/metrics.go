@@ -208,7 +208,7 @@ func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 	}
 	for _, desc := range []*prometheus.Desc{
 		workDesc, workFailingDesc, workHeldBackDesc, workOldestDesc, credentialEndDesc, credentialRenewDesc, valueStoreUpDesc,
-		limitSlotsDesc, limitRunningDesc, limitHeldBackDesc, limitPausedDesc,
+		limitSlotsDesc, limitRunningDesc, limitHeldBackDesc, limitPausedDesc, shareCapDesc, shareUsedDesc,
 	} {
 		descs <- desc
 	}
@@ -226,7 +226,9 @@ func (n *Node) Collect(out chan<- prometheus.Metric) {
 		r.streamBytes = v.StreamBytes()
 	})
 	collectWork(out, work, r.position.ClockMs)
-	collectLimits(out, n.replica.limitRecords())
+	limits := n.replica.limitRecords()
+	collectLimits(out, limits)
+	n.replica.collectShares(out, limits)
 	collectCredentials(out, n.credentials())
 	n.valueStore.collect(out)
 	for _, g := range gauges {
