@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -110,6 +111,9 @@ func TestWorkerRun(t *testing.T) {
 		if _, err := fmt.Sscan(w.awaitText("tokens", ""), &first, &second); err != nil || second <= first {
 			t.Errorf("fencing tokens %d and %d: %v", first, second, err)
 		}
+		if strings.Contains(w.awaitText("log", "job completed"), "may be incomplete") {
+			t.Error("the worker warned of a complete result")
+		}
 	})
 	run("failures", func(t *testing.T) {
 		w := s.shellWorker(t, `echo "$HOLDFAST_ATTEMPT" >> attempts; seq 2000 >&2; echo "the cause" >&2; exit $(cat)`)
@@ -144,11 +148,14 @@ func TestWorkerRun(t *testing.T) {
 	})
 	run("background processes may finish the output, but not stay", func(t *testing.T) {
 		w := s.shellWorker(t, `setsid sleep 600 & echo $! > pid; (sleep 0.1; echo late) &`)
-		if job, _ := w.result(); string(job.Result) != `"late"` {
+		if job, _ := w.result("--id", "cut"); string(job.Result) != `"late"` {
 			t.Errorf("%+v", job)
 		}
 		w.awaitKilled()
 		w.awaitText("log", "killed the background processes")
+		if log := w.awaitText("log", "job completed"); !regexp.MustCompile(`level=WARN msg="result may be incomplete.* job=cut`).MatchString(log) {
+			t.Error("the worker did not warn")
+		}
 	})
 	run("cancel", func(t *testing.T) {
 		w := s.shellWorker(t, stubborn, "--grace", "1s")

@@ -20,6 +20,7 @@ import (
 //
 // The guard reads from a pipe, the lifeline: first a guardRequest, then one byte if the lease is
 // lost. At EOF it kills the command. It forwards the signals that it receives to the command.
+// On a second pipe it writes a guardReply at the start, and a guardReport before it exits.
 
 // guardName is the guard's argv[0]. It differs from the names of this binary and of the command, so
 // that killing either of them by name spares the guard.
@@ -38,6 +39,11 @@ type guardReply struct {
 	Error string
 }
 
+// guardReport carries what the exit code cannot.
+type guardReport struct {
+	KilledLeftovers bool
+}
+
 // RunGuardIfRequested runs the guard and exits if [Start] launched this process as one. Otherwise
 // it returns immediately.
 func RunGuardIfRequested() {
@@ -50,7 +56,7 @@ func RunGuardIfRequested() {
 func runGuard() int {
 	// The parent-death signal fires when the thread that started the command exits.
 	runtime.LockOSThread()
-	lifeline, replies := inherited(1, "lifeline"), inherited(2, "reply")
+	lifeline, replies := inherited(1, "lifeline"), gob.NewEncoder(inherited(2, "reply"))
 	signals := make(chan os.Signal, 16)
 	signal.Notify(signals, forwardedSignals...)
 
@@ -63,14 +69,15 @@ func runGuard() int {
 	command.Stdin, command.Stdout, command.Stderr = os.Stdin, os.Stdout, os.Stderr
 	command.SysProcAttr = childAttributes(request.Group)
 	if err := command.Start(); err != nil {
-		_ = gob.NewEncoder(replies).Encode(guardReply{Error: err.Error()})
+		_ = replies.Encode(guardReply{Error: err.Error()})
 		return exitFailure
 	}
 	g := guarded{pid: command.Process.Pid, group: request.Group == 0, linger: request.Linger, exits: make(chan childExit)}
-	_ = gob.NewEncoder(replies).Encode(guardReply{PID: g.pid})
-	_ = replies.Close()
+	_ = replies.Encode(guardReply{PID: g.pid})
 	go g.reap()
-	return g.await(signals, listen(lifeline))
+	code := g.await(signals, listen(lifeline))
+	_ = replies.Encode(g.report)
+	return code
 }
 
 // inherited returns the file whose descriptor is the given command-line argument.
@@ -107,6 +114,7 @@ type guarded struct {
 	// exited is set once the command has been reaped, after which its PID may be reused.
 	exited bool
 	exits  chan childExit
+	report guardReport
 }
 
 type childExit struct {
@@ -183,6 +191,7 @@ func (g *guarded) awaitDescendants(messages <-chan byte, terminating bool) {
 			g.signal(syscall.SIGTERM)
 		case <-timeUp:
 			g.killAll()
+			g.report.KilledLeftovers = true
 			fmt.Fprintf(os.Stderr, "holdfast: killed the background processes that were still running %v after the command had exited\n", g.linger)
 			return
 		}

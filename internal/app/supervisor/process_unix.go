@@ -34,6 +34,9 @@ type guardLink struct {
 	// lifeline is the pipe to the guard. Writing a byte sends SIGTERM to the command, and closing
 	// the pipe kills it.
 	lifeline *os.File
+	// replies is the pipe from the guard, which decoder reads.
+	replies *os.File
+	decoder *gob.Decoder
 }
 
 func (p *Process) prepare(command *Command) error {
@@ -62,20 +65,20 @@ func (p *Process) start() error {
 	if err != nil {
 		return errors.Join(err, lifeline.Close())
 	}
-	defer replies.Close()
-	p.link.lifeline = lifeline
+	p.link.lifeline, p.link.replies, p.link.decoder = lifeline, replies, gob.NewDecoder(replies)
 	err = p.startWith(requests, reply)
 	_ = reply.Close()
 	if err != nil {
-		return errors.Join(err, lifeline.Close())
+		return errors.Join(err, lifeline.Close(), replies.Close())
 	}
 	var started guardReply
-	err = errors.Join(gob.NewEncoder(lifeline).Encode(p.link.request), gob.NewDecoder(replies).Decode(&started))
+	err = errors.Join(gob.NewEncoder(lifeline).Encode(p.link.request), p.link.decoder.Decode(&started))
 	if err == nil && started.Error != "" {
 		err = errors.New(started.Error)
 	}
 	if err != nil {
 		_ = lifeline.Close()
+		_ = replies.Close()
 		_ = p.cmd.Wait()
 	}
 	p.link.pid = started.PID
@@ -105,8 +108,13 @@ func (p *Process) startWith(files ...*os.File) error {
 const firstFreeFD = 10
 
 func (p *Process) wait() error {
+	defer p.link.replies.Close()
 	err := p.cmd.Wait()
-	if _, killed := killedBy(p.cmd.ProcessState); killed && p.ownGroup {
+	if _, killed := killedBy(p.cmd.ProcessState); !killed {
+		var report guardReport
+		_ = p.link.decoder.Decode(&report) // a guard that has crashed sends none
+		p.killedLeftovers = report.KilledLeftovers
+	} else if p.ownGroup {
 		// The guard was killed. The kernel then kills the command, but not the rest of its group.
 		_ = syscall.Kill(-p.link.pid, syscall.SIGKILL)
 	}

@@ -63,6 +63,8 @@ type Process struct {
 	ownGroup bool
 	exited   chan error
 	link     guardLink
+	// killedLeftovers is set before exited receives.
+	killedLeftovers bool
 }
 
 // NotifySignals relays to c the signals that [Process.Wait] should forward. Undo it with
@@ -148,6 +150,10 @@ func (p *Process) WaitContext(ctx context.Context, lease Lease, grace time.Durat
 		}
 	}
 }
+
+// KilledLeftovers reports whether processes were killed because they outlasted [Command.Linger].
+// Call it after the wait has returned.
+func (p *Process) KilledLeftovers() bool { return p.killedLeftovers }
 
 // exitCode returns the code that a shell would report.
 func exitCode(state *os.ProcessState, err error) int {

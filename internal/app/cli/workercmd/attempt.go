@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"strings"
 	"sync"
@@ -37,7 +38,7 @@ var errOutputTooLarge = work.Fail(work.FailureOutput, fmt.Errorf(
 	"the command wrote more than %d bytes to stdout: write logs to stderr, and store a large result elsewhere and print its location", registry.MaxValueBytes))
 
 // runAttempt is the handler of worker run: it runs the command for one attempt at a job.
-func (g *group) runAttempt(ctx context.Context, run *work.Run, input registry.JSON, command []string, grace time.Duration) (registry.JSON, error) {
+func (g *group) runAttempt(ctx context.Context, logger *slog.Logger, run *work.Run, input registry.JSON, command []string, grace time.Duration) (registry.JSON, error) {
 	if ctx.Err() != nil {
 		// A canceled job is replayed for its cleanup, and a command has none.
 		return nil, context.Cause(ctx)
@@ -79,6 +80,9 @@ func (g *group) runAttempt(ctx context.Context, run *work.Run, input registry.JS
 		return nil, stderr.exitError(code)
 	case !complete:
 		return nil, errors.New("the command has exited, but a process that it started still has its stdout open: redirect that process's output")
+	case child.KilledLeftovers():
+		// The command has done its work, which a failure would repeat.
+		logger.Warn("result may be incomplete: background processes were killed; make the command wait for them", "job", job.ID, "attempt", run.Attempt())
 	}
 	return stdout.result()
 }

@@ -169,7 +169,7 @@ func (g *group) runWorker(ctx context.Context, f *workerFlags, kind string, comm
 	return g.conn.WithClient(func(s remote.Server) error {
 		w := work.NewWorker(s, options...)
 		work.Handle(w, kind, func(ctx context.Context, run *work.Run, input registry.JSON) (registry.JSON, error) {
-			return g.runAttempt(ctx, run, input, command, f.grace)
+			return g.runAttempt(ctx, logger, run, input, command, f.grace)
 		})
 		logger.Info("worker started", "kind", kind, "concurrency", f.concurrency)
 		defer context.AfterFunc(ctx, func() {
