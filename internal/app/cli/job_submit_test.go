@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 	"unicode/utf16"
@@ -148,6 +149,30 @@ func TestJobSubmit_FailureNamesRemainingLines(t *testing.T) {
 	if got.code != cmdline.ExitError || !strings.HasSuffix(got.stdout, "\nj1000\nj1001\n") || !strings.Contains(got.stderr, "stdin:1002: a different job") ||
 		!strings.HasSuffix(got.stderr, "(submitted 1001 of 1005 jobs; lines not submitted: 1002-1005)\n") {
 		t.Errorf("exit code %d, stderr %s", got.code, got.stderr)
+	}
+}
+
+// noSpace is a file on a full disk.
+type noSpace struct{}
+
+func (noSpace) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
+
+func TestJobSubmit_OutputErrorSaysWhatWasSubmitted(t *testing.T) {
+	for _, test := range []struct {
+		flag  string
+		lines int
+		says  string
+	}{
+		{"--jobs=-", submitChunk + 2, "lines not submitted: 1001-1002)"},
+		{"--jobs=-", 2, "lines not submitted: none)"},
+		{"--id=j", 0, "`j` was submitted"},
+	} {
+		d := newDesk(t)
+		d.stdout = noSpace{}
+		got := d.runWith(strings.Repeat("{}\n", test.lines), "job", "submit", "k", test.flag)
+		if got.code != cmdline.ExitError || !strings.Contains(got.stderr, test.says) {
+			t.Errorf("got %+v, want %q", got, test.says)
+		}
 	}
 }
 

@@ -35,7 +35,9 @@ func Main() {
 	// The first signal starts a graceful shutdown; a second one terminates immediately.
 	ctx, restore := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, restore)
-	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+	// A notice or log line that has no reader must not end a command halfway.
+	stderr := ui.WithoutSIGPIPE(os.Stderr)
+	os.Exit(run(ctx, os.Args[1:], os.Stdin, os.Stdout, stderr))
 }
 
 // run executes one command line with real clients and nodes, and returns its exit code.

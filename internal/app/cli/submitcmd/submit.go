@@ -71,6 +71,7 @@ job, in the same order.`,
 	cmd.Args = f.checkArgs
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		g.term.LockStderr()
+		g.term.SurviveClosedStdout()
 		specs, err := g.jobsToSubmit(cmd.Context(), &f, args)
 		if err != nil {
 			return err
@@ -199,6 +200,14 @@ func (j *submitted) await(ctx context.Context, s remote.Server) (failure *work.F
 	return nil, nil
 }
 
+// notPrinted adds to an output error, if any, that the job exists, so that it is not submitted again.
+func (j *submitted) notPrinted(err error) error {
+	if err == nil {
+		return nil
+	}
+	return remote.PartialError{Err: fmt.Errorf("job `%s` was submitted, but cannot be printed: %w", j.ID, err)}
+}
+
 func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, wait bool) error {
 	registration, err := spec.registration()
 	if err != nil {
@@ -219,7 +228,7 @@ func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, w
 	}
 	out := newSubmitted(spec, &job)
 	if !wait {
-		return g.term.EmitLine(out, ui.Message(out.ID))
+		return out.notPrinted(g.term.EmitLine(out, ui.Message(out.ID)))
 	}
 
 	var last string
@@ -241,7 +250,7 @@ func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, w
 		}
 	})
 	if err != nil || failure == nil {
-		return err
+		return out.notPrinted(err)
 	}
 	g.term.Notice("%v", failure)
 	return cmdline.ExitFor(failure.State)
@@ -308,7 +317,7 @@ func (g *group) submitMany(ctx context.Context, s remote.Server, source string, 
 			outcome, exit = ui.OneLine(strings.Trim(failure.Code+": "+failure.Message, ": ")), cmp.Or(exit, cmdline.ExitFor(failure.State))
 		}
 		if err := g.term.EmitLine(job, func(t *ui.Table) { t.Line(ui.OneLine(job.ID) + "  " + job.State + "  " + outcome) }); err != nil {
-			return err
+			return remote.PartialError{Err: fmt.Errorf("all jobs were submitted, but their outcomes cannot be printed: %w", err)}
 		}
 		done.Add(1)
 	}
@@ -340,14 +349,11 @@ func (g *group) submitChunks(ctx context.Context, s remote.Server, source string
 				all = append(all, newSubmitted(chunk[i], &results[i]))
 			}
 		}
-		if err != nil {
-			err = partlySubmitted(source, specs, all, err)
-		}
 		if show {
 			err = cmp.Or(err, g.showIDs(all[first:]))
 		}
 		if err != nil {
-			return all, err
+			return all, partlySubmitted(source, specs, all, err)
 		}
 		done.Store(int64(len(all)))
 	}
@@ -357,7 +363,7 @@ func (g *group) submitChunks(ctx context.Context, s remote.Server, source string
 func (g *group) showIDs(all []submitted) error {
 	for _, job := range all {
 		if err := g.term.EmitLine(job, ui.Message(job.ID)); err != nil {
-			return err
+			return fmt.Errorf("cannot print the IDs: %w", err)
 		}
 	}
 	return nil
@@ -398,7 +404,7 @@ func partlySubmitted(source string, specs []*jobSpec, done []submitted, err erro
 			lines[i] += fmt.Sprint("-", r[1])
 		}
 	}
-	err = fmt.Errorf("%s: %w (submitted %d of %d jobs; lines %s: %s)", source, err, count, len(specs), left, strings.Join(lines, ", "))
+	err = fmt.Errorf("%s: %w (submitted %d of %d jobs; lines %s: %s)", source, err, count, len(specs), left, cmp.Or(strings.Join(lines, ", "), "none"))
 	if count == 0 && left == notSubmitted {
 		return err
 	}

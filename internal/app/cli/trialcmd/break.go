@@ -227,6 +227,7 @@ func (g *group) breakWorker(ctx context.Context, f *breakFlags) error {
 	case errors.Is(err, context.Canceled) || err != nil && ctx.Err() != nil:
 		err = errors.New("the run was interrupted before a round with faults had finished")
 	case err == nil:
+		g.term.SurviveClosedStdout() // the JUnit file is yet to be written
 		cases, err = verdict.Cases(), g.term.Emit(verdict, func(t *ui.Table) {
 			t.Line(verdict.Headline())
 			for _, line := range verdict.Lines() {

@@ -39,6 +39,7 @@ object at the end.`,
 		if worker != "" {
 			return demo.RunWorker(ctx, g.conn.Addrs, worker, g.term.Stdout)
 		}
+		g.term.SurviveClosedStdout() // the demo has a cluster to clean up
 		report, err := demo.Run(ctx, func(elapsed time.Duration, line string) {
 			if g.term.Format == ui.FormatText {
 				fmt.Fprintf(g.term.Stdout, "%5.1f s  %s\n", elapsed.Seconds(), ui.OneLine(line))

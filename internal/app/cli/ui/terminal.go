@@ -3,6 +3,7 @@
 package ui
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -136,7 +137,7 @@ func (t *Table) Line(text string) {
 	}
 }
 
-func (t *Table) flush() error { return errors.Join(t.err, t.w.Flush()) }
+func (t *Table) flush() error { return cmp.Or(t.err, t.w.Flush()) }
 
 // Log returns the log that --log-level and --log-format describe.
 func (term *Terminal) Log(byDefault slog.Level) *node.Log {
