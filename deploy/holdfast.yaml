@@ -36,6 +36,12 @@ tls-key: /etc/holdfast/n1-key.pem
 # Where inputs and results over 1 MiB are stored. A single node needs no setting; several
 # need the same bucket. Put its credentials in /etc/holdfast/holdfast.env.
 # value-store: s3://acme-holdfast/values?region=eu-west-1
+# Or a directory that all nodes mount. The systemd unit may write to this one:
+# value-store: /var/lib/holdfast-values
+
+# How long such a value outlives its job. Backups refer to values, so this must exceed the
+# age of the oldest backup. holdfast-backup.timer keeps 48 hourly ones.
+value-grace: 72h
 
 # Web pages that may follow the output streams of jobs, with a stream token.
 # stream-origins: [https://app.example.com]
