@@ -22,7 +22,7 @@ SDK_DIST  ?= dist
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race vet staticcheck lint generate check-generated fuzz-short jepsen-short bench bench-compare programs release sdk-python sdk-typescript check-sdks image ci clean
+.PHONY: help build test race vet staticcheck lint generate manifest check-generated fuzz-short jepsen-short bench bench-compare programs release sdk-python sdk-typescript check-sdks image ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -52,6 +52,9 @@ generate: ## regenerate the protobuf code, JSON encodings, conversions, RPC meth
 	$(TOOLS) buf generate
 	$(GO) run ./internal/tools/generate
 	$(TOOLS) buf build --as-file-descriptor-set --output - | $(GO) run ./internal/tools/openapi transport/httpapi/openapi.json
+
+manifest: ## regenerate deploy/kubernetes.yaml from the Helm chart with HELM (helm)
+	manifest=$$(deploy/helm/render) && printf '%s\n' "$$manifest" > deploy/kubernetes.yaml
 
 check-generated: ## fail if the generated protobuf code or the OpenAPI document is out of date
 	@fresh=$$(mktemp -d) && trap 'rm -rf "$$fresh"' EXIT && \

@@ -1,5 +1,29 @@
-# A three-node cluster with hourly backups. See docs/operations/install.md for creating the two
-# secrets, and docs/operations/membership.md for scaling.
+# A three-node cluster with hourly backups: see docs/operations/kubernetes.md.
+# Generated from deploy/helm/holdfast by "make manifest".
+---
+# Source: holdfast/templates/nodes.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: holdfast
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: holdfast}
+---
+# Source: holdfast/templates/backup.yaml
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: holdfast-backup
+  # "helm uninstall" must not delete the backups.
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources:
+    requests: {storage: 10Gi}
+---
+# Source: holdfast/templates/nodes.yaml
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,15 +39,7 @@ spec:
     - {name: grpc, port: 7400}
     - {name: http, port: 8400}
 ---
-apiVersion: policy/v1
-kind: PodDisruptionBudget
-metadata:
-  name: holdfast
-spec:
-  maxUnavailable: 1
-  selector:
-    matchLabels: {app: holdfast}
----
+# Source: holdfast/templates/nodes.yaml
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -44,6 +60,13 @@ spec:
       terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
@@ -55,16 +78,13 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: holdfast}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: holdfast
           image: holdfast
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           args: [serve]
           env:
             - name: HOLDFAST_ID
@@ -81,6 +101,8 @@ spec:
             - {name: HOLDFAST_TLS_CERT, value: "/certs/$(HOLDFAST_ID).pem"}
             - {name: HOLDFAST_TLS_KEY, value: "/certs/$(HOLDFAST_ID)-key.pem"}
             - {name: HOLDFAST_LOG_FORMAT, value: json}
+            # Longer than the backups are kept, because they refer to large values.
+            - {name: HOLDFAST_VALUE_GRACE, value: "72h"}
             # For inputs and results over 1 MiB: see docs/operations/value-store.md.
             # - {name: HOLDFAST_VALUE_STORE, value: "s3://acme-holdfast/values?region=eu-west-1"}
           ports:
@@ -104,10 +126,6 @@ spec:
             requests: {cpu: 500m, memory: 2Gi}
             # The state quota defaults to a quarter of this limit.
             limits: {memory: 2Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: certs, mountPath: /certs, readOnly: true}
@@ -122,15 +140,7 @@ spec:
         resources:
           requests: {storage: 10Gi}
 ---
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: holdfast-backup
-spec:
-  accessModes: [ReadWriteOnce]
-  resources:
-    requests: {storage: 10Gi}
----
+# Source: holdfast/templates/backup.yaml
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -153,10 +163,15 @@ spec:
             runAsUser: 65532
             runAsGroup: 65532
             fsGroup: 65532
+            fsGroupChangePolicy: OnRootMismatch
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
               image: holdfast
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
               args: [backup, save, /backup, --keep, "48"]
               env:
                 - name: HOLDFAST_ADDRS
@@ -164,10 +179,6 @@ spec:
                 - {name: HOLDFAST_TLS_CA, value: /certs/ca.pem}
                 - {name: HOLDFAST_TLS_CERT, value: /certs/operator.pem}
                 - {name: HOLDFAST_TLS_KEY, value: /certs/operator-key.pem}
-              securityContext:
-                allowPrivilegeEscalation: false
-                readOnlyRootFilesystem: true
-                capabilities: {drop: [ALL]}
               volumeMounts:
                 - {name: backup, mountPath: /backup}
                 - {name: certs, mountPath: /certs, readOnly: true}

@@ -1,0 +1,83 @@
+# See docs/operations/kubernetes.md. The objects have fixed names, because the nodes store each
+# other's addresses: install one release per namespace.
+#
+# A setting "identity: NAME" means the secret holdfast-NAME, with ca.pem, NAME.pem and NAME-key.pem.
+
+# The image from "make image", in your registry.
+image: holdfast
+# Such as [{name: registry-login}].
+imagePullSecrets: []
+
+nodes:
+  # A new cluster starts with 3 and 0. Changing these adds or removes pods, but not cluster members:
+  # see docs/operations/membership.md.
+  replicas: 3
+  firstOrdinal: 0
+  # Kubernetes rejects a later change of these two. An empty class is the default one.
+  storage: 10Gi
+  storageClass: ""
+  cpu: 500m
+  # The state quota defaults to a quarter of this.
+  memory: 2Gi
+  # An existing service account, for example one whose IAM role may use the value store.
+  serviceAccount: ""
+  nodeSelector: {}
+  tolerations: []
+  # Further settings, such as [{name: HOLDFAST_HOLD_FORMAT, value: "3"}].
+  env: []
+
+backup:
+  # If you keep backups for longer, also raise valueStore.grace.
+  schedule: "15 * * * *"
+  keep: 48
+  storage: 10Gi
+  storageClass: ""
+  # Its certificate needs the role backup or operator.
+  identity: operator
+
+# For inputs and results over 1 MiB. Set either url or claim.
+valueStore:
+  # Such as s3://acme-holdfast/values?region=eu-west-1.
+  url: ""
+  # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  secret: ""
+  # An existing ReadWriteMany claim, which all nodes mount.
+  claim: ""
+  # How long a value outlives its job. It must exceed the age of the oldest backup.
+  grace: 72h
+
+# Copies finished jobs to PostgreSQL.
+archiver:
+  enabled: false
+  # One works, and the others stand by.
+  replicas: 2
+  identity: archiver
+  # A secret with the key url. Its other keys, such as a CA for sslrootcert, are files in /database.
+  databaseSecret: holdfast-database
+  # Flags of "holdfast archive run", such as [--keep=2160h].
+  args: []
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+
+# The Service holdfast-client, which leads to any ready node.
+clientService:
+  enabled: false
+
+# Needs the Prometheus Operator.
+serviceMonitor:
+  enabled: false
+  identity: monitor
+  # A host name that the certificate of every node has.
+  serverName: localhost
+  interval: 15s
+  # The labels by which your Prometheus selects ServiceMonitors.
+  labels: {}
+
+# Admits only the chart's own pods and these peers to the nodes.
+networkPolicy:
+  enabled: false
+  # May use gRPC and HTTP. The default is every pod in the same namespace.
+  clients:
+    - podSelector: {}
+  # May use HTTP. Required with serviceMonitor.
+  monitors: []

@@ -1,0 +1,19 @@
+# Values that turn on every option of the Helm chart.
+image: registry.example.com/holdfast:1
+imagePullSecrets: [{name: registry-login}]
+nodes:
+  firstOrdinal: 3
+  storageClass: fast
+  serviceAccount: holdfast
+  nodeSelector: {pool: storage}
+  tolerations: [{key: storage, operator: Exists}]
+  env: [{name: HOLDFAST_LOG_LEVEL, value: debug}]
+backup: {identity: backup, storageClass: cheap}
+valueStore: {claim: values, secret: bucket-keys}
+archiver: {enabled: true, args: [--keep=2160h]}
+clientService: {enabled: true}
+serviceMonitor: {enabled: true, labels: {release: prometheus}}
+networkPolicy:
+  enabled: true
+  monitors:
+    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}

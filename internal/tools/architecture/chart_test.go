@@ -1,0 +1,81 @@
+//go:build slow
+
+package architecture
+
+import (
+	"cmp"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
+)
+
+// renderChart renders the chart with all options, and then the given settings, whose values are JSON.
+func renderChart(t *testing.T, settings string) (manifest, stderr string) {
+	t.Helper()
+	helm := prereqtest.Binary(t, cmp.Or(os.Getenv("HELM"), "helm"))
+	// go test notices a change only in files that this process has read.
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join(root, "deploy"))); err != nil {
+		t.Fatal(err)
+	}
+	command := exec.Command(helm, "template", "helm/holdfast", "--values", "testdata/all-options.yaml", "--set-json", settings)
+	var problems strings.Builder
+	command.Dir, command.Stderr = dir, &problems
+	output, _ := command.Output() // it is empty after a failure
+	return string(output), problems.String()
+}
+
+func TestChart_OptionsFitTogether(t *testing.T) {
+	manifest, stderr := renderChart(t, "networkPolicy.clients=[]")
+	if manifest == "" {
+		t.Fatal(stderr)
+	}
+	const (
+		node     = "StatefulSet/holdfast.spec.template."
+		backup   = "CronJob/holdfast-backup.spec.jobTemplate.spec.template."
+		archiver = "Deployment/holdfast-archiver.spec.template."
+		ingress  = "NetworkPolicy/holdfast.spec.ingress."
+		label    = "metadata.labels.app"
+		peers    = node + "spec.containers.holdfast.env.HOLDFAST_PEERS.value"
+		moved    = "holdfast-3.holdfast:7400,holdfast-4.holdfast:7400,holdfast-5.holdfast:7400"
+	)
+	got := parseManifest(t, manifest)
+	for _, test := range []struct {
+		rule, path string
+		want       any
+	}{
+		{"the initial members never change", peers, parseManifest(t, readDeployFile(t, "kubernetes.yaml"))[peers]},
+		{"backups follow the pods", backup + "spec.containers.backup.env.HOLDFAST_ADDRS.value", moved},
+		{"archivers follow the pods", archiver + "spec.containers.archiver.env.HOLDFAST_ADDRS.value", moved},
+		{"archivers are not nodes", archiver + label, "holdfast-archiver"},
+		{"nodes are admitted", ingress + "0.from.0.podSelector.matchLabels.app", got[node+label]},
+		{"backups are admitted", ingress + "0.from.1.podSelector.matchLabels.app", got[backup+label]},
+		{"archivers are admitted", ingress + "0.from.2.podSelector.matchLabels.app", got[archiver+label]},
+		{"no clients does not mean all", ingress + "1.ports.0.port", 8400},
+		{"nodes are scraped", "ServiceMonitor/holdfast.spec.selector.matchLabels.app", got["Service/holdfast."+label]},
+		{"nodes are scraped once", "Service/holdfast-client." + label, "holdfast-client"},
+		{"values go to the claim", node + "spec.containers.holdfast.env.HOLDFAST_VALUE_STORE.value", got[node+"spec.containers.holdfast.volumeMounts.values.mountPath"]},
+		{"backups outlive the release", "PersistentVolumeClaim/holdfast-backup.metadata.annotations.helm.sh/resource-policy", "keep"},
+	} {
+		if value, ok := got[test.path]; !ok || value != test.want {
+			t.Errorf("%s: %s is %v, want %v", test.rule, test.path, value, test.want)
+		}
+	}
+}
+
+func TestChart_RejectsMistakes(t *testing.T) {
+	for settings, says := range map[string]string{
+		`valueStore.url="s3://bucket"`:               "either valueStore.url or valueStore.claim",
+		`valueStore.url="/data",valueStore.claim=""`: "s3://", // each node would have its own directory
+		`networkPolicy.monitors=[]`:                  "must admit Prometheus",
+		`networkPolicy.enable=true`:                  "not allowed",
+	} {
+		if manifest, stderr := renderChart(t, settings); manifest != "" || !strings.Contains(stderr, says) {
+			t.Errorf("%s: got the error %q, want %q", settings, stderr, says)
+		}
+	}
+}
