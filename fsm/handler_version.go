@@ -46,7 +46,7 @@ func (v View) WithHandlers(versions []registry.HandlerVersion, derivesKeys bool)
 }
 
 func (v View) demand(kinds []string) demand {
-	d := demand{kinds: kinds, startedFirst: v.startedFirst, largeValues: v.largeValues, derivesKeys: v.derivesKeys, noSuspects: v.noSuspects}
+	d := demand{kinds: kinds, startedFirst: v.startedFirst, largeValues: v.largeValues && !v.withoutStore, derivesKeys: v.derivesKeys, noSuspects: v.noSuspects}
 	if v.versions != nil {
 		d.versions = *v.versions
 	}

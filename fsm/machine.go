@@ -86,8 +86,8 @@ func (m *Machine) RestoreWith(r io.Reader, helper Helper) error {
 type View struct {
 	state *state
 	// The other fields describe a claim. versions is a pointer, so that views stay comparable.
-	startedFirst, largeValues, derivesKeys, noSuspects bool
-	versions                                           *[]registry.HandlerVersion
+	startedFirst, largeValues, withoutStore, derivesKeys, noSuspects bool
+	versions                                                         *[]registry.HandlerVersion
 }
 
 // Position returns the state's log position, revision and clocks.

@@ -22,7 +22,7 @@ func (p *process) treeLife() uint64 { return cmp.Or(p.rootLife, p.life) }
 
 // joinTree records the tree of a new attached child.
 func (s *state) joinTree(p *process) {
-	if p.parent == nil || s.Format < 4 {
+	if !p.attached() || s.Format < 4 {
 		return
 	}
 	if parent, ok := s.processes.Get(p.provenance.CausedBy.ProcessID); ok {
@@ -37,15 +37,25 @@ func (p *process) setRootLife(life uint64) {
 	}
 }
 
+// seniority orders started processes: the oldest tree goes first, because only a finished tree frees
+// memory. By their own ages, a tree's second round would follow the first rounds of all trees.
+type seniority struct{ tree, life uint64 }
+
+func (p *process) seniority() seniority { return seniority{p.treeLife(), p.life} }
+
+func (a seniority) compare(b seniority) int {
+	return cmp.Or(cmp.Compare(a.tree, b.tree), cmp.Compare(a.life, b.life))
+}
+
 // startedPlace is the position of a sub-queue's first started process. It is zero if there is none.
 // The order ignores round-robin turns, which only matter while there is memory for every job.
 type startedPlace struct {
 	line *line
-	life uint64
+	seniority
 }
 
 func (a startedPlace) before(b startedPlace) bool {
-	return a.line != nil && (b.line == nil || cmp.Or(cmp.Compare(b.line.id.Priority, a.line.id.Priority), cmp.Compare(a.life, b.life)) < 0)
+	return a.line != nil && (b.line == nil || cmp.Or(cmp.Compare(b.line.id.Priority, a.line.id.Priority), a.compare(b.seniority)) < 0)
 }
 
 // wakeIfIdle wakes a long-polling claim when the last lease of a kind ends, because a claim with
@@ -61,3 +71,12 @@ func (v View) StartedFirst() View {
 	v.startedFirst = true
 	return v
 }
+
+// WithoutStore returns a view for a claim that gets no large values, even after [View.WithLargeValues].
+func (v View) WithoutStore() View {
+	v.withoutStore = true
+	return v
+}
+
+// QueuedChildren counts the attached children that wait only for a worker or for a limit.
+func (v View) QueuedChildren() int { return v.state.lines.children }

@@ -47,3 +47,21 @@ func TestStartedJobsGoFirstWhenMemoryIsLow(t *testing.T) {
 	want(t, "woken when the kind is idle", fmt.Sprint(released.Ready), "[report]")
 	want(t, "the next one", r.grantedStartedFirst("report"), "report-2")
 }
+
+func TestStartedFirst_OldestTreeGoesFirst(t *testing.T) {
+	for format, order := range map[uint32]string{3: "young-1 detached old-1 old-1-1", 4: "old-1 old-1-1 young-1 detached"} {
+		r := newRig(t)
+		r.must(&RaiseFormat{Format: format})
+		r.submit("root", "old young")
+		detached := child("detached", "old")
+		detached.Registration.Parent.Detached = true
+		for _, body := range []Body{child("young-1", "young"), detached, child("old-1", "old"), child("old-1-1", "old-1")} {
+			r.must(body)
+		}
+		for _, r := range []*rig{r.replica(), r} {
+			r.m.Read(func(v View) { want(t, "before", fmt.Sprint(v.QueuedChildren(), v.TreeLeased("old")), "3 false") })
+			want(t, "the order", r.grantedStartedFirst("job"), order)
+			r.m.Read(func(v View) { want(t, "after", fmt.Sprint(v.QueuedChildren(), v.TreeLeased("old")), "0 true") })
+		}
+	}
+}

@@ -37,6 +37,8 @@ type lines struct {
 	reviewed int
 	// recentGrants counts the entries of all histories.
 	recentGrants int
+	// children counts the attached children in all sub-queues.
+	children int
 	// gained holds one kind per long-polling claim that the current entry should wake.
 	gained []string
 }
@@ -78,8 +80,8 @@ type line struct {
 	id lineID
 	// byLife holds the processes, oldest first.
 	byLife orderedMap[uint64, inLine]
-	// started has the generations of the started ones among them. It is nil until there is one.
-	started orderedMap[uint64, struct{}]
+	// started has the started ones among them. It is nil until there is one.
+	started tree[seniority]
 	turnKey string
 	leaf    branch
 }
@@ -154,7 +156,6 @@ func (s *summary) add(other *summary) {
 // standing holds the properties of a process that the dispatch index depends on.
 type standing struct {
 	line               lineID
-	life               uint64
 	running, due, slot bool
 	started            bool
 	slotKeys           []string
@@ -164,7 +165,7 @@ func (p *process) standing() (x standing) {
 	if p == nil {
 		return x
 	}
-	x = standing{line: p.lineID(), life: p.life, running: !p.ended(), due: p.isDue(), slot: p.leased(), started: p.started()}
+	x = standing{line: p.lineID(), running: !p.ended(), due: p.isDue(), slot: p.leased(), started: p.started()}
 	if x.slot {
 		x.slotKeys = p.lease.Keys
 	}
@@ -181,7 +182,7 @@ func (l *lines) move(old, p *process) {
 	otherLine := before.due != after.due || before.started != after.started || otherKeys || before.line.Priority != after.line.Priority ||
 		before.line.needs() != after.line.needs()
 	if otherLine && before.due {
-		l.leave(before.line, before.life)
+		l.leave(before.line, old)
 	}
 	if otherKeys && after.running {
 		l.count(after.line.OfKind, after.line.Keys, 1, 0)
@@ -219,23 +220,25 @@ func (l *lines) enter(id lineID, p *process) {
 		l.attach(its)
 	}
 	its.byLife.Load(p.life, inLine{p.id, p.createdAtMs}) // like Set, but fast for the newest process
+	l.children += one(p.attached())
 	if p.started() {
 		if its.started == nil {
-			its.started = newOrderedMap[uint64, struct{}]()
+			its.started = newTree(func(a, b seniority) bool { return a.compare(b) < 0 })
 		}
-		its.started.Set(p.life, struct{}{})
+		its.started.Set(p.seniority())
 	}
 	if !l.restoring {
 		l.updateLine(its)
 	}
 }
 
-func (l *lines) leave(id lineID, life uint64) {
+func (l *lines) leave(id lineID, p *process) {
+	l.children -= one(p.attached())
 	its := l.find(id)
 	if its.started != nil {
-		its.started.Delete(life)
+		its.started.Delete(p.seniority())
 	}
-	its.byLife.Delete(life)
+	its.byLife.Delete(p.life)
 	if its.byLife.Len() > 0 {
 		l.updateLine(its)
 		return
@@ -303,8 +306,8 @@ func (l *lines) updateLine(its *line) {
 	count, leaf := its.byLife.Len(), &its.leaf
 	leaf.own = summary{due: count, ready: count, oldestDueMs: first.createdAtMs, oldestReadyMs: first.createdAtMs, next: place{its, turn{Revision: life}, life}}
 	if its.started != nil {
-		if life, _, ok := its.started.Min(); ok {
-			leaf.own.nextStarted = startedPlace{its, life}
+		if oldest, ok := its.started.Min(); ok {
+			leaf.own.nextStarted = startedPlace{its, oldest}
 		}
 	}
 	leaf.parent.sumUp(leaf.inParent)

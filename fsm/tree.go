@@ -292,6 +292,36 @@ func (s *state) firstOrphan() *process {
 // HasOrphans reports whether a tree is partly deleted. Any [PruneProcesses] deletes more of it.
 func (v View) HasOrphans() bool { return v.state.trees.orphaned.Len() > 0 }
 
+// Root returns the root of a process's tree, or nil if either does not exist.
+func (v View) Root(id string) *registry.ProcessRecord {
+	p, _ := v.state.processes.Get(id)
+	if root := v.state.rootOf(p); root != nil {
+		return v.Process(root.id)
+	}
+	return nil
+}
+
+// maxLeaseSearch limits the processes that TreeLeased looks at. It begins with the oldest, like a claim.
+const maxLeaseSearch = 1000
+
+// TreeLeased reports whether a worker is running a process or one of its first unfinished descendants.
+func (v View) TreeLeased(id string) (leased bool) {
+	visited := 0
+	var search func(*process) bool
+	search = func(p *process) bool {
+		visited++
+		leased = p.leased()
+		if !leased {
+			v.state.eachChild(p.firstLife(), stageRunning, search)
+		}
+		return !leased && visited < maxLeaseSearch
+	}
+	if root, ok := v.state.processes.Get(id); ok {
+		search(root)
+	}
+	return leased
+}
+
 // annotate fills in the fields of a record that depend on other rows.
 func (s *state) annotate(record *registry.ProcessRecord, p *process) {
 	record.HeldBackBy = s.heldBackBy(p)
