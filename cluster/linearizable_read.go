@@ -50,6 +50,9 @@ func (n *Node) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, do
 		if n.quota.holdsBackFreshJobs(v) {
 			v = v.StartedFirst()
 		}
+		if n.valueStore.unreadable() {
+			v = v.WithoutStore()
+		}
 		return done(v)
 	}
 	if err := n.replica.waiting.Await(ctx, kinds, waitMs, r.ended, n.replica.machine.Read, claimable); err != nil {

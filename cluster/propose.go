@@ -58,7 +58,7 @@ func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal
 	if err != nil {
 		return nil, err
 	}
-	n.quota.restrictClaim(&c)
+	n.quota.restrictClaim(&c, &n.valueStore)
 	n.quota.discardText(&c)
 	kind := c.Body.Kind()
 	p := &proposal{alone: kind == fsm.KindMendClock || kind == fsm.KindAcceptLoss, claims: kind == fsm.KindClaimNextLease, done: make(chan outcome, 1)}

@@ -52,9 +52,15 @@ type stateQuota struct {
 	proposed atomic.Int64
 
 	mu sync.Mutex
+	turns
+}
+
+// turns says who may use the last parts of the headroom.
+type turns struct {
 	// holder is the attempt that may append above sharedLevel.
 	holder   attempt
 	heldLast time.Time
+	spawner  spawnTurn
 }
 
 // holdTimeout is how long the holder may go without an append before another attempt replaces it.
@@ -71,7 +77,8 @@ type attempt struct {
 // quotaCheck decides on one command.
 type quotaCheck struct {
 	fsm.View
-	*stateQuota
+	// turns is a copy, which takes effect only if the whole command is admitted.
+	turns
 	quota uint64
 	// expected is the size of the state once the other commands in flight are applied.
 	expected uint64
@@ -85,8 +92,8 @@ func (s *stateQuota) check(c *fsm.Command, bytes int, inFlight uint64) (err erro
 	quota := s.config.Limits.StateBytes
 	s.replica.machine.Read(func(v fsm.View) {
 		size := v.Bytes()
-		q := quotaCheck{v, s, quota, size + inFlight}
-		if q.below(newWorkLevel) || q.admits(c, bytes) {
+		q := quotaCheck{View: v, quota: quota, expected: size + inFlight}
+		if q.below(newWorkLevel) || s.admitInTurn(&q, c, bytes) {
 			return
 		}
 		fields := registry.Fields{Field: "state", Limit: new(quota), Value: new(size)}
@@ -108,6 +115,19 @@ func (s *stateQuota) check(c *fsm.Command, bytes int, inFlight uint64) (err erro
 	return err
 }
 
+// admitInTurn reports whether a command is admitted, and if so gives its writer the turns that it needs.
+func (s *stateQuota) admitInTurn(q *quotaCheck, c *fsm.Command, bytes int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.spawner.review(q.View)
+	q.turns = s.turns
+	if !q.admits(c, bytes) {
+		return false
+	}
+	s.turns = q.turns
+	return true
+}
+
 // admits reports whether a command fits into the headroom.
 func (q *quotaCheck) admits(c *fsm.Command, bytes int) bool {
 	if !q.Grows(c) {
@@ -115,7 +135,7 @@ func (q *quotaCheck) admits(c *fsm.Command, bytes int) bool {
 	}
 	switch body := c.Body.(type) {
 	case *fsm.RegisterProcess:
-		return q.hasParentInProgress(&body.Registration) && q.below(firstAttemptLevel)
+		return q.hasParentInProgress(&body.Registration) && q.below(firstAttemptLevel) && q.admitsChild(&body.Registration)
 	case *fsm.AppendEvent:
 		return q.admitsEvent(body, c.Fence)
 	case *fsm.Batch:
@@ -167,20 +187,27 @@ func (q *quotaCheck) admitsEvent(event *fsm.AppendEvent, fence *registry.Fence) 
 	if lease, _ := q.CheckFence(event.ProcessID, fence.FencingToken); !lease.Current {
 		return true // apply rejects it as fenced, which tells the owner to stop
 	}
-	if q.below(sharedLevel) {
+	if q.below(sharedLevel) || q.joinsChildren(record, event) {
 		return true
 	}
 	writer := attempt{event.ProcessID, fence.FencingToken, firstAttemptLevel}
-	if record.Runs.Attempts > 1 || q.hasParentInProgress(&record.ProcessRegistration) {
+	if q.resumes(record) || q.hasParentInProgress(&record.ProcessRegistration) {
 		writer.level = lastLevel
 	}
 	return q.below(writer.level) && q.hold(writer)
 }
 
+// resumes reports whether an earlier attempt has got anywhere. One that only gave up its slot has not.
+func (q *quotaCheck) resumes(record *registry.ProcessRecord) bool {
+	if record.Runs.Attempts <= 1 {
+		return false
+	}
+	last, _ := q.RecentEvents(record.ID, 1, registry.PageRequest{})
+	return len(last.Items) > 0
+}
+
 // hold gives the memory above sharedLevel to an attempt, unless another one can still use it.
 func (q *quotaCheck) hold(writer attempt) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
 	if lease, _ := q.CheckFence(q.holder.processID, q.holder.fencingToken); q.holder != writer &&
 		lease.Live && q.below(q.holder.level) && time.Since(q.heldLast) < holdTimeout {
 		return false
@@ -207,12 +234,15 @@ func (q *quotaCheck) isJobResult(c *fsm.Command) bool {
 
 // holdsBackFreshJobs reports whether the headroom is too low to start more jobs.
 func (s *stateQuota) holdsBackFreshJobs(v fsm.View) bool {
-	return v.Bytes() >= health.Share(s.config.Limits.StateBytes, health.LowHeadroomPercent) && v.Position().Format >= startedFirstFormat
+	size, quota := v.Bytes(), s.config.Limits.StateBytes
+	return size >= quota && size+reservedBytes(v) >= health.Share(quota, health.LowHeadroomPercent) && v.Position().Format >= startedFirstFormat
 }
 
-// restrictClaim makes a claim prefer started jobs if the headroom is low.
-func (s *stateQuota) restrictClaim(c *fsm.Command) {
+// restrictClaim makes a claim prefer started jobs if the headroom is low, and pass over the jobs
+// with large values while those cannot be read.
+func (s *stateQuota) restrictClaim(c *fsm.Command, store *valueStoreHealth) {
 	if claim, ok := c.Body.(*fsm.ClaimNextLease); ok {
+		claim.LargeValues = claim.LargeValues && !store.unreadable()
 		s.replica.machine.Read(func(v fsm.View) { claim.StartedFirst = s.holdsBackFreshJobs(v) })
 	}
 }

@@ -131,13 +131,16 @@ func TestStateQuota_HeadroomLevelOfEachWrite(t *testing.T) {
 		leases[id] = claims[0].Lease
 		return registry.ProcessLeaseCompletion{ProcessID: id, LeaseToken: claims[0].Lease.LeaseToken}
 	}
-	for id, parent := range map[string]string{"queued": "", "first": "", "resumed": "", "suspended": "", "child": "suspended", "queued child": "first"} {
+	for id, parent := range map[string]string{"queued": "", "first": "", "resumed": "", "yielded": "", "suspended": "", "child": "suspended", "queued child": "first"} {
 		must(leader.RegisterProcess(ctx, job(id, parent)))
 	}
 	claim("first")
 	claim("child")
 	must(nil, leader.ReleaseForRetry(ctx, claim("resumed"), registry.Retry{}))
 	claim("resumed")
+	must(leader.AppendEvent(ctx, "resumed", registry.ProcessEventAppendRequest{EventType: "note", Payload: registry.JSON("{}")}, nil))
+	must(nil, leader.ReleaseForRetry(ctx, claim("yielded"), registry.Retry{}))
+	claim("yielded")
 	must(nil, leader.Park(ctx, claim("suspended"), registry.Parking{EventTypes: []string{"note"}}))
 
 	event := func(id, eventType string, fence *registry.Fence) fsm.Command {
@@ -174,6 +177,7 @@ func TestStateQuota_HeadroomLevelOfEachWrite(t *testing.T) {
 		"a fenced event":              {event("first", "note", fenceOf("first")), 145, rejected},
 		"a step of a first attempt":   {step("first"), 145, waits},
 		"a step of a resumed job":     {step("resumed"), 150, waits},
+		"a step after a mere yield":   {step("yielded"), 145, waits},
 		"a step of a child":           {step("child"), 150, waits},
 		"a signal that resumes a job": {event("suspended", "note", nil), 150, rejected},
 		"the result of a job":         {fsm.Command{Body: &fsm.CompleteProcess{ProcessID: "first"}, Fence: fenceOf("first")}, 150, waits},
@@ -202,5 +206,40 @@ func TestStateQuota_HeadroomLevelOfEachWrite(t *testing.T) {
 	n.holder, n.heldLast = attempt{"first", leases["first"].FencingToken, firstAttemptLevel}, time.Now().Add(-holdTimeout)
 	if err := n.check(new(step("child")), 0, 0); err != nil {
 		t.Errorf("a job that does not write keeps the headroom: %v", err)
+	}
+
+	spawn := func(id, parent string) fsm.Command {
+		child := job(id, parent)
+		child.Parent = new(registry.ParentLink)
+		return fsm.Command{Body: &fsm.RegisterProcess{Registration: child}}
+	}
+	n = withQuota(135)
+	must(nil, n.check(new(spawn("new", "suspended")), 0, 0))
+	n.spawner.leasedAt = time.Now().Add(-idleTreeTimeout)
+	if err := n.check(new(spawn("new", "first")), 0, 0); err != nil {
+		t.Errorf("a tree that waits keeps its turn: %v", err)
+	}
+
+	// The results of these children may take more than the rest of the headroom.
+	for i := range 50 {
+		child := spawn(fmt.Sprint("part-", i), []string{"first", "resumed"}[i%2]).Body.(*fsm.RegisterProcess).Registration
+		child.Identity.Kind = "part"
+		c.eventually("the format has trees", func() bool {
+			_, err := leader.RegisterProcess(ctx, child)
+			return err == nil
+		})
+	}
+	joined := func(id string) fsm.Command {
+		return fsm.Command{Body: &fsm.AppendEvent{ProcessID: id, EventType: rules.EventStep, Payload: registry.JSON(`{"kind":"joined"}`)}, Fence: fenceOf(id)}
+	}
+	first, second, fresh := spawn("new", "first"), spawn("new", "resumed"), spawn("new", "yielded")
+	for name, test := range map[string]struct{ got, want []registry.Code }{
+		"all trees spawn":             {check(109, 0, fresh, first, second), []registry.Code{0, 0, 0}},
+		"one that has begun spawns":   {check(125, 0, fresh, first, second, first), []registry.Code{rejected, 0, rejected, 0}},
+		"a parent joins its children": {check(170, 0, joined("first"), step("first"), joined("yielded")), []registry.Code{0, waits, waits}},
+	} {
+		if !slices.Equal(test.got, test.want) {
+			t.Errorf("%s: %v, want %v", name, test.got, test.want)
+		}
 	}
 }
