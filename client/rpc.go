@@ -125,7 +125,7 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 		if failed.Code != registry.CodeHistoryLost { // that comes before the node waits
 			limit += waitOf(request)
 		}
-		if !state.mayRetry(failed) || time.Since(began)+wait > limit {
+		if !state.mayRetry(failed) || time.Since(began)+wait > limit || retry.Vetoed(ctx, failed) {
 			return c.giveUp(ctx, state, withCause(ctx, state.finalError(failed), answered), invoke)
 		}
 		c.options.logger.Debug("retrying call", "request", request.ProtoReflect().Descriptor().Name(),

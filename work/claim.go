@@ -51,23 +51,21 @@ func (w *Worker) claimUntilDone(ctx, writeCtx context.Context, working *sync.Wai
 // claimWork makes one claim after another. start lets the claims record the start of their jobs.
 func (w *Worker) claimWork(ctx context.Context, slots *slotTable, start bool) error {
 	failures, kinds := 0, slices.Sorted(maps.Keys(w.handlers))
-	versions := w.handlerVersions()
 	var plainUntil time.Time // the cluster is too old to start a job with its claim
 	for ctx.Err() == nil {
 		plan, ok := slots.nextClaim()
 		if !ok {
 			break
 		}
-		sent, request := w.clock(), w.claimRequest(plan, kinds)
+		sent, request := w.clock(), w.claimRequest(plan, slots.claimable(kinds))
 		request.Start = start && !time.Now().Before(plainUntil)
-		request.HandlerVersions = versions
 		claims, err := w.registry.ClaimNext(ctx, request)
-		if len(versions) > 0 {
+		if len(request.HandlerVersions) > 0 {
 			err = awaitingUpgrade(err)
 		}
 		jobs, answered := make([]heldJob, len(claims)), w.clock()
 		for i := range claims {
-			jobs[i] = heldJob{&claims[i], sent, answered}
+			jobs[i] = heldJob{&claims[i], sent, answered, len(claims[i].Record.Input.Metadata)}
 		}
 		var pause time.Duration
 		var fatal error
@@ -99,10 +97,13 @@ func (w *Worker) claimWork(ctx context.Context, slots *slotTable, start bool) er
 func (w *Worker) claimRequest(plan claimPlan, kinds []string) registry.ClaimNextRequest {
 	request := registry.ClaimNextRequest{
 		Owner: client.LocalOwner(w.id), TTLMs: uint64(w.leaseTTL.Milliseconds()), Limit: plan.slots + plan.prefetch, Prefetch: plan.prefetch, Kinds: kinds,
-		DerivesKeys: true, IsolateCrashes: true,
+		DerivesKeys: true, IsolateCrashes: true, HandlerVersions: w.handlerVersions(kinds),
 	}
 	if plan.polls {
 		request.WaitMs = registry.MaxClaimWaitMs
+	}
+	if len(kinds) < len(w.handlers) {
+		request.WaitMs = min(request.WaitMs, partialPollMs)
 	}
 	return request
 }
@@ -123,17 +124,16 @@ func dispatch(working *sync.WaitGroup, idle chan func(), attempt func()) {
 
 // runInSlot runs an attempt, and frees its slot and then its lease.
 func (w *Worker) runInSlot(ctx, writeCtx context.Context, slots *slotTable, job heldJob) {
-	run, began := w.newRun(job.ClaimedProcess, job.answered), w.clock()
+	run := w.newRun(job.ClaimedProcess, job.answered)
 	run.slots = slots
-	freeSlot := sync.OnceFunc(func() { slots.freeSlot(w.clock() - began) })
-	w.runAttempt(ctx, writeCtx, run, job.sent, func() {
+	run.slot = slotUse{kind: run.Kind(), began: w.clock()}
+	w.runAttempt(ctx, writeCtx, run, job.sent, func(resultBytes int) {
 		// A crash would now cost more than the worker's concurrency in jobs that cannot run again.
 		if slots.prefetches && run.process.Disposition == registry.Rerunnable && run.process.Policy.MaxFailures != 1 {
-			freeSlot()
+			slots.holdResult(&run.slot, resultBytes+run.heldBytes())
 		}
 	})
-	freeSlot()
-	slots.freeLease()
+	slots.freeLease(&run.slot)
 }
 
 // releaseUnstarted returns prefetched jobs to the queue, without counting their attempts.

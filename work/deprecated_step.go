@@ -101,6 +101,8 @@ func (c *call) prepareCounted(ctx context.Context, name string, next journal.Cou
 }
 
 func (c *call) runCounted(ctx context.Context, name string, next journal.Counted, fn func(context.Context) (any, error)) (returned error) {
+	c.pin()
+	defer c.unpin()
 	if c.run.hooks != nil && !journal.Internal(name) {
 		var ends runEnds
 		ctx, ends = c.run.beginHooks(ctx, new(name))

@@ -22,8 +22,8 @@ import (
 //		… // the new step
 //	}
 //
-// The name is used once in its scope, like that of a step. A job that was retried before it reached
-// the call gets 0, even if it never ran older code. If the recorded number is above latest, as after
+// The name is used once in its scope, like that of a step. A job that was retried or postponed before
+// it reached the call gets 0, even if it never ran older code. If the recorded number is above latest, as after
 // a rollback, the attempt fails with [FailureStepChanged] so that a newer worker can take the job.
 // Other errors are as for [Do].
 //
@@ -71,6 +71,8 @@ func (c *call) recordVersion(ctx context.Context, path journal.Path, latest uint
 	first := (c.run.attempt == 1 || c.run.startedHere()) && rules.Epoch(job.Life, job.PastLives) == job.Life
 	value := fmt.Sprint(c.replay.Version(latest, first || c.beyond))
 	marker := &journal.Entry{Kind: journal.KindVersion, Path: path, Value: registry.JSON(value)}
+	c.pin() // a later attempt may get 0
+	defer c.unpin()
 	return marker, c.record(ctx, marker)
 }
 

@@ -222,10 +222,12 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 		} else if err != nil {
 			return nil, err
 		}
+		c.pin()
 		entry, err := c.runObserved(ctx, path, fn, o)
 		if err == nil {
 			err = c.record(ctx, entry)
 		}
+		c.unpin()
 		if err != nil {
 			return nil, err
 		}
@@ -386,6 +388,9 @@ func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
 	if retry == nil {
 		return nil
 	}
+	// The attempt after a yield would look like an operator's release, which ends the backoff.
+	c.pin()
+	defer c.unpin()
 	j := &c.run.journal
 	if j.backoffs == nil {
 		j.backoffs = &jobs.Backoffs{Job: &c.run.process, ClaimedAtMs: c.run.granted.ClaimedAtMs, Inherited: j.inherited, LimitMs: maxBackoffsMs}

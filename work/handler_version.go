@@ -2,8 +2,6 @@ package work
 
 import (
 	"context"
-	"maps"
-	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -60,8 +58,8 @@ func declaredVersion(kind string, opts []HandlerOption) (uint32, error) {
 }
 
 // handlerVersions returns the versions that the worker's claims declare.
-func (w *Worker) handlerVersions() (versions []registry.HandlerVersion) {
-	for _, kind := range slices.Sorted(maps.Keys(w.versions)) {
+func (w *Worker) handlerVersions(kinds []string) (versions []registry.HandlerVersion) {
+	for _, kind := range kinds {
 		if version := w.versions[kind]; version > 0 {
 			versions = append(versions, registry.HandlerVersion{Kind: kind, Version: version})
 		}

@@ -32,6 +32,7 @@ var (
 type Run struct {
 	worker   *Worker
 	slots    *slotTable
+	slot     slotUse
 	registry Registry
 	process  registry.ProcessRecord
 	granted  registry.ProcessLease
@@ -51,6 +52,9 @@ type Run struct {
 	// therefore withholds no longer than they took. The journal's lock guards both.
 	timeoutRestarts int
 	expedited       map[journal.Path]bool
+	// loadsInput is set during the download of the input, transferred after any upload or download, and
+	// yielded once the attempt is giving up its slot.
+	loadsInput, transferred, yielded atomic.Bool
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,
@@ -106,8 +110,10 @@ func (r *Run) Progress(value any) error {
 		return Fail(FailureOutput, fmt.Errorf("cannot encode progress as JSON: %w", err))
 	}
 	var stored registry.ProcessEventAppendResult
-	// An error would fail the step that reports its progress, and so repeat it.
-	err = r.awaitQuota(r.lease.Context(), func() (err error) {
+	// An error would fail the step that reports its progress, and so repeat it. So would a yield, in a
+	// handler without steps.
+	hasYielded := func(time.Time) bool { return r.yielded.Load() }
+	err = r.awaitQuota(r.lease.Context(), hasYielded, func() (err error) {
 		stored, err = r.lease.AppendEvent(r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload})
 		return err
 	})
@@ -236,7 +242,7 @@ func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Ru
 // runAttempt runs one attempt, from the claim to the release of the lease. ctx is canceled when the
 // worker begins to shut down, and writeCtx when it must stop writing. succeeded is called when only
 // the job's result is left to store.
-func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.Duration, succeeded func()) {
+func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.Duration, succeeded func(resultBytes int)) {
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -259,7 +265,7 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 	end := w.execute(ctx, writeCtx, run)
 	run.flushText(0)
 	if end.outcome == OutcomeCompleted {
-		succeeded()
+		succeeded(len(end.Output.Value))
 	}
 	w.finishAttempt(writeCtx, run, &end)
 	run.followSuspension(ctx, end.outcome)

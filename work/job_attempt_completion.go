@@ -57,7 +57,7 @@ func (r *Run) resultOf(err error) result {
 func (r *Run) interruptedResult(err error) (result, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	cleanupUnfinished := r.parking != nil || r.draining || r.lease.Err() != nil || r.aborted && !errors.Is(err, errFinal)
+	cleanupUnfinished := r.parking != nil || r.yielded.Load() || r.draining || r.lease.Err() != nil || r.aborted && !errors.Is(err, errFinal)
 	output := r.requested.Output(&r.process, cleanupUnfinished, nowMs())
 	switch {
 	case r.ended:
@@ -65,6 +65,8 @@ func (r *Run) interruptedResult(err error) (result, bool) {
 	case output != nil:
 	case r.parking != nil:
 		return result{outcome: OutcomeWaiting, parking: r.parking}, true
+	case r.yielded.Load():
+		return endWith(r.afterYield(), nil), true
 	case r.unstorable != nil:
 		// A code that the handler chose takes precedence over the step's.
 		failure := failureOf(errors.Join(err, r.unstorable))

@@ -22,6 +22,8 @@ type runJournal struct {
 
 	// entries is nil until the first call, because most jobs have no steps.
 	entries *journal.Journal
+	// bytes is the size of their values.
+	bytes int
 	// trace is nil until the first read has succeeded.
 	trace *journal.Trace
 	// All events up to the sequence read are known, and those up to inherited come from earlier
@@ -154,6 +156,7 @@ func (r *Run) addEvents(events []registry.ProcessEvent) {
 		}
 		if entry := journal.Parse(event); entry != nil {
 			j.entries.Add(entry)
+			j.bytes += len(entry.Value)
 			j.pass.notify()
 		}
 	}
@@ -210,6 +213,7 @@ func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
 	j.observeClock(entry.AtMs)
 	if j.learn(entry.Sequence) {
 		j.entries.Add(entry)
+		j.bytes += len(entry.Value)
 	}
 }
 

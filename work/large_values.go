@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -32,17 +33,40 @@ func readValue(ctx context.Context, r registry.Registry, at registry.ValueLocati
 	return values.ReadValue(ctx, at)
 }
 
-// transfer repeats an upload or download while the store is unavailable. The attempt keeps its lease
-// meanwhile, so that its step does not run again.
+// transfer repeats an upload or download while the store is unavailable. The attempt yields if it
+// can, and the error is then ErrWaiting. Otherwise it keeps its lease, so that its step does not run again.
 func (r *Run) transfer(ctx context.Context, move func(context.Context) error) error {
-	ctx = r.whileLeased(ctx)
+	began, stalled := time.Now(), false
+	defer func() {
+		if stalled {
+			r.slots.endStall(&r.slot)
+		}
+	}()
+	yields := func(err error) bool {
+		if registry.CodeOf(err) != registry.CodeOverloaded {
+			return r.yielded.Load()
+		}
+		if r.tryYield(began) {
+			return true
+		}
+		stalled = stalled || r.slots.beginStall(&r.slot)
+		return false
+	}
+	// The client retries for a long time before it returns an error.
+	ctx = retry.WithVeto(r.whileLeased(ctx), yields)
 	for tries := 1; ; tries++ {
 		err := move(ctx)
+		if err == nil {
+			r.transferred.Store(true)
+		}
 		if !retry.Transient(err) || r.stopsWaiting() {
 			return err
 		}
 		if tries == 1 {
 			r.worker.logger.Warn("failed to transfer a large value; will retry", "job", r.ID(), "error", err)
+		}
+		if yields(err) {
+			return ErrWaiting
 		}
 		if !retry.Sleep(ctx, retry.Delay(registry.AsError(err), tries)) {
 			return err
@@ -67,7 +91,7 @@ func (r *Run) download(at registry.ValueLocation) (value registry.JSON, err erro
 		value, err = readValue(ctx, r.registry, at)
 		return err
 	})
-	if err != nil && !retry.Transient(err) {
+	if err != nil && err != ErrWaiting && !retry.Transient(err) {
 		err = Code(FailureValueLost, fmt.Errorf("cannot read a large value: %w", err))
 	}
 	return value, err
@@ -78,6 +102,8 @@ func (r *Run) input() (registry.JSON, error) {
 	if r.process.LargeInput == nil {
 		return journal.Input(r.process.Input), nil
 	}
+	r.loadsInput.Store(true)
+	defer r.loadsInput.Store(false)
 	return r.download(registry.ValueLocation{ProcessID: r.ID(), Entry: registry.EntryInput, Life: r.process.Life})
 }
 

@@ -170,7 +170,7 @@ func TestLargeValues_UnavailableStoreDelaysTheJob(t *testing.T) {
 		s.signal("go", nil)
 		s.returns(document)
 		s.did("fetch")
-		if job, err := work.Status(s.Context(), s.r, "job"); err != nil || job.Runs.Attempts != 2 || job.Runs.Failures != 0 {
+		if job, err := work.Status(s.Context(), s.r, "job"); err != nil || job.Runs.Attempts < 3 || job.Runs.Failures != 0 {
 			s.Errorf("%+v, %v", job.Runs, err)
 		}
 	})

@@ -31,6 +31,7 @@ const (
 type heldJob struct {
 	*registry.ClaimedProcess
 	sent, answered time.Duration
+	inputBytes     int
 }
 
 // claimPlan is the size of one claim. slots jobs can start at once, and prefetch more may wait.
@@ -75,6 +76,7 @@ type slotTable struct {
 	pausedUntil time.Duration
 	// meanRun is the moving average of the handlers' durations, or 0 before the first.
 	meanRun time.Duration
+	slotMemory
 }
 
 // pollers is how many claims may wait for work at a time.
@@ -84,7 +86,7 @@ func (t *slotTable) pollers() int {
 
 // window is how many jobs may wait for a slot.
 func (t *slotTable) window() int {
-	if !t.prefetches || t.meanRun == 0 {
+	if !t.prefetches || t.meanRun == 0 || t.unslottedBytes >= maxUnslottedBytes || len(t.stalled) > 0 {
 		return 0
 	}
 	return int(min(maxPrefetched, time.Duration(t.concurrency)*prefetchHorizon/t.meanRun))
@@ -158,6 +160,9 @@ func (t *slotTable) claimed(plan claimPlan, jobs []heldJob, pause time.Duration)
 		t.running++
 		t.start(job)
 	}
+	for _, job := range jobs[atOnce:] {
+		t.unslottedBytes += job.inputBytes
+	}
 	t.prefetched = append(t.prefetched, jobs[atOnce:]...)
 	t.advance()
 	t.setExpiry()
@@ -167,8 +172,10 @@ func (t *slotTable) claimed(plan claimPlan, jobs []heldJob, pause time.Duration)
 // claimer if there is room for more.
 func (t *slotTable) advance() {
 	if len(t.prefetched) > 0 {
-		overdue, now, draining := 0, t.clock(), t.ctx.Err() != nil
-		for overdue < len(t.prefetched) && (draining || now-t.prefetched[overdue].answered >= maxPrefetchWait) {
+		// After a stall, they would probably take the remaining slots and stall too.
+		overdue, now, all := 0, t.clock(), t.ctx.Err() != nil || len(t.stalled) > 0
+		for overdue < len(t.prefetched) && (all || now-t.prefetched[overdue].answered >= maxPrefetchWait) {
+			t.unslottedBytes -= t.prefetched[overdue].inputBytes
 			overdue++
 		}
 		if overdue > 0 {
@@ -180,6 +187,7 @@ func (t *slotTable) advance() {
 	}
 	for ; len(t.prefetched) > 0 && t.running+t.reserved < t.concurrency; t.prefetched = t.prefetched[1:] {
 		t.running++
+		t.unslottedBytes -= t.prefetched[0].inputBytes
 		t.start(t.prefetched[0])
 	}
 	t.wakeClaimer()
@@ -198,10 +206,10 @@ func (t *slotTable) setExpiry() {
 	})
 }
 
-// freeSlot frees the slot of an attempt that has used it for this long.
-func (t *slotTable) freeSlot(used time.Duration) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+// freeSlot frees the slot of an attempt. The caller holds the lock.
+func (t *slotTable) freeSlot(use *slotUse) {
+	used := t.clock() - use.began
+	use.freed = true
 	t.running--
 	if t.meanRun == 0 {
 		t.meanRun = used
@@ -211,10 +219,15 @@ func (t *slotTable) freeSlot(used time.Duration) {
 }
 
 // freeLease counts an attempt as over.
-func (t *slotTable) freeLease() {
+func (t *slotTable) freeLease(use *slotUse) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.leases--
+	t.unslottedBytes -= use.bytes
+	t.overflow -= use.overflow
+	if !use.freed {
+		t.freeSlot(use)
+	}
 	t.wakeClaimer()
 }
 

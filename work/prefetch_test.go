@@ -78,17 +78,15 @@ func (s *slotSimulation) start(job heldJob) {
 		s.mostRunning = max(s.mostRunning, s.running)
 	})
 	s.working.Go(func() {
+		use := &slotUse{began: s.table.clock()}
 		time.Sleep(takes)
 		s.add(&s.running, -1)
 		if s.table.prefetches {
-			s.table.freeSlot(takes)
+			s.table.holdResult(use, 0)
 		}
 		time.Sleep(s.finishTime)
 		s.add(&s.ended, 1)
-		if !s.table.prefetches {
-			s.table.freeSlot(takes + s.finishTime)
-		}
-		s.table.freeLease()
+		s.table.freeLease(use)
 	})
 }
 

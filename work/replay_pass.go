@@ -34,6 +34,8 @@ type pass struct {
 	changed chan struct{}
 	// running has the step functions that have not returned.
 	running map[*stepRun]bool
+	// pins counts the reasons not to yield.
+	pins int
 	// resolving has the futures whose outcome a call is waiting for or recording. It goes by path,
 	// because two goroutines can each create the same group.
 	resolving map[journal.Path]bool
@@ -154,6 +156,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	run := p.run
 	run.journal.mu.Lock()
 	defer run.journal.mu.Unlock()
+	p.pin() // for the handler's result
 	if p.timer != nil {
 		p.timer.Stop()
 	}
@@ -181,6 +184,8 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	var next *pass
 	again, restarts := stop.(restart)
 	switch diverged, diverges := stop.(divergence); {
+	case run.yielded.Load():
+		err = ErrWaiting
 	case restarts:
 		next = &pass{noStandIns: p.noStandIns, replaying: replaying{mode: again.mode}}
 	case diverges:

@@ -208,6 +208,8 @@ func (p *pass) registerPending(ctx context.Context) error {
 
 func spawnError(err error) error {
 	switch {
+	case err == ErrWaiting: // the attempt has yielded, and its replay spawns them
+		return err
 	case journal.NeverStored(err):
 		return Fail(FailureInvalidStep, fmt.Errorf("cannot spawn children: %w", err))
 	case errors.Is(err, registry.ErrPermissionDenied):

@@ -11,10 +11,10 @@ import (
 // fullWarningInterval is how often a worker logs that its jobs are waiting for memory.
 const fullWarningInterval = time.Minute
 
-// store makes an idempotent write to the job. Its work has been done, so it waits for room rather
-// than let another attempt repeat it.
+// store makes an idempotent write to the job. If the state is full, it yields and returns ErrWaiting, or
+// waits for room if another attempt would repeat work.
 func (r *Run) store(ctx context.Context, write func(context.Context) error) error {
-	return r.awaitQuota(ctx, func() error { return retryWhileTrusted(ctx, r.lease, write) })
+	return r.awaitQuota(ctx, r.tryYield, func() error { return retryWhileTrusted(ctx, r.lease, write) })
 }
 
 // stopsWaiting reports whether the attempt has to end, and so must not wait for memory or for the value
@@ -23,14 +23,18 @@ func (r *Run) stopsWaiting() bool {
 	return r.abortReason() != nil || r.stopRequests().Immediate(&r.process)
 }
 
-// awaitQuota repeats a write while the cluster's state is full.
-func (r *Run) awaitQuota(ctx context.Context, write func() error) error {
+// awaitQuota repeats a write while the cluster's state is full, until the attempt has yielded.
+func (r *Run) awaitQuota(ctx context.Context, yields func(blockedAt time.Time) bool, write func() error) error {
+	began := time.Now()
 	for tries := 1; ; tries++ {
 		err := write()
 		if !retry.StateFull(err) || r.stopsWaiting() {
 			return err
 		}
 		r.worker.warnFull(r, err)
+		if yields(began) {
+			return ErrWaiting
+		}
 		if !retry.Sleep(ctx, retry.Delay(registry.AsError(err), tries)) {
 			return err
 		}
@@ -40,6 +44,6 @@ func (r *Run) awaitQuota(ctx context.Context, write func() error) error {
 func (w *Worker) warnFull(run *Run, err error) {
 	now := time.Now()
 	if last := w.warnedFull.Load(); (last == nil || now.Sub(*last) >= fullWarningInterval) && w.warnedFull.CompareAndSwap(last, &now) {
-		w.logger.Warn("cluster state is full; keeping the result until there is room", "job", run.process.ID, "error", err)
+		w.logger.Warn("cluster state is full; jobs are waiting for room", "job", run.process.ID, "error", err)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -211,5 +213,38 @@ func TestStateQuota_ParentRunsItsChildren(t *testing.T) {
 	// Nothing is deleted, and the whole backlog would not fit.
 	for _, id := range f.jobs[:12] {
 		awaitState(t, f.c, id, registry.StateCompleted)
+	}
+}
+
+// TestStoreOutage_BoundsResultsAndDelaysNoOtherKind has more results than fit into a worker's budget.
+func TestStoreOutage_BoundsResultsAndDelaysNoOtherKind(t *testing.T) {
+	paralleltest.Await(t)
+	dir := filepath.Join(t.TempDir(), "values")
+	check(t, os.Mkdir(dir, 0o700))
+	c := dial(t, nodetest.Start(t, 1, func(config *node.Config) { config.ValueStore = dir }))
+	for i := range 2 {
+		nodetest.Eventually(t, "the format has large values", func() error {
+			_, err := work.Submit(t.Context(), c, "email", document, work.ID(fmt.Sprint("large-", i)))
+			return err
+		})
+	}
+	check(t, os.Rename(dir, dir+".away"))
+	check(t, os.WriteFile(dir, nil, 0o600))
+	for i := range 10 {
+		submit(t, c, "render", nil, work.ID(fmt.Sprint("render-", i)))
+	}
+	submit(t, c, "email", nil)
+
+	var results atomic.Int64
+	w := work.NewWorker(c, work.WithConcurrency(2), work.WithLeaseTTL(time.Minute), work.WithDrainTimeout(0), work.WithLogger(slog.New(slog.DiscardHandler)))
+	work.Handle(w, "email", func(context.Context, *work.Run, any) (any, error) { return nil, nil })
+	work.Handle(w, "render", func(context.Context, *work.Run, any) (string, error) {
+		results.Add(1)
+		return strings.Repeat("x", 11<<20), nil
+	})
+	go w.Run(t.Context())
+	awaitState(t, c, "email", registry.StateCompleted)
+	if results.Load() > 6 {
+		t.Errorf("the worker holds %d results, want 2 within its budget and at most 2 for each slot", results.Load())
 	}
 }

@@ -14,6 +14,7 @@ import (
 )
 
 // ErrWaiting is returned by waits, and by steps in a long backoff, when the job is suspended.
+// Any call can return it while the cluster's state is full or its value store is unavailable.
 // Return it from the handler. The job then holds no worker and has not failed. When it can proceed,
 // the handler is replayed from the top, perhaps on another worker, and gets the recorded outcomes.
 var ErrWaiting = errors.New("job is suspended: return this error from the handler")

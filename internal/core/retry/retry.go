@@ -71,3 +71,16 @@ func Sleep(ctx context.Context, wait time.Duration) bool {
 // UpgradeInterval is how long a caller waits before it retries an optimized call that the cluster's
 // version did not support.
 const UpgradeInterval = time.Minute
+
+type vetoKey struct{}
+
+// WithVeto returns a context whose calls ask veto before each retry, and give up if it returns true.
+func WithVeto(ctx context.Context, veto func(failed error) bool) context.Context {
+	return context.WithValue(ctx, vetoKey{}, veto)
+}
+
+// Vetoed reports whether the caller wants no retry after this error.
+func Vetoed(ctx context.Context, failed error) bool {
+	veto, ok := ctx.Value(vetoKey{}).(func(error) bool)
+	return ok && veto(failed)
+}

@@ -1,0 +1,53 @@
+package work
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// An attempt that waits for room in the state or for the value store yields: it returns its job to the
+// queue with a delay and without a failure. The jobs that would free the room may need its slot. Spec 9.4.
+
+const (
+	// yieldPatience is how long an attempt waits in its slot first, unless it is only probing.
+	yieldPatience = time.Second
+	// A job's delay grows by yieldDelayMs with each attempt, up to maxYieldDelayMs. Jitter subtracts up to half.
+	yieldDelayMs    = 1000
+	maxYieldDelayMs = 10_000
+)
+
+// tryYield ends the attempt if that loses nothing, and reports whether it has yielded. The caller has
+// been waiting since blockedAt, and does not hold the journal's lock.
+func (r *Run) tryYield(blockedAt time.Time) bool {
+	j := &r.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	// Jobs that come back only to find the same obstacle would together keep all slots busy.
+	probing := r.attempt > 1 && !r.transferred.Load()
+	if p := j.pass; p != nil && (probing || time.Since(blockedAt) >= yieldPatience) && p.mayYield() {
+		r.yielded.Store(true)
+		p.cancel(p.halt(ErrWaiting))
+	}
+	return r.yielded.Load()
+}
+
+// mayYield reports whether a replay would get to the same point without repeating any work.
+func (p *pass) mayYield() bool {
+	// Children are registered in the background, while the handler may be working outside of any step.
+	blocked := p.root.calls > 0 || p.run.loadsInput.Load()
+	holdsWork := p.pins > 0 || len(p.root.interrupted) > 0
+	return blocked && !holdsWork && p.stop == nil && !p.run.stopRequested() && p.run.checkSuspendable() == nil
+}
+
+// pin keeps the attempt from yielding until unpin, because it has something that the journal lacks.
+func (p *pass) pin()   { p.pins++ }
+func (p *pass) unpin() { p.pins-- }
+
+// afterYield returns the last write of an attempt that has yielded.
+func (r *Run) afterYield() jobs.End {
+	delayMs := min(max(r.attempt, 1)*yieldDelayMs, maxYieldDelayMs)
+	return jobs.End{Retry: &registry.Retry{NotBefore: registry.Moment{AfterMs: delayMs - rand.N(delayMs/2)}}}
+}
