@@ -33,7 +33,7 @@ func (v *view) isLow(fromNs, toNs int64) bool {
 // checkQuota checks that a full state costs started jobs nothing but time. checkLimits checks what
 // is dispatched meanwhile, and checkWorkers that every job finishes afterward.
 func checkQuota(v *view) (violations []Violation, checked, _ string) {
-	if len(v.Fills) == 0 {
+	if len(v.Fills) == 0 && v.Forest == nil {
 		return nil, "nothing: the state was not filled", ""
 	}
 	report := func(sentence Sentence, a history.Attempt, format string, args ...any) {
@@ -66,7 +66,14 @@ func checkQuota(v *view) (violations []Violation, checked, _ string) {
 			}
 		}
 	}
-	return violations, fmt.Sprintf("%d fills, %d fault-free attempts during them, %d with a rejected write", len(v.Fills), steady, rejected), ""
+	checked = fmt.Sprintf("%d fills, %d fault-free attempts during them, %d with a rejected write", len(v.Fills), steady, rejected)
+	if f := v.Forest; f != nil {
+		checked += fmt.Sprintf(", %d trees that took %d%% of the quota", f.Trees, f.PeakPercent)
+		if f.Completed < f.Trees {
+			violations = append(violations, violated(TreesDrain, "%d of %d trees completed", f.Completed, f.Trees))
+		}
+	}
+	return violations, checked, ""
 }
 
 // isSteady reports whether nothing but a full state can have kept an attempt from storing its

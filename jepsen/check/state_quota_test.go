@@ -32,6 +32,7 @@ func TestWorkThatAFullStateCostIsFound(t *testing.T) {
 		{"nothing is wrong", func(*history.History) {}, ""},
 		{"a write was rejected just above the quota", func(h *history.History) { h.Attempts[0].Rejected.Percent = 104 }, HeadroomIsUsed},
 		{"the handler got the error", func(h *history.History) { h.Attempts[0].NoRoom = true }, ResultsWait},
+		{"trees stalled", func(h *history.History) { h.Forest = &history.Forest{Trees: 2, Completed: 1} }, TreesDrain},
 		{"a named step ran again", repeat, ResultsWait},
 		{"a deprecated step ran again", func(h *history.History) { h.Attempts[1].Effects = make([]history.Effect, 1) }, ResultsWait},
 		{"a failed step ran again", func(h *history.History) { repeat(h); h.Attempts[0].Runs[0].Succeeded = false }, ""},

@@ -64,6 +64,7 @@ const (
 	ContinuedOnce    Sentence = "a bulk operation continues a job at most once, and only if the job matched its filter when the operation started"
 	BulksMissNone    Sentence = "every bulk operation finishes, and by then every job that matched its filter at the start has been continued"
 	HeadroomIsUsed   Sentence = "no step or child of a started job is rejected for lack of memory before the headroom is low"
+	TreesDrain       Sentence = "trees that fill the state all complete, if the completed ones are deleted"
 	ResultsWait      Sentence = "a full state makes a running job wait: it repeats no step and fails no attempt"
 	StartedGoFirst   Sentence = "while the headroom is low, ClaimNext dispatches started jobs first, and a fresh job only if none of its kind has a live lease"
 	NoEarlyEnd       Sentence = "no lease expires before its TTL has elapsed in lease time, and lease time advances no faster than real time"

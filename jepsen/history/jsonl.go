@@ -29,6 +29,7 @@ const (
 	typeBulk      = "bulk"
 	typeHold      = "hold"
 	typeFill      = "fill"
+	typeForest    = "forest"
 	typeLeader    = "leader"
 	typeSnapshot  = "snapshot"
 	typeFullLog   = "full_log"
@@ -81,6 +82,7 @@ type line struct {
 	Bulk  *registry.BulkRecord `json:"bulk,omitempty"`
 	Fill  *Fill                `json:"fill,omitempty"`
 
+	Forest      *Forest      `json:"forest,omitempty"`
 	Tree        *Tree        `json:"tree,omitempty"`
 	TreeAttempt *TreeAttempt `json:"tree_attempt,omitempty"`
 	Submission  *Submission  `json:"submission,omitempty"`

@@ -25,3 +25,14 @@ type Rejection struct {
 
 // Fill records a fill that is over.
 func (r *Recorder) Fill(f Fill) { r.work(line{Type: typeFill, Fill: &f}) }
+
+// Forest is what became of a backlog of trees that together need several times the quota.
+type Forest struct {
+	Trees     int `json:"trees"`
+	Completed int `json:"completed"`
+	// PeakPercent is the largest size of the state that was seen, in percent of the quota.
+	PeakPercent uint64 `json:"peak_percent"`
+}
+
+// Forest records a backlog that has drained or stalled.
+func (r *Recorder) Forest(f Forest) { r.work(line{Type: typeForest, Forest: &f}) }

@@ -249,6 +249,7 @@ type Work struct {
 	Jobs     []Job
 	Bulks    []registry.BulkRecord
 	Fills    []Fill
+	Forest   *Forest
 	// LimitWrites are from the callers beside the workers.
 	LimitWrites []LimitWrite
 	// Trees and TreeAttempts are separate from Jobs and Attempts, because trees are pruned.
@@ -305,6 +306,8 @@ func (w *Work) add(l *line) error {
 		w.Bulks = append(w.Bulks, *l.Bulk)
 	case l.Type == typeFill && l.Fill != nil:
 		w.Fills = append(w.Fills, *l.Fill)
+	case l.Type == typeForest && l.Forest != nil:
+		w.Forest = l.Forest
 	case l.Type == typeLimit && l.Limit != nil:
 		w.LimitWrites = append(w.LimitWrites, *l.Limit)
 	case l.Type == typeTree && l.Tree != nil:

@@ -314,9 +314,14 @@ func (r *run) drain(ctx context.Context) error {
 	if r.workers == nil {
 		return nil
 	}
-	ctx, cancel = context.WithTimeout(ctx, finishTimeout)
+	finishing, cancel := context.WithTimeout(ctx, finishTimeout)
 	defer cancel()
-	return r.workers.Finish(ctx)
+	if err := r.workers.Finish(finishing); err != nil || r.quota == 0 {
+		return err
+	}
+	filling, cancel := context.WithTimeout(ctx, 3*finishTimeout)
+	defer cancel()
+	return r.workers.FillWithTrees(filling)
 }
 
 // readBack reads everything that was written, and compares the replicas.
