@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from ._batch import Batcher
-from ._errors import ClusterError, ProxyError, text_of, truncate
+from ._errors import ClusterError, ProxyError, ResourceError, text_of, truncate
 from ._frames import Frame
 from ._io import log, now
 from ._replay import Replay
@@ -21,6 +22,7 @@ from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps
 _MAX_RECORDS = 1000
 _IDLE_CHECK_SECONDS = 0.05
 _STEP_OUTCOMES = {"result", "large_result", "failure", "sent_within_ms"}
+_UNREPEATABLE = {*_STEP_OUTCOMES, "interrupted", "version"}
 
 
 class _Pending(NamedTuple):
@@ -50,6 +52,7 @@ class Advancer:
         self._transfers, self._batcher = transfers, batcher
         self.waiters: dict[Waiter, None] = {}
         self._queue: deque[_Pending] = deque()
+        self._sending: list[_Pending] = []
         self._last_sent: asyncio.Event | None = None
         self._suspending: asyncio.Future[None] | None = None
         self._verdicts: dict[str, Message] = {}
@@ -83,6 +86,14 @@ class Advancer:
     @property
     def flushed(self) -> bool:
         return not self._suspending and (not self._last_sent or self._last_sent.is_set())
+
+    def holds_work(self) -> bool:
+        """Reports whether another attempt would lack a record, or cut a step's backoff short."""
+        calls = self._attempt.journal.calls
+        waits = (wait for waiter in self.waiters for wait in waiter.waits)
+        if any(calls.get(wait["path"], {}).get("retries") for wait in waits):
+            return True
+        return any(each.record.keys() & _UNREPEATABLE for each in (*self._sending, *self._queue))
 
     async def flush(self) -> None:
         """Returns when the records so far are stored, or the attempt has stopped."""
@@ -179,7 +190,7 @@ class Advancer:
 
     def _take(self) -> list[_Pending]:
         """Takes records for a request. Interruptions go alone, as what follows relies on them."""
-        if self._attempt.released or not self._attempt.lease.trusted():
+        if self._attempt.released or self._attempt.yielded or not self._attempt.lease.trusted():
             self._discard(lambda record: True)
         batch: list[_Pending] = []
         room = MAX_VALUE_BYTES
@@ -304,14 +315,18 @@ class Advancer:
         if suspend == "provisional":
             request["provisional"] = True
         large = _large_in(batch[0].record) if batch else None
+        yields = functools.partial(attempt.try_yield, now())
+        self._sending = batch
         try:
-            status = await self._transfers.send(self._batcher, request, large)
+            status = await self._transfers.send(self._batcher, request, large, yields)
             if attempt.accept(status):
                 trace.stored += len(events) if status.get("trace_stored") else 0
                 self._merge([each for each in batch if each.record], status)
                 if waits:
                     delay = (status["recheck_ms"] or 1000) / 1000
                     self._recheck_at = min(self._recheck_at, now() + delay)
+        except ResourceError:  # the attempt has yielded
+            self._suspension.note_response(suspended=False)
         except ProxyError as error:
             self._suspension.note_response(suspended=False)
             if not self._singly and len(batch) + bool(waits) > 1:
@@ -324,6 +339,7 @@ class Advancer:
             too_large = large and error.code != "InvalidArgument"
             attempt.fail("output_refused" if too_large else "invalid_step", error.message)
         finally:
+            self._sending = []
             for each in batch:
                 each.sent.set()
             if self._suspending:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Literal
 
-from . import _dropped, _transactions
+from . import _dropped, _transactions, _yielding
 from ._advance import Advancer
 from ._batch import Batcher
 from ._cancellation import Cancellation
@@ -456,6 +456,9 @@ class Attempt(AttemptState):
             record["interrupted"]["followed"] = to_step
             self.advancer.record(record)
         frame.given_up.clear()
+
+    def try_yield(self, blocked_at: float) -> bool:
+        return _yielding.try_yield(self, self.advancer, self.transfers, blocked_at)
 
     def after_strike(self, frame: Frame) -> None:
         self.restarts.after_strike(frame)

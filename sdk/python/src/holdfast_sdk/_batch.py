@@ -2,9 +2,10 @@
 
 import asyncio
 from collections import deque
+from collections.abc import Callable
 
 from . import _io
-from ._errors import ClusterError, ProxyError
+from ._errors import ClusterError, ProxyError, ResourceError
 from ._leases import Lease
 from ._transport import MAX_BATCH_BYTES, Refusals, Transport, backoffs
 from ._values import Message, dumps
@@ -25,10 +26,13 @@ class Batcher:
         self._queue: deque[_Part] = deque()
         self._senders: set[asyncio.Task[None]] = set()
 
-    async def send(self, lease: Lease, request: Message) -> Message:
+    async def send(
+        self, lease: Lease, request: Message, yields: Callable[[], bool] = lambda: False
+    ) -> Message:
         """Returns the attempt's status, or "lost" if there is none while the lease is trusted.
 
         Raises ClusterError if the request is invalid, and ProxyError if it will not get through.
+        A ResourceError is raised only if `yields` returns true.
         """
         body, delays = dumps({"lease": lease.message, **request}), backoffs()
         refusals = Refusals(lease.ttl)
@@ -37,6 +41,8 @@ class Batcher:
             if not isinstance(response, ClusterError):
                 return response
             if response.code in _INVALID or (refusals.outlast_lease(response) and lease.trusted()):
+                raise response
+            if isinstance(response, ResourceError) and yields():
                 raise response
             _io.log.debug("job %s: %s failed: %s", lease.job_id, self._method, response.message)
             if lease.trusted():
@@ -83,4 +89,7 @@ class Batcher:
 
 def _error_in(status: Message) -> ClusterError | None:
     retry = status.get("retry")
-    return ClusterError(retry["code"], retry["message"]) if retry else None
+    if not retry:
+        return None
+    kind = ResourceError if retry.get("field") in ("state", "value_store") else ClusterError
+    return kind(retry["code"], retry["message"])

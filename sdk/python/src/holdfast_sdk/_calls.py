@@ -151,6 +151,7 @@ class Call(CallState):
 
     def drop_outcome(self) -> None:
         if self.running:
+            self.attempt.unrecorded.discard(self.running)
             self.running.drop_outcome()
             self.running = None
 

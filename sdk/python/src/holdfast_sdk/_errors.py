@@ -33,6 +33,10 @@ class ProxyError(ClusterError):
         return "request_too_large" if self.code == "TooLarge" else "request_refused"
 
 
+class ResourceError(ClusterError):
+    """The state has no room for a request, or the value store is unavailable."""
+
+
 class JobFailedError(Exception):
     """The job whose result was requested has failed, or was canceled or abandoned."""
 

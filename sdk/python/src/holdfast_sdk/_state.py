@@ -52,6 +52,10 @@ class AttemptState(ABC):
         """The job has been suspended provisionally, and the handler keeps running."""
         self.released = False
         """The node has ended the attempt, so there is nothing to finish."""
+        self.yielded = False
+        """The attempt is giving up its slot, and stores nothing more."""
+        self.unrecorded: set[Frame] = set()
+        """The runs of steps that have begun, until their outcomes are queued."""
         self._verdict: Message | None = None
         """How the attempt ends, whatever the handler does from now on."""
         self._running: set[Frame] = set()
@@ -200,6 +204,13 @@ class AttemptState(ABC):
     @abstractmethod
     def accept(self, status: Message) -> bool:
         """Applies the status from AdvanceJobs, and returns whether the attempt is still running."""
+
+    @abstractmethod
+    def try_yield(self, blocked_at: float) -> bool:
+        """Postpones a job that waits for room or for the value store, unless that repeats work.
+
+        The jobs that would free the room may need its slot. Returns whether it has yielded.
+        """
 
     @abstractmethod
     def restart(self) -> None:

@@ -111,6 +111,7 @@ async def _complete(
         frame = Frame(attempt, path, where, call, cleans_up=cleans_up, returns=returns)
         attempt.replay.begin(frame)
         call.running = frame
+        attempt.unrecorded.add(frame)
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
         record["took_ms"] = max(1, frame.elapsed_ms())
         if frame.error is None and not frame.told:

@@ -9,11 +9,11 @@ from typing import Any, TypeVar
 
 from . import _io, _large
 from ._batch import Batcher
-from ._errors import ClusterError, ProxyError
+from ._errors import ClusterError, ProxyError, ResourceError
 from ._output import Output
 from ._state import AttemptState
 from ._tasks import start_untracked
-from ._transport import TRANSIENT, Refusals, Transport
+from ._transport import TRANSIENT, Refusals, Transport, error_codes
 from ._values import Large, Message
 
 T = TypeVar("T")
@@ -30,10 +30,18 @@ class Transfers:
         self._values: dict[str, asyncio.Future[Large | None]] = {}
         self._slots = asyncio.Semaphore(_MAX_DOWNLOADS)
         self._closed = False
+        self.succeeded = False
+        """An upload or download has succeeded."""
         self.retain = False
         """Keeps values after their delivery, so that the next replay waits for none of them."""
 
-    async def send(self, batcher: Batcher, request: Message, value: Large | None) -> Message:
+    async def send(
+        self,
+        batcher: Batcher,
+        request: Message,
+        value: Large | None,
+        yields: Callable[[], bool] = lambda: False,
+    ) -> Message:
         """Like `Batcher.send`, but first stores the text so far and the request's large value."""
         attempt = self._attempt
         await self._output.flush()
@@ -44,9 +52,11 @@ class Transfers:
             if value:
                 upload = functools.partial(_large.upload, self._transport, value, _WARNING_SECONDS)
                 await self._persist("store", upload, lambda: True)
+                if attempt.yielded:
+                    raise ResourceError("Overloaded", "the value store is unavailable")
                 if attempt.lease.lost:
                     return {"state": "lost"}
-            status = await batcher.send(attempt.lease, request)
+            status = await batcher.send(attempt.lease, request, yields)
             if not value or not status.get("upload_expired"):
                 return status
 
@@ -98,9 +108,11 @@ class Transfers:
     async def _persist(
         self, verb: str, transfer: Callable[[], Awaitable[T]], wanted: Callable[[], bool]
     ) -> T | None:
-        lease = self._attempt.lease
+        lease, began = self._attempt.lease, _io.now()
+        codes: set[str] = set()
 
         async def repeat() -> T:
+            error_codes.set(codes)
             refusals = Refusals(lease.ttl)
             while True:
                 try:
@@ -117,7 +129,12 @@ class Transfers:
             while lease.persists() and wanted():
                 if (await asyncio.wait([future], timeout=_CHECK_SECONDS))[0]:
                     result: T = future.result()
+                    self.succeeded = True
                     return result
+                if "Overloaded" in codes:
+                    codes.clear()  # the next try may be a slow success
+                    if self._attempt.try_yield(began):
+                        break
             return None
         finally:
             future.cancel()

@@ -5,6 +5,7 @@ import json
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextvars import ContextVar
 from http import HTTPStatus
 from typing import TypeVar
 
@@ -28,6 +29,9 @@ _REQUEST_SECONDS = 5
 _REJECTION_SECONDS = 0.25
 _HISTORIES = 8
 _TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_EARLY, HTTPStatus.TOO_MANY_REQUESTS)
+
+error_codes: ContextVar[set[str] | None] = ContextVar("error_codes", default=None)
+"""Collects the errors of a task's calls while they are still being retried."""
 
 
 def backoffs(longest: float = 1) -> Iterator[float]:
@@ -90,6 +94,8 @@ class Transport:
                 return await send(limit)
             except ClusterError as error:
                 definite &= error.definite
+                if (codes := error_codes.get()) is not None:
+                    codes.add(error.code)
                 # One node may be misconfigured, but waiting does not help if all of them are.
                 stranger = error.code == "OtherCluster" or isinstance(
                     error.__cause__, aiohttp.ClientConnectorCertificateError

@@ -252,7 +252,8 @@ class Worker:
             if attempt.released:
                 _note(operation, RELEASE, attempt.ending)
             else:
-                outcome = outcome | {"cleaning_up": attempt.cancellation.known_to_handler}
+                cleaning_up = attempt.cancellation.known_to_handler and not attempt.yielded
+                outcome = outcome | {"cleaning_up": cleaning_up}
                 lost = lease.lost
                 await self._finish(attempt, outcome, operation)
                 if lost and operation.outcome == "released":
