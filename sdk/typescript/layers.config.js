@@ -3,7 +3,7 @@ const layers = {
   application: "index|testing|otel|app|client|worker|hooks|hung|suspension|shutdown|chaos",
   calls: "run|definition|step|future|group|map|calls",
   attempt: "attempt",
-  parts: "replay|restarts|stay|delivery|cancellation|stream|transfers|warnings",
+  parts: "replay|restarts|stay|delivery|cancellation|stream|transfers|warnings|yielding",
   state: "state",
   blocks: "context|exchange|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots",
   records: "order|trace|journal|reactions|timers|delays|path",

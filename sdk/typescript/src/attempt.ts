@@ -27,6 +27,7 @@ import { Unwinding } from "./unwinding.js";
 import { Upload } from "./values.js";
 import { Warnings } from "./warnings.js";
 import type * as wire from "./wire.js";
+import { mayYield, postponement } from "./yielding.js";
 
 const release: wire.Outcome = { release: true };
 const maxUnreached = 20;
@@ -81,6 +82,8 @@ export class Attempt implements AttemptState {
   #state: wire.Status["state"] = "running";
   #endedWith: wire.JobError | undefined;
   #finishing = false;
+  /** The attempt is giving up its slot, and stores nothing more. */
+  #yielded = false;
   /** The replay no longer waits for the steps in flight. */
   #stepsGivenUp = false;
   /** The handler has ended without a cancellation, which it would receive in another attempt. */
@@ -182,11 +185,21 @@ export class Attempt implements AttemptState {
   }
 
   get recording(): boolean {
-    return this.#state === "running" && !this.#finishing;
+    return this.#state === "running" && !this.#finishing && !this.#yielded;
   }
 
   persists(tries: number): boolean {
     return this.held && (!this.#halt || tries < this.host.transport.connection.nodes.length);
+  }
+
+  tryYield(waitedMs: number): boolean {
+    // A step is observed from the start of its function until its outcome is stored.
+    const busy = this.observations.size > 0 || this.cancellation.requested !== undefined;
+    if (!busy && mayYield(this, this.transfers, waitedMs)) {
+      this.#yielded = true;
+      this.halt(postponement(this.job), "the job was postponed");
+    }
+    return this.#yielded;
   }
 
   /** Runs the handler and ends the attempt. It never rejects, and returns nothing if the handler has to restart. */
@@ -282,7 +295,7 @@ export class Attempt implements AttemptState {
     this.#pause();
     if (this.restarts.next || this.#stepsGivenUp) this.halt(release, "the handler is restarting");
     // Only now can a catch block no longer affect what is recorded. A restarted handler needs its own locks back.
-    if (this.rules.strict || this.restarts.next) this.unwinding.start();
+    if (this.rules.strict || this.restarts.next || this.#yielded) this.unwinding.start();
   }
 
   async #finish(outcome: wire.Outcome): Promise<Ending> {
@@ -329,7 +342,8 @@ export class Attempt implements AttemptState {
 
   #request(method: Method, fields: object): Promise<Reply> {
     const { reason, requested } = this.cancellation;
-    const cleaning_up = method === "FinishJobs" ? requested !== undefined && !this.#missedCancel : reason !== undefined;
+    const missed = this.#missedCancel || this.#yielded;
+    const cleaning_up = method === "FinishJobs" ? requested !== undefined && !missed : reason !== undefined;
     return this.host.request(method, { lease: this.job.lease, cleaning_up, ...fields });
   }
 
@@ -355,6 +369,7 @@ export class Attempt implements AttemptState {
     }
     if (!this.recording) return undefined;
     const reply = await this.#request("AdvanceJobs", request);
+    if (this.#yielded) return undefined;
     if ("rejected" in reply) {
       const parts = reply.proxyFault ? splitAdvance(request) : undefined;
       if (parts) return this.#advanceInParts(...parts);

@@ -30,6 +30,7 @@ export type Reply = wire.Status | { rejected: string; proxyFault: HoldfastError[
 /** `key` identifies an attempt, which has at most one request in flight. */
 export type ToThread =
   | { type: "request"; key: number; method: Method; body: string }
+  | { type: "yielded"; key: number }
   | { type: "free"; key: number }
   | { type: "hung"; count: number }
   | { type: "lent"; count: number }
@@ -40,6 +41,7 @@ export type ToThread =
 export type FromThread =
   | { type: "attempt"; key: number; job: wire.Attempt; trust: BigInt64Array }
   | { type: "reply"; key: number; reply: Reply }
+  | { type: "blocked"; key: number; waitedMs: number }
   | { type: "cancel"; key: number; reason: string }
   | { type: "gone"; key: number; status: wire.Status }
   | { type: "warn"; message: string; fields: Record<string, unknown> }

@@ -8,6 +8,8 @@ import { Item, type Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
 const maxRecordsPerRequest = 1000;
+/** The records that a replay makes again without repeating any work. */
+const repeatable = ["spawn", "timer_ms", "signal", "question", "warning"];
 
 class PendingRecord extends Item {
   resolve: (call: wire.Call) => void = () => undefined;
@@ -46,6 +48,8 @@ export class Exchange {
   readonly #advance: Advance;
   readonly #changed: () => void;
   readonly #records: PendingRecord[] = [];
+  /** The records, queued or in flight, that are not repeatable. */
+  readonly #unrepeatable = new Set<PendingRecord>();
   readonly #waiters = new Set<Waiter>();
   /** The callers of `storeTrace`, with the number of events that each waits for. */
   readonly #storing: { length: number; resolve: () => void; reject: (error: Parked) => void }[] = [];
@@ -74,6 +78,11 @@ export class Exchange {
     return this.#records.length === 0 && this.#waiters.size > 0;
   }
 
+  /** Another attempt would lack a record, or cut the backoff of a step short. */
+  get holdsWork(): boolean {
+    return this.#unrepeatable.size > 0 || this.waiters.some(({ wait }) => this.#journal.get(wait.path)?.retries);
+  }
+
   get waiters(): Waiting[] {
     return [...this.#waiters];
   }
@@ -87,6 +96,7 @@ export class Exchange {
   record(record: object, upload?: Upload): Promise<wire.Call> {
     const pending = new PendingRecord(record, upload);
     this.#records.push(pending);
+    if (!repeatable.some((field) => field in record)) this.#unrepeatable.add(pending);
     this.#changed();
     return (this.#lastRecord = handled(
       new Promise<wire.Call>((resolve, reject) => Object.assign(pending, { resolve, reject })),
@@ -172,6 +182,7 @@ export class Exchange {
     if (status) this.suspending = false;
     this.#traceStored(status, tracing?.trace?.length ?? 0);
     for (const [i, record] of records.entries()) {
+      this.#unrepeatable.delete(record);
       const news = status?.recorded[i];
       if (news) record.resolve(this.#journal.merge(news));
       else record.reject(new Parked());

@@ -69,6 +69,11 @@ export interface AttemptState {
   readonly recording: boolean;
   /** Reports whether to repeat a request that has failed. Once the attempt has halted, each node gets one try. */
   persists(tries: number): boolean;
+  /**
+   * Postpones a job that waits for room or for the value store, unless that would repeat work. The jobs that
+   * would free the room may need its slot. It reports whether the attempt has yielded. Spec 9.4.
+   */
+  tryYield(waitedMs: number): boolean;
   /** Parks the caller if the attempt has halted, or if its lease is no longer trusted. */
   proceed(): void;
   /** Lets no further call proceed, and gives the steps in flight a limited time to finish. */

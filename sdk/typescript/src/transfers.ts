@@ -19,12 +19,14 @@ const finalCodes = new Set([
 ]);
 
 /**
- * The uploads and downloads of an attempt. They wait for the value store for as long as the worker holds the
+ * The uploads and downloads of an attempt. They wait for the value store until the attempt yields or loses its
  * lease. One that fails halts the attempt and parks its caller, so that it never looks like a step's failure.
  */
 export class Transfers {
   readonly #attempt: AttemptState;
   #controller: AbortController | undefined;
+  /** An upload or download has succeeded. */
+  succeeded = false;
 
   /** The downloads of the outcomes that the handler has not got yet, by their paths. */
   readonly #loading = new Map<string, Promise<unknown>>();
@@ -76,15 +78,20 @@ export class Transfers {
   async #run<T>(code: "output_refused" | "value_lost", what: string, run: (retry: Retry) => Promise<T>): Promise<T> {
     const attempt = this.#attempt;
     const refusals = new Refusals(attempt.host.leaseMs);
+    const beganAt = performance.now();
     const isFinal = (error: HoldfastError) => finalCodes.has(error.code) || refusals.outlastLease(error);
     const persists = (tries: number, error: HoldfastError) => {
       if (isFinal(error) || !attempt.persists(tries)) return false;
       // That is about every ten seconds.
       if (tries % 25 === 1) attempt.warn(`${what} yet; will retry`, { error: describe(error) });
-      return true;
+      return error.code !== "Overloaded" || !attempt.tryYield(performance.now() - beganAt);
     };
     try {
-      if (attempt.held) return await run({ signal: (this.#controller ??= sharedController()).signal, persists });
+      if (attempt.held) {
+        const value = await run({ signal: (this.#controller ??= sharedController()).signal, persists });
+        this.succeeded = true;
+        return value;
+      }
     } catch (error) {
       const known = error instanceof HoldfastError ? error : undefined;
       if ((!known || isFinal(known)) && attempt.held)

@@ -182,6 +182,10 @@ export class Worker {
         this.#replies.get(message.key)?.(message.reply);
         this.#replies.delete(message.key);
         break;
+      case "blocked":
+        if (this.#attempts.get(message.key)?.tryYield(message.waitedMs))
+          this.#post({ type: "yielded", key: message.key });
+        break;
       case "cancel":
         this.#attempts.get(message.key)?.cancellation.request(message.reason);
         break;

@@ -31,6 +31,8 @@ parentPort?.on("message", (messages: ToThread[]) => {
     if (message.type === "request") {
       const { key, method, body } = message;
       void requests[method].request(key, body).then((reply) => link.post({ type: "reply", key, reply }));
+    } else if (message.type === "yielded") {
+      requests.AdvanceJobs.withdraw(message.key);
     } else if (message.type === "free") {
       poller.free(message.key);
     } else if (message.type === "hung") {

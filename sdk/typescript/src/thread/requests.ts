@@ -14,6 +14,8 @@ const contentErrors = new Set(["InvalidArgument", "TooLarge", "PayloadRejected",
 /** The part of a request that belongs to one attempt. */
 class Part extends Encoded {
   tries = 0;
+  /** The last try has found the state full, or the value store unavailable. */
+  blocked = false;
   /** No reply means that the part has to be repeated. */
   settle: (reply?: Reply, retryAfterMs?: number, error?: HoldfastError) => void = () => undefined;
 }
@@ -23,6 +25,8 @@ export class Requests {
   readonly #link: Link;
   readonly #leases: Leases;
   readonly #method: Method;
+  /** The leases whose requests are no longer repeated. */
+  readonly #withdrawn = new WeakSet<object>();
   readonly #enqueue = perTurn<Part>((parts) => {
     while (parts.length > 0) void this.#send(parts.splice(0, fitting(parts, maxAttemptsPerRequest)));
   });
@@ -38,6 +42,7 @@ export class Requests {
     const held = this.#leases.get(key);
     if (held) held.requesting = true;
     const refusals = new Refusals(this.#link.config.leaseMs);
+    const beganAt = performance.now();
     for (const part = new Part(body); ; part.tries++) {
       const [response, retryAfterMs, error] = await new Promise<Parameters<Part["settle"]>>((resolve) => {
         part.settle = (...outcome) => resolve(outcome);
@@ -52,8 +57,15 @@ export class Requests {
       }
       const { hurried, config } = this.#link;
       if (!held?.trust.valid || (hurried && part.tries + 1 >= config.connection.nodes.length)) return lost;
+      if (part.blocked) this.#link.post({ type: "blocked", key, waitedMs: performance.now() - beganAt });
       await sleep(retryDelay(part.tries, retryAfterMs));
+      if (this.#withdrawn.has(held)) return lost;
     }
+  }
+
+  withdraw(key: number): void {
+    const held = this.#leases.get(key);
+    if (held) this.#withdrawn.add(held);
   }
 
   async #send(parts: Part[]): Promise<void> {
@@ -68,6 +80,7 @@ export class Requests {
       for (const [i, part] of parts.entries()) {
         const retry = statuses[i]?.retry;
         if (retry) this.#link.retrying(this.#method, retry.message);
+        part.blocked = retry?.field === "state" || retry?.field === "value_store";
         part.settle(retry ? undefined : statuses[i], retry?.retry_after_ms);
       }
     } catch (error) {
