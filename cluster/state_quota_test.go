@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
@@ -240,6 +241,40 @@ func TestStateQuota_HeadroomLevelOfEachWrite(t *testing.T) {
 	} {
 		if !slices.Equal(test.got, test.want) {
 			t.Errorf("%s: %v, want %v", name, test.got, test.want)
+		}
+	}
+}
+
+func TestRestrictClaim_PassesOverUnreadableValues(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1, func(config *Config) { config.Timing = Timing{} })
+	leader, ctx := c.leader(), registry.WithLargeValues(t.Context())
+	large := rules.DescribeValue(make([]byte, 2*registry.MaxJSONBytes))
+	var upload string
+	c.eventually("the format has large values", func() bool {
+		var err error
+		upload, err = leader.BeginUpload(ctx, large)
+		return err == nil
+	})
+	job := registration("large")
+	leader.replica.machine.Read(func(v fsm.View) {
+		value, _ := v.Value(upload)
+		jobs.SetLargeInput(&job, value.Reference())
+	})
+	if _, err := leader.RegisterProcess(ctx, job); err != nil {
+		t.Fatal(err)
+	}
+	for _, readable := range []bool{false, true} {
+		leader.SetValueStoreHealth(nil, !readable)
+		var ready bool
+		waitErr := leader.AwaitReady(ctx, nil, 1, func(v fsm.View) bool {
+			ready = v.WithLargeValues().AnyReady(nil)
+			return true
+		})
+		owner := registry.LeaseOwnerIdentity{OwnerID: "o", IncarnationID: "i"}
+		claims, err := leader.ClaimNext(ctx, registry.ClaimNextRequest{Owner: owner, TTLMs: 60_000, Limit: 1})
+		if err := errors.Join(waitErr, err); err != nil || ready != readable || (len(claims) == 1) != readable {
+			t.Errorf("readable %v: ready %v, %d claims, %v", readable, ready, len(claims), err)
 		}
 	}
 }
