@@ -49,7 +49,7 @@ func (r *Run) transfer(ctx context.Context, move func(context.Context) error) er
 		if r.tryYield(began) {
 			return true
 		}
-		stalled = stalled || r.slots.beginStall(&r.slot)
+		stalled = stalled || r.keepsSlot() && r.slots.beginStall(&r.slot)
 		return false
 	}
 	// The client retries for a long time before it returns an error.

@@ -34,6 +34,13 @@ func (r *Run) tryYield(blockedAt time.Time) bool {
 	return r.yielded.Load()
 }
 
+// keepsSlot reports whether the attempt cannot yield now, however long it has waited.
+func (r *Run) keepsSlot() bool {
+	r.journal.mu.Lock()
+	defer r.journal.mu.Unlock()
+	return !r.journal.pass.mayYield()
+}
+
 // mayYield reports whether a replay would get to the same point without repeating any work.
 func (p *pass) mayYield() bool {
 	// Children are registered in the background, while the handler may be working outside of any step.
