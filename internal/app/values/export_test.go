@@ -16,6 +16,10 @@ func (s *Service) SweepAfter(ctx context.Context, elapsed time.Duration) error {
 	return s.sweepOnce(ctx, s.node.NowMs()+uint64(elapsed.Milliseconds()), true)
 }
 
+func (s *Service) ReclaimAfter(ctx context.Context, elapsed time.Duration) {
+	s.reclaim(ctx, s.node.NowMs()+uint64(elapsed.Milliseconds()))
+}
+
 func (s *Service) Unreadable() bool { return s.health.get().unreadable }
 
 func (s *Service) SetStore(store valuestore.Store) { s.store = store }

@@ -22,7 +22,11 @@ type condition struct {
 	failedProbes int
 	// unreadable means that no other member can read the store either. Only the leader finds that out.
 	unreadable bool
-	// workingSince is when a probe last failed, or else when the node started.
+	// onlyProbeWrote means that the last probe could write, and no upload has succeeded since.
+	onlyProbeWrote bool
+	// relapsed is when an upload last failed in that condition, as it does if the store is nearly full.
+	relapsed time.Time
+	// workingSince is the time of the last failed probe or relapse, or else when the node started.
 	workingSince time.Time
 }
 
@@ -73,8 +77,17 @@ func (h *health) recordRead(row fsm.Value, err error) {
 	})
 }
 
+// recordWrite records the outcome of an upload.
 func (h *health) recordWrite(err error) {
-	h.update(func(c *condition) { c.WriteError = textOf(err) })
+	h.update(func(c *condition) {
+		c.WriteError = textOf(err)
+		switch {
+		case err == nil:
+			c.onlyProbeWrote, c.relapsed = false, time.Time{}
+		case c.onlyProbeWrote:
+			c.relapsed, c.workingSince = time.Now(), time.Now()
+		}
+	})
 }
 
 func (h *health) recordDelete(err error) {

@@ -23,9 +23,12 @@ const (
 	probeTimeout = 30 * time.Second
 	// outageProbes is how many probes in a row must fail before jobs are held back.
 	outageProbes = 2
+	// relapsePause is how long after a relapse only an upload can show that writes work.
+	relapsePause = time.Minute
 )
 
-// recheckInterval is how often the store is probed while transfers fail. Tests change it.
+// recheckInterval is how often the store is probed while transfers fail, and how often uploads are
+// reclaimed. Tests change it.
 var recheckInterval = 2 * time.Second
 
 // probeKey is beside the values, so the same permissions apply, and the sweep deletes a leftover.
@@ -53,7 +56,7 @@ func (s *Service) probe(ctx context.Context) {
 	}
 	s.probeReads(ctx, clusterID)
 	// Routine writes would pile up in a bucket with versioning or Object Lock.
-	if s.health.get().WriteError != "" {
+	if c := s.health.get(); c.WriteError != "" && time.Since(c.relapsed) >= relapsePause {
 		s.probeWrites(ctx, clusterID)
 	}
 	s.health.update(func(c *condition) { c.reported = true })
@@ -147,10 +150,12 @@ func (s *Service) probeWrites(ctx context.Context, clusterID string) {
 	if ctx.Err() != nil {
 		return
 	}
-	s.health.recordWrite(err)
-	if err != nil {
-		s.health.update(func(c *condition) { c.workingSince = time.Now() })
-	}
+	s.health.update(func(c *condition) {
+		c.WriteError, c.onlyProbeWrote = textOf(err), err == nil
+		if err != nil {
+			c.workingSince = time.Now()
+		}
+	})
 }
 
 // withProbeTimeout runs call on another goroutine, because a call to a hung network file system ignores

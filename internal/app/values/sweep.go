@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/decide"
@@ -28,6 +29,10 @@ const maxForgotten = 1000
 
 // Sweep deletes objects after their grace period while this node is the leader, until ctx is done.
 func (s *Service) Sweep(ctx context.Context) {
+	var reclaiming sync.WaitGroup
+	defer reclaiming.Wait()
+	reclaiming.Go(func() { s.keepReclaiming(ctx) })
+
 	var listed time.Time
 	for followed := time.Now(); retry.Sleep(ctx, min(expiryInterval, s.grace/2)); {
 		if _, _, leads := s.node.Leader(); !leads {
@@ -78,27 +83,35 @@ func (s *Service) sweepOnce(ctx context.Context, nowMs uint64, list bool) error 
 	return cmp.Or(err, round.failure)
 }
 
-// deleteExpired deletes the values of deleted jobs, or the unused uploads, that find returns. Their rows go
-// first, so that no write can refer to them any more. What it then fails to delete is an orphan.
+// deleteExpired deletes the values of deleted jobs, or the unused uploads, that find returns.
 func (s *sweep) deleteExpired(ctx context.Context, beforeMs uint64, find func(v fsm.View, beforeMs uint64, most int) []fsm.Value) error {
 	for {
-		forget := &fsm.ForgetValues{BeforeMs: beforeMs}
 		var rows []fsm.Value
 		if err := s.read(ctx, func(v fsm.View) { rows = find(v, beforeMs, maxForgotten) }); err != nil || len(rows) == 0 {
 			return err
 		}
-		for _, row := range rows {
-			forget.IDs = append(forget.IDs, row.ID)
-		}
-		if _, err := s.node.Propose(ctx, func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: forget}, nil }); err != nil {
+		if err := s.delete(ctx, rows, beforeMs); err != nil {
 			return err
 		}
-		for _, row := range rows {
-			if err := s.deleteIfUnknown(ctx, row.Key()); err != nil {
-				return err
-			}
+	}
+}
+
+// delete removes the rows before their objects, so that no write can refer to them any more. What it then
+// fails to delete is an orphan.
+func (s *sweep) delete(ctx context.Context, rows []fsm.Value, beforeMs uint64) error {
+	forget := &fsm.ForgetValues{BeforeMs: beforeMs}
+	for _, row := range rows {
+		forget.IDs = append(forget.IDs, row.ID)
+	}
+	if _, err := s.node.Propose(ctx, func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: forget}, nil }); err != nil {
+		return err
+	}
+	for _, row := range rows {
+		if err := s.deleteIfUnknown(ctx, row.Key()); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
 // deleteOrphans deletes the old objects that have no row, such as those of writes that were lost.

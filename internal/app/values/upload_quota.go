@@ -25,10 +25,18 @@ type uploadQuota struct {
 	mu sync.Mutex
 	// pending has each caller's bytes that were admitted, and may not be in the state yet.
 	pending map[string]uint64
+	// rejected has the callers for which [Service.reclaim] has yet to make room.
+	rejected map[string]bool
 }
 
 // weight has a minimum, so that small uploads cannot use up the rows that all callers share.
 func weight(size uint64) uint64 { return max(size, registry.MaxJSONBytes) }
+
+// countedSinceMs returns the time from which uploads count. Retries during an outage leave many without
+// an object, and counting them would prolong it.
+func (s *Service) countedSinceMs() uint64 {
+	return before(s.node.NowMs(), time.Since(s.health.get().workingSince)+time.Millisecond) // rounded up
+}
 
 // admit reserves room for an upload. Call release once that is in the state, or has failed.
 func (s *Service) admit(ctx context.Context, size uint64) (release func(), err error) {
@@ -36,8 +44,7 @@ func (s *Service) admit(ctx context.Context, size uint64) (release func(), err e
 	if caller := registry.OptionsFrom(ctx).Caller; caller != nil {
 		name = caller.Name
 	}
-	// Retries during an outage leave many uploads without an object. Counting them would prolong it.
-	sinceMs := before(s.node.NowMs(), time.Since(s.health.get().workingSince)+time.Millisecond) // rounded up
+	sinceMs := s.countedSinceMs()
 
 	q := &s.quota
 	q.mu.Lock()
@@ -55,9 +62,10 @@ func (s *Service) admit(ctx context.Context, size uint64) (release func(), err e
 		return nil, err
 	}
 	if used > q.limit {
+		q.rejected[name] = true
 		return nil, registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: rules.FieldValueStore, Limit: new(q.limit), RetryAfterMs: new(uint64(1000))},
-			"the unused uploads of %s would exceed %d bytes: try again once they have been used, or have expired after %v, or raise --upload-quota",
-			cmp.Or(name, "this cluster's clients"), q.limit, min(earlyExpiry, s.grace))
+			"the unused uploads of %s would exceed %d bytes: try again later, or raise --upload-quota",
+			cmp.Or(name, "this cluster's clients"), q.limit)
 	}
 	q.pending[name] += weight(size)
 	return func() { q.release(name, size) }, nil
@@ -72,6 +80,18 @@ func (q *uploadQuota) release(name string, size uint64) {
 	}
 }
 
+func (q *uploadQuota) takeRejected() (names map[string]bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	names, q.rejected = q.rejected, make(map[string]bool)
+	return names
+}
+
+// short reports whether a caller has used half of its quota, or has no room for the largest value.
+func (q *uploadQuota) short(used uint64) bool {
+	return used+max(q.limit/2, registry.MaxValueBytes) > q.limit
+}
+
 // excess returns up to most uploads from before a time, of callers that have used half of their quota.
 func (q *uploadQuota) excess(v fsm.View, beforeMs uint64, most int) (rows []fsm.Value) {
 	used := make(map[string]uint64)
@@ -82,9 +102,7 @@ func (q *uploadQuota) excess(v fsm.View, beforeMs uint64, most int) (rows []fsm.
 		if len(rows) == most {
 			break
 		}
-		// With a small quota, the largest value is rejected before half is used.
-		short := used[row.By]+max(q.limit/2, registry.MaxValueBytes) > q.limit
-		if short && row.SinceMs < beforeMs {
+		if q.short(used[row.By]) && row.SinceMs < beforeMs {
 			rows = append(rows, row)
 		}
 	}

@@ -57,7 +57,7 @@ func New(node *cluster.Node, config Config) (*Service, error) {
 	store, err := valuestore.Open(cmp.Or(config.Location, DefaultLocation(config.DataDir)))
 	return &Service{
 		node: node, store: store, private: config.Location == "", grace: cmp.Or(config.Grace, DefaultGrace), logger: config.Logger,
-		quota:  uploadQuota{limit: cmp.Or(config.UploadQuota, DefaultUploadQuota), pending: make(map[string]uint64)},
+		quota:  uploadQuota{limit: cmp.Or(config.UploadQuota, DefaultUploadQuota), pending: make(map[string]uint64), rejected: make(map[string]bool)},
 		health: health{node: node, logger: config.Logger, current: condition{workingSince: time.Now()}},
 	}, err
 }

@@ -273,3 +273,68 @@ func TestUploadQuota_PerCaller(t *testing.T) {
 		return err
 	})
 }
+
+func TestUploadQuota_ReclaimsAbandonedUploads(t *testing.T) {
+	m, ctx := start(t, 1)[0], t.Context()
+	largest := registry.LargeValue{Size: registry.MaxValueBytes, SHA256: strings.Repeat("a", 64)}
+	m.submit()
+	must(m.Store(ctx, content))
+	for range 3 {
+		must(m.BeginUpload(ctx, largest))
+	}
+	m.ReclaimAfter(ctx, time.Hour) // nothing has been rejected yet
+	for _, test := range []struct {
+		name    string
+		elapsed time.Duration
+		objects int
+		room    int
+	}{
+		{"new uploads stay", -time.Hour, 2, 0},
+		{"a complete upload goes, and slow ones stay", time.Minute + time.Second, 1, 1},
+		{"broken uploads go until half is free", 15 * time.Minute, 1, 2},
+	} {
+		begin := func() bool {
+			_, err := m.BeginUpload(ctx, largest)
+			return err == nil
+		}
+		if begin() {
+			t.Fatalf("%s: the quota is not full", test.name)
+		}
+		m.ReclaimAfter(ctx, test.elapsed)
+		room := 0
+		for begin() {
+			room++
+		}
+		if left := m.objects(); len(left) != test.objects || room != test.room {
+			t.Errorf("%s: there is room for %d, and the store has %v", test.name, room, left)
+		}
+	}
+}
+
+func TestProbe_NearlyFullStore(t *testing.T) {
+	m, ctx := start(t, 1)[0], t.Context()
+	largest := registry.LargeValue{Size: registry.MaxValueBytes, SHA256: strings.Repeat("a", 64)}
+	m.store.failing = "put .*/[0-9a-f]+$" // only the probe fits
+	for range 6 {
+		id, err := m.BeginUpload(ctx, largest)
+		if err != nil {
+			t.Fatalf("failed uploads have used up the quota: %v", err)
+		}
+		// The quota's clock has only milliseconds.
+		begunMs := m.node.NowMs()
+		nodetest.Eventually(t, "a later failure", func() error {
+			if m.node.NowMs() < begunMs+5 {
+				return errors.New("too early")
+			}
+			return nil
+		})
+		if _, err := m.PutValue(ctx, id, strings.NewReader("")); !errors.Is(err, registry.ErrOverloaded) {
+			t.Fatal(err)
+		}
+		m.Probe(ctx)
+	}
+	m.wantFindings("a successful probe", "write")
+	m.store.failing = ""
+	must(m.Store(ctx, content))
+	m.wantFindings("a successful upload", "")
+}

@@ -3,6 +3,7 @@ package jobs
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -25,15 +26,23 @@ func StoreValue(ctx context.Context, r registry.Registry, value registry.JSON) (
 // maxUploads bounds how often a value is uploaded because its receipt expires before it is used.
 const maxUploads = 3
 
+// longWrite is the duration beyond which a write has been waiting, for example for room in the state. An
+// expiry meanwhile does not count toward maxUploads, because giving up would lose a result.
+const longWrite = 10 * time.Second
+
 // WithUpload uploads a value, and makes the write that refers to it.
 func WithUpload(upload func() (registry.LargeValue, error), write func(registry.LargeValue) error) error {
 	for uploads := 1; ; uploads++ {
 		large, err := upload()
+		stored := time.Now()
 		if err == nil {
 			err = write(large)
 		}
 		if !rules.UploadExpired(err) {
 			return err
+		}
+		if time.Since(stored) > longWrite {
+			uploads--
 		}
 		if uploads == maxUploads { // NotFound would mean that the job is gone
 			return registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: rules.FieldValueStore}, "%d uploads have expired before they were used: raise --value-grace or --upload-quota", uploads)
