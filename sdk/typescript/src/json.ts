@@ -118,9 +118,11 @@ export function encode(value: unknown, maxBytes = maxInlineBytes): Encoded {
 }
 
 /** Returns how many leading items fit into one request. That is at least one, if there is any. */
-export function fitting(items: readonly Encoded[], maxItems: number): number {
+export function fitting(items: readonly (Encoded & { upload?: unknown })[], maxItems: number): number {
+  // A request ends with its first upload: several could fill the quota for unused ones, and wait for each other.
+  const ended = (i: number) => i >= maxItems || items[i - 1]?.upload !== undefined;
   let bytes = 0;
   // Half of the 2 MiB that a request may have leaves room for its other fields.
-  const over = items.findIndex((item, i) => i >= maxItems || (bytes += Buffer.byteLength(item.text)) > maxInlineBytes);
+  const over = items.findIndex((item, i) => ended(i) || (bytes += Buffer.byteLength(item.text)) > maxInlineBytes);
   return over < 0 ? items.length : Math.max(1, over);
 }

@@ -47,6 +47,21 @@ test("inputs and results of 5 MB pass through jobs, steps, children and a replay
   assert.equal((await job.submit(input, { id })).state, "completed");
 });
 
+test("an upload is used before the next one begins, so that a batch cannot fill the upload quota", async (t) => {
+  const calls: string[] = [];
+  const f = new Fixture(t, [await proxy(t, node(), ({ method, forward }) => (calls.push(method), forward()))]);
+  const child = f.app.job(`${f.kind}2`, (_run, text: string) => text.length);
+  const job = f.app.job(f.kind, async (run) => {
+    await run.all(["a", "b", "c"].map((name) => run.spawn(name, child, large(name))));
+  });
+  await f.app.submitMany(["a", "b"].map((letter) => ({ kind: "unhandled", input: large(letter) })));
+  const { id } = await job.submit(undefined);
+  f.work();
+  await job.result(id);
+  const order = calls.filter((method) => ["BeginUpload", "SubmitJobs", "AdvanceJobs"].includes(method));
+  assert.doesNotMatch(order.join(), /BeginUpload,BeginUpload/);
+});
+
 test("values around 1 MiB work, inline or not", async (t) => {
   const f = new Fixture(t, [node()]);
   const job = f.app.job(f.kind, async (run, text: string) => {
