@@ -341,7 +341,7 @@ func testOlderLeader(t *testing.T, s *site, b *browser) {
 	refuse(func(string) bool { return true })
 	for address, text := range map[string]string{
 		"": "need attention cannot be listed", "processes": "page is unavailable until all nodes are upgraded",
-		"activity": "Activity is unavailable until all nodes are upgraded", "process?id=old-1": "Queued for the next available worker",
+		"activity": "page is unavailable until all nodes are upgraded", "process?id=old-1": "Queued for the next available worker",
 	} {
 		b.open(address)
 		b.see(text)

@@ -451,6 +451,10 @@ func TestLogIn(t *testing.T) {
 		b.see("Authentication required")
 		b.press(secret + kb.Enter)
 		b.see(text)
+		if request.Role == registry.RoleMonitor {
+			b.open("activity")
+			b.see("may not call Activity")
+		}
 	}
 	b.fine()
 }

@@ -14,14 +14,15 @@ const spans = new Map([['15m', ['15 minutes', 900_000]], ['1h', ['1 hour', 3_600
 
 const lastOf = (params) => spans.has(params.get('last')) ? params.get('last') : '1h'
 
-// loadActivity returns nothing if the cluster does not tell it.
-export const loadActivity = (last = '1h') => optional(readKept('Activity', { span_ms: spans.get(last)[1] }))
+const readActivity = (last) => readKept('Activity', { span_ms: spans.get(last)[1] })
 
-export const load = (params) => loadActivity(lastOf(params))
+// loadActivity returns nothing if the cluster does not tell it.
+export const loadActivity = (last = '1h') => optional(readActivity(last))
+
+export const load = (params) => readActivity(lastOf(params))
 
 export function show(activity, params) {
   const heading = h('h1', {}, title(params))
-  if (!activity) return h('section', { class: 'lead short' }, heading, h('p', {}, 'Activity is unavailable until all nodes are upgraded.'))
   const one = params.has('kind')
   const kinds = activity.kinds.filter(({ kind, others }) => !one || !others && kind === params.get('kind'))
   return [
