@@ -80,6 +80,7 @@ func TestExitCode_UsageError(t *testing.T) {
 		{"process list --addrs ,", "--addrs"},
 		{"process list --addrs=", "--addrs"},
 		{"token create --name n --role app --kinds ,", "--kinds"},
+		{"token create --name n --role submitter --kinds=", "--kinds"},
 		{"token create --name n --role app --kind-prefixes=", "--kind-prefixes"},
 		{"process list --log-level loud", "--log-level"},
 		{"process list --log-format xml", "--log-format"},

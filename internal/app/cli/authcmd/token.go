@@ -73,6 +73,10 @@ give the new one the same name.`,
 		if cmd.Flags().Changed("kind-prefixes") && len(request.KindPrefixes) == 0 {
 			return cmdline.Usagef("--kind-prefixes", "--kind-prefixes is empty: name a prefix, or leave the flag out")
 		}
+		// For the older roles, released versions accept an empty list.
+		if cmd.Flags().Changed("kinds") && len(request.Kinds)+len(request.KindPrefixes) == 0 && request.Role == registry.RoleSubmitter {
+			return cmdline.Usagef("--kinds", "--kinds is empty: name a kind, or leave the flag out")
+		}
 		return nil
 	}
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
