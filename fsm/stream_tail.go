@@ -30,8 +30,11 @@ func (t *streams) passTail(p *process) {
 			continue
 		}
 		row := *old
-		for _, m := range old.tailMarks() {
-			if !m.Empty && m.Fencing != p.fencing && !p.releasedWithoutFailure(m.Fencing) {
+		obsolete := slices.DeleteFunc(old.tailMarks(), func(m streamMark) bool {
+			return m.Empty || m.Fencing == p.fencing || p.releasedWithoutFailure(m.Fencing)
+		})
+		if len(obsolete) > 0 && !old.tailMayRepeat(p.fencing) {
+			for _, m := range obsolete {
 				row.addReset(m, p.fencing)
 			}
 		}
@@ -56,6 +59,30 @@ func (r *stream) tailMarks() (marks []streamMark) {
 		}
 	}
 	return marks
+}
+
+// tailMayRepeat reports whether an earlier lease may have replaced text from before the tail, as a replay
+// does once it has started something new. The tail then has text that precedes a recorded call, which
+// the next replay does not write. Where that ends is unknown, since a new call shifts the later places.
+func (r *stream) tailMayRepeat(fencing uint64) bool {
+	if r.Start > r.Base {
+		return true // the marks that would tell are gone
+	}
+	// The places that had text when the tail began, in both numberings.
+	numbers, calls := make(map[string]bool), make(map[uint32]bool)
+	for i, m := range r.Marks {
+		if _, _, own := parsePlace(m.Source); !own || r.markEnd(i) <= r.Base {
+			continue
+		}
+		number, _, _ := strings.Cut(m.Source, "@")
+		if m.Offset < r.Tail-1 {
+			numbers[number], calls[m.Calls] = !m.Empty, !m.Empty
+		}
+		if r.markEnd(i) > r.Tail-1 && m.Fencing != fencing && (numbers[number] || m.Calls > 0 && calls[m.Calls]) {
+			return true
+		}
+	}
+	return false
 }
 
 // releasedWithoutFailure is false for a lease that the record no longer lists, such as the one that

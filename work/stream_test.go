@@ -377,3 +377,30 @@ func TestStream_TextAfterTheLastCall(t *testing.T) {
 		})
 	}
 }
+
+// A replay that has started something new writes the text before recorded calls again, and the next one does not.
+func TestStream_RewrittenTextSurvivesAFailure(t *testing.T) {
+	for name, text := range map[string]string{"short": "valid ", "displacing its first copy": strings.Repeat("x", registry.MaxStreamBytes-16) + "valid "} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(ctx context.Context, s script) (any, error) {
+				attempt := s.note("attempt")
+				// A deploy renames this step, so the second attempt runs it.
+				if err := s.do(ctx, fmt.Sprint("v", min(attempt, 2)), nil); err != nil {
+					return nil, err
+				}
+				s.say(ctx, text)
+				if err := s.do(ctx, "recorded", nil); err != nil {
+					return nil, err
+				}
+				if attempt < 3 {
+					return nil, errors.New("try again")
+				}
+				return nil, nil
+			}, func(s *scenario) {
+				if got, _ := follow(s.T, s.r, "job"); !strings.HasSuffix(got, "valid ") {
+					s.Errorf("the transcript is %.100q", got)
+				}
+			})
+		})
+	}
+}

@@ -140,7 +140,7 @@ func (p *Process) withdrawTails(e registry.ProcessEvent) {
 	valid[p.Lease.Fencing] = true
 	for name := range p.Streams {
 		p.editStream(name, func(st *Stream) {
-			for _, piece := range slices.Backward(st.Pieces[max(st.Tail, st.Base, st.Dropped):]) {
+			for _, piece := range slices.Backward(st.withdrawableTail(p.Lease.Fencing)) {
 				if last, _ := st.latest(piece.Source); handlerSource.MatchString(last.Source) && last.Text != "" && !valid[last.Fencing] {
 					st.Pieces = append(st.Pieces, Piece{Source: last.Source, Reset: true, Fencing: p.Lease.Fencing})
 				}
@@ -148,6 +148,21 @@ func (p *Process) withdrawTails(e registry.ProcessEvent) {
 			st.Tail = len(st.Pieces)
 		})
 	}
+}
+
+// withdrawableTail returns the tail, unless an earlier lease may have replaced older text in it.
+func (st *Stream) withdrawableTail(fencing uint64) []Piece {
+	if st.Dropped > st.Base {
+		return nil
+	}
+	begin := max(st.Tail, st.Base)
+	older := Stream{Pieces: st.Pieces[st.Base:begin]}
+	for _, piece := range st.Pieces[begin:] {
+		if last, _ := older.latest(piece.Source); last.Text != "" && piece.Fencing != fencing && handlerSource.MatchString(piece.Source) {
+			return nil
+		}
+	}
+	return st.Pieces[begin:]
 }
 
 // inheritStreams carries the streams into the next generation. See spec 10.1.
