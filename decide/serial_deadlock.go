@@ -28,12 +28,11 @@ func deadlockEnding(read func(func(fsm.View)), child *registry.ProcessRegistrati
 }
 
 // prepareSpawn lets a registration in a batch fail its child in place of the batch, if the previous
-// command records its spawn. A compensating child is still rejected, since its parent need not await it,
-// and would succeed without the compensation.
+// command records its spawn.
 func prepareSpawn(records Records, previous fsm.Command, body *fsm.RegisterProcess) {
 	child := &body.Registration
 	machine, ok := records.(*fsm.Machine)
-	if ok && child.Serial != nil && child.Parent != nil && !child.Parent.Compensating && recordsSpawn(previous, child.ID) {
+	if ok && child.Serial != nil && recordsSpawn(previous, child.ID) {
 		body.IfDeadlock = deadlockEnding(machine.Read, child)
 	}
 }

@@ -336,6 +336,11 @@ func TestSerialKey_ContinuedParentKeepsTheOrderOfItsChildren(t *testing.T) {
 
 // Two transfers go in opposite directions, with a serial key for each account.
 func TestSerial_CycleFailsOnlyTheChild(t *testing.T) {
+	t.Run("plain", func(t *testing.T) { testSerialCycle(t) })
+	t.Run("compensating", func(t *testing.T) { testSerialCycle(t, work.Compensating()) })
+}
+
+func testSerialCycle(t *testing.T, opts ...work.Option) {
 	var ran effects
 	worktest.Run(t, func(w *work.Worker) {
 		ran.echo(0)(w)
@@ -343,7 +348,7 @@ func TestSerial_CycleFailsOnlyTheChild(t *testing.T) {
 			if _, err := work.OnSignal[any](ctx, run, "spawn").Await(ctx); err != nil {
 				return "", err
 			}
-			credit := work.Spawn[string](ctx, run, "credit", "echo", "credit-"+to, work.Serial(to))
+			credit := work.Spawn[string](ctx, run, "credit", "echo", "credit-"+to, append([]work.Option{work.Serial(to)}, opts...)...)
 			if _, err := work.OnSignal[any](ctx, run, "read").Await(ctx); err != nil {
 				return "", err
 			}

@@ -54,7 +54,7 @@ func (op register) step(s *State) Answer {
 		}
 	}
 	p := &Process{Registration: r, Hash: hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs, Acked: map[uint64]bool{}}
-	mayFail := s.KeepsRelied && op.Spawned && p.IsAttached() && !r.Parent.Compensating
+	mayFail := s.KeepsRelied && op.Spawned && p.IsAttached()
 	if ancestor := s.deadlocksWith(p); ancestor != nil && (!mayFail || ancestor.SerialKey() == p.SerialKey()) {
 		return refuse(registry.CodeInvalidArgument, ancestor.Registration.ID)
 	}
