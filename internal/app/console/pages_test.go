@@ -269,7 +269,8 @@ func testSchedules(t *testing.T, s *site, b *browser) {
 func testLimits(t *testing.T, s *site, b *browser) {
 	b.open("limits")
 	b.see("Nothing to show.")
-	if err := s.SetLimit(t.Context(), registry.LimitTarget{Key: "customer/", Each: true}, registry.Limit{Running: new(uint64(1)), Starts: 600, PerMs: 90_000}); err != nil {
+	limit := registry.Limit{Running: new(uint64(1)), Starts: 600, PerMs: 90_000, Unfinished: new(uint64(70)), Bytes: new(uint64(1 << 20))}
+	if err := s.SetLimit(t.Context(), registry.LimitTarget{Key: "customer/", Each: true}, limit); err != nil {
 		t.Fatal(err)
 	}
 	for _, id := range []string{"summary-1", "summary-2"} {
@@ -278,11 +279,11 @@ func testLimits(t *testing.T, s *site, b *browser) {
 		}
 	}
 	s.next(t, "summary")
-	b.see("per key", "at most 600 per 90 s")
+	b.see("per key", "at most 600 per 90 s", "at most 70", "at most 1.0 MiB")
 	b.open("process?id=summary-2")
 	b.see("throttled by customer/ann")
 	b.open("limits?prefix=customer/")
-	b.see("1 of 1", "1, the oldest for")
+	b.see("1 of 1", "1, the oldest for", "2 of 70", "KiB of 1.0 MiB")
 	b.click("Pause")
 	b.see("1 running job is not affected.")
 	b.fill("reason", "unpaid")

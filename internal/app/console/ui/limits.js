@@ -5,7 +5,7 @@ import { action, ask } from './ask.js'
 import { fact, h, pager } from './dom.js'
 import { kindAddress, processLink } from './rows.js'
 import { short } from './text.js'
-import { ago, author, count, number, span } from './words.js'
+import { ago, author, bytes, count, number, span } from './words.js'
 import { mostKinds } from './workers.js'
 
 export const title = () => 'Limits'
@@ -41,9 +41,10 @@ export async function keyInUse(key) {
   return keys.find((record) => record.key === key)
 }
 
-const of = ({ each }, present, most) => each ? `at most ${number(most)}` : `${number(present)} of ${number(most)}`
+const of = ({ each }, present, most, format = number) => each ? `at most ${format(most)}` : `${format(present)} of ${format(most)}`
 const running = (record) => record.limit?.running === undefined ? !record.each && number(record.running) : of(record, record.running, record.limit.running)
 const starts = (record) => record.limit?.starts > 0 && `${of(record, record.starts, record.limit.starts)} per ${exactly(record.limit.per_ms)}`
+const share = (record, cap, format) => record.limit?.[cap] > 0 && of(record, record[cap] ?? 0, record.limit[cap], format)
 const pausedBy = ({ by, at_ms: at, reason }) => `by ${author(by)}, ${ago(at, now())}${reason ? `: ${reason}` : ''}`
 const kindOf = ({ key, each }) => !each && key.startsWith('kind/') && key.slice('kind/'.length)
 
@@ -56,6 +57,8 @@ function card(record) {
     h('dl', {},
       fact('Running', running(record)),
       fact('Starts', starts(record)),
+      fact('Unfinished', share(record, 'unfinished')),
+      fact('Size', share(record, 'bytes', bytes)),
       record.reserved_for && fact('Reserved for', processLink(record.reserved_for)),
       record.held_back > 0 && fact('Throttled', `${number(record.held_back)}, the oldest for ${span(now() - record.oldest_held_back_ms)}`),
       limit && fact('Set by', `${author(record.set_by ?? {})}, ${ago(record.set_at_ms, now())}`)),
@@ -64,7 +67,11 @@ function card(record) {
 
 export function limitLine(record) {
   const { key, each, limit, paused, held_back: held } = record
-  const fill = [running(record) && `${running(record)} running`, starts(record) && `starts: ${starts(record)}`].filter(Boolean).join(', ')
+  const unfinished = share(record, 'unfinished')
+  const fill = [
+    running(record) && `${running(record)} running`, starts(record) && `starts: ${starts(record)}`,
+    unfinished && `${unfinished} unfinished`, share(record, 'bytes', bytes),
+  ].filter(Boolean).join(', ')
   return {
     key: `${key} ${each}`,
     text: [
