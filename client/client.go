@@ -179,7 +179,7 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 		return nil, err
 	}
 	o.pipeline = !slices.ContainsFunc(o.dial, mayObserveCalls)
-	targets := &targets{connect: o.connect, byAddr: make(map[string]*target)}
+	targets := &targets{connect: o.connect, byAddr: make(map[string]*target), draining: make(map[*target]bool)}
 	o.dial = append(append(who, grpc.WithPerRPCCredentials(targets)), o.dial...)
 	if addrs = rules.Members(addrs); len(addrs) == 0 {
 		return nil, invalid("addrs", "address list is empty: give at least one host:port, for example %s", DefaultAddrs)

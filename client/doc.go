@@ -22,7 +22,8 @@
 // Any node accepts any call, and every response names the leader. The client sends writes and
 // linearizable reads directly to the leader. If it cannot connect to the leader, for example behind
 // NAT, it calls one of the addresses given to [Dial], and that node forwards the call. If that node
-// does not respond, the client fails over to the next address.
+// does not respond, the client fails over to the next address. When it comes back to an address
+// that has just failed, it opens a new connection, so an address may be that of a load balancer.
 //
 // Stale reads and node-local calls, such as [Client.TakeSnapshot], [Client.Diagnose] and
 // [Client.SetLogLevel], are served by the node that receives them. To target one node, dial only

@@ -37,6 +37,9 @@ type target struct {
 	// avoidUntil is set for an unresponsive leader, and otherClusterUntil for a node of another
 	// cluster.
 	avoidUntil, otherClusterUntil time.Time
+	failedAt                      time.Time
+	// users counts the calls and streams in flight.
+	users int
 }
 
 // targets selects the endpoint for each call.
@@ -50,7 +53,7 @@ type targets struct {
 	mu      sync.Mutex
 	closed  bool
 	byAddr  map[string]*target // keys are lowercase, because host names are case-insensitive
-	given   []*target          // does not change after Dial, so it can be read without the lock
+	given   []*target          // its length is fixed after Dial, and can be read without the lock
 	current int                // index in given
 	leader  *target
 	// former is the last discovered leader that failed. failures counts the failures since a given
@@ -65,6 +68,9 @@ type targets struct {
 	// cluster.
 	cluster string
 	seen    seen
+	// draining holds the endpoints that were replaced, but still have users.
+	draining      map[*target]bool
+	reconnectedAt time.Time
 }
 
 // addGiven adds the addresses passed to Dial.
@@ -99,17 +105,21 @@ func (t *targets) add(addr string) (*target, error) {
 	return added, nil
 }
 
-// pick returns the endpoint for the next attempt: the leader, if it is wanted and connected.
+// pick returns the endpoint for the next attempt: the leader, if it is wanted and connected. The
+// caller must release it.
 func (t *targets) pick(toLeader bool) *target {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	picked := t.inTurn()
 	if l := t.leader; toLeader && l != nil && !time.Now().Before(l.avoidUntil) {
 		if l.conn.GetState() == connectivity.Ready {
-			return l
+			picked = l
+		} else {
+			l.conn.Connect() // gRPC does not reconnect an idle connection by itself
 		}
-		l.conn.Connect() // gRPC does not reconnect an idle connection by itself
 	}
-	return t.inTurn()
+	picked.users++
+	return picked
 }
 
 // inTurn returns the endpoint for calls that do not go to the leader. The caller holds the lock.
@@ -176,11 +186,13 @@ func (t *targets) makeRoom() bool {
 func (t *targets) markFailed(bad *target, silent bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	bad.failedAt = time.Now()
 	if silent {
 		bad.avoidUntil = time.Now().Add(avoidSilentLeader)
 	}
 	// Several calls may have failed at this address: move on only once.
-	if bad == t.inTurn() {
+	wasInTurn := bad == t.inTurn()
+	if wasInTurn {
 		t.failures++
 		if bad == t.given[t.current] {
 			t.nextGiven()
@@ -191,6 +203,9 @@ func (t *targets) markFailed(bad *target, silent bool) {
 		if !bad.given {
 			t.former = bad
 		}
+	}
+	if wasInTurn {
+		t.reconnectIfFailed()
 	}
 }
 
@@ -244,6 +259,9 @@ func (t *targets) close() {
 	defer t.mu.Unlock()
 	t.closed = true
 	for _, target := range t.byAddr {
+		target.conn.Close()
+	}
+	for target := range t.draining {
 		target.conn.Close()
 	}
 }

@@ -114,6 +114,7 @@ func (c *Client) try(ctx context.Context, call *wire.Call, request proto.Message
 		}
 		target := c.targets.pick(toLeader)
 		failed, answered := c.attempt(ctx, call, target, request, info, invoke)
+		c.targets.release(target)
 		if failed == nil {
 			return nil
 		}

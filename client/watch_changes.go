@@ -127,6 +127,7 @@ func (w *ChangeWatch) run(ctx context.Context, after registry.ChangeCursor) {
 	for tries := 1; ; tries++ {
 		to, before := w.client.targets.pick(false), after
 		failed := w.serve(ctx, to, &after)
+		w.client.targets.release(to)
 		if after != before {
 			tries, compacted = 1, 0
 		}

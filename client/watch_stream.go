@@ -163,6 +163,7 @@ func (s *watchStream) run() {
 		began := time.Now()
 		to := c.targets.pick(false)
 		failed := s.serve(to)
+		c.targets.release(to)
 		if failed != nil && failed.Code == registry.CodeOtherCluster && c.otherCluster(to, failed) {
 			continue
 		}

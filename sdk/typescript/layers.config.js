@@ -8,7 +8,7 @@ const layers = {
   blocks: "context|exchange|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots",
   records: "order|trace|journal|reactions|timers|delays|path",
   thread: "thread/[a-z]+|thread-source\\.d|channel",
-  requests: "options|values|roundtrip|transport|connection|certificates|positions|proxies",
+  requests: "options|values|roundtrip|transport|pool|connection|certificates|positions|proxies",
   values: "failure|errors|job|wire|transcript|schema|losses|json|time|realm",
 };
 

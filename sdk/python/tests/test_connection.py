@@ -1,6 +1,7 @@
 import json
 import shutil
 import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 from support import Nodes, cli, eventually, proxy, running
@@ -79,6 +80,30 @@ def test_a_job_survives_the_loss_of_each_node(tmp_path):
 
         with running(app):
             assert app.sync.result(app.sync.submit(job, None), timeout=30) == 1
+
+
+def test_a_client_behind_a_load_balancer_leaves_a_node_without_a_leader():
+    connections = []
+
+    class Balancer(BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def do_POST(self):
+            self.rfile.read(int(self.headers["Content-Length"]))
+            connections.append(self)
+            status, code = (503, "NoLeader") if self is connections[0] else (404, "NotFound")
+            body = json.dumps({"code": code, "message": "", "definite": True}).encode()
+            self.send_response(status)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Balancer) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        with pytest.raises(ClusterError) as failed:
+            Holdfast(f"127.0.0.1:{server.server_port}", call_timeout=15).sync.get("any")
+        server.shutdown()
+    assert failed.value.code == "NotFound"
 
 
 def test_a_cluster_that_has_lost_writes_gives_out_no_work(tmp_path, caplog):

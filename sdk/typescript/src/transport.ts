@@ -1,12 +1,11 @@
 // JSON over HTTP, with failover. docs/reference/writing-a-client.md has the rules.
-import { Agent, request } from "node:https";
-import { buffer as readBytes } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { SecureContext } from "node:tls";
 import { type Connection, type Logger, tlsSource, tokenSource } from "./connection.js";
 import { HoldfastError } from "./errors.js";
 import { describe } from "./failure.js";
 import { parse, stringify } from "./json.js";
+import { Pool, type Request } from "./pool.js";
 import { Positions } from "./positions.js";
 import { proxyError } from "./proxies.js";
 import { patientTimeout, retryDelay } from "./time.js";
@@ -27,26 +26,12 @@ export interface Retry {
   persists?: (tries: number, error: HoldfastError) => boolean;
 }
 
-interface Request {
-  method: "GET" | "POST";
-  headers: Record<string, string>;
-  body: string | Buffer | undefined;
-  signal: AbortSignal;
-}
-
-interface Reply {
-  status: number | undefined;
-  answer: unknown;
-  body: () => Promise<Buffer>;
-}
-
 export class Transport {
   readonly connection: Connection;
   readonly positions = new Positions();
   readonly #token: (() => string) | undefined;
   readonly #tls: (() => SecureContext) | undefined;
-  // A resumed TLS session would keep the identity of a certificate that has been replaced.
-  readonly #agent = new Agent({ keepAlive: true, maxCachedSessions: 0 });
+  readonly #pool = new Pool();
   #current = 0;
 
   constructor(connection: Connection, logger: Logger) {
@@ -113,7 +98,7 @@ export class Transport {
     signal?.addEventListener("abort", abort);
     const cancelTimeout = patientTimeout(timeoutMs, abort);
     try {
-      const reply = await (this.#tls ? this.#sendTls(url, sent, this.#tls()) : sendPlain(url, sent));
+      const reply = await this.#pool.send(url, sent, this.#tls?.());
       if (reply.status !== 200) {
         // A proxy may close the connection before its error page is complete.
         const text = await reply.body().then(String, () => "");
@@ -134,31 +119,14 @@ export class Transport {
           ? cause
           : new HoldfastError("OutcomeUnknown", `no response from ${url}: ${why}`, { definite: false, cause });
       if (isTransient(error) && this.#current === index) this.#current = (index + 1) % nodes.length;
+      // Handshakes would add to an overload, but another node may reach the value store.
+      if (isTransient(error) && (error.code !== "Overloaded" || typeof body !== "string")) this.#pool.reconnect();
       throw error;
     } finally {
       cancelTimeout();
       signal?.removeEventListener("abort", abort);
     }
   }
-
-  /** The built-in fetch accepts neither a CA nor a client certificate. */
-  #sendTls(url: string, { body, ...sent }: Request, secureContext: SecureContext): Promise<Reply> {
-    return new Promise((resolve, reject) => {
-      const options = { ...sent, agent: this.#agent, secureContext };
-      request(url, options, (response) => {
-        const { statusCode: status, headers } = response;
-        resolve({ status, answer: headers["holdfast-answer"], body: () => readBytes(response) });
-      })
-        .on("error", reject)
-        .end(body);
-    });
-  }
-}
-
-async function sendPlain(url: string, sent: Request): Promise<Reply> {
-  const response = await fetch(url, { ...sent, redirect: "manual" });
-  const body = async () => Buffer.from(await response.arrayBuffer());
-  return { status: response.status, answer: response.headers.get("holdfast-answer"), body };
 }
 
 function nodeError(text: string): HoldfastError | undefined {

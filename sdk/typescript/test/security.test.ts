@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createServer as createHttpServer, type RequestListener } from "node:http";
+import { createServer as createHttpsServer } from "node:https";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -141,3 +143,28 @@ test("a token is neither sent in plaintext nor quoted in an error", async () => 
     (error: Error) => /malformed/.test(error.message) && !error.message.includes("hunter2"),
   );
 });
+
+for (const scheme of ["http", "https"]) {
+  test(`a client behind a load balancer leaves a node without a leader, over ${scheme}`, async (t) => {
+    // The connections that exist when the node is cut off lead to it, and later ones to another node.
+    const cutOff = new Set<unknown>();
+    let healthy = true;
+    const respond: RequestListener = ({ socket }, response) => {
+      if (healthy) cutOff.add(socket);
+      const [status, code] = !healthy && cutOff.has(socket) ? [503, "NoLeader"] : [404, "NotFound"];
+      response.writeHead(status).end(JSON.stringify({ code, definite: true }));
+    };
+    const keys = { cert: readFileSync(file("certs/n1.pem")), key: readFileSync(file("certs/n1-key.pem")) };
+    const server = scheme === "https" ? createHttpsServer(keys, respond) : createHttpServer(respond);
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    t.after(() => server.close());
+    const nodes = [`${scheme}://127.0.0.1:${(server.address() as AddressInfo).port}`];
+    const app = connect(scheme === "https" ? { HOLDFAST_TLS_CA: ca } : {}, { nodes, retryForMs: 15_000 });
+    const call = () => assert.rejects(app.get("any"), { code: "NotFound" });
+
+    await Promise.all([call(), call()]);
+    await new Promise(setImmediate); // fetch returns its connections to the pool
+    healthy = false;
+    await call();
+  });
+}

@@ -17,9 +17,12 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import aiohttp
+from yarl import URL
+
+from ._pool import Pool
 
 T = TypeVar("T")
 
@@ -125,12 +128,16 @@ def session() -> aiohttp.ClientSession:
     """Returns the HTTP session, which only coroutines on the I/O thread may use."""
     thread = _current()
     if thread.session is None:
-        # With a connection limit, callers that await results could starve the heartbeats.
-        connector = aiohttp.TCPConnector(limit=0)
         thread.session = aiohttp.ClientSession(
-            connector=connector, cookie_jar=aiohttp.DummyCookieJar()
+            connector=Pool(), cookie_jar=aiohttp.DummyCookieJar()
         )
     return thread.session
+
+
+def reconnect(node: str) -> None:
+    """Makes later requests to an address use new connections. Call it on the I/O thread."""
+    if current := _current().session:
+        cast(Pool, current.connector).reconnect(URL(node))
 
 
 def start(coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:

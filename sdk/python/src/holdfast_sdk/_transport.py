@@ -152,6 +152,9 @@ class Transport:
         except ClusterError as error:
             if error.code in (*TRANSIENT, "OtherCluster") and index == self._current:
                 self._current = (index + 1) % len(self._nodes)
+            # Handshakes would add to an overload, but another node may reach the value store.
+            if error.code in TRANSIENT and (error.code != "Overloaded" or method.endswith("Value")):
+                _io.reconnect(node)
             raise
 
     async def _stream(self, body: bytes) -> AsyncIterator[memoryview]:
