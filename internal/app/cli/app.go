@@ -40,11 +40,13 @@ type app struct {
 
 	// running is the command that has started to run. Any earlier error is a usage error.
 	running *cobra.Command
+	args    []string
 }
 
 // run executes one command line and returns its exit code.
 func (a *app) run(ctx context.Context, args []string) int {
 	root := a.rootCommand()
+	a.args = args
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
@@ -196,6 +198,9 @@ func (a *app) prepare(cmd *cobra.Command, _ []string) error {
 	a.selectExport(cmd)
 	if err := a.checkGlobalFlags(); err != nil {
 		return a.env.Blame(err)
+	}
+	for _, name := range cmdline.Overridden(cmd, a.args) {
+		a.term.Notice("warning: --%s takes one value, so only the last is used; run the command once for each", name)
 	}
 	a.conn.FallsBack = !cmd.Flags().Changed("addrs")
 	if a.term.Format == ui.FormatText { // scripts compare the JSON of a read with that of a write

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"reflect"
 	"strings"
 	"sync"
@@ -172,6 +173,21 @@ func TestJobSubmit_OutputErrorSaysWhatWasSubmitted(t *testing.T) {
 		got := d.runWith(strings.Repeat("{}\n", test.lines), "job", "submit", "k", test.flag)
 		if got.code != cmdline.ExitError || !strings.Contains(got.stderr, test.says) {
 			t.Errorf("got %+v, want %q", got, test.says)
+		}
+	}
+}
+
+func TestJobSubmit_WarnsOfAnIgnoredFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, name := range []string{"a.jsonl", "b.jsonl", "script"} {
+		if err := os.WriteFile(name, []byte(`{"kind":"k"}`), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for more, warns := range map[string]bool{"b.jsonl": true, "--jobs=b.jsonl": true, "--jobs=a.jsonl": false, "script": false} {
+		got := newDesk(t).runWith("", "job", "submit", "--jobs", "a.jsonl", more)
+		if got.code != cmdline.ExitOK || strings.Contains(got.stderr, "warning: --jobs takes one") != warns {
+			t.Errorf("%s: got %+v, want a warning: %t", more, got, warns)
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -160,7 +162,17 @@ func (g *group) jobsToSubmit(ctx context.Context, f *submitFlags, args []string)
 	if f.file == nil {
 		return []*jobSpec{&checked}, nil
 	}
-	return g.readJobs(ctx, *f.file, &spec)
+	specs, err := g.readJobs(ctx, *f.file, &spec)
+	// A pattern such as *.jsonl that matches two files passes the second as the kind.
+	if err == nil && len(args) > 0 && filepath.Ext(args[0]) == filepath.Ext(*f.file) && isFile(args[0]) {
+		g.term.Notice("warning: --jobs takes one file, so %s is the default kind, and its jobs are not submitted", args[0])
+	}
+	return specs, err
+}
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
 }
 
 // submitted is the output of job submit for one job. Its fields are those of a job in the job API.
