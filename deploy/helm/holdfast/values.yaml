@@ -27,7 +27,8 @@ nodes:
   env: []
 
 backup:
-  # If you keep backups for longer, also raise valueStore.grace.
+  # If you keep backups for longer, also raise valueStore.grace. The chart checks this only for
+  # hourly, daily and weekly schedules.
   schedule: "15 * * * *"
   keep: 48
   storage: 10Gi

@@ -30,7 +30,7 @@ func renderChart(t *testing.T, settings string) (manifest, stderr string) {
 }
 
 func TestChart_OptionsFitTogether(t *testing.T) {
-	manifest, stderr := renderChart(t, "networkPolicy.clients=[]")
+	manifest, stderr := renderChart(t, "networkPolicy.clients=[],enabled=true")
 	if manifest == "" {
 		t.Fatal(stderr)
 	}
@@ -72,6 +72,8 @@ func TestChart_RejectsMistakes(t *testing.T) {
 		`valueStore.url="s3://bucket"`:               "either valueStore.url or valueStore.claim",
 		`valueStore.url="/data",valueStore.claim=""`: "s3://", // each node would have its own directory
 		`networkPolicy.monitors=[]`:                  "must admit Prometheus",
+		`backup.schedule="0 3 * * *"`:                "above 1152h",
+		`backup.keep=72`:                             "above 72h",
 		`networkPolicy.enable=true`:                  "not allowed",
 	} {
 		if manifest, stderr := renderChart(t, settings); manifest != "" || !strings.Contains(stderr, says) {
