@@ -1,7 +1,7 @@
 package rules
 
 import (
-	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -26,7 +26,13 @@ func ClaimKinds(caller *registry.Caller, named []string) ([]string, error) {
 
 // DescribeKinds lists the kinds to which a caller is restricted, such as "email, billing.*".
 func DescribeKinds(caller *registry.Caller) string {
-	kinds := slices.Clone(caller.Kinds)
+	var kinds []string
+	for _, kind := range caller.Kinds {
+		if strings.HasSuffix(kind, "*") { // or it would look like a prefix
+			kind = strconv.Quote(kind)
+		}
+		kinds = append(kinds, kind)
+	}
 	for _, prefix := range caller.KindPrefixes {
 		kinds = append(kinds, prefix+"*")
 	}
