@@ -1,76 +1,141 @@
+import asyncio
+import json
 import threading
 
 import pytest
-from support import eventually, proxy, running
+from support import error, eventually, proxy, running
 
-from holdfast_sdk import Backoff, Holdfast, Run, SyncRun
+from holdfast_sdk import Holdfast, Run, _leases, _slots, _transfers, _yielding
 
 LARGE = "x" * 1_100_000
 FULL = {"code": "Overloaded", "message": "full", "definite": True, "field": "state"}
+NO_ROOM = 200, {"statuses": [{"retry": FULL}]}
+NO_STORE = 429, FULL | {"field": "value_store"}
+
+
+@pytest.fixture(autouse=True)
+def _no_delays(monkeypatch):
+    monkeypatch.setattr(_yielding, "_PATIENCE_SECONDS", 0)
+    monkeypatch.setattr(_yielding, "_DELAY_MS", 20)
+    monkeypatch.setattr(_leases, "_PARTIAL_POLL_SECONDS", 0.05)
+    monkeypatch.setattr(_transfers, "_CHECK_SECONDS", 0.01)
+    monkeypatch.setattr(_transfers, "_RETRY_SECONDS", 0.01)
 
 
 @pytest.mark.parametrize("need", ["room", "upload", "input", "result"])
-def test_a_job_that_waits_for_a_resource_gives_up_its_slot(cluster, kind, need):
-    repaired, effects = threading.Event(), []
+def test_a_job_that_waits_for_a_resource_is_postponed(
+    cluster, kind, need, step, effects, monkeypatch
+):
+    monkeypatch.setattr(_yielding, "_PATIENCE_SECONDS", 600)  # the attempt would time out first
+    postponed, methods = threading.Event(), []
 
     def shortage(method, request):
-        if repaired.is_set():
+        methods.append(method)
+        if b'"snooze"' in request:
+            postponed.set()
+        if postponed.is_set():
             return None
-        if need == "room" and b'"spawn"' in request:
-            return 200, {"statuses": [{"retry": FULL}]}
-        if method == ("UploadValue" if need == "upload" else "ReadValue"):
-            app.sync.submit(repair, None, id=f"{kind}-repair")
-            return 429, FULL | {"field": "value_store"}
-        return None
+        if need == "room":
+            return NO_ROOM if b'"spawn"' in request else None
+        return NO_STORE if method == ("UploadValue" if need == "upload" else "ReadValue") else None
 
     with proxy(cluster.urls[0], intercept=shortage) as url:
         app = Holdfast(url)
-        repair = app.job(f"{kind}-repair")(lambda run, _: repaired.set())
         child = app.job(f"{kind}-child")(lambda run, _: LARGE if need == "result" else "")
 
-        @app.job(kind, attempts=1, version=1)
+        @app.job(kind, attempts=1, attempt_timeout=60, version=1)
         async def job(run: Run, _: str) -> None:
-            await run.step("effect", lambda: effects.append(None))
-            await run.spawn("child", child, LARGE if need == "upload" else "")
+            await step(run, "effect")
+            spawned = run.spawn("child", child, LARGE if need in ("room", "upload") else "")
+            await (run.child_id(spawned) if need == "room" else spawned)
 
-        submitted = app.sync.submit(job, LARGE if need == "input" else "")
-        if need == "room":
-            app.sync.submit(repair, None)
         with running(app, concurrency=1):
-            app.sync.result(submitted, timeout=40)
-    assert repaired.is_set()
-    assert len(effects) == 1
+            app.sync.result(app.sync.submit(job, LARGE if need == "input" else ""), timeout=20)
+    assert postponed.is_set()
+    assert effects == ["effect"]
+    if need == "room":
+        assert methods.count("BeginUpload") == 1
 
 
-@pytest.mark.parametrize("holding", ["a step", "a step's result", "its result"])
-def test_a_job_keeps_its_slot_if_work_would_be_repeated(cluster, kind, holding):
-    rejections, effects = [], []
+@pytest.mark.parametrize("holding", ["a step", "a step's result", "progress", "its result"])
+def test_a_job_that_would_repeat_work_lends_its_slot(cluster, kind, holding, effects):
+    stored = threading.Event()
 
     def shortage(method, _):
-        if method == "AdvanceJobs" and effects and len(rejections) < 2:
-            rejections.append(None)
-            return 200, {"statuses": [{"retry": FULL}]}
-        return None
+        return NO_ROOM if method == "AdvanceJobs" and "borrowed" not in effects else None
 
-    with proxy(cluster.urls[0], intercept=shortage) as url:
+    def notice(method, *_):
+        if method == "AdvanceJobs":
+            stored.set()
+
+    with proxy(cluster.urls[0], notice, shortage) as url:
         app = Holdfast(url)
 
-        @app.job(kind, backoff=Backoff(0.001))
-        def job(run: SyncRun, _: None) -> None:
-            def effect() -> None:
-                effects.append(None)
-                if holding != "a step's result":
-                    run.spawn("child", "unhandled", None)
-                if holding == "a step":
-                    eventually(lambda: len(rejections) == 2)
+        @app.job(f"{kind}-borrower")
+        async def borrower(run: Run, _: None) -> None:
+            effects.append("borrowed")
+            await asyncio.to_thread(stored.wait, 20)
+            await app.get(run.job_id)  # the lender gets its response meanwhile
+            effects.append("returned")
 
-            if run.attempt == 1:  # a later attempt would yield at the first rejection
-                raise ConnectionError
+        @app.job(kind)
+        async def job(run: Run, _: None) -> int:
+            async def spawn() -> None:
+                await run.child_id(run.spawn("child", "unhandled", None))
+
             if holding == "its result":
-                effect()
-            else:
-                run.step("effect", effect)
+                run.spawn("child", "unhandled", None)
+                return run.attempt
+            if holding == "progress":
+                run.progress(1)
+            await run.step("step", spawn if holding == "a step" else lambda: None)
+            effects.append("resumed")
+            return run.attempt
 
+        submitted = app.sync.submit(job, None, priority=1)
+        app.sync.submit(borrower, None)
+        with running(app, concurrency=1, drain_timeout=20):
+            assert app.sync.result(submitted, timeout=20) == 1
+    assert effects[:2] == ["borrowed", "returned"]
+
+
+@pytest.mark.parametrize("in_step", [False, True])
+def test_stalled_uploads_leave_a_slot_to_other_kinds(cluster, kind, in_step, effects, monkeypatch):
+    monkeypatch.setattr(_slots, "_BUDGET_BYTES", 2 << 20)
+    polled = []
+
+    def outage(method, request):
+        if method == "PollJobs":
+            polled.append(json.loads(request)["worker"]["kinds"])
+        return NO_STORE if method == "BeginUpload" and "small" not in effects else None
+
+    with proxy(cluster.urls[0], intercept=outage) as url:
+        app = Holdfast(url)
+        small = app.job(f"{kind}-small")(lambda run, _: effects.append("small"))
+
+        @app.job(kind, version=1)
+        async def job(run: Run, _: None) -> str:
+            effects.append("large")
+            text = "" if "small" in effects else LARGE
+            return (await run.step("step", lambda: text))[:1] if in_step else text
+
+        jobs = [app.sync.submit(job, None) for _ in range(3)]
+        with running(app, concurrency=1):
+            eventually(lambda: [f"{kind}-small"] in polled)
+            app.sync.submit(small, None)
+            for each in jobs:
+                app.sync.result(each, timeout=20)
+    assert effects == ["large", "large", "small", "large"]
+
+
+def test_a_result_outlasts_expired_uploads(cluster, kind):
+    expiries = [error(404, "NotFound")] * 3
+
+    def expire(method, _):
+        return expiries.pop() if method == "UploadValue" and expiries else None
+
+    with proxy(cluster.urls[0], intercept=expire) as url:
+        app = Holdfast(url)
+        job = app.job(kind)(lambda run, _: LARGE)
         with running(app):
-            app.sync.result(app.sync.submit(job, None), timeout=40)
-    assert (len(effects), len(rejections)) == (1, 2)
+            assert app.sync.result(app.sync.submit(job, None), timeout=20) == LARGE

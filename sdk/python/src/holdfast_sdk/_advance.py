@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import functools
 from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
@@ -22,7 +21,7 @@ from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps
 _MAX_RECORDS = 1000
 _IDLE_CHECK_SECONDS = 0.05
 _STEP_OUTCOMES = {"result", "large_result", "failure", "sent_within_ms"}
-_UNREPEATABLE = {*_STEP_OUTCOMES, "interrupted", "version"}
+_UNREPEATABLE = {*_STEP_OUTCOMES, "interrupted", "version", "progress"}
 
 
 class _Pending(NamedTuple):
@@ -94,6 +93,10 @@ class Advancer:
         if any(calls.get(wait["path"], {}).get("retries") for wait in waits):
             return True
         return any(each.record.keys() & _UNREPEATABLE for each in (*self._sending, *self._queue))
+
+    def queued_bytes(self) -> int:
+        sizes = ((_large_in(each.record), each.size) for each in self._queue)
+        return sum(len(large.text) if large else size for large, size in sizes)
 
     async def flush(self) -> None:
         """Returns when the records so far are stored, or the attempt has stopped."""
@@ -315,10 +318,11 @@ class Advancer:
         if suspend == "provisional":
             request["provisional"] = True
         large = _large_in(batch[0].record) if batch else None
-        yields = functools.partial(attempt.try_yield, now())
         self._sending = batch
         try:
-            status = await self._transfers.send(self._batcher, request, large, yields)
+            status = await self._transfers.send(self._batcher, request, large)
+            if status["state"] == "running" and (batch or status.get("resolved")):
+                await attempt.reclaim_slot()
             if attempt.accept(status):
                 trace.stored += len(events) if status.get("trace_stored") else 0
                 self._merge([each for each in batch if each.record], status)

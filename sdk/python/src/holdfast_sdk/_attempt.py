@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Literal
 
-from . import _dropped, _transactions, _yielding
+from . import _dropped, _transactions
 from ._advance import Advancer
 from ._batch import Batcher
 from ._cancellation import Cancellation
@@ -33,14 +33,16 @@ from ._replay import Replay
 from ._restarts import Restarts
 from ._round_trip import CHANGED, check
 from ._signals import broke_pool
+from ._slots import Slots
 from ._state import RELEASE, RESTART, AttemptState
 from ._suspension import Suspension
 from ._tasks import start_untracked
 from ._threads import in_thread
-from ._transfers import Transfers
+from ._transfers import Receipts, Transfers
 from ._transport import Transport
 from ._values import Message, encode, field_for, shape_for
 from ._withholding import Withholding
+from ._yielding import Yielding
 
 _MAX_UNREACHED = 100
 _DRAIN_CHECK_SECONDS = 0.02
@@ -64,12 +66,14 @@ class Attempt(AttemptState):
         middleware: Sequence[Middleware],
         kind: Kind,
         delays: Delays,
+        slots: Slots,
+        receipts: Receipts,
     ) -> None:
         super().__init__(lease, kind, delays)
-        self.middleware = middleware
+        self.middleware, self.slots = middleware, slots
         # A part gets the parts that it uses, so this is also the order of their layers.
         self.output = Output(self, sender)
-        self.transfers = Transfers(self, self.output, transport)
+        self.transfers = Transfers(self, self.output, transport, receipts)
         self.ordering = Ordering(self)
         self.suspension = Suspension(self, self.ordering)
         self.replay = Replay(self, self.ordering)
@@ -77,6 +81,7 @@ class Attempt(AttemptState):
         self._divergence = Divergence(self, self.replay, self.restarts)
         self.advancer = Advancer(self, self.replay, self.suspension, self.transfers, batcher)
         self._warnings = JobWarnings(self, self.advancer)
+        self._yielding = Yielding(self, self.advancer, self.transfers, slots)
         self._prepare_run()
         self.stopped: asyncio.Future[None] | None = None
         """Gets its result when the handler is told to stop."""
@@ -457,8 +462,13 @@ class Attempt(AttemptState):
             self.advancer.record(record)
         frame.given_up.clear()
 
-    def try_yield(self, blocked_at: float) -> bool:
-        return _yielding.try_yield(self, self.advancer, self.transfers, blocked_at)
+    def try_yield(self, blocked_at: float, needs_store: bool) -> bool:
+        self._yielding.give_way(blocked_at, needs_store)
+        return self.yielded
+
+    async def reclaim_slot(self) -> None:
+        if not self.root.finished:
+            await self.slots.wait(self)
 
     def after_strike(self, frame: Frame) -> None:
         self.restarts.after_strike(frame)

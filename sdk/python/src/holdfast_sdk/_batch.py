@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Callable
 
 from . import _io
-from ._errors import ClusterError, ProxyError, ResourceError
+from ._errors import ClusterError, ProxyError, ResourceError, ValueStoreError
 from ._leases import Lease
 from ._transport import MAX_BATCH_BYTES, Refusals, Transport, backoffs
 from ._values import Message, dumps
@@ -13,6 +13,7 @@ from ._values import Message, dumps
 _MAX_ATTEMPTS = 256
 _MAX_IN_FLIGHT = 4
 _INVALID = ("InvalidArgument", "TooLarge")
+_SHORTAGES = {"state": ResourceError, "value_store": ValueStoreError}
 
 _Part = tuple[bytes, "asyncio.Future[Message | ClusterError]"]
 
@@ -26,13 +27,11 @@ class Batcher:
         self._queue: deque[_Part] = deque()
         self._senders: set[asyncio.Task[None]] = set()
 
-    async def send(
-        self, lease: Lease, request: Message, yields: Callable[[], bool] = lambda: False
-    ) -> Message:
+    async def send(self, lease: Lease, request: Message, yields: Callable[[bool], bool]) -> Message:
         """Returns the attempt's status, or "lost" if there is none while the lease is trusted.
 
         Raises ClusterError if the request is invalid, and ProxyError if it will not get through.
-        A ResourceError is raised only if `yields` returns true.
+        A ResourceError is raised only if `yields(needs_store)` returns true.
         """
         body, delays = dumps({"lease": lease.message, **request}), backoffs()
         refusals = Refusals(lease.ttl)
@@ -42,7 +41,8 @@ class Batcher:
                 return response
             if response.code in _INVALID or (refusals.outlast_lease(response) and lease.trusted()):
                 raise response
-            if isinstance(response, ResourceError) and yields():
+            needs_store = isinstance(response, ValueStoreError)
+            if isinstance(response, ResourceError) and yields(needs_store):
                 raise response
             _io.log.debug("job %s: %s failed: %s", lease.job_id, self._method, response.message)
             if lease.trusted():
@@ -91,5 +91,5 @@ def _error_in(status: Message) -> ClusterError | None:
     retry = status.get("retry")
     if not retry:
         return None
-    kind = ResourceError if retry.get("field") in ("state", "value_store") else ClusterError
+    kind = _SHORTAGES.get(retry.get("field"), ClusterError)
     return kind(retry["code"], retry["message"])

@@ -37,6 +37,10 @@ class ResourceError(ClusterError):
     """The state has no room for a request, or the value store is unavailable."""
 
 
+class ValueStoreError(ResourceError):
+    """The value store is unavailable."""
+
+
 class JobFailedError(Exception):
     """The job whose result was requested has failed, or was canceled or abandoned."""
 

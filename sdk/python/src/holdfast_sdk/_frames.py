@@ -49,6 +49,8 @@ class Frame:
     """The paths that the function has used, and whether each is that of a scope."""
     calls: int = 0
     """How many of its calls have not returned."""
+    id_waits: int = 0
+    """How many of its `child_id` calls, which are not recorded, have not returned."""
     calls_made: int = 0
     given_up: dict[str, Message] = field(default_factory=dict)
     """The interruptions to record if the function carries on."""

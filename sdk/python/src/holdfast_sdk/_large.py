@@ -13,14 +13,19 @@ _UPLOAD_TRIES = 3
 _DOWNLOAD_TRIES = 5
 
 
-async def upload(transport: Transport, value: Large, timeout: float) -> None:
-    """Stores a value, and sets its reference. After an error, a repeat resumes the same upload."""
-    size, tries = len(value.text), 0
+async def hash_of(value: Large) -> str:
     if not value.sha256:
         digest = hashlib.sha256()
         async for part in parts(value.text):
             digest.update(part)
         value.sha256 = digest.hexdigest()
+    return value.sha256
+
+
+async def upload(transport: Transport, value: Large, timeout: float) -> None:
+    """Stores a value, and sets its reference. After an error, a repeat resumes the same upload."""
+    size, tries = len(value.text), 0
+    await hash_of(value)
 
     async def send(_: float) -> Message:
         query = {"upload_id": value.upload_id}

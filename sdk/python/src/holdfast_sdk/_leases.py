@@ -20,6 +20,8 @@ _MAX_HEARTBEAT_LEASES = 1000
 _IDLE_HEARTBEAT_SECONDS = 15
 _WARNING_SECONDS = 10
 _RECALL_TRIES = 3
+# A poll that leaves out kinds is short, because their stall may end at any time.
+_PARTIAL_POLL_SECONDS = 1
 _MISCONFIGURED = ("InvalidArgument", "Unauthenticated", "PermissionDenied", "TooLarge")
 
 
@@ -82,7 +84,7 @@ class Leases:
         self, transport: Transport, worker: Message, versions: list[Message], ttl: float
     ) -> None:
         self._transport, self._worker, self._ttl = transport, worker, ttl
-        self._poller = worker | {"handler_versions": versions} if versions else worker
+        self._versions = versions
         # A node that hangs must leave time to renew through another.
         self._timeout = min(5, ttl / 4)
         self._held: set[Lease] = set()
@@ -97,14 +99,19 @@ class Leases:
         lease.on_change = lambda: None
         self._held.discard(lease)
 
-    async def poll(self, limit: int, stop: "concurrent.futures.Future[None]") -> list[Lease]:
+    async def poll(
+        self, limit: int, without: set[str], stop: "concurrent.futures.Future[None]"
+    ) -> list[Lease]:
         """Leases up to `limit` jobs, which are renewed from then on. `stop` ends the wait."""
+        worker = self._worker | {"kinds": [k for k in self._worker["kinds"] if k not in without]}
+        if versions := [each for each in self._versions if each["kind"] not in without]:
+            worker["handler_versions"] = versions
         request = {
-            "worker": self._poller,
+            "worker": worker,
             "poll_id": secrets.token_hex(16),
             "limit": limit,
             "lease_ms": milliseconds(self._ttl),
-            "wait_ms": milliseconds(min(10, self._ttl / 5)),
+            "wait_ms": milliseconds(min(_PARTIAL_POLL_SECONDS if without else 10, self._ttl / 5)),
         }
         polling = asyncio.create_task(self._poll_until_answered(request))
         either: list[asyncio.Future[Any]] = [polling, asyncio.wrap_future(stop)]
@@ -137,7 +144,7 @@ class Leases:
 
     async def _awaits_upgrade(self, request: Message) -> bool:
         """Reports whether a poll is rejected only for its versions, as by a node of 0.3.0."""
-        if self._poller is self._worker:
+        if not self._versions:
             return False
         probe = request | {"worker": self._worker, "repeat": True, "limit": 0, "wait_ms": 0}
         try:

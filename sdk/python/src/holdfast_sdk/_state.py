@@ -206,11 +206,16 @@ class AttemptState(ABC):
         """Applies the status from AdvanceJobs, and returns whether the attempt is still running."""
 
     @abstractmethod
-    def try_yield(self, blocked_at: float) -> bool:
+    def try_yield(self, blocked_at: float, needs_store: bool) -> bool:
         """Postpones a job that waits for room or for the value store, unless that repeats work.
 
-        The jobs that would free the room may need its slot. Returns whether it has yielded.
+        The jobs that would free the room may need its slot, so otherwise it lends that.
+        Returns whether it has yielded.
         """
+
+    @abstractmethod
+    async def reclaim_slot(self) -> None:
+        """Returns when the handler may proceed after it has lent its slot."""
 
     @abstractmethod
     def restart(self) -> None:

@@ -112,6 +112,7 @@ async def _complete(
         attempt.replay.begin(frame)
         call.running = frame
         attempt.unrecorded.add(frame)
+        attempt.slots.take(attempt)  # another branch may have lent it
         canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
         record["took_ms"] = max(1, frame.elapsed_ms())
         if frame.error is None and not frame.told:

@@ -14,19 +14,45 @@ from ._output import Output
 from ._state import AttemptState
 from ._tasks import start_untracked
 from ._transport import TRANSIENT, Refusals, Transport, error_codes
-from ._values import Large, Message
+from ._values import Large, Message, dumps
 
 T = TypeVar("T")
 
 _WARNING_SECONDS = 10
 _CHECK_SECONDS = 0.1
+_RETRY_SECONDS = 1
 _MAX_DOWNLOADS = 4
+_MAX_RECEIPTS = 10_000
 _RETRIED = (*TRANSIENT, "Unauthenticated", "OtherCluster", "QuotaExceeded")
 
 
+class Receipts:
+    """The uploads that a worker's jobs had not used when they yielded. Each has at most one."""
+
+    def __init__(self) -> None:
+        self._references: dict[str, Message] = {}
+
+    def keep(self, job_id: str, reference: Message) -> None:
+        self._references[job_id] = reference
+        if len(self._references) > _MAX_RECEIPTS:
+            del self._references[next(iter(self._references))]
+
+    async def reuse(self, job_id: str, value: Large) -> bool:
+        """Sets the value's reference if the job has uploaded it before."""
+        reference = self._references.pop(job_id, None)
+        if not reference or reference["sha256"] != await _io.call(_large.hash_of(value)):
+            return False
+        value.reference = reference
+        return True
+
+
 class Transfers:
-    def __init__(self, attempt: AttemptState, output: Output, transport: Transport) -> None:
+    def __init__(
+        self, attempt: AttemptState, output: Output, transport: Transport, receipts: Receipts
+    ) -> None:
         self._attempt, self._output, self._transport = attempt, output, transport
+        self._receipts = receipts
+        self._sending: tuple[Message, Large | None] = {}, None
         self._values: dict[str, asyncio.Future[Large | None]] = {}
         self._slots = asyncio.Semaphore(_MAX_DOWNLOADS)
         self._closed = False
@@ -35,21 +61,31 @@ class Transfers:
         self.retain = False
         """Keeps values after their delivery, so that the next replay waits for none of them."""
 
-    async def send(
-        self,
-        batcher: Batcher,
-        request: Message,
-        value: Large | None,
-        yields: Callable[[], bool] = lambda: False,
-    ) -> Message:
+    async def send(self, batcher: Batcher, request: Message, value: Large | None) -> Message:
         """Like `Batcher.send`, but first stores the text so far and the request's large value."""
-        attempt = self._attempt
         await self._output.flush()
         # A node accepts an expired lease until it is superseded.
         if self._output.abandoned and not request.get("release"):
             return {"state": "lost"}
+        self._sending = request, value
+        try:
+            return await self._send(batcher, request, value)
+        except ResourceError:
+            if value and value.reference:
+                self._receipts.keep(self._attempt.lease.job_id, value.reference)
+            raise
+        finally:
+            self._sending = {}, None
+
+    async def _send(self, batcher: Batcher, request: Message, value: Large | None) -> Message:
+        attempt, began = self._attempt, _io.now()
+
+        def yields(needs_store: bool) -> bool:
+            # The request that ends the attempt must get through, even after a yield.
+            return attempt.try_yield(began, needs_store) and not self._closed
+
         while True:
-            if value:
+            if value and not await self._receipts.reuse(attempt.lease.job_id, value):
                 upload = functools.partial(_large.upload, self._transport, value, _WARNING_SECONDS)
                 await self._persist("store", upload, lambda: True)
                 if attempt.yielded:
@@ -60,12 +96,16 @@ class Transfers:
             if not value or not status.get("upload_expired"):
                 return status
 
+    def sending_bytes(self) -> int:
+        request, value = self._sending
+        return len(dumps(request)) + (len(value.text) if value else 0)
+
     async def download(self, stored: Message, what: str) -> Large | None:
         """Returns None if the attempt has to end, as it does if the value is lost."""
         attempt = self._attempt
         try:
             async with self._slots:
-                return await self._persist(
+                value = await self._persist(
                     "read",
                     lambda: _large.download(self._transport, stored, _WARNING_SECONDS),
                     lambda: attempt.verdict is None and not self._closed,
@@ -74,6 +114,8 @@ class Transfers:
             code = error.failure_code if isinstance(error, ProxyError) else "value_lost"
             attempt.fail(code, f"cannot read {what}: {error}")
             return None
+        await attempt.reclaim_slot()
+        return value
 
     def fetch(self, paths: Iterable[str]) -> dict[str, asyncio.Future[Large | None]]:
         """Starts to download those results of these calls that are large."""
@@ -110,6 +152,8 @@ class Transfers:
     ) -> T | None:
         lease, began = self._attempt.lease, _io.now()
         codes: set[str] = set()
+        # Giving up on an upload that keeps expiring would lose a result.
+        retried = (*_RETRIED, "NotFound") if verb == "store" else _RETRIED
 
         async def repeat() -> T:
             error_codes.set(codes)
@@ -118,11 +162,11 @@ class Transfers:
                 try:
                     return await transfer()
                 except ClusterError as error:
-                    if error.code not in _RETRIED or refusals.outlast_lease(error):
+                    if error.code not in retried or refusals.outlast_lease(error):
                         raise
                     message = "job %s: failed to %s a large value; will retry: %s"
                     _io.log.warning(message, lease.job_id, verb, error)
-                await asyncio.sleep(1)
+                await asyncio.sleep(_RETRY_SECONDS)
 
         future: asyncio.Future[Any] = asyncio.wrap_future(_io.start(repeat()))
         try:
@@ -133,7 +177,7 @@ class Transfers:
                     return result
                 if "Overloaded" in codes:
                     codes.clear()  # the next try may be a slow success
-                    if self._attempt.try_yield(began):
+                    if self._attempt.try_yield(began, needs_store=True):
                         break
             return None
         finally:

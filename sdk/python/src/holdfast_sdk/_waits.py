@@ -218,11 +218,14 @@ async def _await_members(call: Call, members: dict[str, Future[Any]], settle: bo
 async def child_id(attempt: Attempt, where: Position, child: Future[Any]) -> str:
     if child._kind != "child":
         raise ValueError(f"{child!r} is not a child")
+    where.frame.id_waits += 1
     try:
         return await _await_spawn(attempt, where, child)
     except asyncio.CancelledError:
         await attempt.await_drain()
         raise
+    finally:
+        where.frame.id_waits -= 1
 
 
 async def _await_spawn(attempt: Attempt, where: Position, child: Future[Any]) -> str:

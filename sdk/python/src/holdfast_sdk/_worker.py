@@ -26,9 +26,11 @@ from ._leftovers import Leftovers
 from ._middleware import Operation, note_failure
 from ._output_sender import OutputSender
 from ._run import Run
+from ._slots import Slots
 from ._state import RELEASE
 from ._sync_run import SyncRun
 from ._tasks import track_tasks
+from ._transfers import Receipts
 from ._transport import TRANSIENT
 from ._values import Duration, Message, decode, seconds
 
@@ -76,6 +78,8 @@ class Worker:
         self._attempts: dict[asyncio.Task[None], Attempt] = {}
         limit = concurrency if max_hung is None else max_hung
         self._hung = HungHandlers(concurrency, limit, self._note_hung)
+        self._slots = Slots(concurrency, self._hung, self._wake)
+        self._receipts = Receipts()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping = False
         self._news = asyncio.Event()
@@ -178,11 +182,12 @@ class Worker:
 
     async def _poll_until_stopped(self) -> None:
         while not self._stopping:
-            if (free := self._hung.free_slots(self._attempts.values())) <= 0:
+            if (free := min(self._slots.unclaimed, _MAX_POLL)) <= 0:
                 await self._await_news()
                 continue
             abandon: concurrent.futures.Future[None] = concurrent.futures.Future()
-            poll = asyncio.wrap_future(_io.start(self._leases.poll(min(free, _MAX_POLL), abandon)))
+            stalled = self._slots.stalled_kinds(self._kinds)
+            poll = asyncio.wrap_future(_io.start(self._leases.poll(free, stalled, abandon)))
             poll.add_done_callback(lambda _: self._news.set())
             try:
                 while not poll.done() and not self._stopping:
@@ -204,7 +209,10 @@ class Worker:
                 self._app._middleware,
                 self._kinds[lease.job["kind"]],
                 self._delays,
+                self._slots,
+                self._receipts,
             )
+            self._slots.request(attempt)
             attempt.suspension.extension = self._extensions.begin_attempt(lease.job_id)
             task = asyncio.create_task(self._work(attempt))
             self._attempts[task] = attempt
@@ -219,6 +227,7 @@ class Worker:
         attempt = self._attempts.pop(task)
         self._leases.forget(attempt.lease)
         self._hung.forget(attempt)
+        self._slots.free(attempt)
         has_branches = attempt.lingering or attempt.suspension.late is not None
         self._extensions.end_attempt(attempt.lease.job_id, has_branches)
         if has_branches:
@@ -261,6 +270,7 @@ class Worker:
 
     async def _handle(self, attempt: Attempt) -> Message:
         lease, page = attempt.lease, attempt.lease.job
+        await self._slots.wait(attempt)  # a lender may have returned during the poll
         await self._leftovers.await_handler(lease.job_id, attempt.replay_timeout)
         if self._stopping or not lease.trusted():
             return RELEASE
