@@ -27,7 +27,7 @@ import { Unwinding } from "./unwinding.js";
 import { Upload } from "./values.js";
 import { Warnings } from "./warnings.js";
 import type * as wire from "./wire.js";
-import { mayYield, postponement } from "./yielding.js";
+import { hasWaited, heldBytes, mayYield, postponement } from "./yielding.js";
 
 const release: wire.Outcome = { release: true };
 const maxUnreached = 20;
@@ -192,19 +192,35 @@ export class Attempt implements AttemptState {
     return this.held && (!this.#halt || tries < this.host.transport.connection.nodes.length);
   }
 
-  tryYield(waitedMs: number): boolean {
+  tryYield(waitedMs: number, needsStore: boolean): boolean {
+    // Records are sent in the background, while the handler may be working outside of any step.
+    if (this.#yielded || [this.root.frame, ...this.steps].some((frame) => frame.working)) return this.#yielded;
+    const due = hasWaited(this, this.transfers, waitedMs);
     // A step is observed from the start of its function until its outcome is stored.
     const busy = this.observations.size > 0 || this.cancellation.requested !== undefined;
-    if (!busy && mayYield(this, this.transfers, waitedMs)) {
+    if (busy || !mayYield(this, this.delivery)) {
+      if (this.held && (due || needsStore))
+        this.host.slots.stall(this.host.key, this.job, () => heldBytes(this), needsStore);
+    } else if (due) {
       this.#yielded = true;
-      this.halt(postponement(this.job), "the job was postponed");
+      // As in a suspension, the signals of a handler that does not unwind stay as they are.
+      if (this.rules.strict) this.halt(postponement(this.job), "the job was postponed");
+      else this.#pause(postponement(this.job));
     }
     return this.#yielded;
+  }
+
+  /** Notes the start of a function, for which the attempt takes back a slot that another branch has lent. */
+  enter(frame: Frame): void {
+    const { slots, key } = this.host;
+    frame.entered = true;
+    if (slots.owes(key)) slots.take(key);
   }
 
   /** Runs the handler and ends the attempt. It never rejects, and returns nothing if the handler has to restart. */
   async run(handler: () => Promise<Encoded>): Promise<Ending | undefined> {
     let outcome = release;
+    await this.reclaimSlot(); // a lender may have returned during the poll
     if (this.job.confirm_start && this.#proceeds()) {
       await this.#advance({ records: [] });
       const message = this.cancellation.requested;
@@ -259,6 +275,7 @@ export class Attempt implements AttemptState {
     try {
       this.reactions.begin();
       const result = await contexts.run(this.root, handler);
+      frame.resultBytes = result.text.length;
       this.#missedCancel = this.cancellation.requested === undefined;
       if (!this.replay.returned(frame)) return release;
       // Only success ends the replay: a handler that fails may hold a part of the text that is already stored.
@@ -295,7 +312,7 @@ export class Attempt implements AttemptState {
     this.#pause();
     if (this.restarts.next || this.#stepsGivenUp) this.halt(release, "the handler is restarting");
     // Only now can a catch block no longer affect what is recorded. A restarted handler needs its own locks back.
-    if (this.rules.strict || this.restarts.next || this.#yielded) this.unwinding.start();
+    if (this.rules.strict || this.restarts.next) this.unwinding.start();
   }
 
   async #finish(outcome: wire.Outcome): Promise<Ending> {
@@ -358,18 +375,21 @@ export class Attempt implements AttemptState {
   }
 
   async #advance(request: Request): Promise<wire.Status | undefined> {
-    const uploads = request.records.flatMap(({ upload }) => upload ?? []);
+    const uploads = this.#yielded ? [] : request.records.flatMap(({ upload }) => upload ?? []);
     const uploaded = uploads.length === 0 || (await this.#store("a child's input or a step's result", uploads));
     // A replay does not write the text again that came before a record.
     if (!this.output.empty) await this.output.flush();
     if (!uploaded || this.output.abandoned) {
       this.#parked = true;
-      this.halt();
+      if (!this.#yielded) this.halt();
       return undefined;
     }
     if (!this.recording) return undefined;
     const reply = await this.#request("AdvanceJobs", request);
-    if (this.#yielded) return undefined;
+    if (this.#yielded) {
+      for (const upload of uploads) this.host.receipts.keep(this.job.lease.job_id, upload);
+      return undefined;
+    }
     if ("rejected" in reply) {
       const parts = reply.proxyFault ? splitAdvance(request) : undefined;
       if (parts) return this.#advanceInParts(...parts);
@@ -382,6 +402,8 @@ export class Attempt implements AttemptState {
     } else {
       this.#late = undefined;
       if (reply.cancel_reason !== undefined) this.cancellation.request(reply.cancel_reason);
+      const resumes = (request.records.length > 0 || reply.resolved.length > 0) && !this.root.frame.returned;
+      if (resumes && this.host.slots.owes(this.host.key)) await this.reclaimSlot();
       return reply;
     }
     return undefined;
@@ -544,10 +566,13 @@ export class Attempt implements AttemptState {
     }
   }
 
-  /** Resolves when the handler may proceed after it has lent its slot. */
   async reclaimSlot(): Promise<void> {
     const { slots, key } = this.host;
-    const proceeds = () => this.halted || this.rules.canceled || slots.tryTake(key, () => this.changed());
+    const proceeds = () => {
+      if (this.halted) return true;
+      if (this.rules.canceled) slots.take(key);
+      return slots.tryTake(key, () => this.changed());
+    };
     if (proceeds()) return;
     // The borrower may need a lock that this handler holds.
     const cancel = this.#after(this.#longestBlockMs, () => slots.take(key));

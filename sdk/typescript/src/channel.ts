@@ -22,6 +22,16 @@ export interface ThreadConfig {
   schedules: string[];
 }
 
+/** The attempts that have lent their slots. */
+export interface Lending {
+  /** How many wait for a child. */
+  parents: number;
+  /** How many wait for room or for the value store. */
+  stalled: number;
+  /** Polls leave out these kinds, because they would take the last slots. */
+  stalledKinds: ReadonlySet<string>;
+}
+
 export type Method = "AdvanceJobs" | "FinishJobs";
 
 /** The response for one attempt, or why the node will never accept its request. */
@@ -33,7 +43,7 @@ export type ToThread =
   | { type: "yielded"; key: number }
   | { type: "free"; key: number }
   | { type: "hung"; count: number }
-  | { type: "lent"; count: number }
+  | { type: "lent"; lending: Lending }
   | { type: "trust"; certificates: string[] }
   | { type: "drain" }
   | { type: "hurry" };
@@ -41,7 +51,7 @@ export type ToThread =
 export type FromThread =
   | { type: "attempt"; key: number; job: wire.Attempt; trust: BigInt64Array }
   | { type: "reply"; key: number; reply: Reply }
-  | { type: "blocked"; key: number; waitedMs: number }
+  | { type: "blocked"; key: number; waitedMs: number; needsStore: boolean }
   | { type: "cancel"; key: number; reason: string }
   | { type: "gone"; key: number; status: wire.Status }
   | { type: "warn"; message: string; fields: Record<string, unknown> }

@@ -29,6 +29,10 @@ export class Frame {
   namedCalls = 0;
   /** For each stream: the source that it has last written as, and half a character that it has held back. */
   readonly streams = new Map<string, { source: string; half: string }>();
+  /** The function has been called. */
+  entered = false;
+  /** The size of its result, unless that is in a record. */
+  resultBytes = 0;
   returned = false;
   /** It has returned a result, so a call that its branches still make was not awaited. */
   succeeded = false;
@@ -59,6 +63,11 @@ export class Frame {
   /** A step is in flight from before its function starts until its outcome is stored, except during its own calls. */
   get inFlight(): boolean {
     return this.returned || this.calls === 0;
+  }
+
+  /** Its own code is known to be running. */
+  get working(): boolean {
+    return this.entered && !this.returned && this.calls === 0;
   }
 
   /** One of its branches is in a call or a cleanup. */

@@ -12,6 +12,7 @@ const maxRecordsPerRequest = 1000;
 const repeatable = ["spawn", "timer_ms", "signal", "question", "warning"];
 
 class PendingRecord extends Item {
+  repeatable = false;
   resolve: (call: wire.Call) => void = () => undefined;
   reject: (error: Parked) => void = () => undefined;
 }
@@ -48,8 +49,8 @@ export class Exchange {
   readonly #advance: Advance;
   readonly #changed: () => void;
   readonly #records: PendingRecord[] = [];
-  /** The records, queued or in flight, that are not repeatable. */
-  readonly #unrepeatable = new Set<PendingRecord>();
+  /** The records that are queued or in flight. */
+  readonly #unstored = new Set<PendingRecord>();
   readonly #waiters = new Set<Waiter>();
   /** The callers of `storeTrace`, with the number of events that each waits for. */
   readonly #storing: { length: number; resolve: () => void; reject: (error: Parked) => void }[] = [];
@@ -80,7 +81,12 @@ export class Exchange {
 
   /** Another attempt would lack a record, or cut the backoff of a step short. */
   get holdsWork(): boolean {
-    return this.#unrepeatable.size > 0 || this.waiters.some(({ wait }) => this.#journal.get(wait.path)?.retries);
+    if ([...this.#unstored].some((record) => !record.repeatable)) return true;
+    return this.waiters.some(({ wait }) => this.#journal.get(wait.path)?.retries);
+  }
+
+  get unstoredBytes(): number {
+    return [...this.#unstored].reduce((sum, { text, upload }) => sum + text.length + (upload?.size ?? 0), 0);
   }
 
   get waiters(): Waiting[] {
@@ -96,7 +102,8 @@ export class Exchange {
   record(record: object, upload?: Upload): Promise<wire.Call> {
     const pending = new PendingRecord(record, upload);
     this.#records.push(pending);
-    if (!repeatable.some((field) => field in record)) this.#unrepeatable.add(pending);
+    pending.repeatable = repeatable.some((field) => field in record);
+    this.#unstored.add(pending);
     this.#changed();
     return (this.#lastRecord = handled(
       new Promise<wire.Call>((resolve, reject) => Object.assign(pending, { resolve, reject })),
@@ -182,7 +189,7 @@ export class Exchange {
     if (status) this.suspending = false;
     this.#traceStored(status, tracing?.trace?.length ?? 0);
     for (const [i, record] of records.entries()) {
-      this.#unrepeatable.delete(record);
+      this.#unstored.delete(record);
       const news = status?.recorded[i];
       if (news) record.resolve(this.#journal.merge(news));
       else record.reject(new Parked());

@@ -1,26 +1,42 @@
+import type { Lending } from "./channel.js";
+import type * as wire from "./wire.js";
+
+const budgetBytes = 32 << 20;
+const minChargeBytes = 128 << 10;
+
+interface Stall {
+  readonly kind: string;
+  /** Its part of the budget, or 0 if it is in the overflow, which has one place for each slot. */
+  readonly charge: number;
+  needsStore: boolean;
+}
+
 /**
- * An attempt that cannot be suspended lends its slot while it waits for a child, which may need it.
- * The attempts are identified by their keys.
+ * An attempt that cannot be suspended lends its slot while it waits for a child, which may need it. So does one
+ * that is stalled: it waits for room or for the value store, and cannot yield. Attempts are identified by their keys.
  */
 export class Slots {
   readonly #size: number;
-  readonly #report: (lent: number) => void;
+  readonly #report: (lending: Lending) => void;
   readonly #running = new Set<number>();
   readonly #lent = new Set<number>();
+  readonly #stalled = new Map<number, Stall>();
   readonly #returning = new Map<number, () => void>();
 
-  constructor(size: number, report: (lent: number) => void) {
+  constructor(size: number, report: (lending: Lending) => void) {
     this.#size = size;
     this.#report = report;
   }
 
   take(key: number): void {
+    this.#endStall(key);
     this.#returning.delete(key);
     this.#running.add(key);
   }
 
   /** Takes a slot if one is free. Otherwise it calls `retry` when that may be so. */
   tryTake(key: number, retry: () => void): boolean {
+    this.#endStall(key);
     const free = this.#running.has(key) || this.#running.size < this.#size;
     if (free) this.take(key);
     else this.#returning.set(key, retry);
@@ -28,24 +44,62 @@ export class Slots {
   }
 
   setLent(key: number, lent: boolean): void {
+    if (lent) this.#vacate(key);
     if (lent === this.#lent.has(key)) return;
-    if (lent) {
-      this.#lent.add(key);
-      this.#vacate(key);
-    } else {
-      this.#lent.delete(key);
+    if (lent) this.#lent.add(key);
+    else this.#lent.delete(key);
+    this.#changed();
+  }
+
+  /** Lends the slot of a stalled attempt, unless such attempts would then take too much memory. Spec 9.4. */
+  stall(key: number, job: wire.Attempt, heldBytes: () => number, needsStore: boolean): void {
+    const known = this.#stalled.get(key);
+    if (known && known.needsStore !== needsStore) {
+      known.needsStore = needsStore;
+      this.#changed();
     }
-    this.#report(this.#lent.size);
+    if (known || this.#returning.has(key)) return;
+    const charge = Math.max(heldBytes(), minChargeBytes);
+    const used = [...this.#stalled.values()].reduce((sum, stall) => sum + stall.charge, 0);
+    // A crash must not take many jobs with it that cannot run again.
+    const fits = used + charge <= budgetBytes && !job.confirm_start;
+    if (!fits && this.#overflow >= this.#size) return;
+    this.#stalled.set(key, { kind: job.kind, charge: fits ? charge : 0, needsStore });
+    this.#vacate(key);
+    this.#changed();
+  }
+
+  /** The attempt has stalled, or is already waiting for a slot. */
+  owes(key: number): boolean {
+    return this.#stalled.has(key) || this.#returning.has(key);
   }
 
   free(key: number): void {
     this.setLent(key, false);
+    this.#endStall(key);
     this.#returning.delete(key);
     this.#vacate(key);
   }
 
+  get #overflow(): number {
+    return [...this.#stalled.values()].filter(({ charge }) => charge === 0).length;
+  }
+
+  #endStall(key: number): void {
+    if (this.#stalled.delete(key)) this.#changed();
+  }
+
   #vacate(key: number): void {
-    this.#running.delete(key);
-    for (const retry of this.#returning.values()) retry();
+    if (this.#running.delete(key)) for (const retry of this.#returning.values()) retry();
+  }
+
+  #changed(): void {
+    // A wait for room does not count, since a job of the same kind may be the one to free it.
+    const kinds = [...this.#stalled.values()].flatMap(({ kind, needsStore }) => (needsStore ? kind : []));
+    this.#report({
+      parents: [...this.#lent].filter((key) => !this.#stalled.has(key)).length,
+      stalled: this.#stalled.size,
+      stalledKinds: new Set(this.#overflow > 0 ? kinds : []),
+    });
   }
 }

@@ -13,6 +13,7 @@ import type { Reactions } from "./reactions.js";
 import type { Slots } from "./slots.js";
 import type { Transport } from "./transport.js";
 import type { Unwinding } from "./unwinding.js";
+import type { Receipts } from "./values.js";
 import type * as wire from "./wire.js";
 
 /** What an attempt needs from its worker. */
@@ -28,6 +29,7 @@ export interface Host {
   readonly disturbed: boolean;
   readonly leaseMs: number;
   readonly slots: Slots;
+  readonly receipts: Receipts;
   /** Identifies the attempt in its worker. */
   readonly key: number;
   handles(kind: string): boolean;
@@ -71,9 +73,11 @@ export interface AttemptState {
   persists(tries: number): boolean;
   /**
    * Postpones a job that waits for room or for the value store, unless that would repeat work. The jobs that
-   * would free the room may need its slot. It reports whether the attempt has yielded. Spec 9.4.
+   * would free the room may need its slot, so otherwise it lends that. It reports whether the attempt has yielded.
    */
-  tryYield(waitedMs: number): boolean;
+  tryYield(waitedMs: number, needsStore: boolean): boolean;
+  /** Resolves when the handler may proceed after it has lent its slot. */
+  reclaimSlot(): Promise<void>;
   /** Parks the caller if the attempt has halted, or if its lease is no longer trusted. */
   proceed(): void;
   /** Lets no further call proceed, and gives the steps in flight a limited time to finish. */

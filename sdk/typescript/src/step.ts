@@ -111,7 +111,9 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   if ("result" in run) {
     // Uploading first lets the records of other steps pass this one.
     const upload = Upload.of(run.result);
+    frame.resultBytes = run.result.text.length;
     if (upload) await attempt.transfers.upload(`the result of step "${path}"`, upload);
+    frame.resultBytes = 0;
     attempt.recordInterruptions(frame);
     const result = upload ? { large_result: upload } : run;
     const what = withinMs === undefined ? result : { sent_within_ms: withinMs };
@@ -175,6 +177,7 @@ async function callFunction(
   await attempt.host.report("step_began", path);
   try {
     attempt.proceed(); // a report can take longer than the lease lasts
+    attempt.enter(frame);
     frame.order.lastEventAt = performance.now();
     const returned = contexts.run(context, fn, step);
     // Handlers written for 0.3.0 rely on this wait neither repeating the function nor timing out.

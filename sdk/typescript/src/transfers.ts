@@ -59,16 +59,19 @@ export class Transfers {
     await Promise.allSettled(Array.from(this.#loading, async ([path, value]) => this.#kept.set(path, await value)));
   }
 
-  upload(what: string, upload: Upload): Promise<void> {
-    return this.#run("output_refused", `${what} cannot be stored`, (retry) =>
-      upload.store(this.#attempt.host.transport, retry),
-    );
+  async upload(what: string, upload: Upload): Promise<void> {
+    const { host, job } = this.#attempt;
+    if (host.receipts.reuse(job.lease.job_id, upload)) return;
+    await this.#run("output_refused", `${what} cannot be stored`, (retry) => upload.store(host.transport, retry));
   }
 
-  download(what: string, value: wire.StoredValue): Promise<unknown> {
-    return this.#run("value_lost", `${what} cannot be read`, (retry) =>
-      download(this.#attempt.host.transport, value, retry),
+  async download(what: string, stored: wire.StoredValue): Promise<unknown> {
+    const { transport, slots, key } = this.#attempt.host;
+    const value = await this.#run("value_lost", `${what} cannot be read`, (retry) =>
+      download(transport, stored, retry),
     );
+    if (slots.owes(key)) await this.#attempt.reclaimSlot();
+    return value;
   }
 
   abort(): void {
@@ -84,7 +87,7 @@ export class Transfers {
       if (isFinal(error) || !attempt.persists(tries)) return false;
       // That is about every ten seconds.
       if (tries % 25 === 1) attempt.warn(`${what} yet; will retry`, { error: describe(error) });
-      return error.code !== "Overloaded" || !attempt.tryYield(performance.now() - beganAt);
+      return error.code !== "Overloaded" || !attempt.tryYield(performance.now() - beganAt, true);
     };
     try {
       if (attempt.held) {

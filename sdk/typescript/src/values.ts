@@ -7,6 +7,7 @@ import type * as wire from "./wire.js";
 
 /** A node cuts the connection if the value is corrupt, so a reader cannot tell that from a network fault. */
 const maxDamagedReads = 5;
+const maxReceipts = 10_000;
 
 /** A large value to be written. In a request, it stands for the reference that `store` has obtained. */
 export class Upload {
@@ -22,6 +23,10 @@ export class Upload {
     return Buffer.byteLength(value.text) > maxInlineBytes ? new Upload(value) : undefined;
   }
 
+  get size(): number {
+    return this.#value.text.length;
+  }
+
   toJSON(): wire.LargeValue | undefined {
     return this.#reference;
   }
@@ -29,6 +34,13 @@ export class Upload {
   /** Makes `store` upload the value again. */
   expire(): void {
     this.#reference = undefined;
+  }
+
+  /** Adopts the reference of an earlier upload, if that had the same value. */
+  reuse(reference: wire.LargeValue): boolean {
+    const same = reference.sha256 === sha256(Buffer.from(this.#value.text));
+    if (same) this.#reference = reference;
+    return same;
   }
 
   async store(transport: Transport, retry: Retry): Promise<void> {
@@ -48,6 +60,25 @@ export class Upload {
         throw new HoldfastError("OutcomeUnknown", "the upload has expired", { definite: true, cause });
       }
     });
+  }
+}
+
+/** The uploads that a worker's jobs had not used when they yielded. Each has at most one. */
+export class Receipts {
+  readonly #references = new Map<string, wire.LargeValue>();
+
+  keep(jobId: string, upload: Upload): void {
+    const reference = upload.toJSON();
+    if (reference) this.#references.set(jobId, reference);
+    const [oldest = ""] = this.#references.keys();
+    if (this.#references.size > maxReceipts) this.#references.delete(oldest);
+  }
+
+  /** Reports whether the job has uploaded the value before. */
+  reuse(jobId: string, upload: Upload): boolean {
+    const reference = this.#references.get(jobId);
+    this.#references.delete(jobId);
+    return reference !== undefined && upload.reuse(reference);
   }
 }
 

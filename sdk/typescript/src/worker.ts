@@ -29,6 +29,7 @@ import { duration, maxTimerMs, Trust } from "./time.js";
 import { trackTimers } from "./timers.js";
 import type { Transport } from "./transport.js";
 import { prepareUnwinding } from "./unwinding.js";
+import { Receipts } from "./values.js";
 import type * as wire from "./wire.js";
 
 export interface WorkerOptions {
@@ -85,6 +86,7 @@ export class Worker {
   readonly #drainTimeoutMs: number;
   readonly #hung: HungHandlers;
   readonly #slots: Slots;
+  readonly #receipts = new Receipts();
   readonly #suspensions: Suspensions;
   readonly #report: ReturnType<typeof chaosReporter>;
   readonly #thread: Thread;
@@ -124,7 +126,7 @@ export class Worker {
     this.#signal = options.signal;
     this.#exit = options.exit;
     this.#hung = new HungHandlers(logger, slots, maxHung, (count) => this.#post({ type: "hung", count }));
-    this.#slots = new Slots(slots, (count) => this.#post({ type: "lent", count }));
+    this.#slots = new Slots(slots, (lending) => this.#post({ type: "lent", lending }));
     this.#drainTimeoutMs = Math.min(duration("drainTimeoutMs", options.drainTimeoutMs ?? 10_000), maxTimerMs);
     this.#suspensions = new Suspensions(transport, logger, this.#delays);
     this.#report = chaosReporter(logger);
@@ -183,7 +185,7 @@ export class Worker {
         this.#replies.delete(message.key);
         break;
       case "blocked":
-        if (this.#attempts.get(message.key)?.tryYield(message.waitedMs))
+        if (this.#attempts.get(message.key)?.tryYield(message.waitedMs, message.needsStore))
           this.#post({ type: "yielded", key: message.key });
         break;
       case "cancel":
@@ -206,7 +208,6 @@ export class Worker {
   }
 
   async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
-    this.#slots.take(key);
     this.#latest.set(job.lease.job_id, key);
     this.#suspensions.forget(job.lease.job_id);
     job.late_call = this.#suspensions.takeLateCall(job);
@@ -220,6 +221,7 @@ export class Worker {
       disturbed: this.#suspensions.hasDisturbed(job.lease.job_id),
       leaseMs: this.#leaseMs,
       slots: this.#slots,
+      receipts: this.#receipts,
       key,
       handles: (kind) => this.#handlers.has(kind),
       draining: () => this.#draining,
@@ -275,6 +277,7 @@ export class Worker {
     const { kind, large_input } = attempt.job;
     // The handler may change its input, and then restart.
     const stored = large_input ? await attempt.transfers.download("the input", large_input) : copyOf(attempt.job.input);
+    attempt.enter(attempt.root.frame);
     const { handler, input, result } = this.#handlers.get(kind) as Registration;
     // As in Go, the attempt fails and is retried: in a rolling deploy, a newer worker may accept the input.
     const decoded = await validate(input, stored).catch((error: unknown) => {

@@ -233,7 +233,8 @@ export async function proxy(
     const serve = async () => {
       const body = await text(request);
       const path = request.url ?? "";
-      const post = { method: "POST", headers: { "content-type": request.headers["content-type"] ?? "" }, body };
+      const headers = ["content-type", "holdfast-accept"].map((name) => [name, String(request.headers[name] ?? "")]);
+      const post = { method: "POST", headers, body };
       const forward = () => fetch(node + path, request.method === "GET" ? {} : post);
       const reply = await intercept({
         method: path.slice("/api/v1/".length).replace(/\?.*/, ""),

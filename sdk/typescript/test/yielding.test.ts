@@ -9,8 +9,9 @@ const full = { code: "Overloaded", message: "full", definite: true, field: "stat
 void describe("a job that waits for a resource", { concurrency: true }, () => {
   for (const need of ["room", "upload", "input", "result"]) {
     test(`gives up its slot: ${need}`, async (t) => {
-      let [blocked, repaired, effects, entered] = [false, false, 0, 0];
+      let [blocked, repaired, effects, entered, uploads] = [false, false, 0, 0, 0];
       const shortage = await proxy(t, node(), async ({ method, body, forward }) => {
+        if (method === "BeginUpload") uploads++;
         const transfer = need === "upload" ? "UploadValue" : "ReadValue";
         if (repaired || !(need === "room" ? body.includes('"spawn"') : method === transfer)) return forward();
         blocked = true;
@@ -20,11 +21,12 @@ void describe("a job that waits for a resource", { concurrency: true }, () => {
       const f = new Fixture(t, [shortage]);
       const repair = f.app.job(`${f.kind}-repair`, () => (repaired = true));
       const child = f.app.job(`${f.kind}-child`, (_run, text: string) => (need === "result" ? large : text.length));
-      const job = f.app.job(f.kind, async (run, text: string) => {
+      const job = f.app.job(f.kind, { version: 1 }, async (run, text: string) => {
         await run.step("effect", () => ++effects);
         entered++;
         try {
-          await run.spawn("child", child, need === "upload" ? large : "");
+          const input = need === "upload" || need === "room" ? large : "";
+          await run.all((need === "room" ? ["a", "b"] : ["a"]).map((name) => run.spawn(name, child, input)));
         } finally {
           entered--;
         }
@@ -36,11 +38,80 @@ void describe("a job that waits for a resource", { concurrency: true }, () => {
       if (need === "room") await eventually(() => entered === 0); // the handler releases its locks
       await repair.submit(null);
       assert.deepEqual([(await f.app.wait(id)).state, effects], ["completed", 1]);
+      if (need === "room") assert.equal(uploads, 2);
     });
   }
 
-  for (const holding of ["a step", "a step's result", "work outside of steps"]) {
-    test(`keeps its slot for ${holding}`, async (t) => {
+  test("does not unwind a handler that is not strict", async (t) => {
+    let [postponed, unwound] = [false, 0];
+    const shortage = await proxy(t, node(), async ({ method, body, forward }) => {
+      postponed ||= body.includes('"snooze"');
+      return method === "AdvanceJobs" && !postponed ? Response.json({ statuses: [{ retry: full }] }) : forward();
+    });
+    const f = new Fixture(t, [shortage]);
+    const job = f.app.job(f.kind, (run) => run.sleep("nap", 1).catch(() => unwound++));
+    f.work();
+    await job.result((await job.submit(null)).id);
+    assert.deepEqual([postponed, unwound], [true, 0]);
+  });
+
+  for (const holding of ["a step", "a step's result", "a lock", "its result"]) {
+    test(`lends its slot if it holds ${holding}`, async (t) => {
+      const events: string[] = [];
+      let stored = false;
+      const shortage = await proxy(t, node(), async ({ method, body, forward }) => {
+        if (method !== "AdvanceJobs" || body.includes('"records":[]')) return forward();
+        if (events.length === 0) return Response.json({ statuses: [{ retry: full }] });
+        return forward().finally(() => (stored = true));
+      });
+      const f = new Fixture(t, [shortage]);
+      const borrower = f.app.job(`${f.kind}-borrower`, async (run) => {
+        events.push("borrowed");
+        await eventually(() => stored);
+        await f.app.get(run.id); // the lender gets its response meanwhile
+        events.push("returned");
+      });
+      const job = f.app.job(f.kind, { version: holding === "a lock" ? undefined : 1 }, async (run) => {
+        const spawn = async () => {
+          void run.spawn("child", "unhandled", null);
+          if (holding !== "its result") await run.step("next", () => events.push("resumed"));
+        };
+        if (holding === "a step's result") await run.step("first", () => null);
+        await (holding === "a step" ? run.step("outer", spawn) : spawn());
+        return run.attempt;
+      });
+      const { id } = await job.submit(null, { priority: 1 });
+      const borrowed = await borrower.submit(null);
+      f.work({ concurrency: 1 });
+      await borrower.result(borrowed.id);
+      assert.deepEqual([await job.result(id), ...events.slice(0, 2)], [1, "borrowed", "returned"]);
+    });
+  }
+
+  for (const result of ["a step's result", "its result"]) {
+    test(`leaves a slot to other kinds while it cannot upload ${result}`, async (t) => {
+      const events: string[] = [];
+      const outage = await proxy(t, node(), async ({ method, forward }) => {
+        if (method !== "BeginUpload" || events.includes("small")) return forward();
+        return Response.json({ ...full, field: "value_store" }, { status: 429 });
+      });
+      const f = new Fixture(t, [outage]);
+      const small = f.app.job(`${f.kind}-small`, () => events.push("small"));
+      const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+        const text = events.push("large") === 1 ? large : "";
+        return result === "its result" ? text : (await run.step("step", () => text)).length;
+      });
+      // A job that runs at most once gets none of the budget, so the first one reaches the bound.
+      const submit = () => job.submit(null, { once: true, priority: 1 });
+      const jobs = [await submit(), await submit(), await small.submit(null)];
+      f.work({ concurrency: 1 });
+      for (const { id } of jobs) assert.equal((await f.app.wait(id)).state, "completed");
+      assert.deepEqual(events, ["large", "small", "large"]);
+    });
+  }
+
+  for (const holding of ["a step", "work outside of steps"]) {
+    test(`is not postponed with ${holding}`, async (t) => {
       let [rejections, effects] = [0, 0];
       const shortage = await proxy(t, node(), async ({ method, forward }) => {
         if (method !== "AdvanceJobs" || effects === 0 || rejections === 2) return forward();
@@ -48,11 +119,10 @@ void describe("a job that waits for a resource", { concurrency: true }, () => {
         return Response.json({ statuses: [{ retry: full }] });
       });
       const f = new Fixture(t, [shortage]);
-      const job = f.app.job(f.kind, async (run) => {
+      const job = f.app.job(f.kind, { version: 1 }, async (run) => {
         if (run.attempt === 1) throw new Error("a later attempt would yield at the first rejection");
         const effect = async () => {
           effects++;
-          if (holding === "a step's result") return;
           void run.spawn("child", "unhandled", null);
           await eventually(() => rejections === 2);
         };

@@ -38,7 +38,7 @@ parentPort?.on("message", (messages: ToThread[]) => {
     } else if (message.type === "hung") {
       poller.setHung(message.count);
     } else if (message.type === "lent") {
-      poller.setLent(message.count);
+      poller.setLent(message.lending);
     } else if (message.type === "trust") {
       trustCertificates(message.certificates);
     } else if (message.type === "drain") {

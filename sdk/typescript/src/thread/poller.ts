@@ -1,5 +1,6 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
+import type { Lending } from "../channel.js";
 import { HoldfastError } from "../errors.js";
 import { stringify } from "../json.js";
 import { bootClock, retryDelay } from "../time.js";
@@ -11,6 +12,8 @@ import type { Requests } from "./requests.js";
 
 const maxJobsPerPoll = 100;
 const maxWaitMs = 20_000;
+/** A poll that leaves out kinds is short, because their stall may end at any time. */
+const partialWaitMs = 1000;
 
 /** Leases jobs for the worker's free slots. */
 export class Poller {
@@ -18,7 +21,7 @@ export class Poller {
   readonly #leases: Leases;
   readonly #finishes: Requests;
   #busy = 0;
-  #lent = 0;
+  #lent: Lending = { parents: 0, stalled: 0, stalledKinds: new Set() };
   #wake: () => void = () => undefined;
 
   constructor(link: Link, leases: Leases, finishes: Requests) {
@@ -29,12 +32,24 @@ export class Poller {
 
   get #free(): number {
     const { config, hung } = this.#link;
+    const { parents, stalled } = this.#lent;
     // Each lender retains a lease, so the worker borrows only what it needs to make progress.
-    return Math.max(config.worker.slots, this.#lent + 1) + Math.min(hung, config.maxHung) - this.#busy;
+    return Math.max(config.worker.slots, parents + 1) + stalled + Math.min(hung, config.maxHung) - this.#busy;
   }
 
-  setLent(count: number): void {
-    this.#lent = count;
+  /** The fields of the worker that differ if a poll leaves out kinds. */
+  get #partial(): object | undefined {
+    const { worker } = this.#link.config;
+    const { stalledKinds } = this.#lent;
+    if (stalledKinds.size === 0 || stalledKinds.size === worker.kinds.length) return undefined;
+    return {
+      kinds: worker.kinds.filter((kind) => !stalledKinds.has(kind)),
+      handler_versions: worker.handler_versions?.filter(({ kind }) => !stalledKinds.has(kind)),
+    };
+  }
+
+  setLent(lending: Lending): void {
+    this.#lent = lending;
     this.#wake();
   }
 
@@ -76,14 +91,15 @@ export class Poller {
     const link = this.#link;
     const { leaseMs, connection } = link.config;
     const poll = { poll_id: randomUUID(), lease_ms: leaseMs };
+    const partial = this.#partial;
     const send = async (limit: number, waitMs: number, tries: number, signal?: AbortSignal) => {
       const sentAt = bootClock();
-      const request = { ...poll, worker: link.worker, limit, wait_ms: waitMs, repeat: tries > 0 };
+      const request = { ...poll, worker: { ...link.worker, ...partial }, limit, wait_ms: waitMs, repeat: tries > 0 };
       const timeoutMs = waitMs + link.timeoutMs * Math.min(1 + tries, 2);
       return { ...(await link.send<{ attempts: wire.Attempt[] }>("PollJobs", request, timeoutMs, signal)), sentAt };
     };
     // The wait counts against the trust in the leases that the poll returns.
-    const waitMs = Math.min(Math.floor(leaseMs / 5), maxWaitMs);
+    const waitMs = Math.min(Math.floor(leaseMs / 5), partial ? partialWaitMs : maxWaitMs);
     for (let tries = 0; !stop.aborted; tries++) {
       try {
         // A lender may have returned since the first try.

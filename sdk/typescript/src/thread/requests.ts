@@ -14,8 +14,8 @@ const contentErrors = new Set(["InvalidArgument", "TooLarge", "PayloadRejected",
 /** The part of a request that belongs to one attempt. */
 class Part extends Encoded {
   tries = 0;
-  /** The last try has found the state full, or the value store unavailable. */
-  blocked = false;
+  /** The field of the last status that asked for a retry. */
+  lacks: string | undefined;
   /** No reply means that the part has to be repeated. */
   settle: (reply?: Reply, retryAfterMs?: number, error?: HoldfastError) => void = () => undefined;
 }
@@ -57,7 +57,9 @@ export class Requests {
       }
       const { hurried, config } = this.#link;
       if (!held?.trust.valid || (hurried && part.tries + 1 >= config.connection.nodes.length)) return lost;
-      if (part.blocked) this.#link.post({ type: "blocked", key, waitedMs: performance.now() - beganAt });
+      const needsStore = part.lacks === "value_store";
+      if (needsStore || part.lacks === "state")
+        this.#link.post({ type: "blocked", key, waitedMs: performance.now() - beganAt, needsStore });
       await sleep(retryDelay(part.tries, retryAfterMs));
       if (this.#withdrawn.has(held)) return lost;
     }
@@ -80,7 +82,7 @@ export class Requests {
       for (const [i, part] of parts.entries()) {
         const retry = statuses[i]?.retry;
         if (retry) this.#link.retrying(this.#method, retry.message);
-        part.blocked = retry?.field === "state" || retry?.field === "value_store";
+        part.lacks = retry?.field;
         part.settle(retry ? undefined : statuses[i], retry?.retry_after_ms);
       }
     } catch (error) {
