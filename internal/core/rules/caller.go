@@ -18,7 +18,7 @@ func ClaimKinds(caller *registry.Caller, named []string) ([]string, error) {
 	case len(named) > 0 || !caller.Restricted():
 		return named, nil
 	case len(caller.KindPrefixes) > 0:
-		return nil, registry.Errorf(registry.CodePermissionDenied, registry.Fields{Field: "kinds"},
+		return nil, registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
 			"a token with kind prefixes cannot ask for work of any kind: name the kinds")
 	}
 	return caller.Kinds, nil

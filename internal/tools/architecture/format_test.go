@@ -29,7 +29,7 @@ var reached = map[string]string{
 		CodeInvalidArgument=1 CodeNotFound=2 CodeAlreadyExists=3 CodeTerminal=4 CodeUndeclaredEvent=5 CodeMissingReplayKey=6
 		CodeReplayConflict=7 CodePayloadRejected=8 CodeNotGranted=9 CodeLeaseExpired=10 CodeFenced=11 CodeTooLarge=12 CodeOverloaded=13
 		CodeSessionExpired=14 CodeLifeEnded=15 CodeBatchRefused=17 CodeUnauthenticated=21 CodePermissionDenied=22 CodeUnsupported=23 CodeInternal=25
-		RoleOperator=1 RoleApp=3 RoleSession=4 CodeBusy=29 BulkRunning=1 BulkDone=4 BulkState.Ended`,
+		RoleOperator=1 RoleApp=3 RoleSession=4 RoleSubmitter=5 RoleMonitor=6 RoleArchiver=7 RoleBackup=8 CodeQuotaExceeded=27 CodeBusy=29 BulkRunning=1 BulkDone=4 BulkState.Ended`,
 	"names of words and codes stand in refusals that are kept: the same tests": `
 		BulkState.String ProcessState.String Code.String CodeByName Word.Known`,
 	"limits that apply refuses by: another one is a rule of a new format": `
@@ -43,13 +43,15 @@ var reached = map[string]string{
 	"spec A28 fixes the backoff and the codes of failures": `
 		BackoffMs FailuresInARow FailureLeaseExpired="lease_expired" FailureHolderDied="holder_died" FailureAttemptTimeout="attempt_timeout"`,
 	"spec 3.15, A5 and A27 fix what these compare and write": `
-		Caller.MayUse LeaseOwnerIdentity.SameIncarnation LeaseOwnerLiveness.SameHost MaterialisedWake.Wake ProcessExternalRef.MarshalJSON`,
+		Caller.MayUse Caller.Restricted CallerWith LeaseOwnerIdentity.SameIncarnation LeaseOwnerLiveness.SameHost MaterialisedWake.Wake ProcessExternalRef.MarshalJSON`,
 	"spec 3.21 fixes how much is kept of past leases and lives": `
 		MaxPastLives=8 MaxPastLeases=8 MaxPastLeaseMessageBytes=256 CutText`,
 	"spec 3.21 fixes how many failing steps and warnings are kept, and A32 the epoch": `
 		MaxFailingSteps=8 MaxWarnings=4 Epoch`,
 	"spec A25 fixes the handler version of a job, and 9.3 its idempotency keys": `
 		VersionFormat=4 VersionFor EventStep="work.step" KeyScope IdempotencyKey`,
+	"spec 9 fixes the event type of a signal and the replay key of a note": `
+		EventSignal="work.signal" NoteKey="work.note:"`,
 	"spec A35 fixes the rules of keys, and how many merged IDs are retained": `
 		Merges KeepsKey KeysSize MaxDebounceMs MaxMergedIDs=100000 ScheduleKeyPrefix="schedule/"`,
 	"spec 10 fixes the limits of streams, and spec 11 the names of entries and of the receipt": `
