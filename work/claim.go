@@ -126,10 +126,11 @@ func dispatch(working *sync.WaitGroup, idle chan func(), attempt func()) {
 func (w *Worker) runInSlot(ctx, writeCtx context.Context, slots *slotTable, job heldJob) {
 	run := w.newRun(job.ClaimedProcess, job.answered)
 	run.slots = slots
-	run.slot = slotUse{kind: run.Kind(), began: w.clock()}
+	run.slot.began = w.clock()
+	run.slot.repeatable = run.process.Disposition == registry.Rerunnable && run.process.Policy.MaxFailures != 1
 	w.runAttempt(ctx, writeCtx, run, job.sent, func(resultBytes int) {
-		// A crash would now cost more than the worker's concurrency in jobs that cannot run again.
-		if slots.prefetches && run.process.Disposition == registry.Rerunnable && run.process.Policy.MaxFailures != 1 {
+		run.unstoredBytes.Add(int64(resultBytes))
+		if slots.prefetches {
 			slots.holdResult(&run.slot, resultBytes+run.heldBytes())
 		}
 	})

@@ -55,6 +55,8 @@ type Run struct {
 	// loadsInput is set during the download of the input, transferred after any upload or download, and
 	// yielded once the attempt is giving up its slot.
 	loadsInput, transferred, yielded atomic.Bool
+	// These are the sizes of the values that it is writing, and of the large ones that it has read.
+	unstoredBytes, downloadedBytes atomic.Int64
 
 	mu sync.Mutex
 	// stop cancels the handler's context. cause is set by the first interrupt,
@@ -112,8 +114,12 @@ func (r *Run) Progress(value any) error {
 	var stored registry.ProcessEventAppendResult
 	// An error would fail the step that reports its progress, and so repeat it. So would a yield, in a
 	// handler without steps.
-	hasYielded := func(time.Time) bool { return r.yielded.Load() }
-	err = r.awaitQuota(r.lease.Context(), hasYielded, func() (err error) {
+	onlyLend := func(blockedAt time.Time) bool {
+		r.tryLend(blockedAt, 1)
+		return r.yielded.Load()
+	}
+	defer r.reclaimSlot()
+	err = r.awaitQuota(r.lease.Context(), onlyLend, func() (err error) {
 		stored, err = r.lease.AppendEvent(r.lease.Context(), registry.ProcessEventAppendRequest{EventType: EventProgress, Payload: payload})
 		return err
 	})
@@ -377,6 +383,7 @@ func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.Proces
 	go func() {
 		defer run.detach()
 		defer close(returned)
+		run.awaitSlot(run.slots.enter(&run.slot))
 		if w.chaosURL != "" {
 			defer run.reportHandlerToChaos()()
 		}

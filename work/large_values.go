@@ -39,18 +39,18 @@ func (r *Run) transfer(ctx context.Context, move func(context.Context) error) er
 	began, stalled := time.Now(), false
 	defer func() {
 		if stalled {
-			r.slots.endStall(&r.slot)
+			r.slots.addStalled(r.Kind(), -1)
 		}
 	}()
 	yields := func(err error) bool {
 		if registry.CodeOf(err) != registry.CodeOverloaded {
 			return r.yielded.Load()
 		}
-		if r.tryYield(began) {
-			return true
+		if !stalled && r.keepsLease() {
+			stalled = true
+			r.slots.addStalled(r.Kind(), 1)
 		}
-		stalled = stalled || r.keepsSlot() && r.slots.beginStall(&r.slot)
-		return false
+		return r.vacateSlot(began)
 	}
 	// The client retries for a long time before it returns an error.
 	ctx = retry.WithVeto(r.whileLeased(ctx), yields)
@@ -76,13 +76,25 @@ func (r *Run) transfer(ctx context.Context, move func(context.Context) error) er
 
 // upload is [jobs.WithUpload] for an attempt.
 func (r *Run) upload(ctx context.Context, value registry.JSON, write func(registry.LargeValue) error) error {
-	return jobs.WithUpload(func() (large registry.LargeValue, err error) {
+	put := func() (large registry.LargeValue, err error) {
+		if r.attempt > 1 {
+			if large, found := r.worker.uploads.take(r.ID(), value); found {
+				return large, nil
+			}
+		}
 		err = r.transfer(ctx, func(ctx context.Context) (err error) {
 			large, err = jobs.StoreValue(ctx, r.registry, value)
 			return err
 		})
 		return large, err
-	}, write)
+	}
+	return jobs.WithUpload(put, func(large registry.LargeValue) error {
+		err := write(large)
+		if err == ErrWaiting {
+			r.worker.uploads.keep(r.ID(), value, large)
+		}
+		return err
+	})
 }
 
 // download returns a large value. An error must end the attempt, since it is not the handler's.
@@ -91,6 +103,8 @@ func (r *Run) download(at registry.ValueLocation) (value registry.JSON, err erro
 		value, err = readValue(ctx, r.registry, at)
 		return err
 	})
+	r.downloadedBytes.Add(int64(len(value)))
+	r.reclaimSlot()
 	if err != nil && err != ErrWaiting && !retry.Transient(err) {
 		err = Code(FailureValueLost, fmt.Errorf("cannot read a large value: %w", err))
 	}
@@ -139,7 +153,10 @@ func (r *Run) storeWrite(ctx context.Context, w journal.Write, store func() erro
 	spawn := j.entries.Start(w.Entry.Path)
 	j.writes++
 	defer func() { j.writes-- }()
+	r.unstoredBytes.Add(int64(len(value)))
+	defer r.unstoredBytes.Add(-int64(len(value)))
 	j.unlocked(func() {
+		defer r.reclaimSlot()
 		switch {
 		case !needsUpload(w):
 			err = store()

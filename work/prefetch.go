@@ -86,7 +86,7 @@ func (t *slotTable) pollers() int {
 
 // window is how many jobs may wait for a slot.
 func (t *slotTable) window() int {
-	if !t.prefetches || t.meanRun == 0 || t.unslottedBytes >= maxUnslottedBytes || len(t.stalled) > 0 {
+	if !t.prefetches || t.meanRun == 0 || t.unslottedBytes >= maxUnslottedBytes || t.overflow > 0 {
 		return 0
 	}
 	return int(min(maxPrefetched, time.Duration(t.concurrency)*prefetchHorizon/t.meanRun))
@@ -168,12 +168,15 @@ func (t *slotTable) claimed(plan claimPlan, jobs []heldJob, pause time.Duration)
 	t.setExpiry()
 }
 
-// advance releases the prefetched jobs that are overdue, gives free slots to the others, and wakes a
-// claimer if there is room for more.
+// advance releases the prefetched jobs that are overdue, gives free slots to the queued attempts and
+// then to the other prefetched jobs, and wakes a claimer if there is room for more.
 func (t *slotTable) advance() {
+	for len(t.queued) > 0 && t.running-len(t.queued) < t.concurrency {
+		t.grant(t.queued[0])
+	}
 	if len(t.prefetched) > 0 {
 		// After a stall, they would probably take the remaining slots and stall too.
-		overdue, now, all := 0, t.clock(), t.ctx.Err() != nil || len(t.stalled) > 0
+		overdue, now, all := 0, t.clock(), t.ctx.Err() != nil || t.overflow > 0
 		for overdue < len(t.prefetched) && (all || now-t.prefetched[overdue].answered >= maxPrefetchWait) {
 			t.unslottedBytes -= t.prefetched[overdue].inputBytes
 			overdue++
@@ -209,6 +212,7 @@ func (t *slotTable) setExpiry() {
 // freeSlot frees the slot of an attempt. The caller holds the lock.
 func (t *slotTable) freeSlot(use *slotUse) {
 	used := t.clock() - use.began
+	t.grant(use)
 	use.freed = true
 	t.running--
 	if t.meanRun == 0 {
@@ -223,8 +227,8 @@ func (t *slotTable) freeLease(use *slotUse) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.leases--
-	t.unslottedBytes -= use.bytes
-	t.overflow -= use.overflow
+	t.refund(use)
+	use.lent = false
 	if !use.freed {
 		t.freeSlot(use)
 	}

@@ -78,7 +78,7 @@ func (s *slotSimulation) start(job heldJob) {
 		s.mostRunning = max(s.mostRunning, s.running)
 	})
 	s.working.Go(func() {
-		use := &slotUse{began: s.table.clock()}
+		use := &slotUse{began: s.table.clock(), repeatable: true}
 		time.Sleep(takes)
 		s.add(&s.running, -1)
 		if s.table.prefetches {

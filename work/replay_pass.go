@@ -52,8 +52,8 @@ type pass struct {
 	suspension
 	spawning
 	handlerText
-	// returned is set once the handler has returned.
-	returned bool
+	// finishing is set once the handler has returned, and returned once its last writes are done too.
+	finishing, returned bool
 	// dropped has the steps that were still running when it succeeded.
 	dropped []string
 
@@ -156,7 +156,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	run := p.run
 	run.journal.mu.Lock()
 	defer run.journal.mu.Unlock()
-	p.pin() // for the handler's result
+	p.finishing = true
 	if p.timer != nil {
 		p.timer.Stop()
 	}

@@ -2,6 +2,7 @@ package work
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,83 +19,83 @@ const (
 // slotMemory is a part of slotTable, whose lock guards it.
 type slotMemory struct {
 	unslottedBytes int
-	// overflow counts the stalled results that have freed their slots beyond maxUnslottedBytes.
+	// overflow counts the attempts that have lent their slots beyond maxUnslottedBytes. It is at most the
+	// concurrency, since all slots may have got a kind before its first upload failed.
 	overflow int
-	// stalled has the attempts that began to wait for the value store in a slot, with the number of their
-	// transfers that do.
-	stalled map[*slotUse]int
+	// stalled counts, by kind, the transfers that wait for the value store and cannot yield.
+	stalled map[string]int
+	// queued has the attempts that count as running, but wait for a slot because of a loan.
+	queued []*slotUse
 }
 
 // slotUse is an attempt's entry in the slotTable, whose lock guards it.
 type slotUse struct {
-	kind  string
 	began time.Duration
-	// mayFree means that only the result is left to store, which needs no slot.
-	mayFree, freed bool
+	// repeatable means that the job could run again after a crash.
+	repeatable bool
+	// freed means that it has no slot, and lent that it may take one back.
+	freed, lent bool
+	// hasLent spares the attempts that have never lent their slots the table's lock.
+	hasLent atomic.Bool
+	// granted is nil unless it is queued.
+	granted chan struct{}
 	// bytes and overflow are its shares of the table's counts.
 	bytes, overflow int
 }
 
-// heldBytes estimates the memory of an attempt whose handler has returned, apart from its result.
+// heldBytes estimates the memory of an attempt, apart from the values that it has yet to store.
 func (r *Run) heldBytes() int {
 	r.journal.mu.Lock()
 	defer r.journal.mu.Unlock()
-	return len(r.process.Input.Metadata) + r.journal.bytes
+	return len(r.process.Input.Metadata) + r.journal.bytes + int(r.downloadedBytes.Load())
 }
 
 // holdResult frees the slot of an attempt that has only its result to store, if its bytes fit.
 func (t *slotTable) holdResult(use *slotUse, bytes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	use.mayFree = true
-	if t.unslottedBytes+bytes <= maxUnslottedBytes {
-		use.bytes = bytes
-		t.unslottedBytes += bytes
+	if !use.freed && t.charge(use, bytes) {
 		t.freeSlot(use)
 	}
 }
 
-// beginStall notes that a transfer waits for the value store. If it returns true, endStall must follow.
-func (t *slotTable) beginStall(use *slotUse) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if use.freed {
+// charge adds an attempt to the budget, and reports whether it fits. The caller holds the lock.
+func (t *slotTable) charge(use *slotUse, bytes int) bool {
+	// A crash must not cost hundreds of jobs that cannot run again.
+	if !use.repeatable || t.unslottedBytes+bytes > maxUnslottedBytes {
 		return false
 	}
-	if t.stalled == nil {
-		t.stalled = make(map[*slotUse]int)
-	}
-	t.stalled[use]++
-	// All slots may have got this kind before its first upload failed.
-	if use.mayFree && t.overflow < t.concurrency {
-		use.overflow = 1
-		t.overflow++
-		t.freeSlot(use)
-	}
+	use.bytes = bytes
+	t.unslottedBytes += bytes
 	return true
 }
 
-func (t *slotTable) endStall(use *slotUse) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.stalled[use]--
-	if t.stalled[use] == 0 {
-		delete(t.stalled, use)
-	}
+// refund removes an attempt from the budget and the overflow. The caller holds the lock.
+func (t *slotTable) refund(use *slotUse) {
+	t.unslottedBytes -= use.bytes
+	t.overflow -= use.overflow
+	use.bytes, use.overflow = 0, 0
 }
 
-// claimable leaves out the kinds of the stalled attempts once those number half of the slots, unless no
-// kind would be left to use the other half.
+// addStalled changes the number of a kind's stalled transfers.
+func (t *slotTable) addStalled(kind string, change int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.stalled == nil {
+		t.stalled = make(map[string]int)
+	}
+	t.stalled[kind] += change
+}
+
+// claimable leaves out the kinds with stalled transfers once the budget is used up, unless no kind would be
+// left. A kind that waits for room stays, because the parent that would finish a tree has that kind too.
 func (t *slotTable) claimable(kinds []string) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if 2*len(t.stalled) < t.concurrency {
+	if t.overflow == 0 {
 		return kinds
 	}
-	others := slices.Clone(kinds)
-	for use := range t.stalled {
-		others = slices.DeleteFunc(others, func(kind string) bool { return kind == use.kind })
-	}
+	others := slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool { return t.stalled[kind] > 0 })
 	if len(others) == 0 {
 		return kinds
 	}

@@ -14,7 +14,7 @@ const fullWarningInterval = time.Minute
 // store makes an idempotent write to the job. If the state is full, it yields and returns ErrWaiting, or
 // waits for room if another attempt would repeat work.
 func (r *Run) store(ctx context.Context, write func(context.Context) error) error {
-	return r.awaitQuota(ctx, r.tryYield, func() error { return retryWhileTrusted(ctx, r.lease, write) })
+	return r.awaitQuota(ctx, r.vacateSlot, func() error { return retryWhileTrusted(ctx, r.lease, write) })
 }
 
 // stopsWaiting reports whether the attempt has to end, and so must not wait for memory or for the value

@@ -400,6 +400,7 @@ func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint6
 		delete(c.running, s)
 	}()
 	c.run.journal.unlocked(func() {
+		c.run.reclaimSlot()
 		c.run.reportToChaos(probe.StepBegan, name, int(index))
 		defer c.run.reportToChaos(probe.StepReturned, name, int(index))
 		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{s, s.path})) })

@@ -38,6 +38,7 @@ type Worker struct {
 	schedules []*jobs.Schedule
 	sweeper   sweeper
 	sender    streamSender
+	uploads   unusedUploads
 
 	delays  replayDelays
 	removed removedCalls

@@ -19,6 +19,15 @@ const (
 	maxYieldDelayMs = 10_000
 )
 
+// vacateSlot yields, or else tries to lend the slot, and reports whether the attempt has yielded.
+func (r *Run) vacateSlot(blockedAt time.Time) bool {
+	if r.tryYield(blockedAt) {
+		return true
+	}
+	r.tryLend(blockedAt, 0)
+	return false
+}
+
 // tryYield ends the attempt if that loses nothing, and reports whether it has yielded. The caller has
 // been waiting since blockedAt, and does not hold the journal's lock.
 func (r *Run) tryYield(blockedAt time.Time) bool {
@@ -27,15 +36,17 @@ func (r *Run) tryYield(blockedAt time.Time) bool {
 	defer j.mu.Unlock()
 	// Jobs that come back only to find the same obstacle would together keep all slots busy.
 	probing := r.attempt > 1 && !r.transferred.Load()
-	if p := j.pass; p != nil && (probing || time.Since(blockedAt) >= yieldPatience) && p.mayYield() {
+	// The next chance may be a second away, and an attempt that times out counts as a failure.
+	due := time.Since(blockedAt) >= yieldPatience || r.longestWait(0) < yieldPatience
+	if p := j.pass; p != nil && (probing || due) && p.mayYield() {
 		r.yielded.Store(true)
 		p.cancel(p.halt(ErrWaiting))
 	}
 	return r.yielded.Load()
 }
 
-// keepsSlot reports whether the attempt cannot yield now, however long it has waited.
-func (r *Run) keepsSlot() bool {
+// keepsLease reports whether the attempt cannot yield now, however long it has waited.
+func (r *Run) keepsLease() bool {
 	r.journal.mu.Lock()
 	defer r.journal.mu.Unlock()
 	return !r.journal.pass.mayYield()
@@ -45,7 +56,7 @@ func (r *Run) keepsSlot() bool {
 func (p *pass) mayYield() bool {
 	// Children are registered in the background, while the handler may be working outside of any step.
 	blocked := p.root.calls > 0 || p.run.loadsInput.Load()
-	holdsWork := p.pins > 0 || len(p.root.interrupted) > 0
+	holdsWork := p.pins > 0 || p.finishing || len(p.root.interrupted) > 0
 	return blocked && !holdsWork && p.stop == nil && !p.run.stopRequested() && p.run.checkSuspendable() == nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -16,22 +17,46 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// exhausted is a registry whose value store can fail, and whose state can be too full for children.
+// exhausted is a registry whose value store can fail, and whose state can be too full for children and progress.
 type exhausted struct {
 	faultyStore
 	full atomic.Bool
+	// rejects, if set, decides on every write to a journal.
+	rejects func() bool
+}
+
+var errFull = registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "state", Limit: new(uint64(1))}, "full")
+
+func newExhausted() *exhausted { return &exhausted{faultyStore: faultyStore{Registry: memory.New()}} }
+
+// worker returns a worker with one slot, and a handler for the kind "small".
+func (e *exhausted) worker() *work.Worker {
+	w := work.NewWorker(e, work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler)))
+	work.Handle(w, "small", func(context.Context, *work.Run, any) (any, error) { return nil, nil })
+	return w
 }
 
 func (e *exhausted) Batch(ctx context.Context, operations []registry.Operation) ([]registry.OperationAnswer, error) {
 	for _, op := range operations {
 		if _, spawns := op.(operation.RegisterProcess); spawns && e.full.Load() {
-			return nil, registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "state", Limit: new(uint64(1))}, "full")
+			return nil, errFull
 		}
+	}
+	if e.rejects != nil && e.rejects() {
+		return nil, errFull
 	}
 	return e.Registry.Batch(ctx, operations)
 }
 
-// TestYield_OnlyIfNoWorkIsRepeated gives the only slot to a job that needs room or the value store.
+func (e *exhausted) AppendEvent(ctx context.Context, id string, request registry.ProcessEventAppendRequest, fence *registry.Fence) (registry.ProcessEventAppendResult, error) {
+	if request.EventType == work.EventProgress && e.full.Load() || fence != nil && e.rejects != nil && e.rejects() {
+		return registry.ProcessEventAppendResult{}, errFull
+	}
+	return e.Registry.AppendEvent(ctx, id, request, fence)
+}
+
+// TestYield_OnlyIfNoWorkIsRepeated gives the only slot to a job that needs room or the value store. If it
+// cannot yield, it lends the slot.
 func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 	type effect = func(context.Context) (string, error)
 	type handler = func(ctx context.Context, run *work.Run, effect effect) error
@@ -52,7 +77,13 @@ func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 	}{
 		"a spawn":       {yields: true, handler: spawnsFirst},
 		"a large input": {yields: true, handler: spawnsFirst, input: document},
-		"at most once":  {handler: spawnsFirst, options: []work.Option{work.Once()}},
+		"a short timeout": {yields: true, handler: func(ctx context.Context, run *work.Run, effect effect) error {
+			if _, err := work.Do(ctx, run, "step", effect); err != nil {
+				return err
+			}
+			return awaitChild(ctx, run, "")
+		}, options: []work.Option{work.AttemptTimeout(6 * time.Second)}},
+		"at most once": {handler: spawnsFirst, options: []work.Option{work.Once()}},
 		"a handler that ignores the error": {yields: true, handler: func(ctx context.Context, run *work.Run, effect effect) error {
 			_ = spawnsFirst(ctx, run, effect)
 			return nil
@@ -77,6 +108,17 @@ func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 			})
 			return err
 		}},
+		"a step's large result": {handler: func(ctx context.Context, run *work.Run, effect effect) error {
+			_, err := work.Do(ctx, run, "step", func(ctx context.Context) (string, error) {
+				_, err := effect(ctx)
+				return document, err
+			})
+			return err
+		}},
+		"progress": {handler: func(ctx context.Context, run *work.Run, effect effect) error {
+			_, err := effect(ctx)
+			return errors.Join(err, run.Progress(1))
+		}},
 		"outside of any step": {handler: func(ctx context.Context, run *work.Run, effect effect) error {
 			work.Spawn[any](ctx, run, "child", "small", nil)
 			_, err := effect(ctx)
@@ -86,14 +128,13 @@ func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 		for _, versions := range [][]work.HandlerOption{nil, {work.HandlerVersion(1)}} {
 			t.Run(fmt.Sprint(name, "/strict=", versions != nil), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					r := &exhausted{faultyStore: faultyStore{Registry: memory.New()}}
+					r := newExhausted()
 					submit(t, r, "job", test.input, test.options...)
 					submit(t, r, "small", nil)
 					r.full.Store(true)
 					r.fault.Store(registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "down"))
 					var effects atomic.Int64
-					w := work.NewWorker(r, work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler)))
-					work.Handle(w, "small", func(context.Context, *work.Run, any) (any, error) { return nil, nil })
+					w := r.worker()
 					work.HandleWith(w, "job", func(ctx context.Context, run *work.Run, _ string) (bool, error) {
 						return true, test.handler(ctx, run, func(context.Context) (string, error) {
 							effects.Add(1)
@@ -105,16 +146,156 @@ func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 					time.Sleep(15 * time.Second)
 					small, err := work.Status(t.Context(), r, "small")
 					check(t, err)
+					blocked, err := work.Status(t.Context(), r, "job")
+					check(t, err)
 					r.full.Store(false)
 					r.fault.Store(nil)
 					mustResult(t, r, "job", true)
 					job, err := work.Status(t.Context(), r, "job")
 					check(t, err)
-					if small.State.Terminal() != test.yields || effects.Load() != 1 || job.Runs.Failures > 0 {
+					if yielded := blocked.Runs.Attempts > 1; yielded != test.yields {
+						t.Errorf("it had %d attempts while it was blocked", blocked.Runs.Attempts)
+					}
+					if !small.State.Terminal() || effects.Load() != 1 || job.Runs.Failures > 0 {
 						t.Errorf("the other job was %s; this one had %d effects and %d failures", small.State, effects.Load(), job.Runs.Failures)
 					}
 				})
 			})
 		}
+	}
+}
+
+func TestYield_UploadsAnInputOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newExhausted()
+		submit(t, r, "job", nil)
+		r.full.Store(true)
+		w := r.worker()
+		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (bool, error) {
+			r.full.Store(run.Attempt() < 3)
+			_, err := work.Spawn[any](ctx, run, "child", "small", document).Await(ctx)
+			return true, err
+		})
+		go w.Run(t.Context())
+		mustResult(t, r, "job", true)
+		if uploads := r.uploads.Load(); uploads != 1 {
+			t.Errorf("%d uploads", uploads)
+		}
+	})
+}
+
+func TestLending_IsBoundedAndKeepsTheConcurrency(t *testing.T) {
+	for name, test := range map[string]struct {
+		options []work.Option
+		// locks makes the borrowers wait for the lender.
+		locks   bool
+		started int64
+	}{
+		"within the budget": {started: 5},
+		"at most once":      {options: []work.Option{work.Once()}, started: 2},
+		"a shared lock":     {locks: true, started: 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newExhausted()
+				for i := range 5 {
+					submit(t, r, "job", nil, append(test.options, work.ID(fmt.Sprint(i)))...)
+				}
+				r.full.Store(true)
+				var started, running atomic.Int64
+				w, lock := r.worker(), make(chan bool, 1)
+				work.Handle(w, "job", func(_ context.Context, run *work.Run, _ any) (int64, error) {
+					started.Add(1)
+					if test.locks {
+						lock <- true
+						defer func() { <-lock }()
+					}
+					err := run.Progress(1)
+					atOnce := running.Add(1)
+					defer running.Add(-1)
+					time.Sleep(3 * time.Second)
+					return atOnce, err
+				})
+				go w.Run(t.Context())
+				time.Sleep(20 * time.Second)
+				if started.Load() != test.started {
+					t.Errorf("%d jobs have started, want %d", started.Load(), test.started)
+				}
+				r.full.Store(false)
+				time.Sleep(2 * time.Second)
+				submit(t, r, "job", nil) // for the claim that has been waiting
+				for _, id := range []string{"0", "1", "2", "3", "4", "job"} {
+					mustResult(t, r, id, int64(1))
+				}
+			})
+		})
+	}
+}
+
+// TestYield_AtEveryWrite fills the state for five seconds before each write of a job with all kinds of calls.
+func TestYield_AtEveryWrite(t *testing.T) {
+	for _, versions := range [][]work.HandlerOption{nil, {work.HandlerVersion(1)}} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newExhausted()
+			submit(t, r, "job", nil)
+			check(t, work.Signal(t.Context(), r, "job", "go", "a"))
+			check(t, work.Signal(t.Context(), r, "job", "go", "b"))
+			var mu sync.Mutex
+			admitted := time.Now()
+			r.rejects = func() bool {
+				mu.Lock()
+				defer mu.Unlock()
+				if time.Since(admitted) < 5*time.Second {
+					return true
+				}
+				admitted = time.Now()
+				return false
+			}
+			var effects atomic.Int64
+			w := r.worker()
+			work.HandleWith(w, "job", func(ctx context.Context, run *work.Run, _ any) (string, error) {
+				out := work.Stream(ctx, run, "text")
+				fmt.Fprint(out, "<")
+				for i := range 2 {
+					signal := work.OnSignal[string](work.Scope(ctx, fmt.Sprint(i)), run, "go")
+					if _, err := work.Select(ctx, signal, work.Timer(ctx, run, fmt.Sprint("limit", i), time.Hour)); err != nil {
+						return "", err
+					}
+					value, err := signal.Await(ctx)
+					if err != nil {
+						return "", err
+					}
+					fmt.Fprint(out, value)
+				}
+				items, err := work.Map(ctx, run, "map", []int{1, 2, 3}, 2, func(ctx context.Context, item int) (int, error) {
+					if _, err := work.Spawn[any](ctx, run, "child", "small", nil).Await(ctx); err != nil {
+						return 0, err
+					}
+					return work.Do(ctx, run, "step", func(ctx context.Context) (int, error) {
+						effects.Add(1)
+						fmt.Fprint(work.Stream(ctx, run, "text"), ".")
+						return item, nil
+					})
+				})
+				if err != nil {
+					return "", err
+				}
+				fmt.Fprint(out, ">")
+				_, err = work.All(ctx, work.Spawn[any](ctx, run, "x", "small", nil), work.Spawn[any](ctx, run, "y", "small", nil))
+				return fmt.Sprint(items), err
+			}, versions...)
+			go w.Run(t.Context())
+			mustResult(t, r, "job", "[1 2 3]")
+			var text work.Transcript
+			for chunk, err := range work.Follow(t.Context(), r, "job", "text", "") {
+				check(t, err)
+				text.Add(chunk)
+			}
+			job, err := work.Status(t.Context(), r, "job")
+			check(t, err)
+			if text.String() != "<ab...>" || effects.Load() != 3 || job.Runs.Failures > 0 {
+				t.Errorf("text %q, %d effects, %+v", text.String(), effects.Load(), job.Runs)
+			}
+		})
 	}
 }
