@@ -314,6 +314,13 @@ func (r *run) drain(ctx context.Context) error {
 	if r.workers == nil {
 		return nil
 	}
+	if r.quota > 0 {
+		filling, cancel := context.WithTimeout(ctx, finishTimeout)
+		defer cancel()
+		if err := r.workers.FillWithoutFaults(filling); err != nil {
+			return fmt.Errorf("fill the state without faults: %w", err)
+		}
+	}
 	finishing, cancel := context.WithTimeout(ctx, finishTimeout)
 	defer cancel()
 	if err := r.workers.Finish(finishing); err != nil || r.quota == 0 {

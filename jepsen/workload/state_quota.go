@@ -45,15 +45,22 @@ func pauseIfFull(ctx context.Context, err error) {
 // is room, because only a completion is accepted all the way to the end of the headroom.
 type filler struct {
 	*Workers
+	// name is the prefix of the ballast's IDs.
+	name   string
 	output registry.ProcessAwaitOutput
 	// unfinished has the ballast that is registered but has no output yet.
 	unfinished []string
 	registered int
 }
 
+func (ws *Workers) newFiller(name string) *filler {
+	text := strings.Repeat("x", int(min(ws.Quota/100, registry.MaxJSONBytes/4)))
+	return &filler{Workers: ws, name: name, output: success(strconv.Quote(text))}
+}
+
 // fill repeatedly fills the state and frees it, until the load ends. It leaves the state freed.
 func (ws *Workers) fill(load context.Context) error {
-	f := &filler{Workers: ws, output: success(strconv.Quote(strings.Repeat("x", int(min(ws.Quota/100, registry.MaxJSONBytes/4)))))}
+	f := ws.newFiller(ballastKind)
 	for ws.rest(load, 2*time.Second, 3*time.Second); load.Err() == nil; ws.rest(load, 2*time.Second, 3*time.Second) {
 		if err := f.cycle(load); err != nil {
 			return fmt.Errorf("fill the state: %w", err)
@@ -75,6 +82,7 @@ func (f *filler) cycle(load context.Context) error {
 			return math.MaxInt64, err
 		}
 		reachedNs = f.recorder.NowNs()
+		f.quotaSeen.fullNs.CompareAndSwap(0, reachedNs)
 		f.recorder.Note("the state has reached %d%% of its quota", percent)
 		f.rest(load, hold, hold+time.Second/2)
 		return reachedNs, nil
@@ -85,6 +93,7 @@ func (f *filler) cycle(load context.Context) error {
 	fill.LowNs, errs[1] = stage(lowHeadroom, 3*time.Second/2)
 	// Results wait for longer than a lease lasts without renewals.
 	_, errs[2] = stage(noHeadroom, 3*worker.LeaseTTL/2)
+	f.quotaSeen.fullNs.Store(0)
 	fill.FreeingNs = f.recorder.NowNs()
 	fill.FullNs, fill.LowNs = min(fill.FullNs, fill.FreeingNs), min(fill.LowNs, fill.FreeingNs)
 	f.prune(context.WithoutCancel(load))
@@ -95,7 +104,7 @@ func (f *filler) cycle(load context.Context) error {
 
 func (f *filler) nextBallast() registry.ProcessRegistration {
 	f.registered++
-	r := registration(fmt.Sprint(ballastKind, "-", f.registered), "", registry.FencingOptional)
+	r := registration(fmt.Sprint(f.name, "-", f.registered), "", registry.FencingOptional)
 	r.Identity.Kind = ballastKind
 	return r
 }

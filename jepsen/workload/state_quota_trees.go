@@ -19,7 +19,7 @@ import (
 const (
 	forestRoot   = "forest root"
 	forestLeaf   = "forest leaf"
-	forestTrees  = 100
+	forestTrees  = 50
 	forestRounds = 2
 	forestWidth  = 3
 	roundPercent = 2
@@ -56,7 +56,9 @@ func (ws *Workers) FillWithTrees(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	stopped := make(chan error)
 	go func() { stopped <- w.Run(ctx) }()
+	ws.recorder.Note("the trees begin to grow")
 	ws.recorder.Forest(f.drain(ctx))
+	ws.recorder.Note("the trees have ended")
 	stop()
 	return <-stopped
 }

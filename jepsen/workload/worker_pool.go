@@ -32,6 +32,7 @@ type Workers struct {
 	ExpiresTrees bool
 	// belowQuota is locked during each fill.
 	belowQuota sync.Mutex
+	quotaSeen  quotaSituations
 
 	recorder *history.Recorder
 	// program is how to start a worker, with options for all of them.
@@ -154,14 +155,16 @@ func (ws *Workers) live(load context.Context, name string, paused bool) error {
 	return p.end(syscall.SIGTERM)
 }
 
+// endFaults ends the outages, and replaces the patient client, which was closed with the load.
+func (ws *Workers) endFaults() { ws.options.Outages, ws.patient = false, ws.outside }
+
 // Finish has a last worker do what is left, and notes what became of all jobs.
 // The context bounds the work, and not the notes.
 func (ws *Workers) Finish(ctx context.Context) error {
 	for _, id := range ws.submitted {
 		ws.people.Go(func() { ws.signal(ctx, id) }) // many have ended
 	}
-	// The patient client was closed with the load, and no fault is left that needs it.
-	ws.options.Outages, ws.patient = false, ws.outside
+	ws.endFaults()
 	last, err := ws.start("last worker", 16)
 	if err != nil {
 		return err

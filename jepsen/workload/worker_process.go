@@ -94,6 +94,7 @@ func (p *workerProcess) listen(out io.Reader) error {
 			}
 		}
 		p.attempts[call] = a
+		p.quotaSeen.note(&a)
 	}
 }
 
