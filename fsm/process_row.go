@@ -49,6 +49,8 @@ type row struct {
 	RequiresHints bool `codec:"18,omitempty,format=4"`
 	// RootLife is set for an attached child. It is the generation of the root that began its tree.
 	RootLife uint64 `codec:"19,omitempty,format=4"`
+	// Unstarted means that its first start is only that of a claim whose holder did nothing with it.
+	Unstarted bool `codec:"20,omitempty,format=4"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -84,6 +86,7 @@ type process struct {
 	queuedBehind   bool
 	lostLeases     uint8
 	requiresHints  bool
+	unstarted      bool
 	largeEvents    bool    // not in row: it follows from the events
 	wokenBy        *string // nil for none
 	stop           *stopping
@@ -132,7 +135,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 		createdAtMs: record.CreatedAtMs, updatedAtMs: record.UpdatedAtMs, life: record.Life, revision: record.Revision,
 		firstStarted: record.FirstStarted, abandonRequest: record.AbandonRequest, wait: record.Wait,
 		lease: r.Lease, fencing: r.Fencing, beganMs: r.BeganMs, dueMs: r.DueMs, outOfTime: r.OutOfTime, stop: r.Stop, queuedBehind: r.QueuedBehind,
-		lostLeases: r.LostLeases, requiresHints: r.RequiresHints,
+		lostLeases: r.LostLeases, requiresHints: r.RequiresHints, unstarted: r.Unstarted,
 	}
 	if r.WokenBy != "" {
 		p.wokenBy = new(r.WokenBy) // a copy, or the whole row would stay in memory
@@ -288,7 +291,7 @@ func (p *process) row() row {
 	r := row{Record: p.Record(), Lease: p.lease, Fencing: p.fencing, BeganMs: p.beganMs, DueMs: p.dueMs, OutOfTime: p.outOfTime, Stop: p.stop}
 	r.QueuedBehind, r.AncestorKey = p.queuedBehind, p.ancestorKey()
 	r.LostLeases, r.RequiresHints = p.lostLeases, p.requiresHints
-	r.RootLife = p.rootLife
+	r.RootLife, r.Unstarted = p.rootLife, p.unstarted
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash

@@ -251,6 +251,7 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 	}
 	if runs := p.runs(); c.Unstarted && runs.Attempts == 1 && len(runs.PastLeases) == 0 {
 		runs.Attempts, p.lease = 0, nil
+		p.unstarted = s.Format >= 4
 		if !p.inheritsVersion() {
 			runs.HandlerVersion = 0
 		}

@@ -14,7 +14,7 @@ import (
 // its parent may be waiting for.
 func (p *process) started() bool {
 	cause := p.provenance.CausedBy
-	return p.firstStarted != nil || p.ran != nil && p.ran.Attempts > 0 || cause != nil && cause.Kind == registry.CausalProcess
+	return p.firstStarted != nil && !p.unstarted || p.ran != nil && p.ran.Attempts > 0 || cause != nil && cause.Kind == registry.CausalProcess
 }
 
 // treeLife identifies the tree of a process, and orders trees by age.

@@ -65,3 +65,18 @@ func TestStartedFirst_OldestTreeGoesFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestStartedFirst_ReleasedPrefetchIsFresh(t *testing.T) {
+	for format, order := range map[uint32]string{3: "a b", 4: "a"} {
+		r := newRig(t)
+		r.must(&RaiseFormat{Format: format})
+		r.submit("root", "a b")
+		claim := claimFor(2, "root")
+		claim.Start = true
+		for _, held := range r.must(claim).Claims {
+			r.must(&ReleaseForRetry{ProcessID: held.Process.id, LeaseToken: held.Lease.LeaseToken, Unstarted: true})
+		}
+		want(t, "after a restore", r.replica().grantedStartedFirst("root"), order)
+		want(t, "granted", r.grantedStartedFirst("root"), order)
+	}
+}
