@@ -26,7 +26,7 @@ type Rejection struct {
 // Fill records a fill that is over.
 func (r *Recorder) Fill(f Fill) { r.work(line{Type: typeFill, Fill: &f}) }
 
-// Forest is what became of a backlog of trees that together need several times the quota.
+// Forest is what became of a backlog of trees that together need more than the quota and its headroom.
 type Forest struct {
 	Trees     int `json:"trees"`
 	Completed int `json:"completed"`
