@@ -216,7 +216,7 @@ func TestStateQuota_HeadroomLevelOfEachWrite(t *testing.T) {
 	}
 	n = withQuota(135)
 	must(nil, n.check(new(spawn("new", "suspended")), 0, 0))
-	n.spawner.leasedAt = time.Now().Add(-idleTreeTimeout)
+	n.spawner.activeAt = time.Now().Add(-idleTreeTimeout)
 	if err := n.check(new(spawn("new", "first")), 0, 0); err != nil {
 		t.Errorf("a tree that waits keeps its turn: %v", err)
 	}

@@ -27,16 +27,19 @@ const (
 func reservedBytes(v fsm.View) uint64 { return uint64(v.QueuedChildren()) * smallCommand }
 
 const (
-	// idleTreeTimeout is how long a tree keeps its turn while no worker runs any of its jobs.
+	// idleTreeTimeout is how long a tree keeps its turn while all of its jobs are waiting.
 	idleTreeTimeout = 2 * time.Second
-	// treeCheckInterval is how often the leader looks for such a job.
+	// longestYieldMs is the longest delay of a job that has yielded. Such a job keeps its tree's turn, which
+	// would otherwise pass from tree to tree until all have grown and none has finished.
+	longestYieldMs = 10_000
+	// treeCheckInterval is how often the leader looks at the tree's jobs.
 	treeCheckInterval = 50 * time.Millisecond
 )
 
 // spawnTurn is the tree that may spawn above sharedSpawnLevel. It is zero if there is none.
 type spawnTurn struct {
 	rootID                         string
-	spawnedAt, leasedAt, checkedAt time.Time
+	spawnedAt, activeAt, checkedAt time.Time
 }
 
 // review ends the turn of a tree that has finished or is waiting.
@@ -47,11 +50,11 @@ func (t *spawnTurn) review(v fsm.View) {
 	now := time.Now()
 	if now.Sub(t.checkedAt) >= treeCheckInterval {
 		t.checkedAt = now
-		if v.TreeLeased(t.rootID) {
-			t.leasedAt = now
+		if v.TreeActive(t.rootID, longestYieldMs) {
+			t.activeAt = now
 		}
 	}
-	if !inProgress(v.Process(t.rootID)) || now.Sub(t.leasedAt) >= idleTreeTimeout || now.Sub(t.spawnedAt) >= holdTimeout {
+	if !inProgress(v.Process(t.rootID)) || now.Sub(t.activeAt) >= idleTreeTimeout || now.Sub(t.spawnedAt) >= holdTimeout {
 		*t = spawnTurn{}
 	}
 }
@@ -76,7 +79,7 @@ func (q *quotaCheck) admitsChild(child *registry.ProcessRegistration) bool {
 		return false // the trees that have begun need the rest
 	}
 	now := time.Now()
-	q.spawner = spawnTurn{rootID: root.ID, spawnedAt: now, leasedAt: now}
+	q.spawner = spawnTurn{rootID: root.ID, spawnedAt: now, activeAt: now}
 	return true
 }
 

@@ -59,9 +59,9 @@ func TestStartedFirst_OldestTreeGoesFirst(t *testing.T) {
 			r.must(body)
 		}
 		for _, r := range []*rig{r.replica(), r} {
-			r.m.Read(func(v View) { want(t, "before", fmt.Sprint(v.QueuedChildren(), v.TreeLeased("old")), "3 false") })
+			r.m.Read(func(v View) { want(t, "before", v.QueuedChildren(), 3) })
 			want(t, "the order", r.grantedStartedFirst("job"), order)
-			r.m.Read(func(v View) { want(t, "after", fmt.Sprint(v.QueuedChildren(), v.TreeLeased("old")), "0 true") })
+			r.m.Read(func(v View) { want(t, "after", v.QueuedChildren(), 0) })
 		}
 	}
 }
@@ -79,4 +79,23 @@ func TestStartedFirst_ReleasedPrefetchIsFresh(t *testing.T) {
 		want(t, "after a restore", r.replica().grantedStartedFirst("root"), order)
 		want(t, "granted", r.grantedStartedFirst("root"), order)
 	}
+}
+
+func TestTreeActive_CountsJobsThatAreAboutToRun(t *testing.T) {
+	r := newRig(t)
+	r.must(&RaiseFormat{Format: 4})
+	active := func(soonMs uint64) (active bool) {
+		r.m.Read(func(v View) { active = v.TreeActive("root", soonMs) })
+		return active
+	}
+	r.submit("root", "root")
+	r.granted(1, "root")
+	r.must(child("child", "root"))
+	r.must(&ReleaseForRetry{ProcessID: "root", LeaseToken: "t", NotBefore: registry.Moment{AfterMs: 3_600_000}})
+	want(t, "queued", active(0), true)
+	r.granted(1, "job")
+	want(t, "running", active(0), true)
+	r.must(&ReleaseForRetry{ProcessID: "child", LeaseToken: "t", NotBefore: registry.Moment{AfterMs: 10_000}})
+	want(t, "yielded", active(10_000), true)
+	want(t, "postponed for longer", active(9000), false)
 }

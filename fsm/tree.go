@@ -301,25 +301,27 @@ func (v View) Root(id string) *registry.ProcessRecord {
 	return nil
 }
 
-// maxLeaseSearch limits the processes that TreeLeased looks at. It begins with the oldest, like a claim.
-const maxLeaseSearch = 1000
+// maxActiveSearch limits the processes that TreeActive looks at. It begins with the oldest, like a claim.
+const maxActiveSearch = 1000
 
-// TreeLeased reports whether a worker is running a process or one of its first unfinished descendants.
-func (v View) TreeLeased(id string) (leased bool) {
+// TreeActive reports whether a process or one of its first unfinished descendants is running, is queued, or
+// has been postponed without a suspension and is due within soonMs.
+func (v View) TreeActive(id string, soonMs uint64) (active bool) {
 	visited := 0
 	var search func(*process) bool
 	search = func(p *process) bool {
 		visited++
-		leased = p.leased()
-		if !leased {
+		dueSoon := p.waits() && p.ran.Parked == nil && p.ran.NotBeforeMs <= v.state.ClockMs+soonMs
+		active = p.leased() || p.isDue() || dueSoon
+		if !active {
 			v.state.eachChild(p.firstLife(), stageRunning, search)
 		}
-		return !leased && visited < maxLeaseSearch
+		return !active && visited < maxActiveSearch
 	}
 	if root, ok := v.state.processes.Get(id); ok {
 		search(root)
 	}
-	return leased
+	return active
 }
 
 // annotate fills in the fields of a record that depend on other rows.
