@@ -15,16 +15,16 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// The trees of a forest have two rounds of children, and each round takes 2% of the quota.
+// The trees of a forest have two rounds of children, and each round takes 4% of the quota.
 const (
 	forestRoot   = "forest root"
 	forestLeaf   = "forest leaf"
-	forestTrees  = 50
+	forestTrees  = 24
 	forestRounds = 2
 	forestWidth  = 3
-	roundPercent = 2
+	roundPercent = 4
 	// forestFull is the size, in percent of the quota, at which finished trees begin to be deleted.
-	forestFull = 140
+	forestFull = 130
 	// forestStall is how long no job may finish. It exceeds the delay of a job that has yielded.
 	forestStall = 30 * time.Second
 )
