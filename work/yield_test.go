@@ -77,13 +77,7 @@ func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 	}{
 		"a spawn":       {yields: true, handler: spawnsFirst},
 		"a large input": {yields: true, handler: spawnsFirst, input: document},
-		"a short timeout": {yields: true, handler: func(ctx context.Context, run *work.Run, effect effect) error {
-			if _, err := work.Do(ctx, run, "step", effect); err != nil {
-				return err
-			}
-			return awaitChild(ctx, run, "")
-		}, options: []work.Option{work.AttemptTimeout(6 * time.Second)}},
-		"at most once": {handler: spawnsFirst, options: []work.Option{work.Once()}},
+		"at most once":  {handler: spawnsFirst, options: []work.Option{work.Once()}},
 		"a handler that ignores the error": {yields: true, handler: func(ctx context.Context, run *work.Run, effect effect) error {
 			_ = spawnsFirst(ctx, run, effect)
 			return nil
@@ -163,6 +157,21 @@ func TestYield_OnlyIfNoWorkIsRepeated(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestYield_BeforeTheAttemptTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newExhausted()
+		submit(t, r, "job", nil, work.AttemptTimeout(time.Second), work.Attempts(1))
+		w := r.worker()
+		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (bool, error) {
+			r.full.Store(run.Attempt() == 1)
+			_, err := work.Spawn[any](ctx, run, "child", "small", nil).Await(ctx)
+			return true, err
+		})
+		go w.Run(t.Context())
+		mustResult(t, r, "job", true)
+	})
 }
 
 func TestYield_UploadsAnInputOnce(t *testing.T) {
