@@ -115,7 +115,12 @@ func (r *Run) Progress(value any) error {
 	// An error would fail the step that reports its progress, and so repeat it. So would a yield, in a
 	// handler without steps.
 	onlyLend := func(blockedAt time.Time) bool {
-		r.tryLend(blockedAt, 1)
+		blocked := 0
+		// A goroutine of its own may report the progress of a function that keeps working.
+		if caller := inspectStack(); caller.handler || caller.steps > 0 {
+			blocked = 1
+		}
+		r.tryLend(blockedAt, blocked)
 		return r.yielded.Load()
 	}
 	defer r.reclaimSlot()
@@ -311,7 +316,7 @@ func (w *Worker) execute(ctx, writeCtx context.Context, run *Run) result {
 		}
 	}
 	if run.skipsHandler() {
-		return run.resultOf(errors.New("interrupted before the handler started"))
+		return run.resultOf(errNotStarted)
 	}
 	output, err := w.runHandler(writeCtx, run)
 	if err != nil || run.parked() {
@@ -323,6 +328,8 @@ func (w *Worker) execute(ctx, writeCtx context.Context, run *Run) result {
 	}
 	return endWith(jobs.End{Output: &output}, err)
 }
+
+var errNotStarted = errors.New("interrupted before the handler started")
 
 func (r *Run) skipsHandler() bool {
 	r.mu.Lock()
@@ -383,7 +390,13 @@ func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.Proces
 	go func() {
 		defer run.detach()
 		defer close(returned)
-		run.awaitSlot(run.slots.enter(&run.slot))
+		if granted := run.slots.enter(&run.slot); granted != nil {
+			run.awaitSlot(granted)
+			if run.skipsHandler() || run.lease.Err() != nil {
+				err = errNotStarted
+				return
+			}
+		}
 		if w.chaosURL != "" {
 			defer run.reportHandlerToChaos()()
 		}

@@ -11,15 +11,34 @@ import (
 const (
 	// minLenderBytes stands for the handler's own memory, which the worker cannot measure.
 	minLenderBytes = 128 << 10
-	// maxSlotWait is how long an attempt waits for a slot before it exceeds the concurrency. The jobs in
-	// the slots may be waiting for a lock that it holds.
+	// maxSlotWait is how long the queue for slots may stand still before one attempt exceeds the concurrency.
+	// The jobs in the slots may be waiting for a lock that it holds.
 	maxSlotWait = time.Minute
 )
+
+// mayLend reports whether the worker's options allow a loan now.
+func (r *Run) mayLend() bool {
+	switch w := r.worker; {
+	case w.noPrefetch:
+		return false
+	case w.maxHung == nil:
+		return w.concurrency > 1 // programs use a single slot as a lock
+	case *w.maxHung > 0:
+		return true
+	}
+	// Until then, even a handler that has returned may restart.
+	select {
+	case <-r.over:
+		return true
+	default:
+		return false
+	}
+}
 
 // tryLend lends the slot of an attempt that has been waiting since blockedAt, unless its code is running.
 // outsideCalls is how many of its functions are known to be blocked without being in a call.
 func (r *Run) tryLend(blockedAt time.Time, outsideCalls int) {
-	if time.Since(blockedAt) < yieldPatience {
+	if time.Since(blockedAt) < yieldPatience || !r.mayLend() {
 		return
 	}
 	bytes := max(minLenderBytes, r.heldBytes()+int(r.unstoredBytes.Load()))
@@ -56,17 +75,29 @@ func (r *Run) awaitSlot(granted <-chan struct{}) {
 	if granted == nil {
 		return
 	}
-	deadline := time.Now().Add(min(maxSlotWait, r.longestWait(0)))
-	for time.Now().Before(deadline) && !r.stopsWaiting() {
+	began, limit := time.Now(), r.longestWait(0)
+	for time.Since(began) < limit && !r.stopsWaiting() {
 		select {
 		case <-granted:
 			return
-		case <-time.After(min(pollInterval, time.Until(deadline))):
+		case <-time.After(min(pollInterval, limit-time.Since(began))):
+		}
+		if time.Since(began) >= maxSlotWait {
+			r.slots.unblockQueue()
 		}
 	}
 	r.slots.mu.Lock()
 	defer r.slots.mu.Unlock()
 	r.slots.grant(&r.slot)
+}
+
+// unblockQueue lets only one attempt continue without a slot, because hundreds may have queued at once.
+func (t *slotTable) unblockQueue() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.queued) > 0 && time.Since(t.grantedAt) >= maxSlotWait {
+		t.grant(t.queued[0])
+	}
 }
 
 // lend frees the slot of an attempt until reclaim, if the budget or the overflow allows it.
@@ -122,5 +153,6 @@ func (t *slotTable) grant(use *slotUse) {
 		t.queued = slices.Delete(t.queued, i, i+1)
 		close(use.granted)
 		use.granted = nil
+		t.grantedAt = time.Now()
 	}
 }

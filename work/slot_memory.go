@@ -26,6 +26,8 @@ type slotMemory struct {
 	stalled map[string]int
 	// queued has the attempts that count as running, but wait for a slot because of a loan.
 	queued []*slotUse
+	// grantedAt is when one of them last stopped waiting.
+	grantedAt time.Time
 }
 
 // slotUse is an attempt's entry in the slotTable, whose lock guards it.

@@ -274,6 +274,10 @@ func (c *call) prepareStart(ctx context.Context, step string) error {
 	if err := c.recordInterruptions(ctx, c.step, why); err != nil {
 		return err
 	}
+	// The wait must not count against the step's timeout, and the attempt may have to stop meanwhile.
+	if step != "" && c.run.slot.hasLent.Load() {
+		c.run.journal.unlocked(c.run.reclaimSlot)
+	}
 	return check()
 }
 
@@ -400,7 +404,7 @@ func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint6
 		delete(c.running, s)
 	}()
 	c.run.journal.unlocked(func() {
-		c.run.reclaimSlot()
+		c.run.reclaimSlot() // another branch may have lent it since prepareStart
 		c.run.reportToChaos(probe.StepBegan, name, int(index))
 		defer c.run.reportToChaos(probe.StepReturned, name, int(index))
 		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{s, s.path})) })

@@ -61,20 +61,25 @@ type workerOptions struct {
 func WithWorkerID(id string) WorkerOption { return func(o *workerOptions) { o.id = id } }
 
 // WithConcurrency sets the maximum number of handlers that run at once. It must be at least 1. The
-// default is [DefaultConcurrency]. A handler does not count while it is blocked by a full cluster or an
-// unavailable value store. Afterward it waits up to a minute for a slot, and then continues without one.
+// default is [DefaultConcurrency]. A handler that is hung, or blocked by a full cluster or an unavailable
+// value store, may give its slot to another job; use [WithMaxHung] with 0 for a strict limit. With a
+// concurrency of 1, a blocked job keeps its slot unless WithMaxHung allows otherwise.
 func WithConcurrency(n int) WorkerOption { return func(o *workerOptions) { o.concurrency = n } }
 
 // WithMaxHung sets how many hung handlers may give their slots to other jobs. A handler is hung if it has
 // not returned 10 s after its lease was lost, for example by [AttemptTimeout], or another client finished
-// its job. Further ones keep their slots. The default is the concurrency. With 0, all keep their slots.
+// its job. Further ones keep their slots. The default is the concurrency. With 0, the concurrency is never
+// exceeded: a handler that is blocked by a full cluster or an unavailable value store keeps its slot too,
+// even from the jobs that would free room.
 func WithMaxHung(n int) WorkerOption { return func(o *workerOptions) { o.maxHung = &n } }
 
 // WithoutPrefetch makes the worker hold no more jobs than its concurrency. By default, a worker with
 // a backlog of short jobs claims some before it has slots for them, and starts the next job while the
 // result of the last is being stored. A job that gets no slot within 100 ms is released. This is
 // several times faster, but a crash then counts as a failed attempt for up to 400 more jobs. A worker
-// with a concurrency of 1 never prefetches. Blocked handlers do not count, as for [WithConcurrency].
+// with a concurrency of 1 never prefetches.
+//
+// With this option, jobs that are blocked by a full cluster or an unavailable value store can take every slot.
 func WithoutPrefetch() WorkerOption { return func(o *workerOptions) { o.noPrefetch = true } }
 
 // WithLeaseTTL sets the TTL of the worker's leases, which it renews in the background as a

@@ -29,9 +29,9 @@ var errFull = registry.Errorf(registry.CodeOverloaded, registry.Fields{Field: "s
 
 func newExhausted() *exhausted { return &exhausted{faultyStore: faultyStore{Registry: memory.New()}} }
 
-// worker returns a worker with one slot, and a handler for the kind "small".
+// worker returns a worker with one slot that it may lend, and a handler for the kind "small".
 func (e *exhausted) worker() *work.Worker {
-	w := work.NewWorker(e, work.WithConcurrency(1), work.WithLogger(slog.New(slog.DiscardHandler)))
+	w := work.NewWorker(e, work.WithConcurrency(1), work.WithMaxHung(1), work.WithLogger(slog.New(slog.DiscardHandler)))
 	work.Handle(w, "small", func(context.Context, *work.Run, any) (any, error) { return nil, nil })
 	return w
 }
@@ -239,6 +239,115 @@ func TestLending_IsBoundedAndKeepsTheConcurrency(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLending_OnlyIfAllowedAndIdle(t *testing.T) {
+	type options = []work.WorkerOption
+	reports := func(_ context.Context, run *work.Run, _ any) (any, error) { return nil, run.Progress(1) }
+	returns := func(context.Context, *work.Run, any) (any, error) { return document, nil }
+	works := func(ctx context.Context, run *work.Run, _ any) (any, error) {
+		go run.Progress(1)
+		<-ctx.Done()
+		return nil, nil
+	}
+	for name, test := range map[string]struct {
+		options options
+		handler func(context.Context, *work.Run, any) (any, error)
+		started int64
+	}{
+		"default":                    {nil, reports, 3},
+		"progress in the background": {nil, works, 2},
+		"one slot":                   {options{work.WithConcurrency(1)}, reports, 1},
+		"no prefetching":             {options{work.WithoutPrefetch()}, returns, 2},
+		"no hung handlers":           {options{work.WithMaxHung(0)}, reports, 2},
+		"no hung handlers, returned": {options{work.WithMaxHung(0)}, returns, 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newExhausted()
+				for i := range 3 {
+					submit(t, r, "job", nil, work.ID(fmt.Sprint(i)))
+				}
+				r.full.Store(true)
+				r.fault.Store(registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "down"))
+				w := work.NewWorker(r, append(options{work.WithConcurrency(2), work.WithLogger(slog.New(slog.DiscardHandler))}, test.options...)...)
+				var started atomic.Int64
+				work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+					started.Add(1)
+					return test.handler(ctx, run, nil)
+				})
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+				defer cancel()
+				check(t, w.Run(ctx))
+				if started.Load() != test.started {
+					t.Errorf("%d jobs have started, want %d", started.Load(), test.started)
+				}
+			})
+		})
+	}
+}
+
+func TestLending_LongWaitForASlot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newExhausted()
+		for i := range 5 {
+			submit(t, r, "job", nil, work.ID(fmt.Sprint(i)))
+		}
+		r.full.Store(true)
+		var resumed atomic.Int64
+		w := r.worker()
+		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (any, error) {
+			err := run.Progress(1)
+			resumed.Add(1)
+			<-ctx.Done()
+			return nil, err
+		})
+		work.Handle(w, "late", func(context.Context, *work.Run, any) (any, error) {
+			t.Error("a handler has started after the drain timeout")
+			return nil, nil
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		stopped := make(chan error)
+		go func() { stopped <- w.Run(ctx) }()
+		time.Sleep(20 * time.Second)
+		r.full.Store(false)
+		time.Sleep(2 * time.Second)
+		submit(t, r, "late", nil) // for the claim that has been waiting
+		time.Sleep(70 * time.Second)
+		if resumed.Load() != 2 {
+			t.Errorf("%d handlers run after a minute, want 2", resumed.Load())
+		}
+		cancel()
+		check(t, <-stopped)
+	})
+}
+
+func TestLending_WaitIsNotPartOfAStepTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newExhausted()
+		submit(t, r, "job", nil)
+		submit(t, r, "slow", nil)
+		r.full.Store(true)
+		w, borrowed := r.worker(), make(chan struct{})
+		work.Handle(w, "slow", func(context.Context, *work.Run, any) (any, error) {
+			close(borrowed)
+			time.Sleep(10 * time.Second)
+			r.full.Store(false)
+			return nil, nil
+		})
+		work.Handle(w, "job", func(ctx context.Context, run *work.Run, _ any) (inTime bool, err error) {
+			var branch sync.WaitGroup
+			branch.Go(func() {
+				<-borrowed
+				inTime, err = work.Do(ctx, run, "step", func(ctx context.Context) (bool, error) { return ctx.Err() == nil, nil }, work.StepTimeout(time.Second))
+			})
+			reported := run.Progress(1)
+			branch.Wait()
+			return inTime, errors.Join(err, reported)
+		})
+		go w.Run(t.Context())
+		mustResult(t, r, "job", true)
+	})
 }
 
 // TestYield_AtEveryWrite fills the state for five seconds before each write of a job with all kinds of calls.
