@@ -94,9 +94,69 @@ def test_a_job_that_would_repeat_work_lends_its_slot(cluster, kind, holding, eff
 
         submitted = app.sync.submit(job, None, priority=1)
         app.sync.submit(borrower, None)
-        with running(app, concurrency=1, drain_timeout=20):
+        with running(app, concurrency=1, max_hung=1, drain_timeout=20):
             assert app.sync.result(submitted, timeout=20) == 1
     assert effects[:2] == ["borrowed", "returned"]
+
+
+@pytest.mark.parametrize("max_hung", [None, 0])
+def test_an_exclusive_slot_is_not_lent(cluster, kind, max_hung, effects):
+    rejections = [NO_ROOM] * 3
+
+    def shortage(method, _):
+        return rejections.pop() if method == "AdvanceJobs" and rejections else None
+
+    with proxy(cluster.urls[0], intercept=shortage) as url:
+        app = Holdfast(url)
+
+        @app.job(kind)
+        async def job(run: Run, _: None) -> None:
+            await run.step("step", lambda: effects.append("began"))
+            effects.append("ended")
+
+        jobs = [app.sync.submit(job, None) for _ in range(2)]
+        with running(app, concurrency=1, max_hung=max_hung):
+            for each in jobs:
+                app.sync.result(each, timeout=20)
+    assert effects == ["began", "ended"] * 2
+
+
+def test_lenders_exceed_the_concurrency_one_at_a_time(cluster, kind, effects, monkeypatch):
+    clock, waiting, wait = [0], set(), _slots.Slots.wait
+    done = threading.Event()
+
+    async def note_wait(slots, attempt):
+        if attempt.root.runner:
+            attempt.loop.call_soon(waiting.add, attempt)
+        await wait(slots, attempt)
+
+    monkeypatch.setattr(_slots, "now", lambda: clock[0])
+    monkeypatch.setattr(_slots, "_CHECK_SECONDS", 0)
+    monkeypatch.setattr(_slots.Slots, "wait", note_wait)
+
+    def shortage(method, request):
+        if method != "AdvanceJobs" or len(effects) >= 3:
+            return None
+        return 200, {"statuses": [{"retry": FULL} for _ in json.loads(request)["attempts"]]}
+
+    with proxy(cluster.urls[0], intercept=shortage) as url:
+        app = Holdfast(url)
+
+        @app.job(kind)
+        async def job(run: Run, _: None) -> None:
+            await run.step("step", lambda: effects.append("began"))
+            effects.append("resumed")
+            await asyncio.to_thread(done.wait, 20)
+
+        for _ in range(3):
+            app.sync.submit(job, None)
+        with running(app, concurrency=1, max_hung=1, drain_timeout=20):
+            eventually(lambda: len(waiting) == 3 and "resumed" in effects)
+            clock[0] = 61
+            eventually(lambda: effects.count("resumed") > 1)
+            resumed = effects.count("resumed")
+            done.set()
+    assert resumed == 2
 
 
 @pytest.mark.parametrize("in_step", [False, True])
@@ -120,7 +180,7 @@ def test_stalled_uploads_leave_a_slot_to_other_kinds(cluster, kind, in_step, eff
             return (await run.step("step", lambda: text))[:1] if in_step else text
 
         jobs = [app.sync.submit(job, None) for _ in range(3)]
-        with running(app, concurrency=1):
+        with running(app, concurrency=1, max_hung=1 if in_step else 0):
             eventually(lambda: [f"{kind}-small"] in polled)
             app.sync.submit(small, None)
             for each in jobs:

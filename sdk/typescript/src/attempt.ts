@@ -19,7 +19,7 @@ import type { Change } from "./roundtrip.js";
 import type { AttemptState, FaultCode, Host } from "./state.js";
 import { Stay } from "./stay.js";
 import { Streams } from "./stream.js";
-import type { Trust } from "./time.js";
+import { maxTimerMs, type Trust } from "./time.js";
 import { unwatchTimers, watchTimers } from "./timer-watch.js";
 import { Trace } from "./trace.js";
 import { Transfers } from "./transfers.js";
@@ -82,6 +82,8 @@ export class Attempt implements AttemptState {
   #state: wire.Status["state"] = "running";
   #endedWith: wire.JobError | undefined;
   #finishing = false;
+  /** It is finishing, and the handler will not restart. */
+  #storesOutcome = false;
   /** The attempt is giving up its slot, and stores nothing more. */
   #yielded = false;
   /** The replay no longer waits for the steps in flight. */
@@ -199,8 +201,9 @@ export class Attempt implements AttemptState {
     // A step is observed from the start of its function until its outcome is stored.
     const busy = this.observations.size > 0 || this.cancellation.requested !== undefined;
     if (busy || !mayYield(this, this.delivery)) {
-      if (this.held && (due || needsStore))
-        this.host.slots.stall(this.host.key, this.job, () => heldBytes(this), needsStore);
+      const { slots, key } = this.host;
+      if (this.held && (due || needsStore) && (this.#storesOutcome || !slots.exclusive))
+        slots.stall(key, this.job, () => heldBytes(this), needsStore);
     } else if (due) {
       this.#yielded = true;
       // As in a suspension, the signals of a handler that does not unwind stay as they are.
@@ -259,6 +262,7 @@ export class Attempt implements AttemptState {
     // A handler that has succeeded in spite of a drain has nothing to repeat.
     const succeeded = "result" in outcome && this.#halt === release && !this.#parked;
     const restarts = this.restarts.next !== undefined && (await this.#handOver());
+    this.#storesOutcome = !restarts;
     const ending = restarts ? undefined : await this.#finish(succeeded ? outcome : (this.#halt ?? outcome));
     this.#close(ending ?? { outcome: "released" });
     return ending;
@@ -424,7 +428,7 @@ export class Attempt implements AttemptState {
     if (this.halted) return;
     this.#pause();
     // A step may end only through code of the handler that this run will not reach.
-    this.#after(this.#longestBlockMs, () => {
+    this.#after(this.#longestBlockMs(maxBlockedMs), () => {
       if (!this.#awaitsSteps) return;
       this.warn("running steps delay a replay; they are aborted, and will run again");
       this.#interrupt.abort(own(new DOMException("the handler is restarting", "AbortError")));
@@ -433,8 +437,8 @@ export class Attempt implements AttemptState {
   }
 
   /** How long to wait for something that may in turn be waiting for the handler. */
-  get #longestBlockMs(): number {
-    return Math.max(0, Math.min(maxBlockedMs, blockedShare * (this.rules.timeoutAt - performance.now())));
+  #longestBlockMs(limitMs: number): number {
+    return Math.max(0, Math.min(limitMs, blockedShare * (this.rules.timeoutAt - performance.now())));
   }
 
   /** Calls `action` later, unless the attempt ends or the returned function is called. */
@@ -574,8 +578,8 @@ export class Attempt implements AttemptState {
       return slots.tryTake(key, () => this.changed());
     };
     if (proceeds()) return;
-    // The borrower may need a lock that this handler holds.
-    const cancel = this.#after(this.#longestBlockMs, () => slots.take(key));
+    // An attempt that times out counts as a failure.
+    const cancel = this.#after(this.#longestBlockMs(maxTimerMs), () => slots.take(key));
     await this.until(proceeds);
     cancel();
   }

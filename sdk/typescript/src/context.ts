@@ -21,6 +21,8 @@ export class Frame {
   readonly waits = new Map<string, number>();
   /** How many of its calls are pending. */
   calls = 0;
+  /** The progress reports among them that nothing waits for. */
+  readonly #unawaited = new Set<Promise<void>>();
   /** How many of its branches are running in `Run.cleanup`. */
   cleanups = 0;
   /** How many calls it has made. In the handler's own frame, that identifies a stretch of text in every replay. */
@@ -67,7 +69,18 @@ export class Frame {
 
   /** Its own code is known to be running. */
   get working(): boolean {
-    return this.entered && !this.returned && this.calls === 0;
+    return this.entered && !this.returned && this.calls <= this.#unawaited.size;
+  }
+
+  /** Returns a promise for a call, during which the function counts as working unless it awaits that promise. */
+  inBackground(call: Promise<void>): Promise<void> {
+    const forget = () => this.#unawaited.delete(call);
+    this.#unawaited.add(call);
+    call.then(forget, forget);
+    return new LazyPromise(() => {
+      forget();
+      return call;
+    });
   }
 
   /** One of its branches is in a call or a cleanup. */

@@ -325,6 +325,6 @@ export class Run {
     if (context.frame.parent && attempt.acceptsProgress) return attempt.call(context, report, true);
     const call = () => attempt.call(context, report);
     // A function with a parked call counts as stopped, which it is only if it awaits that call.
-    return attempt.halted && !attempt.suspended ? new LazyPromise(call) : call();
+    return attempt.halted && !attempt.suspended ? new LazyPromise(call) : context.frame.inBackground(call());
   }
 }

@@ -3,6 +3,7 @@ import type * as wire from "./wire.js";
 
 const budgetBytes = 32 << 20;
 const minChargeBytes = 128 << 10;
+const maxWaitMs = 60_000;
 
 interface Stall {
   readonly kind: string;
@@ -16,21 +17,28 @@ interface Stall {
  * that is stalled: it waits for room or for the value store, and cannot yield. Attempts are identified by their keys.
  */
 export class Slots {
+  /** A stalled handler keeps its slot until only the outcome of its attempt is left to store. */
+  readonly exclusive: boolean;
+  readonly #lendsToChildren: boolean;
   readonly #size: number;
   readonly #report: (lending: Lending) => void;
   readonly #running = new Set<number>();
   readonly #lent = new Set<number>();
   readonly #stalled = new Map<number, Stall>();
   readonly #returning = new Map<number, () => void>();
+  #timer: NodeJS.Timeout | undefined;
 
-  constructor(size: number, report: (lending: Lending) => void) {
+  constructor(size: number, maxHung: number | undefined, report: (lending: Lending) => void) {
+    // Programs use a single slot as a lock.
+    this.exclusive = maxHung === undefined ? size === 1 : maxHung === 0;
+    this.#lendsToChildren = maxHung !== 0;
     this.#size = size;
     this.#report = report;
   }
 
   take(key: number): void {
     this.#endStall(key);
-    this.#returning.delete(key);
+    this.#endWait(key);
     this.#running.add(key);
   }
 
@@ -40,10 +48,12 @@ export class Slots {
     const free = this.#running.has(key) || this.#running.size < this.#size;
     if (free) this.take(key);
     else this.#returning.set(key, retry);
+    this.#limitWait();
     return free;
   }
 
   setLent(key: number, lent: boolean): void {
+    if (!this.#lendsToChildren) return;
     if (lent) this.#vacate(key);
     if (lent === this.#lent.has(key)) return;
     if (lent) this.#lent.add(key);
@@ -77,12 +87,30 @@ export class Slots {
   free(key: number): void {
     this.setLent(key, false);
     this.#endStall(key);
-    this.#returning.delete(key);
+    this.#endWait(key);
     this.#vacate(key);
   }
 
   get #overflow(): number {
     return [...this.#stalled.values()].filter(({ charge }) => charge === 0).length;
+  }
+
+  /** A borrower may need a lender's lock. Only one attempt continues without a slot, since hundreds may wait. */
+  #limitWait(): void {
+    const [key] = this.#returning.keys();
+    if (key === undefined) return;
+    this.#timer ??= setTimeout(() => {
+      const retry = this.#returning.get(key);
+      this.take(key);
+      retry?.();
+    }, maxWaitMs).unref();
+  }
+
+  #endWait(key: number): void {
+    if (!this.#returning.delete(key)) return;
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.#limitWait();
   }
 
   #endStall(key: number): void {

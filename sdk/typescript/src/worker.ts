@@ -51,7 +51,8 @@ export interface WorkerOptions {
   exit?: boolean;
   /**
    * How many hung handlers give up their slots. A handler is hung if it is still running 10 seconds after its
-   * attempt has timed out or lost its lease. The default is the concurrency.
+   * attempt has timed out or lost its lease. The default is the concurrency. With 0, a blocked handler never lends
+   * its slot either, even to the jobs that it is waiting for.
    */
   maxHung?: number;
   /** Shown by `holdfast worker list`. The default ID is `hostname:pid`. */
@@ -126,7 +127,7 @@ export class Worker {
     this.#signal = options.signal;
     this.#exit = options.exit;
     this.#hung = new HungHandlers(logger, slots, maxHung, (count) => this.#post({ type: "hung", count }));
-    this.#slots = new Slots(slots, (lending) => this.#post({ type: "lent", lending }));
+    this.#slots = new Slots(slots, options.maxHung, (lending) => this.#post({ type: "lent", lending }));
     this.#drainTimeoutMs = Math.min(duration("drainTimeoutMs", options.drainTimeoutMs ?? 10_000), maxTimerMs);
     this.#suspensions = new Suspensions(transport, logger, this.#delays);
     this.#report = chaosReporter(logger);

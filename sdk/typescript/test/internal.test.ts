@@ -9,6 +9,9 @@ const { idempotencyKey } = (await import(
 const { parse } = (await import(
   new URL("../../dist/json.js", import.meta.url).href
 )) as typeof import("../src/json.js");
+const { Slots } = (await import(
+  new URL("../../dist/slots.js", import.meta.url).href
+)) as typeof import("../src/slots.js");
 const { Order } = (await import(
   new URL("../../dist/order.js", import.meta.url).href
 )) as typeof import("../src/order.js");
@@ -49,4 +52,21 @@ test("idempotency keys match the test vector of the specification", () => {
 test("a string with millions of escapes is parsed next to a large integer", () => {
   const [text, id] = parse(`["${"\\n".repeat(1e7)}\\\\", 9007199254740993]`) as [string, bigint];
   assert.deepEqual([text.length, id], [1e7 + 1, 2n ** 53n + 1n]);
+});
+
+test("lenders exceed the concurrency one at a time", (t) => {
+  const timers = t.mock.method(globalThis, "setTimeout");
+  const slots = new Slots(1, 1, () => undefined);
+  const resumed: number[] = [];
+  for (const key of [0, 1, 2]) slots.tryTake(key, () => resumed.push(key));
+  for (const expected of [[1], [1, 2]]) {
+    timers.mock.calls.at(-1)?.arguments[0]();
+    assert.deepEqual(resumed, expected);
+  }
+});
+
+test("a parent keeps its slot with a maxHung of 0", () => {
+  const slots = new Slots(1, 0, () => assert.fail("the slot was lent"));
+  slots.take(0);
+  slots.setLent(0, true);
 });

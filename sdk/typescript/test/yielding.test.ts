@@ -55,7 +55,7 @@ void describe("a job that waits for a resource", { concurrency: true }, () => {
     assert.deepEqual([postponed, unwound], [true, 0]);
   });
 
-  for (const holding of ["a step", "a step's result", "a lock", "its result"]) {
+  for (const holding of ["a step", "a step's result", "a lock", "progress", "its result"]) {
     test(`lends its slot if it holds ${holding}`, async (t) => {
       const events: string[] = [];
       let stored = false;
@@ -77,14 +77,42 @@ void describe("a job that waits for a resource", { concurrency: true }, () => {
           if (holding !== "its result") await run.step("next", () => events.push("resumed"));
         };
         if (holding === "a step's result") await run.step("first", () => null);
+        if (holding === "progress") await run.progress(1);
         await (holding === "a step" ? run.step("outer", spawn) : spawn());
         return run.attempt;
       });
       const { id } = await job.submit(null, { priority: 1 });
       const borrowed = await borrower.submit(null);
-      f.work({ concurrency: 1 });
+      f.work({ concurrency: 1, maxHung: 1 });
       await borrower.result(borrowed.id);
       assert.deepEqual([await job.result(id), ...events.slice(0, 2)], [1, "borrowed", "returned"]);
+    });
+  }
+
+  for (const [reason, maxHung] of [
+    ["one slot", undefined],
+    ["a maxHung of 0", 0],
+    ["unawaited progress", 1],
+  ] as const) {
+    test(`keeps its slot with ${reason}`, async (t) => {
+      const events: string[] = [];
+      let tries = 0;
+      // A wait for the value store would lend the slot at the first rejection.
+      const retry = { ...full, field: "value_store", retry_after_ms: 200 };
+      const shortage = await proxy(t, node(), async ({ method, forward }) =>
+        method === "AdvanceJobs" && ++tries < 4 ? Response.json({ statuses: [{ retry }] }) : forward(),
+      );
+      const f = new Fixture(t, [shortage]);
+      const job = f.app.job(f.kind, async (run) => {
+        events.push("began");
+        const report = run.progress(1);
+        await (reason === "unawaited progress" ? eventually(() => tries >= 4) : report);
+        events.push("ended");
+      });
+      const jobs = [await job.submit(null), await job.submit(null)];
+      f.work({ concurrency: 1, maxHung });
+      for (const { id } of jobs) await job.result(id);
+      assert.deepEqual(events, ["began", "ended", "began", "ended"]);
     });
   }
 
@@ -104,7 +132,7 @@ void describe("a job that waits for a resource", { concurrency: true }, () => {
       // A job that runs at most once gets none of the budget, so the first one reaches the bound.
       const submit = () => job.submit(null, { once: true, priority: 1 });
       const jobs = [await submit(), await submit(), await small.submit(null)];
-      f.work({ concurrency: 1 });
+      f.work({ concurrency: 1, maxHung: result === "its result" ? 0 : 1 });
       for (const { id } of jobs) assert.equal((await f.app.wait(id)).state, "completed");
       assert.deepEqual(events, ["large", "small", "large"]);
     });

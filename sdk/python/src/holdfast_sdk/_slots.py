@@ -21,7 +21,12 @@ class _Loan(NamedTuple):
 
 
 class Slots:
-    def __init__(self, size: int, hung: HungHandlers, on_loan: Callable[[], None]) -> None:
+    def __init__(
+        self, size: int, hung: HungHandlers, on_loan: Callable[[], None], *, exclusive: bool
+    ) -> None:
+        self.exclusive = exclusive
+        """A handler keeps its slot until only the outcome of its attempt is left to store."""
+        self._granted_at = now()
         self._size, self._hung, self._on_loan = size, hung, on_loan
         self._holders: set[AttemptState] = set()
         self._waiting: dict[AttemptState, asyncio.Future[None]] = {}
@@ -71,11 +76,14 @@ class Slots:
             self.request(attempt)
         if attempt not in self._waiting:
             return
-        # The borrower may need a lock that this handler holds.
-        deadline = now() + min(_MAX_WAIT_SECONDS, (attempt.deadline_for(now()) - now()) / 2)
+        began = now()
+        deadline = (began + attempt.deadline_for(began)) / 2
         while granted := self._waiting.get(attempt):
             if attempt.halted or attempt.cancel_requested or now() >= deadline:
                 self.take(attempt)
+            elif now() - max(began, self._granted_at) >= _MAX_WAIT_SECONDS:
+                # A borrower may need a lender's lock. Only one continues, since hundreds may wait.
+                self.take(next(iter(self._waiting)))
             else:
                 await asyncio.wait([granted], timeout=_CHECK_SECONDS)
                 self._grant()  # a holder may have been found hung
@@ -85,6 +93,7 @@ class Slots:
         granted = self._waiting.pop(attempt, None)
         if granted:
             granted.set_result(None)
+            self._granted_at = now()
         if granted or self._loans.pop(attempt, None):
             self._holders.add(attempt)
 

@@ -55,7 +55,8 @@ class Transfers:
         self._sending: tuple[Message, Large | None] = {}, None
         self._values: dict[str, asyncio.Future[Large | None]] = {}
         self._slots = asyncio.Semaphore(_MAX_DOWNLOADS)
-        self._closed = False
+        self.closed = False
+        """Only the outcome of the attempt is left to store."""
         self.succeeded = False
         """An upload or download has succeeded."""
         self.retain = False
@@ -82,7 +83,7 @@ class Transfers:
 
         def yields(needs_store: bool) -> bool:
             # The request that ends the attempt must get through, even after a yield.
-            return attempt.try_yield(began, needs_store) and not self._closed
+            return attempt.try_yield(began, needs_store) and not self.closed
 
         while True:
             if value and not await self._receipts.reuse(attempt.lease.job_id, value):
@@ -108,7 +109,7 @@ class Transfers:
                 value = await self._persist(
                     "read",
                     lambda: _large.download(self._transport, stored, _WARNING_SECONDS),
-                    lambda: attempt.verdict is None and not self._closed,
+                    lambda: attempt.verdict is None and not self.closed,
                 )
         except ClusterError as error:
             code = error.failure_code if isinstance(error, ProxyError) else "value_lost"
@@ -144,7 +145,7 @@ class Transfers:
             await asyncio.wait(self._values.values())
 
     def close(self) -> None:
-        self._closed = True
+        self.closed = True
         self._values.clear()
 
     async def _persist(

@@ -63,7 +63,9 @@ class Worker:
         default "hostname:pid", and `version` are shown by `holdfast worker list`.
 
         A handler is hung if it has not returned 10 s after its attempt was over. Up to `max_hung`
-        of them, by default `concurrency`, give up their slots.
+        of them, by default `concurrency`, give up their slots. A handler that is blocked by a full
+        cluster or an unavailable value store lends its slot, unless `max_hung` is 0, or is not set
+        and `concurrency` is 1.
         """
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1, got {concurrency}")
@@ -78,7 +80,9 @@ class Worker:
         self._attempts: dict[asyncio.Task[None], Attempt] = {}
         limit = concurrency if max_hung is None else max_hung
         self._hung = HungHandlers(concurrency, limit, self._note_hung)
-        self._slots = Slots(concurrency, self._hung, self._wake)
+        # Programs use a single slot as a lock.
+        exclusive = concurrency == 1 if max_hung is None else max_hung == 0
+        self._slots = Slots(concurrency, self._hung, self._wake, exclusive=exclusive)
         self._receipts = Receipts()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping = False

@@ -35,7 +35,7 @@ class Yielding:
         if self._can_replay():
             if due:
                 self._postpone()
-        elif due or needs_store:
+        elif (due or needs_store) and (self._transfers.closed or not self._slots.exclusive):
             self._slots.lend(attempt, self._held_bytes, needs_store)
 
     def _can_replay(self) -> bool:
