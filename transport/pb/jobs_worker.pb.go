@@ -800,8 +800,10 @@ type JobAttempt struct {
 	// Present if this call has woken the job. Wait for it before asking for a suspension.
 	LateCall *JobLateCall `protobuf:"bytes,17,opt,name=late_call,json=lateCall,proto3" json:"late_call,omitempty"`
 	// The time that an attempt has, and the time that a cleanup has. 0 means that the job sets none.
-	TimeoutMs     uint64 `protobuf:"varint,18,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	CleanupMs     uint64 `protobuf:"varint,19,opt,name=cleanup_ms,json=cleanupMs,proto3" json:"cleanup_ms,omitempty"`
+	TimeoutMs uint64 `protobuf:"varint,18,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	CleanupMs uint64 `protobuf:"varint,19,opt,name=cleanup_ms,json=cleanupMs,proto3" json:"cleanup_ms,omitempty"`
+	// The job allows only one attempt, so a crash of the worker fails it.
+	SingleAttempt bool `protobuf:"varint,20,opt,name=single_attempt,json=singleAttempt,proto3" json:"single_attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -967,6 +969,13 @@ func (x *JobAttempt) GetCleanupMs() uint64 {
 		return x.CleanupMs
 	}
 	return 0
+}
+
+func (x *JobAttempt) GetSingleAttempt() bool {
+	if x != nil {
+		return x.SingleAttempt
+	}
+	return false
 }
 
 // PollJobsRequest holds the arguments of PollJobs.
@@ -2964,7 +2973,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bdeadline\x18\a \x01(\bR\bdeadline\"6\n" +
 	"\vJobLateCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xde\x05\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\x85\x06\n" +
 	"\n" +
 	"JobAttempt\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x12\n" +
@@ -2989,7 +2998,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\x12 \x01(\x04R\ttimeoutMs\x12\x1d\n" +
 	"\n" +
-	"cleanup_ms\x18\x13 \x01(\x04R\tcleanupMsB\x10\n" +
+	"cleanup_ms\x18\x13 \x01(\x04R\tcleanupMs\x12%\n" +
+	"\x0esingle_attempt\x18\x14 \x01(\bR\rsingleAttemptB\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
 	"\x0e_journal_after\"\xbc\x01\n" +
 	"\x0fPollJobsRequest\x12.\n" +

@@ -176,7 +176,7 @@ func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*p
 	out := &pb.JobAttempt{
 		Lease: a.lease, Kind: job.Identity.Kind, Input: orNull(input), LargeInput: largeInput, Attempt: claim.Attempt, Labels: labelsOf(job),
 		Epoch: epoch, CancelReason: a.stop().Reason(), HandlerVersion: job.Runs.HandlerVersion, Strict: rules.Strict(job),
-		TimeoutMs: job.Policy.AttemptMs, CleanupMs: job.Policy.CleanupMs,
+		TimeoutMs: job.Policy.AttemptMs, CleanupMs: job.Policy.CleanupMs, SingleAttempt: job.Policy.MaxFailures == 1,
 		// A poll whose response is lost must not use up the only start.
 		ConfirmStart: job.FirstStarted == nil,
 	}

@@ -159,8 +159,8 @@ def test_lenders_exceed_the_concurrency_one_at_a_time(cluster, kind, effects, mo
     assert resumed == 2
 
 
-@pytest.mark.parametrize("in_step", [False, True])
-def test_stalled_uploads_leave_a_slot_to_other_kinds(cluster, kind, in_step, effects, monkeypatch):
+@pytest.mark.parametrize(("in_step", "attempts"), [(False, 2), (True, 2), (False, 1)])
+def test_stalled_uploads_leave_a_slot_to_other_kinds(cluster, kind, in_step, attempts, effects, monkeypatch):
     monkeypatch.setattr(_slots, "_BUDGET_BYTES", 2 << 20)
     polled = []
 
@@ -179,13 +179,15 @@ def test_stalled_uploads_leave_a_slot_to_other_kinds(cluster, kind, in_step, eff
             text = "" if "small" in effects else LARGE
             return (await run.step("step", lambda: text))[:1] if in_step else text
 
-        jobs = [app.sync.submit(job, None) for _ in range(3)]
+        jobs = [app.sync.submit(job, None, attempts=attempts) for _ in range(3)]
         with running(app, concurrency=1, max_hung=1 if in_step else 0):
             eventually(lambda: [f"{kind}-small"] in polled)
             app.sync.submit(small, None)
             for each in jobs:
                 app.sync.result(each, timeout=20)
-    assert effects == ["large", "large", "small", "large"]
+    # A job that cannot run again gets none of the budget.
+    assert effects.index("small") == (1 if attempts == 1 else 2)
+    assert effects.count("large") == 3
 
 
 def test_a_result_outlasts_expired_uploads(cluster, kind):

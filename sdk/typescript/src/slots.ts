@@ -72,7 +72,7 @@ export class Slots {
     const charge = Math.max(heldBytes(), minChargeBytes);
     const used = [...this.#stalled.values()].reduce((sum, stall) => sum + stall.charge, 0);
     // A crash must not take many jobs with it that cannot run again.
-    const fits = used + charge <= budgetBytes && !job.confirm_start;
+    const fits = used + charge <= budgetBytes && !job.confirm_start && !job.single_attempt;
     if (!fits && this.#overflow >= this.#size) return;
     this.#stalled.set(key, { kind: job.kind, charge: fits ? charge : 0, needsStore });
     this.#vacate(key);

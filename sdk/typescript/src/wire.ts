@@ -123,6 +123,7 @@ export interface Attempt extends JournalPage {
   late_call?: LateCall;
   timeout_ms?: number;
   cleanup_ms?: number;
+  single_attempt?: boolean;
 }
 
 export interface Offer {

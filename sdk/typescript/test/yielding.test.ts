@@ -129,8 +129,9 @@ void describe("a job that waits for a resource", { concurrency: true }, () => {
         const text = events.push("large") === 1 ? large : "";
         return result === "its result" ? text : (await run.step("step", () => text)).length;
       });
-      // A job that runs at most once gets none of the budget, so the first one reaches the bound.
-      const submit = () => job.submit(null, { once: true, priority: 1 });
+      // A job that cannot run again gets none of the budget, so the first one reaches the bound.
+      const policy = result === "its result" ? { attempts: 1 } : { once: true };
+      const submit = () => job.submit(null, { ...policy, priority: 1 });
       const jobs = [await submit(), await submit(), await small.submit(null)];
       f.work({ concurrency: 1, maxHung: result === "its result" ? 0 : 1 });
       for (const { id } of jobs) assert.equal((await f.app.wait(id)).state, "completed");

@@ -58,7 +58,8 @@ class Slots:
         charge = max(held_bytes(), _MIN_CHARGE_BYTES)
         room = _BUDGET_BYTES - sum(loan.charge for loan in self._loans.values())
         # A crash must not take many jobs with it that cannot run again.
-        fits = charge <= room and not attempt.lease.job["confirm_start"]
+        job = attempt.lease.job
+        fits = charge <= room and not job["confirm_start"] and not job.get("single_attempt")
         if fits or self._overflow < self._size:
             self.free(attempt)
             self._loans[attempt] = _Loan(charge if fits else 0, needs_store)
