@@ -128,7 +128,7 @@ func TestTheDocumentedMetricsAreThose(t *testing.T) {
 		t.Fatal(err)
 	}
 	api := registry.LimitTarget{Key: "api"}
-	if err := errors.Join(leader.SetLimit(t.Context(), api, registry.Limit{Running: new(uint64(1))}), leader.PauseLimit(t.Context(), api, "")); err != nil {
+	if err := errors.Join(leader.SetLimit(t.Context(), api, registry.Limit{Running: new(uint64(1)), Unfinished: new(uint64(1))}), leader.PauseLimit(t.Context(), api, "")); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
