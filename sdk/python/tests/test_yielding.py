@@ -160,7 +160,9 @@ def test_lenders_exceed_the_concurrency_one_at_a_time(cluster, kind, effects, mo
 
 
 @pytest.mark.parametrize(("in_step", "attempts"), [(False, 2), (True, 2), (False, 1)])
-def test_stalled_uploads_leave_a_slot_to_other_kinds(cluster, kind, in_step, attempts, effects, monkeypatch):
+def test_stalled_uploads_leave_a_slot_to_other_kinds(
+    cluster, kind, in_step, attempts, effects, monkeypatch
+):
     monkeypatch.setattr(_slots, "_BUDGET_BYTES", 2 << 20)
     polled = []
 
