@@ -36,7 +36,7 @@ func (f *sqliteFile) stat() (s fileSet) {
 	return s
 }
 
-// untouched reports whether a connection that has left s can go on. A file that was overwritten in place
+// untouched reports whether a connection that last saw s is still usable. A file that was overwritten in place
 // no longer matches the connection's cache.
 func (s fileSet) untouched(now fileSet) bool {
 	return os.SameFile(s.main, now.main) && os.SameFile(s.log, now.log) && os.SameFile(s.index, now.index) &&
