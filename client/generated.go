@@ -432,6 +432,31 @@ func (c *Client) ListLimitKeys(ctx context.Context, prefix string, page registry
 	return ask(ctx, c, "ListLimitKeys", wire.ListLimitKeysRequest(prefix, page), new(pb.ListLimitKeysResponse), wire.ListLimitKeysResult)
 }
 
+// AcquirePermits asks for up to [registry.MaxPermits] permits, and returns their statuses in the same order.
+// It is idempotent, and writes nothing for a request that is still waiting.
+//
+// Errors: InvalidArgument, TooLarge, NotFound, Fenced, LeaseExpired, Terminal.
+func (c *Client) AcquirePermits(ctx context.Context, processID string, fence registry.Fence, requests []registry.PermitRequest) ([]registry.PermitStatus, error) {
+	return ask(ctx, c, "AcquirePermits", wire.AcquirePermitsRequest(processID, fence, requests), new(pb.AcquirePermitsResponse), wire.AcquirePermitsResult)
+}
+
+// AwaitPermits returns the paths of the current lease's requests that have stopped waiting, and have to
+// be repeated. It waits up to waitMs, at most [registry.MaxPermitWaitMs], for there to be one.
+//
+// Errors: InvalidArgument, TooLarge.
+func (c *Client) AwaitPermits(ctx context.Context, processID string, waitMs uint64) ([]string, error) {
+	return ask(ctx, c, "AwaitPermits", wire.AwaitPermitsRequest(processID, waitMs), new(pb.AwaitPermitsResponse), wire.AwaitPermitsResult)
+}
+
+// RaiseBudget adds each amount to the nearest budget of a job that has its unit. The job may have
+// finished. A repeat with the same request ID changes nothing.
+//
+// Errors: InvalidArgument (no budget of the job has the unit), TooLarge, NotFound, PermissionDenied
+// (the caller may not use the kind of the tree's root).
+func (c *Client) RaiseBudget(ctx context.Context, processID string, add []registry.Amount, requestID string) error {
+	return c.call(ctx, "RaiseBudget", wire.RaiseBudgetRequest(processID, add, requestID), new(pb.RaiseBudgetResponse))
+}
+
 // ContinueProcess starts the next generation of a process, after doing the same for each child
 // whose failure caused it to fail.
 //

@@ -225,6 +225,18 @@ var plainMethods = []methodCase{
 		return c.ListLimitKeys(ctx, wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2))
 	},
 		wire.ListLimitKeysRequest(wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2)), wire.ListLimitKeysResponse(wiretest.Full[registry.Page[registry.LimitRecord]](9)), wiretest.Full[registry.Page[registry.LimitRecord]](9)},
+	{"AcquirePermits", func(ctx context.Context, c *Client) (any, error) {
+		return c.AcquirePermits(ctx, wiretest.Full[string](1), wiretest.Full[registry.Fence](2), wiretest.Full[[]registry.PermitRequest](3))
+	},
+		wire.AcquirePermitsRequest(wiretest.Full[string](1), wiretest.Full[registry.Fence](2), wiretest.Full[[]registry.PermitRequest](3)), wire.AcquirePermitsResponse(wiretest.Full[[]registry.PermitStatus](9)), wiretest.Full[[]registry.PermitStatus](9)},
+	{"AwaitPermits", func(ctx context.Context, c *Client) (any, error) {
+		return c.AwaitPermits(ctx, wiretest.Full[string](1), wiretest.Full[uint64](2))
+	},
+		wire.AwaitPermitsRequest(wiretest.Full[string](1), wiretest.Full[uint64](2)), wire.AwaitPermitsResponse(wiretest.Full[[]string](9)), wiretest.Full[[]string](9)},
+	{"RaiseBudget", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.RaiseBudget(ctx, wiretest.Full[string](1), wiretest.Full[[]registry.Amount](2), wiretest.Full[string](3))
+	},
+		wire.RaiseBudgetRequest(wiretest.Full[string](1), wiretest.Full[[]registry.Amount](2), wiretest.Full[string](3)), new(pb.RaiseBudgetResponse), nil},
 	{"ContinueProcess", func(ctx context.Context, c *Client) (any, error) {
 		return c.ContinueProcess(ctx, wiretest.Full[string](1), wiretest.Full[registry.Continuation](2))
 	},

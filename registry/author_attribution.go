@@ -12,4 +12,6 @@ type Pause struct {
 	By     Author `codec:"1" json:"by"`
 	AtMs   uint64 `codec:"2,omitempty" json:"at_ms"`
 	Reason string `codec:"3,omitempty" json:"reason,omitempty"`
+	// UntilMs is set if a step has paused a limit key. It is when the pause ends, on the cluster clock.
+	UntilMs uint64 `codec:"4,omitempty,format=4" json:"until_ms,omitempty"`
 }

@@ -78,6 +78,11 @@ type Limit struct {
 	// one inherits it from the longest prefix that has one. Both need storage format 4.
 	Unfinished *uint64 `codec:"4,omitempty,format=4" json:"unfinished,omitempty"`
 	Bytes      *uint64 `codec:"5,omitempty,format=4" json:"bytes,omitempty"`
+	// UnitRates limits the units that steps with the key use. PausableBy has the kinds whose steps may
+	// pause the key with a token that is restricted to kinds. Both are kept and inherited like the caps,
+	// an empty list means none, and they need storage format 4.
+	UnitRates  *UnitRates `codec:"6,omitempty,format=4" json:"unit_rates,omitempty"`
+	PausableBy *KindList  `codec:"7,omitempty,format=4" json:"pausable_by,omitempty"`
 }
 
 // LimitRecord is the current state of a limit key or prefix.
@@ -89,7 +94,7 @@ type LimitRecord struct {
 	SetBy   Author `json:"set_by,omitzero"`
 	SetAtMs uint64 `json:"set_at_ms,omitempty"`
 	Paused  *Pause `json:"paused,omitempty"`
-	// Running counts the live leases, and Starts the starts in the current window. A prefix has no
+	// Running counts the slots of leases and steps, and Starts the starts in the current window. A prefix has no
 	// counts; use [Limits.ListLimitKeys] to get those of its keys.
 	Running uint64 `json:"running"`
 	Starts  uint64 `json:"starts"`
@@ -102,9 +107,37 @@ type LimitRecord struct {
 	// Unfinished and Bytes are what counts against the caps of the same names in [Limit].
 	Unfinished uint64 `json:"unfinished,omitempty"`
 	Bytes      uint64 `json:"bytes,omitempty"`
+	// Steps is nil unless steps are using the key, are waiting for it, or count against a unit rate.
+	Steps *LimitSteps `json:"steps,omitempty"`
 }
 
 // LimitKeys wraps the keys in a [ProcessUpdate], to distinguish an empty list from no change.
 type LimitKeys struct {
 	Keys []string `codec:"1,omitempty" json:"keys"`
+}
+
+// UnitRates wraps the unit rates of a [Limit], which are sorted by unit.
+type UnitRates struct {
+	Rates []UnitRate `codec:"1,omitempty,format=4" json:"rates"`
+}
+
+// UnitRate lets steps use at most Amount of a unit in any window of PerMs of lease time.
+type UnitRate struct {
+	Unit   string `codec:"1,omitempty,format=4" json:"unit"`
+	Amount uint64 `codec:"2,omitempty,format=4" json:"amount"`
+	PerMs  uint64 `codec:"3,omitempty,format=4" json:"per_ms"`
+}
+
+// KindList wraps up to [MaxClaimKinds] kinds. One that ends in * stands for all kinds with that prefix.
+type KindList struct {
+	Kinds []string `codec:"1,omitempty,format=4" json:"kinds"`
+}
+
+// LimitSteps counts the steps under a limit key.
+type LimitSteps struct {
+	// Running counts those with a permit, and Waiting those that have asked for one.
+	Running uint64 `form:"running"`
+	Waiting uint64 `form:"waiting"`
+	// Used has the amounts in the current windows of the unit rates.
+	Used []Amount `form:"used,omitempty"`
 }

@@ -8,11 +8,12 @@ import "crypto/sha256"
 // spec 2.3 and 5.2.
 //
 // Policy, NotBefore and LimitKeys are excluded, because [Queue.UpdateProcess] can change them.
-// So are Parent, which the registry completes, the unique, debounce and serial keys, and
+// So are Parent, which the registry completes, the unique, debounce and serial keys, Budget, and
 // LargeInput, whose placeholder is in the input.
 func (r ProcessRegistration) Hash() ([32]byte, error) {
 	r.Policy, r.NotBefore, r.LimitKeys, r.Parent = ProcessPolicy{}, Moment{}, nil, nil
 	r.Unique, r.Debounce, r.Serial, r.LargeInput = nil, nil, nil, nil
+	r.Budget = nil
 	e := encoder{buf: make([]byte, 0, 2<<10), canonical: true}
 	r.encode(&e)
 	return sha256.Sum256(e.buf), e.err

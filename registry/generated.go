@@ -176,6 +176,52 @@ func readBackoff(in source) (Backoff, error) {
 	}, o.done()
 }
 
+func (x Budget) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *Budget) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *Budget) read(in source) error           { return unmarshal(x, in, readBudget) }
+
+func (x Budget) encode(e *encoder) {
+	e.open('{')
+	e.unlessEmpty("amounts", amounts(x.Amounts))
+	e.optBool("wait", x.Wait)
+	e.close('}')
+}
+
+func readBudget(in source) (Budget, error) {
+	o := readObject(in)
+	return Budget{
+		Amounts: orDefault(o, "amounts", nil, readAmounts),
+		Wait:    o.optBool("wait"),
+	}, o.done()
+}
+
+func (x BudgetStatus) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *BudgetStatus) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *BudgetStatus) read(in source) error           { return unmarshal(x, in, readBudgetStatus) }
+
+func (x BudgetStatus) encode(e *encoder) {
+	e.open('{')
+	e.str("process_id", x.ProcessID)
+	e.unlessEmpty("total", amounts(x.Total))
+	e.unlessEmpty("spent", amounts(x.Spent))
+	e.unlessEmpty("reserved", amounts(x.Reserved))
+	e.optBool("wait", x.Wait)
+	e.optBool("exhausted", x.Exhausted)
+	e.close('}')
+}
+
+func readBudgetStatus(in source) (BudgetStatus, error) {
+	o := readObject(in)
+	return BudgetStatus{
+		ProcessID: o.str("process_id"),
+		Total:     orDefault(o, "total", nil, readAmounts),
+		Spent:     orDefault(o, "spent", nil, readAmounts),
+		Reserved:  orDefault(o, "reserved", nil, readAmounts),
+		Wait:      o.optBool("wait"),
+		Exhausted: o.optBool("exhausted"),
+	}, o.done()
+}
+
 func (x Cancellation) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *Cancellation) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *Cancellation) read(in source) error           { return unmarshal(x, in, readCancellation) }
@@ -419,6 +465,27 @@ func (x LeaseOwnerLiveness) MarshalJSON() ([]byte, error)    { return marshal(x)
 func (x *LeaseOwnerLiveness) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *LeaseOwnerLiveness) read(in source) error           { return unmarshal(x, in, readLeaseOwnerLiveness) }
 
+func (x LimitSteps) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *LimitSteps) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *LimitSteps) read(in source) error           { return unmarshal(x, in, readLimitSteps) }
+
+func (x LimitSteps) encode(e *encoder) {
+	e.open('{')
+	e.u64("running", uint64(x.Running))
+	e.u64("waiting", uint64(x.Waiting))
+	e.unlessEmpty("used", amounts(x.Used))
+	e.close('}')
+}
+
+func readLimitSteps(in source) (LimitSteps, error) {
+	o := readObject(in)
+	return LimitSteps{
+		Running: o.u64("running"),
+		Waiting: o.u64("waiting"),
+		Used:    orDefault(o, "used", nil, readAmounts),
+	}, o.done()
+}
+
 func (x Moment) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *Moment) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *Moment) read(in source) error           { return unmarshal(x, in, readMoment) }
@@ -526,6 +593,7 @@ func (x Parking) encode(e *encoder) {
 	if len(x.Questions) > 0 {
 		encodeStrings(e, "questions", x.Questions)
 	}
+	e.optBool("permits", x.Permits)
 	e.close('}')
 }
 
@@ -540,6 +608,7 @@ func readParking(in source) (Parking, error) {
 		Provisional:   o.optBool("provisional"),
 		Signals:       orDefault(o, "signals", nil, listOf(readString)),
 		Questions:     orDefault(o, "questions", nil, listOf(readString)),
+		Permits:       o.optBool("permits"),
 	}, o.done()
 }
 
@@ -585,6 +654,64 @@ func readPastLife(in source) (PastLife, error) {
 		KeptEvents:    o.optU64("kept_events"),
 		Epoch:         o.optU64("epoch"),
 		IntactTrace:   o.optU64("intact_trace"),
+	}, o.done()
+}
+
+func (x PermitRequest) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *PermitRequest) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *PermitRequest) read(in source) error           { return unmarshal(x, in, readPermitRequest) }
+
+func (x PermitRequest) encode(e *encoder) {
+	e.open('{')
+	e.str("path", x.Path)
+	e.u64("run", uint64(x.Run))
+	if len(x.LimitKeys) > 0 {
+		encodeStrings(e, "limit_keys", x.LimitKeys)
+	}
+	e.unlessEmpty("estimate", amounts(x.Estimate))
+	e.optBool("once", x.Once)
+	e.optBool("cleanup", x.Cleanup)
+	e.close('}')
+}
+
+func readPermitRequest(in source) (PermitRequest, error) {
+	o := readObject(in)
+	return PermitRequest{
+		Path:      o.str("path"),
+		Run:       o.u64("run"),
+		LimitKeys: orDefault(o, "limit_keys", nil, listOf(readString)),
+		Estimate:  orDefault(o, "estimate", nil, readAmounts),
+		Once:      o.optBool("once"),
+		Cleanup:   o.optBool("cleanup"),
+	}, o.done()
+}
+
+func (x PermitStatus) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *PermitStatus) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *PermitStatus) read(in source) error           { return unmarshal(x, in, readPermitStatus) }
+
+func (x PermitStatus) encode(e *encoder) {
+	e.open('{')
+	e.optBool("granted", x.Granted)
+	e.optBool("stale", x.Stale)
+	if x.Code != "" {
+		e.str("code", x.Code)
+	}
+	if x.Message != "" {
+		e.str("message", x.Message)
+	}
+	e.optU64("in_place_ms", uint64(x.InPlaceMs))
+	e.close('}')
+}
+
+func readPermitStatus(in source) (PermitStatus, error) {
+	o := readObject(in)
+	return PermitStatus{
+		Granted:   o.optBool("granted"),
+		Stale:     o.optBool("stale"),
+		Code:      o.optText("code"),
+		Message:   o.optText("message"),
+		InPlaceMs: o.optU64("in_place_ms"),
 	}, o.done()
 }
 
@@ -850,6 +977,12 @@ func (x *ProcessRecord) members(e *encoder) {
 	}
 	encodeOptional(e, "large_result", x.LargeResult)
 	encodeOptional(e, "view", x.View)
+	if len(x.Budgets) > 0 {
+		encodeList(e, "budgets", x.Budgets)
+	}
+	if len(x.StepWaits) > 0 {
+		encodeList(e, "step_waits", x.StepWaits)
+	}
 }
 
 func readProcessRecordMembers(o *object) ProcessRecord {
@@ -873,6 +1006,8 @@ func readProcessRecordMembers(o *object) ProcessRecord {
 		PastLives:      orDefault(o, "past_lives", nil, listOf(readPastLife)),
 		LargeResult:    optional(o, "large_result", readLargeValue),
 		View:           optional(o, "view", readProcessView),
+		Budgets:        orDefault(o, "budgets", nil, listOf(readBudgetStatus)),
+		StepWaits:      orDefault(o, "step_waits", nil, listOf(readOpenWait)),
 	}
 }
 
@@ -901,6 +1036,7 @@ func (x *ProcessRegistration) members(e *encoder) {
 	encodeOptional(e, "debounce", x.Debounce)
 	encodeOptional(e, "serial", x.Serial)
 	encodeOptional(e, "large_input", x.LargeInput)
+	encodeOptional(e, "budget", x.Budget)
 }
 
 func readProcessRegistrationMembers(o *object) ProcessRegistration {
@@ -921,6 +1057,7 @@ func readProcessRegistrationMembers(o *object) ProcessRegistration {
 		Debounce:    optional(o, "debounce", readDebounceKey),
 		Serial:      optional(o, "serial", readSerialKey),
 		LargeInput:  optional(o, "large_input", readLargeValue),
+		Budget:      optional(o, "budget", readBudget),
 	}
 }
 
@@ -949,6 +1086,7 @@ func (x ProcessRuns) encode(e *encoder) {
 	e.optU64("handler_version", uint64(x.HandlerVersion))
 	e.optBool("lenient", x.Lenient)
 	encodeOptional(e, "late_call", x.LateCall)
+	encodeOptional(e, "usage", x.Usage)
 	e.close('}')
 }
 
@@ -968,6 +1106,7 @@ func readProcessRuns(in source) (ProcessRuns, error) {
 		HandlerVersion: o.optU32("handler_version"),
 		Lenient:        o.optBool("lenient"),
 		LateCall:       optional(o, "late_call", readLateCall),
+		Usage:          optional(o, "usage", readUsage),
 	}, o.done()
 }
 
@@ -1267,6 +1406,25 @@ func readUniqueKey(in source) (UniqueKey, error) {
 	return UniqueKey{
 		Key:          o.str("key"),
 		UntilStarted: o.optBool("until_started"),
+	}, o.done()
+}
+
+func (x Usage) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *Usage) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *Usage) read(in source) error           { return unmarshal(x, in, readUsage) }
+
+func (x Usage) encode(e *encoder) {
+	e.open('{')
+	e.unlessEmpty("own", amounts(x.Own))
+	e.unlessEmpty("tree", amounts(x.Tree))
+	e.close('}')
+}
+
+func readUsage(in source) (Usage, error) {
+	o := readObject(in)
+	return Usage{
+		Own:  orDefault(o, "own", nil, readAmounts),
+		Tree: orDefault(o, "tree", nil, readAmounts),
 	}, o.done()
 }
 

@@ -368,3 +368,26 @@ func readLabels(in source) ([]Label, error) {
 	})
 	return list, o.done()
 }
+
+// amounts are an object from units to numbers.
+type amounts []Amount
+
+func (a amounts) encode(e *encoder) {
+	e.open('{')
+	for _, amount := range a {
+		e.freeKey(amount.Unit)
+		e.buf = strconv.AppendUint(e.buf, amount.Value, 10)
+	}
+	e.close('}')
+}
+
+// readAmounts sorts them. Validation rejects a unit that comes twice.
+func readAmounts(in source) ([]Amount, error) {
+	o := readObject(in)
+	var list []Amount
+	o.each(func(name string, value []byte) {
+		list = append(list, Amount{name, readAt(o, strconv.Quote(name), value, readU64)})
+	})
+	slices.SortFunc(list, func(a, b Amount) int { return strings.Compare(a.Unit, b.Unit) })
+	return list, o.done()
+}

@@ -33,7 +33,8 @@ type Continuation struct {
 	Restart bool `json:"restart,omitempty"`
 	// From names a step, question or signal. Its first event and all later events are discarded.
 	From string `json:"from,omitempty"`
-	// IncludeOnce also continues [OwnerBound] processes, overriding their at-most-once guarantee.
+	// IncludeOnce also continues [OwnerBound] processes, and reruns at-most-once steps, overriding
+	// their guarantee.
 	IncludeOnce bool `json:"include_once,omitempty"`
 	// Reason is a human-readable note of at most [MaxReasonBytes].
 	Reason string `json:"reason,omitempty"`

@@ -178,4 +178,8 @@ type ProcessRecord struct {
 	LargeResult *LargeValue `codec:"-" form:"large_result"`
 	// View says what the process is doing. It is nil unless the record was read with [WithView].
 	View *ProcessView `codec:"-" form:"view"`
+	// Budgets lists the budgets that the job shares, nearest first. StepWaits has the first limit keys and
+	// budgets that its steps are waiting for. Both are filled in like HeldBackBy.
+	Budgets   []BudgetStatus `codec:"-" form:"budgets,omitempty"`
+	StepWaits []OpenWait     `codec:"-" form:"step_waits,omitempty"`
 }

@@ -45,6 +45,7 @@ type OpenWait struct {
 	//   - time: UntilMs
 	//   - retry: UntilMs, and Name, of the step, unless the whole attempt has failed
 	//   - limit: Name, the limit key
+	//   - budget: Name, the ID of the job that was given the budget
 	//   - serial_key: Name, the ID of the process ahead
 	//   - crash_isolation: none; see [ProcessRecord.Suspect]
 	Type  string `form:"type"`

@@ -223,6 +223,8 @@ type Parking struct {
 	// are dropped before storage format 4.
 	Signals   []string `codec:"7,omitempty,format=4" form:"signals,omitempty"`
 	Questions []string `codec:"8,omitempty,format=4" form:"questions,omitempty"`
+	// Permits waits until one of the lease's requests for a permit stops waiting. It needs storage format 4.
+	Permits bool `codec:"9,omitempty,format=4" form:"permits,omitempty"`
 }
 
 // ProcessUpdate is a partial update. Fields that are set replace the stored values, except for
@@ -297,6 +299,8 @@ type ProcessRuns struct {
 	// suspended again or finishes. It is also set, and empty, after a worker has released a job that has
 	// FailingSteps. See spec 9.14.
 	LateCall *LateCall `codec:"13,omitempty,format=4" form:"late_call"`
+	// Usage is nil until a step of the job or of an attached descendant has been charged. See spec 12.5.
+	Usage *Usage `codec:"14,omitempty,format=4" form:"usage"`
 }
 
 // Limits on [ProcessRuns.FailingSteps] and [ProcessRuns.Warnings]. The job's events have the full

@@ -163,4 +163,7 @@ type ProcessRegistration struct {
 	Serial   *SerialKey   `codec:"16,omitempty,format=3" form:"serial"`
 	// LargeInput is the input of a job, if Input has only its placeholder. It is not part of the hash.
 	LargeInput *LargeValue `codec:"17,omitempty,format=3" form:"large_input"`
+	// Budget is shared with the job's descendants. It is not part of the hash, and does not change when
+	// the budget is raised: see [ProcessRecord.Budgets].
+	Budget *Budget `codec:"18,omitempty,format=4" form:"budget"`
 }

@@ -555,6 +555,44 @@ func (s *registryService) ListLimitKeys(ctx context.Context, in *pb.ListLimitKey
 	return wire.ListLimitKeysResponse(answer), err
 }
 
+func (s *registryService) AcquirePermits(ctx context.Context, in *pb.AcquirePermitsRequest) (*pb.AcquirePermitsResponse, error) {
+	backend, err := offered[registry.Permits](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	processID, fence, requests, err := wire.AcquirePermitsArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.AcquirePermits(ctx, processID, fence, requests)
+	return wire.AcquirePermitsResponse(answer), err
+}
+
+func (s *registryService) AwaitPermits(ctx context.Context, in *pb.AwaitPermitsRequest) (*pb.AwaitPermitsResponse, error) {
+	backend, err := offered[registry.Permits](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	processID, waitMs, err := wire.AwaitPermitsArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.AwaitPermits(ctx, processID, waitMs)
+	return wire.AwaitPermitsResponse(answer), err
+}
+
+func (s *registryService) RaiseBudget(ctx context.Context, in *pb.RaiseBudgetRequest) (*pb.RaiseBudgetResponse, error) {
+	backend, err := offered[registry.Permits](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	processID, add, requestID, err := wire.RaiseBudgetArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.RaiseBudgetResponse), backend.RaiseBudget(ctx, processID, add, requestID)
+}
+
 func (s *registryService) ContinueProcess(ctx context.Context, in *pb.ContinueProcessRequest) (*pb.ContinueProcessResponse, error) {
 	backend, err := offered[registry.Lives](s.backend)
 	if err != nil {

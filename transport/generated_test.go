@@ -233,6 +233,18 @@ func (f *fakeBackend) ListLimitKeys(ctx context.Context, prefix string, page reg
 	return reply[registry.Page[registry.LimitRecord]](f, ctx, "ListLimitKeys", prefix, page)
 }
 
+func (f *fakeBackend) AcquirePermits(ctx context.Context, processID string, fence registry.Fence, requests []registry.PermitRequest) ([]registry.PermitStatus, error) {
+	return reply[[]registry.PermitStatus](f, ctx, "AcquirePermits", processID, fence, requests)
+}
+
+func (f *fakeBackend) AwaitPermits(ctx context.Context, processID string, waitMs uint64) ([]string, error) {
+	return reply[[]string](f, ctx, "AwaitPermits", processID, waitMs)
+}
+
+func (f *fakeBackend) RaiseBudget(ctx context.Context, processID string, add []registry.Amount, requestID string) error {
+	return done(f, ctx, "RaiseBudget", processID, add, requestID)
+}
+
 func (f *fakeBackend) ContinueProcess(ctx context.Context, processID string, how registry.Continuation) (registry.ProcessRecord, error) {
 	return reply[registry.ProcessRecord](f, ctx, "ContinueProcess", processID, how)
 }
@@ -486,6 +498,13 @@ var plainCalls = []callRow{
 	{"ListLimitKeys", []any{wiretest.Full[string](1), wiretest.Full[registry.PageRequest](2)}, answerOf[registry.Page[registry.LimitRecord]](), func(args []any) proto.Message {
 		return wire.ListLimitKeysRequest(args[0].(string), args[1].(registry.PageRequest))
 	}, result(wire.ListLimitKeysResult)},
+	{"AcquirePermits", []any{wiretest.Full[string](1), wiretest.Full[registry.Fence](2), wiretest.Full[[]registry.PermitRequest](3)}, answerOf[[]registry.PermitStatus](), func(args []any) proto.Message {
+		return wire.AcquirePermitsRequest(args[0].(string), args[1].(registry.Fence), args[2].([]registry.PermitRequest))
+	}, result(wire.AcquirePermitsResult)},
+	{"AwaitPermits", []any{wiretest.Full[string](1), wiretest.Full[uint64](2)}, answerOf[[]string](), func(args []any) proto.Message { return wire.AwaitPermitsRequest(args[0].(string), args[1].(uint64)) }, result(wire.AwaitPermitsResult)},
+	{"RaiseBudget", []any{wiretest.Full[string](1), wiretest.Full[[]registry.Amount](2), wiretest.Full[string](3)}, nil, func(args []any) proto.Message {
+		return wire.RaiseBudgetRequest(args[0].(string), args[1].([]registry.Amount), args[2].(string))
+	}, nil},
 	{"ContinueProcess", []any{wiretest.Full[string](1), wiretest.Full[registry.Continuation](2)}, answerOf[registry.ProcessRecord](), func(args []any) proto.Message {
 		return wire.ContinueProcessRequest(args[0].(string), args[1].(registry.Continuation))
 	}, result(wire.ContinueProcessResult)},

@@ -29,6 +29,7 @@ var answerForms = byMessage(
 	write(wire.ProcessRegistrationFromPB), write(wire.ProcessRecordFromPB), write(wire.ProcessEventFromPB), write(wire.ProcessEventAppendResultFromPB),
 	write(wire.ProcessHandleGrantFromPB), write(wire.ProcessHandleGrantEntryFromPB), write(wire.ProcessSessionDeleteReportFromPB),
 	write(wire.ProcessLeaseFromPB), write(wire.ProcessLeaseClaimOutcomeFromPB), write(wire.WorkCountFromPB), write(wire.ProcessChangeFromPB),
+	write(wire.UsageFromPB), write(wire.BudgetStatusFromPB), write(wire.LimitStepsFromPB),
 	write(wire.TokenFromPB), write(wire.ClusterStatusResult), write(wire.VerifyStateResult),
 	write(func(m *pb.DurabilityTierResponse) (map[string]registry.DurabilityTier, error) {
 		tier, err := wire.DurabilityTierResult(m)

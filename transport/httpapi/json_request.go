@@ -90,6 +90,9 @@ func (d *requestDecoder) field(m protoreflect.Message, field protoreflect.FieldD
 	if isLabels(field) {
 		return readLabels(m, field, raw, at)
 	}
+	if isAmounts(field) {
+		return readAmounts(m, field, raw, at)
+	}
 	if raw[0] != '[' {
 		return invalid(at, "%s: expected an array", at)
 	}
@@ -163,6 +166,23 @@ func readLabels(m protoreflect.Message, field protoreflect.FieldDescriptor, raw 
 	list := m.Mutable(field).List()
 	for _, label := range policy.Labels {
 		list.Append(protoreflect.ValueOfMessage((&pb.Label{Key: label.Key, Value: label.Value}).ProtoReflect()))
+	}
+	return nil
+}
+
+// Amounts are an object from units to numbers, as in package registry.
+func isAmounts(field protoreflect.FieldDescriptor) bool {
+	return field.Kind() == protoreflect.MessageKind && field.Message().FullName() == "holdfast.v1.Amount"
+}
+
+func readAmounts(m protoreflect.Message, field protoreflect.FieldDescriptor, raw []byte, at string) error {
+	var budget registry.Budget
+	if err := budget.UnmarshalJSON([]byte(`{"amounts":` + string(raw) + `}`)); err != nil {
+		return invalid(at, "%s: %s", at, rules.CutText(err.Error(), registry.MaxStringBytes))
+	}
+	list := m.Mutable(field).List()
+	for _, amount := range budget.Amounts {
+		list.Append(protoreflect.ValueOfMessage((&pb.Amount{Unit: amount.Unit, Value: amount.Value}).ProtoReflect()))
 	}
 	return nil
 }

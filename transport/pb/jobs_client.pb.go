@@ -55,7 +55,11 @@ type JobSpec struct {
 	// The ID of a job that must finish before retention deletes this one.
 	CausedBy string `protobuf:"bytes,17,opt,name=caused_by,json=causedBy,proto3" json:"caused_by,omitempty"`
 	// Replaces an input over 1 MiB. A schedule cannot have one.
-	LargeInput    *LargeValue `protobuf:"bytes,18,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
+	LargeInput *LargeValue `protobuf:"bytes,18,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
+	// Caps what the steps of the job and of its descendants spend. It needs storage format 4.
+	Budget []*Amount `protobuf:"bytes,19,rep,name=budget,proto3" json:"budget,omitempty"`
+	// A step that exhausts the budget waits for RaiseBudget instead of failing.
+	WaitForBudget bool `protobuf:"varint,20,opt,name=wait_for_budget,json=waitForBudget,proto3" json:"wait_for_budget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -216,6 +220,20 @@ func (x *JobSpec) GetLargeInput() *LargeValue {
 	return nil
 }
 
+func (x *JobSpec) GetBudget() []*Amount {
+	if x != nil {
+		return x.Budget
+	}
+	return nil
+}
+
+func (x *JobSpec) GetWaitForBudget() bool {
+	if x != nil {
+		return x.WaitForBudget
+	}
+	return false
+}
+
 // JobError is the failure of a job, attempt, step or wait.
 type JobError struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -361,7 +379,11 @@ type Job struct {
 	LargeResult *StoredValue `protobuf:"bytes,16,opt,name=large_result,json=largeResult,proto3" json:"large_result,omitempty"`
 	LargeInput  *StoredValue `protobuf:"bytes,17,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
 	// What the job is doing. Its progress is in the field above. A node of 0.3.0 omits it.
-	View          *ProcessView `protobuf:"bytes,18,opt,name=view,proto3" json:"view,omitempty"`
+	View *ProcessView `protobuf:"bytes,18,opt,name=view,proto3" json:"view,omitempty"`
+	// What the steps of the job and of its tree have been charged, if anything.
+	Usage *Usage `protobuf:"bytes,19,opt,name=usage,proto3" json:"usage,omitempty"`
+	// The budgets that the job shares, nearest first. The response to a submission omits them.
+	Budgets       []*BudgetStatus `protobuf:"bytes,20,rep,name=budgets,proto3" json:"budgets,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -518,6 +540,20 @@ func (x *Job) GetLargeInput() *StoredValue {
 func (x *Job) GetView() *ProcessView {
 	if x != nil {
 		return x.View
+	}
+	return nil
+}
+
+func (x *Job) GetUsage() *Usage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *Job) GetBudgets() []*BudgetStatus {
+	if x != nil {
+		return x.Budgets
 	}
 	return nil
 }
@@ -1139,7 +1175,7 @@ var File_holdfast_v1_jobs_client_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/v1/jobs_client.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/large_value.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xd9\x05\n" +
+	"\x1dholdfast/v1/jobs_client.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/large_value.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xae\x06\n" +
 	"\aJobSpec\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x19\n" +
 	"\x05input\x18\x02 \x01(\fH\x00R\x05input\x88\x01\x01\x12\x0e\n" +
@@ -1163,7 +1199,9 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\x06serial\x18\x10 \x01(\v2\x16.holdfast.v1.SerialKeyR\x06serial\x12\x1b\n" +
 	"\tcaused_by\x18\x11 \x01(\tR\bcausedBy\x128\n" +
 	"\vlarge_input\x18\x12 \x01(\v2\x17.holdfast.v1.LargeValueR\n" +
-	"largeInputB\b\n" +
+	"largeInput\x12+\n" +
+	"\x06budget\x18\x13 \x03(\v2\x13.holdfast.v1.AmountR\x06budget\x12&\n" +
+	"\x0fwait_for_budget\x18\x14 \x01(\bR\rwaitForBudgetB\b\n" +
 	"\x06_inputB\v\n" +
 	"\t_priorityB\v\n" +
 	"\t_attempts\"8\n" +
@@ -1174,7 +1212,7 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\x04R\n" +
-	"deadlineMs\"\xd4\x05\n" +
+	"deadlineMs\"\xb3\x06\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12/\n" +
@@ -1195,7 +1233,9 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\flarge_result\x18\x10 \x01(\v2\x18.holdfast.v1.StoredValueR\vlargeResult\x129\n" +
 	"\vlarge_input\x18\x11 \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
 	"largeInput\x12,\n" +
-	"\x04view\x18\x12 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04viewB\t\n" +
+	"\x04view\x18\x12 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04view\x12(\n" +
+	"\x05usage\x18\x13 \x01(\v2\x12.holdfast.v1.UsageR\x05usage\x123\n" +
+	"\abudgets\x18\x14 \x03(\v2\x19.holdfast.v1.BudgetStatusR\abudgetsB\t\n" +
 	"\a_resultB\b\n" +
 	"\x06_inputB\v\n" +
 	"\t_progress\"V\n" +
@@ -1273,9 +1313,12 @@ var file_holdfast_v1_jobs_client_proto_goTypes = []any{
 	(*DebounceKey)(nil),        // 20: holdfast.v1.DebounceKey
 	(*SerialKey)(nil),          // 21: holdfast.v1.SerialKey
 	(*LargeValue)(nil),         // 22: holdfast.v1.LargeValue
-	(ProcessState)(0),          // 23: holdfast.v1.ProcessState
-	(*StoredValue)(nil),        // 24: holdfast.v1.StoredValue
-	(*ProcessView)(nil),        // 25: holdfast.v1.ProcessView
+	(*Amount)(nil),             // 23: holdfast.v1.Amount
+	(ProcessState)(0),          // 24: holdfast.v1.ProcessState
+	(*StoredValue)(nil),        // 25: holdfast.v1.StoredValue
+	(*ProcessView)(nil),        // 26: holdfast.v1.ProcessView
+	(*Usage)(nil),              // 27: holdfast.v1.Usage
+	(*BudgetStatus)(nil),       // 28: holdfast.v1.BudgetStatus
 }
 var file_holdfast_v1_jobs_client_proto_depIdxs = []int32{
 	16, // 0: holdfast.v1.JobSpec.backoff:type_name -> holdfast.v1.Backoff
@@ -1285,22 +1328,25 @@ var file_holdfast_v1_jobs_client_proto_depIdxs = []int32{
 	20, // 4: holdfast.v1.JobSpec.debounce:type_name -> holdfast.v1.DebounceKey
 	21, // 5: holdfast.v1.JobSpec.serial:type_name -> holdfast.v1.SerialKey
 	22, // 6: holdfast.v1.JobSpec.large_input:type_name -> holdfast.v1.LargeValue
-	23, // 7: holdfast.v1.Job.state:type_name -> holdfast.v1.ProcessState
-	1,  // 8: holdfast.v1.Job.error:type_name -> holdfast.v1.JobError
-	18, // 9: holdfast.v1.Job.labels:type_name -> holdfast.v1.Label
-	2,  // 10: holdfast.v1.Job.questions:type_name -> holdfast.v1.JobQuestion
-	24, // 11: holdfast.v1.Job.large_result:type_name -> holdfast.v1.StoredValue
-	24, // 12: holdfast.v1.Job.large_input:type_name -> holdfast.v1.StoredValue
-	25, // 13: holdfast.v1.Job.view:type_name -> holdfast.v1.ProcessView
-	0,  // 14: holdfast.v1.SubmitJobsRequest.jobs:type_name -> holdfast.v1.JobSpec
-	3,  // 15: holdfast.v1.SubmitJobsResponse.jobs:type_name -> holdfast.v1.Job
-	3,  // 16: holdfast.v1.GetJobResponse.job:type_name -> holdfast.v1.Job
-	3,  // 17: holdfast.v1.AwaitJobResponse.job:type_name -> holdfast.v1.Job
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	23, // 7: holdfast.v1.JobSpec.budget:type_name -> holdfast.v1.Amount
+	24, // 8: holdfast.v1.Job.state:type_name -> holdfast.v1.ProcessState
+	1,  // 9: holdfast.v1.Job.error:type_name -> holdfast.v1.JobError
+	18, // 10: holdfast.v1.Job.labels:type_name -> holdfast.v1.Label
+	2,  // 11: holdfast.v1.Job.questions:type_name -> holdfast.v1.JobQuestion
+	25, // 12: holdfast.v1.Job.large_result:type_name -> holdfast.v1.StoredValue
+	25, // 13: holdfast.v1.Job.large_input:type_name -> holdfast.v1.StoredValue
+	26, // 14: holdfast.v1.Job.view:type_name -> holdfast.v1.ProcessView
+	27, // 15: holdfast.v1.Job.usage:type_name -> holdfast.v1.Usage
+	28, // 16: holdfast.v1.Job.budgets:type_name -> holdfast.v1.BudgetStatus
+	0,  // 17: holdfast.v1.SubmitJobsRequest.jobs:type_name -> holdfast.v1.JobSpec
+	3,  // 18: holdfast.v1.SubmitJobsResponse.jobs:type_name -> holdfast.v1.Job
+	3,  // 19: holdfast.v1.GetJobResponse.job:type_name -> holdfast.v1.Job
+	3,  // 20: holdfast.v1.AwaitJobResponse.job:type_name -> holdfast.v1.Job
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_client_proto_init() }

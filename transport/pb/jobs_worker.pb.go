@@ -1251,7 +1251,11 @@ type JobAttemptStatus struct {
 	// An upload in the request has expired. Upload its values again, and repeat the request with the new receipts.
 	UploadExpired bool `protobuf:"varint,9,opt,name=upload_expired,json=uploadExpired,proto3" json:"upload_expired,omitempty"`
 	// The request's trace is stored. Otherwise send its events again with the next request.
-	TraceStored   bool `protobuf:"varint,10,opt,name=trace_stored,json=traceStored,proto3" json:"trace_stored,omitempty"`
+	TraceStored bool `protobuf:"varint,10,opt,name=trace_stored,json=traceStored,proto3" json:"trace_stored,omitempty"`
+	// The paths of the waits whose permits are granted. Start each function at once, or release it as unused.
+	Granted []string `protobuf:"bytes,11,rep,name=granted,proto3" json:"granted,omitempty"`
+	// The paths of the waits that have to ask for their permits again, with a new run.
+	Stale         []string `protobuf:"bytes,12,rep,name=stale,proto3" json:"stale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1354,6 +1358,20 @@ func (x *JobAttemptStatus) GetTraceStored() bool {
 		return x.TraceStored
 	}
 	return false
+}
+
+func (x *JobAttemptStatus) GetGranted() []string {
+	if x != nil {
+		return x.Granted
+	}
+	return nil
+}
+
+func (x *JobAttemptStatus) GetStale() []string {
+	if x != nil {
+		return x.Stale
+	}
+	return nil
 }
 
 // HeartbeatJobsRequest has up to 1,000 leases.
@@ -1824,6 +1842,221 @@ func (x *JobVersion) GetConcurrent() bool {
 	return false
 }
 
+// JobPermit asks for the right to run the function of a step once.
+type JobPermit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Starts at 1, and grows with each run of a step in the attempt.
+	Run       uint64    `protobuf:"varint,1,opt,name=run,proto3" json:"run,omitempty"` // required
+	LimitKeys []string  `protobuf:"bytes,2,rep,name=limit_keys,json=limitKeys,proto3" json:"limit_keys,omitempty"`
+	Estimate  []*Amount `protobuf:"bytes,3,rep,name=estimate,proto3" json:"estimate,omitempty"`
+	// The step runs at most once.
+	Once bool `protobuf:"varint,4,opt,name=once,proto3" json:"once,omitempty"`
+	// As in a JobRecord.
+	Cleanup       bool   `protobuf:"varint,5,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
+	After         string `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobPermit) Reset() {
+	*x = JobPermit{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobPermit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobPermit) ProtoMessage() {}
+
+func (x *JobPermit) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobPermit.ProtoReflect.Descriptor instead.
+func (*JobPermit) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *JobPermit) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+func (x *JobPermit) GetLimitKeys() []string {
+	if x != nil {
+		return x.LimitKeys
+	}
+	return nil
+}
+
+func (x *JobPermit) GetEstimate() []*Amount {
+	if x != nil {
+		return x.Estimate
+	}
+	return nil
+}
+
+func (x *JobPermit) GetOnce() bool {
+	if x != nil {
+		return x.Once
+	}
+	return false
+}
+
+func (x *JobPermit) GetCleanup() bool {
+	if x != nil {
+		return x.Cleanup
+	}
+	return false
+}
+
+func (x *JobPermit) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+// JobSettlement says what a run of a step has used, and ends its permit.
+type JobSettlement struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// That of the permit. A release without a permit needs a number of its own. 0 ends no permit.
+	Run uint64 `protobuf:"varint,1,opt,name=run,proto3" json:"run,omitempty"`
+	// The estimate, in which each unit that the step has reported is replaced by the sum of the reports.
+	Usage []*Amount `protobuf:"bytes,2,rep,name=usage,proto3" json:"usage,omitempty"`
+	// The step runs at most once, so any failure is final.
+	Once bool `protobuf:"varint,3,opt,name=once,proto3" json:"once,omitempty"`
+	// With a failure: pauses one of the permit's keys, for up to an hour.
+	PauseKey      string `protobuf:"bytes,4,opt,name=pause_key,json=pauseKey,proto3" json:"pause_key,omitempty"`
+	PauseMs       uint64 `protobuf:"varint,5,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobSettlement) Reset() {
+	*x = JobSettlement{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobSettlement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobSettlement) ProtoMessage() {}
+
+func (x *JobSettlement) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobSettlement.ProtoReflect.Descriptor instead.
+func (*JobSettlement) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *JobSettlement) GetRun() uint64 {
+	if x != nil {
+		return x.Run
+	}
+	return 0
+}
+
+func (x *JobSettlement) GetUsage() []*Amount {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *JobSettlement) GetOnce() bool {
+	if x != nil {
+		return x.Once
+	}
+	return false
+}
+
+func (x *JobSettlement) GetPauseKey() string {
+	if x != nil {
+		return x.PauseKey
+	}
+	return ""
+}
+
+func (x *JobSettlement) GetPauseMs() uint64 {
+	if x != nil {
+		return x.PauseMs
+	}
+	return 0
+}
+
+// JobRelease is a run that was interrupted, given up or suspended, or has outlived its timeout.
+type JobRelease struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The function never started, so nothing is charged.
+	Unused        bool `protobuf:"varint,1,opt,name=unused,proto3" json:"unused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobRelease) Reset() {
+	*x = JobRelease{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobRelease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobRelease) ProtoMessage() {}
+
+func (x *JobRelease) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobRelease.ProtoReflect.Descriptor instead.
+func (*JobRelease) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *JobRelease) GetUnused() bool {
+	if x != nil {
+		return x.Unused
+	}
+	return false
+}
+
 // JobRecord is something that a handler has done or started.
 type JobRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1845,6 +2078,7 @@ type JobRecord struct {
 	//	*JobRecord_Progress
 	//	*JobRecord_LargeResult
 	//	*JobRecord_Warning
+	//	*JobRecord_Release
 	What isJobRecord_What `protobuf_oneof:"what"`
 	// Counts the progress reports of the attempt, so that a repeat is stored once.
 	ProgressNumber uint64 `protobuf:"varint,13,opt,name=progress_number,json=progressNumber,proto3" json:"progress_number,omitempty"`
@@ -1855,14 +2089,16 @@ type JobRecord struct {
 	// JSON: an object of up to 256 KiB, which is stored beside the result of a step and says what that
 	// cannot, such as its types. With "required": true, only a worker with derives_keys gets the job from
 	// then on. It needs format 4.
-	Hints         []byte `protobuf:"bytes,18,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
+	Hints []byte `protobuf:"bytes,18,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
+	// For the result, failure or release of a step that has asked for a permit or reported usage. It needs format 4.
+	Settlement    *JobSettlement `protobuf:"bytes,20,opt,name=settlement,proto3" json:"settlement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobRecord) Reset() {
 	*x = JobRecord{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1874,7 +2110,7 @@ func (x *JobRecord) String() string {
 func (*JobRecord) ProtoMessage() {}
 
 func (x *JobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[19]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1887,7 +2123,7 @@ func (x *JobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRecord.ProtoReflect.Descriptor instead.
 func (*JobRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JobRecord) GetPath() string {
@@ -2019,6 +2255,15 @@ func (x *JobRecord) GetWarning() *JobError {
 	return nil
 }
 
+func (x *JobRecord) GetRelease() *JobRelease {
+	if x != nil {
+		if x, ok := x.What.(*JobRecord_Release); ok {
+			return x.Release
+		}
+	}
+	return nil
+}
+
 func (x *JobRecord) GetProgressNumber() uint64 {
 	if x != nil {
 		return x.ProgressNumber
@@ -2043,6 +2288,13 @@ func (x *JobRecord) GetCleanup() bool {
 func (x *JobRecord) GetHints() []byte {
 	if x != nil {
 		return x.Hints
+	}
+	return nil
+}
+
+func (x *JobRecord) GetSettlement() *JobSettlement {
+	if x != nil {
+		return x.Settlement
 	}
 	return nil
 }
@@ -2107,6 +2359,11 @@ type JobRecord_Warning struct {
 	Warning *JobError `protobuf:"bytes,17,opt,name=warning,proto3,oneof"`
 }
 
+type JobRecord_Release struct {
+	// Settles a run of a step that has no result or failure. It needs a settlement, and format 4.
+	Release *JobRelease `protobuf:"bytes,19,opt,name=release,proto3,oneof"`
+}
+
 func (*JobRecord_Result) isJobRecord_What() {}
 
 func (*JobRecord_Failure) isJobRecord_What() {}
@@ -2131,6 +2388,8 @@ func (*JobRecord_LargeResult) isJobRecord_What() {}
 
 func (*JobRecord_Warning) isJobRecord_What() {}
 
+func (*JobRecord_Release) isJobRecord_What() {}
+
 // JobOffer is a signal or answer that a wait can take, if the handler's type accepts it.
 type JobOffer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2146,7 +2405,7 @@ type JobOffer struct {
 
 func (x *JobOffer) Reset() {
 	*x = JobOffer{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2158,7 +2417,7 @@ func (x *JobOffer) String() string {
 func (*JobOffer) ProtoMessage() {}
 
 func (x *JobOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[20]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2171,7 +2430,7 @@ func (x *JobOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOffer.ProtoReflect.Descriptor instead.
 func (*JobOffer) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JobOffer) GetPath() string {
@@ -2202,7 +2461,7 @@ func (x *JobOffer) GetValue() []byte {
 	return nil
 }
 
-// JobWait is a timer, signal wait, question, child, select, or backoff of a step, that the handler awaits.
+// JobWait is a timer, signal wait, question, child, select, or backoff or permit of a step, that the handler awaits.
 type JobWait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"` // required
@@ -2215,14 +2474,17 @@ type JobWait struct {
 	// Children with the same number above 0 wake the job when all have finished, or one has failed.
 	Group uint32 `protobuf:"varint,5,opt,name=group,proto3" json:"group,omitempty"`
 	// A failure does not wake the job before the rest of the group has finished.
-	Settle        bool `protobuf:"varint,6,opt,name=settle,proto3" json:"settle,omitempty"`
+	Settle bool `protobuf:"varint,6,opt,name=settle,proto3" json:"settle,omitempty"`
+	// The step at this path waits for a permit. A denial is recorded as its failure, and resolves the
+	// wait. It needs format 4.
+	Permit        *JobPermit `protobuf:"bytes,7,opt,name=permit,proto3" json:"permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobWait) Reset() {
 	*x = JobWait{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2234,7 +2496,7 @@ func (x *JobWait) String() string {
 func (*JobWait) ProtoMessage() {}
 
 func (x *JobWait) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[21]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2247,7 +2509,7 @@ func (x *JobWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobWait.ProtoReflect.Descriptor instead.
 func (*JobWait) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *JobWait) GetPath() string {
@@ -2292,6 +2554,13 @@ func (x *JobWait) GetSettle() bool {
 	return false
 }
 
+func (x *JobWait) GetPermit() *JobPermit {
+	if x != nil {
+		return x.Permit
+	}
+	return nil
+}
+
 // JobAdvance is the request for one attempt.
 type JobAdvance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2311,14 +2580,16 @@ type JobAdvance struct {
 	StoreTrace bool `protobuf:"varint,7,opt,name=store_trace,json=storeTrace,proto3" json:"store_trace,omitempty"`
 	// With suspend: a branch of the handler may still be running, so the job wakes by itself after 30 s
 	// unless the worker confirms the suspension with UpdateProcess.
-	Provisional   bool `protobuf:"varint,8,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	Provisional bool `protobuf:"varint,8,opt,name=provisional,proto3" json:"provisional,omitempty"`
+	// With suspend: the releases of the steps around the waits. They are stored only if the job is suspended.
+	OnSuspend     []*JobRecord `protobuf:"bytes,9,rep,name=on_suspend,json=onSuspend,proto3" json:"on_suspend,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobAdvance) Reset() {
 	*x = JobAdvance{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2330,7 +2601,7 @@ func (x *JobAdvance) String() string {
 func (*JobAdvance) ProtoMessage() {}
 
 func (x *JobAdvance) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2343,7 +2614,7 @@ func (x *JobAdvance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAdvance.ProtoReflect.Descriptor instead.
 func (*JobAdvance) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JobAdvance) GetLease() *JobLease {
@@ -2402,6 +2673,13 @@ func (x *JobAdvance) GetProvisional() bool {
 	return false
 }
 
+func (x *JobAdvance) GetOnSuspend() []*JobRecord {
+	if x != nil {
+		return x.OnSuspend
+	}
+	return nil
+}
+
 // AdvanceJobsRequest has 1 to 256 attempts, each at most once.
 type AdvanceJobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2412,7 +2690,7 @@ type AdvanceJobsRequest struct {
 
 func (x *AdvanceJobsRequest) Reset() {
 	*x = AdvanceJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2424,7 +2702,7 @@ func (x *AdvanceJobsRequest) String() string {
 func (*AdvanceJobsRequest) ProtoMessage() {}
 
 func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2437,7 +2715,7 @@ func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AdvanceJobsRequest) GetAttempts() []*JobAdvance {
@@ -2457,7 +2735,7 @@ type AdvanceJobsResponse struct {
 
 func (x *AdvanceJobsResponse) Reset() {
 	*x = AdvanceJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2747,7 @@ func (x *AdvanceJobsResponse) String() string {
 func (*AdvanceJobsResponse) ProtoMessage() {}
 
 func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2760,7 @@ func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AdvanceJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -2513,7 +2791,7 @@ type JobFinish struct {
 
 func (x *JobFinish) Reset() {
 	*x = JobFinish{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2525,7 +2803,7 @@ func (x *JobFinish) String() string {
 func (*JobFinish) ProtoMessage() {}
 
 func (x *JobFinish) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2538,7 +2816,7 @@ func (x *JobFinish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFinish.ProtoReflect.Descriptor instead.
 func (*JobFinish) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JobFinish) GetLease() *JobLease {
@@ -2648,7 +2926,7 @@ type FinishJobsRequest struct {
 
 func (x *FinishJobsRequest) Reset() {
 	*x = FinishJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2660,7 +2938,7 @@ func (x *FinishJobsRequest) String() string {
 func (*FinishJobsRequest) ProtoMessage() {}
 
 func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2673,7 +2951,7 @@ func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsRequest.ProtoReflect.Descriptor instead.
 func (*FinishJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *FinishJobsRequest) GetAttempts() []*JobFinish {
@@ -2693,7 +2971,7 @@ type FinishJobsResponse struct {
 
 func (x *FinishJobsResponse) Reset() {
 	*x = FinishJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2705,7 +2983,7 @@ func (x *FinishJobsResponse) String() string {
 func (*FinishJobsResponse) ProtoMessage() {}
 
 func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2718,7 +2996,7 @@ func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsResponse.ProtoReflect.Descriptor instead.
 func (*FinishJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FinishJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -2746,7 +3024,7 @@ type JobSchedule struct {
 
 func (x *JobSchedule) Reset() {
 	*x = JobSchedule{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2758,7 +3036,7 @@ func (x *JobSchedule) String() string {
 func (*JobSchedule) ProtoMessage() {}
 
 func (x *JobSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2771,7 +3049,7 @@ func (x *JobSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSchedule.ProtoReflect.Descriptor instead.
 func (*JobSchedule) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *JobSchedule) GetName() string {
@@ -2820,7 +3098,7 @@ type ScheduleJobsRequest struct {
 
 func (x *ScheduleJobsRequest) Reset() {
 	*x = ScheduleJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2832,7 +3110,7 @@ func (x *ScheduleJobsRequest) String() string {
 func (*ScheduleJobsRequest) ProtoMessage() {}
 
 func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2845,7 +3123,7 @@ func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ScheduleJobsRequest) GetWorkerId() string {
@@ -2873,7 +3151,7 @@ type ScheduleJobsResponse struct {
 
 func (x *ScheduleJobsResponse) Reset() {
 	*x = ScheduleJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2885,7 +3163,7 @@ func (x *ScheduleJobsResponse) String() string {
 func (*ScheduleJobsResponse) ProtoMessage() {}
 
 func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2898,7 +3176,7 @@ func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ScheduleJobsResponse) GetWarnings() []string {
@@ -3018,7 +3296,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\ajournal\x18\x01 \x03(\v2\x14.holdfast.v1.JobCallR\ajournal\x12(\n" +
 	"\rjournal_after\x18\x02 \x01(\x04H\x00R\fjournalAfter\x88\x01\x01\x120\n" +
 	"\x05trace\x18\x03 \x03(\v2\x1a.holdfast.v1.JobTraceEventR\x05traceB\x10\n" +
-	"\x0e_journal_after\"\xdb\x03\n" +
+	"\x0e_journal_after\"\x8b\x04\n" +
 	"\x10JobAttemptStatus\x12.\n" +
 	"\x05retry\x18\x01 \x01(\v2\x18.holdfast.v1.ErrorDetailR\x05retry\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.holdfast.v1.JobAttemptStateR\x05state\x12+\n" +
@@ -3031,7 +3309,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"recheck_ms\x18\b \x01(\x04R\trecheckMs\x12%\n" +
 	"\x0eupload_expired\x18\t \x01(\bR\ruploadExpired\x12!\n" +
 	"\ftrace_stored\x18\n" +
-	" \x01(\bR\vtraceStoredB\x10\n" +
+	" \x01(\bR\vtraceStored\x12\x18\n" +
+	"\agranted\x18\v \x03(\tR\agranted\x12\x14\n" +
+	"\x05stale\x18\f \x03(\tR\x05staleB\x10\n" +
 	"\x0e_cancel_reason\"\x90\x01\n" +
 	"\x14HeartbeatJobsRequest\x12.\n" +
 	"\x06worker\x18\x01 \x01(\v2\x16.holdfast.v1.JobWorkerR\x06worker\x12-\n" +
@@ -3068,7 +3348,24 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\tunreached\x18\x02 \x01(\bR\tunreached\x12\x1e\n" +
 	"\n" +
 	"concurrent\x18\x03 \x01(\bR\n" +
-	"concurrent\"\xc3\x05\n" +
+	"concurrent\"\xb1\x01\n" +
+	"\tJobPermit\x12\x10\n" +
+	"\x03run\x18\x01 \x01(\x04R\x03run\x12\x1d\n" +
+	"\n" +
+	"limit_keys\x18\x02 \x03(\tR\tlimitKeys\x12/\n" +
+	"\bestimate\x18\x03 \x03(\v2\x13.holdfast.v1.AmountR\bestimate\x12\x12\n" +
+	"\x04once\x18\x04 \x01(\bR\x04once\x12\x18\n" +
+	"\acleanup\x18\x05 \x01(\bR\acleanup\x12\x14\n" +
+	"\x05after\x18\x06 \x01(\tR\x05after\"\x98\x01\n" +
+	"\rJobSettlement\x12\x10\n" +
+	"\x03run\x18\x01 \x01(\x04R\x03run\x12)\n" +
+	"\x05usage\x18\x02 \x03(\v2\x13.holdfast.v1.AmountR\x05usage\x12\x12\n" +
+	"\x04once\x18\x03 \x01(\bR\x04once\x12\x1b\n" +
+	"\tpause_key\x18\x04 \x01(\tR\bpauseKey\x12\x19\n" +
+	"\bpause_ms\x18\x05 \x01(\x04R\apauseMs\"$\n" +
+	"\n" +
+	"JobRelease\x12\x16\n" +
+	"\x06unused\x18\x01 \x01(\bR\x06unused\"\xb4\x06\n" +
 	"\tJobRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x18\n" +
@@ -3084,25 +3381,30 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\aversion\x18\v \x01(\v2\x17.holdfast.v1.JobVersionH\x00R\aversion\x12\x1c\n" +
 	"\bprogress\x18\f \x01(\fH\x00R\bprogress\x12<\n" +
 	"\flarge_result\x18\x0e \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\vlargeResult\x121\n" +
-	"\awarning\x18\x11 \x01(\v2\x15.holdfast.v1.JobErrorH\x00R\awarning\x12'\n" +
+	"\awarning\x18\x11 \x01(\v2\x15.holdfast.v1.JobErrorH\x00R\awarning\x123\n" +
+	"\arelease\x18\x13 \x01(\v2\x17.holdfast.v1.JobReleaseH\x00R\arelease\x12'\n" +
 	"\x0fprogress_number\x18\r \x01(\x04R\x0eprogressNumber\x12\x17\n" +
 	"\atook_ms\x18\x0f \x01(\x04R\x06tookMs\x12\x18\n" +
 	"\acleanup\x18\x10 \x01(\bR\acleanup\x12\x19\n" +
-	"\x05hints\x18\x12 \x01(\fH\x01R\x05hints\x88\x01\x01B\x06\n" +
+	"\x05hints\x18\x12 \x01(\fH\x01R\x05hints\x88\x01\x01\x12:\n" +
+	"\n" +
+	"settlement\x18\x14 \x01(\v2\x1a.holdfast.v1.JobSettlementR\n" +
+	"settlementB\x06\n" +
 	"\x04whatB\b\n" +
 	"\x06_hints\"g\n" +
 	"\bJobOffer\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12\x19\n" +
 	"\boffer_id\x18\x03 \x01(\tR\aofferId\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\fR\x05value\"\x9e\x01\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\"\xce\x01\n" +
 	"\aJobWait\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x19\n" +
 	"\boffer_id\x18\x03 \x01(\tR\aofferId\x12\x1c\n" +
 	"\trejection\x18\x04 \x01(\tR\trejection\x12\x14\n" +
 	"\x05group\x18\x05 \x01(\rR\x05group\x12\x16\n" +
-	"\x06settle\x18\x06 \x01(\bR\x06settle\"\xc7\x02\n" +
+	"\x06settle\x18\x06 \x01(\bR\x06settle\x12.\n" +
+	"\x06permit\x18\a \x01(\v2\x16.holdfast.v1.JobPermitR\x06permit\"\xfe\x02\n" +
 	"\n" +
 	"JobAdvance\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x120\n" +
@@ -3114,7 +3416,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05trace\x18\x06 \x03(\v2\x1a.holdfast.v1.JobTraceEventR\x05trace\x12\x1f\n" +
 	"\vstore_trace\x18\a \x01(\bR\n" +
 	"storeTrace\x12 \n" +
-	"\vprovisional\x18\b \x01(\bR\vprovisional\"I\n" +
+	"\vprovisional\x18\b \x01(\bR\vprovisional\x125\n" +
+	"\n" +
+	"on_suspend\x18\t \x03(\v2\x16.holdfast.v1.JobRecordR\tonSuspend\"I\n" +
 	"\x12AdvanceJobsRequest\x123\n" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAdvanceR\battempts\"P\n" +
 	"\x13AdvanceJobsResponse\x129\n" +
@@ -3183,7 +3487,7 @@ func file_holdfast_v1_jobs_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_jobs_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(JobCallType)(0),              // 0: holdfast.v1.JobCallType
 	(JobTraceEventType)(0),        // 1: holdfast.v1.JobTraceEventType
@@ -3207,80 +3511,90 @@ var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(*JobInterruption)(nil),       // 19: holdfast.v1.JobInterruption
 	(*JobSpawn)(nil),              // 20: holdfast.v1.JobSpawn
 	(*JobVersion)(nil),            // 21: holdfast.v1.JobVersion
-	(*JobRecord)(nil),             // 22: holdfast.v1.JobRecord
-	(*JobOffer)(nil),              // 23: holdfast.v1.JobOffer
-	(*JobWait)(nil),               // 24: holdfast.v1.JobWait
-	(*JobAdvance)(nil),            // 25: holdfast.v1.JobAdvance
-	(*AdvanceJobsRequest)(nil),    // 26: holdfast.v1.AdvanceJobsRequest
-	(*AdvanceJobsResponse)(nil),   // 27: holdfast.v1.AdvanceJobsResponse
-	(*JobFinish)(nil),             // 28: holdfast.v1.JobFinish
-	(*FinishJobsRequest)(nil),     // 29: holdfast.v1.FinishJobsRequest
-	(*FinishJobsResponse)(nil),    // 30: holdfast.v1.FinishJobsResponse
-	(*JobSchedule)(nil),           // 31: holdfast.v1.JobSchedule
-	(*ScheduleJobsRequest)(nil),   // 32: holdfast.v1.ScheduleJobsRequest
-	(*ScheduleJobsResponse)(nil),  // 33: holdfast.v1.ScheduleJobsResponse
-	(*JobError)(nil),              // 34: holdfast.v1.JobError
-	(*StoredValue)(nil),           // 35: holdfast.v1.StoredValue
-	(*Label)(nil),                 // 36: holdfast.v1.Label
-	(*ErrorDetail)(nil),           // 37: holdfast.v1.ErrorDetail
-	(*Backoff)(nil),               // 38: holdfast.v1.Backoff
-	(*JobSpec)(nil),               // 39: holdfast.v1.JobSpec
-	(*LargeValue)(nil),            // 40: holdfast.v1.LargeValue
-	(ScheduleOverlap)(0),          // 41: holdfast.v1.ScheduleOverlap
+	(*JobPermit)(nil),             // 22: holdfast.v1.JobPermit
+	(*JobSettlement)(nil),         // 23: holdfast.v1.JobSettlement
+	(*JobRelease)(nil),            // 24: holdfast.v1.JobRelease
+	(*JobRecord)(nil),             // 25: holdfast.v1.JobRecord
+	(*JobOffer)(nil),              // 26: holdfast.v1.JobOffer
+	(*JobWait)(nil),               // 27: holdfast.v1.JobWait
+	(*JobAdvance)(nil),            // 28: holdfast.v1.JobAdvance
+	(*AdvanceJobsRequest)(nil),    // 29: holdfast.v1.AdvanceJobsRequest
+	(*AdvanceJobsResponse)(nil),   // 30: holdfast.v1.AdvanceJobsResponse
+	(*JobFinish)(nil),             // 31: holdfast.v1.JobFinish
+	(*FinishJobsRequest)(nil),     // 32: holdfast.v1.FinishJobsRequest
+	(*FinishJobsResponse)(nil),    // 33: holdfast.v1.FinishJobsResponse
+	(*JobSchedule)(nil),           // 34: holdfast.v1.JobSchedule
+	(*ScheduleJobsRequest)(nil),   // 35: holdfast.v1.ScheduleJobsRequest
+	(*ScheduleJobsResponse)(nil),  // 36: holdfast.v1.ScheduleJobsResponse
+	(*JobError)(nil),              // 37: holdfast.v1.JobError
+	(*StoredValue)(nil),           // 38: holdfast.v1.StoredValue
+	(*Label)(nil),                 // 39: holdfast.v1.Label
+	(*ErrorDetail)(nil),           // 40: holdfast.v1.ErrorDetail
+	(*Backoff)(nil),               // 41: holdfast.v1.Backoff
+	(*JobSpec)(nil),               // 42: holdfast.v1.JobSpec
+	(*Amount)(nil),                // 43: holdfast.v1.Amount
+	(*LargeValue)(nil),            // 44: holdfast.v1.LargeValue
+	(ScheduleOverlap)(0),          // 45: holdfast.v1.ScheduleOverlap
 }
 var file_holdfast_v1_jobs_worker_proto_depIdxs = []int32{
 	4,  // 0: holdfast.v1.JobWorker.handler_versions:type_name -> holdfast.v1.JobHandlerVersion
 	0,  // 1: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
-	34, // 2: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
-	35, // 3: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
+	37, // 2: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
+	38, // 3: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
 	1,  // 4: holdfast.v1.JobTraceEvent.type:type_name -> holdfast.v1.JobTraceEventType
 	5,  // 5: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
-	36, // 6: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
+	39, // 6: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
 	6,  // 7: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
-	35, // 8: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
+	38, // 8: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
 	7,  // 9: holdfast.v1.JobAttempt.trace:type_name -> holdfast.v1.JobTraceEvent
 	8,  // 10: holdfast.v1.JobAttempt.late_call:type_name -> holdfast.v1.JobLateCall
 	3,  // 11: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
 	9,  // 12: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
 	6,  // 13: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
 	7,  // 14: holdfast.v1.ReadJournalResponse.trace:type_name -> holdfast.v1.JobTraceEvent
-	37, // 15: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
+	40, // 15: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
 	2,  // 16: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
-	34, // 17: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
+	37, // 17: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
 	6,  // 18: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
 	6,  // 19: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
-	23, // 20: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
+	26, // 20: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
 	3,  // 21: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
 	5,  // 22: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
 	14, // 23: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
 	17, // 24: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
-	38, // 25: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
-	39, // 26: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
-	18, // 27: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
-	19, // 28: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
-	20, // 29: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
-	21, // 30: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
-	40, // 31: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
-	34, // 32: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
-	5,  // 33: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
-	22, // 34: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
-	24, // 35: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
-	7,  // 36: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
-	25, // 37: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
-	14, // 38: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	5,  // 39: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
-	17, // 40: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
-	40, // 41: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
-	28, // 42: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
-	14, // 43: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	39, // 44: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
-	41, // 45: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	31, // 46: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	41, // 25: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
+	42, // 26: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
+	43, // 27: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
+	43, // 28: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
+	18, // 29: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
+	19, // 30: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
+	20, // 31: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
+	21, // 32: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
+	44, // 33: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
+	37, // 34: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
+	24, // 35: holdfast.v1.JobRecord.release:type_name -> holdfast.v1.JobRelease
+	23, // 36: holdfast.v1.JobRecord.settlement:type_name -> holdfast.v1.JobSettlement
+	22, // 37: holdfast.v1.JobWait.permit:type_name -> holdfast.v1.JobPermit
+	5,  // 38: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
+	25, // 39: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
+	27, // 40: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
+	7,  // 41: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
+	25, // 42: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
+	28, // 43: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
+	14, // 44: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	5,  // 45: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
+	17, // 46: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
+	44, // 47: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
+	31, // 48: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
+	14, // 49: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	42, // 50: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
+	45, // 51: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
+	34, // 52: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_worker_proto_init() }
@@ -3298,7 +3612,7 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 	file_holdfast_v1_jobs_worker_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[11].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[15].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[19].OneofWrappers = []any{
+	file_holdfast_v1_jobs_worker_proto_msgTypes[22].OneofWrappers = []any{
 		(*JobRecord_Result)(nil),
 		(*JobRecord_Failure)(nil),
 		(*JobRecord_Interrupted)(nil),
@@ -3311,21 +3625,22 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobRecord_Progress)(nil),
 		(*JobRecord_LargeResult)(nil),
 		(*JobRecord_Warning)(nil),
+		(*JobRecord_Release)(nil),
 	}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[25].OneofWrappers = []any{
+	file_holdfast_v1_jobs_worker_proto_msgTypes[28].OneofWrappers = []any{
 		(*JobFinish_Result)(nil),
 		(*JobFinish_Failure)(nil),
 		(*JobFinish_Release)(nil),
 		(*JobFinish_LargeResult)(nil),
 	}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[28].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_jobs_worker_proto_rawDesc), len(file_holdfast_v1_jobs_worker_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   31,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1585,7 +1585,9 @@ type ProcessRegistration struct {
 	Debounce *DebounceKey `protobuf:"bytes,15,opt,name=debounce,proto3" json:"debounce,omitempty"`
 	Serial   *SerialKey   `protobuf:"bytes,16,opt,name=serial,proto3" json:"serial,omitempty"`
 	// The input, which then holds a placeholder. A registration needs its receipt.
-	LargeInput    *LargeValue `protobuf:"bytes,17,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
+	LargeInput *LargeValue `protobuf:"bytes,17,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
+	// Shared with the job's descendants. It is not part of the hash. SetSchedule keeps the stored one if it is absent.
+	Budget        *Budget `protobuf:"bytes,18,opt,name=budget,proto3" json:"budget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1735,6 +1737,13 @@ func (x *ProcessRegistration) GetSerial() *SerialKey {
 func (x *ProcessRegistration) GetLargeInput() *LargeValue {
 	if x != nil {
 		return x.LargeInput
+	}
+	return nil
+}
+
+func (x *ProcessRegistration) GetBudget() *Budget {
+	if x != nil {
+		return x.Budget
 	}
 	return nil
 }
@@ -2279,7 +2288,11 @@ type ProcessRecord struct {
 	// such process. Filled in like descendants.
 	Suspect bool `protobuf:"varint,20,opt,name=suspect,proto3" json:"suspect,omitempty"`
 	// Filled in like descendants, but only for a call with the metadata `holdfast-accept: view`.
-	View          *ProcessView `protobuf:"bytes,21,opt,name=view,proto3" json:"view,omitempty"`
+	View *ProcessView `protobuf:"bytes,21,opt,name=view,proto3" json:"view,omitempty"`
+	// The budgets that the job shares, nearest first. Filled in like descendants.
+	Budgets []*BudgetStatus `protobuf:"bytes,22,rep,name=budgets,proto3" json:"budgets,omitempty"`
+	// The first limit keys and budgets that its steps are waiting for. Filled in like descendants.
+	StepWaits     []*OpenWait `protobuf:"bytes,23,rep,name=step_waits,json=stepWaits,proto3" json:"step_waits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2457,6 +2470,20 @@ func (x *ProcessRecord) GetSuspect() bool {
 func (x *ProcessRecord) GetView() *ProcessView {
 	if x != nil {
 		return x.View
+	}
+	return nil
+}
+
+func (x *ProcessRecord) GetBudgets() []*BudgetStatus {
+	if x != nil {
+		return x.Budgets
+	}
+	return nil
+}
+
+func (x *ProcessRecord) GetStepWaits() []*OpenWait {
+	if x != nil {
+		return x.StepWaits
 	}
 	return nil
 }
@@ -4204,7 +4231,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\x0epayload_schema\x18\x02 \x01(\fH\x00R\rpayloadSchema\x88\x01\x01\x12=\n" +
 	"\tsemantics\x18\x03 \x01(\v2\x1f.holdfast.v1.EventSemanticsSpecR\tsemanticsB\x11\n" +
-	"\x0f_payload_schema\"\xef\x06\n" +
+	"\x0f_payload_schema\"\x9c\a\n" +
 	"\x13ProcessRegistration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12/\n" +
 	"\x05input\x18\x02 \x01(\v2\x19.holdfast.v1.ProcessInputR\x05input\x12B\n" +
@@ -4230,7 +4257,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\bdebounce\x18\x0f \x01(\v2\x18.holdfast.v1.DebounceKeyR\bdebounce\x12.\n" +
 	"\x06serial\x18\x10 \x01(\v2\x16.holdfast.v1.SerialKeyR\x06serial\x128\n" +
 	"\vlarge_input\x18\x11 \x01(\v2\x17.holdfast.v1.LargeValueR\n" +
-	"largeInputB\n" +
+	"largeInput\x12+\n" +
+	"\x06budget\x18\x12 \x01(\v2\x13.holdfast.v1.BudgetR\x06budgetB\n" +
 	"\n" +
 	"\b_env_ref\"\xae\x05\n" +
 	"\x12ProcessAwaitOutput\x12C\n" +
@@ -4284,7 +4312,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"event_type\x18\x03 \x01(\tR\teventType\x12\x10\n" +
 	"\x03key\x18\x04 \x01(\tR\x03key\x12\x18\n" +
 	"\aordinal\x18\x05 \x01(\x04R\aordinal\x12\x19\n" +
-	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xdd\a\n" +
+	"\bsince_ms\x18\x06 \x01(\x04R\asinceMs\"\xc8\b\n" +
 	"\rProcessRecord\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x12+\n" +
 	"\x11registration_hash\x18\x02 \x01(\tR\x10registrationHash\x12\"\n" +
@@ -4310,7 +4338,10 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x06merged\x18\x12 \x01(\x04R\x06merged\x12:\n" +
 	"\flarge_result\x18\x13 \x01(\v2\x17.holdfast.v1.LargeValueR\vlargeResult\x12\x18\n" +
 	"\asuspect\x18\x14 \x01(\bR\asuspect\x12,\n" +
-	"\x04view\x18\x15 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04view\"\xaa\x01\n" +
+	"\x04view\x18\x15 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04view\x123\n" +
+	"\abudgets\x18\x16 \x03(\v2\x19.holdfast.v1.BudgetStatusR\abudgets\x124\n" +
+	"\n" +
+	"step_waits\x18\x17 \x03(\v2\x15.holdfast.v1.OpenWaitR\tstepWaits\"\xaa\x01\n" +
 	"\vProcessView\x12(\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x12.holdfast.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12+\n" +
@@ -4518,12 +4549,14 @@ var file_holdfast_v1_process_proto_goTypes = []any{
 	(*DebounceKey)(nil),                  // 61: holdfast.v1.DebounceKey
 	(*SerialKey)(nil),                    // 62: holdfast.v1.SerialKey
 	(*LargeValue)(nil),                   // 63: holdfast.v1.LargeValue
-	(*LeaseOwnerIdentity)(nil),           // 64: holdfast.v1.LeaseOwnerIdentity
-	(*ProcessRuns)(nil),                  // 65: holdfast.v1.ProcessRuns
-	(*TreeCounts)(nil),                   // 66: holdfast.v1.TreeCounts
-	(*SerialWait)(nil),                   // 67: holdfast.v1.SerialWait
-	(*Author)(nil),                       // 68: holdfast.v1.Author
-	(*Label)(nil),                        // 69: holdfast.v1.Label
+	(*Budget)(nil),                       // 64: holdfast.v1.Budget
+	(*LeaseOwnerIdentity)(nil),           // 65: holdfast.v1.LeaseOwnerIdentity
+	(*ProcessRuns)(nil),                  // 66: holdfast.v1.ProcessRuns
+	(*TreeCounts)(nil),                   // 67: holdfast.v1.TreeCounts
+	(*SerialWait)(nil),                   // 68: holdfast.v1.SerialWait
+	(*BudgetStatus)(nil),                 // 69: holdfast.v1.BudgetStatus
+	(*Author)(nil),                       // 70: holdfast.v1.Author
+	(*Label)(nil),                        // 71: holdfast.v1.Label
 }
 var file_holdfast_v1_process_proto_depIdxs = []int32{
 	40, // 0: holdfast.v1.CausalRef.turn:type_name -> holdfast.v1.CausalRef.Turn
@@ -4566,45 +4599,48 @@ var file_holdfast_v1_process_proto_depIdxs = []int32{
 	61, // 37: holdfast.v1.ProcessRegistration.debounce:type_name -> holdfast.v1.DebounceKey
 	62, // 38: holdfast.v1.ProcessRegistration.serial:type_name -> holdfast.v1.SerialKey
 	63, // 39: holdfast.v1.ProcessRegistration.large_input:type_name -> holdfast.v1.LargeValue
-	53, // 40: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
-	54, // 41: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
-	55, // 42: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
-	56, // 43: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
-	4,  // 44: holdfast.v1.AbandonEvidence.writer:type_name -> holdfast.v1.AbandonWriter
-	64, // 45: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	1,  // 46: holdfast.v1.ProcessStatus.state:type_name -> holdfast.v1.ProcessState
-	23, // 47: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
-	64, // 48: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	5,  // 49: holdfast.v1.WaitState.kind:type_name -> holdfast.v1.WaitKind
-	22, // 50: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
-	28, // 51: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
-	26, // 52: holdfast.v1.ProcessRecord.first_started:type_name -> holdfast.v1.ProcessStarted
-	27, // 53: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
-	29, // 54: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
-	25, // 55: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
-	65, // 56: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
-	33, // 57: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
-	66, // 58: holdfast.v1.ProcessRecord.descendants:type_name -> holdfast.v1.TreeCounts
-	67, // 59: holdfast.v1.ProcessRecord.serial_wait:type_name -> holdfast.v1.SerialWait
-	63, // 60: holdfast.v1.ProcessRecord.large_result:type_name -> holdfast.v1.LargeValue
-	31, // 61: holdfast.v1.ProcessRecord.view:type_name -> holdfast.v1.ProcessView
-	6,  // 62: holdfast.v1.ProcessView.phase:type_name -> holdfast.v1.Phase
-	32, // 63: holdfast.v1.ProcessView.waits:type_name -> holdfast.v1.OpenWait
-	1,  // 64: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
-	68, // 65: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
-	7,  // 66: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
-	69, // 67: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
-	37, // 68: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
-	38, // 69: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
-	30, // 70: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
-	16, // 71: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
-	3,  // 72: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
-	24, // 73: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
-	74, // [74:74] is the sub-list for method output_type
-	74, // [74:74] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	74, // [74:74] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	64, // 40: holdfast.v1.ProcessRegistration.budget:type_name -> holdfast.v1.Budget
+	53, // 41: holdfast.v1.ProcessAwaitOutput.success:type_name -> holdfast.v1.ProcessAwaitOutput.Success
+	54, // 42: holdfast.v1.ProcessAwaitOutput.failure:type_name -> holdfast.v1.ProcessAwaitOutput.Failure
+	55, // 43: holdfast.v1.ProcessAwaitOutput.cancelled:type_name -> holdfast.v1.ProcessAwaitOutput.Cancelled
+	56, // 44: holdfast.v1.ProcessAwaitOutput.abandoned:type_name -> holdfast.v1.ProcessAwaitOutput.Abandoned
+	4,  // 45: holdfast.v1.AbandonEvidence.writer:type_name -> holdfast.v1.AbandonWriter
+	65, // 46: holdfast.v1.AbandonEvidence.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	1,  // 47: holdfast.v1.ProcessStatus.state:type_name -> holdfast.v1.ProcessState
+	23, // 48: holdfast.v1.ProcessStatus.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
+	65, // 49: holdfast.v1.ProcessStarted.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	5,  // 50: holdfast.v1.WaitState.kind:type_name -> holdfast.v1.WaitKind
+	22, // 51: holdfast.v1.ProcessRecord.registration:type_name -> holdfast.v1.ProcessRegistration
+	28, // 52: holdfast.v1.ProcessRecord.external_ref:type_name -> holdfast.v1.ProcessExternalRef
+	26, // 53: holdfast.v1.ProcessRecord.first_started:type_name -> holdfast.v1.ProcessStarted
+	27, // 54: holdfast.v1.ProcessRecord.abandon_request:type_name -> holdfast.v1.AbandonRequest
+	29, // 55: holdfast.v1.ProcessRecord.wait:type_name -> holdfast.v1.WaitState
+	25, // 56: holdfast.v1.ProcessRecord.status:type_name -> holdfast.v1.ProcessStatus
+	66, // 57: holdfast.v1.ProcessRecord.runs:type_name -> holdfast.v1.ProcessRuns
+	33, // 58: holdfast.v1.ProcessRecord.past_lives:type_name -> holdfast.v1.PastLife
+	67, // 59: holdfast.v1.ProcessRecord.descendants:type_name -> holdfast.v1.TreeCounts
+	68, // 60: holdfast.v1.ProcessRecord.serial_wait:type_name -> holdfast.v1.SerialWait
+	63, // 61: holdfast.v1.ProcessRecord.large_result:type_name -> holdfast.v1.LargeValue
+	31, // 62: holdfast.v1.ProcessRecord.view:type_name -> holdfast.v1.ProcessView
+	69, // 63: holdfast.v1.ProcessRecord.budgets:type_name -> holdfast.v1.BudgetStatus
+	32, // 64: holdfast.v1.ProcessRecord.step_waits:type_name -> holdfast.v1.OpenWait
+	6,  // 65: holdfast.v1.ProcessView.phase:type_name -> holdfast.v1.Phase
+	32, // 66: holdfast.v1.ProcessView.waits:type_name -> holdfast.v1.OpenWait
+	1,  // 67: holdfast.v1.PastLife.state:type_name -> holdfast.v1.ProcessState
+	70, // 68: holdfast.v1.PastLife.by:type_name -> holdfast.v1.Author
+	7,  // 69: holdfast.v1.ProcessListFilter.status:type_name -> holdfast.v1.StatusFilter
+	71, // 70: holdfast.v1.ProcessListFilter.labels:type_name -> holdfast.v1.Label
+	37, // 71: holdfast.v1.ProcessHandleGrant.descriptor:type_name -> holdfast.v1.ProcessHandleDescriptor
+	38, // 72: holdfast.v1.ProcessHandleGrantEntry.grant:type_name -> holdfast.v1.ProcessHandleGrant
+	30, // 73: holdfast.v1.ProcessHandleGrantEntry.record:type_name -> holdfast.v1.ProcessRecord
+	16, // 74: holdfast.v1.Selector.Template.fields:type_name -> holdfast.v1.TemplateField
+	3,  // 75: holdfast.v1.ProcessAwaitOutput.Failure.class:type_name -> holdfast.v1.FailureClass
+	24, // 76: holdfast.v1.ProcessAwaitOutput.Abandoned.evidence:type_name -> holdfast.v1.AbandonEvidence
+	77, // [77:77] is the sub-list for method output_type
+	77, // [77:77] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_process_proto_init() }

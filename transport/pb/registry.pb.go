@@ -24,7 +24,7 @@ var File_holdfast_v1_registry_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a\"holdfast/v1/registry_archive.proto\x1a holdfast/v1/registry_batch.proto\x1a holdfast/v1/registry_bulks.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a holdfast/v1/registry_lives.proto\x1a$holdfast/v1/registry_processes.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a!holdfast/v1/registry_search.proto\x1a#holdfast/v1/registry_sessions.proto\x1a\"holdfast/v1/registry_workers.proto2\x878\n" +
+	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a\"holdfast/v1/registry_archive.proto\x1a holdfast/v1/registry_batch.proto\x1a holdfast/v1/registry_bulks.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a holdfast/v1/registry_lives.proto\x1a\"holdfast/v1/registry_permits.proto\x1a$holdfast/v1/registry_processes.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a!holdfast/v1/registry_search.proto\x1a#holdfast/v1/registry_sessions.proto\x1a\"holdfast/v1/registry_workers.proto2\x8e:\n" +
 	"\bRegistry\x12P\n" +
 	"\vOpenSession\x12\x1f.holdfast.v1.OpenSessionRequest\x1a .holdfast.v1.OpenSessionResponse\x12S\n" +
 	"\fCloseSession\x12 .holdfast.v1.CloseSessionRequest\x1a!.holdfast.v1.CloseSessionResponse\x12P\n" +
@@ -88,7 +88,10 @@ const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\vResumeLimit\x12\x1f.holdfast.v1.ResumeLimitRequest\x1a .holdfast.v1.ResumeLimitResponse\x12R\n" +
 	"\n" +
 	"ListLimits\x12\x1e.holdfast.v1.ListLimitsRequest\x1a\x1f.holdfast.v1.ListLimitsResponse\"\x03\x90\x02\x01\x12[\n" +
-	"\rListLimitKeys\x12!.holdfast.v1.ListLimitKeysRequest\x1a\".holdfast.v1.ListLimitKeysResponse\"\x03\x90\x02\x01\x12\\\n" +
+	"\rListLimitKeys\x12!.holdfast.v1.ListLimitKeysRequest\x1a\".holdfast.v1.ListLimitKeysResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\x0eAcquirePermits\x12\".holdfast.v1.AcquirePermitsRequest\x1a#.holdfast.v1.AcquirePermitsResponse\x12X\n" +
+	"\fAwaitPermits\x12 .holdfast.v1.AwaitPermitsRequest\x1a!.holdfast.v1.AwaitPermitsResponse\"\x03\x90\x02\x01\x12P\n" +
+	"\vRaiseBudget\x12\x1f.holdfast.v1.RaiseBudgetRequest\x1a .holdfast.v1.RaiseBudgetResponse\x12\\\n" +
 	"\x0fContinueProcess\x12#.holdfast.v1.ContinueProcessRequest\x1a$.holdfast.v1.ContinueProcessResponse\x12a\n" +
 	"\x0fPreviewContinue\x12#.holdfast.v1.PreviewContinueRequest\x1a$.holdfast.v1.PreviewContinueResponse\"\x03\x90\x02\x01\x12[\n" +
 	"\rEarlierEvents\x12!.holdfast.v1.EarlierEventsRequest\x1a\".holdfast.v1.EarlierEventsResponse\"\x03\x90\x02\x01\x12J\n" +
@@ -172,106 +175,112 @@ var file_holdfast_v1_registry_proto_goTypes = []any{
 	(*ResumeLimitRequest)(nil),                // 55: holdfast.v1.ResumeLimitRequest
 	(*ListLimitsRequest)(nil),                 // 56: holdfast.v1.ListLimitsRequest
 	(*ListLimitKeysRequest)(nil),              // 57: holdfast.v1.ListLimitKeysRequest
-	(*ContinueProcessRequest)(nil),            // 58: holdfast.v1.ContinueProcessRequest
-	(*PreviewContinueRequest)(nil),            // 59: holdfast.v1.PreviewContinueRequest
-	(*EarlierEventsRequest)(nil),              // 60: holdfast.v1.EarlierEventsRequest
-	(*StartBulkRequest)(nil),                  // 61: holdfast.v1.StartBulkRequest
-	(*PreviewBulkRequest)(nil),                // 62: holdfast.v1.PreviewBulkRequest
-	(*SetBulkStateRequest)(nil),               // 63: holdfast.v1.SetBulkStateRequest
-	(*RemoveBulkRequest)(nil),                 // 64: holdfast.v1.RemoveBulkRequest
-	(*GetBulkRequest)(nil),                    // 65: holdfast.v1.GetBulkRequest
-	(*ListBulksRequest)(nil),                  // 66: holdfast.v1.ListBulksRequest
-	(*ListBulkRefusalsRequest)(nil),           // 67: holdfast.v1.ListBulkRefusalsRequest
-	(*FinishProcessesRequest)(nil),            // 68: holdfast.v1.FinishProcessesRequest
-	(*AppendEventsRequest)(nil),               // 69: holdfast.v1.AppendEventsRequest
-	(*SearchProcessesRequest)(nil),            // 70: holdfast.v1.SearchProcessesRequest
-	(*ActivityRequest)(nil),                   // 71: holdfast.v1.ActivityRequest
-	(*ListWorkersRequest)(nil),                // 72: holdfast.v1.ListWorkersRequest
-	(*ReportWorkerRequest)(nil),               // 73: holdfast.v1.ReportWorkerRequest
-	(*RegisterArchiveRequest)(nil),            // 74: holdfast.v1.RegisterArchiveRequest
-	(*DropArchiveRequest)(nil),                // 75: holdfast.v1.DropArchiveRequest
-	(*GetArchiveRequest)(nil),                 // 76: holdfast.v1.GetArchiveRequest
-	(*ReadBacklogRequest)(nil),                // 77: holdfast.v1.ReadBacklogRequest
-	(*AdvanceArchiveRequest)(nil),             // 78: holdfast.v1.AdvanceArchiveRequest
-	(*OpenSessionResponse)(nil),               // 79: holdfast.v1.OpenSessionResponse
-	(*CloseSessionResponse)(nil),              // 80: holdfast.v1.CloseSessionResponse
-	(*SettleWriteResponse)(nil),               // 81: holdfast.v1.SettleWriteResponse
-	(*DurabilityTierResponse)(nil),            // 82: holdfast.v1.DurabilityTierResponse
-	(*RegisterProcessResponse)(nil),           // 83: holdfast.v1.RegisterProcessResponse
-	(*SetExternalRefResponse)(nil),            // 84: holdfast.v1.SetExternalRefResponse
-	(*GetProcessResponse)(nil),                // 85: holdfast.v1.GetProcessResponse
-	(*ListProcessesResponse)(nil),             // 86: holdfast.v1.ListProcessesResponse
-	(*ListNonTerminalResponse)(nil),           // 87: holdfast.v1.ListNonTerminalResponse
-	(*CompleteProcessResponse)(nil),           // 88: holdfast.v1.CompleteProcessResponse
-	(*RecordFirstStartedResponse)(nil),        // 89: holdfast.v1.RecordFirstStartedResponse
-	(*RequestProcessAbandonResponse)(nil),     // 90: holdfast.v1.RequestProcessAbandonResponse
-	(*SetProcessWaitResponse)(nil),            // 91: holdfast.v1.SetProcessWaitResponse
-	(*ClearProcessWaitResponse)(nil),          // 92: holdfast.v1.ClearProcessWaitResponse
-	(*AppendEventResponse)(nil),               // 93: holdfast.v1.AppendEventResponse
-	(*EventsAfterResponse)(nil),               // 94: holdfast.v1.EventsAfterResponse
-	(*CountEventsThroughResponse)(nil),        // 95: holdfast.v1.CountEventsThroughResponse
-	(*RecentEventsResponse)(nil),              // 96: holdfast.v1.RecentEventsResponse
-	(*WakeEventsAfterResponse)(nil),           // 97: holdfast.v1.WakeEventsAfterResponse
-	(*AckWakeResponse)(nil),                   // 98: holdfast.v1.AckWakeResponse
-	(*GrantHandleResponse)(nil),               // 99: holdfast.v1.GrantHandleResponse
-	(*RevokeHandleResponse)(nil),              // 100: holdfast.v1.RevokeHandleResponse
-	(*TransferHandleGrantsResponse)(nil),      // 101: holdfast.v1.TransferHandleGrantsResponse
-	(*ListHandleGrantsResponse)(nil),          // 102: holdfast.v1.ListHandleGrantsResponse
-	(*ListLiveHandleGrantsResponse)(nil),      // 103: holdfast.v1.ListLiveHandleGrantsResponse
-	(*HasHandleGrantResponse)(nil),            // 104: holdfast.v1.HasHandleGrantResponse
-	(*HandleGrantsForProcessResponse)(nil),    // 105: holdfast.v1.HandleGrantsForProcessResponse
-	(*DeleteSessionProcessStateResponse)(nil), // 106: holdfast.v1.DeleteSessionProcessStateResponse
-	(*ClaimProcessLeaseResponse)(nil),         // 107: holdfast.v1.ClaimProcessLeaseResponse
-	(*ReclaimProcessLeaseResponse)(nil),       // 108: holdfast.v1.ReclaimProcessLeaseResponse
-	(*RenewProcessLeaseResponse)(nil),         // 109: holdfast.v1.RenewProcessLeaseResponse
-	(*GetProcessLeaseResponse)(nil),           // 110: holdfast.v1.GetProcessLeaseResponse
-	(*CompleteProcessLeaseResponse)(nil),      // 111: holdfast.v1.CompleteProcessLeaseResponse
-	(*CheckFenceResponse)(nil),                // 112: holdfast.v1.CheckFenceResponse
-	(*ClaimNextResponse)(nil),                 // 113: holdfast.v1.ClaimNextResponse
-	(*ReleaseForRetryResponse)(nil),           // 114: holdfast.v1.ReleaseForRetryResponse
-	(*ParkResponse)(nil),                      // 115: holdfast.v1.ParkResponse
-	(*UpdateProcessResponse)(nil),             // 116: holdfast.v1.UpdateProcessResponse
-	(*WorkCountsResponse)(nil),                // 117: holdfast.v1.WorkCountsResponse
-	(*BatchResponse)(nil),                     // 118: holdfast.v1.BatchResponse
-	(*PruneTerminalProcessesResponse)(nil),    // 119: holdfast.v1.PruneTerminalProcessesResponse
-	(*PruneProcessesResponse)(nil),            // 120: holdfast.v1.PruneProcessesResponse
-	(*SetRetentionResponse)(nil),              // 121: holdfast.v1.SetRetentionResponse
-	(*RemoveRetentionResponse)(nil),           // 122: holdfast.v1.RemoveRetentionResponse
-	(*ListRetentionResponse)(nil),             // 123: holdfast.v1.ListRetentionResponse
-	(*DeclareScheduleResponse)(nil),           // 124: holdfast.v1.DeclareScheduleResponse
-	(*SetScheduleResponse)(nil),               // 125: holdfast.v1.SetScheduleResponse
-	(*RemoveScheduleResponse)(nil),            // 126: holdfast.v1.RemoveScheduleResponse
-	(*PauseScheduleResponse)(nil),             // 127: holdfast.v1.PauseScheduleResponse
-	(*ResumeScheduleResponse)(nil),            // 128: holdfast.v1.ResumeScheduleResponse
-	(*RunScheduleResponse)(nil),               // 129: holdfast.v1.RunScheduleResponse
-	(*ListSchedulesResponse)(nil),             // 130: holdfast.v1.ListSchedulesResponse
-	(*SetLimitResponse)(nil),                  // 131: holdfast.v1.SetLimitResponse
-	(*RemoveLimitResponse)(nil),               // 132: holdfast.v1.RemoveLimitResponse
-	(*PauseLimitResponse)(nil),                // 133: holdfast.v1.PauseLimitResponse
-	(*ResumeLimitResponse)(nil),               // 134: holdfast.v1.ResumeLimitResponse
-	(*ListLimitsResponse)(nil),                // 135: holdfast.v1.ListLimitsResponse
-	(*ListLimitKeysResponse)(nil),             // 136: holdfast.v1.ListLimitKeysResponse
-	(*ContinueProcessResponse)(nil),           // 137: holdfast.v1.ContinueProcessResponse
-	(*PreviewContinueResponse)(nil),           // 138: holdfast.v1.PreviewContinueResponse
-	(*EarlierEventsResponse)(nil),             // 139: holdfast.v1.EarlierEventsResponse
-	(*StartBulkResponse)(nil),                 // 140: holdfast.v1.StartBulkResponse
-	(*PreviewBulkResponse)(nil),               // 141: holdfast.v1.PreviewBulkResponse
-	(*SetBulkStateResponse)(nil),              // 142: holdfast.v1.SetBulkStateResponse
-	(*RemoveBulkResponse)(nil),                // 143: holdfast.v1.RemoveBulkResponse
-	(*GetBulkResponse)(nil),                   // 144: holdfast.v1.GetBulkResponse
-	(*ListBulksResponse)(nil),                 // 145: holdfast.v1.ListBulksResponse
-	(*ListBulkRefusalsResponse)(nil),          // 146: holdfast.v1.ListBulkRefusalsResponse
-	(*FinishProcessesResponse)(nil),           // 147: holdfast.v1.FinishProcessesResponse
-	(*AppendEventsResponse)(nil),              // 148: holdfast.v1.AppendEventsResponse
-	(*SearchProcessesResponse)(nil),           // 149: holdfast.v1.SearchProcessesResponse
-	(*ActivityResponse)(nil),                  // 150: holdfast.v1.ActivityResponse
-	(*ListWorkersResponse)(nil),               // 151: holdfast.v1.ListWorkersResponse
-	(*ReportWorkerResponse)(nil),              // 152: holdfast.v1.ReportWorkerResponse
-	(*RegisterArchiveResponse)(nil),           // 153: holdfast.v1.RegisterArchiveResponse
-	(*DropArchiveResponse)(nil),               // 154: holdfast.v1.DropArchiveResponse
-	(*GetArchiveResponse)(nil),                // 155: holdfast.v1.GetArchiveResponse
-	(*ReadBacklogResponse)(nil),               // 156: holdfast.v1.ReadBacklogResponse
-	(*AdvanceArchiveResponse)(nil),            // 157: holdfast.v1.AdvanceArchiveResponse
+	(*AcquirePermitsRequest)(nil),             // 58: holdfast.v1.AcquirePermitsRequest
+	(*AwaitPermitsRequest)(nil),               // 59: holdfast.v1.AwaitPermitsRequest
+	(*RaiseBudgetRequest)(nil),                // 60: holdfast.v1.RaiseBudgetRequest
+	(*ContinueProcessRequest)(nil),            // 61: holdfast.v1.ContinueProcessRequest
+	(*PreviewContinueRequest)(nil),            // 62: holdfast.v1.PreviewContinueRequest
+	(*EarlierEventsRequest)(nil),              // 63: holdfast.v1.EarlierEventsRequest
+	(*StartBulkRequest)(nil),                  // 64: holdfast.v1.StartBulkRequest
+	(*PreviewBulkRequest)(nil),                // 65: holdfast.v1.PreviewBulkRequest
+	(*SetBulkStateRequest)(nil),               // 66: holdfast.v1.SetBulkStateRequest
+	(*RemoveBulkRequest)(nil),                 // 67: holdfast.v1.RemoveBulkRequest
+	(*GetBulkRequest)(nil),                    // 68: holdfast.v1.GetBulkRequest
+	(*ListBulksRequest)(nil),                  // 69: holdfast.v1.ListBulksRequest
+	(*ListBulkRefusalsRequest)(nil),           // 70: holdfast.v1.ListBulkRefusalsRequest
+	(*FinishProcessesRequest)(nil),            // 71: holdfast.v1.FinishProcessesRequest
+	(*AppendEventsRequest)(nil),               // 72: holdfast.v1.AppendEventsRequest
+	(*SearchProcessesRequest)(nil),            // 73: holdfast.v1.SearchProcessesRequest
+	(*ActivityRequest)(nil),                   // 74: holdfast.v1.ActivityRequest
+	(*ListWorkersRequest)(nil),                // 75: holdfast.v1.ListWorkersRequest
+	(*ReportWorkerRequest)(nil),               // 76: holdfast.v1.ReportWorkerRequest
+	(*RegisterArchiveRequest)(nil),            // 77: holdfast.v1.RegisterArchiveRequest
+	(*DropArchiveRequest)(nil),                // 78: holdfast.v1.DropArchiveRequest
+	(*GetArchiveRequest)(nil),                 // 79: holdfast.v1.GetArchiveRequest
+	(*ReadBacklogRequest)(nil),                // 80: holdfast.v1.ReadBacklogRequest
+	(*AdvanceArchiveRequest)(nil),             // 81: holdfast.v1.AdvanceArchiveRequest
+	(*OpenSessionResponse)(nil),               // 82: holdfast.v1.OpenSessionResponse
+	(*CloseSessionResponse)(nil),              // 83: holdfast.v1.CloseSessionResponse
+	(*SettleWriteResponse)(nil),               // 84: holdfast.v1.SettleWriteResponse
+	(*DurabilityTierResponse)(nil),            // 85: holdfast.v1.DurabilityTierResponse
+	(*RegisterProcessResponse)(nil),           // 86: holdfast.v1.RegisterProcessResponse
+	(*SetExternalRefResponse)(nil),            // 87: holdfast.v1.SetExternalRefResponse
+	(*GetProcessResponse)(nil),                // 88: holdfast.v1.GetProcessResponse
+	(*ListProcessesResponse)(nil),             // 89: holdfast.v1.ListProcessesResponse
+	(*ListNonTerminalResponse)(nil),           // 90: holdfast.v1.ListNonTerminalResponse
+	(*CompleteProcessResponse)(nil),           // 91: holdfast.v1.CompleteProcessResponse
+	(*RecordFirstStartedResponse)(nil),        // 92: holdfast.v1.RecordFirstStartedResponse
+	(*RequestProcessAbandonResponse)(nil),     // 93: holdfast.v1.RequestProcessAbandonResponse
+	(*SetProcessWaitResponse)(nil),            // 94: holdfast.v1.SetProcessWaitResponse
+	(*ClearProcessWaitResponse)(nil),          // 95: holdfast.v1.ClearProcessWaitResponse
+	(*AppendEventResponse)(nil),               // 96: holdfast.v1.AppendEventResponse
+	(*EventsAfterResponse)(nil),               // 97: holdfast.v1.EventsAfterResponse
+	(*CountEventsThroughResponse)(nil),        // 98: holdfast.v1.CountEventsThroughResponse
+	(*RecentEventsResponse)(nil),              // 99: holdfast.v1.RecentEventsResponse
+	(*WakeEventsAfterResponse)(nil),           // 100: holdfast.v1.WakeEventsAfterResponse
+	(*AckWakeResponse)(nil),                   // 101: holdfast.v1.AckWakeResponse
+	(*GrantHandleResponse)(nil),               // 102: holdfast.v1.GrantHandleResponse
+	(*RevokeHandleResponse)(nil),              // 103: holdfast.v1.RevokeHandleResponse
+	(*TransferHandleGrantsResponse)(nil),      // 104: holdfast.v1.TransferHandleGrantsResponse
+	(*ListHandleGrantsResponse)(nil),          // 105: holdfast.v1.ListHandleGrantsResponse
+	(*ListLiveHandleGrantsResponse)(nil),      // 106: holdfast.v1.ListLiveHandleGrantsResponse
+	(*HasHandleGrantResponse)(nil),            // 107: holdfast.v1.HasHandleGrantResponse
+	(*HandleGrantsForProcessResponse)(nil),    // 108: holdfast.v1.HandleGrantsForProcessResponse
+	(*DeleteSessionProcessStateResponse)(nil), // 109: holdfast.v1.DeleteSessionProcessStateResponse
+	(*ClaimProcessLeaseResponse)(nil),         // 110: holdfast.v1.ClaimProcessLeaseResponse
+	(*ReclaimProcessLeaseResponse)(nil),       // 111: holdfast.v1.ReclaimProcessLeaseResponse
+	(*RenewProcessLeaseResponse)(nil),         // 112: holdfast.v1.RenewProcessLeaseResponse
+	(*GetProcessLeaseResponse)(nil),           // 113: holdfast.v1.GetProcessLeaseResponse
+	(*CompleteProcessLeaseResponse)(nil),      // 114: holdfast.v1.CompleteProcessLeaseResponse
+	(*CheckFenceResponse)(nil),                // 115: holdfast.v1.CheckFenceResponse
+	(*ClaimNextResponse)(nil),                 // 116: holdfast.v1.ClaimNextResponse
+	(*ReleaseForRetryResponse)(nil),           // 117: holdfast.v1.ReleaseForRetryResponse
+	(*ParkResponse)(nil),                      // 118: holdfast.v1.ParkResponse
+	(*UpdateProcessResponse)(nil),             // 119: holdfast.v1.UpdateProcessResponse
+	(*WorkCountsResponse)(nil),                // 120: holdfast.v1.WorkCountsResponse
+	(*BatchResponse)(nil),                     // 121: holdfast.v1.BatchResponse
+	(*PruneTerminalProcessesResponse)(nil),    // 122: holdfast.v1.PruneTerminalProcessesResponse
+	(*PruneProcessesResponse)(nil),            // 123: holdfast.v1.PruneProcessesResponse
+	(*SetRetentionResponse)(nil),              // 124: holdfast.v1.SetRetentionResponse
+	(*RemoveRetentionResponse)(nil),           // 125: holdfast.v1.RemoveRetentionResponse
+	(*ListRetentionResponse)(nil),             // 126: holdfast.v1.ListRetentionResponse
+	(*DeclareScheduleResponse)(nil),           // 127: holdfast.v1.DeclareScheduleResponse
+	(*SetScheduleResponse)(nil),               // 128: holdfast.v1.SetScheduleResponse
+	(*RemoveScheduleResponse)(nil),            // 129: holdfast.v1.RemoveScheduleResponse
+	(*PauseScheduleResponse)(nil),             // 130: holdfast.v1.PauseScheduleResponse
+	(*ResumeScheduleResponse)(nil),            // 131: holdfast.v1.ResumeScheduleResponse
+	(*RunScheduleResponse)(nil),               // 132: holdfast.v1.RunScheduleResponse
+	(*ListSchedulesResponse)(nil),             // 133: holdfast.v1.ListSchedulesResponse
+	(*SetLimitResponse)(nil),                  // 134: holdfast.v1.SetLimitResponse
+	(*RemoveLimitResponse)(nil),               // 135: holdfast.v1.RemoveLimitResponse
+	(*PauseLimitResponse)(nil),                // 136: holdfast.v1.PauseLimitResponse
+	(*ResumeLimitResponse)(nil),               // 137: holdfast.v1.ResumeLimitResponse
+	(*ListLimitsResponse)(nil),                // 138: holdfast.v1.ListLimitsResponse
+	(*ListLimitKeysResponse)(nil),             // 139: holdfast.v1.ListLimitKeysResponse
+	(*AcquirePermitsResponse)(nil),            // 140: holdfast.v1.AcquirePermitsResponse
+	(*AwaitPermitsResponse)(nil),              // 141: holdfast.v1.AwaitPermitsResponse
+	(*RaiseBudgetResponse)(nil),               // 142: holdfast.v1.RaiseBudgetResponse
+	(*ContinueProcessResponse)(nil),           // 143: holdfast.v1.ContinueProcessResponse
+	(*PreviewContinueResponse)(nil),           // 144: holdfast.v1.PreviewContinueResponse
+	(*EarlierEventsResponse)(nil),             // 145: holdfast.v1.EarlierEventsResponse
+	(*StartBulkResponse)(nil),                 // 146: holdfast.v1.StartBulkResponse
+	(*PreviewBulkResponse)(nil),               // 147: holdfast.v1.PreviewBulkResponse
+	(*SetBulkStateResponse)(nil),              // 148: holdfast.v1.SetBulkStateResponse
+	(*RemoveBulkResponse)(nil),                // 149: holdfast.v1.RemoveBulkResponse
+	(*GetBulkResponse)(nil),                   // 150: holdfast.v1.GetBulkResponse
+	(*ListBulksResponse)(nil),                 // 151: holdfast.v1.ListBulksResponse
+	(*ListBulkRefusalsResponse)(nil),          // 152: holdfast.v1.ListBulkRefusalsResponse
+	(*FinishProcessesResponse)(nil),           // 153: holdfast.v1.FinishProcessesResponse
+	(*AppendEventsResponse)(nil),              // 154: holdfast.v1.AppendEventsResponse
+	(*SearchProcessesResponse)(nil),           // 155: holdfast.v1.SearchProcessesResponse
+	(*ActivityResponse)(nil),                  // 156: holdfast.v1.ActivityResponse
+	(*ListWorkersResponse)(nil),               // 157: holdfast.v1.ListWorkersResponse
+	(*ReportWorkerResponse)(nil),              // 158: holdfast.v1.ReportWorkerResponse
+	(*RegisterArchiveResponse)(nil),           // 159: holdfast.v1.RegisterArchiveResponse
+	(*DropArchiveResponse)(nil),               // 160: holdfast.v1.DropArchiveResponse
+	(*GetArchiveResponse)(nil),                // 161: holdfast.v1.GetArchiveResponse
+	(*ReadBacklogResponse)(nil),               // 162: holdfast.v1.ReadBacklogResponse
+	(*AdvanceArchiveResponse)(nil),            // 163: holdfast.v1.AdvanceArchiveResponse
 }
 var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	0,   // 0: holdfast.v1.Registry.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
@@ -332,108 +341,114 @@ var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	55,  // 55: holdfast.v1.Registry.ResumeLimit:input_type -> holdfast.v1.ResumeLimitRequest
 	56,  // 56: holdfast.v1.Registry.ListLimits:input_type -> holdfast.v1.ListLimitsRequest
 	57,  // 57: holdfast.v1.Registry.ListLimitKeys:input_type -> holdfast.v1.ListLimitKeysRequest
-	58,  // 58: holdfast.v1.Registry.ContinueProcess:input_type -> holdfast.v1.ContinueProcessRequest
-	59,  // 59: holdfast.v1.Registry.PreviewContinue:input_type -> holdfast.v1.PreviewContinueRequest
-	60,  // 60: holdfast.v1.Registry.EarlierEvents:input_type -> holdfast.v1.EarlierEventsRequest
-	61,  // 61: holdfast.v1.Registry.StartBulk:input_type -> holdfast.v1.StartBulkRequest
-	62,  // 62: holdfast.v1.Registry.PreviewBulk:input_type -> holdfast.v1.PreviewBulkRequest
-	63,  // 63: holdfast.v1.Registry.SetBulkState:input_type -> holdfast.v1.SetBulkStateRequest
-	64,  // 64: holdfast.v1.Registry.RemoveBulk:input_type -> holdfast.v1.RemoveBulkRequest
-	65,  // 65: holdfast.v1.Registry.GetBulk:input_type -> holdfast.v1.GetBulkRequest
-	66,  // 66: holdfast.v1.Registry.ListBulks:input_type -> holdfast.v1.ListBulksRequest
-	67,  // 67: holdfast.v1.Registry.ListBulkRefusals:input_type -> holdfast.v1.ListBulkRefusalsRequest
-	68,  // 68: holdfast.v1.Registry.FinishProcesses:input_type -> holdfast.v1.FinishProcessesRequest
-	69,  // 69: holdfast.v1.Registry.AppendEvents:input_type -> holdfast.v1.AppendEventsRequest
-	70,  // 70: holdfast.v1.Registry.SearchProcesses:input_type -> holdfast.v1.SearchProcessesRequest
-	71,  // 71: holdfast.v1.Registry.Activity:input_type -> holdfast.v1.ActivityRequest
-	72,  // 72: holdfast.v1.Registry.ListWorkers:input_type -> holdfast.v1.ListWorkersRequest
-	73,  // 73: holdfast.v1.Registry.ReportWorker:input_type -> holdfast.v1.ReportWorkerRequest
-	74,  // 74: holdfast.v1.Registry.RegisterArchive:input_type -> holdfast.v1.RegisterArchiveRequest
-	75,  // 75: holdfast.v1.Registry.DropArchive:input_type -> holdfast.v1.DropArchiveRequest
-	76,  // 76: holdfast.v1.Registry.GetArchive:input_type -> holdfast.v1.GetArchiveRequest
-	77,  // 77: holdfast.v1.Registry.ReadBacklog:input_type -> holdfast.v1.ReadBacklogRequest
-	78,  // 78: holdfast.v1.Registry.AdvanceArchive:input_type -> holdfast.v1.AdvanceArchiveRequest
-	79,  // 79: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	80,  // 80: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
-	81,  // 81: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
-	82,  // 82: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
-	83,  // 83: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
-	84,  // 84: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
-	85,  // 85: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
-	86,  // 86: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
-	87,  // 87: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
-	88,  // 88: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
-	89,  // 89: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
-	90,  // 90: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
-	91,  // 91: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
-	92,  // 92: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
-	93,  // 93: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
-	94,  // 94: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
-	95,  // 95: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
-	96,  // 96: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
-	97,  // 97: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
-	98,  // 98: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
-	99,  // 99: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
-	100, // 100: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
-	101, // 101: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
-	102, // 102: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
-	103, // 103: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
-	104, // 104: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
-	105, // 105: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
-	106, // 106: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
-	107, // 107: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
-	108, // 108: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
-	109, // 109: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
-	110, // 110: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
-	111, // 111: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
-	112, // 112: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
-	113, // 113: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
-	114, // 114: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
-	115, // 115: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
-	116, // 116: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
-	117, // 117: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
-	118, // 118: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
-	119, // 119: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
-	120, // 120: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
-	121, // 121: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
-	122, // 122: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
-	123, // 123: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
-	124, // 124: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
-	125, // 125: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
-	126, // 126: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
-	127, // 127: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
-	128, // 128: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
-	129, // 129: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
-	130, // 130: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
-	131, // 131: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
-	132, // 132: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
-	133, // 133: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
-	134, // 134: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
-	135, // 135: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
-	136, // 136: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
-	137, // 137: holdfast.v1.Registry.ContinueProcess:output_type -> holdfast.v1.ContinueProcessResponse
-	138, // 138: holdfast.v1.Registry.PreviewContinue:output_type -> holdfast.v1.PreviewContinueResponse
-	139, // 139: holdfast.v1.Registry.EarlierEvents:output_type -> holdfast.v1.EarlierEventsResponse
-	140, // 140: holdfast.v1.Registry.StartBulk:output_type -> holdfast.v1.StartBulkResponse
-	141, // 141: holdfast.v1.Registry.PreviewBulk:output_type -> holdfast.v1.PreviewBulkResponse
-	142, // 142: holdfast.v1.Registry.SetBulkState:output_type -> holdfast.v1.SetBulkStateResponse
-	143, // 143: holdfast.v1.Registry.RemoveBulk:output_type -> holdfast.v1.RemoveBulkResponse
-	144, // 144: holdfast.v1.Registry.GetBulk:output_type -> holdfast.v1.GetBulkResponse
-	145, // 145: holdfast.v1.Registry.ListBulks:output_type -> holdfast.v1.ListBulksResponse
-	146, // 146: holdfast.v1.Registry.ListBulkRefusals:output_type -> holdfast.v1.ListBulkRefusalsResponse
-	147, // 147: holdfast.v1.Registry.FinishProcesses:output_type -> holdfast.v1.FinishProcessesResponse
-	148, // 148: holdfast.v1.Registry.AppendEvents:output_type -> holdfast.v1.AppendEventsResponse
-	149, // 149: holdfast.v1.Registry.SearchProcesses:output_type -> holdfast.v1.SearchProcessesResponse
-	150, // 150: holdfast.v1.Registry.Activity:output_type -> holdfast.v1.ActivityResponse
-	151, // 151: holdfast.v1.Registry.ListWorkers:output_type -> holdfast.v1.ListWorkersResponse
-	152, // 152: holdfast.v1.Registry.ReportWorker:output_type -> holdfast.v1.ReportWorkerResponse
-	153, // 153: holdfast.v1.Registry.RegisterArchive:output_type -> holdfast.v1.RegisterArchiveResponse
-	154, // 154: holdfast.v1.Registry.DropArchive:output_type -> holdfast.v1.DropArchiveResponse
-	155, // 155: holdfast.v1.Registry.GetArchive:output_type -> holdfast.v1.GetArchiveResponse
-	156, // 156: holdfast.v1.Registry.ReadBacklog:output_type -> holdfast.v1.ReadBacklogResponse
-	157, // 157: holdfast.v1.Registry.AdvanceArchive:output_type -> holdfast.v1.AdvanceArchiveResponse
-	79,  // [79:158] is the sub-list for method output_type
-	0,   // [0:79] is the sub-list for method input_type
+	58,  // 58: holdfast.v1.Registry.AcquirePermits:input_type -> holdfast.v1.AcquirePermitsRequest
+	59,  // 59: holdfast.v1.Registry.AwaitPermits:input_type -> holdfast.v1.AwaitPermitsRequest
+	60,  // 60: holdfast.v1.Registry.RaiseBudget:input_type -> holdfast.v1.RaiseBudgetRequest
+	61,  // 61: holdfast.v1.Registry.ContinueProcess:input_type -> holdfast.v1.ContinueProcessRequest
+	62,  // 62: holdfast.v1.Registry.PreviewContinue:input_type -> holdfast.v1.PreviewContinueRequest
+	63,  // 63: holdfast.v1.Registry.EarlierEvents:input_type -> holdfast.v1.EarlierEventsRequest
+	64,  // 64: holdfast.v1.Registry.StartBulk:input_type -> holdfast.v1.StartBulkRequest
+	65,  // 65: holdfast.v1.Registry.PreviewBulk:input_type -> holdfast.v1.PreviewBulkRequest
+	66,  // 66: holdfast.v1.Registry.SetBulkState:input_type -> holdfast.v1.SetBulkStateRequest
+	67,  // 67: holdfast.v1.Registry.RemoveBulk:input_type -> holdfast.v1.RemoveBulkRequest
+	68,  // 68: holdfast.v1.Registry.GetBulk:input_type -> holdfast.v1.GetBulkRequest
+	69,  // 69: holdfast.v1.Registry.ListBulks:input_type -> holdfast.v1.ListBulksRequest
+	70,  // 70: holdfast.v1.Registry.ListBulkRefusals:input_type -> holdfast.v1.ListBulkRefusalsRequest
+	71,  // 71: holdfast.v1.Registry.FinishProcesses:input_type -> holdfast.v1.FinishProcessesRequest
+	72,  // 72: holdfast.v1.Registry.AppendEvents:input_type -> holdfast.v1.AppendEventsRequest
+	73,  // 73: holdfast.v1.Registry.SearchProcesses:input_type -> holdfast.v1.SearchProcessesRequest
+	74,  // 74: holdfast.v1.Registry.Activity:input_type -> holdfast.v1.ActivityRequest
+	75,  // 75: holdfast.v1.Registry.ListWorkers:input_type -> holdfast.v1.ListWorkersRequest
+	76,  // 76: holdfast.v1.Registry.ReportWorker:input_type -> holdfast.v1.ReportWorkerRequest
+	77,  // 77: holdfast.v1.Registry.RegisterArchive:input_type -> holdfast.v1.RegisterArchiveRequest
+	78,  // 78: holdfast.v1.Registry.DropArchive:input_type -> holdfast.v1.DropArchiveRequest
+	79,  // 79: holdfast.v1.Registry.GetArchive:input_type -> holdfast.v1.GetArchiveRequest
+	80,  // 80: holdfast.v1.Registry.ReadBacklog:input_type -> holdfast.v1.ReadBacklogRequest
+	81,  // 81: holdfast.v1.Registry.AdvanceArchive:input_type -> holdfast.v1.AdvanceArchiveRequest
+	82,  // 82: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	83,  // 83: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
+	84,  // 84: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
+	85,  // 85: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
+	86,  // 86: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
+	87,  // 87: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
+	88,  // 88: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
+	89,  // 89: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
+	90,  // 90: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
+	91,  // 91: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
+	92,  // 92: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
+	93,  // 93: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
+	94,  // 94: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
+	95,  // 95: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
+	96,  // 96: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
+	97,  // 97: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
+	98,  // 98: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
+	99,  // 99: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
+	100, // 100: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
+	101, // 101: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
+	102, // 102: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
+	103, // 103: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
+	104, // 104: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
+	105, // 105: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
+	106, // 106: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
+	107, // 107: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
+	108, // 108: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
+	109, // 109: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
+	110, // 110: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
+	111, // 111: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
+	112, // 112: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
+	113, // 113: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
+	114, // 114: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
+	115, // 115: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
+	116, // 116: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
+	117, // 117: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
+	118, // 118: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
+	119, // 119: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
+	120, // 120: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
+	121, // 121: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
+	122, // 122: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
+	123, // 123: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
+	124, // 124: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
+	125, // 125: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
+	126, // 126: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
+	127, // 127: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
+	128, // 128: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
+	129, // 129: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
+	130, // 130: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
+	131, // 131: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
+	132, // 132: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
+	133, // 133: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
+	134, // 134: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
+	135, // 135: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
+	136, // 136: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
+	137, // 137: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
+	138, // 138: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
+	139, // 139: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
+	140, // 140: holdfast.v1.Registry.AcquirePermits:output_type -> holdfast.v1.AcquirePermitsResponse
+	141, // 141: holdfast.v1.Registry.AwaitPermits:output_type -> holdfast.v1.AwaitPermitsResponse
+	142, // 142: holdfast.v1.Registry.RaiseBudget:output_type -> holdfast.v1.RaiseBudgetResponse
+	143, // 143: holdfast.v1.Registry.ContinueProcess:output_type -> holdfast.v1.ContinueProcessResponse
+	144, // 144: holdfast.v1.Registry.PreviewContinue:output_type -> holdfast.v1.PreviewContinueResponse
+	145, // 145: holdfast.v1.Registry.EarlierEvents:output_type -> holdfast.v1.EarlierEventsResponse
+	146, // 146: holdfast.v1.Registry.StartBulk:output_type -> holdfast.v1.StartBulkResponse
+	147, // 147: holdfast.v1.Registry.PreviewBulk:output_type -> holdfast.v1.PreviewBulkResponse
+	148, // 148: holdfast.v1.Registry.SetBulkState:output_type -> holdfast.v1.SetBulkStateResponse
+	149, // 149: holdfast.v1.Registry.RemoveBulk:output_type -> holdfast.v1.RemoveBulkResponse
+	150, // 150: holdfast.v1.Registry.GetBulk:output_type -> holdfast.v1.GetBulkResponse
+	151, // 151: holdfast.v1.Registry.ListBulks:output_type -> holdfast.v1.ListBulksResponse
+	152, // 152: holdfast.v1.Registry.ListBulkRefusals:output_type -> holdfast.v1.ListBulkRefusalsResponse
+	153, // 153: holdfast.v1.Registry.FinishProcesses:output_type -> holdfast.v1.FinishProcessesResponse
+	154, // 154: holdfast.v1.Registry.AppendEvents:output_type -> holdfast.v1.AppendEventsResponse
+	155, // 155: holdfast.v1.Registry.SearchProcesses:output_type -> holdfast.v1.SearchProcessesResponse
+	156, // 156: holdfast.v1.Registry.Activity:output_type -> holdfast.v1.ActivityResponse
+	157, // 157: holdfast.v1.Registry.ListWorkers:output_type -> holdfast.v1.ListWorkersResponse
+	158, // 158: holdfast.v1.Registry.ReportWorker:output_type -> holdfast.v1.ReportWorkerResponse
+	159, // 159: holdfast.v1.Registry.RegisterArchive:output_type -> holdfast.v1.RegisterArchiveResponse
+	160, // 160: holdfast.v1.Registry.DropArchive:output_type -> holdfast.v1.DropArchiveResponse
+	161, // 161: holdfast.v1.Registry.GetArchive:output_type -> holdfast.v1.GetArchiveResponse
+	162, // 162: holdfast.v1.Registry.ReadBacklog:output_type -> holdfast.v1.ReadBacklogResponse
+	163, // 163: holdfast.v1.Registry.AdvanceArchive:output_type -> holdfast.v1.AdvanceArchiveResponse
+	82,  // [82:164] is the sub-list for method output_type
+	0,   // [0:82] is the sub-list for method input_type
 	0,   // [0:0] is the sub-list for extension type_name
 	0,   // [0:0] is the sub-list for extension extendee
 	0,   // [0:0] is the sub-list for field type_name
@@ -452,6 +467,7 @@ func file_holdfast_v1_registry_proto_init() {
 	file_holdfast_v1_registry_leases_proto_init()
 	file_holdfast_v1_registry_limits_proto_init()
 	file_holdfast_v1_registry_lives_proto_init()
+	file_holdfast_v1_registry_permits_proto_init()
 	file_holdfast_v1_registry_processes_proto_init()
 	file_holdfast_v1_registry_queue_proto_init()
 	file_holdfast_v1_registry_schedules_proto_init()

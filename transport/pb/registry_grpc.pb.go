@@ -77,6 +77,9 @@ const (
 	Registry_ResumeLimit_FullMethodName               = "/holdfast.v1.Registry/ResumeLimit"
 	Registry_ListLimits_FullMethodName                = "/holdfast.v1.Registry/ListLimits"
 	Registry_ListLimitKeys_FullMethodName             = "/holdfast.v1.Registry/ListLimitKeys"
+	Registry_AcquirePermits_FullMethodName            = "/holdfast.v1.Registry/AcquirePermits"
+	Registry_AwaitPermits_FullMethodName              = "/holdfast.v1.Registry/AwaitPermits"
+	Registry_RaiseBudget_FullMethodName               = "/holdfast.v1.Registry/RaiseBudget"
 	Registry_ContinueProcess_FullMethodName           = "/holdfast.v1.Registry/ContinueProcess"
 	Registry_PreviewContinue_FullMethodName           = "/holdfast.v1.Registry/PreviewContinue"
 	Registry_EarlierEvents_FullMethodName             = "/holdfast.v1.Registry/EarlierEvents"
@@ -271,6 +274,14 @@ type RegistryClient interface {
 	ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error)
 	// ListLimitKeys returns a page of the keys in use, with their effective limits and pauses.
 	ListLimitKeys(ctx context.Context, in *ListLimitKeysRequest, opts ...grpc.CallOption) (*ListLimitKeysResponse, error)
+	// AcquirePermits asks for the right to run steps under limits and budgets. It is safe to repeat.
+	// Errors: NotFound, Fenced, LeaseExpired, Terminal.
+	AcquirePermits(ctx context.Context, in *AcquirePermitsRequest, opts ...grpc.CallOption) (*AcquirePermitsResponse, error)
+	// AwaitPermits returns the paths of the requests that have stopped waiting, and have to be repeated.
+	AwaitPermits(ctx context.Context, in *AwaitPermitsRequest, opts ...grpc.CallOption) (*AwaitPermitsResponse, error)
+	// RaiseBudget adds each amount to the nearest budget of a job that has its unit. Errors: NotFound,
+	// InvalidArgument (there is no such budget).
+	RaiseBudget(ctx context.Context, in *RaiseBudgetRequest, opts ...grpc.CallOption) (*RaiseBudgetResponse, error)
 	// ContinueProcess resumes an unsuccessful process as a new generation that keeps its recorded
 	// results. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
 	ContinueProcess(ctx context.Context, in *ContinueProcessRequest, opts ...grpc.CallOption) (*ContinueProcessResponse, error)
@@ -912,6 +923,36 @@ func (c *registryClient) ListLimitKeys(ctx context.Context, in *ListLimitKeysReq
 	return out, nil
 }
 
+func (c *registryClient) AcquirePermits(ctx context.Context, in *AcquirePermitsRequest, opts ...grpc.CallOption) (*AcquirePermitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcquirePermitsResponse)
+	err := c.cc.Invoke(ctx, Registry_AcquirePermits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) AwaitPermits(ctx context.Context, in *AwaitPermitsRequest, opts ...grpc.CallOption) (*AwaitPermitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AwaitPermitsResponse)
+	err := c.cc.Invoke(ctx, Registry_AwaitPermits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) RaiseBudget(ctx context.Context, in *RaiseBudgetRequest, opts ...grpc.CallOption) (*RaiseBudgetResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RaiseBudgetResponse)
+	err := c.cc.Invoke(ctx, Registry_RaiseBudget_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *registryClient) ContinueProcess(ctx context.Context, in *ContinueProcessRequest, opts ...grpc.CallOption) (*ContinueProcessResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ContinueProcessResponse)
@@ -1293,6 +1334,14 @@ type RegistryServer interface {
 	ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error)
 	// ListLimitKeys returns a page of the keys in use, with their effective limits and pauses.
 	ListLimitKeys(context.Context, *ListLimitKeysRequest) (*ListLimitKeysResponse, error)
+	// AcquirePermits asks for the right to run steps under limits and budgets. It is safe to repeat.
+	// Errors: NotFound, Fenced, LeaseExpired, Terminal.
+	AcquirePermits(context.Context, *AcquirePermitsRequest) (*AcquirePermitsResponse, error)
+	// AwaitPermits returns the paths of the requests that have stopped waiting, and have to be repeated.
+	AwaitPermits(context.Context, *AwaitPermitsRequest) (*AwaitPermitsResponse, error)
+	// RaiseBudget adds each amount to the nearest budget of a job that has its unit. Errors: NotFound,
+	// InvalidArgument (there is no such budget).
+	RaiseBudget(context.Context, *RaiseBudgetRequest) (*RaiseBudgetResponse, error)
 	// ContinueProcess resumes an unsuccessful process as a new generation that keeps its recorded
 	// results. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
 	ContinueProcess(context.Context, *ContinueProcessRequest) (*ContinueProcessResponse, error)
@@ -1527,6 +1576,15 @@ func (UnimplementedRegistryServer) ListLimits(context.Context, *ListLimitsReques
 }
 func (UnimplementedRegistryServer) ListLimitKeys(context.Context, *ListLimitKeysRequest) (*ListLimitKeysResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListLimitKeys not implemented")
+}
+func (UnimplementedRegistryServer) AcquirePermits(context.Context, *AcquirePermitsRequest) (*AcquirePermitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcquirePermits not implemented")
+}
+func (UnimplementedRegistryServer) AwaitPermits(context.Context, *AwaitPermitsRequest) (*AwaitPermitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AwaitPermits not implemented")
+}
+func (UnimplementedRegistryServer) RaiseBudget(context.Context, *RaiseBudgetRequest) (*RaiseBudgetResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RaiseBudget not implemented")
 }
 func (UnimplementedRegistryServer) ContinueProcess(context.Context, *ContinueProcessRequest) (*ContinueProcessResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ContinueProcess not implemented")
@@ -2656,6 +2714,60 @@ func _Registry_ListLimitKeys_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_AcquirePermits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcquirePermitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).AcquirePermits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_AcquirePermits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).AcquirePermits(ctx, req.(*AcquirePermitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_AwaitPermits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AwaitPermitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).AwaitPermits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_AwaitPermits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).AwaitPermits(ctx, req.(*AwaitPermitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_RaiseBudget_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RaiseBudgetRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).RaiseBudget(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_RaiseBudget_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).RaiseBudget(ctx, req.(*RaiseBudgetRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Registry_ContinueProcess_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ContinueProcessRequest)
 	if err := dec(in); err != nil {
@@ -3272,6 +3384,18 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListLimitKeys",
 			Handler:    _Registry_ListLimitKeys_Handler,
+		},
+		{
+			MethodName: "AcquirePermits",
+			Handler:    _Registry_AcquirePermits_Handler,
+		},
+		{
+			MethodName: "AwaitPermits",
+			Handler:    _Registry_AwaitPermits_Handler,
+		},
+		{
+			MethodName: "RaiseBudget",
+			Handler:    _Registry_RaiseBudget_Handler,
 		},
 		{
 			MethodName: "ContinueProcess",

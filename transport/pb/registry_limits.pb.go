@@ -88,8 +88,13 @@ type Limit struct {
 	// The key's share: caps on the number and the size of its unfinished processes, beyond which new
 	// work fails with QuotaExceeded. 0 means no cap. SetLimit keeps the stored cap if one is absent, and
 	// a key without one inherits it from the longest prefix that has one.
-	Unfinished    *uint64 `protobuf:"varint,4,opt,name=unfinished,proto3,oneof" json:"unfinished,omitempty"`
-	Bytes         *uint64 `protobuf:"varint,5,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	Unfinished *uint64 `protobuf:"varint,4,opt,name=unfinished,proto3,oneof" json:"unfinished,omitempty"`
+	Bytes      *uint64 `protobuf:"varint,5,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	// The units that steps with the key may use. This and pausable_by are kept and inherited like the caps,
+	// and an empty list means none.
+	UnitRates *UnitRates `protobuf:"bytes,6,opt,name=unit_rates,json=unitRates,proto3" json:"unit_rates,omitempty"`
+	// The kinds whose steps may pause the key with a token that is restricted to kinds.
+	PausableBy    *KindList `protobuf:"bytes,7,opt,name=pausable_by,json=pausableBy,proto3" json:"pausable_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,6 +164,234 @@ func (x *Limit) GetBytes() uint64 {
 	return 0
 }
 
+func (x *Limit) GetUnitRates() *UnitRates {
+	if x != nil {
+		return x.UnitRates
+	}
+	return nil
+}
+
+func (x *Limit) GetPausableBy() *KindList {
+	if x != nil {
+		return x.PausableBy
+	}
+	return nil
+}
+
+// UnitRates has up to 8 rates, sorted by unit.
+type UnitRates struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rates         []*UnitRate            `protobuf:"bytes,1,rep,name=rates,proto3" json:"rates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnitRates) Reset() {
+	*x = UnitRates{}
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnitRates) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnitRates) ProtoMessage() {}
+
+func (x *UnitRates) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnitRates.ProtoReflect.Descriptor instead.
+func (*UnitRates) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *UnitRates) GetRates() []*UnitRate {
+	if x != nil {
+		return x.Rates
+	}
+	return nil
+}
+
+// UnitRate lets steps use at most `amount` of a unit in any per_ms of lease time.
+type UnitRate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unit          string                 `protobuf:"bytes,1,opt,name=unit,proto3" json:"unit,omitempty"`                 // required
+	Amount        uint64                 `protobuf:"varint,2,opt,name=amount,proto3" json:"amount,omitempty"`            // required
+	PerMs         uint64                 `protobuf:"varint,3,opt,name=per_ms,json=perMs,proto3" json:"per_ms,omitempty"` // required
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnitRate) Reset() {
+	*x = UnitRate{}
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnitRate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnitRate) ProtoMessage() {}
+
+func (x *UnitRate) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnitRate.ProtoReflect.Descriptor instead.
+func (*UnitRate) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *UnitRate) GetUnit() string {
+	if x != nil {
+		return x.Unit
+	}
+	return ""
+}
+
+func (x *UnitRate) GetAmount() uint64 {
+	if x != nil {
+		return x.Amount
+	}
+	return 0
+}
+
+func (x *UnitRate) GetPerMs() uint64 {
+	if x != nil {
+		return x.PerMs
+	}
+	return 0
+}
+
+// KindList has up to 64 kinds. One that ends in * stands for all kinds with that prefix.
+type KindList struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kinds         []string               `protobuf:"bytes,1,rep,name=kinds,proto3" json:"kinds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KindList) Reset() {
+	*x = KindList{}
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KindList) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KindList) ProtoMessage() {}
+
+func (x *KindList) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KindList.ProtoReflect.Descriptor instead.
+func (*KindList) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *KindList) GetKinds() []string {
+	if x != nil {
+		return x.Kinds
+	}
+	return nil
+}
+
+// LimitSteps counts the steps under a key.
+type LimitSteps struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Those with a permit, and those that have asked for one.
+	Running uint64 `protobuf:"varint,1,opt,name=running,proto3" json:"running,omitempty"`
+	Waiting uint64 `protobuf:"varint,2,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// The amounts in the current windows of the unit rates.
+	Used          []*Amount `protobuf:"bytes,3,rep,name=used,proto3" json:"used,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitSteps) Reset() {
+	*x = LimitSteps{}
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitSteps) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitSteps) ProtoMessage() {}
+
+func (x *LimitSteps) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitSteps.ProtoReflect.Descriptor instead.
+func (*LimitSteps) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *LimitSteps) GetRunning() uint64 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *LimitSteps) GetWaiting() uint64 {
+	if x != nil {
+		return x.Waiting
+	}
+	return 0
+}
+
+func (x *LimitSteps) GetUsed() []*Amount {
+	if x != nil {
+		return x.Used
+	}
+	return nil
+}
+
 // LimitRecord is the current state of a key or prefix. A prefix has no counts.
 type LimitRecord struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -168,7 +401,7 @@ type LimitRecord struct {
 	SetBy   *Author                `protobuf:"bytes,4,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"`
 	SetAtMs uint64                 `protobuf:"varint,5,opt,name=set_at_ms,json=setAtMs,proto3" json:"set_at_ms,omitempty"`
 	Paused  *Pause                 `protobuf:"bytes,6,opt,name=paused,proto3" json:"paused,omitempty"`
-	// The live leases, and the starts in the current window.
+	// The slots of leases and steps, and the starts in the current window.
 	Running uint64 `protobuf:"varint,7,opt,name=running,proto3" json:"running,omitempty"`
 	Starts  uint64 `protobuf:"varint,8,opt,name=starts,proto3" json:"starts,omitempty"`
 	// The throttled processes, which are due while this key is full or paused, and when the oldest
@@ -178,15 +411,17 @@ type LimitRecord struct {
 	// The starving process for which the key's last slot or start is held, if any.
 	ReservedFor string `protobuf:"bytes,11,opt,name=reserved_for,json=reservedFor,proto3" json:"reserved_for,omitempty"`
 	// What counts against the limit's caps of the same names.
-	Unfinished    uint64 `protobuf:"varint,12,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
-	Bytes         uint64 `protobuf:"varint,13,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Unfinished uint64 `protobuf:"varint,12,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
+	Bytes      uint64 `protobuf:"varint,13,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Absent unless steps are using the key, are waiting for it, or count against a unit rate.
+	Steps         *LimitSteps `protobuf:"bytes,14,opt,name=steps,proto3" json:"steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LimitRecord) Reset() {
 	*x = LimitRecord{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[2]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -198,7 +433,7 @@ func (x *LimitRecord) String() string {
 func (*LimitRecord) ProtoMessage() {}
 
 func (x *LimitRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[2]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -211,7 +446,7 @@ func (x *LimitRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRecord.ProtoReflect.Descriptor instead.
 func (*LimitRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LimitRecord) GetKey() string {
@@ -305,6 +540,13 @@ func (x *LimitRecord) GetBytes() uint64 {
 	return 0
 }
 
+func (x *LimitRecord) GetSteps() *LimitSteps {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
 // SetLimitRequest holds the arguments of SetLimit.
 type SetLimitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -317,7 +559,7 @@ type SetLimitRequest struct {
 
 func (x *SetLimitRequest) Reset() {
 	*x = SetLimitRequest{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[3]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -329,7 +571,7 @@ func (x *SetLimitRequest) String() string {
 func (*SetLimitRequest) ProtoMessage() {}
 
 func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[3]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -342,7 +584,7 @@ func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimitRequest.ProtoReflect.Descriptor instead.
 func (*SetLimitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SetLimitRequest) GetTarget() *LimitTarget {
@@ -375,7 +617,7 @@ type SetLimitResponse struct {
 
 func (x *SetLimitResponse) Reset() {
 	*x = SetLimitResponse{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[4]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -387,7 +629,7 @@ func (x *SetLimitResponse) String() string {
 func (*SetLimitResponse) ProtoMessage() {}
 
 func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[4]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -400,7 +642,7 @@ func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimitResponse.ProtoReflect.Descriptor instead.
 func (*SetLimitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{8}
 }
 
 // RemoveLimitRequest holds the arguments of RemoveLimit.
@@ -414,7 +656,7 @@ type RemoveLimitRequest struct {
 
 func (x *RemoveLimitRequest) Reset() {
 	*x = RemoveLimitRequest{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[5]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +668,7 @@ func (x *RemoveLimitRequest) String() string {
 func (*RemoveLimitRequest) ProtoMessage() {}
 
 func (x *RemoveLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[5]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +681,7 @@ func (x *RemoveLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLimitRequest.ProtoReflect.Descriptor instead.
 func (*RemoveLimitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{5}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveLimitRequest) GetTarget() *LimitTarget {
@@ -465,7 +707,7 @@ type RemoveLimitResponse struct {
 
 func (x *RemoveLimitResponse) Reset() {
 	*x = RemoveLimitResponse{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[6]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -477,7 +719,7 @@ func (x *RemoveLimitResponse) String() string {
 func (*RemoveLimitResponse) ProtoMessage() {}
 
 func (x *RemoveLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[6]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -490,7 +732,7 @@ func (x *RemoveLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLimitResponse.ProtoReflect.Descriptor instead.
 func (*RemoveLimitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{6}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{10}
 }
 
 // PauseLimitRequest holds the arguments of PauseLimit.
@@ -505,7 +747,7 @@ type PauseLimitRequest struct {
 
 func (x *PauseLimitRequest) Reset() {
 	*x = PauseLimitRequest{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[7]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -517,7 +759,7 @@ func (x *PauseLimitRequest) String() string {
 func (*PauseLimitRequest) ProtoMessage() {}
 
 func (x *PauseLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[7]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -530,7 +772,7 @@ func (x *PauseLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseLimitRequest.ProtoReflect.Descriptor instead.
 func (*PauseLimitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PauseLimitRequest) GetTarget() *LimitTarget {
@@ -563,7 +805,7 @@ type PauseLimitResponse struct {
 
 func (x *PauseLimitResponse) Reset() {
 	*x = PauseLimitResponse{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[8]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -575,7 +817,7 @@ func (x *PauseLimitResponse) String() string {
 func (*PauseLimitResponse) ProtoMessage() {}
 
 func (x *PauseLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[8]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -588,7 +830,7 @@ func (x *PauseLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseLimitResponse.ProtoReflect.Descriptor instead.
 func (*PauseLimitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{12}
 }
 
 // ResumeLimitRequest holds the arguments of ResumeLimit.
@@ -602,7 +844,7 @@ type ResumeLimitRequest struct {
 
 func (x *ResumeLimitRequest) Reset() {
 	*x = ResumeLimitRequest{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[9]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -614,7 +856,7 @@ func (x *ResumeLimitRequest) String() string {
 func (*ResumeLimitRequest) ProtoMessage() {}
 
 func (x *ResumeLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[9]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -627,7 +869,7 @@ func (x *ResumeLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeLimitRequest.ProtoReflect.Descriptor instead.
 func (*ResumeLimitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ResumeLimitRequest) GetTarget() *LimitTarget {
@@ -653,7 +895,7 @@ type ResumeLimitResponse struct {
 
 func (x *ResumeLimitResponse) Reset() {
 	*x = ResumeLimitResponse{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[10]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -665,7 +907,7 @@ func (x *ResumeLimitResponse) String() string {
 func (*ResumeLimitResponse) ProtoMessage() {}
 
 func (x *ResumeLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[10]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -678,7 +920,7 @@ func (x *ResumeLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeLimitResponse.ProtoReflect.Descriptor instead.
 func (*ResumeLimitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{14}
 }
 
 // ListLimitsRequest holds the arguments of ListLimits.
@@ -692,7 +934,7 @@ type ListLimitsRequest struct {
 
 func (x *ListLimitsRequest) Reset() {
 	*x = ListLimitsRequest{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[11]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +946,7 @@ func (x *ListLimitsRequest) String() string {
 func (*ListLimitsRequest) ProtoMessage() {}
 
 func (x *ListLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[11]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -717,7 +959,7 @@ func (x *ListLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ListLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListLimitsRequest) GetPage() *PageRequest {
@@ -745,7 +987,7 @@ type ListLimitsResponse struct {
 
 func (x *ListLimitsResponse) Reset() {
 	*x = ListLimitsResponse{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[12]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -757,7 +999,7 @@ func (x *ListLimitsResponse) String() string {
 func (*ListLimitsResponse) ProtoMessage() {}
 
 func (x *ListLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[12]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -770,7 +1012,7 @@ func (x *ListLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ListLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListLimitsResponse) GetLimits() []*LimitRecord {
@@ -799,7 +1041,7 @@ type ListLimitKeysRequest struct {
 
 func (x *ListLimitKeysRequest) Reset() {
 	*x = ListLimitKeysRequest{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[13]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +1053,7 @@ func (x *ListLimitKeysRequest) String() string {
 func (*ListLimitKeysRequest) ProtoMessage() {}
 
 func (x *ListLimitKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[13]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +1066,7 @@ func (x *ListLimitKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLimitKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListLimitKeysRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListLimitKeysRequest) GetPrefix() string {
@@ -859,7 +1101,7 @@ type ListLimitKeysResponse struct {
 
 func (x *ListLimitKeysResponse) Reset() {
 	*x = ListLimitKeysResponse{}
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[14]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -871,7 +1113,7 @@ func (x *ListLimitKeysResponse) String() string {
 func (*ListLimitKeysResponse) ProtoMessage() {}
 
 func (x *ListLimitKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[14]
+	mi := &file_holdfast_v1_registry_limits_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -884,7 +1126,7 @@ func (x *ListLimitKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLimitKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListLimitKeysResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_registry_limits_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ListLimitKeysResponse) GetKeys() []*LimitRecord {
@@ -908,7 +1150,7 @@ const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"!holdfast/v1/registry_limits.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x16holdfast/v1/work.proto\"3\n" +
 	"\vLimitTarget\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
-	"\x04each\x18\x02 \x01(\bR\x04each\"\xba\x01\n" +
+	"\x04each\x18\x02 \x01(\bR\x04each\"\xa9\x02\n" +
 	"\x05Limit\x12\x1d\n" +
 	"\arunning\x18\x01 \x01(\x04H\x00R\arunning\x88\x01\x01\x12\x16\n" +
 	"\x06starts\x18\x02 \x01(\x04R\x06starts\x12\x15\n" +
@@ -916,11 +1158,28 @@ const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"\n" +
 	"unfinished\x18\x04 \x01(\x04H\x01R\n" +
 	"unfinished\x88\x01\x01\x12\x19\n" +
-	"\x05bytes\x18\x05 \x01(\x04H\x02R\x05bytes\x88\x01\x01B\n" +
+	"\x05bytes\x18\x05 \x01(\x04H\x02R\x05bytes\x88\x01\x01\x125\n" +
+	"\n" +
+	"unit_rates\x18\x06 \x01(\v2\x16.holdfast.v1.UnitRatesR\tunitRates\x126\n" +
+	"\vpausable_by\x18\a \x01(\v2\x15.holdfast.v1.KindListR\n" +
+	"pausableByB\n" +
 	"\n" +
 	"\b_runningB\r\n" +
 	"\v_unfinishedB\b\n" +
-	"\x06_bytes\"\xa8\x03\n" +
+	"\x06_bytes\"8\n" +
+	"\tUnitRates\x12+\n" +
+	"\x05rates\x18\x01 \x03(\v2\x15.holdfast.v1.UnitRateR\x05rates\"M\n" +
+	"\bUnitRate\x12\x12\n" +
+	"\x04unit\x18\x01 \x01(\tR\x04unit\x12\x16\n" +
+	"\x06amount\x18\x02 \x01(\x04R\x06amount\x12\x15\n" +
+	"\x06per_ms\x18\x03 \x01(\x04R\x05perMs\" \n" +
+	"\bKindList\x12\x14\n" +
+	"\x05kinds\x18\x01 \x03(\tR\x05kinds\"i\n" +
+	"\n" +
+	"LimitSteps\x12\x18\n" +
+	"\arunning\x18\x01 \x01(\x04R\arunning\x12\x18\n" +
+	"\awaiting\x18\x02 \x01(\x04R\awaiting\x12'\n" +
+	"\x04used\x18\x03 \x03(\v2\x13.holdfast.v1.AmountR\x04used\"\xd7\x03\n" +
 	"\vLimitRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
 	"\x04each\x18\x02 \x01(\bR\x04each\x12(\n" +
@@ -937,7 +1196,8 @@ const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"\n" +
 	"unfinished\x18\f \x01(\x04R\n" +
 	"unfinished\x12\x14\n" +
-	"\x05bytes\x18\r \x01(\x04R\x05bytes\"\xa2\x01\n" +
+	"\x05bytes\x18\r \x01(\x04R\x05bytes\x12-\n" +
+	"\x05steps\x18\x0e \x01(\v2\x17.holdfast.v1.LimitStepsR\x05steps\"\xa2\x01\n" +
 	"\x0fSetLimitRequest\x120\n" +
 	"\x06target\x18\x01 \x01(\v2\x18.holdfast.v1.LimitTargetR\x06target\x12(\n" +
 	"\x05limit\x18\x02 \x01(\v2\x12.holdfast.v1.LimitR\x05limit\x123\n" +
@@ -984,53 +1244,63 @@ func file_holdfast_v1_registry_limits_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_registry_limits_proto_rawDescData
 }
 
-var file_holdfast_v1_registry_limits_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_holdfast_v1_registry_limits_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_holdfast_v1_registry_limits_proto_goTypes = []any{
 	(*LimitTarget)(nil),           // 0: holdfast.v1.LimitTarget
 	(*Limit)(nil),                 // 1: holdfast.v1.Limit
-	(*LimitRecord)(nil),           // 2: holdfast.v1.LimitRecord
-	(*SetLimitRequest)(nil),       // 3: holdfast.v1.SetLimitRequest
-	(*SetLimitResponse)(nil),      // 4: holdfast.v1.SetLimitResponse
-	(*RemoveLimitRequest)(nil),    // 5: holdfast.v1.RemoveLimitRequest
-	(*RemoveLimitResponse)(nil),   // 6: holdfast.v1.RemoveLimitResponse
-	(*PauseLimitRequest)(nil),     // 7: holdfast.v1.PauseLimitRequest
-	(*PauseLimitResponse)(nil),    // 8: holdfast.v1.PauseLimitResponse
-	(*ResumeLimitRequest)(nil),    // 9: holdfast.v1.ResumeLimitRequest
-	(*ResumeLimitResponse)(nil),   // 10: holdfast.v1.ResumeLimitResponse
-	(*ListLimitsRequest)(nil),     // 11: holdfast.v1.ListLimitsRequest
-	(*ListLimitsResponse)(nil),    // 12: holdfast.v1.ListLimitsResponse
-	(*ListLimitKeysRequest)(nil),  // 13: holdfast.v1.ListLimitKeysRequest
-	(*ListLimitKeysResponse)(nil), // 14: holdfast.v1.ListLimitKeysResponse
-	(*Author)(nil),                // 15: holdfast.v1.Author
-	(*Pause)(nil),                 // 16: holdfast.v1.Pause
-	(*SessionStamp)(nil),          // 17: holdfast.v1.SessionStamp
-	(*PageRequest)(nil),           // 18: holdfast.v1.PageRequest
-	(ReadLevel)(0),                // 19: holdfast.v1.ReadLevel
+	(*UnitRates)(nil),             // 2: holdfast.v1.UnitRates
+	(*UnitRate)(nil),              // 3: holdfast.v1.UnitRate
+	(*KindList)(nil),              // 4: holdfast.v1.KindList
+	(*LimitSteps)(nil),            // 5: holdfast.v1.LimitSteps
+	(*LimitRecord)(nil),           // 6: holdfast.v1.LimitRecord
+	(*SetLimitRequest)(nil),       // 7: holdfast.v1.SetLimitRequest
+	(*SetLimitResponse)(nil),      // 8: holdfast.v1.SetLimitResponse
+	(*RemoveLimitRequest)(nil),    // 9: holdfast.v1.RemoveLimitRequest
+	(*RemoveLimitResponse)(nil),   // 10: holdfast.v1.RemoveLimitResponse
+	(*PauseLimitRequest)(nil),     // 11: holdfast.v1.PauseLimitRequest
+	(*PauseLimitResponse)(nil),    // 12: holdfast.v1.PauseLimitResponse
+	(*ResumeLimitRequest)(nil),    // 13: holdfast.v1.ResumeLimitRequest
+	(*ResumeLimitResponse)(nil),   // 14: holdfast.v1.ResumeLimitResponse
+	(*ListLimitsRequest)(nil),     // 15: holdfast.v1.ListLimitsRequest
+	(*ListLimitsResponse)(nil),    // 16: holdfast.v1.ListLimitsResponse
+	(*ListLimitKeysRequest)(nil),  // 17: holdfast.v1.ListLimitKeysRequest
+	(*ListLimitKeysResponse)(nil), // 18: holdfast.v1.ListLimitKeysResponse
+	(*Amount)(nil),                // 19: holdfast.v1.Amount
+	(*Author)(nil),                // 20: holdfast.v1.Author
+	(*Pause)(nil),                 // 21: holdfast.v1.Pause
+	(*SessionStamp)(nil),          // 22: holdfast.v1.SessionStamp
+	(*PageRequest)(nil),           // 23: holdfast.v1.PageRequest
+	(ReadLevel)(0),                // 24: holdfast.v1.ReadLevel
 }
 var file_holdfast_v1_registry_limits_proto_depIdxs = []int32{
-	1,  // 0: holdfast.v1.LimitRecord.limit:type_name -> holdfast.v1.Limit
-	15, // 1: holdfast.v1.LimitRecord.set_by:type_name -> holdfast.v1.Author
-	16, // 2: holdfast.v1.LimitRecord.paused:type_name -> holdfast.v1.Pause
-	0,  // 3: holdfast.v1.SetLimitRequest.target:type_name -> holdfast.v1.LimitTarget
-	1,  // 4: holdfast.v1.SetLimitRequest.limit:type_name -> holdfast.v1.Limit
-	17, // 5: holdfast.v1.SetLimitRequest.session:type_name -> holdfast.v1.SessionStamp
-	0,  // 6: holdfast.v1.RemoveLimitRequest.target:type_name -> holdfast.v1.LimitTarget
-	17, // 7: holdfast.v1.RemoveLimitRequest.session:type_name -> holdfast.v1.SessionStamp
-	0,  // 8: holdfast.v1.PauseLimitRequest.target:type_name -> holdfast.v1.LimitTarget
-	17, // 9: holdfast.v1.PauseLimitRequest.session:type_name -> holdfast.v1.SessionStamp
-	0,  // 10: holdfast.v1.ResumeLimitRequest.target:type_name -> holdfast.v1.LimitTarget
-	17, // 11: holdfast.v1.ResumeLimitRequest.session:type_name -> holdfast.v1.SessionStamp
-	18, // 12: holdfast.v1.ListLimitsRequest.page:type_name -> holdfast.v1.PageRequest
-	19, // 13: holdfast.v1.ListLimitsRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	2,  // 14: holdfast.v1.ListLimitsResponse.limits:type_name -> holdfast.v1.LimitRecord
-	18, // 15: holdfast.v1.ListLimitKeysRequest.page:type_name -> holdfast.v1.PageRequest
-	19, // 16: holdfast.v1.ListLimitKeysRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	2,  // 17: holdfast.v1.ListLimitKeysResponse.keys:type_name -> holdfast.v1.LimitRecord
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	2,  // 0: holdfast.v1.Limit.unit_rates:type_name -> holdfast.v1.UnitRates
+	4,  // 1: holdfast.v1.Limit.pausable_by:type_name -> holdfast.v1.KindList
+	3,  // 2: holdfast.v1.UnitRates.rates:type_name -> holdfast.v1.UnitRate
+	19, // 3: holdfast.v1.LimitSteps.used:type_name -> holdfast.v1.Amount
+	1,  // 4: holdfast.v1.LimitRecord.limit:type_name -> holdfast.v1.Limit
+	20, // 5: holdfast.v1.LimitRecord.set_by:type_name -> holdfast.v1.Author
+	21, // 6: holdfast.v1.LimitRecord.paused:type_name -> holdfast.v1.Pause
+	5,  // 7: holdfast.v1.LimitRecord.steps:type_name -> holdfast.v1.LimitSteps
+	0,  // 8: holdfast.v1.SetLimitRequest.target:type_name -> holdfast.v1.LimitTarget
+	1,  // 9: holdfast.v1.SetLimitRequest.limit:type_name -> holdfast.v1.Limit
+	22, // 10: holdfast.v1.SetLimitRequest.session:type_name -> holdfast.v1.SessionStamp
+	0,  // 11: holdfast.v1.RemoveLimitRequest.target:type_name -> holdfast.v1.LimitTarget
+	22, // 12: holdfast.v1.RemoveLimitRequest.session:type_name -> holdfast.v1.SessionStamp
+	0,  // 13: holdfast.v1.PauseLimitRequest.target:type_name -> holdfast.v1.LimitTarget
+	22, // 14: holdfast.v1.PauseLimitRequest.session:type_name -> holdfast.v1.SessionStamp
+	0,  // 15: holdfast.v1.ResumeLimitRequest.target:type_name -> holdfast.v1.LimitTarget
+	22, // 16: holdfast.v1.ResumeLimitRequest.session:type_name -> holdfast.v1.SessionStamp
+	23, // 17: holdfast.v1.ListLimitsRequest.page:type_name -> holdfast.v1.PageRequest
+	24, // 18: holdfast.v1.ListLimitsRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	6,  // 19: holdfast.v1.ListLimitsResponse.limits:type_name -> holdfast.v1.LimitRecord
+	23, // 20: holdfast.v1.ListLimitKeysRequest.page:type_name -> holdfast.v1.PageRequest
+	24, // 21: holdfast.v1.ListLimitKeysRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	6,  // 22: holdfast.v1.ListLimitKeysResponse.keys:type_name -> holdfast.v1.LimitRecord
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_limits_proto_init() }
@@ -1047,7 +1317,7 @@ func file_holdfast_v1_registry_limits_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_registry_limits_proto_rawDesc), len(file_holdfast_v1_registry_limits_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -380,8 +380,10 @@ type Parking struct {
 	Provisional bool `protobuf:"varint,6,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	// The names of the signals and questions that a job waits for, for its view: each at most 16 of 256
 	// bytes. They wake nothing, and are dropped before format 4.
-	Signals       []string `protobuf:"bytes,7,rep,name=signals,proto3" json:"signals,omitempty"`
-	Questions     []string `protobuf:"bytes,8,rep,name=questions,proto3" json:"questions,omitempty"`
+	Signals   []string `protobuf:"bytes,7,rep,name=signals,proto3" json:"signals,omitempty"`
+	Questions []string `protobuf:"bytes,8,rep,name=questions,proto3" json:"questions,omitempty"`
+	// Waits until one of the lease's requests for a permit stops waiting.
+	Permits       bool `protobuf:"varint,9,opt,name=permits,proto3" json:"permits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -470,6 +472,13 @@ func (x *Parking) GetQuestions() []string {
 		return x.Questions
 	}
 	return nil
+}
+
+func (x *Parking) GetPermits() bool {
+	if x != nil {
+		return x.Permits
+	}
+	return false
 }
 
 // SuspensionUpdate is what a worker reports about a job that it has suspended. It changes nothing
@@ -665,7 +674,9 @@ type ProcessRuns struct {
 	Lenient        bool   `protobuf:"varint,12,opt,name=lenient,proto3" json:"lenient,omitempty"`
 	// Set when a late call or the lack of a confirmation wakes the job, until it is suspended again or
 	// finishes.
-	LateCall      *LateCall `protobuf:"bytes,13,opt,name=late_call,json=lateCall,proto3" json:"late_call,omitempty"`
+	LateCall *LateCall `protobuf:"bytes,13,opt,name=late_call,json=lateCall,proto3" json:"late_call,omitempty"`
+	// Absent until a step of the job or of an attached descendant has been charged.
+	Usage         *Usage `protobuf:"bytes,14,opt,name=usage,proto3" json:"usage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -787,6 +798,13 @@ func (x *ProcessRuns) GetLenient() bool {
 func (x *ProcessRuns) GetLateCall() *LateCall {
 	if x != nil {
 		return x.LateCall
+	}
+	return nil
+}
+
+func (x *ProcessRuns) GetUsage() *Usage {
+	if x != nil {
+		return x.Usage
 	}
 	return nil
 }
@@ -1109,10 +1127,12 @@ func (x *Author) GetUnverified() bool {
 
 // Pause records who paused something, when and why.
 type Pause struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            *Author                `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
-	AtMs          uint64                 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	By     *Author                `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	AtMs   uint64                 `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
+	Reason string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	// When a pause that a step has set ends, on the cluster clock.
+	UntilMs       uint64 `protobuf:"varint,4,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1166,6 +1186,13 @@ func (x *Pause) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *Pause) GetUntilMs() uint64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
 }
 
 // UniqueKey allows at most one unfinished process of a kind with this key. A registration that
@@ -1715,6 +1742,258 @@ func (x *TreeCounts) GetAbandoned() uint64 {
 	return 0
 }
 
+// Amount is a whole number, up to 2^53 - 1, of a unit that the application names. A unit has 1 to 32 ASCII
+// letters, digits, _, - and ., and begins with a letter. A request's list has up to 8, sorted by unit.
+type Amount struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unit          string                 `protobuf:"bytes,1,opt,name=unit,proto3" json:"unit,omitempty"`
+	Value         uint64                 `protobuf:"varint,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Amount) Reset() {
+	*x = Amount{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Amount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Amount) ProtoMessage() {}
+
+func (x *Amount) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Amount.ProtoReflect.Descriptor instead.
+func (*Amount) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Amount) GetUnit() string {
+	if x != nil {
+		return x.Unit
+	}
+	return ""
+}
+
+func (x *Amount) GetValue() uint64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
+// Budget caps what the steps of a job and of its descendants spend. One without amounts is no budget.
+type Budget struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Amounts []*Amount              `protobuf:"bytes,1,rep,name=amounts,proto3" json:"amounts,omitempty"`
+	// A step that exhausts the budget waits for RaiseBudget instead of failing.
+	Wait          bool `protobuf:"varint,2,opt,name=wait,proto3" json:"wait,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Budget) Reset() {
+	*x = Budget{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Budget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Budget) ProtoMessage() {}
+
+func (x *Budget) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Budget.ProtoReflect.Descriptor instead.
+func (*Budget) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *Budget) GetAmounts() []*Amount {
+	if x != nil {
+		return x.Amounts
+	}
+	return nil
+}
+
+func (x *Budget) GetWait() bool {
+	if x != nil {
+		return x.Wait
+	}
+	return false
+}
+
+// BudgetStatus is the current state of a budget.
+type BudgetStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The job that was given the budget. It may have been deleted.
+	ProcessId string `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
+	// Includes what has been added.
+	Total []*Amount `protobuf:"bytes,2,rep,name=total,proto3" json:"total,omitempty"`
+	Spent []*Amount `protobuf:"bytes,3,rep,name=spent,proto3" json:"spent,omitempty"`
+	// The estimates that are not settled yet.
+	Reserved []*Amount `protobuf:"bytes,4,rep,name=reserved,proto3" json:"reserved,omitempty"`
+	Wait     bool      `protobuf:"varint,5,opt,name=wait,proto3" json:"wait,omitempty"`
+	// Steps are waiting until the budget is raised.
+	Exhausted     bool `protobuf:"varint,6,opt,name=exhausted,proto3" json:"exhausted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BudgetStatus) Reset() {
+	*x = BudgetStatus{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BudgetStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BudgetStatus) ProtoMessage() {}
+
+func (x *BudgetStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BudgetStatus.ProtoReflect.Descriptor instead.
+func (*BudgetStatus) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *BudgetStatus) GetProcessId() string {
+	if x != nil {
+		return x.ProcessId
+	}
+	return ""
+}
+
+func (x *BudgetStatus) GetTotal() []*Amount {
+	if x != nil {
+		return x.Total
+	}
+	return nil
+}
+
+func (x *BudgetStatus) GetSpent() []*Amount {
+	if x != nil {
+		return x.Spent
+	}
+	return nil
+}
+
+func (x *BudgetStatus) GetReserved() []*Amount {
+	if x != nil {
+		return x.Reserved
+	}
+	return nil
+}
+
+func (x *BudgetStatus) GetWait() bool {
+	if x != nil {
+		return x.Wait
+	}
+	return false
+}
+
+func (x *BudgetStatus) GetExhausted() bool {
+	if x != nil {
+		return x.Exhausted
+	}
+	return false
+}
+
+// Usage is what steps have been charged, in all generations.
+type Usage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The sum over the job's steps.
+	Own []*Amount `protobuf:"bytes,1,rep,name=own,proto3" json:"own,omitempty"`
+	// The same, plus the steps of its attached descendants.
+	Tree          []*Amount `protobuf:"bytes,2,rep,name=tree,proto3" json:"tree,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Usage) Reset() {
+	*x = Usage{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Usage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Usage) ProtoMessage() {}
+
+func (x *Usage) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Usage.ProtoReflect.Descriptor instead.
+func (*Usage) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Usage) GetOwn() []*Amount {
+	if x != nil {
+		return x.Own
+	}
+	return nil
+}
+
+func (x *Usage) GetTree() []*Amount {
+	if x != nil {
+		return x.Tree
+	}
+	return nil
+}
+
 var File_holdfast_v1_work_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_work_proto_rawDesc = "" +
@@ -1746,7 +2025,7 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x13\n" +
 	"\x05at_ms\x18\x03 \x01(\x04R\x04atMs\x125\n" +
-	"\x05owner\x18\x04 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\"\xa9\x02\n" +
+	"\x05owner\x18\x04 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\"\xc3\x02\n" +
 	"\aParking\x12\x1f\n" +
 	"\vevent_types\x18\x01 \x03(\tR\n" +
 	"eventTypes\x12%\n" +
@@ -1757,7 +2036,8 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\bchildren\x18\x05 \x03(\v2\x16.holdfast.v1.ChildWaitR\bchildren\x12 \n" +
 	"\vprovisional\x18\x06 \x01(\bR\vprovisional\x12\x18\n" +
 	"\asignals\x18\a \x03(\tR\asignals\x12\x1c\n" +
-	"\tquestions\x18\b \x03(\tR\tquestions\"b\n" +
+	"\tquestions\x18\b \x03(\tR\tquestions\x12\x18\n" +
+	"\apermits\x18\t \x01(\bR\apermits\"b\n" +
 	"\x10SuspensionUpdate\x12#\n" +
 	"\rfencing_token\x18\x01 \x01(\x04R\ffencingToken\x12)\n" +
 	"\x04late\x18\x02 \x01(\v2\x15.holdfast.v1.LateCallR\x04late\"3\n" +
@@ -1766,7 +2046,7 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\">\n" +
 	"\x0eHandlerVersion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\rR\aversion\"\xc0\x04\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\"\xea\x04\n" +
 	"\vProcessRuns\x12\x1a\n" +
 	"\battempts\x18\x01 \x01(\x04R\battempts\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12:\n" +
@@ -1782,7 +2062,8 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	" \x01(\bR\vfailureRead\x12'\n" +
 	"\x0fhandler_version\x18\v \x01(\rR\x0ehandlerVersion\x12\x18\n" +
 	"\alenient\x18\f \x01(\bR\alenient\x122\n" +
-	"\tlate_call\x18\r \x01(\v2\x15.holdfast.v1.LateCallR\blateCall\"\x80\x01\n" +
+	"\tlate_call\x18\r \x01(\v2\x15.holdfast.v1.LateCallR\blateCall\x12(\n" +
+	"\x05usage\x18\x0e \x01(\v2\x12.holdfast.v1.UsageR\x05usage\"\x80\x01\n" +
 	"\vStepFailure\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x18\n" +
@@ -1808,11 +2089,12 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
 	"unverified\x18\x02 \x01(\bR\n" +
-	"unverified\"Y\n" +
+	"unverified\"t\n" +
 	"\x05Pause\x12#\n" +
 	"\x02by\x18\x01 \x01(\v2\x13.holdfast.v1.AuthorR\x02by\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"B\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x19\n" +
+	"\buntil_ms\x18\x04 \x01(\x04R\auntilMs\"B\n" +
 	"\tUniqueKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12#\n" +
 	"\runtil_started\x18\x02 \x01(\bR\funtilStarted\"\\\n" +
@@ -1852,7 +2134,24 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\tcompleted\x18\x02 \x01(\x04R\tcompleted\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\x04R\x06failed\x12\x1c\n" +
 	"\tcancelled\x18\x04 \x01(\x04R\tcancelled\x12\x1c\n" +
-	"\tabandoned\x18\x05 \x01(\x04R\tabandonedB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\tabandoned\x18\x05 \x01(\x04R\tabandoned\"2\n" +
+	"\x06Amount\x12\x12\n" +
+	"\x04unit\x18\x01 \x01(\tR\x04unit\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value\"K\n" +
+	"\x06Budget\x12-\n" +
+	"\aamounts\x18\x01 \x03(\v2\x13.holdfast.v1.AmountR\aamounts\x12\x12\n" +
+	"\x04wait\x18\x02 \x01(\bR\x04wait\"\xe6\x01\n" +
+	"\fBudgetStatus\x12\x1d\n" +
+	"\n" +
+	"process_id\x18\x01 \x01(\tR\tprocessId\x12)\n" +
+	"\x05total\x18\x02 \x03(\v2\x13.holdfast.v1.AmountR\x05total\x12)\n" +
+	"\x05spent\x18\x03 \x03(\v2\x13.holdfast.v1.AmountR\x05spent\x12/\n" +
+	"\breserved\x18\x04 \x03(\v2\x13.holdfast.v1.AmountR\breserved\x12\x12\n" +
+	"\x04wait\x18\x05 \x01(\bR\x04wait\x12\x1c\n" +
+	"\texhausted\x18\x06 \x01(\bR\texhausted\"W\n" +
+	"\x05Usage\x12%\n" +
+	"\x03own\x18\x01 \x03(\v2\x13.holdfast.v1.AmountR\x03own\x12'\n" +
+	"\x04tree\x18\x02 \x03(\v2\x13.holdfast.v1.AmountR\x04treeB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_work_proto_rawDescOnce sync.Once
@@ -1866,7 +2165,7 @@ func file_holdfast_v1_work_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_work_proto_rawDescData
 }
 
-var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_holdfast_v1_work_proto_goTypes = []any{
 	(*ProcessPolicy)(nil),      // 0: holdfast.v1.ProcessPolicy
 	(*Backoff)(nil),            // 1: holdfast.v1.Backoff
@@ -1891,12 +2190,16 @@ var file_holdfast_v1_work_proto_goTypes = []any{
 	(*ChildWait)(nil),          // 20: holdfast.v1.ChildWait
 	(*Cancellation)(nil),       // 21: holdfast.v1.Cancellation
 	(*TreeCounts)(nil),         // 22: holdfast.v1.TreeCounts
-	(*LeaseOwnerIdentity)(nil), // 23: holdfast.v1.LeaseOwnerIdentity
+	(*Amount)(nil),             // 23: holdfast.v1.Amount
+	(*Budget)(nil),             // 24: holdfast.v1.Budget
+	(*BudgetStatus)(nil),       // 25: holdfast.v1.BudgetStatus
+	(*Usage)(nil),              // 26: holdfast.v1.Usage
+	(*LeaseOwnerIdentity)(nil), // 27: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_work_proto_depIdxs = []int32{
 	1,  // 0: holdfast.v1.ProcessPolicy.backoff:type_name -> holdfast.v1.Backoff
 	2,  // 1: holdfast.v1.ProcessPolicy.labels:type_name -> holdfast.v1.Label
-	23, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	27, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	3,  // 3: holdfast.v1.Parking.until:type_name -> holdfast.v1.Moment
 	20, // 4: holdfast.v1.Parking.children:type_name -> holdfast.v1.ChildWait
 	7,  // 5: holdfast.v1.SuspensionUpdate.late:type_name -> holdfast.v1.LateCall
@@ -1906,12 +2209,19 @@ var file_holdfast_v1_work_proto_depIdxs = []int32{
 	10, // 9: holdfast.v1.ProcessRuns.failing_steps:type_name -> holdfast.v1.StepFailure
 	21, // 10: holdfast.v1.ProcessRuns.cancellation:type_name -> holdfast.v1.Cancellation
 	7,  // 11: holdfast.v1.ProcessRuns.late_call:type_name -> holdfast.v1.LateCall
-	13, // 12: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	26, // 12: holdfast.v1.ProcessRuns.usage:type_name -> holdfast.v1.Usage
+	13, // 13: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
+	23, // 14: holdfast.v1.Budget.amounts:type_name -> holdfast.v1.Amount
+	23, // 15: holdfast.v1.BudgetStatus.total:type_name -> holdfast.v1.Amount
+	23, // 16: holdfast.v1.BudgetStatus.spent:type_name -> holdfast.v1.Amount
+	23, // 17: holdfast.v1.BudgetStatus.reserved:type_name -> holdfast.v1.Amount
+	23, // 18: holdfast.v1.Usage.own:type_name -> holdfast.v1.Amount
+	23, // 19: holdfast.v1.Usage.tree:type_name -> holdfast.v1.Amount
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_work_proto_init() }
@@ -1926,7 +2236,7 @@ func file_holdfast_v1_work_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_work_proto_rawDesc), len(file_holdfast_v1_work_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -142,6 +142,33 @@ func (d *decoder) alarm(m *pb.Alarm) registry.Alarm {
 	}
 }
 
+func AmountToPB(in registry.Amount) *pb.Amount { return amountToPB(&in) }
+
+func AmountFromPB(m *pb.Amount) (registry.Amount, error) {
+	return decode(m, "amount", (*decoder).amount)
+}
+
+func amountToPB(in *registry.Amount) *pb.Amount {
+	out := new(pb.Amount)
+	fillAmount(out, in)
+	return out
+}
+
+func fillAmount(out *pb.Amount, in *registry.Amount) {
+	out.Unit = in.Unit
+	out.Value = in.Value
+}
+
+func (d *decoder) amount(m *pb.Amount) registry.Amount {
+	if m == nil {
+		return registry.Amount{}
+	}
+	return registry.Amount{
+		Unit:  m.Unit,
+		Value: m.Value,
+	}
+}
+
 func AnswerInfoToPB(in registry.AnswerInfo) *pb.AnswerInfo { return answerInfoToPB(&in) }
 
 func AnswerInfoFromPB(m *pb.AnswerInfo) (registry.AnswerInfo, error) {
@@ -374,6 +401,68 @@ func (d *decoder) backoff(m *pb.Backoff) registry.Backoff {
 		FirstMs:       m.FirstMs,
 		FactorPercent: m.FactorPercent,
 		LongestMs:     m.LongestMs,
+	}
+}
+
+func BudgetToPB(in registry.Budget) *pb.Budget { return budgetToPB(&in) }
+
+func BudgetFromPB(m *pb.Budget) (registry.Budget, error) {
+	return decode(m, "budget", (*decoder).budget)
+}
+
+func budgetToPB(in *registry.Budget) *pb.Budget {
+	out := new(pb.Budget)
+	fillBudget(out, in)
+	return out
+}
+
+func fillBudget(out *pb.Budget, in *registry.Budget) {
+	out.Amounts = rows(in.Amounts, fillAmount)
+	out.Wait = in.Wait
+}
+
+func (d *decoder) budget(m *pb.Budget) registry.Budget {
+	if m == nil {
+		return registry.Budget{}
+	}
+	return registry.Budget{
+		Amounts: list(d, m.Amounts, "amounts", (*decoder).amount),
+		Wait:    m.Wait,
+	}
+}
+
+func BudgetStatusToPB(in registry.BudgetStatus) *pb.BudgetStatus { return budgetStatusToPB(&in) }
+
+func BudgetStatusFromPB(m *pb.BudgetStatus) (registry.BudgetStatus, error) {
+	return decode(m, "budgetStatus", (*decoder).budgetStatus)
+}
+
+func budgetStatusToPB(in *registry.BudgetStatus) *pb.BudgetStatus {
+	out := new(pb.BudgetStatus)
+	fillBudgetStatus(out, in)
+	return out
+}
+
+func fillBudgetStatus(out *pb.BudgetStatus, in *registry.BudgetStatus) {
+	out.ProcessId = in.ProcessID
+	out.Total = rows(in.Total, fillAmount)
+	out.Spent = rows(in.Spent, fillAmount)
+	out.Reserved = rows(in.Reserved, fillAmount)
+	out.Wait = in.Wait
+	out.Exhausted = in.Exhausted
+}
+
+func (d *decoder) budgetStatus(m *pb.BudgetStatus) registry.BudgetStatus {
+	if m == nil {
+		return registry.BudgetStatus{}
+	}
+	return registry.BudgetStatus{
+		ProcessID: m.ProcessId,
+		Total:     list(d, m.Total, "total", (*decoder).amount),
+		Spent:     list(d, m.Spent, "spent", (*decoder).amount),
+		Reserved:  list(d, m.Reserved, "reserved", (*decoder).amount),
+		Wait:      m.Wait,
+		Exhausted: m.Exhausted,
 	}
 }
 
@@ -1204,6 +1293,31 @@ func (d *decoder) kindActivity(m *pb.KindActivity) registry.KindActivity {
 	}
 }
 
+func KindListToPB(in registry.KindList) *pb.KindList { return kindListToPB(&in) }
+
+func KindListFromPB(m *pb.KindList) (registry.KindList, error) {
+	return decode(m, "kindList", (*decoder).kindList)
+}
+
+func kindListToPB(in *registry.KindList) *pb.KindList {
+	out := new(pb.KindList)
+	fillKindList(out, in)
+	return out
+}
+
+func fillKindList(out *pb.KindList, in *registry.KindList) {
+	out.Kinds = in.Kinds
+}
+
+func (d *decoder) kindList(m *pb.KindList) registry.KindList {
+	if m == nil {
+		return registry.KindList{}
+	}
+	return registry.KindList{
+		Kinds: m.Kinds,
+	}
+}
+
 func LabelToPB(in registry.Label) *pb.Label { return labelToPB(&in) }
 
 func LabelFromPB(m *pb.Label) (registry.Label, error) { return decode(m, "label", (*decoder).label) }
@@ -1367,6 +1481,8 @@ func fillLimit(out *pb.Limit, in *registry.Limit) {
 	out.PerMs = in.PerMs
 	out.Unfinished = in.Unfinished
 	out.Bytes = in.Bytes
+	out.UnitRates = pointer(in.UnitRates, unitRatesToPB)
+	out.PausableBy = pointer(in.PausableBy, kindListToPB)
 }
 
 func (d *decoder) limit(m *pb.Limit) registry.Limit {
@@ -1379,6 +1495,8 @@ func (d *decoder) limit(m *pb.Limit) registry.Limit {
 		PerMs:      m.PerMs,
 		Unfinished: m.Unfinished,
 		Bytes:      m.Bytes,
+		UnitRates:  optional(d, m.UnitRates, "unit_rates", (*decoder).unitRates),
+		PausableBy: optional(d, m.PausableBy, "pausable_by", (*decoder).kindList),
 	}
 }
 
@@ -1435,6 +1553,7 @@ func fillLimitRecord(out *pb.LimitRecord, in *registry.LimitRecord) {
 	out.ReservedFor = in.ReservedFor
 	out.Unfinished = in.Unfinished
 	out.Bytes = in.Bytes
+	out.Steps = pointer(in.Steps, limitStepsToPB)
 }
 
 func (d *decoder) limitRecord(m *pb.LimitRecord) registry.LimitRecord {
@@ -1455,6 +1574,36 @@ func (d *decoder) limitRecord(m *pb.LimitRecord) registry.LimitRecord {
 		ReservedFor:      m.ReservedFor,
 		Unfinished:       m.Unfinished,
 		Bytes:            m.Bytes,
+		Steps:            optional(d, m.Steps, "steps", (*decoder).limitSteps),
+	}
+}
+
+func LimitStepsToPB(in registry.LimitSteps) *pb.LimitSteps { return limitStepsToPB(&in) }
+
+func LimitStepsFromPB(m *pb.LimitSteps) (registry.LimitSteps, error) {
+	return decode(m, "limitSteps", (*decoder).limitSteps)
+}
+
+func limitStepsToPB(in *registry.LimitSteps) *pb.LimitSteps {
+	out := new(pb.LimitSteps)
+	fillLimitSteps(out, in)
+	return out
+}
+
+func fillLimitSteps(out *pb.LimitSteps, in *registry.LimitSteps) {
+	out.Running = in.Running
+	out.Waiting = in.Waiting
+	out.Used = rows(in.Used, fillAmount)
+}
+
+func (d *decoder) limitSteps(m *pb.LimitSteps) registry.LimitSteps {
+	if m == nil {
+		return registry.LimitSteps{}
+	}
+	return registry.LimitSteps{
+		Running: m.Running,
+		Waiting: m.Waiting,
+		Used:    list(d, m.Used, "used", (*decoder).amount),
 	}
 }
 
@@ -1923,6 +2072,7 @@ func fillParking(out *pb.Parking, in *registry.Parking) {
 	out.Provisional = in.Provisional
 	out.Signals = in.Signals
 	out.Questions = in.Questions
+	out.Permits = in.Permits
 }
 
 func (d *decoder) parking(m *pb.Parking) registry.Parking {
@@ -1938,6 +2088,7 @@ func (d *decoder) parking(m *pb.Parking) registry.Parking {
 		Provisional:   m.Provisional,
 		Signals:       m.Signals,
 		Questions:     m.Questions,
+		Permits:       m.Permits,
 	}
 }
 
@@ -2037,6 +2188,7 @@ func fillPause(out *pb.Pause, in *registry.Pause) {
 	out.By = authorToPB(&in.By)
 	out.AtMs = in.AtMs
 	out.Reason = in.Reason
+	out.UntilMs = in.UntilMs
 }
 
 func (d *decoder) pause(m *pb.Pause) registry.Pause {
@@ -2044,9 +2196,78 @@ func (d *decoder) pause(m *pb.Pause) registry.Pause {
 		return registry.Pause{}
 	}
 	return registry.Pause{
-		By:     nested(d, m.By, "by", (*decoder).author),
-		AtMs:   m.AtMs,
-		Reason: m.Reason,
+		By:      nested(d, m.By, "by", (*decoder).author),
+		AtMs:    m.AtMs,
+		Reason:  m.Reason,
+		UntilMs: m.UntilMs,
+	}
+}
+
+func PermitRequestToPB(in registry.PermitRequest) *pb.PermitRequest { return permitRequestToPB(&in) }
+
+func PermitRequestFromPB(m *pb.PermitRequest) (registry.PermitRequest, error) {
+	return decode(m, "permitRequest", (*decoder).permitRequest)
+}
+
+func permitRequestToPB(in *registry.PermitRequest) *pb.PermitRequest {
+	out := new(pb.PermitRequest)
+	fillPermitRequest(out, in)
+	return out
+}
+
+func fillPermitRequest(out *pb.PermitRequest, in *registry.PermitRequest) {
+	out.Path = in.Path
+	out.Run = in.Run
+	out.LimitKeys = in.LimitKeys
+	out.Estimate = rows(in.Estimate, fillAmount)
+	out.Once = in.Once
+	out.Cleanup = in.Cleanup
+}
+
+func (d *decoder) permitRequest(m *pb.PermitRequest) registry.PermitRequest {
+	if m == nil {
+		return registry.PermitRequest{}
+	}
+	return registry.PermitRequest{
+		Path:      m.Path,
+		Run:       m.Run,
+		LimitKeys: m.LimitKeys,
+		Estimate:  list(d, m.Estimate, "estimate", (*decoder).amount),
+		Once:      m.Once,
+		Cleanup:   m.Cleanup,
+	}
+}
+
+func PermitStatusToPB(in registry.PermitStatus) *pb.PermitStatus { return permitStatusToPB(&in) }
+
+func PermitStatusFromPB(m *pb.PermitStatus) (registry.PermitStatus, error) {
+	return decode(m, "permitStatus", (*decoder).permitStatus)
+}
+
+func permitStatusToPB(in *registry.PermitStatus) *pb.PermitStatus {
+	out := new(pb.PermitStatus)
+	fillPermitStatus(out, in)
+	return out
+}
+
+func fillPermitStatus(out *pb.PermitStatus, in *registry.PermitStatus) {
+	out.Granted = in.Granted
+	out.Stale = in.Stale
+	out.Code = in.Code
+	out.Message = in.Message
+	out.InPlaceMs = in.InPlaceMs
+}
+
+func (d *decoder) permitStatus(m *pb.PermitStatus) registry.PermitStatus {
+	if m == nil {
+		return registry.PermitStatus{}
+	}
+	return registry.PermitStatus{
+		Granted:   m.Granted,
+		Stale:     m.Stale,
+		Code:      m.Code,
+		Message:   m.Message,
+		InPlaceMs: m.InPlaceMs,
 	}
 }
 
@@ -2667,7 +2888,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.Status = processStatusToPB(&in.Status)
 	out.Life = in.Life
 	out.Revision = in.Revision
-	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead || in.Runs.HandlerVersion != 0 || in.Runs.Lenient || in.Runs.LateCall != nil {
+	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead || in.Runs.HandlerVersion != 0 || in.Runs.Lenient || in.Runs.LateCall != nil || in.Runs.Usage != nil {
 		out.Runs = processRunsToPB(&in.Runs)
 	}
 	out.EndedAtMs = in.EndedAtMs
@@ -2679,6 +2900,8 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.PastLives = rows(in.PastLives, fillPastLife)
 	out.LargeResult = pointer(in.LargeResult, largeValueToPB)
 	out.View = pointer(in.View, processViewToPB)
+	out.Budgets = rows(in.Budgets, fillBudgetStatus)
+	out.StepWaits = rows(in.StepWaits, fillOpenWait)
 }
 
 func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecord {
@@ -2707,6 +2930,8 @@ func (d *decoder) processRecordFields(m *pb.ProcessRecord) registry.ProcessRecor
 		PastLives:           list(d, m.PastLives, "past_lives", (*decoder).pastLife),
 		LargeResult:         optional(d, m.LargeResult, "large_result", (*decoder).largeValue),
 		View:                optional(d, m.View, "view", (*decoder).processView),
+		Budgets:             list(d, m.Budgets, "budgets", (*decoder).budgetStatus),
+		StepWaits:           list(d, m.StepWaits, "step_waits", (*decoder).openWait),
 	}
 }
 
@@ -2746,6 +2971,7 @@ func fillProcessRegistration(out *pb.ProcessRegistration, in *registry.ProcessRe
 	out.Debounce = pointer(in.Debounce, debounceKeyToPB)
 	out.Serial = pointer(in.Serial, serialKeyToPB)
 	out.LargeInput = pointer(in.LargeInput, largeValueToPB)
+	out.Budget = pointer(in.Budget, budgetToPB)
 }
 
 func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.ProcessRegistration {
@@ -2770,6 +2996,7 @@ func (d *decoder) processRegistration(m *pb.ProcessRegistration) registry.Proces
 		Debounce:    optional(d, m.Debounce, "debounce", (*decoder).debounceKey),
 		Serial:      optional(d, m.Serial, "serial", (*decoder).serialKey),
 		LargeInput:  optional(d, m.LargeInput, "large_input", (*decoder).largeValue),
+		Budget:      optional(d, m.Budget, "budget", (*decoder).budget),
 	}
 }
 
@@ -2799,6 +3026,7 @@ func fillProcessRuns(out *pb.ProcessRuns, in *registry.ProcessRuns) {
 	out.HandlerVersion = in.HandlerVersion
 	out.Lenient = in.Lenient
 	out.LateCall = pointer(in.LateCall, lateCallToPB)
+	out.Usage = pointer(in.Usage, usageToPB)
 }
 
 func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
@@ -2819,6 +3047,7 @@ func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
 		HandlerVersion: m.HandlerVersion,
 		Lenient:        m.Lenient,
 		LateCall:       optional(d, m.LateCall, "late_call", (*decoder).lateCall),
+		Usage:          optional(d, m.Usage, "usage", (*decoder).usage),
 	}
 }
 
@@ -3625,6 +3854,85 @@ func (d *decoder) uniqueKey(m *pb.UniqueKey) registry.UniqueKey {
 	return registry.UniqueKey{
 		Key:          m.Key,
 		UntilStarted: m.UntilStarted,
+	}
+}
+
+func UnitRateToPB(in registry.UnitRate) *pb.UnitRate { return unitRateToPB(&in) }
+
+func UnitRateFromPB(m *pb.UnitRate) (registry.UnitRate, error) {
+	return decode(m, "unitRate", (*decoder).unitRate)
+}
+
+func unitRateToPB(in *registry.UnitRate) *pb.UnitRate {
+	out := new(pb.UnitRate)
+	fillUnitRate(out, in)
+	return out
+}
+
+func fillUnitRate(out *pb.UnitRate, in *registry.UnitRate) {
+	out.Unit = in.Unit
+	out.Amount = in.Amount
+	out.PerMs = in.PerMs
+}
+
+func (d *decoder) unitRate(m *pb.UnitRate) registry.UnitRate {
+	if m == nil {
+		return registry.UnitRate{}
+	}
+	return registry.UnitRate{
+		Unit:   m.Unit,
+		Amount: m.Amount,
+		PerMs:  m.PerMs,
+	}
+}
+
+func UnitRatesToPB(in registry.UnitRates) *pb.UnitRates { return unitRatesToPB(&in) }
+
+func UnitRatesFromPB(m *pb.UnitRates) (registry.UnitRates, error) {
+	return decode(m, "unitRates", (*decoder).unitRates)
+}
+
+func unitRatesToPB(in *registry.UnitRates) *pb.UnitRates {
+	out := new(pb.UnitRates)
+	fillUnitRates(out, in)
+	return out
+}
+
+func fillUnitRates(out *pb.UnitRates, in *registry.UnitRates) {
+	out.Rates = rows(in.Rates, fillUnitRate)
+}
+
+func (d *decoder) unitRates(m *pb.UnitRates) registry.UnitRates {
+	if m == nil {
+		return registry.UnitRates{}
+	}
+	return registry.UnitRates{
+		Rates: list(d, m.Rates, "rates", (*decoder).unitRate),
+	}
+}
+
+func UsageToPB(in registry.Usage) *pb.Usage { return usageToPB(&in) }
+
+func UsageFromPB(m *pb.Usage) (registry.Usage, error) { return decode(m, "usage", (*decoder).usage) }
+
+func usageToPB(in *registry.Usage) *pb.Usage {
+	out := new(pb.Usage)
+	fillUsage(out, in)
+	return out
+}
+
+func fillUsage(out *pb.Usage, in *registry.Usage) {
+	out.Own = rows(in.Own, fillAmount)
+	out.Tree = rows(in.Tree, fillAmount)
+}
+
+func (d *decoder) usage(m *pb.Usage) registry.Usage {
+	if m == nil {
+		return registry.Usage{}
+	}
+	return registry.Usage{
+		Own:  list(d, m.Own, "own", (*decoder).amount),
+		Tree: list(d, m.Tree, "tree", (*decoder).amount),
 	}
 }
 
@@ -5123,6 +5431,76 @@ func ListLimitKeysResult(m *pb.ListLimitKeysResponse) (answer registry.Page[regi
 	return answer, d.failure()
 }
 
+func AcquirePermitsRequest(processID string, fence registry.Fence, requests []registry.PermitRequest) *pb.AcquirePermitsRequest {
+	out := new(pb.AcquirePermitsRequest)
+	out.ProcessId = processID
+	out.Fence = fenceToPB(&fence)
+	out.Requests = rows(requests, fillPermitRequest)
+	return out
+}
+
+func AcquirePermitsArguments(m *pb.AcquirePermitsRequest) (processID string, fence registry.Fence, requests []registry.PermitRequest, err error) {
+	d := new(decoder)
+	processID = m.ProcessId
+	fence = argument(d, m.Fence, "fence", (*decoder).fence)
+	requests = list(d, m.Requests, "requests", (*decoder).permitRequest)
+	return processID, fence, requests, d.failure()
+}
+
+func AcquirePermitsResponse(answer []registry.PermitStatus) *pb.AcquirePermitsResponse {
+	out := new(pb.AcquirePermitsResponse)
+	out.Statuses = rows(answer, fillPermitStatus)
+	return out
+}
+
+func AcquirePermitsResult(m *pb.AcquirePermitsResponse) (answer []registry.PermitStatus, err error) {
+	d := new(decoder)
+	answer = list(d, m.Statuses, "statuses", (*decoder).permitStatus)
+	return answer, d.failure()
+}
+
+func AwaitPermitsRequest(processID string, waitMs uint64) *pb.AwaitPermitsRequest {
+	out := new(pb.AwaitPermitsRequest)
+	out.ProcessId = processID
+	out.WaitMs = waitMs
+	return out
+}
+
+func AwaitPermitsArguments(m *pb.AwaitPermitsRequest) (processID string, waitMs uint64, err error) {
+	d := new(decoder)
+	processID = m.ProcessId
+	waitMs = m.WaitMs
+	return processID, waitMs, d.failure()
+}
+
+func AwaitPermitsResponse(paths []string) *pb.AwaitPermitsResponse {
+	out := new(pb.AwaitPermitsResponse)
+	out.Paths = paths
+	return out
+}
+
+func AwaitPermitsResult(m *pb.AwaitPermitsResponse) (paths []string, err error) {
+	d := new(decoder)
+	paths = m.Paths
+	return paths, d.failure()
+}
+
+func RaiseBudgetRequest(processID string, add []registry.Amount, requestID string) *pb.RaiseBudgetRequest {
+	out := new(pb.RaiseBudgetRequest)
+	out.ProcessId = processID
+	out.Add = rows(add, fillAmount)
+	out.RequestId = requestID
+	return out
+}
+
+func RaiseBudgetArguments(m *pb.RaiseBudgetRequest) (processID string, add []registry.Amount, requestID string, err error) {
+	d := new(decoder)
+	processID = m.ProcessId
+	add = list(d, m.Add, "add", (*decoder).amount)
+	requestID = m.RequestId
+	return processID, add, requestID, d.failure()
+}
+
 func ContinueProcessRequest(processID string, how registry.Continuation) *pb.ContinueProcessRequest {
 	out := new(pb.ContinueProcessRequest)
 	out.ProcessId = processID
@@ -5900,6 +6278,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	switch m := request.(type) {
 	case *pb.ActivityRequest:
+		m.ReadLevel = value
+	case *pb.AwaitPermitsRequest:
 		m.ReadLevel = value
 	case *pb.CountEventsThroughRequest:
 		m.ReadLevel = value

@@ -141,6 +141,10 @@ var rowsOfCalls = map[string]row{
 	"ListLimits":    {Roles: observers | apps, AllKinds: true},
 	"ListLimitKeys": {Roles: observers | apps, AllKinds: true},
 
+	"AcquirePermits": {Roles: apps, Repeatable: true},
+	"AwaitPermits":   {Roles: apps},
+	"RaiseBudget":    {Roles: apps, Repeatable: true},
+
 	"ContinueProcess":  {Roles: apps},
 	"PreviewContinue":  {Roles: readers},
 	"EarlierEvents":    {Roles: jobReaders},

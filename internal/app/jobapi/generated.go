@@ -49,5 +49,11 @@ func optionsOf(spec *pb.JobSpec) (options jobs.Options) {
 	if spec.CausedBy != "" {
 		options.CausedBy = new(spec.CausedBy)
 	}
+	for _, m := range spec.Budget {
+		options.Budget = append(options.Budget, registry.Amount{Unit: m.Unit, Value: m.Value})
+	}
+	if spec.WaitForBudget {
+		options.WaitForBudget = new(spec.WaitForBudget)
+	}
 	return options
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -27,6 +28,8 @@ type Options struct {
 	Debounce         *registry.DebounceKey `json:"debounce"`
 	Serial           *registry.SerialKey   `json:"serial"`
 	CausedBy         *string               `json:"caused_by"`
+	Budget           []registry.Amount     `json:"budget"`
+	WaitForBudget    *bool                 `json:"wait_for_budget"`
 }
 
 // Apply converts the options into the fields of a registration. Labels and limit keys are added to
@@ -49,6 +52,9 @@ func (o Options) Apply(job *registry.ProcessRegistration) {
 	if o.CausedBy != nil {
 		job.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: *o.CausedBy}
 	}
+	if o.Budget != nil || o.WaitForBudget != nil {
+		job.Budget = o.budgetOver(job.Budget)
+	}
 	for _, label := range o.Labels {
 		job.Policy.Labels = WithLabel(job.Policy.Labels, label)
 	}
@@ -57,6 +63,17 @@ func (o Options) Apply(job *registry.ProcessRegistration) {
 			job.LimitKeys = append(job.LimitKeys, key)
 		}
 	}
+}
+
+// budgetOver returns a copy of a budget, which may be nil, with the parts that the options have.
+func (o Options) budgetOver(old *registry.Budget) *registry.Budget {
+	var budget registry.Budget
+	set(&budget, old)
+	set(&budget.Wait, o.WaitForBudget)
+	if o.Budget != nil {
+		budget.Amounts = rules.SortedAmounts(o.Budget)
+	}
+	return &budget
 }
 
 func set[T any](field, option *T) {

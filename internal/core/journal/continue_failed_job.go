@@ -232,7 +232,7 @@ func (p *Plan) firstOfGroup(i int) *plannedEvent {
 	for i--; i >= 0 && first.Entry.childFailure(); i-- {
 		if earlier := &p.events[i]; earlier.Entry.childFailure() {
 			first = earlier
-		} else if earlier.Entry.Kind != KindTrace {
+		} else if earlier.Entry.Kind != KindTrace && earlier.Entry.Kind != KindReleased {
 			break
 		}
 	}

@@ -32,10 +32,14 @@ type Line struct {
 	Ordinal uint64 `json:"ordinal,omitempty"`
 	// Child is the ID of a job that was spawned or has failed.
 	Child string `json:"child,omitempty"`
+	// Usage is what this run of the step was charged.
+	Usage Units `json:"usage,omitempty"`
 }
 
 // Hidden reports whether the entry, which may be nil, serves only the replay and means nothing to people.
-func (e *Entry) Hidden() bool { return e != nil && e.Kind == KindTrace }
+func (e *Entry) Hidden() bool {
+	return e != nil && (e.Kind == KindTrace || e.Kind == KindReleased && len(e.Usage) == 0)
+}
 
 // ReplayTimeout reports whether the entry, which may be nil, warns that a replay has stopped waiting for
 // a recorded call.
@@ -47,7 +51,7 @@ func (e *Entry) ReplayTimeout() bool {
 func (e *Entry) Describe() Line {
 	line := Line{
 		Kind: e.Kind, Name: cmp.Or(e.Path.String(), e.Signal), Value: e.Value, Error: e.Error,
-		Attempts: e.Attempts, TookMs: e.TookMs, Question: e.Question, Ordinal: e.Ordinal, Child: e.Child,
+		Attempts: e.Attempts, TookMs: e.TookMs, Question: e.Question, Ordinal: e.Ordinal, Child: e.Child, Usage: e.Usage,
 	}
 	if e.Path.IsGroup() { // the hash means nothing to a reader
 		line.Name = line.Name[:strings.LastIndexByte(line.Name, ' ')]
@@ -59,6 +63,8 @@ func (e *Entry) Describe() Line {
 		line.Value, line.Question = nil, e.Number()
 	case KindSignal:
 		line.Name = e.Name
+	case KindReleased:
+		line.Name = e.Step.String()
 	case KindSelected:
 		line.Name = e.Winner.String()
 	case KindClosing:

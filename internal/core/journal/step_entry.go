@@ -36,6 +36,7 @@ const (
 	KindSkipped     Kind = "skipped"
 	KindWarning     Kind = "warning"
 	KindTrace       Kind = "trace"
+	KindReleased    Kind = "released"
 )
 
 // The kinds of events that predate the kind field. They are told apart by type and replay key.
@@ -108,8 +109,9 @@ type Entry struct {
 	Cleanup bool `json:"cleanup,omitempty"`
 	// Trace has the events since the previous entry, in their stored form. Spec 9.11.
 	Trace []string `json:"trace,omitempty"`
-	// FencingToken keeps a note of the trace from being taken for a repeat of an earlier attempt's.
+	// FencingToken keeps a trace or a release from being taken for a repeat of an earlier attempt's.
 	FencingToken uint64 `json:"fencing_token,omitempty"`
+	Settlement
 
 	// The remaining fields keep counted steps aligned. Spec 9.7.
 	Used       *Usage       `json:"used,omitempty"`
@@ -158,7 +160,7 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 		request.EventType, e.Name, key = rules.EventSignal, "work.answer", fmt.Sprint(rules.AnswerKey, e.Question)
 	case KindCounted:
 		key = CountedKey(e.Name, e.N)
-	case KindSkipped, KindWarning, KindTrace:
+	case KindSkipped, KindWarning, KindTrace, KindReleased:
 		e.Name = reservedPrefix + string(e.Kind)
 	case KindQuestion:
 		// Released versions of Answer look for this name.
@@ -179,7 +181,7 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 	}
 	var err error
 	request.Payload, err = Marshal(&payload)
-	if e.Kind == KindSkipped || e.Kind == KindWarning || e.Kind == KindTrace {
+	if e.Kind == KindSkipped || e.Kind == KindWarning || e.Kind == KindTrace || e.Kind == KindReleased {
 		sum := sha256.Sum256(request.Payload)
 		key = fmt.Sprintf("%s%x", keyNote, sum[:16])
 	}
@@ -257,7 +259,7 @@ func Parse(event *registry.ProcessEvent) *Entry {
 	case e.place != keyNote:
 		e.Path = Path(name)
 	}
-	if err != nil || e.Error == nil && (e.Failure() || e.place == keyNote && e.Kind != KindTrace) {
+	if err != nil || e.Error == nil && (e.Failure() || e.place == keyNote && e.Kind != KindTrace && e.Kind != KindReleased) {
 		e.Kind, e.Value = kindMalformed, nil
 	}
 	return e

@@ -40,6 +40,7 @@ const (
 	FailureInterrupted     = "interrupted"
 	FailureSpawnDenied     = "spawn_denied"
 	FailureRequestTooLarge = "request_too_large"
+	FailureUnsupported     = "unsupported"
 )
 
 // Unforeseen distinguishes an unexpected failure from one that the application chose, such as a

@@ -167,8 +167,8 @@ func validateSuspension(u *registry.SuspensionUpdate) error {
 
 // ValidateParking checks the wait condition of a suspended process.
 func ValidateParking(p registry.Parking) error {
-	if len(p.EventTypes) == 0 && p.Until == (registry.Moment{}) && p.ProcessID == "" && len(p.Children) == 0 {
-		return invalid("parking", "parking has no condition to wait for: specify event types, a time, a process or children")
+	if len(p.EventTypes) == 0 && p.Until == (registry.Moment{}) && p.ProcessID == "" && len(p.Children) == 0 && !p.Permits {
+		return invalid("parking", "parking has no condition to wait for: specify event types, a time, a process, children or permits")
 	}
 	if err := validateChildWaits(p.Children); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -50,5 +51,50 @@ func ValidateLimit(l registry.Limit) error {
 	case l.PerMs > registry.MaxRateMs:
 		return overLimit("limit.per_ms", registry.MaxRateMs, l.PerMs)
 	}
+	return cmp.Or(validateUnitRates(l.UnitRates), validatePausableBy(l.PausableBy))
+}
+
+func validateUnitRates(list *registry.UnitRates) error {
+	const field = "limit.unit_rates"
+	if list == nil {
+		return nil
+	}
+	var amounts []registry.Amount
+	for _, rate := range list.Rates {
+		amounts = append(amounts, registry.Amount{Unit: rate.Unit, Value: rate.Amount})
+		if rate.Amount == 0 || rate.PerMs == 0 {
+			return invalid(field, "%s needs an amount and a window of at least 1 for each unit: pause the key to start nothing", field)
+		}
+		if rate.PerMs > registry.MaxRateMs {
+			return overLimit(field+".per_ms", registry.MaxRateMs, rate.PerMs)
+		}
+	}
+	return ValidateAmounts(field, amounts)
+}
+
+func validatePausableBy(list *registry.KindList) error {
+	const field = "limit.pausable_by"
+	if list == nil {
+		return nil
+	}
+	if len(list.Kinds) > registry.MaxClaimKinds {
+		return tooLarge(field, "kinds", registry.MaxClaimKinds, len(list.Kinds))
+	}
+	for _, kind := range list.Kinds {
+		if err := validateName(field, kind, registry.MaxLimitKeyBytes); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+// ValidatePermitRequest checks the keys and the estimate of a step.
+func ValidatePermitRequest(r *registry.PermitRequest) error {
+	if r.Run == 0 {
+		return invalid("run", "run is 0: number the requests of a lease from 1")
+	}
+	if r.Path == "" {
+		return invalid("path", "path is empty: it names the step")
+	}
+	return cmp.Or(validateText("path", r.Path, registry.MaxReplayKeyBytes), validateLimitKeys(r.LimitKeys), ValidateAmounts("estimate", r.Estimate))
 }

@@ -152,7 +152,7 @@ func validateParts(r *registry.ProcessRegistration) error {
 	if r.Fencing != 0 && !r.Fencing.Known() {
 		return invalid("fencing", "fencing mode %q is not known", r.Fencing)
 	}
-	if err := cmp.Or(ValidatePolicy(r.Policy), validateLimitKeys(r.LimitKeys), ValidateMoment("not_before", r.NotBefore), validateParent(r), validateKeys(r)); err != nil {
+	if err := cmp.Or(ValidatePolicy(r.Policy), validateLimitKeys(r.LimitKeys), ValidateMoment("not_before", r.NotBefore), validateParent(r), validateKeys(r), validateBudget(r.Budget)); err != nil {
 		return err
 	}
 	if size := registrationSize(r, 0); size > registry.MaxRequestBytes {
@@ -334,6 +334,9 @@ func registrationSize(r *registry.ProcessRegistration, each int) int {
 	p := &r.Input
 	size := len(r.ID) + len(p.Call) + len(p.Engine) + len(p.Payload) + len(p.CreateRequest) + len(p.TurnInput) +
 		len(p.OutputContract) + len(p.Metadata) + len(r.Identity.Kind) + len(r.Identity.Definition) + KeysSize(r, each)
+	if r.Budget != nil {
+		size += each + len(r.Budget.Amounts)*2*registry.MaxUnitBytes
+	}
 	if r.Parent != nil {
 		size += 4*each + len(r.Parent.Name) + len(r.Parent.KeyID)
 	}

@@ -22,6 +22,7 @@ const (
 	errorMessage    = "holdfast.v1.ErrorDetail"
 	jobErrorMessage = "holdfast.v1.JobError"
 	labelMessage    = "holdfast.v1.Label"
+	amountMessage   = "holdfast.v1.Amount"
 
 	// The trailing comments that mark a field, which call.proto defines.
 	markRequired = "required"
@@ -75,7 +76,7 @@ func (s *schemas) visit(descriptor protoreflect.Descriptor, response bool) *usag
 		case field.Enum() != nil && !isErrorCode(field):
 			enum := s.visit(field.Enum(), response)
 			enum.unspecified = enum.unspecified || response && !field.HasPresence() && mark(field) != markAlways
-		case field.Message() != nil && !isLabels(field):
+		case field.Message() != nil && !isListOf(field, labelMessage) && !isListOf(field, amountMessage):
 			s.visit(field.Message(), response)
 		}
 	}
@@ -142,7 +143,9 @@ func (s *schemas) oneOf(message protoreflect.MessageDescriptor) object {
 // server cannot tell from an absent one.
 func (s *schemas) field(field protoreflect.FieldDescriptor, required bool) object {
 	switch {
-	case isLabels(field):
+	case isListOf(field, amountMessage):
+		return object{{"type", "object"}, {"additionalProperties", object{{"type", "integer"}, {"format", "int64"}, {"minimum", 0}}}}
+	case isListOf(field, labelMessage):
 		return object{{"type", "object"}, {"additionalProperties", object{{"type", "string"}}}, {"maxProperties", registry.MaxLabels}}
 	case field.IsList() && required:
 		return object{{"type", "array"}, {"items", s.value(field, false)}, {"minItems", 1}}
@@ -216,8 +219,8 @@ func nameOf(descriptor protoreflect.Descriptor) string {
 	return string(descriptor.Name())
 }
 
-func isLabels(field protoreflect.FieldDescriptor) bool {
-	return field.IsList() && field.Message() != nil && field.Message().FullName() == labelMessage
+func isListOf(field protoreflect.FieldDescriptor, message protoreflect.FullName) bool {
+	return field.IsList() && field.Message() != nil && field.Message().FullName() == message
 }
 
 // isErrorCode reports whether a field has the name of an error code. Unlike an enum value, that is
