@@ -147,8 +147,8 @@ func (q *quotaCheck) admits(c *fsm.Command, bytes int) bool {
 // exempt reports whether a command that does not grow the state is accepted whatever its size.
 func (q *quotaCheck) exempt(c *fsm.Command) bool {
 	switch body := c.Body.(type) {
-	case *fsm.PruneProcesses, *fsm.ClaimNextLease, *fsm.EndExhausted, *fsm.StepBulk, *fsm.Park, *fsm.ForgetValues:
-		return true // large only because it names many processes
+	case *fsm.PruneProcesses, *fsm.ClaimNextLease, *fsm.EndExhausted, *fsm.StepBulk, *fsm.Park, *fsm.ForgetValues, *fsm.AcquirePermits:
+		return true // large only because it names many processes or steps
 	case *fsm.RegisterArchive, *fsm.AdvanceArchive:
 		return true // archiving frees memory
 	case *fsm.UpdateProcess:

@@ -117,6 +117,9 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	case j.NewKeys && !p.epochs:
 		return &lifeRefusal{reason: refusedFormat}
 	}
+	if step := j.DiscardedOnce(p.ranOnce); step != "" && !p.how.IncludeOnce {
+		return &lifeRefusal{reason: refusedOnce, other: step}
+	}
 	if refusal := p.checkSpawned(life, j, how); refusal != nil {
 		return refusal
 	}
@@ -134,7 +137,7 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	p.read(func(v fsm.View) {
 		next.Serial = missingOverlapKey(v, life)
 		if v.Position().Format >= rules.VersionFormat {
-			next.IntactTrace = j.IntactTrace
+			next.IntactTrace, next.RerunsOnce = j.IntactTrace, p.how.IncludeOnce
 		}
 	})
 	for sequence, kept := range j.Events {
@@ -148,6 +151,11 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	}
 	p.lives = append(p.lives, next)
 	return nil
+}
+
+func (p *plan) ranOnce(id string) bool {
+	life := p.look(id)
+	return life != nil && life.RanOnce
 }
 
 // takeUniqueKey rejects a process whose unique key another one holds, or is planned to hold.
@@ -192,7 +200,7 @@ func (p *plan) firstStep() (lives []fsm.NextLife) {
 // lifeRefusal explains why a process cannot be continued.
 type lifeRefusal struct {
 	reason string
-	// child is the descendant that the reason refers to, and other is the retry or the parent.
+	// child is the descendant that the reason refers to, and other is the retry, the parent or a step.
 	child, other string
 	steps        []string
 	unsafe       *journal.Unsafe
@@ -315,6 +323,8 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 		why = "needs a --from of its own: continue it by its ID, and then repeat this call. It " + unsafeText(r.unsafe)
 	case r.unsafe != nil:
 		why = unsafeText(r.unsafe)
+	case r.reason == refusedOnce && r.other != "":
+		why = fmt.Sprintf("would repeat %q, which is or contains an at-most-once step that may have taken effect. If a second run is safe, use --include-once", r.other)
 	case r.reason == refusedRunning && r.child != "":
 		why = "would be spawned a second time while it or a job below it is running. Cancel that job or let it finish"
 	}

@@ -90,15 +90,18 @@ func (w *Waiting) Wake(kinds []string) {
 
 // firsts returns, for each ability, the call that has waited longest for a kind.
 func (w *Waiting) firsts(kind string) (firsts []*waiter) {
-	ofKind := w.byKind[kind]
+	ofKind, anyKind := w.byKind[kind], w.anyKind
+	if rules.IsPermitTopic(kind) {
+		anyKind = nil
+	}
 	for able, calls := range ofKind {
 		first := front(calls)
-		if ofAnyKind := w.anyKind[able]; ofAnyKind != nil && front(ofAnyKind).arrival < first.arrival {
+		if ofAnyKind := anyKind[able]; ofAnyKind != nil && front(ofAnyKind).arrival < first.arrival {
 			first = front(ofAnyKind)
 		}
 		firsts = append(firsts, first)
 	}
-	for able, calls := range w.anyKind {
+	for able, calls := range anyKind {
 		if ofKind[able] == nil {
 			firsts = append(firsts, front(calls))
 		}

@@ -55,8 +55,9 @@ func (r *Registry) SetSchedule(ctx context.Context, spec registry.ScheduleSpec) 
 	}
 	key, text := keyOf(&spec), fsm.TextOf(&spec)
 	if _, err := r.changeSchedule(ctx, key, fmt.Sprint("set ", text), func(s *schedule, _ Records) error {
-		if s.Set == nil || fsm.TextOf(s.Set) != text {
-			s.change(func() { s.Set, s.SetBy = &spec, authorOf(ctx) })
+		whole := keepBudgets(spec, s.Spec())
+		if s.Set == nil || fsm.TextOf(s.Set) != fsm.TextOf(&whole) {
+			s.change(func() { s.Set, s.SetBy = &whole, authorOf(ctx) })
 		}
 		return nil
 	}); err != nil {

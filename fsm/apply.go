@@ -43,6 +43,8 @@ type Result struct {
 	Bulk uint64 `codec:"13,omitempty,format=2"`
 	// RefusedEnds is the result of [FinishProcesses] and [WriteStreams].
 	RefusedEnds []registry.RefusedEnd `codec:"14,omitempty,format=2"`
+	// Permits is the result of [AcquirePermits], which has no session.
+	Permits []registry.PermitStatus `codec:"-"`
 }
 
 // Answered is the position of the state after a command.
@@ -78,10 +80,13 @@ type EntryResult struct {
 	// Milestones lists the registrations and completions among them.
 	Milestones []Milestone
 	// Ready holds one kind per long-polling claim to wake, because a process became ready, a key
-	// was unthrottled, or a claim left ready work behind.
+	// was unthrottled, or a claim left ready work behind. It also has the topics of jobs whose
+	// steps have stopped waiting for permits.
 	Ready []string
 	// Streamed lists the processes whose output streams have grown.
 	Streamed []string
+	// Charges lists what steps have been charged.
+	Charges []Charge
 	// Founded means that the entry assigned the cluster ID.
 	Founded bool
 	// GaveUp means that the entry skipped revisions that lost writes may have used.
@@ -108,13 +113,15 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	if refused {
 		return EntryResult{Index: index, Refused: true, ClockMs: s.ClockMs, LeaseTimeMs: s.LeaseTimeMs, Revision: s.Revision}, nil
 	}
-	s.lines.gained, s.lines.reviewed = nil, 0
+	s.lines.gained, s.lines.reviewed, s.lines.permits.reviewed = nil, 0, 0
 	claimsWaited := s.trees.stopping.Len() > 0
 	s.advanceClock(e.StampMs, takeover)
 	s.passTime()
 	s.passLimitTime()
+	s.endPauses()
+	s.lapseHolds()
 	s.lines.reviewSome()
-	s.reviewReservations()
+	s.review()
 	s.endSessions()
 	s.endTokens()
 	s.changes = make([]registry.ProcessChange, 0, len(e.Commands))
@@ -122,7 +129,7 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	clusterID, givenUp := s.ClusterID, s.GivenUp
 	for i, command := range e.Commands {
 		result.Results[i] = s.apply(command)
-		s.reviewReservations()
+		s.review()
 		if !result.Results[i].Again {
 			result.Results[i].Answered = s.answered()
 		}
@@ -135,6 +142,7 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	}
 	result.Ready = s.lines.gained
 	result.Streamed, s.streams.written = s.streams.written, nil
+	result.Charges, s.charges = s.charges, nil
 	result.Founded, result.GaveUp = s.ClusterID != clusterID, s.GivenUp != givenUp
 	result.Changes, s.changes = s.changes, nil
 	result.Milestones = slices.Grow(result.Milestones, len(s.milestones))
@@ -144,6 +152,17 @@ func (s *state) applyEntry(index, term uint64, data []byte) (EntryResult, error)
 	s.milestones = slices.Delete(s.milestones, 0, len(s.milestones))
 	result.ClockMs, result.LeaseTimeMs, result.Revision, result.Word = s.ClockMs, s.LeaseTimeMs, s.Revision, s.Word
 	return result, nil
+}
+
+// review passes on the capacity that a command or the time has freed.
+func (s *state) review() {
+	s.reviewReservations()
+	if len(s.permitEvents) == 0 && s.lines.permits.opened.Len() == 0 {
+		return
+	}
+	// Each can free what the other is waiting for. What is left for permits stays opened.
+	s.reviewPermits()
+	s.reviewReservations()
 }
 
 // isTakeover reports whether an entry is a takeover, which is always the only command in its entry.

@@ -114,16 +114,17 @@ func (u *undoLog) note(step func()) { u.steps = append(u.steps, step) }
 
 // mark saves the parts of the state outside the tables at the start of a batch.
 type mark struct {
-	position   Position
-	changes    int
-	milestones int
-	gained     int
+	position     Position
+	changes      int
+	milestones   int
+	gained       int
+	permitEvents int
 }
 
 // beginBatch records all changes in the undo log until endBatch or rollBack.
 func (s *state) beginBatch() mark {
 	s.undo.active = true
-	return mark{position: s.Position, changes: len(s.changes), milestones: len(s.milestones), gained: len(s.lines.gained)}
+	return mark{position: s.Position, changes: len(s.changes), milestones: len(s.milestones), gained: len(s.lines.gained), permitEvents: len(s.permitEvents)}
 }
 
 // endBatch keeps the changes of the batch.
@@ -139,7 +140,7 @@ func (s *state) rollBack(m mark) {
 	}
 	s.Position = m.position
 	s.changes, s.milestones = s.changes[:m.changes], s.milestones[:m.milestones]
-	s.lines.gained = s.lines.gained[:m.gained]
+	s.lines.gained, s.permitEvents = s.lines.gained[:m.gained], s.permitEvents[:m.permitEvents]
 }
 
 // takeBack undoes put.

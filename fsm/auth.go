@@ -201,6 +201,10 @@ func (s *state) checkCaller(c Command) *registry.Error {
 		if cause := body.Registration.Provenance.CausedBy; body.Registration.Parent != nil && cause != nil && !s.mayUse(caller, cause.ProcessID) {
 			return denied(cause.ProcessID)
 		}
+	case *RaiseBudget: // apply checks the kind of the tree's root
+		if t.Role == registry.RoleSession {
+			return denied(body.ProcessID)
+		}
 	case *ChangeSchedule: // all of a schedule's jobs have its kind
 		if t.Role == registry.RoleSession || !caller.MayUse(body.Row.Key.Kind) {
 			return denied("")
@@ -276,11 +280,15 @@ func (s *state) mayUse(caller *registry.Caller, processID string) bool {
 
 // callerMayUse is like mayUse for the caller of a command that has passed checkCaller.
 func (s *state) callerMayUse(c Command, processID string) bool {
+	return s.mayUse(s.tokenCaller(c), processID)
+}
+
+// tokenCaller returns the restrictions of a command that has passed checkCaller, or nil if it has no token.
+func (s *state) tokenCaller(c Command) *registry.Caller {
 	if c.Caller == nil || c.Caller.TokenID == "" {
-		return true
+		return nil
 	}
-	t := s.liveToken(c.Caller.TokenID, s.ClockMs)
-	return t != nil && s.mayUse(rules.CallerWith(&t.Token), processID)
+	return rules.CallerWith(&s.liveToken(c.Caller.TokenID, s.ClockMs).Token)
 }
 
 // MayUse reports whether a caller may read a process.

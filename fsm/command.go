@@ -89,6 +89,8 @@ const (
 	KindPark                 Kind = 70
 	KindSetLimit             Kind = 71
 	KindPauseLimit           Kind = 72
+	KindAcquirePermits       Kind = 73
+	KindRaiseBudget          Kind = 74
 
 	KindPruneTerminalProcesses Kind = 80
 	KindPruneProcesses         Kind = 81
@@ -167,6 +169,8 @@ var kinds = map[Kind]struct {
 	KindPark:                 {body: empty[Park], batchable: true},
 	KindSetLimit:             {body: empty[SetLimit], format: 2},
 	KindPauseLimit:           {body: empty[PauseLimit], format: 2},
+	KindAcquirePermits:       {body: empty[AcquirePermits], format: 4},
+	KindRaiseBudget:          {body: empty[RaiseBudget], format: 4},
 
 	KindPruneTerminalProcesses: {body: empty[PruneTerminalProcesses]},
 	KindPruneProcesses:         {body: empty[PruneProcesses], format: 2},

@@ -19,6 +19,8 @@ type limitRow struct {
 	SetBy   registry.Author      `codec:"3,omitempty"`
 	SetAtMs uint64               `codec:"4,omitempty"`
 	Paused  *registry.Pause      `codec:"5,omitempty"`
+	// PauseEndMs is the lease time at which a pause that a step has set ends.
+	PauseEndMs uint64 `codec:"6,omitempty,format=4"`
 }
 
 // before puts exact keys before prefixes.
@@ -29,7 +31,7 @@ func (r limitRow) before(other limitRow) bool {
 	return r.Target.Key < other.Target.Key
 }
 
-// stops reports whether the row lets nothing start until an operator changes it.
+// stops reports whether the row lets nothing start until an operator changes it, or a step's pause ends.
 func (r *limitRow) stops() bool {
 	return r.Paused != nil || r.Limit != nil && r.Limit.Running != nil && *r.Limit.Running == 0
 }
@@ -142,14 +144,14 @@ func (c *SetLimit) apply(s *state, _ Command) Result {
 	return s.putLimit(row)
 }
 
-// apply keeps the start time of an existing pause, and replaces its author and reason.
+// apply keeps the start time of an operator's pause, and replaces its author and reason.
 func (c *PauseLimit) apply(s *state, _ Command) Result {
 	row := s.lines.row(c.Target)
 	sinceMs := s.ClockMs
-	if row.Paused != nil {
+	if row.Paused != nil && row.PauseEndMs == 0 {
 		sinceMs = row.Paused.AtMs
 	}
-	row.Paused = nil
+	row.Paused, row.PauseEndMs = nil, 0
 	if c.Pause != nil {
 		row.Paused = &registry.Pause{By: c.Pause.By, AtMs: sinceMs, Reason: c.Pause.Reason}
 	}
@@ -167,11 +169,14 @@ func (s *state) putLimit(row limitRow) Result {
 	default:
 		l.limits.Set(row)
 	}
+	move(l.pauseEnds, old.pauseEnd(), row.pauseEnd())
 	switch {
 	case !row.Target.Each:
 		l.refreshNamed(row.Target.Key)
 	// An application that keeps setting the same limits must not block claims.
 	case (old.Paused == nil) != (row.Paused == nil) || !reflect.DeepEqual(old.Limit, row.Limit):
+		l.permits.openAll(queueOfKey, row.Target.Key)
+		l.permits.openAll(queueOfBorrowers, row.Target.Key)
 		l.cursor = new(lineID)
 		l.reviewSome()
 	}
@@ -216,6 +221,10 @@ func (v View) ListLimitKeys(prefix string, request registry.PageRequest) (regist
 // size is about how many bytes the record of a row takes on the wire.
 func (r *limitRow) size() int {
 	size := 64 + len(r.Target.Key) + len(r.SetBy.Name)
+	if r.Limit != nil && r.Limit.PausableBy != nil {
+		size += namesSize(r.Limit.PausableBy.Kinds, 4)
+	}
+	size += 2 * amountBytes * len(unitRates(r.Limit))
 	if r.Paused != nil {
 		size += len(r.Paused.By.Name) + len(r.Paused.Reason)
 	}
@@ -229,9 +238,12 @@ func (l *lines) record(row limitRow) registry.LimitRecord {
 		return r
 	}
 	inForce, _ := l.inForce(r.Key)
-	w, _ := l.windows.Get(r.Key)
-	r.Starts = w.startsUnder(inForce.Limit)
-	if key, ok := l.keys.Get(r.Key); ok {
+	if inForce.Limit != nil {
+		r.Starts = l.counted(r.Key, inForce.Limit.PerMs)
+	}
+	key, ok := l.keys.Get(r.Key)
+	r.Steps = l.stepsUnder(r.Key, key, inForce.Limit)
+	if ok {
 		below := key.throttled()
 		r.Running, r.HeldBack, r.OldestHeldBackMs = uint64(key.leases), uint64(below.due), below.oldestDueMs
 		r.Unfinished, r.Bytes = uint64(key.processes), uint64(key.bytes)

@@ -12,13 +12,26 @@ import (
 // limitKey is a key in use. It is derived from the rows.
 type limitKey struct {
 	name string
-	// processes counts the processes with this key that have not ended, leases the live leases
-	// under it, and lines its lines.
+	// processes counts the processes with this key that have not ended, leases the slots of
+	// live leases and steps under it, and lines its lines.
 	processes, leases, lines int
 	// bytes is the sum of shareBytes over the processes.
 	bytes    int
 	branches []*branch
+	steps    keySteps
 	keyCapacity
+}
+
+func (k *limitKey) unused() bool { return k.processes+k.leases+k.steps.running+k.steps.waiting == 0 }
+
+// key returns a key, and adds it if it is not in use yet.
+func (l *lines) key(name string) *limitKey {
+	key, ok := l.keys.Get(name)
+	if !ok {
+		key = &limitKey{name: name}
+		l.keys.Set(name, key)
+	}
+	return key
 }
 
 // keyCapacity is up to date while its key has branches.
@@ -34,64 +47,6 @@ type keyCapacity struct {
 // throttles reports whether the key has no capacity for a priority.
 func (k *keyCapacity) throttles(priority uint8) bool { return k.closed || priority < k.reservedBelow }
 
-// window has the starts under a key within the last PerMs of lease time, the oldest first.
-type window struct {
-	Key    string       `codec:"1,omitempty"`
-	PerMs  uint64       `codec:"2,omitempty"`
-	Starts []startGroup `codec:"3,omitempty"`
-}
-
-// startGroup has the starts in one of the windowParts. All count until the latest one leaves the
-// window, so a rate is never exceeded, and a row is small whatever the rate.
-type startGroup struct {
-	LatestMs uint64 `codec:"1,omitempty"`
-	Count    uint64 `codec:"2,omitempty"`
-}
-
-const windowParts = 64
-
-// startsUnder returns the starts that count against a limit. A shorter window begins anew, or a
-// rate that was set for a day by mistake would hold for that day.
-func (w *window) startsUnder(limit *registry.Limit) (count uint64) {
-	if limit == nil || limit.PerMs < w.PerMs {
-		return 0
-	}
-	for _, group := range w.Starts {
-		count += group.Count
-	}
-	return count
-}
-
-func (w *window) addStart(nowMs, perMs uint64) {
-	if perMs < w.PerMs {
-		w.Starts = nil
-	}
-	group, partMs := startGroup{LatestMs: nowMs, Count: 1}, (perMs-1)/windowParts+1
-	for last := len(w.Starts) - 1; last >= 0 && w.Starts[last].LatestMs/partMs == nowMs/partMs; last-- {
-		group.Count += w.Starts[last].Count
-		w.Starts = w.Starts[:last]
-	}
-	w.PerMs, w.Starts = perMs, append(slices.Clip(w.Starts), group) // frozen copies share the old list
-}
-
-// due returns the lease time at which the oldest starts leave the window.
-func (w *window) due() moment {
-	if len(w.Starts) == 0 {
-		return moment{}
-	}
-	return moment{addClamped(w.Starts[0].LatestMs, w.PerMs, 0), w.Key}
-}
-
-// putWindow stores a window, or deletes it if it is empty.
-func (l *lines) putWindow(w window) {
-	old, _ := l.windows.Set(w.Key, w)
-	if len(w.Starts) == 0 {
-		l.windows.Delete(w.Key)
-	}
-	move(l.timers, old.due(), w.due())
-	l.refreshNamed(w.Key)
-}
-
 // keysOf returns all keys of a process, in the order in which they take the turn.
 func keysOf(kind string, named []string) []string {
 	return append(slices.Clip(named), registry.KindKeyPrefix+kind)
@@ -106,10 +61,7 @@ func (s *state) countStart(p *process, mayReserve bool) {
 	keys := keysOf(p.common.Identity.Kind, p.limitKeys())
 	for _, key := range keys {
 		if row, _ := l.inForce(key); row.Limit != nil && row.Limit.PerMs > 0 {
-			w, _ := l.windows.Get(key)
-			w.Key = key
-			w.addStart(s.LeaseTimeMs, row.Limit.PerMs)
-			l.putWindow(w)
+			s.addToWindow(key, row.Limit.PerMs, 1)
 		}
 	}
 	previous := turnRow{Key: l.turnKey(keys)}
@@ -130,11 +82,7 @@ func (l *lines) count(kind string, named []string, processes, leases int) {
 }
 
 func (l *lines) countUnder(name string, processes, leases int) {
-	key, ok := l.keys.Get(name)
-	if !ok {
-		key = &limitKey{name: name}
-		l.keys.Set(name, key)
-	}
+	key := l.key(name)
 	key.processes += processes
 	key.leases += leases
 	if processes < 0 && key.processes == 0 {
@@ -143,7 +91,7 @@ func (l *lines) countUnder(name string, processes, leases int) {
 			l.putHistory(grantHistory{Key: name})
 		}
 	}
-	if key.processes == 0 && key.leases == 0 {
+	if key.unused() {
 		l.keys.Delete(name)
 	} else if leases != 0 && l.limits.Len() > 0 {
 		l.refresh(key)
@@ -156,17 +104,16 @@ func (l *lines) refreshNamed(name string) {
 	}
 }
 
-// refresh brings a key and its branches up to date with its limit, its leases and its window.
+// refresh brings a key and its branches up to date with its limit, its slots, its window and its
+// waiting steps.
 func (l *lines) refresh(key *limitKey) {
 	row, _ := l.inForce(key.name)
-	room := never
-	if limit := row.Limit; limit != nil {
-		if limit.Running != nil {
-			room = addClamped(*limit.Running, 0, uint64(key.leases))
-		}
-		if limit.PerMs > 0 {
-			w, _ := l.windows.Get(key.name)
-			room = min(room, addClamped(limit.Starts, 0, w.startsUnder(limit)))
+	room := min(l.room(key.name, key, row.Limit))
+	if key.steps.waiting > 0 {
+		l.permits.openKey(key.name)
+		// A reservation goes before a claim, or each would wait for the other.
+		if room != never && room > 0 && l.permits.slotClaimant(key.name) != nil && l.reservationUnder(key.name) == nil {
+			room--
 		}
 	}
 	old := key.keyCapacity
@@ -233,8 +180,8 @@ func (s *state) passLimitTime() {
 			s.dropLease(lease)
 		} else if next, ok := l.timers.Min(); ok && next.ms <= leaseTimeMs {
 			w, _ := l.windows.Get(next.id)
-			if row, _ := l.inForce(w.Key); row.Limit != nil && row.Limit.PerMs > w.PerMs {
-				w.PerMs = row.Limit.PerMs // the window was made longer since the last start
+			if perMs := l.periodOf(w.Key); perMs > w.PerMs {
+				w.PerMs = perMs // the window was made longer since the last start
 			} else {
 				w.Starts = w.Starts[1:]
 			}
@@ -245,7 +192,7 @@ func (s *state) passLimitTime() {
 	}
 }
 
-// dueMs returns the lease time at which passLimitTime or a reservation has work again.
+// dueMs returns the lease time at which passLimitTime, a pause, a hold or a reservation has work again.
 func (l *lines) dueMs() uint64 {
 	ms := never
 	if lease, ok := l.prunedLeases.Min(); ok {
@@ -253,6 +200,12 @@ func (l *lines) dueMs() uint64 {
 	}
 	if next, ok := l.timers.Min(); ok {
 		ms = min(ms, next.ms)
+	}
+	if next, ok := l.pauseEnds.Min(); ok {
+		ms = min(ms, next.ms)
+	}
+	if held, ok := l.permits.lapses.Min(); ok {
+		ms = min(ms, held.LapseMs)
 	}
 	for i := range l.starvation.Reservations {
 		ms = min(ms, cmp.Or(l.starvation.Reservations[i].EndMs, never))

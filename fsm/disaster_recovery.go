@@ -40,4 +40,6 @@ func (m *Machine) Begin(b Beginning) {
 			s.put(old, &p)
 		}
 	}
+	s.applyPermitEvents()
+	s.charges = nil
 }

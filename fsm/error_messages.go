@@ -22,6 +22,9 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 	if f.Field == fieldArchive {
 		return s.textOfArchive(e.Code)
 	}
+	if f.Field == fieldBudget {
+		return textOfBudget(e.Code, f)
+	}
 	switch e.Code {
 	case registry.CodeUnsupported:
 		return rules.LargeValueUnsupported(f.ProcessID).Message
@@ -97,6 +100,16 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 		return s.textOfBatch(c, f)
 	}
 	return f.Detail
+}
+
+func textOfBudget(code registry.Code, f *registry.Fields) string {
+	switch code {
+	case registry.CodePermissionDenied:
+		return fmt.Sprintf("the caller's token may not raise the budget of `%s`: that needs an operator, or an app for the kind of the tree's root", f.ProcessID)
+	case registry.CodeInvalidArgument:
+		return fmt.Sprintf("job `%s` has no budget of %s, so nothing limits that unit: see `holdfast job budget` for the units that it has", f.ProcessID, f.New)
+	}
+	return fmt.Sprintf("job `%s` would be under more than %d budgets: spawn it without one of its own", f.ProcessID, maxBudgets)
 }
 
 func (s *state) textOfConflict(c Command, f *registry.Fields) string {

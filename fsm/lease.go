@@ -26,6 +26,8 @@ type lease struct {
 	// leases in a row were lost before it, up to suspectAfter.
 	LostBefore uint8 `codec:"9,omitempty,format=4"`
 	Isolated   bool  `codec:"10,omitempty,format=4"`
+	// SettledRun is the highest number of a step's run that this lease has settled.
+	SettledRun uint64 `codec:"11,omitempty,format=4"`
 }
 
 // ClaimProcessLease is the command for spec 5.26. LeaseToken is the token to use if a lease is

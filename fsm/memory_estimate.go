@@ -31,6 +31,8 @@ const (
 	valueBytes = 512
 	// finishBytes applies to an entry in the archive's backlog.
 	finishBytes = 128
+	permitBytes = 640
+	budgetBytes = 768
 )
 
 // memory estimates the memory used by a process, excluding its own events.
@@ -42,7 +44,7 @@ func (p *process) memory() int {
 		bytes += len(ref.Metadata)
 	}
 	if p.ran != nil {
-		bytes += stepFactsSize(p.ran)
+		bytes += stepFactsSize(p.ran) + usageSize(p.ran.Usage)
 	}
 	for i := 0; p.past != nil && i < len(p.past.lives); i++ {
 		bytes += pastLifeSize(&p.past.lives[i])
@@ -83,6 +85,10 @@ func (r *stream) memory() int {
 	return streamBytes + len(r.Name) + len(r.Text)*9/8 + r.marksSize + len(r.Tokens)*streamTokenBytes
 }
 
+func (w *permit) memory() int {
+	return permitBytes + len(w.Path) + 2*namesSize(w.LimitKeys, 32) + amountBytes*(len(w.Estimate)+len(w.Outer))
+}
+
 func (g *grant) memory() int {
 	bytes := grantBytes + len(g.Scope.SessionID) + len(g.Scope.AgentFrameID)
 	for _, text := range []*string{g.Descriptor.Kind, g.Descriptor.Label} {
@@ -94,7 +100,7 @@ func (g *grant) memory() int {
 }
 
 func (l *lines) memory() int {
-	return (l.limits.Len()+l.keys.Len()+l.windows.Len()+l.turns.Len()+l.prunedLeases.Len())*limitBytes + l.all.Len()*lineBytes + l.recentGrants*recentGrantBytes
+	return (l.limits.Len()+l.keys.Len()+l.windows.Len()+l.turns.Len()+l.prunedLeases.Len())*limitBytes + l.all.Len()*lineBytes + l.recentGrants*recentGrantBytes + l.permits.bytes
 }
 
 func (t *trees) memory() int {
@@ -129,7 +135,7 @@ func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBy
 // restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.reliances.byHolder.Len()*relianceBytes+s.streams.bytes+s.values.bytes+s.archive.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes) + s.sessions.all.bytes
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.reliances.byHolder.Len()*relianceBytes+s.streams.bytes+s.values.bytes+s.archive.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes+s.budgets.rows.Len()*budgetBytes) + s.sessions.all.bytes
 }
 
 // Grows reports whether a command would add data that only deletion can reclaim: a generation, a

@@ -78,6 +78,9 @@ func (c *RegisterProcess) create(s *state) Result {
 			return Result{Refusal: refusal}
 		}
 	}
+	if refusal := s.prepareBudget(&r); refusal != nil {
+		return Result{Refusal: refusal}
+	}
 	ancestorKey, refusal := s.checkDeadlock(&r, c.IfDeadlock != nil)
 	if refusal != nil {
 		return Result{Refusal: refusal}
@@ -92,6 +95,7 @@ func (c *RegisterProcess) create(s *state) Result {
 	r.NotBefore = registry.Moment{}
 	s.register(p, r, ancestorKey)
 	s.joinTree(p)
+	s.joinBudgets(p)
 	s.enqueue(p)
 	if r.Debounce != nil {
 		s.debounce(p)
@@ -104,11 +108,8 @@ func (c *RegisterProcess) create(s *state) Result {
 // runningCause returns the unfinished process that a registration names as its cause, or nil. Any
 // caller can name any process, so one that the caller may not use does not count.
 func (s *state) runningCause(r *registry.ProcessRegistration, command Command) *process {
-	if r.Provenance.CausedBy == nil {
-		return nil
-	}
-	cause, ok := s.processes.Get(r.Provenance.CausedBy.ProcessID)
-	if !ok || cause.ended() || !s.callerMayUse(command, cause.id) {
+	cause := s.causeOf(r)
+	if cause == nil || cause.ended() || !s.callerMayUse(command, cause.id) {
 		return nil
 	}
 	return cause
@@ -290,7 +291,13 @@ func recordSize(r *registry.ProcessRecord) int {
 	for i := range r.Runs.PastLeases {
 		size += 64 + len(r.Runs.PastLeases[i].OwnerID) + len(r.Runs.PastLeases[i].Message)
 	}
-	size += stepFactsSize(&r.Runs)
+	size += stepFactsSize(&r.Runs) + usageSize(r.Runs.Usage)
+	if r.Budget != nil {
+		size += amountBytes * len(r.Budget.Amounts)
+	}
+	for i := range r.Budgets {
+		size += len(r.Budgets[i].ProcessID) + 3*amountBytes*len(r.Budgets[i].Total)
+	}
 	if r.Parent != nil {
 		size += len(r.Parent.Name) + len(r.Parent.KeyID)
 	}

@@ -162,6 +162,7 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 		e.ReplayKey = c.Replay.Key
 	}
 	result := s.storeEvent(p, e, c.Wake, c.Effect)
+	s.noteSettlement(c, command)
 	if child != nil {
 		s.markFailureRead(child.id)
 	}

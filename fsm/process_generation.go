@@ -88,6 +88,8 @@ type NextLife struct {
 	IntactTrace uint64 `codec:"8,omitempty,format=4"`
 	// IfDeadlock finishes the generation at once if its serial key closes a cycle.
 	IfDeadlock *Ending `codec:"9,omitempty,format=4"`
+	// RerunsOnce lets the at-most-once steps that have no outcome run again.
+	RerunsOnce bool `codec:"10,omitempty,format=4"`
 }
 
 // Keep marks the event with the given sequence number to be carried over.
@@ -201,9 +203,12 @@ func (s *state) mayBegin(lives []NextLife) bool {
 // requested it and why.
 func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	old, _ := s.processes.Get(next.ProcessID)
+	if next.RerunsOnce {
+		s.dropPermits(old.id) // none is running, because the process has no live lease
+	}
 	p := &process{
 		registrationHash: old.registrationHash, createdAtMs: s.ClockMs, updatedAtMs: s.ClockMs, life: s.Revision + 1, beganMs: s.LeaseTimeMs,
-		fencing: old.fencing, dueMs: old.dueMs, requiresHints: old.requiresHints && !next.Restart,
+		fencing: old.fencing, dueMs: old.dueMs, requiresHints: old.requiresHints && (!next.Restart || old.ranOnce), ranOnce: old.ranOnce,
 	}
 	if ms := old.runs().NotBeforeMs; ms > 0 {
 		p.setNotBefore(ms)
@@ -217,6 +222,12 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	}
 	s.register(p, registration, old.ancestorKey())
 	p.setRootLife(old.rootLife)
+	p.setBudgets(old.budgets)
+	if usage := old.runs().Usage; usage != nil {
+		runs := p.runs()
+		runs.Usage = usage
+		p.setRuns(runs)
+	}
 	s.enqueue(p)
 	if !next.Restart {
 		p.externalRef = old.externalRef
@@ -271,7 +282,9 @@ type Life struct {
 	Stopping bool
 	// UniqueRival is the ID of the process that has taken its unique key since it finished, or "".
 	UniqueRival string
-	events      []*event
+	// RanOnce is true if an at-most-once step has started in it or in an attached descendant.
+	RanOnce bool
+	events  []*event
 }
 
 // Life returns the current generation of a process, or nil if the process is unknown.
@@ -280,7 +293,7 @@ func (v View) Life(id string) *Life {
 	if !ok {
 		return nil
 	}
-	life := &Life{First: p.firstLife(), Leased: p.leased(), Stopping: v.state.cancelsChildren(p), events: p.events}
+	life := &Life{First: p.firstLife(), Leased: p.leased(), Stopping: v.state.cancelsChildren(p), RanOnce: p.ranOnce, events: p.events}
 	if earlier := p.earlier(); earlier != nil {
 		life.EarlierRevision = earlier.revision
 	}

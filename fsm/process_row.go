@@ -45,12 +45,16 @@ type row struct {
 	// LostLeases is how many leases in a row have been lost, up to suspectAfter. A dispatch moves it
 	// into the lease.
 	LostLeases uint8 `codec:"17,omitempty,format=4"`
-	// RequiresHints is set once a step has had [StepEffect.RequiresHints].
+	// RequiresHints is set once a step has had [StepEffect.RequiresHints], or has asked for a permit.
 	RequiresHints bool `codec:"18,omitempty,format=4"`
 	// RootLife is set for an attached child. It is the generation of the root that began its tree.
 	RootLife uint64 `codec:"19,omitempty,format=4"`
 	// Unstarted means that its first start is only that of a claim whose holder did nothing with it.
 	Unstarted bool `codec:"20,omitempty,format=4"`
+	// Budgets are those that it shares, nearest first.
+	Budgets []uint64 `codec:"21,omitempty,format=4"`
+	// RanOnce means that an at-most-once step of the process or of an attached descendant has started.
+	RanOnce bool `codec:"22,omitempty,format=4"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -87,6 +91,7 @@ type process struct {
 	lostLeases     uint8
 	requiresHints  bool
 	unstarted      bool
+	ranOnce        bool
 	largeEvents    bool    // not in row: it follows from the events
 	wokenBy        *string // nil for none
 	stop           *stopping
@@ -117,7 +122,9 @@ type details struct {
 	// keyed is nil unless the process has a unique, debounce or serial key.
 	keyed      *processKeys
 	largeInput *registry.LargeValue
-	rootLife   uint64 // as in row
+	// These are as in row.
+	rootLife uint64
+	budgets  []uint64
 }
 
 var noDetails details
@@ -135,7 +142,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 		createdAtMs: record.CreatedAtMs, updatedAtMs: record.UpdatedAtMs, life: record.Life, revision: record.Revision,
 		firstStarted: record.FirstStarted, abandonRequest: record.AbandonRequest, wait: record.Wait,
 		lease: r.Lease, fencing: r.Fencing, beganMs: r.BeganMs, dueMs: r.DueMs, outOfTime: r.OutOfTime, stop: r.Stop, queuedBehind: r.QueuedBehind,
-		lostLeases: r.LostLeases, requiresHints: r.RequiresHints, unstarted: r.Unstarted,
+		lostLeases: r.LostLeases, requiresHints: r.RequiresHints, unstarted: r.Unstarted, ranOnce: r.RanOnce,
 	}
 	if r.WokenBy != "" {
 		p.wokenBy = new(r.WokenBy) // a copy, or the whole row would stay in memory
@@ -161,6 +168,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 	}
 	p.common = share(s.split(p, &record.ProcessRegistration, r.AncestorKey))
 	p.setRootLife(r.RootLife)
+	p.setBudgets(r.Budgets)
 	if p.serialKey() == "" && (r.QueuedBehind || r.AncestorKey != "") {
 		return nil, errors.New("a process without a serial key is in a serial queue")
 	}
@@ -178,9 +186,10 @@ func (s *state) amend(p *process, change func(*registry.ProcessRegistration)) {
 	r.EventTypes = rules.DeclaredEventTypes(r.EventTypes)
 	change(&r)
 	p.bytes -= p.memory()
-	rootLife := p.rootLife
+	rootLife, budgets := p.rootLife, p.budgets
 	s.register(p, r, p.ancestorKey())
 	p.setRootLife(rootLife)
+	p.setBudgets(budgets)
 	p.bytes += p.memory()
 }
 
@@ -292,6 +301,7 @@ func (p *process) row() row {
 	r.QueuedBehind, r.AncestorKey = p.queuedBehind, p.ancestorKey()
 	r.LostLeases, r.RequiresHints = p.lostLeases, p.requiresHints
 	r.RootLife, r.Unstarted = p.rootLife, p.unstarted
+	r.Budgets, r.RanOnce = p.budgets, p.ranOnce
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash

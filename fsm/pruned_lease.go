@@ -1,6 +1,9 @@
 package fsm
 
-import "cmp"
+import (
+	"cmp"
+	"slices"
+)
 
 // prunedLease is a live lease whose process was pruned. Its holder may still be working, so it keeps
 // its slots and its serial key until it would have expired.
@@ -23,8 +26,9 @@ func (a prunedLease) holder() keyHolder {
 	return keyHolder{serialName(a.SerialKey), a.Life, a.ProcessID}
 }
 
-func (p *process) prunedLease() prunedLease {
-	lease := prunedLease{EndMs: p.lease.EndMs, Fencing: p.fencing, OfKind: p.common.Identity.Kind, Keys: p.lease.Keys}
+// prunedLease also keeps the slots of the job's running steps.
+func (p *process) prunedLease(stepSlots []string) prunedLease {
+	lease := prunedLease{EndMs: p.lease.EndMs, Fencing: p.fencing, OfKind: p.common.Identity.Kind, Keys: slices.Concat(p.lease.Keys, stepSlots)}
 	if p.inSerialQueue() {
 		lease.SerialKey, lease.ProcessID, lease.Life = p.serialKey(), p.id, p.life
 	}

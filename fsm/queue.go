@@ -319,10 +319,10 @@ func (v View) NeedsClockOnly() bool {
 
 // NeedsTime reports whether the leader must write an entry even if no client does, and in how many
 // milliseconds. That is so if a process, limit or session has a timer, a process must be failed,
-// canceled or deleted, or sub-queues must be reviewed.
+// canceled or deleted, or sub-queues or waiting steps must be reviewed.
 func (v View) NeedsTime() (needed bool, dueMs uint64) {
 	s := v.state
-	if s.queue.exhausted.Len() > 0 || s.lines.cursor != nil || s.trees.stopping.Len() > 0 || v.HasOrphans() {
+	if s.queue.exhausted.Len() > 0 || s.lines.cursor != nil || s.lines.permits.opened.Len() > 0 || s.trees.stopping.Len() > 0 || v.HasOrphans() {
 		return true, 0
 	}
 	if dueMs = s.lines.dueMs(); dueMs != never {

@@ -30,12 +30,17 @@ func withCapsOf(limit, other *registry.Limit) *registry.Limit {
 	merged := *limit
 	merged.Unfinished = cmp.Or(limit.Unfinished, other.Unfinished)
 	merged.Bytes = cmp.Or(limit.Bytes, other.Bytes)
+	merged.UnitRates = cmp.Or(limit.UnitRates, other.UnitRates)
+	merged.PausableBy = cmp.Or(limit.PausableBy, other.PausableBy)
 	return &merged
 }
 
-func hasCaps(limit *registry.Limit) bool { return limit.Unfinished != nil || limit.Bytes != nil }
+// hasCaps reports whether a limit has any of the parts that are kept if they are absent.
+func hasCaps(limit *registry.Limit) bool {
+	return limit.Unfinished != nil || limit.Bytes != nil || limit.UnitRates != nil || limit.PausableBy != nil
+}
 
-// limitsDispatch is false for a mere share, which must not cost its jobs the prefetching. An empty
+// limitsDispatch is false for a mere share or unit rate, which must not cost its jobs the prefetching. An empty
 // limit counts, because its only purpose is round-robin.
 func (r *limitRow) limitsDispatch() bool {
 	return r.Limit != nil && (r.Limit.Running != nil || r.Limit.PerMs > 0 || !hasCaps(r.Limit))

@@ -29,7 +29,8 @@ import (
 //	      review, then each bulk with its items, then the merged IDs by process, then
 //	      the grant histories by key and the reservations, then the streams by process
 //	      and name, then the large values by ID, then the archive and its backlog by
-//	      position, then the reliances by holder, last the end frame
+//	      position, then the reliances by holder, then the budgets by ID, the permits by
+//	      process, path and ticket, and the queues to review, last the end frame
 //
 //	frame
 //	1     frame type, zero is invalid
@@ -70,6 +71,9 @@ const (
 	// frameFinishEvent is like frameEvent, for a generation that only the backlog has.
 	frameFinishEvent byte = 27
 	frameReliance    byte = 28
+	frameBudget      byte = 29
+	framePermit      byte = 30
+	frameOpenedQueue byte = 31
 	frameEnd         byte = 255
 )
 
@@ -291,4 +295,7 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 		return f.err == nil
 	})
 	s.reliances.Scan(func(row reliance) bool { return f.write(frameReliance, &row) })
+	s.budgets.Scan(func(_ uint64, row *budget) bool { return f.write(frameBudget, row) })
+	s.permits.Scan(func(row *permit) bool { return f.write(framePermit, row) })
+	s.opened.Scan(func(row queueID) bool { return f.write(frameOpenedQueue, &row) })
 }

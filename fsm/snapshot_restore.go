@@ -16,7 +16,7 @@ import (
 // exactly what Write would have written is an error.
 func readSnapshot(r io.Reader, helper Helper) (*state, error) {
 	defer helper.Wait()
-	l := &stateLoader{state: newState(), helper: helper}
+	l := &stateLoader{state: newState(), helper: helper, opened: newPermitQueues().opened}
 	lines := l.state.lines
 	lines.restoring = true
 	if err := l.readAll(r, l.load); err != nil {
@@ -29,6 +29,9 @@ func readSnapshot(r io.Reader, helper Helper) (*state, error) {
 	lines.all.Scan(func(its *line) bool { lines.updateLine(its); lines.review(its); return true })
 	lines.restoring, lines.gained = false, nil
 	l.state.restoreTrees()
+	if err := l.finishPermits(); err != nil {
+		return nil, fmt.Errorf("read snapshot: %w", err)
+	}
 	return l.state, nil
 }
 

@@ -40,6 +40,8 @@ type stateLoader struct {
 	// counts those still to come.
 	session        *session
 	missingAnswers uint64
+	// opened has the stored queues to review. Loading the permits opens others.
+	opened tree[queueID]
 }
 
 // loaders has a function for every frame type except the end frame.
@@ -78,6 +80,10 @@ var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 	frameFinishEvent: (*stateLoader).loadFinishEvent,
 
 	frameReliance: (*stateLoader).loadReliance,
+
+	frameBudget:      (*stateLoader).loadBudget,
+	framePermit:      (*stateLoader).loadPermit,
+	frameOpenedQueue: (*stateLoader).loadOpenedQueue,
 }
 
 func (l *stateLoader) load(frame byte, payload []byte) error {
@@ -381,7 +387,10 @@ func loadInOrder[T any](payload []byte, table tree[T], put func(T)) error {
 }
 
 func (l *stateLoader) loadLimit(payload []byte) error {
-	return loadInOrder(payload, l.state.lines.limits, func(row limitRow) { l.state.lines.limits.Set(row) })
+	return loadInOrder(payload, l.state.lines.limits, func(row limitRow) {
+		l.state.lines.limits.Set(row)
+		move(l.state.lines.pauseEnds, moment{}, row.pauseEnd())
+	})
 }
 
 func (l *stateLoader) loadTurn(payload []byte) error {

@@ -66,14 +66,18 @@ func (s *state) noteGrant(p *process, keys []string, turn turnRow, mayReserve bo
 		case own != nil: // the next process needs evidence of its own
 			l.putHistory(grantHistory{Key: name})
 		case key.closed || name == turn.Key:
-			history, _ := l.histories.Get(name)
-			kept := history.Grants[max(0, len(history.Grants)+1-maxRecentGrants):]
-			l.putHistory(grantHistory{Key: name, Grants: append(slices.Clip(kept), grant)})
+			l.remember(name, grant)
 		}
 	}
 	if filled && mayReserve {
 		s.findStarving()
 	}
+}
+
+// remember adds a grant to the history of a key.
+func (l *lines) remember(key string, grant recentGrant) {
+	history, _ := l.histories.Get(key)
+	l.putHistory(grantHistory{Key: key, Grants: appendNewest(history.Grants, grant, maxRecentGrants)})
 }
 
 // putHistory stores a history, or deletes it if it is empty.

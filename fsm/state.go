@@ -33,6 +33,8 @@ type Position struct {
 	GivenUp uint64 `codec:"13,omitempty,format=2"`
 	// LastBulk is the ID of the last bulk operation that was started.
 	LastBulk uint64 `codec:"14,omitempty,format=2"`
+	// LastTicket is the last ticket that a step was given.
+	LastTicket uint64 `codec:"15,omitempty,format=4"`
 	// Word is the history ID of the last takeover. It is stored in [History].
 	Word uint64 `codec:"-"`
 }
@@ -55,6 +57,7 @@ type state struct {
 	streams   streams
 	values    values
 	archive   archive
+	budgets   budgets
 	// lines has the tables of limits, with the index of the processes that are due.
 	lines *lines
 
@@ -87,6 +90,9 @@ type state struct {
 	changes []registry.ProcessChange
 	// milestones are the versions of processes that these changes have registered or ended.
 	milestones []*process
+	// permitEvents has what the current command means for permits, and charges what the entry has charged.
+	permitEvents []permitEvent
+	charges      []Charge
 }
 
 func newState() *state {
@@ -112,6 +118,7 @@ func newState() *state {
 		streams:     newStreams(undo),
 		values:      newValues(undo),
 		archive:     newArchive(0),
+		budgets:     newBudgets(),
 		wakeTargets: make(map[string]stringSet),
 	}
 }
@@ -152,6 +159,9 @@ type frozen struct {
 	values    orderedMap[string, *Value]
 	archive   archiveRow
 	backlog   orderedMap[uint64, *finish]
+	budgets   orderedMap[uint64, *budget]
+	permits   tree[*permit]
+	opened    tree[queueID]
 	limitTables
 }
 
@@ -162,6 +172,7 @@ func (s *state) freeze() *frozen {
 		takeovers: s.takeovers, grants: copyTree(s.grants.byScope), sessions: copyMap(s.sessions.rows), tokens: copyMap(s.tokens.rows), retention: s.retention, schedules: copyMap(s.schedules.rows),
 		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(), merges: copyTree(s.merges.rows), reliances: copyTree(s.reliances.byHolder),
 		streams: copyTree(s.streams.rows), values: copyMap(s.values.rows), archive: s.archive.archiveRow, backlog: copyMap(s.archive.backlog),
+		budgets: copyMap(s.budgets.rows), permits: copyTree(s.lines.permits.rows), opened: copyTree(s.lines.permits.opened),
 	}
 }
 
@@ -173,6 +184,7 @@ func (s *state) put(old, p *process) {
 		s.processes.Load(p.id, p) // Set, but without a search for the greatest id, as in a restore
 	} else {
 		s.processes.Set(p.id, p)
+		s.noteLeaseChange(old, p)
 	}
 	s.reindex(old, p)
 	if s.undo.active {
@@ -194,17 +206,21 @@ func (s *state) put(old, p *process) {
 }
 
 // remove removes a process with its events and streams. It returns how many grants, merged IDs,
-// reliances and large values it had, which go too.
+// reliances, permits and large values it had, which go too.
 func (s *state) remove(p *process) (rows int) {
+	stepSlots, rows := s.dropPermits(p.id)
+	if rows > 0 {
+		p, _ = s.processes.Get(p.id) // with their charges
+	}
 	s.processes.Delete(p.id)
 	s.reindex(p, nil)
 	s.archive.retain(p.earlier())
 	s.archive.retain(p)
 	if s.Format >= 2 && p.leased() {
-		s.keepLease(p.prunedLease())
+		s.keepLease(p.prunedLease(stepSlots))
 	}
 	if p.keyed != nil {
-		rows = s.merges.forget(p.firstLife(), never)
+		rows += s.merges.forget(p.firstLife(), never)
 		rows += s.reliances.forgetHolder(p.id)
 	}
 	rows += s.reliances.forgetCause(p.id)
@@ -269,6 +285,7 @@ func (s *state) reindex(old, p *process) {
 	s.moveInTrees(old, p)
 	s.keyed.move(old, p)
 	s.streams.move(old, p)
+	s.budgets.move(old, p)
 }
 
 // either returns the first version that is not nil.

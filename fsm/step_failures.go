@@ -20,6 +20,8 @@ type StepEffect struct {
 	FailedChild string `codec:"4,omitempty"`
 	// RequiresHints means that a worker which ignores the event's hints would replay a wrong value.
 	RequiresHints bool `codec:"5,omitempty,format=4"`
+	// Settlement counts only if the event is fenced.
+	Settlement *Settlement `codec:"6,omitempty,format=4"`
 }
 
 // applyEffect copies the lists that it changes, because older versions of the process and records

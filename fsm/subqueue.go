@@ -22,6 +22,10 @@ import (
 type lines struct {
 	limitTables
 	undo *undoLog
+	// permits has the steps that share the keys with the processes.
+	permits *permits
+	// pauseEnds orders the keys that steps have paused.
+	pauseEnds tree[moment]
 
 	keys orderedMap[string, *limitKey]
 	// timers orders the keys by the lease time at which their oldest starts leave the rate window.
@@ -46,6 +50,7 @@ type lines struct {
 func newLines(undo *undoLog) *lines {
 	return &lines{
 		limitTables: newLimitTables(), undo: undo, keys: newOrderedMap[string, *limitKey](), timers: newTimeline(), branches: make(map[edge]*branch),
+		permits: newPermits(), pauseEnds: newTimeline(),
 		all: newTree(func(a, b *line) bool { return a.id.compare(&b.id) < 0 }),
 	}
 }
@@ -57,7 +62,7 @@ type lineID struct {
 	// Large sets apart the processes with large values, which not every claim can take.
 	Large bool `codec:"4,omitempty,format=3"`
 	// Version and DerivedKeys do the same for a handler version and for a [registry.ParentLink.KeyID].
-	// Required hints count as the latter, because both came with the same release of the workers.
+	// Required hints, permits and budgets count as the latter, because all came with the same release of the workers.
 	Version     uint32 `codec:"5,omitempty,format=4"`
 	DerivedKeys bool   `codec:"6,omitempty,format=4"`
 	// Suspect sets apart the processes whose last two leases were lost.
@@ -72,7 +77,7 @@ func (a *lineID) compare(b *lineID) int {
 func (p *process) lineID() lineID {
 	return lineID{
 		OfKind: p.common.Identity.Kind, Keys: p.limitKeys(), Priority: p.common.Policy.Priority,
-		Large: p.hasLargeValues(), Version: p.handlerVersion(), DerivedKeys: p.derivesKeys() || p.requiresHints, Suspect: p.suspect(),
+		Large: p.hasLargeValues(), Version: p.handlerVersion(), DerivedKeys: p.derivesKeys() || p.requiresHints || len(p.budgets) > 0, Suspect: p.suspect(),
 	}
 }
 

@@ -329,6 +329,10 @@ func (s *state) annotate(record *registry.ProcessRecord, p *process) {
 	record.HeldBackBy = s.heldBackBy(p)
 	record.Suspect = p.suspect()
 	s.annotateKeys(record, p)
+	record.Budgets, record.StepWaits = nil, s.stepWaits(p)
+	for _, id := range p.budgets {
+		record.Budgets = append(record.Budgets, s.budgetStatus(id))
+	}
 	if counts, ok := s.trees.descendants[p.firstLife()]; ok {
 		record.Descendants = new(counts)
 	}

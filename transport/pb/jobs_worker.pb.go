@@ -804,6 +804,8 @@ type JobAttempt struct {
 	CleanupMs uint64 `protobuf:"varint,19,opt,name=cleanup_ms,json=cleanupMs,proto3" json:"cleanup_ms,omitempty"`
 	// The job allows only one attempt, so a crash of the worker fails it.
 	SingleAttempt bool `protobuf:"varint,20,opt,name=single_attempt,json=singleAttempt,proto3" json:"single_attempt,omitempty"`
+	// The job shares a budget, so estimates matter even without limit keys.
+	Budgeted      bool `protobuf:"varint,21,opt,name=budgeted,proto3" json:"budgeted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -974,6 +976,13 @@ func (x *JobAttempt) GetCleanupMs() uint64 {
 func (x *JobAttempt) GetSingleAttempt() bool {
 	if x != nil {
 		return x.SingleAttempt
+	}
+	return false
+}
+
+func (x *JobAttempt) GetBudgeted() bool {
+	if x != nil {
+		return x.Budgeted
 	}
 	return false
 }
@@ -3251,7 +3260,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bdeadline\x18\a \x01(\bR\bdeadline\"6\n" +
 	"\vJobLateCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\x85\x06\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xa1\x06\n" +
 	"\n" +
 	"JobAttempt\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x12\n" +
@@ -3277,7 +3286,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"timeout_ms\x18\x12 \x01(\x04R\ttimeoutMs\x12\x1d\n" +
 	"\n" +
 	"cleanup_ms\x18\x13 \x01(\x04R\tcleanupMs\x12%\n" +
-	"\x0esingle_attempt\x18\x14 \x01(\bR\rsingleAttemptB\x10\n" +
+	"\x0esingle_attempt\x18\x14 \x01(\bR\rsingleAttempt\x12\x1a\n" +
+	"\bbudgeted\x18\x15 \x01(\bR\bbudgetedB\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
 	"\x0e_journal_after\"\xbc\x01\n" +
 	"\x0fPollJobsRequest\x12.\n" +

@@ -19,7 +19,9 @@ type advance struct {
 	*attempt
 	in   *pb.JobAdvance
 	room *budget
-	// replay is nil if the request has only results and progress. It has the events up to read.
+	// caughtUp returns once local reads are up to date.
+	caughtUp func() error
+	// replay is nil if the request has only results, progress and permits. It has the events up to read.
 	replay *journal.Replay
 	read   uint64
 	// progressed means that the attempt has recorded an entry.
@@ -40,7 +42,7 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 	leases := make([]*pb.JobLease, len(in.Attempts))
 	for i, one := range in.Attempts {
 		leases[i] = one.Lease
-		if len(one.Records) > rules.MaxRecords || len(one.Waits) > rules.MaxWaits {
+		if max(len(one.Records), len(one.OnSuspend)) > rules.MaxRecords || len(one.Waits) > rules.MaxWaits {
 			return nil, errorAt("attempts", i, invalid("records", "an attempt can send %d records and %d waits at a time", rules.MaxRecords, rules.MaxWaits))
 		}
 		if err := checkTrace(one.Trace); err != nil {
@@ -54,12 +56,12 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 			return err
 		}
 		defer leave()
-		return (&advance{attempt: a, in: in.Attempts[i], room: room}).run(ctx, caughtUp)
+		return (&advance{attempt: a, in: in.Attempts[i], room: room, caughtUp: caughtUp}).run(ctx)
 	})
 	return &pb.AdvanceJobsResponse{Statuses: statuses}, err
 }
 
-func (d *advance) run(ctx context.Context, caughtUp func() error) error {
+func (d *advance) run(ctx context.Context) error {
 	if d.job.FirstStarted == nil {
 		started := registry.ProcessStarted{Owner: d.held.Owner, StartedAtMs: d.held.ClaimedAtMs}
 		if _, err := d.node.RecordFirstStarted(ctx, d.job.ID, started, d.fence()); err != nil {
@@ -67,8 +69,8 @@ func (d *advance) run(ctx context.Context, caughtUp func() error) error {
 		}
 	}
 	for try := 1; ; try++ {
-		if try > 1 || len(d.in.Waits) > 0 || slices.ContainsFunc(d.in.Records, needsJournal) {
-			if err := d.loadJournal(ctx, caughtUp); err != nil {
+		if try > 1 || slices.ContainsFunc(d.in.Waits, isNoPermit) || slices.ContainsFunc(d.in.Records, needsJournal) {
+			if err := d.loadJournal(ctx); err != nil {
 				return err
 			}
 		}
@@ -85,8 +87,8 @@ func (d *advance) run(ctx context.Context, caughtUp func() error) error {
 	}
 }
 
-func (d *advance) loadJournal(ctx context.Context, caughtUp func() error) error {
-	if err := caughtUp(); err != nil {
+func (d *advance) loadJournal(ctx context.Context) error {
+	if err := d.caughtUp(); err != nil {
 		return err
 	}
 	began := time.Now()
@@ -120,7 +122,7 @@ func (d *advance) store(ctx context.Context, writes []journal.Write, reports ...
 	}
 	for _, w := range writes {
 		d.replay.Add(w.Entry)
-		d.progressed = true
+		d.progressed = d.progressed || w.Entry.Kind != journal.KindReleased
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
+	"github.com/holdfast-registry/holdfast/transport/wire"
 )
 
 // registrationOf converts a job's description. parent is nil unless the job is a child. The result is
@@ -54,6 +55,12 @@ func jobOf(record *registry.ProcessRecord) *pb.Job {
 	job := &pb.Job{
 		Id: record.ID, Kind: record.Identity.Kind, State: pb.ProcessState(record.Status.State), Labels: labelsOf(record),
 		SubmittedAtMs: record.CreatedAtMs, FinishedAtMs: record.EndedAtMs, Attempts: record.Runs.Attempts, Failures: record.Runs.Failures,
+	}
+	if usage := record.Runs.Usage; usage != nil {
+		job.Usage = wire.UsageToPB(*usage)
+	}
+	for _, status := range record.Budgets {
+		job.Budgets = append(job.Budgets, wire.BudgetStatusToPB(status))
 	}
 	if record.FirstStarted != nil {
 		job.StartedAtMs = record.FirstStarted.StartedAtMs

@@ -180,6 +180,13 @@ func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*p
 		// A poll whose response is lost must not use up the only start.
 		ConfirmStart: job.FirstStarted == nil,
 	}
+	if job.Budget != nil || job.Parent != nil { // the record of a claim omits the budgets
+		current, err := a.node.GetProcess(ctx, job.ID)
+		if err != nil {
+			return nil, err
+		}
+		out.Budgeted = len(current.Budgets) > 0
+	}
 	if keyID != job.ID {
 		out.KeyId = keyID
 	}

@@ -18,7 +18,7 @@ import (
 
 // needsJournal is false for the records whose replay key alone makes a repeat harmless.
 func needsJournal(r *pb.JobRecord) bool {
-	return r.GetResult() == nil && r.GetLargeResult() == nil && r.GetProgress() == nil
+	return r.GetResult() == nil && r.GetLargeResult() == nil && r.GetProgress() == nil && r.GetRelease() == nil
 }
 
 // record stores the records of a request. An invalid one fails the job, but only after the others have
@@ -126,7 +126,7 @@ func sameHints(a, b registry.JSON) bool { return a == nil && b == nil || registr
 
 // recordedBefore returns the entry that makes a record a repeat, or nil.
 func (d *advance) recordedBefore(r *pb.JobRecord) *journal.Entry {
-	if d.replay == nil || r.GetWarning() != nil {
+	if d.replay == nil || r.GetWarning() != nil || r.GetRelease() != nil {
 		return nil
 	}
 	path := journal.Path(r.Path)
@@ -156,14 +156,19 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 	switch what := r.What.(type) {
 	case *pb.JobRecord_Result:
 		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: what.Result, Hints: r.Hints, After: after, TookMs: tookMs}
+		w.Entry.Settlement = settlementOf(r.Settlement)
 		err = checkStorable(w.Entry)
 	case *pb.JobRecord_LargeResult:
 		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Hints: r.Hints, After: after, TookMs: tookMs}
+		w.Entry.Settlement = settlementOf(r.Settlement)
 		w.Entry.SetLarge(*largeValueOf(what.LargeResult))
 		err = checkStorable(w.Entry)
 	case *pb.JobRecord_Failure:
-		w.Entry, err = d.afterFailure(path, what.Failure)
+		w.Entry, err = d.afterFailure(path, what.Failure, r.Settlement.GetOnce())
 		w.Entry.After, w.Entry.TookMs = after, tookMs
+		w.Entry.Settlement = settlementOf(r.Settlement)
+	case *pb.JobRecord_Release:
+		w.Entry, err = d.releaseOf(r)
 	case *pb.JobRecord_Interrupted:
 		w.Entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path, After: after, Deadline: what.Interrupted.GetDeadline(), Followed: what.Interrupted.GetFollowed(),
 			Error: &journal.Error{Code: rules.FailureInterrupted, Message: journal.Truncate(what.Interrupted.GetMessage())}}
@@ -226,7 +231,7 @@ func checkHints(hints registry.JSON) error {
 }
 
 // afterFailure returns the retry or the final failure of a step.
-func (d *advance) afterFailure(path journal.Path, m *pb.JobStepFailure) (_ *journal.Entry, err error) {
+func (d *advance) afterFailure(path journal.Path, m *pb.JobStepFailure, once bool) (_ *journal.Entry, err error) {
 	policy := jobs.RetryPolicyOf(&d.job)
 	if m != nil && m.Attempts != nil {
 		policy.Attempts = *m.Attempts
@@ -237,7 +242,11 @@ func (d *advance) afterFailure(path journal.Path, m *pb.JobStepFailure) (_ *jour
 			return new(journal.Entry), jobs.Fatal(rules.FailureInvalidStep, "step %q: %v", path, invalid)
 		}
 	}
-	return policy.AfterFailure(d.replay.Journal, path, failureFromPB(m.GetFailure())), nil
+	failure := failureFromPB(m.GetFailure())
+	if once {
+		jobs.OnlyRun(&policy, failure)
+	}
+	return policy.AfterFailure(d.replay.Journal, path, failure), nil
 }
 
 // afterSending returns the result of the step that sends a question, which is its deadline.

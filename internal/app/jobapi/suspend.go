@@ -33,6 +33,9 @@ type suspension struct {
 	groups   map[uint32]*registry.ChildWait
 	backoffs []progress
 	inPlace  bool
+	// permits has the steps that wait for one, and permitSoon means that one of them has only just asked.
+	permits    []journal.Path
+	permitSoon bool
 	// more means that the worker has a result to act on. That of a member of one of the groups in started
 	// matters only if no other member is pending.
 	more    bool
@@ -68,9 +71,15 @@ func (s *suspension) addOver(w *pb.JobWait, result *journal.Entry) {
 func (s *suspension) settle(ctx context.Context) error {
 	s.status.RecheckMs = cmp.Or(s.status.RecheckMs, s.recheckMs())
 	complete := func(group uint32) bool { return s.groups[group] == nil }
-	switch {
-	case !s.in.Suspend || s.more || slices.ContainsFunc(s.started, complete) || s.inPlace:
+	if !s.in.Suspend || s.more || slices.ContainsFunc(s.started, complete) || s.inPlace {
 		return nil
+	}
+	if s.replay == nil {
+		if err := s.loadJournal(ctx); err != nil || s.hasNewsOfStop() {
+			return err
+		}
+	}
+	switch {
 	case jobs.AtMostOnce(&s.job):
 		return jobs.ErrAtMostOnce
 	case s.stop().Immediate(&s.job):
@@ -81,7 +90,7 @@ func (s *suspension) settle(ctx context.Context) error {
 	for _, number := range slices.Sorted(maps.Keys(s.groups)) {
 		s.any.Children = append(s.any.Children, *s.groups[number])
 	}
-	err := s.node.Park(ctx, s.completion(), s.any.Parking(s.read, s.in.Provisional))
+	err := s.park(ctx, s.any.Parking(s.read, s.in.Provisional))
 	if journal.NeverStored(err) {
 		return &jobs.Failure{Code: rules.FailureCannotWait, Message: err.Error()}
 	}
@@ -93,6 +102,9 @@ func (s *suspension) recheckMs() uint64 {
 	ms := uint64(maxRecheckMs)
 	if s.any.Listens() || len(s.any.Children)+len(s.groups) > 0 {
 		ms = max(pollMs, pollShare*uint64((time.Since(s.began)+s.loading).Milliseconds()))
+	}
+	if s.any.Permits {
+		ms = min(ms, s.permitRecheckMs())
 	}
 	// A backoff that needs a new claim stays pending after its time.
 	if now := s.node.NowMs(); s.any.UntilMs > 0 && (s.any.UntilMs > now || s.inPlace) {

@@ -50,6 +50,7 @@ func (d *advance) wait(ctx context.Context) error {
 	pending := &suspension{advance: d, groups: make(map[uint32]*registry.ChildWait), began: time.Now()}
 	var over []progress
 	var notes []journal.Write
+	var permits []*pb.JobWait
 	firstOfferMs := ^uint64(0)
 	seen := make(map[string]bool)
 	for _, w := range d.in.Waits {
@@ -57,6 +58,10 @@ func (d *advance) wait(ctx context.Context) error {
 			continue
 		}
 		seen[w.Path] = true
+		if w.Permit != nil {
+			permits = append(permits, w)
+			continue
+		}
 		p, member, err := d.decide(ctx, w, &notes)
 		switch {
 		case err != nil:
@@ -74,9 +79,16 @@ func (d *advance) wait(ctx context.Context) error {
 	}
 	// The handler must learn of a cancellation first, or it would take the end of its children for
 	// their failure, and skip its cleanup.
-	if err := d.refresh(ctx); err != nil || d.stop().Requested() && !d.in.CleaningUp {
+	if err := d.refresh(ctx); err != nil || d.hasNewsOfStop() {
 		d.status.Offers, d.status.RecheckMs = nil, pollMs
 		return err
+	}
+	if len(permits) > 0 {
+		denied, err := d.acquire(ctx, permits, pending)
+		if err != nil {
+			return err
+		}
+		over = append(over, denied...)
 	}
 	// A wait that became ready after an offered signal must not win a race against it. The worker's
 	// verdict follows at once, with all its waits.
@@ -86,6 +98,9 @@ func (d *advance) wait(ctx context.Context) error {
 	}
 	return pending.settle(ctx)
 }
+
+// hasNewsOfStop reports whether the job is to stop, and the handler does not know it yet.
+func (d *advance) hasNewsOfStop() bool { return d.stop().Requested() && !d.in.CleaningUp }
 
 // decide returns the progress of a wait after the worker's verdict on its last offer. member is the path
 // that an offer is for.

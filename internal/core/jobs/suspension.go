@@ -21,6 +21,8 @@ type Condition struct {
 	Children           []registry.ChildWait
 	// JobID names another job to finish, which need not be a child. A suspension has room for one.
 	JobID string
+	// Permits is met when a step's request for a permit stops waiting.
+	Permits bool
 }
 
 // Listens reports whether a signal or an answer may meet the condition.
@@ -40,6 +42,7 @@ func (c *Condition) Add(other Condition) {
 	c.Questions = append(c.Questions, other.Questions...)
 	c.Children = append(c.Children, other.Children...)
 	c.JobID = max(c.JobID, other.JobID)
+	c.Permits = c.Permits || other.Permits
 }
 
 // Parking returns the request that suspends a job until the condition is met. read is the last event
@@ -47,7 +50,7 @@ func (c *Condition) Add(other Condition) {
 func (c *Condition) Parking(read uint64, provisional bool) registry.Parking {
 	parking := registry.Parking{
 		AfterSequence: read, Until: registry.Moment{AtMs: min(c.UntilMs, math.MaxInt64)}, ProcessID: c.JobID,
-		Signals: storable(c.Signals), Questions: storable(c.Questions), Provisional: provisional,
+		Signals: storable(c.Signals), Questions: storable(c.Questions), Provisional: provisional, Permits: c.Permits,
 	}
 	if c.Listens() {
 		parking.EventTypes = []string{rules.EventSignal}

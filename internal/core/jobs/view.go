@@ -1,6 +1,8 @@
 package jobs
 
 import (
+	"slices"
+
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -14,7 +16,8 @@ const (
 	AwaitsChildren       = "children"
 	AwaitsTime           = "time"
 	AwaitsRetry          = "retry"
-	AwaitsLimit          = "limit"
+	AwaitsLimit          = rules.AwaitsLimit
+	AwaitsBudget         = rules.AwaitsBudget
 	AwaitsSerialKey      = "serial_key"
 	AwaitsCrashIsolation = "crash_isolation"
 )
@@ -31,6 +34,11 @@ func ViewOf(job *registry.ProcessRecord, lease *registry.ProcessLease, nowMs uin
 		view.Phase, view.Holder = registry.PhaseRunning, lease.Owner.OwnerID
 	} else {
 		view.Phase, view.Waits = phaseWithoutLease(job), openWaits(job)
+	}
+	for _, wait := range job.StepWaits {
+		if !slices.Contains(view.Waits, wait) {
+			view.Waits = append(view.Waits, wait)
+		}
 	}
 	if job.Wait != nil {
 		view.Waits = append(view.Waits, registry.OpenWait{Type: AwaitsSignal, Name: job.Wait.Name})

@@ -151,7 +151,7 @@ func (p *Plan) discardChildFailures(nowMs uint64, children Children, check bool)
 	stepFollows, deleted := false, ""
 	for i := range slices.Backward(p.events) {
 		event := &p.events[i]
-		if kind := event.Entry.Kind; event.EventType != rules.EventStep || kind == KindRetry || kind == KindSkipped || kind == KindWarning || kind == KindTrace {
+		if kind := event.Entry.Kind; event.EventType != rules.EventStep || kind == KindRetry || kind == KindSkipped || kind == KindWarning || kind == KindTrace || kind == KindReleased {
 			continue
 		}
 		line := event.Entry.Describe()

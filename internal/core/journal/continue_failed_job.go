@@ -323,6 +323,17 @@ func (p *Plan) labels(wanted func(*plannedEvent) bool) (labels []string) {
 	return labels
 }
 
+// DiscardedOnce returns the name of the first at-most-once step whose outcome is discarded, or of a child that
+// has run one and would be spawned again, or "".
+func (p *Plan) DiscardedOnce(ranOnce func(childID string) bool) string {
+	for i := range p.events {
+		if event := &p.events[i]; event.discarded && (event.Entry.Once || event.Entry.Kind == KindSpawn && ranOnce(event.Entry.Child)) {
+			return event.label()
+		}
+	}
+	return ""
+}
+
 // Kept returns the first names among the kept events, each once.
 func (p *Plan) Kept() []string {
 	return p.labels(func(e *plannedEvent) bool { return !e.discarded && !e.reopened })

@@ -56,19 +56,23 @@ func Release(path Path, fencingToken uint64, settlement Settlement) *Entry {
 	return &Entry{Kind: KindReleased, FencingToken: fencingToken, Settlement: settlement}
 }
 
-// SettlementOf returns what an event of a step settles, with the step's path as Step. It returns nil if
-// there is nothing, usually without decoding the payload. isOutcome is true for a result or a failure.
-func SettlementOf(event *registry.ProcessEvent) (_ *Settlement, isOutcome bool) {
-	if !bytes.Contains(event.Payload, []byte(`"run":`)) && !bytes.Contains(event.Payload, []byte(`"usage":`)) {
-		return nil, false
+// Queued returns the note that a job is suspended until a step gets its permit. It settles nothing, and tells
+// a later attempt where this one has stopped.
+func Queued(path Path) *Entry { return Release(path, 0, Settlement{Unused: true}) }
+
+// SettlementOf returns the entry of a step's event without its value, and with the step's path as Step. It
+// returns nil if the entry settles nothing, and then usually does not decode it.
+func SettlementOf(event *registry.ProcessEvent) *Entry {
+	if !bytes.Contains(event.Payload, []byte(`"run":`)) && !bytes.Contains(event.Payload, []byte(`"usage":`)) && !bytes.Contains(event.Payload, []byte(`"pause":`)) {
+		return nil
 	}
-	// A model's reply has a usage of its own, so this must not copy the value.
 	var entry struct {
-		Kind Kind
+		Kind  Kind
+		Error *Error
 		Settlement
 	}
-	if json.Unmarshal(event.Payload, &entry) != nil || entry.Run == 0 && len(entry.Usage) == 0 {
-		return nil, false
+	if json.Unmarshal(event.Payload, &entry) != nil || entry.Run == 0 && len(entry.Usage) == 0 && entry.Pause == nil {
+		return nil
 	}
 	switch prefix, _, rest := splitKey(event.ReplayKey); prefix {
 	case keyCounted:
@@ -76,5 +80,5 @@ func SettlementOf(event *registry.ProcessEvent) (_ *Settlement, isOutcome bool) 
 	case keyOutcome, keyRetry:
 		entry.Step = Path(rest)
 	}
-	return &entry.Settlement, entry.Kind == KindResult || entry.Kind == KindFailure
+	return &Entry{Kind: entry.Kind, Error: entry.Error, Settlement: entry.Settlement}
 }

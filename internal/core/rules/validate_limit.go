@@ -98,3 +98,11 @@ func ValidatePermitRequest(r *registry.PermitRequest) error {
 	}
 	return cmp.Or(validateText("path", r.Path, registry.MaxReplayKeyBytes), validateLimitKeys(r.LimitKeys), ValidateAmounts("estimate", r.Estimate))
 }
+
+// ValidatePermitWait checks how long a call waits for permits.
+func ValidatePermitWait(waitMs uint64) error {
+	if waitMs > registry.MaxPermitWaitMs {
+		return overLimit("wait_ms", registry.MaxPermitWaitMs, waitMs)
+	}
+	return nil
+}

@@ -33,7 +33,7 @@ var listLimits = map[protoreflect.FullName]listLimit{
 	"holdfast.v1.JobAdvance.trace":                  {rules.MaxTraceEvents, registry.CodeInvalidArgument},
 	"holdfast.v1.JobAdvance.waits":                  {rules.MaxWaits, registry.CodeInvalidArgument},
 	"holdfast.v1.JobPermit.estimate":                {registry.MaxUnits, registry.CodeTooLarge},
-	"holdfast.v1.JobSettlement.usage":               {registry.MaxUnits, registry.CodeTooLarge},
+	"holdfast.v1.JobSettlement.usage":               {2 * registry.MaxUnits, registry.CodeTooLarge},
 	"holdfast.v1.JobSpec.budget":                    {registry.MaxUnits, registry.CodeTooLarge},
 	"holdfast.v1.JobSpec.labels":                    {registry.MaxLabels, registry.CodeInvalidArgument},
 	"holdfast.v1.JobStreamWrite.texts":              {registry.MaxStreamWrites, registry.CodeTooLarge},

@@ -1,0 +1,292 @@
+package fsm
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file keeps the waiting steps in order, and holds capacity for those that have room. See spec 12.4.
+
+const (
+	// firstHoldMs is how long capacity is held for a waiter. It doubles with each lapse, maxLapses times,
+	// because the replay or the queue of the job may simply take longer.
+	firstHoldMs = 5000
+	maxLapses   = 6
+	// starvingMoves is how often a waiter changes keys before it claims its room under all of them.
+	starvingMoves = 3
+)
+
+// queueType orders the review. A lane goes first, because its next waiter may be older than a key's.
+type queueType uint8
+
+const (
+	queueOfLane      queueType = 1
+	queueOfBudget    queueType = 2
+	queueOfKey       queueType = 3
+	queueOfBorrowers queueType = 4
+)
+
+// queueID names a queue of waiters. The zero value is none.
+type queueID struct {
+	Type   queueType `codec:"1,omitempty,format=4"`
+	Name   string    `codec:"2,omitempty,format=4"`
+	Budget uint64    `codec:"3,omitempty,format=4"`
+}
+
+func (a queueID) compare(b queueID) int {
+	return cmp.Or(cmp.Compare(a.Type, b.Type), strings.Compare(a.Name, b.Name), cmp.Compare(a.Budget, b.Budget))
+}
+
+func (a queueID) ofKey() bool { return a.Type == queueOfKey || a.Type == queueOfBorrowers }
+
+func budgetQueue(id uint64) queueID { return queueID{Type: queueOfBudget, Budget: id} }
+
+// lane returns the lane of a permit that has keys. Keys have no control characters.
+func (w *permit) lane() queueID {
+	name := strings.Join(slices.Sorted(slices.Values(w.LimitKeys)), "\x00")
+	if slices.Max(w.Lenders) > 0 {
+		for _, lender := range w.Lenders {
+			name += "\x00" + strconv.FormatUint(lender, 10)
+		}
+		name = lanesOf(w.Fencing) + name
+	}
+	return queueID{Type: queueOfLane, Name: name}
+}
+
+// lanesOf returns the prefix of a lease's lanes with lenders.
+func lanesOf(fencing uint64) string { return "\x01" + strconv.FormatUint(fencing, 10) + "\x01" }
+
+func (w *permit) starving() bool { return w.Moves >= starvingMoves && w.Queue.ofKey() }
+
+// queued is a waiter's entry in a queue.
+type queued struct {
+	queue queueID
+	place uint64
+	*permit
+}
+
+func (a queued) before(b queued) bool {
+	return cmp.Or(a.queue.compare(b.queue), cmp.Compare(a.place, b.place)) < 0
+}
+
+// permitQueues indexes the waiters.
+type permitQueues struct {
+	// queues has each waiter in the queue that blocks it, and in its lane unless a budget does.
+	queues tree[queued]
+	// starving has the starving waiters in the queues of all keys that they claim.
+	starving tree[queued]
+	// opened has the queues whose first waiter may have room. It is stored, because one entry reviews
+	// only some of them.
+	opened tree[queueID]
+	// reviewed counts the waiters that the current entry has examined.
+	reviewed int
+}
+
+func newPermitQueues() permitQueues {
+	return permitQueues{
+		queues: newTree(queued.before), starving: newTree(queued.before),
+		opened: newTree(func(a, b queueID) bool { return a.compare(b) < 0 }),
+	}
+}
+
+func (t *permitQueues) countWaiter(w *permit, sign int) {
+	if w.Queue.Type != queueOfLane {
+		setMember(t.queues, queued{w.Queue, w.Turn, w}, sign)
+		t.open(w.Queue)
+	}
+	if w.Queue.Type != queueOfBudget && len(w.LimitKeys) > 0 {
+		lane := w.lane()
+		setMember(t.queues, queued{lane, w.Ticket, w}, sign)
+		t.open(lane)
+	}
+	for i, key := range w.LimitKeys {
+		if w.starving() && w.Lenders[i] == 0 {
+			setMember(t.starving, queued{queueID{Type: queueOfKey, Name: key}, w.Turn, w}, sign)
+		}
+	}
+}
+
+func firstIn(index tree[queued], queue queueID) (first *permit) {
+	concrete(index).Ascend(queued{queue: queue}, func(entry queued) bool {
+		if entry.queue == queue {
+			first = entry.permit
+		}
+		return false
+	})
+	return first
+}
+
+// first returns the oldest waiter of a queue, or nil.
+func (t *permitQueues) first(queue queueID) *permit { return firstIn(t.queues, queue) }
+
+// open has a queue reviewed.
+func (t *permitQueues) open(queue queueID) {
+	if t.first(queue) != nil {
+		t.opened.Set(queue)
+	}
+}
+
+func (t *permitQueues) openKey(name string) {
+	t.open(queueID{Type: queueOfKey, Name: name})
+	t.open(queueID{Type: queueOfBorrowers, Name: name})
+}
+
+func (t *permitQueues) openLanesOf(fencing uint64) { t.openAll(queueOfLane, lanesOf(fencing)) }
+
+func (t *permitQueues) openAll(of queueType, prefix string) {
+	t.eachQueue(of, prefix, func(queue queueID) bool {
+		t.opened.Set(queue)
+		return true
+	})
+}
+
+// eachQueue visits the queues of a type whose names begin with a prefix, until visit returns false.
+func (t *permitQueues) eachQueue(of queueType, prefix string, visit func(queueID) bool) {
+	for next, found := (queued{queue: queueID{Type: of, Name: prefix}}), true; found; next.place = never {
+		found = false
+		concrete(t.queues).Ascend(next, func(entry queued) bool {
+			next.queue = entry.queue
+			found = entry.queue.Type == of && strings.HasPrefix(entry.queue.Name, prefix)
+			return false
+		})
+		found = found && visit(next.queue)
+	}
+}
+
+// blocker returns the queue in which a permit has to wait, or none if it has room. A permit that was
+// held does not wait for its turn again.
+func (s *state) blocker(w *permit, wasHeld bool) queueID {
+	// A waiter stays where it is, or all would move whenever another key fills up.
+	if i := slices.Index(w.LimitKeys, w.Queue.Name); i >= 0 && w.Queue.ofKey() && s.lines.keyBlocks(w, i, wasHeld) {
+		return s.lines.permits.keyQueue(w, i)
+	}
+	for _, id := range w.Budgets {
+		if s.budgetBlocks(w, id, wasHeld) {
+			return budgetQueue(id)
+		}
+	}
+	if len(w.LimitKeys) > 0 && !wasHeld {
+		lane := w.lane()
+		if first := s.lines.permits.first(lane); first != nil && first.Ticket < w.Ticket {
+			return lane
+		}
+	}
+	for i := range w.LimitKeys {
+		if s.lines.keyBlocks(w, i, wasHeld) {
+			return s.lines.permits.keyQueue(w, i)
+		}
+	}
+	return queueID{}
+}
+
+// waitingIn returns a copy of a permit that waits in a queue.
+func (s *state) waitingIn(w *permit, queue queueID) *permit {
+	next := w.as(permitWaiting)
+	next.Queue = queue
+	if w.Queue.ofKey() && queue.ofKey() && w.Queue.Name != queue.Name {
+		next.Moves = min(w.Moves+1, starvingMoves)
+	}
+	if slices.ContainsFunc(w.LimitKeys, s.lines.stops) {
+		next.Moves = 0
+	}
+	return next
+}
+
+func (s *state) nextTicket() uint64 {
+	s.LastTicket = max(s.LastTicket, jobLender) + 1
+	return s.LastTicket
+}
+
+// reviewPermits follows each command. It applies what the command means for permits, and examines the
+// first waiters of the queues that it has opened.
+func (s *state) reviewPermits() {
+	s.applyPermitEvents()
+	t := s.lines.permits
+	for ; t.opened.Len() > 0 && t.reviewed < maxDueSteps; t.reviewed++ {
+		queue, _ := t.opened.Min()
+		t.opened.Delete(queue)
+		if queue.ofKey() && s.lines.stops(queue.Name) {
+			s.dropClaims(queue.Name)
+		}
+		if w := t.first(queue); w != nil {
+			s.reviewWaiter(w)
+		}
+	}
+}
+
+// dropClaims keeps the waiters of a paused key from holding up their other keys.
+func (s *state) dropClaims(key string) {
+	queue := queueID{Type: queueOfKey, Name: key}
+	for w := firstIn(s.lines.permits.starving, queue); w != nil; w = firstIn(s.lines.permits.starving, queue) {
+		s.lines.putPermit(w, s.waitingIn(w, w.Queue))
+	}
+}
+
+func (s *state) reviewWaiter(old *permit) {
+	l, w := s.lines, old
+	if code, _ := s.denial(w); code != "" {
+		l.putPermit(old, w.as(permitDormant))
+		s.notifyWaiter(w)
+		return
+	}
+	if w.Queue.Type == queueOfLane && l.turnKey(w.LimitKeys) != "" {
+		w = new(*old)
+		w.Turn = s.nextTicket()
+	}
+	switch queue := s.blocker(w, false); queue {
+	case old.Queue:
+	case queueID{}:
+		held := w.as(permitHeld)
+		held.LapseMs = addClamped(s.LeaseTimeMs, firstHoldMs<<w.Lapses, 0)
+		l.putPermit(old, held)
+		s.noteStepGrant(held)
+		s.notifyWaiter(held)
+	default:
+		l.putPermit(old, s.waitingIn(w, queue))
+	}
+}
+
+// notifyWaiter has the job of a permit ask again.
+func (s *state) notifyWaiter(w *permit) {
+	if w.Suspended {
+		s.wakeForPermit(w.ProcessID)
+	} else {
+		s.lines.gained = append(s.lines.gained, rules.PermitTopic(w.ProcessID))
+	}
+}
+
+func (p *process) awaitsPermits() bool {
+	return p != nil && p.ran != nil && p.ran.Parked != nil && p.ran.Parked.Permits
+}
+
+func (s *state) wakeForPermit(id string) {
+	old, _ := s.processes.Get(id)
+	if !old.awaitsPermits() {
+		return
+	}
+	p := *old
+	if p.ran.NotBeforeMs > 0 { // it may be a backoff, which the next attempt must not take to be waived
+		p.wakeLate(new(registry.LateCall))
+	} else {
+		p.wake()
+	}
+	s.put(old, &p)
+}
+
+// lapseHolds frees the capacity for which no worker has come.
+func (s *state) lapseHolds() {
+	for range maxDueSteps {
+		w, ok := s.lines.permits.lapses.Min()
+		if !ok || w.LapseMs > s.LeaseTimeMs {
+			return
+		}
+		dormant := w.as(permitDormant)
+		dormant.Lapses = min(w.Lapses+1, maxLapses)
+		s.lines.putPermit(w, dormant)
+	}
+}
