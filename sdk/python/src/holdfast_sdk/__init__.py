@@ -2,10 +2,11 @@
 
 from ._app import Holdfast
 from ._chunks import StreamChunk, StreamToken, Transcript
-from ._client import Job, JobView, OpenWait, Question, Submission, SyncClient
+from ._client import BudgetStatus, Job, JobView, OpenWait, Question, Submission, SyncClient
 from ._errors import (
     ClusterError,
     JobFailedError,
+    PauseKey,
     PermanentError,
     RetryableError,
     Snooze,
@@ -20,6 +21,7 @@ from ._worker import Worker
 
 __all__ = [
     "Backoff",
+    "BudgetStatus",
     "ClusterError",
     "Future",
     "Holdfast",
@@ -30,6 +32,7 @@ __all__ = [
     "JobView",
     "OpenWait",
     "Operation",
+    "PauseKey",
     "PermanentError",
     "Question",
     "RetryableError",

@@ -11,6 +11,8 @@ from ._batch import Batcher
 from ._errors import ClusterError, ProxyError, ResourceError, text_of, truncate
 from ._frames import Frame
 from ._io import log, now
+from ._meter import Meter
+from ._permits import Permits
 from ._replay import Replay
 from ._state import AttemptState
 from ._suspension import Certainty, Suspension, Waiter
@@ -21,7 +23,7 @@ from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps
 _MAX_RECORDS = 1000
 _IDLE_CHECK_SECONDS = 0.05
 _STEP_OUTCOMES = {"result", "large_result", "failure", "sent_within_ms"}
-_UNREPEATABLE = {*_STEP_OUTCOMES, "interrupted", "version", "progress"}
+_UNREPEATABLE = {*_STEP_OUTCOMES, "interrupted", "version", "progress", "release"}
 
 
 class _Pending(NamedTuple):
@@ -49,6 +51,7 @@ class Advancer:
     ) -> None:
         self._attempt, self._replay, self._suspension = attempt, replay, suspension
         self._transfers, self._batcher = transfers, batcher
+        self.permits = Permits(attempt)
         self.waiters: dict[Waiter, None] = {}
         self._queue: deque[_Pending] = deque()
         self._sending: list[_Pending] = []
@@ -76,7 +79,21 @@ class Advancer:
         else:
             sent = self._last_sent = asyncio.Event()
         self._queue.append(_Pending(record, size, len(self._replay.trace.events), sent))
+        if "settlement" in record and any(waiter.meter for waiter in self.waiters):
+            self._recheck_at = 0  # it may free what they wait for
         self._wake()
+
+    def release(self, meter: Meter) -> None:
+        """Settles a run of a step, unless its outcome does, or the end of the lease has."""
+        record = meter.release()
+        if record and not self._attempt.released and self._attempt.lease.trusted():
+            self.record(record)
+
+    def withdraw_requests(self) -> None:
+        """Releases the permits that steps are waiting for, before their callers are stopped."""
+        for waiter in self.waiters:
+            if waiter.meter:
+                self.release(waiter.meter)
 
     def store_trace(self) -> None:
         """Queues the events so far, which otherwise wait for the next record."""
@@ -91,6 +108,9 @@ class Advancer:
         calls = self._attempt.journal.calls
         waits = (wait for waiter in self.waiters for wait in waiter.waits)
         if any(calls.get(wait["path"], {}).get("retries") for wait in waits):
+            return True
+        # Its permit may have been granted, and the next attempt would then get none.
+        if any(each.meter and each.meter.needs.once for each in self.waiters):
             return True
         return any(each.record.keys() & _UNREPEATABLE for each in (*self._sending, *self._queue))
 
@@ -115,6 +135,8 @@ class Advancer:
         finally:
             del self.waiters[waiter]
             self._asked_to_suspend = False
+            if waiter.meter and self.permits.deferred:
+                self._recheck_at = 0
             self._news.set()
 
     async def confirm_start(self) -> None:
@@ -193,8 +215,10 @@ class Advancer:
 
     def _take(self) -> list[_Pending]:
         """Takes records for a request. Interruptions go alone, as what follows relies on them."""
-        if self._attempt.released or self._attempt.yielded or not self._attempt.lease.trusted():
+        if self._attempt.released or not self._attempt.lease.trusted():
             self._discard(lambda record: True)
+        elif self._attempt.yielded:
+            self._discard(lambda record: "release" not in record)
         batch: list[_Pending] = []
         room = MAX_VALUE_BYTES
         while self._queue and len(batch) < _MAX_RECORDS:
@@ -246,7 +270,17 @@ class Advancer:
 
         for frame in self._attempt.frames():
             frame.told |= has_spawned(frame.path)
-        self._discard(lambda each: not each.keys() & _STEP_OUTCOMES or has_spawned(each["path"]))
+
+        def unwanted(record: Message) -> bool:
+            if "release" in record:
+                return False
+            return not record.keys() & _STEP_OUTCOMES or has_spawned(record["path"])
+
+        dropped = [each.record for each in self._queue if unwanted(each.record)]
+        self._discard(unwanted)
+        for record in dropped:
+            if "settlement" in record:
+                self.record(self.permits.release_instead(record))
 
     def _can_take_back(self, overtaken: set[str], given_up: set[str]) -> bool:
         attempt = self._attempt
@@ -281,8 +315,12 @@ class Advancer:
 
     def _waits(self) -> list[Message]:
         waits: dict[str, Message] = {}
+        steps = []
         for group, waiter in enumerate(self.waiters, 1):
             if waiter.over.done() or self._attempt.obstacle(waiter.where):
+                continue
+            if waiter.meter:
+                steps.append(waiter)
                 continue
             for wait in waiter.waits:
                 path = wait["path"]
@@ -291,7 +329,7 @@ class Advancer:
                 elif "group" in wait:
                     wait = wait | {"group": group}
                 waits[path] = wait | self._verdicts.get(path, {})
-        return list(waits.values())
+        return [*waits.values(), *self.permits.requests(steps)]
 
     async def _advance(
         self, batch: list[_Pending], waits: list[Message], suspend: Certainty | None
@@ -315,13 +353,19 @@ class Advancer:
         if suspend:
             self._suspending, attempt.lease.releasing = asyncio.Future(), True
             self._suspension.note_request(suspend)
+            if releases := self.permits.on_suspend():
+                request["on_suspend"] = releases
         if suspend == "provisional":
             request["provisional"] = True
         large = _large_in(batch[0].record) if batch else None
         self._sending = batch
         try:
             status = await self._transfers.send(self._batcher, request, large)
-            if status["state"] == "running" and (batch or status.get("resolved")):
+            granted = self.permits.answered(status.get("granted", ()))
+            if not attempt.has_slot():
+                for meter in granted:  # it asks again, because a late start might exceed a rate
+                    self.release(meter)
+            if status["state"] == "running" and (batch or granted or status.get("resolved")):
                 await attempt.reclaim_slot()
             if attempt.accept(status):
                 trace.stored += len(events) if status.get("trace_stored") else 0
@@ -350,6 +394,13 @@ class Advancer:
                 self._suspending.set_result(None)
                 self._suspending, attempt.lease.releasing = None, attempt.released
 
+    def _merge_permits(self, status: Message) -> None:
+        for meter in self.permits.answered(status.get("granted", ())):
+            meter.granted = True
+            self._suspension.note_activity()
+        for meter in self.permits.answered(status.get("stale", ())):
+            meter.number, self._recheck_at = 0, 0
+
     def _merge(self, batch: list[_Pending], status: Message) -> None:
         journal = self._attempt.journal
         for (record, *_), call in zip(batch, status["recorded"], strict=True):
@@ -361,19 +412,21 @@ class Advancer:
                     call["large_value"] = self._transfers.remember(call, large)
                 if "hints" in record:
                     call["hints"] = record["hints"]
-            if "path" in record:
+            if "path" in record and "release" not in record:
                 journal.merge(call)
         for call in status["resolved"]:
             journal.merge(call)
         if batch and "interrupted" in batch[0].record:
             self._handle_overtaken(batch)
+        self._merge_permits(status)
         resolved = {call["path"] for call in status["resolved"]}
         for waiter in self.waiters:
             failed = waiter.fail_fast and any(journal.failed(w["path"]) for w in waiter.waits)
             waiter.waits = [
                 w for w in waiter.waits if w["path"] not in resolved and not journal.done(w["path"])
             ]
-            if (failed or not waiter.waits) and not waiter.over.done():
+            granted = waiter.meter and waiter.meter.granted
+            if (failed or granted or not waiter.waits) and not waiter.over.done():
                 waiter.over.set_result(None)
         for offer in status["offers"]:
             self._judge(offer)

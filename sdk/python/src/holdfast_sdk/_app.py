@@ -15,6 +15,7 @@ from ._options import (
     JobDefinition,
     JobOptions,
     Out,
+    budget_fields,
     check_input,
     check_options,
     definition_of,
@@ -66,6 +67,7 @@ class Holdfast(Client):
         if version is not None and (type(version) is not int or not 1 <= version <= _MAX_VERSION):
             raise ValueError(f"version must be between 1 and {_MAX_VERSION}, got {version!r}")
         check_options(defaults, JobOptions)
+        budget_fields(defaults)  # so that an invalid one fails on import
 
         def register(handler: Callable[..., Any]) -> JobDefinition[Any, Any]:
             if kind in self._handlers:

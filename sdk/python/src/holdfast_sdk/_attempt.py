@@ -14,7 +14,7 @@ from ._batch import Batcher
 from ._cancellation import Cancellation
 from ._delays import Delays
 from ._divergence import Divergence
-from ._errors import StepError, failure_of, is_final
+from ._errors import StepError, failure_of, is_final, pause_in
 from ._exits import pass_to_host
 from ._frames import CallState, Frame, Position, position
 from ._hung import warn_unless_stopped
@@ -204,6 +204,10 @@ class Attempt(AttemptState):
                 log.warning(
                     "job %s: %s failed: %s", self.lease.job_id, what, message, exc_info=trace
                 )
+        if (pause := pause_in(error)) and not frame.may_pause(pause.key):
+            message = f"{frame.description} cannot pause {pause.key!r}"
+            advice = "raise PauseKey in a step that has the key in its limit_keys"
+            self.warn("pause_denied", f"{message}: {advice}")
         if failure["causes"] and frame.given_up:
             # The failure is final. The journal must show which steps may have had an effect.
             await self.advancer.flush()
@@ -281,6 +285,8 @@ class Attempt(AttemptState):
         frame = where.frame
         try:
             self.check(Position(frame, where.scope, frame) if frame.cleans_up else where)
+            if frame.meter:
+                frame.meter.started = True
             if is_async(function):
                 value = function(*args)
             else:
@@ -343,6 +349,7 @@ class Attempt(AttemptState):
         elif self._finishing_steps():
             self._drained.clear()
             self._verdict = RESTART
+            self.advancer.withdraw_requests()
             self._drainer = start_untracked(self._await_steps())
             self._drainer.add_done_callback(lambda _: self._stop_run(self.root))
         else:
@@ -430,7 +437,7 @@ class Attempt(AttemptState):
         for waiter in self.advancer.waiters:
             if self.obstacle(waiter.where) and waiter.over.cancel():
                 for path in (wait["path"] for wait in waiter.waits):
-                    if self.journal.calls.get(path, {}).get("retries"):
+                    if waiter.meter or self.journal.calls.get(path, {}).get("retries"):
                         _dropped.note_call(self, waiter.where, path)
         for frame in self._running:
             # Steps in flight may finish after the function that started them has returned.
@@ -465,6 +472,9 @@ class Attempt(AttemptState):
     def try_yield(self, blocked_at: float, needs_store: bool) -> bool:
         self._yielding.give_way(blocked_at, needs_store)
         return self.yielded
+
+    def has_slot(self) -> bool:
+        return self.slots.is_held_by(self)
 
     async def reclaim_slot(self) -> None:
         if not self.root.finished:

@@ -45,8 +45,12 @@ def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple
 
 def announce(attempt: Attempt, where: Position, path: str) -> None:
     """Raises CancelledError if the attempt has ended. It wakes a job that is suspended."""
-    if not where.frame.returned:
+    frame = where.frame
+    if not frame.returned:
         attempt.suspension.note_call(path)
+    if frame.runs_once and not frame.returned and not attempt.halted:
+        message = f"step {frame.path!r} runs at most once, so it cannot call or await {path!r}"
+        attempt.abort(where, "invalid_step", f"{message}: move that call out of the step")
     if not attempt.draining:
         attempt.check_halted(where)
 

@@ -14,6 +14,7 @@ from typing import Any, Generic, NamedTuple
 from typing_extensions import Unpack
 
 from . import _io, _large
+from ._amounts import valid_amounts
 from ._chunks import StreamChunk, StreamToken
 from ._credentials import Credentials, File
 from ._errors import AnyTimeoutError, ClusterError, JobFailedError, ProxyError
@@ -62,8 +63,28 @@ class JobView:
 
 
 @dataclass(frozen=True)
+class BudgetStatus:
+    """The current state of a budget, in amounts by unit."""
+
+    job_id: str
+    """The job that was given the budget."""
+    total: Mapping[str, int]
+    """It includes what `raise_budget` has added."""
+    spent: Mapping[str, int]
+    reserved: Mapping[str, int]
+    """The estimates of the steps that are running."""
+    wait: bool
+    """The job was submitted with `wait_for_budget`."""
+    exhausted: bool
+    """Steps are waiting until the budget is raised."""
+
+
+@dataclass(frozen=True)
 class Job(Generic[Out]):
-    """A snapshot of a job. Only `get` fills in `input`, `progress`, `questions` and `view`."""
+    """A snapshot of a job.
+
+    Only `get` fills in `input`, `progress`, `questions`, `view` and `budgets`.
+    """
 
     id: str
     kind: str
@@ -87,6 +108,12 @@ class Job(Generic[Out]):
     _result_type: Any = field(repr=False, compare=False)
     view: JobView | None = None
     """A node of 0.3.0 reports none."""
+    usage: Mapping[str, int] = field(default_factory=dict)
+    """What the job's steps have been charged."""
+    tree_usage: Mapping[str, int] = field(default_factory=dict)
+    """The same, plus the steps of its attached descendants."""
+    budgets: Sequence[BudgetStatus] = ()
+    """Its own budget and those of its ancestors, nearest first."""
 
 
 class Submission(Generic[Out]):
@@ -293,6 +320,16 @@ class Client:
         """Requests the cancellation of a job and its children."""
         await self._call("CancelJob", job_id=_id_of(job), reason=reason)
 
+    async def raise_budget(
+        self, job: Job[Any] | str, add: Mapping[str, int], *, request_id: str | None = None
+    ) -> None:
+        """Adds each amount to the nearest budget of a job that has its unit.
+
+        The budget is raised once for each `request_id`. The default is a new one.
+        """
+        amounts, request_id = valid_amounts("add", add), request_id or secrets.token_hex(16)
+        await self._call("RaiseBudget", process_id=_id_of(job), add=amounts, request_id=request_id)
+
     async def follow(
         self, job: Job[Any] | str, name: str, *, cursor: str = ""
     ) -> AsyncIterator[StreamChunk]:
@@ -413,6 +450,11 @@ class SyncClient:
     def cancel(self, job: Job[Any] | str, reason: str = "") -> None:
         _io.block_on(self._client.cancel(job, reason))
 
+    def raise_budget(
+        self, job: Job[Any] | str, add: Mapping[str, int], *, request_id: str | None = None
+    ) -> None:
+        _io.block_on(self._client.raise_budget(job, add, request_id=request_id))
+
     def follow(self, job: Job[Any] | str, name: str, *, cursor: str = "") -> Iterator[StreamChunk]:
         ended = False
         while not ended:
@@ -469,6 +511,17 @@ def _view_of(view: Message) -> JobView:
     return JobView(view["phase"], view["holder"] or None, waits)
 
 
+def _budget_of(budget: Message) -> BudgetStatus:
+    return BudgetStatus(
+        job_id=budget["process_id"],
+        total=budget.get("total") or {},
+        spent=budget.get("spent") or {},
+        reserved=budget.get("reserved") or {},
+        wait=budget.get("wait", False),
+        exhausted=budget.get("exhausted", False),
+    )
+
+
 def _job_of(job: Message, result_type: Any) -> Job[Any]:
     return Job(
         id=job["id"],
@@ -491,4 +544,7 @@ def _job_of(job: Message, result_type: Any) -> Job[Any]:
         ],
         _result_type=result_type,
         view=_view_of(job["view"]) if "view" in job else None,
+        usage=job.get("usage", {}).get("own") or {},
+        tree_usage=job.get("usage", {}).get("tree") or {},
+        budgets=tuple(map(_budget_of, job.get("budgets", ()))),
     )

@@ -1,13 +1,15 @@
 """The exceptions of the SDK, and their conversion to the failures of the job API."""
 
 import asyncio
+import math
 import sys
 from collections.abc import Iterator
 
-from ._values import Duration, Message, milliseconds
+from ._values import Duration, Message, milliseconds, seconds
 
 _MAX_TEXT_BYTES = 4096
 _MAX_CAUSES = 1000
+_MAX_PAUSE_MS = 3_600_000
 
 
 class ClusterError(Exception):
@@ -89,6 +91,25 @@ class RetryableError(Exception):
         return f"{self.code}: {self.message}"
 
 
+class PauseKey(RetryableError):  # noqa: N818 - like Snooze, it is named after its effect
+    """Fails a run of a step like `RetryableError`, and pauses one of its limit keys.
+
+    The step is retried `after` that time. Until then, but for at most an hour, no worker starts a
+    job or step with the key.
+    """
+
+    def __init__(
+        self, key: str, after: Duration, message: str = "", code: str = "rate_limited"
+    ) -> None:
+        if not isinstance(key, str):
+            raise TypeError(f"a limit key is a str, not {key!r}")
+        if not math.isfinite(seconds(after)):
+            raise ValueError(f"a pause must have an end, got {after}")
+        super().__init__(code, message or f"paused {key!r} for {seconds(after):g} s", after)
+        self.args = key, after, message, code
+        self.key = key
+
+
 class Snooze(Exception):  # noqa: N818 - it is not an error
     """Runs the step or job that raises it again after a delay, without counting a failure."""
 
@@ -144,6 +165,19 @@ def _retry_after(error: BaseException, attribute: str) -> Message:
         return {"retry_after_ms": milliseconds(getattr(error, attribute))}
     except (AttributeError, TypeError, ValueError, OverflowError):
         return {}
+
+
+def pause_in(error: BaseException) -> PauseKey | None:
+    """Returns the pause that an error or one of its causes asks for."""
+    pauses = (link for link in _chain(error, set()) if isinstance(link, PauseKey))
+    # A subclass may not have called the constructor.
+    return next((link for link in pauses if hasattr(link, "key")), None)
+
+
+def pause_fields(pause: PauseKey) -> Message:
+    """Returns the fields of a JobSettlement."""
+    ms = _retry_after(pause, "after").get("retry_after_ms", 1)
+    return {"pause_key": pause.key, "pause_ms": min(ms, _MAX_PAUSE_MS)}
 
 
 def is_final(error: BaseException) -> bool:

@@ -14,6 +14,7 @@ from ._branches import Audience
 from ._errors import drop_tracebacks
 from ._io import now
 from ._leases import Lease
+from ._meter import Meter
 from ._shapes import Shape
 from ._trace import Event, EventType, Order
 from ._values import Message
@@ -40,6 +41,8 @@ class Frame:
     call: CallState | None = None
     returns: Shape | None = None
     """The type of its result, unless that is not stored."""
+    meter: Meter | None = None
+    """The handler has none."""
     runner: asyncio.Task[None] | None = None
     task: asyncio.Task[Any] | None = None
     """The runner, while canceling it would interrupt the function. A thread has none."""
@@ -113,6 +116,13 @@ class Frame:
     @property
     def description(self) -> str:
         return f"step {self.path!r}" if self.path else "the handler"
+
+    @property
+    def runs_once(self) -> bool:
+        return self.meter is not None and self.meter.needs.once
+
+    def may_pause(self, key: str) -> bool:
+        return self.meter is not None and key in self.meter.needs.limit_keys
 
     def elapsed_ms(self) -> int:
         return int((now() - self.began) * 1000)

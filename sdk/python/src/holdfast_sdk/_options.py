@@ -7,6 +7,7 @@ from typing import Any, Generic
 
 from typing_extensions import TypedDict, TypeVar
 
+from ._amounts import valid_amounts, valid_flag
 from ._round_trip import CHANGED, check, check_foreign, log_once
 from ._values import Duration, Message, encode, field_for, milliseconds
 
@@ -34,6 +35,12 @@ class StepOptions(TypedDict, total=False):
     """Interrupts one run, which then fails with the code "step_timeout"."""
     returns: Any
     """The type of the result. The default is the function's return annotation."""
+    limit_keys: Sequence[str]
+    """Each run waits until it has room under the limits of these keys."""
+    estimate: Mapping[str, int]
+    """What each run reserves in budgets and unit rates, and is charged unless it reports usage."""
+    once: bool
+    """At-most-once execution: if a run is cut off, the step fails with "outcome_unknown"."""
 
 
 class JobOptions(TypedDict, total=False):
@@ -58,6 +65,10 @@ class JobOptions(TypedDict, total=False):
     labels: Mapping[str, str]
     limit_keys: Sequence[str]
     """The keys whose concurrency and rate limits apply."""
+    budget: Mapping[str, int]
+    """Caps what the steps of the job and of its descendants spend, by unit."""
+    wait_for_budget: bool
+    """A step that exhausts the budget waits for `raise_budget` instead of failing."""
     unique_key: str
     """Allows one unfinished job of the kind with this key."""
     unique_until_started: bool
@@ -107,6 +118,16 @@ def backoff_message(backoff: Backoff) -> Message:
     }
 
 
+def budget_fields(options: Mapping[str, object]) -> Message:
+    """Returns the fields of a JobSpec, without empty ones: a node of 0.3.0 would reject those."""
+    budget = options.get("budget")
+    fields = {
+        "budget": budget is not None and valid_amounts("budget", budget),
+        "wait_for_budget": valid_flag("wait_for_budget", options.get("wait_for_budget")),
+    }
+    return {name: value for name, value in fields.items() if value}
+
+
 def check_input(
     job: JobDefinition[Any, Any],
     input: object,
@@ -135,8 +156,9 @@ def job_spec(
     spec: Message = {"kind": job.kind} | field_for("input", encode(input, job.input_type, large))
     if options.get("once") is None:  # None clears other defaults, but must not allow a second run
         options["once"] = job.options.get("once")
+    spec |= budget_fields(options)
     for name, value in options.items():
-        if value is None:
+        if value is None or name in ("budget", "wait_for_budget"):
             continue
         match name:
             case "attempt_timeout" | "timeout" | "cleanup_timeout":

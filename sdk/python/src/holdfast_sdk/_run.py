@@ -9,6 +9,7 @@ from typing import Any, Final, TypeVar, overload
 from typing_extensions import TypeVarTuple, Unpack, deprecated
 
 from . import _dropped, _steps, _waits
+from ._amounts import valid_amounts
 from ._attempt import Attempt
 from ._calls import claim
 from ._errors import SignalTimeoutError, StepError
@@ -122,6 +123,24 @@ class BaseRun:
         else:
             attempt.loop.call_soon_threadsafe(record)
 
+    def report_usage(self, /, **units: int) -> None:
+        """Adds to what the current run of a step has used, such as `tokens=1200`.
+
+        The sum for a unit replaces the step's estimate, and is charged even if the run fails.
+        """
+        usage, meter = valid_amounts("usage", units), self._where.frame.meter
+        if meter is None:
+            advice = "call it there, and give a thread of your own a contextvars.copy_context()"
+            raise RuntimeError(f"only the function of a step can report usage: {advice}")
+        attempt, path = self._attempt, meter.path
+        if not attempt.traced:
+            problem = "the cluster needs storage format 4"
+        elif not meter.report(usage) or attempt.released:
+            problem = "it was reported after the step had ended, or its job was suspended"
+        else:
+            return
+        attempt.warn("usage_dropped", f"the usage of {path!r} is not counted: {problem}", path)
+
     def stream(self, name: str) -> io.TextIOBase:
         """Returns a text file that writes to an output stream of the job, for `follow` to read.
 
@@ -192,7 +211,7 @@ class Run(BaseRun):
 
         A sync function runs in a thread. The result is decoded from its stored JSON into the
         function's return annotation, even in the first run. Raises StepError if the function has
-        raised PermanentError or has no attempts left.
+        raised PermanentError or has no attempts left, or if the job's budget is exhausted.
         """
         return await _steps.step(self._attempt, self._where, name, function, args, options)
 
@@ -269,6 +288,9 @@ class Run(BaseRun):
         spec = job_spec(definition, input, options)
         if not attempt.journal.has(where.scope, name):  # an older worker may have spawned it
             check_input(definition, input, spec, attempt.warn)
+            if not attempt.traced and spec.keys() & {"budget", "wait_for_budget"}:
+                message = f"child {name!r} has a budget, which needs storage format 4"
+                attempt.abort(where, "unsupported", f"{message}: upgrade the cluster")
         spawn = {
             "job": spec,
             "detached": detached,

@@ -41,6 +41,9 @@ class Slots:
     def _overflow(self) -> int:
         return sum(not loan.charge for loan in self._loans.values())
 
+    def is_held_by(self, attempt: AttemptState) -> bool:
+        return attempt in self._holders
+
     def stalled_kinds(self, kinds: Collection[str]) -> set[str]:
         """Returns the kinds to leave out of a poll, because they would take the last slots.
 

@@ -18,7 +18,8 @@ from ._values import Message
 
 RELEASE: Message = {"release": True}
 RESTART: Message = {}
-# A worker with other code may be able to replay the job, and a store or proxy can be repaired.
+# A worker with other code may be able to replay the job, a store or proxy can be repaired,
+# and a cluster can be upgraded.
 _RETRIED_FAILURES = (
     "handler_failed",
     "replay_diverged",
@@ -26,6 +27,7 @@ _RETRIED_FAILURES = (
     "request_refused",
     "request_too_large",
     "step_changed",
+    "unsupported",
     "value_lost",
 )
 
@@ -212,6 +214,10 @@ class AttemptState(ABC):
         The jobs that would free the room may need its slot, so otherwise it lends that.
         Returns whether it has yielded.
         """
+
+    @abstractmethod
+    def has_slot(self) -> bool:
+        """Reports whether `reclaim_slot` has nothing to reclaim."""
 
     @abstractmethod
     async def reclaim_slot(self) -> None:

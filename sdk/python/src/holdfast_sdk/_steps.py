@@ -3,14 +3,15 @@
 import asyncio
 import math
 from collections.abc import Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from . import _dropped, _transactions
 from ._annotations import annotation_of
 from ._attempt import Attempt
 from ._calls import Call, claim
-from ._errors import RetryableError, failure_of, is_final
+from ._errors import PermanentError, RetryableError, failure_of, is_final, pause_fields, pause_in
 from ._frames import Frame, Position
+from ._meter import Meter, Needs, needs_of
 from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
 from ._round_trip import CHANGED, check
@@ -30,6 +31,14 @@ from ._values import (
 )
 
 
+class _Body(NamedTuple):
+    function: Callable[..., object]
+    args: tuple[object, ...]
+    success: Callable[[object], Message]
+    """Returns the fields of the record for the function's result."""
+    returns: Shape | None = None
+
+
 async def step(
     attempt: Attempt,
     where: Position,
@@ -42,6 +51,7 @@ async def step(
     """`hints` are stored beside the result, if the cluster can store them."""
     check_options(options, StepOptions)
     options = _with_valid_retries(attempt, options)
+    needs = needs_of(options)
     if not callable(function):
         raise TypeError(f"step {name!r} needs a function and its arguments, not {function!r}")
     try:  # before the step has its effect
@@ -68,7 +78,8 @@ async def step(
 
     async with Call(attempt, where, path) as call:
         await call.begin()
-        await _complete(call, path, function, args, options, success, shape_for(returns))
+        body = _Body(function, args, success, shape_for(returns))
+        await _complete(call, path, body, options, needs)
         return await call.outcome(returns)
 
 
@@ -89,59 +100,111 @@ def _with_valid_retries(attempt: Attempt, options: StepOptions) -> StepOptions:
     return options
 
 
-async def _complete(
-    call: Call,
-    path: str,
-    function: Callable[..., object],
-    args: tuple[object, ...],
-    options: StepOptions,
-    success: Callable[[object], Message],
-    returns: Shape | None = None,
-) -> None:
+async def _complete(call: Call, path: str, body: _Body, options: StepOptions, needs: Needs) -> None:
     """Runs the function, with retries, until the step is done."""
     attempt, where = call.attempt, call.where
     journal, advancer = attempt.journal, attempt.advancer
     while not journal.done(path):
+        if needs and not attempt.traced:
+            message = f"step {path!r} has limit_keys, estimate or once, which need storage format 4"
+            attempt.abort(where, "unsupported", f"{message}: upgrade the cluster")
         cleans_up = _may_clean_up(call, path)
         if not cleans_up and not await _prepare(call, path):
             return
         await _transactions.check_call(attempt, where, path)
-        retries = journal.calls.get(path, {}).get("retries", 0)
-        record: Message = {"path": path, "after": journal.latest_failure, **call.marks}
-        frame = Frame(attempt, path, where, call, cleans_up=cleans_up, returns=returns)
-        attempt.replay.begin(frame)
-        call.running = frame
-        attempt.unrecorded.add(frame)
-        attempt.slots.take(attempt)  # another branch may have lent it
-        canceled = await _run(attempt, where, frame, function, args, options.get("timeout"))
-        record["took_ms"] = max(1, frame.elapsed_ms())
-        if frame.error is None and not frame.told:
-            await _transactions.check_return(attempt, where, frame)
-            # A thread that could not be interrupted has had its effect, so its result is recorded.
-            try:
-                record |= success(frame.value)
-            except Exception as error:
-                attempt.abort(
-                    where, "output_refused", f"cannot store the result of {path!r}: {error}"
-                )
-            attempt.carry_on(frame)
-            advancer.record(record)
-        elif not canceled:
-            timed_out = attempt.draining and frame.interrupted and not frame.calls_made
-            if (frame.told and not timed_out) or attempt.interrupter(where):
-                await attempt.proceed(where)  # raises unless the step has merely timed out
-            cause = asyncio.CancelledError() if frame.error is None else frame.error
-            failure = await attempt.failure_in(frame, cause)
-            if not is_final(cause):
-                attempt.replay.note_retry(frame)
-            policy: Message = {"retries": retries, "attempts": options.get("attempts")}
-            if backoff := options.get("backoff"):
-                policy["backoff"] = backoff_message(backoff)
-            advancer.record(record | {"failure": {"failure": failure, **policy}})
-        call.drop_outcome()
+        meter, canceled = advancer.permits.meter(path, needs), None
+        try:
+            if needs:
+                canceled = await _acquire(call, meter)
+                cleans_up = _may_clean_up(call, path)
+            if meter.granted or not needs:
+                canceled = await _run_once(call, meter, body, options, cleans_up) or canceled
+        finally:
+            advancer.release(meter)
         if canceled:
             raise asyncio.CancelledError(*canceled.args)  # a local would be in a cycle with it
         await advancer.flush()
+
+
+async def _acquire(call: Call, meter: Meter) -> asyncio.CancelledError | None:
+    """Waits until a permit is granted or denied, and releases it if the step may not start.
+
+    A step that has to clean up keeps waiting when its job is canceled. This then returns the
+    CancelledError, for the caller to raise afterwards.
+    """
+    attempt, path, canceled = call.attempt, meter.path, None
+
+    def position() -> Position:
+        where = call.where
+        exempt = where._replace(cleanup=where.cleanup or where.frame)
+        return exempt if _may_clean_up(call, path) else where
+
+    while not meter.granted and not attempt.journal.done(path):
+        attempt.check(position())
+        try:
+            await attempt.advancer.wait(Waiter(position(), [{"path": path}], meter=meter))
+        except asyncio.CancelledError as error:
+            if attempt.cancel_reason is None or not _may_clean_up(call, path):
+                raise
+            canceled = error.with_traceback(None)
+    if attempt.obstacle(position()) or attempt.cancel_reaches(position()):
+        attempt.advancer.release(meter)
+    return canceled
+
+
+async def _run_once(
+    call: Call, meter: Meter, body: _Body, options: StepOptions, cleans_up: bool
+) -> asyncio.CancelledError | None:
+    """Runs the function, and queues its outcome if it has one."""
+    attempt, where, path = call.attempt, call.where, meter.path
+    journal, advancer = attempt.journal, attempt.advancer
+    retries = journal.calls.get(path, {}).get("retries", 0)
+    record: Message = {"path": path, "after": journal.latest_failure, **call.marks}
+    frame = Frame(attempt, path, where, call, body.returns, meter, cleans_up=cleans_up)
+    attempt.replay.begin(frame)
+    call.running = frame
+    attempt.unrecorded.add(frame)
+    attempt.slots.take(attempt)  # another branch may have lent it
+    canceled = await _run(attempt, where, frame, body.function, body.args, options.get("timeout"))
+    record["took_ms"] = max(1, frame.elapsed_ms())
+    if frame.error is None and not frame.told:
+        await _transactions.check_return(attempt, where, frame)
+        # A thread that could not be interrupted has had its effect, so its result is recorded.
+        try:
+            record |= body.success(frame.value)
+        except Exception as error:
+            attempt.abort(where, "output_refused", f"cannot store the result of {path!r}: {error}")
+        attempt.carry_on(frame)
+        # The usage of a question's `send` goes into a release, because it has no result.
+        advancer.record(record if "sent_within_ms" in record else record | meter.settle())
+    elif not canceled:
+        timed_out = attempt.draining and frame.interrupted and not frame.calls_made
+        if (frame.told and not timed_out) or attempt.interrupter(where):
+            if attempt.cancel_reaches(where):  # the handler may take long to receive that
+                advancer.release(meter)
+            await attempt.proceed(where)  # raises unless the step has merely timed out
+        cause = asyncio.CancelledError() if frame.error is None else frame.error
+        failure = await attempt.failure_in(frame, cause)
+        if frame.runs_once:
+            failure = _final(failure)
+        elif not is_final(cause):
+            attempt.replay.note_retry(frame)
+        policy: Message = {"retries": retries, "attempts": options.get("attempts")}
+        if backoff := options.get("backoff"):
+            policy["backoff"] = backoff_message(backoff)
+        pause = pause_in(cause)
+        record |= meter.settle(pause_fields(pause) if pause and frame.may_pause(pause.key) else {})
+        advancer.record(record | {"failure": {"failure": failure, **policy}})
+    call.drop_outcome()
+    return canceled
+
+
+def _final(failure: Message) -> Message:
+    """Returns the failure of an at-most-once step, which neither a retry nor a snooze repeats."""
+    message = failure["message"]
+    if failure.get("snooze"):
+        message = "the step was snoozed, but runs at most once"
+    return {"code": failure["code"], "message": message, "causes": failure["causes"], "final": True}
 
 
 def _may_clean_up(call: Call, path: str) -> bool:
@@ -204,7 +267,7 @@ async def _run(
             retried = frame.error is not None and not is_final(frame.error)
             if frame.interrupted and (retried or frame.told):
                 frame.drop_outcome()
-                frame.error = RetryableError("step_timeout", f"the step timed out after {timeout}")
+                frame.error = _timeout_error(frame, timeout)
         if frame.error is None and not frame.told:
             operation.outcome = "completed"
         elif attempt.ending.get("state") == "suspended":
@@ -212,12 +275,20 @@ async def _run(
         elif attempt.verdict is RELEASE:
             operation.outcome = "lost" if attempt.lease.lost else "released"
         elif frame.error is not None and not canceled and not attempt.interrupter(where):
-            note_failure(operation, failure_of(frame.error))
+            failure = failure_of(frame.error)
+            note_failure(operation, _final(failure) if frame.runs_once else failure)
     try:
         await attempt.lease.report("step_returned", name=frame.path)
     except asyncio.CancelledError as error:
         return error
     return canceled
+
+
+def _timeout_error(frame: Frame, timeout: Duration | None) -> Exception:
+    message = f"the step timed out after {timeout}"
+    if frame.runs_once:
+        return PermanentError("outcome_unknown", f"{message}, and may have taken effect")
+    return RetryableError("step_timeout", message)
 
 
 async def ask(
@@ -237,7 +308,7 @@ async def ask(
         await _record_once(attempt, where, {"path": path, "question": True})
         while not journal.done(path):  # an answer that does not decode starts another round
             number, send_path = journal.calls[path]["number"], journal.calls[path]["send_path"]
-            await _complete(call, send_path, send, (number,), {}, lambda _: sent)
+            await _complete(call, send_path, _Body(send, (number,), lambda _: sent), {}, Needs())
             if journal.failed(send_path):
                 return await call.outcome(source=send_path)
             await call.wait([{"path": path}], {path: annotation})

@@ -10,6 +10,7 @@ from typing import Any, Literal
 from ._frames import Position
 from ._io import now
 from ._journal import end_path
+from ._meter import Meter
 from ._ordering import Ordering
 from ._state import AttemptState
 from ._values import Message, milliseconds
@@ -30,6 +31,8 @@ class Waiter:
     types: dict[str, Any] = field(default_factory=dict)
     """The types that offers must have, by the path of the signal wait or question."""
     fail_fast: bool = False
+    meter: Meter | None = None
+    """The run of a step whose permit it waits for."""
     over: asyncio.Future[None] = field(default_factory=asyncio.Future)
 
 

@@ -4,6 +4,7 @@ import asyncio
 import json
 import math
 import random
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextvars import ContextVar
 from http import HTTPStatus
@@ -29,6 +30,8 @@ _REQUEST_SECONDS = 5
 _REJECTION_SECONDS = 0.25
 _HISTORIES = 8
 _TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_EARLY, HTTPStatus.TOO_MANY_REQUESTS)
+# A node of 0.3.0 has no error code of its own for this.
+_UNKNOWN_BUDGET = re.compile(r"\.(wait_for_)?budget: unknown field$")
 
 error_codes: ContextVar[set[str] | None] = ContextVar("error_codes", default=None)
 """Collects the errors of a task's calls while they are still being retried."""
@@ -171,7 +174,7 @@ class Transport:
         try:
             message: Message = loads(text)
             if response.status != 200:
-                raise ClusterError(message["code"], message["message"], message["definite"])
+                raise _error_of(message)
             self._observe(json.loads(response.headers.get("Holdfast-Answer", "{}")), message)
         except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
             reason = f"unexpected response with HTTP status {response.status}: {text[:80]!r}"
@@ -206,6 +209,13 @@ class Transport:
         if isinstance(attempts := response.get("attempts"), list):
             for attempt in attempts:
                 self._fencing_token = max(self._fencing_token, attempt["lease"]["fencing_token"])
+
+
+def _error_of(response: Message) -> ClusterError:
+    code, message = response["code"], response["message"]
+    if code == "InvalidArgument" and _UNKNOWN_BUDGET.search(message):
+        return ClusterError("Unsupported", "the node is too old for budgets: upgrade the cluster")
+    return ClusterError(code, message, response["definite"])
 
 
 def _too_large(node: str, method: str, size: int) -> ProxyError:

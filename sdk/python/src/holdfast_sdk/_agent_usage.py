@@ -1,0 +1,60 @@
+"""Estimates the tokens of a Pydantic AI model request, and reads those of its response."""
+
+import dataclasses
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pydantic_ai.messages import BinaryContent, FileUrl, ModelMessage
+from pydantic_ai.models import ModelRequestParameters
+
+_BYTES_PER_TOKEN = 4
+_FILE_TOKENS = 1500
+_DEFAULT_OUTPUT_TOKENS = 1024
+# The fields of a message's parts that the model reads.
+_TEXT_FIELDS = ("content", "tool_name", "args")
+
+
+def estimate_of(
+    messages: Sequence[ModelMessage], offer: ModelRequestParameters, max_tokens: int | None
+) -> dict[str, int]:
+    return _units(_input_tokens(messages, offer), int(max_tokens or _DEFAULT_OUTPUT_TOKENS))
+
+
+def usage_in(response: Any) -> dict[str, int]:
+    """Takes the JSON of a response. If the provider has sent no counts, the estimate stands."""
+    usage = response.get("usage") or {}
+    input, output = (max(0, int(usage.get(f"{side}_tokens") or 0)) for side in ("input", "output"))
+    return _units(input, output) if input or output else {}
+
+
+def _units(input: int, output: int) -> dict[str, int]:
+    return {"tokens": input + output, "input_tokens": input, "output_tokens": output}
+
+
+def _input_tokens(messages: Sequence[ModelMessage], offer: ModelRequestParameters) -> int:
+    tools = [
+        (tool.name, tool.description, tool.parameters_json_schema)
+        for tool in offer.tool_defs.values()
+    ]
+    schema = offer.output_object.json_schema if offer.output_object else None
+    parts = [*(offer.instruction_parts or ()), *(p for each in messages for p in each.parts)]
+    texts = [getattr(part, name, None) for part in parts for name in _TEXT_FIELDS]
+    return -(-_size([tools, schema, texts]) // _BYTES_PER_TOKEN)
+
+
+def _size(value: object) -> int:
+    """Returns about how many bytes of text a value is worth."""
+    match value:
+        case None:
+            return 0
+        case str():
+            return len(value.encode(errors="replace"))
+        case BinaryContent() | FileUrl():
+            return _FILE_TOKENS * _BYTES_PER_TOKEN
+        case Mapping():
+            return _size(list(value.items()))
+        case list() | tuple():
+            return sum(_size(item) + 1 for item in value if item is not None)
+    if dataclasses.is_dataclass(value):
+        return _size([getattr(value, field.name) for field in dataclasses.fields(value)])
+    return _size(str(value))

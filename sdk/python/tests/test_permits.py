@@ -1,0 +1,589 @@
+"""Limits on steps, budgets, usage and at-most-once steps."""
+
+import asyncio
+import contextlib
+import dataclasses
+import json
+import os
+import subprocess
+import sys
+import threading
+import time
+
+import pytest
+from support import both_modes, cli, error, eventually, forever, history, proxy, running
+
+from holdfast_sdk import (
+    Backoff,
+    BudgetStatus,
+    ClusterError,
+    Holdfast,
+    JobFailedError,
+    PauseKey,
+    Run,
+    Snooze,
+    StepError,
+    Submission,
+    SyncRun,
+    _permits,
+    _yielding,
+)
+
+FAST = Backoff(0.001)
+
+
+@pytest.fixture
+def limit(cluster, kind):
+    """Sets a limit on the key that is named like the test's kind."""
+    return lambda *flags: cli("limit", "set", kind, *flags, "--addrs", cluster.addrs[0])
+
+
+@pytest.fixture
+def steps_under(app, kind):
+    """Returns how many steps are running and waiting under that key."""
+
+    def count():
+        limits = asyncio.run(app._call("ListLimits"))["limits"]
+        steps = next(each for each in limits if each["key"] == kind).get("steps", {})
+        return steps.get("running", 0), steps.get("waiting", 0)
+
+    return count
+
+
+async def nothing():
+    pass
+
+
+async def spend(run, tokens):
+    run.report_usage(tokens=tokens)
+
+
+async def code_of(step):
+    try:
+        await step
+    except StepError as failure:
+        return failure.code
+    return None
+
+
+@both_modes
+def test_steps_of_many_jobs_share_a_concurrency(app, kind, cluster, limit, version, monkeypatch):
+    monkeypatch.setattr(_permits, "_MAX_ALIKE", 2)
+    limit("--concurrency", "2")
+    inside, counts = set(), []
+
+    async def work(run):
+        inside.add(run.idempotency_key)
+        counts.append(len(inside))
+        await asyncio.sleep(0.02)
+        inside.remove(run.idempotency_key)
+
+    @app.job(kind, version=version)
+    async def job(run: Run, _: None) -> None:
+        await asyncio.gather(*(run.step(f"s{i}", work, run, limit_keys=[kind]) for i in range(5)))
+
+    with cluster.worker(app):
+        for each in app.sync.submit_many(Submission(job, None) for _ in range(3)):
+            app.sync.result(each, timeout=20)
+    assert len(counts) == 15
+    assert max(counts) == 2
+
+
+def test_a_waiting_step_suspends_its_job_and_its_timeout_starts_later(app, kind, start, limit):
+    limit("--concurrency", "0")
+
+    @app.job(kind, version=1)
+    def job(run: SyncRun, _: None) -> bool:
+        thread = run.step("a", threading.get_ident, limit_keys=[kind], timeout=0.4, attempts=1)
+        return thread == threading.get_ident()
+
+    submitted = start(job)
+    eventually(lambda: app.sync.get(submitted).view.phase == "waiting")
+    limit("--concurrency", "1")
+    assert app.sync.result(submitted, timeout=20)
+    assert app.sync.get(submitted).attempts == 2
+
+
+def test_a_suspension_settles_the_steps_around_the_wait(app, kind, start, limit, steps_under):
+    limit("--concurrency", "1")
+
+    async def inner(run):
+        run.report_usage(calls=1)
+        await run.step("borrower", nothing, limit_keys=[kind])
+        await run.wait_for("go", bool)
+
+    async def outer(run):
+        run.report_usage(tokens=3)
+        await run.step("inner", inner, run)
+
+    @app.job(kind, version=1)
+    async def job(run: Run, _: None) -> None:
+        await run.step("outer", outer, run, limit_keys=[kind], estimate={"tokens": 10})
+
+    submitted = start(job)
+    eventually(lambda: app.sync.get(submitted).view.phase == "waiting")
+    assert steps_under() == (0, 0)
+    assert app.sync.get(submitted).usage == {"calls": 1, "tokens": 3}
+    app.sync.signal(submitted, "go", True)
+    app.sync.result(submitted, timeout=20)
+    assert app.sync.get(submitted).usage == {"calls": 2, "tokens": 6}
+
+
+def test_a_step_that_is_given_up_is_released_at_once(app, kind, start, limit, steps_under):
+    limit("--concurrency", "1")
+    began, give_up = threading.Event(), threading.Event()
+
+    async def hold(run):
+        run.report_usage(tokens=7)
+        began.set()
+        await forever()
+
+    @app.job(kind, version=1)
+    async def job(run: Run, _: None) -> None:
+        options = {"limit_keys": [kind], "estimate": {"tokens": 100}}
+        tasks = [asyncio.create_task(run.step(name, hold, run, **options)) for name in "ab"]
+        await asyncio.to_thread(give_up.wait, 20)
+        for task in reversed(tasks):
+            task.cancel()
+        await forever()  # without another call, the interruptions are never recorded
+
+    submitted = start(job)
+    assert began.wait(10)
+    eventually(lambda: steps_under() == (1, 1))
+    give_up.set()
+    eventually(lambda: steps_under() == (0, 0))
+    assert app.sync.get(submitted).usage == {"tokens": 7}
+
+
+def test_a_grant_that_comes_after_its_caller_has_left_is_not_charged(cluster, kind, effects):
+    granted, left = threading.Event(), threading.Event()
+
+    def delay(method, request, response):
+        if b'"granted":["a"]' in response:
+            granted.set()
+            left.wait(20)
+
+    with proxy(cluster.urls[0], delay) as url:
+        app = Holdfast(url)
+
+        @app.job(kind, version=1, budget={"tokens": 10})
+        async def job(run: Run, _: None) -> None:
+            options = {"estimate": {"tokens": 10}, "once": True}
+            task = asyncio.create_task(run.step("a", effects.append, "a", **options))
+            await asyncio.to_thread(granted.wait, 20)
+            task.cancel()
+            await asyncio.wait([task])
+            left.set()
+            await run.step("b", effects.append, "b", **options)
+
+        with running(app):
+            submitted = app.sync.submit(job, None)
+            app.sync.result(submitted, timeout=20)
+        assert app.sync.get(submitted).usage == {"tokens": 10}
+    assert granted.is_set()
+    assert effects == ["b"]
+
+
+def test_a_thread_keeps_its_permit_after_its_timeout(app, kind, start, limit, steps_under):
+    limit("--concurrency", "1")
+    timed_out, done = threading.Event(), threading.Event()
+
+    def block(run):
+        with contextlib.suppress(asyncio.CancelledError):
+            eventually(run.raise_if_interrupted)
+        timed_out.set()
+        done.wait(20)
+        run.report_usage(tokens=5)
+
+    @app.job(kind, version=1)
+    async def job(run: Run, _: None) -> str | None:
+        return await code_of(run.step("a", block, run, limit_keys=[kind], timeout=0.1, attempts=1))
+
+    submitted = start(job)
+    assert timed_out.wait(10)
+    assert steps_under() == (1, 0)
+    done.set()
+    assert app.sync.result(submitted, timeout=20) == "step_timeout"
+    assert app.sync.get(submitted).usage == {"tokens": 5}
+
+
+@both_modes
+def test_limited_steps_of_a_canceled_job_clean_up(app, kind, start, limit, effects, version):
+    async def book(run, name):
+        await run.step("reserve", effects.append, f"reserve {name}")
+        try:
+            await run.wait_for(name, bool)
+        except asyncio.CancelledError:
+            if run.cancel_reason is not None:
+                with run.cleanup():
+                    await run.step("undo", effects.append, f"undo {name}", estimate={"tokens": 50})
+            raise
+
+    @app.job(kind, version=version, cleanup_timeout=30, budget={"tokens": 10})
+    async def job(run: Run, _: None) -> None:
+        options = {"limit_keys": [kind], "estimate": {"tokens": 5}}
+        await asyncio.gather(*(run.step(name, book, run, name, **options) for name in "ab"))
+
+    limit("--concurrency", "2")
+    submitted = start(job)
+    eventually(lambda: app.sync.get(submitted).view.phase == "waiting")
+    limit("--concurrency", "1")
+    app.sync.cancel(submitted)
+    with pytest.raises(JobFailedError, match="cancelled"):
+        app.sync.result(submitted, timeout=20)
+    assert sorted(effects) == ["reserve a", "reserve b", "undo a", "undo b"]
+
+
+def test_a_cancellation_stops_a_waiting_step(app, kind, start, limit, steps_under, effects):
+    limit("--concurrency", "0")
+
+    @app.job(kind, once=True)  # so it waits in place
+    async def job(run: Run, _: None) -> None:
+        await run.step("a", effects.append, "a", limit_keys=[kind], estimate={"tokens": 1})
+
+    submitted = start(job)
+    eventually(lambda: steps_under() == (0, 1))
+    app.sync.cancel(submitted)
+    with pytest.raises(JobFailedError, match="cancelled"):
+        app.sync.result(submitted, timeout=20)
+    assert (effects, steps_under(), app.sync.get(submitted).usage) == ([], (0, 0), {})
+
+
+def test_a_restart_releases_a_waiting_step_while_it_drains(app, kind, start, limit, steps_under):
+    limit("--concurrency", "0")
+    restart, finish, runs = threading.Event(), threading.Event(), []
+
+    async def slow(run):
+        runs.append("slow")
+        await asyncio.to_thread(restart.wait, 20)
+        run._attempt.restart()
+        await asyncio.to_thread(finish.wait, 20)
+
+    @app.job(kind, version=1)
+    async def job(run: Run, _: None) -> None:
+        limited = run.step("a", runs.append, "a", limit_keys=[kind], once=True)
+        await asyncio.gather(limited, run.step("slow", slow, run, once=True))
+
+    submitted = start(job)
+    eventually(lambda: steps_under() == (0, 1))
+    restart.set()
+    eventually(lambda: steps_under() == (0, 0))
+    limit("--concurrency", "1")
+    finish.set()
+    app.sync.result(submitted, timeout=20)
+    assert runs == ["slow", "a"]
+
+
+def test_a_grant_is_given_back_if_the_slot_is_lent(cluster, kind, effects, monkeypatch):
+    monkeypatch.setattr(_yielding, "_PATIENCE_SECONDS", 0)
+    full = {"code": "Overloaded", "message": "full", "definite": True, "field": "state"}
+    released = threading.Event()
+
+    def shortage(method, request):
+        if b'"unused":true' in request:
+            released.set()
+        if method == "AdvanceJobs" and "borrowed" not in effects:
+            return 200, {"statuses": [{"retry": full}]}
+        return None
+
+    with proxy(cluster.urls[0], intercept=shortage) as url:
+        app = Holdfast(url)
+        borrower = app.job(f"{kind}-borrower")(lambda run, _: effects.append("borrowed"))
+
+        @app.job(kind)
+        async def job(run: Run, _: None) -> None:
+            await app.submit(borrower, None)
+            await run.step("a", effects.append, "a", once=True, estimate={"tokens": 1})
+
+        with running(app, concurrency=1, max_hung=1):
+            submitted = app.sync.submit(job, None)
+            app.sync.result(submitted, timeout=20)
+        assert app.sync.get(submitted).usage == {"tokens": 1}
+    assert released.is_set()
+    assert effects == ["borrowed", "a"]
+
+
+def test_a_step_pauses_its_key_for_other_jobs(app, kind, cluster, caplog):
+    starts = []
+
+    async def call():
+        starts.append(time.monotonic())
+        if len(starts) == 1:
+            raise PauseKey(kind, 0.7)
+
+    async def stranger():
+        raise PauseKey("another key", 60)
+
+    @app.job(kind, version=1)
+    async def job(run: Run, _: None) -> list[str | None]:
+        first = await code_of(run.step("a", call, limit_keys=[kind], attempts=1))
+        return [first, await code_of(run.step("b", stranger, attempts=1))]
+
+    with cluster.worker(app):
+        assert app.sync.result(app.sync.submit(job, None), timeout=20) == ["rate_limited"] * 2
+        assert app.sync.result(app.sync.submit(job, None), timeout=20) == [None, "rate_limited"]
+    assert starts[1] - starts[0] > 0.6
+    assert "cannot pause 'another key'" in caplog.text
+
+
+def test_every_run_is_charged_and_a_replay_is_free(app, kind, start, replay_once):
+    runs = []
+
+    def flaky(run):
+        runs.append(1)
+        if len(runs) == 1:
+            raise ConnectionError
+        run.report_usage(tokens=1)
+        run.report_usage(tokens=2, calls=1)
+
+    @app.job(kind, version=1, budget={"tokens": 20})
+    async def job(run: Run, _: None) -> list[str | None]:
+        await run.step("a", flaky, run, estimate={"tokens": 10, "cents": 2}, backoff=FAST)
+        denied = await code_of(run.step("b", flaky, run, estimate={"tokens": 8}))
+        await replay_once(run)
+        return [denied, await code_of(run.step("c", spend, run, 100))]
+
+    submitted = start(job)
+    assert app.sync.result(submitted, timeout=20) == ["budget_exhausted", None]
+    found = app.sync.get(submitted)
+    assert (len(runs), found.usage) == (2, {"calls": 1, "cents": 4, "tokens": 113})
+    amounts = {"tokens": 20}, {"tokens": 113}, {"tokens": 0}
+    assert list(found.budgets) == [BudgetStatus(found.id, *amounts, wait=False, exhausted=False)]
+
+
+def test_a_tree_waits_until_its_budget_is_raised(cluster, kind):
+    drops = ["drop"]
+
+    def lose_response(method, *_):
+        return drops.pop() if method == "RaiseBudget" and drops else None
+
+    with proxy(cluster.urls[0], lose_response) as url:
+        app = Holdfast(url)
+
+        @app.job(f"{kind}-child", version=1)
+        async def child(run: Run, _: None) -> str | None:
+            return await code_of(run.step("a", nothing, estimate={"tokens": 6}))
+
+        @app.job(kind, version=1)
+        async def job(run: Run, _: None) -> list[str | None]:
+            small = await run.spawn("small", child, None, budget={"tokens": 5})
+            return [small, *await run.all([run.spawn(name, child, None) for name in "ab"])]
+
+        with running(app):
+            root = app.sync.submit(job, None, budget={"tokens": 10}, wait_for_budget=True)
+            eventually(lambda: app.sync.get(root).budgets[0].exhausted)
+            app.sync.raise_budget(root, {"tokens": 2})
+            assert app.sync.result(root, timeout=20) == ["budget_exhausted", None, None]
+        found = app.sync.get(root)
+    assert not drops
+    assert (found.usage, found.tree_usage) == ({}, {"tokens": 12})
+    assert found.budgets[0].total == {"tokens": 12}
+
+
+def test_a_plain_step_sends_nothing_about_permits(cluster, kind):
+    requests = []
+    with proxy(cluster.urls[0], intercept=lambda _, request: requests.append(request)) as url:
+        app = Holdfast(url)
+
+        @app.job(kind, version=1, budget={}, wait_for_budget=False)
+        async def job(run: Run, _: None) -> None:
+            await run.step("a", run.sleep, "nap", 0.25, limit_keys=[], estimate={}, once=False)
+
+        with running(app):
+            app.sync.result(app.sync.submit(job, None), timeout=20)
+    sent = b"".join(requests)
+    assert b'"suspend":true' in sent
+    assert not [word for word in (b"permit", b"settlement", b"on_susp", b"budget") if word in sent]
+
+
+def test_the_sending_of_a_question_reports_usage(app, kind, start):
+    @app.job(kind, version=1)
+    async def job(run: Run, _: None) -> None:
+        await run.ask("ok?", bool, lambda _: run.report_usage(mails=1), timeout=60)
+
+    submitted = start(job)
+    eventually(lambda: app.sync.get(submitted).view.phase == "waiting")
+    assert app.sync.get(submitted).usage == {"mails": 1}
+
+
+@pytest.mark.parametrize(
+    ("ending", "code"),
+    [
+        ("error", "handler_failed"),
+        ("snooze", "handler_failed"),
+        ("timeout", "outcome_unknown"),
+        ("restart", "outcome_unknown"),
+        ("release", "outcome_unknown"),
+    ],
+)
+def test_a_once_step_is_not_repeated(app, kind, result, effects, ending, code):
+    async def pay(run):
+        effects.append("paid")
+        if ending in ("error", "snooze"):
+            raise ConnectionError if ending == "error" else Snooze(0.001)
+        if ending == "restart":
+            run._attempt.delays = dataclasses.replace(run._attempt.delays, restart=0)
+            run._attempt.restart()
+        if ending == "release":
+            run._attempt.stop()
+        await forever()
+
+    @app.job(kind, version=1)
+    async def job(run: Run, _: None) -> str | None:
+        timeout = 0.05 if ending == "timeout" else 60
+        return await code_of(run.step("pay", pay, run, once=True, timeout=timeout))
+
+    assert result(job) == code
+    assert effects == ["paid"]
+
+
+KILLED_WORKER = """
+import os, signal, sys
+from holdfast_sdk import Holdfast, Worker
+
+app = Holdfast()
+
+@app.job(sys.argv[1], version=1)
+def job(run, _):
+    run.step("pay", os.kill, os.getpid(), signal.SIGKILL, once=True, estimate={"cents": 5})
+
+Worker(app, lease_ttl=1.5).run()
+"""
+
+
+def test_a_once_step_is_not_repeated_after_a_kill(app, kind, cluster, effects):
+    @app.job(kind, version=1, backoff=FAST)
+    def job(run: SyncRun, _: None) -> None:
+        run.step("pay", effects.append, "paid", once=True, estimate={"cents": 5})
+
+    submitted = app.sync.submit(job, None)
+    env = os.environ | {"HOLDFAST_HTTP": cluster.urls[0]}
+    killed = subprocess.run([sys.executable, "-c", KILLED_WORKER, kind], env=env, timeout=30)
+    assert killed.returncode == -9
+    with cluster.worker(app), pytest.raises(JobFailedError, match="outcome_unknown"):
+        app.sync.result(submitted, timeout=20)
+    assert (effects, app.sync.get(submitted).usage) == ([], {"cents": 5})
+
+
+def test_a_once_step_runs_if_the_response_with_its_grant_is_lost(cluster, kind, effects):
+    drops = ["drop"]
+
+    def lose_grant(method, request, response):
+        return drops.pop() if b'"granted":["a"]' in response and drops else None
+
+    with proxy(cluster.urls[0], lose_grant) as url:
+        app = Holdfast(url)
+        job = app.job(kind)(lambda run, _: run.step("a", effects.append, "a", once=True))
+        with running(app):
+            app.sync.result(app.sync.submit(job, None), timeout=20)
+    assert (drops, effects) == ([], ["a"])
+
+
+@pytest.mark.parametrize("call", ["step", "future"])
+def test_a_once_step_makes_no_calls(app, kind, result, call):
+    @app.job(kind, version=1)
+    async def job(run: Run, _: None) -> None:
+        timer = run.timer("timer", 60)
+
+        async def pay():
+            with contextlib.suppress(BaseException):
+                await (run.step("inner", nothing) if call == "step" else timer)
+
+        await run.step("pay", pay, once=True)
+
+    with pytest.raises(JobFailedError, match="invalid_step: step 'pay' runs at most once"):
+        result(job)
+
+
+@pytest.mark.parametrize("use", ["limit_keys", "estimate", "once", "budget"])
+def test_an_old_cluster_fails_the_attempt(app, kind, start, effects, use):
+    options = {"limit_keys": ["key"], "estimate": {"tokens": 1}, "once": True}
+
+    @app.job(kind, backoff=Backoff(60))
+    async def job(run: Run, _: None) -> None:
+        run._attempt.traced = False
+        with contextlib.suppress(BaseException):
+            if use == "budget":
+                run.spawn("child", "other", None, budget={"tokens": 1})
+            else:
+                await run.step("a", effects.append, "a", **{use: options[use]})
+
+    submitted = start(job)
+    assert eventually(lambda: app.sync.get(submitted).error_code) == "unsupported"
+    assert (app.sync.get(submitted).state, effects) == ("running", [])
+
+
+def test_an_old_cluster_drops_usage(app, kind, cluster, start, caplog):
+    @app.job(kind)
+    async def job(run: Run, _: None) -> None:
+        run._attempt.traced = False
+        await run.step("a", spend, run, 5)
+
+    submitted = start(job)
+    app.sync.result(submitted, timeout=20)
+    assert "usage" not in json.dumps(history(cluster.addrs[0], submitted.id))
+    assert "the usage of 'a' is not counted" in caplog.text
+
+
+def test_a_node_that_does_not_know_budgets_is_unsupported(cluster):
+    status, rejection = error(400, "InvalidArgument")
+    rejection["message"] = "jobs[0].budget: unknown field"
+    with (
+        proxy(cluster.urls[0], intercept=lambda *_: (status, rejection)) as url,
+        pytest.raises(ClusterError, match="Unsupported: the node is too old for budgets"),
+    ):
+        Holdfast(url).sync.submit("kind", None, budget={"tokens": 1})
+
+
+BAD_AMOUNTS = [
+    (5, "must be a dict"),
+    ({"tokens": True}, "use an int"),
+    ({"tokens": 1.0}, "use an int"),
+    ({"tokens": -1}, "between 0 and"),
+    ({"tokens": 2**53}, "between 0 and"),
+    ({"1st": 1}, "begin with a letter"),
+    ({"tokens\n": 1}, "begin with a letter"),
+    ({f"u{i}": 1 for i in range(9)}, "has 9 units"),
+]
+BAD_OPTIONS = [
+    *(({"estimate": amounts}, message) for amounts, message in BAD_AMOUNTS),
+    ({"limit_keys": "openai"}, "must be a list"),
+    ({"limit_keys": [1]}, "is a str"),
+    ({"limit_keys": [""]}, "1 to 128 bytes"),
+    ({"limit_keys": ["a", "a"]}, "twice"),
+    ({"limit_keys": ["kind/a"]}, "reserved"),
+    ({"limit_keys": list("abcde")}, "has 5 keys"),
+    ({"once": "no"}, "True or False"),
+    ({"once": True, "attempts": 3}, "one attempt"),
+]
+
+
+def test_invalid_options_are_rejected_at_the_call(app, kind, result):
+    for amounts, message in BAD_AMOUNTS:
+        with pytest.raises((TypeError, ValueError), match=message):
+            app.job("other", budget=amounts)
+        with pytest.raises((TypeError, ValueError), match=message):
+            app.sync.submit("other", None, budget=amounts)
+        with pytest.raises((TypeError, ValueError), match=message):
+            app.sync.raise_budget("job", amounts)
+    with pytest.raises(TypeError, match="a duration is"):
+        PauseKey("key", "30")
+
+    def report(run):
+        with pytest.raises(TypeError, match="use an int"):
+            run.report_usage(dollars=0.5)
+        run.report_usage(**{f"u{i}": 2**53 - 1 for i in range(8)})
+        run.report_usage(u0=1)
+        with pytest.raises(ValueError, match="more than 8 units"):
+            run.report_usage(u8=1)
+
+    @app.job(kind, attempts=1)
+    def job(run: SyncRun, _: None) -> None:
+        for options, message in BAD_OPTIONS:
+            with pytest.raises((TypeError, ValueError), match=message):
+                run.step("a", int, **options)
+        with pytest.raises(RuntimeError, match="only the function of a step"):
+            run.report_usage(tokens=1)
+        run.step("a", report, run, estimate={f"e{i}": 1 for i in range(8)})
+
+    result(job)
