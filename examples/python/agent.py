@@ -3,6 +3,10 @@
 Start `holdfast dev` and this worker, and run:
 
     holdfast job submit forecast '"What is the weather in Oslo?"' --wait
+
+To share a provider's rate between all workers, run:
+
+    holdfast limit set model --unit-rate tokens=90000/1m
 """
 
 from pydantic_ai import Agent
@@ -17,7 +21,9 @@ app = Holdfast()
 agent = Agent(
     TestModel(),
     name="forecaster",
-    capabilities=[HoldfastDurability(model_steps={"attempts": 5, "timeout": 120})],
+    capabilities=[
+        HoldfastDurability(model_steps={"attempts": 5, "timeout": 120, "limit_keys": ["model"]})
+    ],
 )
 
 
@@ -27,7 +33,7 @@ async def weather(city: str) -> str:
     return f"sunny in {city}"
 
 
-@app.job("forecast", version=1)
+@app.job("forecast", version=1, budget={"tokens": 100_000})
 async def forecast(run: Run, question: str) -> str:
     return (await agent.run(question)).output
 

@@ -113,13 +113,13 @@ class Request:
     ) -> None:
         self.hints: Message = {"prompt": _digest(_prompt_of(context))}
         self.name = _request_name(where, _with_tool_call(name, context), self.hints, always_streams)
-        self._where, self._path, self._tools = where, _path(where, self.name), offer.tool_defs
+        self._where, self.path, self._tools = where, _path(where, self.name), offer.tool_defs
 
     def check_prompt(self) -> None:
-        if not _may_answer(self._where, self._path, self.hints):
+        if not _may_answer(self._where, self.path, self.hints):
             _diverge(
                 self._where,
-                f"{self._path!r} has the recorded answer to another prompt: give an added agent"
+                f"{self.path!r} has the recorded answer to another prompt: give an added agent"
                 " run its own run.scope, keep the old prompt for jobs in flight, and build a"
                 " prompt that varies in a step of its own",
             )
@@ -131,12 +131,12 @@ class Request:
 
     def check_tools(self, result: Any) -> None:
         """A model that is told that its tool is gone calls the one that has replaced it."""
-        invented = attempt_of(self._where.frame).journal.hints(self._path).get("unknown_tools", [])
+        invented = attempt_of(self._where.frame).journal.hints(self.path).get("unknown_tools", [])
         for tool in self._unknown_tools(result):
             if tool not in invented and tool not in self.hints.get("unknown_tools", []):
                 _diverge(
                     self._where,
-                    f"the recorded response of {self._path!r} calls the tool {tool!r}, which the"
+                    f"the recorded response of {self.path!r} calls the tool {tool!r}, which the"
                     " agent does not have: if it was renamed, keep the old name for jobs in"
                     " flight, or it runs again under a new idempotency key",
                 )

@@ -59,7 +59,8 @@ async def sparing_threads(frame: Frame, body: Callable[[], Awaitable[T]]) -> T:
     """Runs the body of a step. If the job has to stop, that waits while a `def` tool is running.
 
     Canceling the task leaves the thread behind, with an effect that is never recorded. A timeout
-    still does so: with the tool's result, the agent would carry on past its deadline.
+    still does so: with the tool's result, the agent would carry on past its deadline. But if
+    the step has a permit, that lasts as long as the thread, whose result is then dropped.
     """
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
@@ -69,7 +70,9 @@ async def sparing_threads(frame: Frame, body: Callable[[], Awaitable[T]]) -> T:
         if over:
             return
         stopping = attempt.interrupter(Position(attempt.root))
-        if stopping and (thread := _awaited_thread(task)):
+        has_permit = frame.meter is not None and frame.meter.granted
+        if (stopping or has_permit) and (thread := _awaited_thread(task)):
+            frame.told |= not stopping
             thread.add_done_callback(lambda _: cancel())  # it runs after the task's next turn
         else:
             frame.told = True

@@ -18,6 +18,8 @@ from pydantic_ai.durable_exec import (
     DurableOperationId,
     EventStreamHandlerId,
     JournalCallableOperationBackend,
+    ModelCancelSuspendedResponseId,
+    ModelCountTokensId,
     ModelRequestId,
     RoleBasedOperationConfig,
     is_non_retryable,
@@ -29,6 +31,7 @@ from pydantic_ai.exceptions import (
     ModelAuthenticationError,
     ModelHTTPError,
     ModelNotFoundError,
+    ModelRateLimitError,
     ModelRequestRejectedError,
 )
 from pydantic_ai.messages import (
@@ -44,9 +47,11 @@ from pydantic_ai.tools import AgentDepsT
 from . import _steps
 from ._agent_replay import Request, check_renamed, response_in, step_name
 from ._agent_tasks import run_on, sparing_threads
+from ._agent_usage import estimate_of, usage_in
 from ._attempt import attempt_of
-from ._errors import PermanentError, RetryableError, StepError
+from ._errors import PauseKey, PermanentError, RetryableError, StepError
 from ._frames import Position, position
+from ._meter import Needs, needs_of
 from ._options import StepOptions
 from ._run import Run
 from ._values import Message
@@ -54,6 +59,7 @@ from ._values import Message
 __all__ = ["HoldfastDurability"]
 
 _LONGEST_RETRY_AFTER_SECONDS = 3600
+_DEFAULT_PAUSE_SECONDS = 5
 _REJECTIONS = (400, 413, 422)
 
 # The classes of model errors that can be rebuilt from a model's name and a message.
@@ -91,10 +97,16 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
         name: str | None = None,
     ) -> None:
-        """`model_steps` and `tool_steps` set the retries and timeouts of those steps.
+        """`model_steps` and `tool_steps` set the retries, timeouts and limits of those steps.
+
+        A model request reports the units `tokens`, `input_tokens` and `output_tokens`. It estimates
+        them if it has limit keys or the job has a budget, except those in its own `estimate`.
+        A 429 pauses its first limit key.
 
         `stream` names an output stream of the job, which gets the model's text as it arrives.
         """
+        for options in filter(None, (model_steps, tool_steps)):
+            needs_of(options)  # so that invalid ones fail on import
         self._has_own_handler = event_stream_handler is not None
         if stream is not None:
             event_stream_handler = _streaming(stream, event_stream_handler)
@@ -174,16 +186,22 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
             return await body()
         agent_loop = asyncio.get_running_loop()
 
+        is_request = isinstance(operation_id, ModelRequestId)
+
         async def function() -> Any:
-            return await run_on(agent_loop, lambda: _run_body(body))
+            return await run_on(agent_loop, lambda: _run_body(body, is_request))
 
         async def record() -> object:
-            context = _find(RunContext, cache_key)
+            context, options = _find(RunContext, cache_key), config.copy()
+            if isinstance(operation_id, ModelCountTokensId | ModelCancelSuspendedResponseId):
+                options.pop("estimate", None)  # it is that of a request
             if not isinstance(operation_id, ModelRequestId):
-                return await _step(where, step_name(where, name, context), function, config, {})
+                return await _step(where, step_name(where, name, context), function, options, {})
             offer = _find(ModelRequestParameters, cache_key)
             request = Request(where, name, context, offer, self.always_streams)
-            result = await _request(where, function, config, request)
+            if _needs_estimate(where, options, request):
+                options["estimate"] = {**_estimate(cache_key), **needs_of(options).estimate}
+            result = await _request(where, function, options, request)
             return result if operation_id.streaming else response_in(result)
 
         try:
@@ -199,6 +217,27 @@ def _find(wanted: type, cache_key: tuple[object, ...]) -> Any:
     return next((part for part in cache_key if isinstance(part, wanted)), None)
 
 
+def _needs_estimate(where: Position, options: StepOptions, request: Request) -> bool:
+    """An estimate costs a commit, so a request has one only if something can depend on it."""
+    attempt = attempt_of(where.frame)
+    limited = needs_of(options) or attempt.lease.job.get("budgeted")
+    return bool(limited) and not attempt.journal.done(request.path)
+
+
+def _estimate(cache_key: tuple[object, ...]) -> dict[str, int]:
+    context: RunContext[Any] = _find(RunContext, cache_key)
+    defaults = getattr(context.model, "settings", None)
+    settings = {**(defaults or {}), **(_find(dict, cache_key) or {})}
+    offer = _find(ModelRequestParameters, cache_key)
+    return estimate_of(_find(list, cache_key), offer, settings.get("max_tokens"))
+
+
+def _report(usage: Mapping[str, int]) -> None:
+    inside = position.get()
+    if inside and inside.frame.meter and attempt_of(inside.frame).traced:
+        inside.frame.meter.report(usage)
+
+
 async def _step(
     where: Position, name: str, function: _Function, options: StepOptions, hints: Message
 ) -> Any:
@@ -211,6 +250,7 @@ async def _request(
 ) -> Any:
     async def send() -> Any:
         result = await function()
+        _report(usage_in(response_in(result)))
         request.note_response(result)
         return result
 
@@ -220,7 +260,7 @@ async def _request(
     return result
 
 
-async def _run_body(body: _Function) -> object:
+async def _run_body(body: _Function, is_request: bool) -> object:
     inside = position.get()
     assert inside is not None
     try:
@@ -228,10 +268,17 @@ async def _run_body(body: _Function) -> object:
     except Exception as error:
         code = type(error).__name__
         message = _describe(error) if isinstance(error, ModelAPIError) else ""
+        needs = inside.frame.meter.needs if inside.frame.meter and is_request else Needs()
+        status = error.status_code if isinstance(error, ModelHTTPError) else 0
+        if 400 <= status < 500:  # the provider has not processed the request
+            _report(dict.fromkeys(needs.estimate, 0))
         if _is_final(error):
             raise PermanentError(code, message) from error
         if message:
             after = model_error_retry_after(error, maximum=_LONGEST_RETRY_AFTER_SECONDS)
+            if needs.limit_keys and (status == 429 or isinstance(error, ModelRateLimitError)):
+                pause = _DEFAULT_PAUSE_SECONDS if after is None else after
+                raise PauseKey(needs.limit_keys[0], pause, message, code) from error
             raise RetryableError(code, message, after) from error
         raise
 
