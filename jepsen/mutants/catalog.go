@@ -229,7 +229,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "slot_off", Breaks: "one live lease per key occupies no slot",
-			Edits: []variant.Edit{{File: "fsm/concurrency_limit_usage.go", Old: `addClamped(*limit.Running, 0,`, New: `addClamped(*limit.Running, 1,`}},
+			Edits: []variant.Edit{{File: "fsm/permit_capacity.go", Old: `addClamped(*limit.Running, 0,`, New: `addClamped(*limit.Running, 1,`}},
 			Run:   Run{"jobs", "none", 5 * time.Second, []check.Sentence{check.LimitsHold}},
 		},
 		{

@@ -26,7 +26,7 @@ func ofKeys() []Mutant {
 	}
 	return []Mutant{
 		mutant("rate_off", "a rate limit allows one start too many",
-			usage, `addClamped(limit.Starts, 0,`, `addClamped(limit.Starts, 1,`, check.RatesHold),
+			"fsm/permit_capacity.go", `addClamped(limit.Starts, 0,`, `addClamped(limit.Starts, 1,`, check.RatesHold),
 		restored(mutant("rate_snapshot", "snapshots omit the windows of rate limits",
 			"fsm/snapshot.go", `f.write(frameWindow, &row)`, `true`, check.RatesHold)),
 		mutant("reserve_all", "a reservation holds every slot of a key",
