@@ -2,7 +2,7 @@ import { Cancellation } from "./cancellation.js";
 import { lost, type Method, type Reply } from "./channel.js";
 import { type Context, contexts, Frame, handled, Parked, sharedController } from "./context.js";
 import { Delivery } from "./delivery.js";
-import { Exchange, joinStatuses, type Request, splitAdvance } from "./exchange.js";
+import { Exchange, joinStatuses, maxRecordsPerRequest, type Request, splitAdvance } from "./exchange.js";
 import { describe, type Ending, endingOf, failureOf, isFinal } from "./failure.js";
 import { Journal } from "./journal.js";
 import { encode, type Encoded } from "./json.js";
@@ -11,6 +11,7 @@ import type { Observation } from "./observation.js";
 import { Order, type Rules } from "./order.js";
 import { Output } from "./output.js";
 import { endPath } from "./path.js";
+import { Permits, unusedRelease } from "./permits.js";
 import { Reactions } from "./reactions.js";
 import { filterRejections, own } from "./rejections.js";
 import { Replay, rulesFor } from "./replay.js";
@@ -24,7 +25,7 @@ import { unwatchTimers, watchTimers } from "./timer-watch.js";
 import { Trace } from "./trace.js";
 import { Transfers } from "./transfers.js";
 import { Unwinding } from "./unwinding.js";
-import { Upload } from "./values.js";
+import { Item, Upload } from "./values.js";
 import { Warnings } from "./warnings.js";
 import type * as wire from "./wire.js";
 import { hasWaited, heldBytes, mayYield, postponement } from "./yielding.js";
@@ -47,6 +48,7 @@ export class Attempt implements AttemptState {
   readonly rules: Rules;
   readonly reactions = new Reactions();
   readonly unwinding: Unwinding;
+  readonly permits: Permits;
   readonly exchange: Exchange;
   readonly output: Output;
   readonly streams: Streams;
@@ -112,9 +114,12 @@ export class Attempt implements AttemptState {
     this.#stay = Stay.of(this);
 
     this.unwinding = new Unwinding(frame, host.delays);
+    this.permits = previous?.permits ?? new Permits();
+    this.permits.onRelease = () => this.#recordReleases();
     this.exchange = new Exchange(
       this.journal,
       job.traced ? trace : undefined,
+      this.permits,
       (request) => this.#advance(request),
       () => this.changed(),
     );
@@ -250,6 +255,8 @@ export class Attempt implements AttemptState {
         if (this.#stepsGivenUp) return this.exchange.flushed;
         if (!(frame.returned || blocked()) || this.stepInFlight(frame)) return false;
         if (frame.succeeded) this.warnings.reportUnhandled();
+        // The end of the lease would charge the estimates of the runs that are left, and lose their usage.
+        if (!this.restarts.next) for (const meter of this.permits.open) meter.release();
         return this.exchange.flushed;
       });
     }
@@ -389,7 +396,11 @@ export class Attempt implements AttemptState {
       return undefined;
     }
     if (!this.recording) return undefined;
-    const reply = await this.#request("AdvanceJobs", request);
+    const waits = request.suspend ? [] : this.cancellation.catchingUp(request.waits);
+    const reply = await this.#request(
+      "AdvanceJobs",
+      waits.length > 0 ? { ...request, waits, cleaning_up: true } : request,
+    );
     if (this.#yielded) {
       for (const upload of uploads) this.host.receipts.keep(this.job.lease.job_id, upload);
       return undefined;
@@ -406,11 +417,42 @@ export class Attempt implements AttemptState {
     } else {
       this.#late = undefined;
       if (reply.cancel_reason !== undefined) this.cancellation.request(reply.cancel_reason);
-      const resumes = (request.records.length > 0 || reply.resolved.length > 0) && !this.root.frame.returned;
-      if (resumes && this.host.slots.owes(this.host.key)) await this.reclaimSlot();
-      return reply;
+      return this.host.slots.owes(this.host.key) ? this.#resume(request, reply) : reply;
     }
     return undefined;
+  }
+
+  /** Returns a status when the handler may act on it, after the attempt has lent its slot. */
+  async #resume({ records, waits = [] }: Request, status: wire.Status): Promise<wire.Status | undefined> {
+    const { slots, key } = this.host;
+    const { resolved, granted = [], stale = [] } = status;
+    if (records.length + resolved.length + granted.length === 0 || this.root.frame.returned) return status;
+    if (granted.length === 0 || this.halted || slots.tryTake(key, () => this.changed())) {
+      await this.reclaimSlot();
+      return status;
+    }
+    // A rate has counted these steps as starting now, so they ask again once the attempt has a slot.
+    const paths = new Set(granted);
+    const unused = waits.flatMap(({ path, permit }) =>
+      permit && paths.has(path) ? unusedRelease(path, permit.run) : [],
+    );
+    while (unused.length > 0) {
+      const releases = unused.splice(0, maxRecordsPerRequest).map((release) => new Item(release));
+      if (!(await this.#advance({ records: releases }))) return undefined;
+    }
+    return { ...status, granted: [], stale: [...stale, ...granted] };
+  }
+
+  /** Releases that come between two runs of the handler are left for the second. */
+  #recordReleases(): void {
+    if (!this.recording || !this.root.frame.entered) return;
+    for (const release of this.permits.takeReleases()) void this.exchange.record(release);
+  }
+
+  /** Ends the runs of the steps whose functions cannot proceed. */
+  #releaseParked(): void {
+    for (const step of this.steps)
+      if (step.parked && !step.inFlight && !step.working && !this.stepInFlight(step)) step.meter?.release();
   }
 
   async #advanceInParts(first: Request, second: Request): Promise<wire.Status | undefined> {
@@ -551,6 +593,8 @@ export class Attempt implements AttemptState {
           throw error;
         }
         this.#parked ||= this.#halt !== undefined && !frame.abandoned;
+        for (let step: Frame | undefined = frame; step && (this.halted || step.abandoned); step = step.parent)
+          step.parked = true;
       } finally {
         this.changed();
       }
@@ -629,6 +673,8 @@ export class Attempt implements AttemptState {
       this.changed();
       return;
     }
+    if (this.permits.open.size > 0) this.#releaseParked();
+    this.#recordReleases();
     this.exchange.send(this.#hasLingered());
     this.delivery.schedule();
     for (const watcher of this.#watchers) watcher();
@@ -647,6 +693,7 @@ export class Attempt implements AttemptState {
     if (this.#stay?.holds()) return false;
     // A step that the handler has given up must not start again in the replay.
     for (const frame of [this.root.frame, ...this.steps]) this.recordInterruptions(frame);
+    this.permits.releaseExcess();
     return this.exchange.waiting;
   }
 }

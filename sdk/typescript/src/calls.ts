@@ -44,7 +44,7 @@ export function enter<T>(attempt: Attempt, context: Context, body: () => Promise
   context.frame.callsMade++;
   attempt.active(path);
   return attempt.call(context, () => {
-    checkFrame(context);
+    checkFrame(attempt, context);
     return body();
   });
 }
@@ -90,7 +90,13 @@ export function openWait(attempt: Attempt, { frame }: Context, path: string, ori
   return ticket;
 }
 
-export function checkFrame({ frame }: Context): void {
+export function checkFrame(attempt: Attempt, { frame }: Context): void {
+  if (frame.meter?.needs?.once && !frame.returned) {
+    attempt.fail(
+      "invalid_step",
+      `the at-most-once step "${frame.path}" has a step, wait or child in it: move that out`,
+    );
+  }
   if (!frame.returned) return;
   // Branches that outlive the handler are common after Promise.all has rejected, and simply stop.
   if (!frame.parent) throw new Parked();

@@ -1,6 +1,7 @@
 import { type Order, positionOf, type Ticket } from "./order.js";
 import { own } from "./rejections.js";
 import type { AttemptState } from "./state.js";
+import type * as wire from "./wire.js";
 
 /** Decides when the handler receives a cancel request. A strict replay gets it where its first run did. Spec 9.15. */
 export class Cancellation {
@@ -13,6 +14,8 @@ export class Cancellation {
   reason: string | undefined;
   /** When the handler receives it at the latest, so that most of the time for its cleanup is left. */
   deadline = Infinity;
+  /** By their paths, the steps that need a permit before they can repeat their calls. */
+  readonly resuming = new Map<string, Order>();
 
   constructor(attempt: AttemptState, interrupt: AbortController, onRequest: () => void) {
     this.#attempt = attempt;
@@ -40,8 +43,19 @@ export class Cancellation {
     const { rules, root, steps } = this.#attempt;
     if (!this.pending || !rules.strict) return [];
     const position = rules.trace.canceled ?? Infinity;
-    const orders = [root.frame, ...steps].map((frame) => frame.order);
+    const orders = [...[root.frame, ...steps].map((frame) => frame.order), ...this.resuming.values()];
     return orders.filter(({ missing }) => missing !== undefined && missing.position < position);
+  }
+
+  /**
+   * Returns the waits for the permits that the replay needs to catch up with a pending request. A node ends
+   * no wait of a handler that has not received that, so these are sent alone, as cleanup.
+   */
+  catchingUp(waits: readonly wire.Wait[] = []): wire.Wait[] {
+    if (!this.pending) return [];
+    return waits.flatMap(({ path, permit }) =>
+      permit && this.resuming.has(path) ? { path, permit: { ...permit, cleanup: true } } : [],
+    );
   }
 
   /** Reports whether the handler has to receive the request before the outcome of a call. */

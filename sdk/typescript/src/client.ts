@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto";
+import { type Amounts, checkAmounts } from "./amounts.js";
 import { type ConnectionOptions, type Logger, resolveConnection } from "./connection.js";
 import { HoldfastError, JobFailedError } from "./errors.js";
 import type { Hooks } from "./hooks.js";
@@ -202,6 +203,14 @@ export class Client {
     const encoded = this.#encode("an answer", value);
     const request = { job_id: id, value: encoded, number, name, request_id: requestId || randomUUID() };
     await this.transport.call("AnswerJob", request, signal);
+  }
+
+  /** Adds each amount to the nearest budget of a job that has its unit, and resumes the steps that wait for it. */
+  async raiseBudget(id: string, amounts: Amounts, options: MessageOptions = {}): Promise<void> {
+    const add = checkAmounts("amounts", amounts);
+    if (!add) throw new RangeError("raiseBudget needs at least one amount, such as { tokens: 1000 }");
+    const request = { process_id: id, add, request_id: options.requestId || randomUUID() };
+    await this.transport.call("RaiseBudget", request, options.signal);
   }
 
   /** Requests the cancellation of a job and its children. */

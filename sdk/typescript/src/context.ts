@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
 import type { Order } from "./order.js";
+import type { Meter } from "./permits.js";
 import { Timers } from "./timers.js";
 import type * as wire from "./wire.js";
 
@@ -46,6 +47,10 @@ export class Frame {
   hasWorked = false;
   /** The path of the future that it has returned, if the job must not be suspended while it waits for that. */
   pinnedBy: string | undefined;
+  /** The permit and the usage of a step's run. */
+  meter: Meter | undefined;
+  /** A call in it, or in a step inside of it, will never settle. */
+  parked = false;
 
   constructor(parent: Frame | undefined, path: string, order: Order, strict: boolean) {
     this.parent = parent;

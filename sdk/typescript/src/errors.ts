@@ -87,6 +87,23 @@ export class RetryableError extends Error {
   }
 }
 
+/**
+ * Throw it from a step to pause one of its `limitKeys` for all workers, for up to an hour, as after a 429 with
+ * `Retry-After`. The run counts as failed, with the code `rate_limited`, and is retried after `afterMs`.
+ */
+export class PauseKey extends RetryableError {
+  override name = "PauseKey";
+  readonly key: string;
+  declare readonly afterMs: number;
+
+  constructor(key: string, afterMs: number, message?: string, options?: ErrorOptions) {
+    if (typeof key !== "string" || key === "") throw new TypeError("PauseKey needs one of the step's limitKeys");
+    if (!Number.isFinite(afterMs)) throw new RangeError(`afterMs must be a number of milliseconds, got ${afterMs}`);
+    super("rate_limited", message ?? `paused "${key}" for ${afterMs} ms`, { ...options, afterMs });
+    this.key = key;
+  }
+}
+
 /** Throw it to run a step or handler again later, without counting a failure. */
 export class Snooze extends Error {
   override name = "Snooze";
@@ -105,4 +122,5 @@ brandErrors(JobFailedError, "JobFailedError", /\} finished as \$/);
 brandErrors(StepError, "StepError", /step "\$\{[\w$]+\}" failed/);
 brandErrors(PermanentError, "PermanentError", messageDefaultsToCode);
 brandErrors(RetryableError, "RetryableError", messageDefaultsToCode);
+brandErrors(PauseKey, "PauseKey");
 brandErrors(Snooze, "Snooze", /snoozed for \$/);

@@ -2,12 +2,13 @@ import { type Context, handled, Parked } from "./context.js";
 import { describe } from "./failure.js";
 import type { Journal } from "./journal.js";
 import { fitting } from "./json.js";
+import type { Meter, Permits } from "./permits.js";
 import { halves } from "./proxies.js";
 import type { Trace } from "./trace.js";
 import { Item, type Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
-const maxRecordsPerRequest = 1000;
+export const maxRecordsPerRequest = 1000;
 /** The records that a replay makes again without repeating any work. */
 const repeatable = ["spawn", "timer_ms", "signal", "question", "warning"];
 
@@ -24,6 +25,8 @@ export interface Waiting {
   readonly check?: (offer: wire.Offer) => Promise<unknown> | undefined;
   /** Reports that the group of this wait is over. */
   readonly withdrawn?: () => boolean;
+  /** Is set if a step waits for a permit. */
+  readonly permit?: { readonly meter: Meter } & Pick<wire.Permit, "cleanup" | "after">;
 }
 
 type Waiter = Waiting & { resolve: () => void; reject: (error: Parked) => void };
@@ -36,6 +39,7 @@ export interface Request {
   trace?: wire.TraceEvent[];
   store_trace?: boolean;
   provisional?: boolean;
+  on_suspend?: object[];
 }
 
 /** Returns undefined if the attempt is over. */
@@ -46,6 +50,7 @@ export class Exchange {
   readonly #journal: Journal;
   /** It is undefined if the cluster cannot store one. */
   readonly #trace: Trace | undefined;
+  readonly #permits: Permits;
   readonly #advance: Advance;
   readonly #changed: () => void;
   readonly #records: PendingRecord[] = [];
@@ -63,7 +68,8 @@ export class Exchange {
   /** The last request asked for a suspension, and the node has not declined it. */
   suspending = false;
 
-  constructor(journal: Journal, trace: Trace | undefined, advance: Advance, changed: () => void) {
+  constructor(journal: Journal, trace: Trace | undefined, permits: Permits, advance: Advance, changed: () => void) {
+    this.#permits = permits;
     this.#trace = trace;
     this.#journal = journal;
     this.#advance = advance;
@@ -79,10 +85,10 @@ export class Exchange {
     return this.#records.length === 0 && this.#waiters.size > 0;
   }
 
-  /** Another attempt would lack a record, or cut the backoff of a step short. */
+  /** Another attempt would lack a record, cut the backoff of a step short, or find a permit that no run has used. */
   get holdsWork(): boolean {
     if ([...this.#unstored].some((record) => !record.repeatable)) return true;
-    return this.waiters.some(({ wait }) => this.#journal.get(wait.path)?.retries);
+    return this.waiters.some(({ wait, permit }) => permit?.meter.asked || this.#journal.get(wait.path)?.retries);
   }
 
   get unstoredBytes(): number {
@@ -104,6 +110,8 @@ export class Exchange {
     this.#records.push(pending);
     pending.repeatable = repeatable.some((field) => field in record);
     this.#unstored.add(pending);
+    // A step of this job may be the next in the queue for what the record frees.
+    if ("settlement" in record && record.settlement) this.#waitsDue = true;
     this.#changed();
     return (this.#lastRecord = handled(
       new Promise<wire.Call>((resolve, reject) => Object.assign(pending, { resolve, reject })),
@@ -184,8 +192,10 @@ export class Exchange {
   }
 
   async #exchange(records: PendingRecord[], waiters: Map<string, Waiter>, tracing?: Partial<Request>): Promise<void> {
-    const waits = Array.from(waiters.values(), (waiter) => waiter.wait);
-    const status = await this.#advance({ records, waits, suspend: this.suspending, ...tracing });
+    const waits = Array.from(waiters.values(), waitOf);
+    const releases = this.suspending ? this.#permits.onSuspend() : [];
+    const on_suspend = releases.length > 0 ? releases : undefined;
+    const status = await this.#advance({ records, waits, suspend: this.suspending, ...tracing, on_suspend });
     if (status) this.suspending = false;
     this.#traceStored(status, tracing?.trace?.length ?? 0);
     for (const [i, record] of records.entries()) {
@@ -203,6 +213,7 @@ export class Exchange {
       waiter.resolve();
       this.#declined = false;
     }
+    this.#updatePermits(status, waiters);
     for (const offer of status.offers) await this.#checkOffer(offer, waiters.get(offer.path));
     clearTimeout(this.#recheck);
     this.#recheck = setTimeout(() => {
@@ -211,6 +222,21 @@ export class Exchange {
     }, status.recheck_ms || 100);
     // It has the async context of the handler, and must not look like a branch that sleeps.
     this.#recheck.unref();
+  }
+
+  /** The news is only for the waiters that were sent. One that has left since then has released its request. */
+  #updatePermits({ granted = [], stale = [] }: wire.Status, sent: Map<string, Waiter>): void {
+    for (const path of granted) {
+      const waiter = sent.get(path);
+      if (!waiter?.permit || !this.#waiters.delete(waiter)) continue;
+      waiter.permit.meter.granted = true;
+      waiter.resolve();
+      this.#declined = false;
+    }
+    for (const path of stale) {
+      sent.get(path)?.permit?.meter.clear();
+      this.#waitsDue = true;
+    }
   }
 
   #traceStored(status: wire.Status | undefined, sent: number): void {
@@ -234,6 +260,11 @@ export class Exchange {
     Object.assign(waiter.wait, { offer_id: offer.offer_id, rejection });
     this.#waitsDue = true;
   }
+}
+
+function waitOf({ wait, permit }: Waiting): wire.Wait {
+  if (!permit) return wait;
+  return { ...wait, permit: { ...permit.meter.request(), cleanup: permit.cleanup, after: permit.after } };
 }
 
 /** Returns the AdvanceJobs of an attempt as two, if it can. The trace goes first, and the waits go last. */

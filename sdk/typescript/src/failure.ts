@@ -1,6 +1,6 @@
 // Converts whatever a handler or step throws to a failure of the job API.
 import { inspect } from "node:util";
-import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
+import { PauseKey, PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
 import { isError } from "./realm.js";
 import type * as wire from "./wire.js";
 
@@ -32,9 +32,22 @@ function readFailure(thrown: unknown, recorded: (path: string) => boolean): wire
     causes,
     snooze: !final && causes.length === 0 && delayed instanceof Snooze,
     // 0 would select the backoff.
-    retry_after_ms:
-      delayed?.afterMs === undefined ? 0 : Math.min(Math.max(1, Math.ceil(delayed.afterMs) || 1), maxDelayMs),
+    retry_after_ms: delayed?.afterMs === undefined ? 0 : delayOf(delayed.afterMs),
   };
+}
+
+function delayOf(ms: number): number {
+  return Math.min(Math.max(1, Math.ceil(ms) || 1), maxDelayMs);
+}
+
+/** Returns the pause of a limit key that an error asks for. */
+export function pauseOf(thrown: unknown): { pause_key: string; pause_ms: number } | undefined {
+  try {
+    const pause = errorTree(thrown).find((error) => error instanceof PauseKey);
+    return pause && { pause_key: pause.key, pause_ms: delayOf(pause.afterMs) };
+  } catch {
+    return undefined; // as in failureOf
+  }
 }
 
 /** Reports whether a failure rules out a retry. */

@@ -46,7 +46,7 @@ export class Future<T> implements PromiseLike<T> {
     attempt.warnings.ifDropped(context.frame, path, "did not run");
     try {
       attempt.proceed();
-      checkFrame(context);
+      checkFrame(attempt, context);
       claim(attempt, site, type);
       this.held = attempt.replay.admit(context, order, path);
       const fresh = !attempt.journal.get(path) && !outcomeOf(attempt, context, path);

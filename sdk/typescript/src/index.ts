@@ -1,8 +1,17 @@
+export type { Amounts } from "./amounts.js";
 export { Holdfast } from "./app.js";
 export type { HoldfastOptions, MessageOptions } from "./client.js";
 export type { ConnectionOptions, Logger } from "./connection.js";
 export type { DefinitionOptions, JobDefinition } from "./definition.js";
-export { HoldfastError, JobFailedError, PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
+export {
+  HoldfastError,
+  JobFailedError,
+  PauseKey,
+  PermanentError,
+  RetryableError,
+  Snooze,
+  StepError,
+} from "./errors.js";
 export type { Ending } from "./failure.js";
 export type { Future } from "./future.js";
 export type { Hooks } from "./hooks.js";

@@ -1,5 +1,6 @@
 // The snapshots and IDs of jobs.
 import { randomBytes } from "node:crypto";
+import type { Amounts } from "./amounts.js";
 import type * as wire from "./wire.js";
 
 /** A snapshot of a job. */
@@ -32,10 +33,29 @@ export interface Job {
     /** What it is waiting for, such as a `signal`, an `answer`, `children`, a `time`, a `retry` or a `limit`. */
     waits: { type: string; name: string; count: number; until?: Date }[];
   };
+  /** What its steps have been charged, if anything. */
+  usage?: Amounts;
+  /** The same, plus the steps of its attached descendants. */
+  treeUsage?: Amounts;
+  /** The budgets that it shares, nearest first, if any. The result of a submission omits them. */
+  budgets?: {
+    /** The job that was given the budget. */
+    jobId: string;
+    /** It includes what `raiseBudget` has added. */
+    total: Amounts;
+    spent: Amounts;
+    /** The estimates of the steps that are running. */
+    reserved: Amounts;
+    /** The job was given `waitForBudget`. */
+    wait: boolean;
+    /** Steps are waiting until the budget is raised. */
+    exhausted: boolean;
+  }[];
 }
 
 /** @internal */
-export function jobOf({ submitted_at_ms, started_at_ms, finished_at_ms, questions, view, ...job }: wire.Job): Job {
+export function jobOf(fields: wire.Job): Job {
+  const { submitted_at_ms, started_at_ms, finished_at_ms, questions, view, usage, budgets = [], ...job } = fields;
   const date = (ms: number) => (ms > 0 ? new Date(ms) : undefined);
   return {
     ...job,
@@ -48,7 +68,13 @@ export function jobOf({ submitted_at_ms, started_at_ms, finished_at_ms, question
       holder: view.holder || undefined,
       waits: view.waits.map(({ type, name, count, until_ms }) => ({ type, name, count, until: date(until_ms) })),
     },
+    ...(usage && { usage: usage.own ?? {}, treeUsage: usage.tree ?? {} }),
+    ...(budgets.length > 0 && { budgets: budgets.map(budgetOf) }),
   };
+}
+
+function budgetOf({ process_id, total, spent, reserved, wait = false, exhausted = false }: wire.Budget) {
+  return { jobId: process_id, total, spent, reserved, wait, exhausted };
 }
 
 /** @internal Generates an ID in the format of package work: 9 letters of time, and 17 random ones. */

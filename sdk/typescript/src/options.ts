@@ -1,5 +1,6 @@
 // The options of jobs and calls, and their forms in the job API.
 import { types } from "node:util";
+import { type Amounts, checkAmounts } from "./amounts.js";
 import type { Encoded } from "./json.js";
 import { duration } from "./time.js";
 import { Upload } from "./values.js";
@@ -34,6 +35,10 @@ export interface JobOptions {
   limitKeys?: readonly string[];
   /** Jobs with the same serial key run one at a time, in the order of their submission. */
   serialKey?: string;
+  /** Caps what the steps of the job and of its descendants spend. */
+  budget?: Amounts;
+  /** A step that exhausts the budget waits for `raiseBudget`, instead of failing with `budget_exhausted`. */
+  waitForBudget?: boolean;
 }
 
 export interface SubmitOptions extends JobOptions {
@@ -100,7 +105,15 @@ export function jobSpec(kind: string, input: Encoded | Upload, options: SubmitOp
     },
     serial: serialKey === undefined ? undefined : { key: serialKey },
     caused_by: options.causedBy,
+    ...budgetSpec(options),
   };
+}
+
+/** @internal A job without a budget has neither field, which a node of 0.3.0 would reject. */
+export function budgetSpec(options: JobOptions): { budget: Amounts; wait_for_budget?: true } | undefined {
+  const budget = checkAmounts("budget", options.budget);
+  if (!budget && options.waitForBudget) throw new TypeError("waitForBudget needs a budget");
+  return budget && { budget, wait_for_budget: options.waitForBudget || undefined };
 }
 
 /** @internal */

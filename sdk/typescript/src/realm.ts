@@ -24,9 +24,9 @@ export function shared<T>(name: string, create: () => T): T {
  * Makes `instanceof` accept the errors of the same class in other copies of the package. Those of 0.3.0 have no
  * brand, and an application may have a class of the same name, so they are recognized by the `source` of theirs.
  */
-export function brandErrors(type: { prototype: Error }, name: string, source: RegExp): void {
+export function brandErrors(type: { prototype: Error }, name: string, source?: RegExp): void {
   const brand = Symbol.for(`holdfast-sdk.${name}`);
-  const isReleased = (text: string) => text.includes(`"${name}"`) && source.test(text);
+  const isReleased = (text: string) => text.includes(`"${name}"`) && source?.test(text);
   Object.defineProperty(type.prototype, brand, { value: true });
   Object.defineProperty(type, Symbol.hasInstance, {
     value(this: unknown, value: unknown) {

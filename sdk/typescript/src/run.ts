@@ -1,3 +1,4 @@
+import { type Amounts, checkAmounts } from "./amounts.js";
 import type { Attempt } from "./attempt.js";
 import { checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
 import { type Context, contexts, handled, LazyPromise, Parked } from "./context.js";
@@ -6,8 +7,8 @@ import { awaitNews, Future, type WriteStart } from "./future.js";
 import { join, select } from "./group.js";
 import { maxLargeBytes, type Stored } from "./json.js";
 import { mapItems } from "./map.js";
-import { jobSpec, type SpawnOptions, withDefaults } from "./options.js";
-import { childPath } from "./path.js";
+import { budgetSpec, jobSpec, type SpawnOptions, withDefaults } from "./options.js";
+import { childPath, displayPath } from "./path.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { type Schema, validate } from "./schema.js";
 import { runStep, type Step, type StepOptions } from "./step.js";
@@ -85,6 +86,29 @@ export class Run {
     });
   }
 
+  /**
+   * Adds to what this run of the innermost step has used. For each unit, the sum of the reports replaces the
+   * step's estimate. It is charged when the run ends, even if that fails. Outside of a step, it throws.
+   */
+  reportUsage(usage: Amounts): void {
+    const attempt = this.#attempt;
+    const amounts = checkAmounts("usage", usage);
+    const { frame, foreign } = attempt.context;
+    // A queue can run the task of a step in any context, and an error would make that step repeat its work.
+    const strayed = foreign ? attempt.steps.size > 0 || attempt.halted : frame.meter && frame.returned;
+    if (!frame.meter && !strayed)
+      throw new Error("reportUsage was called outside of a step: call it in the step's function");
+    if (!amounts) return;
+    if (strayed) {
+      const where = foreign ? "in another async context" : `after step "${displayPath(frame.path)}" had returned`;
+      attempt.warnings.add("usage_dropped", `usage was reported ${where}: report it in the step's own function`);
+    } else if (attempt.job.traced) {
+      frame.meter?.report(amounts);
+    } else {
+      attempt.host.kind.warnOnce("usage is not counted: it needs storage format 4");
+    }
+  }
+
   /** Waits for a duration. The job is suspended meanwhile, unless the duration is short. */
   sleep(name: string, ms: number): Promise<void> {
     return handled(this.timer(name, ms).then(() => undefined));
@@ -134,6 +158,8 @@ export class Run {
       if (!write) return;
       // The hooks see the labels that the child inherits too, because those count against its limit.
       const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
+      if (!attempt.job.traced && budgetSpec(withDefaults(defaults, options)))
+        attempt.fail("unsupported", `child "${path}" has a budget, which needs storage format 4: upgrade the cluster`);
       const what = `the input of child "${path}"`;
       const encoded = attempt.encode(what, input, maxLargeBytes);
       if (defaults?.input) attempt.warnings.checkLater(what, changeThrough(defaults.input, input, encoded));

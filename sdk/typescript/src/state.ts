@@ -46,7 +46,13 @@ export interface Host {
 }
 
 export type FaultCode =
-  "invalid_step" | "output_refused" | "step_changed" | "value_lost" | "request_too_large" | "request_refused";
+  | "invalid_step"
+  | "output_refused"
+  | "step_changed"
+  | "value_lost"
+  | "request_too_large"
+  | "request_refused"
+  | "unsupported";
 
 /** What the parts of an attempt share. It leads to none of them, so each uses only those that it is given. */
 export interface AttemptState {

@@ -1,13 +1,16 @@
+import { awaitPermit, needsOf } from "./admission.js";
+import type { Amounts } from "./amounts.js";
 import type { Attempt } from "./attempt.js";
 import { clearance, knownOutcome, outcomeOf } from "./calls.js";
 import { type Context, contexts, Frame, Parked, sharedController } from "./context.js";
 import { RetryableError } from "./errors.js";
-import { describe, type Ending, endingOf, isFinal } from "./failure.js";
+import { describe, type Ending, endingOf, isFinal, pauseOf } from "./failure.js";
 import { Future } from "./future.js";
 import { type Encoded, maxLargeBytes, parse } from "./json.js";
 import { type Backoff, backoffSpec } from "./options.js";
 import { Order, type Ticket } from "./order.js";
-import { endPath, idempotencyKey } from "./path.js";
+import { displayPath, endPath, idempotencyKey } from "./path.js";
+import { Meter } from "./permits.js";
 import { own } from "./rejections.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import type { Schema } from "./schema.js";
@@ -30,6 +33,15 @@ export interface StepOptions {
   backoff?: Backoff;
   /** Aborts the signal of each run. A run that then throws has failed with `step_timeout`, and is retried. */
   timeoutMs?: number;
+  /** Up to 4 keys whose limits apply to each run. The wait for them does not count against `timeoutMs`. */
+  limitKeys?: readonly string[];
+  /** What each run is expected to use. It is reserved in the job's budgets, and counts against unit rates. */
+  estimate?: Amounts;
+  /**
+   * At-most-once execution: any failure is final, and the function cannot contain steps, waits or children.
+   * After a crash, a lost lease or a timeout, the step fails with `outcome_unknown`.
+   */
+  once?: boolean;
 }
 
 /** @internal */
@@ -47,6 +59,7 @@ export interface StepSpec extends StepOptions {
 export async function runStep(attempt: Attempt, context: Context, spec: StepSpec): Promise<wire.Call> {
   const { path, ticket } = spec;
   const { journal, rules } = attempt;
+  const needs = journal.outcome(path) ? undefined : needsOf(spec);
   let interrupted = false;
   for (;;) {
     // A function that has made calls is entered once in spite of an aborted signal, so that it can clean up.
@@ -61,18 +74,49 @@ export async function runStep(attempt: Attempt, context: Context, spec: StepSpec
     const known = outcome();
     if (known) return known;
 
-    const order = new Order(rules, path, ticket, performance.now());
-    const frame = new Frame(context.frame, path, order, rules.strict);
-    frame.cleanup = context.cleanup;
-    attempt.steps.add(frame);
+    const meter = new Meter(attempt.permits, path, needs);
     try {
-      await prepare(attempt, context, spec);
-      if (!outcome()) await runOnce(attempt, context, frame, spec);
-      if (frame.pinnedBy) await attempt.reclaimSlot();
+      if (needs) {
+        const ready = () =>
+          inFlight(attempt, context, spec, async () => {
+            await prepare(attempt, context, spec);
+            if (attempt.host.slots.owes(attempt.host.key)) await attempt.reclaimSlot();
+          });
+        if (!(await awaitPermit(attempt, context, { path, ticket, meter, resumes, ready }))) {
+          // A function that may have to clean up asks again, unless it was a timeout that ended the wait.
+          interrupted ||= context.signal.aborted && attempt.cancellation.reason === undefined;
+          continue;
+        }
+      }
+      await inFlight(attempt, context, spec, async (frame) => {
+        frame.meter = meter;
+        if (!needs) await prepare(attempt, context, spec);
+        if (!outcome()) await runOnce(attempt, context, frame, spec);
+        meter.release();
+        if (frame.pinnedBy) await attempt.reclaimSlot();
+      });
     } finally {
-      attempt.steps.delete(frame);
+      meter.release();
     }
     interrupted = context.signal.aborted;
+  }
+}
+
+/** Runs `body` with a new frame, which keeps the job from being suspended. */
+async function inFlight(
+  attempt: Attempt,
+  context: Context,
+  { path, ticket }: StepSpec,
+  body: (frame: Frame) => Promise<void>,
+): Promise<void> {
+  const { rules, steps } = attempt;
+  const frame = new Frame(context.frame, path, new Order(rules, path, ticket, performance.now()), rules.strict);
+  frame.cleanup = context.cleanup;
+  steps.add(frame);
+  try {
+    await body(frame);
+  } finally {
+    steps.delete(frame);
   }
 }
 
@@ -117,17 +161,21 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     attempt.recordInterruptions(frame);
     const result = upload ? { large_result: upload } : run;
     const what = withinMs === undefined ? result : { sent_within_ms: withinMs };
-    const call = await exchange.record({ path, after, took_ms, cleanup, ...what }, upload);
+    const settlement = settle(attempt, frame);
+    const call = await exchange.record({ path, after, took_ms, cleanup, ...what, settlement }, upload);
     // The first run gets what a replay will.
     if (call.large_value) call.recorded = run.result;
     else if (!("value" in call)) call.value = parse(run.result.text);
     return { outcome: "completed" };
   }
-  attempt.proceed();
+  // No later run could find out how an at-most-once step has ended.
+  if (!spec.once || context.signal.aborted) attempt.proceed();
   const failure = attempt.failureOf(run.error);
   if (isFinal(failure)) attempt.recordInterruptions(frame);
   else if (context.signal.aborted) return { outcome: "cancelled" };
   else if (run.timedOut && !failure.snooze) failure.code = "step_timeout";
+  if (spec.once) failure.snooze = false;
+  if (spec.once && run.timedOut && !context.signal.aborted) failure.code = "outcome_unknown";
   if (!isFinal(failure) && rules.trace.hasEvents(path)) frame.order.happen("retried", "", performance.now());
   const retries = journal.get(path)?.retries ?? 0;
   const call = await exchange.record({
@@ -136,12 +184,26 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     took_ms,
     cleanup,
     failure: { failure, retries, attempts, backoff },
+    settlement: settle(attempt, frame, run.error),
   });
   attempt.warnings.ifDropped(context.frame, path, "failed");
   if (!call.done && !failure.snooze && !context.frame.succeeded) {
     attempt.warn("step failed; will retry", { step: path, code: failure.code, error: run.error });
   }
   return endingOf(failure, call.done);
+}
+
+/** Returns the settlement for the record of a run that has thrown `error`, or has a result. */
+function settle(attempt: Attempt, { meter, path }: Frame, error?: unknown): wire.Settlement | undefined {
+  // The record will not be stored, but a handler that has restarted can still send a release.
+  if (!attempt.recording) return undefined;
+  const settlement = meter?.settle();
+  const pause = pauseOf(error);
+  if (!pause) return settlement;
+  if (settlement && meter?.needs?.limit_keys?.includes(pause.pause_key)) return { ...settlement, ...pause };
+  const message = `step "${displayPath(path)}" cannot pause "${pause.pause_key}": add that to its limitKeys`;
+  attempt.warnings.add("pause_denied", message);
+  return settlement;
 }
 
 /** Resolves when the run of a function that has returned may be recorded. */
@@ -178,6 +240,7 @@ async function callFunction(
   try {
     attempt.proceed(); // a report can take longer than the lease lasts
     attempt.enter(frame);
+    if (frame.meter) frame.meter.started = true;
     frame.order.lastEventAt = performance.now();
     const returned = contexts.run(context, fn, step);
     // Handlers written for 0.3.0 rely on this wait neither repeating the function nor timing out.

@@ -137,6 +137,10 @@ function nodeError(text: string): HoldfastError | undefined {
     return undefined;
   }
   if (typeof detail?.code !== "string" || detail.definite === undefined) return undefined;
+  // That is how a node of 0.3.0 rejects a budget.
+  if (/\.budget: unknown field$/.test(detail.message ?? "")) {
+    return new HoldfastError("Unsupported", "a budget needs storage format 4: upgrade the cluster", { definite: true });
+  }
   const error = new HoldfastError(detail.code, detail.message ?? "", { definite: detail.definite });
   error.retryAfterMs = detail.retry_after_ms ?? 0;
   error.field = detail.field;

@@ -1,4 +1,5 @@
 // The JSON forms of the messages that the SDK reads. transport/pb/holdfast/v1/jobs*.proto documents them.
+import type { Amounts } from "./amounts.js";
 import type { Encoded } from "./json.js";
 import type { StreamChunk } from "./transcript.js";
 
@@ -50,6 +51,17 @@ export interface Job {
   };
   large_input?: StoredValue;
   large_result?: StoredValue;
+  usage?: { own?: Amounts; tree?: Amounts };
+  budgets?: Budget[];
+}
+
+export interface Budget {
+  process_id: string;
+  total: Amounts;
+  spent: Amounts;
+  reserved: Amounts;
+  wait?: boolean;
+  exhausted?: boolean;
 }
 
 export interface Lease {
@@ -144,6 +156,8 @@ export interface Status {
   recheck_ms: number;
   upload_expired?: boolean;
   trace_stored?: boolean;
+  granted?: string[];
+  stale?: string[];
 }
 
 export interface Failure {
@@ -162,6 +176,24 @@ export interface Wait {
   rejection?: string;
   group?: number;
   settle?: boolean;
+  permit?: Permit;
+}
+
+export interface Permit {
+  run: number;
+  limit_keys?: string[];
+  estimate?: Amounts;
+  once?: true;
+  cleanup?: true;
+  after?: string;
+}
+
+export interface Settlement {
+  run: number;
+  usage?: Amounts;
+  once?: true;
+  pause_key?: string;
+  pause_ms?: number;
 }
 
 export interface StreamText {

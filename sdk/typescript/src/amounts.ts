@@ -1,0 +1,55 @@
+// Checks the amounts and limit keys that an application passes. Spec 12.
+import { inspect } from "node:util";
+
+/** Whole numbers by their units, such as `{ tokens: 4000, microdollars: 20_000 }`. It has up to 8 units. */
+export type Amounts = Readonly<Record<string, number>>;
+
+/** @internal */
+export const maxUnits = 8;
+const unitName = /^[A-Za-z][\w.-]{0,31}$/;
+const maxLimitKeys = 4;
+const maxLimitKeyBytes = 128;
+
+/** @internal Returns a copy, or undefined if there are no amounts. */
+export function checkAmounts(name: string, amounts: unknown): Amounts | undefined {
+  if (amounts === undefined) return undefined;
+  // A Map has no entries of its own, and would pass for an empty object.
+  if (Object.prototype.toString.call(amounts) !== "[object Object]") {
+    throw new TypeError(`${name} must be an object such as { tokens: 1000 }, got ${inspect(amounts)}`);
+  }
+  const entries = Object.entries(amounts as Record<string, unknown>);
+  if (entries.length > maxUnits) throw new RangeError(`${name} can have ${maxUnits} units, got ${entries.length}`);
+  for (const [unit, value] of entries) {
+    if (!unitName.test(unit)) {
+      const advice = "use 1 to 32 ASCII letters, digits, _, - and ., and begin with a letter";
+      throw new RangeError(`${name} has the unit ${JSON.stringify(unit)}: ${advice}`);
+    }
+    if (typeof value !== "number") throw new TypeError(`${name}.${unit} must be a number, got ${inspect(value)}`);
+    if (!Number.isSafeInteger(value) || value < 0) {
+      throw new RangeError(`${name}.${unit} must be a whole number from 0 to 2^53 - 1, got ${value}`);
+    }
+  }
+  return entries.length > 0 ? (Object.fromEntries(entries) as Amounts) : undefined;
+}
+
+/** @internal Returns a copy, or undefined if there are no keys. */
+export function checkLimitKeys(keys: unknown): string[] | undefined {
+  if (keys === undefined) return undefined;
+  if (!Array.isArray(keys)) throw new TypeError(`limitKeys must be an array such as ["openai"], got ${inspect(keys)}`);
+  if (keys.length > maxLimitKeys) throw new RangeError(`limitKeys can have ${maxLimitKeys} keys, got ${keys.length}`);
+  const checked: string[] = [];
+  for (const key of keys as unknown[]) {
+    if (typeof key !== "string") throw new TypeError(`limitKeys must have only strings, got ${inspect(key)}`);
+    const fault = checked.includes(key) ? "is named twice" : keyFault(key);
+    if (fault) throw new RangeError(`the limit key ${JSON.stringify(key)} ${fault}`);
+    checked.push(key);
+  }
+  return checked.length > 0 ? checked : undefined;
+}
+
+function keyFault(key: string): string | undefined {
+  if (key === "" || Buffer.byteLength(key) > maxLimitKeyBytes) return `must have 1 to ${maxLimitKeyBytes} bytes`;
+  if (/[\p{Cc}\p{Cs}]/u.test(key)) return "has a control character or an unpaired surrogate";
+  if (key.startsWith("kind/")) return 'starts with "kind/", which is reserved';
+  return undefined;
+}
