@@ -55,6 +55,9 @@ func (s *state) ask(p *process, request *registry.PermitRequest) registry.Permit
 	if status != nil {
 		return *status
 	}
+	if old == nil {
+		old = s.inheritedHold(p, request)
+	}
 	w := s.newPermit(p, request, old)
 	l.putPermit(old, nil)
 	if code, message := s.denial(w); code != "" {
@@ -64,7 +67,7 @@ func (s *state) ask(p *process, request *registry.PermitRequest) registry.Permit
 		message := fmt.Sprintf("the job has %d steps that wait for a limit or run under one, which is the most: start fewer at a time, or use children", registry.MaxPermits)
 		return registry.PermitStatus{Code: rules.FailureInvalidStep, Message: message}
 	}
-	wasHeld := old != nil && old.State == permitHeld && slices.Equal(old.LimitKeys, w.LimitKeys) && slices.Equal(old.Estimate, w.Estimate)
+	wasHeld := old != nil && old.holdsFor(request)
 	if queue := s.blocker(w, wasHeld); queue != (queueID{}) {
 		w = s.waitingIn(w, queue)
 		l.putPermit(nil, w)
@@ -128,6 +131,24 @@ func (s *state) placeOf(p *process, request *registry.PermitRequest) (place *per
 		}
 	}
 	return place, nil
+}
+
+// inheritedHold returns what is held for another step of the job that has not asked again yet, if it suits a
+// request. A replay may reach its steps in a new order each time, and would never use what it was woken for.
+func (s *state) inheritedHold(p *process, request *registry.PermitRequest) (held *permit) {
+	examined := 0
+	s.lines.permits.scan(p.id, "", func(w *permit) bool {
+		if w.Fencing != p.fencing && w.NestedSinceMs == 0 && w.holdsFor(request) {
+			held = w
+		}
+		examined++
+		return held == nil && examined < maxPermitsExamined && p.runs().Attempts > 1
+	})
+	return held
+}
+
+func (w *permit) holdsFor(request *registry.PermitRequest) bool {
+	return w.State == permitHeld && slices.Equal(w.LimitKeys, request.LimitKeys) && slices.Equal(w.Estimate, request.Estimate)
 }
 
 // newPermit returns the permit for a request, which inherits the place of old unless that is nil.
@@ -215,6 +236,8 @@ const (
 	inPlaceMs = 500
 	// longestInPlaceMs bounds that for a step inside one with a permit.
 	longestInPlaceMs = 60 * 60 * 1000
+	// lastInPlaceMs replaces it in a job that a suspension would finish, because it has no time to clean up.
+	lastInPlaceMs = 60 * 1000
 )
 
 func (s *state) waitingStatus(w *permit, nowMs uint64) registry.PermitStatus {
@@ -224,7 +247,9 @@ func (s *state) waitingStatus(w *permit, nowMs uint64) registry.PermitStatus {
 	// A suspension costs the outer permit, so the two might never be granted together. The inner step
 	// therefore stays as long again as it has waited. Staying for ever could deadlock.
 	stayMs := uint64(inPlaceMs)
-	if w.NestedSinceMs > 0 && !slices.ContainsFunc(w.LimitKeys, s.lines.stops) {
+	if p, _ := s.processes.Get(w.ProcessID); p.cancellation() != nil && !p.cleaningUp() || p.abandonRequest != nil {
+		stayMs = lastInPlaceMs
+	} else if w.NestedSinceMs > 0 && !slices.ContainsFunc(w.LimitKeys, s.lines.stops) {
 		stayMs += min(addClamped(w.AskedAtMs, 0, w.NestedSinceMs), longestInPlaceMs)
 	}
 	return registry.PermitStatus{InPlaceMs: min(inPlaceMs, addClamped(w.AskedAtMs, stayMs, nowMs))}
@@ -279,9 +304,10 @@ func (v View) ReadyPermits(processID string) (paths []string) {
 	return paths
 }
 
-// Bounds on [registry.ProcessRecord.StepWaits], which every listing fills in.
 const (
-	maxStepWaits       = 8
+	// maxStepWaits bounds [registry.ProcessRecord.StepWaits].
+	maxStepWaits = 8
+	// maxPermitsExamined bounds a search among the permits of one process.
 	maxPermitsExamined = 256
 )
 

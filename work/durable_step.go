@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // Do runs fn as a durable step. It records the outcome in the job's journal, and every replay of the
@@ -33,7 +34,7 @@ import (
 //
 // Steps run at least once. If the worker dies before the outcome is recorded, fn runs again, even
 // with StepAttempts(1), and a step that timed out or was interrupted may have taken effect. Pass
-// [IdempotencyKey] to other services.
+// [IdempotencyKey] to other services, or use [StepOnce].
 func Do[T any](ctx context.Context, run *Run, name string, fn func(ctx context.Context) (T, error), opts ...StepOption) (T, error) {
 	var none T
 	if err := present(ctx, "run", run); err != nil {
@@ -60,6 +61,8 @@ type stepOptions struct {
 	jobs.RetryPolicy
 	timeout time.Duration
 	result  reflect.Type
+	// permit has the limit keys, the estimate and Once.
+	permit registry.PermitRequest
 }
 
 // StepAttempts sets how many runs of the step may fail before the failure is final; 0 is no limit.
@@ -213,6 +216,12 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 		if err == nil {
 			err = c.checkEventLimit(path.String())
 		}
+		m := &meter{PermitRequest: o.permit}
+		m.Path = string(path)
+		var entry *journal.Entry
+		if err == nil && o.needsPermit() {
+			entry, err = c.acquire(c.permitContext(ctx, path, first), m)
+		}
 		if err == errInterrupted {
 			entry, retry := &journal.Entry{Path: path}, c.replay.LastRetry(path)
 			if retry != nil {
@@ -222,12 +231,11 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 		} else if err != nil {
 			return nil, err
 		}
-		c.pin()
-		entry, err := c.runObserved(ctx, path, fn, o)
-		if err == nil {
+		if entry != nil {
 			err = c.record(ctx, entry)
+		} else {
+			entry, err = c.runAndRecord(ctx, m, fn, o)
 		}
-		c.unpin()
 		if err != nil {
 			return nil, err
 		}
@@ -242,11 +250,37 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 	}
 }
 
-// prepareRun is prepare for a run of a step's function. first means that this call has not run it yet.
+// runAndRecord runs a step's function once, and stores its entry or else settles the run.
+func (c *call) runAndRecord(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
+	c.pin()
+	defer c.unpin()
+	defer c.run.releaseUsed(ctx, m)
+	entry, err := c.runObserved(ctx, m, fn, o)
+	if err != nil {
+		return nil, err
+	}
+	err = c.record(ctx, entry)
+	m.settled = m.settled || !errors.Is(err, errFinal) // after any other error the entry may have been stored
+	return entry, err
+}
+
+// resumes reports whether a run enters an unfinished outer step, whose function may have to clean up after
+// its inner calls. first means that this call has not run it yet.
+func (c *call) resumes(path journal.Path, first bool) bool {
+	return first && c.replay.HasInnerCalls(path)
+}
+
+// permitContext returns the context that can interrupt the wait for a permit.
+func (c *call) permitContext(ctx context.Context, path journal.Path, first bool) context.Context {
+	if c.resumes(path, first) {
+		return context.WithoutCancel(ctx)
+	}
+	return ctx
+}
+
+// prepareRun is prepare for a run of a step's function.
 func (c *call) prepareRun(ctx context.Context, path journal.Path, first bool) error {
-	// The function of an unfinished outer step may have to clean up after its inner calls.
-	resumes := func() bool { return first && c.replay.HasInnerCalls(path) }
-	if c.prelude != nil && !resumes() {
+	if c.prelude != nil && !c.resumes(path, first) {
 		c.awaitPrelude()
 	}
 	err := c.prepare(ctx, path.String())
@@ -256,7 +290,7 @@ func (c *call) prepareRun(ctx context.Context, path journal.Path, first bool) er
 		}
 		err = c.prepare(ctx, path.String())
 	}
-	if err == errInterrupted && resumes() {
+	if err == errInterrupted && c.resumes(path, first) {
 		c.canceled = c.canceled || c.run.stopRequested()
 		return nil
 	}
@@ -272,19 +306,20 @@ func (c *call) warnOfMissingVersion(path journal.Path) {
 }
 
 // runObserved is runOnce between the calls of the worker's hooks.
-func (c *call) runObserved(ctx context.Context, path journal.Path, fn func(context.Context) (any, error), o stepOptions) (entry *journal.Entry, err error) {
+func (c *call) runObserved(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (entry *journal.Entry, err error) {
 	if c.run.hooks != nil {
 		var ends runEnds
-		ctx, ends = c.run.beginHooks(ctx, new(path.String()))
+		ctx, ends = c.run.beginHooks(ctx, new(journal.Path(m.Path).String()))
 		err = errUnwound
 		defer func() { ends.call(stepOutcome(entry, err)) }()
 	}
-	return c.runOnce(ctx, path, fn, o)
+	return c.runOnce(ctx, m, fn, o)
 }
 
 // runOnce runs a step's function once, and returns the entry to record. Spec 9.3 has the table.
-func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
-	s := &stepRun{frame: c.replay.Enter(c.step.frame, path), path: path, source: string(path)}
+func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
+	path := journal.Path(m.Path)
+	s := &stepRun{frame: c.replay.Enter(c.step.frame, path), path: path, source: m.Path, meter: m}
 	after := c.replay.LastFailure()
 	value, timedOut, err := c.callFunction(ctx, s, fn, o.timeout)
 
@@ -315,9 +350,19 @@ func (c *call) runOnce(ctx context.Context, path journal.Path, fn func(context.C
 		if timedOut && !final {
 			failure.Code, failure.Message = FailureStepTimeout, journal.Truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))
 		}
+		if m.Once {
+			jobs.OnlyRun(&o.RetryPolicy, failure)
+		}
+		if m.Once && timedOut && !final {
+			failure.Code = registry.FailureOutcomeUnknown
+		}
 		entry = o.AfterFailure(c.replay.Journal, path, failure)
 	}
 	entry.After, entry.TookMs = after, s.tookMs
+	if !m.settled {
+		entry.Settlement = m.settlement()
+	}
+	entry.Pause = pauseOf(err)
 	if entry.Kind == journal.KindRetry {
 		c.replay.Rewind(s.frame)
 		c.noteRetry(s)

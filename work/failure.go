@@ -51,6 +51,10 @@ const (
 	// FailureRequestTooLarge means that a proxy between the worker and the cluster has rejected an
 	// outcome for its size.
 	FailureRequestTooLarge = rules.FailureRequestTooLarge
+	// FailureRateLimited is the default code of [PauseKey].
+	FailureRateLimited = "rate_limited"
+	// FailureUnsupported means that a step has an option which the cluster cannot enforce until it is upgraded.
+	FailureUnsupported = rules.FailureUnsupported
 )
 
 // Fail returns a non-retryable error. It permanently fails the job whose handler returns it, or the
@@ -94,11 +98,34 @@ func Retry(after time.Duration, err error) error { return &retryError{after: aft
 //	return Receipt{}, work.Snooze(time.Minute)
 func Snooze(d time.Duration) error { return &retryError{after: d, snoozed: true} }
 
+// PauseKey is like [Retry] for the function of a step, and also pauses one of its [StepLimitKeys] for that
+// long, up to an hour, for all jobs and steps. Use it when a provider responds with 429 and Retry-After:
+//
+//	return "", work.PauseKey("openai", retryAfter, err)
+//
+// If err comes from [Snooze], the run does not count as failed. A worker whose token is restricted to kinds
+// needs [registry.Limit.PausableBy], and otherwise leaves a warning on the job.
+func PauseKey(key string, d time.Duration, err error) error {
+	return &retryError{after: d, cause: err, snoozed: snoozed(err), pauses: key}
+}
+
+// pauseOf returns the pause that an error, which may be nil, asks for.
+func pauseOf(err error) *journal.KeyPause {
+	for _, wrapped := range errorTree(err) {
+		if chosen, ok := wrapped.(*retryError); ok && chosen.pauses != "" {
+			return &journal.KeyPause{Key: journal.Truncate(chosen.pauses), Ms: milliseconds(chosen.after)}
+		}
+	}
+	return nil
+}
+
 type retryError struct {
 	after time.Duration
 	cause error
 	// snoozed means that the attempt does not count as failed.
 	snoozed bool
+	// pauses is a limit key, or empty.
+	pauses string
 }
 
 func (e *retryError) Error() string {
@@ -129,6 +156,8 @@ func failureOf(err error) *jobs.Failure {
 		failure.Code = step.Code
 	} else if rules.RejectedByProxy(err) {
 		failure.Code = FailureRequestTooLarge
+	} else if pauseOf(err) != nil {
+		failure.Code = FailureRateLimited
 	}
 	failure.Code = journal.Truncate(cmp.Or(failure.Code, FailureHandler))
 	if described != nil {

@@ -50,6 +50,10 @@ type Job struct {
 	// SerialWait names the jobs for which this one is waiting because of [Serial], or is nil. [Submit]
 	// does not report it.
 	SerialWait *registry.SerialWait `json:",omitempty"`
+	// Usage is what the job's steps have been charged, and TreeUsage adds that of its Descendants. Budgets
+	// lists those that it shares, nearest first; [Submit] does not report them.
+	Usage, TreeUsage Units                   `json:",omitempty"`
+	Budgets          []registry.BudgetStatus `json:",omitempty"`
 	// Duplicate means that [Submit] merged the submission into this job, which already held its
 	// [Unique] or [Debounce] key.
 	Duplicate bool `json:",omitempty"`
@@ -66,7 +70,10 @@ func jobOf(record registry.ProcessRecord) Job {
 		ID: record.ID, Kind: record.Identity.Kind, State: record.Status.State, Runs: record.Runs,
 		Code: rules.FailureCode(&record), Input: journal.Input(record.Input),
 		SubmittedAt: timeOf(record.CreatedAtMs), LimitKeys: record.LimitKeys, HeldBackBy: record.HeldBackBy, PastLives: record.PastLives,
-		Descendants: record.Descendants, SerialWait: record.SerialWait, View: record.View,
+		Descendants: record.Descendants, SerialWait: record.SerialWait, View: record.View, Budgets: record.Budgets,
+	}
+	if usage := record.Runs.Usage; usage != nil {
+		job.Usage, job.TreeUsage = unitsOf(usage.Own), unitsOf(usage.Tree)
 	}
 	if record.LargeInput != nil {
 		job.Input, job.LargeInput = nil, record.LargeInput

@@ -274,6 +274,7 @@ func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.D
 	w.mu.Unlock()
 
 	end := w.execute(ctx, writeCtx, run)
+	run.releaseRunningSteps(writeCtx)
 	run.flushText(0)
 	if end.outcome == OutcomeCompleted {
 		succeeded(len(end.Output.Value))

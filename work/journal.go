@@ -49,6 +49,7 @@ type runJournal struct {
 	progressed bool
 	// backoffs is nil until the first one.
 	backoffs *jobs.Backoffs
+	permits  permitWaits
 	// reshaped lists the steps of an earlier generation that have fields which the handler lacks.
 	reshaped []string
 	// warnings counts those of each code.
@@ -209,7 +210,7 @@ func (r *Run) append(ctx context.Context, entry *journal.Entry) error {
 // stored adds an entry that this attempt has written.
 func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
 	entry.Sequence, entry.AtMs = sequence, atMs
-	j.progressed = j.progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning
+	j.progressed = j.progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning && entry.Kind != journal.KindReleased
 	j.observeClock(entry.AtMs)
 	if j.learn(entry.Sequence) {
 		j.entries.Add(entry)

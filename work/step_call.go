@@ -74,6 +74,8 @@ type stepRun struct {
 	stopped bool
 	// interrupted has the inner interruptions that are not recorded yet.
 	interrupted []interruption
+	// meter is nil for the handler and for a deprecated Step.
+	meter *meter
 	// tookMs is how long the function ran.
 	tookMs uint64
 	ordering
@@ -157,7 +159,9 @@ func (c *call) leave() {
 
 // load makes the journal available to the call.
 func (c *call) load(ctx context.Context) error {
-	switch {
+	switch m := c.step.meter; {
+	case m != nil && m.Once && c.misuse == nil:
+		return c.end(Fail(FailureInvalidStep, fmt.Errorf("step %q runs at most once, so it cannot make steps, spawn children or wait: move those out of it", c.step.path)))
 	case c.misuse == errReturned:
 		return c.misuse
 	case c.misuse != nil:
@@ -250,18 +254,12 @@ func (c *call) prepare(ctx context.Context, step string) error {
 // prepareStart is prepare for a call that does not depend on the children that were spawned before it.
 func (c *call) prepareStart(ctx context.Context, step string) error {
 	c.goLive()
-	check := func() error {
-		if err := c.stopError(); err != nil || !c.named || ctx.Err() == nil {
-			return err
-		}
-		return errInterrupted
-	}
 	if j := &c.run.journal; c.named && j.stale() {
 		if err := c.read(ctx, j.reads+1); err != nil {
 			return err
 		}
 	}
-	if err := check(); err != nil {
+	if err := c.checkStart(ctx); err != nil {
 		return err
 	}
 	if err := c.awaitAlignment(step); err != nil {
@@ -278,7 +276,15 @@ func (c *call) prepareStart(ctx context.Context, step string) error {
 	if step != "" && c.run.slot.hasLent.Load() {
 		c.run.journal.unlocked(c.run.reclaimSlot)
 	}
-	return check()
+	return c.checkStart(ctx)
+}
+
+// checkStart returns errInterrupted, or the error that has ended the attempt, if there is a reason not to start.
+func (c *call) checkStart(ctx context.Context) error {
+	if err := c.stopError(); err != nil || !c.named || ctx.Err() == nil {
+		return err
+	}
+	return errInterrupted
 }
 
 // checkEventLimit keeps a step from running if its result could not be recorded.

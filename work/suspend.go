@@ -43,6 +43,8 @@ type suspension struct {
 	inFlight   int
 	quietSince time.Time
 	waits      map[*wait]bool
+	// quietUntil is when the current quiet time ends, once that is known. Each wait would otherwise look at all.
+	quietUntil time.Time
 	// backoffsWaived is set when an operator has released the job from its backoff.
 	backoffsWaived bool
 
@@ -78,6 +80,8 @@ type wait struct {
 	siblings []string
 	// poll looks for the children.
 	poll func()
+	// wake, unless it is nil, is closed when the wait is ready, which spares the other waits a notify.
+	wake chan struct{}
 	// backoff marks the backoff of a step. One that waits inPlace keeps the job from being suspended.
 	backoff, inPlace bool
 
@@ -97,7 +101,7 @@ type wait struct {
 func (p *pass) removeInFlight() {
 	p.inFlight--
 	if p.inFlight == 0 {
-		p.quietSince = time.Now()
+		p.quietSince, p.quietUntil = time.Now(), time.Time{}
 		p.notify()
 	}
 }
@@ -178,7 +182,7 @@ func (c *call) block(ctx context.Context, w *wait) error {
 		if left := c.run.journal.until(w.UntilMs); left > 0 {
 			sleep = min(sleep, left)
 		}
-		c.sleepUnlocked(ctx, nil, c.nextChange(), sleep)
+		c.sleepUnlocked(ctx, w.wake, c.nextChange(), sleep)
 	}
 }
 
@@ -223,9 +227,15 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	if p.run.cancelWithheld() { // nothing would wake the job for its cleanup
 		return recheckInterval
 	}
+	if left := time.Until(p.quietUntil); awaitsQuiet && left > 0 {
+		return min(left, recheckInterval)
+	}
 	quiet := time.Duration(0)
 	for w := range p.waits {
 		quiet = max(quiet, w.quiet)
+	}
+	if p.named {
+		p.quietUntil = p.quietSince.Add(quiet)
 	}
 	switch {
 	case p.hold > 0 && time.Since(p.root.began) > p.hold+longestDelayOutsideSteps && p.polls():

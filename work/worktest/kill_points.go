@@ -28,6 +28,8 @@ func describe(c fsm.Command, records decide.Records) string {
 		if body.Suspension != nil {
 			return ""
 		}
+	case *fsm.AcquirePermits:
+		return fmt.Sprintf("the permit of step %q of %s", journal.Path(body.Requests[0].Path), body.ProcessID)
 	case *fsm.FinishProcesses:
 		return "the result of " + body.Ends[0].Complete.ProcessID
 	case *fsm.RegisterProcess:
@@ -57,7 +59,7 @@ func describeEvent(event *fsm.AppendEvent) string {
 	switch {
 	case event.EventType == work.EventProgress:
 		return "progress of " + event.ProcessID
-	case entry != nil && entry.Kind == journal.KindTrace: // their number depends on the scheduler
+	case entry != nil && (entry.Kind == journal.KindTrace || entry.Kind == journal.KindReleased): // their number depends on the scheduler
 		return ""
 	case entry == nil:
 		return "event " + event.EventType + " of " + event.ProcessID

@@ -42,7 +42,7 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 	leases := make([]*pb.JobLease, len(in.Attempts))
 	for i, one := range in.Attempts {
 		leases[i] = one.Lease
-		if max(len(one.Records), len(one.OnSuspend)) > rules.MaxRecords || len(one.Waits) > rules.MaxWaits {
+		if len(one.Records) > rules.MaxRecords || max(len(one.Waits), len(one.OnSuspend)) > rules.MaxWaits {
 			return nil, errorAt("attempts", i, invalid("records", "an attempt can send %d records and %d waits at a time", rules.MaxRecords, rules.MaxWaits))
 		}
 		if err := checkTrace(one.Trace); err != nil {

@@ -66,7 +66,7 @@ func (d *advance) acquire(ctx context.Context, waits []*pb.JobWait, pending *sus
 		case status.Granted:
 			d.status.Granted = append(d.status.Granted, requests[i].Path)
 		case !status.Stale && status.Code == "":
-			pending.addPermit(path, status)
+			pending.addPermit(status)
 			continue
 		case d.replay.Outcome(path) != nil: // the response with the denial was lost
 			over = append(over, recorded(d.replay.Outcome(path), 0))
@@ -82,9 +82,9 @@ func (d *advance) acquire(ctx context.Context, waits []*pb.JobWait, pending *sus
 	return over, nil
 }
 
-func (s *suspension) addPermit(path journal.Path, status registry.PermitStatus) {
+func (s *suspension) addPermit(status registry.PermitStatus) {
 	s.any.Permits = true
-	s.permits = append(s.permits, path)
+	s.permits++
 	s.inPlace = s.inPlace || status.InPlaceMs > 0 || jobs.AtMostOnce(&s.job)
 	s.permitSoon = s.permitSoon || status.InPlaceMs > 0
 }
@@ -95,7 +95,7 @@ func (s *suspension) permitRecheckMs() uint64 {
 	if s.permitSoon {
 		ms = permitPollMs
 	}
-	return max(ms, uint64(len(s.permits)/permitsPerPollMs))
+	return max(ms, uint64(s.permits/permitsPerPollMs))
 }
 
 // settlementOf converts a settlement, which may be nil. The leader warns of invalid usage when it stores
@@ -117,7 +117,7 @@ func (d *advance) releaseOf(r *pb.JobRecord) (*journal.Entry, error) {
 	return journal.Release(path, d.lease.FencingToken, settlement), nil
 }
 
-// park suspends the job, in one commit with the notes that are true only then.
+// park suspends the job, in one commit with the releases of the steps around its waits.
 func (s *suspension) park(ctx context.Context, parking registry.Parking) error {
 	var notes []journal.Write
 	for _, r := range s.in.OnSuspend {
@@ -126,9 +126,6 @@ func (s *suspension) park(ctx context.Context, parking registry.Parking) error {
 			return err
 		}
 		notes = append(notes, journal.Write{Entry: release})
-	}
-	if len(s.permits) == 1 && !s.replay.StoppedAt(s.permits[0]) {
-		notes = append(notes, journal.Write{Entry: journal.Queued(s.permits[0])})
 	}
 	if len(notes) == 0 {
 		return s.node.Park(ctx, s.completion(), parking)

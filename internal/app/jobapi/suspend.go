@@ -33,8 +33,8 @@ type suspension struct {
 	groups   map[uint32]*registry.ChildWait
 	backoffs []progress
 	inPlace  bool
-	// permits has the steps that wait for one, and permitSoon means that one of them has only just asked.
-	permits    []journal.Path
+	// permits counts the steps that wait for one, and permitSoon means that one of them has only just asked.
+	permits    int
 	permitSoon bool
 	// more means that the worker has a result to act on. That of a member of one of the groups in started
 	// matters only if no other member is pending.

@@ -56,10 +56,6 @@ func Release(path Path, fencingToken uint64, settlement Settlement) *Entry {
 	return &Entry{Kind: KindReleased, FencingToken: fencingToken, Settlement: settlement}
 }
 
-// Queued returns the note that a job is suspended until a step gets its permit. It settles nothing, and tells
-// a later attempt where this one has stopped.
-func Queued(path Path) *Entry { return Release(path, 0, Settlement{Unused: true}) }
-
 // SettlementOf returns the entry of a step's event without its value, and with the step's path as Step. It
 // returns nil if the entry settles nothing, and then usually does not decode it.
 func SettlementOf(event *registry.ProcessEvent) *Entry {

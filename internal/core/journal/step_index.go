@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -24,8 +23,6 @@ type Journal struct {
 	ranks        map[Path]int
 	lastSignalMs uint64
 	children     int
-	// queued has the first note of [Queued] for each path. Few jobs need it.
-	queued map[Path]*Entry
 	// traced has the entries with a part of the trace.
 	traced []*Entry
 	// enclosing has the steps and scopes around the first enclosed steps. Few jobs need it.
@@ -71,11 +68,6 @@ func (j *Journal) Add(e *Entry) {
 	switch {
 	case e.Kind == KindSpawn:
 		j.children++
-	case e.Kind == KindReleased && e.Run == 0:
-		if j.queued == nil {
-			j.queued = make(map[Path]*Entry)
-		}
-		j.queued[e.Step] = cmp.Or(j.queued[e.Step], e)
 	case e.Kind == KindSignal:
 		j.signals[e.Name], j.lastSignalMs = append(j.signals[e.Name], e), e.AtMs
 		e.Ordinal = uint64(len(j.signals[e.Name]))

@@ -269,7 +269,7 @@ func (r *Replay) MovedPast(e *Entry) bool {
 
 // StoppedAt reports whether an earlier attempt was waiting or retrying at a path that has no outcome.
 func (r *Replay) StoppedAt(path Path) bool {
-	return slices.ContainsFunc([]*Entry{r.starts[path], r.Round(path, 1), r.retries[path], r.queued[path]}, func(e *Entry) bool {
+	return slices.ContainsFunc([]*Entry{r.starts[path], r.Round(path, 1), r.retries[path]}, func(e *Entry) bool {
 		return e != nil && e.Sequence <= r.inherited
 	})
 }

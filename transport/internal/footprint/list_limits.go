@@ -28,7 +28,7 @@ var listLimits = map[protoreflect.FullName]listLimit{
 	"holdfast.v1.FinishJobsRequest.attempts":        {rules.MaxAttempts, registry.CodeTooLarge},
 	"holdfast.v1.FinishProcessesRequest.ends":       {registry.MaxEnds, registry.CodeTooLarge},
 	"holdfast.v1.HeartbeatJobsRequest.leases":       {rules.MaxLeases, registry.CodeTooLarge},
-	"holdfast.v1.JobAdvance.on_suspend":             {rules.MaxRecords, registry.CodeInvalidArgument},
+	"holdfast.v1.JobAdvance.on_suspend":             {rules.MaxWaits, registry.CodeInvalidArgument},
 	"holdfast.v1.JobAdvance.records":                {rules.MaxRecords, registry.CodeInvalidArgument},
 	"holdfast.v1.JobAdvance.trace":                  {rules.MaxTraceEvents, registry.CodeInvalidArgument},
 	"holdfast.v1.JobAdvance.waits":                  {rules.MaxWaits, registry.CodeInvalidArgument},
