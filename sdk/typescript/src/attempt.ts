@@ -312,6 +312,8 @@ export class Attempt implements AttemptState {
   }
 
   #close(ending: Ending): void {
+    // A connection that a step has opened retains its meter, which must not lead to the attempt.
+    this.permits.onRelease = undefined;
     this.transfers.abort();
     this.replay.end();
     for (const step of this.observations) step.end(ending.outcome === "completed" ? { outcome: "cancelled" } : ending);

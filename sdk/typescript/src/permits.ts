@@ -1,8 +1,12 @@
 // What the runs of steps have asked for and used, and how each is settled exactly once. Spec 12.6.
 import { type Amounts, maxUnits } from "./amounts.js";
+import { fitting } from "./json.js";
+import { Item } from "./values.js";
 import type * as wire from "./wire.js";
 
-const maxReleasesOnSuspend = 1000;
+const maxReleasesOnSuspend = 25_000;
+/** More releases than this may be too large for one request. */
+const manyReleases = 1000;
 
 /** What a step needs a permit for. */
 export type Needs = Pick<wire.Permit, "limit_keys" | "estimate" | "once">;
@@ -14,7 +18,7 @@ export class Permits {
   #lastRun = 0;
   #releases: object[] = [];
   /** Is called when there is a release to send. */
-  onRelease: () => void = () => undefined;
+  onRelease: (() => void) | undefined;
 
   nextRun(): number {
     return ++this.#lastRun;
@@ -22,7 +26,7 @@ export class Permits {
 
   queue(release: object): void {
     this.#releases.push(release);
-    this.onRelease();
+    this.onRelease?.();
   }
 
   takeReleases(): object[] {
@@ -34,17 +38,18 @@ export class Permits {
     return [...this.open].filter((meter) => meter.started);
   }
 
-  /** If a suspension has no room for all its releases, the runs without a permit are charged before it. */
+  /** If a suspension may have no room for all its releases, the runs without a permit are charged before it. */
   releaseExcess(): void {
     const started = this.#started;
-    if (started.length <= maxReleasesOnSuspend) return;
+    if (started.length <= manyReleases) return;
     for (const meter of started) if (!meter.asked) meter.release();
   }
 
   /** Returns the releases for a suspension. That charges the estimates of the runs that are left out. */
   onSuspend(): object[] {
     const started = this.#started.sort((a, b) => Number(b.hasReported) - Number(a.hasReported));
-    return started.slice(0, maxReleasesOnSuspend).map((meter) => meter.releaseRecord());
+    const releases = started.map((meter) => new Item(meter.releaseRecord()));
+    return releases.slice(0, fitting(releases, maxReleasesOnSuspend));
   }
 }
 

@@ -10,6 +10,7 @@ void describe("a handler that has failed is garbage", () => {
   const failures: Record<string, (run: Run) => Promise<unknown>> = {
     "by itself": () => Promise.reject(new Error("no")),
     "in a step": (run) => run.step("s", () => Promise.reject(new Error("no")), { timeoutMs: 3_600_000 }),
+    "with a permit": (run) => run.step("s", () => Promise.reject(new Error("no")), { once: true }),
     "beside a wait": (run) => Promise.all([run.waitFor("never"), run.step("s", () => Promise.reject(new Error("no")))]),
     "after a timeout": (run) =>
       run.step("s", ({ signal }) => once(signal, "abort").then(() => signal.throwIfAborted()), { timeoutMs: 1 }),

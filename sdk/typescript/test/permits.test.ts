@@ -286,7 +286,7 @@ void describe("permits", { concurrency: true }, () => {
     });
   }
 
-  test("a suspension charges more outer steps than fit in its request", async (t) => {
+  test("a suspension charges over a thousand outer steps", async (t) => {
     const f = new Fixture(t, [node()]);
     const job = f.app.job(f.kind, (run) => {
       const signal = run.onSignal("never");
