@@ -38,6 +38,9 @@ type op struct {
 	Attempts  uint64          `json:"attempts,omitempty"`
 	BackoffMs int             `json:"backoff_ms,omitempty"`
 	TimeoutMs int             `json:"timeout_ms,omitempty"`
+	LimitKeys []string        `json:"limit_keys,omitempty"`
+	Estimate  work.Units      `json:"estimate,omitempty"`
+	Once      bool            `json:"once,omitempty"`
 	Latest    int             `json:"latest,omitempty"`
 	Final     *bool           `json:"final,omitempty"`
 	Catch     bool            `json:"catch,omitempty"`
@@ -55,9 +58,12 @@ type effect struct {
 }
 
 type response struct {
-	Value json.RawMessage `json:"value,omitempty"`
-	Code  string          `json:"code,omitempty"`
-	Final bool            `json:"final"`
+	Value    json.RawMessage `json:"value,omitempty"`
+	Code     string          `json:"code,omitempty"`
+	Final    bool            `json:"final"`
+	Usage    work.Units      `json:"usage,omitempty"`
+	PauseKey string          `json:"pause_key,omitempty"`
+	PauseMs  int             `json:"pause_ms,omitempty"`
 }
 
 func milliseconds(n int) time.Duration { return time.Duration(n) * time.Millisecond }
@@ -186,6 +192,15 @@ func (o op) step(ctx context.Context, run *work.Run) (any, error) {
 	if o.BackoffMs > 0 {
 		options = append(options, work.StepBackoff(milliseconds(o.BackoffMs), 0))
 	}
+	if len(o.LimitKeys) > 0 {
+		options = append(options, work.StepLimitKeys(o.LimitKeys...))
+	}
+	if len(o.Estimate) > 0 {
+		options = append(options, work.StepEstimate(o.Estimate))
+	}
+	if o.Once {
+		options = append(options, work.StepOnce())
+	}
 	return work.Do(ctx, run, o.Name, func(ctx context.Context) (any, error) {
 		value, err := makeEffect(ctx, effect{Job: run.ID(), Name: o.Name, Key: work.IdempotencyKey(ctx)})
 		if err != nil || len(o.Ops) == 0 {
@@ -210,11 +225,18 @@ func makeEffect(ctx context.Context, e effect) (json.RawMessage, error) {
 	if err := json.NewDecoder(reply.Body).Decode(&r); err != nil {
 		return nil, err
 	}
+	if len(r.Usage) > 0 {
+		if err := work.ReportUsage(ctx, r.Usage); err != nil {
+			return nil, err
+		}
+	}
 	return r.Value, r.err()
 }
 
 func (r response) err() error {
 	switch {
+	case r.PauseKey != "":
+		return work.PauseKey(r.PauseKey, milliseconds(r.PauseMs), nil)
 	case r.Code == "":
 		return nil
 	case r.Final:

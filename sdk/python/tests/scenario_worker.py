@@ -10,6 +10,7 @@ import aiohttp
 from holdfast_sdk import (
     Backoff,
     Holdfast,
+    PauseKey,
     PermanentError,
     RetryableError,
     Run,
@@ -110,6 +111,12 @@ def step_options(op: Op) -> StepOptions:
         options["backoff"] = Backoff(first=op["backoff_ms"] / 1000)
     if op.get("timeout_ms"):
         options["timeout"] = op["timeout_ms"] / 1000
+    if "limit_keys" in op:
+        options["limit_keys"] = op["limit_keys"]
+    if "estimate" in op:
+        options["estimate"] = op["estimate"]
+    if "once" in op:
+        options["once"] = op["once"]
     return options
 
 
@@ -122,6 +129,10 @@ async def effect(run: Run, name: str, number: int = 0) -> Any:
     body = {"job": run.job_id, "name": name, "key": run.idempotency_key, "number": number}
     async with aiohttp.request("POST", os.environ["SCENARIO_URL"], json=body) as response:
         reply = await response.json(content_type=None)
+    if reply.get("usage"):
+        run.report_usage(**reply["usage"])
+    if reply.get("pause_key"):
+        raise PauseKey(reply["pause_key"], reply["pause_ms"] / 1000)
     if reply.get("code"):
         raise error_of(reply)
     return reply.get("value")

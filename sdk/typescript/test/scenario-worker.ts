@@ -1,10 +1,21 @@
 // Interprets the programs of sdk/scenarios/README.md.
 import { setTimeout as sleep } from "node:timers/promises";
-import { Holdfast, PermanentError, RetryableError, type Run, type Step, StepError } from "holdfast-sdk";
+import { type Amounts, Holdfast, PauseKey, PermanentError, RetryableError, type Run } from "holdfast-sdk";
+import { type Step, StepError } from "holdfast-sdk";
 import { z } from "zod";
 
 type Op = { catch?: boolean } & (
-  | { op: "step"; name: string; attempts?: number; backoff_ms?: number; timeout_ms?: number; ops?: Op[] }
+  | {
+      op: "step";
+      name: string;
+      attempts?: number;
+      backoff_ms?: number;
+      timeout_ms?: number;
+      ops?: Op[];
+      limit_keys?: string[];
+      estimate?: Amounts;
+      once?: boolean;
+    }
   | { op: "timer" | "ask"; name: string; ms?: number }
   | { op: "signal"; name: string; ms?: number }
   | { op: "children"; name: string; kind: string; inputs?: unknown[] }
@@ -30,9 +41,18 @@ async function effect(run: Run, name: string, { signal, idempotencyKey: key }: S
   const response = await fetch(url, { method: "POST", headers: { "content-type": "application/json" }, body, signal });
   // Long integers are read as strings, because JSON.parse would round them before the SDK sees them.
   const text = (await response.text()).replace(/(?<=[:,[]\s*)-?\d{16,}(?=\s*[,}\]])/g, '"bigint:$&"');
-  const { value, code, final } = JSON.parse(text, (_key, field: unknown) =>
+  const {
+    value,
+    code,
+    final,
+    usage,
+    pause_key,
+    pause_ms = 0,
+  } = JSON.parse(text, (_key, field: unknown) =>
     typeof field === "string" && field.startsWith("bigint:") ? BigInt(field.slice("bigint:".length)) : field,
-  ) as { value?: unknown; code?: string; final?: boolean };
+  ) as { value?: unknown; code?: string; final?: boolean; usage?: Amounts; pause_key?: string; pause_ms?: number };
+  if (usage) run.reportUsage(usage);
+  if (pause_key) throw new PauseKey(pause_key, pause_ms);
   if (code) throw failure(code, final);
   return value;
 }
@@ -58,7 +78,8 @@ async function perform(run: Run, op: Op): Promise<unknown> {
         const value = await effect(run, op.name, step);
         return op.ops?.length ? interpret(run, op.ops) : value;
       };
-      return run.step(op.name, fn, { attempts: op.attempts, backoff, timeoutMs: op.timeout_ms });
+      const { attempts, timeout_ms: timeoutMs, limit_keys: limitKeys, estimate, once } = op;
+      return run.step(op.name, fn, { attempts, backoff, timeoutMs, limitKeys, estimate, once });
     }
     case "timer":
       return run.sleep(op.name, op.ms ?? 0);
