@@ -89,12 +89,12 @@ def test_steps_of_many_jobs_share_a_concurrency(app, kind, cluster, limit, versi
     assert max(counts) == 2
 
 
-def test_a_waiting_step_suspends_its_job_and_its_timeout_starts_later(app, kind, start, limit):
+def test_a_waiting_step_suspends_its_job(app, kind, start, limit):
     limit("--concurrency", "0")
 
     @app.job(kind, version=1)
     def job(run: SyncRun, _: None) -> bool:
-        thread = run.step("a", threading.get_ident, limit_keys=[kind], timeout=0.4, attempts=1)
+        thread = run.step("a", threading.get_ident, limit_keys=[kind])
         return thread == threading.get_ident()
 
     submitted = start(job)
@@ -102,6 +102,18 @@ def test_a_waiting_step_suspends_its_job_and_its_timeout_starts_later(app, kind,
     limit("--concurrency", "1")
     assert app.sync.result(submitted, timeout=20)
     assert app.sync.get(submitted).attempts == 2
+
+
+def test_a_timeout_does_not_count_the_wait(app, kind, result, limit):
+    limit("--concurrency", "1")
+
+    @app.job(kind, version=1)
+    async def job(run: Run, _: None) -> None:
+        slow = run.step("slow", asyncio.sleep, 0.4, limit_keys=[kind])
+        fast = run.step("fast", nothing, limit_keys=[kind], timeout=0.2, attempts=1)
+        await asyncio.gather(slow, fast)
+
+    result(job)
 
 
 def test_a_suspension_settles_the_steps_around_the_wait(app, kind, start, limit, steps_under):
