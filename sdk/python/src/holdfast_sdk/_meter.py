@@ -46,7 +46,7 @@ class Meter:
         self.started = False
         """The function has been called."""
         self._cleanup = False
-        self.reported: dict[str, int] = {}
+        self._reported: dict[str, int] = {}
         self.settled = False
 
     def request(self, cleanup: bool, after: str) -> Message:
@@ -59,15 +59,15 @@ class Meter:
     def report(self, units: Mapping[str, int]) -> bool:
         """Adds usage, and returns False if that comes too late. It is thread-safe."""
         with _lock:
-            if len(self.reported.keys() | units.keys()) > MAX_UNITS:
+            if len(self._reported.keys() | units.keys()) > MAX_UNITS:
                 raise ValueError(f"step {self.path!r} reports more than {MAX_UNITS} units")
             for unit, amount in units.items():
-                self.reported[unit] = min(self.reported.get(unit, 0) + amount, MAX_AMOUNT)
+                self._reported[unit] = min(self._reported.get(unit, 0) + amount, MAX_AMOUNT)
             return not self.settled
 
     def _usage(self) -> dict[str, int]:
         with _lock:
-            return {**self.needs.estimate, **self.reported}
+            return {**self.needs.estimate, **self._reported}
 
     def settle(self, pause: Message | None = None) -> Message:
         """Returns the fields for the record of the run's outcome, if it needs any."""

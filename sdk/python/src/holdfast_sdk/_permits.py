@@ -13,7 +13,6 @@ from ._values import Message
 
 # Every settlement repeats the waits, so a wide job sends only the oldest of those that are alike.
 _MAX_ALIKE = 250
-_MAX_ON_SUSPEND = 1000
 
 
 class Permits:
@@ -55,11 +54,9 @@ class Permits:
 
     def on_suspend(self) -> list[Message]:
         """Returns the releases of the steps that a suspension would cut off."""
-        meters = [f.meter for f in self._attempt.unrecorded if f.meter and not f.meter.settled]
-        # Those that do not fit in a request are charged their estimates.
-        meters.sort(key=lambda meter: not meter.reported)
-        releases = (meter.tentative_release() for meter in meters)
-        return list(filter(None, releases))[:_MAX_ON_SUSPEND]
+        meters = (frame.meter for frame in self._attempt.unrecorded)
+        releases = (meter.tentative_release() for meter in meters if meter and not meter.settled)
+        return list(filter(None, releases))
 
     def release_instead(self, record: Message) -> Message:
         """Returns the release for a record with a settlement, whose outcome must not be stored."""
