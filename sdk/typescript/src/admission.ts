@@ -46,14 +46,24 @@ export async function awaitPermit(attempt: Attempt, caller: Context, applicant: 
   const cleansUp = resumes && caller.signal.aborted && cancellation.reason !== undefined;
   const context = cleansUp ? { ...caller, signal: attempt.cleanupSignal } : caller;
   const isInterrupted = () => context.signal.aborted;
+  // A strict function repeats its calls before it receives a cancellation.
+  const catchesUp = () => resumes && cancellation.pending;
   try {
-    if (!isInterrupted() && !(resumes && cancellation.pending)) await clearance(attempt, context, ticket);
+    if (!isInterrupted() && !catchesUp()) await clearance(attempt, context, ticket);
     await applicant.ready();
     attempt.proceed();
     if (isInterrupted()) return false;
-    const cleanup = cleansUp || attempt.replay.isCleanup(ticket.order, path);
+    const catchingUp = catchesUp();
+    const cleanup = cleansUp || catchingUp || attempt.replay.isCleanup(ticket.order, path);
+    // A node ignores the changes in a repeated request.
+    const outdated = () => !catchingUp && catchesUp();
     if (resumes) cancellation.resuming.set(path, new Order(attempt.rules, path, ticket, performance.now()));
-    await exchange.wait({ wait: { path }, context, permit: { meter, cleanup, after: journal.lastFailure?.path } });
+    await exchange.wait({
+      wait: { path },
+      context,
+      outdated,
+      permit: { meter, cleanup, after: journal.lastFailure?.path },
+    });
     if (context.frame.abandoned) throw new Parked();
   } catch (error) {
     if (error instanceof Parked) attempt.warnings.ifDropped(context.frame, path, "did not run");

@@ -49,13 +49,11 @@ export class Cancellation {
 
   /**
    * Returns the waits for the permits that the replay needs to catch up with a pending request. A node ends
-   * no wait of a handler that has not received that, so these are sent alone, as cleanup.
+   * no wait of a handler that has not received that, so these are sent alone, as if it had.
    */
   catchingUp(waits: readonly wire.Wait[] = []): wire.Wait[] {
     if (!this.pending) return [];
-    return waits.flatMap(({ path, permit }) =>
-      permit && this.resuming.has(path) ? { path, permit: { ...permit, cleanup: true } } : [],
-    );
+    return waits.filter(({ path, permit }) => permit?.cleanup && this.resuming.has(path));
   }
 
   /** Reports whether the handler has to receive the request before the outcome of a call. */

@@ -25,6 +25,8 @@ export interface Waiting {
   readonly check?: (offer: wire.Offer) => Promise<unknown> | undefined;
   /** Reports that the group of this wait is over. */
   readonly withdrawn?: () => boolean;
+  /** Reports that the wait has to be made again in another form. */
+  readonly outdated?: () => boolean;
   /** Is set if a step waits for a permit. */
   readonly permit?: { readonly meter: Meter } & Pick<wire.Permit, "cleanup" | "after">;
 }
@@ -143,7 +145,7 @@ export class Exchange {
     for (const waiter of this.#waiters) {
       if (halted || waiter.context.frame.abandoned || waiter.withdrawn?.()) waiter.reject(new Parked());
       // A request in flight may still bring the outcome, which a replay would then get.
-      else if (waiter.context.signal.aborted && !this.#request) waiter.resolve();
+      else if ((waiter.context.signal.aborted || waiter.outdated?.()) && !this.#request) waiter.resolve();
       else continue;
       this.#waiters.delete(waiter);
     }

@@ -347,6 +347,29 @@ void describe("permits", { concurrency: true }, () => {
       assert.deepEqual([state, undone, usage], ["cancelled", 1, { tokens: 30 }]);
     });
 
+  test("a step that waits for its budget to resume still catches up with a cancellation", async (t) => {
+    const { f, sent } = await watched(t);
+    const seen: boolean[] = [];
+    const options = { version: 1, cleanupTimeoutMs: 60_000, budget: estimate, waitForBudget: true };
+    const job = f.app.job(f.kind, options, async (run) => {
+      const book = async () => {
+        seen.push(run.signal.aborted);
+        await run.waitFor("paid");
+      };
+      // The second step keeps the replay from being suspended.
+      const stay = () => run.step("stay", ({ signal }) => once(signal, "abort"));
+      await Promise.all([run.step("book", book, { estimate }), run.waitFor("go").then(stay)]);
+    });
+    f.work();
+    const { id } = await job.submit(null);
+    await suspended(node(), id);
+    await f.app.signal(id, "go");
+    sent.length = 0;
+    await eventually(() => sent.some(({ waits = [] }) => waits.length === 1 && waits[0]?.permit));
+    await f.app.cancel(id);
+    assert.deepEqual([(await f.app.wait(id)).state, seen], ["cancelled", [false, false]]);
+  });
+
   test("a restart of the handler releases its permits, and asks for new ones", async (t) => {
     const { f, releases } = await watched(t);
     await setConcurrency(f.kind, 0);
