@@ -25,7 +25,7 @@ var rowsOfFormat2 = []any{limitRow{}, window{}, turnRow{}, prunedLease{}, lineID
 
 var rowsOfFormat3 = []any{stream{}, Value{}}
 
-var rowsOfFormat4 = []any{reliance{}}
+var rowsOfFormat4 = []any{reliance{}, budget{}, permit{}, queueID{}}
 
 // stored has the first format that writes each kind, field and word. They are given
 // by name and number.
@@ -178,6 +178,12 @@ var rebuilt = map[string]string{
 	"ProcessRecord.Suspect":     "follows from the lost leases",
 	"ProcessRecord.View":        "derived for a read",
 	"ProcessRecord.Merged":      "counted from the merged IDs",
+	"ProcessRecord.Budgets":     "follows from the budgets",
+	"ProcessRecord.StepWaits":   "follows from the permits",
+	"Result.Permits":            "never kept: the request has no session",
+	"state.budgets":             "frames of their own",
+	"state.permitEvents":        "empty between two commands",
+	"state.charges":             "empty between two entries",
 	"state.keyed":               "made from the processes",
 	"state.merges":              "frames of their own",
 	"state.reliances":           "frames of their own",

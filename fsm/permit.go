@@ -38,7 +38,7 @@ type permit struct {
 	// Ticket identifies the permit, and orders its lane.
 	Ticket uint64 `codec:"2,omitempty,format=4"`
 	// PermitRequest has Cleanup only if the step may overdraw.
-	registry.PermitRequest `codec:"3,format=4"`
+	registry.PermitRequest `codec:"3"`
 	// Fencing is the token of the lease that has asked last, and AskedAtMs its first request on the cluster clock.
 	Fencing   uint64      `codec:"4,omitempty,format=4"`
 	AskedAtMs uint64      `codec:"5,omitempty,format=4"`

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -60,7 +61,7 @@ func TestEveryAnswerIsTheSameAgain(t *testing.T) {
 		}
 	}
 	for field := range reflect.TypeFor[Result]().Fields() {
-		if !seen[field.Name] && field.Name != "Subject" && field.Name != "LifeMismatch" {
+		if !seen[field.Name] && !slices.Contains([]string{"Subject", "LifeMismatch", "Permits"}, field.Name) {
 			t.Errorf("no command here answers with %s: add one", field.Name)
 		}
 	}

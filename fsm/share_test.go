@@ -65,12 +65,15 @@ func TestShare_AllowsPrefetching(t *testing.T) {
 
 // Clients read these types, change a part, and write them back without the fields that they do not know.
 func TestNewerFields_SurviveAnOlderClient(t *testing.T) {
-	keptIfAbsent := []string{"Limit.Unfinished", "Limit.Bytes"}
+	// decide.SetSchedule keeps the budget of a schedule's job.
+	keptIfAbsent := []string{"Limit.Unfinished", "Limit.Bytes", "Limit.UnitRates", "Limit.PausableBy", "ProcessRegistration.Budget"}
+	// The job of a schedule has no parent, and the other types are only inside those fields.
+	exemptTypes := []string{"ParentLink", "UnitRates", "UnitRate", "KindList", "Budget", "Amount"}
 	newer := regexp.MustCompile(`format=([4-9]|\d\d)`)
 	for _, written := range []any{registry.Limit{}, registry.ScheduleSpec{}, registry.ProcessPolicy{}, registry.RetentionRule{}} {
 		walkStored(reflect.TypeOf(written), func(name string, f reflect.StructField) {
-			// The job of a schedule has no parent.
-			if newer.MatchString(f.Tag.Get("codec")) && !slices.Contains(keptIfAbsent, name) && !strings.HasPrefix(name, "ParentLink.") {
+			typeName, _, _ := strings.Cut(name, ".")
+			if newer.MatchString(f.Tag.Get("codec")) && !slices.Contains(keptIfAbsent, name) && !slices.Contains(exemptTypes, typeName) {
 				t.Errorf("a client of 0.3.0 would erase %s: make it optional, keep the stored value in apply if it is absent, and list it here", name)
 			}
 		})

@@ -225,14 +225,16 @@ func TestVerifyHoldsOneFrameAtATime(t *testing.T) {
 // restores is written as it was. With the compression around them it would try ten
 // in a minute.
 func FuzzReadSnapshot(f *testing.F) {
-	frames := framesOf(f, write(f, goldenLaterState(f).m.Snapshot()))
-	f.Add(frames[:len(frames)-frameHeaderBytes-endFrameBytes])
+	for _, r := range []*rig{goldenLaterState(f), goldenPermitState(f)} {
+		frames := framesOf(f, write(f, r.m.Snapshot()))
+		f.Add(frames[:len(frames)-frameHeaderBytes-endFrameBytes])
+	}
 	f.Add(append(frame(f, framePosition, &Position{Format: firstFormat}), 3, 0xff, 0xff, 0xff, 0))
 	f.Fuzz(func(t *testing.T, frames []byte) {
 		if whole, ok := split(frames); ok {
 			frames = ended(whole...)
 		}
-		l := &stateLoader{state: newState(), helper: inTurn{}}
+		l := &stateLoader{state: newState(), helper: inTurn{}, opened: newPermitQueues().opened}
 		if errors.Join(l.readFrames(bytes.NewReader(frames), l.load), l.finish()) != nil {
 			return
 		}

@@ -134,6 +134,38 @@ func goldenLaterState(t testing.TB) *rig {
 	return r
 }
 
+// goldenPermitState has a budget, a permit in each state, the window of a unit rate, a step's pause and a
+// queue to review.
+func goldenPermitState(t testing.TB) *rig {
+	r := newLimitRig(t)
+	cost := []registry.Amount{{Unit: "tokens", Value: 4}}
+	r.must(limitOf("api", registry.Limit{
+		Running: new(uint64(2)), UnitRates: &registry.UnitRates{Rates: []registry.UnitRate{{Unit: "tokens", Amount: 100, PerMs: 60_000}}},
+		PausableBy: &registry.KindList{Kinds: []string{"agent*"}},
+	}))
+	job := work("root", "agent", registry.Rerunnable)
+	job.Registration.Budget = &registry.Budget{Amounts: []registry.Amount{{Unit: "tokens", Value: 90}}, Wait: true}
+	r.must(job)
+	r.must(&RaiseBudget{ProcessID: "root", Add: cost, RequestID: "raise"})
+	step := func(path string, run uint64, keys ...string) registry.PermitRequest {
+		return registry.PermitRequest{Path: path, Run: run, LimitKeys: keys, Estimate: cost, Once: path == "pay"}
+	}
+	ask := func(token string, requests ...registry.PermitRequest) *registry.Fence {
+		fence := r.must(claim("root", 60_000, token)).Lease.Fence()
+		r.done(r.fenced(&AcquirePermits{ProcessID: "root", Requests: requests}, fence))
+		return fence
+	}
+	ask("first", step("pay", 1, "api"), step("crashed", 2, "api"), step("dormant", 3, "api"))
+	r.must(release("root", "first"))
+	fence := ask("second", step("outer", 1, "api"), step("outer/inner", 2, "api"), step("settled", 3, "api", "db"), step("held", 4, "api"), step("waiting", 5, "api"))
+	entry := note("root", "1", "settled")
+	entry.Effect = &StepEffect{Settlement: &Settlement{Path: "settled", Run: 3, Usage: cost, Pause: &StepPause{Key: "db", Ms: 30_000, Reason: "429"}}}
+	r.done(r.fenced(entry, fence))
+	// Only an entry with thousands of waiters leaves a queue to the next one.
+	r.m.state.lines.permits.open(queueID{Type: queueOfKey, Name: "api"})
+	return r
+}
+
 // The golden snapshots, one for each format, of the states above.
 const (
 	goldenSnapshot = "snapshot"
@@ -148,6 +180,13 @@ func TestTheGoldenSnapshotsRestoreForEver(t *testing.T) {
 	want(t, "hash of the restored state", hashOfSnapshot(t, m.Snapshot()), goldenHash)
 	m = restored(t, goldenFile(t, 2, goldenSnapshot, write(t, later.m.Snapshot())))
 	want(t, "hash of the restored state of format 2", hashOfSnapshot(t, m.Snapshot()), later.hash())
+	permits, states := goldenPermitState(t), map[permitState]bool{}
+	m = restored(t, goldenFile(t, 4, goldenSnapshot, write(t, permits.m.Snapshot())))
+	want(t, "hash of the restored state of format 4", hashOfSnapshot(t, m.Snapshot()), permits.hash())
+	for _, w := range m.state.lines.permits.rows.Items() {
+		states[w.State] = true
+	}
+	want(t, "states of its permits", len(states), 5)
 }
 
 // TestARestoredMachineAnswersAsTheOther restores into one that had another state.
@@ -222,6 +261,11 @@ func TestEveryFieldOfARowComesBackFromASnapshot(t *testing.T) {
 		fill(&filled)
 		filled.Record.ID, filled.Record.Status, filled.Record.RegistrationHash = id, registry.ProcessStatus{State: registry.StateRunning}, strings.Repeat("07", 32)
 		filled.Record.EndedAtMs, filled.Record.LargeResult = 0, nil
+		shared := new(budget)
+		fill(shared)
+		shared.ID = filled.Budgets[0]
+		filled.Budgets = filled.Budgets[:1]
+		s.budgets.rows.Set(shared.ID, shared)
 		p, err := s.newProcess(&filled, s.share)
 		if err != nil {
 			t.Fatal(err)
@@ -251,6 +295,11 @@ func TestEveryFieldOfARowComesBackFromASnapshot(t *testing.T) {
 		fill(g)
 		g.ProcessID = id
 		s.grants.put(g)
+		w := new(permit)
+		fillFormat(reflect.ValueOf(w).Elem(), NewestFormat, 0)
+		w.ProcessID, w.Ticket, w.State, w.Budgets = id, s.LastTicket-uint64(len(id)), permitWaiting, filled.Budgets
+		w.Lenders, w.Queue.Type, w.Queue.Name = make([]uint64, len(w.LimitKeys)), queueOfKey, w.LimitKeys[0]
+		s.lines.putPermit(nil, w)
 	}
 	var rule registry.RetentionRule
 	fill(&rule)
@@ -289,6 +338,9 @@ func TestEveryFieldOfARowComesBackFromASnapshot(t *testing.T) {
 		return true
 	})
 	same("grants", s.grants.byScope.Items(), back.state.grants.byScope.Items())
+	same("budgets", s.budgets.rows.Values(), back.state.budgets.rows.Values())
+	same("permits", s.lines.permits.rows.Items(), back.state.lines.permits.rows.Items())
+	same("queues to review", s.lines.permits.opened.Items(), back.state.lines.permits.opened.Items())
 	other, _ := back.state.sessions.rows.Get(string(row.ID[:]))
 	same("session", *row, *other)
 	same("answers", row.answers, other.answers)
