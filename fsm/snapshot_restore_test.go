@@ -235,7 +235,7 @@ func FuzzReadSnapshot(f *testing.F) {
 			frames = ended(whole...)
 		}
 		l := &stateLoader{state: newState(), helper: inTurn{}, opened: newPermitQueues().opened}
-		if errors.Join(l.readFrames(bytes.NewReader(frames), l.load), l.finish()) != nil {
+		if errors.Join(l.readFrames(bytes.NewReader(frames), l.load), l.finish(), l.finishPermits()) != nil {
 			return
 		}
 		var again bytes.Buffer
