@@ -84,7 +84,7 @@ func (r *Registry) RaiseBudget(ctx context.Context, processID string, add []regi
 // withSettlement adds to the effect of an append, which may be nil, what its entry settles. Spec 12.5.
 //
 // The step has already run, so a settlement that cannot count must not keep its entry from being stored.
-func (r *Registry) withSettlement(ctx context.Context, effect *fsm.StepEffect, body *fsm.AppendEvent) *fsm.StepEffect {
+func withSettlement(ctx context.Context, records Records, effect *fsm.StepEffect, body *fsm.AppendEvent) *fsm.StepEffect {
 	if body.EventType != rules.EventStep || body.Replay == nil || body.Refusal != nil {
 		return effect
 	}
@@ -93,7 +93,13 @@ func (r *Registry) withSettlement(ctx context.Context, effect *fsm.StepEffect, b
 	if entry == nil {
 		return effect
 	}
-	format := r.localFormat(ctx)
+	if batch, ok := records.(*batchRecords); ok {
+		records = batch.Records
+	}
+	var format uint32
+	if machine, ok := records.(*fsm.Machine); ok {
+		machine.Read(func(v fsm.View) { format = v.Position().Format })
+	}
 	if format < 3 {
 		return effect
 	}

@@ -49,7 +49,7 @@ func (r *Registry) appendDecision(ctx context.Context, processID string, request
 		var err error
 		if types != nil {
 			err = r.decideAppend(r.newWork(ctx), body, types, payload)
-			body.Effect, body.Obsolete = r.withSettlement(ctx, stepEffect(records, body), body), obsoleteText(records, body)
+			body.Effect, body.Obsolete = withSettlement(ctx, records, stepEffect(records, body), body), obsoleteText(records, body)
 		}
 		return fsm.Command{Fence: fence, Life: &life, Body: body}, err
 	}, nil
