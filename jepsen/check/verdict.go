@@ -114,6 +114,17 @@ const (
 	RepeatsChangeNothing Sentence = "a repeated submission returns the same job as before, creates no job and overwrites no input"
 )
 
+// The checked guarantees of limits on steps, budgets and at-most-once steps.
+const (
+	StepSlotsHold       Sentence = "no more steps run under a key than its concurrency allows, except those that have lost their lease"
+	StepRatesHold       Sentence = "no window of lease time grants steps more starts or units than a rate allows"
+	BudgetsHold         Sentence = "steps that keep to their estimates never spend or reserve more than a budget has, and each raise counts once"
+	UsageIsCharged      Sentence = "a job and its budgets are charged at least what its steps used, also in attempts that were cut off"
+	DenialsAreJustified Sentence = "a step fails with budget_exhausted only if a budget that does not wait has too little left"
+	NoPermitLeaks       Sentence = "after the faults, every job with permits completes, and leaves no slot, waiter or reservation behind"
+	OnceRunsOnce        Sentence = "the function of an at-most-once step never runs twice"
+)
+
 // The checked guarantees of the job API, output streams, large values and the archive.
 const (
 	SubmittedOnce      Sentence = "a submission creates one job, however often it is sent, and its client gets that job's result"
@@ -236,6 +247,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"quota", v, checkQuota},
 		{"trees", v, checkTrees},
 		{"keys", v, checkKeys},
+		{"permits", v, checkPermits},
 		{"sdk jobs", v, ofSDK(checkSDKJobs)},
 		{"sdk steps", v, ofSDK(checkSDKSteps)},
 		{"sdk messages", v, ofSDK(checkSDKMessages)},

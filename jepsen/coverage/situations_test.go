@@ -51,6 +51,14 @@ func everything() *history.History {
 		{Keyed: duplicate, Job: "unique-1", InvokeNs: 10},
 		{Keyed: history.Keyed{Key: history.DebounceKey, Number: 2}, Repeat: true, Job: "debounce-1", Input: 3},
 	}
+	h.Metering = history.Metering{
+		Calls:   []history.ProviderCall{{Ended: true}, {}},
+		Denials: []history.Denial{{Code: registry.FailureOutcomeUnknown}, {Code: registry.FailureBudgetExhausted}, {Code: registry.FailureBudgetExhausted}},
+		Jobs:    []history.MeteredJob{{}, {Budget: &history.BudgetEnd{Initial: 1, Spent: 2}}},
+	}
+	for _, key := range history.StepKeys() {
+		h.Metering.Readings = append(h.Metering.Readings, history.KeyReading{Key: key, Waiting: 1})
+	}
 	h.SDK.Reports = []history.Report{
 		{Type: history.ReportExecuted, Process: "python-worker1.0", Value: "1.0"},
 		{Type: history.ReportReceived, Process: "typescript-worker1.0", Value: "1.0 9 hash"},
@@ -130,6 +138,10 @@ func TestANearMissDoesNotCount(t *testing.T) {
 		{"the next job came after the first attempt", func(h *history.History) { h.Submissions[0].ReturnNs = 25 }, "serial-kept"},
 		{"the duplicate came before the start", func(h *history.History) { h.Submissions[1].InvokeNs = 0 }, "unique-running"},
 		{"the repeat had the newest input", func(h *history.History) { h.Submissions[2].Input = 2 }, "merged-repeat"},
+		{"no step waited under one key", func(h *history.History) { h.Metering.Readings[1].Waiting = 0 }, "step-waited"},
+		{"every call kept its lease", func(h *history.History) { h.Metering.Calls[1].Ended = true }, "step-cut-off"},
+		{"the raise was not needed", func(h *history.History) { h.Metering.Jobs[1].Budget.Spent = 1 }, "budget-raised"},
+		{"no outcome was unknown", func(h *history.History) { h.Metering.Denials = h.Metering.Denials[1:] }, "once-unknown"},
 		{"the same language replayed the step", func(h *history.History) { h.SDK.Reports[1].Process = "python-worker2.0" }, "sdk-handover"},
 		{"the large value was only written", func(h *history.History) { h.SDK.Reports[1].Type = history.ReportReturned }, "sdk-handover sdk-large"},
 		{"the chunk only added text", func(h *history.History) { h.SDK.Reports[2].Chunk.Reset = false }, "sdk-reset"},

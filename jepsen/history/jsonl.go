@@ -38,6 +38,7 @@ const (
 	typeTree        = "tree"
 	typeTreeAttempt = "tree_attempt"
 	typeSubmission  = "submission"
+	typeMetering    = "metering"
 
 	typePlan   = "plan"
 	typeReport = "report"
@@ -86,6 +87,7 @@ type line struct {
 	Tree        *Tree        `json:"tree,omitempty"`
 	TreeAttempt *TreeAttempt `json:"tree_attempt,omitempty"`
 	Submission  *Submission  `json:"submission,omitempty"`
+	Metering    *Metering    `json:"metering,omitempty"`
 
 	// Of the sdk workload.
 	Plan   *SDKPlan `json:"plan,omitempty"`

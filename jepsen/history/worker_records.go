@@ -257,6 +257,8 @@ type Work struct {
 	TreeAttempts []TreeAttempt
 	// Submissions are those with keys, in order. Their jobs are among Jobs and Attempts.
 	Submissions []Submission
+	// Metering has jobs of its own, which are not among Jobs and Attempts.
+	Metering Metering
 }
 
 // Attempt notes an attempt that is over.
@@ -316,6 +318,8 @@ func (w *Work) add(l *line) error {
 		w.TreeAttempts = append(w.TreeAttempts, *l.TreeAttempt)
 	case l.Type == typeSubmission && l.Submission != nil:
 		w.Submissions = append(w.Submissions, *l.Submission)
+	case l.Type == typeMetering && l.Metering != nil:
+		w.Metering.add(l.Metering)
 	default:
 		return fmt.Errorf("line of type %q has no payload", l.Type)
 	}

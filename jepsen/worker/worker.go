@@ -58,6 +58,8 @@ type Options struct {
 type worker struct {
 	Options
 	client *client.Client
+	// permitRequests has the earliest time at which each permitRequest may have been granted.
+	permitRequests sync.Map
 
 	mu     sync.Mutex
 	random *rand.Rand
@@ -68,9 +70,11 @@ type worker struct {
 
 // Message tells all that is known of an attempt or a hold so far. One field is set.
 type Message struct {
-	Attempt     *history.Attempt     `json:"attempt,omitempty"`
-	Hold        *history.Hold        `json:"hold,omitempty"`
-	TreeAttempt *history.TreeAttempt `json:"tree_attempt,omitempty"`
+	Attempt     *history.Attempt      `json:"attempt,omitempty"`
+	Hold        *history.Hold         `json:"hold,omitempty"`
+	TreeAttempt *history.TreeAttempt  `json:"tree_attempt,omitempty"`
+	Call        *history.ProviderCall `json:"call,omitempty"`
+	Denial      *history.Denial       `json:"denial,omitempty"`
 }
 
 // Run works until the context ends, as a program of a user does. To out it writes a
@@ -83,7 +87,7 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	w.random = rand.New(rand.NewPCG(w.Seed, 0))
 	ctx, shutdown := newShutdown(ctx)
 	defer shutdown.stop()
-	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(noteRejections, w.dropLease, shutdown.interruptClaim))}
+	options := []client.Option{client.WithAttemptTimeout(time.Second), client.WithDialOptions(grpc.WithChainUnaryInterceptor(noteRejections, w.dropLease, w.notePermitRequests, shutdown.interruptClaim))}
 	if w.CA != "" {
 		options = append(options, client.WithTLS(client.TLSFiles{CA: w.CA}), client.WithToken(w.Token))
 	}
@@ -106,13 +110,15 @@ func Run(ctx context.Context, in io.Reader, out io.Writer) error {
 	// Roots are strict, and their branches are lenient with derived keys.
 	work.HandleWith(trees, RootKind, w.handleTree, work.HandlerVersion(1))
 	work.Handle(trees, BranchKind, w.handleTree)
+	metered := w.newWorker(w.Name+"/metered", meteredConcurrency)
+	work.HandleWith(metered, MeteredKind, w.handleMetered, work.HandlerVersion(1))
 	stopped := make(chan error)
-	for _, each := range []*work.Worker{worker, trees} {
+	for _, each := range []*work.Worker{worker, trees, metered} {
 		go func() { stopped <- each.Run(ctx) }()
 	}
 	err = <-stopped
 	shutdown.stop()
-	return errors.Join(err, <-stopped)
+	return errors.Join(err, <-stopped, <-stopped)
 }
 
 func (w *worker) newWorker(id string, concurrency int) *work.Worker {

@@ -51,8 +51,9 @@ type Workers struct {
 	// paused is the pause of the schedule that may be going on.
 	paused *history.Pause
 	// idlePaused tells that the cluster has acked the pause of worker.Idle.
-	idlePaused bool
-	trees      []*tree
+	idlePaused   bool
+	trees        []*tree
+	meteredTrees []*meteredTree
 	// treeStartNs is about when the latest attempt at a job in a tree began.
 	treeStartNs atomic.Int64
 
@@ -110,6 +111,9 @@ func (ws *Workers) Run(load context.Context) error {
 	working.Go(func() { failures[workerCount] = ws.submit(load) })
 	if ws.Quota > 0 {
 		working.Go(func() { failures[workerCount+1] = ws.fill(load) })
+	} else {
+		// Metered trees are never pruned, so they would move the state between the levels of a fill.
+		working.Go(func() { ws.meter(load) })
 	}
 	working.Go(func() { failures[workerCount+2] = ws.submitWithKeys(load) })
 	working.Go(func() { ws.operate(load) })
@@ -155,8 +159,10 @@ func (ws *Workers) live(load context.Context, name string, paused bool) error {
 	return p.end(syscall.SIGTERM)
 }
 
-// endFaults ends the outages, and replaces the patient client, which was closed with the load.
-func (ws *Workers) endFaults() { ws.options.Outages, ws.patient = false, ws.outside }
+// endFaults ends the outages, and replaces the clients that were closed with the load.
+func (ws *Workers) endFaults() {
+	ws.options.Outages, ws.patient, ws.sessionless = false, ws.outside, ws.outside
+}
 
 // Finish has a last worker do what is left, and notes what became of all jobs.
 // The context bounds the work, and not the notes.
@@ -171,6 +177,8 @@ func (ws *Workers) Finish(ctx context.Context) error {
 	}
 	trees := make(chan error)
 	go func(ctx context.Context) { trees <- ws.finishTrees(ctx) }(ctx)
+	var metered sync.WaitGroup
+	metered.Go(func() { ws.finishMeteredTrees(ctx) })
 	jobs, listErr := ws.scheduledJobs(ctx)
 	for _, id := range ws.submitted {
 		jobs = append(jobs, history.Job{ID: id})
@@ -195,8 +203,9 @@ func (ws *Workers) Finish(ctx context.Context) error {
 		})
 		_, _ = work.Await[any](ctx, ws.outside, id)
 	}
+	metered.Wait()
 	ctx = context.WithoutCancel(ctx)
-	err = errors.Join(listErr, <-trees, last.end(syscall.SIGTERM))
+	err = errors.Join(listErr, <-trees, last.end(syscall.SIGTERM), ws.recordMeteredTrees(ctx))
 	ws.people.Wait()
 	for _, j := range jobs {
 		err = errors.Join(err, ws.look(ctx, &j))

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os/exec"
+	"slices"
 	"syscall"
 
 	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
@@ -25,6 +27,8 @@ type workerProcess struct {
 	treeAttempts map[handlerCall]history.TreeAttempt
 	holds        map[uint64]history.Hold
 	told         chan struct{}
+	calls        map[providerCall]history.ProviderCall
+	denials      []history.Denial
 	// holding is closed when it has got its first hold.
 	holding chan struct{}
 	garbled error
@@ -34,6 +38,13 @@ type workerProcess struct {
 type handlerCall struct {
 	token uint64
 	pass  int
+}
+
+// providerCall identifies a history.ProviderCall.
+type providerCall struct {
+	token   uint64
+	step    string
+	beganNs int64
 }
 
 func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
@@ -47,6 +58,7 @@ func (ws *Workers) start(name string, concurrency int) (*workerProcess, error) {
 	p := &workerProcess{
 		Workers: ws, attempts: make(map[handlerCall]history.Attempt), treeAttempts: make(map[handlerCall]history.TreeAttempt),
 		holds: make(map[uint64]history.Hold), told: make(chan struct{}), holding: make(chan struct{}),
+		calls: make(map[providerCall]history.ProviderCall),
 	}
 	p.command = exec.Command(ws.program[0], ws.program[1:]...)
 	p.command.Stdin, p.command.Stderr = bytes.NewReader(in), &p.stderr
@@ -86,6 +98,14 @@ func (p *workerProcess) listen(out io.Reader) error {
 			p.treeStartNs.Store(max(p.treeStartNs.Load(), a.BeganNs))
 			continue
 		}
+		if c := m.Call; c != nil {
+			p.calls[providerCall{c.Token, c.Step, c.BeganNs}] = *c
+			continue
+		}
+		if m.Denial != nil {
+			p.denials = append(p.denials, *m.Denial)
+			continue
+		}
 		a := *m.Attempt
 		call := handlerCall{a.Token, a.Pass}
 		for _, e := range a.Effects[len(p.attempts[call].Effects):] {
@@ -120,5 +140,6 @@ func (p *workerProcess) end(signal syscall.Signal) error {
 	for _, h := range p.holds {
 		p.recorder.Hold(h)
 	}
+	p.recorder.Metering(history.Metering{Calls: slices.Collect(maps.Values(p.calls)), Denials: p.denials})
 	return errors.Join(err, p.garbled)
 }

@@ -45,7 +45,7 @@ func All() []Workload {
 		{Name: "once", Help: "exactly-once writes in client sessions while responses are dropped: unkeyed appends, handle transfers, claims", turn: (*actor).onceTurn, LosesAnswers: true},
 		{Name: "queue", Help: "jobs that are enqueued, dispatched, completed, released, delayed or left to expire", turn: (*actor).queueTurn},
 		{
-			Name: "jobs", Help: "priorities, delays, attempt limits and suspension; worker processes with steps, trees of children, keys, schedules and bulk repair; lease handles with delayed responses; changing limits",
+			Name: "jobs", Help: "priorities, delays, attempt limits and suspension; worker processes with steps, trees of children, keys, limits on steps, budgets, schedules and bulk repair; lease handles with delayed responses; changing limits",
 			turn: (*actor).jobTurn, Workers: true, Flags: []string{"--snapshot-entries", "256", "--snapshot-interval", "1s"},
 		},
 		{
