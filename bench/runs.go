@@ -88,21 +88,30 @@ func runsPerSecond(ms []float64, took time.Duration) float64 {
 }
 func medianLatency(ms []float64, _ time.Duration) float64 { return spreadOf(ms).Median }
 
-func compareRuns(ctx context.Context, o *runOptions, out io.Writer) (err error) {
+func compareRuns(ctx context.Context, o *runOptions, out io.Writer) error {
 	if len(o.callers) == 0 || slices.Min(o.callers) < 1 || o.restatePartitions < 1 || o.time <= 0 {
 		return errors.New("--callers, --restate-partitions and --time must be positive")
 	}
+	starters := map[string]startFunc[runSystem]{"holdfast": startHoldfastRuns, "dbos": startDBOS, "restate": o.startRestate}
+	return o.compare(ctx, starters, holdfastLabel, []int{0, 10}, out)
+}
+
+// compare divides the figures of the system with the label ours by those of the others. A single
+// caller measures the latency of each number of steps in latencySteps.
+func (o *runOptions) compare(ctx context.Context, starters map[string]startFunc[runSystem], ours string, latencySteps []int, out io.Writer) (err error) {
 	throughput := newTable("Start a function and await its result, runs/s")
 	latency := newTable("Start a function and await its result, median ms")
+	throughput.ours, latency.ours = ours, ours
 	var loads []runLoad
 	for _, callers := range o.callers {
 		loads = append(loads, runLoad{callers, 3, throughput, runsPerSecond})
 	}
-	loads = append(loads, runLoad{1, 0, latency, medianLatency}, runLoad{1, 10, latency, medianLatency})
+	for _, steps := range latencySteps {
+		loads = append(loads, runLoad{1, steps, latency, medianLatency})
+	}
 
 	c := comparison[runSystem]{comparisonOptions: &o.comparisonOptions}
 	defer func() { err = errors.Join(err, c.close()) }()
-	starters := map[string]startFunc[runSystem]{"holdfast": startHoldfastRuns, "dbos": startDBOS, "restate": o.startRestate}
 	if err := c.startAll(ctx, starters); err != nil {
 		return err
 	}

@@ -10,6 +10,10 @@ import (
 type holdfastRuns struct {
 	*holdfastJobs
 	function
+	// The command permits sets these. Each step reports usage, unless that is nil.
+	jobOptions  []work.Option
+	stepOptions []work.StepOption
+	usage       work.Units
 }
 
 func startHoldfastRuns(ctx context.Context, work string, d disks) (runSystem, error) {
@@ -28,14 +32,19 @@ func (h *holdfastRuns) Serve(ctx context.Context, callers int) func() error {
 	w := work.NewWorker(h.client, work.WithConcurrency(max(callers, work.DefaultConcurrency)))
 	work.Handle(w, jobKind, func(ctx context.Context, run *work.Run, in runInput) (int, error) {
 		return h.run(in, func(name string, step func() int) (int, error) {
-			return work.Do(ctx, run, name, func(context.Context) (int, error) { return step(), nil })
+			return work.Do(ctx, run, name, func(ctx context.Context) (int, error) {
+				if h.usage == nil {
+					return step(), nil
+				}
+				return step(), work.ReportUsage(ctx, h.usage)
+			}, h.stepOptions...)
 		})
 	})
 	return startWorker(ctx, w)
 }
 
 func (h *holdfastRuns) Run(ctx context.Context, in runInput) (int, error) {
-	job, err := work.Submit(ctx, h.client, jobKind, in)
+	job, err := work.Submit(ctx, h.client, jobKind, in, h.jobOptions...)
 	if err != nil {
 		return 0, err
 	}
