@@ -159,7 +159,7 @@ func (s *state) newPermit(p *process, request *registry.PermitRequest, old *perm
 	}
 	// An attempt that begins after the cancellation re-enters outer steps only for the cleanup inside them.
 	canceled := p.cancellation()
-	w.Cleanup = canceled != nil && (request.Cleanup || p.lease.ClaimedAtMs > canceled.AtMs) || s.isCleanupChild(p)
+	w.Cleanup = canceled != nil && (request.Cleanup || p.lease.ClaimedAtMs >= canceled.AtMs) || s.isCleanupChild(p)
 	s.findLenders(w, p)
 	if old == nil {
 		w.Ticket = s.nextTicket()

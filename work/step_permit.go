@@ -67,7 +67,7 @@ func (w *permitWaits) nextRun() uint64 {
 // and those that end the attempt.
 func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, err error) {
 	waits := &c.run.journal.permits
-	m.Run, m.Cleanup = waits.nextRun(), c.cleanup
+	m.Run, m.Cleanup = waits.nextRun(), c.run.stopRequested()
 	if err := jobs.CheckPermit(&m.PermitRequest); err != nil {
 		return nil, c.end(handlerError(err))
 	}
