@@ -81,7 +81,7 @@ func (r *Registry) RaiseBudget(ctx context.Context, processID string, add []regi
 	return r.write(unstamped(ctx), invalid, &fsm.RaiseBudget{ProcessID: processID, Add: add, RequestID: requestID})
 }
 
-// withSettlement adds to the effect of an append, which may be nil, what its entry settles. Spec 12.5.
+// withSettlement adds to the effect of an append, which may be nil, what its entry settles. Spec 13.5.
 //
 // The step has already run, so a settlement that cannot count must not keep its entry from being stored.
 func withSettlement(ctx context.Context, records Records, effect *fsm.StepEffect, body *fsm.AppendEvent) *fsm.StepEffect {

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file holds the budgets that jobs share with their descendants. See spec 12.3.
+// This file holds the budgets that jobs share with their descendants. See spec 13.3.
 
 const (
 	// maxBudgets is how many budgets a job can be under. Detached children could otherwise nest them without end.
@@ -185,7 +185,7 @@ func (s *state) putBudget(b *budget) {
 	s.lines.permits.open(budgetQueue(b.ID))
 }
 
-// RaiseBudget is the command for spec 12.3.
+// RaiseBudget is the command for spec 13.3.
 type RaiseBudget struct {
 	ProcessID string            `codec:"1,omitempty"`
 	Add       []registry.Amount `codec:"2,omitempty"`

@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file holds the permits of steps, and everything that is derived from them. See spec 12 and ADR 0044.
+// This file holds the permits of steps, and everything that is derived from them. See spec 13 and ADR 0044.
 //
 //	          ┌────────── request ──────────┐
 //	          │                             ▼

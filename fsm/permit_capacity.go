@@ -7,7 +7,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file decides whether a limit key has room for a step, and counts the step. See spec 12.2.
+// This file decides whether a limit key has room for a step, and counts the step. See spec 13.2.
 
 // unitRates returns those of a limit, which may be nil.
 func unitRates(limit *registry.Limit) []registry.UnitRate {

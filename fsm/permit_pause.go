@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// StepPause is the request of a step's error to pause one of its keys. See spec 12.5.
+// StepPause is the request of a step's error to pause one of its keys. See spec 13.5.
 type StepPause struct {
 	Key    string          `codec:"1,omitempty,format=4"`
 	Ms     uint64          `codec:"2,omitempty,format=4"`

@@ -10,7 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file keeps the waiting steps in order, and holds capacity for those that have room. See spec 12.4.
+// This file keeps the waiting steps in order, and holds capacity for those that have room. See spec 13.4.
 
 const (
 	// firstHoldMs is how long capacity is held for a waiter. It doubles with each lapse, maxLapses times,

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// AcquirePermits is the command for spec 12.1. It needs a fence.
+// AcquirePermits is the command for spec 13.1. It needs a fence.
 type AcquirePermits struct {
 	ProcessID string                   `codec:"1,omitempty"`
 	Requests  []registry.PermitRequest `codec:"2,omitempty"`

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file ends permits, and charges the runs of steps. See spec 12.5.
+// This file ends permits, and charges the runs of steps. See spec 13.5.
 
 // Settlement is what a journal entry says about a run of a step.
 type Settlement struct {

@@ -4,7 +4,7 @@ import "context"
 
 // Permits admits the steps of jobs under [Limits] and budgets. A permit is the right to run a step's
 // function once. It belongs to the job's lease, and the journal entry of the run settles it.
-// Implementations are safe for concurrent use. See spec 12.
+// Implementations are safe for concurrent use. See spec 13.
 //
 // The writes return Unsupported if the cluster's version or storage format is too old.
 type Permits interface {

@@ -299,7 +299,7 @@ type ProcessRuns struct {
 	// suspended again or finishes. It is also set, and empty, after a worker has released a job that has
 	// FailingSteps. See spec 9.14.
 	LateCall *LateCall `codec:"13,omitempty,format=4" form:"late_call"`
-	// Usage is nil until a step of the job or of an attached descendant has been charged. See spec 12.5.
+	// Usage is nil until a step of the job or of an attached descendant has been charged. See spec 13.5.
 	Usage *Usage `codec:"14,omitempty,format=4" form:"usage"`
 }
 

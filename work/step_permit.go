@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file takes the permit for a run of a step, and settles the run. Spec 12.6.
+// This file takes the permit for a run of a step, and settles the run. Spec 13.6.
 
 // StepLimitKeys subjects each run of the step to the concurrency limits, rates and pauses of up to
 // [registry.MaxLimitKeys] keys, which it shares with the jobs that have those [LimitKeys]. A step that has

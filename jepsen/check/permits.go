@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// permitModel checks the steps under limits and budgets. Spec 12.
+// permitModel checks the steps under limits and budgets. Spec 13.
 type permitModel struct {
 	history.Metering
 	// budgets are by the name of the job that was given them. They are known only at the end.

@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
-// This file asks for the permits of steps, and converts their settlements. Spec 12.6.
+// This file asks for the permits of steps, and converts their settlements. Spec 13.6.
 
 const (
 	// permitPollMs is how often a worker asks for a permit that may be moments away.

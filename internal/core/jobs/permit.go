@@ -6,7 +6,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file decides what a worker records about permits. Spec 12.6.
+// This file decides what a worker records about permits. Spec 13.6.
 
 // CheckPermit returns the failure of a job whose step has invalid keys or an invalid estimate, or nil.
 func CheckPermit(request *registry.PermitRequest) error {

@@ -8,7 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Settlement is the part of an entry that charges a run of a step, and ends its permit. Spec 12.5.
+// Settlement is the part of an entry that charges a run of a step, and ends its permit. Spec 13.5.
 type Settlement struct {
 	// Run is the number of the permit, or 0 if the entry ends none.
 	Run   uint64 `json:"run,omitempty"`

@@ -9,7 +9,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file has the arithmetic of lists of amounts, which are sorted by unit and never changed. Spec 12.
+// This file has the arithmetic of lists of amounts, which are sorted by unit and never changed. Spec 13.
 
 // SortedAmounts returns a sorted copy.
 func SortedAmounts(amounts []registry.Amount) []registry.Amount {

@@ -1,4 +1,4 @@
-// The wait of a step for its permit. Spec 12.6.
+// The wait of a step for its permit. Spec 13.6.
 import { inspect } from "node:util";
 import { checkAmounts, checkLimitKeys } from "./amounts.js";
 import type { Attempt } from "./attempt.js";

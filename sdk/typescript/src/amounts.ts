@@ -1,4 +1,4 @@
-// Checks the amounts and limit keys that an application passes. Spec 12.
+// Checks the amounts and limit keys that an application passes. Spec 13.
 import { inspect } from "node:util";
 
 /** Whole numbers by their units, such as `{ tokens: 4000, microdollars: 20_000 }`. It has up to 8 units. */

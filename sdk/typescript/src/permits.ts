@@ -1,4 +1,4 @@
-// What the runs of steps have asked for and used, and how each is settled exactly once. Spec 12.6.
+// What the runs of steps have asked for and used, and how each is settled exactly once. Spec 13.6.
 import { type Amounts, maxUnits } from "./amounts.js";
 import { fitting } from "./json.js";
 import { Item } from "./values.js";

@@ -1,4 +1,4 @@
-"""Checks the units, amounts and limit keys of budgets, estimates and usage. Spec 12."""
+"""Checks the units, amounts and limit keys of budgets, estimates and usage. Spec 13."""
 
 import re
 from collections.abc import Collection, Mapping

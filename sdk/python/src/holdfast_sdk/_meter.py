@@ -1,4 +1,4 @@
-"""What one run of a step's function reserves and uses, and the messages that say so. Spec 12.6."""
+"""What one run of a step's function reserves and uses, and the messages that say so. Spec 13.6."""
 
 import threading
 from collections.abc import Iterator, Mapping, Sequence

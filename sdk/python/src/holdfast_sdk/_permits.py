@@ -1,4 +1,4 @@
-"""Asks for the permits of an attempt's steps, and applies the node's responses. Spec 12.6."""
+"""Asks for the permits of an attempt's steps, and applies the node's responses. Spec 13.6."""
 
 from __future__ import annotations
 
