@@ -122,7 +122,15 @@ func (r rows) addEvent(f *registry.Finish, event *registry.ProcessEvent) {
 	}
 	r.add(steps, f, sequence, at, string(line.Kind), orNull(line.Name), orNull(string(line.Value)), orNull(integer(line.TookMs)), orNull(integer(line.Attempts)),
 		orNull(failure.Code), orNull(failure.Message), dueAt, orNull(integer(line.Question)), orNull(line.Child))
+	if len(line.Usage) > 0 {
+		r.add(events, f, sequence, at, EventUsage, nil, marshal(line.Usage))
+	}
 }
+
+// EventUsage is the type of the row in events that has the usage of the step with the same sequence. A
+// new column would need a new schema version, which stops older archivers, and would break the logical
+// replicas of the table.
+const EventUsage = "work.usage"
 
 // parentID returns the job that caused a job. A longer string than any ID would not fit the index.
 func parentID(r *registry.ProcessRecord) string {
@@ -151,13 +159,15 @@ type details struct {
 	PastLives      []registry.PastLife          `json:"past_lives,omitempty"`
 	LargeInput     *registry.LargeValue         `json:"large_input,omitempty"`
 	LargeResult    *registry.LargeValue         `json:"large_result,omitempty"`
+	Usage          *registry.Usage              `json:"usage,omitempty"`
+	Budget         *registry.Budget             `json:"budget,omitempty"`
 }
 
 func detailsOf(r *registry.ProcessRecord) (registry.JSON, error) {
 	d := details{
 		Label: r.Identity.Label, Definition: r.Identity.Definition, Parent: r.Parent, LimitKeys: r.LimitKeys, Unique: r.Unique, Debounce: r.Debounce, Serial: r.Serial,
 		ExternalRef: r.ExternalRef, AbandonRequest: r.AbandonRequest, Cancellation: r.Runs.Cancellation, Warnings: r.Runs.Warnings, PastLives: r.PastLives,
-		LargeInput: r.LargeInput, LargeResult: r.LargeResult,
+		LargeInput: r.LargeInput, LargeResult: r.LargeResult, Usage: r.Runs.Usage, Budget: r.Budget,
 	}
 	if r.Input.Kind != registry.InputExternal {
 		d.Input = &r.Input
@@ -174,8 +184,8 @@ func detailsOf(r *registry.ProcessRecord) (registry.JSON, error) {
 	return journal.Marshal(&d)
 }
 
-func marshal[T []string | map[string]string](value T) string {
-	text, _ := journal.Marshal(value) // strings always have a JSON form
+func marshal[T []string | map[string]string | journal.Units](value T) string {
+	text, _ := journal.Marshal(value) // strings and numbers always have a JSON form
 	return string(text)
 }
 

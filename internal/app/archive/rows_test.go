@@ -99,6 +99,8 @@ func TestTheQueriesOfTheManualFindRows(t *testing.T) {
 	onBoth(t, func(s *site) {
 		s.runOrder()
 		s.archive()
+		s.runAgents()
+		s.archive()
 		page, err := os.ReadFile("../../../docs/operations/archive.md")
 		s.must(err)
 		_, onSQLite := s.db.dialect.(sqlite)
@@ -112,7 +114,7 @@ func TestTheQueriesOfTheManualFindRows(t *testing.T) {
 				count++
 			}
 		}
-		if want := map[bool]int{true: 1, false: 10}[onSQLite]; count != want {
+		if want := map[bool]int{true: 2, false: 12}[onSQLite]; count != want {
 			s.Errorf("%d queries, want %d", count, want)
 		}
 	})
