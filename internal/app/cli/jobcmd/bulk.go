@@ -142,7 +142,7 @@ or retry that the reason refers to. The reasons are:
   ended             it finished before it could be canceled or released
   recovered         it stopped matching --stuck or --code before the operation reached it
   event_refused     its event log rejected the cancellation request
-  once              it must start at most once: see --include-once
+  once              it, or a step that would rerun, must run at most once: see --include-once
   externally_owned  no worker would run it
   no_such_step      it has no result for the step given by --from
   needs_from        it handled a failed step: continue it by ID to see which --from to use

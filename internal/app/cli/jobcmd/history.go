@@ -28,6 +28,9 @@ signals, questions and children. Long values are truncated. After a continue it 
 generation, including the entries that were carried over. A result of more than 1 MiB appears as a
 reference, followed by the command that prints it.
 
+A step shows the usage that each of its runs was charged. "released" is a run without an outcome.
+A run that a crash cut off has no entry, so only "{job} get" counts its charge.
+
 With --output json it prints {"record": ..., "events": [...], "children": [...]} with every event
 in full, and the records of any spawned children. worktest.Replay runs new code against such a
 file. The file contains all inputs and results, so check it for secrets before you commit it.`,
@@ -166,5 +169,6 @@ func lineDetail(line *journal.Line) string {
 		label = "next attempt "
 	}
 	add(line.DueMs > 0, label+ui.Time(line.DueMs))
+	add(len(line.Usage) > 0, "usage "+rules.DescribeAmounts(line.Usage.Amounts()))
 	return strings.Join(parts, "; ")
 }

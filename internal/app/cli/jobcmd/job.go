@@ -25,14 +25,14 @@ func Job(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
 	g := &group{term, conn, jobtext.Printer{Term: term}}
 	return cmdline.Noun("job", "Submit, signal, inspect, cancel and repair jobs",
 		`A job is a process that was submitted through the job API or created by a cron schedule.
-Except for submit, signal, answer, logs and value, these commands are shared with "holdfast
-process" and do not distinguish jobs from other processes: lists and filters match both.`,
+Except for submit, signal, answer, logs, value and budget, these commands are shared with
+"holdfast process" and do not distinguish jobs from other processes: lists and filters match both.`,
 		`  holdfast job submit resize '{"file":"a.png"}' --wait
   holdfast job list --stuck
   holdfast job history order-17
   holdfast job logs -f order-17
   holdfast job continue order-17`,
-		append(Shared(g.term, g.conn, cmdline.JobSubject), submitcmd.Submit(g.term, g.conn), g.jobSignal(), g.jobAnswer(), g.jobLogs(), g.jobValue())...)
+		append(Shared(g.term, g.conn, cmdline.JobSubject), submitcmd.Submit(g.term, g.conn), g.jobSignal(), g.jobAnswer(), g.jobLogs(), g.jobValue(), g.jobBudget())...)
 }
 
 // Shared returns the subcommands that "job" and "process" have in common.
@@ -49,15 +49,16 @@ func Shared(term *ui.Terminal, conn *remote.Connector, n cmdline.Subject) []*cob
 }
 
 const statusHelp = `An unfinished {job} is queued (ready for a worker), running, waiting (for a time, a signal, a
-child or a limit) or backing off (before a retry). In JSON and for --status, all four are running.`
+child, a limit or a budget) or backing off (before a retry). In JSON and for --status, all four
+are running.`
 
 func (g *group) jobGet(n cmdline.Subject) *cobra.Command {
 	return &cobra.Command{
 		Use:   "get ID",
 		Short: "Show the status of a {job}",
-		Long: `Prints the current record of a {job}: its input, status and attempts, its latest progress, and
-its output once it has finished. Of a large input or result it shows only the size, the hash
-and the command that prints it.
+		Long: `Prints the current record of a {job}: its input, status and attempts, its latest progress, its
+usage and budgets, and its output once it has finished. Of a large input or result it shows only
+the size, the hash and the command that prints it.
 
 ` + statusHelp,
 		Example: "  holdfast {job} get hello\n  holdfast {job} get hello --output json",

@@ -29,8 +29,9 @@ func (g *group) jobContinue(n cmdline.Subject) *cobra.Command {
 		Short: "Resume a failed {job} after its last completed step",
 		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID. Step
 results, signals and answers are kept, and so is a delay that has not elapsed; the attempt count
-and the timeout are reset. Children whose failure stopped the {job} are continued with it,
-and so are those that were canceled because of it. Filters default to --status failed.
+and the timeout are reset, but what it has spent of its budget is not. Children whose failure
+stopped the {job} are continued with it, and so are those that were canceled because of it.
+Filters default to --status failed.
 
 --from takes a step path such as order/charge, as shown by "{job} history". That step and
 everything after it run again, with new idempotency keys. --from work.end keeps every
@@ -59,7 +60,7 @@ submitted with an ID keep their results. A delay that has not elapsed still appl
 }
 
 func (g *group) continues(n cmdline.Subject, cmd *cobra.Command, spec *registry.BulkSpec) *cobra.Command {
-	cmd.Flags().BoolVar(&spec.IncludeOnce, "include-once", false, n.Expand("include {jobs} that must start at most once"))
+	cmd.Flags().BoolVar(&spec.IncludeOnce, "include-once", false, n.Expand("also rerun {jobs} and steps that must run at most once, which may repeat their effects"))
 	return g.repairs(n, cmd, spec, func(ctx context.Context, s remote.Server, id string, dryRun bool) error {
 		if !dryRun {
 			return g.printer.Record(s.ContinueProcess(ctx, id, rules.ContinuationOf(*spec)))

@@ -26,6 +26,7 @@ func (g *group) jobTree(n cmdline.Subject) *cobra.Command {
 		Long: `Prints a {job} and the {jobs} below it, counts them by state, and follows the recorded causes
 down to the failure that stopped it. Children made with CausedBy are included. Detached children
 and copies from "retry" are shown, but have trees of their own and are not counted.
+TREE USAGE is what the steps of a {job} and of its attached descendants have been charged.
 
 In a large tree, failed and unfinished {jobs} are shown first, and the others are counted. The
 command reads at most 50,000 {jobs}, and does not see a snapshot of a tree that is changing.`,
@@ -133,7 +134,14 @@ func chooseShown(nodes []*treeNode, failure []failureLink, limit int) map[*treeN
 }
 
 func (g *group) treeRows(t *ui.Table, n cmdline.Subject, record *registry.ProcessRecord, view *treeView) {
-	t.Row("NAME", "ID", "KIND", "STATUS", "DETAIL")
+	showUsage := slices.ContainsFunc(view.Processes, func(node *treeNode) bool { return node.Usage != nil })
+	row := func(usage, detail string, cells ...string) {
+		if showUsage {
+			cells = append(cells, cmp.Or(usage, "-"))
+		}
+		t.Row(append(cells, cmp.Or(detail, "-"))...)
+	}
+	row("TREE USAGE", "DETAIL", "NAME", "ID", "KIND", "STATUS")
 	omitted := false
 	var rows func(node *treeNode, branch, indent string)
 	rows = func(node *treeNode, branch, indent string) {
@@ -141,7 +149,8 @@ func (g *group) treeRows(t *ui.Table, n cmdline.Subject, record *registry.Proces
 		if !node.inTree() {
 			name += " (" + string(node.Link) + ")"
 		}
-		t.Row(branch+name, node.ID, node.Kind, node.status, cmp.Or(node.detail, "-"))
+		usage := cmp.Or(node.Usage, new(registry.Usage))
+		row(rules.DescribeAmounts(usage.Tree), node.detail, branch+name, node.ID, node.Kind, node.status)
 		for i, child := range node.children {
 			branch, below := "├─ ", "│  "
 			if i == len(node.children)-1 && node.Omitted == nil {
@@ -154,7 +163,7 @@ func (g *group) treeRows(t *ui.Table, n cmdline.Subject, record *registry.Proces
 		}
 		if node.Omitted != nil {
 			omitted = true
-			t.Row(fmt.Sprintf("%s└─ … %d more", indent, node.Omitted.Total()), "-", "-", "-", node.Omitted.String())
+			row("", node.Omitted.String(), fmt.Sprintf("%s└─ … %d more", indent, node.Omitted.Total()), "-", "-", "-")
 		}
 	}
 	rows(view.Processes[0], "", "")
@@ -166,6 +175,7 @@ func (g *group) treeRows(t *ui.Table, n cmdline.Subject, record *registry.Proces
 		t.Row("descendants", "at least "+view.Descendants.String()+"; the tree is too large to read in full")
 		t.Fact("attached in all", jobtext.CountsOf(record.Descendants).String())
 	}
+	g.printer.BudgetRows(t, record)
 	failureRows(t, view.Failure)
 	if omitted {
 		t.Row("to see more", fmt.Sprintf("%s %s tree --limit 0 %s", g.term.Program, n.Name, rules.ShellOperand(record.ID)))

@@ -35,6 +35,8 @@ type treeNode struct {
 	Kind     string `json:"kind"`
 	State    string `json:"state"`
 	Code     string `json:"code,omitempty"`
+	// Usage is nil unless a step of the process or of an attached descendant has been charged.
+	Usage *registry.Usage `json:"usage,omitempty"`
 	// Depth counts from the process at which the walk began.
 	Depth int `json:"depth"`
 	// Omitted counts the descendants that are not shown, apart from those below a child that is.
@@ -59,7 +61,7 @@ func newTreeNode(r *registry.ProcessRecord, parent *treeNode) *treeNode {
 	n := &treeNode{
 		ID: r.ID, Kind: r.Identity.Kind, State: r.Status.State.String(), Code: rules.FailureCode(r), parent: parent, finished: r.Status.State.Terminal(),
 		status: jobtext.RecordStatus(r) + jobtext.CancelingMark(r), life: r.Life, endedAtMs: r.EndedAtMs,
-		cancellation: r.Runs.Cancellation, cleansUp: r.Policy.CleanupMs > 0,
+		cancellation: r.Runs.Cancellation, cleansUp: r.Policy.CleanupMs > 0, Usage: r.Runs.Usage,
 	}
 	if output := r.Status.AwaitOutput; output != nil {
 		n.detail = ui.ErrorText(output.Code, output.Message)

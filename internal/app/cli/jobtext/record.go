@@ -61,6 +61,8 @@ func (p Printer) RecordWith(r registry.ProcessRecord, status func(*ui.Table)) er
 		}
 		handlerVersionRow(t, &r)
 		runsRows(t, &r)
+		UsageRows(t, r.Runs.Usage)
+		p.BudgetRows(t, &r)
 		t.Fact("what to do", p.replayAdvice(&r))
 		for _, life := range r.PastLives {
 			t.Row("past generation", pastLifeText(life))

@@ -56,6 +56,8 @@ func waitText(wait registry.OpenWait) string {
 		return ui.Time(wait.UntilMs)
 	case jobs.AwaitsRetry:
 		return "retry of " + cmp.Or(name, "the job") + " at " + ui.Time(wait.UntilMs)
+	case jobs.AwaitsBudget:
+		return "the budget of " + wait.Name
 	case jobs.AwaitsSerialKey:
 		return "its turn after " + wait.Name
 	}

@@ -24,7 +24,8 @@ func Limit(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
 	return cmdline.Noun("limit", "Manage concurrency limits, rate limits, shares and pauses",
 		`Limits apply per key, across all workers. A job has up to four limit keys, such as a provider
 and a customer, plus the implicit key kind/KIND. It is dispatched only while all of its keys
-have capacity. A concurrency slot is a live lease, so a crashed worker cannot leak one.`,
+have capacity. A concurrency slot is a live lease, so a crashed worker cannot leak one.
+Steps can have limit keys too, and share the slots and starts of a key with jobs.`,
 		"  holdfast limit set openai --concurrency 20 --rate 600/1m\n  holdfast limit list",
 		g.limitList(), g.limitSet(), g.limitPause(), g.limitResume(), g.limitRemove())
 }
@@ -34,6 +35,7 @@ const noBound = "none"
 
 func (g *group) limitSet() *cobra.Command {
 	var given registry.Limit
+	var steps stepFlags
 	cmd := &cobra.Command{
 		Use:   "set KEY",
 		Short: "Set the concurrency limit, rate limit or share of a key",
@@ -44,9 +46,15 @@ applied to the key so far. Lowering a limit does not stop running jobs.
 with QuotaExceeded, except those of schedules and running jobs. A key without a cap of its own
 follows that of its prefix.
 
+--unit-rate limits what the steps with the key use, counted by their estimates and then by their
+reports. It changes only the units that it names. A step can pause its key, as after a 429, but
+with a token that is restricted to kinds only if --pausable-by has the kind of its job. Both
+need storage format 4, and a key without its own follows its prefix.
+
 With --each, KEY is a prefix: the limits apply separately to each key that starts with it,
 and those keys are served round-robin. An exact key takes precedence, then the longest prefix.`,
 		Example: `  holdfast limit set openai --concurrency 20 --rate 600/1m
+  holdfast limit set openai --unit-rate tokens=90000/1m --pausable-by 'research,agent/*'
   holdfast limit set customer/ --each --concurrency 3
   holdfast limit set customer/ann --concurrency none
   holdfast limit set kind/email --rate 10/s
@@ -63,17 +71,18 @@ and those keys are served round-robin. An exact key takes precedence, then the l
 			return errors.New("expected a number such as 20, or none")
 		}
 		return nil
-	}}, "concurrency", "maximum `number` of jobs running at once, or none for no limit")
+	}}, "concurrency", "maximum `number` of jobs and steps running at once, or none for no limit")
 	flags.Var(&cmdline.Field{Kind: cmdline.KindText, Parse: func(text string) (err error) {
 		given.Starts, given.PerMs, err = parseRate(text)
 		return err
-	}}, "rate", "maximum `rate` of job starts, such as 600/1m, or none for no limit")
+	}}, "rate", "maximum `rate` of job and step starts, such as 600/1m, or none for no limit")
 	flags.Var(capFlag(&given.Unfinished, parseCount), "unfinished", "maximum `number` of unfinished jobs, or none for no cap")
 	flags.Var(capFlag(&given.Bytes, config.ParseBytes), "bytes", "maximum `size` of the unfinished jobs, such as 256MiB, or none for no cap")
+	steps.bind(flags)
 	cmdline.AddAlias(flags, "running", "concurrency")
 	cmdline.AddAlias(flags, "starts", "rate")
 	each := flags.Bool("each", false, "treat KEY as a prefix, and limit each matching key separately")
-	cmd.MarkFlagsOneRequired("concurrency", "rate", "unfinished", "bytes", "each")
+	cmd.MarkFlagsOneRequired("concurrency", "rate", "unfinished", "bytes", "unit-rate", "pausable-by", "each")
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 		target := registry.LimitTarget{Key: args[0], Each: *each}
 		if strings.HasSuffix(target.Key, "*") || strings.HasSuffix(target.Key, "/") && !flags.Changed("each") {
@@ -90,6 +99,9 @@ and those keys are served round-robin. An exact key takes precedence, then the l
 			limit.Starts, limit.PerMs = given.Starts, given.PerMs
 		}
 		limit.Unfinished, limit.Bytes = given.Unfinished, given.Bytes // the cluster keeps the omitted ones
+		if err := steps.apply(&limit); err != nil {
+			return err
+		}
 		return g.showLimit(ctx, s, target, s.SetLimit(ctx, target, limit))
 	})
 	return cmd
@@ -131,7 +143,7 @@ func (g *group) limitPause() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "pause KEY",
 		Short:   "Pause dispatch for a key",
-		Long:    "Stops dispatching jobs with this key until \"limit resume\". Running jobs are not affected, and new jobs can still be submitted.",
+		Long:    "Stops dispatching jobs and starting steps with this key until \"limit resume\". Running ones are not affected, and new jobs can still be submitted.",
 		Example: "  holdfast limit pause openai --reason \"the provider is down\"",
 		Args:    cmdline.One("key"),
 	}
@@ -162,7 +174,7 @@ func (g *group) limitResume() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "resume KEY",
 		Short:   "Resume dispatch for a key",
-		Long:    "Resumes dispatching jobs with this key, subject to their limits.",
+		Long:    "Resumes the jobs and steps with this key, subject to their limits. It also ends a pause that a step has set.",
 		Example: "  holdfast limit resume openai",
 		Args:    cmdline.One("key"),
 	}
@@ -222,18 +234,24 @@ func (g *group) changesLimit(cmd *cobra.Command, targetOf func(string) registry.
 	return cmd
 }
 
-// limitInForce returns the target's own limit, or else that of its longest matching prefix.
+// limitInForce returns the target's own limit, or else that of its longest matching prefix. Its unit
+// rates are those of the nearest of them that has any.
 func limitInForce(ctx context.Context, s remote.Server, target registry.LimitTarget) (limit registry.Limit, err error) {
+	var prefixes, own []registry.Limit
 	for r, err := range registry.Each(ctx, s.ListLimits) {
 		switch {
 		case err != nil:
 			return limit, err
 		case r.Limit == nil:
 		case r.Key == target.Key && r.Each == target.Each:
-			return *r.Limit, nil
+			own = append(own, *r.Limit)
 		case r.Each && strings.HasPrefix(target.Key, r.Key): // longer prefixes sort later
-			limit = *r.Limit
+			prefixes = append(prefixes, *r.Limit)
 		}
+	}
+	for _, nearer := range append(prefixes, own...) {
+		nearer.UnitRates = cmp.Or(nearer.UnitRates, limit.UnitRates)
+		limit = nearer
 	}
 	return limit, nil
 }
@@ -293,7 +311,10 @@ func (g *group) limitList() *cobra.Command {
 every key in use that starts with PREFIX, whether or not it has a limit.
 
 THROTTLED counts the jobs that are due while the key is at its limit or paused. OLDEST is the
-age of the oldest of them. If a key has a share, UNFINISHED and BYTES show the usage and the cap.`,
+age of the oldest of them. If a key has a share, UNFINISHED and BYTES show the usage and the cap.
+
+RUNNING counts the slots of jobs and steps. If steps use a key, STEPS counts those that are running,
+and WAITING those that have asked to. UNIT RATES shows what they have used in the current windows.`,
 		Example: "  holdfast limit list\n  holdfast limit list customer/ --output json",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) (err error) {
@@ -345,7 +366,7 @@ func (g *group) limitsWithKeys(ctx context.Context, s remote.Server) (records []
 		if len(keys) > busiestKeys {
 			notes = append(notes, "to list all "+ui.Count(len(keys), "key")+" of this prefix: "+g.term.Program+" limit list "+rules.ShellOperand(limit.Key))
 			slices.SortStableFunc(keys, func(a, b registry.LimitRecord) int {
-				return cmp.Or(cmp.Compare(shareUsage(b), shareUsage(a)), cmp.Compare(b.HeldBack+b.Running, a.HeldBack+a.Running))
+				return cmp.Or(cmp.Compare(shareUsage(b), shareUsage(a)), cmp.Compare(demand(b), demand(a)))
 			})
 			keys = keys[:busiestKeys]
 		}
@@ -356,6 +377,8 @@ func (g *group) limitsWithKeys(ctx context.Context, s remote.Server) (records []
 	return slices.CompactFunc(records, func(a, b registry.LimitRecord) bool { return a.Key == b.Key && a.Each == b.Each }), notes, nil
 }
 
+func demand(r registry.LimitRecord) uint64 { return r.Running + r.HeldBack + stepsOf(r).Waiting }
+
 func keyText(r *registry.LimitRecord) string {
 	if r.Each {
 		return r.Key + " (each)"
@@ -364,16 +387,19 @@ func keyText(r *registry.LimitRecord) string {
 }
 
 func limitRows(t *ui.Table, records []registry.LimitRecord, nowMs uint64) {
-	showShares := slices.ContainsFunc(records, hasShare)
+	showShares, showSteps := slices.ContainsFunc(records, hasShare), slices.ContainsFunc(records, concernsSteps)
 	header := []string{"KEY", "RUNNING", "CONCURRENCY", "STARTS", "RATE", "THROTTLED", "OLDEST"}
 	if showShares {
 		header = append(header, "UNFINISHED", "BYTES")
+	}
+	if showSteps {
+		header = append(header, "STEPS", "WAITING", "UNIT RATES")
 	}
 	t.Row(append(header, "NOTE")...)
 	for _, r := range records {
 		running, most, starts, rate, held, oldest, note := ui.Number(r.Running), "-", "-", "-", ui.Number(r.HeldBack), "-", "no limit, no pause"
 		if limit := r.Limit; limit != nil {
-			note = "set by " + ui.Author(r.SetBy) + " " + ui.Since(r.SetAtMs, nowMs) + " ago"
+			note = "set by " + ui.Author(r.SetBy) + " " + ui.Since(r.SetAtMs, nowMs) + " ago" + pausableNote(limit)
 			if limit.Running != nil {
 				most = ui.Number(*limit.Running)
 			}
@@ -397,6 +423,9 @@ func limitRows(t *ui.Table, records []registry.LimitRecord, nowMs uint64) {
 		if showShares {
 			cells = append(cells, shareCells(r)...)
 		}
+		if showSteps {
+			cells = append(cells, stepCells(r)...)
+		}
 		t.Row(append(cells, note)...)
 	}
 }
@@ -407,6 +436,9 @@ func rateText(starts, perMs uint64) string {
 }
 
 func pauseText(pause *registry.Pause, nowMs uint64) string {
+	if pause.UntilMs > 0 {
+		return "paused until " + ui.Time(pause.UntilMs) + ": " + pause.Reason // which names the step and its job
+	}
 	return strings.TrimSuffix("paused by "+ui.Author(pause.By)+" "+ui.Since(pause.AtMs, nowMs)+" ago: "+pause.Reason, ": ")
 }
 

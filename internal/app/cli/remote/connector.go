@@ -29,6 +29,7 @@ type Server interface {
 	registry.Pruning
 	registry.Schedules
 	registry.Limits
+	registry.Permits
 	registry.Lives
 	registry.Bulks
 	registry.Diagnostics

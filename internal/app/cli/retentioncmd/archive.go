@@ -3,16 +3,19 @@ package retentioncmd
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/internal/app/archive"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
@@ -299,6 +302,18 @@ func errorCell(row archive.Row) string {
 	return ui.ErrorText(cell(row, "error_code"), cell(row, "error_message"))
 }
 
+// spendingRows prints the usage and the budget, which are in the column details if the job has any.
+func spendingRows(t *ui.Table, job archive.Row) {
+	var details struct {
+		Usage  *registry.Usage
+		Budget *registry.Budget
+	}
+	if text, ok := job["details"].(registry.JSON); ok && json.Unmarshal(text, &details) == nil {
+		jobtext.UsageRows(t, details.Usage)
+		t.Fact("initial budget", jobtext.BudgetText(details.Budget))
+	}
+}
+
 func archivedJobRows(t *ui.Table, job *archive.Job) {
 	for _, fact := range [][2]string{
 		{"id", "job_id"}, {"kind", "kind"}, {"state", "state"}, {"generation", "generation"}, {"revision", "revision"}, {"parent", "parent_id"},
@@ -309,6 +324,7 @@ func archivedJobRows(t *ui.Table, job *archive.Job) {
 		}
 	}
 	t.Fact("error", ui.CodeAndMessage(cell(job.Job, "error_code"), cell(job.Job, "error_message")))
+	spendingRows(t, job.Job)
 	if job.Job["lost"] == true {
 		t.Row("lost", "the cluster was restored to a time before this finish")
 	}
@@ -322,10 +338,17 @@ func archivedJobRows(t *ui.Table, job *archive.Job) {
 		at, _ := row[timeColumn].(time.Time)
 		lines = append(lines, line{at, []string{cell(row, timeColumn), ui.Shorten(what, ui.MaxNameBytes), cmp.Or(ui.Shorten(name, ui.MaxNameBytes), "-"), cmp.Or(detail, "-")}})
 	}
+	stepLines := make(map[any]int)
 	for _, row := range job.Steps {
+		stepLines[row["sequence"]] = len(lines)
 		add(row, "recorded_at", cell(row, "type"), cell(row, "name"), cmp.Or(errorCell(row), cell(row, "value"), cell(row, "child_id"), cell(row, "due_at")))
 	}
 	for _, row := range job.Events {
+		if at, ofStep := stepLines[row["sequence"]]; ofStep && row["type"] == archive.EventUsage {
+			detail := &lines[at].cells[3]
+			*detail = strings.TrimPrefix(*detail+"; usage "+cell(row, "payload"), "-; ")
+			continue
+		}
 		add(row, "recorded_at", "event", cell(row, "type"), cell(row, "payload"))
 	}
 	for _, row := range job.Failures {

@@ -140,6 +140,7 @@ func (g *group) showSchedule(r registry.ScheduleRecord, err error) error {
 		for _, job := range r.Spec.Jobs {
 			t.Row("cron", job.Times)
 			t.Row("  input", ui.JSON(job.Registration.Input))
+			t.Fact("  budget", jobtext.BudgetText(job.Registration.Budget))
 		}
 		t.Row("next", nextOf(&r))
 		if r.Paused != nil {
@@ -216,11 +217,15 @@ It is evaluated in UTC unless it starts with TZ=ZONE. @hourly, @daily, @weekly, 
 The jobs are meant for workers built with package work. The input can also be read from a
 file with @file, or from stdin with -.
 
+--budget gives each job a budget of its own, and needs storage format 4. It changes only the units
+that it names: UNIT=none removes one, and none the whole budget.
+
 ` + jobflags.PolicyHelp,
 		Example: `  holdfast schedule set reports --cron "TZ=Europe/Berlin 30 7 * * 1-5" --kind report --input '"yesterday"'
   holdfast schedule set reports --cron "0 6 * * *"
   holdfast schedule set reports --missed 1 --overlap skip
-  holdfast schedule set reports --max-failures 3 --total-timeout 1h`,
+  holdfast schedule set reports --max-failures 3 --total-timeout 1h
+  holdfast schedule set reports --budget tokens=2000000 --wait-for-budget`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&change.times, "cron", "", "cron `expression`, optionally prefixed with TZ=ZONE")
@@ -228,6 +233,7 @@ file with @file, or from stdin with -.
 	cmdline.BindForm(cmd, &change.input, "input", "input of each job, as `JSON`")
 	cmdline.BindForm(cmd, &change.policy.Whole, "policy", "priority, retry and timeout policy of each job, as `JSON`: see process register")
 	change.policy.BindFields(flags)
+	change.budget.Bind(flags, "cap what each job and its descendants spend, as `UNIT=N`; may be repeated")
 	flags.Uint64Var(&change.missed, "missed", change.missed, "maximum `number` of missed runs to backfill, keeping the latest: 0 to 10000")
 	cmdline.BindWord(flags, &change.overlap, "overlap", "`action` if the previous job is still unfinished: start another, skip the run, or wait")
 	g.callsWithKey(cmd, func(ctx context.Context, s remote.Server, key registry.ScheduleKey) error {
@@ -265,6 +271,7 @@ type scheduleChange struct {
 	times       string
 	input       registry.JSON
 	policy      jobflags.Policy
+	budget      jobflags.Budget
 	missed      uint64
 	overlap     registry.ScheduleOverlap
 	missedGiven bool
@@ -282,7 +289,10 @@ func (c *scheduleChange) create(ctx context.Context, s remote.Server, key regist
 	if c.missed == 0 {
 		spec.Missed = work.MissedNone
 	}
-	spec.Options = []work.Option{func(r *registry.ProcessRegistration) { r.Policy = c.policy.Edit(r.Policy) }}
+	spec.Options = []work.Option{func(r *registry.ProcessRegistration) {
+		r.Policy = c.policy.Edit(r.Policy)
+		r.Budget = c.budget.Edit(r.Budget)
+	}}
 	return work.SetSchedule(ctx, s, spec)
 }
 
@@ -294,6 +304,7 @@ func (c *scheduleChange) apply(spec *registry.ScheduleSpec) error {
 			registration.Input = registry.ProcessInput{Kind: registry.InputExternal, Metadata: c.input}
 		}
 		registration.Policy = c.policy.Edit(registration.Policy)
+		registration.Budget = c.budget.Edit(registration.Budget)
 	}
 	if c.times != "" {
 		first := spec.Jobs[0]

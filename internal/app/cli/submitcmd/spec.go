@@ -42,6 +42,9 @@ func (j *jobSpec) registration() (registry.ProcessRegistration, error) {
 	job := jobs.New(j.kind, j.input, uint64(time.Now().UnixMilli()))
 	job.Policy = *j.policy
 	j.Apply(&job)
+	if budget := job.Budget; budget != nil && len(budget.Amounts) == 0 && !budget.Wait {
+		job.Budget = nil // a cluster without budgets would reject an empty one
+	}
 	err := jobs.Complete(&job)
 	return job, err
 }
@@ -205,6 +208,13 @@ func (j *jobSpec) readField(name string, raw registry.JSON) error {
 		policy, err := readPolicyField(name, raw)
 		j.Backoff = &policy.Backoff
 		return err
+	case "budget":
+		var budget registry.Budget
+		if registry.UnmarshalStrict(fmt.Appendf(nil, `{"amounts":%s}`, raw), &budget) != nil {
+			return cmdline.Usagef("", `expected an object with a whole number for each unit, such as {"tokens":5000}, not %s`, ui.Shorten(string(raw), ui.MaxNameBytes))
+		}
+		j.Budget = budget.Amounts
+		return nil
 	case "labels":
 		policy, err := readPolicyField(name, raw)
 		j.Labels = j.policy.Labels

@@ -35,6 +35,7 @@ type submitFlags struct {
 	// options has the values of the flags that need no further processing.
 	options jobs.Options
 	policy  jobflags.Policy
+	budget  jobflags.Budget
 	setKeys func(*registry.ProcessRegistration) error
 	file    *string
 	wait    bool
@@ -57,15 +58,20 @@ If another job holds the --unique or --debounce key, that job's ID is printed.
 has no time limit unless --timeout is given on the command line, and ending it does not cancel
 the job. To limit the job itself, use --attempt-timeout or --total-timeout.
 
+--budget caps what the steps of the job and of its descendants spend, in units that their code
+reports. A step that would exceed it fails with budget_exhausted, or with --wait-for-budget waits
+for "job budget --add". Budgets need storage format 4.
+
 --jobs submits up to 1,000,000 jobs from a JSON Lines file, or from stdin with -. Each line is an
 object such as {"kind":"resize","input":{"file":"a.png"},"id":"a"}, and may also have the job API's
 options, such as priority, attempts, backoff, attempt_timeout_ms, timeout_ms, cleanup_timeout_ms,
-not_before, once, labels, limit_keys, unique, debounce, serial and caused_by. KIND and the flags
-are the defaults. Nothing is submitted unless every line is valid. The output has a line for each
-job, in the same order.`,
+not_before, once, labels, limit_keys, unique, debounce, serial, caused_by, wait_for_budget and budget,
+as in "budget":{"tokens":5000}. KIND and the flags are the defaults. Nothing is submitted unless
+every line is valid. The output has a line for each job, in the same order.`,
 		Example: `  holdfast job submit resize '{"file":"a.png"}' --wait
   holdfast job submit email @input.json --id welcome-ann --max-failures 3 --label team=mail
   holdfast job submit reindex --after 10m --unique products
+  holdfast job submit research @topic.json --budget tokens=2000000,microdollars=5000000
   holdfast job submit resize --jobs jobs.jsonl --priority 2`,
 	}
 	var f submitFlags
@@ -111,6 +117,7 @@ func (f *submitFlags) bind(cmd *cobra.Command) {
 	f.policy.Fields = jobs.DefaultPolicy()
 	f.policy.BindValues(flags, "set a label")
 	cmdline.AddAlias(flags, "attempts", "max-failures")
+	f.budget.Bind(flags, "cap what the job and its descendants spend, as `UNIT=N`; may be repeated")
 	f.setKeys = jobflags.BindKeys(cmd, cmdline.JobSubject)
 	cmd.MarkFlagsMutuallyExclusive("after", "not-before")
 	cmd.MarkFlagsMutuallyExclusive("id", "jobs")
@@ -138,6 +145,9 @@ func (g *group) jobsToSubmit(ctx context.Context, f *submitFlags, args []string)
 	}
 	spec := jobSpec{input: registry.JSON("null"), policy: new(f.policy.Edit(f.policy.Fields)), Options: f.options}
 	spec.Unique, spec.Debounce, spec.Serial = keys.Unique, keys.Debounce, keys.Serial
+	if budget := f.budget.Edit(nil); budget != nil {
+		spec.Budget, spec.WaitForBudget = budget.Amounts, &budget.Wait
+	}
 	if backoff := &spec.policy.Backoff; !f.policy.Flags.Changed("backoff-longest") {
 		// The default must not cap a delay that was asked for.
 		backoff.LongestMs = max(backoff.LongestMs, backoff.FirstMs)
@@ -155,6 +165,9 @@ func (g *group) jobsToSubmit(ctx context.Context, f *submitFlags, args []string)
 	checked := spec
 	if len(args) == 0 {
 		checked.kind = "default"
+	}
+	if f.file != nil {
+		checked.WaitForBudget = nil // the lines may have the amounts
 	}
 	if err := checked.prepare(); err != nil {
 		return nil, &cmdline.UsageError{Err: registry.AsError(err)}
@@ -276,6 +289,8 @@ func waitStatus(ctx context.Context, s remote.Server, job *submitted) string {
 	switch {
 	case err != nil:
 		return ": the cluster is not responding"
+	case slices.ContainsFunc(record.Budgets, func(b registry.BudgetStatus) bool { return b.Exhausted }):
+		return `: its budget is exhausted, until "job budget --add" raises it`
 	case record.Runs.LastFailure != nil:
 		failures := max(1, record.Runs.Failures, rules.FailuresInARow(&record.Runs, 0)) // some use no attempt
 		return fmt.Sprintf(": %s so far, most recently: %s", ui.Count(int(failures), "failed attempt"),
