@@ -71,6 +71,8 @@ func changeOf(e *journal.Entry, line *journal.Line) *rowChange {
 		if line.TookMs > 0 {
 			c.Bars = []bar{run("failed")}
 		}
+	case journal.KindReleased: // it only adds its usage to the row of its step
+		c.State = ""
 	case journal.KindTimer:
 		c.Type, c.State, c.Bars = "timer", stateWaiting, wait
 		if e.Kind == journal.KindCounted { // nothing will record that it has fired
@@ -109,13 +111,17 @@ func changeOf(e *journal.Entry, line *journal.Line) *rowChange {
 func placeOf(e *journal.Entry, line *journal.Line) *rowChange {
 	c := &rowChange{Name: cmp.Or(line.Name, fmt.Sprint("question ", line.Question)), Question: line.Question, Child: line.Child}
 	counted := e.Kind == journal.KindCounted
+	path := e.Path
+	if e.Kind == journal.KindReleased {
+		path = e.Step
+	}
 	switch {
 	case counted && line.Kind == journal.KindResult && e.N > 1:
 		c.Name = fmt.Sprintf("%s #%d", c.Name, e.N)
-	case e.Path == "" || counted && line.Kind != journal.KindResult:
+	case path == "" || counted && line.Kind != journal.KindResult:
 	default:
 		// Repeated waits for a child belong to its row.
-		for name := range strings.SplitSeq(string(e.Path.Awaited()), "/") {
+		for name := range strings.SplitSeq(string(path.Awaited()), "/") {
 			c.Scopes = append(c.Scopes, journal.Path(name).String())
 		}
 		last := len(c.Scopes) - 1

@@ -28,6 +28,7 @@ func TestEntriesBecomeRowsAndBars(t *testing.T) {
 		"{[]  7 question 7 question  [] }":                                      {Kind: journal.KindCounted, Name: "work.asked 7", N: 1, Value: seven},
 		"{[]  0 sleep sleep waiting [{wait 1000 0 7}] }":                        {Kind: journal.KindCounted, Name: journal.SleepStep, N: 1, Value: seven},
 		"{[]  0 a #2 step completed [{run 1000 1000 0}] }":                      {Kind: journal.KindCounted, Name: "a", N: 2, Value: seven},
+		"{[a] b 0 b step  [] }":                                                 *journal.Release("a/b", 1, journal.Settlement{Usage: journal.Units{"tokens": 1}}),
 		"{[]  0 go signal completed [] }":                                       {Kind: journal.KindSignal, Name: "go"},
 	} {
 		request, err := entry.Request()

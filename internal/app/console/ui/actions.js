@@ -80,6 +80,8 @@ function again(record) {
   return ask({
     title: `Retry ${short(record.id)}?`,
     text: 'Creates a copy with the same input and a new ID, which runs every step again. The original is unchanged.' +
+      (record.budget ? ' The copy gets a new budget of the initial size.' : '') +
+      (record.budgets?.some((budget) => budget.process_id !== record.id) ? ' The budgets of its ancestors do not limit the copy.' : '') +
       (due ? ` The copy keeps the delay, and is ready ${within(due, now())}.` : '') + (succeeded ? '' : ' If an earlier retry is running or has succeeded, it is shown instead.'),
     button: 'Retry process',
     fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another copy, regardless of earlier retries'))],
@@ -107,7 +109,7 @@ function again(record) {
 // recordOnly are the members of a record that its registration does not have.
 const recordOnly = [
   'registration_hash', 'created_at_ms', 'updated_at_ms', 'external_ref', 'first_started', 'abandon_request', 'wait', 'status', 'life', 'revision', 'runs', 'ended_at_ms',
-  'held_back_by', 'descendants', 'serial_wait', 'merged', 'suspect', 'past_lives', 'large_result', 'view',
+  'held_back_by', 'descendants', 'serial_wait', 'merged', 'suspect', 'past_lives', 'large_result', 'view', 'budgets', 'step_waits',
 ]
 
 const registrationOf = ({ parent, debounce, ...record }) => Object.fromEntries(Object.entries(record).filter(([name]) => !recordOnly.includes(name)))

@@ -29,22 +29,25 @@ const loadAll = async () => {
 export async function aroundAll() {
   const { limits = [], schedules, bulks } = await loadAll()
   return section('Throttling, pauses and bulk operations',
-    limits.filter((record) => record.paused || record.held_back > 0), schedules.filter((schedule) => schedule.paused || schedule.problem), bulks)
+    limits.filter((record) => record.paused || record.held_back > 0 || record.steps?.waiting > 0), schedules.filter((schedule) => schedule.paused || schedule.problem), bulks)
 }
 
 // aroundKind also has the keys that hold back the processes of the list.
 export async function aroundKind(kind, records) {
   const { limits, schedules, bulks } = await loadAll()
-  const keys = [...new Set([`kind/${kind}`, ...records.flatMap((record) => record.held_back_by ?? [])])]
+  const keys = [...new Set([`kind/${kind}`, ...records.flatMap((record) => [...record.held_back_by ?? [], ...stepKeys(record)])])]
   // Only the description tells the kind of a bulk. One without a kind may change any.
   const mayChange = ({ description }) => !/(^|, )kind /.test(description) || `, ${description}, `.includes(`, kind ${kind}, `)
   return section('Limits, schedules and bulk operations', await limitsOf(keys.slice(0, mostLines), limits), schedules.filter((schedule) => schedule.kind === kind), bulks.filter(mayChange),
     limits ? Math.max(0, keys.length - mostLines) : 0)
 }
 
-export async function aroundProcess({ id, identity, limit_keys: keys = [], status }) {
+const stepKeys = ({ step_waits: waits = [] }) => waits.filter((wait) => wait.type === 'limit').map((wait) => wait.name)
+
+export async function aroundProcess(record) {
+  const { id, identity, limit_keys: keys = [], status } = record
   const { limits, schedules } = await loadAll()
-  const records = status.state === 'running' ? await limitsOf([...keys, `kind/${identity.kind}`], limits) : []
+  const records = status.state === 'running' ? await limitsOf([...new Set([...keys, `kind/${identity.kind}`, ...stepKeys(record)])], limits) : []
   const madeIt = ({ name, kind }) => kind === identity.kind && id.startsWith(name) && /^(-by-hand)?-\d{8}T\d{6}Z/.test(id.slice(name.length))
   return section('Limits and schedule', records.filter((record) => record.limit || record.paused), schedules.filter(madeIt), [])
 }

@@ -91,7 +91,7 @@ export class History {
     if (state && last) last.to ??= Math.max(last.from, Math.min(last.due ?? at, bars[0]?.from ?? at))
     row.state = state ?? row.state
     row.bars.push(...bars)
-    if (row.bars.length === 0) row.bars.push({ kind: state === 'completed' ? 'mark' : 'failed', from: at, to: at })
+    if (row.bars.length === 0) row.bars.push({ kind: state === 'completed' || event.line?.kind === 'released' ? 'mark' : 'failed', from: at, to: at })
   }
 
   /**

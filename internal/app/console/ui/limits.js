@@ -5,7 +5,8 @@ import { action, ask } from './ask.js'
 import { fact, h, pager } from './dom.js'
 import { kindAddress, processLink } from './rows.js'
 import { short } from './text.js'
-import { ago, author, bytes, count, number, span } from './words.js'
+import { amountOf } from './usage.js'
+import { ago, author, bytes, count, dayAndClock, number, span } from './words.js'
 import { mostKinds } from './workers.js'
 
 export const title = () => 'Limits'
@@ -23,7 +24,7 @@ export function show({ records, next }, params) {
   const prefix = params.get('prefix')
   return [
     h('section', { class: 'lead short' }, h('h1', {}, prefix === null ? 'Limits' : `Keys in use${prefix && `: ${short(prefix)}…`}`),
-      h('p', {}, 'A job is dispatched only when all of its limit keys have capacity. To pause a key, see ', h('a', { href: keysAddress('kind/') }, 'the keys of kinds'), ' or ', h('a', { href: keysAddress('') }, 'all keys in use'), '.')),
+      h('p', {}, 'A job is dispatched, or a step started, only when all of its limit keys have capacity. To pause a key, see ', h('a', { href: keysAddress('kind/') }, 'the keys of kinds'), ' or ', h('a', { href: keysAddress('') }, 'all keys in use'), '.')),
     records.length > 0 ? h('section', { class: 'cards' }, records.map(card))
       : h('p', { class: 'empty' }, 'Nothing to show. ', prefix === null && [h('code', {}, 'holdfast limit set'), ' creates a limit.']),
     pager(params, next, pageSize),
@@ -45,7 +46,10 @@ const of = ({ each }, present, most, format = number) => each ? `at most ${forma
 const running = (record) => record.limit?.running === undefined ? !record.each && number(record.running) : of(record, record.running, record.limit.running)
 const starts = (record) => record.limit?.starts > 0 && `${of(record, record.starts, record.limit.starts)} per ${exactly(record.limit.per_ms)}`
 const share = (record, cap, format) => record.limit?.[cap] > 0 && of(record, record[cap] ?? 0, record.limit[cap], format)
-const pausedBy = ({ by, at_ms: at, reason }) => `by ${author(by)}, ${ago(at, now())}${reason ? `: ${reason}` : ''}`
+const unitRates = (record) => (record.limit?.unit_rates?.rates ?? []).map(({ unit, amount, per_ms: per }) => `${of(record, amountOf(record.steps?.used, unit), amount)} ${unit} per ${exactly(per)}`)
+const steps = ({ steps }) => steps && `${number(steps.running)} running, ${number(steps.waiting)} waiting`
+const pausedBy = ({ by, at_ms: at, until_ms: until, reason }) =>
+  `${until ? `until ${dayAndClock(until, now())}` : `by ${author(by)}, ${ago(at, now())}`}${reason ? `: ${reason}` : ''}`
 const kindOf = ({ key, each }) => !each && key.startsWith('kind/') && key.slice('kind/'.length)
 
 function card(record) {
@@ -57,19 +61,23 @@ function card(record) {
     h('dl', {},
       fact('Running', running(record)),
       fact('Starts', starts(record)),
+      fact('Unit rates', unitRates(record).join(', ')),
+      fact('Steps', steps(record)),
+      fact('Pausable by', limit?.pausable_by?.kinds?.map((kind) => short(kind)).join(', ')),
       fact('Unfinished', share(record, 'unfinished')),
       fact('Size', share(record, 'bytes', bytes)),
       record.reserved_for && fact('Reserved for', processLink(record.reserved_for)),
       record.held_back > 0 && fact('Throttled', `${number(record.held_back)}, the oldest for ${span(now() - record.oldest_held_back_ms)}`),
       limit && fact('Set by', `${author(record.set_by ?? {})}, ${ago(record.set_at_ms, now())}`)),
-    h('div', { class: 'actions' }, pauseButton(record)))
+    // An operator's pause replaces that of a step, and lasts until it is resumed.
+    h('div', { class: 'actions' }, pauseButton(record), paused?.until_ms && action('Pause', short(key), () => pause(record))))
 }
 
 export function limitLine(record) {
   const { key, each, limit, paused, held_back: held } = record
   const unfinished = share(record, 'unfinished')
   const fill = [
-    running(record) && `${running(record)} running`, starts(record) && `starts: ${starts(record)}`,
+    running(record) && `${running(record)} running`, starts(record) && `starts: ${starts(record)}`, ...unitRates(record),
     unfinished && `${unfinished} unfinished`, share(record, 'bytes', bytes),
   ].filter(Boolean).join(', ')
   return {
@@ -78,6 +86,7 @@ export function limitLine(record) {
       each ? 'Each key under ' : 'Key ', h('a', { href: keysAddress(key) }, short(key)), ' ',
       paused ? [h('em', {}, 'is paused'), ` ${pausedBy(paused)}.`] : `has ${limit ? 'a' : 'no'} limit: ${fill}.`,
       held > 0 && ` ${count(held, 'job is', 'jobs are')} throttled.`,
+      record.steps?.waiting > 0 && ` ${count(record.steps.waiting, 'step is', 'steps are')} waiting.`,
     ],
     button: pauseButton(record),
   }
@@ -102,7 +111,7 @@ const pause = ({ key, each }) => ask({
     const counts = work && work.counts.find((counts) => counts.kind === kind)
     const { ready = 0, waiting = 0 } = counts || {}
     const counted = counts || kind && work.counts.length < mostKinds
-    return `Stops dispatching jobs with ${each ? 'a matching' : 'this'} key until it is resumed. ${keys}` +
+    return `Stops dispatching jobs and starting steps with ${each ? 'a matching' : 'this'} key until it is resumed. ${keys}` +
       `${counted ? `${count(ready + waiting, 'job is', 'jobs are')} waiting. ` : ''}${jobs('running', 'running job is', 'running jobs are')} not affected.`
   },
   button: 'Pause dispatch', keep: 'Keep dispatching',

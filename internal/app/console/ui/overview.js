@@ -37,13 +37,15 @@ const overdue = (kind) => kind.ready > 0 && now() - kind.oldest_ready_ms > overd
 export function show({ cluster, work, look, around, activity, failed }, params) {
   const told = nodesTold(cluster)
   const found = (cluster.findings ?? []).filter(({ severity, check }) => severity !== 'notice' && check !== 'leader') // the first sentence tells of the leader
+  const budgets = (cluster.findings ?? []).filter(({ check }) => check === 'budget')
   return [
     h('section', { class: 'lead' },
-      headline(cluster, look, told, found, work?.filter((kind) => overdue(kind) || kind.unserved && kind.ready > 0) ?? []),
+      headline(cluster, look, told, found, budgets, work?.filter((kind) => overdue(kind) || kind.unserved && kind.ready > 0) ?? []),
       h('p', {}, told.text)),
     failed && cluster.leader && h('p', { class: 'empty' }, failed.message),
     work && !look && h('p', { class: 'empty' }, 'Processes that need attention cannot be listed until all nodes are upgraded.'),
     found.length > 0 && h('section', { 'data-key': 'found' }, h('h2', {}, 'Cluster health'), findings(found)),
+    budgets.length > 0 && h('section', { 'data-key': 'budgets' }, h('h2', {}, 'Exhausted budgets'), findings(budgets)),
     look?.total > 0 && h('section', { 'data-key': 'look' },
       h('h2', { class: 'linked' }, 'Needs attention', h('a', { href: 'failures' }, 'Failures by cause')),
       rows(look.records),
@@ -57,7 +59,7 @@ export function show({ cluster, work, look, around, activity, failed }, params) 
   ]
 }
 
-function headline(cluster, look, told, found, late) {
+function headline(cluster, look, told, found, budgets, late) {
   if (!cluster.leader) return h('h1', {}, h('em', {}, 'No leader.'), ' Writes are unavailable until a quorum of nodes is up.')
   if (look?.total > 0) {
     return h('h1', {}, h('em', {}, count(look.total, 'process', 'processes')), look.total === 1 ? ' needs attention.' : ' need attention.')
@@ -65,6 +67,7 @@ function headline(cluster, look, told, found, late) {
   if (told.trouble) return h('h1', {}, h('em', {}, told.trouble))
   if (late.length > 0) return h('h1', {}, h('em', {}, late.length > 3 ? count(late.length, 'kind') : list(late.map((kind) => short(kind.kind)))), late.length > 1 ? ' are waiting for workers.' : ' is waiting for workers.')
   if (found.length > 0) return h('h1', {}, h('em', {}, 'The cluster'), ' needs attention.')
+  if (budgets.length > 0) return h('h1', {}, h('em', {}, 'Jobs'), ' are waiting for a larger budget.')
   return h('h1', {}, look ? 'Nothing needs attention.' : 'The cluster is up.')
 }
 

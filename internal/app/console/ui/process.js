@@ -13,9 +13,10 @@ import { openQuestions, questionList } from './questions.js'
 import { replayAdvice } from './replay_advice.js'
 import { kindAddress, processLink, ranFor, stateMark } from './rows.js'
 import { json, short, spaced } from './text.js'
+import { amountsTold, budgetSection, ownUsage, treeUsage } from './usage.js'
 import { eventValue, inputAndResult } from './values.js'
 import { Waterfall } from './waterfall.js'
-import { ago, author, canceling, clock, count, date, dayAndClock, descendantsTold, doing, failure, instant, number, sentence, span, stepFailure, told, zone } from './words.js'
+import { ago, author, canceling, clock, count, date, dayAndClock, descendantsTold, doing, failure, instant, number, sentence, span, stepFailure, stepWaits, told, zone } from './words.js'
 import { noWorker, unserved } from './workers.js'
 
 export const title = (params) => short(params.get('id') ?? 'Process')
@@ -73,7 +74,11 @@ export function show(data) {
       fact('Finished', record.ended_at_ms && (date(record.ended_at_ms) === date(record.created_at_ms) ? clock : instant)(record.ended_at_ms)),
       fact('Duration', ranFor(record)),
       fact('Attempts', record.runs?.attempts ? number(record.runs.attempts) : record.status.state === 'running' && 'none yet'),
+      fact('Usage', ownUsage(record)),
+      treeUsage(record) !== ownUsage(record) && fact('Tree usage', treeUsage(record)),
+      fact('Steps wait for', stepWaits(record)),
       fact('Parent', parentTold(record))),
+    budgetSection(record),
     questionList(record.id, questions),
     inputAndResult(record, 'h2'),
     data.waterfall.show(),
@@ -221,6 +226,7 @@ function eventMoment(event, waking, children, record, history) {
   const moment = { at: event.at_ms, key: `event ${event.sequence}`, event, ...eventTold(event, record, eventValue(history, event)) }
   const child = event.line?.kind === 'spawn' && children.find(({ id }) => id === event.line.child)
   if (child) moment.detail = told(child, now())
+  if (event.line?.usage) moment.text = [moment.text, h('small', {}, ` used ${amountsTold(event.line.usage)}`)]
   const { wake } = event
   if (wake !== undefined) moment.detail = [moment.detail, h('p', { class: 'detail' }, waking ? 'Woke its session (not yet acknowledged): ' : 'Woke its session: ', wake)]
   return moment
@@ -259,6 +265,7 @@ export function lineTold({ kind, name, error, attempts, due_ms: due, question, o
     case 'joined': return { text: ['Finished waiting for ', named], detail: shown }
     case 'selected': return { text: ['Selected ', named] }
     case 'interrupted': return { text: [named, ' was interrupted'], detail: why }
+    case 'released': return { text: ['Step ', named, ' ran without an outcome'] }
     case 'timer': return { text: name ? ['Timer ', named, ' started'] : 'Sleep started', detail: `until ${dayAndClock(due, now())}` }
     case 'fired': return { text: ['Timer ', named, ' fired'] }
     case 'listen': return { text: [named, ' started waiting for a signal'] }

@@ -7,6 +7,7 @@ import { inProgress } from './outline.js'
 import { lineTold } from './process.js'
 import { processLink } from './rows.js'
 import { short } from './text.js'
+import { amountsTold, ownUsage, stepUsage, treeUsage } from './usage.js'
 import { eventValue, inputAndResult } from './values.js'
 import { count, dayAndClock, elapsed, told } from './words.js'
 
@@ -32,6 +33,8 @@ export function rowDetails(item, start) {
       to > 0 && fact(untimed ? 'Recorded' : 'Started', `${dayAndClock(from, now())} (+${elapsed(from - start)})`),
       to > from && fact(inProgress(state) ? 'So far' : 'Duration', elapsed(to - from)),
       untimed && fact('Run time', 'under 1 ms, or not recorded by this worker'),
+      fact('Usage', job ? ownUsage(record) : stepUsage(row.events)),
+      treeUsage(record) !== ownUsage(record) && fact('Tree usage', treeUsage(record)),
       level > 1 && job && fact('Process', [processLink(job), record && `, ${short(told(record, now()), 150)}`])),
     level > 1 && record && inputAndResult(record, 'h4'),
     row.events.length > events.length && h('p', { class: 'detail' }, `The timeline has ${count(row.events.length - events.length, 'earlier entry', 'earlier entries')}.`),
@@ -39,7 +42,7 @@ export function rowDetails(item, start) {
       const { mark, text, detail } = lineTold(event.line, event.value, eventValue(history, event, true))
       return h('li', { 'data-key': event.sequence, class: mark },
         h('time', {}, dayAndClock(event.at_ms, now())),
-        h('div', {}, h('p', {}, text, event.line.took_ms && h('small', {}, ` ran ${elapsed(event.line.took_ms)}`)),
+        h('div', {}, h('p', {}, text, event.line.took_ms && h('small', {}, ` ran ${elapsed(event.line.took_ms)}`), event.line.usage && h('small', {}, ` used ${amountsTold(event.line.usage)}`)),
           typeof detail === 'string' ? detail && h('p', { class: 'detail' }, detail) : detail))
     })))
 }

@@ -3,6 +3,7 @@
 import { now } from './api.js'
 import { h } from './dom.js'
 import { short } from './text.js'
+import { treeUsage } from './usage.js'
 import { ago, count, descendantsTold, elapsed, failing, told } from './words.js'
 
 export const processAddress = (id) => `process?id=${encodeURIComponent(id)}`
@@ -32,7 +33,7 @@ export function rows(records, order = 'newest') {
       stateMark(record),
       h('b', {}, short(record.id, 36)),
       h('span', { class: 'kind' }, short(record.identity.kind)),
-      h('span', { class: 'told' }, [told(record, now()), family(record)].filter(Boolean).join('; ')),
+      h('span', { class: 'told' }, [told(record, now()), family(record), treeUsage(record) && `used ${treeUsage(record)}`].filter(Boolean).join('; ')),
       h('span', { class: 'effort' }, h('small', {}, ranFor(record)), h('small', {}, record.runs?.attempts > 0 && count(record.runs.attempts, 'attempt'))),
       h('small', {}, (order === 'ended' ? finished : submitted)(record))))))
 }

@@ -10,6 +10,7 @@ import { processAddress } from './rows.js'
 import { Run } from './run.js'
 import { short } from './text.js'
 import { timeAxis } from './time_axis.js'
+import { stepUsage, treeUsage } from './usage.js'
 import { clock, count, duration, elapsed, failure, number } from './words.js'
 
 /**
@@ -177,7 +178,7 @@ export class Waterfall {
     const name = level === 1 ? short(this.run.id) : short(row.name, 96)
     const took = item.to > item.from ? elapsed(item.to - item.from) : ''
     const canOpen = this.canOpen(item)
-    const note = noteOf(item, this.isOpen(item))
+    const note = [noteOf(item, this.isOpen(item)), item.job ? treeUsage(item.record) : stepUsage(row.events)].filter(Boolean).join(', ')
     return h('div', {
       role: 'treeitem', id: row.key, 'data-key': row.key, class: state, 'aria-level': level, 'aria-selected': String(row.key === this.selected),
       'aria-expanded': canOpen && String(this.isOpen(item)), 'aria-posinset': item.position, 'aria-setsize': item.parent?.inner.length ?? 1,

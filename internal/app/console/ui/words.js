@@ -111,6 +111,7 @@ const awaitedThings = {
   process: ({ name }) => `${short(name)} to finish`,
   children: ({ name, count }) => name ? `child ${short(name)}` : `up to ${number(count)} children`,
   serial_key: ({ name }) => `its turn after ${short(name)}`,
+  budget: ({ name }) => `the budget of ${short(name)}`,
   crash_isolation: () => 'crash isolation',
 }
 
@@ -125,11 +126,14 @@ export function doing({ view, disposition, runs = {} }, now) {
   const waiting = things ? `waiting for ${things}` : 'waiting'
   if (retry) return `retrying ${retry.name ? `step ${short(retry.name)} ` : ''}${within(retry.until_ms, now)}${things && `, and ${waiting}`}`
   if (time) return things || runs.attempts ? `${waiting} until ${dayAndClock(time.until_ms, now)}` : `starting ${within(time.until_ms, now)}`
-  if (limits.length) return `throttled by ${list(limits)}`
+  if (limits.length) return `throttled by ${list(limits)}${things && `, and ${waiting}`}`
   if (things) return view.phase === 'waiting' ? waiting : `${view.phase}, ${waiting}`
   if (view.phase === 'queued') return 'queued for the next available worker'
   return disposition === 'externally_owned' ? 'externally owned' : view.phase
 }
+
+// stepWaits says what the steps of a job are waiting for, even while a worker holds the job.
+export const stepWaits = ({ step_waits: waits = [] }) => list(waits.map((wait) => awaitedThings[wait.type]?.(wait) ?? `${wait.type} ${short(wait.name)}`))
 
 export const canceling = ({ runs, policy }) => runs?.cancellation ? policy?.cleanup_ms ? 'cleaning up' : 'canceling' : ''
 

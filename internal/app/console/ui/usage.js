@@ -1,0 +1,64 @@
+// @ts-check
+// Usage and budgets in words, and the section of a job's page that shows its budgets.
+
+import { h } from './dom.js'
+import { processLink } from './rows.js'
+import { shellOperand } from './text.js'
+import { number } from './words.js'
+
+/**
+ * @typedef {Record<string, number>} Amounts
+ * @typedef {{process_id: string, total?: Amounts, spent?: Amounts, reserved?: Amounts, wait?: boolean, exhausted?: boolean}} Budget
+ * @typedef {import('./history.js').ProcessRecord} ProcessRecord
+ */
+
+/**
+ * A unit can have the name of an inherited property, such as "constructor".
+ * @type {(amounts: Amounts | undefined, unit: string) => number}
+ */
+export const amountOf = (amounts = {}, unit) => Object.hasOwn(amounts, unit) ? amounts[unit] : 0
+
+/** @type {(amounts?: Amounts) => string} */
+export const amountsTold = (amounts = {}) => Object.entries(amounts).map(([unit, value]) => `${number(value)} ${unit}`).join(', ')
+
+/**
+ * Returns the sum over the runs of a step.
+ * @param {import('./history.js').Event[]} events
+ */
+export function stepUsage(events) {
+  /** @type {Amounts} */
+  const sum = Object.create(null)
+  for (const { line } of events) {
+    for (const [unit, value] of Object.entries(line.usage ?? {})) sum[unit] = amountOf(sum, unit) + Number(value)
+  }
+  return amountsTold(sum)
+}
+
+/** @type {(record?: ProcessRecord) => string} */
+export const ownUsage = (record) => amountsTold(record?.runs?.usage?.own)
+
+/** @type {(record?: ProcessRecord) => string} */
+export const treeUsage = (record) => amountsTold(record?.runs?.usage?.tree)
+
+/** @param {ProcessRecord} record */
+export function budgetSection({ id, budgets }) {
+  return budgets && h('section', { 'data-key': 'budgets' },
+    h('h2', {}, budgets.length > 1 ? 'Budgets' : 'Budget'),
+    h('ul', { class: 'around' }, budgets.map((/** @type {Budget} */ budget, /** @type {number} */ i) => h('li', {}, h('p', {},
+      budget.process_id !== id && ['Shared with ', processLink(budget.process_id), '. '],
+      `Spent ${spending(budget)}. `,
+      // A nearer budget would take the amount, whereas the job that was given this one may be gone.
+      whenExhausted(budget, i > 0 ? budget.process_id : id))))))
+}
+
+/** @type {(budget: Budget) => string} */
+const spending = ({ total = {}, spent, reserved }) => Object.entries(total).map(([unit, most]) => {
+  const held = amountOf(reserved, unit)
+  return `${number(amountOf(spent, unit))} of ${number(most)} ${unit}${held > 0 ? ` (and ${number(held)} reserved)` : ''}`
+}).join(', ')
+
+/** @type {(budget: Budget, id: string) => unknown} */
+function whenExhausted({ wait, exhausted }, id) {
+  if (!exhausted) return `A step that would exceed it ${wait ? 'waits' : 'fails'}.`
+  return [h('em', {}, 'It is exhausted'), ', and steps are waiting. To raise it, run ', h('code', {}, `holdfast job budget --add UNIT=N ${shellOperand(id)}`)]
+}
