@@ -49,6 +49,8 @@ func (j *roundChecker) excuses() map[string]string {
 			excuses[job.ID] = "it starts at most once, so an operator must abandon it if its worker's host is lost"
 		case job.Disposition == registry.OwnerBound && job.FirstStarted != nil:
 			excuses[job.ID] = "it starts at most once"
+		case job.deniedPermit() != "":
+			excuses[job.ID] = job.deniedPermit()
 		case j.offspring[job.ID] && job.Runs.Failures == 0 && !job.Status.State.Terminal():
 			excuses[job.ID] = "it may come from a scheduled job that ran as the round ended"
 		case job.Policy.TotalMs > 0 && rules.FailureCode(&job.ProcessRecord) == registry.FailureTimeout:
@@ -74,6 +76,17 @@ func (j *roundChecker) excuses() map[string]string {
 		}
 	}
 	return excuses
+}
+
+// deniedPermit explains why faults may rightly have kept a step of the job from running, or returns "".
+func (j *job) deniedPermit() string {
+	switch {
+	case j.stepCodes[registry.FailureOutcomeUnknown]:
+		return "the outcome of an at-most-once step is unknown"
+	case j.stepCodes[registry.FailureBudgetExhausted], slices.ContainsFunc(j.Budgets, func(b registry.BudgetStatus) bool { return b.Exhausted }):
+		return "its budget is exhausted, to which the runs that faults cut off are charged too"
+	}
+	return ""
 }
 
 // describe reports the state of a job that did not complete.

@@ -63,7 +63,11 @@ func (j *roundChecker) checkPayments() {
 		}
 	}
 	for _, job := range j.jobs {
-		if paid, wanted := len(j.paid[job.ID])+len(answered[job.ID]), wants[job.ID].fewest; job.Status.State == registry.StateCompleted && paid < wanted {
+		switch paid, wanted := len(j.paid[job.ID])+len(answered[job.ID]), wants[job.ID].fewest; {
+		case job.Status.State != registry.StateCompleted || paid >= wanted:
+		case job.deniedPermit() != "":
+			j.addForJob(LevelNote, checkNotPaid, job, "completed with %s, but with %d in the baseline: %s", counted(paid, "payment"), wanted, job.deniedPermit())
+		default:
 			j.addForJob(LevelFault, checkNotPaid, job, "completed with %s, but with %d in the baseline. If the worker has a database, --submit must reset it", counted(paid, "payment"), wanted)
 		}
 	}

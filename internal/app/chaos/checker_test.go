@@ -118,6 +118,16 @@ func TestTheJudge(t *testing.T) {
 			j := s.fail()
 			j.Disposition, j.FirstStarted = registry.OwnerBound, &registry.ProcessStarted{}
 		}},
+		{name: "an at-most-once step is cut off", happens: func(s *story) { s.fail().stepCodes = map[string]bool{registry.FailureOutcomeUnknown: true} }},
+		{name: "its job proceeds without the payment", happens: func(s *story) {
+			s.payments[0].done, s.payments[0].spoiled = false, answer500
+			s.jobs[0].stepCodes = map[string]bool{registry.FailureOutcomeUnknown: true}
+		}},
+		{name: "faults use up a budget", happens: func(s *story) { s.fail().stepCodes = map[string]bool{registry.FailureBudgetExhausted: true} }},
+		{name: "a job waits for its budget", happens: func(s *story) {
+			s.jobs[0].Status, s.jobs[0].Budgets = registry.ProcessStatus{State: registry.StateRunning}, []registry.BudgetStatus{{Exhausted: true}}
+		}},
+		{name: "a step fails for another reason", want: checkFailed, happens: func(s *story) { s.fail().stepCodes = map[string]bool{"declined": true} }},
 		{name: "faults use up few attempts", happens: func(s *story) { j := s.fail(); j.Policy.MaxFailures, j.Runs.Failures = 1, 1 }},
 		{name: "more failures than faults", want: checkFailed, happens: func(s *story) { j := s.fail(); j.Policy.MaxFailures, j.Runs.Failures = 5, 5 }},
 		{name: "the parent of an excused child", happens: func(s *story) {

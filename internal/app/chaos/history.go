@@ -136,6 +136,8 @@ type job struct {
 	ends int
 	// replayTimeout is its latest warning of that kind, or nil.
 	replayTimeout *journal.Error
+	// stepCodes has the error codes of its steps that failed for good.
+	stepCodes map[string]bool
 }
 
 func newHistory(number int, now time.Duration) *history {

@@ -242,6 +242,7 @@ func (d *round) readJobs(ctx context.Context) error {
 	}
 	for i := range jobs {
 		failures := make(map[journal.Path]*journal.Entry)
+		jobs[i].stepCodes = make(map[string]bool)
 		for event, err := range d.observer.AllEvents(ctx, jobs[i].ID, 0) {
 			if err != nil {
 				return fmt.Errorf("read the log of %s: %w", jobs[i].ID, err)
@@ -252,6 +253,7 @@ func (d *round) readJobs(ctx context.Context) error {
 			entry := journal.Parse(&event)
 			if entry != nil && entry.Kind == journal.KindFailure {
 				failures[entry.Path] = entry
+				jobs[i].stepCodes[entry.Error.Code] = true
 			}
 			if entry.ReplayTimeout() {
 				jobs[i].replayTimeout = entry.Error
