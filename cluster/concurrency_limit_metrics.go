@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"strings"
@@ -12,7 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Metrics for concurrency limits, shares and paused keys.
+// Metrics for concurrency limits, unit rates, shares and paused keys.
 
 // limitRecords reads the local applied state, and so works without a leader.
 func (r *replica) limitRecords() []registry.LimitRecord {
@@ -25,12 +26,16 @@ func (r *replica) limitRecords() []registry.LimitRecord {
 }
 
 var (
-	limitSlotsDesc    = prometheus.NewDesc("holdfast_limit_slots", "Concurrency limit of an exact key, in leases.", []string{"key"}, nil)
-	limitRunningDesc  = prometheus.NewDesc("holdfast_limit_running", "Live leases under an exact key with a limit or a pause.", []string{"key"}, nil)
-	limitHeldBackDesc = prometheus.NewDesc("holdfast_limit_held_back", "Due processes that are throttled because this exact key is full or paused.", []string{"key"}, nil)
-	limitPausedDesc   = prometheus.NewDesc("holdfast_limit_paused_timestamp_seconds", "Unix time at which a key or prefix was paused.", []string{"key", "each", "by", "reason"}, nil)
-	shareCapDesc      = prometheus.NewDesc("holdfast_share_cap", "Cap on the number or the bytes of a key's unfinished processes.", []string{"key", "resource"}, nil)
-	shareUsedDesc     = prometheus.NewDesc("holdfast_share_used", "Number or bytes of the unfinished processes of a key with such a cap.", []string{"key", "resource"}, nil)
+	limitSlotsDesc       = prometheus.NewDesc("holdfast_limit_slots", "Concurrency limit of an exact key, in slots.", []string{"key"}, nil)
+	limitRunningDesc     = prometheus.NewDesc("holdfast_limit_running", "Slots that leases and steps hold under an exact key with a limit or a pause.", []string{"key"}, nil)
+	limitHeldBackDesc    = prometheus.NewDesc("holdfast_limit_held_back", "Due processes that are throttled because this exact key is full or paused.", []string{"key"}, nil)
+	limitPausedDesc      = prometheus.NewDesc("holdfast_limit_paused_timestamp_seconds", "Unix time at which an operator paused a key or prefix.", []string{"key", "each", "by", "reason"}, nil)
+	limitPausedUntilDesc = prometheus.NewDesc("holdfast_limit_paused_until_timestamp_seconds", "Unix time at which the pause that a step has set on a key ends.", []string{"key"}, nil)
+	limitStepsDesc       = prometheus.NewDesc("holdfast_limit_steps", "Steps under an exact key with a limit or a pause, by state (running or waiting).", []string{"key", "state"}, nil)
+	unitRateDesc         = prometheus.NewDesc("holdfast_limit_unit_rate", "Amount of a unit that the steps of an exact key may use in one window.", []string{"key", "unit"}, nil)
+	unitRateUsedDesc     = prometheus.NewDesc("holdfast_limit_unit_rate_used", "Amount of a unit that counts in the current window of such a rate.", []string{"key", "unit"}, nil)
+	shareCapDesc         = prometheus.NewDesc("holdfast_share_cap", "Cap on the number or the bytes of a key's unfinished processes.", []string{"key", "resource"}, nil)
+	shareUsedDesc        = prometheus.NewDesc("holdfast_share_used", "Number or bytes of the unfinished processes of a key with such a cap.", []string{"key", "resource"}, nil)
 )
 
 // Limits on label cardinality and length: the number of keys and of pauses that are exported, and
@@ -41,12 +46,18 @@ const (
 )
 
 func collectLimits(out chan<- prometheus.Metric, records []registry.LimitRecord) {
-	pauses := 0
+	pauses, stepPauses := 0, 0
 	for i, r := range records {
 		gauge := func(desc *prometheus.Desc, value uint64, labels ...string) {
 			out <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(value), append([]string{r.Key}, labels...)...)
 		}
-		if pause := r.Paused; pause != nil && pauses < maxKeysMeasured {
+		// A step's pause ends by itself, so it stays out of the metric that reveals forgotten ones.
+		switch pause := r.Paused; {
+		case pause == nil:
+		case pause.UntilMs > 0 && stepPauses < maxKeysMeasured:
+			stepPauses++
+			gauge(limitPausedUntilDesc, (pause.UntilMs+999)/1000)
+		case pause.UntilMs == 0 && pauses < maxKeysMeasured:
 			pauses++
 			gauge(limitPausedDesc, pause.AtMs/1000, strconv.FormatBool(r.Each), strings.ToValidUTF8(pause.By.Name, "?"), rules.CutText(pause.Reason, maxReasonBytes))
 		}
@@ -57,6 +68,16 @@ func collectLimits(out chan<- prometheus.Metric, records []registry.LimitRecord)
 		gauge(limitHeldBackDesc, r.HeldBack)
 		if r.Limit != nil && r.Limit.Running != nil {
 			gauge(limitSlotsDesc, *r.Limit.Running)
+		}
+		steps := cmp.Or(r.Steps, new(registry.LimitSteps))
+		gauge(limitStepsDesc, steps.Running, "running")
+		gauge(limitStepsDesc, steps.Waiting, "waiting")
+		if r.Limit == nil || r.Limit.UnitRates == nil {
+			continue
+		}
+		for _, rate := range r.Limit.UnitRates.Rates {
+			gauge(unitRateDesc, rate.Amount, rate.Unit)
+			gauge(unitRateUsedDesc, rules.AmountOf(steps.Used, rate.Unit), rate.Unit)
 		}
 	}
 }

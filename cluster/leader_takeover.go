@@ -118,6 +118,7 @@ func (n *Node) proposeTakeover(ctx context.Context) (*fsm.EntryResult, uint64, b
 		}
 		result, refusal := entryResult(future, n.leader.notLeader)
 		if refusal == nil {
+			n.metrics.usage.count(result.Charges)
 			return result, term, true
 		}
 		n.logger.Warn("takeover entry was rejected", "term", term, "error", refusal)

@@ -31,6 +31,7 @@ type metrics struct {
 
 	corruptSnapshots prometheus.Gauge
 	replay           *replayMetrics
+	usage            *usageMetrics
 }
 
 // secondsBuckets cover latencies from an in-memory operation to a failing disk.
@@ -69,6 +70,7 @@ func newMetrics() *metrics {
 			Name: "holdfast_snapshot_corrupt", Help: "Stored snapshots that failed their last verification.",
 		}),
 		replay: newReplayMetrics(),
+		usage:  newUsageMetrics(),
 	}
 	for _, operation := range []string{"write", "restore"} {
 		m.snapshots.WithLabelValues(operation)
@@ -80,7 +82,7 @@ func (m *metrics) all() []prometheus.Collector {
 	return []prometheus.Collector{
 		m.batchCommands, m.batchBytes, m.commitSeconds, m.applySeconds, m.appendSeconds, m.barrierSeconds,
 		m.snapshots, m.overloaded, m.refusedEntries, m.takeovers, m.installs, m.alarms, m.lag, m.corruptSnapshots,
-		m.replay.timeouts, m.replay.divergences,
+		m.replay.timeouts, m.replay.divergences, m.usage.charged,
 	}
 }
 
@@ -165,6 +167,7 @@ var gauges = []gauge{
 	newGauge("archive_lag_seconds", "Age of the oldest entry in the archive's backlog; 0 if it is empty.", func(r *reading) float64 { return float64(r.archive.LagMs) / 1000 }),
 	newGauge("processes", "Processes in the state.", func(r *reading) float64 { return float64(r.counts.Processes) }),
 	newGauge("processes_running", "Unfinished processes.", func(r *reading) float64 { return float64(r.counts.Running) }),
+	newGauge("budgets_exhausted", "Budgets that steps are waiting to have raised.", func(r *reading) float64 { return float64(len(r.node.replica.exhaustedBudgets())) }),
 	newGauge("leases_live", "Held leases that have not expired.", func(r *reading) float64 { return float64(r.counts.LiveLeases) }),
 	newGauge("leases_expired", "Expired leases that still name a holder.", func(r *reading) float64 { return float64(r.counts.HeldLeases - r.counts.LiveLeases) }),
 }
@@ -209,6 +212,7 @@ func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{
 		workDesc, workFailingDesc, workHeldBackDesc, workOldestDesc, credentialEndDesc, credentialRenewDesc, valueStoreUpDesc,
 		limitSlotsDesc, limitRunningDesc, limitHeldBackDesc, limitPausedDesc, shareCapDesc, shareUsedDesc,
+		limitPausedUntilDesc, limitStepsDesc, unitRateDesc, unitRateUsedDesc,
 	} {
 		descs <- desc
 	}

@@ -320,6 +320,7 @@ func (p *proposer) propose() bool {
 	}
 	var times *entryTimes
 	if err == nil {
+		p.metrics.usage.count(result.Charges)
 		times = p.replica.timesOf(result.Index, begin)
 		if len(result.Changes) > 0 && p.held == nil && len(p.leadership.queue) == 0 {
 			// A caller is usually waiting for a process to finish, so followers learn of that at once.

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -103,6 +104,8 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 	if seesShared {
 		checker.Limits = n.replica.limitRecords() // keys are shared by all kinds
 		checker.Archive = n.replica.archive()
+		readsJobs := caller == nil || slices.Contains([]registry.Role{registry.RoleOperator, registry.RoleObserver, registry.RoleApp}, caller.Role)
+		checker.Exhausted(n.replica.exhaustedBudgets(), readsJobs)
 	}
 	defer checker.Run()
 	if clusterID == "" {

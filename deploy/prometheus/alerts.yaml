@@ -229,6 +229,15 @@ groups:
           summary: 'The oldest ready job of kind {{ $labels.kind }} has waited for {{ $value | humanizeDuration }}.'
           description: 'Start more workers for this kind, or find out why they claim no jobs: see "holdfast queue". Set the threshold of this alert to your acceptable queue latency.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#jobs-are-not-being-picked-up
+      - alert: HoldfastBudgetExhausted
+        expr: max by (job) (holdfast_budgets_exhausted) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Job trees have exhausted their budgets, and wait until those are raised: {{ $value }}.'
+          description: 'Run "holdfast cluster status" to find the jobs. Then raise each budget with "holdfast job budget ID --add UNIT=N", or cancel its jobs.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#a-budget-is-exhausted
       - alert: HoldfastReplayDiverged
         # A kind's series begins at 1, which increase() alone would miss.
         expr: sum by (job, kind) (increase(holdfast_replay_divergences_total[15m]) > 0 or (holdfast_replay_divergences_total > 0 unless holdfast_replay_divergences_total offset 15m))

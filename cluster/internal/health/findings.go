@@ -259,11 +259,12 @@ func (c *Checker) alarm(m *registry.MemberStatus) {
 // maxPauseFindings limits the number of paused keys that are reported individually.
 const maxPauseFindings = 10
 
-// pauses reports paused keys as notices: a pause is deliberate, but may have been forgotten.
+// pauses reports paused keys as notices: a pause is deliberate, but may have been forgotten. One
+// that a step has set ends by itself, and is not reported.
 func (c *Checker) pauses() {
 	count := 0
 	for _, r := range c.Limits {
-		if r.Paused == nil {
+		if r.Paused == nil || r.Paused.UntilMs > 0 {
 			continue
 		}
 		count++
@@ -281,7 +282,11 @@ func (c *Checker) pauses() {
 		}
 		resume += rules.ShellOperand(r.Key)
 		since := time.UnixMilli(int64(r.Paused.AtMs)).UTC().Format("2006-01-02 15:04 UTC")
-		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("jobs under key %s have been paused since %s by %s: %s", r.Key, since, by, cmp.Or(r.Paused.Reason, "no reason given")), resume)
+		text := fmt.Sprintf("jobs under key %s have been paused since %s by %s: %s", r.Key, since, by, cmp.Or(r.Paused.Reason, "no reason given"))
+		if r.Steps != nil && r.Steps.Waiting > 0 {
+			text += fmt.Sprintf(" (waiting steps: %d)", r.Steps.Waiting)
+		}
+		c.add(registry.SeverityNotice, "pause", "", text, resume)
 	}
 	if count > maxPauseFindings {
 		c.add(registry.SeverityNotice, "pause", "", fmt.Sprintf("%d keys are paused in total", count), "list them: holdfast limit list")

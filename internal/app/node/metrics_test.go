@@ -128,7 +128,8 @@ func TestTheDocumentedMetricsAreThose(t *testing.T) {
 		t.Fatal(err)
 	}
 	api := registry.LimitTarget{Key: "api"}
-	if err := errors.Join(leader.SetLimit(t.Context(), api, registry.Limit{Running: new(uint64(1)), Unfinished: new(uint64(1))}), leader.PauseLimit(t.Context(), api, "")); err != nil {
+	rates := &registry.UnitRates{Rates: []registry.UnitRate{{Unit: "tokens", Amount: 1, PerMs: 1}}}
+	if err := errors.Join(leader.SetLimit(t.Context(), api, registry.Limit{Running: new(uint64(1)), Unfinished: new(uint64(1)), UnitRates: rates}), leader.PauseLimit(t.Context(), api, "")); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
@@ -153,8 +154,9 @@ func TestTheDocumentedMetricsAreThose(t *testing.T) {
 		t.Error(difference)
 	}
 	for name, m := range nodes {
-		// No snapshot was sent, no replay has failed, and the nodes have no certificates or value store.
-		if m.kind == "" && name != "holdfast_snapshot_installs_total" && name != "holdfast_value_store_up" && !strings.HasPrefix(name, "holdfast_replay_") && !strings.HasPrefix(name, "holdfast_credential_") {
+		// No snapshot was sent, no step has run, no replay has failed, and the nodes have no certificates or value store.
+		absent := []string{"holdfast_snapshot_installs_total", "holdfast_value_store_up", "holdfast_usage_total", "holdfast_limit_paused_until_timestamp_seconds"}
+		if m.kind == "" && !slices.Contains(absent, name) && !strings.HasPrefix(name, "holdfast_replay_") && !strings.HasPrefix(name, "holdfast_credential_") {
 			t.Errorf("%s is described and not served", name)
 		}
 	}
