@@ -30,6 +30,7 @@ const allowedRoles = `
 	RegisterArchive:r DropArchive: GetArchive:oar ReadBacklog:r AdvanceArchive:r
 	DeclareSchedule:ak SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:ak ListSchedules:oakvu
 	SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa
+	AcquirePermits:ak AwaitPermits:ak RaiseBudget:ak
 	ContinueProcess:ak PreviewContinue:oakvu EarlierEvents:oaksvu
 	StartBulk: SetBulkState: RemoveBulk: PreviewBulk:oa GetBulk:oa ListBulks:oa ListBulkRefusals:oa
 
