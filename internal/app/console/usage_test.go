@@ -59,8 +59,8 @@ func TestUsageAndBudgets(t *testing.T) {
 			"Tree usage\n5,200 tokens", "Usage\n1,200 tokens", "Steps wait for\nthe budget of <b>run</b>", "Spent 5,200 of 10,000 tokens", "job budget --add UNIT=N '<b>run</b>'",
 			"plan\n1,200 tokens", "child search, 4,000 tokens", "Step plan ran without an outcome used 200 tokens",
 		}},
-		{"budget-child", "process?id=child", []string{"Shared with <b>run</b>", "Steps wait for\nlimit api", "of job `child` failed: <i>429", "1 step is waiting"}},
-		{"budget-limits", "limits", []string{"Paused until", "0 of 5 constructor per 1 s, 5,200 of 90,000 tokens per 1 h", "0 running, ", "<i>search"}},
+		{"budget-child", "process?id=child", []string{"Shared with <b>run</b>", "Steps wait for\nlimit api", "of job `child` failed: <i>429", "2 steps are waiting"}},
+		{"budget-limits", "limits", []string{"Paused until", "0 of 5 constructor per 1 s, 5,200 of 90,000 tokens per 1 h", "0 running, 2 waiting", "<i>search"}},
 		{"budget-overview", "", []string{"Exhausted budgets", `the budget of job "<b>run</b>"`}},
 		{"budget-list", "processes", []string{"used 5,200 tokens"}},
 	} {

@@ -71,7 +71,8 @@ export function outline(run, now) {
     const item = { row, history, type: row.type ?? 'scope', state: row.state ?? '', spans, from: Infinity, to: 0, inner: [], errorInside: false, job, level, position: 1 }
     if (row.type === 'sleep' && spans[0].to === row.bars[0].due) item.state = 'completed'
     if (end !== undefined && inProgress(item.state)) item.state = 'unfinished'
-    let [inside, innerEnd] = [row, inProgress(item.state) ? end : row.events.at(-1)?.at_ms ?? end]
+    // A step that has only been released has no state yet, and has not finished.
+    let [inside, innerEnd] = [row, inProgress(item.state) || !item.state ? end : row.events.at(-1)?.at_ms ?? end]
     if (job) {
       const record = item.record = run.records.get(job)
       if (record) Object.assign(item, processTimes(record, job === run.id ? run.lease : undefined, now))

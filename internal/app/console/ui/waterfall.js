@@ -262,7 +262,7 @@ export class Waterfall {
  * @param {boolean} open
  */
 function noteOf({ row, type, state, spans, record, inner, errorInside, level }, open) {
-  const error = record?.status.await_output ?? row.events.at(-1)?.line.error
+  const error = record?.status.await_output ?? row.events.findLast(({ line }) => line.kind !== 'released')?.line.error
   const runs = spans.filter(({ kind }) => kind === 'run' || kind === 'failed').length
   if (level > 1 && error && ['failed', 'retrying'].includes(state)) return short(failure(error), 96)
   if (record) return level > 1 ? `child ${short(record.identity.kind)}` : short(record.identity.kind)
