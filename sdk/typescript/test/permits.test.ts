@@ -38,7 +38,8 @@ async function setConcurrency(key: string, running: number): Promise<void> {
   assert.doesNotMatch(await call(node(), "SetLimit", { target: { key }, limit: { running } }), /"code"/);
 }
 
-void describe("permits", { concurrency: true }, () => {
+// On a busy machine, starting all the workers at once blocks the event loop until a node closes new connections.
+void describe("permits", { concurrency: 4 }, () => {
   test("mistakes in options and reports are thrown at the call", async (t) => {
     const f = new Fixture(t, [node()]);
     const nine = Object.fromEntries(Array.from({ length: 9 }, (_, i) => [`unit${i}`, 1]));
