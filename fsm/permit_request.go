@@ -102,7 +102,7 @@ func (s *state) knownStatus(p *process, request *registry.PermitRequest, nowMs u
 	switch w := s.lines.permits.ofRun(p.id, request.Path, p.fencing, request.Run); {
 	case w != nil && w.State == permitRunning:
 		return registry.PermitStatus{Granted: true}, true
-	case w != nil && w.State == permitWaiting:
+	case w != nil && w.State == permitWaiting && (w.Cleanup || !request.Cleanup || p.cancellation() == nil):
 		return s.waitingStatus(w, nowMs), true
 	}
 	return registry.PermitStatus{}, false
