@@ -25,7 +25,7 @@ var rowsOfFormat2 = []any{limitRow{}, window{}, turnRow{}, prunedLease{}, lineID
 
 var rowsOfFormat3 = []any{stream{}, Value{}}
 
-var rowsOfFormat4 = []any{reliance{}, budget{}, permit{}, queueID{}}
+var rowsOfFormat4 = []any{reliance{}, budget{}, permit{}, opening{}}
 
 // stored has the first format that writes each kind, field and word. They are given
 // by name and number.

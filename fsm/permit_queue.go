@@ -21,7 +21,6 @@ const (
 	starvingMoves = 3
 )
 
-// queueType orders the review. A lane goes first, because its next waiter may be older than a key's.
 type queueType uint8
 
 const (
@@ -74,6 +73,16 @@ func (a queued) before(b queued) bool {
 	return cmp.Or(a.queue.compare(b.queue), cmp.Compare(a.place, b.place)) < 0
 }
 
+// opening is a queue to review, with the turn of its first waiter, so that the oldest goes first.
+type opening struct {
+	Turn  uint64  `codec:"1,omitempty,format=4"`
+	Queue queueID `codec:"2,omitempty,format=4"`
+}
+
+func (a opening) before(b opening) bool {
+	return cmp.Or(cmp.Compare(a.Turn, b.Turn), a.Queue.compare(b.Queue)) < 0
+}
+
 // permitQueues indexes the waiters.
 type permitQueues struct {
 	// queues has each waiter in the queue that blocks it, and in its lane unless a budget does.
@@ -82,16 +91,13 @@ type permitQueues struct {
 	starving tree[queued]
 	// opened has the queues whose first waiter may have room. It is stored, because one entry reviews
 	// only some of them.
-	opened tree[queueID]
+	opened tree[opening]
 	// reviewed counts the waiters that the current entry has examined.
 	reviewed int
 }
 
 func newPermitQueues() permitQueues {
-	return permitQueues{
-		queues: newTree(queued.before), starving: newTree(queued.before),
-		opened: newTree(func(a, b queueID) bool { return a.compare(b) < 0 }),
-	}
+	return permitQueues{queues: newTree(queued.before), starving: newTree(queued.before), opened: newTree(opening.before)}
 }
 
 func (t *permitQueues) countWaiter(w *permit, sign int) {
@@ -126,8 +132,8 @@ func (t *permitQueues) first(queue queueID) *permit { return firstIn(t.queues, q
 
 // open has a queue reviewed.
 func (t *permitQueues) open(queue queueID) {
-	if t.first(queue) != nil {
-		t.opened.Set(queue)
+	if first := t.first(queue); first != nil {
+		t.opened.Set(opening{first.Turn, queue})
 	}
 }
 
@@ -140,7 +146,7 @@ func (t *permitQueues) openLanesOf(fencing uint64) { t.openAll(queueOfLane, lane
 
 func (t *permitQueues) openAll(of queueType, prefix string) {
 	t.eachQueue(of, prefix, func(queue queueID) bool {
-		t.opened.Set(queue)
+		t.open(queue)
 		return true
 	})
 }
@@ -208,12 +214,13 @@ func (s *state) reviewPermits() {
 	s.applyPermitEvents()
 	t := s.lines.permits
 	for ; t.opened.Len() > 0 && t.reviewed < maxDueSteps; t.reviewed++ {
-		queue, _ := t.opened.Min()
-		t.opened.Delete(queue)
-		if queue.ofKey() && s.lines.stops(queue.Name) {
-			s.dropClaims(queue.Name)
+		next, _ := t.opened.Min()
+		t.opened.Delete(next)
+		if next.Queue.ofKey() && s.lines.stops(next.Queue.Name) {
+			s.dropClaims(next.Queue.Name)
 		}
-		if w := t.first(queue); w != nil {
+		// A change of the first waiter has opened the queue again.
+		if w := t.first(next.Queue); w != nil && w.Turn == next.Turn {
 			s.reviewWaiter(w)
 		}
 	}

@@ -136,13 +136,16 @@ func (s *state) placeOf(p *process, request *registry.PermitRequest) (place *per
 // inheritedHold returns what is held for another step of the job that has not asked again yet, if it suits a
 // request. A replay may reach its steps in a new order each time, and would never use what it was woken for.
 func (s *state) inheritedHold(p *process, request *registry.PermitRequest) (held *permit) {
+	if len(p.runs().PastLeases) == 0 {
+		return nil
+	}
 	examined := 0
 	s.lines.permits.scan(p.id, "", func(w *permit) bool {
 		if w.Fencing != p.fencing && w.NestedSinceMs == 0 && w.holdsFor(request) {
 			held = w
 		}
 		examined++
-		return held == nil && examined < maxPermitsExamined && p.runs().Attempts > 1
+		return held == nil && examined < maxPermitsExamined
 	})
 	return held
 }

@@ -297,5 +297,5 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 	s.reliances.Scan(func(row reliance) bool { return f.write(frameReliance, &row) })
 	s.budgets.Scan(func(_ uint64, row *budget) bool { return f.write(frameBudget, row) })
 	s.permits.Scan(func(row *permit) bool { return f.write(framePermit, row) })
-	s.opened.Scan(func(row queueID) bool { return f.write(frameOpenedQueue, &row) })
+	s.opened.Scan(func(row opening) bool { return f.write(frameOpenedQueue, &row) })
 }

@@ -41,7 +41,7 @@ type stateLoader struct {
 	session        *session
 	missingAnswers uint64
 	// opened has the stored queues to review. Loading the permits opens others.
-	opened tree[queueID]
+	opened tree[opening]
 }
 
 // loaders has a function for every frame type except the end frame.

@@ -52,7 +52,7 @@ func (w *permit) valid() bool {
 }
 
 func (l *stateLoader) loadOpenedQueue(payload []byte) error {
-	return loadInOrder(payload, l.opened, func(queue queueID) { l.opened.Set(queue) })
+	return loadInOrder(payload, l.opened, func(row opening) { l.opened.Set(row) })
 }
 
 // finishPermits is called when nothing else will open a queue.

@@ -161,7 +161,7 @@ type frozen struct {
 	backlog   orderedMap[uint64, *finish]
 	budgets   orderedMap[uint64, *budget]
 	permits   tree[*permit]
-	opened    tree[queueID]
+	opened    tree[opening]
 	limitTables
 }
 

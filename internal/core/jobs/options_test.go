@@ -15,6 +15,7 @@ func allOptions() Options {
 		NotBefore: &registry.Moment{AfterMs: 9}, Once: new(true), CausedBy: new("cause"),
 		Labels: []registry.Label{{Key: "k", Value: "v"}}, LimitKeys: []string{"limit"},
 		Unique: &registry.UniqueKey{Key: "u"}, Debounce: &registry.DebounceKey{Key: "d"}, Serial: &registry.SerialKey{Key: "s"},
+		Budget: []registry.Amount{{Unit: "tokens", Value: 1}}, WaitForBudget: new(true),
 	}
 }
 

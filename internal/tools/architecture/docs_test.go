@@ -277,7 +277,7 @@ var goBlock = regexp.MustCompile("(?ms)^```go\n(.*?)^```$")
 func TestDocumentsShowWhatIsCompiled(t *testing.T) {
 	examples := make(map[string]string)
 	for name, content := range readTree(t, ".go") {
-		if strings.HasPrefix(name, "examples/") || strings.HasSuffix(name, "/example_test.go") {
+		if strings.HasPrefix(name, "examples/") || strings.HasPrefix(filepath.Base(name), "example_") {
 			examples[name] = content
 		}
 	}
