@@ -28,7 +28,10 @@ func TestArchiveCommands(t *testing.T) {
 	expect(cmdline.ExitUsage, "at least 1h", "archive", "run", "--to", url, "--keep", "90s")
 	expect(cmdline.ExitOK, "No archive is registered", "retention", "set", "--failed", "archived")
 	expect(cmdline.ExitOK, "deleted once archived", "retention", "list")
-	expect(cmdline.ExitOK, "", "job", "submit", "kind", `{"n":1}`, "--id", "a")
+	expect(cmdline.ExitOK, "", "job", "submit", "kind", `{"n":1}`, "--id", "a", "--budget", "tokens=9")
+	lease := d.claim("a", "w")
+	d.settle(lease, resultUsing("plan", 0, 5))
+	expect(cmdline.ExitOK, "", "lease", "release", "a", "--force")
 	expect(cmdline.ExitOK, "", "job", "cancel", "a", "--reason", "two\nlines \x1b[31m")
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -49,6 +52,7 @@ func TestArchiveCommands(t *testing.T) {
 
 	expect(cmdline.ExitError, "holdfast archive get a", "job", "get", "a")
 	expect(cmdline.ExitOK, "two lines  [31m", "archive", "get", "a")
+	d.shows(t, "archive get a", `usage tokens=5 initial budget tokens=9 .* result plan 1; usage \{"tokens":5\} `)
 	expect(cmdline.ExitOK, `"input":{"n":1}`, "archive", "get", "a", "--output", "json")
 	expect(cmdline.ExitError, "no finish of job `a` with revision 1", "archive", "get", "a", "--revision", "1")
 	expect(cmdline.ExitOK, `"backlog":0`, "archive", "status", "--output", "json")

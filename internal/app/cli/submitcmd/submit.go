@@ -71,7 +71,7 @@ every line is valid. The output has a line for each job, in the same order.`,
 		Example: `  holdfast job submit resize '{"file":"a.png"}' --wait
   holdfast job submit email @input.json --id welcome-ann --max-failures 3 --label team=mail
   holdfast job submit reindex --after 10m --unique products
-  holdfast job submit research @topic.json --budget tokens=2000000,microdollars=5000000
+  holdfast job submit research '"heat pumps"' --budget tokens=2000000,microdollars=5000000
   holdfast job submit resize --jobs jobs.jsonl --priority 2`,
 	}
 	var f submitFlags
