@@ -68,6 +68,7 @@ func (m *Machine) CheckConsistency() error {
 	c := consistency{state: m.state, fencings: map[uint64]string{}}
 	c.processes()
 	c.lines()
+	c.permits()
 	c.trees()
 	c.keys()
 	c.grants()
@@ -251,6 +252,8 @@ func (c *consistency) lines() {
 		again.moveShares(nil, p)
 		return true
 	})
+	l.permits.rows.Scan(func(w *permit) bool { again.putPermit(nil, w); return true })
+	c.want(l.permits.dump() == again.permits.dump(), "the permits are\n%s\nand should be\n%s", l.permits.dump(), again.permits.dump())
 	got, want := l.dump(), again.dump()
 	c.want(got == want, "the lines are\n%s\nand should be\n%s", got, want)
 }
@@ -261,7 +264,7 @@ func (l *lines) dump() string {
 	strayBranches := len(l.branches)
 	l.keys.Scan(func(name string, key *limitKey) bool {
 		sum := key.summary()
-		fmt.Fprintln(&out, name, key.processes, key.bytes, key.leases, key.lines, sum.due, sum.oldestDueMs)
+		fmt.Fprintln(&out, name, key.processes, key.bytes, key.leases, key.lines, sum.due, sum.oldestDueMs, key.steps)
 		if key.lines > 0 {
 			fmt.Fprintln(&out, key.keyCapacity)
 		}

@@ -55,6 +55,8 @@ func (h *harness) limitCall(t *rapid.T, id string) *call {
 		limit = new(*limit)
 		limit.Unfinished = pick(t, []*uint64{new(uint64(4)), nil, new(uint64(1)), new(uint64(0))}, "unfinished")
 		limit.Bytes = pick(t, []*uint64{nil, new(uint64(1600)), new(uint64(0))}, "bytes")
+		limit.UnitRates = pick(t, []*registry.UnitRates{nil, tokenRate(10, 3000), nil}, "unit rates")
+		limit.PausableBy = pick(t, []*registry.KindList{nil, {Kinds: []string{"mail"}}, nil}, "pausable by")
 	}
 	return change(model.SetLimit{Target: target, Limit: limit, By: by}, func(ctx context.Context, r *decide.Registry) error { return r.SetLimit(ctx, target, *limit) })
 }

@@ -7,13 +7,15 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// inheritCaps returns a limit whose absent caps are those of another. Either may be nil. See spec A31.
+// inheritCaps returns a limit whose absent caps, unit rates and pausing kinds are those of another.
+// Either may be nil. See spec A31.
 func inheritCaps(limit, from *registry.Limit) *registry.Limit {
 	if limit == nil || from == nil {
 		return limit
 	}
 	merged := *limit
 	merged.Unfinished, merged.Bytes = cmp.Or(limit.Unfinished, from.Unfinished), cmp.Or(limit.Bytes, from.Bytes)
+	merged.UnitRates, merged.PausableBy = cmp.Or(limit.UnitRates, from.UnitRates), cmp.Or(limit.PausableBy, from.PausableBy)
 	return &merged
 }
 
