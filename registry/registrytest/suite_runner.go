@@ -105,6 +105,8 @@ const (
 	NeedsAppender Need = "appender"
 	// NeedsReplay requires [Harness.Replay] and what [NeedsTrees] does.
 	NeedsReplay Need = "replay"
+	// NeedsPermits requires [registry.Permits], [registry.Limits] and what [NeedsReplay] does.
+	NeedsPermits Need = "permits"
 )
 
 // offers reports whether the harness has the capability.
@@ -130,6 +132,7 @@ func (h Harness) offers(need Need) bool {
 	has[NeedsAppender] = implements[registry.Appender](r) && h.Keys && has[NeedsLimits]
 	has[NeedsTrees] = h.Trees && has[NeedsLives] && has[NeedsPruning]
 	has[NeedsReplay] = h.Replay && has[NeedsTrees]
+	has[NeedsPermits] = implements[registry.Permits](r) && has[NeedsLimits] && has[NeedsReplay]
 	has[NeedsKeys] = h.Keys && has[NeedsTrees] && has[NeedsBulks] && has[NeedsBatches]
 	offered, known := has[need]
 	return offered || !known

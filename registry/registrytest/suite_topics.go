@@ -47,6 +47,8 @@ var topics = []topic{
 	{"Prefetch and shared appends", needing(NeedsAppender, prefetchChecks)},
 	{"Handler versions", needing(NeedsReplay, handlerVersionChecks)},
 	{"Suspensions and cleanups", needing(NeedsReplay, replayStateChecks)},
+	{"Permits", needing(NeedsPermits, permitChecks)},
+	{"Budgets", needing(NeedsPermits, budgetChecks)},
 }
 
 // needing gives the checks that name no capability of their own that of their topic.
