@@ -17,7 +17,8 @@ type Mutant struct {
 	Name, Breaks string
 	// Edits remove the safeguard. They are all in one package.
 	Edits []variant.Edit
-	// Run must catch the mutant, unless CaughtBy names a test in package work.
+	// Run must catch the mutant, unless CaughtBy names a test: in package fsm for an edit of that,
+	// and otherwise in package work.
 	Run      Run
 	CaughtBy string
 	// Construct and Symptom are set if the replay property test must catch the mutant too: they

@@ -44,14 +44,19 @@ func (m Mutant) Test(ctx context.Context, dir string) (red []string, err error) 
 	}
 	arguments := []string{"test", "-json", "-vet=off", "-tags=slow", "-timeout=5m", overlay}
 	packages := fastTests[path.Dir(m.Edits[0].File)]
-	if m.CaughtBy != "" {
+	var testFlags []string
+	switch {
+	case m.CaughtBy != "" && path.Dir(m.Edits[0].File) == "fsm":
+		arguments, packages = append(arguments, "-run=^"+m.CaughtBy+"$"), []string{"fsm"}
+		testFlags = []string{"-rapid.checks=1000", "-rapid.shrinktime=1ms", "-rapid.nofailfile"}
+	case m.CaughtBy != "":
 		arguments, packages = append(arguments, "-timeout=30s", "-run=^"+m.CaughtBy+"$"), []string{"work"}
 	}
 	for _, name := range packages {
 		arguments = append(arguments, module+name)
 	}
 	var output, stderr bytes.Buffer
-	command := exec.CommandContext(ctx, "go", arguments...)
+	command := exec.CommandContext(ctx, "go", append(arguments, testFlags...)...)
 	command.Stdout, command.Stderr = &output, &stderr
 	failed := command.Run()
 	if red, err = unfinished(&output); err != nil {
