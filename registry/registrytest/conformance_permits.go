@@ -244,7 +244,7 @@ var permitChecks = []Check{
 	},
 	{
 		Name: "a request needs valid arguments, the fence and an unfinished job",
-		Why:  "spec 13.1",
+		Why:  "spec 5.53, 13.1",
 		check: func(s *scene) {
 			a, step := s.leasedJob("a"), s.under("call", 1, "api")
 			acquire := func(id string, requests ...registry.PermitRequest) error {

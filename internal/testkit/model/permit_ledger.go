@@ -20,8 +20,6 @@ type Ledger struct {
 	jobs    map[string]*account
 	meters  map[string]*meter
 	tickets uint64
-	// waiting has the steps that were waiting after the previous command.
-	waiting []*permit
 }
 
 // account is what the ledger knows about a job.

@@ -182,7 +182,7 @@ func (l *Ledger) grant(p *permit, wasHeld bool) error {
 	var holds []*permit
 	if !wasHeld {
 		holds = l.holds(p)
-		if older := l.overtaken(p, false); older != nil {
+		if older := l.overtaken(p); older != nil {
 			return fmt.Errorf("%v was granted before the older %v", p, older)
 		}
 	}

@@ -39,19 +39,16 @@ func (l *Ledger) Follow(observed map[StepID]Standing, reserved []string) error {
 	if len(left) > 0 {
 		return fmt.Errorf("these waiters should have been dropped: %v", left)
 	}
-	// If several waiters have given up at once, their successors are in no key's queue yet, and in no order.
-	lanesRace := len(slices.DeleteFunc(l.waiting, func(w *permit) bool { return w.job.waiters[w.Path] == w && w.standing != Dormant && !w.job.deleted })) > 1
 	for _, w := range newHolds {
 		w.heldAtMs = l.nowMs()
-		if older := l.overtaken(w, lanesRace); older != nil {
+		if older := l.overtaken(w); older != nil {
 			return fmt.Errorf("%v is held before the older %v", w, older)
 		}
 		if err := l.checkHold(w, newHolds); err != nil {
 			return err
 		}
 	}
-	l.waiting = l.permits(func(p *permit) bool { return p.standing == Waiting })
-	for _, w := range l.waiting {
+	for _, w := range l.permits(func(p *permit) bool { return p.standing == Waiting }) {
 		if l.lack(w, l.ahead(w), reserved, upper) == "" && !l.queuesForBudget(w) {
 			return fmt.Errorf("%v is waiting, but has room beside every hold and older waiter", w)
 		}
@@ -106,8 +103,8 @@ func (l *Ledger) queuesForBudget(w *permit) bool {
 }
 
 // overtaken returns an older waiter that must go before a step, because whatever blocks it blocks the
-// step too, or nil. inLane considers only the waiters with the same keys.
-func (l *Ledger) overtaken(p *permit, inLane bool) *permit {
+// step too, or nil.
+func (l *Ledger) overtaken(p *permit) *permit {
 	if slices.ContainsFunc(p.LimitKeys, p.mayBorrow) || p.cannotWaitForOthers() {
 		return nil
 	}
@@ -117,7 +114,7 @@ func (l *Ledger) overtaken(p *permit, inLane bool) *permit {
 		case slices.ContainsFunc(older.LimitKeys, older.mayBorrow):
 		case slices.ContainsFunc(older.LimitKeys, func(key string) bool { return !p.has(key) }):
 		case slices.ContainsFunc(budgets, func(b *budget) bool { return !b.constrains(p) }):
-		case (inLane || l.takesTurns(p)) && !slices.Equal(older.LimitKeys, p.LimitKeys):
+		case l.takesTurns(p) && !slices.Equal(older.LimitKeys, p.LimitKeys):
 		default:
 			return older
 		}
