@@ -170,9 +170,9 @@ type sharedClient struct {
 
 func (c sharedClient) Close() error { return c.desk.Close() }
 
-func TestBudgetFlags_BeforeFormat4(t *testing.T) {
-	t.Parallel()
-	nodes := nodetest.Start(t, 1, func(c *node.Config) { c.HoldFormat = 3 })
+// newNodeDesk returns a desk whose commands reach a real node with a storage format.
+func newNodeDesk(t *testing.T, format uint32) *desk {
+	nodes := nodetest.Start(t, 1, func(c *node.Config) { c.HoldFormat = format })
 	if err := nodes.Nodes[nodes.AwaitLeader()].AwaitFormat(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -180,9 +180,24 @@ func TestBudgetFlags_BeforeFormat4(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
+	t.Cleanup(func() { c.Close() })
 	d := newDesk(t)
 	d.server = sharedClient{c, d}
+	return d
+}
+
+func TestScheduleSet_RemovesBudget(t *testing.T) {
+	t.Parallel()
+	d := newNodeDesk(t, 4)
+	d.shows(t, "schedule set s --kind a --cron @daily --budget tokens=5", `budget tokens=5 next`)
+	d.shows(t, "schedule set s --budget none", `input \S+ next`)
+	id := decode[registry.ProcessRecord](t, d.must("schedule", "run", "s", "--output", "json")).ID
+	d.shows(t, "job budget "+id, `^the job has no budget$`)
+}
+
+func TestBudgetFlags_BeforeFormat4(t *testing.T) {
+	t.Parallel()
+	d := newNodeDesk(t, 3)
 	for _, command := range []string{
 		"job submit a --id j --budget none --wait-for-budget=false", "job budget j", "limit set api --concurrency 1",
 		"schedule set s --kind a --cron @daily", "schedule set s --missed 1", "schedule set s --budget none",
