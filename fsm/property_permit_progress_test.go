@@ -213,23 +213,27 @@ func (s *permitSimulation) tick() {
 // one finishes, keeps the same keys full. All jobs that were there at that moment must finish.
 func TestPermits_EveryStepRuns(t *testing.T) {
 	// The crowd never ends, so a job that starves fails the test however long patienceMs is.
-	const crowdSize, patienceMs = 6, 300_000
+	const jobsPerPlan, patienceMs = 3, 200_000
 	seen := newReach()
 	rapid.Check(t, func(t *rapid.T) {
 		s := &permitSimulation{permitWorld: newPermitWorld(t, seen), random: rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0)), plans: map[string]*simulatedJob{}}
 		for _, target := range []registry.LimitTarget{{Key: "api"}, {Key: "db"}, {Key: "t/", Each: true}} {
 			s.setLimit(target, pick(t, simulatedLimits, "limit"))
 		}
-		crowd := rapid.SliceOfN(rapid.SampledFrom(crowdPlans), 1, 3).Draw(t, "crowd")
+		crowd := rapid.SliceOfN(rapid.SampledFrom(crowdPlans), 2, 3).Draw(t, "crowd")
 		demanding := rapid.SliceOfN(rapid.SampledFrom(demandingPlans), 1, 3).Draw(t, "demanding jobs")
-		tick := func(size int) {
-			for len(s.jobs) < size {
-				s.submit("crowd", crowd[s.random.IntN(len(crowd))])
+		// Each member keeps its plan, or the whole crowd would gather at the slowest key.
+		members := make([]string, jobsPerPlan*len(crowd))
+		tick := func() {
+			for i, id := range members {
+				if s.jobs[id] == nil {
+					members[i] = s.submit("crowd", crowd[i%len(crowd)])
+				}
 			}
 			s.tick()
 		}
 		for range 3 {
-			tick(crowdSize)
+			tick()
 		}
 		for _, plan := range demanding {
 			s.submit("demanding", plan)
@@ -239,7 +243,7 @@ func TestPermits_EveryStepRuns(t *testing.T) {
 			if s.position().LeaseTimeMs > patienceMs {
 				t.Fatalf("%s has not finished while %d jobs have: it is %+v, and the waiters are %v", awaited[0].ID, s.submitted-len(s.jobs), s.plans[awaited[0].ID].jobPlan, s.waiters)
 			}
-			tick(crowdSize + len(demanding))
+			tick()
 			awaited = slices.DeleteFunc(awaited, func(j *permitJob) bool { return !j.unfinished() })
 			if s.random.IntN(8) == 0 {
 				s.restore(s.random.IntN(2))
