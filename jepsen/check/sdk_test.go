@@ -214,3 +214,22 @@ func TestCheckSDKArchive(t *testing.T) {
 		{"a backlog stays", ArchiveIsExact, func(s sdkStory) { s.Stored.Backlog = 1 }},
 	})
 }
+
+func TestCheckSDKPermits(t *testing.T) {
+	// charge makes step 1, which has two executions, a limited one.
+	charge := func(s sdkStory, units uint64) {
+		s.Plans[0].Acts[1].Limited = true
+		s.Stored.Jobs[0].Record.Runs.Usage = &registry.Usage{Own: []registry.Amount{{Unit: history.Unit, Value: units}}}
+	}
+	testSDKChecker(t, "sdk permits", []sdkCase{
+		{"both executions are charged", "", func(s sdkStory) { charge(s, 2*history.SDKUsage) }},
+		{"the execution that was cut off is free", UsageIsCharged, func(s sdkStory) { charge(s, history.SDKUsage) }},
+		{"the budget is lost", UsageIsCharged, func(s sdkStory) { s.Plans[0].Budget = true }},
+		{"a permit is left", NoPermitLeaks, func(s sdkStory) { s.Stored.Permits = 1 }},
+		{"a reservation is left", NoPermitLeaks, func(s sdkStory) {
+			s.Stored.Jobs[0].Record.Budgets = []registry.BudgetStatus{{Reserved: []registry.Amount{{Unit: history.Unit, Value: 1}}}}
+		}},
+		{"an at-most-once step runs once", "", func(s sdkStory) { s.Plans[0].Acts[0].Type = history.ActOnce }},
+		{"an at-most-once step runs twice", OnceRunsOnce, func(s sdkStory) { s.Plans[0].Acts[1].Type = history.ActOnce }},
+	})
+}

@@ -253,6 +253,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"sdk messages", v, ofSDK(checkSDKMessages)},
 		{"sdk streams", v, ofSDK(checkSDKStreams)},
 		{"sdk values", v, ofSDK(checkSDKValues)},
+		{"sdk permits", v, ofSDK(checkSDKPermits)},
 		{"sdk archive", v, ofSDK(checkSDKArchive)},
 		{"lease time", each, checkLeaseTime},
 		{"porcupine register", each, checkRegisters},

@@ -27,6 +27,8 @@ type SDKPlan struct {
 	Repeats     bool `json:"repeats"`
 	LargeInput  bool `json:"large_input"`
 	LargeResult bool `json:"large_result"`
+	// Budget gives the job a budget that it cannot exhaust.
+	Budget bool `json:"budget"`
 }
 
 // NameLabel is the label that holds the name of a job's plan.
@@ -39,18 +41,25 @@ func (p SDKPlan) Message(act int) string { return fmt.Sprint(p.Name, "#", act) }
 type SDKAct struct {
 	Type     SDKActType `json:"type"`
 	Children []SDKPlan  `json:"children,omitempty"`
+	// Limited gives a step the [SlotKey] and an estimate. Each execution reports [SDKUsage], which is less.
+	Limited bool `json:"limited"`
 }
+
+// SDKUsage is how much of [Unit] an execution of a limited step uses.
+const SDKUsage = 7
 
 // SDKActType says what an act does.
 type SDKActType string
 
-// The types of acts. The first three are steps, whose executions sometimes fail.
+// The types of acts. The first four are steps, whose executions sometimes fail.
 const (
 	ActStep SDKActType = "step"
 	// ActStream writes [StreamText] to the job's stream.
 	ActStream SDKActType = "stream"
 	// ActLarge returns a large value.
-	ActLarge    SDKActType = "large"
+	ActLarge SDKActType = "large"
+	// ActOnce runs at most once. The handler ignores its outcome.
+	ActOnce     SDKActType = "once"
 	ActTimer    SDKActType = "timer"
 	ActSignal   SDKActType = "signal"
 	ActQuestion SDKActType = "question"
@@ -145,6 +154,8 @@ type Stored struct {
 	Archived []ArchivedJob `json:"archived"`
 	// Backlog counts the finishes that the archivers have not confirmed in time.
 	Backlog uint64 `json:"backlog,omitempty"`
+	// Permits counts the steps that have a permit or wait for one.
+	Permits uint64 `json:"permits,omitempty"`
 }
 
 // ArchivedJob is a row of the archive's table of jobs.

@@ -86,6 +86,9 @@ func (l *Load) readStored(ctx context.Context) (stored history.Stored, err error
 	if stored.Jobs, err = l.readJobs(registry.WithLargeValues(ctx)); err != nil {
 		return stored, fmt.Errorf("read the jobs: %w", err)
 	}
+	if stored.Permits, err = l.countPermits(ctx); err != nil {
+		return stored, fmt.Errorf("read the limits: %w", err)
+	}
 	if stored.Backlog, err = l.awaitArchive(ctx); err != nil {
 		return stored, fmt.Errorf("read the archive's backlog: %w", err)
 	}

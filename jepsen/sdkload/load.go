@@ -100,6 +100,9 @@ func New(ctx context.Context, options Options) (*Load, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := limitSteps(ctx, options.Admin); err != nil {
+		return nil, fmt.Errorf("set the limit of steps: %w", err)
+	}
 	database, err := startDatabase(ctx)
 	if err != nil {
 		return nil, err

@@ -13,16 +13,20 @@ import (
 var (
 	childActs = []history.SDKActType{
 		history.ActStep, history.ActStep, history.ActStream, history.ActStream, history.ActTimer, history.ActTimer, history.ActFail, history.ActLarge,
+		history.ActOnce,
 	}
 	rootActs = slices.Concat(childActs, []history.SDKActType{
 		history.ActStream, history.ActStream, history.ActSignal, history.ActSignal, history.ActSignal, history.ActQuestion, history.ActChildren, history.ActChildren,
 	})
 )
 
+var stepActs = []history.SDKActType{history.ActStep, history.ActStream, history.ActLarge, history.ActOnce}
+
 // drawPlan returns the plan of a job that a client submits.
 func drawPlan(random *rand.Rand, name string) history.SDKPlan {
 	plan := drawActs(random, name, rootActs, 3+random.IntN(4))
 	plan.Repeats = random.IntN(2) == 0
+	plan.Budget = random.IntN(2) == 0
 	// A client polls for questions, which in TypeScript downloads the input each time.
 	asks := slices.ContainsFunc(plan.Acts, func(act history.SDKAct) bool { return act.Type == history.ActQuestion })
 	plan.LargeInput = !asks && random.IntN(8) == 0
@@ -33,6 +37,8 @@ func drawActs(random *rand.Rand, name string, from []history.SDKActType, count i
 	plan := history.SDKPlan{Name: name, Kind: []string{"strict", "lenient"}[random.IntN(2)], LargeResult: random.IntN(10) == 0}
 	for i := range count {
 		act := history.SDKAct{Type: from[random.IntN(len(from))]}
+		// More limited steps would wait so long for the slots of killed workers that little else happens.
+		act.Limited = slices.Contains(stepActs, act.Type) && random.IntN(3) == 0
 		if act.Type == history.ActChildren {
 			for child := range 1 + random.IntN(2) {
 				act.Children = append(act.Children, drawActs(random, fmt.Sprintf("%s.%d.%d", name, i, child), childActs, 1+random.IntN(2)))

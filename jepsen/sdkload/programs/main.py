@@ -4,6 +4,7 @@ Both print one report a line. jepsen/history/sdk.go describes the plans and the 
 """
 
 import asyncio
+import contextlib
 import hashlib
 import itertools
 import json
@@ -12,7 +13,7 @@ import random
 import sys
 from typing import Any
 
-from holdfast_sdk import Backoff, Holdfast, RetryableError, Run, Worker
+from holdfast_sdk import Backoff, Holdfast, RetryableError, Run, StepError, Worker
 
 Plan = dict[str, Any]
 
@@ -20,6 +21,8 @@ STREAM = "out"
 # The padding of a large value is this many bytes in hexadecimal, which is just over 1 MiB.
 PADDING_BYTES = 530_000
 BACKOFF = Backoff(first=0.05, longest=0.2)
+LIMIT_KEY = "gpu"
+ESTIMATE, USAGE, BUDGET = 10, 7, 1_000_000
 
 app = Holdfast(call_timeout=600)
 counter = itertools.count()
@@ -66,7 +69,10 @@ class Attempt:
         run = self.run
         match act["type"]:
             case "step" | "stream" | "large":
-                self.report("received", call, await run.step(call, self.execute, call, act["type"]))
+                self.report("received", call, await self.step(call, act))
+            case "once":
+                with contextlib.suppress(StepError):
+                    await self.step(call, act)
             case "timer":
                 await run.sleep(call, 0.3)
             case "signal":
@@ -79,16 +85,29 @@ class Attempt:
             case "fail" if run.attempt == 1:
                 raise RetryableError("planned")
 
-    async def execute(self, call: str, type: str) -> str:
+    async def step(self, call: str, act: Plan) -> str:
+        return await self.run.step(
+            call,
+            self.execute,
+            call,
+            act,
+            limit_keys=[LIMIT_KEY] if act["limited"] else [],
+            estimate={"tokens": ESTIMATE} if act["limited"] else {},
+            once=act["type"] == "once",
+        )
+
+    async def execute(self, call: str, act: Plan) -> str:
         id = self.new_id()
         self.report("executed", call, id, key=self.run.idempotency_key)
+        if act["limited"]:
+            self.run.report_usage(tokens=USAGE)
         for piece in range(8):
-            if type == "stream":
+            if act["type"] == "stream":
                 self.run.stream(STREAM).write(f"{id}:{piece} ")
             await asyncio.sleep(0.03)
         if random.random() < 0.15:
             raise RetryableError("planned")
-        value = pad(id, type == "large")
+        value = pad(id, act["type"] == "large")
         self.report("returned", call, value)
         return value
 
@@ -130,6 +149,7 @@ async def submit(plan: Plan) -> str:
             attempts=0,
             backoff=BACKOFF,
             labels={"plan": name},
+            budget={"tokens": BUDGET} if plan["budget"] else {},
         )
         report("submitted", name=name, job=job.id, value=digest(payload))
     return job.id

@@ -3,7 +3,7 @@
 import { createHash, randomBytes } from "node:crypto";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Holdfast, RetryableError, type Run } from "holdfast-sdk";
+import { Holdfast, RetryableError, StepError, type Run } from "holdfast-sdk";
 
 interface Plan {
   name: string;
@@ -12,11 +12,15 @@ interface Plan {
   repeats: boolean;
   large_input: boolean;
   large_result: boolean;
+  budget: boolean;
 }
 
-type Act =
-  | { type: "step" | "stream" | "large" | "timer" | "signal" | "question" | "fail" }
-  | { type: "children"; children: Plan[] };
+interface StepAct {
+  type: "step" | "stream" | "large" | "once";
+  limited: boolean;
+}
+
+type Act = StepAct | { type: "timer" | "signal" | "question" | "fail" } | { type: "children"; children: Plan[] };
 
 type Input = Plan & { payload: string };
 
@@ -24,6 +28,9 @@ const stream = "out";
 // The padding of a large value is this many bytes in hexadecimal, which is just over 1 MiB.
 const paddingBytes = 530_000;
 const retries = { attempts: 0, backoff: { firstMs: 50, longestMs: 200 } };
+const limits = { limitKeys: ["gpu"], estimate: { tokens: 10 } };
+const usage = { tokens: 7 };
+const budget = { tokens: 1_000_000 };
 
 const app = new Holdfast({ retryForMs: 600_000 });
 let counter = 0;
@@ -79,7 +86,12 @@ class Attempt {
       case "step":
       case "stream":
       case "large":
-        return run.step(call, (step) => this.#execute(call, act.type, step.idempotencyKey)).then(receive);
+        return this.#step(call, act).then(receive);
+      case "once":
+        await this.#step(call, act).catch((error: unknown) => {
+          if (!(error instanceof StepError)) throw error;
+        });
+        return;
       case "timer":
         return run.sleep(call, 300);
       case "signal":
@@ -93,9 +105,15 @@ class Attempt {
     }
   }
 
-  async #execute(call: string, type: Act["type"], key: string): Promise<string> {
+  #step(call: string, act: StepAct): Promise<string> {
+    const options = { ...(act.limited ? limits : {}), once: act.type === "once" };
+    return this.#run.step(call, (step) => this.#execute(call, act, step.idempotencyKey), options);
+  }
+
+  async #execute(call: string, { type, limited }: StepAct, key: string): Promise<string> {
     const id = this.#newId();
     this.#report("executed", call, id, key);
+    if (limited) this.#run.reportUsage(usage);
     for (let piece = 0; piece < 8; piece++) {
       if (type === "stream") await this.#run.stream(stream).write(`${id}:${piece} `);
       await sleep(30);
@@ -127,7 +145,12 @@ function work(): Promise<void> {
 async function submit(plan: Plan): Promise<string> {
   const { name } = plan;
   const payload = pad(name, plan.large_input);
-  const options = { ...retries, id: plan.repeats ? name : undefined, labels: { plan: name } };
+  const options = {
+    ...retries,
+    id: plan.repeats ? name : undefined,
+    labels: { plan: name },
+    budget: plan.budget ? budget : undefined,
+  };
   const send = async () => {
     const { id } = await app.submit(plan.kind, { ...plan, payload }, options);
     report("submitted", { name, job: id, value: digest(payload) });
