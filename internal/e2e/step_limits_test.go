@@ -131,7 +131,7 @@ func TestUnitRate_AgentsGetNo429(t *testing.T) {
 func TestUnitRate_AgentsUseTheRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := memory.New()
-		provider := &providertest.Provider{Tokens: 90_000, Window: time.Minute}
+		provider := &providertest.Provider{Tokens: 180_000, Window: time.Minute}
 		noError(t, r.SetLimit(t.Context(), providerKey, tokenRate(provider.Tokens, provider.Window)))
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 		defer cancel()
