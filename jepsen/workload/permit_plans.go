@@ -28,6 +28,11 @@ func (ws *Workers) makeMeteredChild(parent *history.MeteredPlan) history.Metered
 		Name: fmt.Sprint(parent.Name, "/", len(parent.Children)), Budgets: parent.Budgets,
 		Detached: ws.draw(3) == 0, Lends: ws.draw(6) == 0, Steps: ws.makeMeteredSteps(true),
 	}
+	if child.Lends {
+		// Only one of these may borrow the job's slot, and the key has too few for the others.
+		borrower := history.MeteredStep{Keys: []string{history.SlotKey}, Estimate: 5}
+		child.Steps = append(child.Steps, slices.Repeat([]history.MeteredStep{borrower}, history.StepSlots+1)...)
+	}
 	if ws.draw(4) == 0 {
 		child.Budget, child.Wait = uint64(20+ws.draw(60)), ws.draw(2) == 0
 		child.Budgets = append(slices.Clip(parent.Budgets), child.Name)
