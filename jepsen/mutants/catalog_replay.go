@@ -38,7 +38,7 @@ func replayRules() []Mutant {
 			with("cleanup", ", strict: a replay takes another path [cleanup"),
 		rule("cleanup_unmarked", "the entries of a cleanup have no mark", "work/step_call.go", "c.cleanup && entry.HasEffect()", "false", "TestCancellation_ReachesAStrictReplayWhereItStopped").
 			with("cleanup", "a continue retains a cleanup"),
-		rule("outer_skipped", "a canceled outer step is not entered", "work/durable_step.go", "if err == errInterrupted && resumes() {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").
+		rule("outer_skipped", "a canceled outer step is not entered", "work/durable_step.go", "if err == errInterrupted && c.resumes(path, first) {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").
 			with("step undone", "a cleanup inside a step does not run"),
 		rule("canceled_restarts", "a canceled step starts again", suspend, "if slices.ContainsFunc(s.interrupted, canceled) {", "if false && slices.ContainsFunc(s.interrupted, canceled) {", "TestCancellation_StepThatTheHandlerCanceledDoesNotStartAgain"),
 		rule("left_restarts", "a canceled step that was not awaited starts again", "work/durable_step.go", "if err := c.followCancellation(ctx, path); err != nil {", "if err := error(nil); err != nil {", "TestLeftStep_DoesNotStartAgainAfterAKill").
