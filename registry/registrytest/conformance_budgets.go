@@ -29,7 +29,7 @@ func (s *scene) budgetIs(lease registry.ProcessLease, total, spent, reserved uin
 var budgetChecks = []Check{
 	{
 		Name: "a step waits for other reservations, and is denied if it exceeds what is left",
-		Why:  "spec 13.3: a step without an estimate is charged, and never denied",
+		Why:  "spec 5.53, 13.3: a step without an estimate is charged, and never denied",
 		check: func(s *scene) {
 			a := s.withBudget("a", 10, false)
 			s.requests(a, costing(1, 8), "granted")
@@ -45,7 +45,7 @@ var budgetChecks = []Check{
 	},
 	{
 		Name: "every run is charged once",
-		Why:  "spec 13.5: its usage, nothing if it is unused, and its estimate if it has lost its lease. A restart keeps the charges",
+		Why:  "spec 5.53, 13.5: its usage, nothing if it is unused, and its estimate if it has lost its lease. A restart keeps the charges",
 		check: func(s *scene) {
 			a := s.withBudget("a", 1000, false)
 			for run, estimate := range []uint64{5, 20, 100} {
@@ -63,7 +63,7 @@ var budgetChecks = []Check{
 	},
 	{
 		Name: "descendants share a budget, also when they are detached and the root is deleted",
-		Why:  "spec 13.3, 13.5: the usage of a tree has only its attached descendants",
+		Why:  "spec 5.53, 13.3, 13.5: the usage of a tree has only its attached descendants",
 		check: func(s *scene) {
 			root := s.withBudget("root", 10, false)
 			smaller := s.childOf(root.ProcessID, "child", new(registry.ParentLink))
@@ -84,7 +84,7 @@ var budgetChecks = []Check{
 	},
 	{
 		Name: "a budget that waits is raised once for each request",
-		Why:  "spec 13.3: RaiseBudget needs a unit that the budget has",
+		Why:  "spec 5.53, 13.3: RaiseBudget needs a unit that the budget has",
 		check: func(s *scene) {
 			a := s.withBudget("a", 10, true)
 			s.requests(a, costing(1, 12), "waiting")
@@ -105,7 +105,7 @@ var budgetChecks = []Check{
 	},
 	{
 		Name: "cleanup may overdraw a budget",
-		Why:  "spec 13.3: in a job that has been canceled, and in a cleanup child",
+		Why:  "spec 5.53, 13.3: in a job that has been canceled, and in a cleanup child",
 		check: func(s *scene) {
 			root, refund := s.withBudget("root", 1, false), costing(1, 5)
 			refund.Cleanup = true

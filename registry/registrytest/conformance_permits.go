@@ -90,7 +90,7 @@ func tokenRate(amount uint64) registry.Limit {
 var permitChecks = []Check{
 	{
 		Name: "a step takes a slot until its entry is stored, and waiters get it in order",
-		Why:  "spec 13.1, 13.4: a repeat takes nothing more, and one that comes after the settlement is stale",
+		Why:  "spec 5.53, 13.1, 13.4: a repeat takes nothing more, and one that comes after the settlement is stale",
 		check: func(s *scene) {
 			s.limit("api", slots(1))
 			a, b, c, step := s.leasedJob("a"), s.leasedJob("b"), s.leasedJob("c"), s.under("call", 1, "api")
@@ -110,7 +110,7 @@ var permitChecks = []Check{
 	},
 	{
 		Name: "a step takes all its keys or none",
-		Why:  "spec 13.1, 13.2: jobs and steps share the slots",
+		Why:  "spec 5.53, 13.1, 13.2: jobs and steps share the slots",
 		check: func(s *scene) {
 			s.limit("api", slots(1))
 			s.limit("db", slots(1))
@@ -124,7 +124,7 @@ var permitChecks = []Check{
 	},
 	{
 		Name: "a step borrows the slot of its job or outer step, one at a time",
-		Why:  "spec 13.2",
+		Why:  "spec 5.53, 13.2",
 		check: func(s *scene) {
 			s.limit("api", slots(1))
 			job := s.job("a", registry.Rerunnable)
@@ -140,7 +140,7 @@ var permitChecks = []Check{
 	},
 	{
 		Name: "a permit ends with its lease, and wakes a suspended job",
-		Why:  "spec 13.1, 13.4: the waiter keeps its place, and its job goes only to a claim that derives keys",
+		Why:  "spec 5.53, 13.1, 13.4: the waiter keeps its place, and its job goes only to a claim that derives keys",
 		check: func(s *scene) {
 			s.limit("api", slots(1))
 			a, b, c, step := s.leasedJob("a"), s.leasedJob("b"), s.leasedJob("c"), s.under("call", 1, "api")
@@ -160,7 +160,7 @@ var permitChecks = []Check{
 	},
 	{
 		Name:  "a hold lapses if its worker does not ask again",
-		Why:   "spec 13.4: after five seconds. The permit then takes nothing, and retains its ticket",
+		Why:   "spec 5.53, 13.4: after five seconds. The permit then takes nothing, and retains its ticket",
 		Needs: NeedsClock,
 		check: func(s *scene) {
 			if !s.offers(NeedsPermits) {
@@ -186,7 +186,7 @@ var permitChecks = []Check{
 	},
 	{
 		Name: "a unit rate counts estimates, and is corrected by the usage",
-		Why:  "spec 13.2, 13.5: an estimate above the whole rate is denied, and a client that knows no unit rates keeps them",
+		Why:  "spec 5.53, 13.2, 13.5: an estimate above the whole rate is denied, and a client that knows no unit rates keeps them",
 		check: func(s *scene) {
 			s.limit("api", tokenRate(10))
 			s.limit("api", slots(9))
@@ -208,7 +208,7 @@ var permitChecks = []Check{
 	},
 	{
 		Name: "a step's entry pauses its key for jobs and steps",
-		Why:  "spec 13.5: for at most an hour, and no later pause shortens it",
+		Why:  "spec 5.53, 13.5: for at most an hour, and no later pause shortens it",
 		check: func(s *scene) {
 			api, a := s.limit("api", slots(9)), s.leasedJob("a")
 			s.requests(a, s.under("first", 1, "api"), "granted")
@@ -227,7 +227,7 @@ var permitChecks = []Check{
 	},
 	{
 		Name: "an at-most-once step gets one permit",
-		Why:  "spec 13.1, 13.5: until its job is continued with include_once",
+		Why:  "spec 5.53, 13.1, 13.5: until its job is continued with include_once",
 		check: func(s *scene) {
 			a, pay := s.leasedJob("a"), registry.PermitRequest{Path: "pay", Run: 1, Once: true}
 			s.requests(a, pay, "granted")
