@@ -117,8 +117,10 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	case j.NewKeys && !p.epochs:
 		return &lifeRefusal{reason: refusedFormat}
 	}
-	if step := j.DiscardedOnce(p.ranOnce); step != "" && !p.how.IncludeOnce {
-		return &lifeRefusal{reason: refusedOnce, other: step}
+	if life.RanOnce && !p.how.IncludeOnce {
+		if step := j.DiscardedOnce(p.mayHaveRunOnce); step != "" {
+			return &lifeRefusal{reason: refusedOnce, other: step}
+		}
 	}
 	if refusal := p.checkSpawned(life, j, how); refusal != nil {
 		return refusal
@@ -153,9 +155,10 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	return nil
 }
 
-func (p *plan) ranOnce(id string) bool {
+// mayHaveRunOnce is true for a deleted child too, because it may be the one that has marked its parent.
+func (p *plan) mayHaveRunOnce(id string) bool {
 	life := p.look(id)
-	return life != nil && life.RanOnce
+	return life == nil || life.RanOnce
 }
 
 // takeUniqueKey rejects a process whose unique key another one holds, or is planned to hold.

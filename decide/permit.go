@@ -110,7 +110,7 @@ func withSettlement(ctx context.Context, records Records, effect *fsm.StepEffect
 	}
 	effect.Settlement = &fsm.Settlement{
 		Path: rules.CutText(string(entry.Step), journal.MaxPathBytes), Run: entry.Run, Usage: entry.Usage.Amounts(),
-		Outcome: entry.Kind == journal.KindResult || entry.Kind == journal.KindFailure, Unused: entry.Unused,
+		Outcome: entry.Kind == journal.KindResult || entry.Kind == journal.KindFailure, Unused: entry.Unused, Suspended: entry.Suspended,
 	}
 	if err := rules.ValidateUsage("usage", effect.Settlement.Usage); err != nil {
 		effect.Settlement.Usage = nil

@@ -162,7 +162,12 @@ func (s *state) exhaustedUnit(w *permit, b *budget) (unit string, left uint64) {
 func (s *state) budgetBlocks(w *permit, id uint64, wasHeld bool) bool {
 	b := s.budgets.get(id)
 	exhausted, _ := s.exhaustedUnit(w, b)
-	reserved, _ := b.lackingUnit(w, s.reservedIn(b))
+	reserved, _ := b.lackingUnit(w, func(unit string) uint64 {
+		if w.Suspended { // its outer steps have to reserve again
+			return addClamped(s.reservedIn(b)(unit), rules.AmountOf(w.Outer, unit), 0)
+		}
+		return s.reservedIn(b)(unit)
+	})
 	if exhausted != "" || reserved != "" {
 		return true
 	}

@@ -2,8 +2,10 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -64,6 +66,8 @@ type permit struct {
 	Counted   []string `codec:"18,omitempty,format=4"`
 	// NestedSinceMs is set inside a step with a permit. It is the first request of any lease, on the cluster clock.
 	NestedSinceMs uint64 `codec:"19,omitempty,format=4"`
+	// Charged marks a running step that has been settled for a suspension, which ends it.
+	Charged bool `codec:"20,omitempty,format=4"`
 }
 
 func (w *permit) before(other *permit) bool {
@@ -79,6 +83,14 @@ func (w *permit) occupies() bool { return w.State == permitHeld || w.State == pe
 // defers reports whether the permit leaves the slot and start under key i to its lender's replay.
 func (w *permit) defers(i int) bool { return w.Suspended && w.Lenders[i] != 0 }
 
+// reserves returns what the permit needs of its budgets. After a suspension, that includes its outer steps.
+func (w *permit) reserves() []registry.Amount {
+	if w.Suspended && len(w.Outer) > 0 {
+		return rules.AddAmounts(w.Estimate, w.Outer)
+	}
+	return w.Estimate
+}
+
 // as returns a copy in another state, outside of any queue.
 func (w *permit) as(state permitState) *permit {
 	next := *w
@@ -91,6 +103,8 @@ type loan struct {
 	fencing, lender uint64
 	key             string
 }
+
+func (l loan) prefix() string { return fmt.Sprintf("%d %d %s\x00", l.fencing, l.lender, l.key) }
 
 func (w *permit) loan(i int) loan { return loan{w.Fencing, w.Lenders[i], w.LimitKeys[i]} }
 
@@ -185,7 +199,7 @@ func (t *permits) at(processID, path string) (found []*permit) {
 // ofRun returns the permit that a lease has asked for with a number, or nil.
 func (t *permits) ofRun(processID, path string, fencing, run uint64) *permit {
 	for _, w := range t.at(processID, path) {
-		if w.Fencing == fencing && w.Run == run {
+		if w.Fencing == fencing && w.Run == run && run > 0 {
 			return w
 		}
 	}
@@ -236,7 +250,7 @@ func (l *lines) countPermit(w *permit, sign int) {
 	}
 	for _, id := range w.Budgets {
 		reserved := t.reserved[id]
-		reserved.add(w.Estimate, sign)
+		reserved.add(w.reserves(), sign)
 		t.reserved[id] = reserved
 		if len(reserved) == 0 {
 			delete(t.reserved, id)
@@ -273,7 +287,7 @@ func (l *lines) countUnderKey(w *permit, i, sign int) {
 	if max(after, after-sign) > 1 {
 		key.leases += sign
 	} else if after == 0 {
-		l.permits.openLanesOf(w.Fencing)
+		l.permits.openBorrowers(w.loan(i))
 	}
 }
 

@@ -28,6 +28,8 @@ const (
 	queueOfBudget    queueType = 2
 	queueOfKey       queueType = 3
 	queueOfBorrowers queueType = 4
+	// queueOfLoan blocks nothing. It finds the lanes that can borrow a slot.
+	queueOfLoan queueType = 5
 )
 
 // queueID names a queue of waiters. The zero value is none.
@@ -52,13 +54,10 @@ func (w *permit) lane() queueID {
 		for _, lender := range w.Lenders {
 			name += "\x00" + strconv.FormatUint(lender, 10)
 		}
-		name = lanesOf(w.Fencing) + name
+		name += "\x00" + strconv.FormatUint(w.Fencing, 10)
 	}
 	return queueID{Type: queueOfLane, Name: name}
 }
-
-// lanesOf returns the prefix of a lease's lanes with lenders.
-func lanesOf(fencing uint64) string { return "\x01" + strconv.FormatUint(fencing, 10) + "\x01" }
 
 func (w *permit) starving() bool { return w.Moves >= starvingMoves && w.Queue.ofKey() }
 
@@ -109,6 +108,11 @@ func (t *permitQueues) countWaiter(w *permit, sign int) {
 		lane := w.lane()
 		setMember(t.queues, queued{lane, w.Ticket, w}, sign)
 		t.open(lane)
+		for i, lender := range w.Lenders {
+			if lender != 0 {
+				setMember(t.queues, queued{queueID{Type: queueOfLoan, Name: w.loan(i).prefix() + lane.Name}, w.Ticket, w}, sign)
+			}
+		}
 	}
 	for i, key := range w.LimitKeys {
 		if w.starving() && w.Lenders[i] == 0 {
@@ -142,7 +146,13 @@ func (t *permitQueues) openKey(name string) {
 	t.open(queueID{Type: queueOfBorrowers, Name: name})
 }
 
-func (t *permitQueues) openLanesOf(fencing uint64) { t.openAll(queueOfLane, lanesOf(fencing)) }
+// openBorrowers opens the lanes that can borrow a slot.
+func (t *permitQueues) openBorrowers(of loan) {
+	t.eachQueue(queueOfLoan, of.prefix(), func(queue queueID) bool {
+		t.open(t.first(queue).lane())
+		return true
+	})
+}
 
 func (t *permitQueues) openAll(of queueType, prefix string) {
 	t.eachQueue(of, prefix, func(queue queueID) bool {

@@ -58,6 +58,7 @@ func (s *state) ask(p *process, request *registry.PermitRequest) registry.Permit
 	if old == nil {
 		old = s.inheritedHold(p, request)
 	}
+	s.endChargedRuns(p.id, request.Path)
 	w := s.newPermit(p, request, old)
 	l.putPermit(old, nil)
 	if code, message := s.denial(w); code != "" {
@@ -67,7 +68,7 @@ func (s *state) ask(p *process, request *registry.PermitRequest) registry.Permit
 		message := fmt.Sprintf("the job has %d steps that wait for a limit or run under one, which is the most: start fewer at a time, or use children", registry.MaxPermits)
 		return registry.PermitStatus{Code: rules.FailureInvalidStep, Message: message}
 	}
-	wasHeld := old != nil && old.holdsFor(request)
+	wasHeld := s.takeOverInnerHolds(w) || old != nil && old.holdsFor(request)
 	if queue := s.blocker(w, wasHeld); queue != (queueID{}) {
 		w = s.waitingIn(w, queue)
 		l.putPermit(nil, w)
@@ -85,13 +86,13 @@ func (s *state) ask(p *process, request *registry.PermitRequest) registry.Permit
 	return registry.PermitStatus{Granted: true}
 }
 
-// markRanOnce records on a process and its attached ancestors that an at-most-once step has started.
+// markRanOnce records on a process and its ancestors that an at-most-once step has started.
 func (s *state) markRanOnce(id string) {
 	for old, _ := s.processes.Get(id); old != nil && !old.ranOnce; old = s.linkedParent(old) {
 		p := *old
 		p.ranOnce = true
 		s.put(old, &p)
-		if !old.attached() {
+		if old.parent == nil {
 			return
 		}
 	}
@@ -133,21 +134,35 @@ func (s *state) placeOf(p *process, request *registry.PermitRequest) (place *per
 	return place, nil
 }
 
-// inheritedHold returns what is held for another step of the job that has not asked again yet, if it suits a
-// request. A replay may reach its steps in a new order each time, and would never use what it was woken for.
+// inheritedHold returns what is held for another step of the job that has not asked again yet, if it has the
+// keys of a request. A replay may reach its steps in a new order each time, and would never use what it was woken for.
 func (s *state) inheritedHold(p *process, request *registry.PermitRequest) (held *permit) {
 	if len(p.runs().PastLeases) == 0 {
 		return nil
 	}
 	examined := 0
 	s.lines.permits.scan(p.id, "", func(w *permit) bool {
-		if w.Fencing != p.fencing && w.NestedSinceMs == 0 && w.holdsFor(request) {
+		if w.Fencing != p.fencing && w.NestedSinceMs == 0 && w.State == permitHeld && slices.Equal(w.LimitKeys, request.LimitKeys) {
 			held = w
 		}
 		examined++
 		return held == nil && examined < maxPermitsExamined
 	})
 	return held
+}
+
+// takeOverInnerHolds frees what is held on behalf of an outer step for the steps inside it, and reports
+// whether there are any. The job was woken for them, so the outer step does not queue.
+func (s *state) takeOverInnerHolds(outer *permit) (found bool) {
+	for _, old := range s.lines.permits.under(outer.ProcessID, outer.Path+"/") {
+		if old.State == permitHeld && old.Suspended {
+			w := *old
+			w.Outer = rules.MergeAmounts(old.Outer, outer.Estimate, func(held, taken uint64) uint64 { return held - min(held, taken) })
+			s.lines.putPermit(old, &w)
+			found = true
+		}
+	}
+	return found
 }
 
 func (w *permit) holdsFor(request *registry.PermitRequest) bool {
@@ -266,7 +281,9 @@ func (s *state) awaitsLendersRate(w *permit) bool {
 		return false
 	}
 	row, _ := s.lines.inForce(queue.Name)
-	if row.stops() || row.Limit == nil {
+	key, _ := s.lines.keys.Get(queue.Name)
+	slots, _ := s.lines.room(queue.Name, key, row.Limit)
+	if row.stops() || row.Limit == nil || queue.Type == queueOfKey && slots == 0 {
 		return false
 	}
 	return row.Limit.PerMs > 0 || w.Lenders[i] != jobLender && len(unitRates(row.Limit)) > 0

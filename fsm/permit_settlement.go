@@ -20,6 +20,8 @@ type Settlement struct {
 	Outcome bool       `codec:"4,omitempty,format=4"`
 	Unused  bool       `codec:"5,omitempty,format=4"`
 	Pause   *StepPause `codec:"6,omitempty,format=4"`
+	// Suspended means that the job is about to be suspended inside the step.
+	Suspended bool `codec:"7,omitempty,format=4"`
 }
 
 // Charge is what one run of a step has been charged, and the kind of its job.
@@ -102,6 +104,12 @@ func (s *state) endPermit(w *permit, settlement *Settlement) (charge []registry.
 	switch w.State {
 	case permitRunning:
 		s.correctWindows(w, charge)
+		if settlement.Suspended && !w.Once {
+			charged := *w
+			charged.Run, charged.Charged = 0, true
+			s.lines.putPermit(w, &charged)
+			return charge
+		}
 		s.passOnLoans(w)
 	case permitCut: // the estimate has been charged, and stays so
 		charge = rules.MergeAmounts(charge, w.Estimate, func(used, estimate uint64) uint64 { return max(used, estimate) })
@@ -117,6 +125,16 @@ func (s *state) endPermit(w *permit, settlement *Settlement) (charge []registry.
 		s.lines.putPermit(w, nil)
 	}
 	return charge
+}
+
+// endChargedRuns is called when a step asks again, because its worker has not suspended the job after all.
+func (s *state) endChargedRuns(id, path string) {
+	for _, w := range s.lines.permits.at(id, path) {
+		if w.Charged && w.State == permitRunning {
+			s.passOnLoans(w)
+			s.lines.putPermit(w, nil)
+		}
+	}
 }
 
 // passOnLoans gives the steps that outlive an outer step its lenders.
@@ -137,81 +155,6 @@ func (s *state) passOnLoans(outer *permit) {
 		}
 		s.lines.putPermit(old, &w)
 	}
-}
-
-// reviewLease brings the permits of a process up to date with its lease and its state. ended is the
-// fencing token of the live lease that has just ended, or 0.
-func (s *state) reviewLease(id string, ended uint64) {
-	p, _ := s.processes.Get(id)
-	waits, ready := false, false
-	for _, old := range s.lines.permits.under(id, "") {
-		w := permitAfter(old, p, ended)
-		if w != old {
-			s.lines.putPermit(old, w)
-		}
-		if old.State == permitRunning && w != old {
-			s.charge(id, old.Estimate)
-		}
-		if w != nil && w.Suspended && !w.started() {
-			waits = true
-			ready = ready || w.State != permitWaiting
-		}
-	}
-	if ready || !waits {
-		s.wakeForPermit(id)
-	}
-}
-
-// permitAfter returns what becomes of a permit, which is the same one if nothing does, and nil if it is deleted.
-func permitAfter(w *permit, p *process, ended uint64) *permit {
-	ownLease := p.lease != nil && p.fencing == w.Fencing
-	switch {
-	case w.State == permitRunning && ownLease && p.leased():
-		return w
-	case w.started() && !ownLease && (!w.Once || p.succeeded()):
-		return nil
-	case w.State == permitRunning:
-		return w.as(permitCut)
-	case w.State == permitCut:
-		return w
-	case p.ended():
-		return nil
-	case ended == 0:
-		return w
-	case w.Fencing != ended && w.NestedSinceMs == 0: // an inner step may only have been waiting for its outer one
-		return nil
-	case w.Fencing != ended || !p.awaitsPermits():
-		dormant := w.as(permitDormant)
-		dormant.Suspended = false
-		return dormant
-	}
-	suspended := *w
-	suspended.Suspended = true
-	return &suspended
-}
-
-// dropPermits deletes the permits of a process that is about to be deleted. It returns the keys of the
-// slots that its running steps had, and how many rows there were.
-func (s *state) dropPermits(id string) (slots []string, rows int) {
-	all := s.lines.permits.under(id, "")
-	for _, w := range all {
-		if w.State != permitRunning {
-			s.lines.putPermit(w, nil)
-		}
-	}
-	for _, w := range all {
-		if w.State != permitRunning {
-			continue
-		}
-		s.lines.putPermit(w, nil)
-		s.charge(id, w.Estimate)
-		for i, key := range w.LimitKeys {
-			if !s.lines.permits.borrows(w, i) {
-				slots = append(slots, key)
-			}
-		}
-	}
-	return slots, len(all)
 }
 
 // maxUsageUnits limits the units in the usage of a job.

@@ -208,7 +208,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	}
 	p := &process{
 		registrationHash: old.registrationHash, createdAtMs: s.ClockMs, updatedAtMs: s.ClockMs, life: s.Revision + 1, beganMs: s.LeaseTimeMs,
-		fencing: old.fencing, dueMs: old.dueMs, requiresHints: old.requiresHints && (!next.Restart || old.ranOnce), ranOnce: old.ranOnce,
+		fencing: old.fencing, dueMs: old.dueMs, requiresHints: old.requiresHints && (!next.Restart || s.lines.permits.counts[old.id] > 0), ranOnce: old.ranOnce,
 	}
 	if ms := old.runs().NotBeforeMs; ms > 0 {
 		p.setNotBefore(ms)
@@ -282,7 +282,7 @@ type Life struct {
 	Stopping bool
 	// UniqueRival is the ID of the process that has taken its unique key since it finished, or "".
 	UniqueRival string
-	// RanOnce is true if an at-most-once step has started in it or in an attached descendant.
+	// RanOnce is true if an at-most-once step has started in it or in a descendant.
 	RanOnce bool
 	events  []*event
 }

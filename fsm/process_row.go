@@ -53,7 +53,7 @@ type row struct {
 	Unstarted bool `codec:"20,omitempty,format=4"`
 	// Budgets are those that it shares, nearest first.
 	Budgets []uint64 `codec:"21,omitempty,format=4"`
-	// RanOnce means that an at-most-once step of the process or of an attached descendant has started.
+	// RanOnce means that an at-most-once step of the process or of a descendant has started.
 	RanOnce bool `codec:"22,omitempty,format=4"`
 }
 

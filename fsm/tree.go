@@ -331,7 +331,9 @@ func (s *state) annotate(record *registry.ProcessRecord, p *process) {
 	s.annotateKeys(record, p)
 	record.Budgets, record.StepWaits = nil, s.stepWaits(p)
 	for _, id := range p.budgets {
-		record.Budgets = append(record.Budgets, s.budgetStatus(id))
+		if s.budgets.get(id) != nil { // a search may have kept a process that is gone
+			record.Budgets = append(record.Budgets, s.budgetStatus(id))
+		}
 	}
 	if counts, ok := s.trees.descendants[p.firstLife()]; ok {
 		record.Descendants = new(counts)

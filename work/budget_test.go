@@ -175,3 +175,19 @@ func TestReportUsage_CorrectsAUnitRate(t *testing.T) {
 		}
 	})
 }
+
+func TestBudget_NestedEstimatesTakeTurns(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		_, err := work.Map(ctx, s.run, "all", make([]int, 2), 2, func(ctx context.Context, _ int) (any, error) {
+			return work.Do(ctx, s.run, "outer", func(ctx context.Context) (any, error) {
+				time.Sleep(time.Second)
+				return nil, cmp.Or(work.ReportUsage(ctx, work.Units{"tokens": 0}), s.spend(ctx, "inner", 1, tokens(40)))
+			}, tokens(40))
+		})
+		return "done", err
+	}, func(s *scenario) {
+		s.completes("done")
+		s.did("inner inner")
+		s.spent(2)
+	}, budgetOf(100))
+}

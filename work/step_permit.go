@@ -55,6 +55,7 @@ type permitWaits struct {
 	// waiting has a channel for each path, which is closed and removed when the step has to ask again.
 	waiting map[string]chan struct{}
 	polling bool
+	lanes   map[string]*permitLane
 }
 
 // nextRun numbers a request or a release.
@@ -67,11 +68,18 @@ func (w *permitWaits) nextRun() uint64 {
 // and those that end the attempt.
 func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, err error) {
 	waits := &c.run.journal.permits
-	m.Run, m.Cleanup = waits.nextRun(), c.run.stopRequested()
+	m.Run = waits.nextRun()
 	if err := jobs.CheckPermit(&m.PermitRequest); err != nil {
 		return nil, c.end(handlerError(err))
 	}
+	leave, err := c.enterLane(ctx, m)
+	defer leave()
+	if err != nil {
+		return nil, err
+	}
+	m.Run = waits.nextRun() // the first one may be stale by now
 	for {
+		m.Cleanup = c.run.stopRequested()
 		status, err := c.ask(ctx, m)
 		switch {
 		case err != nil:
@@ -139,7 +147,7 @@ func (c *call) awaitPermit(ctx context.Context, path string, status registry.Per
 	if status.InPlaceMs > 0 {
 		w.UntilMs = j.nowMs() + status.InPlaceMs
 	}
-	w.ready = func() bool { return j.permits.waiting[path] != w.wake || w.UntilMs > 0 && j.nowMs() >= w.UntilMs }
+	w.ready = func() bool { return hasFired(w.wake) || w.UntilMs > 0 && j.nowMs() >= w.UntilMs }
 	return c.block(ctx, w)
 }
 
@@ -187,7 +195,9 @@ func (r *Run) pollPermits() {
 // releaseUsed settles a run that has started and has no entry, unless there is nothing to settle.
 func (r *Run) releaseUsed(ctx context.Context, m *meter) {
 	if !m.settled && (m.Run > 0 || len(m.reported) > 0) {
-		r.release(ctx, m, m.settlement())
+		settlement := m.settlement()
+		settlement.Suspended = r.journal.pass.stop == ErrWaiting
+		r.release(ctx, m, settlement)
 	}
 }
 

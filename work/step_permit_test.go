@@ -430,3 +430,79 @@ func TestPermits_AreUnsupportedInFormat3(t *testing.T) {
 		t.Errorf("the job is %v with the code %q and the warnings %q", job.State, job.Code, job.Runs.Warnings)
 	}
 }
+
+func TestStepLimitKeys_AStepThatWaitsInsideKeepsOutItsSiblings(t *testing.T) {
+	for name, limit := range map[string]registry.Limit{"slots": slots(1), "starts": {Starts: 1, PerMs: 3000}, "units": tokensPerMinute(15)} {
+		t.Run(name, func(t *testing.T) {
+			runFleet(t, func(ctx context.Context, run *work.Run, f *fleet, _ int) error {
+				_, err := work.Map(ctx, run, "all", make([]int, 2), 2, func(ctx context.Context, _ int) (any, error) {
+					return work.Do(ctx, run, "outer", func(ctx context.Context) (any, error) {
+						return work.Timer(ctx, run, "nap", 10*time.Minute).Await(ctx)
+					}, underAPI, tokens(10))
+				})
+				return err
+			}, func(f *fleet) {
+				f.limit("api", limit)
+				f.submit(1, 1)
+				f.complete(1)
+				if job := f.job(1); job.Runs.Attempts > 6 || job.Usage["tokens"] > 60 {
+					t.Errorf("%d attempts have used %v", job.Runs.Attempts, job.Usage)
+				}
+			})
+		})
+	}
+}
+
+func TestStepLimitKeys_StepsCanAwaitChildrenWithTheirKey(t *testing.T) {
+	runFleet(t, func(ctx context.Context, run *work.Run, f *fleet, n int) error {
+		_, err := work.Map(ctx, run, "all", make([]int, 2*n), 2, func(ctx context.Context, _ int) (any, error) {
+			return work.Do(ctx, run, "outer", func(ctx context.Context) (any, error) {
+				return work.Spawn[any](ctx, run, "child", "job", 0, work.LimitKeys("api")).Await(ctx)
+			}, underAPI)
+		})
+		return err
+	}, func(f *fleet) {
+		f.limit("api", registry.Limit{Running: new(uint64(1)), Starts: 1_000_000, PerMs: 60_000})
+		f.submit(1, 1, work.LimitKeys("api"))
+		f.complete(1)
+	})
+}
+
+func TestStepLimitKeys_OnlySomeStepsOfALongQueueAsk(t *testing.T) {
+	runFleet(t, func(ctx context.Context, run *work.Run, f *fleet, _ int) error {
+		_, err := work.Map(ctx, run, "all", make([]int, 50), 50, func(ctx context.Context, _ int) (any, error) {
+			return nil, f.call(ctx, run, "a", 0, underAPI)
+		})
+		return err
+	}, func(f *fleet) {
+		f.limit("api", registry.Limit{Starts: 5, PerMs: 10_000})
+		f.submit(1, 1)
+		time.Sleep(5 * time.Second)
+		limits, err := f.r.(registry.Limits).ListLimits(f.Context(), registry.PageRequest{})
+		check(t, err)
+		f.complete(1)
+		if waiting := limits.Items[0].Steps.Waiting; waiting != 32 || len(f.starts) != 50 || f.times[49] > 100*time.Second {
+			t.Errorf("%d steps asked, and they started after %v", waiting, f.times)
+		}
+	})
+}
+
+func TestStepOnce_ARestartDoesNotRepeatItInADeletedChild(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.run.ID() != "job" {
+			return nil, s.do(ctx, "pay", nil, work.StepOnce())
+		}
+		_, err := work.Spawn[any](ctx, s.run, "child", "job", nil, work.Detached()).Await(ctx)
+		time.Sleep(time.Minute)
+		return nil, cmp.Or(err, s.down())
+	}, func(s *scenario) {
+		s.fails("down", "503")
+		report, err := s.r.PruneTerminalProcesses(s.Context(), s.record().EndedAtMs-30_000)
+		if err != nil || report.PrunedProcesses != 1 {
+			t.Fatalf("the prune returned %+v, %v", report, err)
+		}
+		if err := s.resume(registry.Continuation{Restart: true}); err == nil || !strings.Contains(err.Error(), "--include-once") {
+			t.Errorf("the restart returned %v", err)
+		}
+	})
+}

@@ -125,6 +125,7 @@ func (s *suspension) park(ctx context.Context, parking registry.Parking) error {
 		if err != nil {
 			return err
 		}
+		release.Suspended = !release.Unused
 		notes = append(notes, journal.Write{Entry: release})
 	}
 	if len(notes) == 0 {

@@ -19,6 +19,8 @@ type Settlement struct {
 	// Step is the path of a release, and Unused means that its function never started.
 	Step   Path `json:"step,omitempty"`
 	Unused bool `json:"unused,omitempty"`
+	// Suspended marks the release of a step inside which the job is about to be suspended.
+	Suspended bool `json:"suspended,omitempty"`
 }
 
 // KeyPause asks to pause one of the limit keys of a step.
