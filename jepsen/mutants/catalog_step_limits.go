@@ -22,7 +22,7 @@ func ofStepLimits() []Mutant {
 			"fsm/budget.go", `exhausted != "" || reserved != ""`, `exhausted != "" && reserved != ""`, check.BudgetsHold),
 		mutant("cut_free", "a step that loses its lease is not charged",
 			settlement, `old.State == permitRunning && w != old`, `false`, check.UsageIsCharged),
-		mutant("once_again", "an at-most-once step gets another permit after it has lost its lease",
+		mutant("once_forgotten", "an at-most-once step gets another permit after it has lost its lease",
 			request, `ranOnce || w.Once && w.started()`, `ranOnce || w.Once && w.State == permitRunning`, check.OnceRunsOnce),
 		mutant("permit_leak", "a step that loses its lease keeps its permit",
 			settlement, `w.State == permitRunning && ownLease && p.leased()`, `w.State == permitRunning`, check.NoPermitLeaks),
