@@ -9,7 +9,7 @@ import (
 
 // ofStepLimits returns the mutants of permits and budgets that a fault-injection run must catch. Spec 13.
 func ofStepLimits() []Mutant {
-	const capacity, request, settlement = "fsm/permit_capacity.go", "fsm/permit_request.go", "fsm/permit_settlement.go"
+	const capacity, request, lease = "fsm/permit_capacity.go", "fsm/permit_request.go", "fsm/permit_lease.go"
 	mutant := func(name, breaks, file, old, new string, broken ...check.Sentence) Mutant {
 		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: new}}, Run: Run{"jobs", "none", 10 * time.Second, broken}}
 	}
@@ -21,10 +21,10 @@ func ofStepLimits() []Mutant {
 		mutant("budget_unreserved", "a budget ignores the reservations of running steps",
 			"fsm/budget.go", `exhausted != "" || reserved != ""`, `exhausted != "" && reserved != ""`, check.BudgetsHold),
 		mutant("cut_free", "a step that loses its lease is not charged",
-			settlement, `old.State == permitRunning && w != old`, `false`, check.UsageIsCharged),
+			lease, `w.State == permitRunning && !w.Charged`, `false`, check.UsageIsCharged),
 		mutant("once_forgotten", "an at-most-once step gets another permit after it has lost its lease",
 			request, `ranOnce || w.Once && w.started()`, `ranOnce || w.Once && w.State == permitRunning`, check.OnceRunsOnce),
 		mutant("permit_leak", "a step that loses its lease keeps its permit",
-			settlement, `w.State == permitRunning && ownLease && p.leased()`, `w.State == permitRunning`, check.NoPermitLeaks),
+			lease, `w.State == permitRunning && ownLease && p.leased()`, `w.State == permitRunning`, check.NoPermitLeaks),
 	}
 }
