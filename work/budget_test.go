@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -60,6 +61,59 @@ func TestBudget_IsKeptByAContinue(t *testing.T) {
 		if job := s.status(); job.Usage["tokens"] != 110 || job.TreeUsage["tokens"] != 110 {
 			t.Errorf("the usage is %v, and that of the tree %v", job.Usage, job.TreeUsage)
 		}
+	}, budgetOf(100))
+}
+
+func TestBudget_OneContinueResumesEveryBranch(t *testing.T) {
+	branches := map[string]func(ctx context.Context, s script, name string) error{
+		"steps": func(ctx context.Context, s script, name string) error { return s.spend(ctx, name, 30, tokens(30)) },
+		"inner steps": func(ctx context.Context, s script, name string) error {
+			_, err := work.Do(ctx, s.run, name, func(ctx context.Context) (any, error) {
+				return nil, s.spend(ctx, "inner", 30, tokens(30))
+			})
+			return err
+		},
+		"children": func(ctx context.Context, s script, name string) error {
+			_, err := work.Spawn[any](ctx, s.run, name, "job", nil).Await(ctx)
+			return err
+		},
+	}
+	for name, branch := range branches {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(ctx context.Context, s script) (any, error) {
+				if s.run.ID() != "job" {
+					return nil, s.spend(ctx, "a", 30, tokens(30))
+				}
+				failures := make([]error, 6)
+				var group sync.WaitGroup
+				for i := range failures {
+					group.Go(func() { failures[i] = branch(ctx, s, fmt.Sprint(i)) })
+				}
+				group.Wait()
+				return "done", cmp.Or(failures...)
+			}, func(s *scenario) {
+				s.fails(registry.FailureBudgetExhausted, "has 10 of 100 left")
+				s.raise(80)
+				check(t, s.resume(registry.Continuation{}))
+				s.completes("done")
+				s.spent(180)
+			}, budgetOf(100))
+		})
+	}
+}
+
+func TestBudget_AContinueKeepsADenialThatTheHandlerActedOn(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.spend(ctx, "large", 200, tokens(200)) == nil {
+			return "large", nil
+		}
+		return "small", cmp.Or(s.spend(ctx, "small", 80, tokens(80)), s.spend(ctx, "last", 80, tokens(80)))
+	}, func(s *scenario) {
+		s.fails(registry.FailureBudgetExhausted, "has 20 of 100 left")
+		s.raise(1000)
+		check(t, s.resume(registry.Continuation{}))
+		s.completes("small")
+		s.did("small last")
 	}, budgetOf(100))
 }
 

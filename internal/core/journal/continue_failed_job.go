@@ -181,8 +181,8 @@ func finished(outcomes map[Path]*plannedEvent, path Path) bool {
 	return false
 }
 
-// discardCauses discards the failures that failed the job, and the interruptions and expiries after
-// which no step started. With check it also looks for what makes that unsafe.
+// discardCauses discards the failures that failed the job, and the interruptions, expiries and
+// exhausted budgets after which no step started. With check it also looks for what makes that unsafe.
 func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 	outcomes := p.outcomes()
 	var recorded causesForm
@@ -200,6 +200,7 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 			}
 		}
 	}
+	p.discardOverBudget(outcomes)
 	if check && first != nil {
 		if later := p.startedAfter(first, outcomes); len(later) > 0 {
 			p.Unsafe = &Unsafe{Failure: first.label(), CauseKnown: true, Later: later}
@@ -223,6 +224,28 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 			p.Unsafe.Canceled = e.Kind == KindInterrupted && !e.Deadline && output != nil && output.Kind == registry.OutputCancelled
 		}
 	}
+}
+
+// discardOverBudget discards the exhausted budgets that the handler has not acted on. Parallel steps fail
+// together, and a raise is meant for all of them.
+func (p *Plan) discardOverBudget(outcomes map[Path]*plannedEvent) {
+	actedOn := uint64(0)
+	for _, event := range p.events {
+		if !event.Entry.overBudget() {
+			actedOn = max(actedOn, event.after(outcomes))
+		}
+	}
+	for i := range slices.Backward(p.events) {
+		event := &p.events[i]
+		if event.Entry.overBudget() && event.Sequence > actedOn && !finished(outcomes, event.Entry.Path.Awaited().Parent()) {
+			event.discarded = true
+		}
+	}
+}
+
+// overBudget reports whether the entry is a failure that a raise of a budget can remedy.
+func (e *Entry) overBudget() bool {
+	return e.Kind == KindFailure && e.Error != nil && e.Error.Code == registry.FailureBudgetExhausted
 }
 
 // firstOfGroup returns event i, or the first of the failures of children that it was recorded with. A

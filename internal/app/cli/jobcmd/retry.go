@@ -28,7 +28,7 @@ func (g *group) jobRetry(n cmdline.Subject) *cobra.Command {
 finished, registers a copy with the same input and a new ID, caused by the original, and
 prints the copy. It has the policy and limit keys of the original, and what is left of its delay.
 It joins the back of a serial queue, is not created while another {job} has its unique key,
-and is not debounced. It gets a new budget of the original's initial size, and shares no other.
+and is not debounced. It gets a new budget, of the initial size of the original's own or nearest one.
 
 Retrying an unsuccessful {job} is idempotent: while the copy is running, and after it has
 succeeded, repeating the command prints that copy. --again starts another one. A successful
@@ -66,7 +66,7 @@ with --again, because its parent would never read the copy.`,
 			g.term.Remark(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", g.term.Program, n.Name, rules.ShellOperand(record.ID), previewText(preview)))
 		}
 		if shared := slices.IndexFunc(record.Budgets, func(b registry.BudgetStatus) bool { return b.ProcessID != record.ID }); shared >= 0 {
-			g.term.Remark(fmt.Sprintf("warning: this copy is a root, so the budget of %s does not limit it", record.Budgets[shared].ProcessID))
+			g.term.Remark(fmt.Sprintf("warning: this copy is a root with a new budget, so the budget of %s does not limit it", record.Budgets[shared].ProcessID))
 		}
 		if next.LargeInput, err = copyLargeInput(ctx, s, &record); err != nil {
 			return err
