@@ -11,7 +11,18 @@ import threading
 import time
 
 import pytest
-from support import both_modes, cli, error, eventually, forever, history, proxy, running
+from support import (
+    both_modes,
+    cli,
+    error,
+    eventually,
+    first,
+    forever,
+    history,
+    needs_311,
+    proxy,
+    running,
+)
 
 from holdfast_sdk import (
     Backoff,
@@ -114,6 +125,82 @@ def test_a_timeout_does_not_count_the_wait(app, kind, result, limit):
         await asyncio.gather(slow, fast)
 
     result(job)
+
+
+async def within_timeout(step):
+    async with asyncio.timeout(1):
+        await step()
+
+
+async def within_wait_for(step):
+    await asyncio.wait_for(step(), 1)
+
+
+@pytest.mark.parametrize(
+    ("within", "nested", "version"),
+    [
+        pytest.param(within_timeout, False, 1, marks=needs_311),
+        pytest.param(within_timeout, True, None, marks=needs_311),
+        (within_wait_for, False, 1),
+    ],
+)
+def test_an_asyncio_timeout_gives_up_a_waiting_step(
+    app, kind, result, limit, effects, replay_once, within, nested, version
+):
+    limit("--concurrency", "0")
+
+    @app.job(kind, version=version)
+    async def job(run: Run, _: None) -> None:
+        async def step():
+            await run.step("late", effects.append, "ran", limit_keys=[kind])
+
+        async def outer():
+            await asyncio.gather(run.step("outer", step))
+
+        with pytest.raises(asyncio.TimeoutError):
+            await (asyncio.create_task(within(outer)) if nested else within(step))
+        await asyncio.to_thread(limit, "--concurrency", "1")
+        await replay_once(run)
+
+    result(job)
+    assert effects == []
+
+
+@needs_311
+@pytest.mark.parametrize("reason", ["outlasts the attempt", "inside a permit"])
+def test_a_timeout_does_not_always_prevent_a_suspension(app, kind, start, limit, reason):
+    limit("--concurrency", "0")
+
+    async def step(run, seconds):
+        async with asyncio.timeout(seconds):
+            await run.step("a", nothing, limit_keys=[kind])
+
+    @app.job(kind, version=1, attempt_timeout=100)
+    async def job(run: Run, _: None) -> None:
+        if reason == "inside a permit":
+            await run.step("outer", step, run, 60, estimate={"tokens": 1})
+        else:
+            await step(run, 90)
+
+    submitted = start(job)
+    eventually(lambda: app.sync.get(submitted).view.phase == "waiting")
+
+
+def test_a_timer_gives_up_a_waiting_step_after_a_suspension(app, kind, result, limit, effects):
+    limit("--concurrency", "0")
+
+    @app.job(kind, version=1)
+    async def job(run: Run, _: None) -> None:
+        effects.append("began")
+        step = run.step("late", effects.append, "ran", limit_keys=[kind])
+        _, tasks = await first(step, run.sleep("deadline", 2))
+        for task in tasks:
+            task.cancel()
+        await asyncio.to_thread(limit, "--concurrency", "1")
+        await run.step("next", nothing, limit_keys=[kind])
+
+    result(job)
+    assert set(effects) == {"began"}
 
 
 def test_a_suspension_settles_the_steps_around_the_wait(app, kind, start, limit, steps_under):

@@ -1,21 +1,24 @@
 """Which task has started which, and who waits for it.
 
 asyncio does not say that a timeout has fired, or what it was meant for. These are the signs of one.
-They only ever decide whether a handler restarts, and never choose its path.
+They only ever decide whether a handler restarts or is suspended, and never choose its path.
 """
 
 from __future__ import annotations
 
 import asyncio
+import gc
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
-from types import FrameType
+from types import FrameType, MethodType
 from typing import Any, NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary, WeakSet
 
 from ._io import now
 
 Task: TypeAlias = "asyncio.Task[Any]"
+
+_TIMEOUT = getattr(asyncio, "Timeout", None)  # Python 3.10 has none
 
 
 class _Origin(NamedTuple):
@@ -55,6 +58,11 @@ class Branches:
             yield task
             origin = self._origins.get(task)
             task = origin.creator if origin else None
+
+    def timeouts_around(self, branch: Task | None) -> Iterator[float]:
+        """Yields the loop times at which a task, or one that led to it, times out."""
+        for task in self._lineage(branch):
+            yield from _timeouts_of(task)
 
     def creators(self, task: Task | None) -> list[Task]:
         return list(self._lineage(task))[1:]
@@ -147,6 +155,25 @@ def innermost_frame(task: Task) -> FrameType | None:
         coroutine = coroutine.cr_await
     frame: FrameType | None = getattr(coroutine, "cr_frame", None)
     return frame
+
+
+def _timeouts_of(task: Task) -> Iterator[float]:
+    """Yields the loop times at which `asyncio.timeout` or `wait_for` will interrupt a task.
+
+    asyncio has no API for that. An open `async with` is on the stack of its coroutine, which only
+    the garbage collector can list.
+    """
+    coroutine: Any = task.get_coro()
+    coroutine = getattr(coroutine, "_coroutine", coroutine)  # that of a `Guarded`
+    while frame := getattr(coroutine, "cr_frame", None):
+        in_wait_for = frame.f_code.co_name == "wait_for"  # it has its own timer before Python 3.12
+        if in_wait_for and (timer := frame.f_locals.get("timeout_handle")):
+            yield timer.when()
+        for value in gc.get_referents(coroutine):
+            manager: Any = value.__self__ if type(value) is MethodType else value
+            if type(manager) is _TIMEOUT and getattr(manager, "_timeout_handler", None):
+                yield manager.when()
+        coroutine = coroutine.cr_await
 
 
 def _callbacks_of(task: Task) -> set[str]:

@@ -34,6 +34,7 @@ class Waiter:
     meter: Meter | None = None
     """The run of a step whose permit it waits for."""
     over: asyncio.Future[None] = field(default_factory=asyncio.Future)
+    task: asyncio.Task[Any] | None = field(default_factory=asyncio.current_task)
 
 
 class Suspension:
@@ -101,6 +102,8 @@ class Suspension:
             return None
         if any(waiter.over.done() or attempt.obstacle(waiter.where) for waiter in waiters):
             return None
+        if self._awaits_timeout(waiters):
+            return None
         if attempt.tasks.proven_idle():
             return "proven"
         patient = now() - self._seen[1] < attempt.delays.patience
@@ -114,6 +117,24 @@ class Suspension:
         if now() < min(attempt.root.began + self.extension, attempt.deadline_for(attempt.began)):
             return None
         return "provisional"
+
+    def _awaits_timeout(self, waiters: Collection[Waiter]) -> bool:
+        """Reports whether a step waits for its permit inside a timeout that this attempt can reach.
+
+        A replay would restart the timeout, and run the function however late the permit comes.
+        """
+        attempt = self._attempt
+        tasks = set()
+        for waiter in waiters:
+            if waiter.meter:
+                tasks.add(waiter.task)
+                tasks.update(frame.call.task for frame in waiter.where.frame.chain() if frame.call)
+        # Only a suspension frees the permits of outer steps, for which others may be waiting.
+        if not tasks or any(frame.meter and frame.meter.granted for frame in attempt.frames()):
+            return False
+        latest = attempt.loop.time() + attempt.deadline_for(attempt.began) - now()
+        timeouts = (at for task in tasks for at in attempt.tasks.branches.timeouts_around(task))
+        return any(at < latest for at in timeouts)
 
     def _loses_work(self) -> bool:
         """Reports whether a late call could not make up for a premature suspension."""
