@@ -2,20 +2,22 @@
 
 import threading
 import time
+from decimal import Decimal
 
 import pytest
 
 pytest.importorskip("pydantic_ai")
 
 from pydantic_ai import Agent, BinaryContent
-from pydantic_ai.exceptions import ModelHTTPError
+from pydantic_ai.exceptions import ModelHTTPError, UsageLimitExceeded
 from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
+from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.function import DeltaToolCall, FunctionModel
 from pydantic_ai.models.test import TestModel as FakeModel
-from pydantic_ai.usage import RequestUsage
+from pydantic_ai.usage import RequestUsage, UsageLimits
 from support import proxy, running
 
-from holdfast_sdk import Holdfast, JobFailedError, StepError, pydantic_ai
+from holdfast_sdk import Backoff, Holdfast, JobFailedError, StepError, pydantic_ai
 from holdfast_sdk.pydantic_ai import HoldfastDurability
 
 USAGE = RequestUsage(input_tokens=70, output_tokens=30)
@@ -132,6 +134,96 @@ def test_a_429_pauses_the_first_key_and_costs_nothing(app, kind, start, headers,
     app.sync.result(submitted, timeout=20)
     assert times[1] - times[0] > (0.9 if headers else 0.3)
     assert app.sync.get(submitted).usage["tokens"] == 100
+
+
+@pytest.mark.parametrize("second", [429, 500])
+def test_a_fallback_model_pauses_its_key_if_all_models_are_limited(app, kind, start, second):
+    def failing(status, seconds):
+        def respond(messages, info):
+            raise ModelHTTPError(status, "fake", headers={"retry-after": seconds})
+
+        return FunctionModel(respond)
+
+    durability = HoldfastDurability(model_steps={"limit_keys": [kind], "attempts": 1})
+    model = FallbackModel(failing(429, "600"), failing(second, "1"))
+    agent = Agent(model, name="a", capabilities=[durability])
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        with pytest.raises(StepError) as failed:
+            await agent.run("Hello?")
+        await run.step("next", lambda: None, limit_keys=[kind])
+        return failed.value.code
+
+    began = time.monotonic()
+    submitted = start(job)
+    code = app.sync.result(submitted, timeout=20)
+    charged = app.sync.get(submitted).usage.get("tokens", 0) > 0
+    assert (code, charged) == (
+        ("rate_limited", False) if second == 429 else ("handler_failed", True)
+    )
+    assert second != 429 or time.monotonic() - began > 1
+
+
+@pytest.mark.parametrize(
+    ("model", "cost", "stream", "charge"),
+    [
+        ("unknown", Decimal("0.0003001"), None, 301),
+        ("gpt-4o", None, None, 475),
+        ("unknown", None, None, 400),
+        ("unknown", None, "out", 400),
+    ],
+    ids=["reported", "priced", "unpriced", "streamed"],
+)
+def test_a_budget_of_money_stops_an_agent(app, kind, start, model, cost, stream, charge):
+    def respond(messages, info):
+        usage = RequestUsage(input_tokens=70, output_tokens=30, cost=cost)
+        return ModelResponse([ToolCallPart("again")], usage=usage)
+
+    async def chunks(messages, info):
+        yield {0: DeltaToolCall("again", "{}")}
+
+    steps = {"estimate": {"microdollars": 400}}
+    agent = Agent(
+        FunctionModel(respond, stream_function=chunks, model_name=model),
+        name="a",
+        capabilities=[HoldfastDurability(model_steps=steps, stream=stream)],
+    )
+    agent.tool_plain(lambda: "more", name="again")
+
+    @app.job(kind, version=1, budget={"microdollars": 900})
+    async def job(run, _):
+        await agent.run("Go.")
+
+    submitted = start(job)
+    with pytest.raises(JobFailedError, match="budget_exhausted"):
+        app.sync.result(submitted, timeout=20)
+    assert app.sync.get(submitted).usage["microdollars"] == 2 * charge
+
+
+@pytest.mark.parametrize(
+    ("options", "code", "attempts"),
+    [
+        ({"version": 1}, "UsageLimitExceeded", 1),
+        ({"budget": {"calls": 1}}, "UsageLimitExceeded", 1),
+        ({}, "handler_failed", 2),
+    ],
+    ids=["versioned", "budgeted", "as in 0.3.0"],
+)
+def test_a_usage_limit_is_final(app, kind, start, effects, options, code, attempts):
+    agent = Agent(FunctionModel(reply), name="a", capabilities=[HoldfastDurability()])
+
+    @app.job(kind, attempts=2, backoff=Backoff(0.001), **options)
+    async def job(run, _):
+        try:
+            await agent.run("Go.", usage_limits=UsageLimits(total_tokens_limit=10))
+        except UsageLimitExceeded:
+            effects.append("caught")
+            raise
+
+    with pytest.raises(JobFailedError) as failed:
+        app.sync.result(start(job), timeout=20)
+    assert (failed.value.code, len(effects)) == (code, attempts)
 
 
 def test_a_sync_tool_with_a_permit_is_awaited_after_its_timeout(app, kind, result):

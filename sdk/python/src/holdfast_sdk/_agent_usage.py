@@ -1,11 +1,20 @@
-"""Estimates the tokens of a Pydantic AI model request, and reads those of its response."""
+"""Estimates the tokens of a Pydantic AI model request, and reads the usage of its response."""
 
 import dataclasses
+import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pydantic_ai.messages import BinaryContent, FileUrl, ModelMessage
+from pydantic_ai.messages import (
+    BinaryContent,
+    FileUrl,
+    ModelMessage,
+    ModelMessagesTypeAdapter,
+    ModelResponse,
+)
 from pydantic_ai.models import ModelRequestParameters
+
+MONEY = "microdollars"
 
 _BYTES_PER_TOKEN = 4
 _FILE_TOKENS = 1500
@@ -25,6 +34,19 @@ def usage_in(response: Any) -> dict[str, int]:
     usage = response.get("usage") or {}
     input, output = (max(0, int(usage.get(f"{side}_tokens") or 0)) for side in ("input", "output"))
     return _units(input, output) if input or output else {}
+
+
+def cost_in(response: Any) -> dict[str, int]:
+    """Takes the JSON of a response. If its price is unknown, the estimate stands."""
+    try:
+        (message,) = ModelMessagesTypeAdapter.validate_python([{**response, "parts": []}])
+        assert isinstance(message, ModelResponse)
+        dollars = message.usage.cost
+        if dollars is None and usage_in(response):
+            dollars = message.cost().total_price
+        return {} if dollars is None else {MONEY: max(0, math.ceil(dollars * 1_000_000))}
+    except Exception:  # the request has been paid for, so a price list must not fail its step
+        return {}
 
 
 def _units(input: int, output: int) -> dict[str, int]:

@@ -9,8 +9,9 @@ import json
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, ClassVar
 
-from pydantic_ai import RunContext, exceptions
+from pydantic_ai import AgentRunResult, RunContext, exceptions
 from pydantic_ai.agent import EventStreamHandler
+from pydantic_ai.capabilities import WrapRunHandler
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     BaseDurabilityCapability,
@@ -33,6 +34,7 @@ from pydantic_ai.exceptions import (
     ModelNotFoundError,
     ModelRateLimitError,
     ModelRequestRejectedError,
+    UsageLimitExceeded,
 )
 from pydantic_ai.messages import (
     AgentStreamEvent,
@@ -47,7 +49,7 @@ from pydantic_ai.tools import AgentDepsT
 from . import _steps
 from ._agent_replay import Request, check_renamed, response_in, step_name
 from ._agent_tasks import run_on, sparing_threads
-from ._agent_usage import estimate_of, usage_in
+from ._agent_usage import MONEY, cost_in, estimate_of, usage_in
 from ._attempt import attempt_of
 from ._errors import PauseKey, PermanentError, RetryableError, StepError
 from ._frames import Position, position
@@ -101,7 +103,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
 
         A model request reports the units `tokens`, `input_tokens` and `output_tokens`. It estimates
         them if it has limit keys or the job has a budget, except those in its own `estimate`.
-        A 429 pauses its first limit key.
+        If that has `microdollars`, it also reports its cost. A 429 pauses its first limit key.
 
         `stream` names an output stream of the job, which gets the model's text as it arrives.
         """
@@ -128,6 +130,21 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         if override and isinstance(override.value, Model):
             return {**models, "holdfast-override": override.value}
         return models
+
+    async def wrap_run(
+        self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler
+    ) -> AgentRunResult[Any]:
+        """Makes an exceeded usage limit final, because a replay would count the same usage."""
+        try:
+            return await super().wrap_run(ctx, handler=handler)
+        except UsageLimitExceeded as error:
+            where = position.get()
+            job = where.frame.attempt.lease.job if where else {}
+            # A job of 0.3.0 has neither, and may rely on its retries to outlast a deploy.
+            if job.get("handler_version") or job.get("budgeted"):
+                # As a cause, it decides the failure, and the handler can still catch the error.
+                raise error from PermanentError(type(error).__name__, str(error))
+            raise
 
     def get_durable_operation_backend(self) -> JournalCallableOperationBackend[StepOptions]:
         backend = _Backend(
@@ -251,6 +268,8 @@ async def _request(
     async def send() -> Any:
         result = await function()
         _report(usage_in(response_in(result)))
+        if MONEY in needs_of(options).estimate:
+            _report(cost_in(response_in(result)))
         request.note_response(result)
         return result
 
@@ -269,18 +288,38 @@ async def _run_body(body: _Function, is_request: bool) -> object:
         code = type(error).__name__
         message = _describe(error) if isinstance(error, ModelAPIError) else ""
         needs = inside.frame.meter.needs if inside.frame.meter and is_request else Needs()
-        status = error.status_code if isinstance(error, ModelHTTPError) else 0
-        if 400 <= status < 500:  # the provider has not processed the request
+        errors = _errors_in(error)
+        if all(400 <= _status_of(each) < 500 for each in errors):  # no provider has processed it
             _report(dict.fromkeys(needs.estimate, 0))
         if _is_final(error):
             raise PermanentError(code, message) from error
+        if needs.limit_keys and all(map(_is_rate_limit, errors)):
+            key, pause = needs.limit_keys[0], min(map(_pause_for, errors))
+            raise PauseKey(key, pause, message, code if message else "rate_limited") from error
         if message:
             after = model_error_retry_after(error, maximum=_LONGEST_RETRY_AFTER_SECONDS)
-            if needs.limit_keys and (status == 429 or isinstance(error, ModelRateLimitError)):
-                pause = _DEFAULT_PAUSE_SECONDS if after is None else after
-                raise PauseKey(needs.limit_keys[0], pause, message, code) from error
             raise RetryableError(code, message, after) from error
         raise
+
+
+def _errors_in(error: Exception) -> list[Exception]:
+    """Returns the error of each model that a request has tried."""
+    if isinstance(error, FallbackExceptionGroup):
+        return [each for member in error.exceptions for each in _errors_in(member)]
+    return [error]
+
+
+def _status_of(error: Exception) -> int:
+    return error.status_code if isinstance(error, ModelHTTPError) else 0
+
+
+def _is_rate_limit(error: Exception) -> bool:
+    return _status_of(error) == 429 or isinstance(error, ModelRateLimitError)
+
+
+def _pause_for(error: Exception) -> float:
+    after = model_error_retry_after(error, maximum=_LONGEST_RETRY_AFTER_SECONDS)
+    return _DEFAULT_PAUSE_SECONDS if after is None else after
 
 
 def _is_final(error: Exception) -> bool:
