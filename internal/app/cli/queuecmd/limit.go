@@ -88,10 +88,11 @@ and those keys are served round-robin. An exact key takes precedence, then the l
 		if strings.HasSuffix(target.Key, "*") || strings.HasSuffix(target.Key, "/") && !flags.Changed("each") {
 			return cmdline.Usagef("--each", "%s looks like a prefix: use --each %s to limit each matching key separately, or give the jobs a common key to limit them together", target.Key, rules.ShellOperand(strings.TrimSuffix(target.Key, "*")))
 		}
-		limit, err := limitInForce(ctx, s, target)
+		limits, err := registry.Collect(ctx, s.ListLimits)
 		if err != nil {
 			return err
 		}
+		limit := *cmp.Or(limitInForce(limits, target), new(registry.Limit))
 		if flags.Changed("concurrency") {
 			limit.Running = given.Running
 		}
@@ -235,13 +236,11 @@ func (g *group) changesLimit(cmd *cobra.Command, targetOf func(string) registry.
 }
 
 // limitInForce returns the target's own limit, or else that of its longest matching prefix. Its unit
-// rates are those of the nearest of them that has any.
-func limitInForce(ctx context.Context, s remote.Server, target registry.LimitTarget) (limit registry.Limit, err error) {
+// rates are those of the nearest of them that has any. It is nil if there is none.
+func limitInForce(records []registry.LimitRecord, target registry.LimitTarget) (limit *registry.Limit) {
 	var prefixes, own []registry.Limit
-	for r, err := range registry.Each(ctx, s.ListLimits) {
+	for _, r := range records {
 		switch {
-		case err != nil:
-			return limit, err
 		case r.Limit == nil:
 		case r.Key == target.Key && r.Each == target.Each:
 			own = append(own, *r.Limit)
@@ -250,10 +249,25 @@ func limitInForce(ctx context.Context, s remote.Server, target registry.LimitTar
 		}
 	}
 	for _, nearer := range append(prefixes, own...) {
-		nearer.UnitRates = cmp.Or(nearer.UnitRates, limit.UnitRates)
-		limit = nearer
+		if limit != nil {
+			nearer.UnitRates = cmp.Or(nearer.UnitRates, limit.UnitRates)
+		}
+		limit = &nearer
 	}
-	return limit, nil
+	return limit
+}
+
+// withInherited gives each key the limit that is in force. The cluster does so only for keys in use.
+func withInherited(records []registry.LimitRecord) []registry.LimitRecord {
+	prefixes := slices.DeleteFunc(slices.Clone(records), func(r registry.LimitRecord) bool { return !r.Each })
+	slices.SortFunc(prefixes, func(a, b registry.LimitRecord) int { return cmp.Compare(a.Key, b.Key) })
+	shown := slices.Clone(records)
+	for i, r := range shown {
+		if !r.Each {
+			shown[i].Limit = limitInForce(append(prefixes, r), registry.LimitTarget{Key: r.Key})
+		}
+	}
+	return shown
 }
 
 // findLimit returns the record of target, which is empty if it has neither a limit nor a pause.
@@ -332,7 +346,7 @@ and WAITING those that have asked to. UNIT RATES shows what they have used in th
 					t.Line([]string{"no limits: create one with limit set", "no job currently has a key with this prefix"}[len(args)])
 					return
 				}
-				limitRows(t, records, answer.ClockMs)
+				limitRows(t, withInherited(records), answer.ClockMs)
 				for _, note := range notes {
 					t.Line(ui.OneLine(note))
 				}
