@@ -55,13 +55,14 @@ func TestJobBudget(t *testing.T) {
 	d.acquire(child, "draft", 1, 40)
 	d.shows(t, "job get child", `budget microdollars 0 of 7, tokens 30 of 100 \(and 40 reserved\); shared with root; waits when exhausted`)
 	d.settle(child, journal.Release("draft", child.FencingToken, journal.Settlement{Run: 1, Usage: journal.Units{"tokens": 45}}))
+	d.settle(child, &journal.Entry{Kind: journal.KindRetry, Path: "draft", N: 1, Error: &journal.Error{Message: "429"}})
 	d.acquire(child, "draft", 2, 40)
 	for _, step := range [][2]string{
 		{"job get root", `usage tokens=30 tree usage tokens=75 budget .* exhausted, and steps are waiting to raise it holdfast job budget --add UNIT=N root`},
 		{"job get child", `waiting for the budget of root .* usage tokens=45 budget`},
 		{"job history root", `result plan 1; usage tokens=30`},
 		{"job history child", `released draft usage tokens=45`},
-		{"job tree root", `TREE USAGE DETAIL root root agent \w+ tokens=75 .* part child agent \w+ tokens=45 `},
+		{"job tree root", `TREE USAGE DETAIL root root agent \w+ tokens=75 .* part child agent \w+ tokens=45 waits for the budget of root `},
 		{"job tree root --output json", `"usage":\{"own":\{"tokens":30\},"tree":\{"tokens":75\}\}`},
 		{"job budget child", `root tokens 100 75 0 25 wait \(steps are waiting now\)`},
 		{"job budget child --add words=1", `words`},
@@ -81,9 +82,53 @@ func TestJobBudget(t *testing.T) {
 		}
 	}
 	d.shows(t, "job budget root --add tokens=1", `to resume the failed job holdfast job continue root$`)
+	d.shows(t, "job budget child --add tokens=1", `to resume the failed job holdfast job continue root$`)
 	d.shows(t, "job retry root", `initial budget microdollars=7, tokens=100; waits`)
 	d.shows(t, "job budget root-retry-1", `root-retry-1 tokens 100 0 0 100 wait$`)
 	d.shows(t, "job retry child --again", `the budget of root does not limit it`)
+}
+
+func TestJobRetry_OnceSteps(t *testing.T) {
+	failure := registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: "down"}
+	success := registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}
+	for name, c := range map[string]struct {
+		once   bool
+		output registry.ProcessAwaitOutput
+	}{
+		"failed": {true, failure}, "completed": {true, success},
+		"failed_without": {false, failure}, "completed_without": {false, success},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newDesk(t)
+			d.must("job", "submit", "a", "--id", "j")
+			lease := d.claim("j", "w")
+			if _, err := d.AcquirePermits(t.Context(), "j", *lease.Fence(), []registry.PermitRequest{{Path: "wire", Run: 1, LimitKeys: []string{"bank"}, Once: c.once}}); err != nil {
+				t.Fatal(err)
+			}
+			entry := resultUsing("wire", 1, 1)
+			entry.Once = c.once
+			d.settle(lease, entry)
+			if _, err := d.CompleteProcess(t.Context(), "j", c.output, lease.Fence()); err != nil {
+				t.Fatal(err)
+			}
+			got := d.run("job", "retry", "j")
+			if got.code != cmdline.ExitOK || strings.Contains(got.stderr, "runs the at-most-once steps of j again") != c.once {
+				t.Errorf("%+v", got)
+			}
+		})
+	}
+}
+
+func TestLimitList_IdleKeyInherits(t *testing.T) {
+	d := newDesk(t)
+	d.must("limit", "set", "team/", "--each", "--concurrency", "3", "--unit-rate", "tokens=10/1h")
+	d.must("job", "submit", "agent", "--id", "j")
+	lease := d.claim("j", "w")
+	d.acquire(lease, "a", 1, 4, "team/a")
+	entry := resultUsing("a", 1, 4)
+	entry.Pause = &journal.KeyPause{Key: "team/a", Ms: 30_000}
+	d.settle(lease, entry)
+	d.shows(t, "limit list", `team/a 0 3 .* tokens 4 of 10/1h paused until`)
 }
 
 func TestBudgetFlags(t *testing.T) {

@@ -42,7 +42,7 @@ Each run of the command adds again. Budgets need storage format 4.`,
 		}
 		record, err := s.GetProcess(ctx, args[0])
 		if err == nil {
-			err = g.showBudgets(&record, add.Given())
+			err = g.showBudgets(ctx, s, &record, add.Given())
 		}
 		if err != nil && add.Given() {
 			return remote.PartialError{Err: fmt.Errorf("the budget was raised, but cannot be shown: %w", err)}
@@ -59,7 +59,7 @@ type budgetView struct {
 	Usage   *registry.Usage         `json:"usage,omitempty"`
 }
 
-func (g *group) showBudgets(r *registry.ProcessRecord, raised bool) error {
+func (g *group) showBudgets(ctx context.Context, s remote.Server, r *registry.ProcessRecord, raised bool) error {
 	view := budgetView{ID: r.ID, Budgets: append([]registry.BudgetStatus{}, r.Budgets...), Usage: r.Runs.Usage}
 	return g.term.Emit(view, func(t *ui.Table) {
 		t.Header(len(r.Budgets), "the job has no budget", "OWNER", "UNIT", "TOTAL", "SPENT", "RESERVED", "LEFT", "WHEN EXHAUSTED")
@@ -68,7 +68,7 @@ func (g *group) showBudgets(r *registry.ProcessRecord, raised bool) error {
 		}
 		var next string
 		if raised && r.Status.State == registry.StateFailed {
-			next = g.term.Program + " job continue " + rules.ShellOperand(r.ID)
+			next = g.term.Program + " job continue " + rules.ShellOperand(failedRoot(ctx, s, *r))
 		}
 		raise := g.printer.RaiseCommand(r)
 		if r.Runs.Usage != nil || cmp.Or(next, raise) != "" {
@@ -78,6 +78,22 @@ func (g *group) showBudgets(r *registry.ProcessRecord, raised bool) error {
 		t.Fact("to raise it", raise)
 		t.Fact("to resume the failed job", next)
 	})
+}
+
+// failedRoot returns the top of the chain of failed parents above a failed job, because continuing a
+// child alone leaves them failed. It stops below a parent that it cannot read.
+func failedRoot(ctx context.Context, s remote.Server, job registry.ProcessRecord) string {
+	for range registry.MaxTreeDepth {
+		if job.Parent == nil || job.Parent.Detached {
+			break
+		}
+		parent, err := s.GetProcess(ctx, jobtext.CauseID(&job))
+		if err != nil || parent.Status.State != registry.StateFailed {
+			break
+		}
+		job = parent
+	}
+	return job.ID
 }
 
 func budgetRows(t *ui.Table, budget registry.BudgetStatus) {

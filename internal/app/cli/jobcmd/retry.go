@@ -15,6 +15,8 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -34,9 +36,9 @@ Retrying an unsuccessful {job} is idempotent: while the copy is running, and aft
 succeeded, repeating the command prints that copy. --again starts another one. A successful
 {job} is copied every time.
 
-The copy runs every step again. To avoid repeating side effects, use "{job} continue",
-which keeps the ID and the step results. A spawned child that did not succeed is copied only
-with --again, because its parent would never read the copy.`,
+The copy runs every step again, including at-most-once steps. To avoid repeating side effects,
+use "{job} continue", which keeps the ID and the step results. A spawned child that did not
+succeed is copied only with --again, because its parent would never read the copy.`,
 		Example: "  holdfast {job} retry mail-1\n  holdfast {job} retry mail-1 --output json",
 		Args:    n.OneID(),
 	}
@@ -65,6 +67,9 @@ with --again, because its parent would never read the copy.`,
 		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil {
 			g.term.Remark(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", g.term.Program, n.Name, rules.ShellOperand(record.ID), previewText(preview)))
 		}
+		if ranOnceStep(ctx, s, &record) {
+			g.term.Remark(fmt.Sprintf("warning: this copy runs the at-most-once steps of %s again, which may repeat their effects", record.ID))
+		}
 		if shared := slices.IndexFunc(record.Budgets, func(b registry.BudgetStatus) bool { return b.ProcessID != record.ID }); shared >= 0 {
 			g.term.Remark(fmt.Sprintf("warning: this copy is a root with a new budget, so the budget of %s does not limit it", record.Budgets[shared].ProcessID))
 		}
@@ -80,6 +85,32 @@ with --again, because its parent would never read the copy.`,
 		return g.printer.Registered(next.ID, copied, err)
 	})
 	return cmd
+}
+
+// ranOnceStep reports whether a finished job is known to have started an at-most-once step.
+func ranOnceStep(ctx context.Context, s remote.Server, job *registry.ProcessRecord) bool {
+	// Only the cluster knows of a step without an entry, or in a child, and it tells by rejecting a
+	// restart. An at-most-once job is rejected whatever its steps are.
+	if job.Disposition != registry.OwnerBound {
+		_, err := s.PreviewContinue(ctx, job.ID, registry.Continuation{Restart: true})
+		if err == nil {
+			return false
+		}
+		_, errWithOnce := s.PreviewContinue(ctx, job.ID, registry.Continuation{Restart: true, IncludeOnce: true})
+		if errWithOnce == nil && registry.CodeOf(err) == registry.CodeInvalidArgument {
+			return true
+		}
+	}
+	// The job cannot be restarted for another reason, such as having completed.
+	for event, err := range jobs.Events(ctx, s, job.ID, 0) {
+		if err != nil {
+			break
+		}
+		if entry := journal.Parse(&event); entry != nil && entry.Once {
+			return true
+		}
+	}
+	return false
 }
 
 // copyLargeInput stores the large input of a process again, because a value belongs to one process.

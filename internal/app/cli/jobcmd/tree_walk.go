@@ -65,7 +65,7 @@ func newTreeNode(r *registry.ProcessRecord, parent *treeNode) *treeNode {
 	}
 	if output := r.Status.AwaitOutput; output != nil {
 		n.detail = ui.ErrorText(output.Code, output.Message)
-	} else if len(r.Runs.FailingSteps) > 0 {
+	} else if len(r.Runs.FailingSteps) > 0 && len(r.StepWaits) == 0 { // a step that waits for a permit may have failed long ago
 		n.detail = jobtext.FailingStepCell(r.Runs.FailingSteps)
 	} else if waits := jobtext.WaitsFor(r); waits != "" {
 		n.detail = ui.Shorten("waits for "+waits, ui.MaxDetailBytes)
