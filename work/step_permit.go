@@ -79,6 +79,9 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 	}
 	m.Run = waits.nextRun() // the first one may be stale by now
 	for {
+		if err := c.awaitHandBack(ctx, m); err != nil {
+			return nil, err
+		}
 		m.Cleanup = c.run.stopRequested()
 		status, err := c.ask(ctx, m)
 		switch {
@@ -91,7 +94,11 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 		case status.Stale:
 			m.Run = waits.nextRun()
 		case !status.Granted:
-			err = c.awaitPermit(ctx, m.Path, status)
+			err = c.awaitPermit(ctx, m, status)
+		case c.run.handsBack(m):
+			c.run.release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
+			m.Run, m.settled = waits.nextRun(), false
+			continue
 		}
 		if err == nil {
 			err = c.checkStart(ctx)
@@ -104,6 +111,23 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 			return nil, err
 		}
 	}
+}
+
+// handsBack reports whether a step is left to another worker, because the drain timeout could cut off its
+// only run. A job that is at-most-once or has to stop may get no other attempt.
+func (r *Run) handsBack(m *meter) bool {
+	return m.Once && r.slots.ctx.Err() != nil && !jobs.AtMostOnce(&r.process) && !r.stopRequested()
+}
+
+// awaitHandBack blocks such a step until its siblings have finished. The job is then suspended, and is due at once.
+func (c *call) awaitHandBack(ctx context.Context, m *meter) error {
+	w := &wait{ready: func() bool { return !c.run.handsBack(m) }}
+	w.UntilMs = c.run.journal.nowMs()
+	err := c.block(ctx, w)
+	if err == errInterrupted {
+		c.run.release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
+	}
+	return err
 }
 
 // ask makes one request. It may be granted whatever becomes of ctx, so it always waits for the response.
@@ -135,8 +159,8 @@ func (c *call) ask(ctx context.Context, m *meter) (status registry.PermitStatus,
 }
 
 // awaitPermit returns when a waiting step has to ask again.
-func (c *call) awaitPermit(ctx context.Context, path string, status registry.PermitStatus) error {
-	j := &c.run.journal
+func (c *call) awaitPermit(ctx context.Context, m *meter, status registry.PermitStatus) error {
+	j, path := &c.run.journal, m.Path
 	w := &wait{wake: c.run.followPermit(path), inPlace: status.InPlaceMs > 0 || jobs.AtMostOnce(&c.run.process)}
 	defer func() {
 		if j.permits.waiting[path] == w.wake {
@@ -147,7 +171,7 @@ func (c *call) awaitPermit(ctx context.Context, path string, status registry.Per
 	if status.InPlaceMs > 0 {
 		w.UntilMs = j.nowMs() + status.InPlaceMs
 	}
-	w.ready = func() bool { return hasFired(w.wake) || w.UntilMs > 0 && j.nowMs() >= w.UntilMs }
+	w.ready = func() bool { return hasFired(w.wake) || w.UntilMs > 0 && j.nowMs() >= w.UntilMs || c.run.handsBack(m) }
 	return c.block(ctx, w)
 }
 
