@@ -31,7 +31,7 @@ interface Applicant {
 
 /**
  * @internal Reports whether the function may start, which it then has to do at once. Otherwise the step
- * has an outcome, or its wait was interrupted. The caller releases the meter in any case.
+ * has an outcome, its wait was interrupted, or it has to wait again. The caller releases the meter in any case.
  */
 export async function awaitPermit(attempt: Attempt, caller: Context, applicant: Applicant): Promise<boolean> {
   const { path, ticket, meter, resumes } = applicant;
@@ -48,6 +48,9 @@ export async function awaitPermit(attempt: Attempt, caller: Context, applicant: 
   const isInterrupted = () => context.signal.aborted;
   // A strict function repeats its calls before it receives a cancellation.
   const catchesUp = () => resumes && cancellation.pending;
+  // The drain timeout could cut off the only run. An at-most-once or canceled job may get no other attempt.
+  const mayHandBack = meter.needs?.once === true && !attempt.job.confirm_start;
+  const handsBack = () => mayHandBack && attempt.host.draining() && cancellation.requested === undefined;
   try {
     if (!isInterrupted() && !catchesUp()) await clearance(attempt, context, ticket);
     await applicant.ready();
@@ -62,6 +65,7 @@ export async function awaitPermit(attempt: Attempt, caller: Context, applicant: 
       wait: { path },
       context,
       outdated,
+      handsBack,
       permit: { meter, cleanup, after: journal.lastFailure?.path },
     });
     if (context.frame.abandoned) throw new Parked();
@@ -74,5 +78,5 @@ export async function awaitPermit(attempt: Attempt, caller: Context, applicant: 
     attempt.delivery.schedule();
   }
   if (journal.outcome(path)) meter.clear(); // it was denied
-  return meter.granted && !isInterrupted() && (resumes || !cancellation.pending);
+  return meter.granted && !handsBack() && !isInterrupted() && (resumes || !cancellation.pending);
 }

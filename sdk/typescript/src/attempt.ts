@@ -696,7 +696,11 @@ export class Attempt implements AttemptState {
     // A step that the handler has given up must not start again in the replay.
     for (const frame of [this.root.frame, ...this.steps]) this.recordInterruptions(frame);
     this.permits.releaseExcess();
-    return this.exchange.waiting;
+    if (!this.exchange.waiting) return false;
+    // Nothing would wake the job for a step that has not asked for its permit.
+    const handsBack = this.exchange.waiters.some((waiter) => waiter.handsBack?.());
+    if (handsBack) this.halt(release, "the worker is shutting down");
+    return !handsBack;
   }
 }
 

@@ -27,6 +27,8 @@ export interface Waiting {
   readonly withdrawn?: () => boolean;
   /** Reports that the wait has to be made again in another form. */
   readonly outdated?: () => boolean;
+  /** Reports that the step is left to another worker, so the node is not asked for its permit. */
+  readonly handsBack?: () => boolean;
   /** Is set if a step waits for a permit. */
   readonly permit?: { readonly meter: Meter } & Pick<wire.Permit, "cleanup" | "after">;
 }
@@ -186,6 +188,7 @@ export class Exchange {
   #waitersByPath(): Map<string, Waiter> {
     const chosen = new Map<string, Waiter>();
     for (const waiter of this.#waiters) {
+      if (waiter.handsBack?.()) continue;
       const other = chosen.get(waiter.wait.path);
       if (!other) chosen.set(waiter.wait.path, waiter);
       else if (other.wait.group !== waiter.wait.group) other.wait.group = other.wait.settle = undefined;

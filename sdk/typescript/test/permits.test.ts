@@ -252,6 +252,49 @@ void describe("permits", { concurrency: 4 }, () => {
     assert.deepEqual([await job.result(id), releases(), (await f.app.get(id)).usage], [2, ["pay unused"], estimate]);
   });
 
+  for (const when of ["before", "during"]) {
+    test(`a drain that begins ${when} the request of an at-most-once step hands its job back`, async (t) => {
+      const [reached, draining] = [deferred(), deferred()];
+      const awaitDrain = async () => {
+        reached.resolve();
+        await draining.promise;
+        return undefined;
+      };
+      const { f, releases } = await watched(t, awaitDrain);
+      const job = f.app.job(f.kind, { version: 1, attempts: 1 }, (run) => {
+        const sibling = run.step("sibling", async ({ signal }) => {
+          await draining.promise;
+          await sleep(300, undefined, { signal });
+          return run.attempt;
+        });
+        const pay = async () => {
+          if (when === "before") await run.step("first", awaitDrain);
+          return run.step("pay", () => run.attempt, { estimate, once: true });
+        };
+        return Promise.all([sibling, pay()]);
+      });
+      const stop = f.work({ drainTimeoutMs: 600_000 });
+      const { id } = await job.submit(null);
+      await reached.promise;
+      const stopped = stop();
+      draining.resolve();
+      await stopped;
+      f.work();
+      assert.deepEqual(await job.result(id), [1, 2]);
+      assert.deepEqual([releases(), (await f.app.get(id)).usage], [when === "during" ? ["pay unused"] : [], estimate]);
+    });
+  }
+
+  test("a drain runs the at-most-once step of an at-most-once job", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, { once: true }, (run) => {
+      void stop();
+      return run.step("pay", () => run.attempt, { once: true });
+    });
+    const stop = f.work({ drainTimeoutMs: 600_000 });
+    assert.equal(await job.result((await job.submit(null)).id), 1);
+  });
+
   for (const end of ["a cancellation", "a shutdown"]) {
     test(`${end} releases every run with its usage`, async (t) => {
       const { f, asked, releases } = await watched(t);
