@@ -156,6 +156,10 @@ class Advancer:
                 if self.spawners:
                     await self._note_canceled_steps()
                     continue  # the handler has run meanwhile
+                if suspend and any(attempt.hands_back(each.meter) for each in self.waiters):
+                    suspend = None  # nothing would wake the job for a step that has not asked
+                    if not self._queue:
+                        attempt.stop()
                 batch = self._take()
                 waits = self._waits() if self.waiters and self._may_wait(batch, suspend) else []
                 if batch or waits:

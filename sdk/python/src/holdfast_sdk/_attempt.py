@@ -68,8 +68,9 @@ class Attempt(AttemptState):
         delays: Delays,
         slots: Slots,
         receipts: Receipts,
+        worker_stopping: Callable[[], bool],
     ) -> None:
-        super().__init__(lease, kind, delays)
+        super().__init__(lease, kind, delays, worker_stopping)
         self.middleware, self.slots = middleware, slots
         # A part gets the parts that it uses, so this is also the order of their layers.
         self.output = Output(self, sender)

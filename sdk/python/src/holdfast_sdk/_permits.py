@@ -33,7 +33,7 @@ class Permits:
         alike: Counter[object] = Counter()
         self._asked, self.deferred = {}, False
         for waiter in waiters:
-            if not (meter := waiter.meter):
+            if not (meter := waiter.meter) or attempt.hands_back(meter):
                 continue
             cleanup = attempt.cancel_requested and waiter.where.cleanup is not None
             needs = meter.needs

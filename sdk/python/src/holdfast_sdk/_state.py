@@ -4,6 +4,7 @@ import asyncio
 import math
 import threading
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from typing import Any, NoReturn
 
 from ._delays import Delays
@@ -13,6 +14,7 @@ from ._io import log, now
 from ._journal import Journal
 from ._kinds import Kind
 from ._leases import Lease
+from ._meter import Meter
 from ._tasks import Tasks
 from ._values import Message
 
@@ -35,7 +37,10 @@ _RETRIED_FAILURES = (
 class AttemptState(ABC):
     """All methods run on the worker's event loop, unless they say otherwise."""
 
-    def __init__(self, lease: Lease, kind: Kind, delays: Delays) -> None:
+    def __init__(
+        self, lease: Lease, kind: Kind, delays: Delays, worker_stopping: Callable[[], bool]
+    ) -> None:
+        self._worker_stopping = worker_stopping
         self.loop = asyncio.get_running_loop()
         self.loop_thread = threading.get_ident()
         self.lease, self.kind, self.delays = lease, kind, delays
@@ -104,6 +109,15 @@ class AttemptState(ABC):
     @property
     def outlives_lease(self) -> bool:
         return self.lingering or self.may_linger
+
+    def hands_back(self, meter: Meter | None) -> bool:
+        """Reports whether a step is left to another worker, as a shutdown may cut off its only run.
+
+        An at-most-once or canceled job may get no other attempt.
+        """
+        if not (meter and meter.needs.once and self._worker_stopping()):
+            return False
+        return not (self.lease.job["confirm_start"] or self.cancel_requested)
 
     # The cancellation of the job.
 

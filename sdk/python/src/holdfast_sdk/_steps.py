@@ -147,7 +147,8 @@ async def _acquire(call: Call, meter: Meter) -> asyncio.CancelledError | None:
             if attempt.cancel_reason is None or not _may_clean_up(call, path):
                 raise
             canceled = error.with_traceback(None)
-    if attempt.obstacle(position()) or attempt.cancel_reaches(position()):
+    stopped = attempt.obstacle(position()) or attempt.cancel_reaches(position())
+    if stopped or attempt.hands_back(meter):
         attempt.advancer.release(meter)
     return canceled
 
@@ -261,7 +262,7 @@ async def _run(
         timer = attempt.loop.call_later(seconds(timeout), attempt.interrupt, frame)
     with attempt.observed("step", frame.path) as operation:
         canceled = await attempt.execute(Position(frame, frame.path, where.cleanup), function, args)
-        if timer:
+        if timer and timeout is not None:
             timer.cancel()
             # A thread may outlast its timeout, and then fail for good.
             retried = frame.error is not None and not is_final(frame.error)
@@ -284,8 +285,8 @@ async def _run(
     return canceled
 
 
-def _timeout_error(frame: Frame, timeout: Duration | None) -> Exception:
-    message = f"the step timed out after {timeout}"
+def _timeout_error(frame: Frame, timeout: Duration) -> Exception:
+    message = f"the step timed out after {seconds(timeout):g} s"
     if frame.runs_once:
         return PermanentError("outcome_unknown", f"{message}, and may have taken effect")
     return RetryableError("step_timeout", message)

@@ -215,6 +215,7 @@ class Worker:
                 self._delays,
                 self._slots,
                 self._receipts,
+                lambda: self._stopping,
             )
             self._slots.request(attempt)
             attempt.suspension.extension = self._extensions.begin_attempt(lease.job_id)
