@@ -126,7 +126,7 @@ class Suspension:
         attempt = self._attempt
         tasks = set()
         for waiter in waiters:
-            if waiter.meter:
+            if waiter.meter and not attempt.hands_back(waiter.meter):
                 tasks.add(waiter.task)
                 tasks.update(frame.call.task for frame in waiter.where.frame.chain() if frame.call)
         # Only a suspension frees the permits of outer steps, for which others may be waiting.
