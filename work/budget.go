@@ -44,8 +44,8 @@ func RaiseBudget(ctx context.Context, r registry.Permits, jobID string, add Unit
 // replace its [StepEstimate] unit by unit, also if it fails. They are stored with its outcome, and count
 // against the job's budgets and the unit rates of the step's keys.
 //
-// The error is non-retryable. It means that the units are invalid, or that ctx does not come from the
-// function of a [Do] that is still running.
+// The error is non-retryable. It means that a unit is invalid, in which case the others still count, or
+// that ctx does not come from the function of a [Do] that is still running.
 func ReportUsage(ctx context.Context, used Units) error {
 	if err := rules.ValidateContext(ctx); err != nil {
 		return err
@@ -60,11 +60,18 @@ func ReportUsage(ctx context.Context, used Units) error {
 	if s.returned {
 		return Fail(FailureInvalidStep, fmt.Errorf("usage was reported after step %q had returned: wait for its goroutines", s.path))
 	}
-	amounts := used.amounts()
-	reported := rules.AddAmounts(s.meter.reported, amounts)
-	if err := cmp.Or(rules.ValidateAmounts("usage", amounts), rules.ValidateAmounts("usage", reported)); err != nil {
-		return Fail(FailureInvalidStep, fmt.Errorf("step %q: %w", s.path, err))
+	var invalid error
+	for _, amount := range used.amounts() {
+		one := []registry.Amount{amount}
+		reported := rules.AddAmounts(s.meter.reported, one)
+		if err := cmp.Or(rules.ValidateAmounts("usage", one), rules.ValidateAmounts("usage", reported)); err != nil {
+			invalid = cmp.Or(invalid, err)
+			continue // the other units have been spent all the same
+		}
+		s.meter.reported = reported
 	}
-	s.meter.reported = reported
+	if invalid != nil {
+		return Fail(FailureInvalidStep, fmt.Errorf("step %q: %w", s.path, invalid))
+	}
 	return nil
 }

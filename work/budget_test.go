@@ -207,6 +207,17 @@ func TestReportUsage_CountsBeforeASuspension(t *testing.T) {
 	}, budgetOf(100))
 }
 
+func TestReportUsage_CountsTheValidUnits(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		return work.Do(ctx, s.run, "a", func(ctx context.Context) (any, error) {
+			return nil, work.ReportUsage(ctx, work.Units{"1st": 1, "cost": registry.MaxAmount + 1, "tokens": 3})
+		})
+	}, func(s *scenario) {
+		s.fails(work.FailureInvalidStep, `the unit "1st"`)
+		s.spent(3)
+	}, budgetOf(100))
+}
+
 func TestReportUsage_NeedsAStep(t *testing.T) {
 	play(t, func(ctx context.Context, _ script) (any, error) {
 		return nil, work.ReportUsage(ctx, work.Units{"tokens": 1})

@@ -103,11 +103,19 @@ func Snooze(d time.Duration) error { return &retryError{after: d, snoozed: true}
 //
 //	return "", work.PauseKey("openai", retryAfter, err)
 //
+// If d is not positive, as without that header, the key is paused for 5 seconds and the step's backoff applies.
 // If err comes from [Snooze], the run does not count as failed. A worker whose token is restricted to kinds
 // needs [registry.Limit.PausableBy], and otherwise leaves a warning on the job.
 func PauseKey(key string, d time.Duration, err error) error {
-	return &retryError{after: d, cause: err, snoozed: snoozed(err), pauses: key}
+	pause := &retryError{after: d, cause: err, snoozed: snoozed(err), pauses: key}
+	if d <= 0 {
+		pause.after = defaultPause
+		pause.backsOff = !pause.snoozed
+	}
+	return pause
 }
+
+const defaultPause = 5 * time.Second
 
 // pauseOf returns the pause that an error, which may be nil, asks for.
 func pauseOf(err error) *journal.KeyPause {
@@ -126,6 +134,8 @@ type retryError struct {
 	snoozed bool
 	// pauses is a limit key, or empty.
 	pauses string
+	// backsOff means that after applies only to the pause.
+	backsOff bool
 }
 
 func (e *retryError) Error() string {
@@ -145,7 +155,7 @@ func (e *retryError) Unwrap() error { return e.cause }
 // failureOf converts the error of a handler or step.
 func failureOf(err error) *jobs.Failure {
 	failure := &jobs.Failure{Snooze: snoozed(err), Causes: stepErrorPaths(err)}
-	if chosen, ok := errors.AsType[*retryError](err); ok {
+	if chosen, ok := errors.AsType[*retryError](err); ok && !chosen.backsOff {
 		// A zero delay would select the policy's backoff.
 		failure.NotBefore = delay(max(time.Millisecond, chosen.after))
 	}

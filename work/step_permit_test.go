@@ -324,6 +324,21 @@ func TestPauseKey_StopsOtherJobs(t *testing.T) {
 	})
 }
 
+func TestPauseKey_HasADefaultDuration(t *testing.T) {
+	for _, d := range []time.Duration{0, -time.Second} {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			return codeOf(s.do(ctx, "a", work.PauseKey("api", d, nil), underAPI, work.StepAttempts(1))), nil
+		}, func(s *scenario) {
+			s.completes(work.FailureRateLimited)
+			limits, err := s.r.(registry.Limits).ListLimits(s.Context(), registry.PageRequest{})
+			check(s.T, err)
+			if len(limits.Items) != 1 || limits.Items[0].Paused.UntilMs != limits.Items[0].Paused.AtMs+5000 {
+				s.Errorf("after a pause of %v, the limits are %+v", d, limits.Items)
+			}
+		})
+	}
+}
+
 func TestPauseKey_WarnsOfAForeignKey(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		return codeOf(s.do(ctx, "a", work.PauseKey("other", time.Minute, nil), underAPI, work.StepAttempts(1))), nil
