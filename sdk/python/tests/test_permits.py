@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 import time
+from decimal import Decimal
 
 import pytest
 from support import (
@@ -31,6 +32,7 @@ from holdfast_sdk import (
     Holdfast,
     JobFailedError,
     PauseKey,
+    PermanentError,
     Run,
     Snooze,
     StepError,
@@ -402,6 +404,83 @@ def test_a_grant_is_given_back_if_the_slot_is_lent(cluster, kind, effects, monke
     assert effects == ["borrowed", "a"]
 
 
+def test_a_report_counts_its_valid_units_and_never_repeats_the_step(app, kind, start, effects):
+    nine = {f"u{i}": 1 for i in range(9)}
+    mistakes = [-0.5, float("nan"), float("inf"), Decimal("NaN"), "1", True]
+    reports = [
+        {"tokens": 1, "cost": 12.5, "exact": Decimal("0.1"), "estimated": None},
+        *({"cost": mistake, "tokens": 1} for mistake in mistakes),
+        {"1st": 1, "tokens": 1},
+        {"tokens": 1, **nine},
+    ]
+
+    @app.job(kind, attempts=2, backoff=FAST)
+    async def job(run: Run, _: None) -> list[str | None]:
+        async def pay(usage):
+            effects.append("paid")
+            run.report_usage(**usage)
+
+        return [
+            await code_of(run.step(f"pay {i}", pay, usage, estimate={"estimated": 1}))
+            for i, usage in enumerate(reports)
+        ]
+
+    started, calls = start(job), len(reports)
+    assert app.sync.result(started, timeout=20) == [None] + ["invalid_step"] * (calls - 1)
+    assert len(effects) == calls
+    expected = {"tokens": calls, "estimated": calls, "cost": 13, "exact": 1}
+    assert app.sync.get(started).usage == expected | {f"u{i}": 1 for i in range(7)}
+
+
+def test_a_step_that_waited_through_a_denial_does_not_prevent_a_continue(
+    app, kind, start, limit, steps_under
+):
+    limit("--concurrency", "1")
+    raised = threading.Event()
+
+    @app.job(kind, version=1, budget={"tokens": 100})
+    async def job(run: Run, _: None) -> None:
+        denied = asyncio.Event()
+
+        async def draft():
+            if not raised.is_set():
+                await asyncio.to_thread(eventually, lambda: steps_under() == (1, 1))
+            try:
+                await run.step("draft", nothing, estimate={"tokens": 500})
+            finally:
+                denied.set()
+
+        steps = (run.step(name, denied.wait, limit_keys=[kind]) for name in "ab")
+        outcomes = await asyncio.gather(*steps, draft(), return_exceptions=True)
+        if denial := outcomes[-1]:
+            raise denial
+
+    started = start(job)
+    with pytest.raises(JobFailedError, match="budget_exhausted"):
+        app.sync.result(started, timeout=20)
+    app.sync.raise_budget(started, {"tokens": 1000})
+    raised.set()
+    asyncio.run(app._call("ContinueProcess", process_id=started.id))
+    app.sync.result(started, timeout=20)
+
+
+def test_a_pause_without_a_valid_delay_lasts_5_s(app, kind, result):
+    for after in (None, "6", float("nan"), float("inf"), 0, -1):
+        assert PauseKey(kind, after).after is None
+
+    async def call():
+        raise PauseKey(kind, "6")
+
+    @app.job(kind)
+    async def job(run: Run, _: None) -> str | None:
+        return await code_of(run.step("a", call, limit_keys=[kind], attempts=1))
+
+    assert result(job) == "rate_limited"
+    limits = asyncio.run(app._call("ListLimits"))["limits"]
+    paused = next(each for each in limits if each["key"] == kind)["paused"]
+    assert int(paused["until_ms"]) - int(paused["at_ms"]) == 5000
+
+
 def test_a_step_pauses_its_key_for_other_jobs(app, kind, cluster, caplog):
     starts = []
 
@@ -665,15 +744,11 @@ def test_invalid_options_are_rejected_at_the_call(app, kind, result):
             app.sync.submit("other", None, budget=amounts)
         with pytest.raises((TypeError, ValueError), match=message):
             app.sync.raise_budget("job", amounts)
-    with pytest.raises(TypeError, match="a duration is"):
-        PauseKey("key", "30")
 
     def report(run):
-        with pytest.raises(TypeError, match="use an int"):
-            run.report_usage(dollars=0.5)
         run.report_usage(**{f"u{i}": 2**53 - 1 for i in range(8)})
         run.report_usage(u0=1)
-        with pytest.raises(ValueError, match="more than 8 units"):
+        with pytest.raises(PermanentError, match="more than 8 units"):
             run.report_usage(u8=1)
 
     @app.job(kind, attempts=1)
@@ -681,7 +756,7 @@ def test_invalid_options_are_rejected_at_the_call(app, kind, result):
         for options, message in BAD_OPTIONS:
             with pytest.raises((TypeError, ValueError), match=message):
                 run.step("a", int, **options)
-        with pytest.raises(RuntimeError, match="only the function of a step"):
+        with pytest.raises(PermanentError, match="only the function of a step"):
             run.report_usage(tokens=1)
         run.step("a", report, run, estimate={f"e{i}": 1 for i in range(8)})
 

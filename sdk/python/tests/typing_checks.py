@@ -29,7 +29,8 @@ async def async_job(run: Run, number: int) -> str:
     assert_type(await run.step("fetch", fetch, "url", attempts=3), bytes)
     assert_type(await run.step("count", count, b""), int)
     assert_type(await run.step("paid", count, b"", estimate={"tokens": 1}, once=True), int)
-    run.report_usage(dollars=0.5)  # type: ignore[arg-type]
+    run.report_usage(tokens=None, microdollars=0.5)
+    run.report_usage(tokens="1")  # type: ignore[arg-type]
     assert_type(await run.wait_for("go", list[int]), list[int])
     assert_type(await run.all([run.spawn("child", sync_job, "")]), list[int])
     assert_type(await run.settle([run.spawn("other", sync_job, "")]), list[int | StepError])

@@ -7,29 +7,52 @@ export type Amounts = Readonly<Record<string, number>>;
 /** @internal */
 export const maxUnits = 8;
 const unitName = /^[A-Za-z][\w.-]{0,31}$/;
+const unitAdvice = "use 1 to 32 ASCII letters, digits, _, - and ., and begin with a letter";
 const maxLimitKeys = 4;
 const maxLimitKeyBytes = 128;
 
 /** @internal Returns a copy, or undefined if there are no amounts. */
 export function checkAmounts(name: string, amounts: unknown): Amounts | undefined {
   if (amounts === undefined) return undefined;
-  // A Map has no entries of its own, and would pass for an empty object.
-  if (Object.prototype.toString.call(amounts) !== "[object Object]") {
+  if (!isRecord(amounts)) {
     throw new TypeError(`${name} must be an object such as { tokens: 1000 }, got ${inspect(amounts)}`);
   }
-  const entries = Object.entries(amounts as Record<string, unknown>);
+  const entries = Object.entries(amounts);
   if (entries.length > maxUnits) throw new RangeError(`${name} can have ${maxUnits} units, got ${entries.length}`);
   for (const [unit, value] of entries) {
-    if (!unitName.test(unit)) {
-      const advice = "use 1 to 32 ASCII letters, digits, _, - and ., and begin with a letter";
-      throw new RangeError(`${name} has the unit ${JSON.stringify(unit)}: ${advice}`);
-    }
+    if (!unitName.test(unit)) throw new RangeError(`${name} has the unit ${JSON.stringify(unit)}: ${unitAdvice}`);
     if (typeof value !== "number") throw new TypeError(`${name}.${unit} must be a number, got ${inspect(value)}`);
     if (!Number.isSafeInteger(value) || value < 0) {
       throw new RangeError(`${name}.${unit} must be a whole number from 0 to 2^53 - 1, got ${value}`);
     }
   }
   return entries.length > 0 ? (Object.fromEntries(entries) as Amounts) : undefined;
+}
+
+/** @internal Returns the valid units of a report, rounded up, and what is wrong with the others. */
+export function splitUsage(usage: unknown): { amounts: Amounts; faults: string[] } {
+  if (!isRecord(usage)) {
+    const faults = [`usage must be an object such as { tokens: 1000 }, got ${inspect(usage)}`];
+    return { amounts: {}, faults: usage === undefined || usage === null ? [] : faults };
+  }
+  const amounts: Record<string, number> = {};
+  const faults: string[] = [];
+  for (const [unit, value] of Object.entries(usage)) {
+    if (value === undefined || value === null) continue;
+    if (!unitName.test(unit)) {
+      faults.push(`usage has the unit ${JSON.stringify(unit)}: ${unitAdvice}`);
+    } else if (typeof value === "number" && value >= 0 && value <= Number.MAX_SAFE_INTEGER) {
+      amounts[unit] = Math.ceil(value);
+    } else {
+      faults.push(`usage.${unit} must be a number from 0 to 2^53 - 1, got ${inspect(value)}`);
+    }
+  }
+  return { amounts, faults };
+}
+
+/** A Map has no entries of its own, and would pass for an empty object. */
+function isRecord(value: unknown): value is Record<string, unknown> {
+  return Object.prototype.toString.call(value) === "[object Object]";
 }
 
 /** @internal Returns a copy, or undefined if there are no keys. */

@@ -87,19 +87,23 @@ export class RetryableError extends Error {
   }
 }
 
+/** @internal */
+export const defaultPauseMs = 5000;
+
 /**
  * Throw it from a step to pause one of its `limitKeys` for all workers, for up to an hour, as after a 429 with
  * `Retry-After`. The run counts as failed, with the code `rate_limited`, and is retried after `afterMs`.
+ * If that is not a positive number, the key is paused for 5 s and the step's backoff applies.
  */
 export class PauseKey extends RetryableError {
   override name = "PauseKey";
   readonly key: string;
-  declare readonly afterMs: number;
 
-  constructor(key: string, afterMs: number, message?: string, options?: ErrorOptions) {
+  constructor(key: string, afterMs?: number | null, message?: string, options?: ErrorOptions) {
     if (typeof key !== "string" || key === "") throw new TypeError("PauseKey needs one of the step's limitKeys");
-    if (!Number.isFinite(afterMs)) throw new RangeError(`afterMs must be a number of milliseconds, got ${afterMs}`);
-    super("rate_limited", message ?? `paused "${key}" for ${afterMs} ms`, { ...options, afterMs });
+    // The delay comes from a provider's response, which is no reason to skip the pause.
+    const ms = typeof afterMs === "number" && afterMs > 0 && afterMs < Infinity ? afterMs : undefined;
+    super("rate_limited", message ?? `paused "${key}" for ${ms ?? defaultPauseMs} ms`, { ...options, afterMs: ms });
     this.key = key;
   }
 }

@@ -1,6 +1,6 @@
 // Converts whatever a handler or step throws to a failure of the job API.
 import { inspect } from "node:util";
-import { PauseKey, PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
+import { defaultPauseMs, PauseKey, PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
 import { isError } from "./realm.js";
 import type * as wire from "./wire.js";
 
@@ -44,7 +44,7 @@ function delayOf(ms: number): number {
 export function pauseOf(thrown: unknown): { pause_key: string; pause_ms: number } | undefined {
   try {
     const pause = errorTree(thrown).find((error) => error instanceof PauseKey);
-    return pause && { pause_key: pause.key, pause_ms: delayOf(pause.afterMs) };
+    return pause && { pause_key: pause.key, pause_ms: delayOf(pause.afterMs ?? defaultPauseMs) };
   } catch {
     return undefined; // as in failureOf
   }

@@ -87,16 +87,19 @@ export class Meter {
     return { run: this.#run, ...this.needs };
   }
 
-  report(usage: Amounts): void {
-    const units = new Set([...this.#reported.keys(), ...Object.keys(usage)]);
-    if (units.size > maxUnits) {
-      throw new RangeError(`a run of a step can report ${maxUnits} units, got ${[...units].join(", ")}`);
-    }
+  /** Adds the units that fit, and returns an error message for each of the others. */
+  report(usage: Amounts): string[] {
+    const faults: string[] = [];
     for (const [unit, value] of Object.entries(usage)) {
+      if (!this.#reported.has(unit) && this.#reported.size === maxUnits) {
+        faults.push(`a run of a step can report ${maxUnits} units: leave out ${unit}`);
+        continue;
+      }
       const sum = (this.#reported.get(unit) ?? 0) + value;
       this.#reported.set(unit, Math.min(sum, Number.MAX_SAFE_INTEGER));
     }
     this.#permits.open.add(this);
+    return faults;
   }
 
   get #usage(): Amounts {

@@ -1,8 +1,9 @@
-import { type Amounts, checkAmounts } from "./amounts.js";
+import { type Amounts, splitUsage } from "./amounts.js";
 import type { Attempt } from "./attempt.js";
 import { checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
 import { type Context, contexts, handled, LazyPromise, Parked } from "./context.js";
 import type { JobDefinition } from "./definition.js";
+import { PermanentError } from "./errors.js";
 import { awaitNews, Future, type WriteStart } from "./future.js";
 import { join, select } from "./group.js";
 import { maxLargeBytes, type Stored } from "./json.js";
@@ -88,25 +89,33 @@ export class Run {
 
   /**
    * Adds to what this run of the innermost step has used. For each unit, the sum of the reports replaces the
-   * step's estimate. It is charged when the run ends, even if that fails. Outside of a step, it throws.
+   * step's estimate. It is charged when the run ends, even if that fails. A fraction is rounded up, and null or
+   * undefined is not reported. After counting the valid units, it throws a `PermanentError` for any other, because a
+   * retry would repeat a call that has been paid for. It also throws one outside of a step.
    */
-  reportUsage(usage: Amounts): void {
+  reportUsage(usage: Readonly<Record<string, number | null | undefined>>): void {
+    const { amounts, faults } = splitUsage(usage);
+    faults.push(...this.#countUsage(amounts));
+    if (faults.length > 0) throw new PermanentError("invalid_step", faults.join("; "));
+  }
+
+  /** Returns the mistakes of the caller. */
+  #countUsage(amounts: Amounts): string[] {
     const attempt = this.#attempt;
-    const amounts = checkAmounts("usage", usage);
     const { frame, foreign } = attempt.context;
     // A queue can run the task of a step in any context, and an error would make that step repeat its work.
     const strayed = foreign ? attempt.steps.size > 0 || attempt.halted : frame.meter && frame.returned;
-    if (!frame.meter && !strayed)
-      throw new Error("reportUsage was called outside of a step: call it in the step's function");
-    if (!amounts) return;
+    if (!frame.meter && !strayed) return ["reportUsage was called outside of a step: call it in the step's function"];
+    if (Object.keys(amounts).length === 0) return [];
     if (strayed) {
       const where = foreign ? "in another async context" : `after step "${displayPath(frame.path)}" had returned`;
       attempt.warnings.add("usage_dropped", `usage was reported ${where}: report it in the step's own function`);
     } else if (attempt.job.traced) {
-      frame.meter?.report(amounts);
+      return frame.meter?.report(amounts) ?? [];
     } else {
       attempt.host.kind.warnOnce("usage is not counted: it needs storage format 4");
     }
+    return [];
   }
 
   /** Waits for a duration. The job is suspended meanwhile, unless the duration is short. */

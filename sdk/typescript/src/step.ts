@@ -55,6 +55,11 @@ export interface StepSpec extends StepOptions {
   withinMs?: number;
 }
 
+interface RunSpec extends StepSpec {
+  /** The path of the latest failure that was recorded when the run was ready to start. */
+  after: string | undefined;
+}
+
 /** @internal Runs a step until it has an outcome. Spec 9.3. */
 export async function runStep(attempt: Attempt, context: Context, spec: StepSpec): Promise<wire.Call> {
   const { path, ticket } = spec;
@@ -75,11 +80,17 @@ export async function runStep(attempt: Attempt, context: Context, spec: StepSpec
     if (known) return known;
 
     const meter = new Meter(attempt.permits, path, needs);
+    // A failure that is recorded during the wait for a permit cannot be the reason for this run.
+    let after: string | undefined;
+    const prepareRun = async () => {
+      await prepare(attempt, context, spec);
+      after = journal.lastFailure?.path;
+    };
     try {
       if (needs) {
         const ready = () =>
           inFlight(attempt, context, spec, async () => {
-            await prepare(attempt, context, spec);
+            await prepareRun();
             if (attempt.host.slots.owes(attempt.host.key)) await attempt.reclaimSlot();
           });
         if (!(await awaitPermit(attempt, context, { path, ticket, meter, resumes, ready }))) {
@@ -90,8 +101,8 @@ export async function runStep(attempt: Attempt, context: Context, spec: StepSpec
       }
       await inFlight(attempt, context, spec, async (frame) => {
         frame.meter = meter;
-        if (!needs) await prepare(attempt, context, spec);
-        if (!outcome()) await runOnce(attempt, context, frame, spec);
+        if (!needs) await prepareRun();
+        if (!outcome()) await runOnce(attempt, context, frame, { ...spec, after });
         meter.release();
         if (frame.pinnedBy) await attempt.reclaimSlot();
       });
@@ -130,7 +141,7 @@ async function prepare(attempt: Attempt, context: Context, spec: StepSpec): Prom
   if (attempt.replay.storesStart(spec.ticket)) await attempt.exchange.storeTrace();
 }
 
-async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: StepSpec): Promise<void> {
+async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: RunSpec): Promise<void> {
   attempt.proceed();
   const observation = attempt.host.observeStep(spec.path);
   attempt.observations.add(observation);
@@ -139,12 +150,11 @@ async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: S
 }
 
 /** Runs the function and records the run, unless the context's signal has interrupted it. */
-async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, spec: StepSpec): Promise<Ending> {
-  const { path, ticket, withinMs } = spec;
+async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, spec: RunSpec): Promise<Ending> {
+  const { path, ticket, withinMs, after } = spec;
   const attempts = spec.attempts === Infinity ? 0 : spec.attempts;
   const { exchange, journal, replay, rules } = attempt;
   const backoff = backoffSpec(spec.backoff);
-  const after = journal.lastFailure?.path;
   const startedAt = performance.now();
   const run = await callFunction(attempt, context, frame, spec);
   const took_ms = Math.ceil(performance.now() - startedAt);

@@ -64,7 +64,6 @@ void describe("permits", { concurrency: 4 }, () => {
       await assert.rejects(f.app.raiseBudget("job", budget as Amounts), message);
     }
     await assert.rejects(f.app.submit(f.kind, null, { waitForBudget: true }), /needs a budget/);
-    assert.throws(() => new PauseKey("openai", NaN), /milliseconds/);
 
     const job = f.app.job(f.kind, { attempts: 1 }, async (run) => {
       for (const [i, [option, message]] of options.entries())
@@ -72,12 +71,11 @@ void describe("permits", { concurrency: 4 }, () => {
           run.step(`bad ${i}`, () => 1, option),
           message,
         );
-      assert.throws(() => run.reportUsage(estimate), /outside of a step/);
+      assert.throws(() => run.reportUsage(estimate), { name: "PermanentError", message: /outside of a step/ });
       await run.step("report", () => {
-        for (const [usage, message] of amounts) assert.throws(() => run.reportUsage(usage as Amounts), message);
+        assert.throws(() => run.reportUsage(new Map() as unknown as Amounts), /must be an object/);
         run.reportUsage({ constructor: 1, tokens: Number.MAX_SAFE_INTEGER });
         run.reportUsage({ constructor: 1, tokens: 1 });
-        assert.throws(() => run.reportUsage(Object.fromEntries(Object.entries(nine).slice(2))), /can report 8 units/);
       });
     });
     f.work();

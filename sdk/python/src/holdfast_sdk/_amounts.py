@@ -1,7 +1,12 @@
 """Checks the units, amounts and limit keys of budgets, estimates and usage. Spec 13."""
 
+import math
 import re
 from collections.abc import Collection, Mapping
+from contextlib import suppress
+from decimal import Decimal
+from numbers import Real
+from typing import cast
 
 from ._journal import NAME
 
@@ -28,6 +33,28 @@ def valid_amounts(what: str, amounts: object) -> dict[str, int]:
         if not 0 <= amount <= MAX_AMOUNT:
             raise ValueError(f"{what} has {unit}={amount}: an amount is between 0 and 2**53 - 1")
     return {unit: int(amount) for unit, amount in amounts.items()}
+
+
+def split_usage(units: Mapping[str, object]) -> tuple[dict[str, int], list[str]]:
+    """Returns the valid units of a report, rounded up, and what is wrong with the others."""
+    usage: dict[str, int] = {}
+    faults: list[str] = []
+    for unit, amount in units.items():
+        if amount is None:
+            continue
+        try:
+            usage |= valid_amounts("usage", {unit: _rounded_up(unit, amount)})
+        except ValueError as error:
+            faults.append(str(error))
+    return usage, faults
+
+
+def _rounded_up(unit: str, amount: object) -> int:
+    is_number = isinstance(amount, Real | Decimal) and not isinstance(amount, bool)
+    with suppress(ArithmeticError):  # a Decimal that is NaN cannot be compared
+        if is_number and 0 <= cast(float, amount) <= MAX_AMOUNT:
+            return math.ceil(cast(float, amount))
+    raise ValueError(f"usage has {unit}={amount!r}: use a number from 0 to 2**53 - 1, or None")
 
 
 def valid_keys(keys: object) -> list[str]:

@@ -4,11 +4,13 @@ import asyncio
 import math
 import sys
 from collections.abc import Iterator
+from datetime import timedelta
 
 from ._values import Duration, Message, milliseconds, seconds
 
 _MAX_TEXT_BYTES = 4096
 _MAX_CAUSES = 1000
+_DEFAULT_PAUSE_MS = 5000
 _MAX_PAUSE_MS = 3_600_000
 
 
@@ -95,17 +97,20 @@ class PauseKey(RetryableError):  # noqa: N818 - like Snooze, it is named after i
     """Fails a run of a step like `RetryableError`, and pauses one of its limit keys.
 
     The step is retried `after` that time. Until then, but for at most an hour, no worker starts a
-    job or step with the key.
+    job or step with the key. If `after` is not a positive duration, the key is paused for 5 s and
+    the step's backoff applies.
     """
 
     def __init__(
-        self, key: str, after: Duration, message: str = "", code: str = "rate_limited"
+        self, key: str, after: Duration | None = None, message: str = "", code: str = "rate_limited"
     ) -> None:
         if not isinstance(key, str):
             raise TypeError(f"a limit key is a str, not {key!r}")
-        if not math.isfinite(seconds(after)):
-            raise ValueError(f"a pause must have an end, got {after}")
-        super().__init__(code, message or f"paused {key!r} for {seconds(after):g} s", after)
+        # The delay comes from a provider's response, which is no reason to skip the pause.
+        if not isinstance(after, int | float | timedelta) or not 0 < seconds(after) < math.inf:
+            after = None
+        pause = _DEFAULT_PAUSE_MS / 1000 if after is None else seconds(after)
+        super().__init__(code, message or f"paused {key!r} for {pause:g} s", after)
         self.args = key, after, message, code
         self.key = key
 
@@ -176,7 +181,7 @@ def pause_in(error: BaseException) -> PauseKey | None:
 
 def pause_fields(pause: PauseKey) -> Message:
     """Returns the fields of a JobSettlement."""
-    ms = _retry_after(pause, "after").get("retry_after_ms", 1)
+    ms = _retry_after(pause, "after").get("retry_after_ms", _DEFAULT_PAUSE_MS)
     return {"pause_key": pause.key, "pause_ms": min(ms, _MAX_PAUSE_MS)}
 
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from ._amounts import MAX_AMOUNT, MAX_UNITS, valid_amounts, valid_flag, valid_keys
+from ._errors import PermanentError
 from ._options import StepOptions
 from ._values import Message
 
@@ -57,12 +58,17 @@ class Meter:
         return {name: value for name, value in fields.items() if value}
 
     def report(self, units: Mapping[str, int]) -> bool:
-        """Adds usage, and returns False if that comes too late. It is thread-safe."""
+        """Adds usage, and returns False if that comes too late. It is thread-safe.
+
+        If there are too many units, it adds those that fit and raises PermanentError.
+        """
         with _lock:
-            if len(self._reported.keys() | units.keys()) > MAX_UNITS:
-                raise ValueError(f"step {self.path!r} reports more than {MAX_UNITS} units")
             for unit, amount in units.items():
-                self._reported[unit] = min(self._reported.get(unit, 0) + amount, MAX_AMOUNT)
+                if unit in self._reported or len(self._reported) < MAX_UNITS:
+                    self._reported[unit] = min(self._reported.get(unit, 0) + amount, MAX_AMOUNT)
+            if excess := ", ".join(unit for unit in units if unit not in self._reported):
+                message = f"step {self.path!r} reports more than {MAX_UNITS} units"
+                raise PermanentError("invalid_step", f"{message}: leave out {excess}")
             return not self.settled
 
     def _usage(self) -> dict[str, int]:

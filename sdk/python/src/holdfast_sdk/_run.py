@@ -4,18 +4,20 @@ import io
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from decimal import Decimal
 from typing import Any, Final, TypeVar, overload
 
 from typing_extensions import TypeVarTuple, Unpack, deprecated
 
 from . import _dropped, _steps, _waits
-from ._amounts import valid_amounts
+from ._amounts import split_usage
 from ._attempt import Attempt
 from ._calls import claim
-from ._errors import SignalTimeoutError, StepError
+from ._errors import PermanentError, SignalTimeoutError, StepError
 from ._frames import Frame, Position, at
 from ._journal import idempotency_key
 from ._map import map_items
+from ._meter import Meter
 from ._options import (
     In,
     JobDefinition,
@@ -123,15 +125,24 @@ class BaseRun:
         else:
             attempt.loop.call_soon_threadsafe(record)
 
-    def report_usage(self, /, **units: int) -> None:
+    def report_usage(self, /, **units: float | Decimal | None) -> None:
         """Adds to what the current run of a step has used, such as `tokens=1200`.
 
-        The sum for a unit replaces the step's estimate, and is charged even if the run fails.
+        The sum for a unit replaces the step's estimate, and is charged even if the run fails. A
+        fraction is rounded up, and None is not reported. After counting the valid units, it raises
+        PermanentError for any other, because a retry would repeat a call that has been paid for.
         """
-        usage, meter = valid_amounts("usage", units), self._where.frame.meter
+        meter = self._where.frame.meter
         if meter is None:
             advice = "call it there, and give a thread of your own a contextvars.copy_context()"
-            raise RuntimeError(f"only the function of a step can report usage: {advice}")
+            message = f"only the function of a step can report usage: {advice}"
+            raise PermanentError("invalid_step", message)
+        usage, faults = split_usage(units)
+        self._count_usage(meter, usage)
+        if faults:
+            raise PermanentError("invalid_step", "; ".join(faults))
+
+    def _count_usage(self, meter: Meter, usage: Mapping[str, int]) -> None:
         attempt, path = self._attempt, meter.path
         if not attempt.traced:
             problem = "the cluster needs storage format 4"

@@ -113,12 +113,14 @@ async def _complete(call: Call, path: str, body: _Body, options: StepOptions, ne
             return
         await _transactions.check_call(attempt, where, path)
         meter, canceled = advancer.permits.meter(path, needs), None
+        # A failure that is recorded during the wait for a permit cannot be the reason for this run.
+        after = journal.latest_failure
         try:
             if needs:
                 canceled = await _acquire(call, meter)
                 cleans_up = _may_clean_up(call, path)
             if meter.granted or not needs:
-                canceled = await _run_once(call, meter, body, options, cleans_up) or canceled
+                canceled = await _run_once(call, meter, body, options, cleans_up, after) or canceled
         finally:
             advancer.release(meter)
         if canceled:
@@ -154,13 +156,13 @@ async def _acquire(call: Call, meter: Meter) -> asyncio.CancelledError | None:
 
 
 async def _run_once(
-    call: Call, meter: Meter, body: _Body, options: StepOptions, cleans_up: bool
+    call: Call, meter: Meter, body: _Body, options: StepOptions, cleans_up: bool, after: str
 ) -> asyncio.CancelledError | None:
     """Runs the function, and queues its outcome if it has one."""
     attempt, where, path = call.attempt, call.where, meter.path
     journal, advancer = attempt.journal, attempt.advancer
     retries = journal.calls.get(path, {}).get("retries", 0)
-    record: Message = {"path": path, "after": journal.latest_failure, **call.marks}
+    record: Message = {"path": path, "after": after, **call.marks}
     frame = Frame(attempt, path, where, call, body.returns, meter, cleans_up=cleans_up)
     attempt.replay.begin(frame)
     call.running = frame
