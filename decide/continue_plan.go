@@ -121,6 +121,9 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 		if step := j.DiscardedOnce(p.mayHaveRunOnce); step != "" {
 			return &lifeRefusal{reason: refusedOnce, other: step}
 		}
+		if how.Restart && life.UnsettledOnce != "" { // the job would repeat its earlier steps, only to fail there
+			return &lifeRefusal{reason: refusedOnce, other: journal.Path(life.UnsettledOnce).String()}
+		}
 	}
 	if refusal := p.checkSpawned(life, j, how); refusal != nil {
 		return refusal

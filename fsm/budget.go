@@ -91,14 +91,31 @@ func (s *state) prepareBudget(r *registry.ProcessRegistration) *registry.Error {
 	case cause == nil || len(cause.budgets) == 0:
 	case r.Parent != nil && hasBudget(r) && len(cause.budgets) == maxBudgets:
 		return overLimit(registry.CodeTooLarge, maxBudgets, maxBudgets+1, registry.Fields{ProcessID: r.ID, Field: fieldBudget})
-	case r.Parent != nil || r.Budget != nil || !strings.HasPrefix(r.ID, cause.id+rules.RetryMark):
-	case hasBudget(cause.common):
-		r.Budget = cause.common.Budget
-	default:
-		shared := s.budgets.get(cause.budgets[0])
-		r.Budget = &registry.Budget{Amounts: shared.Total, Wait: shared.Wait}
+	case r.Parent != nil || !strings.HasPrefix(r.ID, cause.id+rules.RetryMark):
+	case r.Budget == nil || hasBudget(cause.common) && slices.Equal(r.Budget.Amounts, cause.common.Budget.Amounts):
+		r.Budget = s.budgetOfCopy(cause)
 	}
 	return nil
+}
+
+// budgetOfCopy merges the budgets of a job into one, because its copy is a root.
+func (s *state) budgetOfCopy(p *process) *registry.Budget {
+	merged := &registry.Budget{Wait: s.budgets.get(p.budgets[0]).Wait}
+	for i, id := range p.budgets {
+		totals := s.budgets.get(id).Total
+		if i == 0 && hasBudget(p.common) {
+			totals = p.common.Budget.Amounts
+		}
+		for _, total := range totals {
+			at, found := slices.BinarySearchFunc(merged.Amounts, total, func(a, b registry.Amount) int { return strings.Compare(a.Unit, b.Unit) })
+			if found {
+				merged.Amounts[at].Value = min(merged.Amounts[at].Value, total.Value)
+			} else if len(merged.Amounts) < registry.MaxUnits {
+				merged.Amounts = slices.Insert(merged.Amounts, at, total)
+			}
+		}
+	}
+	return merged
 }
 
 // joinBudgets puts a new process under the budgets of its parent, and creates its own.

@@ -150,13 +150,16 @@ type permits struct {
 	reserved map[uint64]unitCounts
 	// lapses has the held permits, and ready also the dormant ones, by lease.
 	lapses, ready tree[*permit]
-	bytes         int
+	// stayedFull has the keys that have kept a job from using a hold that lapsed in the current entry.
+	stayedFull map[string]bool
+	bytes      int
 }
 
 func newPermits() *permits {
 	return &permits{
 		rows: newTree((*permit).before), permitQueues: newPermitQueues(),
 		counts: make(map[string]int), loans: make(map[loan]int), reserved: make(map[uint64]unitCounts),
+		stayedFull: make(map[string]bool),
 		lapses: newTree(func(a, b *permit) bool {
 			return cmp.Or(cmp.Compare(a.LapseMs, b.LapseMs), cmp.Compare(a.Ticket, b.Ticket)) < 0
 		}),

@@ -86,7 +86,11 @@ func (l *lines) keyBlocks(w *permit, i int, wasHeld bool) bool {
 		return true
 	}
 	return slices.ContainsFunc(unitRates(row.Limit), func(rate registry.UnitRate) bool {
-		needed := l.counted(unitWindow(name, rate.Unit), rate.PerMs) + max(1, rules.AmountOf(w.Estimate, rate.Unit))
+		estimate := rules.AmountOf(w.Estimate, rate.Unit)
+		if wasHeld && estimate == 0 { // nothing was set aside for it, so later steps could take the last unit every time
+			return false
+		}
+		needed := l.counted(unitWindow(name, rate.Unit), rate.PerMs) + max(1, estimate)
 		if key != nil {
 			needed = addClamped(needed, key.steps.heldUnits[rate.Unit], 0)
 		}

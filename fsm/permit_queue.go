@@ -10,16 +10,10 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file keeps the waiting steps in order, and holds capacity for those that have room. See spec 13.4.
+// This file keeps the waiting steps in order, and finds those that have room. See spec 13.4.
 
-const (
-	// firstHoldMs is how long capacity is held for a waiter. It doubles with each lapse, maxLapses times,
-	// because the replay or the queue of the job may simply take longer.
-	firstHoldMs = 5000
-	maxLapses   = 6
-	// starvingMoves is how often a waiter changes keys before it claims its room under all of them.
-	starvingMoves = 3
-)
+// starvingMoves is how often a waiter changes keys before it claims its room under all of them.
+const starvingMoves = 3
 
 type queueType uint8
 
@@ -258,11 +252,7 @@ func (s *state) reviewWaiter(old *permit) {
 	switch queue := s.blocker(w, false); queue {
 	case old.Queue:
 	case queueID{}:
-		held := w.as(permitHeld)
-		held.LapseMs = addClamped(s.LeaseTimeMs, firstHoldMs<<w.Lapses, 0)
-		l.putPermit(old, held)
-		s.noteStepGrant(held)
-		s.notifyWaiter(held)
+		s.hold(old, w)
 	default:
 		l.putPermit(old, s.waitingIn(w, queue))
 	}
@@ -293,17 +283,4 @@ func (s *state) wakeForPermit(id string) {
 		p.wake()
 	}
 	s.put(old, &p)
-}
-
-// lapseHolds frees the capacity for which no worker has come.
-func (s *state) lapseHolds() {
-	for range maxDueSteps {
-		w, ok := s.lines.permits.lapses.Min()
-		if !ok || w.LapseMs > s.LeaseTimeMs {
-			return
-		}
-		dormant := w.as(permitDormant)
-		dormant.Lapses = min(w.Lapses+1, maxLapses)
-		s.lines.putPermit(w, dormant)
-	}
 }

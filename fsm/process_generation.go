@@ -284,7 +284,9 @@ type Life struct {
 	UniqueRival string
 	// RanOnce is true if an at-most-once step has started in it or in a descendant.
 	RanOnce bool
-	events  []*event
+	// UnsettledOnce is the path of an at-most-once step that has started and has no outcome, or "".
+	UnsettledOnce string
+	events        []*event
 }
 
 // Life returns the current generation of a process, or nil if the process is unknown.
@@ -294,6 +296,12 @@ func (v View) Life(id string) *Life {
 		return nil
 	}
 	life := &Life{First: p.firstLife(), Leased: p.leased(), Stopping: v.state.cancelsChildren(p), RanOnce: p.ranOnce, events: p.events}
+	v.state.lines.permits.scan(id, "", func(w *permit) bool {
+		if w.Once && w.started() {
+			life.UnsettledOnce = w.Path
+		}
+		return life.UnsettledOnce == ""
+	})
 	if earlier := p.earlier(); earlier != nil {
 		life.EarlierRevision = earlier.revision
 	}

@@ -21,7 +21,7 @@ const (
 type starvationRow struct {
 	// Reservations are in the order of their processes: by priority, then by generation.
 	Reservations []reservation `codec:"1,omitempty"`
-	// Unserved lists the kinds whose reservation has lapsed, and that no claim has asked for since.
+	// Unserved lists the kinds whose reservation or held permit has lapsed, and that no claim has asked for since.
 	Unserved []string `codec:"2,omitempty"`
 	// Examined is the sub-queue that findStarving examined last.
 	Examined *lineID `codec:"3,omitempty"`
@@ -192,7 +192,7 @@ func (l *lines) isUnserved(id *lineID) bool {
 	return slices.Contains(l.starvation.Unserved, id.OfKind)
 }
 
-// markUnserved records that no worker has come for the reservation of a sub-queue.
+// markUnserved records that no worker has come for the reservation or the held permit of a job in a sub-queue.
 func (l *lines) markUnserved(id *lineID) {
 	row := &l.starvation
 	class, ok := id.class()

@@ -176,6 +176,31 @@ func TestBudget_IsSharedWithDescendants(t *testing.T) {
 	}, budgetOf(100))
 }
 
+func TestBudget_TheCopyOfAChildKeepsEveryUnit(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.run.ID() != "job" {
+			return nil, nil
+		}
+		child := work.Spawn[any](ctx, s.run, "child", "job", nil, work.Budget(work.Units{"calls": 9, "tokens": 500}))
+		return child.Await(ctx)
+	}, func(s *scenario) {
+		s.completes("<nil>")
+		children, err := s.r.ListProcesses(s.Context(), registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: "job"}, registry.PageRequest{})
+		check(t, err)
+		child := children.Items[0]
+		retry := child.ProcessRegistration
+		retry.ID, retry.Parent = child.ID+rules.RetryMark+"1", nil
+		retry.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: child.ID}
+		_, err = s.r.RegisterProcess(s.Context(), retry)
+		check(t, err)
+		copied, err := s.r.GetProcess(s.Context(), retry.ID)
+		check(t, err)
+		if got := fmt.Sprint(copied.Budgets[0].Total); got != "[{calls 9} {tokens 100}]" {
+			t.Errorf("the budget of the copy is %s", got)
+		}
+	}, budgetOf(100))
+}
+
 func TestBudget_ACleanupOverdraws(t *testing.T) {
 	playBoth(t, func(ctx context.Context, s script) (any, error) {
 		return work.Do(ctx, s.run, "outer", func(ctx context.Context) (any, error) {

@@ -50,7 +50,7 @@ func (c *call) enterLane(ctx context.Context, m *meter) (leave func(), err error
 	if admitted() {
 		return leave, nil
 	}
-	w := &wait{Condition: jobs.Condition{Permits: true}, wake: turn, ready: admitted, inPlace: jobs.AtMostOnce(&c.run.process)}
+	w := &wait{Condition: jobs.Condition{Permits: true}, wake: turn, ready: admitted, queued: true, inPlace: jobs.AtMostOnce(&c.run.process)}
 	return leave, cmp.Or(c.block(ctx, w), c.checkStart(ctx))
 }
 

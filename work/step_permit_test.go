@@ -147,6 +147,66 @@ func TestStepLimitKeys_WakeWaitersInOrderAndOnce(t *testing.T) {
 	})
 }
 
+func TestStepLimitKeys_JobsThatCannotResumeDoNotIdleAKey(t *testing.T) {
+	const stuck = 8
+	obstacles := map[string]func(f *fleet){
+		"paused key": func(f *fleet) { f.limit("own", slots(0)) },
+		"full key": func(f *fleet) {
+			f.limit("own", slots(1))
+			f.submit(0, 0, work.LimitKeys("own"))
+		},
+	}
+	handler := func(ctx context.Context, run *work.Run, f *fleet, n int) error {
+		if n == 0 {
+			return f.call(ctx, run, "long", 2*time.Minute)
+		}
+		return f.call(ctx, run, "a", 0, underAPI)
+	}
+	for name, obstruct := range obstacles {
+		t.Run(name, func(t *testing.T) {
+			runFleet(t, handler, func(f *fleet) {
+				f.limit("api", slots(0))
+				f.submit(1, stuck, work.LimitKeys("own"))
+				f.submit(stuck+1, stuck+1)
+				time.Sleep(time.Minute)
+				obstruct(f)
+				f.getsThrough(stuck + 1)
+				f.limit("own", slots(stuck))
+				time.Sleep(2 * time.Minute)
+				f.complete(stuck + 1)
+			})
+		})
+	}
+}
+
+func TestStepLimitKeys_AKindWithoutAWorkerDoesNotIdleAKey(t *testing.T) {
+	runFleet(t, oneCall, func(f *fleet) {
+		f.limit("api", slots(0))
+		gone := work.NewWorker(f.r)
+		work.Handle(gone, "gone", func(ctx context.Context, run *work.Run, _ any) (any, error) { return nil, oneCall(ctx, run, f, 0) })
+		for range 8 {
+			_, err := work.Submit(f.Context(), f.r, "gone", nil)
+			check(t, err)
+		}
+		ctx, cancel := context.WithTimeout(f.Context(), time.Minute)
+		defer cancel()
+		check(t, gone.Run(ctx))
+		f.submit(1, 1)
+		f.getsThrough(1)
+	})
+}
+
+// getsThrough opens the key api, and checks that a job waits for at most one hold to lapse.
+func (f *fleet) getsThrough(n int) {
+	f.Helper()
+	opened := time.Now()
+	f.limit("api", slots(1))
+	check(f.T, f.await(n))
+	if took := time.Since(opened); took > time.Minute/3 {
+		f.Errorf("job %d took %v of simulated time", n, took)
+	}
+}
+
 func TestStepLimitKeys_AnAtMostOnceJobWaitsInPlace(t *testing.T) {
 	runFleet(t, oneCall, func(f *fleet) {
 		f.limit("api", slots(1))
@@ -255,6 +315,22 @@ func TestStepLimitKeys_TenantsTakeTurns(t *testing.T) {
 		f.submit(1, 7)
 		f.complete(7)
 		f.started("1/a 2/a 6/a 3/a 7/a 4/a 5/a")
+	})
+}
+
+func TestStepEstimate_AStepWithoutOneIsNotStarved(t *testing.T) {
+	runFleet(t, func(ctx context.Context, run *work.Run, f *fleet, n int) error {
+		if n == 2 {
+			return f.call(ctx, run, "a", 0, underAPI)
+		}
+		return f.call(ctx, run, "a", 0, underAPI, tokens(100))
+	}, func(f *fleet) {
+		f.limit("api", tokensPerMinute(100))
+		f.submit(1, 4)
+		f.complete(4)
+		if at := slices.Index(f.starts, "2/a"); f.times[at] > 90*time.Second {
+			t.Errorf("the steps %v started at %v", f.starts, f.times)
+		}
 	})
 }
 
@@ -517,6 +593,19 @@ func TestStepOnce_ARestartDoesNotRepeatItInADeletedChild(t *testing.T) {
 			t.Fatalf("the prune returned %+v, %v", report, err)
 		}
 		if err := s.resume(registry.Continuation{Restart: true}); err == nil || !strings.Contains(err.Error(), "--include-once") {
+			t.Errorf("the restart returned %v", err)
+		}
+	})
+}
+
+func TestStepOnce_ARestartIsRejectedIfItHasNoOutcome(t *testing.T) {
+	runFleet(t, func(ctx context.Context, run *work.Run, f *fleet, _ int) error {
+		return f.call(ctx, run, "pay", time.Minute, work.StepOnce())
+	}, func(f *fleet) {
+		f.submit(1, 1, work.Timeout(time.Second))
+		time.Sleep(2 * time.Minute)
+		_, err := f.r.(registry.Lives).ContinueProcess(f.Context(), "1", registry.Continuation{Restart: true})
+		if err == nil || !strings.Contains(err.Error(), `"pay"`) {
 			t.Errorf("the restart returned %v", err)
 		}
 	})

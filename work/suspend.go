@@ -84,6 +84,8 @@ type wait struct {
 	wake chan struct{}
 	// backoff marks the backoff of a step. One that waits inPlace keeps the job from being suspended.
 	backoff, inPlace bool
+	// queued marks a wait behind others of the job. Those decide on a suspension, which examines all waits.
+	queued bool
 
 	ctx   context.Context
 	quiet time.Duration
@@ -165,7 +167,10 @@ func (c *call) block(ctx context.Context, w *wait) error {
 			c.removeInFlight()
 			continue
 		}
-		sleep := c.suspendIfQuiet()
+		sleep := recheckInterval
+		if !w.queued {
+			sleep = c.suspendIfQuiet()
+		}
 		if c.stop != nil {
 			continue
 		}

@@ -162,15 +162,15 @@ func (l *Ledger) checkBudgets(id string, shown []registry.BudgetStatus) error {
 		return fmt.Errorf("%s shows %d budgets, and shares %d", id, len(shown), len(budgets))
 	}
 	for i, b := range budgets {
-		got, reserved := shown[i], amounts{}
-		for _, p := range l.permits(func(p *permit) bool { return p.standing == Running || p.standing == Held }) {
-			if slices.Contains(p.job.budgets, b) {
-				reserved.add(p.estimate)
-			}
+		got := shown[i]
+		occupying := l.permits(func(p *permit) bool { return p.standing == Running || p.standing == Held })
+		reserved, resumed := b.estimatesOf(occupying), b.estimatesOf(resumedSteps(occupying))
+		misreserved := func(a registry.Amount) bool {
+			return a.Value < reserved[a.Unit] || a.Value > reserved[a.Unit]+resumed[a.Unit]
 		}
 		total, spent := b.total.inUnitsOf(b.total), b.spent.inUnitsOf(b.total)
 		if got.ProcessID != b.owner.id || got.Wait != b.wait || !slices.Equal(got.Total, total) || !slices.Equal(got.Spent, spent) ||
-			!slices.Equal(got.Reserved, reserved.inUnitsOf(b.total)) {
+			len(got.Reserved) != len(total) || slices.ContainsFunc(got.Reserved, misreserved) {
 			return fmt.Errorf("%s shows %+v, want the budget of %s with total %v, spent %v and reserved %v", id, got, b.owner.id, total, spent, reserved)
 		}
 		for unit, total := range b.total {
@@ -180,4 +180,15 @@ func (l *Ledger) checkBudgets(id string, shown []registry.BudgetStatus) error {
 		}
 	}
 	return nil
+}
+
+// estimatesOf sums the estimates of those steps that are under the budget.
+func (b *budget) estimatesOf(steps []*permit) amounts {
+	sum := amounts{}
+	for _, p := range steps {
+		if slices.Contains(p.job.budgets, b) {
+			sum.add(p.estimate)
+		}
+	}
+	return sum
 }

@@ -169,6 +169,11 @@ func (l *Ledger) slots(key string, further ...*permit) (slots uint64) {
 	return slots
 }
 
+func (l *Ledger) stopped(key string) bool {
+	slots := l.limit(key).Running
+	return l.paused(key) || slots != nil && *slots == 0
+}
+
 // lackUnder names what a key lacks for a step, if it also sets room aside for some waiters and for a
 // number of jobs. It returns "" if there is room.
 func (l *Ledger) lackUnder(key string, p *permit, waiters []*permit, jobs uint64, b bound) string {
@@ -182,7 +187,7 @@ func (l *Ledger) lackUnder(key string, p *permit, waiters []*permit, jobs uint64
 			aside[startUnit]++
 		}
 	}
-	if l.paused(key) || limit.Running != nil && *limit.Running == 0 {
+	if l.stopped(key) {
 		return key + " is stopped"
 	}
 	slots := l.slots(key, p)
@@ -195,6 +200,9 @@ func (l *Ledger) lackUnder(key string, p *permit, waiters []*permit, jobs uint64
 		return key + " has no slot"
 	}
 	for _, rate := range l.rates(key) {
+		if p.wasHeld && p.estimate[rate.Unit] == 0 {
+			continue
+		}
 		if used := l.used(key, rate.Unit, b); used+aside[rate.Unit]+max(1, p.estimate[rate.Unit]) > rate.Amount {
 			return fmt.Sprintf("%s has used %d and set aside %d of %+v", key, used, aside[rate.Unit], rate)
 		}

@@ -20,6 +20,9 @@ type Ledger struct {
 	jobs    map[string]*account
 	meters  map[string]*meter
 	tickets uint64
+	// lapsed means that a hold or a job's reservation may have lapsed. The ledger does not see the claims
+	// that find no job.
+	lapsed bool
 }
 
 // account is what the ledger knows about a job.
@@ -61,6 +64,7 @@ func (l *Ledger) SetLeaseTime(ms uint64) {
 		if w.holdEndMs() <= ms {
 			w.standing = Dormant
 			w.lapses++
+			l.lapsed = true
 		}
 	}
 }

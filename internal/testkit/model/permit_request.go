@@ -43,6 +43,8 @@ type permit struct {
 	// lapses counts the holds that have lapsed, and heldAtMs is when the last hold began.
 	lapses   int
 	heldAtMs uint64
+	// wasHeld marks a granted run that did not have to queue.
+	wasHeld bool
 	// uses are its estimates in the windows of unit rates.
 	uses []*use
 }
@@ -134,13 +136,18 @@ func (l *Ledger) Request(id string, r registry.PermitRequest, got registry.Permi
 	}
 	wasHeld := earlier != nil && earlier.holdsFor(r)
 	if got.Granted {
-		return l.grant(p, wasHeld)
+		return l.grant(p, wasHeld || l.surroundsHold(p))
 	}
 	job.waiters[r.Path] = p
 	if wasHeld && len(earlier.lenders) == 0 && l.lack(p, l.holds(p), nil, upper) == "" {
 		return fmt.Errorf("%v was held and has room, but was not granted", p)
 	}
 	return wantStatus(p, got, registry.PermitStatus{})
+}
+
+// surroundsHold reports whether a replay enters a step to reach a hold inside it. Such a step does not queue.
+func (l *Ledger) surroundsHold(p *permit) bool {
+	return slices.ContainsFunc(l.holds(p), func(inner *permit) bool { return p.isAround(inner) && !inner.isCurrent() })
 }
 
 func (p *permit) holdsFor(r registry.PermitRequest) bool {
@@ -150,7 +157,7 @@ func (p *permit) holdsFor(r registry.PermitRequest) bool {
 // inheritedHold returns a hold of an earlier lease that serves a new path, or nil. See spec 13.4.
 func (job *account) inheritedHold(r registry.PermitRequest) *permit {
 	for _, path := range slices.Sorted(maps.Keys(job.waiters)) {
-		if w := job.waiters[path]; !w.isCurrent() && w.outer == nil && w.holdsFor(r) {
+		if w := job.waiters[path]; !w.isCurrent() && w.outer == nil && w.standing == Held && slices.Equal(w.LimitKeys, r.LimitKeys) {
 			return w
 		}
 	}
@@ -179,6 +186,7 @@ func (l *Ledger) denial(p *permit) string {
 
 // grant checks that a step has room and overtakes no other, and starts it.
 func (l *Ledger) grant(p *permit, wasHeld bool) error {
+	p.wasHeld = wasHeld
 	var holds []*permit
 	if !wasHeld {
 		holds = l.holds(p)
@@ -215,10 +223,24 @@ func (l *Ledger) lack(p *permit, waiters []*permit, reserved []string, b bound) 
 		}
 	}
 	others := append(l.permits(func(other *permit) bool { return other.standing == Running }), waiters...)
+	if b == upper {
+		others = append(others, resumedSteps(append(slices.Clone(waiters), p))...)
+	}
 	for _, budget := range p.job.budgets {
 		if budget.lacksRoom(p, others) {
 			return fmt.Sprintf("the budget of %s has spent %v of %v, and the rest is reserved or too small", budget.owner.id, budget.spent, budget.total)
 		}
 	}
 	return ""
+}
+
+// resumedSteps returns the outer steps that have ended with a suspension, once for each waiter inside.
+// A hold reserves their estimates too.
+func resumedSteps(waiters []*permit) (steps []*permit) {
+	for _, w := range waiters {
+		if !w.isCurrent() {
+			steps = append(steps, w.outer...)
+		}
+	}
+	return steps
 }

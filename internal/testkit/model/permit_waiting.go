@@ -20,6 +20,7 @@ func (p *permit) holdEndMs() uint64 { return p.heldAtMs + 5000<<min(p.lapses, 6)
 // Follow checks the states that the implementation has given the waiters after a command, and adopts
 // them. reserved has the keys that are reserved for a job. See spec 13.4.
 func (l *Ledger) Follow(observed map[StepID]Standing, reserved []string) error {
+	l.lapsed = l.lapsed || len(reserved) > 0
 	left := maps.Clone(observed)
 	var newHolds []*permit
 	for _, w := range l.permits(func(p *permit) bool { return p.standing != Running }) {
@@ -31,6 +32,7 @@ func (l *Ledger) Follow(observed map[StepID]Standing, reserved []string) error {
 		case now == Held && w.standing == Waiting:
 			newHolds = append(newHolds, w)
 		case now == Dormant && l.denial(w) != "":
+		case now == Dormant && w.standing == Waiting && l.mayLackWorker(w.job):
 		default:
 			return fmt.Errorf("%v is %q, want %s", w, now, w.standing)
 		}
@@ -54,6 +56,11 @@ func (l *Ledger) Follow(observed map[StepID]Standing, reserved []string) error {
 		}
 	}
 	return nil
+}
+
+// mayLackWorker reports whether a suspended job may be known to get no worker.
+func (l *Ledger) mayLackWorker(job *account) bool {
+	return !job.leased && (l.lapsed || slices.ContainsFunc(job.leaseKeys, l.stopped))
 }
 
 // checkHold checks that a waiter that has become held has room beside the other holds.
@@ -94,7 +101,7 @@ func (l *Ledger) queuesForBudget(w *permit) bool {
 	ahead, running := l.ahead(w), l.permits(func(p *permit) bool { return p.standing == Running })
 	for _, b := range w.job.budgets {
 		for i, older := range ahead {
-			if older.standing == Waiting && b.constrains(w) && b.constrains(older) && b.lacksRoom(older, slices.Concat(running, ahead[:i], ahead[i+1:])) {
+			if older.standing == Waiting && b.constrains(w) && b.constrains(older) && b.lacksRoom(older, slices.Concat(running, resumedSteps(ahead), ahead[:i], ahead[i+1:])) {
 				return true
 			}
 		}

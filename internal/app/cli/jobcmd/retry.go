@@ -30,7 +30,7 @@ func (g *group) jobRetry(n cmdline.Subject) *cobra.Command {
 finished, registers a copy with the same input and a new ID, caused by the original, and
 prints the copy. It has the policy and limit keys of the original, and what is left of its delay.
 It joins the back of a serial queue, is not created while another {job} has its unique key,
-and is not debounced. It gets a new budget, of the initial size of the original's own or nearest one.
+and is not debounced. It gets a new budget, as small as the original's own or shared ones.
 
 Retrying an unsuccessful {job} is idempotent: while the copy is running, and after it has
 succeeded, repeating the command prints that copy. --again starts another one. A successful
