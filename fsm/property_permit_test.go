@@ -232,6 +232,7 @@ func (c *permitChaos) drawSettlement(j *permitJob) (registry.ProcessEventAppendR
 	if r.Once && kind == journal.KindRetry {
 		kind = journal.KindFailure
 	}
+	s.Outcome = kind == journal.KindResult || kind == journal.KindFailure
 	if (kind == journal.KindRetry || kind == journal.KindFailure) && rarely(c.T, "pause") {
 		s.PauseKey, s.PauseMs = pick(c.T, []string{"api", "db", "t/1"}, "paused key"), pick(c.T, []uint64{1500, 100, 4000}, "pause")
 	}

@@ -102,6 +102,27 @@ func TestBudget_OneContinueResumesEveryBranch(t *testing.T) {
 	}
 }
 
+func TestBudget_AStepThatWaitedIsNoReactionToADenial(t *testing.T) {
+	costsNothing := func(ctx context.Context) (any, error) {
+		time.Sleep(time.Minute)
+		return nil, work.ReportUsage(ctx, work.Units{"tokens": 0})
+	}
+	play(t, func(ctx context.Context, s script) (any, error) {
+		var group sync.WaitGroup
+		defer group.Wait()
+		group.Go(func() { _, _ = work.Do(ctx, s.run, "slow", costsNothing, tokens(60)) })
+		time.Sleep(time.Millisecond)
+		group.Go(func() { _ = s.spend(ctx, "waiting", 0, tokens(60)) })
+		time.Sleep(time.Millisecond)
+		return "done", s.spend(ctx, "large", 200, tokens(200))
+	}, func(s *scenario) {
+		s.fails(registry.FailureBudgetExhausted, "large")
+		s.raise(200)
+		check(t, s.resume(registry.Continuation{}))
+		s.completes("done")
+	}, budgetOf(100))
+}
+
 func TestBudget_AContinueKeepsADenialThatTheHandlerActedOn(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if s.spend(ctx, "large", 200, tokens(200)) == nil {

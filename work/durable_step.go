@@ -320,7 +320,10 @@ func (c *call) runObserved(ctx context.Context, m *meter, fn func(context.Contex
 func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
 	path := journal.Path(m.Path)
 	s := &stepRun{frame: c.replay.Enter(c.step.frame, path), path: path, source: m.Path, meter: m}
-	after := c.replay.LastFailure()
+	after := m.after
+	if m.Run == 0 {
+		after = c.replay.LastFailure()
+	}
 	value, timedOut, err := c.callFunction(ctx, s, fn, o.timeout)
 
 	var entry *journal.Entry

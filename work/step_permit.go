@@ -43,6 +43,8 @@ type meter struct {
 	registry.PermitRequest
 	reported []registry.Amount
 	settled  bool
+	// after is the last failure before the request. The step is no reaction to one during its wait.
+	after journal.Path
 }
 
 func (m *meter) settlement() journal.Settlement {
@@ -68,7 +70,7 @@ func (w *permitWaits) nextRun() uint64 {
 // and those that end the attempt.
 func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, err error) {
 	waits := &c.run.journal.permits
-	m.Run = waits.nextRun()
+	m.Run, m.after = waits.nextRun(), c.replay.LastFailure()
 	if err := jobs.CheckPermit(&m.PermitRequest); err != nil {
 		return nil, c.end(handlerError(err))
 	}
@@ -89,7 +91,7 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 			return nil, c.end(handlerError(jobs.PermitError(err)))
 		case status.Code != "":
 			denied = jobs.Denied(&m.PermitRequest, status)
-			denied.After = c.replay.LastFailure()
+			denied.After = m.after
 			return denied, nil
 		case status.Stale:
 			m.Run = waits.nextRun()

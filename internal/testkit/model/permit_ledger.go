@@ -191,6 +191,8 @@ type Settlement struct {
 	Path   string
 	Usage  []registry.Amount
 	Unused bool
+	// Outcome marks a result or a final failure, after which the journal guards an at-most-once step.
+	Outcome bool
 	// PauseMs is 0 if the entry asks for no pause.
 	PauseKey string
 	PauseMs  uint64
@@ -206,7 +208,7 @@ func (l *Ledger) Settle(id string, s Settlement) {
 	run, late := job.running[s.Run], job.cutOff[s.Run]
 	delete(job.running, s.Run)
 	delete(job.cutOff, s.Run)
-	if started := cmp.Or(run, late); started != nil && started.Once && s.Unused {
+	if started := cmp.Or(run, late); started != nil && started.Once && (s.Unused || s.Outcome) {
 		delete(job.startedOnce, s.Path)
 	}
 	switch {

@@ -24,7 +24,6 @@ fi
 case $line in
 "go build -o "*/jepsen*) cp "$0" "$3" ;;
 "go test "*)
-	echo "$line"
 	echo "strict=$HOLDFAST_TEST_STRICT"
 	case $status in
 	0) printf 'ok  \tpkg\t1s\n' ;;
@@ -32,10 +31,6 @@ case $line in
 	*) printf -- '--- FAIL: TestOne (1s)\nFAIL\nFAIL\tpkg\t1s\nFAIL\n' ;;
 	esac ;;
 "check ") echo "versions: ${OLDEST_PYTHON##*/} ${NEWEST_PYTHON##*/} ${OLDEST_NODE##*/} ${NEWEST_NODE##*/}" ;;
-"go list -m") echo module ;;
-"go list -tags=slow ./...") printf 'module/%s\n' raced sdk/scenarios short work && echo pkg ;;
-"git grep -lE testing"*) echo short/a_test.go ;;
-"race-packages ") printf './%s\n' raced short work ;;
 "id -u") echo "${USER_ID:-0}" ;;
 "jepsen mutants"*) echo "caught one, run ${SEEDS:-1}, workload log" ;;
 esac
@@ -49,7 +44,7 @@ const (
 )
 
 func TestRun(t *testing.T) {
-	const lastStep = "FAIL=go test -tags=slow * pkg"
+	const lastStep = "FAIL=go test -tags=slow * @(./...|pkg)"
 	const injection = "FAIL=jepsen run --nodes 5 *"
 	for name, test := range map[string]struct {
 		args, env []string
@@ -60,7 +55,6 @@ func TestRun(t *testing.T) {
 		ends      string
 	}{
 		"all pass":                 {prints: "strict=1", ends: passed},
-		"no test runs twice":       {prints: "go test -tags=slow -timeout=40m ./work ./short pkg\n", ends: passed},
 		"bug beside another run":   {env: []string{"FAIL=jepsen run * old-folder*", "EXITS=1"}, fails: true},
 		"no verdict beside a run":  {env: []string{"FAIL=jepsen run * --tls", "EXITS=2"}, lists: "FLAKY: jepsen run --workload mixed", ends: passed},
 		"flaky test":               {env: []string{lastStep, "EXITS=1"}, lists: "FLAKY: go test -tags=slow -timeout=40m -run='^(TestOne)$' pkg\n", ends: passed},
