@@ -100,6 +100,9 @@ func appendField(dst []byte, field protoreflect.FieldDescriptor, value protorefl
 	if isLabels(field) && strings.HasPrefix(field.ParentFile().Path(), "holdfast/v1/jobs") {
 		return appendLabels(dst, value.List()), nil
 	}
+	if isAmounts(field) {
+		return appendAmounts(dst, value.List()), nil
+	}
 	var err error
 	dst = append(dst, '[')
 	for i := range value.List().Len() {
@@ -111,6 +114,19 @@ func appendField(dst []byte, field protoreflect.FieldDescriptor, value protorefl
 		}
 	}
 	return append(dst, ']'), nil
+}
+
+func appendAmounts(dst []byte, list protoreflect.List) []byte {
+	dst = append(dst, '{')
+	for i := range list.Len() {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		amount := list.Get(i).Message().Interface().(*pb.Amount)
+		dst = append(jsontext.AppendString(dst, amount.Unit), ':')
+		dst = strconv.AppendUint(dst, amount.Value, 10)
+	}
+	return append(dst, '}')
 }
 
 func appendValue(dst []byte, field protoreflect.FieldDescriptor, value protoreflect.Value) ([]byte, error) {

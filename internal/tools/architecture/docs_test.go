@@ -233,16 +233,16 @@ func citations(name, content string) ([]string, error) {
 }
 
 func TestCitationsOfTheContract(t *testing.T) {
-	spec, err := os.ReadFile(filepath.Join(root, "docs/reference/spec.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	replay, err := os.ReadFile(filepath.Join(root, "docs/reference/replay.md"))
-	if err != nil {
-		t.Fatal(err)
+	var spec []byte
+	for _, page := range []string{"spec.md", "replay.md", "permits.md"} {
+		text, err := os.ReadFile(filepath.Join(root, "docs/reference", page))
+		if err != nil {
+			t.Fatal(err)
+		}
+		spec = append(spec, text...)
 	}
 	sections := make(map[string]bool)
-	for _, match := range specHeading.FindAllStringSubmatch(string(spec)+string(replay), -1) {
+	for _, match := range specHeading.FindAllStringSubmatch(string(spec), -1) {
 		if sections[match[1]] {
 			t.Errorf("docs/reference/spec.md has section %s twice", match[1])
 		}

@@ -57,7 +57,7 @@ var reached = map[string]string{
 	"spec 10 fixes the limits of streams, and spec 11 the names of entries and of the receipt": `
 		MaxStreamBytes=1048576 MaxStreamsPerProcess=16 EntryInput="input" EntryResult="result" FieldReceipt="receipt" LargeValueUnsupported`,
 	"spec 13 fixes the arithmetic of amounts, and the bounds of permits and pauses": `
-		AddAmounts AmountOf Charge HasUnit MergeAmounts MaxAmount=9007199254740991 MaxPermits=10000 MaxStepPauseMs=3600000 MaxWarningBytes=512`,
+		AddAmounts AmountOf Charge HasUnit MergeAmounts MaxAmount=9007199254740991 MaxPermits=10000 MaxStepPauseMs=3600000 MaxUnits=8 MaxWarningBytes=512`,
 	"only responses and wake-ups that are not stored go by these": `
 		FailureBudgetExhausted="budget_exhausted" FailureEstimateTooLarge="estimate_too_large" FailureInvalidStep="invalid_step"
 		FailureOutcomeUnknown="outcome_unknown" AwaitsBudget="budget" AwaitsLimit="limit" PermitTopic`,
