@@ -172,7 +172,9 @@ func checkReleasedArchive(t *testing.T, n releasedJobs, db *sql.DB, url string) 
 	}
 	for _, dir := range []string{n.dir, "../../docs/operations"} {
 		for _, query := range manualQueries(t, readText(t, dir, manualFile), url, n.killed) {
-			if len(queryRows(t, db, query)) == 0 {
+			// No release records usage, so those queries only have to run. Package archive checks their results.
+			readsUsage := strings.Contains(query, "'tokens'")
+			if len(queryRows(t, db, query)) == 0 && !readsUsage {
 				t.Errorf("this query of %s finds no rows:\n%s", filepath.Join(dir, manualFile), query)
 			}
 		}
