@@ -172,10 +172,10 @@ func checkReleasedArchive(t *testing.T, n releasedJobs, db *sql.DB, url string) 
 	}
 	for _, dir := range []string{n.dir, "../../docs/operations"} {
 		for _, query := range manualQueries(t, readText(t, dir, manualFile), url, n.killed) {
-			// No release records usage, so those queries only have to run. Package archive checks their results.
-			readsUsage := strings.Contains(query, "'tokens'")
-			if len(queryRows(t, db, query)) == 0 && !readsUsage {
-				t.Errorf("this query of %s finds no rows:\n%s", filepath.Join(dir, manualFile), query)
+			// No release records usage. Package archive checks the results of the queries that read it.
+			wantRows := !strings.Contains(query, "'tokens'")
+			if rows := queryRows(t, db, query); (len(rows) > 0) != wantRows {
+				t.Errorf("this query of %s finds %d rows:\n%s", filepath.Join(dir, manualFile), len(rows), query)
 			}
 		}
 	}
