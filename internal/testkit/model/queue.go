@@ -61,7 +61,7 @@ func (op ClaimNext) step(s *State) Answer {
 // mayPrefetch models spec 5.33.
 func (s *State) mayPrefetch(p *Process) bool {
 	for _, key := range p.keys() {
-		if inForce, _ := s.inForce(key); inForce.Limit != nil && !isOnlyAShare(*inForce.Limit) {
+		if inForce, _ := s.inForce(key); inForce.Limit != nil && !ignoresClaims(*inForce.Limit) {
 			return false
 		}
 	}

@@ -19,9 +19,10 @@ func inheritCaps(limit, from *registry.Limit) *registry.Limit {
 	return &merged
 }
 
-// isOnlyAShare reports whether a limit has a cap and nothing else.
-func isOnlyAShare(limit registry.Limit) bool {
-	return limit != registry.Limit{} && limit == registry.Limit{Unfinished: limit.Unfinished, Bytes: limit.Bytes}
+// ignoresClaims reports whether a limit has only parts that no claim counts against: caps, and those for steps.
+func ignoresClaims(limit registry.Limit) bool {
+	others := registry.Limit{Unfinished: limit.Unfinished, Bytes: limit.Bytes, UnitRates: limit.UnitRates, PausableBy: limit.PausableBy}
+	return limit != registry.Limit{} && limit == others
 }
 
 // shareUsed returns the number and the size of a key's unfinished processes.
