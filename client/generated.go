@@ -619,6 +619,42 @@ func (c *Client) AdvanceArchive(ctx context.Context, progress registry.ArchivePr
 	return c.call(ctx, "AdvanceArchive", wire.AdvanceArchiveRequest(progress), new(pb.AdvanceArchiveResponse))
 }
 
+// AcquireOutbox grants the lease of an outbox with a new fencing token, and creates the outbox if
+// necessary.
+//
+// Errors: Busy (another holder has the lease), AlreadyExists (the outbox belongs to another
+// database), InvalidArgument, PermissionDenied, TooLarge, Unsupported.
+func (c *Client) AcquireOutbox(ctx context.Context, claim registry.OutboxClaim) (registry.OutboxLease, error) {
+	return ask(ctx, c, "AcquireOutbox", wire.AcquireOutboxRequest(claim), new(pb.AcquireOutboxResponse), wire.AcquireOutboxResult)
+}
+
+// DeliverOutbox renews the lease, applies rows, and returns a receipt for each. It is idempotent.
+//
+// Errors: Fenced, InvalidArgument, PermissionDenied, TooLarge, Unsupported.
+func (c *Client) DeliverOutbox(ctx context.Context, delivery registry.OutboxDelivery) ([]registry.OutboxReceipt, error) {
+	return ask(ctx, c, "DeliverOutbox", wire.DeliverOutboxRequest(delivery), new(pb.DeliverOutboxResponse), wire.DeliverOutboxResult)
+}
+
+// NeededSteps returns the keys of those steps whose stored results a job may still read. name is
+// the caller's outbox.
+//
+// Errors: InvalidArgument, PermissionDenied, TooLarge.
+func (c *Client) NeededSteps(ctx context.Context, name string, steps []registry.StoredStep) ([]string, error) {
+	return ask(ctx, c, "NeededSteps", wire.NeededStepsRequest(name, steps), new(pb.NeededStepsResponse), wire.NeededStepsResult)
+}
+
+// ListOutboxes returns the outboxes, ordered by name.
+func (c *Client) ListOutboxes(ctx context.Context) ([]registry.Outbox, error) {
+	return ask(ctx, c, "ListOutboxes", new(pb.ListOutboxesRequest), new(pb.ListOutboxesResponse), wire.ListOutboxesResult)
+}
+
+// DropOutbox removes an outbox with its receipts. It is idempotent.
+//
+// Errors: Busy (a relay has the lease), InvalidArgument, Unsupported.
+func (c *Client) DropOutbox(ctx context.Context, name string) error {
+	return c.call(ctx, "DropOutbox", wire.DropOutboxRequest(name), new(pb.DropOutboxResponse))
+}
+
 // ClusterStatus returns the status of the cluster and of every reachable member.
 func (c *Client) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return ask(ctx, c, "ClusterStatus", new(pb.ClusterStatusRequest), new(pb.ClusterStatusResponse), wire.ClusterStatusResult)

@@ -315,6 +315,24 @@ var plainMethods = []methodCase{
 		return nil, c.AdvanceArchive(ctx, wiretest.Full[registry.ArchiveProgress](1))
 	},
 		wire.AdvanceArchiveRequest(wiretest.Full[registry.ArchiveProgress](1)), new(pb.AdvanceArchiveResponse), nil},
+	{"AcquireOutbox", func(ctx context.Context, c *Client) (any, error) {
+		return c.AcquireOutbox(ctx, wiretest.Full[registry.OutboxClaim](1))
+	},
+		wire.AcquireOutboxRequest(wiretest.Full[registry.OutboxClaim](1)), wire.AcquireOutboxResponse(wiretest.Full[registry.OutboxLease](9)), wiretest.Full[registry.OutboxLease](9)},
+	{"DeliverOutbox", func(ctx context.Context, c *Client) (any, error) {
+		return c.DeliverOutbox(ctx, wiretest.Full[registry.OutboxDelivery](1))
+	},
+		wire.DeliverOutboxRequest(wiretest.Full[registry.OutboxDelivery](1)), wire.DeliverOutboxResponse(wiretest.Full[[]registry.OutboxReceipt](9)), wiretest.Full[[]registry.OutboxReceipt](9)},
+	{"NeededSteps", func(ctx context.Context, c *Client) (any, error) {
+		return c.NeededSteps(ctx, wiretest.Full[string](1), wiretest.Full[[]registry.StoredStep](2))
+	},
+		wire.NeededStepsRequest(wiretest.Full[string](1), wiretest.Full[[]registry.StoredStep](2)), wire.NeededStepsResponse(wiretest.Full[[]string](9)), wiretest.Full[[]string](9)},
+	{"ListOutboxes", func(ctx context.Context, c *Client) (any, error) { return c.ListOutboxes(ctx) },
+		new(pb.ListOutboxesRequest), wire.ListOutboxesResponse(wiretest.Full[[]registry.Outbox](9)), wiretest.Full[[]registry.Outbox](9)},
+	{"DropOutbox", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.DropOutbox(ctx, wiretest.Full[string](1))
+	},
+		wire.DropOutboxRequest(wiretest.Full[string](1)), new(pb.DropOutboxResponse), nil},
 	{"ClusterStatus", func(ctx context.Context, c *Client) (any, error) { return c.ClusterStatus(ctx) },
 		new(pb.ClusterStatusRequest), wire.ClusterStatusResponse(wiretest.Full[registry.ClusterStatus](9)), wiretest.Full[registry.ClusterStatus](9)},
 	{"TransferLeadership", func(ctx context.Context, c *Client) (any, error) {

@@ -60,6 +60,7 @@ func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal
 	}
 	n.quota.restrictClaim(&c, &n.valueStore)
 	n.quota.discardText(&c)
+	n.quota.delayRows(&c)
 	kind := c.Body.Kind()
 	p := &proposal{alone: kind == fsm.KindMendClock || kind == fsm.KindAcceptLoss, claims: kind == fsm.KindClaimNextLease, done: make(chan outcome, 1)}
 	if p.command, err = n.encode(ctx, r, c); err != nil {

@@ -157,6 +157,8 @@ func (q *quotaCheck) exempt(c *fsm.Command) bool {
 		}
 	case *fsm.WriteStreams:
 		return true // see discardText
+	case *fsm.DeliverOutbox, *fsm.AcquireOutbox:
+		return true // see delayRows
 	case *fsm.RegisterProcess:
 		return true // a repeat
 	case *fsm.AppendEvent:

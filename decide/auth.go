@@ -65,7 +65,7 @@ func (r *Registry) CreateToken(ctx context.Context, request registry.TokenReques
 	if err := rules.ValidateTokenRequest(request); err != nil {
 		return "", registry.Token{}, err
 	}
-	t := registry.Token{Name: request.Name, Role: request.Role, Kinds: request.Kinds, KindPrefixes: request.KindPrefixes, Scope: request.Scope}
+	t := registry.Token{Name: request.Name, Role: request.Role, Kinds: request.Kinds, KindPrefixes: request.KindPrefixes, Scope: request.Scope, Outbox: request.Outbox}
 	if caller := registry.OptionsFrom(ctx).Caller; caller != nil {
 		t.MadeBy = caller.Name
 		if request.Role == registry.RoleSession {

@@ -13,21 +13,26 @@ import (
 
 // RegisterProcess implements registry.Processes.
 func (r *Registry) RegisterProcess(ctx context.Context, registration registry.ProcessRegistration) (registry.ProcessRecord, error) {
-	rules.CompleteRegistration(&registration)
-	if err := rules.ValidateRegistration(registration); err != nil {
-		return registry.ProcessRecord{}, err
-	}
-	if err := checkSerialKey(ctx, &registration); err != nil {
-		return registry.ProcessRecord{}, err
-	}
-	if err := r.compileSchemas(ctx, registration.ID, registration.EventTypes); err != nil {
-		return registry.ProcessRecord{}, err
-	}
-	body, err := registerProcess(registration)
+	body, err := r.prepareRegistration(ctx, registration)
 	if err != nil {
 		return registry.ProcessRecord{}, err
 	}
 	return r.proposeForRecord(ctx, r.unlessSettled(ctx, body))
+}
+
+// prepareRegistration validates a registration, and builds its command.
+func (r *Registry) prepareRegistration(ctx context.Context, registration registry.ProcessRegistration) (*fsm.RegisterProcess, error) {
+	rules.CompleteRegistration(&registration)
+	if err := rules.ValidateRegistration(registration); err != nil {
+		return nil, err
+	}
+	if err := checkSerialKey(ctx, &registration); err != nil {
+		return nil, err
+	}
+	if err := r.compileSchemas(ctx, registration.ID, registration.EventTypes); err != nil {
+		return nil, err
+	}
+	return registerProcess(registration)
 }
 
 // registerProcess builds the command for a registration with complete event types.
@@ -71,6 +76,7 @@ func (r *Registry) GetProcess(ctx context.Context, processID string) (registry.P
 	}
 	var record *registry.ProcessRecord
 	var hint string
+	missing := registry.Fields{ProcessID: processID}
 	if err := r.read(ctx, processID, func(v fsm.View) {
 		if record = v.Process(processID); record != nil {
 			if options := registry.OptionsFrom(ctx); options.View {
@@ -81,12 +87,13 @@ func (r *Registry) GetProcess(ctx context.Context, processID string) (registry.P
 		}
 		if holder := v.MergedInto(processID); holder != "" && v.MayUse(registry.OptionsFrom(ctx).Caller, holder) {
 			hint = ": its submission was merged into `" + holder + "`"
+			missing.MergedInto = holder
 		}
 	}); err != nil {
 		return registry.ProcessRecord{}, err
 	}
 	if record == nil {
-		return registry.ProcessRecord{}, registry.Errorf(registry.CodeNotFound, registry.Fields{ProcessID: processID}, "unknown process `%s`%s", processID, hint)
+		return registry.ProcessRecord{}, registry.Errorf(registry.CodeNotFound, missing, "unknown process `%s`%s", processID, hint)
 	}
 	if (record.LargeInput != nil || record.LargeResult != nil) && !registry.OptionsFrom(ctx).LargeValues {
 		return registry.ProcessRecord{}, rules.LargeValueUnsupported(processID)

@@ -45,6 +45,8 @@ type Result struct {
 	RefusedEnds []registry.RefusedEnd `codec:"14,omitempty,format=2"`
 	// Permits is the result of [AcquirePermits], which has no session.
 	Permits []registry.PermitStatus `codec:"-"`
+	// Outbox is the result of [AcquireOutbox] and [DeliverOutbox], which have no session either.
+	Outbox *registry.OutboxLease `codec:"-"`
 }
 
 // Answered is the position of the state after a command.

@@ -180,6 +180,12 @@ func (s *state) checkCaller(c Command) *registry.Error {
 	if t == nil {
 		return refuse(registry.CodeUnauthenticated, registry.Fields{}).Refusal
 	}
+	if body, ok := c.Body.(interface{ outboxName() string }); ok { // its rows are checked one by one
+		if name := body.outboxName(); t.Role != registry.RoleOperator && t.Outbox != name {
+			return refuseOutbox(registry.CodePermissionDenied, name).Refusal
+		}
+		return nil
+	}
 	if t.Role == registry.RoleSubmitter && !submitterMay(c) {
 		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
 			"a submitter may only send signals and answers, and submit jobs that have no parent, cause or wake target: use a token of role app")

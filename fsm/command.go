@@ -116,6 +116,10 @@ const (
 	KindRegisterArchive Kind = 144
 	KindDropArchive     Kind = 145
 	KindAdvanceArchive  Kind = 146
+
+	KindAcquireOutbox Kind = 152
+	KindDeliverOutbox Kind = 153
+	KindDropOutbox    Kind = 154
 )
 
 // kinds describes each kind.
@@ -196,6 +200,10 @@ var kinds = map[Kind]struct {
 	KindRegisterArchive: {body: empty[RegisterArchive], format: 3},
 	KindDropArchive:     {body: empty[DropArchive], format: 3},
 	KindAdvanceArchive:  {body: empty[AdvanceArchive], format: 3},
+
+	KindAcquireOutbox: {body: empty[AcquireOutbox], format: 4},
+	KindDeliverOutbox: {body: empty[DeliverOutbox], format: 4},
+	KindDropOutbox:    {body: empty[DropOutbox], format: 4},
 }
 
 func empty[T any, P interface {

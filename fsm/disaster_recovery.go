@@ -27,6 +27,7 @@ func (m *Machine) Begin(b Beginning) {
 	s.recordMember(b.Member)
 	s.sessions = newSessions()
 	s.archive.Holder, s.archive.LeaseEndMs = "", 0
+	s.outboxes.dropLeases()
 	if b.FromBackup {
 		s.tokens = newTokens()
 	}

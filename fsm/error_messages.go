@@ -22,6 +22,9 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 	if f.Field == fieldArchive {
 		return s.textOfArchive(e.Code)
 	}
+	if f.Field == fieldOutbox {
+		return s.textOfOutbox(e.Code, f.Detail)
+	}
 	if f.Field == fieldBudget {
 		return textOfBudget(e.Code, f)
 	}
@@ -163,6 +166,8 @@ func textOfLimit(f *registry.Fields) string {
 		remedy = "revoke some, or wait until they expire"
 	case "schedules", "limits":
 		remedy = "remove some"
+	case "outboxes":
+		remedy = "drop some"
 	case "bulks":
 		remedy = "stop some"
 	case "streams":

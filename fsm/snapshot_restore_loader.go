@@ -81,6 +81,7 @@ var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 
 	frameReliance: (*stateLoader).loadReliance,
 
+	frameOutbox:      (*stateLoader).loadOutbox,
 	frameBudget:      (*stateLoader).loadBudget,
 	framePermit:      (*stateLoader).loadPermit,
 	frameOpenedQueue: (*stateLoader).loadOpenedQueue,

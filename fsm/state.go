@@ -58,6 +58,7 @@ type state struct {
 	values    values
 	archive   archive
 	budgets   budgets
+	outboxes  outboxes
 	// lines has the tables of limits, with the index of the processes that are due.
 	lines *lines
 
@@ -119,6 +120,7 @@ func newState() *state {
 		values:      newValues(undo),
 		archive:     newArchive(0),
 		budgets:     newBudgets(),
+		outboxes:    newOutboxes(),
 		wakeTargets: make(map[string]stringSet),
 	}
 }
@@ -162,6 +164,7 @@ type frozen struct {
 	budgets   orderedMap[uint64, *budget]
 	permits   tree[*permit]
 	opened    tree[opening]
+	outboxes  orderedMap[string, *outbox]
 	limitTables
 }
 
@@ -173,6 +176,7 @@ func (s *state) freeze() *frozen {
 		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(), merges: copyTree(s.merges.rows), reliances: copyTree(s.reliances.byHolder),
 		streams: copyTree(s.streams.rows), values: copyMap(s.values.rows), archive: s.archive.archiveRow, backlog: copyMap(s.archive.backlog),
 		budgets: copyMap(s.budgets.rows), permits: copyTree(s.lines.permits.rows), opened: copyTree(s.lines.permits.opened),
+		outboxes: copyMap(s.outboxes.rows),
 	}
 }
 

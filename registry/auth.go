@@ -42,6 +42,7 @@ type Caller struct {
 	Kinds        []string
 	KindPrefixes []string
 	Scope        *SessionScope
+	Outbox       string
 }
 
 // Tokens manages bearer tokens, the credentials of callers without a client certificate.
@@ -85,6 +86,9 @@ type TokenRequest struct {
 	Scope *SessionScope `json:"scope,omitempty"`
 	// TTLMs is how long the token is valid, at most [MaxTokenTTLMs].
 	TTLMs uint64 `json:"ttl_ms"`
+	// Outbox lets a [RoleSubmitter] or [RoleApp] token run the relay of this outbox. It needs storage
+	// format 4.
+	Outbox string `json:"outbox,omitempty"`
 }
 
 // Token describes a token, without its secret.
@@ -104,6 +108,7 @@ type Token struct {
 	MadeAtMs uint64 `codec:"9,omitempty,format=2" json:"made_at_ms,omitempty"`
 	// KindPrefixes adds to Kinds: see [TokenRequest].
 	KindPrefixes []string `codec:"10,omitempty,format=4" json:"kind_prefixes,omitempty"`
+	Outbox       string   `codec:"11,omitempty,format=4" json:"outbox,omitempty"`
 }
 
 // Restricted reports whether the caller is restricted to some kinds of processes. A nil caller is not.

@@ -235,6 +235,9 @@ type Fields struct {
 	OperationCode string  `codec:"18,omitempty" json:"operation_code,omitempty"`
 	// Detail says where and why a payload is invalid, or why a process cannot be continued.
 	Detail string `codec:"19,omitempty" json:"detail,omitempty"`
+	// MergedInto, in a NotFound from GetProcess, is the process that took the place of this one because of
+	// a unique or debounce key.
+	MergedInto string `codec:"20,omitempty,format=4" json:"merged_into,omitempty"`
 }
 
 // Error is the type of every error that a [Registry] returns. Match its code with [errors.Is] and a

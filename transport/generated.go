@@ -860,6 +860,66 @@ func (s *registryService) AdvanceArchive(ctx context.Context, in *pb.AdvanceArch
 	return new(pb.AdvanceArchiveResponse), backend.AdvanceArchive(ctx, progress)
 }
 
+func (s *registryService) AcquireOutbox(ctx context.Context, in *pb.AcquireOutboxRequest) (*pb.AcquireOutboxResponse, error) {
+	backend, err := offered[registry.Outboxes](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	claim, err := wire.AcquireOutboxArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.AcquireOutbox(ctx, claim)
+	return wire.AcquireOutboxResponse(answer), err
+}
+
+func (s *registryService) DeliverOutbox(ctx context.Context, in *pb.DeliverOutboxRequest) (*pb.DeliverOutboxResponse, error) {
+	backend, err := offered[registry.Outboxes](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	delivery, err := wire.DeliverOutboxArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.DeliverOutbox(ctx, delivery)
+	return wire.DeliverOutboxResponse(answer), err
+}
+
+func (s *registryService) NeededSteps(ctx context.Context, in *pb.NeededStepsRequest) (*pb.NeededStepsResponse, error) {
+	backend, err := offered[registry.Outboxes](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	name, steps, err := wire.NeededStepsArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.NeededSteps(ctx, name, steps)
+	return wire.NeededStepsResponse(answer), err
+}
+
+func (s *registryService) ListOutboxes(ctx context.Context, in *pb.ListOutboxesRequest) (*pb.ListOutboxesResponse, error) {
+	backend, err := offered[registry.Outboxes](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ListOutboxes(ctx)
+	return wire.ListOutboxesResponse(answer), err
+}
+
+func (s *registryService) DropOutbox(ctx context.Context, in *pb.DropOutboxRequest) (*pb.DropOutboxResponse, error) {
+	backend, err := offered[registry.Outboxes](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	name, err := wire.DropOutboxArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.DropOutboxResponse), backend.DropOutbox(ctx, name)
+}
+
 func (s *adminService) TransferLeadership(ctx context.Context, in *pb.TransferLeadershipRequest) (*pb.TransferLeadershipResponse, error) {
 	toID, err := wire.TransferLeadershipArguments(in)
 	if err != nil {

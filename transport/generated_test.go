@@ -329,6 +329,26 @@ func (f *fakeBackend) AdvanceArchive(ctx context.Context, progress registry.Arch
 	return done(f, ctx, "AdvanceArchive", progress)
 }
 
+func (f *fakeBackend) AcquireOutbox(ctx context.Context, claim registry.OutboxClaim) (registry.OutboxLease, error) {
+	return reply[registry.OutboxLease](f, ctx, "AcquireOutbox", claim)
+}
+
+func (f *fakeBackend) DeliverOutbox(ctx context.Context, delivery registry.OutboxDelivery) ([]registry.OutboxReceipt, error) {
+	return reply[[]registry.OutboxReceipt](f, ctx, "DeliverOutbox", delivery)
+}
+
+func (f *fakeBackend) NeededSteps(ctx context.Context, name string, steps []registry.StoredStep) ([]string, error) {
+	return reply[[]string](f, ctx, "NeededSteps", name, steps)
+}
+
+func (f *fakeBackend) ListOutboxes(ctx context.Context) ([]registry.Outbox, error) {
+	return reply[[]registry.Outbox](f, ctx, "ListOutboxes")
+}
+
+func (f *fakeBackend) DropOutbox(ctx context.Context, name string) error {
+	return done(f, ctx, "DropOutbox", name)
+}
+
 func (f *fakeBackend) ClusterStatus(ctx context.Context) (registry.ClusterStatus, error) {
 	return reply[registry.ClusterStatus](f, ctx, "ClusterStatus")
 }
@@ -540,6 +560,13 @@ var plainCalls = []callRow{
 		return wire.ReadBacklogRequest(args[0].(registry.ArchiveCursor), args[1].(uint64))
 	}, result(wire.ReadBacklogResult)},
 	{"AdvanceArchive", []any{wiretest.Full[registry.ArchiveProgress](1)}, nil, func(args []any) proto.Message { return wire.AdvanceArchiveRequest(args[0].(registry.ArchiveProgress)) }, nil},
+	{"AcquireOutbox", []any{wiretest.Full[registry.OutboxClaim](1)}, answerOf[registry.OutboxLease](), func(args []any) proto.Message { return wire.AcquireOutboxRequest(args[0].(registry.OutboxClaim)) }, result(wire.AcquireOutboxResult)},
+	{"DeliverOutbox", []any{wiretest.Full[registry.OutboxDelivery](1)}, answerOf[[]registry.OutboxReceipt](), func(args []any) proto.Message { return wire.DeliverOutboxRequest(args[0].(registry.OutboxDelivery)) }, result(wire.DeliverOutboxResult)},
+	{"NeededSteps", []any{wiretest.Full[string](1), wiretest.Full[[]registry.StoredStep](2)}, answerOf[[]string](), func(args []any) proto.Message {
+		return wire.NeededStepsRequest(args[0].(string), args[1].([]registry.StoredStep))
+	}, result(wire.NeededStepsResult)},
+	{"ListOutboxes", nil, answerOf[[]registry.Outbox](), func(args []any) proto.Message { return new(pb.ListOutboxesRequest) }, result(wire.ListOutboxesResult)},
+	{"DropOutbox", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.DropOutboxRequest(args[0].(string)) }, nil},
 	{"ClusterStatus", nil, answerOf[registry.ClusterStatus](), func(args []any) proto.Message { return new(pb.ClusterStatusRequest) }, result(wire.ClusterStatusResult)},
 	{"TransferLeadership", []any{wiretest.Full[string](1)}, nil, func(args []any) proto.Message { return wire.TransferLeadershipRequest(args[0].(string)) }, nil},
 	{"FormCluster", []any{wiretest.Full[[]string](1)}, nil, func(args []any) proto.Message { return wire.FormClusterRequest(args[0].([]string)) }, nil},

@@ -101,7 +101,9 @@ type CreateTokenRequest struct {
 	Scope *SessionScope `protobuf:"bytes,4,opt,name=scope,proto3" json:"scope,omitempty"`
 	TtlMs uint64        `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // required
 	// Like kinds, for every kind that begins with one of these prefixes.
-	KindPrefixes  []string `protobuf:"bytes,6,rep,name=kind_prefixes,json=kindPrefixes,proto3" json:"kind_prefixes,omitempty"`
+	KindPrefixes []string `protobuf:"bytes,6,rep,name=kind_prefixes,json=kindPrefixes,proto3" json:"kind_prefixes,omitempty"`
+	// Lets a token of role submitter or app run the relay of this outbox.
+	Outbox        string `protobuf:"bytes,7,opt,name=outbox,proto3" json:"outbox,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -178,6 +180,13 @@ func (x *CreateTokenRequest) GetKindPrefixes() []string {
 	return nil
 }
 
+func (x *CreateTokenRequest) GetOutbox() string {
+	if x != nil {
+		return x.Outbox
+	}
+	return ""
+}
+
 // CreateTokenResponse contains the secret, which cannot be retrieved again.
 type CreateTokenResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -245,6 +254,7 @@ type Token struct {
 	// 0 for a token created in format 1.
 	MadeAtMs      uint64   `protobuf:"varint,9,opt,name=made_at_ms,json=madeAtMs,proto3" json:"made_at_ms,omitempty"`
 	KindPrefixes  []string `protobuf:"bytes,10,rep,name=kind_prefixes,json=kindPrefixes,proto3" json:"kind_prefixes,omitempty"`
+	Outbox        string   `protobuf:"bytes,11,opt,name=outbox,proto3" json:"outbox,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -347,6 +357,13 @@ func (x *Token) GetKindPrefixes() []string {
 		return x.KindPrefixes
 	}
 	return nil
+}
+
+func (x *Token) GetOutbox() string {
+	if x != nil {
+		return x.Outbox
+	}
+	return ""
 }
 
 // RevokeTokenRequest names the token.
@@ -2622,17 +2639,18 @@ var File_holdfast_v1_admin_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x17holdfast/v1/admin.proto\x12\vholdfast.v1\x1a\x19holdfast/v1/process.proto\"\xd2\x01\n" +
+	"\x17holdfast/v1/admin.proto\x12\vholdfast.v1\x1a\x19holdfast/v1/process.proto\"\xea\x01\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x11.holdfast.v1.RoleR\x04role\x12\x14\n" +
 	"\x05kinds\x18\x03 \x03(\tR\x05kinds\x12/\n" +
 	"\x05scope\x18\x04 \x01(\v2\x19.holdfast.v1.SessionScopeR\x05scope\x12\x15\n" +
 	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMs\x12#\n" +
-	"\rkind_prefixes\x18\x06 \x03(\tR\fkindPrefixes\"W\n" +
+	"\rkind_prefixes\x18\x06 \x03(\tR\fkindPrefixes\x12\x16\n" +
+	"\x06outbox\x18\a \x01(\tR\x06outbox\"W\n" +
 	"\x13CreateTokenResponse\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\tR\x06secret\x12(\n" +
-	"\x05token\x18\x02 \x01(\v2\x12.holdfast.v1.TokenR\x05token\"\xb0\x02\n" +
+	"\x05token\x18\x02 \x01(\v2\x12.holdfast.v1.TokenR\x05token\"\xc8\x02\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
@@ -2646,7 +2664,8 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"made_at_ms\x18\t \x01(\x04R\bmadeAtMs\x12#\n" +
 	"\rkind_prefixes\x18\n" +
-	" \x03(\tR\fkindPrefixes\"$\n" +
+	" \x03(\tR\fkindPrefixes\x12\x16\n" +
+	"\x06outbox\x18\v \x01(\tR\x06outbox\"$\n" +
 	"\x12RevokeTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x15\n" +
 	"\x13RevokeTokenResponse\"\x13\n" +

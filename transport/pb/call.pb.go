@@ -526,7 +526,9 @@ type ErrorDetail struct {
 	// The name of that operation's error code.
 	OperationCode *string `protobuf:"bytes,21,opt,name=operation_code,json=operationCode,proto3,oneof" json:"operation_code,omitempty"`
 	// What is wrong with a payload, and where.
-	Detail        *string `protobuf:"bytes,22,opt,name=detail,proto3,oneof" json:"detail,omitempty"`
+	Detail *string `protobuf:"bytes,22,opt,name=detail,proto3,oneof" json:"detail,omitempty"`
+	// For an unknown job: the job that took its place because of a unique or debounce key.
+	MergedInto    *string `protobuf:"bytes,23,opt,name=merged_into,json=mergedInto,proto3,oneof" json:"merged_into,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -715,6 +717,13 @@ func (x *ErrorDetail) GetDetail() string {
 	return ""
 }
 
+func (x *ErrorDetail) GetMergedInto() string {
+	if x != nil && x.MergedInto != nil {
+		return *x.MergedInto
+	}
+	return ""
+}
+
 var File_holdfast_v1_call_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_call_proto_rawDesc = "" +
@@ -739,7 +748,7 @@ const file_holdfast_v1_call_proto_rawDesc = "" +
 	"\x0flast_contact_ms\x18\a \x01(\x04R\rlastContactMs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\b \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04word\x18\t \x01(\x04R\x04word\"\xfd\a\n" +
+	"\x04word\x18\t \x01(\x04R\x04word\"\xb3\b\n" +
 	"\vErrorDetail\x12*\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x16.holdfast.v1.ErrorCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +
@@ -769,7 +778,9 @@ const file_holdfast_v1_call_proto_rawDesc = "" +
 	"\x0eretry_after_ms\x18\x13 \x01(\x04H\x0fR\fretryAfterMs\x88\x01\x01\x12!\n" +
 	"\toperation\x18\x14 \x01(\x04H\x10R\toperation\x88\x01\x01\x12*\n" +
 	"\x0eoperation_code\x18\x15 \x01(\tH\x11R\roperationCode\x88\x01\x01\x12\x1b\n" +
-	"\x06detail\x18\x16 \x01(\tH\x12R\x06detail\x88\x01\x01B\b\n" +
+	"\x06detail\x18\x16 \x01(\tH\x12R\x06detail\x88\x01\x01\x12$\n" +
+	"\vmerged_into\x18\x17 \x01(\tH\x13R\n" +
+	"mergedInto\x88\x01\x01B\b\n" +
 	"\x06_fieldB\b\n" +
 	"\x06_limitB\b\n" +
 	"\x06_valueB\r\n" +
@@ -790,7 +801,8 @@ const file_holdfast_v1_call_proto_rawDesc = "" +
 	"\n" +
 	"_operationB\x11\n" +
 	"\x0f_operation_codeB\t\n" +
-	"\a_detail*Z\n" +
+	"\a_detailB\x0e\n" +
+	"\f_merged_into*Z\n" +
 	"\tReadLevel\x12\x1a\n" +
 	"\x16READ_LEVEL_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17READ_LEVEL_LINEARIZABLE\x10\x01\x12\x14\n" +

@@ -24,7 +24,7 @@ var File_holdfast_v1_registry_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\n" +
-	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a\"holdfast/v1/registry_archive.proto\x1a holdfast/v1/registry_batch.proto\x1a holdfast/v1/registry_bulks.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a holdfast/v1/registry_lives.proto\x1a\"holdfast/v1/registry_permits.proto\x1a$holdfast/v1/registry_processes.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a!holdfast/v1/registry_search.proto\x1a#holdfast/v1/registry_sessions.proto\x1a\"holdfast/v1/registry_workers.proto2\x8e:\n" +
+	"\x1aholdfast/v1/registry.proto\x12\vholdfast.v1\x1a\"holdfast/v1/registry_archive.proto\x1a holdfast/v1/registry_batch.proto\x1a holdfast/v1/registry_bulks.proto\x1a!holdfast/v1/registry_events.proto\x1a\"holdfast/v1/registry_handles.proto\x1a!holdfast/v1/registry_leases.proto\x1a!holdfast/v1/registry_limits.proto\x1a holdfast/v1/registry_lives.proto\x1a!holdfast/v1/registry_outbox.proto\x1a\"holdfast/v1/registry_permits.proto\x1a$holdfast/v1/registry_processes.proto\x1a holdfast/v1/registry_queue.proto\x1a$holdfast/v1/registry_schedules.proto\x1a!holdfast/v1/registry_search.proto\x1a#holdfast/v1/registry_sessions.proto\x1a\"holdfast/v1/registry_workers.proto2\xbe=\n" +
 	"\bRegistry\x12P\n" +
 	"\vOpenSession\x12\x1f.holdfast.v1.OpenSessionRequest\x1a .holdfast.v1.OpenSessionResponse\x12S\n" +
 	"\fCloseSession\x12 .holdfast.v1.CloseSessionRequest\x1a!.holdfast.v1.CloseSessionResponse\x12P\n" +
@@ -114,7 +114,13 @@ const file_holdfast_v1_registry_proto_rawDesc = "" +
 	"\n" +
 	"GetArchive\x12\x1e.holdfast.v1.GetArchiveRequest\x1a\x1f.holdfast.v1.GetArchiveResponse\"\x03\x90\x02\x01\x12U\n" +
 	"\vReadBacklog\x12\x1f.holdfast.v1.ReadBacklogRequest\x1a .holdfast.v1.ReadBacklogResponse\"\x03\x90\x02\x01\x12Y\n" +
-	"\x0eAdvanceArchive\x12\".holdfast.v1.AdvanceArchiveRequest\x1a#.holdfast.v1.AdvanceArchiveResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\x0eAdvanceArchive\x12\".holdfast.v1.AdvanceArchiveRequest\x1a#.holdfast.v1.AdvanceArchiveResponse\x12V\n" +
+	"\rAcquireOutbox\x12!.holdfast.v1.AcquireOutboxRequest\x1a\".holdfast.v1.AcquireOutboxResponse\x12V\n" +
+	"\rDeliverOutbox\x12!.holdfast.v1.DeliverOutboxRequest\x1a\".holdfast.v1.DeliverOutboxResponse\x12U\n" +
+	"\vNeededSteps\x12\x1f.holdfast.v1.NeededStepsRequest\x1a .holdfast.v1.NeededStepsResponse\"\x03\x90\x02\x01\x12X\n" +
+	"\fListOutboxes\x12 .holdfast.v1.ListOutboxesRequest\x1a!.holdfast.v1.ListOutboxesResponse\"\x03\x90\x02\x01\x12M\n" +
+	"\n" +
+	"DropOutbox\x12\x1e.holdfast.v1.DropOutboxRequest\x1a\x1f.holdfast.v1.DropOutboxResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var file_holdfast_v1_registry_proto_goTypes = []any{
 	(*OpenSessionRequest)(nil),                // 0: holdfast.v1.OpenSessionRequest
@@ -199,88 +205,98 @@ var file_holdfast_v1_registry_proto_goTypes = []any{
 	(*GetArchiveRequest)(nil),                 // 79: holdfast.v1.GetArchiveRequest
 	(*ReadBacklogRequest)(nil),                // 80: holdfast.v1.ReadBacklogRequest
 	(*AdvanceArchiveRequest)(nil),             // 81: holdfast.v1.AdvanceArchiveRequest
-	(*OpenSessionResponse)(nil),               // 82: holdfast.v1.OpenSessionResponse
-	(*CloseSessionResponse)(nil),              // 83: holdfast.v1.CloseSessionResponse
-	(*SettleWriteResponse)(nil),               // 84: holdfast.v1.SettleWriteResponse
-	(*DurabilityTierResponse)(nil),            // 85: holdfast.v1.DurabilityTierResponse
-	(*RegisterProcessResponse)(nil),           // 86: holdfast.v1.RegisterProcessResponse
-	(*SetExternalRefResponse)(nil),            // 87: holdfast.v1.SetExternalRefResponse
-	(*GetProcessResponse)(nil),                // 88: holdfast.v1.GetProcessResponse
-	(*ListProcessesResponse)(nil),             // 89: holdfast.v1.ListProcessesResponse
-	(*ListNonTerminalResponse)(nil),           // 90: holdfast.v1.ListNonTerminalResponse
-	(*CompleteProcessResponse)(nil),           // 91: holdfast.v1.CompleteProcessResponse
-	(*RecordFirstStartedResponse)(nil),        // 92: holdfast.v1.RecordFirstStartedResponse
-	(*RequestProcessAbandonResponse)(nil),     // 93: holdfast.v1.RequestProcessAbandonResponse
-	(*SetProcessWaitResponse)(nil),            // 94: holdfast.v1.SetProcessWaitResponse
-	(*ClearProcessWaitResponse)(nil),          // 95: holdfast.v1.ClearProcessWaitResponse
-	(*AppendEventResponse)(nil),               // 96: holdfast.v1.AppendEventResponse
-	(*EventsAfterResponse)(nil),               // 97: holdfast.v1.EventsAfterResponse
-	(*CountEventsThroughResponse)(nil),        // 98: holdfast.v1.CountEventsThroughResponse
-	(*RecentEventsResponse)(nil),              // 99: holdfast.v1.RecentEventsResponse
-	(*WakeEventsAfterResponse)(nil),           // 100: holdfast.v1.WakeEventsAfterResponse
-	(*AckWakeResponse)(nil),                   // 101: holdfast.v1.AckWakeResponse
-	(*GrantHandleResponse)(nil),               // 102: holdfast.v1.GrantHandleResponse
-	(*RevokeHandleResponse)(nil),              // 103: holdfast.v1.RevokeHandleResponse
-	(*TransferHandleGrantsResponse)(nil),      // 104: holdfast.v1.TransferHandleGrantsResponse
-	(*ListHandleGrantsResponse)(nil),          // 105: holdfast.v1.ListHandleGrantsResponse
-	(*ListLiveHandleGrantsResponse)(nil),      // 106: holdfast.v1.ListLiveHandleGrantsResponse
-	(*HasHandleGrantResponse)(nil),            // 107: holdfast.v1.HasHandleGrantResponse
-	(*HandleGrantsForProcessResponse)(nil),    // 108: holdfast.v1.HandleGrantsForProcessResponse
-	(*DeleteSessionProcessStateResponse)(nil), // 109: holdfast.v1.DeleteSessionProcessStateResponse
-	(*ClaimProcessLeaseResponse)(nil),         // 110: holdfast.v1.ClaimProcessLeaseResponse
-	(*ReclaimProcessLeaseResponse)(nil),       // 111: holdfast.v1.ReclaimProcessLeaseResponse
-	(*RenewProcessLeaseResponse)(nil),         // 112: holdfast.v1.RenewProcessLeaseResponse
-	(*GetProcessLeaseResponse)(nil),           // 113: holdfast.v1.GetProcessLeaseResponse
-	(*CompleteProcessLeaseResponse)(nil),      // 114: holdfast.v1.CompleteProcessLeaseResponse
-	(*CheckFenceResponse)(nil),                // 115: holdfast.v1.CheckFenceResponse
-	(*ClaimNextResponse)(nil),                 // 116: holdfast.v1.ClaimNextResponse
-	(*ReleaseForRetryResponse)(nil),           // 117: holdfast.v1.ReleaseForRetryResponse
-	(*ParkResponse)(nil),                      // 118: holdfast.v1.ParkResponse
-	(*UpdateProcessResponse)(nil),             // 119: holdfast.v1.UpdateProcessResponse
-	(*WorkCountsResponse)(nil),                // 120: holdfast.v1.WorkCountsResponse
-	(*BatchResponse)(nil),                     // 121: holdfast.v1.BatchResponse
-	(*PruneTerminalProcessesResponse)(nil),    // 122: holdfast.v1.PruneTerminalProcessesResponse
-	(*PruneProcessesResponse)(nil),            // 123: holdfast.v1.PruneProcessesResponse
-	(*SetRetentionResponse)(nil),              // 124: holdfast.v1.SetRetentionResponse
-	(*RemoveRetentionResponse)(nil),           // 125: holdfast.v1.RemoveRetentionResponse
-	(*ListRetentionResponse)(nil),             // 126: holdfast.v1.ListRetentionResponse
-	(*DeclareScheduleResponse)(nil),           // 127: holdfast.v1.DeclareScheduleResponse
-	(*SetScheduleResponse)(nil),               // 128: holdfast.v1.SetScheduleResponse
-	(*RemoveScheduleResponse)(nil),            // 129: holdfast.v1.RemoveScheduleResponse
-	(*PauseScheduleResponse)(nil),             // 130: holdfast.v1.PauseScheduleResponse
-	(*ResumeScheduleResponse)(nil),            // 131: holdfast.v1.ResumeScheduleResponse
-	(*RunScheduleResponse)(nil),               // 132: holdfast.v1.RunScheduleResponse
-	(*ListSchedulesResponse)(nil),             // 133: holdfast.v1.ListSchedulesResponse
-	(*SetLimitResponse)(nil),                  // 134: holdfast.v1.SetLimitResponse
-	(*RemoveLimitResponse)(nil),               // 135: holdfast.v1.RemoveLimitResponse
-	(*PauseLimitResponse)(nil),                // 136: holdfast.v1.PauseLimitResponse
-	(*ResumeLimitResponse)(nil),               // 137: holdfast.v1.ResumeLimitResponse
-	(*ListLimitsResponse)(nil),                // 138: holdfast.v1.ListLimitsResponse
-	(*ListLimitKeysResponse)(nil),             // 139: holdfast.v1.ListLimitKeysResponse
-	(*AcquirePermitsResponse)(nil),            // 140: holdfast.v1.AcquirePermitsResponse
-	(*AwaitPermitsResponse)(nil),              // 141: holdfast.v1.AwaitPermitsResponse
-	(*RaiseBudgetResponse)(nil),               // 142: holdfast.v1.RaiseBudgetResponse
-	(*ContinueProcessResponse)(nil),           // 143: holdfast.v1.ContinueProcessResponse
-	(*PreviewContinueResponse)(nil),           // 144: holdfast.v1.PreviewContinueResponse
-	(*EarlierEventsResponse)(nil),             // 145: holdfast.v1.EarlierEventsResponse
-	(*StartBulkResponse)(nil),                 // 146: holdfast.v1.StartBulkResponse
-	(*PreviewBulkResponse)(nil),               // 147: holdfast.v1.PreviewBulkResponse
-	(*SetBulkStateResponse)(nil),              // 148: holdfast.v1.SetBulkStateResponse
-	(*RemoveBulkResponse)(nil),                // 149: holdfast.v1.RemoveBulkResponse
-	(*GetBulkResponse)(nil),                   // 150: holdfast.v1.GetBulkResponse
-	(*ListBulksResponse)(nil),                 // 151: holdfast.v1.ListBulksResponse
-	(*ListBulkRefusalsResponse)(nil),          // 152: holdfast.v1.ListBulkRefusalsResponse
-	(*FinishProcessesResponse)(nil),           // 153: holdfast.v1.FinishProcessesResponse
-	(*AppendEventsResponse)(nil),              // 154: holdfast.v1.AppendEventsResponse
-	(*SearchProcessesResponse)(nil),           // 155: holdfast.v1.SearchProcessesResponse
-	(*ActivityResponse)(nil),                  // 156: holdfast.v1.ActivityResponse
-	(*ListWorkersResponse)(nil),               // 157: holdfast.v1.ListWorkersResponse
-	(*ReportWorkerResponse)(nil),              // 158: holdfast.v1.ReportWorkerResponse
-	(*RegisterArchiveResponse)(nil),           // 159: holdfast.v1.RegisterArchiveResponse
-	(*DropArchiveResponse)(nil),               // 160: holdfast.v1.DropArchiveResponse
-	(*GetArchiveResponse)(nil),                // 161: holdfast.v1.GetArchiveResponse
-	(*ReadBacklogResponse)(nil),               // 162: holdfast.v1.ReadBacklogResponse
-	(*AdvanceArchiveResponse)(nil),            // 163: holdfast.v1.AdvanceArchiveResponse
+	(*AcquireOutboxRequest)(nil),              // 82: holdfast.v1.AcquireOutboxRequest
+	(*DeliverOutboxRequest)(nil),              // 83: holdfast.v1.DeliverOutboxRequest
+	(*NeededStepsRequest)(nil),                // 84: holdfast.v1.NeededStepsRequest
+	(*ListOutboxesRequest)(nil),               // 85: holdfast.v1.ListOutboxesRequest
+	(*DropOutboxRequest)(nil),                 // 86: holdfast.v1.DropOutboxRequest
+	(*OpenSessionResponse)(nil),               // 87: holdfast.v1.OpenSessionResponse
+	(*CloseSessionResponse)(nil),              // 88: holdfast.v1.CloseSessionResponse
+	(*SettleWriteResponse)(nil),               // 89: holdfast.v1.SettleWriteResponse
+	(*DurabilityTierResponse)(nil),            // 90: holdfast.v1.DurabilityTierResponse
+	(*RegisterProcessResponse)(nil),           // 91: holdfast.v1.RegisterProcessResponse
+	(*SetExternalRefResponse)(nil),            // 92: holdfast.v1.SetExternalRefResponse
+	(*GetProcessResponse)(nil),                // 93: holdfast.v1.GetProcessResponse
+	(*ListProcessesResponse)(nil),             // 94: holdfast.v1.ListProcessesResponse
+	(*ListNonTerminalResponse)(nil),           // 95: holdfast.v1.ListNonTerminalResponse
+	(*CompleteProcessResponse)(nil),           // 96: holdfast.v1.CompleteProcessResponse
+	(*RecordFirstStartedResponse)(nil),        // 97: holdfast.v1.RecordFirstStartedResponse
+	(*RequestProcessAbandonResponse)(nil),     // 98: holdfast.v1.RequestProcessAbandonResponse
+	(*SetProcessWaitResponse)(nil),            // 99: holdfast.v1.SetProcessWaitResponse
+	(*ClearProcessWaitResponse)(nil),          // 100: holdfast.v1.ClearProcessWaitResponse
+	(*AppendEventResponse)(nil),               // 101: holdfast.v1.AppendEventResponse
+	(*EventsAfterResponse)(nil),               // 102: holdfast.v1.EventsAfterResponse
+	(*CountEventsThroughResponse)(nil),        // 103: holdfast.v1.CountEventsThroughResponse
+	(*RecentEventsResponse)(nil),              // 104: holdfast.v1.RecentEventsResponse
+	(*WakeEventsAfterResponse)(nil),           // 105: holdfast.v1.WakeEventsAfterResponse
+	(*AckWakeResponse)(nil),                   // 106: holdfast.v1.AckWakeResponse
+	(*GrantHandleResponse)(nil),               // 107: holdfast.v1.GrantHandleResponse
+	(*RevokeHandleResponse)(nil),              // 108: holdfast.v1.RevokeHandleResponse
+	(*TransferHandleGrantsResponse)(nil),      // 109: holdfast.v1.TransferHandleGrantsResponse
+	(*ListHandleGrantsResponse)(nil),          // 110: holdfast.v1.ListHandleGrantsResponse
+	(*ListLiveHandleGrantsResponse)(nil),      // 111: holdfast.v1.ListLiveHandleGrantsResponse
+	(*HasHandleGrantResponse)(nil),            // 112: holdfast.v1.HasHandleGrantResponse
+	(*HandleGrantsForProcessResponse)(nil),    // 113: holdfast.v1.HandleGrantsForProcessResponse
+	(*DeleteSessionProcessStateResponse)(nil), // 114: holdfast.v1.DeleteSessionProcessStateResponse
+	(*ClaimProcessLeaseResponse)(nil),         // 115: holdfast.v1.ClaimProcessLeaseResponse
+	(*ReclaimProcessLeaseResponse)(nil),       // 116: holdfast.v1.ReclaimProcessLeaseResponse
+	(*RenewProcessLeaseResponse)(nil),         // 117: holdfast.v1.RenewProcessLeaseResponse
+	(*GetProcessLeaseResponse)(nil),           // 118: holdfast.v1.GetProcessLeaseResponse
+	(*CompleteProcessLeaseResponse)(nil),      // 119: holdfast.v1.CompleteProcessLeaseResponse
+	(*CheckFenceResponse)(nil),                // 120: holdfast.v1.CheckFenceResponse
+	(*ClaimNextResponse)(nil),                 // 121: holdfast.v1.ClaimNextResponse
+	(*ReleaseForRetryResponse)(nil),           // 122: holdfast.v1.ReleaseForRetryResponse
+	(*ParkResponse)(nil),                      // 123: holdfast.v1.ParkResponse
+	(*UpdateProcessResponse)(nil),             // 124: holdfast.v1.UpdateProcessResponse
+	(*WorkCountsResponse)(nil),                // 125: holdfast.v1.WorkCountsResponse
+	(*BatchResponse)(nil),                     // 126: holdfast.v1.BatchResponse
+	(*PruneTerminalProcessesResponse)(nil),    // 127: holdfast.v1.PruneTerminalProcessesResponse
+	(*PruneProcessesResponse)(nil),            // 128: holdfast.v1.PruneProcessesResponse
+	(*SetRetentionResponse)(nil),              // 129: holdfast.v1.SetRetentionResponse
+	(*RemoveRetentionResponse)(nil),           // 130: holdfast.v1.RemoveRetentionResponse
+	(*ListRetentionResponse)(nil),             // 131: holdfast.v1.ListRetentionResponse
+	(*DeclareScheduleResponse)(nil),           // 132: holdfast.v1.DeclareScheduleResponse
+	(*SetScheduleResponse)(nil),               // 133: holdfast.v1.SetScheduleResponse
+	(*RemoveScheduleResponse)(nil),            // 134: holdfast.v1.RemoveScheduleResponse
+	(*PauseScheduleResponse)(nil),             // 135: holdfast.v1.PauseScheduleResponse
+	(*ResumeScheduleResponse)(nil),            // 136: holdfast.v1.ResumeScheduleResponse
+	(*RunScheduleResponse)(nil),               // 137: holdfast.v1.RunScheduleResponse
+	(*ListSchedulesResponse)(nil),             // 138: holdfast.v1.ListSchedulesResponse
+	(*SetLimitResponse)(nil),                  // 139: holdfast.v1.SetLimitResponse
+	(*RemoveLimitResponse)(nil),               // 140: holdfast.v1.RemoveLimitResponse
+	(*PauseLimitResponse)(nil),                // 141: holdfast.v1.PauseLimitResponse
+	(*ResumeLimitResponse)(nil),               // 142: holdfast.v1.ResumeLimitResponse
+	(*ListLimitsResponse)(nil),                // 143: holdfast.v1.ListLimitsResponse
+	(*ListLimitKeysResponse)(nil),             // 144: holdfast.v1.ListLimitKeysResponse
+	(*AcquirePermitsResponse)(nil),            // 145: holdfast.v1.AcquirePermitsResponse
+	(*AwaitPermitsResponse)(nil),              // 146: holdfast.v1.AwaitPermitsResponse
+	(*RaiseBudgetResponse)(nil),               // 147: holdfast.v1.RaiseBudgetResponse
+	(*ContinueProcessResponse)(nil),           // 148: holdfast.v1.ContinueProcessResponse
+	(*PreviewContinueResponse)(nil),           // 149: holdfast.v1.PreviewContinueResponse
+	(*EarlierEventsResponse)(nil),             // 150: holdfast.v1.EarlierEventsResponse
+	(*StartBulkResponse)(nil),                 // 151: holdfast.v1.StartBulkResponse
+	(*PreviewBulkResponse)(nil),               // 152: holdfast.v1.PreviewBulkResponse
+	(*SetBulkStateResponse)(nil),              // 153: holdfast.v1.SetBulkStateResponse
+	(*RemoveBulkResponse)(nil),                // 154: holdfast.v1.RemoveBulkResponse
+	(*GetBulkResponse)(nil),                   // 155: holdfast.v1.GetBulkResponse
+	(*ListBulksResponse)(nil),                 // 156: holdfast.v1.ListBulksResponse
+	(*ListBulkRefusalsResponse)(nil),          // 157: holdfast.v1.ListBulkRefusalsResponse
+	(*FinishProcessesResponse)(nil),           // 158: holdfast.v1.FinishProcessesResponse
+	(*AppendEventsResponse)(nil),              // 159: holdfast.v1.AppendEventsResponse
+	(*SearchProcessesResponse)(nil),           // 160: holdfast.v1.SearchProcessesResponse
+	(*ActivityResponse)(nil),                  // 161: holdfast.v1.ActivityResponse
+	(*ListWorkersResponse)(nil),               // 162: holdfast.v1.ListWorkersResponse
+	(*ReportWorkerResponse)(nil),              // 163: holdfast.v1.ReportWorkerResponse
+	(*RegisterArchiveResponse)(nil),           // 164: holdfast.v1.RegisterArchiveResponse
+	(*DropArchiveResponse)(nil),               // 165: holdfast.v1.DropArchiveResponse
+	(*GetArchiveResponse)(nil),                // 166: holdfast.v1.GetArchiveResponse
+	(*ReadBacklogResponse)(nil),               // 167: holdfast.v1.ReadBacklogResponse
+	(*AdvanceArchiveResponse)(nil),            // 168: holdfast.v1.AdvanceArchiveResponse
+	(*AcquireOutboxResponse)(nil),             // 169: holdfast.v1.AcquireOutboxResponse
+	(*DeliverOutboxResponse)(nil),             // 170: holdfast.v1.DeliverOutboxResponse
+	(*NeededStepsResponse)(nil),               // 171: holdfast.v1.NeededStepsResponse
+	(*ListOutboxesResponse)(nil),              // 172: holdfast.v1.ListOutboxesResponse
+	(*DropOutboxResponse)(nil),                // 173: holdfast.v1.DropOutboxResponse
 }
 var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	0,   // 0: holdfast.v1.Registry.OpenSession:input_type -> holdfast.v1.OpenSessionRequest
@@ -365,90 +381,100 @@ var file_holdfast_v1_registry_proto_depIdxs = []int32{
 	79,  // 79: holdfast.v1.Registry.GetArchive:input_type -> holdfast.v1.GetArchiveRequest
 	80,  // 80: holdfast.v1.Registry.ReadBacklog:input_type -> holdfast.v1.ReadBacklogRequest
 	81,  // 81: holdfast.v1.Registry.AdvanceArchive:input_type -> holdfast.v1.AdvanceArchiveRequest
-	82,  // 82: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
-	83,  // 83: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
-	84,  // 84: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
-	85,  // 85: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
-	86,  // 86: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
-	87,  // 87: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
-	88,  // 88: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
-	89,  // 89: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
-	90,  // 90: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
-	91,  // 91: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
-	92,  // 92: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
-	93,  // 93: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
-	94,  // 94: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
-	95,  // 95: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
-	96,  // 96: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
-	97,  // 97: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
-	98,  // 98: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
-	99,  // 99: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
-	100, // 100: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
-	101, // 101: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
-	102, // 102: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
-	103, // 103: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
-	104, // 104: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
-	105, // 105: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
-	106, // 106: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
-	107, // 107: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
-	108, // 108: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
-	109, // 109: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
-	110, // 110: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
-	111, // 111: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
-	112, // 112: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
-	113, // 113: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
-	114, // 114: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
-	115, // 115: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
-	116, // 116: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
-	117, // 117: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
-	118, // 118: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
-	119, // 119: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
-	120, // 120: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
-	121, // 121: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
-	122, // 122: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
-	123, // 123: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
-	124, // 124: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
-	125, // 125: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
-	126, // 126: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
-	127, // 127: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
-	128, // 128: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
-	129, // 129: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
-	130, // 130: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
-	131, // 131: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
-	132, // 132: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
-	133, // 133: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
-	134, // 134: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
-	135, // 135: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
-	136, // 136: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
-	137, // 137: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
-	138, // 138: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
-	139, // 139: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
-	140, // 140: holdfast.v1.Registry.AcquirePermits:output_type -> holdfast.v1.AcquirePermitsResponse
-	141, // 141: holdfast.v1.Registry.AwaitPermits:output_type -> holdfast.v1.AwaitPermitsResponse
-	142, // 142: holdfast.v1.Registry.RaiseBudget:output_type -> holdfast.v1.RaiseBudgetResponse
-	143, // 143: holdfast.v1.Registry.ContinueProcess:output_type -> holdfast.v1.ContinueProcessResponse
-	144, // 144: holdfast.v1.Registry.PreviewContinue:output_type -> holdfast.v1.PreviewContinueResponse
-	145, // 145: holdfast.v1.Registry.EarlierEvents:output_type -> holdfast.v1.EarlierEventsResponse
-	146, // 146: holdfast.v1.Registry.StartBulk:output_type -> holdfast.v1.StartBulkResponse
-	147, // 147: holdfast.v1.Registry.PreviewBulk:output_type -> holdfast.v1.PreviewBulkResponse
-	148, // 148: holdfast.v1.Registry.SetBulkState:output_type -> holdfast.v1.SetBulkStateResponse
-	149, // 149: holdfast.v1.Registry.RemoveBulk:output_type -> holdfast.v1.RemoveBulkResponse
-	150, // 150: holdfast.v1.Registry.GetBulk:output_type -> holdfast.v1.GetBulkResponse
-	151, // 151: holdfast.v1.Registry.ListBulks:output_type -> holdfast.v1.ListBulksResponse
-	152, // 152: holdfast.v1.Registry.ListBulkRefusals:output_type -> holdfast.v1.ListBulkRefusalsResponse
-	153, // 153: holdfast.v1.Registry.FinishProcesses:output_type -> holdfast.v1.FinishProcessesResponse
-	154, // 154: holdfast.v1.Registry.AppendEvents:output_type -> holdfast.v1.AppendEventsResponse
-	155, // 155: holdfast.v1.Registry.SearchProcesses:output_type -> holdfast.v1.SearchProcessesResponse
-	156, // 156: holdfast.v1.Registry.Activity:output_type -> holdfast.v1.ActivityResponse
-	157, // 157: holdfast.v1.Registry.ListWorkers:output_type -> holdfast.v1.ListWorkersResponse
-	158, // 158: holdfast.v1.Registry.ReportWorker:output_type -> holdfast.v1.ReportWorkerResponse
-	159, // 159: holdfast.v1.Registry.RegisterArchive:output_type -> holdfast.v1.RegisterArchiveResponse
-	160, // 160: holdfast.v1.Registry.DropArchive:output_type -> holdfast.v1.DropArchiveResponse
-	161, // 161: holdfast.v1.Registry.GetArchive:output_type -> holdfast.v1.GetArchiveResponse
-	162, // 162: holdfast.v1.Registry.ReadBacklog:output_type -> holdfast.v1.ReadBacklogResponse
-	163, // 163: holdfast.v1.Registry.AdvanceArchive:output_type -> holdfast.v1.AdvanceArchiveResponse
-	82,  // [82:164] is the sub-list for method output_type
-	0,   // [0:82] is the sub-list for method input_type
+	82,  // 82: holdfast.v1.Registry.AcquireOutbox:input_type -> holdfast.v1.AcquireOutboxRequest
+	83,  // 83: holdfast.v1.Registry.DeliverOutbox:input_type -> holdfast.v1.DeliverOutboxRequest
+	84,  // 84: holdfast.v1.Registry.NeededSteps:input_type -> holdfast.v1.NeededStepsRequest
+	85,  // 85: holdfast.v1.Registry.ListOutboxes:input_type -> holdfast.v1.ListOutboxesRequest
+	86,  // 86: holdfast.v1.Registry.DropOutbox:input_type -> holdfast.v1.DropOutboxRequest
+	87,  // 87: holdfast.v1.Registry.OpenSession:output_type -> holdfast.v1.OpenSessionResponse
+	88,  // 88: holdfast.v1.Registry.CloseSession:output_type -> holdfast.v1.CloseSessionResponse
+	89,  // 89: holdfast.v1.Registry.SettleWrite:output_type -> holdfast.v1.SettleWriteResponse
+	90,  // 90: holdfast.v1.Registry.DurabilityTier:output_type -> holdfast.v1.DurabilityTierResponse
+	91,  // 91: holdfast.v1.Registry.RegisterProcess:output_type -> holdfast.v1.RegisterProcessResponse
+	92,  // 92: holdfast.v1.Registry.SetExternalRef:output_type -> holdfast.v1.SetExternalRefResponse
+	93,  // 93: holdfast.v1.Registry.GetProcess:output_type -> holdfast.v1.GetProcessResponse
+	94,  // 94: holdfast.v1.Registry.ListProcesses:output_type -> holdfast.v1.ListProcessesResponse
+	95,  // 95: holdfast.v1.Registry.ListNonTerminal:output_type -> holdfast.v1.ListNonTerminalResponse
+	96,  // 96: holdfast.v1.Registry.CompleteProcess:output_type -> holdfast.v1.CompleteProcessResponse
+	97,  // 97: holdfast.v1.Registry.RecordFirstStarted:output_type -> holdfast.v1.RecordFirstStartedResponse
+	98,  // 98: holdfast.v1.Registry.RequestProcessAbandon:output_type -> holdfast.v1.RequestProcessAbandonResponse
+	99,  // 99: holdfast.v1.Registry.SetProcessWait:output_type -> holdfast.v1.SetProcessWaitResponse
+	100, // 100: holdfast.v1.Registry.ClearProcessWait:output_type -> holdfast.v1.ClearProcessWaitResponse
+	101, // 101: holdfast.v1.Registry.AppendEvent:output_type -> holdfast.v1.AppendEventResponse
+	102, // 102: holdfast.v1.Registry.EventsAfter:output_type -> holdfast.v1.EventsAfterResponse
+	103, // 103: holdfast.v1.Registry.CountEventsThrough:output_type -> holdfast.v1.CountEventsThroughResponse
+	104, // 104: holdfast.v1.Registry.RecentEvents:output_type -> holdfast.v1.RecentEventsResponse
+	105, // 105: holdfast.v1.Registry.WakeEventsAfter:output_type -> holdfast.v1.WakeEventsAfterResponse
+	106, // 106: holdfast.v1.Registry.AckWake:output_type -> holdfast.v1.AckWakeResponse
+	107, // 107: holdfast.v1.Registry.GrantHandle:output_type -> holdfast.v1.GrantHandleResponse
+	108, // 108: holdfast.v1.Registry.RevokeHandle:output_type -> holdfast.v1.RevokeHandleResponse
+	109, // 109: holdfast.v1.Registry.TransferHandleGrants:output_type -> holdfast.v1.TransferHandleGrantsResponse
+	110, // 110: holdfast.v1.Registry.ListHandleGrants:output_type -> holdfast.v1.ListHandleGrantsResponse
+	111, // 111: holdfast.v1.Registry.ListLiveHandleGrants:output_type -> holdfast.v1.ListLiveHandleGrantsResponse
+	112, // 112: holdfast.v1.Registry.HasHandleGrant:output_type -> holdfast.v1.HasHandleGrantResponse
+	113, // 113: holdfast.v1.Registry.HandleGrantsForProcess:output_type -> holdfast.v1.HandleGrantsForProcessResponse
+	114, // 114: holdfast.v1.Registry.DeleteSessionProcessState:output_type -> holdfast.v1.DeleteSessionProcessStateResponse
+	115, // 115: holdfast.v1.Registry.ClaimProcessLease:output_type -> holdfast.v1.ClaimProcessLeaseResponse
+	116, // 116: holdfast.v1.Registry.ReclaimProcessLease:output_type -> holdfast.v1.ReclaimProcessLeaseResponse
+	117, // 117: holdfast.v1.Registry.RenewProcessLease:output_type -> holdfast.v1.RenewProcessLeaseResponse
+	118, // 118: holdfast.v1.Registry.GetProcessLease:output_type -> holdfast.v1.GetProcessLeaseResponse
+	119, // 119: holdfast.v1.Registry.CompleteProcessLease:output_type -> holdfast.v1.CompleteProcessLeaseResponse
+	120, // 120: holdfast.v1.Registry.CheckFence:output_type -> holdfast.v1.CheckFenceResponse
+	121, // 121: holdfast.v1.Registry.ClaimNext:output_type -> holdfast.v1.ClaimNextResponse
+	122, // 122: holdfast.v1.Registry.ReleaseForRetry:output_type -> holdfast.v1.ReleaseForRetryResponse
+	123, // 123: holdfast.v1.Registry.Park:output_type -> holdfast.v1.ParkResponse
+	124, // 124: holdfast.v1.Registry.UpdateProcess:output_type -> holdfast.v1.UpdateProcessResponse
+	125, // 125: holdfast.v1.Registry.WorkCounts:output_type -> holdfast.v1.WorkCountsResponse
+	126, // 126: holdfast.v1.Registry.Batch:output_type -> holdfast.v1.BatchResponse
+	127, // 127: holdfast.v1.Registry.PruneTerminalProcesses:output_type -> holdfast.v1.PruneTerminalProcessesResponse
+	128, // 128: holdfast.v1.Registry.PruneProcesses:output_type -> holdfast.v1.PruneProcessesResponse
+	129, // 129: holdfast.v1.Registry.SetRetention:output_type -> holdfast.v1.SetRetentionResponse
+	130, // 130: holdfast.v1.Registry.RemoveRetention:output_type -> holdfast.v1.RemoveRetentionResponse
+	131, // 131: holdfast.v1.Registry.ListRetention:output_type -> holdfast.v1.ListRetentionResponse
+	132, // 132: holdfast.v1.Registry.DeclareSchedule:output_type -> holdfast.v1.DeclareScheduleResponse
+	133, // 133: holdfast.v1.Registry.SetSchedule:output_type -> holdfast.v1.SetScheduleResponse
+	134, // 134: holdfast.v1.Registry.RemoveSchedule:output_type -> holdfast.v1.RemoveScheduleResponse
+	135, // 135: holdfast.v1.Registry.PauseSchedule:output_type -> holdfast.v1.PauseScheduleResponse
+	136, // 136: holdfast.v1.Registry.ResumeSchedule:output_type -> holdfast.v1.ResumeScheduleResponse
+	137, // 137: holdfast.v1.Registry.RunSchedule:output_type -> holdfast.v1.RunScheduleResponse
+	138, // 138: holdfast.v1.Registry.ListSchedules:output_type -> holdfast.v1.ListSchedulesResponse
+	139, // 139: holdfast.v1.Registry.SetLimit:output_type -> holdfast.v1.SetLimitResponse
+	140, // 140: holdfast.v1.Registry.RemoveLimit:output_type -> holdfast.v1.RemoveLimitResponse
+	141, // 141: holdfast.v1.Registry.PauseLimit:output_type -> holdfast.v1.PauseLimitResponse
+	142, // 142: holdfast.v1.Registry.ResumeLimit:output_type -> holdfast.v1.ResumeLimitResponse
+	143, // 143: holdfast.v1.Registry.ListLimits:output_type -> holdfast.v1.ListLimitsResponse
+	144, // 144: holdfast.v1.Registry.ListLimitKeys:output_type -> holdfast.v1.ListLimitKeysResponse
+	145, // 145: holdfast.v1.Registry.AcquirePermits:output_type -> holdfast.v1.AcquirePermitsResponse
+	146, // 146: holdfast.v1.Registry.AwaitPermits:output_type -> holdfast.v1.AwaitPermitsResponse
+	147, // 147: holdfast.v1.Registry.RaiseBudget:output_type -> holdfast.v1.RaiseBudgetResponse
+	148, // 148: holdfast.v1.Registry.ContinueProcess:output_type -> holdfast.v1.ContinueProcessResponse
+	149, // 149: holdfast.v1.Registry.PreviewContinue:output_type -> holdfast.v1.PreviewContinueResponse
+	150, // 150: holdfast.v1.Registry.EarlierEvents:output_type -> holdfast.v1.EarlierEventsResponse
+	151, // 151: holdfast.v1.Registry.StartBulk:output_type -> holdfast.v1.StartBulkResponse
+	152, // 152: holdfast.v1.Registry.PreviewBulk:output_type -> holdfast.v1.PreviewBulkResponse
+	153, // 153: holdfast.v1.Registry.SetBulkState:output_type -> holdfast.v1.SetBulkStateResponse
+	154, // 154: holdfast.v1.Registry.RemoveBulk:output_type -> holdfast.v1.RemoveBulkResponse
+	155, // 155: holdfast.v1.Registry.GetBulk:output_type -> holdfast.v1.GetBulkResponse
+	156, // 156: holdfast.v1.Registry.ListBulks:output_type -> holdfast.v1.ListBulksResponse
+	157, // 157: holdfast.v1.Registry.ListBulkRefusals:output_type -> holdfast.v1.ListBulkRefusalsResponse
+	158, // 158: holdfast.v1.Registry.FinishProcesses:output_type -> holdfast.v1.FinishProcessesResponse
+	159, // 159: holdfast.v1.Registry.AppendEvents:output_type -> holdfast.v1.AppendEventsResponse
+	160, // 160: holdfast.v1.Registry.SearchProcesses:output_type -> holdfast.v1.SearchProcessesResponse
+	161, // 161: holdfast.v1.Registry.Activity:output_type -> holdfast.v1.ActivityResponse
+	162, // 162: holdfast.v1.Registry.ListWorkers:output_type -> holdfast.v1.ListWorkersResponse
+	163, // 163: holdfast.v1.Registry.ReportWorker:output_type -> holdfast.v1.ReportWorkerResponse
+	164, // 164: holdfast.v1.Registry.RegisterArchive:output_type -> holdfast.v1.RegisterArchiveResponse
+	165, // 165: holdfast.v1.Registry.DropArchive:output_type -> holdfast.v1.DropArchiveResponse
+	166, // 166: holdfast.v1.Registry.GetArchive:output_type -> holdfast.v1.GetArchiveResponse
+	167, // 167: holdfast.v1.Registry.ReadBacklog:output_type -> holdfast.v1.ReadBacklogResponse
+	168, // 168: holdfast.v1.Registry.AdvanceArchive:output_type -> holdfast.v1.AdvanceArchiveResponse
+	169, // 169: holdfast.v1.Registry.AcquireOutbox:output_type -> holdfast.v1.AcquireOutboxResponse
+	170, // 170: holdfast.v1.Registry.DeliverOutbox:output_type -> holdfast.v1.DeliverOutboxResponse
+	171, // 171: holdfast.v1.Registry.NeededSteps:output_type -> holdfast.v1.NeededStepsResponse
+	172, // 172: holdfast.v1.Registry.ListOutboxes:output_type -> holdfast.v1.ListOutboxesResponse
+	173, // 173: holdfast.v1.Registry.DropOutbox:output_type -> holdfast.v1.DropOutboxResponse
+	87,  // [87:174] is the sub-list for method output_type
+	0,   // [0:87] is the sub-list for method input_type
 	0,   // [0:0] is the sub-list for extension type_name
 	0,   // [0:0] is the sub-list for extension extendee
 	0,   // [0:0] is the sub-list for field type_name
@@ -467,6 +493,7 @@ func file_holdfast_v1_registry_proto_init() {
 	file_holdfast_v1_registry_leases_proto_init()
 	file_holdfast_v1_registry_limits_proto_init()
 	file_holdfast_v1_registry_lives_proto_init()
+	file_holdfast_v1_registry_outbox_proto_init()
 	file_holdfast_v1_registry_permits_proto_init()
 	file_holdfast_v1_registry_processes_proto_init()
 	file_holdfast_v1_registry_queue_proto_init()

@@ -101,6 +101,11 @@ const (
 	Registry_GetArchive_FullMethodName                = "/holdfast.v1.Registry/GetArchive"
 	Registry_ReadBacklog_FullMethodName               = "/holdfast.v1.Registry/ReadBacklog"
 	Registry_AdvanceArchive_FullMethodName            = "/holdfast.v1.Registry/AdvanceArchive"
+	Registry_AcquireOutbox_FullMethodName             = "/holdfast.v1.Registry/AcquireOutbox"
+	Registry_DeliverOutbox_FullMethodName             = "/holdfast.v1.Registry/DeliverOutbox"
+	Registry_NeededSteps_FullMethodName               = "/holdfast.v1.Registry/NeededSteps"
+	Registry_ListOutboxes_FullMethodName              = "/holdfast.v1.Registry/ListOutboxes"
+	Registry_DropOutbox_FullMethodName                = "/holdfast.v1.Registry/DropOutbox"
 )
 
 // RegistryClient is the client API for Registry service.
@@ -333,6 +338,18 @@ type RegistryClient interface {
 	// AdvanceArchive acquires or renews the archive's lease, and removes the stored finishes from the
 	// backlog. It is safe to repeat. Errors: NotFound, Busy, InvalidArgument, TooLarge.
 	AdvanceArchive(ctx context.Context, in *AdvanceArchiveRequest, opts ...grpc.CallOption) (*AdvanceArchiveResponse, error)
+	// AcquireOutbox grants the lease of an outbox with a new fencing token, and creates the outbox if
+	// necessary. Errors: Busy, AlreadyExists, InvalidArgument, TooLarge.
+	AcquireOutbox(ctx context.Context, in *AcquireOutboxRequest, opts ...grpc.CallOption) (*AcquireOutboxResponse, error)
+	// DeliverOutbox renews the lease, applies rows, and returns a receipt for each. It is safe to repeat.
+	// Errors: Fenced, InvalidArgument, TooLarge.
+	DeliverOutbox(ctx context.Context, in *DeliverOutboxRequest, opts ...grpc.CallOption) (*DeliverOutboxResponse, error)
+	// NeededSteps returns the keys of those SQL steps whose stored results a job may still read.
+	NeededSteps(ctx context.Context, in *NeededStepsRequest, opts ...grpc.CallOption) (*NeededStepsResponse, error)
+	// ListOutboxes returns the outboxes, ordered by name.
+	ListOutboxes(ctx context.Context, in *ListOutboxesRequest, opts ...grpc.CallOption) (*ListOutboxesResponse, error)
+	// DropOutbox removes an outbox with its receipts. It is safe to repeat. Errors: Busy.
+	DropOutbox(ctx context.Context, in *DropOutboxRequest, opts ...grpc.CallOption) (*DropOutboxResponse, error)
 }
 
 type registryClient struct {
@@ -1163,6 +1180,56 @@ func (c *registryClient) AdvanceArchive(ctx context.Context, in *AdvanceArchiveR
 	return out, nil
 }
 
+func (c *registryClient) AcquireOutbox(ctx context.Context, in *AcquireOutboxRequest, opts ...grpc.CallOption) (*AcquireOutboxResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AcquireOutboxResponse)
+	err := c.cc.Invoke(ctx, Registry_AcquireOutbox_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) DeliverOutbox(ctx context.Context, in *DeliverOutboxRequest, opts ...grpc.CallOption) (*DeliverOutboxResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeliverOutboxResponse)
+	err := c.cc.Invoke(ctx, Registry_DeliverOutbox_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) NeededSteps(ctx context.Context, in *NeededStepsRequest, opts ...grpc.CallOption) (*NeededStepsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NeededStepsResponse)
+	err := c.cc.Invoke(ctx, Registry_NeededSteps_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) ListOutboxes(ctx context.Context, in *ListOutboxesRequest, opts ...grpc.CallOption) (*ListOutboxesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListOutboxesResponse)
+	err := c.cc.Invoke(ctx, Registry_ListOutboxes_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) DropOutbox(ctx context.Context, in *DropOutboxRequest, opts ...grpc.CallOption) (*DropOutboxResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DropOutboxResponse)
+	err := c.cc.Invoke(ctx, Registry_DropOutbox_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RegistryServer is the server API for Registry service.
 // All implementations must embed UnimplementedRegistryServer
 // for forward compatibility.
@@ -1393,6 +1460,18 @@ type RegistryServer interface {
 	// AdvanceArchive acquires or renews the archive's lease, and removes the stored finishes from the
 	// backlog. It is safe to repeat. Errors: NotFound, Busy, InvalidArgument, TooLarge.
 	AdvanceArchive(context.Context, *AdvanceArchiveRequest) (*AdvanceArchiveResponse, error)
+	// AcquireOutbox grants the lease of an outbox with a new fencing token, and creates the outbox if
+	// necessary. Errors: Busy, AlreadyExists, InvalidArgument, TooLarge.
+	AcquireOutbox(context.Context, *AcquireOutboxRequest) (*AcquireOutboxResponse, error)
+	// DeliverOutbox renews the lease, applies rows, and returns a receipt for each. It is safe to repeat.
+	// Errors: Fenced, InvalidArgument, TooLarge.
+	DeliverOutbox(context.Context, *DeliverOutboxRequest) (*DeliverOutboxResponse, error)
+	// NeededSteps returns the keys of those SQL steps whose stored results a job may still read.
+	NeededSteps(context.Context, *NeededStepsRequest) (*NeededStepsResponse, error)
+	// ListOutboxes returns the outboxes, ordered by name.
+	ListOutboxes(context.Context, *ListOutboxesRequest) (*ListOutboxesResponse, error)
+	// DropOutbox removes an outbox with its receipts. It is safe to repeat. Errors: Busy.
+	DropOutbox(context.Context, *DropOutboxRequest) (*DropOutboxResponse, error)
 	mustEmbedUnimplementedRegistryServer()
 }
 
@@ -1648,6 +1727,21 @@ func (UnimplementedRegistryServer) ReadBacklog(context.Context, *ReadBacklogRequ
 }
 func (UnimplementedRegistryServer) AdvanceArchive(context.Context, *AdvanceArchiveRequest) (*AdvanceArchiveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AdvanceArchive not implemented")
+}
+func (UnimplementedRegistryServer) AcquireOutbox(context.Context, *AcquireOutboxRequest) (*AcquireOutboxResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AcquireOutbox not implemented")
+}
+func (UnimplementedRegistryServer) DeliverOutbox(context.Context, *DeliverOutboxRequest) (*DeliverOutboxResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeliverOutbox not implemented")
+}
+func (UnimplementedRegistryServer) NeededSteps(context.Context, *NeededStepsRequest) (*NeededStepsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method NeededSteps not implemented")
+}
+func (UnimplementedRegistryServer) ListOutboxes(context.Context, *ListOutboxesRequest) (*ListOutboxesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListOutboxes not implemented")
+}
+func (UnimplementedRegistryServer) DropOutbox(context.Context, *DropOutboxRequest) (*DropOutboxResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DropOutbox not implemented")
 }
 func (UnimplementedRegistryServer) mustEmbedUnimplementedRegistryServer() {}
 func (UnimplementedRegistryServer) testEmbeddedByValue()                  {}
@@ -3146,6 +3240,96 @@ func _Registry_AdvanceArchive_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_AcquireOutbox_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AcquireOutboxRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).AcquireOutbox(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_AcquireOutbox_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).AcquireOutbox(ctx, req.(*AcquireOutboxRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_DeliverOutbox_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeliverOutboxRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).DeliverOutbox(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_DeliverOutbox_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).DeliverOutbox(ctx, req.(*DeliverOutboxRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_NeededSteps_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NeededStepsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).NeededSteps(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_NeededSteps_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).NeededSteps(ctx, req.(*NeededStepsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_ListOutboxes_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListOutboxesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ListOutboxes(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ListOutboxes_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ListOutboxes(ctx, req.(*ListOutboxesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_DropOutbox_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DropOutboxRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).DropOutbox(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_DropOutbox_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).DropOutbox(ctx, req.(*DropOutboxRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Registry_ServiceDesc is the grpc.ServiceDesc for Registry service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -3480,6 +3664,26 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AdvanceArchive",
 			Handler:    _Registry_AdvanceArchive_Handler,
+		},
+		{
+			MethodName: "AcquireOutbox",
+			Handler:    _Registry_AcquireOutbox_Handler,
+		},
+		{
+			MethodName: "DeliverOutbox",
+			Handler:    _Registry_DeliverOutbox_Handler,
+		},
+		{
+			MethodName: "NeededSteps",
+			Handler:    _Registry_NeededSteps_Handler,
+		},
+		{
+			MethodName: "ListOutboxes",
+			Handler:    _Registry_ListOutboxes_Handler,
+		},
+		{
+			MethodName: "DropOutbox",
+			Handler:    _Registry_DropOutbox_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

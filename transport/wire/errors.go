@@ -125,6 +125,7 @@ func errorToPB(e *registry.Error) *pb.ErrorDetail {
 		RetryAfterMs:  f.RetryAfterMs,
 		Operation:     f.Operation,
 		OperationCode: present(f.OperationCode),
+		MergedInto:    present(f.MergedInto),
 		Detail:        present(f.Detail),
 	}
 }
@@ -159,6 +160,7 @@ func errorFromPB(m *pb.ErrorDetail) (*registry.Error, bool) {
 			RetryAfterMs:  m.RetryAfterMs,
 			Operation:     m.Operation,
 			OperationCode: m.GetOperationCode(),
+			MergedInto:    m.GetMergedInto(),
 			Detail:        m.GetDetail(),
 		},
 	}, true

@@ -1983,6 +1983,243 @@ func (d *decoder) originator(m *pb.Originator) registry.Originator {
 	}
 }
 
+func OutboxToPB(in registry.Outbox) *pb.Outbox { return outboxToPB(&in) }
+
+func OutboxFromPB(m *pb.Outbox) (registry.Outbox, error) {
+	return decode(m, "outbox", (*decoder).outbox)
+}
+
+func outboxToPB(in *registry.Outbox) *pb.Outbox {
+	out := new(pb.Outbox)
+	fillOutbox(out, in)
+	return out
+}
+
+func fillOutbox(out *pb.Outbox, in *registry.Outbox) {
+	out.Name = in.Name
+	out.Description = in.Description
+	out.Holder = in.Holder
+	out.IdleMs = in.IdleMs
+	out.Backlog = outboxBacklogToPB(&in.Backlog)
+	out.Accepted = in.Accepted
+	out.Unconfirmed = in.Unconfirmed
+}
+
+func (d *decoder) outbox(m *pb.Outbox) registry.Outbox {
+	if m == nil {
+		return registry.Outbox{}
+	}
+	return registry.Outbox{
+		Name:        m.Name,
+		Description: m.Description,
+		Holder:      m.Holder,
+		IdleMs:      m.IdleMs,
+		Backlog:     nested(d, m.Backlog, "backlog", (*decoder).outboxBacklog),
+		Accepted:    m.Accepted,
+		Unconfirmed: m.Unconfirmed,
+	}
+}
+
+func OutboxBacklogToPB(in registry.OutboxBacklog) *pb.OutboxBacklog { return outboxBacklogToPB(&in) }
+
+func OutboxBacklogFromPB(m *pb.OutboxBacklog) (registry.OutboxBacklog, error) {
+	return decode(m, "outboxBacklog", (*decoder).outboxBacklog)
+}
+
+func outboxBacklogToPB(in *registry.OutboxBacklog) *pb.OutboxBacklog {
+	out := new(pb.OutboxBacklog)
+	fillOutboxBacklog(out, in)
+	return out
+}
+
+func fillOutboxBacklog(out *pb.OutboxBacklog, in *registry.OutboxBacklog) {
+	out.Rows = in.Rows
+	out.Delayed = in.Delayed
+	out.LagMs = in.LagMs
+	out.Rejected = in.Rejected
+	out.Problem = in.Problem
+}
+
+func (d *decoder) outboxBacklog(m *pb.OutboxBacklog) registry.OutboxBacklog {
+	if m == nil {
+		return registry.OutboxBacklog{}
+	}
+	return registry.OutboxBacklog{
+		Rows:     m.Rows,
+		Delayed:  m.Delayed,
+		LagMs:    m.LagMs,
+		Rejected: m.Rejected,
+		Problem:  m.Problem,
+	}
+}
+
+func OutboxClaimToPB(in registry.OutboxClaim) *pb.OutboxClaim { return outboxClaimToPB(&in) }
+
+func OutboxClaimFromPB(m *pb.OutboxClaim) (registry.OutboxClaim, error) {
+	return decode(m, "outboxClaim", (*decoder).outboxClaim)
+}
+
+func outboxClaimToPB(in *registry.OutboxClaim) *pb.OutboxClaim {
+	out := new(pb.OutboxClaim)
+	fillOutboxClaim(out, in)
+	return out
+}
+
+func fillOutboxClaim(out *pb.OutboxClaim, in *registry.OutboxClaim) {
+	out.Name = in.Name
+	out.DatabaseId = in.DatabaseID
+	out.Description = in.Description
+	out.Holder = in.Holder
+	out.TtlMs = in.TTLMs
+	out.ClusterId = in.ClusterID
+	out.Adopt = in.Adopt
+}
+
+func (d *decoder) outboxClaim(m *pb.OutboxClaim) registry.OutboxClaim {
+	if m == nil {
+		return registry.OutboxClaim{}
+	}
+	return registry.OutboxClaim{
+		Name:        m.Name,
+		DatabaseID:  m.DatabaseId,
+		Description: m.Description,
+		Holder:      m.Holder,
+		TTLMs:       m.TtlMs,
+		ClusterID:   m.ClusterId,
+		Adopt:       m.Adopt,
+	}
+}
+
+func OutboxDeliveryToPB(in registry.OutboxDelivery) *pb.OutboxDelivery {
+	return outboxDeliveryToPB(&in)
+}
+
+func OutboxDeliveryFromPB(m *pb.OutboxDelivery) (registry.OutboxDelivery, error) {
+	return decode(m, "outboxDelivery", (*decoder).outboxDelivery)
+}
+
+func outboxDeliveryToPB(in *registry.OutboxDelivery) *pb.OutboxDelivery {
+	out := new(pb.OutboxDelivery)
+	fillOutboxDelivery(out, in)
+	return out
+}
+
+func fillOutboxDelivery(out *pb.OutboxDelivery, in *registry.OutboxDelivery) {
+	out.Name = in.Name
+	out.FencingToken = in.FencingToken
+	out.Sequence = in.Sequence
+	out.TtlMs = in.TTLMs
+	out.Rows = rows(in.Rows, fillOutboxRow)
+	out.Backlog = outboxBacklogToPB(&in.Backlog)
+}
+
+func (d *decoder) outboxDelivery(m *pb.OutboxDelivery) registry.OutboxDelivery {
+	if m == nil {
+		return registry.OutboxDelivery{}
+	}
+	return registry.OutboxDelivery{
+		Name:         m.Name,
+		FencingToken: m.FencingToken,
+		Sequence:     m.Sequence,
+		TTLMs:        m.TtlMs,
+		Rows:         list(d, m.Rows, "rows", (*decoder).outboxRow),
+		Backlog:      nested(d, m.Backlog, "backlog", (*decoder).outboxBacklog),
+	}
+}
+
+func OutboxLeaseToPB(in registry.OutboxLease) *pb.OutboxLease { return outboxLeaseToPB(&in) }
+
+func OutboxLeaseFromPB(m *pb.OutboxLease) (registry.OutboxLease, error) {
+	return decode(m, "outboxLease", (*decoder).outboxLease)
+}
+
+func outboxLeaseToPB(in *registry.OutboxLease) *pb.OutboxLease {
+	out := new(pb.OutboxLease)
+	fillOutboxLease(out, in)
+	return out
+}
+
+func fillOutboxLease(out *pb.OutboxLease, in *registry.OutboxLease) {
+	out.ClusterId = in.ClusterID
+	out.FencingToken = in.FencingToken
+	out.Receipts = rows(in.Receipts, fillOutboxReceipt)
+}
+
+func (d *decoder) outboxLease(m *pb.OutboxLease) registry.OutboxLease {
+	if m == nil {
+		return registry.OutboxLease{}
+	}
+	return registry.OutboxLease{
+		ClusterID:    m.ClusterId,
+		FencingToken: m.FencingToken,
+		Receipts:     list(d, m.Receipts, "receipts", (*decoder).outboxReceipt),
+	}
+}
+
+func OutboxReceiptToPB(in registry.OutboxReceipt) *pb.OutboxReceipt { return outboxReceiptToPB(&in) }
+
+func OutboxReceiptFromPB(m *pb.OutboxReceipt) (registry.OutboxReceipt, error) {
+	return decode(m, "outboxReceipt", (*decoder).outboxReceipt)
+}
+
+func outboxReceiptToPB(in *registry.OutboxReceipt) *pb.OutboxReceipt {
+	out := new(pb.OutboxReceipt)
+	fillOutboxReceipt(out, in)
+	return out
+}
+
+func fillOutboxReceipt(out *pb.OutboxReceipt, in *registry.OutboxReceipt) {
+	out.RowId = in.RowID
+	out.Error = pointer(in.Error, errorToPB)
+	out.Delayed = in.Delayed
+}
+
+func (d *decoder) outboxReceipt(m *pb.OutboxReceipt) registry.OutboxReceipt {
+	if m == nil {
+		return registry.OutboxReceipt{}
+	}
+	return registry.OutboxReceipt{
+		RowID:   m.RowId,
+		Error:   optional(d, m.Error, "error", (*decoder).error),
+		Delayed: m.Delayed,
+	}
+}
+
+func OutboxRowToPB(in registry.OutboxRow) *pb.OutboxRow { return outboxRowToPB(&in) }
+
+func OutboxRowFromPB(m *pb.OutboxRow) (registry.OutboxRow, error) {
+	return decode(m, "outboxRow", (*decoder).outboxRow)
+}
+
+func outboxRowToPB(in *registry.OutboxRow) *pb.OutboxRow {
+	out := new(pb.OutboxRow)
+	fillOutboxRow(out, in)
+	return out
+}
+
+func fillOutboxRow(out *pb.OutboxRow, in *registry.OutboxRow) {
+	out.Id = in.ID
+	out.After = in.After
+	out.Job = pointer(in.Job, processRegistrationToPB)
+	out.JobId = in.JobID
+	out.Signal = in.Signal
+	out.Value = in.Value
+}
+
+func (d *decoder) outboxRow(m *pb.OutboxRow) registry.OutboxRow {
+	if m == nil {
+		return registry.OutboxRow{}
+	}
+	return registry.OutboxRow{
+		ID:     m.Id,
+		After:  m.After,
+		Job:    optional(d, m.Job, "job", (*decoder).processRegistration),
+		JobID:  m.JobId,
+		Signal: m.Signal,
+		Value:  m.Value,
+	}
+}
+
 func PageRequestToPB(in registry.PageRequest) *pb.PageRequest { return pageRequestToPB(&in) }
 
 func PageRequestFromPB(m *pb.PageRequest) (registry.PageRequest, error) {
@@ -3673,6 +3910,35 @@ func (d *decoder) stepFailure(m *pb.StepFailure) registry.StepFailure {
 	}
 }
 
+func StoredStepToPB(in registry.StoredStep) *pb.StoredStep { return storedStepToPB(&in) }
+
+func StoredStepFromPB(m *pb.StoredStep) (registry.StoredStep, error) {
+	return decode(m, "storedStep", (*decoder).storedStep)
+}
+
+func storedStepToPB(in *registry.StoredStep) *pb.StoredStep {
+	out := new(pb.StoredStep)
+	fillStoredStep(out, in)
+	return out
+}
+
+func fillStoredStep(out *pb.StoredStep, in *registry.StoredStep) {
+	out.Key = in.Key
+	out.JobId = in.JobID
+	out.Path = in.Path
+}
+
+func (d *decoder) storedStep(m *pb.StoredStep) registry.StoredStep {
+	if m == nil {
+		return registry.StoredStep{}
+	}
+	return registry.StoredStep{
+		Key:   m.Key,
+		JobID: m.JobId,
+		Path:  m.Path,
+	}
+}
+
 func SuspensionUpdateToPB(in registry.SuspensionUpdate) *pb.SuspensionUpdate {
 	return suspensionUpdateToPB(&in)
 }
@@ -3777,6 +4043,7 @@ func fillToken(out *pb.Token, in *registry.Token) {
 	out.MadeWith = in.MadeWith
 	out.MadeAtMs = in.MadeAtMs
 	out.KindPrefixes = in.KindPrefixes
+	out.Outbox = in.Outbox
 }
 
 func (d *decoder) token(m *pb.Token) registry.Token {
@@ -3794,6 +4061,7 @@ func (d *decoder) token(m *pb.Token) registry.Token {
 		MadeWith:     m.MadeWith,
 		MadeAtMs:     m.MadeAtMs,
 		KindPrefixes: m.KindPrefixes,
+		Outbox:       m.Outbox,
 	}
 }
 
@@ -5989,6 +6257,104 @@ func AdvanceArchiveArguments(m *pb.AdvanceArchiveRequest) (progress registry.Arc
 	return progress, d.failure()
 }
 
+func AcquireOutboxRequest(claim registry.OutboxClaim) *pb.AcquireOutboxRequest {
+	out := new(pb.AcquireOutboxRequest)
+	out.Claim = outboxClaimToPB(&claim)
+	return out
+}
+
+func AcquireOutboxArguments(m *pb.AcquireOutboxRequest) (claim registry.OutboxClaim, err error) {
+	d := new(decoder)
+	claim = argument(d, m.Claim, "claim", (*decoder).outboxClaim)
+	return claim, d.failure()
+}
+
+func AcquireOutboxResponse(answer registry.OutboxLease) *pb.AcquireOutboxResponse {
+	out := new(pb.AcquireOutboxResponse)
+	out.Lease = outboxLeaseToPB(&answer)
+	return out
+}
+
+func AcquireOutboxResult(m *pb.AcquireOutboxResponse) (answer registry.OutboxLease, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Lease, "lease", (*decoder).outboxLease)
+	return answer, d.failure()
+}
+
+func DeliverOutboxRequest(delivery registry.OutboxDelivery) *pb.DeliverOutboxRequest {
+	out := new(pb.DeliverOutboxRequest)
+	out.Delivery = outboxDeliveryToPB(&delivery)
+	return out
+}
+
+func DeliverOutboxArguments(m *pb.DeliverOutboxRequest) (delivery registry.OutboxDelivery, err error) {
+	d := new(decoder)
+	delivery = argument(d, m.Delivery, "delivery", (*decoder).outboxDelivery)
+	return delivery, d.failure()
+}
+
+func DeliverOutboxResponse(answer []registry.OutboxReceipt) *pb.DeliverOutboxResponse {
+	out := new(pb.DeliverOutboxResponse)
+	out.Receipts = rows(answer, fillOutboxReceipt)
+	return out
+}
+
+func DeliverOutboxResult(m *pb.DeliverOutboxResponse) (answer []registry.OutboxReceipt, err error) {
+	d := new(decoder)
+	answer = list(d, m.Receipts, "receipts", (*decoder).outboxReceipt)
+	return answer, d.failure()
+}
+
+func NeededStepsRequest(name string, steps []registry.StoredStep) *pb.NeededStepsRequest {
+	out := new(pb.NeededStepsRequest)
+	out.Name = name
+	out.Steps = rows(steps, fillStoredStep)
+	return out
+}
+
+func NeededStepsArguments(m *pb.NeededStepsRequest) (name string, steps []registry.StoredStep, err error) {
+	d := new(decoder)
+	name = m.Name
+	steps = list(d, m.Steps, "steps", (*decoder).storedStep)
+	return name, steps, d.failure()
+}
+
+func NeededStepsResponse(answer []string) *pb.NeededStepsResponse {
+	out := new(pb.NeededStepsResponse)
+	out.Keys = answer
+	return out
+}
+
+func NeededStepsResult(m *pb.NeededStepsResponse) (answer []string, err error) {
+	d := new(decoder)
+	answer = m.Keys
+	return answer, d.failure()
+}
+
+func ListOutboxesResponse(answer []registry.Outbox) *pb.ListOutboxesResponse {
+	out := new(pb.ListOutboxesResponse)
+	out.Outboxes = rows(answer, fillOutbox)
+	return out
+}
+
+func ListOutboxesResult(m *pb.ListOutboxesResponse) (answer []registry.Outbox, err error) {
+	d := new(decoder)
+	answer = list(d, m.Outboxes, "outboxes", (*decoder).outbox)
+	return answer, d.failure()
+}
+
+func DropOutboxRequest(name string) *pb.DropOutboxRequest {
+	out := new(pb.DropOutboxRequest)
+	out.Name = name
+	return out
+}
+
+func DropOutboxArguments(m *pb.DropOutboxRequest) (name string, err error) {
+	d := new(decoder)
+	name = m.Name
+	return name, d.failure()
+}
+
 func ClusterStatusResponse(answer registry.ClusterStatus) *pb.ClusterStatusResponse {
 	out := new(pb.ClusterStatusResponse)
 	out.ClusterId = answer.ClusterID
@@ -6131,6 +6497,7 @@ func CreateTokenRequest(request registry.TokenRequest) *pb.CreateTokenRequest {
 	out.KindPrefixes = request.KindPrefixes
 	out.Scope = pointer(request.Scope, sessionScopeToPB)
 	out.TtlMs = request.TTLMs
+	out.Outbox = request.Outbox
 	return out
 }
 
@@ -6142,6 +6509,7 @@ func CreateTokenArguments(m *pb.CreateTokenRequest) (request registry.TokenReque
 	request.KindPrefixes = m.KindPrefixes
 	request.Scope = optional(d, m.Scope, "scope", (*decoder).sessionScope)
 	request.TTLMs = m.TtlMs
+	request.Outbox = m.Outbox
 	return request, d.failure()
 }
 
@@ -6313,6 +6681,8 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 		m.ReadLevel = value
 	case *pb.ListNonTerminalRequest:
 		m.ReadLevel = value
+	case *pb.ListOutboxesRequest:
+		m.ReadLevel = value
 	case *pb.ListProcessesRequest:
 		m.ReadLevel = value
 	case *pb.ListRetentionRequest:
@@ -6320,6 +6690,8 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	case *pb.ListSchedulesRequest:
 		m.ReadLevel = value
 	case *pb.ListWorkersRequest:
+		m.ReadLevel = value
+	case *pb.NeededStepsRequest:
 		m.ReadLevel = value
 	case *pb.PreviewBulkRequest:
 		m.ReadLevel = value

@@ -162,6 +162,13 @@ var rowsOfCalls = map[string]row{
 	"ReadBacklog":     {Roles: archivers},
 	"AdvanceArchive":  {Roles: archivers, Repeatable: true},
 
+	// A token must also name the outbox.
+	"AcquireOutbox": {Roles: apps | submitters, Repeatable: true},
+	"DeliverOutbox": {Roles: apps | submitters, Repeatable: true},
+	"NeededSteps":   {Roles: apps | submitters},
+	"ListOutboxes":  {Roles: observers | apps | monitors, AllKinds: true},
+	"DropOutbox":    {Repeatable: true},
+
 	// The Jobs service. The state machine checks a session's access to each job.
 	"SubmitJobs":    {Roles: apps | submitters},
 	"GetJob":        {Roles: jobReaders},

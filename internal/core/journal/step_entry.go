@@ -172,7 +172,7 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 	default:
 		e.Name, key = e.Path.String(), keyOutcome+path
 		if e.Kind == KindResult && e.Path.Parent() == "" {
-			e.N, key = 1, CountedKey(e.Name, 1) // lets a job move between Step and Do
+			e.N, key = 1, ResultKey(e.Path)
 		}
 	}
 	payload := *e
@@ -190,6 +190,14 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 		request.Replay = &registry.Replay{Key: key}
 	}
 	return request, err
+}
+
+// ResultKey returns the replay key of a step's result. Inside a scope, its failure has the same key.
+func ResultKey(step Path) string {
+	if step.Parent() == "" {
+		return CountedKey(step.String(), 1) // lets a job move between Step and Do
+	}
+	return keyOutcome + string(step)
 }
 
 // CountedKey returns the replay key of the nth success of a name.

@@ -9,7 +9,7 @@ import (
 
 // CallerWith returns a caller that has a token's role and restrictions, and no name.
 func CallerWith(t *registry.Token) *registry.Caller {
-	return &registry.Caller{Role: t.Role, TokenID: t.ID, Kinds: t.Kinds, KindPrefixes: t.KindPrefixes, Scope: t.Scope}
+	return &registry.Caller{Role: t.Role, TokenID: t.ID, Kinds: t.Kinds, KindPrefixes: t.KindPrefixes, Scope: t.Scope, Outbox: t.Outbox}
 }
 
 // ClaimKinds returns the kinds that a claim asks for: those that it names, or else the caller's.

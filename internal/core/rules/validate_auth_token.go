@@ -28,6 +28,8 @@ func ValidateTokenRequest(r registry.TokenRequest) error {
 		return tooLarge("kind_prefixes", "prefixes", registry.MaxClaimKinds, len(r.KindPrefixes))
 	case slices.Contains(r.KindPrefixes, ""):
 		return invalid("kind_prefixes", "an empty prefix would match every kind: remove it")
+	case r.Outbox != "" && r.Role != registry.RoleSubmitter && r.Role != registry.RoleApp:
+		return invalid("outbox", "a token of role %s cannot name an outbox: use the role submitter", r.Role)
 	case len(r.Name) > registry.MaxTokenNameBytes:
 		return tooLarge("name", "bytes", registry.MaxTokenNameBytes, len(r.Name))
 	case r.TTLMs == 0 || r.TTLMs > registry.MaxTokenTTLMs:
@@ -39,6 +41,9 @@ func ValidateTokenRequest(r registry.TokenRequest) error {
 	}
 	for i, prefix := range r.KindPrefixes {
 		err = cmp.Or(err, ValidateString(fmt.Sprintf("kind_prefixes[%d]", i), prefix))
+	}
+	if r.Outbox != "" {
+		err = cmp.Or(err, ValidateOutboxName("outbox", r.Outbox))
 	}
 	if r.Scope != nil {
 		err = cmp.Or(err, ValidateScope("scope", *r.Scope))

@@ -38,6 +38,8 @@ var listLimits = map[protoreflect.FullName]listLimit{
 	"holdfast.v1.JobSpec.labels":                    {registry.MaxLabels, registry.CodeInvalidArgument},
 	"holdfast.v1.JobStreamWrite.texts":              {registry.MaxStreamWrites, registry.CodeTooLarge},
 	"holdfast.v1.JobWorker.handler_versions":        {registry.MaxClaimKinds, registry.CodeTooLarge},
+	"holdfast.v1.NeededStepsRequest.steps":          {registry.MaxOutboxRows, registry.CodeTooLarge},
+	"holdfast.v1.OutboxDelivery.rows":               {registry.MaxOutboxRows, registry.CodeTooLarge},
 	"holdfast.v1.Parking.children":                  {registry.MaxChildWaits, registry.CodeTooLarge},
 	"holdfast.v1.PermitRequest.estimate":            {registry.MaxUnits, registry.CodeTooLarge},
 	"holdfast.v1.ProcessListFilter.labels":          {registry.MaxLabels, registry.CodeTooLarge},

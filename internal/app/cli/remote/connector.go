@@ -36,6 +36,7 @@ type Server interface {
 	registry.Streams
 	registry.Values
 	registry.Archiving
+	registry.Outboxes
 	Close() error
 }
 
