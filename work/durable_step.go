@@ -59,6 +59,7 @@ type StepOption func(*stepOptions)
 
 type stepOptions struct {
 	jobs.RetryPolicy
+	jobs.SQLOptions
 	timeout time.Duration
 	result  reflect.Type
 	// permit has the limit keys, the estimate and Once.
@@ -210,6 +211,9 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 	}
 	for first := true; ; first = false {
 		err := c.awaitBackoff(ctx, path)
+		if err == nil && o.Database != nil && ctx.Err() == nil {
+			err = c.noteSQLStep(ctx, path)
+		}
 		if err == nil {
 			err = c.prepareRun(ctx, path, first)
 		}
@@ -223,16 +227,15 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 			entry, err = c.acquire(c.permitContext(ctx, path, first), m)
 		}
 		if err == errInterrupted {
-			entry, retry := &journal.Entry{Path: path}, c.replay.LastRetry(path)
-			if retry != nil {
+			entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path}
+			if retry := c.replay.LastRetry(path); retry != nil {
 				entry.After = retry.After
 			}
-			return nil, c.interrupt(ctx, entry, retry != nil)
 		} else if err != nil {
 			return nil, err
 		}
 		if entry != nil {
-			err = c.record(ctx, entry)
+			entry, err = c.recordWithoutRun(ctx, entry, o)
 		} else {
 			entry, err = c.runAndRecord(ctx, m, fn, o)
 		}
@@ -248,6 +251,18 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 				"backoff", time.Duration(entry.DelayMs)*time.Millisecond, "code", entry.Error.Code, "error", entry.Error.Message)
 		}
 	}
+}
+
+// recordWithoutRun records the denied permit or the interruption that keeps a step's function from running.
+func (c *call) recordWithoutRun(ctx context.Context, entry *journal.Entry, o stepOptions) (*journal.Entry, error) {
+	entry, err := c.preferCommitted(ctx, entry, o)
+	if err != nil {
+		return nil, err
+	}
+	if entry.Kind == journal.KindInterrupted {
+		return nil, c.interrupt(ctx, entry, c.replay.LastRetry(entry.Path) != nil)
+	}
+	return entry, c.record(ctx, entry)
 }
 
 // runAndRecord runs a step's function once, and stores its entry or else settles the run.
@@ -324,6 +339,9 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 	if m.Run == 0 {
 		after = c.replay.LastFailure()
 	}
+	if o.Database != nil {
+		s.transactional, fn = true, c.inTransaction(s, fn, o)
+	}
 	value, timedOut, err := c.callFunction(ctx, s, fn, o.timeout)
 
 	var entry *journal.Entry
@@ -341,9 +359,12 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 	case s.stopped || err != nil && c.stopError() != nil:
 		return nil, c.stopError()
 	case err != nil && !final && ctx.Err() != nil:
-		return nil, c.interrupt(ctx, &journal.Entry{Path: path, After: after, TookMs: s.tookMs, Used: c.replay.Leave(s.frame)}, true)
+		entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path}
 	case diverging != "":
 		return nil, c.end(divergence{diverging})
+	case err == nil && s.transactional:
+		committed := value.(*jobs.StepResult)
+		entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: committed.Value, Hints: committed.Hints}
 	case err == nil:
 		entry = &journal.Entry{Kind: journal.KindResult, Path: path}
 		if entry.Value, err = c.encodeResult(path, value, o.result); err != nil {
@@ -362,10 +383,25 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 		entry = o.AfterFailure(c.replay.Journal, path, failure)
 	}
 	entry.After, entry.TookMs = after, s.tookMs
-	if !m.settled {
-		entry.Settlement = m.settlement()
+	pause := pauseOf(err)
+	if entry.Failure() || s.transactional && errors.Is(err, jobs.ErrCommitFailed) {
+		if entry, err = c.preferCommitted(ctx, entry, o); err != nil {
+			return nil, err
+		}
 	}
-	entry.Pause = pauseOf(err)
+	return c.concludeRun(ctx, s, entry, pause)
+}
+
+// concludeRun ends the run of a step's function, and completes its entry.
+func (c *call) concludeRun(ctx context.Context, s *stepRun, entry *journal.Entry, pause *journal.KeyPause) (*journal.Entry, error) {
+	if entry.Kind == journal.KindInterrupted {
+		entry.Used = c.replay.Leave(s.frame)
+		return nil, c.interrupt(ctx, entry, true)
+	}
+	if !s.meter.settled {
+		entry.Settlement = s.meter.settlement()
+	}
+	entry.Pause = pause
 	if entry.Kind == journal.KindRetry {
 		c.replay.Rewind(s.frame)
 		c.noteRetry(s)

@@ -62,6 +62,8 @@ type stepRun struct {
 	// path is empty for the handler, and for a deprecated Step that cannot be a scope.
 	path    journal.Path
 	counted bool
+	// transactional marks the function of a SQL step.
+	transactional bool
 	// source identifies its text, and streams are those that it has written to.
 	source  string
 	streams []string
@@ -162,6 +164,8 @@ func (c *call) load(ctx context.Context) error {
 	switch m := c.step.meter; {
 	case m != nil && m.Once && c.misuse == nil:
 		return c.end(Fail(FailureInvalidStep, fmt.Errorf("step %q runs at most once, so it cannot make steps, spawn children or wait: move those out of it", c.step.path)))
+	case c.step.transactional && c.misuse == nil:
+		return c.end(Fail(FailureInvalidStep, fmt.Errorf("step %q runs in a transaction, so it cannot make steps, spawn children or wait: move those out of it", c.step.path)))
 	case c.misuse == errReturned:
 		return c.misuse
 	case c.misuse != nil:

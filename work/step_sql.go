@@ -1,0 +1,161 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file has the worker's part of a SQL step. Package worksql has the database's. Spec 14.4.
+
+const (
+	// findPatience is how long the search for a step's result is retried after errors.
+	findPatience = 30 * time.Second
+	// findTimeout bounds one try, which may have to outwait a paused holder of the row's lock.
+	findTimeout = time.Minute
+)
+
+// rowOf identifies the row of the SQL step at path.
+func (r *Run) rowOf(path journal.Path) registry.StoredStep {
+	id, epoch := rules.KeyScope(&r.process)
+	return registry.StoredStep{Key: journal.IdempotencyKey(id, epoch, path), JobID: r.ID(), Path: string(path)}
+}
+
+// noteSQLStep precedes a run that may commit. After a crash, only the step itself can find its row, so
+// a replay has to enter the steps around it, even if their context is done.
+func (c *call) noteSQLStep(ctx context.Context, path journal.Path) error {
+	if c.step.parent == nil || c.replay.HasInnerCalls(c.step.path) {
+		return nil
+	}
+	return c.writeError(&journal.Entry{Path: path}, c.run.record(ctx, journal.SQLStepNote(path, c.run.granted.FencingToken)))
+}
+
+// inTransaction wraps the function of a SQL step. The value of the wrapper is a *jobs.StepResult.
+func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), o stepOptions) func(context.Context) (any, error) {
+	run := jobs.SQLRun{Row: c.run.rowOf(s.path), Isolation: o.Isolation, Once: s.meter.Once}
+	run.Body = func(ctx context.Context) (registry.JSON, error) {
+		if err := c.confirmLease(ctx, s); err != nil {
+			return nil, err
+		}
+		value, err := fn(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return c.encodeForCommit(s, value, o)
+	}
+	return func(ctx context.Context) (any, error) {
+		result, err := o.Database.Run(ctx, run)
+		if _, endsAttempt := err.(*jobs.Failure); endsAttempt {
+			return nil, c.endFromStep(s, handlerError(err))
+		}
+		return result, err
+	}
+}
+
+// endFromStep is end for the wrapper of a step's function, which does not hold the journal's lock.
+func (c *call) endFromStep(s *stepRun, reason error) error {
+	c.run.journal.mu.Lock()
+	defer c.run.journal.mu.Unlock()
+	s.stopped = true
+	return c.end(reason)
+}
+
+// confirmLease is called with the row's lock. A successor is granted its lease before it asks for that
+// lock, so either it waits for this transaction, or this check fails. The row alone cannot hold off a
+// stale worker, because the relay deletes it.
+func (c *call) confirmLease(ctx context.Context, s *stepRun) error {
+	r := c.run
+	fences, ok := r.registry.(registry.Fences)
+	if !ok {
+		return c.endFromStep(s, Code(FailureUnsupported, errors.New("a SQL step needs a registry that implements registry.Fences")))
+	}
+	var status registry.FenceStatus
+	err := retryWhileTrusted(registry.WithOptions(ctx, ownCalls), r.lease, func(ctx context.Context) (err error) {
+		status, err = fences.CheckFence(ctx, r.ID(), r.granted.FencingToken)
+		return err
+	})
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case err != nil:
+		err = fmt.Errorf("confirm the lease for step %q: %w", s.path, err)
+	case !status.Live:
+		err = client.ErrLeaseLost
+	default:
+		err = r.abortReason()
+	}
+	if err != nil {
+		return c.endFromStep(s, err)
+	}
+	return nil
+}
+
+// encodeForCommit returns an error if the transaction must not commit.
+func (c *call) encodeForCommit(s *stepRun, value any, o stepOptions) (registry.JSON, error) {
+	c.run.journal.mu.Lock()
+	defer c.run.journal.mu.Unlock()
+	if s.stopped { // the function has ignored the error of an inner call
+		return nil, c.stopError()
+	}
+	text, err := c.encodeResult(s.path, value, o.result)
+	if err == nil {
+		entry := &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: text, After: c.replay.LastFailure(), Cleanup: c.cleanup}
+		entry.Settlement = s.meter.settlement()
+		err = jobs.CheckSQLResult(entry)
+	}
+	if err != nil {
+		s.stopped = true
+		return nil, c.end(c.run.unstorableResult(s.path.String(), err))
+	}
+	return text, nil
+}
+
+// preferCommitted returns the entry to record in place of a failure or interruption: the result of a SQL
+// step, if any run of it has committed, and otherwise the entry itself. An error ends the attempt.
+func (c *call) preferCommitted(ctx context.Context, entry *journal.Entry, o stepOptions) (*journal.Entry, error) {
+	if o.Database == nil {
+		return entry, nil
+	}
+	var result *jobs.StepResult
+	var err error
+	c.run.journal.unlocked(func() { result, err = c.run.findResult(ctx, o.Database, entry.Path) })
+	if err != nil {
+		return nil, c.end(err)
+	}
+	if result == nil {
+		return entry, nil
+	}
+	c.cleanup = c.cleanup && c.wasLive // a call that could not start anything is no cleanup
+	c.replay.Settle(entry.Path)
+	committed := &journal.Entry{Kind: journal.KindResult, Path: entry.Path, Value: result.Value, Hints: result.Hints}
+	committed.After, committed.TookMs, committed.Settlement = entry.After, entry.TookMs, entry.Settlement
+	committed.Once = o.permit.Once
+	return committed, nil
+}
+
+// findResult looks for the result of a step, even if ctx is done.
+func (r *Run) findResult(ctx context.Context, database jobs.StepDatabase, path journal.Path) (*jobs.StepResult, error) {
+	ctx, began := r.whileLeased(ctx), time.Now()
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		try, cancel := context.WithTimeout(ctx, findTimeout)
+		result, err := database.Find(try, r.rowOf(path))
+		cancel()
+		if _, endsAttempt := err.(*jobs.Failure); err == nil || endsAttempt {
+			return result, handlerError(err)
+		}
+		if reason := r.abortReason(); reason != nil {
+			return nil, reason
+		}
+		if time.Since(began) >= findPatience || !retry.Sleep(ctx, pause) {
+			return nil, fmt.Errorf("cannot find out whether step %q has committed: %w", path, err)
+		}
+	}
+}

@@ -1,0 +1,203 @@
+package worksql
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/outbox"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// This file has the transaction of a SQL step, for all drivers. Spec 14.4.
+
+const (
+	// maxTransactions is how often one run of a step tries a transaction that conflicts with others.
+	maxTransactions = 20
+	// The pause between two tries is random, below a limit that doubles from the first to the longest.
+	firstConflictPause   = 2 * time.Millisecond
+	longestConflictPause = 500 * time.Millisecond
+)
+
+// stepDatabase serves one call of [Do] or [DoPgx].
+type stepDatabase[Tx any] struct {
+	begin beginner[Tx]
+	// current is the transaction in which the body is called.
+	current Tx
+}
+
+var _ jobs.StepDatabase = (*stepDatabase[*sql.Tx])(nil)
+
+// Run implements [jobs.StepDatabase].
+func (d *stepDatabase[Tx]) Run(ctx context.Context, run jobs.SQLRun) (*jobs.StepResult, error) {
+	body, repeatable := run.Body, true
+	run.Body = func(ctx context.Context) (registry.JSON, error) {
+		repeatable = !run.Once
+		return body(ctx)
+	}
+	pause := firstConflictPause
+	for tries := 1; ; tries++ {
+		result, err := d.transact(ctx, run)
+		if !isConflict(err) || !repeatable || tries == maxTransactions || !retry.Sleep(ctx, rand.N(pause)) {
+			return result, err
+		}
+		pause = min(2*pause, longestConflictPause)
+	}
+}
+
+// transact runs one transaction. A panic or runtime.Goexit in the body rolls it back too.
+func (d *stepDatabase[Tx]) transact(ctx context.Context, run jobs.SQLRun) (*jobs.StepResult, error) {
+	handle, tx, err := d.begin(ctx, sql.IsolationLevel(run.Isolation))
+	if err != nil {
+		return nil, err
+	}
+	defer tx.rollback()
+	stored, err := lockRow(ctx, tx, run.Row)
+	if stored != nil || err != nil {
+		return stored, err
+	}
+	d.current = handle
+	value, err := run.Body(ctx)
+	if err == nil {
+		err = storeResult(ctx, tx, run.Row, value)
+	}
+	if err != nil {
+		// database/sql ends a transaction by itself when its context is done.
+		if errors.Is(tx.rollback(), sql.ErrTxDone) && ctx.Err() == nil {
+			return nil, endedByFunction(run.Row)
+		}
+		return nil, err
+	}
+	if err := tx.commit(ctx); err != nil {
+		return nil, fmt.Errorf("%w: %w", jobs.ErrCommitFailed, err)
+	}
+	return &jobs.StepResult{Value: value}, nil
+}
+
+// Find implements [jobs.StepDatabase].
+func (d *stepDatabase[Tx]) Find(ctx context.Context, row registry.StoredStep) (*jobs.StepResult, error) {
+	// At a stricter level, which may be the default, a commit during the wait would be a conflict.
+	_, tx, err := d.begin(ctx, sql.LevelReadCommitted)
+	if err != nil {
+		return nil, err
+	}
+	defer tx.rollback()
+	stored, err := lockRow(ctx, tx, row)
+	if errors.Is(err, errNoStepTable) { // waiting does not help, and another search path may have a result
+		return nil, &jobs.Failure{Code: work.FailureHandler, Message: journal.Truncate(err.Error())}
+	}
+	return stored, err
+}
+
+var errNoStepTable = errors.New("the database has no tables for SQL steps: start `holdfast outbox run`, or apply `holdfast outbox schema`")
+
+// lockRow inserts the step's row, and returns nil. If the row exists, it returns its result.
+func lockRow(ctx context.Context, tx stepTx, row registry.StoredStep) (*jobs.StepResult, error) {
+	var existed bool
+	var result, hints sql.NullString
+	var err error
+	if tx.dialect() == outbox.Postgres {
+		const begin = `SELECT existed, result, hints FROM holdfast_begin_step($1, $2, $3)`
+		err = tx.queryRow(ctx, begin, row.Key, row.JobID, row.Path).Scan(&existed, &result, &hints)
+	} else if existed, err = insertSQLiteRow(ctx, tx, row); existed {
+		err = tx.queryRow(ctx, `SELECT result, hints FROM holdfast_steps WHERE key = ?`, row.Key).Scan(&result, &hints)
+	}
+	switch {
+	case lacksStepTable(err):
+		return nil, fmt.Errorf("%w: %w", errNoStepTable, err)
+	case err != nil:
+		return nil, fmt.Errorf("lock the step's row: %w", err)
+	case !existed:
+		return nil, nil
+	case !result.Valid:
+		return nil, endedByFunction(row)
+	}
+	stored := &jobs.StepResult{Value: registry.JSON(result.String)}
+	if hints.Valid {
+		stored.Hints = registry.JSON(hints.String)
+	}
+	return stored, nil
+}
+
+// insertSQLiteRow takes the database's write lock, even if the row exists.
+func insertSQLiteRow(ctx context.Context, tx stepTx, row registry.StoredStep) (existed bool, err error) {
+	const insert = `INSERT INTO holdfast_steps (key, job_id, path) VALUES (?, ?, ?) ON CONFLICT DO NOTHING`
+	inserted, err := tx.exec(ctx, insert, row.Key, row.JobID, row.Path)
+	if err != nil || inserted == 0 {
+		return err == nil, err
+	}
+	_, err = tx.exec(ctx, `SAVEPOINT holdfast_step`)
+	return false, err
+}
+
+// storeResult writes the result, but only in the transaction that has inserted the row. The driver does not
+// notice a COMMIT or ROLLBACK that the function has sent as a statement.
+func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, value registry.JSON) error {
+	var err error
+	update := `UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND xmin = pg_current_xact_id()::xid`
+	if tx.dialect() == outbox.SQLite {
+		update = `UPDATE holdfast_steps SET result = ? WHERE key = ?`
+		_, err = tx.exec(ctx, `RELEASE holdfast_step`)
+	}
+	var updated int64
+	if err == nil {
+		updated, err = tx.exec(ctx, update, string(value), row.Key)
+	}
+	switch {
+	case err == nil && updated == 1:
+		return nil
+	case err == nil, ctx.Err() == nil && strings.Contains(err.Error(), "no such savepoint"):
+		return endedByFunction(row)
+	case stateOf(err) == stateTransactionAborted:
+		return fmt.Errorf("the step's function has ignored an error that aborted its transaction: return that error, or use a savepoint: %w", err)
+	}
+	return fmt.Errorf("store the step's result: %w", err)
+}
+
+func endedByFunction(row registry.StoredStep) error {
+	return jobs.Fatal(work.FailureInvalidStep, "the function of step %q has ended its transaction, and may have written without a result: "+
+		"leave the commit and the rollback to the step", journal.Path(row.Path))
+}
+
+// PostgreSQL's error codes.
+const (
+	stateTransactionAborted   = "25P02"
+	stateSerializationFailure = "40001"
+	stateDeadlock             = "40P01"
+	stateUndefinedFunction    = "42883"
+	stateUndefinedTable       = "42P01"
+)
+
+// stateOf returns the SQLSTATE of an error, or "". pgx and lib/pq have this method.
+func stateOf(err error) string {
+	var coded interface{ SQLState() string }
+	if errors.As(err, &coded) {
+		return coded.SQLState()
+	}
+	return ""
+}
+
+// isConflict reports whether a transaction has failed only because of another. The drivers for SQLite
+// share no error type, but all pass on its messages.
+func isConflict(err error) bool {
+	if err == nil {
+		return false
+	}
+	if state := stateOf(err); state != "" {
+		return state == stateSerializationFailure || state == stateDeadlock
+	}
+	return strings.Contains(err.Error(), "database is locked") || strings.Contains(err.Error(), "database table is locked")
+}
+
+func lacksStepTable(err error) bool {
+	state := stateOf(err)
+	return state == stateUndefinedFunction || state == stateUndefinedTable || err != nil && strings.Contains(err.Error(), "no such table")
+}
