@@ -1,7 +1,7 @@
 // The layers of src/, from the top down, for dependency-cruiser. README.md describes them.
 const layers = {
-  application: "index|testing|otel|app|client|worker|hooks|hung|suspension|shutdown|chaos",
-  calls: "run|definition|step|admission|future|group|map|calls",
+  application: "index|testing|otel|app|client|outbox|worker|hooks|hung|suspension|shutdown|chaos",
+  calls: "run|definition|step|sqlstep|admission|future|group|map|calls",
   attempt: "attempt",
   parts: "replay|restarts|stay|delivery|cancellation|stream|transfers|warnings|yielding",
   state: "state",
@@ -9,7 +9,7 @@ const layers = {
     "context|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots",
   records: "order|trace|journal|reactions|timers|delays|path",
   thread: "thread/[a-z]+|thread-source\\.d|channel",
-  requests: "options|values|roundtrip|transport|pool|connection|certificates|positions|proxies",
+  requests: "options|validation|database|values|roundtrip|transport|pool|connection|certificates|positions|proxies",
   values: "failure|errors|amounts|job|wire|transcript|schema|losses|json|time|realm",
 };
 

@@ -1,8 +1,10 @@
 import { Client } from "./client.js";
-import type { DefinitionOptions, JobDefinition } from "./definition.js";
-import { encode, maxLargeBytes, type Stored, stringify } from "./json.js";
+import type { Queryable } from "./database.js";
+import { type DefinitionOptions, encodeInput, type JobDefinition } from "./definition.js";
+import { encode, type Stored, stringify } from "./json.js";
 import { type JobOptions, jobSpec, withDefaults } from "./options.js";
-import { changeOf, changeThrough, reportChange } from "./roundtrip.js";
+import { Outbox } from "./outbox.js";
+import { changeOf, reportChange } from "./roundtrip.js";
 import type { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
 import { type Registration, Worker, type WorkerOptions } from "./worker.js";
@@ -56,13 +58,7 @@ export class Holdfast extends Client {
       this.#handlers.set(kind, { handler, input, result, version });
     }
     const what = `the input of a "${kind}" job`;
-    // The schema sees the input as the worker will, after JSON.
-    const checked = async (input: unknown) => {
-      const encoded = encode(input, maxLargeBytes);
-      const change = options.input ? await changeThrough(options.input, input, encoded) : changeOf(input);
-      reportChange(this.logger, what, change);
-      return encoded;
-    };
+    const checked = (input: unknown) => encodeInput(this.logger, kind, input, options.input);
     return {
       kind,
       options,
@@ -83,6 +79,14 @@ export class Holdfast extends Client {
         this.#schedules.push(stringify({ name, cron, job, missed: own.missed, overlap: own.overlap }));
       },
     };
+  }
+
+  /**
+   * Returns the transactional outbox of a PostgreSQL database. To submit and signal, `db` has to run its queries in
+   * your transaction. To wait for a job, it has to run them outside of one, as a pool does.
+   */
+  outbox(db: Queryable): Outbox {
+    return new Outbox(db, this, this.logger, this.hooks);
   }
 
   /**

@@ -10,7 +10,7 @@ import { type Late, Linger, unnamedCall } from "./linger.js";
 import type { Observation } from "./observation.js";
 import { Order, type Rules } from "./order.js";
 import { Output } from "./output.js";
-import { endPath } from "./path.js";
+import { endPath, idempotencyKey } from "./path.js";
 import { Permits, unusedRelease } from "./permits.js";
 import { Reactions } from "./reactions.js";
 import { filterRejections, own } from "./rejections.js";
@@ -563,6 +563,12 @@ export class Attempt implements AttemptState {
     if (refusal) this.fail("output_refused", refusal);
   }
 
+  /** Returns the idempotency key of a step. */
+  keyOf(path: string): string {
+    const { lease, key_id, epoch } = this.job;
+    return idempotencyKey(key_id || lease.job_id, epoch, path);
+  }
+
   failureOf(error: unknown): wire.Failure {
     return failureOf(error, (path) => this.journal.outcome(path)?.error !== undefined);
   }
@@ -595,6 +601,11 @@ export class Attempt implements AttemptState {
           throw error;
         }
         this.#parked ||= this.#halt !== undefined && !frame.abandoned;
+        // A call that never settles would keep the transaction open, with its connection and its locks.
+        if (frame.transactional && !frame.returned) {
+          frame.calls--;
+          throw own(new DOMException("the attempt has ended", "AbortError"));
+        }
         for (let step: Frame | undefined = frame; step && (this.halted || step.abandoned); step = step.parent)
           step.parked = true;
       } finally {

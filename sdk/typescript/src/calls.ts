@@ -91,11 +91,9 @@ export function openWait(attempt: Attempt, { frame }: Context, path: string, ori
 }
 
 export function checkFrame(attempt: Attempt, { frame }: Context): void {
-  if (frame.meter?.needs?.once && !frame.returned) {
-    attempt.fail(
-      "invalid_step",
-      `the at-most-once step "${frame.path}" has a step, wait or child in it: move that out`,
-    );
+  if ((frame.transactional || frame.meter?.needs?.once) && !frame.returned) {
+    const type = frame.transactional ? "SQL" : "at-most-once";
+    attempt.fail("invalid_step", `the ${type} step "${frame.path}" has a step, wait or child in it: move that out`);
   }
   if (!frame.returned) return;
   // Branches that outlive the handler are common after Promise.all has rejected, and simply stop.

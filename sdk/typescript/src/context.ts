@@ -49,6 +49,8 @@ export class Frame {
   pinnedBy: string | undefined;
   /** The permit and the usage of a step's run. */
   meter: Meter | undefined;
+  /** It is the function of a SQL step. */
+  transactional = false;
   /** A call in it, or in a step inside of it, will never settle. */
   parked = false;
 

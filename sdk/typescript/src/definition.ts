@@ -1,5 +1,8 @@
+import type { Logger } from "./connection.js";
 import type { Job } from "./job.js";
+import { encode, type Encoded, maxLargeBytes } from "./json.js";
 import type { CallOptions, JobOptions, ScheduleOptions, SubmitOptions } from "./options.js";
+import { changeOf, changeThrough, reportChange } from "./roundtrip.js";
 import type { Schema } from "./schema.js";
 
 /** The schemas of a kind of job, and the default options of its jobs. */
@@ -28,4 +31,12 @@ export interface JobDefinition<Input = unknown, Result = unknown> {
    * prefix of the job IDs, and `cron` is like `0 3 * * *`, `TZ=Europe/Berlin 0 3 * * *` or `@every 15m`.
    */
   schedule(name: string, cron: string, input: Input, options?: ScheduleOptions): void;
+}
+
+/** @internal Encodes and checks the input of a job. The schema sees it as the worker will, after JSON. */
+export async function encodeInput(logger: Logger, kind: string, input: unknown, schema?: Schema): Promise<Encoded> {
+  const encoded = encode(input, maxLargeBytes);
+  const change = schema ? await changeThrough(schema, input, encoded) : changeOf(input);
+  reportChange(logger, `the input of a "${kind}" job`, change);
+  return encoded;
 }

@@ -18,6 +18,8 @@ export interface Delays {
   readonly jitterMs: number;
   /** How long a function has to return after its signal was aborted, before it counts as hung. */
   readonly graceMs: number;
+  /** How long a SQL step tries to read its outcome from a database that fails, before the attempt does. */
+  readonly databaseMs: number;
 }
 
 export function delaysOf(env: NodeJS.ProcessEnv): Delays {
@@ -36,5 +38,6 @@ export function delaysOf(env: NodeJS.ProcessEnv): Delays {
     reactionMs: 1000 * scale,
     jitterMs: env.HOLDFAST_BREAK ? 20 : 0,
     graceMs: Number(env.HOLDFAST_TEST_GRACE_MS || 10_000),
+    databaseMs: Number(env.HOLDFAST_TEST_DATABASE_MS || 30_000),
   };
 }

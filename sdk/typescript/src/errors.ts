@@ -12,6 +12,8 @@ export class HoldfastError extends Error {
   retryAfterMs = 0;
   /** @internal The argument that the error is about. */
   field: string | undefined;
+  /** @internal The job that has taken the place of the one that was not found. */
+  mergedInto: string | undefined;
   /** @internal A proxy has rejected the request. It is the failure of an attempt that cannot do without that. */
   proxyFault: "request_too_large" | "request_refused" | undefined;
 

@@ -2,6 +2,7 @@ export type { Amounts } from "./amounts.js";
 export { Holdfast } from "./app.js";
 export type { HoldfastOptions, MessageOptions } from "./client.js";
 export type { ConnectionOptions, Logger } from "./connection.js";
+export type { Database, Query, Queryable } from "./database.js";
 export type { DefinitionOptions, JobDefinition } from "./definition.js";
 export {
   HoldfastError,
@@ -19,6 +20,7 @@ export type { Job } from "./job.js";
 export type { Stored } from "./json.js";
 export type { Observer, SubmitObserver } from "./observation.js";
 export type { Backoff, CallOptions, JobOptions, ScheduleOptions, SpawnOptions, SubmitOptions } from "./options.js";
+export type { Outbox } from "./outbox.js";
 export type { Run } from "./run.js";
 export type { Schema } from "./schema.js";
 export type { Step, StepOptions } from "./step.js";

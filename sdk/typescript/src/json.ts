@@ -26,6 +26,8 @@ export const maxInlineBytes = 1 << 20;
 /** The limit for inputs and results. Other values must fit inline. */
 export const maxLargeBytes = 64 << 20;
 
+const maxDepth = 128;
+
 // The mark is random, so that no input can imitate it.
 const mark = randomUUID();
 const marked = new RegExp(`"${mark}(\\d+)"`, "g");
@@ -115,6 +117,21 @@ export function encode(value: unknown, maxBytes = maxInlineBytes): Encoded {
     throw new RangeError(`the value has ${bytes} bytes of JSON, over the limit of ${maxBytes >> 20} MiB`);
   }
   return new Encoded(text);
+}
+
+/** Says why a node would reject a value that `encode` has accepted, or returns undefined. */
+export function unstorable({ text }: Encoded): string | undefined {
+  let depth = 0;
+  const tokens = /["[\]{}]/g;
+  for (let match; (match = tokens.exec(text));) {
+    if (match[0] === '"') tokens.lastIndex = stringEnd(text, match.index);
+    else depth += "[{".includes(match[0]) ? 1 : -1;
+    if (depth > maxDepth) return `has over ${maxDepth} levels of nesting`;
+  }
+  // JSON.stringify escapes a surrogate only if it is unpaired.
+  for (const [escape] of text.matchAll(/\\(?:\\|ud[89a-f])/g))
+    if (escape !== "\\\\") return "has an unpaired surrogate: use toWellFormed()";
+  return undefined;
 }
 
 /** Returns how many leading items fit into one request. That is at least one, if there is any. */

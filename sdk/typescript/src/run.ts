@@ -2,6 +2,7 @@ import { type Amounts, splitUsage } from "./amounts.js";
 import type { Attempt } from "./attempt.js";
 import { checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
 import { type Context, contexts, handled, LazyPromise, Parked } from "./context.js";
+import type { Database } from "./database.js";
 import type { JobDefinition } from "./definition.js";
 import { PermanentError } from "./errors.js";
 import { awaitNews, Future, type WriteStart } from "./future.js";
@@ -12,7 +13,8 @@ import { budgetSpec, jobSpec, type SpawnOptions, withDefaults } from "./options.
 import { childPath, displayPath } from "./path.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { type Schema, validate } from "./schema.js";
-import { runStep, type Step, type StepOptions } from "./step.js";
+import { SqlStep } from "./sqlstep.js";
+import { runStep, type Step, type StepOptions, type StepSpec } from "./step.js";
 import type { Stream } from "./stream.js";
 import { duration } from "./time.js";
 import { Upload } from "./values.js";
@@ -73,6 +75,44 @@ export class Run {
   step<T>(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema: Schema<unknown, T> }): Promise<T>;
   step<T>(name: string, fn: (step: Step) => T | PromiseLike<T>, options?: StepOptions): Promise<Stored<T>>;
   step(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
+    return this.#step(name, fn, options, () => ({ fn, sql: undefined }));
+  }
+
+  /**
+   * Like `step`, but what the function writes through `tx` is committed exactly once: its result is stored in the
+   * same PostgreSQL transaction. The function must not end that, or contain steps, waits or children. It runs
+   * again at once after a serialization failure or a deadlock, and its result can have 1 MiB.
+   */
+  sqlStep<Tx, T>(
+    name: string,
+    db: Database<Tx>,
+    fn: (tx: Tx, step: Step) => unknown,
+    options: StepOptions & { schema: Schema<unknown, T> },
+  ): Promise<T>;
+  sqlStep<Tx, T>(
+    name: string,
+    db: Database<Tx>,
+    fn: (tx: Tx, step: Step) => T | PromiseLike<T>,
+    options?: StepOptions,
+  ): Promise<Stored<T>>;
+  sqlStep(
+    name: string,
+    db: Database<unknown>,
+    fn: (tx: unknown, step: Step) => unknown,
+    options: StepOptions & { schema?: Schema } = {},
+  ): Promise<unknown> {
+    return this.#step(name, fn, options, (path) => ({
+      fn: (step, tx) => fn(tx, step),
+      sql: new SqlStep(this.#attempt, db, path),
+    }));
+  }
+
+  #step(
+    name: string,
+    fn: unknown,
+    options: StepOptions & { schema?: Schema },
+    workAt: (path: string) => Pick<StepSpec, "fn" | "sql">,
+  ): Promise<unknown> {
     const attempt = this.#attempt;
     const { kind } = attempt.host;
     if (kind.version === undefined && attempt.job.traced) {
@@ -82,7 +122,7 @@ export class Run {
       const { path } = ticket;
       // The easy mistake of passing a promise would otherwise be retried for hours.
       if (typeof fn !== "function") attempt.fail("invalid_step", `step "${path}" needs a function`);
-      const outcome = await runStep(attempt, context, { ...options, path, ticket, fn });
+      const outcome = await runStep(attempt, context, { ...options, path, ticket, ...workAt(path) });
       return deliver(attempt, context, ticket, outcome, options.schema);
     });
   }

@@ -52,6 +52,7 @@ export type FaultCode =
   | "value_lost"
   | "request_too_large"
   | "request_refused"
+  | "database_unavailable"
   | "unsupported";
 
 /** What the parts of an attempt share. It leads to none of them, so each uses only those that it is given. */

@@ -6,14 +6,15 @@ import { type Context, contexts, Frame, Parked, sharedController } from "./conte
 import { RetryableError } from "./errors.js";
 import { describe, type Ending, endingOf, isFinal, pauseOf } from "./failure.js";
 import { Future } from "./future.js";
-import { type Encoded, maxLargeBytes, parse } from "./json.js";
+import { type Encoded, maxInlineBytes, maxLargeBytes, parse } from "./json.js";
 import { type Backoff, backoffSpec } from "./options.js";
 import { Order, type Ticket } from "./order.js";
-import { displayPath, endPath, idempotencyKey } from "./path.js";
-import { Meter } from "./permits.js";
+import { displayPath, endPath } from "./path.js";
+import { Meter, type Needs } from "./permits.js";
 import { own } from "./rejections.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import type { Schema } from "./schema.js";
+import type { SqlStep } from "./sqlstep.js";
 import { duration, maxTimerMs } from "./time.js";
 import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
@@ -49,7 +50,9 @@ export interface StepSpec extends StepOptions {
   path: string;
   /** The call of the step, or of the question that it sends. */
   ticket: Ticket;
-  fn: (step: Step) => unknown;
+  /** Only the function of a SQL step gets `tx`. */
+  fn: (step: Step, tx?: unknown) => unknown;
+  sql?: SqlStep;
   schema?: Schema;
   /** Set for the step that sends a question, which records this instead of a result. */
   withinMs?: number;
@@ -62,14 +65,15 @@ interface RunSpec extends StepSpec {
 
 /** @internal Runs a step until it has an outcome. Spec 9.3. */
 export async function runStep(attempt: Attempt, context: Context, spec: StepSpec): Promise<wire.Call> {
-  const { path, ticket } = spec;
+  const { path, ticket, sql } = spec;
   const { journal, rules } = attempt;
   const needs = journal.outcome(path) ? undefined : needsOf(spec);
   let interrupted = false;
   for (;;) {
     // A function that has made calls is entered once in spite of an aborted signal, so that it can clean up.
     const resumes = !interrupted && (journal.enclosing.has(path) || rules.trace.hasEvents(path));
-    const outcome = () => (resumes ? knownOutcome : outcomeOf)(attempt, context, path);
+    const mayHaveCommitted = () => sql !== undefined && !sql.uncommitted;
+    const outcome = () => (resumes || mayHaveCommitted() ? knownOutcome : outcomeOf)(attempt, context, path);
     if (attempt.cancellation.pending && !resumes && !outcome())
       await attempt.delivery.hold(context, ticket.order, path);
     if (journal.get(path)?.retries && !outcome() && !context.signal.aborted) {
@@ -78,6 +82,11 @@ export async function runStep(attempt: Attempt, context: Context, spec: StepSpec
     }
     const known = outcome();
     if (known) return known;
+    // The function may never start: the node itself records the failure of a step whose permit it denies.
+    if (mayHaveCommitted() && (needs || context.signal.aborted)) {
+      await inFlight(attempt, context, spec, (frame) => recover(attempt, context, frame, spec, needs));
+      continue;
+    }
 
     const meter = new Meter(attempt.permits, path, needs);
     // A failure that is recorded during the wait for a permit cannot be the reason for this run.
@@ -138,7 +147,27 @@ async function prepare(attempt: Attempt, context: Context, spec: StepSpec): Prom
   duration("timeoutMs", spec.timeoutMs);
   attempt.recordInterruptions(context.frame, { followed: true });
   await attempt.exchange.barrier();
-  if (attempt.replay.storesStart(spec.ticket)) await attempt.exchange.storeTrace();
+  // A replay that is canceled enters the step around a SQL step only if it knows of that call.
+  const enclosed = spec.sql !== undefined && context.frame.parent !== undefined && attempt.job.traced;
+  if (enclosed || attempt.replay.storesStart(spec.ticket)) await attempt.exchange.storeTrace();
+}
+
+/** Records the result that an earlier run of a SQL step has committed, if there is one. */
+async function recover(attempt: Attempt, context: Context, frame: Frame, spec: StepSpec, needs?: Needs): Promise<void> {
+  attempt.proceed();
+  const result = await findCommitted(context, frame, spec);
+  if (!result) return;
+  await prepare(attempt, context, spec);
+  // Its settlement ends the permit of an at-most-once run.
+  frame.meter = new Meter(attempt.permits, spec.path, needs);
+  const cleanup = attempt.replay.isCleanup(spec.ticket.order, spec.path);
+  await endRun(attempt, context, frame);
+  await recordResult(attempt, frame, spec, result, { after: attempt.journal.lastFailure?.path, cleanup });
+}
+
+/** The driver's timers and connections belong to the step, and not to the function around it. */
+function findCommitted(context: Context, frame: Frame, { sql }: StepSpec): Promise<Encoded | undefined> | undefined {
+  return sql && contexts.run({ ...context, frame }, () => sql.find());
 }
 
 async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: RunSpec): Promise<void> {
@@ -151,31 +180,24 @@ async function runOnce(attempt: Attempt, context: Context, frame: Frame, spec: R
 
 /** Runs the function and records the run, unless the context's signal has interrupted it. */
 async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, spec: RunSpec): Promise<Ending> {
-  const { path, ticket, withinMs, after } = spec;
+  const { path, ticket, after } = spec;
   const attempts = spec.attempts === Infinity ? 0 : spec.attempts;
   const { exchange, journal, replay, rules } = attempt;
   const backoff = backoffSpec(spec.backoff);
   const startedAt = performance.now();
-  const run = await callFunction(attempt, context, frame, spec);
+  let run = await callFunction(attempt, context, frame, spec);
+  if (spec.sql && "error" in run) {
+    // Only the node knows whether a failure is final.
+    const result = await findCommitted(context, frame, spec);
+    if (result) run = { result };
+  }
   const took_ms = Math.ceil(performance.now() - startedAt);
 
   const cleanup = replay.isCleanup(ticket.order, ticket.path);
   await endRun(attempt, context, frame, "error" in run ? attempt.failureOf(run.error) : undefined);
 
   if ("result" in run) {
-    // Uploading first lets the records of other steps pass this one.
-    const upload = Upload.of(run.result);
-    frame.resultBytes = run.result.text.length;
-    if (upload) await attempt.transfers.upload(`the result of step "${path}"`, upload);
-    frame.resultBytes = 0;
-    attempt.recordInterruptions(frame);
-    const result = upload ? { large_result: upload } : run;
-    const what = withinMs === undefined ? result : { sent_within_ms: withinMs };
-    const settlement = settle(attempt, frame);
-    const call = await exchange.record({ path, after, took_ms, cleanup, ...what, settlement }, upload);
-    // The first run gets what a replay will.
-    if (call.large_value) call.recorded = run.result;
-    else if (!("value" in call)) call.value = parse(run.result.text);
+    await recordResult(attempt, frame, spec, run.result, { after, took_ms, cleanup });
     return { outcome: "completed" };
   }
   // No later run could find out how an at-most-once step has ended.
@@ -201,6 +223,28 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     attempt.warn("step failed; will retry", { step: path, code: failure.code, error: run.error });
   }
   return endingOf(failure, call.done);
+}
+
+async function recordResult(
+  attempt: Attempt,
+  frame: Frame,
+  { path, withinMs }: StepSpec,
+  result: Encoded,
+  fields: object,
+): Promise<void> {
+  // Uploading first lets the records of other steps pass this one.
+  const upload = Upload.of(result);
+  frame.resultBytes = result.text.length;
+  if (upload) await attempt.transfers.upload(`the result of step "${path}"`, upload);
+  frame.resultBytes = 0;
+  attempt.recordInterruptions(frame);
+  const value = upload ? { large_result: upload } : { result };
+  const what = withinMs === undefined ? value : { sent_within_ms: withinMs };
+  const settlement = settle(attempt, frame);
+  const call = await attempt.exchange.record({ path, ...fields, ...what, settlement }, upload);
+  // The first run gets what a replay will.
+  if (call.large_value) call.recorded = result;
+  else if (!("value" in call)) call.value = parse(result.text);
 }
 
 /** Returns the settlement for the record of a run that has thrown `error`, or has a result. */
@@ -238,31 +282,34 @@ async function callFunction(
   attempt: Attempt,
   outer: Context,
   frame: Frame,
-  { path, fn, schema, timeoutMs }: StepSpec,
+  { path, fn, sql, schema, timeoutMs, once = false }: StepSpec,
 ): Promise<{ result: Encoded } | { error: unknown; timedOut: boolean }> {
   const timeout = timeoutMs ? withTimeout(attempt, outer.signal, frame, timeoutMs) : undefined;
   const signal = timeout?.signal ?? outer.signal;
   const first = timeout && timeout.trigger.at < (outer.timeout?.at ?? Infinity) ? timeout.trigger : outer.timeout;
   const context = { frame, scope: path, signal, cleanup: outer.cleanup, timeout: first };
-  const { lease, key_id, epoch } = attempt.job;
-  const step = { signal, idempotencyKey: idempotencyKey(key_id || lease.job_id, epoch, path) };
-  await attempt.host.report("step_began", path);
-  try {
-    attempt.proceed(); // a report can take longer than the lease lasts
-    attempt.enter(frame);
-    if (frame.meter) frame.meter.started = true;
-    frame.order.lastEventAt = performance.now();
-    const returned = contexts.run(context, fn, step);
+  const step = { signal, idempotencyKey: attempt.keyOf(path) };
+  const produce = async (...tx: [unknown?]) => {
+    const returned = contexts.run(context, fn, step, ...tx);
     // Handlers written for 0.3.0 rely on this wait neither repeating the function nor timing out.
     if (returned instanceof Future && !attempt.rules.strict) frame.pinnedBy = returned.path;
     const waiting = frame.pinnedBy ? { ...context, signal: outer.signal, timeout: outer.timeout } : context;
     // A future makes its call when it is awaited, which has to be inside the step.
     const value = await contexts.run(waiting, async () => await returned);
     const what = `the result of step "${path}"`;
-    const result = attempt.encode(what, value, maxLargeBytes);
+    const result = attempt.encode(what, value, sql ? maxInlineBytes : maxLargeBytes);
     // Once recorded, a result that the schema rejects would fail every replay.
     attempt.accept(what, schema ? await changeThrough(schema, value, result).catch(invalidResult) : changeOf(value));
-    return { result };
+    return result;
+  };
+  await attempt.host.report("step_began", path);
+  try {
+    attempt.proceed(); // a report can take longer than the lease lasts
+    attempt.enter(frame);
+    if (frame.meter) frame.meter.started = true;
+    frame.order.lastEventAt = performance.now();
+    frame.transactional = sql !== undefined;
+    return { result: await (sql ? contexts.run(context, () => sql.run(signal, once, produce)) : produce()) };
   } catch (error) {
     if (error instanceof Parked) throw error;
     return { error, timedOut: signal.aborted };

@@ -59,8 +59,8 @@ export class Transport {
         const inTime = performance.now() < giveUpAt || tries + 1 < this.connection.nodes.length;
         if (!(persists?.(tries + 1, error) ?? (isTransient(error) && inTime))) {
           if (definite === error.definite) throw error;
-          const { code, message, field, proxyFault } = error;
-          throw Object.assign(new HoldfastError(code, message, { definite }), { field, proxyFault });
+          const { code, message, field, mergedInto, proxyFault } = error;
+          throw Object.assign(new HoldfastError(code, message, { definite }), { field, mergedInto, proxyFault });
         }
         // If the signal ends the sleep, the next try throws its reason.
         await sleep(retryDelay(tries, error.retryAfterMs), undefined, { signal }).catch(() => undefined);
@@ -144,5 +144,6 @@ function nodeError(text: string): HoldfastError | undefined {
   const error = new HoldfastError(detail.code, detail.message ?? "", { definite: detail.definite });
   error.retryAfterMs = detail.retry_after_ms ?? 0;
   error.field = detail.field;
+  error.mergedInto = detail.merged_into;
   return error;
 }

@@ -9,6 +9,7 @@ export interface ErrorDetail {
   definite: boolean;
   retry_after_ms?: number;
   field?: string;
+  merged_into?: string;
 }
 
 export interface JobError {

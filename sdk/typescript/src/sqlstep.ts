@@ -1,0 +1,209 @@
+// The transactions of a SQL step. Spec 14.4.
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Attempt } from "./attempt.js";
+import { lost } from "./channel.js";
+import { Parked } from "./context.js";
+import { type Database, explainMissingSchema, hasState, MissingSchemaError, type Query } from "./database.js";
+import { isPool, select, transact } from "./database.js";
+import { HoldfastError } from "./errors.js";
+import { describe, isFinal } from "./failure.js";
+import { Encoded, unstorable } from "./json.js";
+import { displayPath } from "./path.js";
+import { retryDelay } from "./time.js";
+import { isTransient, requestTimeoutMs } from "./transport.js";
+
+const beginStep = "SELECT existed, result, pg_current_xact_id()::text AS xid FROM holdfast_begin_step($1, $2, $3)";
+// It matches no row in another transaction than the one that began the step.
+const storeResult = `WITH stored AS (
+  UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND pg_current_xact_id()::text = $3 RETURNING 1
+) SELECT * FROM stored`;
+
+const maxTransactions = 20;
+/** A serialization failure, a deadlock, and Prisma's code for both. */
+const conflicts = ["40001", "40P01", "P2034"];
+const inFailedTransaction = "25P02";
+
+/** The transaction that holds the lock of a step's row. `xid` is its ID. */
+interface Locked {
+  readonly tx: unknown;
+  readonly query: Query;
+  readonly xid: string;
+}
+
+/** The lease has expired, but its holder can still renew it. */
+class LeaseExpired extends Error {}
+
+/** @internal One call of `Run.sqlStep`, with all its runs. */
+export class SqlStep {
+  readonly #attempt: Attempt;
+  readonly #db: Database<unknown>;
+  readonly #path: string;
+  readonly #key: string;
+  /** No run has committed, and none that has started still can. Only then may the step fail or be interrupted. */
+  uncommitted = false;
+
+  constructor(attempt: Attempt, db: Database<unknown>, path: string) {
+    this.#attempt = attempt;
+    this.#db = db;
+    this.#path = path;
+    this.#key = attempt.keyOf(path);
+    if (typeof db !== "function" && !isPool(db))
+      this.#invalid("needs a Pool of pg, or a function that runs a transaction");
+  }
+
+  /** Returns the stored result, or else commits that of `produce`. After an error, only `find` knows the outcome. */
+  async run(signal: AbortSignal, once: boolean, produce: (tx: unknown) => Promise<Encoded>): Promise<Encoded> {
+    this.uncommitted = false;
+    let calls = 0;
+    const write = async (locked: Locked) => {
+      await this.#confirmLease(signal);
+      calls++;
+      const result = await produce(locked.tx);
+      signal.throwIfAborted();
+      await this.#store(locked, result);
+      return result;
+    };
+    for (let tries = 1; ; tries++) {
+      try {
+        const { result, written } = await this.#transact(signal, write);
+        // Another driver may not report that PostgreSQL has answered its COMMIT with a rollback.
+        const committed = written && typeof this.#db === "function" ? await this.find() : result;
+        if (committed) return committed;
+        throw new Error("the transaction was rolled back: await every query of a SQL step");
+      } catch (error) {
+        if (error instanceof Parked) throw error;
+        // A closed connection says less than the reason for closing it.
+        if (!isFinal(this.#attempt.failureOf(error))) signal.throwIfAborted();
+        const repeats = hasState(error, ...conflicts) && tries < maxTransactions && !(once && calls > 0);
+        if (!repeats && !(error instanceof LeaseExpired)) throw error;
+      }
+      await pause(tries, signal);
+    }
+  }
+
+  /** Waits for any run that holds the row's lock, and returns the stored result. If it cannot, the attempt ends. */
+  async find(): Promise<Encoded | undefined> {
+    const attempt = this.#attempt;
+    const signal = attempt.cleanupSignal;
+    let giveUpAt: number | undefined;
+    for (let tries = 1; ; tries++) {
+      try {
+        const { result } = await this.#transact(signal);
+        this.uncommitted = result === undefined;
+        return result;
+      } catch (error) {
+        if (error instanceof Parked || signal.aborted) throw new Parked();
+        giveUpAt ??= performance.now() + attempt.host.delays.databaseMs;
+        if (error instanceof MissingSchemaError || performance.now() >= giveUpAt) {
+          const message = `cannot read the outcome of SQL step "${displayPath(this.#path)}": ${describe(error)}`;
+          attempt.fail("database_unavailable", message);
+        }
+      }
+      await pause(tries, signal);
+    }
+  }
+
+  /**
+   * Locks the step's row. If that is new, it commits what `write` does, and otherwise it rolls back. An abort
+   * abandons a transaction that is still waiting for its connection or its lock, which then writes nothing.
+   */
+  async #transact(
+    signal: AbortSignal,
+    write?: (locked: Locked) => Promise<Encoded>,
+  ): Promise<{ result?: Encoded; written?: true }> {
+    signal.throwIfAborted();
+    // The driver may wrap what the body throws, or swallow it.
+    const last: { writing?: true; outcome?: { result?: Encoded; written?: true } | { error: unknown } } = {};
+    const body = async (tx: unknown, query: Query) => {
+      try {
+        const { result, xid } = await this.#lock(query);
+        signal.throwIfAborted();
+        if (write && !result) {
+          last.writing = true;
+          last.outcome = { result: await write({ tx, query, xid }), written: true };
+          return;
+        }
+        last.outcome = { result };
+      } catch (error) {
+        last.outcome = { error };
+        throw error;
+      }
+      throw new Error("Holdfast rolls back a transaction that has only read the outcome of a SQL step");
+    };
+    const failure = await new Promise<{ error: unknown } | undefined>((resolve) => {
+      const abandon = () => {
+        if (!last.writing) resolve({ error: signal.reason });
+      };
+      signal.addEventListener("abort", abandon);
+      void transact(this.#db, signal, body)
+        .then(
+          () => resolve(undefined),
+          (error: unknown) => resolve({ error }),
+        )
+        .finally(() => signal.removeEventListener("abort", abandon));
+    });
+    const { outcome } = last;
+    if (outcome && "error" in outcome) throw outcome.error;
+    if (outcome && !(outcome.written && failure)) return outcome;
+    if (failure) throw failure.error;
+    return this.#invalid("has a database function that did not await its body: return the transaction's promise");
+  }
+
+  async #lock(query: Query): Promise<{ result?: Encoded; xid: string }> {
+    type Row = { existed: boolean; result: string | null; xid: string };
+    const values = [this.#key, this.#attempt.job.lease.job_id, this.#path];
+    const [row] = await select<Row>(query, beginStep, values).catch(explainMissingSchema);
+    if (typeof row?.xid !== "string") return this.#invalid("has a query function that does not return rows as objects");
+    if (!row.existed) return { xid: row.xid };
+    if (row.result === null) return this.#leftTransaction();
+    return { result: new Encoded(row.result), xid: row.xid };
+  }
+
+  /** A successor may have recorded an outcome, and the relay may have deleted the row since. */
+  async #confirmLease(signal: AbortSignal): Promise<void> {
+    const attempt = this.#attempt;
+    const { transport } = attempt.host;
+    const { job_id, fencing_token } = attempt.job.lease;
+    type Status = { current?: boolean; live?: boolean };
+    const send = () =>
+      transport.send<Status>("CheckFence", { process_id: job_id, fencing_token }, requestTimeoutMs, signal);
+    const persists = (_tries: number, error: HoldfastError) => isTransient(error) && attempt.held;
+    const { current, live } = await transport.retry({ signal, persists }, send).catch((error: unknown): Status => {
+      const isLost = !attempt.held || (error instanceof HoldfastError && error.code === "NotFound");
+      if (isLost) return {};
+      throw error;
+    });
+    if (!current || !attempt.held) {
+      attempt.gone(lost);
+      throw new Parked();
+    }
+    signal.throwIfAborted();
+    if (!live) throw new LeaseExpired();
+  }
+
+  async #store({ query, xid }: Locked, result: Encoded): Promise<void> {
+    // Once committed, a result that the journal rejects would fail every replay.
+    const fault = unstorable(result);
+    if (fault) this.#attempt.fail("output_refused", `the result of step "${this.#path}" ${fault}`);
+    const stored = await select(query, storeResult, [result.text, this.#key, xid]).catch((cause: unknown) => {
+      if (!hasState(cause, inFailedTransaction)) throw cause;
+      throw new Error("the function returned after a query had failed: rethrow that error, or use a savepoint", {
+        cause,
+      });
+    });
+    if (stored.length === 0) this.#leftTransaction();
+  }
+
+  #leftTransaction(): never {
+    return this.#invalid("has left its transaction: do not commit or roll back, and run its queries on no pool");
+  }
+
+  #invalid(problem: string): never {
+    return this.#attempt.fail("invalid_step", `SQL step "${displayPath(this.#path)}" ${problem}`);
+  }
+}
+
+/** If the signal ends the pause, the next transaction throws its reason. */
+function pause(tries: number, signal: AbortSignal): Promise<void> {
+  return sleep(retryDelay(tries - 1), undefined, { signal }).catch(() => undefined);
+}

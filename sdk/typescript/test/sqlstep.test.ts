@@ -1,0 +1,344 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test, type TestContext } from "node:test";
+import { type Database, type JobOptions, PermanentError, type Run, type StepOptions } from "holdfast-sdk";
+import type pg from "pg";
+import { z } from "zod";
+import { call, codeOf, deferred, eventually, Fixture, proxy, sharedNode } from "./helpers.js";
+import { inTransaction, poolFor, sharedPostgres } from "./postgres.js";
+
+const node = sharedNode();
+const postgres = sharedPostgres("CREATE TABLE effects (job text); CREATE TABLE counters (job text, n integer)");
+const backoff = { firstMs: 1 };
+
+type Tx = pg.PoolClient;
+
+async function write(tx: Tx, { id }: Run): Promise<string> {
+  await tx.query("INSERT INTO effects VALUES ($1)", [id]);
+  return "written";
+}
+
+async function effects(id: string): Promise<number> {
+  return (await postgres.admin.query("SELECT FROM effects WHERE job = $1", [id])).rows.length;
+}
+
+/** What an application writes for another driver than pg. */
+function adapter(pool: pg.Pool) {
+  return (body: (tx: Tx, query: (text: string, values: unknown[]) => Promise<pg.QueryResult>) => Promise<void>) =>
+    inTransaction(pool, (tx) => body(tx, (text, values) => tx.query(text, values)));
+}
+
+/** Runs a job to its end, and returns its result or the code of its error, and how many of its writes have committed. */
+async function outcome(f: Fixture, handler: (run: Run) => unknown, options: JobOptions = {}): Promise<unknown[]> {
+  const job = f.app.job(f.kind, { version: 1, backoff, ...options }, handler);
+  f.work({}, { HOLDFAST_TEST_DATABASE_MS: "50" });
+  const { id, result, error, state } = await f.app.wait((await job.submit(null)).id);
+  return [state === "completed" ? result : error?.code, await effects(id)];
+}
+
+/** Ends a job's lease behind its worker's back, so that another worker gets the job at once. */
+async function revokeLease(id: string): Promise<void> {
+  const lease = JSON.parse(await call(node(), "GetProcessLease", { process_id: id })) as { fencing_token: number };
+  const attempts = [{ lease: { job_id: id, fencing_token: lease.fencing_token }, release: true }];
+  assert.doesNotMatch(await call(node(), "FinishJobs", { attempts }), /"definite"/);
+}
+
+/** Runs a job on a worker that can record no result, until its step has committed. Returns its ID and another worker. */
+async function crashAfterCommit(t: TestContext, handler: (run: Run) => unknown, options: JobOptions = {}) {
+  const committed = deferred();
+  const crashed = deferred();
+  const url = await proxy(t, node(), async ({ method, body, forward }) => {
+    if (method !== "AdvanceJobs" || !body.includes('"result":"written"')) return forward();
+    committed.resolve();
+    await crashed.promise;
+    return Response.json({ code: "InvalidArgument", message: "crashed", definite: true }, { status: 400 });
+  });
+  const first = new Fixture(t, [url]);
+  const job = first.app.job(first.kind, { version: 1, ...options }, handler);
+  const stop = first.work({ concurrency: 1 });
+  const { id } = await job.submit(null);
+  await committed.promise;
+  const stopped = stop();
+  await revokeLease(id);
+  crashed.resolve();
+  await stopped;
+  const next = new Fixture(t, [node()]);
+  next.app.job(first.kind, { version: 1 }, handler);
+  return { id, next };
+}
+
+for (const driver of ["pool", "adapter"]) {
+  const open = (t: TestContext, config?: pg.PoolConfig): Database<Tx> => {
+    const pool = poolFor(t, postgres, config);
+    return driver === "pool" ? pool : adapter(pool);
+  };
+
+  test(`SQL step, ${driver}: only the run that succeeds commits, on one connection`, async (t) => {
+    const db = open(t);
+    let runs = 0;
+    const flaky = async (tx: Tx, run: Run) => {
+      await write(tx, run);
+      if (++runs === 1) throw new Error("once");
+      // The transaction is aborted, and pg would not report that its commit is a rollback.
+      if (runs === 2) await tx.query("SELECT 1 / 0").catch(() => undefined);
+      // Here it is aborted after the result was written.
+      if (runs === 3)
+        void tx.query("SELECT pg_sleep(0.05)").then(() => tx.query("SELECT 1 / 0").catch(() => undefined));
+      return { at: new Date(0), big: 2n ** 70n };
+    };
+    const handler = (run: Run) => run.sqlStep("write", db, (tx) => flaky(tx, run));
+    const result = { at: "1970-01-01T00:00:00.000Z", big: 2n ** 70n };
+    assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), [result, 1]);
+    assert.equal(runs, 4);
+  });
+
+  test(`SQL step, ${driver}: serialization failures do not count as attempts`, async (t) => {
+    const db = open(t, { options: "-c default_transaction_isolation=serializable" });
+    let runs = 0;
+    const handler = async (run: Run) => {
+      await postgres.admin.query("INSERT INTO counters VALUES ($1, 0)", [run.id]);
+      const increment = "UPDATE counters SET n = n + 1 WHERE job = $1 RETURNING n";
+      const contended = async (tx: Tx) => {
+        await write(tx, run);
+        if (++runs <= 3) await postgres.admin.query(increment, [run.id]);
+        return (await tx.query<{ n: number }>(increment, [run.id])).rows[0]?.n;
+      };
+      return run.sqlStep("write", db, contended, { attempts: 1 });
+    };
+    assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), [4, 1]);
+  });
+
+  test(`SQL step, ${driver}: a timeout rolls back a function that ignores it`, async (t) => {
+    const db = open(t);
+    const handler = (run: Run) =>
+      run.sqlStep(
+        "write",
+        db,
+        async (tx, { signal }) => {
+          await write(tx, run);
+          if (!signal.aborted) await once(signal, "abort");
+        },
+        { timeoutMs: 100, attempts: 1 },
+      );
+    assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["step_timeout", 0]);
+  });
+
+  const nested = (depth: number): unknown => (depth === 0 ? 0 : [nested(depth - 1)]);
+  const mistakes: Record<string, [(tx: Tx, run: Run) => unknown, string, number]> = {
+    "a step inside": [(_tx, run) => run.step("inner", () => 1).catch(() => 1), "invalid_step", 0],
+    "a wait inside": [(_tx, run) => run.sleep("inner", 1), "invalid_step", 0],
+    "a commit": [async (tx) => void (await tx.query("COMMIT")), "invalid_step", 1],
+    "a commit and an error": [(tx) => tx.query("COMMIT; SELECT 1 / 0"), "invalid_step", 1],
+    "a rollback": [async (tx) => void (await tx.query("ROLLBACK; BEGIN")), "invalid_step", 0],
+    "a final error": [() => Promise.reject(new PermanentError("declined")), "declined", 0],
+    "a result that is no JSON": [() => NaN, "output_refused", 0],
+    "a result over 1 MiB": [() => "x".repeat(2 ** 20), "output_refused", 0],
+    "an unpaired surrogate": [() => "\\\ud83d", "output_refused", 0],
+    "a result that is too deep": [() => nested(129), "output_refused", 0],
+  };
+  test(`SQL step, ${driver}: mistakes fail the job, and free the connection`, async (t) => {
+    const db = open(t);
+    for (const [name, [mistake, ...expected]] of Object.entries(mistakes)) {
+      const handler = (run: Run) => run.sqlStep("write", db, (tx) => write(tx, run).then(() => mistake(tx, run)));
+      assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), expected, name);
+    }
+    for (const result of [nested(128), "x".repeat(2 ** 20 - 2), "\\ud83d [😀\0"]) {
+      const handler = async (run: Run) =>
+        void (await run.sqlStep("write", db, (tx) => write(tx, run).then(() => result)));
+      assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), [null, 1]);
+    }
+  });
+}
+
+test("SQL step: a result that its schema rejects is rolled back", async (t) => {
+  const pool = poolFor(t, postgres);
+  const handler = (run: Run) => run.sqlStep("write", pool, (tx) => write(tx, run), { schema: z.number(), attempts: 1 });
+  assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["invalid_result", 0]);
+});
+
+test("SQL step: a database that gives it no transaction is invalid", async (t) => {
+  const pool = poolFor(t, postgres, { max: 2 });
+  const databases: Database<Tx>[] = [
+    (body) => inTransaction(pool, (tx) => body(tx, (text, values) => pool.query(text, values))),
+    () => Promise.resolve(),
+    { query: () => undefined } as never,
+  ];
+  for (const db of databases) {
+    const handler = (run: Run) => run.sqlStep("write", db, (tx) => write(tx, run));
+    assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["invalid_step", 0]);
+  }
+});
+
+test("SQL step: a terminated connection is replaced, and the function cannot release one", async (t) => {
+  const pool = poolFor(t, postgres);
+  let runs = 0;
+  const handler = (run: Run) =>
+    run.sqlStep("write", pool, async (tx) => {
+      await write(tx, run);
+      if (++runs === 1) {
+        const { rows } = await tx.query<{ pid: number }>("SELECT pg_backend_pid() AS pid");
+        const ended = new Promise((resolve) => tx.once("end", resolve));
+        await postgres.admin.query("SELECT pg_terminate_backend($1)", [rows[0]?.pid]);
+        await ended;
+      }
+      if (runs === 2) await tx.query("SELECT pg_terminate_backend(pg_backend_pid())");
+      if (runs === 3) tx.release();
+      return runs;
+    });
+  assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), [4, 1]);
+});
+
+test("SQL step: a commit whose response is lost succeeds, even on the last attempt", async (t) => {
+  const transact = adapter(poolFor(t, postgres));
+  const db: Database<Tx> = (body) => transact(body).then(() => Promise.reject(new Error("connection reset")));
+  const handler = (run: Run) => run.sqlStep("write", db, (tx) => write(tx, run), { attempts: 1 });
+  assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["written", 1]);
+});
+
+test("SQL step: nothing is recorded while the outcome cannot be read", async (t) => {
+  const transact = adapter(poolFor(t, postgres));
+  let attempts = 0;
+  let down = false;
+  const db: Database<Tx> = async (body) => {
+    if (!down) await transact(body);
+    down = true;
+    throw new Error("connection refused");
+  };
+  const handler = (run: Run) => {
+    attempts++;
+    down = false;
+    return run.sqlStep("write", db, (tx) => write(tx, run), { attempts: 1 });
+  };
+  assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["written", 1]);
+  assert.equal(attempts, 2);
+});
+
+test("SQL step: missing tables fail the attempt with advice", async (t) => {
+  const pool = poolFor(t, postgres, { options: "-c search_path=nowhere" });
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, { attempts: 1 }, (run) => run.sqlStep("write", pool, (tx) => write(tx, run)));
+  f.work();
+  await assert.rejects(job.result((await job.submit(null)).id), /database_unavailable.*holdfast outbox schema/);
+});
+
+const crashes: Record<string, StepOptions> = {
+  "a step": {},
+  "an at-most-once step": { once: true },
+  "a step whose permit would be denied": { estimate: { tokens: 10 } },
+};
+for (const [name, options] of Object.entries(crashes)) {
+  test(`SQL step: ${name} gets its result after a crash between commit and record`, async (t) => {
+    const pool = poolFor(t, postgres);
+    const handler = (run: Run) => run.sqlStep("write", pool, (tx) => write(tx, run), options);
+    const { id, next } = await crashAfterCommit(t, handler, { budget: { tokens: 10 } });
+    next.work();
+    assert.equal(await next.app.result(id), "written");
+    assert.equal(await effects(id), 1);
+  });
+}
+
+for (const enclosed of [false, true]) {
+  test(`SQL step: a canceled replay learns of the commit${enclosed ? " inside another step" : ""}`, async (t) => {
+    const pool = poolFor(t, postgres);
+    const seen: string[] = [];
+    const steps = async (run: Run) => {
+      seen.push(await run.sqlStep("first", pool, (tx) => write(tx, run)));
+      seen.push(await run.sqlStep("second", pool, (tx) => write(tx, run)).catch(codeOf));
+    };
+    const handler = (run: Run) => (enclosed ? run.step("outer", () => steps(run)) : steps(run));
+    const { id, next } = await crashAfterCommit(t, handler, { cleanupTimeoutMs: 60_000 });
+    await next.app.cancel(id);
+    next.work();
+    assert.equal((await next.app.wait(id)).state, "cancelled");
+    assert.deepEqual(seen, ["written", "interrupted"]);
+    assert.equal(await effects(id), 1);
+  });
+}
+
+test("SQL step: a cancellation during the commit does not hide it", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const transact = adapter(poolFor(t, postgres));
+  let seen: string | undefined;
+  const handler = async (run: Run) => {
+    const { signal } = run;
+    const db: Database<Tx> = async (body) => {
+      await transact(body);
+      await Promise.all([once(signal, "abort"), f.app.cancel(run.id)]);
+      throw new Error("aborted");
+    };
+    seen = await run.sqlStep("write", db, (tx) => write(tx, run)).catch(codeOf);
+  };
+  assert.deepEqual(await outcome(f, handler), ["cancelled", 1]);
+  assert.equal(seen, "written");
+});
+
+test("SQL step: a run that gets its lock after its timeout does not call the function", async (t) => {
+  const transact = adapter(poolFor(t, postgres));
+  const failed = deferred();
+  let late: Promise<void> | undefined;
+  let runs = 0;
+  const db: Database<Tx> = (body) => (late ? transact(body) : (late = failed.promise.then(() => transact(body))));
+  const handler = async (run: Run) => {
+    const code = await run.sqlStep("write", db, () => ++runs, { timeoutMs: 20, attempts: 1 }).catch(codeOf);
+    failed.resolve();
+    await late?.catch(() => undefined);
+    return code;
+  };
+  assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["step_timeout", 0]);
+  assert.equal(runs, 0);
+});
+
+test("SQL step: a stale worker writes nothing, even after the row was deleted", async (t) => {
+  const transact = adapter(poolFor(t, postgres));
+  const [paused, resumed, rolledBack] = [deferred(), deferred(), deferred()];
+  // It does not learn from a heartbeat that it has lost its lease.
+  const url = await proxy(t, node(), async ({ method, forward }) => {
+    if (method === "HeartbeatJobs") await rolledBack.promise;
+    return forward();
+  });
+  const slow: Database<Tx> = async (body) => {
+    paused.resolve();
+    await resumed.promise;
+    await transact(body).finally(rolledBack.resolve);
+  };
+  const [stale, next] = [new Fixture(t, [url]), new Fixture(t, [node()])];
+  const job = stale.app.job(stale.kind, (run) => run.sqlStep("write", slow, (tx) => write(tx, run)));
+  next.app.job(stale.kind, (run) => run.sqlStep("write", transact, (tx) => write(tx, run)));
+  stale.work({ concurrency: 1, maxHung: 0 });
+  const { id } = await job.submit(null);
+  await paused.promise;
+  await revokeLease(id);
+  next.work();
+  await job.result(id);
+  await postgres.admin.query("DELETE FROM holdfast_steps WHERE job_id = $1", [id]);
+  resumed.resolve();
+  await rolledBack.promise;
+  assert.equal(await effects(id), 1);
+});
+
+test("SQL step: a successor waits for the commit of a stale worker, and uses its result", async (t) => {
+  const [paused, resumed] = [deferred(), deferred()];
+  const pool = poolFor(t, postgres);
+  const slow: Database<Tx> = (body) =>
+    adapter(pool)(async (tx, query) => {
+      await body(tx, query);
+      paused.resolve();
+      await resumed.promise;
+    });
+  const [stale, next] = [new Fixture(t, [node()]), new Fixture(t, [node()])];
+  // Its snapshot is older than the commit.
+  const config = { application_name: next.kind, options: "-c default_transaction_isolation=serializable" };
+  const waiting = poolFor(t, postgres, config);
+  const job = stale.app.job(stale.kind, (run) => run.sqlStep("write", slow, (tx) => write(tx, run)));
+  next.app.job(stale.kind, (run) => run.sqlStep("write", waiting, () => "again", { attempts: 1 }));
+  stale.work({ concurrency: 1, maxHung: 0 });
+  const { id } = await job.submit(null);
+  await paused.promise;
+  await revokeLease(id);
+  next.work();
+  const sleeps = "SELECT FROM pg_stat_activity WHERE application_name = $1 AND wait_event = 'PgSleep'";
+  await eventually(async () => (await postgres.admin.query(sleeps, [next.kind])).rows.length > 0);
+  resumed.resolve();
+  assert.equal(await job.result(id), "written");
+  assert.equal(await effects(id), 1);
+});
