@@ -322,6 +322,9 @@ func Signal(ctx context.Context, r registry.Registry, id, name string, value any
 	if err = cmp.Or(present(ctx, "registry", r), rules.ValidateUTF8("name", name), err); err != nil {
 		return err
 	}
+	if outbox, ok := r.(jobs.Outbox); ok {
+		return outbox.WriteSignal(ctx, id, name, text)
+	}
 	if err := checkRunning(ctx, r, id); err != nil {
 		return err
 	}

@@ -22,9 +22,21 @@ type Submitted struct {
 	Duplicate bool
 }
 
+// Outbox stands in for a registry, and stores submits and signals for a relay to deliver.
+type Outbox interface {
+	WriteJob(ctx context.Context, job registry.ProcessRegistration) error
+	WriteSignal(ctx context.Context, id, name string, value registry.JSON) error
+}
+
 // Submit registers a job, after uploading an input that needs the value store. If a job with the ID
 // exists and differs only in its options, Submit returns that job.
 func Submit(ctx context.Context, r registry.Registry, job registry.ProcessRegistration) (submitted Submitted, err error) {
+	if outbox, ok := r.(Outbox); ok {
+		if err := outbox.WriteJob(ctx, job); err != nil {
+			return Submitted{}, err
+		}
+		return Submitted{ProcessRecord: registry.ProcessRecord{ProcessRegistration: job, Status: registry.ProcessStatus{State: registry.StateRunning}}}, nil
+	}
 	if !HasOversizedInput(&job) {
 		return register(ctx, r, &job)
 	}

@@ -38,7 +38,7 @@ var (
 	postgresFunctions string
 )
 
-// Schema returns the DDL. It changes nothing that exists already.
+// Schema returns the DDL. It is idempotent.
 func (d Dialect) Schema() string {
 	if d == Postgres {
 		return d.expand(tables) + postgresFunctions
@@ -59,8 +59,11 @@ var macros = map[string]struct{ postgres, sqlite string }{
 	// ago is the time a number of milliseconds ago, and age the milliseconds since a time.
 	"ago": {"now() - %s::bigint * interval '1 ms'", "strftime('%Y-%m-%d %H:%M:%f', julianday('now') - %s / 864e5)"},
 	"age": {"(extract(epoch FROM clock_timestamp() - %s) * 1000)::bigint", "CAST((julianday('now') - julianday(%s)) * 864e5 AS integer)"},
-	// strings selects the elements of a JSON array, because drivers disagree about arrays.
+	// strings and numbers select the elements of a JSON array, because drivers disagree about arrays.
 	"strings": {"SELECT json_array_elements_text(%s::text::json)", "SELECT value FROM json_each(%s)"},
+	"numbers": {"SELECT json_array_elements_text(%s::text::json)::bigint", "SELECT value FROM json_each(%s)"},
+	// among compares with those numbers in a way that uses an index.
+	"among": {"= ANY (ARRAY(SELECT json_array_elements_text(%s::text::json)::bigint))", "IN (SELECT value FROM json_each(%s))"},
 	// By default, a table that is always nearly empty would be vacuumed by its size.
 	"vacuum": {" WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 1000, vacuum_truncate = false)", ""},
 }

@@ -20,6 +20,7 @@ CREATE OR REPLACE FUNCTION holdfast_begin_step(
 DECLARE
     lock_id bigint := hashtextextended(step_key, 0);
     patience interval := current_setting('idle_in_transaction_session_timeout');
+    deadline timestamptz;
 BEGIN
     IF patience = interval '0' THEN
         patience := set_config('idle_in_transaction_session_timeout', '30s', true);
@@ -27,7 +28,12 @@ BEGIN
     IF current_setting('synchronous_commit') = 'off' THEN
         PERFORM set_config('synchronous_commit', 'on', true);
     END IF;
+    deadline := clock_timestamp() + patience + interval '10s';
     WHILE NOT pg_try_advisory_xact_lock(lock_id) LOOP
+        IF clock_timestamp() > deadline THEN
+            RAISE lock_not_available USING MESSAGE = 'another transaction is still running this SQL step',
+                HINT = 'To end that of a paused worker, use its role, or one with pg_read_all_stats and pg_signal_backend.';
+        END IF;
         -- No timeout covers a client that has stopped in the middle of a statement.
         PERFORM pg_stat_clear_snapshot();
         PERFORM pg_terminate_backend(pid) FROM pg_locks JOIN pg_stat_activity USING (pid)
@@ -44,3 +50,16 @@ BEGIN
     END IF;
 END
 $$;
+
+-- Keeps a SQL step's writes from committing without its result, as they would in autocommit mode.
+CREATE OR REPLACE FUNCTION holdfast_step_has_result() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    IF EXISTS (SELECT FROM holdfast_steps WHERE key = NEW.key AND result IS NULL) THEN
+        RAISE invalid_transaction_termination USING MESSAGE = 'a SQL step was committed before it had a result';
+    END IF;
+    RETURN NULL;
+END
+$$;
+DROP TRIGGER IF EXISTS holdfast_step_has_result ON holdfast_steps;
+CREATE CONSTRAINT TRIGGER holdfast_step_has_result AFTER INSERT ON holdfast_steps INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION holdfast_step_has_result();

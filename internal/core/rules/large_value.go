@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -76,4 +77,19 @@ const FieldProxy = "proxy"
 func RejectedByProxy(err error) bool {
 	failed, ok := errors.AsType[*registry.Error](err)
 	return ok && failed.Code == registry.CodeTooLarge && failed.Fields.Field == FieldProxy
+}
+
+// CheckJSONUpTo is like [registry.CheckJSON] with another limit, for a value that may go to the value store.
+func CheckJSONUpTo(field string, value registry.JSON, limit int64) error {
+	switch size := int64(len(value)); {
+	case size > limit:
+		return registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: field, Limit: new(uint64(limit)), Value: new(uint64(size))},
+			"%s is %d bytes, over the limit of %d", field, size, limit)
+	case size <= registry.MaxJSONBytes:
+		return registry.CheckJSON(field, value)
+	}
+	if err := jsontext.Check(value, registry.MaxJSONDepth); err != nil {
+		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "%s is not valid JSON: %v", field, err)
+	}
+	return nil
 }

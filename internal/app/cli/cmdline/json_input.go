@@ -7,7 +7,6 @@ import (
 	"os"
 	"strings"
 
-	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -50,17 +49,7 @@ func readJSON(stdin io.Reader, limit int64, flag, text string) (registry.JSON, e
 
 // CheckJSON is like [registry.CheckJSON], with a limit that may be higher.
 func CheckJSON(limit int64, field string, value registry.JSON) error {
-	switch size := int64(len(value)); {
-	case size > limit:
-		return registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: field, Limit: new(uint64(limit)), Value: new(uint64(size))},
-			"%s is %d bytes, over the limit of %d", field, size, limit)
-	case size <= registry.MaxJSONBytes:
-		return registry.CheckJSON(field, value)
-	}
-	if err := jsontext.Check(value, registry.MaxJSONDepth); err != nil {
-		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: field}, "%s is not valid JSON: %v", field, err)
-	}
-	return nil
+	return rules.CheckJSONUpTo(field, value, limit)
 }
 
 // jsonTooLarge reports input that was not read to its end.

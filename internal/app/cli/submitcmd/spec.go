@@ -171,12 +171,7 @@ func (j *jobSpec) read(line []byte) error {
 			continue
 		}
 		if err := j.readField(name, fields[name]); err != nil {
-			refusal := *registry.AsError(err)
-			if !strings.HasPrefix(refusal.Message, name) {
-				refusal.Message = name + ": " + refusal.Message
-			}
-			refusal.Fields.Field = name
-			return &refusal
+			return jobs.ErrorInField(name, err)
 		}
 	}
 	if j.kind == "" {
@@ -185,77 +180,18 @@ func (j *jobSpec) read(line []byte) error {
 	return nil
 }
 
-// optionIndex finds the fields of [jobs.Options] by their JSON names.
-var optionIndex = func() map[string][]int {
-	index := make(map[string][]int)
-	for field := range reflect.TypeFor[jobs.Options]().Fields() {
-		index[field.Tag.Get("json")] = field.Index
-	}
-	return index
-}()
-
 // lineFields are the fields of a line, which are those of the message JobSpec, in alphabetical order.
-var lineFields = slices.Sorted(slices.Values(slices.AppendSeq([]string{"kind", "input"}, maps.Keys(optionIndex))))
+var lineFields = slices.Sorted(slices.Values(append(jobs.OptionNames(), "kind", "input")))
 
 func (j *jobSpec) readField(name string, raw registry.JSON) error {
 	switch name {
 	case "kind":
-		return readValue(raw, reflect.ValueOf(&j.kind).Elem())
+		return jobs.ReadValue(raw, reflect.ValueOf(&j.kind).Elem())
 	case "input":
 		j.input = raw
 		return cmdline.CheckJSON(registry.MaxValueBytes, "input", raw)
-	case "backoff":
-		policy, err := readPolicyField(name, raw)
-		j.Backoff = &policy.Backoff
-		return err
-	case "budget":
-		var budget registry.Budget
-		if registry.UnmarshalStrict(fmt.Appendf(nil, `{"amounts":%s}`, raw), &budget) != nil {
-			return cmdline.Usagef("", `expected an object with a whole number for each unit, such as {"tokens":5000}, not %s`, ui.Shorten(string(raw), ui.MaxNameBytes))
-		}
-		j.Budget = budget.Amounts
-		return nil
 	case "labels":
-		policy, err := readPolicyField(name, raw)
 		j.Labels = j.policy.Labels
-		for _, label := range policy.Labels {
-			j.Labels = jobs.WithLabel(j.Labels, label)
-			if len(j.Labels) > registry.MaxLabels {
-				return cmdline.Usagef("", "a job has at most %d", registry.MaxLabels)
-			}
-		}
-		return err
 	}
-	return readValue(raw, reflect.ValueOf(&j.Options).Elem().FieldByIndex(optionIndex[name]))
-}
-
-// expected describes the JSON value for each type of field that has no JSON form of its own.
-var expected = map[string]string{
-	"string":   "a string",
-	"[]string": "an array of strings",
-	"bool":     "true or false",
-	"uint8":    fmt.Sprint("a whole number from 0 to ", registry.MaxPriority),
-	"uint64":   "a whole number that is not negative",
-}
-
-// readValue replaces a field with a value that shares no memory with it.
-func readValue(raw registry.JSON, field reflect.Value) error {
-	field.SetZero()
-	if string(raw) == `""` && field.Type() == reflect.TypeFor[*string]() {
-		return nil // an empty ID is none, as in the job API
-	}
-	if field.Type().Implements(reflect.TypeFor[json.Unmarshaler]()) {
-		field.Set(reflect.New(field.Type().Elem()))
-		return registry.UnmarshalStrict(raw, field.Interface().(json.Unmarshaler))
-	}
-	if json.Unmarshal(raw, field.Addr().Interface()) != nil {
-		return cmdline.Usagef("", "expected %s, not %s", expected[strings.TrimPrefix(field.Type().String(), "*")], ui.Shorten(string(raw), ui.MaxNameBytes))
-	}
-	return nil
-}
-
-// readPolicyField decodes a value that has a JSON form only as part of a policy.
-func readPolicyField(name string, raw registry.JSON) (policy registry.ProcessPolicy, err error) {
-	err = registry.UnmarshalStrict(fmt.Appendf(nil, `{%q:%s}`, name, raw), &policy)
-	return policy, err
+	return j.Read(name, raw)
 }

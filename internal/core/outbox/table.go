@@ -1,0 +1,157 @@
+package outbox
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file has the relay's statements on holdfast_outbox and holdfast_outbox_rejected.
+
+// batchBytes is the size after which a delivery takes no further row. With the largest row, that fits
+// into a request.
+const batchBytes = 512 << 10
+
+var (
+	columns      = `seq, nonce, job_id, kind, signal, options, {bytes payload}`
+	smallPayload = fmt.Sprintf(`CASE WHEN {bytes payload} <= %d THEN payload END`, registry.MaxJSONBytes)
+	rowSize      = fmt.Sprintf(`%d + {bytes job_id} + coalesce({bytes kind}, {bytes signal}) + {bytes options} +
+		CASE WHEN {bytes payload} <= %d THEN {bytes payload} ELSE %[2]d END`, rowOverhead, registry.MaxJSONBytes)
+
+	// newRows has no cursor, because a transaction may commit after rows with a higher seq.
+	newRows = fmt.Sprintf(`SELECT %s, %s FROM (
+			SELECT *, sum(size) OVER (ORDER BY seq) - size AS preceding_bytes FROM (
+				SELECT *, %s AS size FROM holdfast_outbox WHERE NOT delayed ORDER BY seq LIMIT %d) AS first
+		) AS summed WHERE preceding_bytes < %d ORDER BY seq`, columns, smallPayload, rowSize, registry.MaxOutboxRows, batchBytes)
+	delayedRows = fmt.Sprintf(`SELECT %s, NULL FROM holdfast_outbox WHERE delayed AND seq > $1 ORDER BY seq LIMIT %d`, columns, registry.MaxOutboxRows)
+	listedRows  = fmt.Sprintf(`SELECT %s, %s FROM holdfast_outbox WHERE %s`, columns, smallPayload, listed)
+)
+
+// listed matches the rows of idLists. A nonce is random, so it need not be paired with its seq.
+const listed = `seq {among $1} AND nonce IN ({numbers $2})`
+
+func idLists(ids []rowID) []any {
+	seqs, nonces := make([]int64, len(ids)), make([]int64, len(ids))
+	for i, id := range ids {
+		seqs[i], nonces[i] = id.seq, id.nonce
+	}
+	return []any{jsonList(seqs), jsonList(nonces)}
+}
+
+func jsonList[T int64 | string](list []T) string {
+	text, _ := json.Marshal(list) // cannot fail for these types
+	return string(text)
+}
+
+func (d *database) rows(ctx context.Context, query string, args ...any) (rows []*row, err error) {
+	err = d.read(ctx, func(t transaction) error {
+		return t.each(func(result *sql.Rows) error {
+			r := new(row)
+			rows = append(rows, r)
+			return result.Scan(&r.seq, &r.nonce, &r.jobID, &r.kind, &r.signal, &r.options, &r.payloadBytes, &r.payload)
+		}, query, args...)
+	})
+	return rows, err
+}
+
+func (d *database) payload(ctx context.Context, id rowID) (payload string, err error) {
+	err = d.read(ctx, func(t transaction) error {
+		return t.queryRow(`SELECT payload FROM holdfast_outbox WHERE seq = $1 AND nonce = $2`, id.seq, id.nonce).Scan(&payload)
+	})
+	return payload, err
+}
+
+// changes is what one round does to the table.
+type changes struct {
+	accepted, delayed []rowID
+	rejected          []rejection
+}
+
+type rejection struct {
+	rowID
+	reason *registry.Error
+}
+
+func (c *changes) reject(id rowID, reason error) {
+	c.rejected = append(c.rejected, rejection{id, registry.AsError(reason)})
+}
+
+// addFinal adds the receipt of a row that is not delayed.
+func (c *changes) addFinal(receipt registry.OutboxReceipt) {
+	if id := parseRowID(receipt.RowID); receipt.Error != nil {
+		c.reject(id, receipt.Error)
+	} else {
+		c.accepted = append(c.accepted, id)
+	}
+}
+
+// record is idempotent.
+func (d *database) record(ctx context.Context, fencingToken uint64, c changes) error {
+	if len(c.accepted)+len(c.delayed)+len(c.rejected) == 0 {
+		return nil
+	}
+	return d.write(ctx, func(t transaction) error {
+		if err := t.fence(fencingToken); err != nil {
+			return err
+		}
+		finished := c.accepted
+		for _, r := range c.rejected {
+			if err := t.setAside(r); err != nil {
+				return err
+			}
+			finished = append(finished, r.rowID)
+		}
+		for _, step := range []struct {
+			statement string
+			ids       []rowID
+		}{
+			{supersede, c.accepted},
+			{`DELETE FROM holdfast_outbox WHERE ` + listed, finished},
+			{`UPDATE holdfast_outbox SET delayed = true WHERE ` + listed, c.delayed},
+		} {
+			if len(step.ids) == 0 {
+				continue
+			}
+			if _, err := t.exec(step.statement, idLists(step.ids)...); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+const supersede = `UPDATE holdfast_outbox_rejected AS r SET superseded = true
+	FROM (SELECT job_id, seq FROM holdfast_outbox WHERE ` + listed + ` AND kind IS NOT NULL) AS accepted
+	WHERE r.job_id = accepted.job_id AND r.seq < accepted.seq AND r.kind IS NOT NULL AND NOT r.superseded`
+
+func (t transaction) setAside(r rejection) error {
+	message := strings.ReplaceAll(journal.Truncate(r.reason.Message), "\x00", "\ufffd") // PostgreSQL stores no NUL
+	_, err := t.exec(`INSERT INTO holdfast_outbox_rejected (seq, job_id, kind, signal, payload, options, created_at, nonce, error_code, error_message)
+		SELECT seq, job_id, kind, signal, payload, options, created_at, nonce, CAST($1 AS text), CAST($2 AS text) FROM holdfast_outbox WHERE seq = $3 AND nonce = $4
+		ON CONFLICT DO NOTHING`, r.reason.Code.String(), message, r.seq, r.nonce)
+	return err
+}
+
+// maxCounted keeps a long backlog from slowing down its own delivery.
+const maxCounted = 100_000
+
+func (d *database) measure(ctx context.Context, fencingToken uint64) (b registry.OutboxBacklog, err error) {
+	var current bool
+	var lagMs int64
+	err = d.read(ctx, func(t transaction) error {
+		return t.queryRow(`SELECT EXISTS (SELECT 1 FROM holdfast_outbox_state WHERE id = 1 AND fencing_token = $1),
+			(SELECT count(*) FROM (SELECT 1 FROM holdfast_outbox ORDER BY seq LIMIT $2) AS waiting),
+			(SELECT count(*) FROM (SELECT 1 FROM holdfast_outbox_rejected WHERE NOT superseded ORDER BY seq LIMIT $2) AS rejected),
+			coalesce((SELECT {age created_at} FROM holdfast_outbox ORDER BY seq LIMIT 1), 0)`, int64(fencingToken), maxCounted).Scan(&current, &b.Rows, &b.Rejected, &lagMs)
+	})
+	if err == nil && !current {
+		err = errSuperseded
+	}
+	b.LagMs = uint64(max(0, lagMs))
+	return b, err
+}

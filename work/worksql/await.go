@@ -1,0 +1,64 @@
+package worksql
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+// ErrRejected matches the error of [Await] for a row that the relay has set aside. The error also wraps a
+// [*registry.Error] with the reason.
+var ErrRejected = errors.New("the job's row was rejected")
+
+// Await is like [work.Await] for an ID from [Submit]. Call it after the commit. It waits until the relay has
+// delivered the row, and follows a merge by [work.Unique] or [work.Debounce]. With pgx, get db from
+// stdlib.OpenDBFromPool.
+//
+// Errors: [ErrRejected]; [registry.ErrNotFound] if the transaction has not committed, or retention has deleted
+// the job; those of [work.Await] and of db.
+func Await[T any](ctx context.Context, db *sql.DB, r registry.Registry, id string) (T, error) {
+	var none T
+	if err := cmp.Or(rules.ValidatePresent("db", db), rules.ValidatePresent("registry", r), rules.ValidateID("id", id), checkText("id", id)); err != nil {
+		return none, err
+	}
+	if err := awaitDelivery(ctx, db, id); err != nil {
+		return none, err
+	}
+	result, err := work.Await[T](ctx, r, id)
+	if missing, ok := errors.AsType[*registry.Error](err); ok && missing.Fields.MergedInto != "" {
+		return work.Await[T](ctx, r, missing.Fields.MergedInto)
+	}
+	return result, err
+}
+
+// rowState is one statement, so that a row cannot move between its two tables unseen.
+const rowState = `SELECT 'pending' AS state, '' AS code, '' AS message, 0 AS seq FROM holdfast_outbox WHERE job_id = $1 AND kind IS NOT NULL
+	UNION ALL
+	SELECT 'rejected', error_code, error_message, seq FROM holdfast_outbox_rejected WHERE job_id = $1 AND kind IS NOT NULL AND NOT superseded
+	ORDER BY state, seq DESC LIMIT 1`
+
+func awaitDelivery(ctx context.Context, db *sql.DB, id string) error {
+	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+		var state, code, message string
+		var seq int64
+		switch err := db.QueryRowContext(ctx, rowState, id).Scan(&state, &code, &message, &seq); {
+		case errors.Is(err, sql.ErrNoRows):
+			return nil
+		case err != nil:
+			return explain(err)
+		case state == "rejected":
+			return fmt.Errorf("%w: %w", ErrRejected, registry.Errorf(registry.CodeByName(code), registry.Fields{ProcessID: id}, "%s", message))
+		}
+		if !retry.Sleep(ctx, pause) {
+			return fmt.Errorf("the row of job `%s` is still in the outbox, so check `holdfast outbox status`: %w", id, ctx.Err())
+		}
+	}
+}
