@@ -26,7 +26,7 @@ export const maxInlineBytes = 1 << 20;
 /** The limit for inputs and results. Other values must fit inline. */
 export const maxLargeBytes = 64 << 20;
 
-const maxDepth = 128;
+export const maxDepth = 128;
 
 // The mark is random, so that no input can imitate it.
 const mark = randomUUID();
@@ -120,13 +120,13 @@ export function encode(value: unknown, maxBytes = maxInlineBytes): Encoded {
 }
 
 /** Says why a node would reject a value that `encode` has accepted, or returns undefined. */
-export function unstorable({ text }: Encoded): string | undefined {
+export function unstorable({ text }: Encoded, levels = maxDepth): string | undefined {
   let depth = 0;
   const tokens = /["[\]{}]/g;
   for (let match; (match = tokens.exec(text));) {
     if (match[0] === '"') tokens.lastIndex = stringEnd(text, match.index);
     else depth += "[{".includes(match[0]) ? 1 : -1;
-    if (depth > maxDepth) return `has over ${maxDepth} levels of nesting`;
+    if (depth > levels) return `has over ${levels} levels of nesting`;
   }
   // JSON.stringify escapes a surrogate only if it is unpaired.
   for (const [escape] of text.matchAll(/\\(?:\\|ud[89a-f])/g))

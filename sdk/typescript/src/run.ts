@@ -81,7 +81,7 @@ export class Run {
   /**
    * Like `step`, but what the function writes through `tx` is committed exactly once: its result is stored in the
    * same PostgreSQL transaction. The function must not end that, or contain steps, waits or children. It runs
-   * again at once after a serialization failure or a deadlock, and its result can have 1 MiB.
+   * again at once after a serialization failure or a deadlock, and its result can have 1,016 KiB.
    */
   sqlStep<Tx, T>(
     name: string,

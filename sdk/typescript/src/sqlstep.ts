@@ -7,20 +7,26 @@ import { type Database, explainMissingSchema, hasState, MissingSchemaError, type
 import { isPool, select, transact } from "./database.js";
 import { HoldfastError } from "./errors.js";
 import { describe, isFinal } from "./failure.js";
-import { Encoded, unstorable } from "./json.js";
+import { Encoded, maxDepth, maxInlineBytes, unstorable } from "./json.js";
 import { displayPath } from "./path.js";
 import { retryDelay } from "./time.js";
-import { isTransient, requestTimeoutMs } from "./transport.js";
+import { isTransient } from "./transport.js";
+import type * as wire from "./wire.js";
 
-const beginStep = "SELECT existed, result, pg_current_xact_id()::text AS xid FROM holdfast_begin_step($1, $2, $3)";
+const currentXid = "pg_current_xact_id()::text";
+const beginStep = `SELECT existed, result, ${currentXid} AS xid FROM holdfast_begin_step($1, $2, $3)`;
 // It matches no row in another transaction than the one that began the step.
 const storeResult = `WITH stored AS (
-  UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND pg_current_xact_id()::text = $3 RETURNING 1
+  UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND ${currentXid} = $3 RETURNING 1
 ) SELECT * FROM stored`;
 
+/** It leaves room for the rest of an entry in the journal, which must not depend on the value store. */
+const maxResultBytes = maxInlineBytes - (8 << 10);
+/** It is short, because the transaction holds a connection of the application meanwhile. */
+const fenceTimeoutMs = 2000;
 const maxTransactions = 20;
 /** A serialization failure, a deadlock, and Prisma's code for both. */
-const conflicts = ["40001", "40P01", "P2034"];
+const conflictStates = ["40001", "40P01", "P2034"];
 const inFailedTransaction = "25P02";
 
 /** The transaction that holds the lock of a step's row. `xid` is its ID. */
@@ -30,8 +36,8 @@ interface Locked {
   readonly xid: string;
 }
 
-/** The lease has expired, but its holder can still renew it. */
-class LeaseExpired extends Error {}
+/** No node has responded, or the lease has expired and can still be renewed. The step waits outside of a transaction. */
+class UnconfirmedLease extends Error {}
 
 /** @internal One call of `Run.sqlStep`, with all its runs. */
 export class SqlStep {
@@ -39,6 +45,7 @@ export class SqlStep {
   readonly #db: Database<unknown>;
   readonly #path: string;
   readonly #key: string;
+  #lastXid: string | undefined;
   /** No run has committed, and none that has started still can. Only then may the step fail or be interrupted. */
   uncommitted = false;
 
@@ -54,15 +61,18 @@ export class SqlStep {
   /** Returns the stored result, or else commits that of `produce`. After an error, only `find` knows the outcome. */
   async run(signal: AbortSignal, once: boolean, produce: (tx: unknown) => Promise<Encoded>): Promise<Encoded> {
     this.uncommitted = false;
-    let calls = 0;
+    let called = false;
     const write = async (locked: Locked) => {
       await this.#confirmLease(signal);
-      calls++;
-      const result = await produce(locked.tx);
+      called = true;
+      const result = await produce(locked.tx).catch((error: unknown) => this.#rethrow(locked, error));
       signal.throwIfAborted();
       await this.#store(locked, result);
       return result;
     };
+    let conflicts = 0;
+    const repeats = (error: unknown) =>
+      hasState(error, ...conflictStates) && ++conflicts < maxTransactions && !(once && called);
     for (let tries = 1; ; tries++) {
       try {
         const { result, written } = await this.#transact(signal, write);
@@ -74,8 +84,7 @@ export class SqlStep {
         if (error instanceof Parked) throw error;
         // A closed connection says less than the reason for closing it.
         if (!isFinal(this.#attempt.failureOf(error))) signal.throwIfAborted();
-        const repeats = hasState(error, ...conflicts) && tries < maxTransactions && !(once && calls > 0);
-        if (!repeats && !(error instanceof LeaseExpired)) throw error;
+        if (!(error instanceof UnconfirmedLease) && !repeats(error)) throw error;
       }
       await pause(tries, signal);
     }
@@ -154,6 +163,9 @@ export class SqlStep {
     const values = [this.#key, this.#attempt.job.lease.job_id, this.#path];
     const [row] = await select<Row>(query, beginStep, values).catch(explainMissingSchema);
     if (typeof row?.xid !== "string") return this.#invalid("has a query function that does not return rows as objects");
+    // The commit has only released a savepoint, so the writes can still be rolled back.
+    if (row.xid === this.#lastXid) return this.#invalid("runs inside another transaction: give it one of its own");
+    this.#lastXid = row.xid;
     if (!row.existed) return { xid: row.xid };
     if (row.result === null) return this.#leftTransaction();
     return { result: new Encoded(row.result), xid: row.xid };
@@ -162,29 +174,40 @@ export class SqlStep {
   /** A successor may have recorded an outcome, and the relay may have deleted the row since. */
   async #confirmLease(signal: AbortSignal): Promise<void> {
     const attempt = this.#attempt;
-    const { transport } = attempt.host;
     const { job_id, fencing_token } = attempt.job.lease;
-    type Status = { current?: boolean; live?: boolean };
-    const send = () =>
-      transport.send<Status>("CheckFence", { process_id: job_id, fencing_token }, requestTimeoutMs, signal);
-    const persists = (_tries: number, error: HoldfastError) => isTransient(error) && attempt.held;
-    const { current, live } = await transport.retry({ signal, persists }, send).catch((error: unknown): Status => {
-      const isLost = !attempt.held || (error instanceof HoldfastError && error.code === "NotFound");
-      if (isLost) return {};
-      throw error;
-    });
-    if (!current || !attempt.held) {
+    const request = { process_id: job_id, fencing_token };
+    const status = await attempt.host.transport
+      .send<wire.FenceStatus>("CheckFence", request, fenceTimeoutMs, signal)
+      .catch((error: unknown): wire.FenceStatus | undefined => {
+        if (!(error instanceof HoldfastError)) throw error;
+        if (error.code === "NotFound") return { current: false };
+        if (isTransient(error)) return undefined;
+        throw error;
+      });
+    if ((status && !status.current) || !attempt.held) {
       attempt.gone(lost);
       throw new Parked();
     }
     signal.throwIfAborted();
-    if (!live) throw new LeaseExpired();
+    if (!status?.live) throw new UnconfirmedLease();
+  }
+
+  /** What a function writes after it has left its transaction is committed, so a retry would write that again. */
+  async #rethrow({ query, xid }: Locked, error: unknown): Promise<never> {
+    // The query fails if the transaction is aborted, or its connection is lost.
+    const [current] = await select<{ xid: string }>(query, `SELECT ${currentXid} AS xid`, []).catch(() => []);
+    if (current && current.xid !== xid) this.#leftTransaction();
+    throw error;
   }
 
   async #store({ query, xid }: Locked, result: Encoded): Promise<void> {
-    // Once committed, a result that the journal rejects would fail every replay.
-    const fault = unstorable(result);
-    if (fault) this.#attempt.fail("output_refused", `the result of step "${this.#path}" ${fault}`);
+    // Once committed, a result that the journal rejects would fail every replay. Its entry adds a level.
+    const bytes = Buffer.byteLength(result.text);
+    const fault =
+      bytes > maxResultBytes
+        ? `has ${bytes} bytes, over the limit of ${maxResultBytes}: return the key of a row instead`
+        : unstorable(result, maxDepth - 1);
+    if (fault) this.#attempt.fail("output_refused", `the result of SQL step "${displayPath(this.#path)}" ${fault}`);
     const stored = await select(query, storeResult, [result.text, this.#key, xid]).catch((cause: unknown) => {
       if (!hasState(cause, inFailedTransaction)) throw cause;
       throw new Error("the function returned after a query had failed: rethrow that error, or use a savepoint", {
@@ -195,7 +218,7 @@ export class SqlStep {
   }
 
   #leftTransaction(): never {
-    return this.#invalid("has left its transaction: do not commit or roll back, and run its queries on no pool");
+    return this.#invalid("has left its transaction: do not commit or roll back, and do not pass its queries to a pool");
   }
 
   #invalid(problem: string): never {

@@ -6,7 +6,7 @@ import { type Context, contexts, Frame, Parked, sharedController } from "./conte
 import { RetryableError } from "./errors.js";
 import { describe, type Ending, endingOf, isFinal, pauseOf } from "./failure.js";
 import { Future } from "./future.js";
-import { type Encoded, maxInlineBytes, maxLargeBytes, parse } from "./json.js";
+import { type Encoded, maxLargeBytes, parse } from "./json.js";
 import { type Backoff, backoffSpec } from "./options.js";
 import { Order, type Ticket } from "./order.js";
 import { displayPath, endPath } from "./path.js";
@@ -297,7 +297,7 @@ async function callFunction(
     // A future makes its call when it is awaited, which has to be inside the step.
     const value = await contexts.run(waiting, async () => await returned);
     const what = `the result of step "${path}"`;
-    const result = attempt.encode(what, value, sql ? maxInlineBytes : maxLargeBytes);
+    const result = attempt.encode(what, value, maxLargeBytes);
     // Once recorded, a result that the schema rejects would fail every replay.
     attempt.accept(what, schema ? await changeThrough(schema, value, result).catch(invalidResult) : changeOf(value));
     return result;

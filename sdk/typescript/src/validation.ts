@@ -2,7 +2,7 @@
 // internal/core/rules, and test/outbox.test.ts compares the two.
 import { inspect } from "node:util";
 import { HoldfastError } from "./errors.js";
-import { type Encoded, unstorable } from "./json.js";
+import { type Encoded, maxDepth, maxInlineBytes, stringify, unstorable } from "./json.js";
 import type { SubmitOptions } from "./options.js";
 
 const maxKindBytes = 4096;
@@ -22,7 +22,7 @@ export function validateJob(kind: string, input: Encoded, options: SubmitOptions
   if (kind === "" || kind.includes("\0")) throw invalid("kind must not be empty, or contain a NUL character");
   checkName("id", id, maxIdBytes);
   if (id?.trim() === "") throw invalid("id must not be blank");
-  checkValue("the input", input);
+  checkValue("the input", input, maxDepth);
   checkCount("priority", options.priority, maxPriority);
   checkCount("attempts", options.attempts, Number.MAX_SAFE_INTEGER);
   checkFlag("once", options.once);
@@ -46,7 +46,9 @@ export function validateJob(kind: string, input: Encoded, options: SubmitOptions
 export function validateSignal(id: string, name: string, value: Encoded): void {
   checkName("the job's ID", id, maxIdBytes);
   checkName("the signal's name", name, maxIdBytes);
-  checkValue("the signal's value", value);
+  // The limits apply to the entry in the journal.
+  checkValue("the signal's value", value, maxDepth - 1);
+  checkText("the signal", stringify({ name, value }), maxInlineBytes);
 }
 
 function checkLabels(labels: Record<string, string>): void {
@@ -88,8 +90,8 @@ function checkKeys({ unique, debounce, serialKey, timeoutMs = 0 }: SubmitOptions
   }
 }
 
-function checkValue(name: string, value: Encoded): void {
-  const fault = unstorable(value);
+function checkValue(name: string, value: Encoded, levels: number): void {
+  const fault = unstorable(value, levels);
   if (fault) throw invalid(`${name} ${fault}`);
 }
 

@@ -70,6 +70,11 @@ export interface Lease {
   fencing_token: number;
 }
 
+export interface FenceStatus {
+  current?: boolean;
+  live?: boolean;
+}
+
 export type CallType = "step" | "timer" | "signal" | "question" | "child" | "version" | "select";
 
 export interface Call {

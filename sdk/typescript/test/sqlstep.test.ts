@@ -9,6 +9,7 @@ import { inTransaction, poolFor, sharedPostgres } from "./postgres.js";
 
 const node = sharedNode();
 const postgres = sharedPostgres("CREATE TABLE effects (job text); CREATE TABLE counters (job text, n integer)");
+const maxResultBytes = 1016 * 1024;
 const backoff = { firstMs: 1 };
 
 type Tx = pg.PoolClient;
@@ -38,8 +39,9 @@ async function outcome(f: Fixture, handler: (run: Run) => unknown, options: JobO
 
 /** Ends a job's lease behind its worker's back, so that another worker gets the job at once. */
 async function revokeLease(id: string): Promise<void> {
-  const lease = JSON.parse(await call(node(), "GetProcessLease", { process_id: id })) as { fencing_token: number };
-  const attempts = [{ lease: { job_id: id, fencing_token: lease.fencing_token }, release: true }];
+  const lease = JSON.parse(await call(node(), "GetProcessLease", { process_id: id })) as Record<string, unknown>;
+  const { lease_token: token, fencing_token } = lease;
+  const attempts = [{ lease: { job_id: id, token, fencing_token }, release: true }];
   assert.doesNotMatch(await call(node(), "FinishJobs", { attempts }), /"definite"/);
 }
 
@@ -130,11 +132,12 @@ for (const driver of ["pool", "adapter"]) {
     "a commit": [async (tx) => void (await tx.query("COMMIT")), "invalid_step", 1],
     "a commit and an error": [(tx) => tx.query("COMMIT; SELECT 1 / 0"), "invalid_step", 1],
     "a rollback": [async (tx) => void (await tx.query("ROLLBACK; BEGIN")), "invalid_step", 0],
+    "a rollback and an error": [(tx) => tx.query("ROLLBACK; SELECT 1 / 0"), "invalid_step", 0],
     "a final error": [() => Promise.reject(new PermanentError("declined")), "declined", 0],
     "a result that is no JSON": [() => NaN, "output_refused", 0],
-    "a result over 1 MiB": [() => "x".repeat(2 ** 20), "output_refused", 0],
+    "a result that is too large": [() => "x".repeat(maxResultBytes - 1), "output_refused", 0],
     "an unpaired surrogate": [() => "\\\ud83d", "output_refused", 0],
-    "a result that is too deep": [() => nested(129), "output_refused", 0],
+    "a result that is too deep": [() => nested(128), "output_refused", 0],
   };
   test(`SQL step, ${driver}: mistakes fail the job, and free the connection`, async (t) => {
     const db = open(t);
@@ -142,7 +145,7 @@ for (const driver of ["pool", "adapter"]) {
       const handler = (run: Run) => run.sqlStep("write", db, (tx) => write(tx, run).then(() => mistake(tx, run)));
       assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), expected, name);
     }
-    for (const result of [nested(128), "x".repeat(2 ** 20 - 2), "\\ud83d [😀\0"]) {
+    for (const result of [[nested(126), "\\ud83d [😀\0"], "x".repeat(maxResultBytes - 2)]) {
       const handler = async (run: Run) =>
         void (await run.sqlStep("write", db, (tx) => write(tx, run).then(() => result)));
       assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), [null, 1]);
@@ -167,6 +170,24 @@ test("SQL step: a database that gives it no transaction is invalid", async (t) =
     const handler = (run: Run) => run.sqlStep("write", db, (tx) => write(tx, run));
     assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["invalid_step", 0]);
   }
+});
+
+test("SQL step: a savepoint is not taken for a commit", async (t) => {
+  await inTransaction(poolFor(t, postgres), async (tx) => {
+    const db: Database<Tx> = (body) => body(tx, (text, values) => tx.query(text, values));
+    const handler = (run: Run) => run.sqlStep("write", db, (tx) => write(tx, run));
+    assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["invalid_step", 0]);
+  });
+});
+
+test("SQL step: a lease that cannot be confirmed delays the function, and is no failure", async (t) => {
+  const pool = poolFor(t, postgres);
+  const responses = [new Response("", { status: 503 }), Response.json({ current: true, live: false })];
+  const url = await proxy(t, node(), async ({ method, forward }) =>
+    method === "CheckFence" ? (responses.shift() ?? forward()) : forward(),
+  );
+  const handler = (run: Run) => run.sqlStep("write", pool, () => responses.length, { attempts: 1 });
+  assert.deepEqual(await outcome(new Fixture(t, [url]), handler), [0, 0]);
 });
 
 test("SQL step: a terminated connection is replaced, and the function cannot release one", async (t) => {
@@ -258,7 +279,6 @@ for (const enclosed of [false, true]) {
 test("SQL step: a cancellation during the commit does not hide it", async (t) => {
   const f = new Fixture(t, [node()]);
   const transact = adapter(poolFor(t, postgres));
-  let seen: string | undefined;
   const handler = async (run: Run) => {
     const { signal } = run;
     const db: Database<Tx> = async (body) => {
@@ -266,10 +286,9 @@ test("SQL step: a cancellation during the commit does not hide it", async (t) =>
       await Promise.all([once(signal, "abort"), f.app.cancel(run.id)]);
       throw new Error("aborted");
     };
-    seen = await run.sqlStep("write", db, (tx) => write(tx, run)).catch(codeOf);
+    return run.sqlStep("write", db, (tx) => write(tx, run));
   };
-  assert.deepEqual(await outcome(f, handler), ["cancelled", 1]);
-  assert.equal(seen, "written");
+  assert.deepEqual(await outcome(f, handler), ["written", 1]);
 });
 
 test("SQL step: a run that gets its lock after its timeout does not call the function", async (t) => {
