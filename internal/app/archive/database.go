@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/app/dburl"
 )
 
 // A dialect is what differs between PostgreSQL and SQLite.
@@ -45,13 +47,14 @@ type Database struct {
 // Open checks a URL and returns its database, without connecting to it. Unless it is opened for writing,
 // a missing SQLite file is an error.
 func Open(url string, write bool) (*Database, error) {
-	switch scheme, rest, _ := strings.Cut(strings.TrimSpace(url), ":"); strings.ToLower(scheme) {
-	case "postgres", "postgresql":
-		return openPostgres(rest)
-	case "sqlite":
-		return openSQLite(rest, write)
+	location, err := dburl.Parse(url, "holdfast archive")
+	if err != nil {
+		return nil, err
 	}
-	return nil, errors.New("the database must be postgres://USER@HOST/DATABASE or sqlite:FILE") // the URL may hold a password
+	if location.Postgres != nil {
+		return openPostgres(location), nil
+	}
+	return openSQLite(location, write)
 }
 
 // String returns a URL without passwords that identifies the database from any directory.

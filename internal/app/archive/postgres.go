@@ -11,16 +11,23 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/stdlib"
+
+	"github.com/holdfast-registry/holdfast/internal/app/dburl"
 )
 
 type postgres struct {
-	// searchPath is that of the URL, or empty. Each transaction sets it, because a connection pooler
-	// rejects or ignores it as a parameter of the connection.
+	// searchPath is that of the URL, or empty. Each transaction sets it.
 	searchPath string
 	// pooled is whether the last connection went through a pooler.
 	pooled atomic.Bool
 	// Tests shorten these.
 	lockTimeout, stallTimeout time.Duration
+}
+
+func openPostgres(location *dburl.Location) *Database {
+	p := &postgres{searchPath: location.SearchPath, lockTimeout: lockTimeout, stallTimeout: stallTimeout}
+	return &Database{dialect: p, db: stdlib.OpenDB(*location.Postgres, stdlib.OptionAfterConnect(p.detectPooler)), name: location.Name}
 }
 
 func (*postgres) types() *strings.Replacer {

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,31 +13,13 @@ import (
 	sqlitedriver "modernc.org/sqlite"
 	sqlitecodes "modernc.org/sqlite/lib"
 
-	"github.com/holdfast-registry/holdfast/internal/core/userinput"
+	"github.com/holdfast-registry/holdfast/internal/app/dburl"
 )
 
 type sqlite struct{}
 
-// busyTimeout is the pragma for how many milliseconds a statement waits for a lock.
-const busyTimeout = "busy_timeout(10000)"
-
-// openSQLite takes what follows the scheme: a path, optionally after two slashes.
-func openSQLite(rest string, write bool) (*Database, error) {
-	path := strings.TrimPrefix(rest, "//")
-	typo, _ := userinput.Typo(path)
-	_, missing := os.Stat(path)
-	switch {
-	case path == "" || strings.HasPrefix(path, ":"):
-		return nil, errors.New("sqlite: needs the path of a file, as in sqlite:history.db")
-	case missing != nil && typo != "":
-		return nil, fmt.Errorf("the path %q: %s", path, typo)
-	case missing != nil && strings.Contains(path, "?"):
-		return nil, fmt.Errorf("the path %q takes no options: remove the ? and what follows", path)
-	}
-	path, err := filepath.Abs(path)
-	if err != nil {
-		return nil, err
-	}
+func openSQLite(location *dburl.Location, write bool) (*Database, error) {
+	path := location.Path
 	options, needed := "mode=ro", path
 	if write {
 		// In WAL mode, queries do not block the archiver.
@@ -47,12 +28,11 @@ func openSQLite(rest string, write bool) (*Database, error) {
 	if _, err := os.Stat(needed); err != nil {
 		return nil, err
 	}
-	location := url.URL{Scheme: "file", Path: "/" + strings.TrimPrefix(filepath.ToSlash(path), "/"), RawQuery: "_pragma=" + busyTimeout + "&" + options}
-	db, err := sql.Open("sqlite", location.String())
+	db, err := location.OpenSQLite(options)
 	if err != nil {
 		return nil, err
 	}
-	return &Database{dialect: sqlite{}, db: db, name: "sqlite:" + path, file: &sqliteFile{path: path, db: db}}, nil
+	return &Database{dialect: sqlite{}, db: db, name: location.Name, file: &sqliteFile{path: path, db: db}}, nil
 }
 
 func (sqlite) types() *strings.Replacer {

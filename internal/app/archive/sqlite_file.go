@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+
+	"github.com/holdfast-registry/holdfast/internal/app/dburl"
 )
 
 // sqliteFile makes it safe to keep a connection open. Opening the first and closing the last locks out
@@ -83,7 +85,7 @@ func (f *sqliteFile) checkpoint() {
 	if log := f.stat().log; log == nil || log.Size() == 0 {
 		return
 	}
-	if _, err := f.db.Exec(`PRAGMA busy_timeout(0); PRAGMA wal_checkpoint(TRUNCATE); PRAGMA ` + busyTimeout); err != nil {
+	if _, err := f.db.Exec(`PRAGMA busy_timeout(0); PRAGMA wal_checkpoint(TRUNCATE); PRAGMA ` + dburl.BusyTimeout); err != nil {
 		closeIdle(f.db) // the connection may have lost its timeout
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/jobcmd"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/leasecmd"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/nodecmd"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/outboxcmd"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/processcmd"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/queuecmd"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
@@ -160,7 +161,8 @@ Command-specific exit codes:
 	root.SetErr(a.term.Stderr)
 	a.bindGlobalFlags(root.PersistentFlags())
 	addGroup(root, "Getting started", trialcmd.Demo(term, conn, env), nodecmd.Dev(term, conn, env, start, version), a.completionCommand(), a.versionCommand())
-	addGroup(root, "Jobs", jobcmd.Job(term, conn), queuecmd.Queue(term, conn), workercmd.Worker(term, conn), schedulecmd.Schedule(term, conn), queuecmd.Limit(term, conn), jobcmd.Bulk(term, conn))
+	addGroup(root, "Jobs", jobcmd.Job(term, conn), queuecmd.Queue(term, conn), workercmd.Worker(term, conn), schedulecmd.Schedule(term, conn), queuecmd.Limit(term, conn), jobcmd.Bulk(term, conn),
+		outboxcmd.Outbox(term, conn, env))
 	addGroup(root, "Registry", processcmd.Process(term, conn), eventcmd.Event(term, conn), leasecmd.Lease(term, conn), grantcmd.Grant(term, conn), eventcmd.Wake(term, conn),
 		grantcmd.Session(term, conn), eventcmd.Changes(term, conn))
 	addGroup(root, "Cluster operations", nodecmd.Serve(term, conn, env, start, version), nodecmd.Config(term, conn, env, start, version), clustercmd.Cluster(term, conn), nodecmd.Health(term, conn, env, start, version),

@@ -82,6 +82,7 @@ func TestExitCode_UsageError(t *testing.T) {
 		{"token create --name n --role app --kinds ,", "--kinds"},
 		{"token create --name n --role submitter --kinds=", "--kinds"},
 		{"token create --name n --role app --kind-prefixes=", "--kind-prefixes"},
+		{"token create --name n --role app --outbox=", "--outbox"},
 		{"process list --log-level loud", "--log-level"},
 		{"process list --log-format xml", "--log-format"},
 		{"process register --id q --disposition rerunnable", "input"},
@@ -286,7 +287,7 @@ func TestHelp_EveryCommandHasIt(t *testing.T) {
 				t.Error("the summary, the long help or the examples are missing")
 			}
 			for _, args := range exampleCalls(t, cmd.Example) {
-				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break", "value-store"}, args[0]) || slices.Contains(args, "--wait") || slices.Contains(args, "--") && args[0] == "worker" || slices.Contains(args, "--to") && args[0] == "archive" {
+				if slices.Contains([]string{"demo", "dev", "serve", "bench", "break", "value-store"}, args[0]) || slices.Contains(args, "--wait") || slices.Contains(args, "--") && args[0] == "worker" || slices.Contains(args, "--to") && args[0] == "archive" || slices.Contains(args, "--from") && args[0] == "outbox" {
 					// These run until they are stopped or for as long as requested, or would contact S3 or a database.
 					checkFlags(t, cmd.Root(), args)
 					continue

@@ -55,8 +55,8 @@ func (a *app) bindGlobalFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&a.conn.TokenFile, "token-file", "", "`file` with an access token, instead of --tls-cert; $HOLDFAST_TOKEN takes the token itself")
 	flags.DurationVar(&a.conn.Timeout, "timeout", 10*time.Second, "timeout for commands that call the cluster")
 	flags.StringVar(&a.term.Format, "output", ui.FormatText, "output `format`: text or json; some lists also take jsonl or csv")
-	flags.StringVar(&a.term.LogLevel, "log-level", "", "minimum log `level` of dev, serve, worker run and archive run: debug, info, warn or error (default info; warn for dev)")
-	flags.StringVar(&a.term.LogFormat, "log-format", ui.FormatText, "log `format` of dev, serve, worker run and archive run: text or json")
+	flags.StringVar(&a.term.LogLevel, "log-level", "", "minimum log `level` of dev, serve, worker run, archive run and outbox run: debug, info, warn or error (default info; warn for dev)")
+	flags.StringVar(&a.term.LogFormat, "log-format", ui.FormatText, "log `format` of dev, serve, worker run, archive run and outbox run: text or json")
 	config.FromEnv(flags, "addrs", "cluster", "tls-ca", "tls-cert", "tls-key", "token-file", "timeout", "output", "log-level", "log-format")
 	config.FromFile(flags, "tls-ca", "tls-cert", "tls-key", "log-level", "log-format")
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/outboxcmd"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/retentioncmd"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -24,6 +25,9 @@ func (a *app) hint(err error) string {
 	process, session := rules.ShellOperand(cmp.Or(e.Fields.ProcessID, "ID")), rules.ShellWord(cmp.Or(e.Fields.SessionID, "SESSION"))
 	if e.Fields.Field == rules.FieldValueStore { // the message says what to do
 		return ""
+	}
+	if e.Fields.Field == outboxcmd.FieldOutbox {
+		return outboxcmd.Hint(e, a.term.Program)
 	}
 	switch e.Code {
 	case registry.CodeNotFound:

@@ -53,10 +53,14 @@ through HOLDFAST_TOKEN_FILE or HOLDFAST_TOKEN. The roles are:
 --kinds and --kind-prefixes restrict an observer, app, submitter or session to the kinds
 that match either. Neither has wildcards.
 
+--outbox lets an app or submitter run "holdfast outbox run" for that outbox. Its kinds
+then bound what the outbox's rows can do.
+
 A lease belongs to the name under which it was claimed, so when you rotate a token,
 give the new one the same name.`,
 		Example: `  holdfast token create --name mailer --role app --kinds email,sms
   holdfast token create --name shop --role submitter --kind-prefixes shop.
+  holdfast token create --name relay --role submitter --outbox default
   holdfast token create --name agent-7 --role session --session s1 --ttl 1h
   holdfast token create --name prometheus --role monitor --output json`,
 		Args: cobra.NoArgs,
@@ -65,6 +69,7 @@ give the new one the same name.`,
 	cmdline.BindWord(cmd.Flags(), &request.Role, "role", "`role` of the token: operator, observer, app, submitter, session, monitor, archiver or backup")
 	cmdline.BindList(cmd.Flags(), &request.Kinds, "kinds", nil, "restrict the token to these comma-separated process `kinds` (default all)")
 	cmdline.BindList(cmd.Flags(), &request.KindPrefixes, "kind-prefixes", nil, "restrict the token to the kinds that begin with one of these comma-separated `prefixes`")
+	cmd.Flags().StringVar(&request.Outbox, "outbox", "", "allow the token to relay the outbox with this `name`")
 	cmdline.BindScope(cmd, &scope, "session", "frame")
 	cmd.Flags().DurationVar(&life, "ttl", 90*24*time.Hour, "`duration` until the token expires, at most 8784h")
 	cmdline.Require(cmd, "name", "role")
@@ -72,6 +77,9 @@ give the new one the same name.`,
 		// An unset shell variable must not yield a token for all kinds.
 		if cmd.Flags().Changed("kind-prefixes") && len(request.KindPrefixes) == 0 {
 			return cmdline.Usagef("--kind-prefixes", "--kind-prefixes is empty: name a prefix, or leave the flag out")
+		}
+		if cmd.Flags().Changed("outbox") && request.Outbox == "" {
+			return cmdline.Usagef("--outbox", "--outbox is empty: name an outbox, or leave the flag out")
 		}
 		// For the older roles, released versions accept an empty list.
 		if cmd.Flags().Changed("kinds") && len(request.Kinds)+len(request.KindPrefixes) == 0 && request.Role == registry.RoleSubmitter {
@@ -126,6 +134,9 @@ func limits(token *registry.Token) string {
 	text := rules.DescribeKinds(rules.CallerWith(token))
 	if token.Scope != nil {
 		text = strings.TrimSuffix(fmt.Sprintf("session %s, %s", token.Scope.ScopeID(), text), ", ")
+	}
+	if token.Outbox != "" {
+		text = strings.TrimSuffix(fmt.Sprintf("outbox %s, %s", token.Outbox, text), ", ")
 	}
 	return text
 }

@@ -201,6 +201,9 @@ func (g *group) emitRecovered(r recovered, nodeID string) error {
 			if len(token.KindPrefixes) > 0 {
 				command += " --kind-prefixes " + rules.ShellWord(strings.Join(token.KindPrefixes, ","))
 			}
+			if token.Outbox != "" {
+				command += " --outbox " + rules.ShellWord(token.Outbox)
+			}
 			t.Line(command)
 		}
 	})

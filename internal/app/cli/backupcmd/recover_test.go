@@ -23,9 +23,9 @@ func TestRecover_URLAsTheDataDirectoryIsAUsageError(t *testing.T) {
 func TestRecover_RecreatedTokensKeepTheirRestrictions(t *testing.T) {
 	var out strings.Builder
 	g := &group{term: &ui.Terminal{Stdout: &out}}
-	token := registry.Token{Name: "web", Role: registry.RoleSubmitter, Kinds: []string{"mail"}, KindPrefixes: []string{"shop."}}
+	token := registry.Token{Name: "web", Role: registry.RoleSubmitter, Kinds: []string{"mail"}, KindPrefixes: []string{"shop."}, Outbox: "shop"}
 	err := g.emitRecovered(recovered{VoidTokens: []registry.Token{token}}, "n1")
-	if err != nil || !strings.Contains(out.String(), "--role submitter --kinds mail --kind-prefixes shop.") {
+	if err != nil || !strings.Contains(out.String(), "--role submitter --kinds mail --kind-prefixes shop. --outbox shop") {
 		t.Errorf("got %q, %v", &out, err)
 	}
 }

@@ -22,6 +22,18 @@ func (e *Environment) Load(flags *pflag.FlagSet) error {
 	return e.Sources.Load(flags, e.Lookup, refuseValue)
 }
 
+// FlagOrVariable returns the value of a flag, or else of a variable with a name of its own, and which
+// of them it is. source is empty if neither is set.
+func (e *Environment) FlagOrVariable(flags *pflag.FlagSet, flag, variable string) (value, source string) {
+	if flags.Changed(flag) {
+		return flags.Lookup(flag).Value.String(), "--" + flag
+	}
+	if value, _ = e.Lookup(variable); value == "" {
+		return "", ""
+	}
+	return value, variable
+}
+
 // Blame prefixes a usage error with the variable, or the file and line, that set the flag at fault.
 func (e *Environment) Blame(err error) error {
 	var usage *UsageError

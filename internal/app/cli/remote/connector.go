@@ -5,6 +5,7 @@ package remote
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -97,6 +99,22 @@ func (c *Connector) WithClient(body func(s Server) error, options ...client.Opti
 	}
 	defer func() { _ = s.Close() }()
 	return body(s)
+}
+
+// WithAnyCluster is like [Connector.WithClient] for a service. Unless a cluster ID is expected, it
+// calls body again if another cluster appears at the addresses, as after a restore. body finds out
+// whether its database belongs to that one.
+func (c *Connector) WithAnyCluster(ctx context.Context, logger *slog.Logger, body func(s Server) error) error {
+	for {
+		err := c.WithClient(body)
+		if registry.CodeOf(err) != registry.CodeOtherCluster || c.ClusterID != "" {
+			return err
+		}
+		logger.Warn("the cluster ID has changed; connecting again", "error", err)
+		if !retry.Sleep(ctx, time.Second) {
+			return nil
+		}
+	}
 }
 
 // Probe returns the cluster status from the node at addr, or an error if it does not respond at once.

@@ -18,7 +18,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
-	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -37,12 +36,9 @@ cluster needs memory only for live work.`,
 
 // openArchive opens the database that a flag or the environment names. It returns nil if neither does.
 func (g *group) openArchive(cmd *cobra.Command, flag string, write bool) (*archive.Database, error) {
-	url, source := cmd.Flag(flag).Value.String(), "--"+flag
-	if !cmd.Flags().Changed(flag) {
-		if url, _ = g.env.Lookup(archiveEnv); url == "" {
-			return nil, nil
-		}
-		source = archiveEnv
+	url, source := g.env.FlagOrVariable(cmd.Flags(), flag, archiveEnv)
+	if source == "" {
+		return nil, nil
 	}
 	db, err := archive.Open(url, write)
 	if err != nil {
@@ -93,27 +89,12 @@ jobs that have already left the backlog, or belongs to another cluster.`,
 		}
 		defer func() { _ = config.Database.Close() }()
 		config.Logger = g.term.Log(slog.LevelInfo).Logger()
-		return g.runArchiver(cmd.Context(), config)
+		return g.conn.WithAnyCluster(cmd.Context(), config.Logger, func(s remote.Server) error {
+			config.Cluster = s
+			return archive.Run(cmd.Context(), config)
+		})
 	}
 	return cmd
-}
-
-// runArchiver connects again if another cluster appears at the addresses, as after a restore. The
-// archiver finds out whether the database belongs to it.
-func (g *group) runArchiver(ctx context.Context, config archive.Config) error {
-	for {
-		err := g.conn.WithClient(func(s remote.Server) error {
-			config.Cluster = s
-			return archive.Run(ctx, config)
-		})
-		if registry.CodeOf(err) != registry.CodeOtherCluster || g.conn.ClusterID != "" {
-			return err
-		}
-		config.Logger.Warn("the cluster ID has changed; connecting again", "error", err)
-		if !retry.Sleep(ctx, time.Second) {
-			return nil
-		}
-	}
 }
 
 // archiveStalled is how long a holder may be silent before the status doubts it.

@@ -1,4 +1,4 @@
-package archive
+package dburl
 
 import (
 	"cmp"
@@ -15,11 +15,10 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/stdlib"
 )
 
-// openPostgres takes what follows the scheme of a URL.
-func openPostgres(rest string) (*Database, error) {
+// parsePostgres takes what follows the scheme of a URL.
+func parsePostgres(rest, application string) (*Location, error) {
 	name, err := withoutPasswords(rest)
 	if err != nil {
 		return nil, err
@@ -32,7 +31,7 @@ func openPostgres(rest string) (*Database, error) {
 	if err != nil {
 		return nil, errors.New(encodePassword)
 	}
-	// A prepared statement keeps the plan that it got while a new partition was empty, and does not pass
+	// A prepared statement keeps the plan that it got while a table was empty, and does not pass
 	// every connection pooler.
 	if config.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
 		config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
@@ -41,14 +40,13 @@ func openPostgres(rest string) (*Database, error) {
 		config.ConnectTimeout = 10 * time.Second
 	}
 	if config.RuntimeParams["application_name"] == "" {
-		config.RuntimeParams["application_name"] = "holdfast archive"
+		config.RuntimeParams["application_name"] = application
 	}
 	config.RuntimeParams["client_encoding"] = "UTF8"
 	if err := applyClientParameters(&config.Config); err != nil {
 		return nil, err
 	}
-	p := &postgres{searchPath: takeSearchPath(config.RuntimeParams), lockTimeout: lockTimeout, stallTimeout: stallTimeout}
-	return &Database{dialect: p, db: stdlib.OpenDB(*config, stdlib.OptionAfterConnect(p.detectPooler)), name: name}, nil
+	return &Location{Name: name, Postgres: config, SearchPath: takeSearchPath(config.RuntimeParams)}, nil
 }
 
 const encodePassword = "the URL is invalid: percent-encode any of / ? # @ % in its password, or leave that out and set PGPASSWORD"
