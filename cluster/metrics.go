@@ -213,6 +213,7 @@ func (n *Node) Describe(descs chan<- *prometheus.Desc) {
 		workDesc, workFailingDesc, workHeldBackDesc, workOldestDesc, credentialEndDesc, credentialRenewDesc, valueStoreUpDesc,
 		limitSlotsDesc, limitRunningDesc, limitHeldBackDesc, limitPausedDesc, shareCapDesc, shareUsedDesc,
 		limitPausedUntilDesc, limitStepsDesc, unitRateDesc, unitRateUsedDesc,
+		outboxRowsDesc, outboxDelayedDesc, outboxRejectedDesc, outboxLagDesc, outboxReportDesc, outboxFailingDesc, outboxAcceptedDesc,
 	} {
 		descs <- desc
 	}
@@ -235,6 +236,7 @@ func (n *Node) Collect(out chan<- prometheus.Metric) {
 	n.replica.collectShares(out, limits)
 	collectCredentials(out, n.credentials())
 	n.valueStore.collect(out)
+	n.collectOutboxes(out)
 	for _, g := range gauges {
 		out <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.read(r))
 	}

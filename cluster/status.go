@@ -107,6 +107,10 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 		readsJobs := caller == nil || slices.Contains([]registry.Role{registry.RoleOperator, registry.RoleObserver, registry.RoleApp}, caller.Role)
 		checker.Exhausted(n.replica.exhaustedBudgets(), readsJobs)
 	}
+	// Without a leader no relay can report, which is not its fault.
+	if seesOutboxes(caller) && status.Leader != "" {
+		checker.Outboxes = n.replica.outboxes()
+	}
 	defer checker.Run()
 	if clusterID == "" {
 		own, _ := n.NodeStatus(ctx)

@@ -174,6 +174,42 @@ groups:
           summary: 'The archive is behind, and its backlog is filling the memory.'
           description: 'Run "holdfast archive status", and check the archiver and its database. At the quota, new jobs are rejected.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/archive.md#what-it-guarantees
+      - alert: HoldfastOutboxRelayDown
+        expr: max by (job, outbox) (holdfast_outbox_last_report_seconds) > 60
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'No relay is delivering the rows of the outbox {{ $labels.outbox }}.'
+          description: 'Run "holdfast outbox status", and check the relay and its database. Committed rows wait in the database.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/outbox.md#monitoring
+      - alert: HoldfastOutboxRelayFailing
+        expr: max by (job, outbox) (holdfast_outbox_failing) == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The relay of the outbox {{ $labels.outbox }} keeps reporting an error.'
+          description: 'Run "holdfast outbox status" for the error. The relay retries by itself.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/outbox.md#monitoring
+      - alert: HoldfastOutboxBehind
+        expr: max by (job, outbox) (holdfast_outbox_lag_seconds) > 60
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The oldest row of the outbox {{ $labels.outbox }} has waited {{ $value | humanizeDuration }}.'
+          description: 'Run "holdfast outbox status". Either a quota delays rows, or the relay cannot keep up.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/outbox.md#monitoring
+      - alert: HoldfastOutboxRejectedRows
+        expr: max by (job, outbox) (holdfast_outbox_rejected_rows) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The outbox {{ $labels.outbox }} has {{ $value }} rejected rows, which have not taken effect.'
+          description: 'Read their reasons in the table holdfast_outbox_rejected, then requeue or delete them.'
+          runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/outbox.md#rejected-rows
       - alert: HoldfastValueStoreFailing
         # An average, because a small probe can succeed between two uploads that fail.
         expr: avg_over_time(holdfast_value_store_up{operation!="delete"}[2m]) < 0.75

@@ -48,6 +48,8 @@ type Checker struct {
 	Limits []registry.LimitRecord
 	// Archive is zero if there is none, or the caller may not see it.
 	Archive registry.Archive
+	// Outboxes is empty if the caller may not list them.
+	Outboxes []registry.Outbox
 
 	found []registry.Finding
 }
@@ -66,6 +68,7 @@ func (c *Checker) Run() {
 		c.credentials()
 		c.backup()
 		c.archive()
+		c.outboxes()
 		c.valueStore()
 		c.missing()
 		c.pauses()

@@ -132,6 +132,9 @@ func TestTheDocumentedMetricsAreThose(t *testing.T) {
 	if err := errors.Join(leader.SetLimit(t.Context(), api, registry.Limit{Running: new(uint64(1)), Unfinished: new(uint64(1)), UnitRates: rates}), leader.PauseLimit(t.Context(), api, "")); err != nil {
 		t.Fatal(err)
 	}
+	if _, err := leader.AcquireOutbox(t.Context(), registry.OutboxClaim{Name: "shop", DatabaseID: "d", Description: "sqlite:/app.db", Holder: "relay", TTLMs: 1000}); err != nil {
+		t.Fatal(err)
+	}
 	for _, n := range c.Nodes {
 		if err := n.AwaitLeader(t.Context()); err != nil {
 			t.Fatal(err)
