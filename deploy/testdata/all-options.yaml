@@ -11,6 +11,9 @@ nodes:
 backup: {identity: backup, storageClass: cheap}
 valueStore: {claim: values, secret: bucket-keys}
 archiver: {enabled: true, args: [--keep=2160h]}
+outboxes:
+  shop: {databaseSecret: shop-database}
+  billing: {databaseSecret: billing-database, replicas: 0, stepGrace: 96h, args: [--log-level=debug]}
 clientService: {enabled: true}
 serviceMonitor: {enabled: true, labels: {release: prometheus}}
 networkPolicy:

@@ -27,8 +27,8 @@ nodes:
   env: []
 
 backup:
-  # If you keep backups for longer, also raise valueStore.grace. The chart checks this only for
-  # hourly, daily and weekly schedules.
+  # If you keep backups for longer, also raise valueStore.grace and relay.stepGrace. The chart
+  # checks this only for hourly, daily and weekly schedules.
   schedule: "15 * * * *"
   keep: 48
   storage: 10Gi
@@ -56,6 +56,22 @@ archiver:
   # A secret with the key url. Its other keys, such as a CA for sslrootcert, are files in /database.
   databaseSecret: holdfast-database
   # Flags of "holdfast archive run", such as [--keep=2160h].
+  args: []
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+
+# The transactional outboxes to relay from PostgreSQL, by name, such as
+#   shop: {databaseSecret: shop-database}
+# databaseSecret is as for the archiver. The secret holdfast-outbox-NAME has ca.pem, and under the
+# key token a token that names the outbox. An entry may also override the settings under relay.
+outboxes: {}
+
+relay:
+  # For each outbox. One works, and the others stand by.
+  replicas: 2
+  # How long the result of a SQL step outlives the need for it. It must exceed the age of the oldest backup.
+  stepGrace: 72h
+  # Further flags of "holdfast outbox run".
   args: []
   resources:
     requests: {cpu: 100m, memory: 256Mi}

@@ -38,6 +38,7 @@ func TestChart_OptionsFitTogether(t *testing.T) {
 		node     = "StatefulSet/holdfast.spec.template."
 		backup   = "CronJob/holdfast-backup.spec.jobTemplate.spec.template."
 		archiver = "Deployment/holdfast-archiver.spec.template."
+		relay    = "Deployment/holdfast-outbox-shop.spec.template."
 		ingress  = "NetworkPolicy/holdfast.spec.ingress."
 		label    = "metadata.labels.app"
 		peers    = node + "spec.containers.holdfast.env.HOLDFAST_PEERS.value"
@@ -55,6 +56,13 @@ func TestChart_OptionsFitTogether(t *testing.T) {
 		{"nodes are admitted", ingress + "0.from.0.podSelector.matchLabels.app", got[node+label]},
 		{"backups are admitted", ingress + "0.from.1.podSelector.matchLabels.app", got[backup+label]},
 		{"archivers are admitted", ingress + "0.from.2.podSelector.matchLabels.app", got[archiver+label]},
+		{"relays are admitted", ingress + "0.from.3.podSelector.matchLabels.app", got[relay+label]},
+		{"relays follow the pods", relay + "spec.containers.relay.env.HOLDFAST_ADDRS.value", moved},
+		{"relays have a token", relay + "spec.containers.relay.env.HOLDFAST_TOKEN_FILE.value", "/certs/token"},
+		{"each outbox has its secret", relay + "spec.volumes.certs.secret.secretName", "holdfast-outbox-shop"},
+		{"each outbox has its pods", "Deployment/holdfast-outbox-shop.spec.selector.matchLabels.outbox", "shop"},
+		{"an outbox can be stopped", "Deployment/holdfast-outbox-billing.spec.replicas", 0},
+		{"the others keep running", "Deployment/holdfast-outbox-shop.spec.replicas", 2},
 		{"no clients does not mean all", ingress + "1.ports.0.port", 8400},
 		{"nodes are scraped", "ServiceMonitor/holdfast.spec.selector.matchLabels.app", got["Service/holdfast."+label]},
 		{"nodes are scraped once", "Service/holdfast-client." + label, "holdfast-client"},
@@ -74,6 +82,9 @@ func TestChart_RejectsMistakes(t *testing.T) {
 		`networkPolicy.monitors=[]`:                  "must admit Prometheus",
 		`backup.schedule="0 3 * * *"`:                "above 1152h",
 		`backup.keep=72`:                             "above 72h",
+		`relay.stepGrace="48h"`:                      "relay.stepGrace above 48h",
+		`outboxes.shop.stepGrace="1h"`:               "outboxes.shop.stepGrace above 48h",
+		`outboxes.mail={}`:                           "databaseSecret",
 		`networkPolicy.enable=true`:                  "not allowed",
 	} {
 		if manifest, stderr := renderChart(t, settings); manifest != "" || !strings.Contains(stderr, says) {

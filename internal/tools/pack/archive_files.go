@@ -40,7 +40,7 @@ func (b *build) files(source fs.FS) ([]file, error) {
 	files := []file{{"bin/holdfast" + b.exe(), b.binary}, {docDir + "/THIRD_PARTY_LICENSES", b.licenses}}
 	copied := [][2]string{{"LICENSE", docDir}, {"deploy/holdfast.yaml", docDir}}
 	if b.os == "linux" {
-		for _, unit := range []string{"holdfast.service", "holdfast-archive.service", "holdfast-backup.service", "holdfast-backup.timer"} {
+		for _, unit := range []string{"holdfast.service", "holdfast-archive.service", "holdfast-outbox@.service", "holdfast-backup.service", "holdfast-backup.timer"} {
 			copied = append(copied, [2]string{"deploy/" + unit, unitDir})
 		}
 	}

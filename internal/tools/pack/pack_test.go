@@ -92,7 +92,7 @@ func TestTheArchivesOfAllSystems(t *testing.T) {
 		platform, program, archive string
 		has, lacks                 []string
 	}{
-		{"linux/arm64", "holdfast-linux-arm64", "holdfast_linux_arm64.tar.gz", []string{"bin/holdfast", unit, "lib/systemd/system/holdfast-archive.service", page}, nil},
+		{"linux/arm64", "holdfast-linux-arm64", "holdfast_linux_arm64.tar.gz", []string{"bin/holdfast", unit, "lib/systemd/system/holdfast-archive.service", "lib/systemd/system/holdfast-outbox@.service", page}, nil},
 		{"darwin/arm64", "holdfast-darwin-arm64", "holdfast_darwin_arm64.tar.gz", []string{"bin/holdfast", page, "share/zsh/site-functions/_holdfast"}, []string{unit}},
 		{"windows/amd64", "holdfast-windows-amd64.exe", "holdfast_windows_amd64.zip", []string{"bin/holdfast.exe", "share/powershell/holdfast.ps1"}, []string{unit, page}},
 	} {

@@ -15,6 +15,7 @@ spec:
         - podSelector: {matchLabels: {app: holdfast}}
         - podSelector: {matchLabels: {app: holdfast-backup}}
         - podSelector: {matchLabels: {app: holdfast-archiver}}
+        - podSelector: {matchLabels: {app: holdfast-outbox}}
       ports: [{port: 7400}]
     {{- /* A rule with an empty list would admit all sources, so it is left out. */}}
     {{- with .Values.networkPolicy.clients }}
