@@ -163,12 +163,11 @@ func (c *call) claim(ctx context.Context, owner, path journal.Path, kind journal
 func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn func(context.Context) (T, error), opts []StepOption) (value T, err error) {
 	outcome, err := c.claim(ctx, owner, path, journal.KindResult)
 	replayed := outcome != nil
+	if _, withheld := err.(*StepError); withheld {
+		err = c.holdIfCommitted(ctx, path, optionsOf[T](c, opts), err)
+	}
 	if outcome == nil && err == nil {
-		o := stepOptions{RetryPolicy: jobs.RetryPolicyOf(&c.run.process), result: reflect.TypeFor[T]()}
-		for _, opt := range opts {
-			opt(&o)
-		}
-		outcome, err = c.runToOutcome(ctx, path, func(ctx context.Context) (any, error) { return fn(ctx) }, o)
+		outcome, err = c.runToOutcome(ctx, path, func(ctx context.Context) (any, error) { return fn(ctx) }, optionsOf[T](c, opts))
 	}
 	switch {
 	case err == errDryRun:
@@ -195,6 +194,14 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 		return *new(T), err
 	}
 	return value, nil
+}
+
+func optionsOf[T any](c *call, opts []StepOption) stepOptions {
+	o := stepOptions{RetryPolicy: jobs.RetryPolicyOf(&c.run.process), result: reflect.TypeFor[T]()}
+	for _, opt := range opts {
+		opt(&o)
+	}
+	return o
 }
 
 // runToOutcome runs a step's function until it has a result or a final failure, and records that.

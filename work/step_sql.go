@@ -1,6 +1,7 @@
 package work
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -124,14 +125,9 @@ func (c *call) preferCommitted(ctx context.Context, entry *journal.Entry, o step
 	if o.Database == nil {
 		return entry, nil
 	}
-	var result *jobs.StepResult
-	var err error
-	c.run.journal.unlocked(func() { result, err = c.run.findResult(ctx, o.Database, entry.Path) })
-	if err != nil {
-		return nil, c.end(err)
-	}
+	result, err := c.findResult(ctx, o.Database, entry.Path)
 	if result == nil {
-		return entry, nil
+		return entry, err
 	}
 	c.cleanup = c.cleanup && c.wasLive // a call that could not start anything is no cleanup
 	c.replay.Settle(entry.Path)
@@ -141,8 +137,26 @@ func (c *call) preferCommitted(ctx context.Context, entry *journal.Entry, o step
 	return committed, nil
 }
 
-// findResult looks for the result of a step, even if ctx is done.
-func (r *Run) findResult(ctx context.Context, database jobs.StepDatabase, path journal.Path) (*jobs.StepResult, error) {
+// holdIfCommitted is called with the interruption of a call that a replay was holding. A SQL step that has
+// committed belongs to the job's path after all, so it waits for its turn instead.
+func (c *call) holdIfCommitted(ctx context.Context, path journal.Path, o stepOptions, interruption error) error {
+	if o.Database == nil {
+		return interruption
+	}
+	result, err := c.findResult(ctx, o.Database, path)
+	if result == nil {
+		return cmp.Or(err, interruption)
+	}
+	return c.announce(context.WithoutCancel(ctx), path)
+}
+
+// findResult returns the result of a SQL step or nil, even if ctx is done. An error ends the attempt.
+func (c *call) findResult(ctx context.Context, database jobs.StepDatabase, path journal.Path) (result *jobs.StepResult, err error) {
+	c.run.journal.unlocked(func() { result, err = c.run.retryFind(ctx, database, path) })
+	return result, c.workerError(err)
+}
+
+func (r *Run) retryFind(ctx context.Context, database jobs.StepDatabase, path journal.Path) (*jobs.StepResult, error) {
 	ctx, began := r.whileLeased(ctx), time.Now()
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		try, cancel := context.WithTimeout(ctx, findTimeout)
