@@ -169,7 +169,7 @@ func (r *Run) retryFind(ctx context.Context, database jobs.StepDatabase, path jo
 			return nil, reason
 		}
 		if time.Since(began) >= findPatience || !retry.Sleep(ctx, pause) {
-			return nil, fmt.Errorf("cannot find out whether step %q has committed: %w", path, err)
+			return nil, Code(jobs.FailureDatabaseUnavailable, fmt.Errorf("cannot find out whether step %q has committed: %w", path, err))
 		}
 	}
 }

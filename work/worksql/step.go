@@ -18,7 +18,8 @@ import (
 // crash reads the result there instead of calling fn again. If fn fails or panics, the transaction is
 // rolled back. Names, options, retries and errors are those of [work.Do], with these differences:
 //   - A [*work.StepError] means that the step has not committed, and will not, even after a timeout or a
-//     cancellation. If the worker cannot reach the database to make sure, the attempt fails instead.
+//     cancellation. If the worker cannot reach the database to make sure, the attempt fails instead,
+//     with the code database_unavailable.
 //   - A serialization failure, a deadlock or a busy SQLite repeats the transaction, up to 20 times in one
 //     run of the step, unless it has [work.StepOnce]. fn must return such an error, wrapped or not.
 //   - The result must be under 1 MiB. One that cannot be stored rolls the transaction back, and fails the

@@ -237,5 +237,5 @@ func stepIgnoresAbort(j postgresJob) {
 func stepLacksTables(j postgresJob) {
 	j.do = j.connect(j.url + "&search_path=elsewhere")
 	j.start(j.step(j.debit), work.Attempts(1))
-	j.fails(work.FailureHandler, "holdfast outbox schema")
+	j.fails("database_unavailable", "holdfast outbox schema")
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -68,7 +69,7 @@ func TestDo_CleanupSeesAnUnrecordedCommit(t *testing.T) {
 				j.start(func(ctx context.Context, run *work.Run) (any, error) {
 					value, err := handler(ctx, run)
 					if run.Attempt() > 1 {
-						seen <- fmt.Sprint(value, err, ctx.Err())
+						seen <- fmt.Sprintf("%v %v %v", value, err, ctx.Err())
 					}
 					return nil, errors.Join(err, ctx.Err())
 				}, work.CleanupTimeout(time.Minute))
@@ -94,6 +95,28 @@ func TestDo_InterruptedBackoffFindsAnEarlierCommit(t *testing.T) {
 			return orCode(j.do(ctx, run, "debit", j.debit, work.StepTimeout(-1), work.StepBackoff(4*time.Second, 4*time.Second)))
 		})
 		j.recorded("[retry result]")
+	})
+}
+
+func TestDo_HeldCallFindsAnEarlierCommit(t *testing.T) {
+	onFakeClock(t, func(j *stepJob) {
+		j.survivesCrash(func(ctx context.Context, run *work.Run) (any, error) {
+			// A strict replay holds the SQL step until this call, which then comes after its deadline.
+			first := func() { _, _ = work.Do(ctx, run, "first", func(context.Context) (any, error) { return nil, nil }) }
+			if run.Attempt() == 1 {
+				first()
+			} else {
+				var late sync.WaitGroup
+				defer late.Wait()
+				late.Go(func() {
+					time.Sleep(2 * time.Second)
+					first()
+				})
+			}
+			limited, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			return orCode(j.do(limited, run, "debit", j.debit))
+		})
 	})
 }
 
@@ -212,7 +235,7 @@ func TestDo_InvalidArguments(t *testing.T) {
 	}{
 		"nil_db":         {sqlStepper(nil), work.FailureInvalidStep, "is nil"},
 		"nil_pool":       {pgxStepper(nil), work.FailureInvalidStep, "is nil"},
-		"missing_tables": {sqlStepper(empty), work.FailureHandler, "holdfast outbox schema"},
+		"missing_tables": {sqlStepper(empty), "database_unavailable", "holdfast outbox schema"},
 		"nil_function": {func(ctx context.Context, run *work.Run, name string, _ stepFunc, _ ...work.StepOption) (any, error) {
 			return worksql.Do[any](ctx, run, name, empty, nil)
 		}, work.FailureInvalidStep, "fn"},
@@ -263,16 +286,14 @@ func TestDo_DryRunLeavesTheDatabaseAlone(t *testing.T) {
 	history, err := json.Marshal(journal.History{Record: record, Events: j.events()})
 	mustSucceed(t, err)
 	j.do = sqlStepper(nil)
-	report := worktest.Replay(t, history, j.transfer)
-	if report.Err() != nil || fmt.Sprint(report.Next) != "[outer]" {
-		t.Errorf("the report is %+v: %v", report, report.Err())
-	}
-	report = worktest.Replay(t, history, func(w *work.Worker) {
-		work.Handle(w, j.id, func(ctx context.Context, run *work.Run, _ any) (any, error) {
-			return j.do(ctx, run, "renamed", j.debit)
+	for name, repeated := range map[string]string{"debit": "[]", "renamed": "[renamed]"} {
+		report := worktest.Replay(t, history, func(w *work.Worker) {
+			work.Handle(w, j.id, func(ctx context.Context, run *work.Run, _ any) (any, error) {
+				return j.do(ctx, run, name, j.debit)
+			})
 		})
-	})
-	if fmt.Sprint(report.Repeated) != "[renamed]" {
-		t.Errorf("the report is %+v", report)
+		if fmt.Sprint(report.Repeated) != repeated || report.Returned != nil {
+			t.Errorf("the report for %q is %+v", name, report)
+		}
 	}
 }

@@ -92,7 +92,7 @@ func (d *stepDatabase[Tx]) Find(ctx context.Context, row registry.StoredStep) (*
 	defer tx.rollback()
 	stored, err := lockRow(ctx, tx, row)
 	if errors.Is(err, errNoStepTable) { // waiting does not help, and another search path may have a result
-		return nil, &jobs.Failure{Code: work.FailureHandler, Message: journal.Truncate(err.Error())}
+		return nil, &jobs.Failure{Code: jobs.FailureDatabaseUnavailable, Message: journal.Truncate(err.Error())}
 	}
 	return stored, err
 }
