@@ -18,6 +18,8 @@ import (
 // This file has the worker's part of a SQL step. Package worksql has the database's. Spec 14.4.
 
 const (
+	// firstConfirmPatience is how long a transaction waits for the cluster. It doubles with each try.
+	firstConfirmPatience = 2 * time.Second
 	// findPatience is how long the search for a step's result is retried after errors.
 	findPatience = 30 * time.Second
 	// findTimeout bounds one try, which may have to outwait a paused holder of the row's lock.
@@ -41,9 +43,13 @@ func (c *call) noteSQLStep(ctx context.Context, path journal.Path) error {
 
 // inTransaction wraps the function of a SQL step. The value of the wrapper is a *jobs.StepResult.
 func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), o stepOptions) func(context.Context) (any, error) {
-	run := jobs.SQLRun{Row: c.run.rowOf(s.path), Isolation: o.Isolation, Once: s.meter.Once}
-	run.Body = func(ctx context.Context) (registry.JSON, error) {
-		if err := c.confirmLease(ctx, s); err != nil {
+	patience := firstConfirmPatience
+	body := func(ctx context.Context) (registry.JSON, error) {
+		limited, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		if err := c.confirmLease(limited, s); err == context.DeadlineExceeded && ctx.Err() == nil {
+			return nil, errUnconfirmed
+		} else if err != nil {
 			return nil, err
 		}
 		value, err := fn(ctx)
@@ -52,14 +58,25 @@ func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), 
 		}
 		return c.encodeForCommit(s, value, o)
 	}
+	run := jobs.SQLRun{Row: c.run.rowOf(s.path), Isolation: o.Isolation, Once: s.meter.Once, Body: body}
 	return func(ctx context.Context) (any, error) {
 		result, err := o.Database.Run(ctx, run)
+		for err == errUnconfirmed {
+			patience *= 2
+			if err = c.confirmLease(ctx, s); err == nil {
+				result, err = o.Database.Run(ctx, run)
+			}
+		}
 		if _, endsAttempt := err.(*jobs.Failure); endsAttempt {
 			return nil, c.endFromStep(s, handlerError(err))
 		}
 		return result, err
 	}
 }
+
+// errUnconfirmed makes a step wait for the cluster outside of its transaction, which on SQLite blocks all
+// of the application's writes.
+var errUnconfirmed = errors.New("the cluster has not confirmed the lease in time")
 
 // endFromStep is end for the wrapper of a step's function, which does not hold the journal's lock.
 func (c *call) endFromStep(s *stepRun, reason error) error {
@@ -69,8 +86,10 @@ func (c *call) endFromStep(s *stepRun, reason error) error {
 	return c.end(reason)
 }
 
-// confirmLease is called with the row's lock. A successor is granted its lease before it asks for that
-// lock, so either it waits for this transaction, or this check fails. The row alone cannot hold off a
+// confirmLease returns nil, the error of ctx, or one that has ended the attempt.
+//
+// A successor is granted its lease before it asks for the row's lock. So if the caller has that lock,
+// either the successor waits for its transaction, or this check fails. The row alone cannot hold off a
 // stale worker, because the relay deletes it.
 func (c *call) confirmLease(ctx context.Context, s *stepRun) error {
 	r := c.run

@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/outbox"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worksql"
 	"github.com/holdfast-registry/holdfast/work/worktest"
@@ -143,6 +144,30 @@ func TestDo_RecordsNothingWhileTheDatabaseIsDown(t *testing.T) {
 			})
 		})
 	}
+}
+
+// leaderless has no leader for reads until a time.
+type leaderless struct {
+	*memory.Registry
+	until time.Time
+}
+
+func (r leaderless) CheckFence(ctx context.Context, id string, token uint64) (registry.FenceStatus, error) {
+	if time.Now().Before(r.until) {
+		return registry.FenceStatus{}, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "no leader")
+	}
+	return r.Registry.CheckFence(ctx, id, token)
+}
+
+func TestDo_WaitsForTheClusterOutsideTheTransaction(t *testing.T) {
+	onFakeClock(t, func(j *stepJob) {
+		j.r = leaderless{memory.New(), time.Now().Add(20 * time.Second)}
+		j.start(j.step(j.debit, work.StepOnce()), work.Attempts(1))
+		time.Sleep(3 * time.Second)
+		j.wrote(0, 0) // which needs the only connection
+		j.completes("1")
+		j.wrote(1, 1)
+	})
 }
 
 func TestDo_StepOnceWithoutACommitHasAnUnknownOutcome(t *testing.T) {

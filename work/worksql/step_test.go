@@ -21,29 +21,28 @@ import (
 
 // stepCases hold for every database and driver.
 var stepCases = map[string]func(*stepJob){
-	"commits":                     stepCommits,
-	"error_rolls_back":            stepErrorRollsBack,
-	"panic_rolls_back":            stepPanicRollsBack,
-	"goexit_rolls_back":           stepGoexitRollsBack,
-	"timeout_rolls_back":          stepTimeoutRollsBack,
-	"cancellation_rolls_back":     stepCancellationRollsBack,
-	"crash_after_commit":          stepCrashesAfterCommit,
-	"crash_then_canceled_context": stepCrashesBeforeCanceledContext,
-	"crash_then_timeout":          stepCrashesBeforeTimeout,
-	"crash_of_step_once":          stepOnceCrashes,
-	"crash_then_exhausted_budget": stepCrashesBeforeExhaustedBudget,
-	"continue_gets_the_result":    stepContinues(registry.Continuation{}, "1", 1),
-	"continue_from_runs_again":    stepContinues(registry.Continuation{From: "first"}, "2", 2),
-	"restart_runs_again":          stepContinues(registry.Continuation{Restart: true}, "2", 2),
-	"reused_job_id_runs_again":    stepReusesJobID,
-	"inner_step":                  stepIgnoresInnerCall,
-	"function_commits":            stepEndsTransaction(func(_ context.Context, tx anyTx) error { return tx.commit() }, 1),
-	"function_rolls_back":         stepEndsTransaction(func(_ context.Context, tx anyTx) error { return tx.rollback() }, 0),
-	"function_sends_commit":       stepEndsTransaction(func(ctx context.Context, tx anyTx) error { return tx.exec(ctx, "COMMIT") }, 1),
-	"function_sends_rollback":     stepEndsTransaction(func(ctx context.Context, tx anyTx) error { return tx.exec(ctx, "ROLLBACK") }, 0),
-	"function_commits_and_fails": stepEndsTransaction(func(ctx context.Context, tx anyTx) error {
-		return errors.Join(tx.exec(ctx, "COMMIT"), errDeclinedDebit)
-	}, 1),
+	"commits":                       stepCommits,
+	"error_rolls_back":              stepErrorRollsBack,
+	"panic_rolls_back":              stepPanicRollsBack,
+	"goexit_rolls_back":             stepGoexitRollsBack,
+	"timeout_rolls_back":            stepTimeoutRollsBack,
+	"cancellation_rolls_back":       stepCancellationRollsBack,
+	"crash_after_commit":            stepCrashesAfterCommit,
+	"crash_then_canceled_context":   stepCrashesBeforeCanceledContext,
+	"crash_then_timeout":            stepCrashesBeforeTimeout,
+	"crash_of_step_once":            stepOnceCrashes,
+	"crash_then_exhausted_budget":   stepCrashesBeforeExhaustedBudget,
+	"continue_gets_the_result":      stepContinues(registry.Continuation{}, "1", 1),
+	"continue_from_runs_again":      stepContinues(registry.Continuation{From: "first"}, "2", 2),
+	"restart_runs_again":            stepContinues(registry.Continuation{Restart: true}, "2", 2),
+	"reused_job_id_runs_again":      stepReusesJobID,
+	"inner_step":                    stepIgnoresInnerCall,
+	"function_commits":              stepEndsTransaction(func(_ context.Context, tx anyTx) error { return tx.commit() }, 1),
+	"function_rolls_back":           stepEndsTransaction(func(_ context.Context, tx anyTx) error { return tx.rollback() }, 0),
+	"function_sends_commit":         stepEndsTransaction(func(ctx context.Context, tx anyTx) error { return tx.exec(ctx, "COMMIT") }, 1),
+	"function_sends_rollback":       stepEndsTransaction(func(ctx context.Context, tx anyTx) error { return tx.exec(ctx, "ROLLBACK") }, 0),
+	"function_commits_and_fails":    stepEndsTransaction(sendAndFail("COMMIT"), 1),
+	"function_rolls_back_and_fails": stepEndsTransaction(sendAndFail("ROLLBACK"), 0),
 	"function_uses_savepoint":       stepUsesSavepoint,
 	"commit_is_rejected":            stepCommitIsRejected,
 	"result_is_no_json":             stepReturnsUnstorable(math.NaN(), "unsupported value"),
@@ -251,6 +250,12 @@ func stepEndsTransaction(end func(context.Context, anyTx) error, rows int64) fun
 		j.resume(registry.Continuation{})
 		j.fails(work.FailureInvalidStep, "has ended its transaction")
 		j.wrote(rows, 1)
+	}
+}
+
+func sendAndFail(statement string) func(context.Context, anyTx) error {
+	return func(ctx context.Context, tx anyTx) error {
+		return errors.Join(tx.exec(ctx, statement), errDeclinedDebit)
 	}
 }
 

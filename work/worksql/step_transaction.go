@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -68,6 +69,8 @@ func (d *stepDatabase[Tx]) transact(ctx context.Context, run jobs.SQLRun) (*jobs
 	value, err := run.Body(ctx)
 	if err == nil {
 		err = storeResult(ctx, tx, run.Row, value)
+	} else if endedBeforeError(ctx, tx, run.Row, err) {
+		err = endedByFunction(run.Row)
 	}
 	if err != nil {
 		// database/sql ends a transaction by itself when its context is done.
@@ -138,14 +141,38 @@ func insertSQLiteRow(ctx context.Context, tx stepTx, row registry.StoredStep) (e
 	return false, err
 }
 
-// storeResult writes the result, but only in the transaction that has inserted the row. The driver does not
-// notice a COMMIT or ROLLBACK that the function has sent as a statement.
+// A driver does not notice a COMMIT or ROLLBACK that the function sends as a statement. These find out whether
+// the transaction is still the one that has inserted the row.
+const (
+	postgresOwnsRow = `xmin = pg_current_xact_id()::xid`
+	sqliteRelease   = `RELEASE holdfast_step`
+)
+
+// sqliteAborts has the messages of the errors after which SQLite may roll back by itself.
+var sqliteAborts = []string{"interrupted", "disk is full", "disk I/O error", "out of memory", "database is locked"}
+
+// endedBeforeError reports whether a function that has returned an error had ended its transaction. Its
+// writes after that have been committed, so a retry would repeat them.
+func endedBeforeError(ctx context.Context, tx stepTx, row registry.StoredStep, returned error) bool {
+	if tx.dialect() == outbox.Postgres {
+		var owned int
+		err := tx.queryRow(ctx, `SELECT count(*) FROM holdfast_steps WHERE key = $1 AND `+postgresOwnsRow, row.Key).Scan(&owned)
+		return err == nil && owned == 0
+	}
+	if errors.Is(returned, context.Canceled) || errors.Is(returned, context.DeadlineExceeded) || mentions(returned, sqliteAborts...) {
+		return false
+	}
+	_, err := tx.exec(ctx, sqliteRelease)
+	return mentions(err, "no such savepoint")
+}
+
+// storeResult writes the result, but only in the transaction that has inserted the row.
 func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, value registry.JSON) error {
 	var err error
-	update := `UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND xmin = pg_current_xact_id()::xid`
+	update := `UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND ` + postgresOwnsRow
 	if tx.dialect() == outbox.SQLite {
 		update = `UPDATE holdfast_steps SET result = ? WHERE key = ?`
-		_, err = tx.exec(ctx, `RELEASE holdfast_step`)
+		_, err = tx.exec(ctx, sqliteRelease)
 	}
 	var updated int64
 	if err == nil {
@@ -154,7 +181,7 @@ func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, value 
 	switch {
 	case err == nil && updated == 1:
 		return nil
-	case err == nil, ctx.Err() == nil && strings.Contains(err.Error(), "no such savepoint"):
+	case err == nil, ctx.Err() == nil && mentions(err, "no such savepoint"):
 		return endedByFunction(row)
 	case stateOf(err) == stateTransactionAborted:
 		return fmt.Errorf("the step's function has ignored an error that aborted its transaction: return that error, or use a savepoint: %w", err)
@@ -185,19 +212,20 @@ func stateOf(err error) string {
 	return ""
 }
 
-// isConflict reports whether a transaction has failed only because of another. The drivers for SQLite
-// share no error type, but all pass on its messages.
+// mentions recognizes an error of SQLite. Its drivers share no error type, but all pass on its messages.
+func mentions(err error, messages ...string) bool {
+	return err != nil && slices.ContainsFunc(messages, func(message string) bool { return strings.Contains(err.Error(), message) })
+}
+
+// isConflict reports whether a transaction has failed only because of another.
 func isConflict(err error) bool {
-	if err == nil {
-		return false
-	}
 	if state := stateOf(err); state != "" {
 		return state == stateSerializationFailure || state == stateDeadlock
 	}
-	return strings.Contains(err.Error(), "database is locked") || strings.Contains(err.Error(), "database table is locked")
+	return mentions(err, "database is locked", "database table is locked")
 }
 
 func lacksStepTable(err error) bool {
 	state := stateOf(err)
-	return state == stateUndefinedFunction || state == stateUndefinedTable || err != nil && strings.Contains(err.Error(), "no such table")
+	return state == stateUndefinedFunction || state == stateUndefinedTable || mentions(err, "no such table")
 }
