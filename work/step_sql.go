@@ -21,7 +21,7 @@ const (
 	// firstConfirmPatience is how long a transaction waits for the cluster. It doubles with each try.
 	firstConfirmPatience = 2 * time.Second
 	// findPatience is how long the search for a step's result is retried after errors.
-	findPatience = 30 * time.Second
+	findPatience = 45 * time.Second
 	// findTimeout bounds one try, which may have to outwait a paused holder of the row's lock.
 	findTimeout = time.Minute
 )

@@ -25,7 +25,7 @@ import (
 //   - The result must be under 1 MiB. One that cannot be stored rolls the transaction back, and fails the
 //     job with [work.FailureOutput].
 //   - fn must not commit or roll back tx, and cannot make steps, spawn children or wait. Either fails
-//     the job with [work.FailureInvalidStep].
+//     the job with [work.FailureInvalidStep]. So does SET CONSTRAINTS ALL IMMEDIATE: name the constraints.
 //
 // Only what fn does through tx is covered. PostgreSQL ends a transaction that is idle for 30 seconds, or
 // for the session's idle_in_transaction_session_timeout, so call other services in steps of their own.

@@ -126,6 +126,7 @@ type stepJob struct {
 	// recorded. The attempt then loses its lease.
 	beforeCrash atomic.Pointer[func()]
 	versions    []work.HandlerOption
+	sqlite      bool
 }
 
 var stepJobs atomic.Int64
@@ -138,7 +139,9 @@ func newSQLiteJob(t *testing.T) *stepJob {
 	source := "file:" + filepath.Join(t.TempDir(), "app.db") + "?_pragma=synchronous(off)&_pragma=foreign_keys(on)"
 	db := openForSteps(t, "sqlite", source, outbox.SQLite.Schema(), ledgerSchema)
 	db.SetMaxOpenConns(1)
-	return newStepJob(t, db, sqlStepper(db))
+	j := newStepJob(t, db, sqlStepper(db))
+	j.sqlite = true
+	return j
 }
 
 // debit writes a row, and returns the number of the call.

@@ -38,6 +38,7 @@ var postgresStepCases = map[string]func(postgresJob){
 	"deadlock":                    stepMeetsDeadlock,
 	"deadlock_of_step_once":       stepOnceMeetsDeadlock,
 	"ignored_error":               stepIgnoresAbort,
+	"immediate_constraints":       stepChecksAllConstraints,
 	"missing_tables":              stepLacksTables,
 }
 
@@ -232,6 +233,10 @@ func stepIgnoresAbort(j postgresJob) {
 	}), work.StepAttempts(1)))
 	j.fails(work.FailureHandler, "ignored an error that aborted its transaction")
 	j.wrote(0, 1)
+}
+
+func stepChecksAllConstraints(j postgresJob) {
+	stepEndsTransaction(sendAndFail("SET CONSTRAINTS ALL IMMEDIATE"), false)(j.stepJob)
 }
 
 func stepLacksTables(j postgresJob) {

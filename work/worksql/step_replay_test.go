@@ -138,7 +138,7 @@ func TestDo_RecordsNothingWhileTheDatabaseIsDown(t *testing.T) {
 					return "fell back", nil
 				})
 				j.recorded("[result]")
-				if took := time.Since(began); took < 30*time.Second || took > 40*time.Second {
+				if took := time.Since(began); took < 45*time.Second || took > 50*time.Second {
 					j.Errorf("the job took %v", took)
 				}
 			})

@@ -37,12 +37,12 @@ var stepCases = map[string]func(*stepJob){
 	"restart_runs_again":            stepContinues(registry.Continuation{Restart: true}, "2", 2),
 	"reused_job_id_runs_again":      stepReusesJobID,
 	"inner_step":                    stepIgnoresInnerCall,
-	"function_commits":              stepEndsTransaction(func(_ context.Context, tx anyTx) error { return tx.commit() }, 1),
-	"function_rolls_back":           stepEndsTransaction(func(_ context.Context, tx anyTx) error { return tx.rollback() }, 0),
-	"function_sends_commit":         stepEndsTransaction(func(ctx context.Context, tx anyTx) error { return tx.exec(ctx, "COMMIT") }, 1),
-	"function_sends_rollback":       stepEndsTransaction(func(ctx context.Context, tx anyTx) error { return tx.exec(ctx, "ROLLBACK") }, 0),
-	"function_commits_and_fails":    stepEndsTransaction(sendAndFail("COMMIT"), 1),
-	"function_rolls_back_and_fails": stepEndsTransaction(sendAndFail("ROLLBACK"), 0),
+	"function_commits":              stepEndsTransaction(func(_ context.Context, tx anyTx) error { return tx.commit() }, true),
+	"function_rolls_back":           stepEndsTransaction(func(_ context.Context, tx anyTx) error { return tx.rollback() }, false),
+	"function_sends_commit":         stepEndsTransaction(func(ctx context.Context, tx anyTx) error { return tx.exec(ctx, "COMMIT") }, true),
+	"function_sends_rollback":       stepEndsTransaction(func(ctx context.Context, tx anyTx) error { return tx.exec(ctx, "ROLLBACK") }, false),
+	"function_commits_and_fails":    stepEndsTransaction(sendAndFail("COMMIT"), true),
+	"function_rolls_back_and_fails": stepEndsTransaction(sendAndFail("ROLLBACK"), false),
 	"function_uses_savepoint":       stepUsesSavepoint,
 	"commit_is_rejected":            stepCommitIsRejected,
 	"result_is_no_json":             stepReturnsUnstorable(math.NaN(), "unsupported value"),
@@ -239,17 +239,17 @@ func stepIgnoresInnerCall(j *stepJob) {
 	j.wrote(0, 1)
 }
 
-func stepEndsTransaction(end func(context.Context, anyTx) error, rows int64) func(*stepJob) {
+func stepEndsTransaction(end func(context.Context, anyTx) error, commits bool) func(*stepJob) {
 	return func(j *stepJob) {
 		j.start(j.step(j.debitAnd(func(ctx context.Context, tx anyTx) (any, error) { return "ended", end(ctx, tx) })))
 		j.fails(work.FailureInvalidStep, "has ended its transaction")
-		j.wrote(rows, 1)
-		if rows == 0 {
+		if !commits || !j.sqlite { // PostgreSQL rejects a commit without a result
+			j.wrote(0, 1)
 			return
 		}
 		j.resume(registry.Continuation{})
 		j.fails(work.FailureInvalidStep, "has ended its transaction")
-		j.wrote(rows, 1)
+		j.wrote(1, 1)
 	}
 }
 

@@ -157,7 +157,7 @@ func endedBeforeError(ctx context.Context, tx stepTx, row registry.StoredStep, r
 	if tx.dialect() == outbox.Postgres {
 		var owned int
 		err := tx.queryRow(ctx, `SELECT count(*) FROM holdfast_steps WHERE key = $1 AND `+postgresOwnsRow, row.Key).Scan(&owned)
-		return err == nil && owned == 0
+		return err == nil && owned == 0 || stateOf(returned) == stateInvalidTermination
 	}
 	if errors.Is(returned, context.Canceled) || errors.Is(returned, context.DeadlineExceeded) || mentions(returned, sqliteAborts...) {
 		return false
@@ -197,6 +197,7 @@ func endedByFunction(row registry.StoredStep) error {
 // PostgreSQL's error codes.
 const (
 	stateTransactionAborted   = "25P02"
+	stateInvalidTermination   = "2D000"
 	stateSerializationFailure = "40001"
 	stateDeadlock             = "40P01"
 	stateUndefinedFunction    = "42883"
