@@ -33,6 +33,9 @@ func (q *quotaCheck) admitsRow(row fsm.OutboxRow) bool {
 	case row.Signal != nil:
 		signal := *row.Signal
 		signal.ProcessID = q.ResolveID(signal.ProcessID)
+		if job := q.Process(signal.ProcessID); job != nil && job.Status.State.Terminal() {
+			return true // apply rejects it, so it need not wait for room
+		}
 		return q.admits(&fsm.Command{Body: &signal}, 0)
 	}
 	return true

@@ -3,6 +3,7 @@ package decide
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -61,10 +62,13 @@ func (r *Registry) DeliverOutbox(ctx context.Context, d registry.OutboxDelivery)
 
 // decideRow returns an error only if that is not the row's fault.
 func (r *Registry) decideRow(ctx context.Context, records Records, row registry.OutboxRow) (decided fsm.OutboxRow, err error) {
-	if row.Job != nil {
-		decided.Submit, err = r.decideSubmit(ctx, records, *row.Job)
-	} else {
+	switch {
+	case row.Job == nil:
 		decided.Signal, err = decideSignal(ctx, records, row)
+	case row.JobID != "" || row.Signal != "" || len(row.Value) > 0:
+		err = registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "job"}, "a row cannot be both a submit and a signal")
+	default:
+		decided.Submit, err = r.decideSubmit(ctx, records, *row.Job)
 	}
 	switch code := registry.CodeOf(err); code {
 	case registry.CodeInvalidArgument, registry.CodeTooLarge, registry.CodePermissionDenied, registry.CodeAlreadyExists:
@@ -102,30 +106,36 @@ func (r *Registry) NeededSteps(ctx context.Context, name string, steps []registr
 	if err := cmp.Or(rules.ValidateOutboxName("name", name), rules.ValidateCount("steps", len(steps), registry.MaxOutboxRows), checkRelay(ctx, name)); err != nil {
 		return nil, err
 	}
+	// Outcomes can be large, so they are parsed without the state lock.
+	outcomes := make(map[string]*registry.ProcessEvent)
 	err = r.log.Read(ctx, func(v fsm.View) {
 		for _, step := range steps {
-			if isNeeded(v, step) {
+			if mayBeRead(v, step) {
 				keys = append(keys, step.Key)
+				outcomes[step.Key] = v.Event(step.JobID, journal.ResultKey(journal.Path(step.Path)))
 			}
 		}
 	})
-	return keys, err
+	return slices.DeleteFunc(keys, func(key string) bool { return isResult(outcomes[key]) }), err
 }
 
-func isNeeded(v fsm.View, step registry.StoredStep) bool {
-	job, path := v.Process(step.JobID), journal.Path(step.Path)
+// mayBeRead reports whether a step's job may run again, and would use the same key for it.
+func mayBeRead(v fsm.View, step registry.StoredStep) bool {
+	job := v.Process(step.JobID)
 	if job == nil || job.Status.State == registry.StateCompleted {
 		return false
 	}
 	id, epoch := rules.KeyScope(job)
-	if journal.IdempotencyKey(id, epoch, path) != step.Key {
+	return journal.IdempotencyKey(id, epoch, journal.Path(step.Path)) == step.Key
+}
+
+// isResult reports whether an outcome, which may be nil, is a success. A continue may discard any other.
+func isResult(outcome *registry.ProcessEvent) bool {
+	if outcome == nil {
 		return false
 	}
-	if outcome := v.Event(job.ID, journal.ResultKey(path)); outcome != nil {
-		entry := journal.Parse(outcome)
-		return entry == nil || entry.Failure() // a continue discards a failure
-	}
-	return true
+	entry := journal.Parse(outcome)
+	return entry != nil && (entry.Kind == journal.KindResult || entry.Kind == journal.KindCounted)
 }
 
 // ListOutboxes implements registry.Outboxes.

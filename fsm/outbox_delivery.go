@@ -90,10 +90,22 @@ func (s *state) deliver(row *OutboxRow, earlier []receipt, caller *Caller) recei
 	default:
 		r.Refusal = s.signalRow(*row.Signal, caller)
 	}
-	if r.Refusal != nil {
-		r.Delayed = r.Refusal.Code == registry.CodeQuotaExceeded || r.Refusal.Code == registry.CodeOverloaded || rules.UploadExpired(r.Refusal)
-	}
+	r.Delayed = r.Refusal != nil && s.isTemporary(r.Refusal)
 	return r
+}
+
+// isTemporary reports whether a row that has just been rejected may be accepted later.
+func (s *state) isTemporary(refusal *registry.Error) bool {
+	f := &refusal.Fields
+	if refusal.Code != registry.CodeQuotaExceeded || f.Field != fieldBytes || f.Limit == nil || f.Value == nil {
+		return refusal.Code == registry.CodeQuotaExceeded || refusal.Code == registry.CodeOverloaded || rules.UploadExpired(refusal)
+	}
+	// A job that is larger than its whole share would block the rows behind it for ever.
+	size := *f.Value
+	if key, ok := s.lines.keys.Get(f.Detail); ok {
+		size -= uint64(key.bytes)
+	}
+	return size <= *f.Limit
 }
 
 func (s *state) submitRow(body *RegisterProcess, caller *Caller) *registry.Error {
@@ -111,7 +123,7 @@ func (s *state) submitRow(body *RegisterProcess, caller *Caller) *registry.Error
 // hasSameJob reports whether the process with a job's ID differs from it only in its options.
 func (s *state) hasSameJob(job *registry.ProcessRegistration) bool {
 	p, ok := s.processes.Get(job.ID)
-	if !ok {
+	if !ok || job.Input.Kind != registry.InputExternal {
 		return false
 	}
 	stored := p.Registration()
@@ -121,8 +133,11 @@ func (s *state) hasSameJob(job *registry.ProcessRegistration) bool {
 
 // signalRow does not depend on a decision against the state, because an earlier row may submit its job.
 func (s *state) signalRow(body AppendEvent, caller *Caller) *registry.Error {
-	body.ProcessID = View{state: s}.ResolveID(body.ProcessID)
 	command := Command{Caller: caller, Body: &body}
+	// As in GetProcess, a caller learns nothing about a holder that it may not use.
+	if id := (View{state: s}).ResolveID(body.ProcessID); s.callerMayUse(command, id) {
+		body.ProcessID = id
+	}
 	if refusal := s.checkCaller(command); refusal != nil {
 		return refusal
 	}
@@ -163,6 +178,8 @@ func (s *state) explain(r receipt) registry.OutboxReceipt {
 		refusal.Message = refusal.Fields.Detail
 	case refusal.Code == registry.CodeAlreadyExists:
 		refusal.Message = fmt.Sprintf("a different job was submitted with the ID `%s`: use another ID", id)
+	case refusal.Code == registry.CodeQuotaExceeded && !r.Delayed:
+		refusal.Message = fmt.Sprintf("job `%s` is larger than the whole share of the key %q: shrink its input, or raise the share with `limit set --bytes`", id, refusal.Fields.Detail)
 	case refusal.Code == registry.CodeTerminal:
 		refusal.Message = fmt.Sprintf("job `%s` is %s: a finished job cannot receive signals", id, refusal.Fields.State)
 	default:

@@ -58,6 +58,8 @@ var reached = map[string]string{
 		MaxStreamBytes=1048576 MaxStreamsPerProcess=16 EntryInput="input" EntryResult="result" FieldReceipt="receipt" LargeValueUnsupported`,
 	"spec 13 fixes the arithmetic of amounts, and the bounds of permits and pauses": `
 		AddAmounts AmountOf Charge HasUnit MergeAmounts MaxAmount=9007199254740991 MaxPermits=10000 MaxStepPauseMs=3600000 MaxUnits=8 MaxWarningBytes=512`,
+	"spec 14.2 fixes the number of outboxes, what a repeat is, and which rows are delayed": `
+		MaxOutboxes=100 InputExternal=4 EqualJSON UploadExpired`,
 	"only responses and wake-ups that are not stored go by these": `
 		FailureBudgetExhausted="budget_exhausted" FailureEstimateTooLarge="estimate_too_large" FailureInvalidStep="invalid_step"
 		FailureOutcomeUnknown="outcome_unknown" AwaitsBudget="budget" AwaitsLimit="limit" PermitTopic`,
