@@ -25,7 +25,7 @@ var rowsOfFormat2 = []any{limitRow{}, window{}, turnRow{}, prunedLease{}, lineID
 
 var rowsOfFormat3 = []any{stream{}, Value{}}
 
-var rowsOfFormat4 = []any{reliance{}, budget{}, permit{}, opening{}}
+var rowsOfFormat4 = []any{reliance{}, budget{}, permit{}, opening{}, outbox{}}
 
 // stored has the first format that writes each kind, field and word. They are given
 // by name and number.
@@ -181,6 +181,8 @@ var rebuilt = map[string]string{
 	"ProcessRecord.Budgets":     "follows from the budgets",
 	"ProcessRecord.StepWaits":   "follows from the permits",
 	"Result.Permits":            "never kept: the request has no session",
+	"Result.Outbox":             "never kept: the request has no session",
+	"state.outboxes":            "frames of their own",
 	"state.budgets":             "frames of their own",
 	"state.permitEvents":        "empty between two commands",
 	"state.charges":             "empty between two entries",
@@ -355,6 +357,9 @@ func TestEveryFieldOfACommandComesBack(t *testing.T) {
 		case *ContinueProcesses:
 			fill(b)
 			b.Refusal.Code = registry.CodeBusy
+		case *DeliverOutbox:
+			fill(b)
+			followFirstRow(b)
 		default:
 			fill(body)
 		}

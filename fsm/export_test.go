@@ -77,6 +77,11 @@ func (m *Machine) CheckConsistency() error {
 	schedules := newSchedules()
 	c.state.schedules.rows.Scan(func(_ string, row *Schedule) bool { schedules.put(row); return true })
 	c.want(schedules.bytes == c.state.schedules.bytes, "the schedules take %d bytes, counted %d", schedules.bytes, c.state.schedules.bytes)
+	outboxBytes := 0
+	for _, o := range c.outboxes.rows.Values() {
+		outboxBytes += o.memory()
+	}
+	c.want(outboxBytes == c.outboxes.bytes, "the outboxes take %d bytes, counted %d", outboxBytes, c.outboxes.bytes)
 	items := 0
 	for _, b := range c.bulks.rows {
 		items += b.items()

@@ -55,11 +55,23 @@ func broughtBy(format uint32) (bodies []Body) {
 		if c, ok := body.(*ContinueProcesses); ok { // no entry of format 1 has this refusal
 			c.Refusal = &registry.Error{Code: registry.CodeBusy}
 		}
+		if c, ok := body.(*DeliverOutbox); ok {
+			c.Rows[0].Refusal = &registry.Error{Code: registry.CodeNotFound, Fields: registry.Fields{MergedInto: "new"}}
+			followFirstRow(c)
+		}
 		if _, needed, err := appendCommand(nil, Command{Body: body}); err == nil && needed.format == format {
 			bodies = append(bodies, body)
 		}
 	}
 	return bodies
+}
+
+// followFirstRow makes a filled delivery valid: its rows follow a new first one.
+func followFirstRow(c *DeliverOutbox) {
+	for i := range c.Rows {
+		c.Rows[i].After = []uint64{0}
+	}
+	c.Rows = slices.Insert(c.Rows, 0, OutboxRow{Signal: note("p", "1", "")})
 }
 
 // fillFormat sets all fields that a format has. Refusals stay empty: what is refused

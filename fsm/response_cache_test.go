@@ -61,7 +61,7 @@ func TestEveryAnswerIsTheSameAgain(t *testing.T) {
 		}
 	}
 	for field := range reflect.TypeFor[Result]().Fields() {
-		if !seen[field.Name] && !slices.Contains([]string{"Subject", "LifeMismatch", "Permits"}, field.Name) {
+		if !seen[field.Name] && !slices.Contains([]string{"Subject", "LifeMismatch", "Permits", "Outbox"}, field.Name) {
 			t.Errorf("no command here answers with %s: add one", field.Name)
 		}
 	}

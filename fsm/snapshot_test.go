@@ -134,8 +134,8 @@ func goldenLaterState(t testing.TB) *rig {
 	return r
 }
 
-// goldenPermitState has a budget, a permit in each state, the window of a unit rate, a step's pause and a
-// queue to review.
+// goldenPermitState has a budget, a permit in each state, the window of a unit rate, a step's pause, an
+// outbox with a receipt of each sort, and a queue to review.
 func goldenPermitState(t testing.TB) *rig {
 	r := newLimitRig(t)
 	cost := []registry.Amount{{Unit: "tokens", Value: 4}}
@@ -161,6 +161,16 @@ func goldenPermitState(t testing.TB) *rig {
 	entry := note("root", "1", "settled")
 	entry.Effect = &StepEffect{Settlement: &Settlement{Path: "settled", Run: 3, Usage: cost, Pause: &StepPause{Key: "db", Ms: 30_000, Reason: "429"}}}
 	r.done(r.fenced(entry, fence))
+	lease := r.must(&AcquireOutbox{Claim: registry.OutboxClaim{Name: "shop", DatabaseID: "db", Description: "sqlite:shop.db", Holder: "relay", TTLMs: 5000}}).Outbox
+	r.must(&DeliverOutbox{
+		Name: "shop", FencingToken: lease.FencingToken, Sequence: 1, TTLMs: 5000,
+		Backlog: registry.OutboxBacklog{Rows: 4, Delayed: 3, LagMs: 2, Rejected: 1, Problem: "timeout"},
+		Rows: []OutboxRow{
+			{ID: "accepted", Submit: work("mail", "mail", registry.Rerunnable)},
+			{ID: "rejected", Signal: note("unknown", "1", "")},
+			{ID: "delayed", Refusal: &registry.Error{Code: registry.CodeQuotaExceeded, Fields: registry.Fields{Field: "state"}}},
+		},
+	})
 	// Only an entry with thousands of waiters leaves a queue to the next one.
 	r.m.state.lines.permits.open(queueID{Type: queueOfKey, Name: "api"})
 	return r
@@ -307,6 +317,9 @@ func TestEveryFieldOfARowComesBackFromASnapshot(t *testing.T) {
 	var schedule Schedule
 	fill(&schedule)
 	s.schedules.put(&schedule)
+	var box outbox
+	fill(&box)
+	s.outboxes.put(box)
 	row, kept := new(session), new(answer)
 	fill(row)
 	fill(kept)
@@ -327,6 +340,7 @@ func TestEveryFieldOfARowComesBackFromASnapshot(t *testing.T) {
 	same("members", s.members.Values(), back.state.members.Values())
 	same("takeovers", s.takeovers, back.state.takeovers)
 	same("retention", s.retention, back.state.retention)
+	same("outboxes", s.outboxes.rows.Values(), back.state.outboxes.rows.Values())
 	same("schedules", s.schedules.rows.Values(), back.state.schedules.rows.Values())
 	s.processes.Scan(func(id string, a *process) bool {
 		b, _ := back.state.processes.Get(id)

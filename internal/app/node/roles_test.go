@@ -28,6 +28,7 @@ const allowedRoles = `
 	WorkCounts:oakvu Batch:aku FinishProcesses:ak AppendEvents:ak SearchProcesses:oakvu Activity:oakvu ListWorkers:oakvum ReportWorker:ak
 	PruneTerminalProcesses: PruneProcesses: SetRetention: RemoveRetention: ListRetention:oakvu
 	RegisterArchive:r DropArchive: GetArchive:oar ReadBacklog:r AdvanceArchive:r
+	AcquireOutbox:aku DeliverOutbox:aku NeededSteps:aku ListOutboxes:oam DropOutbox:
 	DeclareSchedule:ak SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:ak ListSchedules:oakvu
 	SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa
 	AcquirePermits:ak AwaitPermits:ak RaiseBudget:ak

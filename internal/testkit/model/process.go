@@ -110,7 +110,14 @@ func (s *State) EventTypes(id string) []registry.ProcessEventType {
 type GetProcess struct{ ProcessID string }
 
 func (op GetProcess) step(s *State) Answer {
-	return s.withProcess(op.ProcessID, func(p *Process) Answer { return Answer{Record: s.read(p)} })
+	a := s.withProcess(op.ProcessID, func(p *Process) Answer { return Answer{Record: s.read(p)} })
+	if a.Code != registry.CodeNotFound {
+		return a
+	}
+	if holder, _ := s.mergedInto(op.ProcessID); holder != nil {
+		a.Fields.MergedInto = holder.Registration.ID
+	}
+	return a
 }
 
 // read returns a record as reads show it. See spec A31, A34 and A35.
