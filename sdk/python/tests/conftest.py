@@ -3,6 +3,7 @@ import contextlib
 import os
 import uuid
 
+import databases
 import pytest
 
 from holdfast_sdk import Holdfast
@@ -87,3 +88,23 @@ def replay_once(app):
             raise
 
     return suspend
+
+
+@pytest.fixture(scope="session")
+def servers(cluster, tmp_path_factory):
+    with databases.servers(cluster, tmp_path_factory.mktemp("sqlite")) as both:
+        yield both
+
+
+@pytest.fixture
+def open_db(app, servers):
+    """Connects a library by its name, with the options of an engine."""
+    with contextlib.ExitStack() as stack:
+        yield lambda name, **options: stack.enter_context(
+            contextlib.closing(databases.library(app, servers, name, **options))
+        )
+
+
+@pytest.fixture
+def db(request, open_db):
+    return open_db(getattr(request, "param", "psycopg"))

@@ -71,7 +71,7 @@ class Attempt(AttemptState):
         worker_stopping: Callable[[], bool],
     ) -> None:
         super().__init__(lease, kind, delays, worker_stopping)
-        self.middleware, self.slots = middleware, slots
+        self.transport, self.middleware, self.slots = transport, middleware, slots
         # A part gets the parts that it uses, so this is also the order of their layers.
         self.output = Output(self, sender)
         self.transfers = Transfers(self, self.output, transport, receipts)
@@ -245,7 +245,7 @@ class Attempt(AttemptState):
                 canceled = error.with_traceback(None)  # which would be a cycle
                 spared = frame.call and self.restarts.spares(frame.call)
                 if frame.call:
-                    self._note_canceled(frame.call)
+                    self.note_canceled(frame.call)
                 if not spared and not self.cancellation.spares(frame):
                     self.interrupt(frame)
             self.tasks.joins.remove(joined)
@@ -255,9 +255,9 @@ class Attempt(AttemptState):
         """Notes the steps that were canceled so recently that their tasks do not know yet."""
         for frame in self._running:
             if frame.call and frame.joined and frame.joined.cancelled():
-                self._note_canceled(frame.call)
+                self.note_canceled(frame.call)
 
-    def _note_canceled(self, call: CallState) -> None:
+    def note_canceled(self, call: CallState) -> None:
         """Precedes the end of a step's function, which whoever has canceled it may not wait for.
 
         That is no interruption yet: a thread's result still counts, and another branch that

@@ -48,8 +48,9 @@ def announce(attempt: Attempt, where: Position, path: str) -> None:
     frame = where.frame
     if not frame.returned:
         attempt.suspension.note_call(path)
-    if frame.runs_once and not frame.returned and not attempt.halted:
-        message = f"step {frame.path!r} runs at most once, so it cannot call or await {path!r}"
+    if (frame.runs_once or frame.sql) and not frame.returned and not attempt.halted:
+        reason = "runs in a transaction" if frame.sql else "runs at most once"
+        message = f"step {frame.path!r} {reason}, so it cannot call or await {path!r}"
         attempt.abort(where, "invalid_step", f"{message}: move that call out of the step")
     if not attempt.draining:
         attempt.check_halted(where)

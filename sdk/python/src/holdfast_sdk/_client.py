@@ -392,7 +392,7 @@ class Client:
     ) -> None:
         request_id = request_id or secrets.token_hex(16)
         await self._call(
-            method, job_id=_id_of(job), value=_encode_message(value), request_id=request_id, **to
+            method, job_id=_id_of(job), value=encode_message(value), request_id=request_id, **to
         )
 
     async def _call(self, method: str, **request: object) -> Message:
@@ -431,7 +431,7 @@ class SyncClient:
     def signal(
         self, job: Job[Any] | str, name: str, value: object = None, *, request_id: str | None = None
     ) -> None:
-        _io.block_on(self._client.signal(job, name, _encode_message(value), request_id=request_id))
+        _io.block_on(self._client.signal(job, name, encode_message(value), request_id=request_id))
 
     def answer(
         self,
@@ -442,7 +442,7 @@ class SyncClient:
         name: str = "",
         request_id: str | None = None,
     ) -> None:
-        data = _encode_message(value)
+        data = encode_message(value)
         _io.block_on(
             self._client.answer(job, data, number=number, name=name, request_id=request_id)
         )
@@ -465,7 +465,7 @@ class SyncClient:
         return _io.block_on(self._client.stream_token(job, name, ttl=ttl))
 
 
-def _encode_message(value: object) -> Any:
+def encode_message(value: object) -> Any:
     data = encode(value)
     if problem := check_foreign(value, data):
         log_once(CHANGED, f"a signal or answer changes: {problem}")

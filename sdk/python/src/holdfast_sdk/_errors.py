@@ -21,6 +21,9 @@ class ClusterError(Exception):
     If `definite` is false, the write may have been applied.
     """
 
+    _merged_into = ""
+    """Of a NotFound: the job into which the outbox has merged the one that was requested."""
+
     def __init__(self, code: str, message: str, definite: bool = True) -> None:
         super().__init__(code, message, definite)
         self.code, self.message, self.definite = code, message, definite

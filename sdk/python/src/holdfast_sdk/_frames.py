@@ -74,6 +74,8 @@ class Frame:
     """The function got a CancelledError from the SDK, so what it returns does not count."""
     cleans_up: bool = False
     """It runs although the job is canceled, to replay its calls up to its cleanup."""
+    sql: bool = False
+    """It is the function of a SQL step."""
     open_cleanups: int = 0
     """How many cleanup blocks are open in it, and in its steps."""
     concluded: bool = False

@@ -15,7 +15,6 @@ from ._attempt import Attempt
 from ._calls import claim
 from ._errors import PermanentError, SignalTimeoutError, StepError
 from ._frames import Frame, Position, at
-from ._journal import idempotency_key
 from ._map import map_items
 from ._meter import Meter
 from ._options import (
@@ -29,6 +28,7 @@ from ._options import (
     job_spec,
 )
 from ._output import Stream
+from ._sql import Backend
 from ._values import Duration, encode, milliseconds
 from ._waits import Future
 
@@ -89,8 +89,7 @@ class BaseRun:
         """A UUID for the current step, which is the same in every attempt and on every worker."""
         if not (path := self._where.frame.path):
             raise RuntimeError("only the function of a step has an idempotency key")
-        job = self._attempt.lease.job
-        return idempotency_key(job.get("key_id") or self.job_id, job["epoch"], path)
+        return self._attempt.idempotency_key(path)
 
     @property
     def cancel_reason(self) -> str | None:
@@ -225,6 +224,17 @@ class Run(BaseRun):
         raised PermanentError or has no attempts left, or if the job's budget is exhausted.
         """
         return await _steps.step(self._attempt, self._where, name, function, args, options)
+
+    async def _sql_step(
+        self,
+        name: str,
+        backend: Backend,
+        function: Callable[..., Any],
+        args: tuple[object, ...],
+        options: StepOptions,
+    ) -> Any:
+        where = self._where
+        return await _steps.step(self._attempt, where, name, function, args, options, None, backend)
 
     async def sleep(self, name: str, duration: Duration) -> None:
         """Waits until `duration` after the first time that this call was made."""

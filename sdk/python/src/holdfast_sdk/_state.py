@@ -11,7 +11,7 @@ from ._delays import Delays
 from ._errors import truncate
 from ._frames import CallState, Frame, Position
 from ._io import log, now
-from ._journal import Journal
+from ._journal import Journal, idempotency_key
 from ._kinds import Kind
 from ._leases import Lease
 from ._meter import Meter
@@ -20,9 +20,10 @@ from ._values import Message
 
 RELEASE: Message = {"release": True}
 RESTART: Message = {}
-# A worker with other code may be able to replay the job, a store or proxy can be repaired,
-# and a cluster can be upgraded.
+# A worker with other code may be able to replay the job, a store, database or proxy can be
+# repaired, and a cluster can be upgraded.
 _RETRIED_FAILURES = (
+    "database_unavailable",
     "handler_failed",
     "replay_diverged",
     "replay_restarted",
@@ -63,6 +64,8 @@ class AttemptState(ABC):
         """The attempt is giving up its slot, and stores nothing more."""
         self.unrecorded: set[Frame] = set()
         """The runs of steps that have begun, until their outcomes are queued."""
+        self.looks = 0
+        """How many SQL steps are looking for their results."""
         self._verdict: Message | None = None
         """How the attempt ends, whatever the handler does from now on."""
         self._running: set[Frame] = set()
@@ -72,8 +75,13 @@ class AttemptState(ABC):
     def add_task(self, task: "asyncio.Task[Any]", frame: Frame) -> None:
         self.tasks.add(task, frame)
 
+    def idempotency_key(self, path: str) -> str:
+        job = self.lease.job
+        return idempotency_key(job.get("key_id") or self.lease.job_id, job["epoch"], path)
+
     def step_in_flight(self) -> bool:
-        return any(f.returned or (f.caller and not f.calls) for f in self._running)
+        running = any(f.returned or (f.caller and not f.calls) for f in self._running)
+        return running or self.looks > 0
 
     def frames(self) -> list[Frame]:
         """Returns the handler, and the functions of the steps that are running. Thread-safe."""

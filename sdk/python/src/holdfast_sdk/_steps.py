@@ -3,20 +3,24 @@
 import asyncio
 import math
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from contextlib import suppress
+from typing import Any, NamedTuple, cast
 
 from . import _dropped, _transactions
 from ._annotations import annotation_of
-from ._attempt import Attempt
+from ._attempt import Attempt, is_async
 from ._calls import Call, claim
 from ._errors import PermanentError, RetryableError, failure_of, is_final, pause_fields, pause_in
 from ._frames import Frame, Position
+from ._io import log
 from ._meter import Meter, Needs, needs_of
 from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
 from ._round_trip import CHANGED, check
 from ._shapes import Shape
+from ._sql import Backend
 from ._state import RELEASE
+from ._step_rows import StepRow
 from ._suspension import Waiter
 from ._values import (
     Duration,
@@ -37,6 +41,8 @@ class _Body(NamedTuple):
     success: Callable[[object], Message]
     """Returns the fields of the record for the function's result."""
     returns: Shape | None = None
+    row: StepRow | None = None
+    """That of a SQL step."""
 
 
 async def step(
@@ -47,13 +53,18 @@ async def step(
     args: tuple[object, ...],
     options: StepOptions,
     hints: Message | None = None,
+    backend: Backend | None = None,
 ) -> Any:
-    """`hints` are stored beside the result, if the cluster can store them."""
+    """`hints` are stored beside the result, if the cluster can. A SQL step has a `backend`."""
     check_options(options, StepOptions)
     options = _with_valid_retries(attempt, options)
     needs = needs_of(options)
     if not callable(function):
         raise TypeError(f"step {name!r} needs a function and its arguments, not {function!r}")
+    if backend and not backend.bridge and is_async(function):
+        raise TypeError(
+            f"step {name!r} has a sync database connection, so it needs a sync function"
+        )
     try:  # before the step has its effect
         returns = options["returns"] if "returns" in options else annotation_of(function, "return")
         writer_for(returns)
@@ -77,10 +88,60 @@ async def step(
         return fields
 
     async with Call(attempt, where, path) as call:
-        await call.begin()
         body = _Body(function, args, success, shape_for(returns))
-        await _complete(call, path, body, options, needs)
+        if backend:
+            await _complete_sql(call, StepRow(attempt, path, backend), body, options, needs)
+        else:
+            await call.begin()
+            await _complete(call, path, body, options, needs)
         return await call.outcome(returns)
+
+
+async def _complete_sql(
+    call: Call, row: StepRow, body: _Body, options: StepOptions, needs: Needs
+) -> None:
+    """Like `_complete`. The result is encoded inside the transaction."""
+    assert body.returns is not None
+    function = row.wrap(body.function, body.returns, body.success)
+    body = _Body(function, body.args, lambda fields: cast(Message, fields), row=row)
+    try:
+        await call.begin()
+        await _complete(call, call.path, body, options, needs)
+    except asyncio.CancelledError:
+        if not call.held and not call.was_done:
+            await _settle_interruption(call, row)
+        raise
+
+
+async def _settle_interruption(call: Call, row: StepRow) -> None:
+    """Lets a SQL step be given up only if no run of it has committed, in any attempt."""
+    attempt, path = call.attempt, call.path
+    attempt.note_canceled(call)
+    call.recordable = False
+    while not call.recordable:
+        if attempt.halted:
+            return
+        with suppress(asyncio.CancelledError):  # the caller is about to raise one
+            await attempt.advancer.flush()
+            if attempt.halted or attempt.released or not attempt.lease.trusted():
+                return
+            if not attempt.journal.done(path):
+                await _recover(call, row)
+            call.recordable = True
+    committed = attempt.journal.done(path) and not attempt.journal.failed(path)
+    # The caller would take the step for undone. A replay gives it the result instead.
+    if committed and not attempt.lease.job["confirm_start"]:
+        attempt.restart()
+
+
+async def _recover(call: Call, row: StepRow) -> bool:
+    """Records the result that an earlier run has committed, and returns whether there is one."""
+    attempt = call.attempt
+    after = attempt.journal.latest_failure
+    if fields := await row.look(call.where):
+        attempt.advancer.record({"path": call.path, "after": after, **call.marks, **fields})
+        await attempt.advancer.flush()
+    return fields is not None
 
 
 def _with_valid_retries(attempt: Attempt, options: StepOptions) -> StepOptions:
@@ -112,6 +173,9 @@ async def _complete(call: Call, path: str, body: _Body, options: StepOptions, ne
         if not cleans_up and not await _prepare(call, path):
             return
         await _transactions.check_call(attempt, where, path)
+        # The node would record a denied permit as the step's failure.
+        if needs and body.row and await _recover(call, body.row):
+            continue
         meter, canceled = advancer.permits.meter(path, needs), None
         # A failure that is recorded during the wait for a permit cannot be the reason for this run.
         after = journal.latest_failure
@@ -160,10 +224,11 @@ async def _run_once(
 ) -> asyncio.CancelledError | None:
     """Runs the function, and queues its outcome if it has one."""
     attempt, where, path = call.attempt, call.where, meter.path
-    journal, advancer = attempt.journal, attempt.advancer
+    journal, advancer, job_id = attempt.journal, attempt.advancer, attempt.lease.job_id
     retries = journal.calls.get(path, {}).get("retries", 0)
     record: Message = {"path": path, "after": after, **call.marks}
     frame = Frame(attempt, path, where, call, body.returns, meter, cleans_up=cleans_up)
+    frame.sql = body.row is not None
     attempt.replay.begin(frame)
     call.running = frame
     attempt.unrecorded.add(frame)
@@ -187,6 +252,12 @@ async def _run_once(
                 advancer.release(meter)
             await attempt.proceed(where)  # raises unless the step has merely timed out
         cause = asyncio.CancelledError() if frame.error is None else frame.error
+        # Only the node knows whether this failure would be the last.
+        if body.row and (fields := await body.row.look(where)):
+            log.warning("job %s: step %r has committed despite: %r", job_id, path, cause)
+            advancer.record(record | fields | meter.settle())
+            call.drop_outcome()
+            return None
         failure = await attempt.failure_in(frame, cause)
         if frame.runs_once:
             failure = _final(failure)

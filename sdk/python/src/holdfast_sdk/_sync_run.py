@@ -11,6 +11,7 @@ from ._errors import StepError
 from ._frames import at
 from ._options import In, JobDefinition, JobOptions, Out, StepOptions
 from ._run import VERSION_DEPRECATION, Args, BaseRun, Run
+from ._sql import Backend
 from ._threads import in_new_thread, on_loop
 from ._values import Duration
 from ._waits import Future
@@ -40,6 +41,16 @@ class SyncRun(BaseRun):
         **options: Unpack[StepOptions],
     ) -> T:
         return self._block(lambda: self._run.step(name, function, *args, **options))
+
+    def _sql_step(
+        self,
+        name: str,
+        backend: Backend,
+        function: Callable[..., Any],
+        args: tuple[object, ...],
+        options: StepOptions,
+    ) -> Any:
+        return self._block(lambda: self._run._sql_step(name, backend, function, args, options))
 
     def sleep(self, name: str, duration: Duration) -> None:
         self._block(lambda: self._run.sleep(name, duration))

@@ -107,7 +107,9 @@ class Transport:
                 retry = strangers < len(self._nodes) if stranger else error.code in TRANSIENT
                 delay = next(delays)
                 if not retry or _io.now() + delay >= deadline:
-                    raise type(error)(error.code, error.message, definite) from error.__cause__
+                    final = type(error)(error.code, error.message, definite)
+                    final._merged_into = error._merged_into
+                    raise final from error.__cause__
             await asyncio.sleep(delay)
 
     async def send(self, method: str, body: bytes, timeout: float) -> Message:
@@ -215,7 +217,9 @@ def _error_of(response: Message) -> ClusterError:
     code, message = response["code"], response["message"]
     if code == "InvalidArgument" and _UNKNOWN_BUDGET.search(message):
         return ClusterError("Unsupported", "the node is too old for budgets: upgrade the cluster")
-    return ClusterError(code, message, response["definite"])
+    error = ClusterError(code, message, response["definite"])
+    error._merged_into = response.get("merged_into", "")
+    return error
 
 
 def _too_large(node: str, method: str, size: int) -> ProxyError:

@@ -1,0 +1,237 @@
+"""Runs a SQL step's function in a transaction that also stores its result. Spec 14.4."""
+
+import asyncio
+import functools
+from collections.abc import Callable
+from contextlib import suppress
+
+from . import _sql
+from ._attempt import Attempt
+from ._errors import ClusterError, text_of
+from ._frames import Position, position
+from ._io import log, now
+from ._iterators import drain
+from ._job_rules import check_entry_value
+from ._shapes import Shape
+from ._sql import Backend, MisuseError, NoTablesError, Transaction
+from ._tasks import start_untracked
+from ._threads import in_thread
+from ._transport import TRANSIENT, backoffs
+from ._values import Message, dumps, loads
+
+_MAX_TRANSACTIONS = 20
+# It outlasts the 30 seconds for which a paused worker can hold the lock.
+_LOOK_SECONDS = 45.0
+_CHECK_SECONDS = 0.1
+_FENCE_SECONDS = 2
+
+_BEGIN = "SELECT existed, result, hints FROM holdfast_begin_step(:key, :job_id, :path)"
+_INSERT = """INSERT INTO holdfast_steps (key, job_id, path) VALUES (:key, :job_id, :path)
+ON CONFLICT DO NOTHING"""
+_SELECT = "SELECT true, result, hints FROM holdfast_steps WHERE key = :key"
+_STORE = "UPDATE holdfast_steps SET result = :result, hints = :hints WHERE key = :key"
+# These notice a COMMIT or ROLLBACK statement that the library has not seen.
+_SAME_TRANSACTION = " AND xmin = CAST(pg_current_xact_id() AS xid)"
+_SAVEPOINT = "SAVEPOINT holdfast_step"
+
+
+class StepRow:
+    """The row of one step. A result is given as the fields of its JobRecord."""
+
+    def __init__(self, attempt: Attempt, path: str, backend: Backend) -> None:
+        self._attempt, self._path, self._backend = attempt, path, backend
+        self._key = attempt.idempotency_key(path)
+
+    def wrap(
+        self, function: Callable[..., object], shape: Shape, encode: Callable[[object], Message]
+    ) -> Callable[..., object]:
+        """Returns what runs in place of the step's function."""
+
+        def run(*args: object) -> Message:
+            where = position.get()
+            assert where is not None
+
+            def call(transaction: Transaction) -> Message:
+                value = transaction.call(function, args, lambda v: drain(v, shape, lambda: None))
+                return self._storable(where, encode, value)
+
+            return self._run(where, call)
+
+        if not (bridge := self._backend.bridge):
+            return run
+
+        async def run_async(*args: object) -> Message:
+            return await bridge.enter(functools.partial(run, *args))
+
+        return run_async
+
+    def _run(self, where: Position, call: Callable[[Transaction], Message]) -> Message:
+        delays, conflicts = backoffs(0.25), 0
+        while True:
+            called = False
+            try:
+                with self._backend.begin() as transaction:
+                    if stored := self._lock(transaction):
+                        return stored
+                    if self._confirm_lease(where):
+                        called = True
+                        return self._call_and_commit(where, transaction, call)
+            except Exception as error:
+                if isinstance(error, MisuseError) or _sql.is_early_commit(error):
+                    self._attempt.abort(where, "invalid_step", f"step {self._path!r}: {error}")
+                conflicts += 1
+                # A rollback does not undo what an at-most-once function has done elsewhere.
+                spent = conflicts == _MAX_TRANSACTIONS or (called and where.frame.runs_once)
+                if spent or not _sql.is_conflict(error):
+                    raise
+                _sql.pause(self._backend, next(delays))
+                self._check_awaited(where)
+                continue
+            # It waits for the cluster without the lock, which on SQLite blocks all other writers.
+            while not self._confirm_lease(where):
+                pass
+
+    def _call_and_commit(
+        self, where: Position, transaction: Transaction, call: Callable[[Transaction], Message]
+    ) -> Message:
+        try:
+            fields = call(transaction)
+        except Exception as error:
+            if not _sql.is_from_sqlite(error) and self._was_rolled_back(transaction):
+                raise _sql.ended_by_function() from error
+            raise
+        self._store(transaction, fields)
+        self._check_awaited(where)
+        transaction.commit()
+        return fields
+
+    def _was_rolled_back(self, transaction: Transaction) -> bool:
+        """After a ROLLBACK statement, some drivers commit each write. A retry would repeat it."""
+        with suppress(Exception):  # the transaction is aborted, or its connection is lost
+            return transaction.is_active and not transaction.execute(_SELECT, {"key": self._key})
+        return False
+
+    def _lock(self, transaction: Transaction) -> Message | None:
+        """Locks the row until the transaction ends, and returns the result that it has."""
+        row = {"key": self._key, "job_id": self._attempt.lease.job_id, "path": self._path}
+        if not transaction.is_sqlite:
+            [(existed, result, hints)] = _sql.execute(transaction.execute, _BEGIN, row)
+        elif _sql.execute(transaction.execute, _INSERT, row):
+            transaction.execute(_SAVEPOINT, {})
+            return None
+        else:
+            [(existed, result, hints)] = transaction.execute(_SELECT, {"key": self._key})
+        if not existed:
+            return None
+        if result is None:
+            raise MisuseError(
+                "its function has committed without a result: check what it has written, and then"
+                f" delete the row with the key {self._key} from holdfast_steps"
+            )
+        fields = {"result": loads(result.encode())}
+        if hints and self._attempt.traced:
+            fields["hints"] = loads(hints.encode())
+        return fields
+
+    def _confirm_lease(self, where: Position) -> bool:
+        """Returns False if the cluster is unavailable, and raises if the run must not proceed.
+
+        It follows the lock, so a successor either waits for this run, or has fenced it.
+        """
+        attempt, lease = self._attempt, self._attempt.lease
+        request = {"process_id": lease.job_id, "fencing_token": lease.message["fencing_token"]}
+        checking = attempt.transport.call("CheckFence", request, _FENCE_SECONDS)
+        confirmed = True
+        try:
+            if not _sql.on_io_thread(self._backend, checking)["live"]:
+                lease.lose()
+        except ClusterError as error:
+            confirmed = False
+            if error.code == "NotFound":
+                lease.lose()
+            elif error.code not in TRANSIENT:
+                attempt.abort(where, "request_refused", f"cannot confirm the lease: {error}")
+        self._check_awaited(where)
+        return confirmed
+
+    def _check_awaited(self, where: Position) -> None:
+        """Nothing else stops a thread, or a coroutine that has swallowed its CancelledError."""
+        attempt = self._attempt
+        if obstacle := attempt.root if attempt.lease.lost else attempt.interrupter(where):
+            attempt.tell(where, obstacle)
+
+    def _storable(
+        self, where: Position, encode: Callable[[object], Message], value: object
+    ) -> Message:
+        try:
+            fields = encode(value)
+            # It must need no value store, which the cluster may lack.
+            large = fields.get("large_result")
+            text = large.text if large else dumps(fields["result"])
+            check_entry_value(text, beside=len(dumps(fields.get("hints"))))
+        except Exception as error:
+            message = f"cannot store the result of {self._path!r}: {error}"
+            self._attempt.abort(where, "output_refused", message)
+        return fields
+
+    def _store(self, transaction: Transaction, fields: Message) -> None:
+        statement = _STORE
+        if transaction.is_sqlite:
+            try:
+                transaction.execute(f"RELEASE {_SAVEPOINT}", {})
+            except Exception as error:
+                raise _sql.ended_by_function() from error
+        else:
+            statement += _SAME_TRANSACTION
+        hints = dumps(fields["hints"]).decode() if "hints" in fields else None
+        row = {"key": self._key, "result": dumps(fields["result"]).decode(), "hints": hints}
+        if not transaction.execute(statement, row):
+            raise _sql.ended_by_function()
+
+    async def look(self, where: Position) -> Message | None:
+        """Waits for any run that may still commit, and returns the stored result if there is one.
+
+        If it cannot tell, it ends the attempt and raises CancelledError.
+        """
+        attempt = self._attempt
+        problems: list[Exception] = []
+        deadline = now() + _LOOK_SECONDS
+        looking = start_untracked(self._read_until_success(problems))
+        attempt.looks += 1
+        try:
+            while not looking.done() and now() < deadline:
+                if attempt.unwinding or attempt.released or not attempt.lease.trusted():
+                    attempt.stop()
+                    attempt.tell(where, attempt.root)
+                await asyncio.wait([looking], timeout=_CHECK_SECONDS)
+        finally:
+            attempt.looks -= 1
+            attempt.suspension.note_activity()
+            timed_out = looking.cancel()
+        outcome = None if timed_out else looking.result()
+        if isinstance(outcome, MisuseError):
+            attempt.abort(where, "invalid_step", f"step {self._path!r}: {outcome}")
+        if timed_out or isinstance(outcome, Exception):
+            reason = text_of(outcome or (problems or ["the database has not responded"])[-1])
+            message = f"cannot tell whether step {self._path!r} has committed: {reason}"
+            attempt.abort(where, "database_unavailable", message)
+        return outcome
+
+    async def _read_until_success(self, problems: list[Exception]) -> Message | Exception | None:
+        """Returns an error that waiting does not repair."""
+        bridge, delays = self._backend.bridge, backoffs()
+        while True:
+            try:
+                return await (bridge.enter(self._read) if bridge else in_thread(self._read))
+            except Exception as error:
+                if isinstance(error, MisuseError | NoTablesError):
+                    return error
+                if not problems and not _sql.is_conflict(error):
+                    message = "job %s: failed to look for the result of step %r; will retry: %r"
+                    log.warning(message, self._attempt.lease.job_id, self._path, error)
+                problems[:] = [error]
+            await asyncio.sleep(next(delays))
+
+    def _read(self) -> Message | None:
+        with self._backend.begin() as transaction:
+            return self._lock(transaction)
