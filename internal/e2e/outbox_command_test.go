@@ -73,7 +73,7 @@ func (c commandLine) start(args ...string) (stop func()) {
 }
 
 // TestOutboxRun_AsTheManualSays sets up a relay with TLS, a token and the fewest privileges, in a
-// schema of its own. Its SQL is that of docs/operations/outbox.md.
+// schema of its own, and then one through PgBouncer. Its SQL is that of docs/operations/outbox.md.
 func TestOutboxRun_AsTheManualSays(t *testing.T) {
 	paralleltest.Await(t)
 	cluster, err := localcluster.NewCluster(localcluster.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, TLS: true})
@@ -137,7 +137,7 @@ func TestOutboxRun_AsTheManualSays(t *testing.T) {
 
 	_, err = admin.Exec(requeue)
 	noError(t, err)
-	stop = relay("--outbox", "shop").start("outbox", "run", "--name", "shop")
+	stop = relay("--outbox", "shop").start("outbox", "run", "--name", "shop", "--from", postgres.Pooled(url)+"&search_path=shop")
 	awaitStatus(3, 0)
 	stop()
 	wantText(operator.must("job", "get", "b"), "mail")

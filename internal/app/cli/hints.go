@@ -27,7 +27,10 @@ func (a *app) hint(err error) string {
 		return ""
 	}
 	if e.Fields.Field == outboxcmd.FieldOutbox {
-		return outboxcmd.Hint(e, a.term.Program)
+		if e.Code != registry.CodePermissionDenied { // the message says what to do
+			return ""
+		}
+		return "to create a token for it: " + call("token create --name relay --role submitter --outbox "+rules.ShellWord(cmp.Or(e.Fields.Detail, "NAME")))
 	}
 	switch e.Code {
 	case registry.CodeNotFound:

@@ -90,7 +90,7 @@ var outages = []outage{
 	{"the archiver is down", map[string]string{"holdfast_archive_lag_seconds": "0+15"}, 8, []string{"HoldfastArchiveBehind warning"}},
 	{"the archive's backlog grows fast", map[string]string{"holdfast_archive_backlog_bytes": "25"}, 2, []string{"HoldfastArchiveBehind warning"}},
 	{"the relay is down", map[string]string{`n1 holdfast_outbox_last_report_seconds{outbox="shop"}`: "0+15"}, 4, []string{"HoldfastOutboxRelayDown warning"}},
-	{"the relay cannot reach its database", map[string]string{`n1 holdfast_outbox_failing{outbox="shop"}`: "1"}, 4, []string{"HoldfastOutboxRelayFailing warning"}},
+	{"the relay reports an error", map[string]string{`n1 holdfast_outbox_failing{outbox="shop"}`: "1"}, 4, []string{"HoldfastOutboxRelayFailing warning"}},
 	{"a quota delays rows", map[string]string{`n1 holdfast_outbox_lag_seconds{outbox="shop"}`: "0+15"}, 5, []string{"HoldfastOutboxBehind warning"}},
 	{"a row is rejected", map[string]string{`n1 holdfast_outbox_rejected_rows{outbox="shop"}`: "1"}, 3, []string{"HoldfastOutboxRejectedRows warning"}},
 	{"too many writes", map[string]string{"n1 holdfast_proposer_overloaded_total": "0+9"}, 0, []string{"HoldfastOverloaded warning"}},

@@ -1,7 +1,6 @@
 package outboxcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,13 +124,5 @@ relay once more, and stop it with SIGTERM.`,
 	return cmd
 }
 
-// FieldOutbox is the field of errors about an outbox.
+// FieldOutbox is the field of errors about an outbox. Their detail is its name.
 const FieldOutbox = "outbox"
-
-// Hint returns advice for an error whose field is [FieldOutbox].
-func Hint(e *registry.Error, program string) string {
-	if e.Code == registry.CodePermissionDenied {
-		return "to create a token for it: " + program + " token create --name relay --role submitter --outbox " + rules.ShellWord(cmp.Or(e.Fields.Detail, "NAME"))
-	}
-	return "to list the outboxes: " + program + " outbox status"
-}
