@@ -116,7 +116,8 @@ func (l *Ledger) Request(id string, r registry.PermitRequest, got registry.Permi
 	if !isRepeat && (r.Run <= job.lastSettled || earlier != nil && earlier.isCurrent() && earlier.Run > r.Run) {
 		return wantStatus(p, got, registry.PermitStatus{Stale: true})
 	}
-	if isRepeat && earlier.standing == Waiting {
+	// Cleanup never waits for a budget, so a cancellation since the first request has the repeat decided anew.
+	if isRepeat && earlier.standing == Waiting && (earlier.isCleanup || !r.Cleanup || !job.canceled) {
 		return wantStatus(p, got, registry.PermitStatus{})
 	}
 	if job.startedOnce[r.Path] {
