@@ -125,6 +125,20 @@ func TestAcquireOutbox_Limits(t *testing.T) {
 	r.must(r.AcquireOutbox(r.ctx, c))
 }
 
+func TestAcquireOutbox_AdoptsOnlyConfirmedOutbox(t *testing.T) {
+	r := newTestRelay(t)
+	r.last.TTLMs = 0
+	r.deliver("accepted", submitOf("job", "mail"))
+	other := shopClaim
+	other.DatabaseID, other.Holder, other.Adopt = "other", "other", true
+	_, err := r.AcquireOutbox(r.ctx, other)
+	if refusal := wantCode(t, err, registry.CodeAlreadyExists); !strings.Contains(refusal.Message, "outbox drop") {
+		t.Errorf("no remedy in %q", refusal.Message)
+	}
+	r.deliver("")
+	r.must(r.AcquireOutbox(r.ctx, other))
+}
+
 func TestDeliverOutbox_InvalidRequestChangesNothing(t *testing.T) {
 	r := newTestRelay(t)
 	type delivery = registry.OutboxDelivery
@@ -195,18 +209,6 @@ func TestDeliverOutbox_OtherInputIsNoRepeat(t *testing.T) {
 		})
 	}
 	r.deliver("accepted accepted AlreadyExists", calling(`{"n":1}`), calling(`{"n":1}`), calling(`{"n":2}`))
-}
-
-func TestDeliverOutbox_JobThatNeverFitsItsShareIsRejected(t *testing.T) {
-	r := newTestRelay(t)
-	r.must(nil, r.SetLimit(r.ctx, registry.LimitTarget{Key: "kind/mail"}, registry.Limit{Bytes: new(uint64(1000))}))
-	// A job counts with 512 bytes, its ID and its input.
-	ofSize := func(id string, size int) registry.OutboxRow {
-		return submitOf(id, "mail", func(job *registry.ProcessRegistration) {
-			job.Input.Metadata = registry.JSON(`"` + strings.Repeat("x", size-512-len(id)-2) + `"`)
-		})
-	}
-	r.deliver("QuotaExceeded accepted delayed QuotaExceeded", ofSize("a", 1001), ofSize("b", 1000), ofSize("c", 1000), ofSize("d", 1001))
 }
 
 func TestDeliverOutbox_LargeInput(t *testing.T) {

@@ -29,6 +29,16 @@ type outbox struct {
 
 func (o *outbox) leased(nowMs uint64) bool { return o.SeenMs <= nowMs && nowMs-o.SeenMs < o.TTLMs }
 
+// unconfirmed counts the rows that the database would deliver a second time without their receipts.
+func (o *outbox) unconfirmed() (count uint64) {
+	for _, r := range o.Receipts {
+		if !r.Delayed {
+			count++
+		}
+	}
+	return count
+}
+
 func (o *outbox) memory() int {
 	if o == nil {
 		return 0
@@ -91,7 +101,7 @@ func (c *AcquireOutbox) apply(s *state, _ Command) Result {
 		return refuseOutbox(registry.CodeInvalidArgument, claim.Name)
 	case !exists && count > registry.MaxOutboxes:
 		return Result{Refusal: overLimit(registry.CodeTooLarge, registry.MaxOutboxes, count, registry.Fields{Field: "outboxes"})}
-	case exists && o.DatabaseID != claim.DatabaseID && !claim.Adopt:
+	case exists && o.DatabaseID != claim.DatabaseID && (!claim.Adopt || o.unconfirmed() > 0):
 		return refuseOutbox(registry.CodeAlreadyExists, claim.Name)
 	case o.leased(s.ClockMs) && o.Holder != claim.Holder:
 		return refuseOutbox(registry.CodeBusy, claim.Name)
@@ -135,6 +145,9 @@ func (s *state) textOfOutbox(code registry.Code, name string) string {
 		return fmt.Sprintf("the database belongs to another cluster than this one, %s", s.ClusterID)
 	case code == registry.CodePermissionDenied:
 		return fmt.Sprintf("the caller's token does not name the outbox `%s`", name)
+	case code == registry.CodeAlreadyExists && o != nil && o.unconfirmed() > 0:
+		return fmt.Sprintf("the outbox `%s` belongs to another database, %s, and cannot be adopted while that may still have %d delivered rows: "+
+			"let its relay finish, or use `holdfast outbox drop` if it will never be used again", name, o.Description, o.unconfirmed())
 	case code == registry.CodeAlreadyExists && o != nil:
 		return fmt.Sprintf("the outbox `%s` belongs to another database, %s", name, o.Description)
 	case code == registry.CodeBusy && o != nil:
@@ -148,14 +161,9 @@ func (v View) Outboxes(nowMs uint64) []registry.Outbox {
 	nowMs = max(nowMs, v.state.ClockMs)
 	list := []registry.Outbox{}
 	v.state.outboxes.rows.Scan(func(_ string, o *outbox) bool {
-		status := registry.Outbox{Name: o.Name, Description: o.Description, IdleMs: addClamped(nowMs, 0, o.SeenMs), Backlog: o.Backlog, Accepted: o.Accepted}
+		status := registry.Outbox{Name: o.Name, Description: o.Description, IdleMs: addClamped(nowMs, 0, o.SeenMs), Backlog: o.Backlog, Accepted: o.Accepted, Unconfirmed: o.unconfirmed()}
 		if o.leased(nowMs) {
 			status.Holder = o.Holder
-		}
-		for _, r := range o.Receipts {
-			if !r.Delayed {
-				status.Unconfirmed++
-			}
 		}
 		list = append(list, status)
 		return true

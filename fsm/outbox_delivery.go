@@ -90,22 +90,10 @@ func (s *state) deliver(row *OutboxRow, earlier []receipt, caller *Caller) recei
 	default:
 		r.Refusal = s.signalRow(*row.Signal, caller)
 	}
-	r.Delayed = r.Refusal != nil && s.isTemporary(r.Refusal)
+	if r.Refusal != nil {
+		r.Delayed = r.Refusal.Code == registry.CodeQuotaExceeded || r.Refusal.Code == registry.CodeOverloaded || rules.UploadExpired(r.Refusal)
+	}
 	return r
-}
-
-// isTemporary reports whether a row that has just been rejected may be accepted later.
-func (s *state) isTemporary(refusal *registry.Error) bool {
-	f := &refusal.Fields
-	if refusal.Code != registry.CodeQuotaExceeded || f.Field != fieldBytes || f.Limit == nil || f.Value == nil {
-		return refusal.Code == registry.CodeQuotaExceeded || refusal.Code == registry.CodeOverloaded || rules.UploadExpired(refusal)
-	}
-	// A job that is larger than its whole share would block the rows behind it for ever.
-	size := *f.Value
-	if key, ok := s.lines.keys.Get(f.Detail); ok {
-		size -= uint64(key.bytes)
-	}
-	return size <= *f.Limit
 }
 
 func (s *state) submitRow(body *RegisterProcess, caller *Caller) *registry.Error {
@@ -178,8 +166,6 @@ func (s *state) explain(r receipt) registry.OutboxReceipt {
 		refusal.Message = refusal.Fields.Detail
 	case refusal.Code == registry.CodeAlreadyExists:
 		refusal.Message = fmt.Sprintf("a different job was submitted with the ID `%s`: use another ID", id)
-	case refusal.Code == registry.CodeQuotaExceeded && !r.Delayed:
-		refusal.Message = fmt.Sprintf("job `%s` is larger than the whole share of the key %q: shrink its input, or raise the share with `limit set --bytes`", id, refusal.Fields.Detail)
 	case refusal.Code == registry.CodeTerminal:
 		refusal.Message = fmt.Sprintf("job `%s` is %s: a finished job cannot receive signals", id, refusal.Fields.State)
 	default:

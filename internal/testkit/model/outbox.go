@@ -54,6 +54,8 @@ func NewOutboxes(s *State, clusterID string) *Outboxes {
 
 func (m *Outboxes) isLeased(o *outbox) bool { return o != nil && m.State.ClockMs < o.endMs }
 
+func isFinal(r registry.OutboxReceipt) bool { return !r.Delayed }
+
 // Acquire is AcquireOutbox.
 func (m *Outboxes) Acquire(by Relay, claim registry.OutboxClaim) (none registry.OutboxLease, _ registry.Code) {
 	if code := by.check(claim.Name); code != 0 {
@@ -63,7 +65,7 @@ func (m *Outboxes) Acquire(by Relay, claim registry.OutboxClaim) (none registry.
 	switch {
 	case claim.ClusterID != "" && claim.ClusterID != m.ClusterID:
 		return none, registry.CodeInvalidArgument
-	case o.claim.DatabaseID != claim.DatabaseID && !claim.Adopt:
+	case o.claim.DatabaseID != claim.DatabaseID && (!claim.Adopt || slices.ContainsFunc(o.receipts, isFinal)):
 		return none, registry.CodeAlreadyExists
 	case m.isLeased(o) && o.claim.Holder != claim.Holder:
 		return none, registry.CodeBusy
@@ -162,7 +164,7 @@ func (m *Outboxes) List() []registry.Outbox {
 			status.Holder = o.claim.Holder
 		}
 		for _, receipt := range o.receipts {
-			if !receipt.Delayed {
+			if isFinal(receipt) {
 				status.Unconfirmed++
 			}
 		}
