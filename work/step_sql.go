@@ -102,6 +102,9 @@ func (c *call) confirmLease(ctx context.Context, s *stepRun) error {
 		status, err = fences.CheckFence(ctx, r.ID(), r.granted.FencingToken)
 		return err
 	})
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
+		<-ctx.Done() // gRPC may notice the deadline first
+	}
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()

@@ -130,7 +130,13 @@ func stepTimeoutRollsBack(j *stepJob) {
 		<-ctx.Done()
 		return "too late", nil
 	})
-	j.start(j.step(late, work.StepAttempts(1), work.StepTimeout(50*time.Millisecond)))
+	j.start(func(ctx context.Context, run *work.Run) (any, error) {
+		// A dialer may notice the deadline before the context does.
+		if _, err := j.do(ctx, run, "connect", func(context.Context, anyTx) (any, error) { return nil, nil }); err != nil {
+			return nil, err
+		}
+		return j.do(ctx, run, "debit", late, work.StepAttempts(1), work.StepTimeout(50*time.Millisecond))
+	})
 	j.fails(work.FailureStepTimeout, "timed out")
 	j.wrote(0, j.calls.Load()) // on a busy machine, the time is up before the call
 }
