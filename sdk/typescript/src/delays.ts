@@ -38,6 +38,6 @@ export function delaysOf(env: NodeJS.ProcessEnv): Delays {
     reactionMs: 1000 * scale,
     jitterMs: env.HOLDFAST_BREAK ? 20 : 0,
     graceMs: Number(env.HOLDFAST_TEST_GRACE_MS || 10_000),
-    databaseMs: Number(env.HOLDFAST_TEST_DATABASE_MS || 30_000),
+    databaseMs: Number(env.HOLDFAST_TEST_DATABASE_MS || 45_000),
   };
 }

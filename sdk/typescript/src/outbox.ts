@@ -17,10 +17,10 @@ import { validateJob, validateSignal } from "./validation.js";
 // The row that it returns shows that the query function has run it.
 const insertRow = `INSERT INTO holdfast_outbox (job_id, kind, signal, payload, options)
   VALUES ($1, $2, $3, $4, $5) RETURNING 1 AS written`;
-const findSubmit = `SELECT 'pending' AS state, '' AS code, '' AS message, 0 AS seq
+const findSubmit = `SELECT 'pending' AS state, '' AS code, '' AS message, 0 AS seq, now()::text AS began
   FROM holdfast_outbox WHERE job_id = $1 AND kind IS NOT NULL
   UNION ALL
-  SELECT 'rejected', error_code, error_message, seq
+  SELECT 'rejected', error_code, error_message, seq, ''
   FROM holdfast_outbox_rejected WHERE job_id = $2 AND kind IS NOT NULL AND NOT superseded
   ORDER BY state, seq DESC LIMIT 1`;
 
@@ -68,9 +68,9 @@ export class Outbox {
       hooks.submit?.({ kind, labels }),
     );
     try {
-      const spec = { ...jobSpec(kind, encoded, options), id: undefined, kind: undefined, input: undefined };
+      const spec = stringify({ ...jobSpec(kind, encoded, options), id: undefined, kind: undefined, input: undefined });
       validateJob(kind, encoded, options);
-      await this.#insert(id, kind, null, encoded, stringify(spec));
+      await this.#insert(id, kind, null, encoded, spec);
     } catch (error) {
       submission.end({ error });
       throw error;
@@ -122,12 +122,17 @@ export class Outbox {
   }
 
   async #delivered(id: string, signal: AbortSignal | undefined): Promise<void> {
-    type Row = { state: "pending" | "rejected"; code: string; message: string };
+    type Row = { state: "pending" | "rejected"; code: string; message: string; began: string };
+    let began: string | undefined;
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, longestPauseMs)) {
       signal?.throwIfAborted();
       const [row] = await select<Row>(this.#query, findSubmit, [id, id]).catch(explainMissingSchema);
       if (!row) return;
       if (row.state === "rejected") throw new HoldfastError(row.code, row.message, { definite: true });
+      // It would see its own row, or its snapshot of one, for ever.
+      if (row.began === began)
+        throw new TypeError("cannot wait for a job inside a transaction: commit, and use the pool");
+      began = row.began;
       await sleep(pauseMs, undefined, { signal }).catch(() => undefined);
     }
   }

@@ -28,6 +28,7 @@ const maxTransactions = 20;
 /** A serialization failure, a deadlock, and Prisma's code for both. */
 const conflictStates = ["40001", "40P01", "P2034"];
 const inFailedTransaction = "25P02";
+const committedWithoutResult = "2D000";
 
 /** The transaction that holds the lock of a step's row. `xid` is its ID. */
 interface Locked {
@@ -94,7 +95,7 @@ export class SqlStep {
   async find(): Promise<Encoded | undefined> {
     const attempt = this.#attempt;
     const signal = attempt.cleanupSignal;
-    let giveUpAt: number | undefined;
+    const giveUpAt = performance.now() + attempt.host.delays.databaseMs;
     for (let tries = 1; ; tries++) {
       try {
         const { result } = await this.#transact(signal);
@@ -102,8 +103,8 @@ export class SqlStep {
         return result;
       } catch (error) {
         if (error instanceof Parked || signal.aborted) throw new Parked();
-        giveUpAt ??= performance.now() + attempt.host.delays.databaseMs;
-        if (error instanceof MissingSchemaError || performance.now() >= giveUpAt) {
+        // Above READ COMMITTED, the first try has a serialization failure if a run commits during its wait.
+        if (error instanceof MissingSchemaError || (tries > 1 && performance.now() >= giveUpAt)) {
           const message = `cannot read the outcome of SQL step "${displayPath(this.#path)}": ${describe(error)}`;
           attempt.fail("database_unavailable", message);
         }
@@ -161,7 +162,9 @@ export class SqlStep {
   async #lock(query: Query): Promise<{ result?: Encoded; xid: string }> {
     type Row = { existed: boolean; result: string | null; xid: string };
     const values = [this.#key, this.#attempt.job.lease.job_id, this.#path];
-    const [row] = await select<Row>(query, beginStep, values).catch(explainMissingSchema);
+    const [row] = await select<Row>(query, beginStep, values).catch((error: unknown) =>
+      hasState(error, committedWithoutResult) ? this.#leftTransaction() : explainMissingSchema(error),
+    );
     if (typeof row?.xid !== "string") return this.#invalid("has a query function that does not return rows as objects");
     // The commit has only released a savepoint, so the writes can still be rolled back.
     if (row.xid === this.#lastXid) return this.#invalid("runs inside another transaction: give it one of its own");

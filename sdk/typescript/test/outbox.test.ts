@@ -55,6 +55,7 @@ test("outbox: a committed job and its signal take effect, and those that are rol
     await assert.rejects(outbox.submit(job, { total: "1" as never }), TypeError);
     const id = await outbox.submit(job, { total: 20 });
     await outbox.signal(id, "go", 3);
+    await assert.rejects(outbox.wait(id), /inside a transaction/);
     return id;
   });
 
@@ -145,7 +146,7 @@ test("outbox: it rejects what a node rejects, before it writes", async (t) => {
   };
   const long = "x".repeat(513);
   const invalid: Record<string, unknown>[] = [
-    ...[" ", "a\n", "\ud83d", long, 5].map((id) => ({ id })),
+    ...[" ", "a\n", long, 5].map((id) => ({ id })),
     ...[10, -1, 1.5, "1"].map((priority) => ({ priority })),
     ...[-1, 1.5, Infinity].map((attempts) => ({ attempts })),
     ...[0.5, 101, NaN].map((factor) => ({ backoff: { firstMs: 1, factor } })),

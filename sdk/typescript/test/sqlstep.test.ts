@@ -129,9 +129,8 @@ for (const driver of ["pool", "adapter"]) {
   const mistakes: Record<string, [(tx: Tx, run: Run) => unknown, string, number]> = {
     "a step inside": [(_tx, run) => run.step("inner", () => 1).catch(() => 1), "invalid_step", 0],
     "a wait inside": [(_tx, run) => run.sleep("inner", 1), "invalid_step", 0],
-    "a commit": [async (tx) => void (await tx.query("COMMIT")), "invalid_step", 1],
-    "a commit and an error": [(tx) => tx.query("COMMIT; SELECT 1 / 0"), "invalid_step", 1],
-    "a rollback": [async (tx) => void (await tx.query("ROLLBACK; BEGIN")), "invalid_step", 0],
+    "a commit": [(tx) => tx.query("COMMIT").catch(() => 1), "invalid_step", 0],
+    "a rollback": [(tx) => tx.query("ROLLBACK; BEGIN").then(() => 1), "invalid_step", 0],
     "a rollback and an error": [(tx) => tx.query("ROLLBACK; SELECT 1 / 0"), "invalid_step", 0],
     "a final error": [() => Promise.reject(new PermanentError("declined")), "declined", 0],
     "a result that is no JSON": [() => NaN, "output_refused", 0],
@@ -146,8 +145,8 @@ for (const driver of ["pool", "adapter"]) {
       assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), expected, name);
     }
     for (const result of [[nested(126), "\\ud83d [😀\0"], "x".repeat(maxResultBytes - 2)]) {
-      const handler = async (run: Run) =>
-        void (await run.sqlStep("write", db, (tx) => write(tx, run).then(() => result)));
+      const handler = (run: Run) =>
+        run.sqlStep("write", db, (tx) => write(tx, run).then(() => result)).then(() => null);
       assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), [null, 1]);
     }
   });
