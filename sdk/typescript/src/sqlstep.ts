@@ -9,7 +9,7 @@ import { HoldfastError } from "./errors.js";
 import { describe, isFinal } from "./failure.js";
 import { Encoded, maxDepth, maxInlineBytes, unstorable } from "./json.js";
 import { displayPath } from "./path.js";
-import { retryDelay } from "./time.js";
+import { patientTimeout, retryDelay } from "./time.js";
 import { isTransient } from "./transport.js";
 import type * as wire from "./wire.js";
 
@@ -24,6 +24,8 @@ const storeResult = `WITH stored AS (
 const maxResultBytes = maxInlineBytes - (8 << 10);
 /** It is short, because the transaction holds a connection of the application meanwhile. */
 const fenceTimeoutMs = 2000;
+/** It outlasts the wait for a paused worker's lock, and ends that for a database that does not respond. */
+const findTimeoutMs = 60_000;
 const maxTransactions = 20;
 /** A serialization failure, a deadlock, and Prisma's code for both. */
 const conflictStates = ["40001", "40P01", "P2034"];
@@ -98,7 +100,7 @@ export class SqlStep {
     const giveUpAt = performance.now() + attempt.host.delays.databaseMs;
     for (let tries = 1; ; tries++) {
       try {
-        const { result } = await this.#transact(signal);
+        const { result } = await withDeadline(signal, findTimeoutMs, (bounded) => this.#transact(bounded));
         this.uncommitted = result === undefined;
         return result;
       } catch (error) {
@@ -226,6 +228,20 @@ export class SqlStep {
 
   #invalid(problem: string): never {
     return this.#attempt.fail("invalid_step", `SQL step "${displayPath(this.#path)}" ${problem}`);
+  }
+}
+
+async function withDeadline<T>(outer: AbortSignal, ms: number, body: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  outer.throwIfAborted();
+  const controller = new AbortController();
+  const follow = () => controller.abort(outer.reason);
+  outer.addEventListener("abort", follow);
+  const cancel = patientTimeout(ms, () => controller.abort(new Error(`no response within ${ms} ms`)));
+  try {
+    return await body(controller.signal);
+  } finally {
+    cancel();
+    outer.removeEventListener("abort", follow);
   }
 }
 

@@ -5,7 +5,7 @@ import { HoldfastError } from "./errors.js";
 import { type Encoded, maxDepth, maxInlineBytes, stringify, unstorable } from "./json.js";
 import type { SubmitOptions } from "./options.js";
 
-const maxKindBytes = 4096;
+const maxStringBytes = 4096;
 /** Also that of a key, and of a signal's name. */
 const maxIdBytes = 512;
 const maxPriority = 9;
@@ -18,7 +18,7 @@ const maxLimitKeyBytes = 128;
 /** @internal Checks what `jobSpec` does not. As for a node, an option that is null is absent. */
 export function validateJob(kind: string, input: Encoded, options: SubmitOptions): void {
   const { id, backoff, notBefore, causedBy } = options;
-  checkText("kind", kind, maxKindBytes);
+  checkText("kind", kind, maxStringBytes);
   if (kind === "" || kind.includes("\0")) throw invalid("kind must not be empty, or contain a NUL character");
   checkName("id", id, maxIdBytes);
   if (id?.trim() === "") throw invalid("id must not be blank");
@@ -35,7 +35,7 @@ export function validateJob(kind: string, input: Encoded, options: SubmitOptions
   if (percent !== 0 && !(percent >= 100 && percent <= 10_000)) throw invalid("backoff.factor must be from 1 to 100");
   if (notBefore && "getTime" in notBefore) checkCount("notBefore", notBefore.getTime(), Number.MAX_SAFE_INTEGER);
   else checkDelay("notBefore.afterMs", notBefore?.afterMs);
-  if (causedBy) checkName("causedBy", causedBy, maxIdBytes);
+  if (causedBy) checkText("causedBy", causedBy, maxStringBytes);
   checkFlag("waitForBudget", options.waitForBudget);
   checkLabels(options.labels ?? {});
   checkLimitKeys(options.limitKeys ?? []);
@@ -53,7 +53,7 @@ export function validateSignal(id: string, name: string, value: Encoded): void {
 
 function checkLabels(labels: Record<string, string>): void {
   const entries = Object.entries(labels);
-  if (entries.length > maxLabels) throw tooLarge(`a job can have ${maxLabels} labels, got ${entries.length}`);
+  if (entries.length > maxLabels) throw invalid(`a job can have ${maxLabels} labels, got ${entries.length}`);
   for (const [key, value] of entries) {
     checkName("the key of a label", key, maxLabelBytes);
     checkText(`labels.${key}`, value, maxLabelBytes);
@@ -63,7 +63,7 @@ function checkLabels(labels: Record<string, string>): void {
 function checkLimitKeys(keys: readonly string[]): void {
   if (!Array.isArray(keys)) throw invalid(`limitKeys must be an array such as ["openai"], got ${inspect(keys)}`);
   const distinct = new Set<string>(keys);
-  if (distinct.size > maxLimitKeys) throw tooLarge(`limitKeys can have ${maxLimitKeys} keys, got ${distinct.size}`);
+  if (distinct.size > maxLimitKeys) throw invalid(`limitKeys can have ${maxLimitKeys} keys, got ${distinct.size}`);
   for (const key of distinct) {
     checkName("a limit key", key, maxLimitKeyBytes);
     if (key.startsWith("kind/")) throw invalid(`the limit key "${key}" starts with "kind/", which is reserved`);

@@ -15,7 +15,7 @@ const dayMs = 24 * 3600 * 1000;
 /** Runs the relay until the test ends. It then releases its lease. */
 function relay(t: TestContext): void {
   // The port of a single node precedes its HTTP port.
-  const env = { HOLDFAST_NODES: `127.0.0.1:${Number(new URL(node()).port) - 1}` };
+  const env = { HOLDFAST_ADDRS: `127.0.0.1:${Number(new URL(node()).port) - 1}` };
   const child = spawn(binary, ["outbox", "run", "--from", postgres.url], {
     env: { ...process.env, ...env },
     stdio: "ignore",
@@ -29,8 +29,13 @@ function relay(t: TestContext): void {
 
 /** Returns the fields of a job's record that its options set, without its ID and times. */
 async function settingsOf(id: string): Promise<unknown> {
-  const record = JSON.parse(await recordOf(node(), id)) as Record<string, unknown>;
-  assert.equal(record.id, id);
+  const own = /^(life|revision|registration_hash|serial_wait)$|^(created|updated)_at_ms$/;
+  const text = (await recordOf(node(), id)).replaceAll(id, "ID");
+  const record = JSON.parse(text, (key, value: unknown) => {
+    if (key === "not_before_ms") return Math.round((Number(value) - Date.now()) / dayMs);
+    return own.test(key) ? undefined : value;
+  }) as { id: string };
+  assert.equal(record.id, "ID");
   return record;
 }
 
@@ -163,7 +168,7 @@ test("outbox: it rejects what a node rejects, before it writes", async (t) => {
     { debounce: { key: "k", periodMs: 1 }, timeoutMs: 10 },
     { debounce: { key: "k", periodMs: 1 }, unique: { key: "k" } },
     { unique: { key: "k", untilStarted: 1 } },
-    { causedBy: long },
+    { causedBy: "x".repeat(4097) },
     { once: "yes" },
     { budget: { "1": 1 } },
     { waitForBudget: true },

@@ -126,28 +126,30 @@ for (const driver of ["pool", "adapter"]) {
   });
 
   const nested = (depth: number): unknown => (depth === 0 ? 0 : [nested(depth - 1)]);
-  const mistakes: Record<string, [(tx: Tx, run: Run) => unknown, string, number]> = {
-    "a step inside": [(_tx, run) => run.step("inner", () => 1).catch(() => 1), "invalid_step", 0],
-    "a wait inside": [(_tx, run) => run.sleep("inner", 1), "invalid_step", 0],
-    "a commit": [(tx) => tx.query("COMMIT").catch(() => 1), "invalid_step", 0],
-    "a rollback": [(tx) => tx.query("ROLLBACK; BEGIN").then(() => 1), "invalid_step", 0],
-    "a rollback and an error": [(tx) => tx.query("ROLLBACK; SELECT 1 / 0"), "invalid_step", 0],
-    "a final error": [() => Promise.reject(new PermanentError("declined")), "declined", 0],
-    "a result that is no JSON": [() => NaN, "output_refused", 0],
-    "a result that is too large": [() => "x".repeat(maxResultBytes - 1), "output_refused", 0],
-    "an unpaired surrogate": [() => "\\\ud83d", "output_refused", 0],
-    "a result that is too deep": [() => nested(128), "output_refused", 0],
+  const endings: Record<string, [(tx: Tx, run: Run) => unknown, code?: string]> = {
+    "a step inside": [(_tx, run) => run.step("inner", () => 1).catch(() => 1), "invalid_step"],
+    "a wait inside": [(_tx, run) => run.sleep("inner", 1), "invalid_step"],
+    "a commit": [(tx) => tx.query("COMMIT").catch(() => 1), "invalid_step"],
+    "a rollback": [(tx) => tx.query("ROLLBACK; BEGIN").then(() => 1), "invalid_step"],
+    "a rollback and an error": [(tx) => tx.query("ROLLBACK; SELECT 1 / 0"), "invalid_step"],
+    "a final error": [() => Promise.reject(new PermanentError("declined")), "declined"],
+    "a result that is no JSON": [() => NaN, "output_refused"],
+    "a result that is too large": [() => "x".repeat(maxResultBytes - 1), "output_refused"],
+    "an unpaired surrogate": [() => "\\\ud83d", "output_refused"],
+    "a result that is too deep": [() => nested(128), "output_refused"],
+    "the deepest result": [() => [nested(126), "\\ud83d [😀\0"]],
+    "the largest result": [() => "x".repeat(maxResultBytes - 2)],
   };
   test(`SQL step, ${driver}: mistakes fail the job, and free the connection`, async (t) => {
     const db = open(t);
-    for (const [name, [mistake, ...expected]] of Object.entries(mistakes)) {
-      const handler = (run: Run) => run.sqlStep("write", db, (tx) => write(tx, run).then(() => mistake(tx, run)));
-      assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), expected, name);
-    }
-    for (const result of [[nested(126), "\\ud83d [😀\0"], "x".repeat(maxResultBytes - 2)]) {
-      const handler = (run: Run) =>
-        run.sqlStep("write", db, (tx) => write(tx, run).then(() => result)).then(() => null);
-      assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), [null, 1]);
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, async (run, name: string) => {
+      await run.sqlStep("write", db, (tx) => write(tx, run).then(() => endings[name]?.[0](tx, run)));
+    });
+    f.work();
+    for (const [name, [, code]] of Object.entries(endings)) {
+      const { id, error } = await f.app.wait((await job.submit(name)).id);
+      assert.deepEqual([error?.code, await effects(id)], [code, code ? 0 : 1], name);
     }
   });
 }
