@@ -216,11 +216,11 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 	if err := c.followCancellation(ctx, path); err != nil {
 		return nil, err
 	}
+	if o.Database != nil {
+		c.storeCallFirst()
+	}
 	for first := true; ; first = false {
 		err := c.awaitBackoff(ctx, path)
-		if err == nil && o.Database != nil && ctx.Err() == nil {
-			err = c.noteSQLStep(ctx, path)
-		}
 		if err == nil {
 			err = c.prepareRun(ctx, path, first)
 		}
@@ -289,7 +289,7 @@ func (c *call) runAndRecord(ctx context.Context, m *meter, fn func(context.Conte
 // resumes reports whether a run enters an unfinished outer step, whose function may have to clean up after
 // its inner calls. first means that this call has not run it yet.
 func (c *call) resumes(path journal.Path, first bool) bool {
-	return first && c.replay.HasInnerCalls(path)
+	return first && (c.replay.HasInnerCalls(path) || c.run.journal.trace.HasCalls(path))
 }
 
 // permitContext returns the context that can interrupt the wait for a permit.

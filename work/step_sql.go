@@ -32,13 +32,13 @@ func (r *Run) rowOf(path journal.Path) registry.StoredStep {
 	return registry.StoredStep{Key: journal.IdempotencyKey(id, epoch, path), JobID: r.ID(), Path: string(path)}
 }
 
-// noteSQLStep precedes a run that may commit. After a crash, only the step itself can find its row, so
-// a replay has to enter the steps around it, even if their context is done.
-func (c *call) noteSQLStep(ctx context.Context, path journal.Path) error {
-	if c.step.parent == nil || c.replay.HasInnerCalls(c.step.path) {
-		return nil
+// storeCallFirst makes a SQL step store the trace before it runs, if the journal would not show it
+// otherwise. After a crash, only the step itself can find its row, so a replay has to enter the steps
+// around it, even if their context is done.
+func (c *call) storeCallFirst() {
+	if c.step.parent != nil && !c.replay.HasInnerCalls(c.step.path) {
+		c.mustStore = c.run.journal.trace.Len()
 	}
-	return c.writeError(&journal.Entry{Path: path}, c.run.record(ctx, journal.SQLStepNote(path, c.run.granted.FencingToken)))
 }
 
 // inTransaction wraps the function of a SQL step. The value of the wrapper is a *jobs.StepResult.

@@ -16,7 +16,7 @@ type Settlement struct {
 	// Once marks the outcome of an at-most-once step that may have started.
 	Once  bool      `json:"once,omitempty"`
 	Pause *KeyPause `json:"pause,omitempty"`
-	// Step is the path of a release or a [SQLStepNote], and Unused means that its function never started.
+	// Step is the path of a release, and Unused means that its function never started.
 	Step   Path `json:"step,omitempty"`
 	Unused bool `json:"unused,omitempty"`
 	// Suspended marks the release of a step inside which the job is about to be suspended.

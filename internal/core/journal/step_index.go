@@ -25,8 +25,7 @@ type Journal struct {
 	children     int
 	// traced has the entries with a part of the trace.
 	traced []*Entry
-	// enclosing has the steps and scopes around the first enclosed steps, and around each
-	// [SQLStepNote]. Few jobs need it.
+	// enclosing has the steps and scopes around the first enclosed steps. Few jobs need it.
 	enclosing map[Path]bool
 	enclosed  int
 }
@@ -67,8 +66,6 @@ func (j *Journal) Add(e *Entry) {
 		j.traced = append(j.traced, e)
 	}
 	switch {
-	case e.Kind == KindTrace && e.Step != "":
-		j.enclose(e.Step)
 	case e.Kind == KindSpawn:
 		j.children++
 	case e.Kind == KindSignal:
@@ -99,28 +96,18 @@ func (j *Journal) Outcome(path Path) *Entry {
 	return j.outcomes[path]
 }
 
-// HasInnerCalls reports whether an entry, or a SQL step that may have committed, lies inside a step.
+// HasInnerCalls reports whether an entry lies inside a step.
 func (j *Journal) HasInnerCalls(step Path) bool {
-	for _, e := range j.steps[j.enclosed:] {
-		j.enclose(e.Path)
-	}
-	j.enclosed = len(j.steps)
-	return j.enclosing[step]
-}
-
-func (j *Journal) enclose(inner Path) {
 	if j.enclosing == nil {
 		j.enclosing = make(map[Path]bool)
 	}
-	for scope := inner.Parent(); scope != "" && !j.enclosing[scope]; scope = scope.Parent() {
-		j.enclosing[scope] = true
+	for _, e := range j.steps[j.enclosed:] {
+		for scope := e.Path.Parent(); scope != "" && !j.enclosing[scope]; scope = scope.Parent() {
+			j.enclosing[scope] = true
+		}
 	}
-}
-
-// SQLStepNote returns the note that precedes a SQL step inside another step. It is a trace note without
-// events, which earlier versions ignore. Spec 14.4.
-func SQLStepNote(step Path, fencingToken uint64) *Entry {
-	return &Entry{Kind: KindTrace, FencingToken: fencingToken, Settlement: Settlement{Step: step}}
+	j.enclosed = len(j.steps)
+	return j.enclosing[step]
 }
 
 // Has reports whether a path has an entry of its own.
