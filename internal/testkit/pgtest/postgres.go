@@ -3,6 +3,7 @@
 package pgtest
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -138,8 +140,50 @@ func (p *Postgres) logTail() []byte {
 	return log[max(0, len(log)-4000):]
 }
 
-// Kill ends the server with SIGKILL.
-func (p *Postgres) Kill() { p.stop(syscall.SIGKILL) }
+// Kill ends the server and its backends with SIGKILL.
+func (p *Postgres) Kill() {
+	if p.process != nil {
+		signalAll(p.freeze(), syscall.SIGKILL)
+		p.stop(syscall.SIGKILL)
+	}
+}
+
+// Pause stops a running server and its backends with SIGSTOP. The caller must resume them.
+func (p *Postgres) Pause() (resume func()) {
+	backends := p.freeze()
+	return func() {
+		signalAll(backends, syscall.SIGCONT)
+		p.process.Signal(syscall.SIGCONT)
+	}
+}
+
+// freeze stops the server and its children, and returns those. Each has a process group of its own.
+// A stopped server reaps none of them, so their IDs are not reused.
+func (p *Postgres) freeze() []int {
+	p.process.Signal(syscall.SIGSTOP)
+	backends := children(p.process.Pid)
+	signalAll(backends, syscall.SIGSTOP)
+	return backends
+}
+
+// children returns nothing on a system without /proc.
+func children(parent int) (pids []int) {
+	files, _ := filepath.Glob("/proc/[0-9]*/status")
+	for _, file := range files {
+		status, _ := os.ReadFile(file) // the process may have exited
+		if bytes.Contains(status, fmt.Appendf(nil, "\nPPid:\t%d\n", parent)) {
+			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+func signalAll(pids []int, signal syscall.Signal) {
+	for _, pid := range pids {
+		syscall.Kill(pid, signal)
+	}
+}
 
 func (p *Postgres) stop(signal os.Signal) {
 	if p.process != nil {
