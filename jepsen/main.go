@@ -19,6 +19,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/config"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
+	"github.com/holdfast-registry/holdfast/jepsen/teller"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
 )
 
@@ -36,7 +37,7 @@ func execute(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		SilenceErrors: true, SilenceUsage: true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.AddCommand(runCommand(), checkCommand(), soakCommand(), mutantsCommand(), lookCommand(), workerCommand())
+	root.AddCommand(runCommand(), checkCommand(), soakCommand(), mutantsCommand(), lookCommand(), workerCommand(), tellerCommand())
 	for _, cmd := range root.Commands() {
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) { flag.Value = config.Decimal(flag.Value) })
 	}
@@ -58,6 +59,15 @@ func workerCommand() *cobra.Command {
 		Use: run.WorkerCommand, Short: "Run a worker process (started by the harness)", Hidden: true, Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return worker.Run(cmd.Context(), os.Stdin, cmd.OutOrStdout())
+		},
+	}
+}
+
+func tellerCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: run.TellerCommand + " DRIVER", Short: "Run a process of the bank (started by the harness)", Hidden: true, Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return teller.Run(cmd.Context(), args[0], os.Stdin, cmd.OutOrStdout())
 		},
 	}
 }

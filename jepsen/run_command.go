@@ -56,6 +56,7 @@ func (f *runFlags) bind(cmd *cobra.Command, length time.Duration) {
 	flags.IntVar(&f.Clients, "clients", 8, "`number` of clients")
 	flags.DurationVar(&f.Time, "time", length, "duration of the load and fault injection")
 	flags.StringVar(&f.Workload, "workload", "mixed", "`name` of the workload")
+	flags.IntVar(&f.Transfers, "transfers", 0, "with workload bank, extend the load until this `number` of transfers is committed")
 	flags.StringVar(&f.Nemeses, "nemesis", nemesis.Default, "comma-separated `names` of nemeses, or none")
 	flags.Uint64Var(&f.Seed, "seed", 0, "seed `number` for faults and client calls (default random, and printed)")
 	flags.StringVar(&f.Net, "net", run.NetProxy, "`network` between nodes and clients: proxy, or netns (needs root on Linux; partitions only)")

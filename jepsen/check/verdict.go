@@ -135,6 +135,16 @@ const (
 	ArchiveIsExact     Sentence = "the archive has each finished job once, with its state, result and events, and nothing else that is not marked lost"
 )
 
+// The checked guarantees of the outbox and SQL steps.
+const (
+	TransfersHappenOnce Sentence = "every committed transfer is debited once and credited once"
+	RollbacksDoNothing  Sentence = "a transfer that was not committed has no effect"
+	MoneyIsConserved    Sentence = "the total of the accounts and the transfers in transit never changes, and each balance is the sum of its transfers"
+	OutboxKeepsOrder    Sentence = "the transfers of a serial key happen in the order of their commits, and each gets its signals in order"
+	StepResultsAreKept  Sentence = "a SQL step returns the result of the transaction that committed"
+	OutboxEmpties       Sentence = "after the faults, the outbox is empty, no row was rejected, and every job has completed"
+)
+
 // Violation is evidence that a guarantee did not hold.
 type Violation struct {
 	Sentence Sentence `json:"sentence"`
@@ -255,6 +265,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"sdk values", v, ofSDK(checkSDKValues)},
 		{"sdk permits", v, ofSDK(checkSDKPermits)},
 		{"sdk archive", v, ofSDK(checkSDKArchive)},
+		{"bank", v, checkBank},
 		{"lease time", each, checkLeaseTime},
 		{"porcupine register", each, checkRegisters},
 		{"porcupine lease", each, checkLeases},

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// SDK is what the sdk workload has recorded.
+// SDK is what the workloads sdk and bank have recorded.
 type SDK struct {
 	// Plans are those of the jobs that clients were told to submit.
 	Plans []SDKPlan
@@ -87,7 +87,7 @@ type Report struct {
 	Process string     `json:"process"`
 	// AtNs is when the harness read it.
 	AtNs int64 `json:"at_ns"`
-	// Name is that of the job's plan, and Job its ID.
+	// Name is that of the job's plan or of a transaction, and Job its ID.
 	Name string `json:"name,omitempty"`
 	Job  string `json:"job,omitempty"`
 	// Token is the fencing token of the attempt.
@@ -125,6 +125,10 @@ const (
 	// ReportLateWrite is a write that a gateway delivers after a later attempt has begun. Its Call
 	// names the call of the job API.
 	ReportLateWrite ReportType = "late_write"
+	// ReportCommitted is a transaction of the bank whose commit was acknowledged.
+	ReportCommitted ReportType = "committed"
+	// ReportAborted is any other one. It may have committed if there is an Error.
+	ReportAborted ReportType = "aborted"
 )
 
 // Digest stands for a value. A small value is an ID that is unique in the run, and its own digest.
@@ -156,6 +160,8 @@ type Stored struct {
 	Backlog uint64 `json:"backlog,omitempty"`
 	// Permits counts the steps that have a permit or wait for one.
 	Permits uint64 `json:"permits,omitempty"`
+	// Bank is the only field that the bank workload sets.
+	Bank *Bank `json:"bank,omitempty"`
 }
 
 // ArchivedJob is a row of the archive's table of jobs.

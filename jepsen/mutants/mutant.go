@@ -31,7 +31,7 @@ type Mutant struct {
 // isOfWorkers reports whether the workers are built with the mutant's edits.
 func (m Mutant) isOfWorkers() bool {
 	dir := path.Dir(m.Edits[0].File)
-	return dir == "work" || dir == "client" || m.isShared()
+	return dir == "work" || dir == "work/worksql" || dir == "client" || m.isShared()
 }
 
 // isOfNodes reports whether the nodes are built with the mutant's edits.

@@ -86,7 +86,7 @@ func TestChoosing(t *testing.T) {
 // TestEveryMutantCompiles types the edited packages, because to build them all
 // takes minutes.
 func TestEveryMutantCompiles(t *testing.T) {
-	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Dir,GoFiles,Export", module+"cluster", module+"transport", module+"work", module+"internal/app/jobapi", module+"internal/app/archive")
+	list := exec.Command("go", "list", "-export", "-deps", "-json=ImportPath,Dir,GoFiles,Export", module+"cluster", module+"transport", module+"work/worksql", module+"internal/app/jobapi", module+"internal/app/archive")
 	output, err := list.Output()
 	if err != nil {
 		t.Fatalf("%v: %v", list, err)

@@ -32,6 +32,8 @@ var fastTests = map[string][]string{
 
 	"internal/core/jobs":    {"internal/core/jobs", "work"},
 	"internal/core/journal": {"internal/core/journal", "work"},
+	"internal/core/outbox":  {"internal/core/outbox", "work/worksql"},
+	"work/worksql":          {"work/worksql"},
 }
 
 // Test runs the Go tests in and near the edited package against the mutant. It returns those that

@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
+	"github.com/holdfast-registry/holdfast/jepsen/sdkload"
 )
 
 // The bounds of the fault-free period between a recovery and the next fault. It lets leases expire,
@@ -21,6 +22,9 @@ const leastCalm, mostCalm = 700 * time.Millisecond, 2500 * time.Millisecond
 func (r *run) strike(ctx context.Context) error {
 	bag := &bag{nemeses: r.nemeses, random: r.random}
 	for {
+		if bank, ok := r.sdks.(*sdkload.Bank); ok {
+			bank.Calm(ctx, r.faults)
+		}
 		calm := leastCalm + time.Duration(r.random.Int64N(int64(mostCalm-leastCalm)))
 		select {
 		case <-time.After(calm):
@@ -83,6 +87,9 @@ func (r *run) round(ctx context.Context, chosen []nemesis.Nemesis) (round Round,
 	ops := fmt.Sprintf("; ops: %d ok, %d refused, %d unknown", ok, refused, unknown)
 	if r.workload.SDKs {
 		ops = "" // its history has reports instead
+	}
+	if bank, ok := r.sdks.(*sdkload.Bank); ok {
+		ops = fmt.Sprintf("; %d transfers", bank.Committed())
 	}
 	fmt.Fprintf(r.Progress, "%6.1fs  fault %d: %s; lasted %v, recovered in %v%s\n", began.Seconds(), number, detail,
 		ended.Sub(r.began.Add(began)).Round(time.Millisecond), time.Since(ended).Round(time.Millisecond), ops)

@@ -28,8 +28,8 @@ const (
 	NetNS    = "netns"
 )
 
-// WorkerCommand is the command that calls worker.Run.
-const WorkerCommand = "worker"
+// WorkerCommand is the command that calls worker.Run, and TellerCommand the one that calls teller.Run.
+const WorkerCommand, TellerCommand = "worker", "teller"
 
 // Options say what a run is.
 type Options struct {
@@ -38,7 +38,7 @@ type Options struct {
 	// Programs are those that a nemesis upgrades through, where Upgrades tells that
 	// there must be some. The first is that of Binary.
 	Programs []nemesis.Program `json:"programs,omitempty"`
-	// Worker is a program with WorkerCommand, by default this one.
+	// Worker is a program with WorkerCommand and TellerCommand, by default this one.
 	Worker string `json:"worker,omitempty"`
 	// Dir takes everything that the run leaves behind. It must be empty.
 	Dir string `json:"dir"`
@@ -48,6 +48,8 @@ type Options struct {
 	// Time is for how long the clients work.
 	Time     time.Duration `json:"time_ns"`
 	Workload string        `json:"workload"`
+	// Transfers extends the load of the bank until that many have been committed.
+	Transfers int `json:"transfers,omitempty"`
 	// Nemeses is a list with commas, or "none".
 	Nemeses string `json:"nemeses"`
 	// Seed decides the faults and what the clients do. How calls and faults fall
@@ -153,6 +155,8 @@ func (o Options) checkNumbers() error {
 		return errors.New("a run needs at least one node and one client")
 	case o.Time <= 0:
 		return errors.New("--time must be positive, for example 30s")
+	case o.Transfers < 0, o.Transfers > 0 && o.Workload != "bank":
+		return errors.New("--transfers must be positive, and needs --workload bank")
 	}
 	return nil
 }
@@ -170,7 +174,7 @@ func prepare(o Options) (s *setup, err error) {
 		return nil, err
 	}
 	if s.workload.SDKs {
-		if err := o.checkSDKs(); err != nil {
+		if err := s.checkSDKs(); err != nil {
 			return nil, err
 		}
 	}

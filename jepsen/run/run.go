@@ -20,7 +20,6 @@ import (
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
 	"github.com/holdfast-registry/holdfast/jepsen/netns"
-	"github.com/holdfast-registry/holdfast/jepsen/sdkload"
 	"github.com/holdfast-registry/holdfast/jepsen/volume"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
 	"github.com/holdfast-registry/holdfast/jepsen/workload"
@@ -68,8 +67,8 @@ type run struct {
 	watchers *workload.Watchers
 	// workers is nil if the workload has none.
 	workers *workload.Workers
-	// sdks is nil unless the workload is that of the SDKs.
-	sdks *sdkload.Load
+	// sdks is nil unless the workload is one of package sdkload.
+	sdks sdkLoad
 	// random generates the faults from source, whose state is saved before each fault.
 	source           *rand.PCG
 	random           *rand.Rand
@@ -221,7 +220,7 @@ func (r *run) underLoad(ctx context.Context) error {
 	if len(r.Repeat) > 0 {
 		strike, limit = r.repeat, math.MaxInt64 // repeat ends the load itself
 	}
-	ctx, stop := context.WithTimeout(ctx, limit)
+	ctx, stop := r.loadContext(ctx, limit)
 	defer stop()
 	defer r.watchLogFiles()()
 	if err := r.dialWatchers(); err != nil {

@@ -2,32 +2,70 @@ package run
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"sync"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/jepsen/sdkload"
 )
 
 // valuesDir is the value store that the nodes share, in the directory of a run.
 const valuesDir = "values"
 
-// checkSDKs tells why the sdk workload cannot run with these options, or on this machine.
-func (o Options) checkSDKs() error {
-	if o.TLS || o.Upgrades() {
-		return errors.New("workload sdk supports neither --tls nor the upgrade nemeses")
-	}
-	return sdkload.CheckTools()
+// sdkLoad is a workload of package sdkload.
+type sdkLoad interface {
+	Start(load context.Context)
+	Finish(ctx context.Context) error
+	Close() error
 }
 
-// prepareSDKs prepares the sdk workload, if it is the run's.
-func (r *run) prepareSDKs(ctx context.Context) (err error) {
-	if r.workload.SDKs {
-		r.sdks, err = sdkload.New(ctx, sdkload.Options{
-			Recorder: r.recorder, Dir: r.Dir, Seed: r.Seed, Binary: r.Binary, Admin: r.admin, Addrs: r.cluster.Addrs(), HTTPAddr: r.httpFronts(),
-		})
+// checkSDKs tells why a workload of package sdkload cannot run with these options, or on this machine.
+func (s *setup) checkSDKs() error {
+	if s.TLS || s.Upgrades() {
+		return fmt.Errorf("workload %s supports neither --tls nor the upgrade nemeses", s.Workload)
 	}
-	return err
+	return sdkload.CheckTools(s.workload.Bank)
+}
+
+// prepareSDKs prepares the run's workload, if it is one of package sdkload.
+func (r *run) prepareSDKs(ctx context.Context) error {
+	options := sdkload.Options{
+		Recorder: r.recorder, Dir: r.Dir, Seed: r.Seed, Binary: r.Binary, Teller: []string{r.Worker, TellerCommand}, Transfers: r.Transfers,
+		Admin: r.admin, Addrs: r.cluster.Addrs(), HTTPAddr: r.httpFronts(),
+	}
+	switch {
+	case r.workload.Bank:
+		bank, err := sdkload.NewBank(ctx, options)
+		if err != nil {
+			return err
+		}
+		r.sdks = bank
+	case r.workload.SDKs:
+		load, err := sdkload.New(ctx, options)
+		if err != nil {
+			return err
+		}
+		r.sdks = load
+	}
+	return nil
+}
+
+// loadContext returns a context that is done when the load is over. The bank extends the load until
+// it has reached its goals, so that a slow machine takes longer instead of testing less.
+func (r *run) loadContext(ctx context.Context, length time.Duration) (context.Context, context.CancelFunc) {
+	bank, ok := r.sdks.(*sdkload.Bank)
+	if !ok {
+		return context.WithTimeout(ctx, length)
+	}
+	load, stop := context.WithCancel(ctx)
+	go func() {
+		retry.Sleep(load, length)
+		bank.AwaitGoals(load)
+		stop()
+	}()
+	return load, stop
 }
 
 // httpFronts returns a function that gives the address of a node's HTTP API, behind the faults

@@ -2,17 +2,12 @@ package sdkload
 
 import (
 	"context"
-	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"strings"
 	"syscall"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
-	"github.com/holdfast-registry/holdfast/internal/testkit/pgtest"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -23,41 +18,13 @@ const (
 	archiveTimeout = 45 * time.Second
 )
 
-// database is the archive's PostgreSQL server.
-type database struct {
-	*pgtest.Postgres
-	pool *sql.DB
-}
-
-func startDatabase(ctx context.Context) (*database, error) {
-	addrs, err := localcluster.FreeAddrs(1)
-	if err != nil {
-		return nil, err
-	}
-	server, err := pgtest.Create(addrs[0])
-	if err != nil {
-		return nil, err
-	}
-	d := &database{Postgres: server}
-	if d.pool, err = sql.Open("pgx", d.url()); err != nil {
-		return nil, errors.Join(err, server.Close())
-	}
-	if err := server.Launch(ctx); err != nil {
-		return nil, errors.Join(err, d.close())
-	}
-	return d, nil
-}
-
-func (d *database) url() string  { return d.URL("postgres") }
-func (d *database) close() error { return errors.Join(d.pool.Close(), d.Close()) }
-
 // startArchivers starts the archivers, and kills the database repeatedly during the load.
 func (l *Load) startArchivers(load context.Context) {
 	for number := range archiverCount {
 		archiver := program{
 			name:    fmt.Sprint("archiver", number+1),
 			command: []string{l.Binary, "archive", "run", "--to", l.database.url(), "--linger", "1s"},
-			env:     []string{"HOLDFAST_ADDRS=" + strings.Join(l.Addrs, ",")},
+			env:     []string{l.addrsEnv()},
 		}
 		l.archivers.run(func(ctx context.Context) error {
 			return l.supervise(ctx, load, archiver, func(p *process) syscall.Signal {
@@ -73,8 +40,7 @@ func (l *Load) startArchivers(load context.Context) {
 				return nil
 			}
 			l.Recorder.Note("PostgreSQL is killed")
-			l.database.Kill()
-			if err := l.database.Launch(context.WithoutCancel(ctx)); err != nil {
+			if err := l.database.crash(ctx); err != nil {
 				return err
 			}
 		}
@@ -101,16 +67,17 @@ func (l *Load) readStored(ctx context.Context) (stored history.Stored, err error
 	return stored, nil
 }
 
-func (l *Load) readJobs(ctx context.Context) (jobs []history.Job, err error) {
+// readJobs reads all jobs with their events.
+func (o Options) readJobs(ctx context.Context) (jobs []history.Job, err error) {
 	records, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-		return l.Admin.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny}, page)
+		return o.Admin.ListProcesses(ctx, registry.ProcessListFilter{Status: registry.StatusAny}, page)
 	})
 	if err != nil {
 		return nil, err
 	}
 	for _, record := range records {
 		events, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-			return l.Admin.EventsAfter(ctx, record.ID, 0, page)
+			return o.Admin.EventsAfter(ctx, record.ID, 0, page)
 		})
 		if err != nil {
 			return nil, err

@@ -8,36 +8,6 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 )
 
-// supervise runs one process of a program after another, until ctx is done. During the load, harm
-// injects faults into each, and returns the signal that ends it.
-func (l *Load) supervise(ctx, load context.Context, from program, harm func(*process) syscall.Signal) error {
-	for number := 0; ctx.Err() == nil; number++ {
-		p, err := l.start(from, number)
-		if err != nil {
-			return err
-		}
-		signal := syscall.SIGTERM
-		select {
-		case <-p.ready:
-			signal = harm(p)
-		case <-p.exited:
-		case <-ctx.Done():
-		}
-		if load.Err() != nil {
-			signal = syscall.SIGTERM
-			select {
-			case <-p.exited:
-			case <-ctx.Done():
-			}
-		}
-		if err := p.end(signal); err != nil {
-			return err
-		}
-		retry.Sleep(ctx, l.between(100*time.Millisecond, time.Second))
-	}
-	return nil
-}
-
 // harmWorker partitions a worker once or twice, and then chooses its end.
 func (l *Load) harmWorker(load context.Context, p *process, network *gateway) syscall.Signal {
 	for range 1 + l.draw(2) {
@@ -77,15 +47,4 @@ func (l *Load) drawEnd(load context.Context, p *process) syscall.Signal {
 		retry.Sleep(load, l.between(time.Second, 2*time.Second))
 	}
 	return syscall.SIGTERM
-}
-
-// draw returns a random number below n.
-func (l *Load) draw(n int) int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.random.IntN(n)
-}
-
-func (l *Load) between(least, most time.Duration) time.Duration {
-	return least + time.Duration(l.draw(int(most-least)))
 }

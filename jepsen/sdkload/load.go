@@ -1,6 +1,7 @@
-// Package sdkload is the sdk workload: Python and TypeScript clients and workers that use the job
-// API, and archivers that copy their jobs to PostgreSQL. It kills, pauses and partitions these
-// processes, while the nemeses do the same to the nodes.
+// Package sdkload has the workloads that run the SDKs and PostgreSQL. [Load] is Python and
+// TypeScript clients and workers that use the job API, and archivers that copy their jobs. [Bank]
+// moves money through the outbox and SQL steps. Both inject faults into their processes, while the
+// nemeses do the same to the nodes.
 package sdkload
 
 import (
@@ -8,8 +9,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -29,74 +30,46 @@ const (
 	finishTimeout = 90 * time.Second
 )
 
-// Options configures a [Load].
+// Options configures a [Load] or a [Bank].
 type Options struct {
 	Recorder *history.Recorder
 	// Dir receives the programs' logs.
 	Dir  string
 	Seed uint64
-	// Binary is the holdfast binary that runs the archivers.
+	// Binary is the holdfast binary that runs the archivers and the relays.
 	Binary string
-	// Admin reads the final state, and Addrs are the addresses for the archivers.
+	// Teller is the command of the bank's Go program.
+	Teller []string
+	// Transfers is the least number of transfers that the bank commits.
+	Transfers int
+	// Admin reads the final state, and Addrs are the gRPC addresses of the nodes.
 	Admin *client.Client
 	Addrs []string
 	// HTTPAddr returns the current HTTP address of each of those nodes.
 	HTTPAddr func(node int) (string, error)
 }
 
-// Load is the workload of one run.
+func (o Options) addrsEnv() string { return "HOLDFAST_ADDRS=" + strings.Join(o.Addrs, ",") }
+
+// Load is the sdk workload of one run.
 type Load struct {
-	Options
+	*supervisor
 	languages []language
 	gateways  []*gateway
-	database  *database
 	// clients, workers and archivers are the goroutines that own those processes.
 	clients, workers, archivers *group
 
-	mu     sync.Mutex
-	random *rand.Rand
 	// latest has the fencing token of each job's latest attempt, and finished the names of the jobs
-	// whose client is done. changed is closed and replaced when either changes.
+	// whose client is done.
 	latest   map[string]uint64
 	finished map[string]bool
-	changed  chan struct{}
 	// unfinished counts the jobs whose client is not done.
 	unfinished int
 }
 
-// group is a set of goroutines that run until they are stopped.
-type group struct {
-	ctx    context.Context
-	cancel context.CancelFunc
-	all    sync.WaitGroup
-	mu     sync.Mutex
-	err    error
-}
-
-func newGroup() *group {
-	g := new(group)
-	g.ctx, g.cancel = context.WithCancel(context.Background())
-	return g
-}
-
-func (g *group) run(task func(ctx context.Context) error) {
-	g.all.Go(func() {
-		err := task(g.ctx)
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.err = errors.Join(g.err, err)
-	})
-}
-
-func (g *group) stop() error {
-	g.cancel()
-	g.all.Wait()
-	return g.err
-}
-
 // New builds the programs and starts PostgreSQL. The caller must close the load.
 func New(ctx context.Context, options Options) (*Load, error) {
-	languages, err := buildLanguages(ctx, options.Dir)
+	languages, err := buildLanguages(ctx, options.Dir, "main")
 	if err != nil {
 		return nil, err
 	}
@@ -107,10 +80,12 @@ func New(ctx context.Context, options Options) (*Load, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Load{
-		Options: options, languages: languages, database: database, clients: newGroup(), workers: newGroup(), archivers: newGroup(),
-		random: rand.New(rand.NewPCG(options.Seed, 4000)), latest: make(map[string]uint64), finished: make(map[string]bool), changed: make(chan struct{}),
-	}, nil
+	l := &Load{
+		languages: languages, clients: newGroup(), workers: newGroup(), archivers: newGroup(),
+		latest: make(map[string]uint64), finished: make(map[string]bool),
+	}
+	l.supervisor = newSupervisor(options, database, l.record)
+	return l, nil
 }
 
 // Start starts all processes. Until load is done, clients submit jobs and the processes suffer
@@ -147,43 +122,22 @@ func (l *Load) newProgram(load context.Context, in language, role string, number
 	return program{name: name, command: append(slices.Clone(in.command), role), env: append(env, in.env...), reports: true}, network
 }
 
-// observe records the report of a client or worker.
-func (l *Load) observe(report history.Report) {
+// record records the report of a client or worker.
+func (l *Load) record(report history.Report) {
 	l.Recorder.Report(report)
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	switch report.Type {
 	case history.ReportBegan:
-		l.latest[report.Job] = max(l.latest[report.Job], report.Token)
+		l.update(func() { l.latest[report.Job] = max(l.latest[report.Job], report.Token) })
 	case history.ReportResult:
-		l.finished[report.Name] = true
-		l.unfinished--
-	default:
-		return
+		l.update(func() {
+			l.finished[report.Name] = true
+			l.unfinished--
+		})
 	}
-	close(l.changed)
-	l.changed = make(chan struct{})
 }
 
 // superseded reports whether a later attempt has begun. The caller holds l.mu.
 func (l *Load) superseded(attempt lease) bool { return l.latest[attempt.job] > attempt.token }
-
-// await waits until a condition holds under l.mu, or ctx is done.
-func (l *Load) await(ctx context.Context, condition func() bool) {
-	for {
-		l.mu.Lock()
-		holds, changed := condition(), l.changed
-		l.mu.Unlock()
-		if holds {
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
-}
 
 // runClient runs a client until ctx is done, and gives it plans until load is done.
 func (l *Load) runClient(ctx, load context.Context, client program) error {

@@ -48,3 +48,26 @@ func drawActs(random *rand.Rand, name string, from []history.SDKActType, count i
 	}
 	return plan
 }
+
+// drawTransaction draws a transaction of the bank.
+func drawTransaction(random *rand.Rand, name string) history.Transaction {
+	tx := history.Transaction{Name: name, RollBack: random.IntN(10) == 0}
+	if random.IntN(20) == 0 {
+		tx.HoldMs = random.IntN(1000)
+	}
+	serial := ""
+	if random.IntN(4) == 0 {
+		serial = fmt.Sprint("key", random.IntN(serialKeys))
+	}
+	for i := range 1 + random.IntN(3) {
+		transfer := history.Transfer{
+			Name: fmt.Sprint(name, ".", i), Transaction: name, Serial: serial, Signals: []string{},
+			Source: random.IntN(accounts), Target: random.IntN(accounts), Amount: 1 + random.IntN(1000),
+		}
+		if random.IntN(8) == 0 {
+			transfer.Signals = []string{transfer.Name + "/first", transfer.Name + "/second"}
+		}
+		tx.Transfers = append(tx.Transfers, transfer)
+	}
+	return tx
+}

@@ -23,7 +23,7 @@ import (
 // stopTimeout bounds a graceful shutdown, which may wait for a cluster that has no leader.
 const stopTimeout = 10 * time.Second
 
-// program says how to start a worker, client or archiver.
+// program says how to start a process of a workload.
 type program struct {
 	// name is shared by all of its processes, as is their log file.
 	name         string
@@ -44,16 +44,16 @@ type process struct {
 	exit, garbled error
 }
 
-// start starts a worker, client or archiver. number counts its restarts.
-func (l *Load) start(from program, number int) (*process, error) {
-	log, err := os.OpenFile(filepath.Join(l.Dir, from.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+// start starts a program. number counts its restarts.
+func (s *supervisor) start(from program, number int) (*process, error) {
+	log, err := os.OpenFile(filepath.Join(s.Dir, from.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, err
 	}
 	defer log.Close()
 	p := &process{
-		recorder: l.Recorder, command: exec.Command(from.command[0], from.command[1:]...),
-		life:  history.Life{Worker: fmt.Sprint(from.name, ".", number), BeganNs: l.Recorder.NowNs()},
+		recorder: s.Recorder, command: exec.Command(from.command[0], from.command[1:]...),
+		life:  history.Life{Worker: fmt.Sprint(from.name, ".", number), BeganNs: s.Recorder.NowNs()},
 		ready: make(chan struct{}), exited: make(chan struct{}),
 	}
 	// The caller's own cluster and credentials must not reach the program.
@@ -72,7 +72,7 @@ func (l *Load) start(from program, number int) (*process, error) {
 	go func() {
 		defer close(p.exited)
 		if from.reports {
-			p.garbled = p.readReports(stdout, l.observe)
+			p.garbled = p.readReports(stdout, s.observe)
 		} else {
 			close(p.ready)
 		}
@@ -89,10 +89,11 @@ func (p *process) readReports(stdout io.Reader, observe func(history.Report)) er
 		if err != nil {
 			return nil
 		}
-		report := history.Report{Process: p.life.Worker}
+		var report history.Report
 		if err := json.Unmarshal(line, &report); err != nil {
 			return fmt.Errorf("%s printed %q: %w", p.life.Worker, line, err)
 		}
+		report.Process = p.life.Worker
 		if report.Type == history.ReportReady {
 			close(p.ready)
 		} else {
@@ -110,16 +111,26 @@ func (p *process) pause(ctx context.Context, duration time.Duration) {
 	p.signal(syscall.SIGCONT)
 }
 
+func (p *process) hasExited() bool {
+	select {
+	case <-p.exited:
+		return true
+	default:
+		return false
+	}
+}
+
 // signal has no effect on a process that has exited, which end then reports.
 func (p *process) signal(s syscall.Signal) { _ = p.command.Process.Signal(s) }
 
-// end ends the process with a signal, and records its life.
+// end ends the process with a signal, and records its life. Only the first call has an effect.
 func (p *process) end(s syscall.Signal) error {
+	if p.life.EndNs != 0 {
+		return p.garbled
+	}
 	p.life.StopNs = p.recorder.NowNs()
-	select {
-	case <-p.exited:
+	if p.hasExited() {
 		p.life.Error = fmt.Sprintf("it exited by itself (%v)", p.command.ProcessState)
-	default:
 	}
 	p.signal(s)
 	select {

@@ -46,17 +46,21 @@ func (t tools) source(name string) string {
 	return filepath.Join(t.root, "jepsen/sdkload/programs", name)
 }
 
-// CheckTools returns an error that says what this machine lacks for the workload.
-func CheckTools() error {
+// CheckTools returns an error that says what this machine lacks for a workload.
+func CheckTools(bank bool) error {
 	t, err := findTools()
 	if err != nil {
 		return err
 	}
 	var missing []error
-	python := exec.Command(t.python, "-B", "-c", "import holdfast_sdk")
+	modules, install := "holdfast_sdk", "./sdk/python"
+	if bank {
+		modules, install = "holdfast_sdk, asyncpg, django, psycopg, sqlalchemy", "'./sdk/python[dev]'"
+	}
+	python := exec.Command(t.python, "-B", "-c", "import "+modules)
 	python.Env = append(os.Environ(), t.pythonPath())
 	if python.Run() != nil {
-		missing = append(missing, fmt.Errorf("%s cannot import the Python SDK: run `pip install ./sdk/python`, or set SCENARIO_PYTHON to another interpreter", t.python))
+		missing = append(missing, fmt.Errorf("%s cannot import %s: run `pip install %s`, or set SCENARIO_PYTHON to another interpreter", t.python, modules, install))
 	}
 	_, noNode := exec.LookPath("node")
 	_, noBundler := os.Stat(t.esbuild())
@@ -68,21 +72,24 @@ func CheckTools() error {
 	return errors.Join(append(missing, noPostgres)...)
 }
 
-// buildLanguages bundles the TypeScript program into dir.
-func buildLanguages(ctx context.Context, dir string) ([]language, error) {
+// buildLanguages returns the Python and the TypeScript program of a name. It bundles the latter into dir.
+func buildLanguages(ctx context.Context, dir, name string) ([]language, error) {
 	t, err := findTools()
 	if err != nil {
 		return nil, err
 	}
-	bundle := filepath.Join(dir, "main.mjs")
+	bundle := filepath.Join(dir, name+".mjs")
 	// The empty tsconfig keeps the paths of the real one from selecting the SDK's sources.
-	esbuild := exec.CommandContext(ctx, t.esbuild(), t.source("main.ts"), "--bundle", "--platform=node", "--format=esm", "--target=node20",
-		"--tsconfig-raw={}", "--alias:holdfast-sdk="+t.sdkModule(), "--outfile="+bundle)
+	esbuild := exec.CommandContext(ctx, t.esbuild(), t.source(name+".ts"), "--bundle", "--platform=node", "--format=esm", "--target=node20",
+		"--tsconfig-raw={}", "--alias:holdfast-sdk="+t.sdkModule(), "--outfile="+bundle,
+		// pg is a CommonJS module, and requires those of Node.js.
+		`--banner:js=const require = (await import("node:module")).createRequire(import.meta.url);`)
+	esbuild.Env = append(os.Environ(), "NODE_PATH="+filepath.Join(t.typescript, "node_modules"))
 	if output, err := esbuild.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("bundle the TypeScript program: %w\n%s", err, output)
 	}
 	return []language{
-		{name: "python", command: []string{t.python, t.source("main.py")}, env: []string{t.pythonPath()}},
+		{name: "python", command: []string{t.python, t.source(name + ".py")}, env: []string{t.pythonPath()}},
 		{name: "typescript", command: []string{"node", bundle}},
 	}, nil
 }
