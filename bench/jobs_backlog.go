@@ -77,6 +77,8 @@ type drained struct {
 	// lagMs is how long the last results then took to be stored. It shows whether a system owes its
 	// rate to writes that it postponed.
 	lagMs float64
+	// storedAt is when they were.
+	storedAt time.Time
 }
 
 // runJobs runs a worker until all jobs are stored as finished, and checks that each ran once.
@@ -126,5 +128,6 @@ func runJobs(ctx context.Context, s jobSystem, handlers int, handlerTime time.Du
 	return drained{
 		perSecond: float64(jobs-handlers) / time.Duration(max(1, last.Load()-first.Load())).Seconds(),
 		lagMs:     (stored - time.Duration(last.Load())).Seconds() * 1000,
+		storedAt:  begin.Add(stored),
 	}, err
 }

@@ -32,6 +32,7 @@ var errAbsent = errors.New("its server is not available")
 const schema = `
 create table process (id text primary key, kind text, input jsonb, status text, result jsonb, owner text, token bigint);
 create table event (process text, seq bigserial, payload jsonb, primary key (process, seq));
+create table orders (id bigserial primary key, number integer);
 create sequence token;`
 
 // maxConnections is the pool size of a busy application. Larger pools were slower.

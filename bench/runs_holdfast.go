@@ -14,6 +14,8 @@ type holdfastRuns struct {
 	jobOptions  []work.Option
 	stepOptions []work.StepOption
 	usage       work.Units
+	// do runs a step. The command outbox replaces it.
+	do func(ctx context.Context, run *work.Run, name string, step func() int) (int, error)
 }
 
 func startHoldfastRuns(ctx context.Context, work string, d disks) (runSystem, error) {
@@ -21,7 +23,9 @@ func startHoldfastRuns(ctx context.Context, work string, d disks) (runSystem, er
 	if s == nil {
 		return nil, err
 	}
-	return &holdfastRuns{holdfastJobs: s.(*holdfastJobs)}, err
+	h := &holdfastRuns{holdfastJobs: s.(*holdfastJobs)}
+	h.do = h.doStep
+	return h, err
 }
 
 func (h *holdfastRuns) Settings() string {
@@ -31,16 +35,18 @@ func (h *holdfastRuns) Settings() string {
 func (h *holdfastRuns) Serve(ctx context.Context, callers int) func() error {
 	w := work.NewWorker(h.client, work.WithConcurrency(max(callers, work.DefaultConcurrency)))
 	work.Handle(w, jobKind, func(ctx context.Context, run *work.Run, in runInput) (int, error) {
-		return h.run(in, func(name string, step func() int) (int, error) {
-			return work.Do(ctx, run, name, func(ctx context.Context) (int, error) {
-				if h.usage == nil {
-					return step(), nil
-				}
-				return step(), work.ReportUsage(ctx, h.usage)
-			}, h.stepOptions...)
-		})
+		return h.run(in, func(name string, step func() int) (int, error) { return h.do(ctx, run, name, step) })
 	})
 	return startWorker(ctx, w)
+}
+
+func (h *holdfastRuns) doStep(ctx context.Context, run *work.Run, name string, step func() int) (int, error) {
+	return work.Do(ctx, run, name, func(ctx context.Context) (int, error) {
+		if h.usage == nil {
+			return step(), nil
+		}
+		return step(), work.ReportUsage(ctx, h.usage)
+	}, h.stepOptions...)
 }
 
 func (h *holdfastRuns) Run(ctx context.Context, in runInput) (int, error) {
