@@ -179,7 +179,7 @@ func (c *devCluster) start(ctx context.Context, f *devFlags, dataDir string, log
 	for i, peer := range peers {
 		n, err := c.startNode(ctx, node.Config{
 			ID: peer.ID, DataDir: filepath.Join(dataDir, peer.ID), Addr: peer.Addr, HTTPAddr: f.httpAddr(i),
-			Peers: slices.Clone(peers), Log: log, Version: c.version, NoHandover: true, CountFromOne: true,
+			Peers: slices.Clone(peers), Log: log, Version: c.version, NoHandover: true,
 			ValueStore: filepath.Join(dataDir, "values"), StreamOrigins: f.streamOrigins,
 			Fatal: func(err error) { c.fatal <- fmt.Errorf("node %s failed: %w", peer.ID, err) },
 		})
