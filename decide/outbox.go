@@ -76,7 +76,7 @@ func (r *Registry) decideRow(ctx context.Context, records Records, row registry.
 		decided = fsm.OutboxRow{Refusal: &registry.Error{Code: code, Fields: registry.Fields{Detail: detail}}}
 		err = nil
 	}
-	decided.ID, decided.After = row.ID, row.After
+	decided.ID, decided.After, decided.Queued = row.ID, row.After, row.Queued
 	return decided, err
 }
 

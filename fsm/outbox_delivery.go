@@ -28,6 +28,7 @@ type OutboxRow struct {
 	Signal *AppendEvent     `codec:"4,omitempty"`
 	// Refusal comes from the leader, and has its message in the field Detail.
 	Refusal *registry.Error `codec:"5,omitempty"`
+	Queued  bool            `codec:"6,omitempty"`
 }
 
 // receipt is the outcome of a row.
@@ -85,6 +86,9 @@ func (s *state) deliver(row *OutboxRow, earlier []receipt, caller *Caller) recei
 		return r
 	case row.Refusal != nil:
 		r.Refusal, r.ByLeader = row.Refusal, true
+	case row.Submit != nil && row.Queued && s.wouldCreate(&row.Submit.Registration):
+		r.Delayed = true
+		return r
 	case row.Submit != nil:
 		r.Refusal = s.submitRow(row.Submit, caller)
 	default:
@@ -94,6 +98,12 @@ func (s *state) deliver(row *OutboxRow, earlier []receipt, caller *Caller) recei
 		r.Delayed = r.Refusal.Code == registry.CodeQuotaExceeded || r.Refusal.Code == registry.CodeOverloaded || rules.UploadExpired(r.Refusal)
 	}
 	return r
+}
+
+// wouldCreate reports whether a registration is neither a repeat, a conflict nor a merge.
+func (s *state) wouldCreate(r *registry.ProcessRegistration) bool {
+	p, _ := s.registered(r)
+	return p == nil && (!rules.Merges(r) || s.holderOf(mergeName(r.Identity.Kind, r.Unique, r.Debounce)) == nil)
 }
 
 func (s *state) submitRow(body *RegisterProcess, caller *Caller) *registry.Error {

@@ -89,13 +89,15 @@ type OutboxRow struct {
 	JobID  string
 	Signal string
 	Value  JSON
+	// Queued delays the row if it would create a job, because others have been waiting for its quota.
+	Queued bool
 }
 
 // OutboxReceipt is the outcome of a row.
 type OutboxReceipt struct {
 	RowID string
 	// Error is why the row was not accepted, or nil. It is also nil for a row that was delayed only by
-	// an earlier one.
+	// After or Queued.
 	Error *Error
 	// Delayed means that the row must be delivered again.
 	Delayed bool

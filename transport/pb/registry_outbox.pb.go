@@ -282,7 +282,9 @@ type OutboxRow struct {
 	JobId  string               `protobuf:"bytes,4,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"`
 	Signal string               `protobuf:"bytes,5,opt,name=signal,proto3" json:"signal,omitempty"`
 	// JSON.
-	Value         []byte `protobuf:"bytes,6,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	Value []byte `protobuf:"bytes,6,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	// Delays the row if it would create a job, because others have been waiting for its quota.
+	Queued        bool `protobuf:"varint,7,opt,name=queued,proto3" json:"queued,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -359,11 +361,18 @@ func (x *OutboxRow) GetValue() []byte {
 	return nil
 }
 
+func (x *OutboxRow) GetQueued() bool {
+	if x != nil {
+		return x.Queued
+	}
+	return false
+}
+
 // OutboxReceipt is the outcome of a row.
 type OutboxReceipt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	RowId string                 `protobuf:"bytes,1,opt,name=row_id,json=rowId,proto3" json:"row_id,omitempty"`
-	// Why the row was not accepted. Absent also if it was delayed only by an earlier one.
+	// Why the row was not accepted. Absent also if it was delayed only by after or queued.
 	Error *ErrorDetail `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	// The row must be delivered again.
 	Delayed       bool `protobuf:"varint,3,opt,name=delayed,proto3" json:"delayed,omitempty"`
@@ -1149,14 +1158,15 @@ const file_holdfast_v1_registry_outbox_proto_rawDesc = "" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x15\n" +
 	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\x12*\n" +
 	"\x04rows\x18\x05 \x03(\v2\x16.holdfast.v1.OutboxRowR\x04rows\x124\n" +
-	"\abacklog\x18\x06 \x01(\v2\x1a.holdfast.v1.OutboxBacklogR\abacklog\"\xb9\x01\n" +
+	"\abacklog\x18\x06 \x01(\v2\x1a.holdfast.v1.OutboxBacklogR\abacklog\"\xd1\x01\n" +
 	"\tOutboxRow\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05after\x18\x02 \x03(\x04R\x05after\x122\n" +
 	"\x03job\x18\x03 \x01(\v2 .holdfast.v1.ProcessRegistrationR\x03job\x12\x15\n" +
 	"\x06job_id\x18\x04 \x01(\tR\x05jobId\x12\x16\n" +
 	"\x06signal\x18\x05 \x01(\tR\x06signal\x12\x19\n" +
-	"\x05value\x18\x06 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
+	"\x05value\x18\x06 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x16\n" +
+	"\x06queued\x18\a \x01(\bR\x06queuedB\b\n" +
 	"\x06_value\"p\n" +
 	"\rOutboxReceipt\x12\x15\n" +
 	"\x06row_id\x18\x01 \x01(\tR\x05rowId\x12.\n" +

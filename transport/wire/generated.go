@@ -2204,6 +2204,7 @@ func fillOutboxRow(out *pb.OutboxRow, in *registry.OutboxRow) {
 	out.JobId = in.JobID
 	out.Signal = in.Signal
 	out.Value = in.Value
+	out.Queued = in.Queued
 }
 
 func (d *decoder) outboxRow(m *pb.OutboxRow) registry.OutboxRow {
@@ -2217,6 +2218,7 @@ func (d *decoder) outboxRow(m *pb.OutboxRow) registry.OutboxRow {
 		JobID:  m.JobId,
 		Signal: m.Signal,
 		Value:  m.Value,
+		Queued: m.Queued,
 	}
 }
 

@@ -45,13 +45,18 @@ const (
 // backlog decides which rows may be delivered. It lets a row wait only for a quota that it needs, or for an
 // earlier row with one of its keys. Between rounds, an entry without earlier ones is in free or in a queue.
 type backlog struct {
-	count, arrivals, round uint64
+	count, arrivals uint64
+	// retryRound is the last round that has picked delayed entries.
+	round, retryRound uint64
 	// last has the newest entry of each key.
 	last   map[string]*entry
 	free   []*entry
 	queues map[string]*quotaQueue
 	// due is when to look at the queues again.
 	due time.Time
+	// finished counts the entries that the last retry has finished. It bounds how many followers the next
+	// one takes along, which are wasted if the entry before them is delayed again.
+	finished int
 }
 
 func newBacklog() *backlog {
@@ -80,55 +85,67 @@ func (b *backlog) restore(e *entry) {
 	}
 }
 
-// pick reports whether an entry may be delivered in this round. One that has to wait its turn for a quota
-// joins the queue.
+// pick reports whether an entry may be delivered in this round.
 func (b *backlog) pick(e *entry) bool {
 	if e.round == b.round || slices.ContainsFunc(e.earlier, func(before *entry) bool { return before.round != b.round }) {
 		return false
-	}
-	for _, name := range e.quotas {
-		if q := b.queues[name]; q != nil {
-			if len(e.earlier) == 0 {
-				q.waiting.PushBack(e)
-			}
-			return false
-		}
 	}
 	e.round, e.queue = b.round, nil
 	return true
 }
 
+// turnFor returns the quota for which older entries wait ahead of a picked one, or "". The entry is delivered
+// all the same, because only the cluster can tell that it is a repeat or a merge, which needs no room.
+func (b *backlog) turnFor(e *entry) string {
+	for _, name := range e.quotas {
+		if e.queue == nil && b.queues[name] != nil {
+			return name
+		}
+	}
+	return ""
+}
+
 // pickDelayed returns the delayed entries to try now, in their order.
 func (b *backlog) pickDelayed(now time.Time) (picked []*entry) {
 	bytes := 0
-	hasRoom := func() bool { return len(picked) < registry.MaxOutboxRows && bytes < batchBytes }
+	fits := func(e *entry) bool { return fitsBatch(len(picked), bytes, e.size) }
 	take := func(e *entry) {
 		picked = append(picked, e)
 		bytes += e.size
 	}
 	for _, q := range b.dueQueues(now) {
-		for n := 0; n < q.window && q.waiting.Len() > 0 && hasRoom(); n++ {
+		for n := 0; n < q.window && q.waiting.Len() > 0 && fits(q.waiting.Front().Value.(*entry)); n++ {
 			e := q.waiting.Remove(q.waiting.Front()).(*entry)
 			e.round, e.queue = b.round, q
 			take(e)
 		}
 	}
-	for len(b.free) > 0 && hasRoom() {
-		e := b.free[0]
+	for len(b.free) > 0 && fits(b.free[0]) {
+		b.pick(b.free[0])
+		take(b.free[0])
 		b.free = b.free[1:]
-		if b.pick(e) {
-			take(e)
-		}
 	}
+	limit := len(picked) + 2*b.finished
 	for i := 0; i < len(picked); i++ {
 		for _, e := range picked[i].later {
-			if hasRoom() && b.pick(e) {
+			if len(picked) < limit && fits(e) && b.pick(e) {
 				take(e)
 			}
 		}
 	}
+	if len(picked) > 0 {
+		b.retryRound = b.round
+	}
 	slices.SortFunc(picked, func(a, b *entry) int { return cmp.Compare(a.arrival, b.arrival) })
 	return picked
+}
+
+// batchBytes bounds a delivery of several rows, so that it passes a proxy with the usual limit of 1 MiB.
+const batchBytes = 512 << 10
+
+// fitsBatch reports whether a delivery with so many rows and bytes has room for another row.
+func fitsBatch(rows, bytes, size int) bool {
+	return rows == 0 || rows < registry.MaxOutboxRows && bytes+size <= batchBytes
 }
 
 // dueQueues returns the queues to try, the longest overdue first.
@@ -165,10 +182,12 @@ type outcome struct {
 func (b *backlog) endRound(outcomes []outcome, now time.Time) {
 	returned := make(map[*quotaQueue][]*entry)
 	progressed := make(map[*quotaQueue]bool)
+	finished := 0
 	for _, o := range outcomes {
 		switch {
 		case o.finished:
 			b.remove(o.entry)
+			finished++
 		case len(o.earlier) > 0:
 		case o.queue != nil && o.queue.name == o.quota:
 			returned[o.queue] = append(returned[o.queue], o.entry)
@@ -194,6 +213,9 @@ func (b *backlog) endRound(outcomes []outcome, now time.Time) {
 		q.window, q.pause = 1, min(max(2*q.pause, firstPause), longestPause)
 		q.due = now.Add(q.pause)
 		b.noteDue(q)
+	}
+	if b.retryRound == b.round {
+		b.finished = finished
 	}
 	b.round++
 }

@@ -35,7 +35,7 @@ func (w *world) deliver(picked []*entry, accepted func(*entry)) {
 		o := outcome{entry: e}
 		switch quota := e.quotas[0]; {
 		case slices.ContainsFunc(e.earlier, func(before *entry) bool { return delayed[before] }):
-		case w.room[quota] == 0:
+		case w.room[quota] == 0 || w.turnFor(e) != "":
 			o.quota = quota
 		default:
 			w.room[quota]--

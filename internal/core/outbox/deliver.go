@@ -31,6 +31,8 @@ func (d *deliverer) run(ctx context.Context) error {
 	}
 	wakeup := &wakeup{database: &d.database, logger: d.Logger}
 	defer wakeup.close()
+	// The database measures as many rows as it is asked for, however few fit.
+	limit := minLimit
 	for {
 		if err := d.report(ctx, d.backlog.count); err != nil {
 			return err
@@ -45,7 +47,7 @@ func (d *deliverer) run(ctx context.Context) error {
 			}
 			continue
 		}
-		rows, err := d.database.rows(ctx, newRows)
+		rows, err := d.database.rows(ctx, newRows, limit)
 		if err != nil {
 			return err
 		}
@@ -53,11 +55,28 @@ func (d *deliverer) run(ctx context.Context) error {
 			wakeup.wait(ctx, idle())
 			continue
 		}
-		if err := d.deliverNew(ctx, rows); err != nil {
+		batch := firstBatch(rows)
+		if len(batch) < len(rows) || len(rows) == limit {
+			limit = min(max(2*len(batch), minLimit), registry.MaxOutboxRows)
+		}
+		if err := d.deliverNew(ctx, batch); err != nil {
 			return err
 		}
 		wakeup.noteRows(ctx)
 	}
+}
+
+const minLimit = 16
+
+func firstBatch(rows []*row) []*row {
+	bytes := 0
+	for i, r := range rows {
+		if !fitsBatch(i, bytes, r.size()) {
+			return rows[:i]
+		}
+		bytes += r.size()
+	}
+	return rows
 }
 
 func newEntry(r *row, parsed registry.OutboxRow) *entry {
@@ -151,38 +170,9 @@ func (d *deliverer) retryDelayed(ctx context.Context) error {
 
 // deliverPicks gives each pick its outcome, adds those that are final to c, and ends the round.
 func (d *deliverer) deliverPicks(ctx context.Context, picks []*pick, c *changes) error {
-	var sent []*pick
-	var request []registry.OutboxRow
-	indexes := make(map[*entry]uint64)
-	for _, p := range picks {
-		if slices.ContainsFunc(p.earlier, func(e *entry) bool { _, ok := indexes[e]; return !ok }) {
-			continue
-		}
-		if p.row != nil && p.invalid == nil && p.row.oversized() && !d.attachInput(ctx, p) {
-			p.quota = quotaUploads
-			continue
-		}
-		if p.row == nil || p.invalid != nil {
-			// While it has earlier entries, it keeps those behind it in their place.
-			p.finished = len(p.earlier) == 0
-			if p.finished && p.invalid != nil {
-				c.reject(p.rowID, p.invalid)
-			}
-			continue
-		}
-		for _, e := range p.earlier {
-			p.parsed.After = append(p.parsed.After, indexes[e])
-		}
-		indexes[p.entry] = uint64(len(request))
-		sent, request = append(sent, p), append(request, p.parsed)
-	}
-	if len(request) > 0 {
-		receipts, err := d.deliver(ctx, request)
-		if err != nil {
+	if sent := d.choose(ctx, picks, c); len(sent) > 0 {
+		if err := d.send(ctx, sent, c); err != nil {
 			return err
-		}
-		for i, receipt := range receipts {
-			sent[i].take(receipt, c)
 		}
 	}
 	outcomes := make([]outcome, len(picks))
@@ -190,6 +180,55 @@ func (d *deliverer) deliverPicks(ctx context.Context, picks []*pick, c *changes)
 		outcomes[i] = p.outcome
 	}
 	d.backlog.endRound(outcomes, time.Now())
+	return nil
+}
+
+// choose returns the picks to send, and finishes those that are deleted or invalid.
+func (d *deliverer) choose(ctx context.Context, picks []*pick, c *changes) (sent []*pick) {
+	indexes, finished := make(map[*entry]uint64), make(map[*entry]bool)
+	for _, p := range picks {
+		blocked := false
+		for _, e := range p.earlier {
+			if index, ok := indexes[e]; ok {
+				p.parsed.After = append(p.parsed.After, index)
+			} else {
+				blocked = blocked || !finished[e]
+			}
+		}
+		switch {
+		case blocked:
+		case p.row != nil && p.invalid == nil && p.row.oversized() && !d.attachInput(ctx, p):
+			p.quota = quotaUploads
+		case p.row != nil && p.invalid == nil:
+			p.quota = d.backlog.turnFor(p.entry)
+			p.parsed.Queued = p.quota != ""
+			indexes[p.entry] = uint64(len(sent))
+			sent = append(sent, p)
+		case len(p.parsed.After) == 0: // otherwise it keeps those that follow it in their place
+			p.finished, finished[p.entry] = true, true
+			if p.invalid != nil {
+				c.reject(p.rowID, p.invalid)
+			}
+		}
+	}
+	return sent
+}
+
+func (d *deliverer) send(ctx context.Context, picks []*pick, c *changes) error {
+	rows := make([]registry.OutboxRow, len(picks))
+	for i, p := range picks {
+		rows[i] = p.parsed
+	}
+	receipts, err := d.deliver(ctx, rows)
+	if len(rows) == 1 && rules.RejectedByProxy(err) && registry.IsDefinite(err) {
+		receipts, err = []registry.OutboxReceipt{{RowID: rows[0].ID, Error: registry.AsError(err)}}, nil
+	}
+	if err != nil {
+		return err
+	}
+	for i, receipt := range receipts {
+		picks[i].take(receipt, c)
+	}
 	return nil
 }
 
@@ -206,19 +245,14 @@ func (p *pick) take(receipt registry.OutboxReceipt, c *changes) {
 	}
 }
 
-// quotaIn returns the queue for a row that the cluster has delayed. It has one of its own unless those after
-// it would have to wait too, which is not so if it is larger than a whole share.
+// quotaIn returns the queue for a row that the cluster has delayed. A row that takes no turns has its own.
 func (p *pick) quotaIn(refusal registry.Fields) string {
 	quota := sharePrefix + refusal.Detail
 	if refusal.Field == quotaState {
 		quota = quotaState
 	}
-	neverFits := refusal.Field == "bytes" && refusal.Limit != nil && uint64(p.size+shareOverhead) > *refusal.Limit
-	if neverFits || !slices.Contains(p.quotas, quota) {
+	if !slices.Contains(p.quotas, quota) {
 		return "row/" + p.String()
 	}
 	return quota
 }
-
-// shareOverhead is more than what a job counts against a share besides its own text.
-const shareOverhead = 4 << 10

@@ -13,21 +13,18 @@ import (
 
 // This file has the relay's statements on holdfast_outbox and holdfast_outbox_rejected.
 
-// batchBytes is the size after which a delivery takes no further row. With the largest row, that fits
-// into a request.
-const batchBytes = 512 << 10
-
 var (
 	columns      = `seq, nonce, job_id, kind, signal, options, {bytes payload}`
 	smallPayload = fmt.Sprintf(`CASE WHEN {bytes payload} <= %d THEN payload END`, registry.MaxJSONBytes)
 	rowSize      = fmt.Sprintf(`%d + {bytes job_id} + coalesce({bytes kind}, {bytes signal}) + {bytes options} +
 		CASE WHEN {bytes payload} <= %d THEN {bytes payload} ELSE %[2]d END`, rowOverhead, registry.MaxJSONBytes)
 
-	// newRows has no cursor, because a transaction may commit after rows with a higher seq.
+	// newRows returns the first $1 rows, up to the first that exceeds batchBytes. It has no cursor, because a
+	// transaction may commit after rows with a higher seq.
 	newRows = fmt.Sprintf(`SELECT %s, %s FROM (
 			SELECT *, sum(size) OVER (ORDER BY seq) - size AS preceding_bytes FROM (
-				SELECT *, %s AS size FROM holdfast_outbox WHERE NOT delayed ORDER BY seq LIMIT %d) AS first
-		) AS summed WHERE preceding_bytes < %d ORDER BY seq`, columns, smallPayload, rowSize, registry.MaxOutboxRows, batchBytes)
+				SELECT *, %s AS size FROM holdfast_outbox WHERE NOT delayed ORDER BY seq LIMIT $1) AS first
+		) AS summed WHERE preceding_bytes < %d ORDER BY seq`, columns, smallPayload, rowSize, batchBytes)
 	delayedRows = fmt.Sprintf(`SELECT %s, NULL FROM holdfast_outbox WHERE delayed AND seq > $1 ORDER BY seq LIMIT %d`, columns, registry.MaxOutboxRows)
 	listedRows  = fmt.Sprintf(`SELECT %s, %s FROM holdfast_outbox WHERE %s`, columns, smallPayload, listed)
 )
@@ -90,8 +87,17 @@ func (c *changes) addFinal(receipt registry.OutboxReceipt) {
 	}
 }
 
+// maxRejected keeps a transaction within its timeout, because each rejection takes a round trip.
+const maxRejected = 100
+
 // record is idempotent.
 func (d *database) record(ctx context.Context, fencingToken uint64, c changes) error {
+	for len(c.rejected) > maxRejected {
+		if err := d.record(ctx, fencingToken, changes{rejected: c.rejected[:maxRejected]}); err != nil {
+			return err
+		}
+		c.rejected = c.rejected[maxRejected:]
+	}
 	if len(c.accepted)+len(c.delayed)+len(c.rejected) == 0 {
 		return nil
 	}

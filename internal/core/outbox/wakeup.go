@@ -18,7 +18,7 @@ const (
 	quietPeriod = 10 * time.Millisecond
 	// Without notifications, the interval of polls grows with the time since the last row.
 	shortestPoll = 2 * time.Millisecond
-	longestPoll  = 50 * time.Millisecond
+	longestPoll  = 20 * time.Millisecond
 	// listenInterval spaces the attempts to open a connection that listens.
 	listenInterval = time.Minute
 )
