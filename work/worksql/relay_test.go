@@ -145,6 +145,7 @@ func TestRelay_AQuotaDelaysOnlyItsRows(t *testing.T) {
 			s.must(s.cluster.SetLimit(s.Context(), registry.LimitTarget{Key: "kind/flood"}, registry.Limit{Unfinished: &jobs}))
 		}
 		share(1)
+		s.must(s.cluster.SetLimit(s.Context(), registry.LimitTarget{Key: "small"}, registry.Limit{Bytes: new(uint64(50_000))}))
 		s.commit(func(tx *sql.Tx) {
 			for i := range flood {
 				s.submitIn(tx, "flood", i, work.ID(fmt.Sprint("flood-", i)))
@@ -152,15 +153,16 @@ func TestRelay_AQuotaDelaysOnlyItsRows(t *testing.T) {
 			s.submitIn(tx, "flood", nil, work.ID("head"), work.Serial("s"))
 			s.submitIn(tx, "other", nil, work.ID("behind"), work.Serial("s"))
 			s.must(worksql.Signal(s.Context(), tx, "behind", "go", 1))
+			s.submitIn(tx, "other", strings.Repeat("x", 60_000), work.ID("never fits"), work.LimitKeys("small"))
 		})
 		stop := s.startRelay()
-		const delayed = flood - 1 + 3
+		const delayed = flood - 1 + 4
 		s.awaitCount("holdfast_outbox WHERE delayed", delayed)
 		stop()
 
 		s.startRelay()
 		s.runEcho()
-		s.expectResult(s.submit("echo", "passes"), "passes")
+		s.expectResult(s.submit("echo", "passes", work.LimitKeys("small")), "passes")
 		// A repeat needs no room, and the signal after it may be what makes some.
 		s.commit(func(tx *sql.Tx) {
 			s.submitIn(tx, "flood", 0, work.ID("flood-0"))
@@ -172,7 +174,7 @@ func TestRelay_AQuotaDelaysOnlyItsRows(t *testing.T) {
 		s.awaitCount(`holdfast_outbox WHERE job_id = 'flood-0'`, 0)
 		s.expectMissing("behind")
 
-		_, err := s.db.Exec(`DELETE FROM holdfast_outbox WHERE job_id = 'flood-1'`)
+		_, err := s.db.Exec(`DELETE FROM holdfast_outbox WHERE job_id IN ('flood-1', 'never fits')`)
 		s.must(err)
 		share(2 * flood)
 		s.drain()

@@ -245,14 +245,19 @@ func (p *pick) take(receipt registry.OutboxReceipt, c *changes) {
 	}
 }
 
-// quotaIn returns the queue for a row that the cluster has delayed. A row that takes no turns has its own.
+// quotaIn returns the queue for a row that the cluster has delayed. A row has its own if it takes no turns,
+// or may be larger than a whole share, because it would then block all others.
 func (p *pick) quotaIn(refusal registry.Fields) string {
 	quota := sharePrefix + refusal.Detail
 	if refusal.Field == quotaState {
 		quota = quotaState
 	}
-	if !slices.Contains(p.quotas, quota) {
+	mayNeverFit := refusal.Field == "bytes" && refusal.Limit != nil && uint64(p.size+shareOverhead) > *refusal.Limit
+	if mayNeverFit || !slices.Contains(p.quotas, quota) {
 		return "row/" + p.String()
 	}
 	return quota
 }
+
+// shareOverhead is more than what a job counts against a share besides its own text.
+const shareOverhead = 4 << 10

@@ -147,7 +147,7 @@ func (r *relay) acquire(ctx context.Context) error {
 func withRemedy(err error) error {
 	switch refusal := registry.AsError(err); {
 	case refusal.Code == registry.CodeAlreadyExists:
-		return fatal("%w: give this one another --name, or replace that database with --adopt", err)
+		return fatal("%w: to keep both, give this one another --name; to replace that one, use --adopt", err)
 	case refusal.Code == registry.CodeInvalidArgument && refusal.Fields.Field == "outbox":
 		return fatal("%w: if this cluster has replaced that one, as after a restore, start one relay with --adopt", err)
 	}
