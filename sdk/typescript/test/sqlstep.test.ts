@@ -46,7 +46,11 @@ async function revokeLease(id: string): Promise<void> {
 }
 
 /** Runs a job on a worker that can record no result, until its step has committed. Returns its ID and another worker. */
-async function crashAfterCommit(t: TestContext, handler: (run: Run) => unknown, options: JobOptions = {}) {
+async function crashAfterCommit(
+  t: TestContext,
+  handler: (run: Run) => unknown,
+  options: JobOptions & { version?: number },
+) {
   const committed = deferred();
   const crashed = deferred();
   const url = await proxy(t, node(), async ({ method, body, forward }) => {
@@ -56,7 +60,7 @@ async function crashAfterCommit(t: TestContext, handler: (run: Run) => unknown, 
     return Response.json({ code: "InvalidArgument", message: "crashed", definite: true }, { status: 400 });
   });
   const first = new Fixture(t, [url]);
-  const job = first.app.job(first.kind, { version: 1, ...options }, handler);
+  const job = first.app.job(first.kind, options, handler);
   const stop = first.work({ concurrency: 1 });
   const { id } = await job.submit(null);
   await committed.promise;
@@ -65,7 +69,7 @@ async function crashAfterCommit(t: TestContext, handler: (run: Run) => unknown, 
   crashed.resolve();
   await stopped;
   const next = new Fixture(t, [node()]);
-  next.app.job(first.kind, { version: 1 }, handler);
+  next.app.job(first.kind, options, handler);
   return { id, next };
 }
 
@@ -252,23 +256,33 @@ for (const [name, options] of Object.entries(crashes)) {
   test(`SQL step: ${name} gets its result after a crash between commit and record`, async (t) => {
     const pool = poolFor(t, postgres);
     const handler = (run: Run) => run.sqlStep("write", pool, (tx) => write(tx, run), options);
-    const { id, next } = await crashAfterCommit(t, handler, { budget: { tokens: 10 } });
+    const { id, next } = await crashAfterCommit(t, handler, { version: 1, budget: { tokens: 10 } });
     next.work();
     assert.equal(await next.app.result(id), "written");
     assert.equal(await effects(id), 1);
   });
 }
 
-for (const enclosed of [false, true]) {
-  test(`SQL step: a canceled replay learns of the commit${enclosed ? " inside another step" : ""}`, async (t) => {
+type Enclose = (run: Run, steps: () => Promise<void>) => Promise<unknown>;
+const inMap: Enclose = (run, steps) =>
+  run.map("items", [() => run.waitFor("never"), () => run.step("outer", steps)], (item) => item(), { limit: 2 });
+const enclosures: Record<string, [Enclose, version?: number]> = {
+  "in the handler": [(_run, steps) => steps(), 1],
+  "in a step": [(run, steps) => run.step("outer", steps), 1],
+  "in two steps, without a version": [(run, steps) => run.step("outer", () => run.step("middle", steps))],
+  "in a map": [inMap, 1],
+  "in a map, without a version": [inMap],
+};
+for (const [where, [enclose, version]] of Object.entries(enclosures)) {
+  test(`SQL step: a canceled replay learns of a commit ${where}`, async (t) => {
     const pool = poolFor(t, postgres);
     const seen: string[] = [];
     const steps = async (run: Run) => {
       seen.push(await run.sqlStep("first", pool, (tx) => write(tx, run)));
       seen.push(await run.sqlStep("second", pool, (tx) => write(tx, run)).catch(codeOf));
     };
-    const handler = (run: Run) => (enclosed ? run.step("outer", () => steps(run)) : steps(run));
-    const { id, next } = await crashAfterCommit(t, handler, { cleanupTimeoutMs: 60_000 });
+    const handler = (run: Run) => enclose(run, () => steps(run));
+    const { id, next } = await crashAfterCommit(t, handler, { version, cleanupTimeoutMs: 60_000 });
     await next.app.cancel(id);
     next.work();
     assert.equal((await next.app.wait(id)).state, "cancelled");
