@@ -43,6 +43,9 @@ type permit struct {
 	// lapses counts the holds that have lapsed, and heldAtMs is when the last hold began.
 	lapses   int
 	heldAtMs uint64
+	// tookTurns marks a waiter that round-robin may have given a later place. It keeps that place when its keys
+	// or their limits change.
+	tookTurns bool
 	// wasHeld marks a granted run that did not have to queue.
 	wasHeld bool
 	// uses are its estimates in the windows of unit rates.
@@ -133,7 +136,7 @@ func (l *Ledger) Request(id string, r registry.PermitRequest, got registry.Permi
 	l.tickets++
 	p.ticket = l.tickets
 	if earlier != nil {
-		p.ticket, p.lapses = earlier.ticket, earlier.lapses
+		p.ticket, p.lapses, p.tookTurns = earlier.ticket, earlier.lapses, earlier.tookTurns
 	}
 	wasHeld := earlier != nil && earlier.holdsFor(r)
 	if got.Granted {

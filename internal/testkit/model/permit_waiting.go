@@ -27,6 +27,7 @@ func (l *Ledger) Follow(observed map[StepID]Standing, reserved []string) error {
 		step := StepID{w.job.id, w.Path}
 		now := left[step]
 		delete(left, step)
+		w.tookTurns = l.takesTurns(w)
 		switch {
 		case now == w.standing:
 		case now == Held && w.standing == Waiting:
@@ -79,7 +80,7 @@ func (l *Ledger) checkHold(w *permit, newHolds []*permit) error {
 }
 
 func (l *Ledger) takesTurns(p *permit) bool {
-	return slices.ContainsFunc(p.LimitKeys, func(key string) bool {
+	return p.tookTurns || slices.ContainsFunc(p.LimitKeys, func(key string) bool {
 		_, takesTurns := l.limits.inForce(key)
 		return takesTurns
 	})
@@ -121,7 +122,7 @@ func (l *Ledger) overtaken(p *permit) *permit {
 		case slices.ContainsFunc(older.LimitKeys, older.mayBorrow):
 		case slices.ContainsFunc(older.LimitKeys, func(key string) bool { return !p.has(key) }):
 		case slices.ContainsFunc(budgets, func(b *budget) bool { return !b.constrains(p) }):
-		case l.takesTurns(p) && !slices.Equal(older.LimitKeys, p.LimitKeys):
+		case (l.takesTurns(p) || older.tookTurns) && !slices.Equal(older.LimitKeys, p.LimitKeys):
 		default:
 			return older
 		}
