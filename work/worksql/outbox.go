@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -106,9 +105,7 @@ func checkText(field, text string) error {
 
 // explain says what to do about a missing table.
 func explain(err error) error {
-	const undefinedTable = "42P01"
-	var postgres interface{ SQLState() string }
-	if errors.As(err, &postgres) && postgres.SQLState() == undefinedTable || err != nil && strings.Contains(err.Error(), "no such table: holdfast_") {
+	if lacksTables(err) {
 		return fmt.Errorf("%w: start `holdfast outbox run`, which creates the tables, or apply `holdfast outbox schema`", err)
 	}
 	return err

@@ -114,7 +114,7 @@ func lockRow(ctx context.Context, tx stepTx, row registry.StoredStep) (*jobs.Ste
 		err = tx.queryRow(ctx, `SELECT result, hints FROM holdfast_steps WHERE key = ?`, row.Key).Scan(&result, &hints)
 	}
 	switch {
-	case lacksStepTable(err):
+	case lacksTables(err):
 		return nil, fmt.Errorf("%w: %w", errNoStepTable, err)
 	case err != nil:
 		return nil, fmt.Errorf("lock the step's row: %w", err)
@@ -226,7 +226,7 @@ func isConflict(err error) bool {
 	return mentions(err, "database is locked", "database table is locked")
 }
 
-func lacksStepTable(err error) bool {
+func lacksTables(err error) bool {
 	state := stateOf(err)
 	return state == stateUndefinedFunction || state == stateUndefinedTable || mentions(err, "no such table")
 }
