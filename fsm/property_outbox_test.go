@@ -212,6 +212,7 @@ func (w *outboxWorld) deliver(t *rapid.T, by *credential, d registry.OutboxDeliv
 		}
 		w.decided[row.ID] = !got[i].Delayed
 		w.reach.seenIf("submit "+outcome, row.Job != nil)
+		w.reach.seenIf("queued "+outcome, row.Job != nil && row.Queued && row.After == nil)
 		w.reach.seenIf("signal "+outcome, row.Job == nil)
 		w.reach.seenIf("signal to a merged ID", row.Job == nil && outcome == "accepted" && w.model.Processes[row.JobID] == nil)
 	}
@@ -267,6 +268,11 @@ func (w *outboxWorld) deliverRows(t *rapid.T, r *relay) {
 	by, d := r.credential, registry.OutboxDelivery{
 		Name: r.db.name, FencingToken: r.fencingToken, Sequence: r.sequence, TTLMs: pick(t, append([]uint64{0}, outboxTTLs...), "ttl"),
 		Rows: r.db.read(pick(t, []int{100, 100, 3, 0}, "rows")), Backlog: registry.OutboxBacklog{Rows: uint64(len(r.db.rows))},
+	}
+	if sometimes(t, "behind a queue") {
+		for i := range d.Rows {
+			d.Rows[i].Queued = true
+		}
 	}
 	var receipts []registry.OutboxReceipt
 	if w.send(t, func(t *rapid.T) (ok bool) { receipts, ok = w.deliver(t, by, d); return ok }) {
@@ -350,6 +356,7 @@ func TestOutboxes_AgreeWithModel(t *testing.T) {
 		"deliver": {"repeated", "Fenced", "Unauthenticated"},
 		"drop":    {"done", "Busy"},
 		"submit":  {"accepted", "follows", "delayed by QuotaExceeded", "AlreadyExists", "PermissionDenied", "InvalidArgument"},
+		"queued":  {"accepted", "follows"},
 		"signal":  {"accepted", "follows", "to a merged ID", "NotFound", "Terminal", "PermissionDenied", "InvalidArgument"},
 	}, func(t *rapid.T) {
 		w := &outboxWorld{harness: newHarness(t, seen), decided: map[string]bool{}}

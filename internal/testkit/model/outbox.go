@@ -93,7 +93,7 @@ func (m *Outboxes) Deliver(by Relay, d registry.OutboxDelivery) (_ []registry.Ou
 	o.sequence, o.receipts = d.Sequence, nil
 	for _, row := range d.Rows {
 		receipt := registry.OutboxReceipt{RowID: row.ID}
-		if slices.ContainsFunc(row.After, func(i uint64) bool { return o.receipts[i].Delayed }) {
+		if slices.ContainsFunc(row.After, func(i uint64) bool { return o.receipts[i].Delayed }) || row.Queued && m.wouldCreate(row.Job) {
 			receipt.Delayed = true
 		} else if code := m.apply(by, row); code != 0 {
 			receipt.Error, receipt.Delayed = &registry.Error{Code: code}, code == registry.CodeQuotaExceeded
@@ -103,6 +103,16 @@ func (m *Outboxes) Deliver(by Relay, d registry.OutboxDelivery) (_ []registry.Ou
 		o.receipts = append(o.receipts, receipt)
 	}
 	return o.receipts, true, 0
+}
+
+// wouldCreate reports whether a job, which may be nil, is valid and neither a repeat, a conflict nor a merge.
+func (m *Outboxes) wouldCreate(job *registry.ProcessRegistration) bool {
+	if job == nil || job.ID == "" {
+		return false
+	}
+	holder, _ := m.State.mergedInto(job.ID)
+	wasMerged := holder != nil && (job.Unique != nil || job.Debounce != nil)
+	return !wasMerged && m.State.Processes[job.ID] == nil && m.State.Holder(*job) == nil
 }
 
 func (m *Outboxes) apply(by Relay, row registry.OutboxRow) registry.Code {
