@@ -348,3 +348,16 @@ def test_extensions_cost_about_a_second_for_each_attempt():
         extensions.end_attempt("a", has_branches=True)
         assert sum(granted) <= len(granted) + 6
     assert [seconds for seconds in granted if seconds] == [9, 18, 36]
+
+
+def test_a_suspension_that_comes_with_the_result_of_a_limited_step_is_undone(app, kind, result):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        # As if each request had waited for longer than the grace.
+        run._attempt.delays = dataclasses.replace(run._attempt.delays, grace=0, patience=0)
+        waiting = asyncio.create_task(run.wait_for("never", bool))
+        value = await run.step("once", lambda: 5, once=True)
+        waiting.cancel()
+        return value
+
+    assert result(job) == 5

@@ -172,6 +172,10 @@ async def _complete(call: Call, path: str, body: _Body, options: StepOptions, ne
         cleans_up = _may_clean_up(call, path)
         if not cleans_up and not await _prepare(call, path):
             return
+        # A suspension may have come with the step's own record. Nothing else would wake the job.
+        if attempt.lingering:
+            attempt.suspension.note_call(path)
+            attempt.check_halted(where)
         await _transactions.check_call(attempt, where, path)
         # The node would record a denied permit as the step's failure.
         if needs and body.row and await _recover(call, body.row):
