@@ -1,6 +1,7 @@
 """A Django project whose transfers are jobs. Start `holdfast dev`, and run:
 
 python manage.py migrate --run-syncdb
+holdfast outbox run --from sqlite:bank.sqlite3 &
 python manage.py worker &
 python manage.py runserver &
 curl localhost:8000/transfers -d source=ann -d target=bob -d amount=20

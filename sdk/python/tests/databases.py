@@ -18,11 +18,11 @@ from django.db import connections, transaction
 from sqlalchemy import NullPool, text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import sessionmaker
-from support import cli, eventually
+from support import eventually
 
 import holdfast_sdk.django
 from holdfast_sdk.sqlalchemy import AsyncDatabase, Database
-from holdfast_sdk.testing import _free_ports, find_binary
+from holdfast_sdk.testing import _free_ports
 
 NOBODY = 65534
 LEDGER = "CREATE TABLE ledger (id text PRIMARY KEY, owner text NOT NULL, amount integer)"
@@ -70,29 +70,15 @@ def postgres():
                 server.send_signal(signal.SIGQUIT)
 
 
-@contextlib.contextmanager
-def relay(cluster, source):
-    name = f"test-{uuid.uuid4().hex[:8]}"
-    flags = ["--from", source, "--name", name, "--addrs", cluster.addrs[0]]
-    with subprocess.Popen([find_binary(), "outbox", "run", *flags]) as process:
-        try:
-            yield
-        finally:
-            process.kill()
-
-
 class Server:
-    """A database with Holdfast's tables and a ledger, as the test itself sees it."""
+    """A database with a ledger, as the test itself sees it."""
 
     def __init__(self, url):
         self.url = sqlalchemy.make_url(url)
         self.is_sqlite = self.url.drivername == "sqlite"
         url = self.url.set(drivername=DRIVERS["sqlite" if self.is_sqlite else "psycopg"])
         self.engine = sqlalchemy.create_engine(url)
-        with self.engine.begin() as connection:
-            driver = connection.connection.driver_connection
-            run = driver.executescript if self.is_sqlite else driver.execute
-            run(cli("outbox", "schema", "sqlite" if self.is_sqlite else "postgres") + LEDGER)
+        self.rows(LEDGER)
 
     def rows(self, statement, **parameters):
         with self.engine.begin() as connection:
@@ -109,7 +95,7 @@ def servers(cluster, directory):
         both = {"default": Server(url), "sqlite": Server(f"sqlite:///{path}")}
         for server, source in zip(both.values(), (url, f"sqlite:{path}"), strict=True):
             stack.callback(server.engine.dispose)
-            stack.enter_context(relay(cluster, source))
+            stack.enter_context(cluster.relay(source))
         address = {"HOST": "127.0.0.1", "PORT": both["default"].url.port, "USER": "test"}
         databases = {
             "default": {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", **address},

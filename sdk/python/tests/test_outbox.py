@@ -47,6 +47,20 @@ def test_only_committed_rows_take_effect(cluster, app, kind, db):
         db.result(undone)
 
 
+def test_the_largest_values_are_delivered(cluster, app, kind, db):
+    @app.job(kind, version=1)
+    async def job(run, text: str):
+        long = await run.wait_for("s" * 512, str)
+        return [len(text), len(long), await run.wait_for("deep", list) == nested(127)]
+
+    with cluster.worker(app):
+        job_id = db.write("submit", job, "x" * 2**21)
+        db.write("signal", job_id, "s" * 512, "<" * 1_044_478)
+        db.write("signal", job_id, "deep", nested(127))
+        delivered(db, job_id)
+        assert db.result(job_id) == [2**21, 1_044_478, True]
+
+
 EVERY_OPTION = [
     {
         "priority": 9,
@@ -133,7 +147,7 @@ def test_what_a_node_would_reject_is_not_written(app, kind, db):
                 app.sync.submit(job, input, **options)
             with pytest.raises((TypeError, ValueError)):
                 db.database.submit(connection, job, input, **options)
-        for job_id, name, value in [("", "a", 1), ("a", "\n", 1), ("a", "a", "x" * 2**20)]:
+        for job_id, name, value in [("", "a", 1), ("a", "\n", 1), ("a", "a", "x" * 1_044_479)]:
             with pytest.raises(ValueError, match=r"job ID|name|limit"):
                 db.database.signal(connection, job_id, name, value)
         assert connection.scalar(sqlalchemy.text("SELECT txid_current_if_assigned()")) is None

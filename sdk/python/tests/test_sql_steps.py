@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import json
 import threading
 from datetime import datetime
@@ -13,7 +14,17 @@ from databases import ALL, on
 from django.db import transaction
 from sqlalchemy import event, text
 from sqlalchemy.orm import DeclarativeBase, Mapped, mapped_column
-from support import both_modes, crash, eventually, forever, history, proxy, running, warnings_of
+from support import (
+    both_modes,
+    crash,
+    error,
+    eventually,
+    forever,
+    history,
+    proxy,
+    running,
+    warnings_of,
+)
 
 from holdfast_sdk import (
     Backoff,
@@ -24,6 +35,7 @@ from holdfast_sdk import (
     _step_rows,
 )
 from holdfast_sdk._advance import Advancer
+from holdfast_sdk._transport import Transport
 
 AT_ONCE = Backoff(first=0.001)
 
@@ -519,6 +531,63 @@ def test_nothing_is_recorded_without_the_database(
     assert ("holdfast outbox schema" in raised.value.message) == (problem == "no tables")
     assert app.sync.get(submitted).attempts == 2
     assert history(cluster.addrs[0], submitted.id) == []
+
+
+@on("sqlite")
+def test_a_step_waits_for_the_cluster_without_the_lock(cluster, kind, db, monkeypatch):
+    locked = []
+
+    def unavailable_twice(method, request):
+        if method != "CheckFence":
+            return None
+        locked.append(db.engine.pool.checkedout() > 0)
+        return error(503, "Unavailable") if len(locked) < 3 else None
+
+    call = Transport.call
+
+    def try_once(transport, method, request, timeout):
+        if method == "CheckFence":
+            return transport.send(method, json.dumps(request).encode(), 20)
+        return call(transport, method, request, timeout)
+
+    monkeypatch.setattr(Transport, "call", try_once)
+    with proxy(cluster.urls[0], intercept=unavailable_twice) as url:
+        app = Holdfast(url)
+        job = app.job(kind, version=1)(lambda run, _: db.step(run, "debit", book, attempts=1))
+        with running(app):
+            assert app.sync.result(app.sync.submit(job, None), timeout=20) == 5
+    assert locked == [True, False, False, True]
+
+
+def test_a_job_is_not_suspended_during_a_look(app, kind, db, result, monkeypatch):
+    read, consider = _step_rows.StepRow._read, Advancer._consider_suspension
+    looking, verdicts = threading.Event(), []
+
+    async def note(advancer):
+        if not looking.is_set():
+            return None
+        verdicts.append(await consider(advancer))
+        if len(verdicts) == 3:
+            looking.clear()
+        return verdicts[-1]
+
+    def slow_read(row):
+        looking.set()
+        eventually(lambda: len(verdicts) == 3 or any(verdicts))
+        return read(row)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        run._attempt.delays = dataclasses.replace(run._attempt.delays, grace=0, patience=0)
+        waiting = asyncio.create_task(run.wait_for("never", bool))
+        amount = await db.step(run, "debit", book, once=True)
+        waiting.cancel()
+        return amount
+
+    monkeypatch.setattr(Advancer, "_consider_suspension", note)
+    monkeypatch.setattr(_step_rows.StepRow, "_read", slow_read)
+    assert result(job) == 5
+    assert verdicts == [None] * 3
 
 
 def test_a_stale_worker_is_fenced_even_after_the_row_is_deleted(cluster, app, kind, db, effects):

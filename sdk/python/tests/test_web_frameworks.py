@@ -99,11 +99,13 @@ def test_django_finishes_a_transfer_on_another_worker(cluster, app, python, tmp_
             return dict(database.execute("select name, balance from bank_account"))
 
     assert_exits(python(MANAGE, "migrate", "--run-syncdb"))
-    worker = python(MANAGE, "worker")
-    address = await_address(python(MANAGE, "runserver", "--noreload", "0"))
-    form = b"source=ann&target=bob&amount=20"
-    job = app.sync.get(request("POST", f"{address}/transfers", form)["job"])
-    eventually(lambda: balances() == {"ann": -20})
+    with cluster.relay(f"sqlite:{tmp_path / 'bank.sqlite3'}"):
+        worker = python(MANAGE, "worker")
+        address = await_address(python(MANAGE, "runserver", "--noreload", "0"))
+        form = b"source=ann&target=bob&amount=20"
+        job_id = request("POST", f"{address}/transfers", form)["job"]
+        eventually(lambda: balances() == {"ann": -20})
+    job = app.sync.get(job_id)
 
     worker.terminate()
     assert_exits(worker)

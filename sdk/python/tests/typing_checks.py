@@ -2,9 +2,12 @@
 
 from typing import Any
 
+from sqlalchemy import Connection, Engine
+from sqlalchemy.ext.asyncio import AsyncSession, async_sessionmaker
 from typing_extensions import assert_type
 
-from holdfast_sdk import Holdfast, Job, JobDefinition, Run, StepError, Submission, SyncRun
+from holdfast_sdk import Holdfast, Job, JobDefinition, Run, StepError, Submission, SyncRun, django
+from holdfast_sdk.sqlalchemy import AsyncDatabase, Database
 
 app = Holdfast()
 
@@ -48,3 +51,24 @@ async def client() -> None:
     assert_type(app.sync.submit("kind", {}), Job[Any])
     assert_type(app.sync.submit_many([Submission(sync_job, "")]), list[Job[int]])
     await app.submit(async_job, 1, priorty=1)  # type: ignore[call-arg]
+
+
+def debit(connection: Connection, amount: int) -> int:
+    return 0
+
+
+async def credit(session: AsyncSession, amount: int) -> str:
+    return ""
+
+
+async def sql(run: Run, sync_run: SyncRun, engine: Engine, session: AsyncSession) -> None:
+    db = Database(app, engine)
+    assert_type(db.step(sync_run, "debit", debit, 1, attempts=3), int)
+    assert_type(await db.step(run, "debit", debit, 1), int)
+    assert_type(db.result(db.submit(engine.connect(), async_job, 1), str), str)
+    db.submit(engine.connect(), async_job, "")  # type: ignore[misc]
+    db.step(sync_run, "wrong argument", debit, "")  # type: ignore[arg-type]
+    async_db = AsyncDatabase(app, async_sessionmaker())
+    assert_type(await async_db.step(run, "credit", credit, 1), str)
+    assert_type(await async_db.submit(session, async_job, 1, priority=1), str)
+    assert_type(django.Database(app).step(sync_run, "count", count, b""), int)

@@ -10,9 +10,3 @@ class Transfer(models.Model):
 class Account(models.Model):
     name = models.CharField(max_length=100, primary_key=True)
     balance = models.IntegerField(default=0)
-
-
-class Booking(models.Model):
-    """Records that a step has changed a balance."""
-
-    key = models.UUIDField(primary_key=True)

@@ -3,7 +3,7 @@ from django.forms import modelform_factory
 from django.http import HttpRequest, JsonResponse
 from django.urls import path
 
-from .jobs import app, process_transfer
+from .jobs import db, process_transfer
 from .models import Transfer
 
 TransferForm = modelform_factory(Transfer, fields=["source", "target", "amount"])
@@ -13,11 +13,9 @@ def create_transfer(request: HttpRequest) -> JsonResponse:
     form = TransferForm(request.POST)
     if not form.is_valid():
         return JsonResponse(form.errors, status=400)
-    with transaction.atomic():
+    with transaction.atomic():  # the job exists if and only if the transfer does
         transfer = form.save()
-        job_id = f"transfer-{transfer.id}"
-        # Before the commit, the worker could not see the row, which might even be rolled back.
-        transaction.on_commit(lambda: app.sync.submit(process_transfer, transfer.id, id=job_id))
+        job_id = db.submit(process_transfer, transfer.id, id=f"transfer-{transfer.id}")
     return JsonResponse({"job": job_id}, status=202)
 
 

@@ -212,7 +212,7 @@ class StepRow:
         if isinstance(outcome, MisuseError):
             attempt.abort(where, "invalid_step", f"step {self._path!r}: {outcome}")
         if timed_out or isinstance(outcome, Exception):
-            reason = text_of(outcome or (problems or ["the database has not responded"])[-1])
+            reason = text_of(problems[-1]) if problems else "the database has not responded"
             message = f"cannot tell whether step {self._path!r} has committed: {reason}"
             attempt.abort(where, "database_unavailable", message)
         return outcome
@@ -224,12 +224,12 @@ class StepRow:
             try:
                 return await (bridge.enter(self._read) if bridge else in_thread(self._read))
             except Exception as error:
+                problems.append(error)
                 if isinstance(error, MisuseError | NoTablesError):
                     return error
-                if not problems and not _sql.is_conflict(error):
+                if len(problems) == 1 and not _sql.is_conflict(error):
                     message = "job %s: failed to look for the result of step %r; will retry: %r"
                     log.warning(message, self._attempt.lease.job_id, self._path, error)
-                problems[:] = [error]
             await asyncio.sleep(next(delays))
 
     def _read(self) -> Message | None:

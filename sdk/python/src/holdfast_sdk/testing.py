@@ -2,6 +2,7 @@
 
 import contextlib
 import contextvars
+import hashlib
 import importlib
 import importlib.util
 import os
@@ -10,6 +11,7 @@ import shutil
 import socket
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -25,6 +27,7 @@ from ._worker import Worker
 __all__ = ["Cluster", "find_binary"]
 
 _START_TRIES = 3
+_RELAY_START_SECONDS = 60
 
 
 def find_binary() -> Path:
@@ -80,7 +83,7 @@ class Cluster:
         }
         process = subprocess.Popen(
             [find_binary(), "dev", *(f"--{name}={value}" for name, value in flags.items())],
-            env={name: v for name, v in os.environ.items() if not name.startswith("HOLDFAST_")},
+            env=_environment(),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=log,
@@ -118,6 +121,37 @@ class Cluster:
             finally:
                 worker.stop()
                 running.result()
+
+    @contextlib.contextmanager
+    def relay(self, url: str) -> Iterator[None]:
+        """Runs `holdfast outbox run` for the block, which begins when the tables exist.
+
+        `url` is postgres://… or sqlite:FILE. It must be that of a test database, because the relay
+        adopts it even if it belongs to another cluster.
+        """
+        name = f"test-{hashlib.sha256(url.encode()).hexdigest()[:16]}"
+        flags = ["--adopt", f"--name={name}", f"--addrs={','.join(self.addrs)}"]
+        with contextlib.ExitStack() as resources:
+            log = Path(resources.enter_context(tempfile.TemporaryDirectory()), "log")
+            process = subprocess.Popen(
+                [find_binary(), "outbox", "run", *flags],
+                env=_environment() | {"HOLDFAST_OUTBOX_URL": url},
+                stdin=subprocess.DEVNULL,
+                stderr=resources.enter_context(log.open("wb")),
+            )
+            resources.enter_context(process)
+            resources.callback(process.terminate)  # it releases the lease for the next relay
+            deadline = time.monotonic() + _RELAY_START_SECONDS
+            while " holder=" not in log.read_text(errors="replace"):
+                if process.poll() is not None or time.monotonic() > deadline:
+                    output = log.read_text(errors="replace")
+                    raise RuntimeError(f"`holdfast outbox run` did not start:\n{output}")
+                time.sleep(0.01)
+            yield
+
+
+def _environment() -> dict[str, str]:
+    return {name: value for name, value in os.environ.items() if not name.startswith("HOLDFAST_")}
 
 
 def _free_ports(count: int) -> range:
