@@ -382,18 +382,47 @@ def test_a_permit_that_would_be_denied_does_not_hide_the_result(
 
 
 @both_modes
-@on("psycopg", "asyncpg")
+@pytest.mark.parametrize(("db", "depth"), [("psycopg", 0), ("asyncpg", 2)], indirect=["db"])
 def test_the_cleanup_of_a_canceled_job_learns_of_the_commit(
-    app, kind, db, result, lose_result, version
+    app, kind, db, result, lose_result, version, depth
 ):
+    async def debit(run, depth):
+        if depth:
+            return await run.step("outer", debit, run, depth - 1)
+        return await db.step(run, "debit", book)
+
     @app.job(kind, version=version)
     async def job(run, _):
-        await db.step(run, "debit", book)
+        await debit(run, depth)
         try:
             await db.step(run, "credit", fail)
         except asyncio.CancelledError:
             with run.cleanup():
                 await db.step(run, "refund", lambda tx: tx.book(-5))
+            raise
+
+    lose_result(then=lambda attempt: app.sync.cancel(attempt.lease.job_id))
+    with pytest.raises(JobFailedError, match="cancelled"):
+        result(job, cleanup_timeout=60)
+    assert db.booked() == [-5, 5]
+
+
+def test_a_canceled_map_enters_the_item_that_has_committed(app, kind, db, result, lose_result):
+    @app.job(kind)
+    async def job(run, _):
+        debited = []
+
+        async def debit(index):
+            if index > 0:
+                debited.append(await db.step(run, "debit", book))
+            elif run.attempt > 1:  # the replay is canceled in an earlier item
+                await run.step("new", int)
+
+        try:
+            await run.map("each", range(3), debit, limit=1)
+        except asyncio.CancelledError:
+            with run.cleanup():
+                await db.step(run, "refund", lambda tx: tx.book(-sum(debited)))
             raise
 
     lose_result(then=lambda attempt: app.sync.cancel(attempt.lease.job_id))
@@ -608,10 +637,11 @@ def test_a_stale_worker_is_fenced_even_after_the_row_is_deleted(cluster, app, ki
         finally:
             stopped.set()
 
-    app.job(kind, version=1)(lambda run, _: db.step(run, "debit", book))
+    # A strict job would store its trace before the step, and be fenced by that.
+    app.job(kind)(lambda run, _: db.step(run, "debit", book))
     with proxy(cluster.urls[0], intercept=pretend) as url:
         stale = Holdfast(url)
-        submitted = app.sync.submit(stale.job(kind, version=1)(stale_job), None, backoff=AT_ONCE)
+        submitted = app.sync.submit(stale.job(kind)(stale_job), None, backoff=AT_ONCE)
         with running(stale, concurrency=1, lease_ttl=1), contextlib.ExitStack() as stack:
             stack.callback(resume.set)
             assert paused.wait(20)

@@ -8,7 +8,7 @@ import json
 import threading
 
 import pytest
-from support import error, eventually, forever, proxy, running
+from support import error, eventually, forever, pass_time, proxy, running
 
 from holdfast_sdk import Holdfast, SyncRun, _leftovers
 from holdfast_sdk._delays import Delays
@@ -350,13 +350,16 @@ def test_extensions_cost_about_a_second_for_each_attempt():
     assert [seconds for seconds in granted if seconds] == [9, 18, 36]
 
 
-def test_a_suspension_that_comes_with_the_result_of_a_limited_step_is_undone(app, kind, result):
+@pytest.mark.parametrize("record", ["result", "trace"])
+def test_a_suspension_that_comes_with_a_record_of_a_step_is_undone(app, kind, result, record):
     @app.job(kind, version=1)
     async def job(run, _):
         # As if each request had waited for longer than the grace.
         run._attempt.delays = dataclasses.replace(run._attempt.delays, grace=0, patience=0)
         waiting = asyncio.create_task(run.wait_for("never", bool))
-        value = await run.step("once", lambda: 5, once=True)
+        if record == "trace":  # a handler that is slow to reach a step stores its trace first
+            pass_time(run, 0.1)
+        value = await run.step("step", lambda: 5, once=record == "result")
         waiting.cancel()
         return value
 

@@ -179,6 +179,8 @@ class Position(NamedTuple):
     """The frame in which the innermost cleanup block was opened."""
     foreign: bool = False
     """The caller has the context of another job, so its own steps and scopes are unknown."""
+    in_map: bool = False
+    """It is in an item of a map, which the replay of a canceled job may skip."""
 
 
 class CallState:

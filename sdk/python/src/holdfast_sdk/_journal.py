@@ -39,6 +39,14 @@ def end_path(step: str) -> str:
     return _join(step, END)
 
 
+def add_parents(parents: set[str], path: str) -> None:
+    """Adds the steps and scopes around a path."""
+    parent = path.rpartition("/")[0]
+    while parent and parent not in parents:
+        parents.add(parent)
+        parent = parent.rpartition("/")[0]
+
+
 def _escape(name: str) -> str:
     return name.replace("%", "%25").replace("/", "%2F")
 
@@ -78,10 +86,7 @@ class Journal:
         # Any failure can have the code "interrupted", but only an interruption has no type.
         if "error" in news and "type" not in news:
             call["interruption"] = True
-        parent = path.rpartition("/")[0]
-        while parent and parent not in self.parents:
-            self.parents.add(parent)
-            parent = parent.rpartition("/")[0]
+        add_parents(self.parents, path)
         if self.failed(path):
             latest = self.calls.get(self.latest_failure)
             if latest is None or call["sequence"] >= latest["sequence"]:

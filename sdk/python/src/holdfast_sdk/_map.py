@@ -23,7 +23,7 @@ async def map_items(
 ) -> list[R]:
     if limit < 1:
         raise ValueError(f"limit must be at least 1, got {limit}")
-    where = where._replace(scope=claim(attempt, where, name, "scope")[1])
+    where = where._replace(scope=claim(attempt, where, name, "scope")[1], in_map=True)
     results: list[Any] = [None] * len(items)
     errors: dict[int, BaseException] = {}
     # Items start in their order, even after an error, so that no timing decides which of them run.
@@ -32,7 +32,7 @@ async def map_items(
     async def work() -> None:
         canceled = False
         for index, item in remaining:
-            if canceled and f"{where.scope}/{index}" not in attempt.journal.parents:
+            if canceled and not attempt.replay.has_inner_calls(f"{where.scope}/{index}"):
                 continue
             try:
                 with at(where._replace(scope=claim(attempt, where, str(index), "scope")[1])):

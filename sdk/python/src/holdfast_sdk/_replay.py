@@ -102,19 +102,26 @@ class Replay:
             self.note(frame, "waived", path)
         return dawdled
 
-    def events_before_start(self, call: CallState) -> int:
+    def events_before_start(self, call: CallState, sql: bool) -> int:
         """Returns how many events must be stored before a step starts.
 
-        If it is one of several paths, a replay could otherwise not tell which.
+        If it is one of several paths, a replay could otherwise not tell which. And only a SQL step
+        itself can find what it has committed, so a canceled replay must enter what is around it.
         """
         trace, frame = self.trace, call.where.frame
         branches = self._attempt.strict and (call.dawdled or trace.last_overlapped)
-        if not branches and trace.last_gave_up < trace.stored:
+        skippable = frame.caller is not None or call.where.in_map
+        hidden = sql and skippable and call.where.scope not in self._attempt.journal.parents
+        if not branches and not hidden and trace.last_gave_up < trace.stored:
             return 0
         called = trace.find("called", frame.path, call.path)
         return max(-1 if called is None else called, trace.last_gave_up) + 1
 
     # Comparing with the earlier runs.
+
+    def has_inner_calls(self, path: str) -> bool:
+        """Applies to a step or a scope."""
+        return path in self._attempt.journal.parents or path in self.trace.parents
 
     def is_new(self, frame: Frame, path: str) -> bool:
         return not frame.order.knows(path) and path not in self._attempt.journal.calls

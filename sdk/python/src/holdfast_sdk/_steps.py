@@ -170,12 +170,8 @@ async def _complete(call: Call, path: str, body: _Body, options: StepOptions, ne
             message = f"step {path!r} has limit_keys, estimate or once, which need storage format 4"
             attempt.abort(where, "unsupported", f"{message}: upgrade the cluster")
         cleans_up = _may_clean_up(call, path)
-        if not cleans_up and not await _prepare(call, path):
+        if not cleans_up and not await _prepare(call, path, body.row is not None):
             return
-        # A suspension may have come with the step's own record. Nothing else would wake the job.
-        if attempt.lingering:
-            attempt.suspension.note_call(path)
-            attempt.check_halted(where)
         await _transactions.check_call(attempt, where, path)
         # The node would record a denied permit as the step's failure.
         if needs and body.row and await _recover(call, body.row):
@@ -290,10 +286,10 @@ def _may_clean_up(call: Call, path: str) -> bool:
     attempt, where = call.attempt, call.where
     if not attempt.cancel_reaches(where) or path in where.frame.started:
         return False
-    return path in attempt.journal.parents and not (attempt.halted or where.frame.returned)
+    return attempt.replay.has_inner_calls(path) and not (attempt.halted or where.frame.returned)
 
 
-async def _prepare(call: Call, path: str) -> bool:
+async def _prepare(call: Call, path: str, sql: bool) -> bool:
     """Waits until the function may run. Returns False if the step is done by then."""
     attempt, where, advancer = call.attempt, call.where, call.attempt.advancer
     if where.frame.order.replays and attempt.replay.was_canceled(call):
@@ -308,7 +304,7 @@ async def _prepare(call: Call, path: str) -> bool:
         if attempt.journal.done(path):
             return False
         await _proceed(call, path)
-    events = attempt.replay.events_before_start(call)
+    events = attempt.replay.events_before_start(call, sql)
     if not advancer.flushed:
         await advancer.flush()
         await _proceed(call, path)
@@ -321,6 +317,9 @@ async def _prepare(call: Call, path: str) -> bool:
 
 async def _proceed(call: Call, path: str) -> None:
     _dropped.note_call(call.attempt, call.where, path)
+    # A suspension may have come with the step's own record. Nothing else would wake the job.
+    if call.attempt.lingering:
+        call.attempt.suspension.note_call(path)
     await call.attempt.proceed(call.where, to_step=True)
 
 

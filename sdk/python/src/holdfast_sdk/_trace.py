@@ -9,7 +9,7 @@ from collections.abc import Container, Iterator
 from itertools import takewhile
 from typing import Literal, NamedTuple, get_args
 
-from ._journal import END, end_path
+from ._journal import END, add_parents, end_path
 from ._values import Message
 
 EventType = Literal["called", "received", "gave_up", "waived", "canceled", "retried"]
@@ -56,6 +56,8 @@ class Trace:
         self.last_overlapped: dict[str, int] = {}
         self.last_gave_up = -1
         self.foreign: list[int] = []
+        self.parents: set[str] = set()
+        """The steps and scopes in which calls were made."""
         self._positions: dict[tuple[str, str, str], int] = {}
 
     def inherit(self, messages: list[Message]) -> None:
@@ -73,6 +75,8 @@ class Trace:
         self.events.append(event)
         self._positions[key] = position
         self.functions.setdefault(event.step, []).append(position)
+        if event.type == "called":
+            add_parents(self.parents, event.path)
         if event.foreign:
             self.foreign.append(position)
         if event.overlapped:
