@@ -57,7 +57,7 @@ func CheckTools(bank bool) error {
 	if bank {
 		modules, install = "holdfast_sdk, asyncpg, django, psycopg, sqlalchemy", "'./sdk/python[dev]'"
 	}
-	python := exec.Command(t.python, "-B", "-c", "import "+modules)
+	python := exec.Command(t.python, "-c", "import "+modules)
 	python.Env = append(os.Environ(), t.pythonPath())
 	if python.Run() != nil {
 		missing = append(missing, fmt.Errorf("%s cannot import %s: run `pip install %s`, or set SCENARIO_PYTHON to another interpreter", t.python, modules, install))
