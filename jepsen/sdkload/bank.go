@@ -22,7 +22,7 @@ const (
 	// relayLeaseTTL is that of package outbox.
 	relayLeaseTTL = 5 * time.Second
 	// Each teller has this many transactions open, until maxBacklog transfers wait for their credit.
-	lanesPerTeller, maxBacklog = 2, 300
+	lanesPerTeller, maxBacklog = 2, 200
 )
 
 // Bank is the bank workload of one run. Each driver has one process, a teller, which both commits
@@ -58,7 +58,7 @@ func NewBank(ctx context.Context, options Options) (*Bank, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &Bank{processes: newGroup(), open: make(map[string]int), goals: make(map[string]bool)}
+	b := &Bank{processes: newGroup(), open: make(map[string]int), goals: map[string]bool{jobPruned: true}}
 	b.supervisor = newSupervisor(options, database, b.record)
 	if err := b.createTables(ctx); err != nil {
 		return nil, errors.Join(err, b.Close())
@@ -98,6 +98,8 @@ const (
 	trapped = " has a fault while it commits a step"
 	killed  = " is killed"
 	paused  = " is paused"
+
+	jobPruned = "a job is pruned"
 )
 
 func (b *Bank) addGoals(subject string, events ...string) {

@@ -29,6 +29,10 @@ func (v *victim) harm(load context.Context, p *process) syscall.Signal {
 		}
 		// What the process has sent takes effect, but it does not see the response.
 		p.signal(syscall.SIGSTOP)
+		resume := time.Now().Add(v.lease + v.between(500*time.Millisecond, 2*time.Second))
+		if v.role == anyRelay {
+			v.forgetJobs(load) // while the trap holds up its successor too
+		}
 		release()
 		pause := v.pauses
 		v.pauses, v.faults = !pause, v.faults+1
@@ -38,7 +42,7 @@ func (v *victim) harm(load context.Context, p *process) syscall.Signal {
 			return syscall.SIGKILL
 		}
 		v.noteFault(v.name, v.role, paused)
-		p.pause(context.WithoutCancel(load), v.lease+v.between(500*time.Millisecond, 2*time.Second))
+		p.pause(context.WithoutCancel(load), time.Until(resume))
 	}
 }
 
@@ -72,7 +76,7 @@ func (v *victim) trap(load context.Context, p *process) (release func(), ok bool
 			continue // PostgreSQL is down
 		}
 		release = func() { _ = tx.Rollback() }
-		_, err = tx.ExecContext(load, `SELECT pg_advisory_xact_lock(2, hashtext($1))`, v.name)
+		_, err = tx.ExecContext(load, trapQuery, v.name)
 		for err == nil && !p.hasExited() && retry.Sleep(load, pollInterval) {
 			if err = tx.QueryRowContext(load, trappedQuery, v.name).Scan(&ok); ok {
 				return release, true
@@ -82,6 +86,8 @@ func (v *victim) trap(load context.Context, p *process) (release func(), ok bool
 	}
 	return nil, false
 }
+
+const trapQuery = `SELECT pg_advisory_xact_lock(2, hashtext($1)), set_config('idle_in_transaction_session_timeout', '0', true)`
 
 const trappedQuery = `
 SELECT count(*) > 0 FROM pg_locks

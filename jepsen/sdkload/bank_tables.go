@@ -56,10 +56,31 @@ func (b *Bank) sample(ctx context.Context) error {
 // A retention rule would wait for a minute.
 func (b *Bank) prune(ctx context.Context) error {
 	for retry.Sleep(ctx, 2*pollInterval) {
-		// The cluster may be down.
-		_, _ = b.Admin.PruneProcesses(ctx, math.MaxInt64, registry.ProcessListFilter{Status: registry.StatusCompleted})
+		b.pruneOnce(ctx)
 	}
 	return nil
+}
+
+func (b *Bank) pruneOnce(ctx context.Context) {
+	// After an error, the next call deletes the rest.
+	report, _ := b.Admin.PruneProcesses(ctx, math.MaxInt64, registry.ProcessListFilter{Status: registry.StatusCompleted})
+	if report.PrunedProcesses > 0 {
+		b.update(func() { delete(b.goals, jobPruned) })
+	}
+}
+
+// forgetJobs lets the delivered jobs complete, and deletes them. Only the receipts then tell that
+// their rows were delivered. It does not wait for long, since the cluster may be down.
+func (b *Bank) forgetJobs(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
+	defer cancel()
+	for retry.Sleep(ctx, pollInterval) {
+		counts, err := b.Admin.WorkCounts(ctx)
+		if err == nil && (len(counts) == 0 || counts[0].Ready+counts[0].Running == 0) {
+			b.pruneOnce(ctx)
+			return
+		}
+	}
 }
 
 // awaitIdle waits until the outbox is empty and no job is unfinished, or ctx is done.
