@@ -78,7 +78,8 @@ func (v *victim) trap(load context.Context, p *process) (release func(), ok bool
 		release = func() { _ = tx.Rollback() }
 		_, err = tx.ExecContext(load, trapQuery, v.name)
 		for err == nil && !p.hasExited() && retry.Sleep(load, pollInterval) {
-			if err = tx.QueryRowContext(load, trappedQuery, v.name).Scan(&ok); ok {
+			err = tx.QueryRowContext(load, trappedQuery, v.name).Scan(&ok)
+			if ok {
 				return release, true
 			}
 		}
