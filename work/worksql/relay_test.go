@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -186,6 +187,37 @@ func TestRelay_AQuotaDelaysOnlyItsRows(t *testing.T) {
 	})
 }
 
+// countingCluster counts uploads.
+type countingCluster struct {
+	*client.Client
+	uploads atomic.Int64
+}
+
+func (c *countingCluster) StoreValue(ctx context.Context, value registry.JSON) (registry.LargeValue, error) {
+	c.uploads.Add(1)
+	return c.Client.StoreValue(ctx, value)
+}
+
+func TestRelay_UploadsOnlyWhatHasItsTurn(t *testing.T) {
+	t.Parallel()
+	s := sqliteShop(t)
+	target, large := registry.LimitTarget{Key: "kind/held"}, strings.Repeat("x", registry.MaxJSONBytes)
+	s.must(s.cluster.SetLimit(s.Context(), target, registry.Limit{Unfinished: new(uint64(1))}))
+	for range 7 {
+		s.submit("held", large)
+	}
+	s.submit("free", large)
+	cluster := &countingCluster{Client: s.cluster}
+	s.relay(s.db, cluster, worksql.RelayOptions{})
+	s.awaitCount(`holdfast_outbox WHERE kind = 'free'`, 0)
+	if uploads := cluster.uploads.Load(); uploads > 4 {
+		t.Errorf("%d inputs were uploaded for two jobs, and the next two in turn", uploads)
+	}
+	s.must(s.cluster.RemoveLimit(s.Context(), target))
+	s.drain()
+	s.awaitCount("holdfast_outbox_rejected", 0)
+}
+
 func TestRelay_RejectsAMixUp(t *testing.T) {
 	t.Parallel()
 	s, other := sqliteShop(t), sqliteShop(t)
@@ -276,4 +308,29 @@ func TestRelay_DeletesStepRowsThatNoJobNeeds(t *testing.T) {
 		s.awaitCount(`holdfast_steps WHERE job_id = 'recorded'`, 0)
 		s.awaitCount(`holdfast_steps WHERE job_id = 'needed' AND settled_at IS NULL`, 1)
 	})
+}
+
+func TestRelay_StopsIfItCannotDelete(t *testing.T) {
+	t.Parallel()
+	s := postgresShop(t)
+	_, err := s.db.Exec(`CREATE RULE keep AS ON DELETE TO holdfast_outbox DO INSTEAD NOTHING`)
+	s.must(err)
+	s.submit("echo", "")
+	s.startRelay()
+	s.awaitStatus("the rule is reported", func(o registry.Outbox) bool { return strings.Contains(o.Backlog.Problem, "had no effect") })
+	_, err = s.db.Exec(`DROP RULE keep ON holdfast_outbox`)
+	s.must(err)
+	s.drain()
+	s.awaitStatus("the row was delivered once", func(o registry.Outbox) bool { return o.Accepted == 1 && o.Backlog.Problem == "" })
+}
+
+func TestRelay_RejectsARowInAnyEncoding(t *testing.T) {
+	t.Parallel()
+	s := postgresShop(t)
+	s.db = s.server.Open(s.server.Database("ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0") + "&client_encoding=UTF8")
+	s.must(worksql.CreateTables(s.Context(), s.db))
+	_, err := s.db.Exec(`INSERT INTO holdfast_outbox (kind, options) VALUES ('echo', '{"\u20ac":1}')`)
+	s.must(err)
+	s.startRelay()
+	s.awaitCount("holdfast_outbox_rejected", 1)
 }

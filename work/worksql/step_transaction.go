@@ -3,6 +3,7 @@ package worksql
 import (
 	"context"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -157,7 +158,7 @@ func endedBeforeError(ctx context.Context, tx stepTx, row registry.StoredStep, r
 	if tx.dialect() == outbox.Postgres {
 		var owned int
 		err := tx.queryRow(ctx, `SELECT count(*) FROM holdfast_steps WHERE key = $1 AND `+postgresOwnsRow, row.Key).Scan(&owned)
-		return err == nil && owned == 0 || stateOf(returned) == stateInvalidTermination
+		return err == nil && owned == 0 || outbox.SQLState(returned) == stateInvalidTermination
 	}
 	if errors.Is(returned, context.Canceled) || errors.Is(returned, context.DeadlineExceeded) || mentions(returned, sqliteAborts...) {
 		return false
@@ -183,7 +184,9 @@ func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, value 
 		return nil
 	case err == nil, ctx.Err() == nil && mentions(err, "no such savepoint"):
 		return endedByFunction(row)
-	case stateOf(err) == stateTransactionAborted:
+	case errors.Is(err, driver.ErrBadConn):
+		return fmt.Errorf("store the step's result: the connection is lost, or the function has not closed its rows: %w", err)
+	case outbox.SQLState(err) == stateTransactionAborted:
 		return fmt.Errorf("the step's function has ignored an error that aborted its transaction: return that error, or use a savepoint: %w", err)
 	}
 	return fmt.Errorf("store the step's result: %w", err)
@@ -191,7 +194,7 @@ func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, value 
 
 func endedByFunction(row registry.StoredStep) error {
 	return jobs.Fatal(work.FailureInvalidStep, "the function of step %q has ended its transaction, and may have written without a result: "+
-		"leave the commit and the rollback to the step", journal.Path(row.Path))
+		"leave the commit and the rollback to the step, and name the constraints in SET CONSTRAINTS", journal.Path(row.Path))
 }
 
 // PostgreSQL's error codes.
@@ -204,15 +207,6 @@ const (
 	stateUndefinedTable       = "42P01"
 )
 
-// stateOf returns the SQLSTATE of an error, or "". pgx and lib/pq have this method.
-func stateOf(err error) string {
-	var coded interface{ SQLState() string }
-	if errors.As(err, &coded) {
-		return coded.SQLState()
-	}
-	return ""
-}
-
 // mentions recognizes an error of SQLite. Its drivers share no error type, but all pass on its messages.
 func mentions(err error, messages ...string) bool {
 	return err != nil && slices.ContainsFunc(messages, func(message string) bool { return strings.Contains(err.Error(), message) })
@@ -220,13 +214,13 @@ func mentions(err error, messages ...string) bool {
 
 // isConflict reports whether a transaction has failed only because of another.
 func isConflict(err error) bool {
-	if state := stateOf(err); state != "" {
+	if state := outbox.SQLState(err); state != "" {
 		return state == stateSerializationFailure || state == stateDeadlock
 	}
 	return mentions(err, "database is locked", "database table is locked")
 }
 
 func lacksTables(err error) bool {
-	state := stateOf(err)
+	state := outbox.SQLState(err)
 	return state == stateUndefinedFunction || state == stateUndefinedTable || mentions(err, "no such table")
 }

@@ -97,8 +97,11 @@ func (b *backlog) pick(e *entry) bool {
 // turnFor returns the quota for which older entries wait ahead of a picked one, or "". The entry is delivered
 // all the same, because only the cluster can tell that it is a repeat or a merge, which needs no room.
 func (b *backlog) turnFor(e *entry) string {
+	if e.queue != nil && e.queue.name != quotaUploads {
+		return ""
+	}
 	for _, name := range e.quotas {
-		if e.queue == nil && b.queues[name] != nil {
+		if b.queues[name] != nil {
 			return name
 		}
 	}

@@ -4,9 +4,12 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 )
 
 // database runs the relay's transactions.
@@ -14,15 +17,17 @@ type database struct {
 	Dialect
 	db         *sql.DB
 	searchPath string
+	// unicode is false if the encoding of the database may lack a character.
+	unicode bool
 }
 
 const queryTimeout = 30 * time.Second
 
 // postgresSettings makes a transaction fail on a standby, which may still show deleted rows, and makes a
 // deletion durable before its receipt is dropped. A paused relay loses its locks. Scans are off because
-// a cached plan may date from when the table was empty.
+// a cached plan may date from when the table was empty. A policy that would hide rows becomes an error.
 const postgresSettings = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE;
-	SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL enable_seqscan = off; SET LOCAL jit = off;
+	SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL enable_seqscan = off; SET LOCAL jit = off; SET LOCAL row_security = off;
 	SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'`
 
 // transaction expands the macros of its statements.
@@ -71,7 +76,48 @@ func (d *database) write(ctx context.Context, body func(transaction) error) erro
 func (d *database) transact(ctx context.Context, options *sql.TxOptions, body func(transaction) error) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	tx, err := d.db.BeginTx(ctx, options)
+	conn, err := d.db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close() }()
+	err = d.transactOn(ctx, conn, options, body)
+	if state := SQLState(err); state == stateOnStandby || state == stateReadOnly {
+		discard(conn) // a new one may reach the primary
+	}
+	return err
+}
+
+// PostgreSQL's error codes for a server that takes no writes.
+const (
+	stateOnStandby = "0A000"
+	stateReadOnly  = "25006"
+)
+
+// SQLState returns the code of an error of PostgreSQL, or "". pgx and lib/pq have this method.
+func SQLState(err error) string {
+	var coded interface{ SQLState() string }
+	if errors.As(err, &coded) {
+		return coded.SQLState()
+	}
+	return ""
+}
+
+// discard closes a connection instead of returning it to the pool.
+func discard(conn *sql.Conn) {
+	_ = conn.Raw(func(raw any) error {
+		// The driver may only hand it back to a pool of pgx.
+		if wrapper, ok := raw.(interface{ Conn() *pgx.Conn }); ok {
+			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+			defer cancel()
+			_ = wrapper.Conn().Close(ctx)
+		}
+		return driver.ErrBadConn
+	})
+}
+
+func (d *database) transactOn(ctx context.Context, conn *sql.Conn, options *sql.TxOptions, body func(transaction) error) error {
+	tx, err := conn.BeginTx(ctx, options)
 	if err != nil {
 		return err
 	}
@@ -143,7 +189,8 @@ func (d *database) prepare(ctx context.Context) (b binding, err error) {
 	}
 	var version int
 	load := func(t transaction) error {
-		return t.queryRow(`SELECT schema_version, database_id, cluster_id, outbox FROM holdfast_outbox_state WHERE id = 1`).Scan(&version, &b.database, &b.cluster, &b.outbox)
+		return t.queryRow(`SELECT schema_version, database_id, cluster_id, outbox, {unicode} FROM holdfast_outbox_state WHERE id = 1`).
+			Scan(&version, &b.database, &b.cluster, &b.outbox, &d.unicode)
 	}
 	if err = d.read(ctx, load); errors.Is(err, sql.ErrNoRows) {
 		err = d.write(ctx, func(t transaction) error {

@@ -34,7 +34,7 @@ func (d *deliverer) run(ctx context.Context) error {
 	// The database measures as many rows as it is asked for, however few fit.
 	limit := minLimit
 	for {
-		if err := d.report(ctx, d.backlog.count); err != nil {
+		if err := d.report(ctx, d.backlog.count, d.lastUpload.problem()); err != nil {
 			return err
 		}
 		if err := d.retryDelayed(ctx); err != nil {
@@ -97,7 +97,7 @@ func (d *deliverer) loadDelayed(ctx context.Context) error {
 			d.backlog.restore(e)
 			after = r.seq
 		}
-		if err := d.report(ctx, d.backlog.count); err != nil {
+		if err := d.report(ctx, d.backlog.count, ""); err != nil {
 			return err
 		}
 	}
@@ -197,8 +197,7 @@ func (d *deliverer) choose(ctx context.Context, picks []*pick, c *changes) (sent
 		}
 		switch {
 		case blocked:
-		case p.row != nil && p.invalid == nil && p.row.oversized() && !d.attachInput(ctx, p):
-			p.quota = quotaUploads
+		case p.row != nil && p.invalid == nil && p.row.oversized() && !d.prepareInput(ctx, p):
 		case p.row != nil && p.invalid == nil:
 			p.quota = d.backlog.turnFor(p.entry)
 			p.parsed.Queued = p.quota != ""

@@ -52,6 +52,7 @@ var macros = map[string]struct{ postgres, sqlite string }{
 	"sequence": {"bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY", "integer PRIMARY KEY AUTOINCREMENT"},
 	"uuid":     {"gen_random_uuid()", "lower(hex(randomblob(16)))"},
 	"random":   {"(random() * 9e15)::bigint", "abs(random() / 2)"},
+	"unicode":  {"current_setting('server_encoding') = 'UTF8'", "true"},
 	"time":     {"timestamptz", "text"},
 	"now":      {"clock_timestamp()", "strftime('%Y-%m-%d %H:%M:%f', 'now')"},
 	"bytes":    {"octet_length(%s)", "length(CAST(%s AS blob))"},

@@ -147,7 +147,7 @@ func (r *relay) acquire(ctx context.Context) error {
 func withRemedy(err error) error {
 	switch refusal := registry.AsError(err); {
 	case refusal.Code == registry.CodeAlreadyExists:
-		return fatal("%w: to keep both, give this one another --name; to replace that one, use --adopt", err)
+		return fatal("%w. To keep both, give this one another --name. Replacing that one takes --adopt", err)
 	case refusal.Code == registry.CodeInvalidArgument && refusal.Fields.Field == "outbox":
 		return fatal("%w: if this cluster has replaced that one, as after a restore, start one relay with --adopt", err)
 	}
@@ -173,9 +173,8 @@ func (r *relay) connect(ctx context.Context) (bound binding, err error) {
 // isMisconfiguration recognizes rejected credentials, an unknown database or schema, a missing privilege, a
 // table that is in the way, and a file that is no SQLite database.
 func isMisconfiguration(err error) bool {
-	var postgres interface{ SQLState() string }
-	if errors.As(err, &postgres) {
-		return slices.ContainsFunc([]string{"28", "3D", "3F", "42"}, func(class string) bool { return strings.HasPrefix(postgres.SQLState(), class) })
+	if state := SQLState(err); state != "" {
+		return slices.ContainsFunc([]string{"28", "3D", "3F", "42"}, func(class string) bool { return strings.HasPrefix(state, class) })
 	}
 	const notADatabase = 26
 	var sqlite interface{ Code() int }
@@ -209,7 +208,7 @@ func (r *relay) deliver(ctx context.Context, rows []registry.OutboxRow) ([]regis
 }
 
 // report renews the lease with a new measurement, if that is due.
-func (r *relay) report(ctx context.Context, delayed uint64) error {
+func (r *relay) report(ctx context.Context, delayed uint64, problem string) error {
 	if time.Since(r.measured) < renewInterval {
 		return nil
 	}
@@ -217,9 +216,9 @@ func (r *relay) report(ctx context.Context, delayed uint64) error {
 	if err != nil {
 		return err
 	}
-	backlog.Delayed = delayed
-	if problem := r.sweepProblem.Load(); problem != nil {
-		backlog.Problem = *problem
+	backlog.Delayed, backlog.Problem = delayed, problem
+	if sweep := r.sweepProblem.Load(); sweep != nil {
+		backlog.Problem = cmp.Or(problem, *sweep)
 	}
 	if delayed >= maxDelayed {
 		backlog.Problem = fmt.Sprintf("%d rows wait for a quota, so no new row is read: raise the quota, or delete rows", delayed)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -107,36 +108,51 @@ func (d *database) record(ctx context.Context, fencingToken uint64, c changes) e
 		}
 		finished := c.accepted
 		for _, r := range c.rejected {
-			if err := t.setAside(r); err != nil {
+			if err := t.setAside(r, d.unicode); err != nil {
 				return err
 			}
 			finished = append(finished, r.rowID)
 		}
-		for _, step := range []struct {
-			statement string
-			ids       []rowID
-		}{
-			{supersede, c.accepted},
-			{`DELETE FROM holdfast_outbox WHERE ` + listed, finished},
-			{`UPDATE holdfast_outbox SET delayed = true WHERE ` + listed, c.delayed},
-		} {
-			if len(step.ids) == 0 {
-				continue
-			}
-			if _, err := t.exec(step.statement, idLists(step.ids)...); err != nil {
+		if len(c.accepted) > 0 {
+			if _, err := t.exec(supersede, idLists(c.accepted)...); err != nil {
 				return err
 			}
 		}
-		return nil
+		if err := t.change(`DELETE FROM holdfast_outbox`, finished, `true`); err != nil {
+			return err
+		}
+		return t.change(`UPDATE holdfast_outbox SET delayed = true`, c.delayed, `NOT delayed`)
 	})
+}
+
+// change fails if a row is still unchanged afterwards, because the next round would deliver it again.
+func (t transaction) change(statement string, ids []rowID, unchanged string) error {
+	if len(ids) == 0 {
+		return nil
+	}
+	lists := idLists(ids)
+	affected, err := t.exec(statement+` WHERE `+listed, lists...)
+	if err != nil || affected == int64(len(ids)) {
+		return err
+	}
+	var left int
+	if err := t.queryRow(`SELECT count(*) FROM holdfast_outbox WHERE `+listed+` AND `+unchanged, lists...).Scan(&left); err != nil || left == 0 {
+		return err
+	}
+	return fmt.Errorf("%s had no effect on %d rows: remove the trigger or rule that prevents it", statement, left)
 }
 
 const supersede = `UPDATE holdfast_outbox_rejected AS r SET superseded = true
 	FROM (SELECT job_id, seq FROM holdfast_outbox WHERE ` + listed + ` AND kind IS NOT NULL) AS accepted
 	WHERE r.job_id = accepted.job_id AND r.seq < accepted.seq AND r.kind IS NOT NULL AND NOT r.superseded`
 
-func (t transaction) setAside(r rejection) error {
-	message := strings.ReplaceAll(journal.Truncate(r.reason.Message), "\x00", "\ufffd") // PostgreSQL stores no NUL
+func (t transaction) setAside(r rejection, unicode bool) error {
+	message := strings.Map(func(c rune) rune {
+		if c == 0 || c >= utf8.RuneSelf && !unicode { // the database would reject it
+			return '?'
+		}
+		return c
+	}, journal.Truncate(r.reason.Message))
 	_, err := t.exec(`INSERT INTO holdfast_outbox_rejected (seq, job_id, kind, signal, payload, options, created_at, nonce, error_code, error_message)
 		SELECT seq, job_id, kind, signal, payload, options, created_at, nonce, CAST($1 AS text), CAST($2 AS text) FROM holdfast_outbox WHERE seq = $3 AND nonce = $4
 		ON CONFLICT DO NOTHING`, r.reason.Code.String(), message, r.seq, r.nonce)

@@ -3,7 +3,6 @@ package outbox
 import (
 	"context"
 	"database/sql"
-	"database/sql/driver"
 	"errors"
 	"log/slog"
 	"time"
@@ -134,12 +133,6 @@ func (w *wakeup) close() {
 	if w.conn == nil {
 		return
 	}
-	_ = w.conn.Raw(func(raw any) error {
-		if conn, ok := raw.(interface{ Conn() *pgx.Conn }); ok {
-			_ = conn.Conn().PgConn().Conn().Close() // the driver may only hand it back to a pgx pool
-			_ = conn.Conn().Close(context.Background())
-		}
-		return driver.ErrBadConn
-	})
+	discard(w.conn)
 	w.conn, w.locked = nil, false
 }

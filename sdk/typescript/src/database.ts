@@ -94,7 +94,7 @@ export async function transact(
   try {
     signal.throwIfAborted();
     await client.query("BEGIN");
-    await body(client, (text, values) => client.query(text, values));
+    await lend(client, (tx) => body(tx, (text, values) => client.query(text, values)));
     const { command } = await client.query("COMMIT");
     if (command !== "COMMIT") throw new Error("the transaction was rolled back: await every query of a SQL step");
   } catch (error) {
@@ -103,6 +103,22 @@ export async function transact(
   } finally {
     signal.removeEventListener("abort", destroy);
     giveBack(false);
+  }
+}
+
+/**
+ * Calls `use` with a client whose queries fail once it has settled. The other branches of a failed `Promise.all`
+ * would otherwise write outside of the transaction, or in that of the connection's next user.
+ */
+async function lend(client: PgClient, use: (tx: PgClient) => Promise<void>): Promise<void> {
+  let open = true;
+  const query: PgClient["query"] = (...args) =>
+    open ? client.query(...args) : Promise.reject(new Error("the transaction of this SQL step has ended"));
+  const get = (target: PgClient, name: PropertyKey): unknown => (name === "query" ? query : Reflect.get(target, name));
+  try {
+    await use(new Proxy(client, { get }));
+  } finally {
+    open = false;
   }
 }
 

@@ -199,6 +199,7 @@ export class SqlStep {
 
   /** What a function writes after it has left its transaction is committed, so a retry would write that again. */
   async #rethrow({ query, xid }: Locked, error: unknown): Promise<never> {
+    if (hasState(error, committedWithoutResult)) this.#leftTransaction();
     // The query fails if the transaction is aborted, or its connection is lost.
     const [current] = await select<{ xid: string }>(query, `SELECT ${currentXid} AS xid`, []).catch(() => []);
     if (current && current.xid !== xid) this.#leftTransaction();

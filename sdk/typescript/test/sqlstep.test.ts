@@ -376,3 +376,19 @@ test("SQL step: a successor waits for the commit of a stale worker, and uses its
   assert.equal(await job.result(id), "written");
   assert.equal(await effects(id), 1);
 });
+
+test("a branch that outlives a failed SQL step writes nothing", async (t) => {
+  const pool = poolFor(t, postgres);
+  const resumed = deferred();
+  let late: Promise<unknown> | undefined;
+  const got = await outcome(new Fixture(t, [node()]), async (run) => {
+    const step = run.sqlStep("debit", pool, (tx) => {
+      late = resumed.promise.then(() => write(tx, run)).catch((error: unknown) => error);
+      return Promise.all([late, Promise.reject(new PermanentError("sold_out"))]);
+    });
+    await step.catch(() => undefined);
+    resumed.resolve();
+    return String(await late);
+  });
+  assert.deepEqual(got, ["Error: the transaction of this SQL step has ended", 0]);
+});
