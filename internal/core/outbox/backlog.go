@@ -36,10 +36,13 @@ type quotaQueue struct {
 	due    time.Time
 }
 
-// The pause of a queue doubles while it makes no progress.
+// The pause of a queue doubles while it makes no progress. Each try is a write to the cluster's log, so
+// it doubles further if there are very many queues.
 const (
-	firstPause   = 20 * time.Millisecond
-	longestPause = time.Second
+	firstPause    = 20 * time.Millisecond
+	longestPause  = time.Second
+	pausePerQueue = 2 * time.Millisecond
+	crowdedPause  = 30 * time.Second
 )
 
 // backlog decides which rows may be delivered. It lets a row wait only for a quota that it needs, or for an
@@ -209,11 +212,12 @@ func (b *backlog) endRound(outcomes []outcome, now time.Time) {
 		}
 		b.noteDue(q)
 	}
+	longest := min(max(longestPause, time.Duration(len(b.queues))*pausePerQueue), crowdedPause)
 	for q, entries := range returned {
 		for _, e := range slices.Backward(entries) {
 			q.waiting.PushFront(e)
 		}
-		q.window, q.pause = 1, min(max(2*q.pause, firstPause), longestPause)
+		q.window, q.pause = 1, min(max(2*q.pause, firstPause), longest)
 		q.due = now.Add(q.pause)
 		b.noteDue(q)
 	}

@@ -143,8 +143,8 @@ func (t transaction) change(statement string, ids []rowID, unchanged string) err
 }
 
 const supersede = `UPDATE holdfast_outbox_rejected AS r SET superseded = true
-	FROM (SELECT job_id, seq FROM holdfast_outbox WHERE ` + listed + ` AND kind IS NOT NULL) AS accepted
-	WHERE r.job_id = accepted.job_id AND r.seq < accepted.seq AND r.kind IS NOT NULL AND NOT r.superseded`
+	FROM (SELECT job_id, created_at, seq FROM holdfast_outbox WHERE ` + listed + ` AND kind IS NOT NULL) AS accepted
+	WHERE r.job_id = accepted.job_id AND (r.created_at, r.seq) < (accepted.created_at, accepted.seq) AND r.kind IS NOT NULL AND NOT r.superseded`
 
 func (t transaction) setAside(r rejection, unicode bool) error {
 	message := strings.Map(func(c rune) rune {

@@ -89,8 +89,12 @@ func (w *wakeup) listen(ctx context.Context) {
 		timed, cancel := context.WithTimeout(ctx, renewInterval)
 		defer cancel()
 		w.conn, err = w.database.db.Conn(timed)
+		if err == nil {
+			err = w.database.db.PingContext(timed) // a pool of pgx has a limit of its own
+		}
 	}
 	if err != nil {
+		w.close()
 		w.logger.Debug("polling for new rows", "reason", err)
 		return
 	}

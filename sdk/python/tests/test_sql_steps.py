@@ -270,6 +270,17 @@ def test_django_has_savepoints_and_on_commit(app, kind, db, result, effects):
     assert effects == [[5]]
 
 
+@on("django")
+def test_misuse_in_a_django_hook_does_not_hide_the_commit(app, kind, db, result):
+    def debit(tx):
+        transaction.on_commit(lambda: db.database.submit("receipt", None))
+        return tx.book(5)
+
+    job = app.job(kind, version=1)(lambda run, _: db.step(run, "debit", debit, attempts=1))
+    assert result(job) == 5
+    assert db.booked() == [5]
+
+
 # What fails the job.
 
 

@@ -102,7 +102,11 @@ class StepRow:
             raise
         self._store(transaction, fields)
         self._check_awaited(where)
-        transaction.commit()
+        try:
+            transaction.commit()
+        except MisuseError as error:
+            # It is from a hook that follows the commit, so it must not fail the job.
+            raise RuntimeError(f"a hook has failed after the commit: {error}") from error
         return fields
 
     def _was_rolled_back(self, transaction: Transaction) -> bool:
