@@ -20,7 +20,7 @@ func checkRelay(ctx context.Context, name string) error {
 	if caller == nil || caller.Role == registry.RoleOperator || caller.Outbox == name {
 		return nil
 	}
-	return denied(caller, registry.Fields{}, "run the relay of the outbox `%s`: use a token from `holdfast token create NAME --role submitter --outbox %s`", name, name)
+	return denied(caller, registry.Fields{}, "run the relay of the outbox `%s`: use a token from `holdfast token create --name relay --role submitter --outbox %s`", name, name)
 }
 
 // AcquireOutbox implements registry.Outboxes.

@@ -143,7 +143,7 @@ func stepOfStaleWorker(j postgresJob) {
 	j.r = c
 	stale := j.supersede(func(ctx context.Context, run *work.Run, pause func()) (any, error) {
 		// This reads the journal, which has no result yet.
-		if _, err := work.Version(ctx, run, "read", 1); err != nil {
+		if _, err := work.Do(ctx, run, "read", func(context.Context) (int, error) { return 1, nil }); err != nil {
 			return nil, err
 		}
 		pause()
