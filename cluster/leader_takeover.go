@@ -3,7 +3,9 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -88,7 +90,15 @@ func (n *Node) takeOver(ctx context.Context, begun func()) {
 func (n *Node) proposeTakeover(ctx context.Context) (*fsm.EntryResult, uint64, bool) {
 	limit := maxFatalTerms * n.config.Timing.Election
 	const looks = 10
-	stuckFor := n.stallTimer(2 * limit / looks)
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	var replays atomic.Uint64
+	for _, server := range n.raft.servers() {
+		if id := string(server.ID); id != n.config.ID && server.Suffrage == raft.Voter {
+			n.background.Go(func() { n.countReplays(watching, id, limit/looks, &replays) })
+		}
+	}
+	stuckFor := n.stallTimer(2*limit/looks, &replays)
 	stuckFor() // starts the timer
 	for ctx.Err() == nil {
 		term := n.raft.CurrentTerm()
@@ -151,13 +161,29 @@ func (n *Node) takeover() *fsm.Takeover {
 	return t
 }
 
-// stallTimer returns a function that reports how long both the commit index and the applied index
-// have been stalled. A long replay after a restart counts as progress.
-func (n *Node) stallTimer(step time.Duration) func() time.Duration {
-	var before [2]uint64
+// countReplays counts how often a follower's applied index has advanced. A follower that replays its log
+// after a restart responds to heartbeats, but takes no entry until it is almost done.
+func (n *Node) countReplays(ctx context.Context, id string, interval time.Duration, count *atomic.Uint64) {
+	applied := uint64(math.MaxUint64)
+	for retry.Sleep(ctx, interval) {
+		status, err := n.config.Peers.NodeStatus(ctx, id)
+		if err != nil {
+			continue
+		}
+		if status.AppliedIndex > applied {
+			count.Add(1)
+		}
+		applied = status.AppliedIndex
+	}
+}
+
+// stallTimer returns a function that reports how long the commit index, the applied index and replays
+// have all been stalled. A long replay after a restart counts as progress.
+func (n *Node) stallTimer(step time.Duration, replays *atomic.Uint64) func() time.Duration {
+	var before [3]uint64
 	stalled := stopwatch{step: step}
 	return func() time.Duration {
-		if now := [2]uint64{n.raft.CommitIndex(), n.replica.applied.Load()}; now != before {
+		if now := [3]uint64{n.raft.CommitIndex(), n.replica.applied.Load(), replays.Load()}; now != before {
 			before = now
 			stalled.reset()
 		}

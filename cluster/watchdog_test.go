@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -69,6 +70,38 @@ func TestWatchdog_UnappliedTakeoverIsFatal(t *testing.T) {
 	mustBeFatal(c, "takeover")
 	if n := c.node("n1"); alarms(n, watchdogTakeover) != 1 {
 		t.Error("the alarm was not counted")
+	}
+}
+
+// replayingPeers reports a higher applied index to each of its first calls.
+type replayingPeers struct {
+	Peers
+	calls *atomic.Uint64
+}
+
+// replayCalls cover twice the watchdog's limit, with ten polls of each of two followers in it.
+const replayCalls = 2 * 10 * 2
+
+func (p replayingPeers) NodeStatus(context.Context, string) (registry.NodeStatus, error) {
+	return registry.NodeStatus{AppliedIndex: min(p.calls.Add(1), replayCalls)}, nil
+}
+
+func TestWatchdog_TakeoverWaitsForReplayingFollowers(t *testing.T) {
+	t.Parallel()
+	var calls atomic.Uint64
+	var unblock []func()
+	c := newTestCluster(t, 3, func(config *Config) {
+		store := &blockingStore{LogStore: config.Storage.LogStore, stuck: make(chan struct{}, 1)}
+		config.Storage.LogStore = store
+		config.Peers = replayingPeers{config.Peers, &calls}
+		unblock = append(unblock, store.block())
+	})
+	for _, f := range unblock {
+		t.Cleanup(f)
+	}
+	mustBeFatal(c, "takeover")
+	if calls.Load() < replayCalls {
+		t.Errorf("the leader gave up after %d polls, while its followers were replaying", calls.Load())
 	}
 }
 
