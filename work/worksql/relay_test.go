@@ -8,6 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +22,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/pgtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worksql"
@@ -322,6 +326,40 @@ func TestRelay_StopsIfItCannotDelete(t *testing.T) {
 	s.must(err)
 	s.drain()
 	s.awaitStatus("the row was delivered once", func(o registry.Outbox) bool { return o.Accepted == 1 && o.Backlog.Problem == "" })
+}
+
+func TestRelay_ReportsRowLevelSecurity(t *testing.T) {
+	t.Parallel()
+	s := postgresShop(t)
+	_, err := s.db.Exec(`CREATE ROLE limited LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO limited; ALTER TABLE holdfast_outbox ENABLE ROW LEVEL SECURITY`)
+	s.must(err)
+	s.submit("echo", "")
+	s.relay(s.server.Open(s.url+"&user=limited"), s.cluster, worksql.RelayOptions{})
+	s.awaitStatus("the policy is reported", func(o registry.Outbox) bool { return strings.Contains(o.Backlog.Problem, "row-level security") })
+}
+
+func TestRelay_LeavesAStandby(t *testing.T) {
+	t.Parallel()
+	s, standby := postgresShop(t), pgtest.Start(t, "fsync=off")
+	standbyURL, err := url.Parse(standby.Database(""))
+	s.must(err)
+	var dir string
+	s.must(standby.Open(standbyURL.String()).QueryRow(`SHOW data_directory`).Scan(&dir))
+	standby.Kill()
+	s.must(os.WriteFile(filepath.Join(dir, "standby.signal"), nil, 0o644))
+	standby.Restart()
+
+	both, err := url.Parse(s.url)
+	s.must(err)
+	both.Host += "," + standbyURL.Host
+	s.relay(s.server.Open(both.String()), s.cluster, worksql.RelayOptions{})
+	s.awaitStatus("the relay works", func(o registry.Outbox) bool { return o.Holder != "" })
+	s.server.Kill()
+	s.awaitStatus("it has reached the standby", func(o registry.Outbox) bool { return strings.Contains(o.Backlog.Problem, "during recovery") })
+	s.server.Restart()
+	s.db = s.server.Open(s.url)
+	s.submit("echo", "")
+	s.drain()
 }
 
 func TestRelay_RejectsARowInAnyEncoding(t *testing.T) {
