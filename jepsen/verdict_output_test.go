@@ -92,7 +92,7 @@ func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	required := []string{"tree-expired"} // CI's runs are shorter than the shortest retention period
-	for _, found := range regexp.MustCompile(`(?m)(?:^\s*inject|jepsen" run) (?:.|\\\n)*--require (\S+)`).FindAllSubmatch(append(script, sdkScript...), -1) {
+	for _, found := range regexp.MustCompile(`(?m)^\s*inject(?:_faults)? (?:.|\\\n)*--require (\S+)`).FindAllSubmatch(append(script, sdkScript...), -1) {
 		required = append(required, strings.Split(string(found[1]), ",")...)
 	}
 	for _, s := range coverage.All() {

@@ -39,7 +39,7 @@ func journalRules() []Mutant {
 		rule("inner_cause", "continue keeps the inner cause", plan, "true, append(causes, cause.Entry.Causes...)", "true, causes", "TestContinue_RerunsTheInnermostCause"),
 		rule("cut_stays", "continue keeps every interruption", plan, "event.Sequence > actedOn && !e.Followed", "false", "TestContinue_RerunsTheInnermostCause"),
 		rule("cut_rerun", "continue ignores a step that crashed after an interruption", plan, " && !e.Followed", "", "TestContinue_AfterAnUnrecordedRefundNeedsFrom"),
-		rule("own_result_lost", "a second pass repeats the steps of the first", "internal/core/journal/step_entry.go", "e.N, key = 1, Counted", "key = Counted", "TestSecondPass_FindsOwnResults"),
+		rule("own_result_lost", "a second pass repeats the steps of the first", "internal/core/journal/step_entry.go", "e.N, key = 1, ResultKey", "key = ResultKey", "TestSecondPass_FindsOwnResults"),
 		rule("refund_unseen", "continue ignores steps after the cause", plan, "len(later) > 0", "false", "TestContinue_AfterARefundNeedsFrom"),
 		rule("cause_guessed", "continue accepts a job without a cause", plan, "case check && first == nil", "case false && first == nil", "TestContinue_WithoutAKnownCauseNeedsFrom"),
 		rule("key_kept", "--from keeps the idempotency keys", "decide/continue_plan.go", "next.Discards = p.epochs", "next.Discards = false", "TestIdempotencyKey_ChangesOnlyWhenItsStepIsDiscarded"),

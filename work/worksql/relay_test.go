@@ -317,6 +317,7 @@ func TestRelay_DeletesStepRowsThatNoJobNeeds(t *testing.T) {
 func TestRelay_StopsIfItCannotDelete(t *testing.T) {
 	t.Parallel()
 	s := postgresShop(t)
+	s.db.SetMaxOpenConns(1) // so that the relay would get the same prepared statement again
 	_, err := s.db.Exec(`CREATE RULE keep AS ON DELETE TO holdfast_outbox DO INSTEAD NOTHING`)
 	s.must(err)
 	s.submit("echo", "")

@@ -82,8 +82,10 @@ func (d *database) transact(ctx context.Context, options *sql.TxOptions, body fu
 	}
 	defer func() { _ = conn.Close() }()
 	err = d.transactOn(ctx, conn, options, body)
-	if state := SQLState(err); state == stateOnStandby || state == stateReadOnly {
-		discard(conn) // a new one may reach the primary
+	// A new connection may reach the primary. It also has no statement that was prepared under a rule,
+	// which PostgreSQL would keep applying after the rule is dropped.
+	if state := SQLState(err); state == stateOnStandby || state == stateReadOnly || d.Dialect == Postgres && errors.Is(err, errNoEffect) {
+		discard(conn)
 	}
 	return err
 }

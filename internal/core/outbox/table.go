@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"unicode/utf8"
@@ -139,8 +140,10 @@ func (t transaction) change(statement string, ids []rowID, unchanged string) err
 	if err := t.queryRow(`SELECT count(*) FROM holdfast_outbox WHERE `+listed+` AND `+unchanged, lists...).Scan(&left); err != nil || left == 0 {
 		return err
 	}
-	return fmt.Errorf("%s had no effect on %d rows: remove the trigger or rule that prevents it", statement, left)
+	return fmt.Errorf("%s %w on %d rows: remove the trigger or rule that prevents it", statement, errNoEffect, left)
 }
+
+var errNoEffect = errors.New("had no effect")
 
 const supersede = `UPDATE holdfast_outbox_rejected AS r SET superseded = true
 	FROM (SELECT job_id, created_at, seq FROM holdfast_outbox WHERE ` + listed + ` AND kind IS NOT NULL) AS accepted
