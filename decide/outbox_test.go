@@ -139,6 +139,19 @@ func TestAcquireOutbox_AdoptsOnlyConfirmedOutbox(t *testing.T) {
 	r.must(r.AcquireOutbox(r.ctx, other))
 }
 
+func TestAcquireOutbox_RenamesOnlyConfirmedOutbox(t *testing.T) {
+	r := newTestRelay(t)
+	r.deliver("accepted", submitOf("job", "mail"))
+	renamed := shopClaim
+	renamed.Name, renamed.Adopt = "renamed", true
+	_, err := r.AcquireOutbox(r.ctx, renamed)
+	if refusal := wantCode(t, err, registry.CodeAlreadyExists); !strings.Contains(refusal.Message, "`"+shopClaim.Name+"`") {
+		t.Errorf("%q does not name the former outbox", refusal.Message)
+	}
+	r.deliver("")
+	r.must(r.AcquireOutbox(r.ctx, renamed))
+}
+
 func TestDeliverOutbox_InvalidRequestChangesNothing(t *testing.T) {
 	r := newTestRelay(t)
 	type delivery = registry.OutboxDelivery

@@ -23,7 +23,7 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 		return s.textOfArchive(e.Code)
 	}
 	if f.Field == fieldOutbox {
-		return s.textOfOutbox(e.Code, f.Detail)
+		return s.textOfOutbox(e.Code, f)
 	}
 	if f.Field == fieldBudget {
 		return textOfBudget(e.Code, f)

@@ -106,11 +106,28 @@ func (c *AcquireOutbox) apply(s *state, _ Command) Result {
 	case o.leased(s.ClockMs) && o.Holder != claim.Holder:
 		return refuseOutbox(registry.CodeBusy, claim.Name)
 	}
+	if former := s.outboxes.formerName(claim); former != "" {
+		return refuse(registry.CodeAlreadyExists, registry.Fields{Field: fieldOutbox, Detail: claim.Name, Existing: former})
+	}
 	s.Fencing++
 	o.DatabaseID, o.Description, o.Holder = claim.DatabaseID, claim.Description, claim.Holder
 	o.SeenMs, o.TTLMs, o.FencingToken, o.Sequence = s.ClockMs, claim.TTLMs, s.Fencing, 0
 	s.outboxes.put(o)
 	return Result{Outbox: s.leaseOf(&o)}
+}
+
+// formerName returns the outbox from which a claim would take its database, if that has unconfirmed
+// receipts. Under the new name, their rows would be delivered again.
+func (t *outboxes) formerName(claim *registry.OutboxClaim) string {
+	if !claim.Adopt {
+		return ""
+	}
+	for _, o := range t.rows.Values() {
+		if o.Name != claim.Name && o.DatabaseID == claim.DatabaseID && o.unconfirmed() > 0 {
+			return o.Name
+		}
+	}
+	return ""
 }
 
 func (s *state) leaseOf(o *outbox) *registry.OutboxLease {
@@ -138,9 +155,12 @@ func refuseOutbox(code registry.Code, name string) Result {
 }
 
 // textOfOutbox builds the message for a rejection by refuseOutbox.
-func (s *state) textOfOutbox(code registry.Code, name string) string {
+func (s *state) textOfOutbox(code registry.Code, f *registry.Fields) string {
+	name := f.Detail
 	o, _ := s.outboxes.rows.Get(name)
 	switch {
+	case f.Existing != "":
+		return fmt.Sprintf("the database may still have rows that were delivered through the outbox `%s`: run its relay under that name until it is idle, stop it, and try again", f.Existing)
 	case code == registry.CodeInvalidArgument:
 		return fmt.Sprintf("the database belongs to another cluster than this one, %s", s.ClusterID)
 	case code == registry.CodePermissionDenied:

@@ -126,6 +126,9 @@ func (r *relay) acquire(ctx context.Context) error {
 		}
 	}
 	lease, err := r.Cluster.AcquireOutbox(ctx, claim)
+	if r.Adopt && errors.Is(err, registry.ErrAlreadyExists) {
+		return fatalError{err} // its message says why adopting is unsafe
+	}
 	if err != nil {
 		return withRemedy(err)
 	}

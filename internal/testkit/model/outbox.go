@@ -70,6 +70,11 @@ func (m *Outboxes) Acquire(by Relay, claim registry.OutboxClaim) (none registry.
 	case m.isLeased(o) && o.claim.Holder != claim.Holder:
 		return none, registry.CodeBusy
 	}
+	for name, former := range m.byName {
+		if claim.Adopt && name != claim.Name && former.claim.DatabaseID == claim.DatabaseID && slices.ContainsFunc(former.receipts, isFinal) {
+			return none, registry.CodeAlreadyExists
+		}
+	}
 	m.State.Fencing++
 	o.claim, o.token, o.sequence = claim, m.State.Fencing, 0
 	o.seenMs, o.endMs = m.State.ClockMs, m.State.ClockMs+claim.TTLMs
