@@ -21,6 +21,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/pgtest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -220,6 +221,29 @@ func TestRelay_UploadsOnlyWhatHasItsTurn(t *testing.T) {
 	s.must(s.cluster.RemoveLimit(s.Context(), target))
 	s.drain()
 	s.awaitCount("holdfast_outbox_rejected", 0)
+}
+
+// proxiedCluster rejects a request with a large input, as a proxy with a limit does.
+type proxiedCluster struct{ *client.Client }
+
+func (c proxiedCluster) DeliverOutbox(ctx context.Context, d registry.OutboxDelivery) ([]registry.OutboxReceipt, error) {
+	if slices.ContainsFunc(d.Rows, func(row registry.OutboxRow) bool { return len(row.Job.Input.Metadata) > 600_000 }) {
+		return nil, registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: rules.FieldProxy}, "injected")
+	}
+	return c.Client.DeliverOutbox(ctx, d)
+}
+
+func TestRelay_SetsAsideOnlyTheRowThatAProxyRejects(t *testing.T) {
+	t.Parallel()
+	s := sqliteShop(t)
+	before := s.submit("echo", "")
+	s.submit("echo", strings.Repeat("x", 700_000), work.ID("large"))
+	after := s.submit("echo", "")
+	s.relay(s.db, proxiedCluster{s.cluster}, worksql.RelayOptions{})
+	s.drain()
+	s.job(before)
+	s.job(after)
+	s.awaitCount(`holdfast_outbox_rejected WHERE job_id = 'large' AND error_code = 'TooLarge'`, 1)
 }
 
 func TestRelay_RejectsAMixUp(t *testing.T) {

@@ -39,7 +39,7 @@ func TestDev_HTTPPort(t *testing.T) {
 	}
 }
 
-func TestDev_NodesShareValueStore(t *testing.T) {
+func TestDev_ConfiguresItsNodes(t *testing.T) {
 	port, err := localcluster.FreePorts(1, httpPortOffset, httpPortOffset+1)
 	if err != nil {
 		t.Fatal(err)
@@ -59,6 +59,9 @@ func TestDev_NodesShareValueStore(t *testing.T) {
 	for _, config := range configs {
 		if config.ValueStore != filepath.Join(dir, "values") || !slices.Equal(config.StreamOrigins, []string{"http://localhost:3000"}) {
 			t.Errorf("node %s has %+v", config.ID, config)
+		}
+		if config.CountFromOne {
+			t.Errorf("node %s would repeat the idempotency keys of an earlier cluster", config.ID)
 		}
 	}
 }
