@@ -15,8 +15,12 @@ type Journal struct {
 	// counted has the entries under Step's keys, including the results of top-level steps.
 	counted map[numbered]*Entry
 	signals map[string][]*Entry
-	// taken has the signals that a wait has recorded or skipped.
+	// taken has the signals that a wait has recorded or skipped, and takenThrough the ordinal up to
+	// which it has all of a name.
 	taken        map[numbered]bool
+	takenThrough map[string]uint64
+	// asked has the entries that open a question which is not closed.
+	asked        []*Entry
 	closings     map[uint64]*Entry
 	badAnswers   map[uint64]bool
 	lastFailure  *Entry
@@ -41,7 +45,7 @@ func New() *Journal {
 	return &Journal{
 		outcomes: map[Path]*Entry{}, starts: map[Path]*Entry{}, retries: map[Path]*Entry{}, rounds: map[numbered]*Entry{},
 		counted: map[numbered]*Entry{}, signals: map[string][]*Entry{}, taken: map[numbered]bool{},
-		closings: map[uint64]*Entry{}, badAnswers: map[uint64]bool{}, ranks: map[Path]int{},
+		closings: map[uint64]*Entry{}, badAnswers: map[uint64]bool{}, ranks: map[Path]int{}, takenThrough: map[string]uint64{},
 	}
 }
 
@@ -61,6 +65,9 @@ func (j *Journal) Add(e *Entry) {
 	}
 	if e.place != "" && e.place != keyNote {
 		j.steps = append(j.steps, e)
+		if e.opensQuestion() && j.closings[e.Number()] == nil {
+			j.asked = append(j.asked, e)
+		}
 	}
 	if len(e.Trace) > 0 {
 		j.traced = append(j.traced, e)
@@ -73,16 +80,29 @@ func (j *Journal) Add(e *Entry) {
 		e.Ordinal = uint64(len(j.signals[e.Name]))
 	case e.Kind == KindClosing:
 		j.closings[e.Question], j.lastSignalMs = e, e.AtMs
+		j.asked = slices.DeleteFunc(j.asked, func(question *Entry) bool { return question.Number() == e.Question })
 	case e.Kind == KindSkipped && e.Question > 0:
 		j.badAnswers[e.Question] = true
 	case e.Kind == KindSkipped || e.Kind == KindReceived:
 		j.taken[numbered{e.Signal, e.Ordinal}] = true
+		for j.taken[numbered{e.Signal, j.takenThrough[e.Signal] + 1}] {
+			j.takenThrough[e.Signal]++
+		}
 	case e.Failure():
 		if last := j.lastFailure; last != nil && last.Path != e.After && !Within(string(last.Path), string(e.Path)) {
 			j.ranks[e.Path] = j.ranks[last.Path] + 1
 		}
 		j.lastFailure = e
 	}
+}
+
+// Extend adds the entry in the job's next event and returns it, or nil if the event has none.
+func (j *Journal) Extend(event *registry.ProcessEvent) *Entry {
+	entry := Parse(event)
+	if entry != nil {
+		j.Add(entry)
+	}
+	return entry
 }
 
 // Outcome returns the recorded outcome of a path, or nil.

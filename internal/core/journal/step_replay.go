@@ -3,6 +3,7 @@ package journal
 import (
 	"fmt"
 	"slices"
+	"sort"
 )
 
 // Replay tracks one run of a handler over a journal: the names that it has used, and the entries
@@ -44,19 +45,15 @@ const (
 )
 
 // NewReplay starts a run of the handler. inherited is the last sequence that earlier attempts wrote.
-// standIns says whether recorded failures of counted steps are replayed.
+// standIns says whether recorded failures of counted steps are replayed. Entries up to inherited must have
+// been added before all others.
 func NewReplay(j *Journal, inherited uint64, standIns bool) *Replay {
-	r := &Replay{
+	found := sort.Search(len(j.steps), func(i int) bool { return j.steps[i].Sequence > inherited })
+	return &Replay{
 		Journal: j, inherited: inherited, standIns: standIns, names: map[Path]use{}, reached: map[Path]bool{}, settled: map[Path]bool{},
 		consumed: map[numbered]bool{}, oldest: map[string]uint64{}, counters: map[string]*counter{},
-		stoodIn: map[string]bool{}, open: map[string]int{}, earlier: slices.Clone(j.steps),
+		stoodIn: map[string]bool{}, open: map[string]int{}, earlier: slices.Clip(j.steps), found: slices.Clip(j.steps[:found]),
 	}
-	for _, e := range j.steps {
-		if e.Sequence <= inherited {
-			r.found = append(r.found, e)
-		}
-	}
-	return r
 }
 
 // Frame is one run of a step's function. A nil frame is the handler itself.
@@ -277,7 +274,7 @@ func (r *Replay) StoppedAt(path Path) bool {
 // Resumed reports whether this attempt has recorded the outcome of a path at which an earlier one was
 // waiting or retrying.
 func (r *Replay) Resumed() bool {
-	return slices.ContainsFunc(r.steps, func(e *Entry) bool { return e.Sequence > r.inherited && e == r.Outcome(e.Path) && r.StoppedAt(e.Path) })
+	return slices.ContainsFunc(r.steps[len(r.found):], func(e *Entry) bool { return e == r.Outcome(e.Path) && r.StoppedAt(e.Path) })
 }
 
 // Version returns the value to record for a version marker. beyond reports whether the handler is
@@ -291,6 +288,7 @@ func (r *Replay) Version(latest uint64, beyond bool) uint64 {
 
 // NextSignal returns the oldest signal of a name that no wait has taken or skipped, or nil.
 func (r *Replay) NextSignal(name string) *Entry {
+	r.oldest[name] = max(r.oldest[name], r.takenThrough[name])
 	for ; ; r.oldest[name]++ {
 		if id := (numbered{name, r.oldest[name] + 1}); !r.taken[id] && !r.consumed[id] {
 			return r.Signal(name, id.n)

@@ -68,30 +68,40 @@ type OpenQuestion struct {
 	DeadlineMs uint64
 }
 
-// OpenQuestions returns the questions in a job's events that are neither closed nor given up, oldest
-// first.
-func OpenQuestions(events []registry.ProcessEvent) (open []OpenQuestion) {
-	// Most jobs ask none, and their results need not be parsed.
-	if !slices.ContainsFunc(events, func(e registry.ProcessEvent) bool {
-		return strings.Contains(e.ReplayKey, strings.TrimSpace(rules.QuestionStep))
-	}) {
+// OpenQuestions is [Journal.OpenQuestions] for all events of a job.
+func OpenQuestions(events []registry.ProcessEvent) []OpenQuestion {
+	if !slices.ContainsFunc(events, func(e registry.ProcessEvent) bool { return MayAsk(&e) }) {
 		return nil
 	}
-	j := Load(events)
-	for _, e := range j.steps {
+	return Load(events).OpenQuestions()
+}
+
+// MayAsk is false for an event that opens no question. Most jobs ask none, and their results need not
+// be parsed to find that out.
+func MayAsk(event *registry.ProcessEvent) bool {
+	return strings.Contains(event.ReplayKey, strings.TrimSpace(rules.QuestionStep))
+}
+
+func (e *Entry) opensQuestion() bool {
+	return e.Kind == KindQuestion || e.Kind == KindCounted && strings.HasPrefix(e.Name, rules.QuestionStep)
+}
+
+// OpenQuestions returns the questions that are neither closed nor given up, oldest first.
+func (j *Journal) OpenQuestions() (open []OpenQuestion) {
+	for _, e := range j.asked {
 		q, deadline := OpenQuestion{Name: e.Path.String(), Number: e.Number()}, (*Entry)(nil)
-		switch name, deprecated := strings.CutPrefix(e.Name, rules.QuestionStep); {
-		case e.Kind == KindQuestion && !j.finished(e.Path):
-			deadline = j.Outcome(e.Path.Child(SendStep(e.N)))
-		case e.Kind == KindCounted && deprecated:
-			q.Name, deadline = name, j.counted[numbered{rules.AskedStep + string(e.Value), 1}]
-		default:
+		switch {
+		case e.Kind == KindCounted:
+			q.Name, deadline = strings.TrimPrefix(e.Name, rules.QuestionStep), j.counted[numbered{rules.AskedStep + string(e.Value), 1}]
+		case j.finished(e.Path):
 			continue
+		default:
+			deadline = j.Outcome(e.Path.Child(SendStep(e.N)))
 		}
 		if deadline != nil {
 			q.DeadlineMs = deadline.Number()
 		}
-		if j.closings[q.Number] == nil && (deadline == nil || !deadline.Failure()) {
+		if deadline == nil || !deadline.Failure() {
 			open = append(open, q)
 		}
 	}
@@ -112,9 +122,7 @@ func (j *Journal) finished(path Path) bool {
 func Load(events []registry.ProcessEvent) *Journal {
 	j := New()
 	for i := range events {
-		if entry := Parse(&events[i]); entry != nil {
-			j.Add(entry)
-		}
+		j.Extend(&events[i])
 	}
 	return j
 }
