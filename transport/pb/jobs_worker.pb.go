@@ -805,7 +805,10 @@ type JobAttempt struct {
 	// The job allows only one attempt, so a crash of the worker fails it.
 	SingleAttempt bool `protobuf:"varint,20,opt,name=single_attempt,json=singleAttempt,proto3" json:"single_attempt,omitempty"`
 	// The job shares a budget, so estimates matter even without limit keys.
-	Budgeted      bool `protobuf:"varint,21,opt,name=budgeted,proto3" json:"budgeted,omitempty"`
+	Budgeted bool `protobuf:"varint,21,opt,name=budgeted,proto3" json:"budgeted,omitempty"`
+	// Present if the poll accepts "cached-journals", and a long journal is therefore left to ReadJournal.
+	// Pages that were read under this ID are still valid, so only what follows them has to be read.
+	JournalId     *string `protobuf:"bytes,22,opt,name=journal_id,json=journalId,proto3,oneof" json:"journal_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -985,6 +988,13 @@ func (x *JobAttempt) GetBudgeted() bool {
 		return x.Budgeted
 	}
 	return false
+}
+
+func (x *JobAttempt) GetJournalId() string {
+	if x != nil && x.JournalId != nil {
+		return *x.JournalId
+	}
+	return ""
 }
 
 // PollJobsRequest holds the arguments of PollJobs.
@@ -1181,8 +1191,12 @@ type ReadJournalResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Journal []*JobCall             `protobuf:"bytes,1,rep,name=journal,proto3" json:"journal,omitempty"`
 	// Present if the journal continues.
-	JournalAfter  *uint64          `protobuf:"varint,2,opt,name=journal_after,json=journalAfter,proto3,oneof" json:"journal_after,omitempty"`
-	Trace         []*JobTraceEvent `protobuf:"bytes,3,rep,name=trace,proto3" json:"trace,omitempty"`
+	JournalAfter *uint64          `protobuf:"varint,2,opt,name=journal_after,json=journalAfter,proto3,oneof" json:"journal_after,omitempty"`
+	Trace        []*JobTraceEvent `protobuf:"bytes,3,rep,name=trace,proto3" json:"trace,omitempty"`
+	// Present if the page may be cached. The ID is opaque, and changes with the job's generation and the leader.
+	JournalId *string `protobuf:"bytes,4,opt,name=journal_id,json=journalId,proto3,oneof" json:"journal_id,omitempty"`
+	// With journal_id: the position at which the page ends, and which is the next request's after.
+	JournalEnd    *uint64 `protobuf:"varint,5,opt,name=journal_end,json=journalEnd,proto3,oneof" json:"journal_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1236,6 +1250,20 @@ func (x *ReadJournalResponse) GetTrace() []*JobTraceEvent {
 		return x.Trace
 	}
 	return nil
+}
+
+func (x *ReadJournalResponse) GetJournalId() string {
+	if x != nil && x.JournalId != nil {
+		return *x.JournalId
+	}
+	return ""
+}
+
+func (x *ReadJournalResponse) GetJournalEnd() uint64 {
+	if x != nil && x.JournalEnd != nil {
+		return *x.JournalEnd
+	}
+	return 0
 }
 
 // JobAttemptStatus is the response for one attempt.
@@ -3260,7 +3288,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bdeadline\x18\a \x01(\bR\bdeadline\"6\n" +
 	"\vJobLateCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xa1\x06\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xd4\x06\n" +
 	"\n" +
 	"JobAttempt\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x12\n" +
@@ -3287,9 +3315,12 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
 	"cleanup_ms\x18\x13 \x01(\x04R\tcleanupMs\x12%\n" +
 	"\x0esingle_attempt\x18\x14 \x01(\bR\rsingleAttempt\x12\x1a\n" +
-	"\bbudgeted\x18\x15 \x01(\bR\bbudgetedB\x10\n" +
+	"\bbudgeted\x18\x15 \x01(\bR\bbudgeted\x12\"\n" +
+	"\n" +
+	"journal_id\x18\x16 \x01(\tH\x02R\tjournalId\x88\x01\x01B\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
-	"\x0e_journal_after\"\xbc\x01\n" +
+	"\x0e_journal_afterB\r\n" +
+	"\v_journal_id\"\xbc\x01\n" +
 	"\x0fPollJobsRequest\x12.\n" +
 	"\x06worker\x18\x01 \x01(\v2\x16.holdfast.v1.JobWorkerR\x06worker\x12\x17\n" +
 	"\apoll_id\x18\x02 \x01(\tR\x06pollId\x12\x14\n" +
@@ -3301,12 +3332,18 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAttemptR\battempts\"A\n" +
 	"\x12ReadJournalRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
-	"\x05after\x18\x02 \x01(\x04R\x05after\"\xb3\x01\n" +
+	"\x05after\x18\x02 \x01(\x04R\x05after\"\x9c\x02\n" +
 	"\x13ReadJournalResponse\x12.\n" +
 	"\ajournal\x18\x01 \x03(\v2\x14.holdfast.v1.JobCallR\ajournal\x12(\n" +
 	"\rjournal_after\x18\x02 \x01(\x04H\x00R\fjournalAfter\x88\x01\x01\x120\n" +
-	"\x05trace\x18\x03 \x03(\v2\x1a.holdfast.v1.JobTraceEventR\x05traceB\x10\n" +
-	"\x0e_journal_after\"\x8b\x04\n" +
+	"\x05trace\x18\x03 \x03(\v2\x1a.holdfast.v1.JobTraceEventR\x05trace\x12\"\n" +
+	"\n" +
+	"journal_id\x18\x04 \x01(\tH\x01R\tjournalId\x88\x01\x01\x12$\n" +
+	"\vjournal_end\x18\x05 \x01(\x04H\x02R\n" +
+	"journalEnd\x88\x01\x01B\x10\n" +
+	"\x0e_journal_afterB\r\n" +
+	"\v_journal_idB\x0e\n" +
+	"\f_journal_end\"\x8b\x04\n" +
 	"\x10JobAttemptStatus\x12.\n" +
 	"\x05retry\x18\x01 \x01(\v2\x18.holdfast.v1.ErrorDetailR\x05retry\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.holdfast.v1.JobAttemptStateR\x05state\x12+\n" +

@@ -77,6 +77,9 @@ const (
 // CountedSources says that the number in a stream source such as "/2" counts named calls. Spec 10.1.
 const CountedSources Feature = "counted-sources"
 
+// CachedJournals says that a worker of the job API caches long journals, so a poll leaves them out.
+const CachedJournals Feature = "cached-journals"
+
 // Accept adds a feature to the outgoing metadata.
 func Accept(ctx context.Context, feature Feature) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, AcceptKey, string(feature))
@@ -104,7 +107,7 @@ func AcceptsLargeValues(ctx context.Context) bool { return Accepts(ctx, LargeVal
 // ForwardAccepted copies the features of the incoming call to the outgoing metadata. Each gets a value
 // of its own, because an older leader does not split them.
 func ForwardAccepted(ctx context.Context) context.Context {
-	for _, feature := range []Feature{LargeValues, View, DerivesKeys, IsolateCrashes, CountedSources} {
+	for _, feature := range []Feature{LargeValues, View, DerivesKeys, IsolateCrashes, CountedSources, CachedJournals} {
 		if Accepts(ctx, feature) {
 			ctx = Accept(ctx, feature)
 		}
