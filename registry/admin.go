@@ -246,6 +246,11 @@ type NodeStatus struct {
 	// TZData is the version of the node's time zone database, such as "2026f". Releases up to 0.2.0
 	// do not report it.
 	TZData string `json:"tzdata,omitempty"`
+	// Snapshotting reports that the node is taking a snapshot of its state, or is about to.
+	Snapshotting bool `json:"snapshotting,omitempty"`
+	// DiskShortBytes is how much more disk space the node needs to space its snapshots by their
+	// size. It is 0 if the node has enough.
+	DiskShortBytes uint64 `json:"disk_short_bytes,omitempty"`
 }
 
 // Credentials describes the certificates and tokens that a node knows about.

@@ -882,9 +882,13 @@ type NodeStatus struct {
 	// followers.
 	RetentionWaitMs uint64 `protobuf:"varint,30,opt,name=retention_wait_ms,json=retentionWaitMs,proto3" json:"retention_wait_ms,omitempty"`
 	// Absent if the node has no value store, or does not report on it.
-	ValueStore    *ValueStoreStatus `protobuf:"bytes,31,opt,name=value_store,json=valueStore,proto3" json:"value_store,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ValueStore *ValueStoreStatus `protobuf:"bytes,31,opt,name=value_store,json=valueStore,proto3" json:"value_store,omitempty"`
+	// Whether the node is taking a snapshot of its state, or is about to.
+	Snapshotting bool `protobuf:"varint,32,opt,name=snapshotting,proto3" json:"snapshotting,omitempty"`
+	// How much more disk space the node needs to space its snapshots by their size; 0 if it has enough.
+	DiskShortBytes uint64 `protobuf:"varint,33,opt,name=disk_short_bytes,json=diskShortBytes,proto3" json:"disk_short_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -1132,6 +1136,20 @@ func (x *NodeStatus) GetValueStore() *ValueStoreStatus {
 		return x.ValueStore
 	}
 	return nil
+}
+
+func (x *NodeStatus) GetSnapshotting() bool {
+	if x != nil {
+		return x.Snapshotting
+	}
+	return false
+}
+
+func (x *NodeStatus) GetDiskShortBytes() uint64 {
+	if x != nil {
+		return x.DiskShortBytes
+	}
+	return 0
 }
 
 // A node's access to the value store. An error is empty while that operation works.
@@ -2693,7 +2711,7 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\x04addr\x18\x02 \x01(\tR\x04addr\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\x12/\n" +
 	"\x06status\x18\x04 \x01(\v2\x17.holdfast.v1.NodeStatusR\x06status\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\xd2\b\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xa0\t\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
@@ -2732,7 +2750,9 @@ const file_holdfast_v1_admin_proto_rawDesc = "" +
 	"\fmemory_bytes\x18\x1d \x01(\x04R\vmemoryBytes\x12*\n" +
 	"\x11retention_wait_ms\x18\x1e \x01(\x04R\x0fretentionWaitMs\x12>\n" +
 	"\vvalue_store\x18\x1f \x01(\v2\x1d.holdfast.v1.ValueStoreStatusR\n" +
-	"valueStore\"u\n" +
+	"valueStore\x12\"\n" +
+	"\fsnapshotting\x18  \x01(\bR\fsnapshotting\x12(\n" +
+	"\x10disk_short_bytes\x18! \x01(\x04R\x0ediskShortBytes\"u\n" +
 	"\x10ValueStoreStatus\x12\x1d\n" +
 	"\n" +
 	"read_error\x18\x01 \x01(\tR\treadError\x12\x1f\n" +

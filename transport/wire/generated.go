@@ -1849,6 +1849,8 @@ func fillNodeStatus(out *pb.NodeStatus, in *registry.NodeStatus) {
 		out.Alarm = alarmToPB(&in.Alarm)
 	}
 	out.Tzdata = in.TZData
+	out.Snapshotting = in.Snapshotting
+	out.DiskShortBytes = in.DiskShortBytes
 }
 
 func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
@@ -1887,6 +1889,8 @@ func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
 		Credentials:       optional(d, m.Credentials, "credentials", (*decoder).credentials),
 		Alarm:             nested(d, m.Alarm, "alarm", (*decoder).alarm),
 		TZData:            m.Tzdata,
+		Snapshotting:      m.Snapshotting,
+		DiskShortBytes:    m.DiskShortBytes,
 	}
 }
 
