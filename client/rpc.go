@@ -28,7 +28,7 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 		wire.SetReadLevel(request, wire.ReadLevelToPB(options.ReadLevel))
 	}
 	ctx = wire.AppendAuthor(ctx, options.Author)
-	if options.LargeValues && (!call.Write || call.Grants || name == "Batch") { // no other call can be rejected without it
+	if options.LargeValues && (!call.Write || call.Grants || name == "Batch" || name == "AppendEvent") { // it has no effect on other calls
 		ctx = wire.Accept(ctx, wire.LargeValues)
 	}
 	if options.View && !call.Write {

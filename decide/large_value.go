@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"slices"
@@ -41,4 +42,13 @@ func (r *Registry) readEvents(ctx context.Context, processID string, page regist
 		return registry.Page[registry.ProcessEvent]{}, rules.LargeValueUnsupported(processID)
 	}
 	return events, err
+}
+
+// asSent returns the event of an append with the result that the leader has moved out of it, now or
+// before a repeat. The payloads are equal, or else the append would have been a conflict. See spec 11.4.
+func asSent(stored registry.ProcessEvent, request *registry.ProcessEventAppendRequest) registry.ProcessEvent {
+	if stored.Large != nil && request.Large == nil && !bytes.Contains(request.Payload, stored.Large.Placeholder()) {
+		stored.Payload, stored.Large = request.Payload, nil
+	}
+	return stored
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -27,7 +28,7 @@ func (r *Registry) AppendEvent(ctx context.Context, processID string, request re
 	}
 	registration := result.Process.Registration()
 	return registry.ProcessEventAppendResult{
-		Event:        *result.Event,
+		Event:        asSent(*result.Event, &request),
 		WakeDelivery: rules.WakeDeliveryFor(&registration, result.Event, target),
 	}, nil
 }
@@ -38,6 +39,7 @@ func (r *Registry) appendDecision(ctx context.Context, processID string, request
 	if err := cmp.Or(rules.ValidateID("process_id", processID), invalid, rules.ValidateFence(fence)); err != nil {
 		return nil, err
 	}
+	move := journal.MoveOf(ctx, processID, &request)
 	return func(records Records) (fsm.Command, error) {
 		body := &fsm.AppendEvent{ProcessID: processID, EventType: request.EventType, Payload: payload.Text(), PayloadHash: payload.Hash(), Replay: request.Replay, Large: request.Large}
 		if err := checkEntry(registry.OptionsFrom(ctx).Caller, records, body); err != nil {
@@ -50,6 +52,10 @@ func (r *Registry) appendDecision(ctx context.Context, processID string, request
 		if types != nil {
 			err = r.decideAppend(r.newWork(ctx), body, types, payload)
 			body.Effect, body.Obsolete = withSettlement(ctx, records, stepEffect(records, body), body), obsoleteText(records, body)
+		}
+		if move != nil {
+			body.Payload, body.Large, body.Moved = move.Rest, &move.Large, true
+			move = nil // the reason for another decision may be that the upload has expired
 		}
 		return fsm.Command{Fence: fence, Life: &life, Body: body}, err
 	}, nil

@@ -49,7 +49,7 @@ func (v View) ReadBacklog(after registry.ArchiveCursor, afterEvent, nowMs uint64
 				continue
 			}
 			// The reader resumes after the last event that it got, so it needs one.
-			if item.More = !fits(e.size()) && len(item.Events) > 0; item.More {
+			if item.More = !fits(v.listedSize(e)) && len(item.Events) > 0; item.More {
 				break
 			}
 			item.Events = append(item.Events, e.ProcessEvent)

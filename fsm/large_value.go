@@ -28,6 +28,8 @@ type Value struct {
 	SinceMs uint64 `codec:"7,omitempty"`
 	// By is the name of the caller that began an upload, until that is used. It is empty without TLS.
 	By string `codec:"8,omitempty,format=4"`
+	// Moved marks a step result that a worker sent inline, and that reads therefore return inline.
+	Moved bool `codec:"9,omitempty,format=4"`
 }
 
 // Key returns the name of the object in the value store.
@@ -48,8 +50,10 @@ type values struct {
 	unowned tree[moment]
 	// uploads has those of them that are uploads, by caller and SinceMs.
 	uploads tree[*Value]
-	bytes   int
-	undo    *undoLog
+	// released has those of them that are moved results, by hash.
+	released tree[*Value]
+	bytes    int
+	undo     *undoLog
 }
 
 func newValues(undo *undoLog) values {
@@ -59,7 +63,8 @@ func newValues(undo *undoLog) values {
 	uploads := newTree(func(a, b *Value) bool {
 		return cmp.Or(cmp.Compare(a.By, b.By), cmp.Compare(a.SinceMs, b.SinceMs), cmp.Compare(a.ID, b.ID)) < 0
 	})
-	return values{rows: newOrderedMap[string, *Value](), owned: owned, unowned: newTimeline(), uploads: uploads, undo: undo}
+	released := newTree(func(a, b *Value) bool { return cmp.Or(cmp.Compare(a.SHA256, b.SHA256), cmp.Compare(a.ID, b.ID)) < 0 })
+	return values{rows: newOrderedMap[string, *Value](), owned: owned, unowned: newTimeline(), uploads: uploads, released: released, undo: undo}
 }
 
 // replace replaces one version of a row with another. Either may be nil.
@@ -69,6 +74,7 @@ func (t *values) replace(old, row *Value) {
 		t.owned.Delete(old)
 		t.unowned.Delete(moment{old.SinceMs, old.ID})
 		t.uploads.Delete(old)
+		t.released.Delete(old)
 		t.bytes -= valueBytes + len(old.By)
 	}
 	if row != nil {
@@ -80,6 +86,9 @@ func (t *values) replace(old, row *Value) {
 		}
 		if row.Secret != "" {
 			t.uploads.Set(row)
+		}
+		if row.Moved && row.ProcessID == "" {
+			t.released.Set(row)
 		}
 		t.bytes += valueBytes + len(row.By)
 	}
@@ -120,6 +129,11 @@ func (t *values) releaseAll(processID string, nowMs uint64) (count int) {
 // adopt gives an upload to a process, and returns the reference to store. It changes nothing if the
 // write has no large value, or if it returns an error. It must be a command's last check.
 func (t *values) adopt(processID string, presented *registry.LargeValue) (*registry.LargeValue, *registry.Error) {
+	return t.adoptAs(processID, presented, false)
+}
+
+// adoptAs is like adopt, and sets [Value.Moved].
+func (t *values) adoptAs(processID string, presented *registry.LargeValue, moved bool) (*registry.LargeValue, *registry.Error) {
 	if presented == nil {
 		return nil, nil
 	}
@@ -129,7 +143,7 @@ func (t *values) adopt(processID string, presented *registry.LargeValue) (*regis
 		return nil, &registry.Error{Code: registry.CodeNotFound, Fields: registry.Fields{ProcessID: processID, Field: registry.FieldReceipt}}
 	}
 	row := *old
-	row.Secret, row.By, row.ProcessID, row.SinceMs = "", "", processID, 0
+	row.Secret, row.By, row.ProcessID, row.SinceMs, row.Moved = "", "", processID, 0, moved
 	t.replace(old, &row)
 	return &registry.LargeValue{Size: row.Size, SHA256: row.SHA256}, nil
 }

@@ -48,6 +48,9 @@ type AppendEvent struct {
 	Large *registry.LargeValue `codec:"14,omitempty,format=3"`
 	// Obsolete, like Effect, applies only if the event is stored.
 	Obsolete *ObsoleteText `codec:"15,omitempty,format=3"`
+	// Moved means that the leader has put Large in place of a step's result. PayloadHash is that of the
+	// payload with the result, so a repeat is recognized whether or not it is moved too.
+	Moved bool `codec:"16,omitempty,format=4"`
 }
 
 // CompleteProcess is the command for spec 5.17. It appends the terminal event for an output.
@@ -147,7 +150,10 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 	if child != nil && (!child.ended() || child.succeeded()) {
 		return refuse(registry.CodeLifeEnded, registry.Fields{ProcessID: child.id, Field: fieldFailedChild})
 	}
-	large, refusal := s.values.adopt(p.id, c.Large)
+	large, refusal := s.values.adoptAs(p.id, c.Large, c.Moved)
+	if refusal != nil && c.Moved { // the upload has expired, which is not the caller's concern
+		return Result{LifeMismatch: true}
+	}
 	if refusal != nil {
 		return Result{Refusal: refusal}
 	}

@@ -241,7 +241,7 @@ func (v View) eventPage(id string, request registry.PageRequest, list byte, star
 		if !pager.more(eventCursor(p.life, e.Sequence, place.end)) {
 			break
 		}
-		if !pager.add(e.ProcessEvent, e.size()) {
+		if !pager.add(e.ProcessEvent, v.listedSize(e)) {
 			break
 		}
 		place.after = e.Sequence
