@@ -16,85 +16,148 @@ import (
 // it never changes and the child is deleted only with its parent. A failure is, because the child
 // may be continued. Spec 9.9.
 
-// childCache is guarded by the journal's lock.
+// childCache is what an attempt knows of the job's children. The journal's lock guards it.
 type childCache struct {
 	finished map[string]*jobs.FinishedChild
-	// gets counts the children that were read singly, and listed is set once all were read.
+	// spawned counts the children, and detached has the IDs of those that are.
+	spawned  int
+	detached map[string]bool
+	// log is nil until the first lookup.
+	log *childLog
+	// gets counts the children that were read singly, and listed is set after the first list.
 	gets   int
 	listed bool
 }
 
-// maxSingleReads is how many children are read one by one rather than from a list of all.
-const maxSingleReads = 8
+const (
+	// maxSingleReads is how many children are always read one by one rather than from a list.
+	maxSingleReads = 8
+	// recordsPerRead is how many records of a list cost about as much as reading one singly.
+	recordsPerRead = 10
+)
 
 // errChildContinued means that a child was continued between reading and recording its failure.
 var errChildContinued = errors.New("the child was continued")
 
+func (c *childCache) noteSpawn(spawn *journal.Entry) {
+	c.spawned++
+	if !spawn.Detached {
+		return
+	}
+	if c.detached == nil {
+		c.detached = make(map[string]bool)
+	}
+	c.detached[spawn.Child] = true
+}
+
 // readChildren looks up those of the children that are not known to have finished.
 func (r *Run) readChildren(ctx context.Context, ids []string) (err error) {
-	cache := &r.journal.children
-	var unknown []string
-	for _, id := range ids {
-		if _, known := cache.finished[id]; !known {
-			unknown = append(unknown, id)
-		}
+	if len(ids) == 0 {
+		return nil
 	}
-	if len(unknown) == 0 {
+	cache := &r.journal.children
+	if cache.log == nil {
+		cache.log = r.worker.journals.childLogOf(r.process.ID, r.journal.origin)
+	}
+	read := cache.log.plan(ids, cache.finished, cache.detached)
+	if len(read.unknown) == 0 {
 		return nil
 	}
 	// A replay that passes many single waits lists the children once.
-	list := len(unknown) > maxSingleReads || !cache.listed && cache.gets >= maxSingleReads
-	var found map[string]*jobs.FinishedChild
+	list := len(read.unknown) > maxSingleReads || !cache.listed && cache.gets >= maxSingleReads
+	maxGets := max(maxSingleReads, cache.spawned/recordsPerRead)
+	var found foundChildren
 	ctx = r.whileLeased(ctx)
 	r.journal.unlocked(func() {
 		err = retryWhileTrusted(ctx, r.lease, func(ctx context.Context) (err error) {
-			found, err = r.fetchChildren(ctx, unknown, list)
+			found, err = r.fetchChildren(ctx, read, list, maxGets)
 			return err
 		})
 	})
 	// The cancel request may not have reached this worker yet. The handler must learn of it first, or
 	// it would take the end of its children for their failure, and skip its cleanup.
 	stopped := func(child *jobs.FinishedChild) bool { return child.ByParent }
-	if err == nil && slices.ContainsFunc(slices.Collect(maps.Values(found)), stopped) && !r.stopRequested() {
+	if err == nil && slices.ContainsFunc(slices.Collect(maps.Values(found.finished)), stopped) && !r.stopRequested() {
 		err = r.readJournal(ctx, r.journal.reads+1)
 	}
 	if err != nil {
 		return handlerError(err)
 	}
-	cache.gets, cache.listed = cache.gets+len(unknown), cache.listed || list
-	maps.Copy(cache.finished, found)
+	cache.gets, cache.listed = cache.gets+len(read.unknown), cache.listed || list
+	maps.Copy(cache.finished, found.finished)
+	cache.log.add(found.finished, cache.detached, found.untilMs)
+	r.worker.journals.keepChildLog(r.process.ID, cache.log)
 	return nil
 }
 
-// fetchChildren returns those of the children that have finished. With list, it also returns others.
-func (r *Run) fetchChildren(ctx context.Context, ids []string, list bool) (map[string]*jobs.FinishedChild, error) {
-	found := make(map[string]*jobs.FinishedChild)
+// foundChildren is the result of a lookup. untilMs is the time of its list, or 0.
+type foundChildren struct {
+	finished map[string]*jobs.FinishedChild
+	untilMs  uint64
+}
+
+// fetchChildren returns those of the children that have finished, and others if it has listed them.
+// With list, it begins with those that have finished since the last list. It reads at most maxGets
+// children singly.
+func (r *Run) fetchChildren(ctx context.Context, read childRead, list bool, maxGets int) (found foundChildren, err error) {
+	if list && read.sinceMs == 0 {
+		return r.listChildren(ctx, read.unknown, 0)
+	}
+	found.finished = make(map[string]*jobs.FinishedChild)
 	if list {
-		deleted := jobs.DeletedChild()
-		for _, id := range ids {
-			found[id] = deleted // unless the list has it
-		}
-		for record, err := range r.causedJobs(ctx) {
-			if err != nil {
-				return nil, err
-			}
-			// The list also has the jobs that were merely submitted with CausedBy.
-			child, err := jobs.CheckChild(ctx, r.registry, &r.process, &record)
-			if err != nil && found[record.ID] != nil {
-				return nil, err
-			}
-			found[record.ID] = child
-		}
-	} else {
-		for _, id := range ids {
-			child, err := jobs.ReadChild(ctx, r.registry, &r.process, id)
-			if err != nil {
-				return nil, err
-			}
-			found[id] = child
+		if found, err = r.listChildren(ctx, read.unknown, read.sinceMs); err != nil {
+			return found, err
 		}
 	}
-	maps.DeleteFunc(found, func(_ string, child *jobs.FinishedChild) bool { return child == nil })
+	missing := slices.DeleteFunc(slices.Clone(read.unlisted), func(id string) bool { return found.finished[id] != nil })
+	if len(missing) > maxGets {
+		return r.listChildren(ctx, read.unknown, 0)
+	}
+	for _, id := range missing {
+		child, err := jobs.ReadChild(ctx, r.registry, &r.process, id)
+		if err != nil {
+			return found, err
+		}
+		if child != nil {
+			found.finished[id] = child
+		}
+	}
+	return found, nil
+}
+
+// listChildren returns the children that have finished since a time. With 0 it reads all children, and
+// so also finds out which of ids were deleted or must not be awaited.
+func (r *Run) listChildren(ctx context.Context, ids []string, sinceMs uint64) (foundChildren, error) {
+	found := foundChildren{finished: make(map[string]*jobs.FinishedChild)}
+	wanted, deleted := make(map[string]bool, len(ids)), jobs.DeletedChild()
+	for _, id := range ids {
+		wanted[id] = true
+		if sinceMs == 0 {
+			found.finished[id] = deleted // unless the list has it
+		}
+	}
+	filter := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: r.process.ID, EndedSinceMs: sinceMs}
+	pages := func(ctx context.Context, request registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+		var info registry.AnswerInfo
+		request.Size = registry.MaxPageSize
+		page, err := r.registry.ListProcesses(registry.WithAnswerInfo(ctx, &info), filter, request)
+		if request.Token == "" { // a child of the first page may finish before the next is read
+			found.untilMs = info.ClockMs
+		}
+		return page, err
+	}
+	for record, err := range registry.Each(ctx, pages) {
+		if err != nil {
+			return found, err
+		}
+		// The list also has the jobs that were merely submitted with CausedBy.
+		child, err := jobs.CheckChild(ctx, r.registry, &r.process, &record)
+		if err != nil && wanted[record.ID] {
+			return found, err
+		}
+		found.finished[record.ID] = child
+	}
+	maps.DeleteFunc(found.finished, func(_ string, child *jobs.FinishedChild) bool { return child == nil })
 	return found, nil
 }
 

@@ -24,6 +24,8 @@ type runJournal struct {
 	entries *journal.Journal
 	// bytes is the size of their values.
 	bytes int
+	// origin is that of the first read, or nil if later attempts cannot use what this one learns.
+	origin *logOrigin
 	// trace is nil until the first read has succeeded.
 	trace *journal.Trace
 	// All events up to the sequence read are known, and those up to inherited come from earlier
@@ -113,17 +115,20 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 		}
 		j.reads++
 		first, after := j.lastRead == 0, j.read
+		var prefix journalPrefix
 		var events []registry.ProcessEvent
 		var info registry.AnswerInfo
 		// The handler's own call options, such as stale reads, must not apply here.
 		ctx := registry.WithOptions(ctx, registry.CallOptions{Answer: &info, LargeValues: true})
 		j.unlocked(func() {
-			if first { // the job may come from an older version, or from another client
-				if err = jobs.DeclareEventTypes(ctx, r.registry, &r.process); err != nil {
-					return
-				}
+			if !first {
+				events, err = jobs.ReadEvents(ctx, r.registry, r.process.ID, after)
+				return
 			}
-			events, err = jobs.ReadEvents(ctx, r.registry, r.process.ID, after)
+			// The job may come from an older version, or from another client.
+			if err = jobs.DeclareEventTypes(ctx, r.registry, &r.process); err == nil {
+				prefix, err = r.readPrefix(ctx, &info)
+			}
 		})
 		if err != nil {
 			return err
@@ -132,11 +137,43 @@ func (r *Run) readJournal(ctx context.Context, number uint64) error {
 		r.addEvents(events)
 		j.lastRead, j.readAt = j.reads, time.Now()
 		if first {
-			j.inherited = j.read
-			r.loadTrace()
+			r.inherit(&prefix)
 		}
 		return nil
 	})
+}
+
+// inherit begins the journal with the events of earlier attempts.
+func (r *Run) inherit(prefix *journalPrefix) {
+	j := &r.journal
+	if prefix.cacheable() {
+		j.origin = new(prefix.origin)
+	}
+	for i := range prefix.cancelRequests {
+		r.noteCancelRequest(&prefix.cancelRequests[i])
+	}
+	for _, entry := range prefix.entries {
+		if entry.Kind == journal.KindSignal { // Add numbers it, and other attempts share it
+			entry = new(*entry)
+		}
+		if !j.knows(entry.Sequence) {
+			j.add(entry)
+		}
+	}
+	for j.read < prefix.last.Sequence {
+		j.learn(j.read + 1)
+	}
+	j.inherited = j.read
+	j.pass.notify()
+	r.loadTrace()
+}
+
+func (j *runJournal) add(entry *journal.Entry) {
+	j.entries.Add(entry)
+	j.bytes += len(entry.Value)
+	if entry.Kind == journal.KindSpawn {
+		j.children.noteSpawn(entry)
+	}
 }
 
 func (r *Run) loadTrace() {
@@ -156,16 +193,17 @@ func (r *Run) addEvents(events []registry.ProcessEvent) {
 			r.noteCancelRequest(event)
 		}
 		if entry := journal.Parse(event); entry != nil {
-			j.entries.Add(entry)
-			j.bytes += len(entry.Value)
+			j.add(entry)
 			j.pass.notify()
 		}
 	}
 }
 
+func (j *runJournal) knows(sequence uint64) bool { return sequence <= j.read || j.ahead[sequence] }
+
 // learn marks a sequence as known, and reports whether it was new.
 func (j *runJournal) learn(sequence uint64) bool {
-	if sequence <= j.read || j.ahead[sequence] {
+	if j.knows(sequence) {
 		return false
 	}
 	for j.ahead[sequence] = true; j.ahead[j.read+1]; j.read++ {
@@ -213,8 +251,7 @@ func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
 	j.progressed = j.progressed || entry.Kind != journal.KindTrace && entry.Kind != journal.KindWarning && entry.Kind != journal.KindReleased
 	j.observeClock(entry.AtMs)
 	if j.learn(entry.Sequence) {
-		j.entries.Add(entry)
-		j.bytes += len(entry.Value)
+		j.add(entry)
 	}
 }
 

@@ -138,7 +138,8 @@ func (c *call) valueOf(entry *journal.Entry) (registry.JSON, error) {
 	case entry == c.written:
 		return c.writtenValue, nil
 	}
-	return c.download(registry.ValueLocation{ProcessID: c.run.ID(), Entry: strconv.FormatUint(entry.Sequence, 10), Life: c.run.process.Life})
+	at := registry.ValueLocation{ProcessID: c.run.ID(), Entry: strconv.FormatUint(entry.Sequence, 10), Life: c.run.process.Life}
+	return c.run.worker.journals.cachedValue(entry.Large, func() (registry.JSON, error) { return c.download(at) })
 }
 
 // needsUpload reports whether a write has a value that is too large, or that belongs to another job.

@@ -202,6 +202,9 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 		run.aborted = stop != ErrCancelRequested
 		run.mu.Unlock()
 	}
+	if stop == errReturned && run.journal.origin != nil && (err == nil || errors.Is(err, errFinal)) {
+		run.worker.journals.forget(run.process.ID)
+	}
 	if next != nil {
 		p.waitUntil(func() bool { return p.root.calls == 0 }) // or a step could run twice at once
 	} else if run.worker.dryRun != nil {

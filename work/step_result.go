@@ -46,6 +46,9 @@ func decodeResult[T any](c *call, entry *journal.Entry) (value T, err error) {
 func (c *call) decode(text registry.JSON, value any) error {
 	// A Decoder allocates 2 KiB for the smallest value.
 	if !c.named || !traitsOf(reflect.TypeOf(value)).holdsInterface {
+		if len(text) <= registry.MaxJSONBytes { // it may be cached, and an UnmarshalJSON may retain or change it
+			text = bytes.Clone(text)
+		}
 		return json.Unmarshal(text, value)
 	}
 	return decodeExactly(text, value)

@@ -39,6 +39,7 @@ type Worker struct {
 	sweeper   sweeper
 	sender    streamSender
 	uploads   unusedUploads
+	journals  journalCache
 
 	delays  replayDelays
 	removed removedCalls
@@ -78,6 +79,7 @@ func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 		runs: make(map[*Run]struct{}), orphans: make(map[string]registry.LeaseOwnerIdentity), reportDue: make(chan struct{}, 1),
 	}
 	w.sweeper.worker = w
+	w.journals = newJournalCache(w.journalCacheBytes)
 	var err error
 	w.delays, err = replayDelaysFromEnvironment()
 	w.misuse = cmp.Or(w.misuse, err)

@@ -23,6 +23,9 @@ const (
 	DefaultDrainTimeout  = 10 * time.Second
 )
 
+// defaultJournalCacheBytes holds a chat of several thousand turns, or thousands of short journals.
+const defaultJournalCacheBytes = 64 << 20
+
 // defaultStopTimeout plus the default drain timeout stays below the 30 s grace period of most
 // process supervisors.
 const defaultStopTimeout = 10 * time.Second
@@ -44,6 +47,8 @@ type workerOptions struct {
 	logger        *slog.Logger
 	observe       func(Settled)
 	middleware    []Middleware
+	// journalCacheBytes is the limit of Worker.journals.
+	journalCacheBytes int
 
 	// clock measures how long leases are trusted. The worker stops when lifetime is canceled.
 	clock    func() time.Duration
@@ -81,6 +86,14 @@ func WithMaxHung(n int) WorkerOption { return func(o *workerOptions) { o.maxHung
 //
 // With this option, jobs that are blocked by a full cluster or an unavailable value store can take every slot.
 func WithoutPrefetch() WorkerOption { return func(o *workerOptions) { o.noPrefetch = true } }
+
+// WithJournalCache sets how many bytes of memory the worker uses for the journals of recent jobs and the
+// results of their children. When such a job resumes in this worker, only its new events are read. The
+// least recently used journals are evicted, and one that exceeds the limit is read in full each time.
+// The default is 64 MiB, and 0 disables the cache.
+func WithJournalCache(maxBytes int) WorkerOption {
+	return func(o *workerOptions) { o.journalCacheBytes = maxBytes }
+}
 
 // WithLeaseTTL sets the TTL of the worker's leases, which it renews in the background as a
 // heartbeat. The TTL is how long the jobs of a failed host wait before another worker takes them
@@ -131,7 +144,7 @@ func newWorkerOptions(r Registry, opts []WorkerOption) workerOptions {
 	o := workerOptions{
 		id: hostAndPID(), concurrency: DefaultConcurrency, leaseTTL: DefaultLeaseTTL,
 		sweepInterval: DefaultSweepInterval, drainTimeout: DefaultDrainTimeout, logger: slog.Default(), observe: func(Settled) {},
-		clock: client.Clock(r), lifetime: context.Background(), stopTimeout: defaultStopTimeout,
+		clock: client.Clock(r), lifetime: context.Background(), stopTimeout: defaultStopTimeout, journalCacheBytes: defaultJournalCacheBytes,
 	}
 	if c, ok := r.(*client.Client); ok {
 		o.lifetime = c.Context()
@@ -161,6 +174,8 @@ func (o *workerOptions) check() error {
 		return invalid("sweep_interval", "sweep interval must be at least 1ms, got %v", o.sweepInterval)
 	case o.drainTimeout < 0:
 		return invalid("drain_timeout", "drain timeout must not be negative, got %v", o.drainTimeout)
+	case o.journalCacheBytes < 0:
+		return invalid("journal_cache", "the size of the journal cache must not be negative, got %d: 0 disables it", o.journalCacheBytes)
 	}
 	return nil
 }

@@ -1,0 +1,165 @@
+package work
+
+import (
+	"bytes"
+	"context"
+	"unsafe"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/lru"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file keeps what attempts have read, so that the next attempt at a job in this worker reads only
+// what is new. Spec 9.16.
+//
+// The cache has only what the cluster has returned, and never what an attempt has written. A write
+// with an unknown outcome, or by a superseded attempt, therefore cannot make it wrong: the next
+// attempt reads such an event like any other.
+
+// journalCache has the journals of recent jobs, and the results that those refer to. Its values stay
+// encoded, because a handler may change what it gets.
+type journalCache struct {
+	// items has a *journalPrefix, a *childLog or a registry.JSON, depending on the key. They share one limit.
+	items *lru.Cache[cacheKey, any]
+}
+
+// cacheKey has one field set: the ID of a job, or the hash of a value.
+type cacheKey struct{ journalOf, childrenOf, valueHash string }
+
+// cacheItemBytes estimates the memory of an empty item, with its key.
+const cacheItemBytes = 512
+
+func newJournalCache(maxBytes int) journalCache {
+	return journalCache{lru.New[cacheKey, any](maxBytes)}
+}
+
+// forget frees the memory of a job that is about to finish.
+func (c journalCache) forget(id string) {
+	c.items.Take(cacheKey{journalOf: id})
+	c.items.Take(cacheKey{childrenOf: id})
+}
+
+// logOrigin identifies an event log that only grows. A job's ID does not: the job may be continued, or
+// pruned and submitted again, and a cluster that was restored or has lost writes repeats generations.
+type logOrigin struct {
+	clusterID string
+	// historyID also changes with every leader, which costs each job one full read.
+	historyID uint64
+	life      uint64
+}
+
+// known is false for a cluster in storage format 1, which has no history IDs. The in-memory registry
+// has neither ID, and cannot lose writes.
+func (o logOrigin) known() bool { return o.historyID != 0 || o.clusterID == "" }
+
+// journalPrefix is a job's event log from its start, parsed. Its entries are shared and never change.
+type journalPrefix struct {
+	origin logOrigin
+	// mixed means that its pages had different origins.
+	mixed          bool
+	entries        []*journal.Entry
+	cancelRequests []registry.ProcessEvent
+	// last is the last event, of any type. Its sequence is 0 if there is none.
+	last  registry.ProcessEvent
+	bytes int
+}
+
+// readPrefix returns all events of the job, and reads only those that the cache lacks. ctx must store
+// the headers of responses in info.
+func (r *Run) readPrefix(ctx context.Context, info *registry.AnswerInfo) (journalPrefix, error) {
+	cache, key := r.worker.journals, cacheKey{journalOf: r.process.ID}
+	// Two attempts can overlap, if one has lost its lease. Only the one that takes the prefix appends to it.
+	if item, ok := cache.items.Take(key); ok {
+		cached := item.(*journalPrefix)
+		prefix, valid, err := r.extendPrefix(ctx, info, *cached)
+		if err != nil {
+			cache.keep(key, *cached)
+			return prefix, err
+		}
+		if valid {
+			cache.keep(key, prefix)
+			return prefix, nil
+		}
+	}
+	cache.forget(r.process.ID)
+	prefix := journalPrefix{bytes: cacheItemBytes}
+	for event, err := range jobs.Events(ctx, r.registry, r.process.ID, 0) {
+		if err != nil {
+			return prefix, err
+		}
+		prefix.add(&event, r.originOf(info))
+	}
+	cache.keep(key, prefix)
+	return prefix, nil
+}
+
+// extendPrefix adds the new events to a cached prefix, if the job's log still begins with it. It reads
+// the last event again, as a second check besides the origin.
+func (r *Run) extendPrefix(ctx context.Context, info *registry.AnswerInfo, prefix journalPrefix) (_ journalPrefix, valid bool, _ error) {
+	if prefix.origin.life != r.process.Life {
+		return prefix, false, nil
+	}
+	for event, err := range jobs.Events(ctx, r.registry, r.process.ID, prefix.last.Sequence-1) {
+		switch {
+		case err != nil:
+			return prefix, false, err
+		case r.originOf(info) != prefix.origin:
+			return prefix, false, nil
+		case valid:
+			prefix.add(&event, prefix.origin)
+		case sameEvent(&event, &prefix.last):
+			valid = true
+		default:
+			return prefix, false, nil
+		}
+	}
+	return prefix, valid, nil
+}
+
+func (r *Run) originOf(info *registry.AnswerInfo) logOrigin {
+	return logOrigin{info.ClusterID, info.Word, r.process.Life}
+}
+
+func sameEvent(a, b *registry.ProcessEvent) bool {
+	return a.Sequence == b.Sequence && a.OccurredAtMs == b.OccurredAtMs && a.EventType == b.EventType &&
+		a.ReplayKey == b.ReplayKey && bytes.Equal(a.Payload, b.Payload)
+}
+
+func (p *journalPrefix) add(event *registry.ProcessEvent, origin logOrigin) {
+	p.mixed = p.mixed || p.last.Sequence > 0 && origin != p.origin
+	p.origin, p.last = origin, *event
+	size := len(event.Payload) + len(event.ReplayKey)
+	if event.EventType == registry.EventCancelRequested {
+		p.cancelRequests = append(p.cancelRequests, *event)
+		p.bytes += size + int(unsafe.Sizeof(*event))
+	}
+	if entry := journal.Parse(event); entry != nil {
+		p.entries = append(p.entries, entry)
+		p.bytes += size + int(unsafe.Sizeof(*entry))
+	}
+}
+
+// cacheable reports whether a later attempt can check the prefix.
+func (p *journalPrefix) cacheable() bool { return p.last.Sequence > 0 && !p.mixed && p.origin.known() }
+
+func (c journalCache) keep(key cacheKey, prefix journalPrefix) {
+	if prefix.cacheable() {
+		c.items.Put(key, &prefix, prefix.bytes+len(prefix.last.Payload))
+	}
+}
+
+// cachedValue returns a step's result that is in the value store, and calls download unless the cache has
+// it. It leaves out those that are too large for an event, since a few would displace all journals.
+func (c journalCache) cachedValue(large *registry.LargeValue, download func() (registry.JSON, error)) (registry.JSON, error) {
+	key := cacheKey{valueHash: large.SHA256}
+	if item, ok := c.items.Get(key); ok {
+		return item.(registry.JSON), nil
+	}
+	value, err := download()
+	if err == nil && len(value) <= registry.MaxJSONBytes {
+		c.items.Put(key, value, cacheItemBytes+cap(value))
+	}
+	return value, err
+}
