@@ -21,8 +21,10 @@ type advance struct {
 	room *budget
 	// caughtUp returns once local reads are up to date.
 	caughtUp func() error
-	// replay is nil if the request has only results, progress and permits. It has the events up to read.
+	// replay is nil if the request has only results, progress and permits. It has at least the events up to
+	// read. Other requests share its journal, which is parsed, so it may be used only with that locked.
 	replay *journal.Replay
+	parsed *parsedJournal
 	read   uint64
 	// progressed means that the attempt has recorded an entry.
 	progressed bool
@@ -62,6 +64,7 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 }
 
 func (d *advance) run(ctx context.Context) error {
+	defer d.closeJournal()
 	if d.job.FirstStarted == nil {
 		started := registry.ProcessStarted{Owner: d.held.Owner, StartedAtMs: d.held.ClaimedAtMs}
 		if _, err := d.node.RecordFirstStarted(ctx, d.job.ID, started, d.fence()); err != nil {
@@ -88,21 +91,45 @@ func (d *advance) run(ctx context.Context) error {
 }
 
 func (d *advance) loadJournal(ctx context.Context) error {
+	d.closeJournal()
 	if err := d.caughtUp(); err != nil {
 		return err
 	}
 	began := time.Now()
 	defer func() { d.loading = time.Since(began) }()
-	events, err := jobs.ReadEvents(ctx, d.node, d.job.ID, 0)
+	parsed, err := d.journals.open(ctx, &d.job)
 	if err != nil {
-		return err
+		return fencedIfEnded(err)
 	}
-	d.replay, d.read = journal.NewReplay(journal.Load(events), d.lease.Inherited, false), uint64(len(events))
-	d.progressed = slices.ContainsFunc(events[min(d.lease.Inherited, d.read):], func(e registry.ProcessEvent) bool {
-		return e.EventType == rules.EventStep && !journal.IsNote(&e)
-	})
+	d.parsed, d.replay, d.read = parsed, journal.NewReplay(parsed.Journal, d.lease.Inherited, false), parsed.end
+	d.progressed = parsed.lastProgress > d.lease.Inherited
 	// A suspension waits only for events after read, so the record must not be older.
 	return d.refresh(ctx)
+}
+
+// fencedIfEnded converts the error of the journal cache, because no lease outlives its generation.
+func fencedIfEnded(err error) error {
+	if errors.Is(err, registry.ErrLifeEnded) {
+		return registry.ErrFenced
+	}
+	return err
+}
+
+func (d *advance) closeJournal() {
+	if d.parsed != nil {
+		d.parsed.Unlock()
+	}
+	d.parsed, d.replay = nil, nil
+}
+
+// unlocked calls a function that may block, and lets other requests use the journal meanwhile.
+func (d *advance) unlocked(call func() error) error {
+	if d.parsed == nil {
+		return call()
+	}
+	d.parsed.Unlock()
+	defer d.parsed.Lock()
+	return call()
 }
 
 // store writes entries and adds them to the journal. Progress reports share their commit.
@@ -113,18 +140,18 @@ func (d *advance) store(ctx context.Context, writes []journal.Write, reports ...
 		}
 	}
 	traced, attached := d.withTrace(writes)
-	if err := d.write(ctx, append(reports, traced...)); err != nil {
+	if err := d.unlocked(func() error { return d.write(ctx, append(reports, traced...)) }); err != nil {
 		return err
 	}
 	d.traceStored = d.traceStored || attached
-	if d.replay == nil {
+	if d.replay == nil || len(writes) == 0 {
 		return nil
 	}
-	for _, w := range writes {
-		d.replay.Add(w.Entry)
-		d.progressed = d.progressed || w.Entry.Kind != journal.KindReleased
-	}
-	return nil
+	d.progressed = d.progressed || slices.ContainsFunc(writes, func(w journal.Write) bool { return w.Entry.Kind != journal.KindReleased })
+	// The entries are read back, so that the cache has only what the state has, in the same order.
+	err := d.journals.update(ctx, &d.job, d.parsed)
+	d.replay.Journal = d.parsed.Journal
+	return fencedIfEnded(err)
 }
 
 // write appends entries in their order, with their children.

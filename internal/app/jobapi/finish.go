@@ -85,22 +85,30 @@ func (a *attempt) fail(ctx context.Context, failure *jobs.Failure, cleanedUp boo
 	if output := a.stoppedOutput(!cleanedUp || mismatch && !failure.Final); output != nil {
 		return a.complete(ctx, output)
 	}
-	var entries *journal.Journal
-	if len(failure.Causes) > 0 {
-		if err := a.catchUp(ctx); err != nil {
-			return err
-		}
-		events, err := jobs.ReadEvents(ctx, a.node, a.job.ID, 0)
-		if err != nil {
-			return err
-		}
-		entries = journal.Load(events)
+	end, err := a.endAfter(ctx, failure)
+	if err != nil {
+		return err
 	}
-	end := jobs.AfterFailure(&a.job, entries, failure)
 	if end.Output != nil {
 		return a.complete(ctx, end.Output)
 	}
 	return a.retry(ctx, *end.Retry)
+}
+
+// endAfter decides between a retry and the end of the job. Only a failure with causes needs the journal.
+func (a *attempt) endAfter(ctx context.Context, failure *jobs.Failure) (jobs.End, error) {
+	if len(failure.Causes) == 0 {
+		return jobs.AfterFailure(&a.job, nil, failure), nil
+	}
+	if err := a.catchUp(ctx); err != nil {
+		return jobs.End{}, err
+	}
+	j, err := a.journals.open(ctx, &a.job)
+	if err != nil {
+		return jobs.End{}, fencedIfEnded(err)
+	}
+	defer j.Unlock()
+	return jobs.AfterFailure(&a.job, j.Journal, failure), nil
 }
 
 // retry releases the job for another attempt. Before storage format 4, every failure counts.
@@ -133,6 +141,7 @@ func (a *attempt) complete(ctx context.Context, output *registry.ProcessAwaitOut
 func (a *attempt) finish(ctx context.Context, end registry.ProcessEnd) error {
 	end.ProcessID, end.Fence = a.lease.JobId, *a.fence()
 	err := jobs.FinishOne(ctx, a.node, end)
+	a.journals.forget(a.lease.JobId)
 	if code := registry.CodeOf(err); code == registry.CodeTerminal || code == registry.CodeReplayConflict {
 		return errJobFinished
 	}

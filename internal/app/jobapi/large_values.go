@@ -43,9 +43,16 @@ func (d *advance) offload(ctx context.Context, entry *journal.Entry) (err error)
 	var large registry.LargeValue
 	switch {
 	case entry.Kind == journal.KindJoined && entry.Large != nil:
-		large, err = d.values.Copy(ctx, registry.ValueLocation{ProcessID: d.replay.Start(entry.Path).Child, Entry: registry.EntryResult})
+		result := registry.ValueLocation{ProcessID: d.replay.Start(entry.Path).Child, Entry: registry.EntryResult}
+		err = d.unlocked(func() (err error) {
+			large, err = d.values.Copy(ctx, result)
+			return err
+		})
 	case entry.Large == nil && entry.NeedsValueStore():
-		large, err = d.values.Store(ctx, entry.Value)
+		err = d.unlocked(func() (err error) {
+			large, err = d.values.Store(ctx, entry.Value)
+			return err
+		})
 	default:
 		return nil
 	}

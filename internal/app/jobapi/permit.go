@@ -51,7 +51,11 @@ func (d *advance) acquire(ctx context.Context, waits []*pb.JobWait, pending *sus
 			return nil, err
 		}
 	}
-	statuses, err := d.node.AcquirePermits(ctx, d.job.ID, *d.fence(), requests)
+	var statuses []registry.PermitStatus
+	err = d.unlocked(func() (err error) {
+		statuses, err = d.node.AcquirePermits(ctx, d.job.ID, *d.fence(), requests)
+		return err
+	})
 	if err != nil {
 		return nil, jobs.PermitError(err)
 	}

@@ -197,12 +197,18 @@ func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*p
 }
 
 func (s *Service) addJournal(ctx context.Context, attempt *pb.JobAttempt, job *registry.ProcessRecord, room *budget) error {
-	last, err := s.node.RecentEvents(ctx, job.ID, 1, registry.PageRequest{})
-	if err != nil || len(last.Items) == 0 {
+	log, err := readLog(ctx, s.node, job)
+	if err != nil {
 		return err
 	}
-	attempt.Lease.Inherited = last.Items[0].Sequence
-	page, err := s.journalPage(ctx, job, 0, room)
+	attempt.Lease.Inherited = log.LastSequence()
+	// The request cannot say what the worker has: a poll waits while the attempts that extend those
+	// journals run, and a list of all of them would cost more than it saves.
+	if wire.Accepts(ctx, wire.CachedJournals) && !log.short() {
+		attempt.JournalId, attempt.JournalAfter = log.journalID(), new(uint64(0))
+		return nil
+	}
+	page, err := s.journalPage(ctx, log, 0, room)
 	if err != nil {
 		return err
 	}

@@ -1,14 +1,15 @@
 package jobapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -32,26 +33,46 @@ func (s *Service) ReadJournal(ctx context.Context, in *pb.ReadJournalRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	return s.journalPage(ctx, &job, in.After, new(budget))
+	log, err := readLog(ctx, s.node, &job)
+	if err != nil {
+		return nil, err
+	}
+	page, err := s.journalPage(ctx, log, in.After, new(budget))
+	if err != nil {
+		return nil, err
+	}
+	// A call that cannot be replayed now may become readable with another token or a newer node.
+	unreadable := func(call *pb.JobCall) bool { return call.GetType() == pb.JobCallType_JOB_CALL_TYPE_OTHER }
+	if id := log.journalID(); id != nil && in.After <= log.LastSequence() && !slices.ContainsFunc(page.Journal, unreadable) {
+		page.JournalId, page.JournalEnd = id, cmp.Or(page.JournalAfter, new(log.LastSequence()))
+	}
+	return page, nil
 }
 
 // journalPage returns the calls and the trace in the events after a sequence, as many as there is room for.
-func (s *Service) journalPage(ctx context.Context, job *registry.ProcessRecord, after uint64, room *budget) (*pb.ReadJournalResponse, error) {
-	whole := sync.OnceValues(func() (*journal.Journal, error) {
-		events, err := jobs.ReadEvents(ctx, s.node, job.ID, 0)
-		return journal.Load(events), err
+func (s *Service) journalPage(ctx context.Context, log eventLog, after uint64, room *budget) (*pb.ReadJournalResponse, error) {
+	job := &log.ProcessRecord
+	var parsed *parsedJournal
+	defer func() {
+		if parsed != nil {
+			parsed.Unlock()
+		}
+	}()
+	whole := sync.OnceValues(func() (_ *journal.Journal, err error) {
+		if parsed, err = s.journals.open(ctx, job); err != nil {
+			return journal.New(), err
+		}
+		return parsed.Journal, nil
 	})
 	page := new(pb.ReadJournalResponse)
-	for event, err := range jobs.Events(ctx, s.node, job.ID, after) {
-		if err != nil {
-			return nil, err
-		}
-		part, err := s.partOf(ctx, job, journal.Parse(&event), whole)
+	for ; after < log.LastSequence(); after++ {
+		s.journals.parsed.Inc()
+		part, err := s.partOf(ctx, job, journal.Parse(log.Event(after+1)), whole)
 		if err != nil {
 			return nil, err
 		}
 		if size := proto.Size(part); size > 0 && !room.take(size) {
-			page.JournalAfter = new(event.Sequence - 1)
+			page.JournalAfter = &after
 			break
 		}
 		page.Journal = append(page.Journal, part.Journal...)

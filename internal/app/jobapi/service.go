@@ -1,6 +1,6 @@
 // Package jobapi implements the Jobs service, with which clients in any language submit and run jobs.
 // It does on the leader what package work does in a Go worker, with the decisions of package jobs and the
-// same registry calls, and keeps no state between requests.
+// same registry calls, and retains nothing between requests but a cache of parsed journals.
 // See docs/reference/job-api.md and ADR 0038.
 package jobapi
 
@@ -23,13 +23,14 @@ type Service struct {
 	values   *values.Service
 	inFlight inFlight
 	repeated repeatedPolls
-	// longReads holds a token for each request that has a copy of a long journal.
+	journals *journalCache
+	// longReads holds a token for each client's request that reads a long journal.
 	longReads chan struct{}
 }
 
-// New returns the service of a node.
-func New(node *cluster.Node, values *values.Service) *Service {
-	return &Service{node: node, values: values, longReads: make(chan struct{}, maxLongReads)}
+// New returns the service of a node. stateQuota is its [cluster.Limits.StateBytes].
+func New(node *cluster.Node, values *values.Service, stateQuota uint64) *Service {
+	return &Service{node: node, values: values, journals: newJournalCache(node, stateQuota), longReads: make(chan struct{}, maxLongReads)}
 }
 
 // begin returns the context for the registry calls of a request, which may be concurrent. Its reads are

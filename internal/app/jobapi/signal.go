@@ -1,7 +1,6 @@
 package jobapi
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -30,8 +29,7 @@ func (s *Service) SignalJob(ctx context.Context, in *pb.SignalJobRequest) (*pb.S
 	if err := cmp.Or(rules.ValidateID("name", in.Name), registry.CheckJSON("value", value), checkRequestID(in.RequestId)); err != nil {
 		return nil, err
 	}
-	record, events, release, err := s.readJob(ctx, in.JobId)
-	defer release()
+	record, err := s.readJob(ctx, in.JobId)
 	if err != nil {
 		return nil, err
 	}
@@ -39,16 +37,21 @@ func (s *Service) SignalJob(ctx context.Context, in *pb.SignalJobRequest) (*pb.S
 	if err != nil {
 		return nil, err
 	}
-	repeated := false
 	if in.RequestId != "" {
 		request.Replay = &registry.Replay{Key: signalKey + in.RequestId}
+	}
+	if finished := jobs.CheckReceives(&record); finished != nil {
 		// The first request may be what has finished the job.
-		repeated = slices.ContainsFunc(events, func(e registry.ProcessEvent) bool { return e.ReplayKey == request.Replay.Key })
+		log, err := readLog(ctx, s.node, &record)
+		if errors.Is(err, registry.ErrLifeEnded) {
+			return s.SignalJob(ctx, in)
+		} else if err != nil {
+			return nil, err
+		}
+		if request.Replay == nil || !log.has(func(e *registry.ProcessEvent) bool { return e.ReplayKey == request.Replay.Key }) {
+			return nil, finished
+		}
 	}
-	if err := jobs.CheckReceives(&record); err != nil && !repeated {
-		return nil, err
-	}
-	release() // a write may wait for a stalled disk
 	if _, err = s.node.AppendEvent(ctx, in.JobId, request, nil); errors.Is(err, registry.ErrReplayConflict) {
 		err = registry.Errorf(registry.CodeReplayConflict, registry.Fields{ProcessID: in.JobId},
 			"job `%s` got another signal with the request ID `%s`: use a new ID for each signal", in.JobId, in.RequestId)
@@ -71,25 +74,27 @@ func (s *Service) AnswerJob(ctx context.Context, in *pb.AnswerJobRequest) (*pb.A
 	if err := cmp.Or(rules.ValidateString("name", in.Name), registry.CheckJSON("value", value), checkRequestID(in.RequestId)); err != nil {
 		return nil, err
 	}
-	record, events, release, err := s.readJob(ctx, in.JobId)
-	defer release()
+	record, err := s.readJob(ctx, in.JobId)
 	if err != nil {
 		return nil, err
 	}
+	j, release, err := s.openQuestions(ctx, &record)
+	defer release()
+	if errors.Is(err, registry.ErrLifeEnded) {
+		return s.AnswerJob(ctx, in)
+	} else if err != nil {
+		return nil, err
+	}
 	once := numberFrom(cmp.Or(in.RequestId, rand.Text()))
-	for i := range events {
-		if !strings.HasPrefix(events[i].ReplayKey, rules.AnswerKey) {
-			continue
-		}
-		e := journal.Parse(&events[i])
-		if e != nil && cmp.Or(in.Number, e.Question) == e.Question && bytes.Equal(e.Value, journal.Closing(e.Question, value, once).Value) {
-			return &pb.AnswerJobResponse{Number: e.Question}, nil
+	for _, number := range j.closedWith(journal.Closing(0, value, once).Value) {
+		if cmp.Or(in.Number, number) == number {
+			return &pb.AnswerJobResponse{Number: number}, nil
 		}
 	}
 	if err := jobs.CheckReceives(&record); err != nil {
 		return nil, err
 	}
-	number, err := chooseQuestion(in, journal.OpenQuestions(events))
+	number, err := chooseQuestion(in, j.OpenQuestions())
 	if err != nil {
 		return nil, err
 	}

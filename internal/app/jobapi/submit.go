@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -123,8 +121,7 @@ func (s *Service) await(ctx context.Context, id string, waitMs uint64) (registry
 func (s *Service) GetJob(ctx context.Context, in *pb.GetJobRequest) (*pb.GetJobResponse, error) {
 	ctx, done := s.begin(ctx)
 	defer done()
-	record, events, release, err := s.readJob(registry.WithView(ctx), in.JobId)
-	defer release()
+	record, err := s.readJob(registry.WithView(ctx), in.JobId)
 	if err != nil {
 		return nil, err
 	}
@@ -132,43 +129,26 @@ func (s *Service) GetJob(ctx context.Context, in *pb.GetJobRequest) (*pb.GetJobR
 	job.Input, job.LargeInput = inputOf(&record)
 	job.View = wire.ProcessViewToPB(*record.View)
 	job.Progress, job.View.Progress = job.View.Progress, nil
-	if !record.Status.State.Terminal() {
-		for _, q := range journal.OpenQuestions(events) {
-			job.Questions = append(job.Questions, &pb.JobQuestion{Name: q.Name, Number: q.Number, DeadlineMs: q.DeadlineMs})
-		}
+	if record.Status.State.Terminal() {
+		return &pb.GetJobResponse{Job: job}, nil
+	}
+	j, release, err := s.openQuestions(ctx, &record)
+	defer release()
+	if errors.Is(err, registry.ErrLifeEnded) {
+		return s.GetJob(ctx, in)
+	} else if err != nil {
+		return nil, err
+	}
+	for _, q := range j.OpenQuestions() {
+		job.Questions = append(job.Questions, &pb.JobQuestion{Name: q.Name, Number: q.Number, DeadlineMs: q.DeadlineMs})
 	}
 	return &pb.GetJobResponse{Job: job}, nil
 }
 
-// Only maxLongReads requests at a time copy a journal of more than longJournal events. A copy can take
-// tens of megabytes, and any token that may see the job can ask for it with a few bytes.
-const (
-	maxLongReads = 4
-	longJournal  = 500
-)
-
-// readJob is a linearizable read of a job and its events. The caller must call release when it no
-// longer holds the events, even after an error, and may call it again.
-func (s *Service) readJob(ctx context.Context, id string) (record registry.ProcessRecord, events []registry.ProcessEvent, release func(), err error) {
-	release = func() {}
+// readJob is a linearizable read of a job.
+func (s *Service) readJob(ctx context.Context, id string) (registry.ProcessRecord, error) {
 	if err := rules.ValidateID("job_id", id); err != nil {
-		return record, nil, release, err
+		return registry.ProcessRecord{}, err
 	}
-	if record, err = s.node.GetProcess(registry.WithReadLevel(ctx, registry.Linearizable), id); err != nil {
-		return record, nil, release, err
-	}
-	if beyond, _ := s.node.EventsAfter(ctx, id, longJournal, registry.PageRequest{Size: 1}); len(beyond.Items) > 0 { // the next read reports an error
-		select {
-		case s.longReads <- struct{}{}:
-			release = sync.OnceFunc(func() { <-s.longReads })
-		case <-ctx.Done():
-			return record, nil, release, registry.Errorf(registry.CodeOverloaded, registry.Fields{}, "the call timed out while other calls were reading long journals: nothing was changed")
-		}
-	}
-	events, err = jobs.ReadEvents(ctx, s.node, id, 0)
-	if errors.Is(err, registry.ErrLifeEnded) { // it was continued between two pages
-		release()
-		return s.readJob(ctx, id)
-	}
-	return record, events, release, err
+	return s.node.GetProcess(registry.WithReadLevel(ctx, registry.Linearizable), id)
 }

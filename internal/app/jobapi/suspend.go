@@ -83,6 +83,7 @@ func (s *suspension) settle(ctx context.Context) error {
 	case jobs.AtMostOnce(&s.job):
 		return jobs.ErrAtMostOnce
 	case s.stop().Immediate(&s.job):
+		s.closeJournal()
 		return s.complete(ctx, s.stoppedOutput(true))
 	case len(s.backoffs) > 0 && !s.progressed && s.any.WokenByOperator(&s.job, s.replay.Journal, s.stop()):
 		return s.resolve(ctx, nil, s.backoffs)
@@ -90,6 +91,7 @@ func (s *suspension) settle(ctx context.Context) error {
 	for _, number := range slices.Sorted(maps.Keys(s.groups)) {
 		s.any.Children = append(s.any.Children, *s.groups[number])
 	}
+	s.closeJournal()
 	err := s.park(ctx, s.any.Parking(s.read, s.in.Provisional))
 	if journal.NeverStored(err) {
 		return &jobs.Failure{Code: rules.FailureCannotWait, Message: err.Error()}

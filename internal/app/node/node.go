@@ -299,7 +299,8 @@ func (n *Node) serveRPC() {
 	if n.certificates != nil {
 		callers = n.Node
 	}
-	trace, jobs := tracing{n.config.Tracing}.server(), jobapi.New(n.Node, n.values)
+	trace, jobs := tracing{n.config.Tracing}.server(), jobapi.New(n.Node, n.values, n.config.Limits.StateBytes)
+	n.metrics.MustRegister(jobs.Metrics()...)
 	n.public = transport.NewServer(transport.ServerConfig{
 		Backend: n, Cluster: n.clusterID, Callers: callers, Certificates: n.certificates, Watches: n.Node, WatchLimits: n.config.WatchLimits,
 		Limits: n.config.ClientLimits, Leader: leaderConns{n}, Log: n.logger, AuditAll: n.config.AuditAll, Metrics: n.calls, Trace: trace,
