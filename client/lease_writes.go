@@ -31,33 +31,53 @@ func (l *Lease) CompleteProcess(ctx context.Context, output registry.ProcessAwai
 // batches concurrent completions into one call. If the registry does not implement
 // [registry.Batches], it only completes the process.
 func (l *Lease) CompleteAndRelease(ctx context.Context, output registry.ProcessAwaitOutput) error {
-	batches, ok := l.registry.(registry.Batches)
-	if !ok {
-		_, err := l.CompleteProcess(ctx, output)
+	processID, fence, err := l.mayWrite()
+	if err != nil {
 		return err
 	}
-	_, err := withFence(l, func(processID string, fence *registry.Fence) ([]registry.OperationAnswer, error) {
-		if c, ok := l.registry.(*Client); ok {
-			if err := c.finish(ctx, registry.ProcessEnd{ProcessID: processID, Output: output, Fence: *fence}); err != errSendAlone {
-				return nil, err
-			}
-			if _, _, err := l.mayWrite(); err != nil { // trust may have ended meanwhile
-				return nil, err
-			}
-		}
-		answers, err := batches.Batch(ctx, []registry.Operation{
-			operation.CompleteProcess{ProcessID: processID, Output: output, Fence: fence},
-			operation.CompleteProcessLease{Completion: registry.ProcessLeaseCompletion{ProcessID: processID, LeaseToken: fence.LeaseToken}},
-		})
-		return answers, unbatchedError(err)
+	err = errSendAlone
+	if c, ok := l.registry.(*Client); ok {
+		err = c.finish(ctx, registry.ProcessEnd{ProcessID: processID, Output: output, Fence: *fence})
+	}
+	if err == errSendAlone {
+		err = l.completeAlone(ctx, output)
+	}
+	return l.noteCompletion(err)
+}
+
+// completeAlone makes the write of CompleteAndRelease in a call of its own.
+func (l *Lease) completeAlone(ctx context.Context, output registry.ProcessAwaitOutput) error {
+	processID, fence, err := l.mayWrite() // trust may have ended while the write was queued
+	if err != nil {
+		return err
+	}
+	batches, ok := l.registry.(registry.Batches)
+	if !ok {
+		_, err = l.registry.CompleteProcess(ctx, processID, output, fence)
+		return err
+	}
+	_, err = batches.Batch(ctx, []registry.Operation{
+		operation.CompleteProcess{ProcessID: processID, Output: output, Fence: fence},
+		operation.CompleteProcessLease{Completion: registry.ProcessLeaseCompletion{ProcessID: processID, LeaseToken: fence.LeaseToken}},
 	})
-	if err == nil {
+	return unbatchedError(err)
+}
+
+// noteCompletion ends the handle if a completion has released the lease or found it lost. It returns err.
+func (l *Lease) noteCompletion(err error) error {
+	if err != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.endIfRefused(err)
+		return err
+	}
+	if _, released := l.registry.(registry.Batches); released {
 		l.Close()
 		l.releasing.Lock()
 		defer l.releasing.Unlock()
 		l.released = true
 	}
-	return err
+	return nil
 }
 
 // unbatchedError returns the error that a batch's rejected operation would have had on its own.

@@ -1,11 +1,13 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -36,6 +38,28 @@ type sharedWrite[T, R any] struct {
 	done   chan struct{}
 	result R
 	err    error
+
+	// A write for which no goroutine waits has a callback instead of done, and a deadline, which is
+	// much cheaper than a context with one. called is set when the callback has been started.
+	callback func(error)
+	deadline time.Time
+	called   atomic.Bool
+}
+
+// end hands the caller its result.
+func (w *sharedWrite[T, R]) end(err error) {
+	if w.callback == nil {
+		w.err = err
+		close(w.done)
+	} else if w.called.CompareAndSwap(false, true) {
+		go w.callback(err)
+	}
+}
+
+// unanswered is the error of a write whose caller has left while it was in flight.
+func (w *sharedWrite[T, R]) unanswered() error {
+	return withCause(w.caller, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{},
+		"the call was canceled or timed out before a response arrived: the write may or may not have been applied"), false)
 }
 
 const (
@@ -68,17 +92,7 @@ func (c *Client) mayShare(ctx context.Context, bytes int) bool {
 // item must share no memory with the caller.
 func (q *sharedQueue[T, R]) write(ctx context.Context, item T) (none R, err error) {
 	own := &sharedWrite[T, R]{item: item, caller: ctx, done: make(chan struct{})}
-	q.mu.Lock()
-	if !q.aloneUntil.IsZero() && time.Now().Before(q.aloneUntil) {
-		q.mu.Unlock()
-		return none, errSendAlone
-	}
-	q.waiting = append(q.waiting, own)
-	if q.senders < maxSenders {
-		q.senders++
-		go q.sendAll()
-	}
-	q.mu.Unlock()
+	q.add(own)
 	select {
 	case <-own.done:
 		return own.result, own.err
@@ -87,14 +101,29 @@ func (q *sharedQueue[T, R]) write(ctx context.Context, item T) (none R, err erro
 	if q.leave(own) {
 		return none, errSendAlone // the single call then reports the context's error without sending
 	}
-	return none, withCause(ctx, registry.Errorf(registry.CodeOutcomeUnknown, registry.Fields{}, "the call was canceled or timed out before a response arrived: the write may or may not have been applied"), false)
+	return none, own.unanswered()
+}
+
+// add queues a write, and does not block.
+func (q *sharedQueue[T, R]) add(write *sharedWrite[T, R]) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.aloneUntil.IsZero() && time.Now().Before(q.aloneUntil) {
+		write.end(errSendAlone)
+		return
+	}
+	q.waiting = append(q.waiting, write)
+	if q.senders < maxSenders {
+		q.senders++
+		go q.sendAll()
+	}
 }
 
 // sendAll sends groups until the queue is empty.
 func (q *sharedQueue[T, R]) sendAll() {
 	for group := q.take(); len(group) > 0; group = q.take() {
 		sent := make(chan struct{})
-		late := time.AfterFunc(maxQueueTime, func() { q.bypass(sent) })
+		late := time.AfterFunc(maxQueueTime, func() { q.bypass(group, sent) })
 		err := q.send(group)
 		late.Stop()
 		close(sent)
@@ -107,24 +136,26 @@ func (q *sharedQueue[T, R]) sendAll() {
 			err = errSendAlone // one invalid item, or the group's size, must not fail the rest
 		}
 		for _, write := range group {
-			if err != nil {
-				write.err = err
-			}
-			close(write.done)
+			write.end(cmp.Or(err, write.err))
 		}
 	}
 }
 
-// bypass has the waiting writes sent singly, until a call that hangs has returned.
-func (q *sharedQueue[T, R]) bypass(sent <-chan struct{}) {
+// bypass has the waiting writes sent singly, until the call of a group that hangs has returned. It
+// also calls the group's callbacks whose time is up, as nothing else watches their contexts.
+func (q *sharedQueue[T, R]) bypass(group []*sharedWrite[T, R], sent <-chan struct{}) {
 	for tick := time.Tick(maxQueueTime); ; {
 		q.mu.Lock()
 		waiting := q.waiting
 		q.waiting = nil
 		q.mu.Unlock()
 		for _, write := range waiting {
-			write.err = errSendAlone
-			close(write.done)
+			write.end(errSendAlone)
+		}
+		for _, write := range group {
+			if write.callback != nil && (write.caller.Err() != nil || !time.Now().Before(write.deadline)) {
+				write.end(write.unanswered())
+			}
 		}
 		select {
 		case <-tick:
@@ -134,17 +165,30 @@ func (q *sharedQueue[T, R]) bypass(sent <-chan struct{}) {
 	}
 }
 
-// groupContext returns the context of a shared call. It is canceled as soon as any caller's is, because
-// a write must not be sent once its lease is no longer trusted.
+// groupContext returns the context of a shared call. It is canceled as soon as any caller's is, or any
+// deadline has passed, because a write must not be sent once its lease is no longer trusted.
 func groupContext[T, R any](lifetime context.Context, group []*sharedWrite[T, R]) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancelCause(lifetime)
 	leave := func() { cancel(errCallerLeft) }
-	stops := make([]func() bool, len(group))
-	for i, write := range group {
-		stops[i] = context.AfterFunc(write.caller, leave)
+	var stops []func() bool
+	var watched <-chan struct{}
+	var deadline time.Time
+	for _, write := range group {
+		if done := write.caller.Done(); done != watched { // the results of a worker share a context
+			watched = done
+			stops = append(stops, context.AfterFunc(write.caller, leave))
+		}
 		if write.caller.Err() != nil {
 			leave()
 		}
+		if write.callback != nil && (deadline.IsZero() || write.deadline.Before(deadline)) {
+			deadline = write.deadline
+		}
+	}
+	if left := time.Until(deadline); left > 0 {
+		stops = append(stops, time.AfterFunc(left, leave).Stop)
+	} else if !deadline.IsZero() {
+		leave()
 	}
 	return ctx, func() {
 		for _, stop := range stops {

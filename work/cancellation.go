@@ -32,22 +32,25 @@ type eventAwaiter interface {
 // cancellation only once, when they start.
 const watchDelay = 100 * time.Millisecond
 
+// followDelay is how long a handler runs before followRequests is called. A watch costs a round trip,
+// which short attempts can skip.
+func (w *Worker) followDelay() time.Duration {
+	if _, streams := w.registry.(eventWatcher); streams {
+		return min(watchDelay, w.leaseTTL/3)
+	}
+	return 0
+}
+
 // followRequests interrupts an attempt when a cancel or abandon request arrives, until finished is
 // closed. It polls for both at the lease renewal interval; a watch also delivers cancel requests
 // immediately.
 func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan struct{}) {
+	if hasHappened(finished) {
+		return
+	}
 	interval := w.leaseTTL / 3
 	watcher, streams := w.registry.(eventWatcher)
 	awaiter, awaits := w.registry.(eventAwaiter)
-	var first time.Duration
-	if streams { // a watch costs a round trip, which short attempts can skip
-		first = min(watchDelay, interval)
-		select {
-		case <-finished:
-			return
-		case <-time.After(first):
-		}
-	}
 	defer run.watchLease()()
 	var watching sync.WaitGroup
 	defer watching.Wait()
@@ -56,7 +59,7 @@ func (w *Worker) followRequests(ctx context.Context, run *Run, finished <-chan s
 	if streams || awaits {
 		watching.Go(func() { w.watchCancelRequests(ctx, watcher, awaiter, run) })
 	}
-	for wait := interval - first; retry.Sleep(ctx, wait); wait = interval {
+	for wait := interval - w.followDelay(); retry.Sleep(ctx, wait); wait = interval {
 		if err := w.checkRequests(ctx, run); err != nil && ctx.Err() == nil {
 			w.logger.Debug("failed to check for cancel and abandon requests", "job", run.granted.ProcessID, "error", err)
 		}

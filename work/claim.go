@@ -21,13 +21,15 @@ func (w *Worker) claimUntilDone(ctx, writeCtx context.Context, working *sync.Wai
 	defer cancel()
 	// Other registries, such as that of package worktest, may intercept single calls.
 	c, isClient := w.registry.(*client.Client)
-	slots := &slotTable{concurrency: min(w.concurrency, maxSlots), maxHung: *cmp.Or(w.maxHung, &w.concurrency), clock: w.clock, ctx: ctx}
+	slots := &slotTable{concurrency: min(w.concurrency, maxSlots), maxHung: *cmp.Or(w.maxHung, &w.concurrency), clock: newStopwatch(), ctx: ctx}
 	// With one slot, programs can rely on the order of the queue, which released jobs would disturb.
 	slots.prefetches = isClient && !w.noPrefetch && w.concurrency > 1 && w.leaseTTL >= 10*maxPrefetchWait
 	slots.changed.L = &slots.mu
-	idle := make(chan func())
-	defer close(idle)
-	slots.start = func(job heldJob) { dispatch(working, idle, func() { w.runInSlot(ctx, writeCtx, slots, job) }) }
+	done := working.Done
+	slots.start = func(job heldJob) {
+		working.Add(1)
+		go w.runInSlot(ctx, writeCtx, slots, job, done)
+	}
 	slots.release = func(jobs []heldJob) { working.Go(func() { w.releaseUnstarted(writeCtx, c, jobs) }) }
 	context.AfterFunc(ctx, slots.close)
 
@@ -44,7 +46,7 @@ func (w *Worker) claimUntilDone(ctx, writeCtx context.Context, working *sync.Wai
 		err = cmp.Or(err, <-ended)
 		cancel()
 	}
-	slots.close() // so that nothing is dispatched after idle is closed
+	slots.close() // so that the drain waits for the release of the prefetched jobs
 	return err
 }
 
@@ -63,9 +65,9 @@ func (w *Worker) claimWork(ctx context.Context, slots *slotTable, start bool) er
 		if len(request.HandlerVersions) > 0 {
 			err = awaitingUpgrade(err)
 		}
-		jobs, answered := make([]heldJob, len(claims)), w.clock()
+		jobs, answered, arrived := make([]heldJob, len(claims)), w.clock(), slots.clock()
 		for i := range claims {
-			jobs[i] = heldJob{&claims[i], sent, answered, len(claims[i].Record.Input.Metadata)}
+			jobs[i] = heldJob{&claims[i], sent, answered, arrived, len(claims[i].Record.Input.Metadata)}
 		}
 		var pause time.Duration
 		var fatal error
@@ -108,33 +110,14 @@ func (w *Worker) claimRequest(plan claimPlan, kinds []string) registry.ClaimNext
 	return request
 }
 
-// dispatch gives an attempt to an idle goroutine, or to a new one. A new stack has to grow first,
-// which takes longer than a short job.
-func dispatch(working *sync.WaitGroup, idle chan func(), attempt func()) {
-	select {
-	case idle <- attempt:
-	default:
-		working.Go(func() {
-			for next := attempt; next != nil; next = <-idle {
-				next()
-			}
-		})
-	}
-}
-
-// runInSlot runs an attempt, and frees its slot and then its lease.
-func (w *Worker) runInSlot(ctx, writeCtx context.Context, slots *slotTable, job heldJob) {
+// runInSlot starts an attempt, which frees its slot and then its lease, and then calls done.
+func (w *Worker) runInSlot(ctx, writeCtx context.Context, slots *slotTable, job heldJob, done func()) {
 	run := w.newRun(job.ClaimedProcess, job.answered)
 	run.slots = slots
-	run.slot.began = w.clock()
+	run.slot.began = slots.clock()
 	run.slot.repeatable = run.process.Disposition == registry.Rerunnable && run.process.Policy.MaxFailures != 1
-	w.runAttempt(ctx, writeCtx, run, job.sent, func(resultBytes int) {
-		run.unstoredBytes.Add(int64(resultBytes))
-		if slots.prefetches {
-			slots.holdResult(&run.slot, resultBytes+run.heldBytes())
-		}
-	})
-	slots.freeLease(&run.slot)
+	a := &attempt{run: run, ctx: ctx, writeCtx: writeCtx, done: done}
+	a.begin(job.sent)
 }
 
 // releaseUnstarted returns prefetched jobs to the queue, without counting their attempts.

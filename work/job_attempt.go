@@ -48,6 +48,8 @@ type Run struct {
 	// over is closed when the handler has returned, or its job is suspended while it runs on.
 	over    chan struct{}
 	endOnce sync.Once
+	// supervisor is the goroutine that ends the attempt, unless the handler succeeds before it starts.
+	supervisor delayedCall
 	// timeoutRestarts counts the passes that a timeout has ended. expedited has the outcomes that a lenient job
 	// therefore withholds no longer than they took. The journal's lock guards both.
 	timeoutRestarts int
@@ -237,7 +239,10 @@ func (r *Run) deliverCause() {
 }
 
 // detach lets the attempt end without waiting for the handler.
-func (r *Run) detach() { r.endOnce.Do(func() { close(r.over) }) }
+func (r *Run) detach() {
+	r.endOnce.Do(func() { close(r.over) })
+	r.supervisor.startNow()
+}
 
 func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Run {
 	run := &Run{worker: w, registry: w.registry, process: claim.Record, granted: claim.Lease, attempt: claim.Attempt, began: began}
@@ -248,42 +253,6 @@ func (w *Worker) newRun(claim *registry.ClaimedProcess, began time.Duration) *Ru
 	defer w.mu.Unlock()
 	w.runs[run] = struct{}{}
 	return run
-}
-
-// runAttempt runs one attempt, from the claim to the release of the lease. ctx is canceled when the
-// worker begins to shut down, and writeCtx when it must stop writing. succeeded is called when only
-// the job's result is left to store.
-func (w *Worker) runAttempt(ctx, writeCtx context.Context, run *Run, sent time.Duration, succeeded func(resultBytes int)) {
-	defer func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.runs, run)
-	}()
-	run.hooks = hooksOf(writeCtx)
-	writeCtx, ends := run.beginHooks(writeCtx, nil)
-	lease, err := client.Keep(writeCtx, w.registry, run.granted, sent, w.leaseTTL)
-	if err != nil {
-		// The handler was not started, so another worker may get the process.
-		_ = w.registry.CompleteProcessLease(writeCtx, registry.ProcessLeaseCompletion{ProcessID: run.process.ID, LeaseToken: run.granted.LeaseToken})
-		ends.call(OutcomeLost, "", err)
-		w.report(run.report(OutcomeLost, w.clock()), err)
-		return
-	}
-	w.mu.Lock()
-	run.lease = lease
-	w.mu.Unlock()
-
-	end := w.execute(ctx, writeCtx, run)
-	run.releaseRunningSteps(writeCtx)
-	run.flushText(0)
-	if end.outcome == OutcomeCompleted {
-		succeeded(len(end.Output.Value))
-	}
-	w.finishAttempt(writeCtx, run, &end)
-	run.followSuspension(ctx, end.outcome)
-	w.recordDrained(run, end.outcome)
-	ends.call(end.outcome, end.failureCode(), end.err)
-	w.report(run.report(end.outcome, w.clock()), end.err)
 }
 
 // followSuspension is called when the attempt is over.
@@ -300,34 +269,38 @@ func (r *Run) followSuspension(ctx context.Context, outcome Outcome) {
 	}
 }
 
-// execute runs the handler and returns the result, which is not written yet.
-func (w *Worker) execute(ctx, writeCtx context.Context, run *Run) result {
+// prepare returns a result if the handler must not run.
+func (w *Worker) prepare(ctx, writeCtx context.Context, run *Run) *result {
 	if ctx.Err() != nil {
 		// The worker began to shut down while the claim was in flight.
 		run.interrupt(ErrDraining, func() { run.draining = true })
-		return result{outcome: OutcomeReleased}
+		return &result{outcome: OutcomeReleased}
 	}
 	run.noteRequests(jobs.Stop{Cancel: jobs.StopOf(&run.process).Cancel})
 	if !run.startedByItsClaim() {
 		if end := w.recordStart(writeCtx, run); end != nil {
-			return *end
+			return end
 		}
 		if err := w.checkRequests(writeCtx, run); err != nil {
 			w.logger.Debug("failed to check for cancel and abandon requests", "job", run.process.ID, "error", err)
 		}
 	}
 	if run.skipsHandler() {
-		return run.resultOf(errNotStarted)
+		return new(run.resultOf(errNotStarted))
 	}
-	output, err := w.runHandler(writeCtx, run)
-	if err != nil || run.parked() {
-		return run.resultOf(err)
+	return nil
+}
+
+// handlerResult returns the result of an attempt whose handler has run.
+func (r *Run) handlerResult(output *registry.ProcessAwaitOutput, err error) result {
+	if err != nil || r.parked() {
+		return r.resultOf(err)
 	}
-	run.reportUnused()
+	r.reportUnused()
 	if output.Kind != registry.OutputSuccess { // the result cannot be encoded
 		err = errors.New(output.Message)
 	}
-	return endWith(jobs.End{Output: &output}, err)
+	return endWith(jobs.End{Output: output}, err)
 }
 
 var errNotStarted = errors.New("interrupted before the handler started")
@@ -378,51 +351,31 @@ func (r *Run) mayHaveBegun() bool {
 
 var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler called runtime.Goexit")}
 
-// runHandler runs the passes of an attempt in a goroutine of their own, because the handler may end
-// it with runtime.Goexit, and watches for requests meanwhile.
-func (w *Worker) runHandler(writeCtx context.Context, run *Run) (registry.ProcessAwaitOutput, error) {
-	var output registry.ProcessAwaitOutput
-	var err error
-	run.mu.Lock()
-	run.over = make(chan struct{})
-	run.mu.Unlock()
-	w.awaitEarlierHandler(run)
-	returned := make(chan struct{})
-	go func() {
-		defer run.detach()
-		defer close(returned)
-		if granted := run.slots.enter(&run.slot); granted != nil {
-			run.awaitSlot(granted)
-			if run.skipsHandler() || run.lease.Err() != nil {
-				err = errNotStarted
-				return
-			}
+// runPasses runs the handler until it needs no further pass. It does not return its results, because
+// the handler may end the goroutine with runtime.Goexit.
+func (w *Worker) runPasses(run *Run, output *registry.ProcessAwaitOutput, err *error) {
+	if granted := run.slots.enter(&run.slot); granted != nil {
+		run.awaitSlot(granted)
+		if run.skipsHandler() || run.lease.Err() != nil {
+			*err = errNotStarted
+			return
 		}
-		if w.chaosURL != "" {
-			defer run.reportHandlerToChaos()()
-		}
-		for next := new(pass); next != nil; {
-			func(p *pass) {
-				ctx := p.begin(run)
-				err = errGoexit // stays only if the handler does not return
-				defer func() {
-					if panicked := recover(); panicked != nil {
-						err = panicError(panicked)
-					}
-					next, err = p.finish(ctx, err)
-				}()
-				markHandler(func() { output, err = w.callHandler(ctx, p) })
-			}(next)
-		}
-	}()
-	w.followRequests(writeCtx, run, run.over)
-	<-run.over
-	select {
-	case <-returned:
-		return output, err
-	default:
-		w.noteRunningOn(run, returned)
-		return registry.ProcessAwaitOutput{}, ErrWaiting
+	}
+	if w.chaosURL != "" {
+		defer run.reportHandlerToChaos()()
+	}
+	for next := new(pass); next != nil; {
+		func(p *pass) {
+			ctx := p.begin(run)
+			*err = errGoexit // stays only if the handler does not return
+			defer func() {
+				if panicked := recover(); panicked != nil {
+					*err = panicError(panicked)
+				}
+				next, *err = p.finish(ctx, *err)
+			}()
+			markHandler(func() { *output, *err = w.callHandler(ctx, p) })
+		}(next)
 	}
 }
 

@@ -26,6 +26,8 @@ type result struct {
 	parking *parking
 	// err is for the log.
 	err error
+	// firstTry is the error of a try to store Output that has already been made.
+	firstTry error
 }
 
 func endWith(end jobs.End, err error) result {
@@ -147,7 +149,13 @@ func (w *Worker) complete(writeCtx context.Context, run *Run, end *result) (comp
 			return err
 		})
 	}
-	inline := func(ctx context.Context) error { return run.lease.CompleteAndRelease(ctx, *end.Output) }
+	inline := func(ctx context.Context) error {
+		if err := end.firstTry; err != nil {
+			end.firstTry = nil
+			return err
+		}
+		return run.lease.CompleteAndRelease(ctx, *end.Output)
+	}
 	var err error
 	oversized := len(value) > registry.MaxJSONBytes
 	if !oversized {

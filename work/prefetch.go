@@ -31,7 +31,9 @@ const (
 type heldJob struct {
 	*registry.ClaimedProcess
 	sent, answered time.Duration
-	inputBytes     int
+	// arrived is the same moment as answered, on the clock of the slotTable.
+	arrived    time.Duration
+	inputBytes int
 }
 
 // claimPlan is the size of one claim. slots jobs can start at once, and prefetch more may wait.
@@ -77,6 +79,13 @@ type slotTable struct {
 	// meanRun is the moving average of the handlers' durations, or 0 before the first.
 	meanRun time.Duration
 	slotMemory
+}
+
+// newStopwatch returns the clock of a slotTable. The worker's own clock keeps running during a system
+// suspend, which only leases need, and costs a system call.
+func newStopwatch() func() time.Duration {
+	began := time.Now()
+	return func() time.Duration { return time.Since(began) }
 }
 
 // pollers is how many claims may wait for work at a time.
@@ -177,7 +186,7 @@ func (t *slotTable) advance() {
 	if len(t.prefetched) > 0 {
 		// After a stall, they would probably take the remaining slots and stall too.
 		overdue, now, all := 0, t.clock(), t.ctx.Err() != nil || t.overflow > 0
-		for overdue < len(t.prefetched) && (all || now-t.prefetched[overdue].answered >= maxPrefetchWait) {
+		for overdue < len(t.prefetched) && (all || now-t.prefetched[overdue].arrived >= maxPrefetchWait) {
 			t.unslottedBytes -= t.prefetched[overdue].inputBytes
 			overdue++
 		}
@@ -200,7 +209,7 @@ func (t *slotTable) setExpiry() {
 	if t.expiry != nil || len(t.prefetched) == 0 {
 		return
 	}
-	t.expiry = time.AfterFunc(t.prefetched[0].answered+maxPrefetchWait-t.clock(), func() {
+	t.expiry = time.AfterFunc(t.prefetched[0].arrived+maxPrefetchWait-t.clock(), func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.expiry = nil

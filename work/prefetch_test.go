@@ -53,7 +53,7 @@ func simulateSlots(t *testing.T, concurrency int, prefetches bool, finishTime ti
 func (s *slotSimulation) claim() {
 	for plan, ok := s.table.nextClaim(); ok; plan, ok = s.table.nextClaim() {
 		time.Sleep(simulatedCommit)
-		jobs := slices.Repeat([]heldJob{{answered: s.table.clock()}}, plan.slots+plan.prefetch)
+		jobs := slices.Repeat([]heldJob{{arrived: s.table.clock()}}, plan.slots+plan.prefetch)
 		s.mu.Lock()
 		s.claimed += len(jobs)
 		s.mostHeld = max(s.mostHeld, s.claimed-s.released-s.ended)
@@ -65,7 +65,7 @@ func (s *slotSimulation) claim() {
 func (s *slotSimulation) leaveQueue(job heldJob, count func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.longestWait = max(s.longestWait, s.table.clock()-job.answered)
+	s.longestWait = max(s.longestWait, s.table.clock()-job.arrived)
 	count()
 }
 
