@@ -164,7 +164,7 @@ func (a *attempt) write(ctx context.Context, writes []journal.Write) error {
 		if err != nil {
 			return err
 		}
-		answers, err := a.node.Batch(ctx, operations)
+		answers, err := a.values.Batch(ctx, operations)
 		if err = journal.Unbatched(err); journal.NeverStored(err) {
 			if slices.ContainsFunc(writes[:len(appends)], func(w journal.Write) bool { return w.Child != nil }) {
 				return jobs.Fatal(rules.FailureInvalidStep, "cannot spawn children: %v", err)

@@ -37,9 +37,12 @@ func (s *Service) ReadJournal(ctx context.Context, in *pb.ReadJournalRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	page, err := s.journalPage(ctx, log, in.After, new(budget))
+	page, err := s.journalPage(ctx, log, in.After, &budget{restores: true})
 	if err != nil {
 		return nil, err
+	}
+	if !s.restoreResults(ctx, job.ID, page.Journal) { // a worker must not cache the references
+		return page, nil
 	}
 	// A call that cannot be replayed now may become readable with another token or a newer node.
 	unreadable := func(call *pb.JobCall) bool { return call.GetType() == pb.JobCallType_JOB_CALL_TYPE_OTHER }
@@ -67,11 +70,13 @@ func (s *Service) journalPage(ctx context.Context, log eventLog, after uint64, r
 	page := new(pb.ReadJournalResponse)
 	for ; after < log.LastSequence(); after++ {
 		s.journals.parsed.Inc()
-		part, err := s.partOf(ctx, job, journal.Parse(log.Event(after+1)), whole)
+		entry := journal.Parse(log.Event(after + 1))
+		part, err := s.partOf(ctx, job, entry, whole)
 		if err != nil {
 			return nil, err
 		}
-		if size := proto.Size(part); size > 0 && !room.take(size) {
+		moved := s.movedSize(ctx, job.ID, entry)
+		if size := proto.Size(part) + moved; moved > 0 && !room.restores || size > 0 && !room.take(size) {
 			page.JournalAfter = &after
 			break
 		}

@@ -78,7 +78,11 @@ func concurrently(n int, do func(i int)) {
 const responseBytes = 3 << 19
 
 // budget counts the bytes of one response.
-type budget struct{ used atomic.Int64 }
+type budget struct {
+	used atomic.Int64
+	// restores means that the response may wait for moved results.
+	restores bool
+}
 
 // take reports whether the response has room for another item.
 func (b *budget) take(bytes int) bool { return b.used.Add(int64(bytes))-int64(bytes) < responseBytes }

@@ -79,6 +79,8 @@ type Config struct {
 	ValueStore  string
 	ValueGrace  time.Duration
 	UploadQuota uint64
+	// StepValueThreshold, if not 0, is the size above which step results are moved to the value store.
+	StepValueThreshold int
 	// StreamRetention is passed to [cluster.Config]. StreamOrigins are the origins whose pages may
 	// follow output streams.
 	StreamRetention time.Duration
@@ -216,7 +218,10 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.values, err = values.New(n.Node, values.Config{Location: config.ValueStore, DataDir: config.DataDir, Grace: config.ValueGrace, UploadQuota: config.UploadQuota, Logger: n.logger})
+	n.values, err = values.New(n.Node, values.Config{
+		Location: config.ValueStore, DataDir: config.DataDir, Grace: config.ValueGrace, UploadQuota: config.UploadQuota,
+		StepThreshold: config.StepValueThreshold, Logger: n.logger,
+	})
 	if err != nil {
 		return nil, err
 	}

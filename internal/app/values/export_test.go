@@ -10,6 +10,11 @@ import (
 // The tests run probes and sweeps themselves, so the nodes' own probes must not interfere.
 func init() { recheckInterval = time.Hour }
 
+// A busy machine must not be taken for a slow store.
+func init() { defaultPatience = time.Minute }
+
+func (s *Service) SetPatience(patience time.Duration) { s.patience = patience }
+
 func (s *Service) Probe(ctx context.Context) { s.probe(ctx) }
 
 func (s *Service) SweepAfter(ctx context.Context, elapsed time.Duration) error {

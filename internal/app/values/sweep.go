@@ -3,6 +3,7 @@ package values
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -26,6 +27,10 @@ const (
 
 // maxForgotten limits the rows that one command removes.
 const maxForgotten = 1000
+
+// maxDeletions is how many objects are deleted at a time. One at a time, a bucket could not keep up with
+// moved step results.
+const maxDeletions = 32
 
 // Sweep deletes objects after their grace period while this node is the leader, until ctx is done.
 func (s *Service) Sweep(ctx context.Context) {
@@ -64,6 +69,7 @@ func before(nowMs uint64, age time.Duration) uint64 {
 // A sweep is one round of deletions.
 type sweep struct {
 	*Service
+	mu sync.Mutex
 	// failure is the first error of the store.
 	failure error
 }
@@ -71,7 +77,7 @@ type sweep struct {
 // sweepOnce deletes what has expired at a time, and with list also the orphans.
 func (s *Service) sweepOnce(ctx context.Context, nowMs uint64, list bool) error {
 	round := &sweep{Service: s}
-	expiredErr := round.deleteExpired(ctx, before(nowMs, s.grace), fsm.View.UnownedValues)
+	expiredErr := round.deleteExpired(ctx, before(nowMs, s.grace), unneeded)
 	excessErr := round.deleteExpired(ctx, before(nowMs, earlyExpiry), s.quota.excess)
 	err := cmp.Or(expiredErr, excessErr)
 	if err == nil && list {
@@ -81,6 +87,15 @@ func (s *Service) sweepOnce(ctx context.Context, nowMs uint64, list bool) error 
 		s.health.recordDelete(round.failure)
 	}
 	return cmp.Or(err, round.failure)
+}
+
+// unneeded is like [fsm.View.UnownedValues], but spares what has lost its job since the oldest finish in the
+// archive's backlog. The archive may have yet to read such a job's moved results.
+func unneeded(v fsm.View, beforeMs uint64, most int) []fsm.Value {
+	if archive := v.Archive(0); archive.Cursor.Position < archive.Last {
+		beforeMs = min(beforeMs, v.Position().ClockMs-archive.LagMs)
+	}
+	return v.UnownedValues(beforeMs, most)
 }
 
 // deleteExpired deletes the values of deleted jobs, or the unused uploads, that find returns.
@@ -106,8 +121,14 @@ func (s *sweep) delete(ctx context.Context, rows []fsm.Value, beforeMs uint64) e
 	if _, err := s.node.Propose(ctx, func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: forget}, nil }); err != nil {
 		return err
 	}
-	for _, row := range rows {
-		if err := s.deleteIfUnknown(ctx, row.Key()); err != nil {
+	for some := range slices.Chunk(rows, maxDeletions) {
+		var deleting sync.WaitGroup
+		errs := make([]error, len(some))
+		for i, row := range some {
+			deleting.Go(func() { errs[i] = s.deleteIfUnknown(ctx, row.Key()) })
+		}
+		deleting.Wait()
+		if err := cmp.Or(errs...); err != nil {
 			return err
 		}
 	}
@@ -159,7 +180,9 @@ func (s *sweep) deleteIfUnknown(ctx context.Context, key string) error {
 	}
 	s.logger.Debug("deleting large value", "key", key)
 	err := s.store.Delete(ctx, key)
+	s.mu.Lock()
 	s.failure = cmp.Or(s.failure, err)
+	s.mu.Unlock()
 	if ctx.Err() != nil || s.health.get().failedProbes > 0 {
 		return err
 	}

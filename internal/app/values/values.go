@@ -35,7 +35,9 @@ type Config struct {
 	Grace             time.Duration
 	// UploadQuota is how many bytes of unused uploads one caller may have.
 	UploadQuota uint64
-	Logger      *slog.Logger
+	// StepThreshold is the size in bytes above which a leader moves step results to the store, or 0.
+	StepThreshold int
+	Logger        *slog.Logger
 }
 
 // Service serves the large values of one node. It is safe for concurrent use.
@@ -50,6 +52,13 @@ type Service struct {
 	health  health
 	// probing is set while a probe waits for the store.
 	probing atomic.Bool
+
+	stepThreshold int
+	patience      time.Duration
+	// moving and restoring hold a token for each transfer of a moved result.
+	moving, restoring chan struct{}
+	// overdue counts the uploads of results that their writes have stopped waiting for.
+	overdue atomic.Int64
 }
 
 // New returns the service of a node.
@@ -59,6 +68,9 @@ func New(node *cluster.Node, config Config) (*Service, error) {
 		node: node, store: store, private: config.Location == "", grace: cmp.Or(config.Grace, DefaultGrace), logger: config.Logger,
 		quota:  uploadQuota{limit: cmp.Or(config.UploadQuota, DefaultUploadQuota), pending: make(map[string]uint64), rejected: make(map[string]bool)},
 		health: health{node: node, logger: config.Logger, current: condition{workingSince: time.Now()}},
+
+		stepThreshold: config.StepThreshold, patience: defaultPatience,
+		moving: make(chan struct{}, maxMoves), restoring: make(chan struct{}, maxRestores),
 	}, err
 }
 
@@ -178,6 +190,15 @@ func (s *Service) OpenValue(ctx context.Context, caller *registry.Caller, at reg
 	if err != nil {
 		return registry.LargeValue{}, nil, err
 	}
+	object, err := s.open(ctx, row, at)
+	if err != nil {
+		return registry.LargeValue{}, nil, err
+	}
+	return registry.LargeValue{Size: row.Size, SHA256: row.SHA256}, object, nil
+}
+
+// open returns the verified object of a row. at is for messages.
+func (s *Service) open(ctx context.Context, row fsm.Value, at registry.ValueLocation) (io.ReadCloser, error) {
 	lost := func(why string) error {
 		s.logger.Error("large value is missing or corrupt", "job", at.ProcessID, "entry", at.Entry, "store", s.store.String(), "key", row.Key(), "reason", why)
 		return registry.Errorf(registry.CodeCorrupt, registry.Fields{ProcessID: at.ProcessID, Field: rules.FieldValueStore},
@@ -196,9 +217,9 @@ func (s *Service) OpenValue(ctx context.Context, caller *registry.Caller, at reg
 		err = s.readFailed(ctx, row, err)
 	}
 	if err != nil {
-		return registry.LargeValue{}, nil, err
+		return nil, err
 	}
-	return registry.LargeValue{Size: row.Size, SHA256: row.SHA256}, struct {
+	return struct {
 		io.Reader
 		io.Closer
 	}{newVerifier(storeReader{ctx, s, row, object}, row, lost), object}, nil

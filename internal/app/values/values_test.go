@@ -91,7 +91,7 @@ func start(t *testing.T, size int) (members []member) {
 	nodes.AwaitLeader()
 	for i := range size {
 		m := member{t: t, node: nodes.Nodes[i].Node, dir: dir, store: &faultyStore{Store: must(valuestore.Open(dir))}}
-		m.Service = must(values.New(m.node, values.Config{Location: dir, UploadQuota: 4 * registry.MaxValueBytes, Logger: nodetest.Logger(t)}))
+		m.Service = must(values.New(m.node, values.Config{Location: dir, UploadQuota: 4 * registry.MaxValueBytes, StepThreshold: values.MinStepThreshold, Logger: nodetest.Logger(t)}))
 		m.SetStore(m.store)
 		m.Probe(t.Context())
 		members = append(members, m)

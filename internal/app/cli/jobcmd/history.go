@@ -3,8 +3,10 @@ package jobcmd
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -41,6 +43,9 @@ file. The file contains all inputs and results, so check it for secrets before y
 			history, err := readHistory(ctx, s, args[0])
 			if err == nil && g.term.Format == ui.FormatJSON {
 				history.Children, err = spawnedChildren(ctx, s, &history)
+				if err == nil {
+					err = restoreResults(ctx, s, &history)
+				}
 			}
 			return g.term.EmitResult(history, err, func(t *ui.Table) {
 				historyRows(t, &history)
@@ -83,6 +88,26 @@ func readHistory(ctx context.Context, r registry.Registry, id string) (journal.H
 	}
 	return journal.History{}, registry.Errorf(registry.CodeOverloaded, registry.Fields{},
 		"`%s` was continued or registered again while its history was being read", id)
+}
+
+// restoreResults downloads the step results that fit into their events. A node leaves one as a reference
+// if it cannot read it at once, and an export must not lack it for that reason.
+func restoreResults(ctx context.Context, s remote.Server, history *journal.History) error {
+	for i := range history.Events {
+		event := &history.Events[i]
+		if event.Large == nil || event.EventType != rules.EventStep || len(event.Payload)-len(event.Large.Placeholder())+int(event.Large.Size) > registry.MaxJSONBytes {
+			continue
+		}
+		at := registry.ValueLocation{ProcessID: history.Record.ID, Entry: strconv.FormatUint(event.Sequence, 10), Life: history.Record.Life}
+		value, err := remote.ReadLarge(ctx, s, at, event.Large)
+		if err != nil {
+			return err
+		}
+		if json.Valid(value) { // no node has parsed what a client uploaded
+			journal.Restore(event, value)
+		}
+	}
+	return nil
 }
 
 // spawnedChildren returns the records of the children that a journal names. They hold the results,
