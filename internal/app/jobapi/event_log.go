@@ -43,7 +43,7 @@ func (l eventLog) journalID() *string {
 // A journal of up to shortJournalBytes is not worth caching: it is parsed in about the time of the
 // request that a worker would need to read only its end. An event counts as its payload plus eventBytes.
 const (
-	shortJournalBytes = 16 << 10
+	shortJournalBytes = 4 << 10
 	eventBytes        = 256
 )
 

@@ -88,7 +88,8 @@ export class Transport {
     const headers: Request["headers"] = {};
     if (body) headers["content-type"] = typeof body === "string" ? "application/json" : "application/octet-stream";
     // Unlike the field derives_keys, the header is harmless to a node of 0.3.0.
-    if (route === "PollJobs") Object.assign(headers, this.positions.headers(), { "holdfast-accept": "derived-keys" });
+    if (route === "PollJobs")
+      Object.assign(headers, this.positions.headers(), { "holdfast-accept": "derived-keys, cached-journals" });
     if (cluster) headers["holdfast-cluster"] = cluster;
     if (this.#token) headers.authorization = `Bearer ${this.#token()}`;
 

@@ -68,6 +68,7 @@ export interface Budget {
 export interface Lease {
   job_id: string;
   fencing_token: number;
+  inherited: number;
 }
 
 export interface FenceStatus {
@@ -121,6 +122,8 @@ export interface JournalPage {
   journal: Call[];
   trace?: TraceEvent[];
   journal_after?: number;
+  journal_id?: string;
+  journal_end?: number;
 }
 
 export interface Attempt extends JournalPage {

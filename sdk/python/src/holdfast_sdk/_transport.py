@@ -194,7 +194,7 @@ class Transport:
         if self._cluster:
             headers["holdfast-cluster"] = self._cluster
         if method == "PollJobs":  # a node of 0.3.0 would reject the field `derives_keys`
-            headers["holdfast-accept"] = "derived-keys"
+            headers["holdfast-accept"] = "derived-keys, cached-journals"
         if method == "PollJobs" and self._revisions:
             positions = (f"{revision}.{word}" for word, revision in self._revisions.items())
             headers["holdfast-position"] = ",".join(positions)

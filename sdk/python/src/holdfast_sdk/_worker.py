@@ -20,6 +20,7 @@ from ._exits import guard_callbacks, pass_to_host
 from ._extensions import Extensions
 from ._hung import HungHandlers
 from ._io import log
+from ._journal_cache import JournalCache
 from ._kinds import Kind
 from ._leases import Lease, Leases
 from ._leftovers import Leftovers
@@ -144,6 +145,7 @@ class Worker:
         ]
         self._transport = self._app._transport
         self._leases = Leases(self._transport, worker, versions, self._ttl)
+        self._journals = JournalCache(self._transport, self._ttl)
         self._extensions = Extensions(self._concurrency)
         self._leftovers = Leftovers(self._transport, self._extensions)
         self._advances = Batcher(self._transport, "AdvanceJobs", self._ttl)
@@ -274,22 +276,18 @@ class Worker:
                     operation.outcome = "lost"
 
     async def _handle(self, attempt: Attempt) -> Message:
-        lease, page = attempt.lease, attempt.lease.job
+        lease = attempt.lease
         await self._slots.wait(attempt)  # a lender may have returned during the poll
         await self._leftovers.await_handler(lease.job_id, attempt.replay_timeout)
         if self._stopping or not lease.trusted():
             return RELEASE
-        attempt.inherit(page)
-        while "journal_after" in page:
-            request = {"job_id": lease.job_id, "after": page["journal_after"]}
-            try:
-                page = await _io.call(self._transport.call("ReadJournal", request, self._ttl))
-            except ProxyError as error:
-                return _refused(lease, error)
-            except ClusterError as error:
-                log.warning("job %s: failed to read the journal: %s", lease.job_id, error)
-                return RELEASE
-            attempt.inherit(page)
+        try:
+            await self._journals.read(lease.job, attempt.inherit)
+        except ProxyError as error:
+            return _refused(lease, error)
+        except ClusterError as error:
+            log.warning("job %s: failed to read the journal: %s", lease.job_id, error)
+            return RELEASE
         input = lease.job["input"]
         if stored := lease.job.get("large_input"):
             input = await attempt.transfers.download(stored, "the input")
@@ -312,6 +310,7 @@ class Worker:
 
     async def _finish(self, attempt: Attempt, outcome: Message, operation: Operation) -> None:
         lease, large = attempt.lease, outcome.get("large_result")
+        self._journals.forget(lease.job_id)  # only a suspended job is likely to be back soon
         await attempt.output.flush()  # while a lost lease or dropped text is still worth a warning
         lease.releasing = True
         try:

@@ -6,6 +6,7 @@ import type { ThreadConfig, ToThread } from "../channel.js";
 import { Encoded, fitting } from "../json.js";
 import { halves, isOverProxyLimit } from "../proxies.js";
 import { requestTimeoutMs } from "../transport.js";
+import { Journals } from "./journals.js";
 import { Leases } from "./leases.js";
 import { Link } from "./link.js";
 import { Poller } from "./poller.js";
@@ -23,13 +24,16 @@ const requests = {
   AdvanceJobs: new Requests(link, leases, "AdvanceJobs"),
   FinishJobs: new Requests(link, leases, "FinishJobs"),
 };
-const poller = new Poller(link, leases, requests.FinishJobs);
+const journals = new Journals(link.transport);
+const poller = new Poller(link, leases, requests.FinishJobs, journals);
 const drain = new AbortController();
 
 parentPort?.on("message", (messages: ToThread[]) => {
   for (const message of messages) {
     if (message.type === "request") {
       const { key, method, body } = message;
+      const finished = method === "FinishJobs" ? leases.get(key) : undefined;
+      if (finished) journals.forget(finished.lease.job_id); // only a suspended job is likely to be back soon
       void requests[method].request(key, body).then((reply) => link.post({ type: "reply", key, reply }));
     } else if (message.type === "yielded") {
       requests.AdvanceJobs.withdraw(message.key);

@@ -4,8 +4,8 @@ import type { Lending } from "../channel.js";
 import { HoldfastError } from "../errors.js";
 import { stringify } from "../json.js";
 import { bootClock, retryDelay } from "../time.js";
-import { requestTimeoutMs } from "../transport.js";
 import type * as wire from "../wire.js";
+import type { Journals } from "./journals.js";
 import type { HeldLease, Leases } from "./leases.js";
 import type { Link } from "./link.js";
 import type { Requests } from "./requests.js";
@@ -20,14 +20,16 @@ export class Poller {
   readonly #link: Link;
   readonly #leases: Leases;
   readonly #finishes: Requests;
+  readonly #journals: Journals;
   #busy = 0;
   #lent: Lending = { parents: 0, stalled: 0, stalledKinds: new Set() };
   #wake: () => void = () => undefined;
 
-  constructor(link: Link, leases: Leases, finishes: Requests) {
+  constructor(link: Link, leases: Leases, finishes: Requests, journals: Journals) {
     this.#link = link;
     this.#leases = leases;
     this.#finishes = finishes;
+    this.#journals = journals;
   }
 
   get #free(): number {
@@ -121,17 +123,14 @@ export class Poller {
   }
 
   async #handOver({ key, lease, trust }: HeldLease, job: wire.Attempt, stop: AbortSignal): Promise<void> {
+    this.#journals.restore(job);
     for (let tries = 0; trust.valid && !stop.aborted;) {
       if (job.journal_after === undefined) {
         this.#link.post({ type: "attempt", key, job, trust: trust.memory });
         return;
       }
       try {
-        const request = { job_id: lease.job_id, after: job.journal_after };
-        const page = await this.#link.send<wire.JournalPage>("ReadJournal", request, requestTimeoutMs, stop);
-        job.journal = job.journal.concat(page.journal);
-        job.trace = job.trace?.concat(page.trace ?? []);
-        job.journal_after = page.journal_after;
+        await this.#journals.readPage(job, job.journal_after, stop);
       } catch (error) {
         this.#link.retrying("ReadJournal", error);
         await sleep(retryDelay(tries++));
