@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -106,7 +107,8 @@ type Config struct {
 	Timing       Timing
 	// SnapshotEntries is the number of new log entries that triggers a snapshot, and
 	// SnapshotInterval is how often that is checked. TrailingLogs is the number of entries that
-	// compaction retains although a snapshot covers them.
+	// compaction retains although a snapshot covers them. A value that is set applies exactly,
+	// whereas the defaults of SnapshotEntries and TrailingLogs grow with the state (ADR 0047).
 	SnapshotEntries  uint64
 	SnapshotInterval time.Duration
 	TrailingLogs     uint64
@@ -141,6 +143,7 @@ type Config struct {
 	StreamRetention time.Duration
 	// zones is the database in use, which Open selects.
 	zones *cron.Zones
+	unset unsetCompaction
 
 	// tick is the idle time after which a tick is written, record is the interval for recording the
 	// members' logs, retention is the interval for applying retention rules, and queue is the
@@ -149,6 +152,10 @@ type Config struct {
 	record    time.Duration
 	retention time.Duration
 	queue     int
+	// spacingFloor replaces the default of [Limits.LogBytes], and freeSpace measures the disk. Only
+	// tests set them.
+	spacingFloor uint64
+	freeSpace    func(dir string) (uint64, error)
 }
 
 func (c *Config) fill() error {
@@ -167,6 +174,9 @@ func (c *Config) fill() error {
 	setDefault(&c.record, recordInterval)
 	setDefault(&c.retention, retentionInterval)
 	setDefault(&c.queue, maxQueued)
+	if c.freeSpace == nil {
+		c.freeSpace = freeSpace
+	}
 	if c.Clock == nil {
 		c.Clock = SystemClock()
 	}
@@ -179,7 +189,8 @@ func (c *Config) fill() error {
 	return nil
 }
 
-// Defaults returns the values that zero settings select.
+// Defaults returns the values that zero settings select. Those of log compaction are the values for
+// a small state.
 func Defaults() (c Config) {
 	c.fillTunables()
 	return c
@@ -190,7 +201,14 @@ func (c *Config) fillTunables() {
 	setDefault(&c.Timing.Election, defaultElection)
 	setDefault(&c.Timing.LeaderLease, defaultLeaderLease)
 	setDefault(&c.Timing.Commit, defaultCommit)
+	c.fillCompaction()
 	c.Limits.fill()
+}
+
+func (c *Config) fillCompaction() {
+	c.unset = unsetCompaction{bytes: c.Limits.LogBytes == 0, entries: c.SnapshotEntries == 0, trailing: c.TrailingLogs == 0 && c.Limits.TrailingBytes == 0}
+	setDefault(&c.Limits.LogBytes, cmp.Or(c.spacingFloor, defaultLogBytes))
+	setDefault(&c.Limits.TrailingBytes, defaultTrailingBytes)
 	setDefault(&c.SnapshotEntries, defaultSnapshotEntries)
 	setDefault(&c.SnapshotInterval, defaultSnapshotInterval)
 	setDefault(&c.TrailingLogs, defaultTrailingLogs)

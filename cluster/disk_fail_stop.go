@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/holdfast-registry/holdfast/cluster/wal"
 )
 
 // disk serializes Raft's writes to the log and to the stable store, which holds the term and vote,
@@ -125,10 +127,8 @@ type watchedLog struct {
 	raft.LogStore
 	disk    *disk
 	metrics *metrics
-	// bytes is the number of bytes appended since the newest snapshot began.
-	bytes  atomic.Uint64
-	sizes  logSizes
-	recent recentTimes
+	sizes   logSizes
+	recent  recentTimes
 	// ahead reports whether entries may be replicated before they are on the local disk.
 	ahead func([]*raft.Log) bool
 	// inFlight is the last append that continued after StoreLogs returned.
@@ -137,6 +137,11 @@ type watchedLog struct {
 	// truncation.
 	appended     func(logEnd)
 	checkRemoval func(first, last uint64) error
+	// segments lists the log's files. removable may shorten a compaction, and snapshotted returns
+	// the last entry that a stored snapshot covers.
+	segments    func() []wal.Segment
+	removable   func(last uint64) uint64
+	snapshotted func() (uint64, error)
 	// replaced is set from the installation of a snapshot until Raft has emptied the log.
 	replaced atomic.Bool
 }
@@ -214,7 +219,6 @@ func (w *watchedLog) append(logs []*raft.Log) error {
 		return err
 	}
 	for _, log := range logs {
-		w.bytes.Add(uint64(len(log.Data)))
 		w.sizes.add(log.Index, uint64(len(log.Data)))
 	}
 	w.replaced.Store(false)
@@ -235,22 +239,6 @@ func (w *watchedLog) awaitStored(index uint64) error {
 	case <-w.disk.closing:
 		return raft.ErrRaftShutdown
 	}
-}
-
-// snapshotBegins is called when a snapshot begins. The result is called once it is on disk.
-func (w *watchedLog) snapshotBegins() (written func()) {
-	covered := w.bytes.Load()
-	return func() { w.bytes.Add(-covered) }
-}
-
-// DeleteRange implements [raft.LogStore].
-func (w *watchedLog) DeleteRange(first, last uint64) error {
-	return w.disk.write("truncation of the log store", func() error {
-		if err := w.checkRemoval(first, last); err != nil {
-			return err
-		}
-		return w.LogStore.DeleteRange(first, last)
-	})
 }
 
 // watchedStable routes Raft's writes of its term and vote through disk.

@@ -3,21 +3,22 @@ package cluster
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/holdfast-registry/holdfast/cluster/wal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
 // markDistance is the number of entries that share one sizeMark.
 const markDistance = 64
 
-// logSizes tracks the sizes of the entries appended since startup, so that the log retained after a
-// snapshot can be limited in bytes. An entry count alone is a poor limit, since entries range from
-// a hundred bytes to over 512 KiB.
+// logSizes tracks the sizes of the entries, so that the log retained after a snapshot can be limited
+// in bytes. An entry count alone is a poor limit, since entries range from a hundred bytes to over
+// 512 KiB.
 type logSizes struct {
 	mu sync.Mutex
 	// total is the size of all entries so far.
@@ -54,8 +55,20 @@ func (s *logSizes) add(index, bytes uint64) {
 	}
 }
 
+// addStored records the log found at startup, whose sizes are known only by segment.
+func (s *logSizes) addStored(segments []wal.Segment) {
+	for _, segment := range segments {
+		s.add(segment.First, segment.Bytes)
+	}
+	if len(segments) > 0 {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.last = max(s.last, segments[len(segments)-1].Last)
+	}
+}
+
 // within returns how many of the last entries fit into the given number of bytes. known is false if
-// all entries since startup fit, since earlier ones might fit too.
+// all recorded entries fit, since earlier ones might fit too.
 func (s *logSizes) within(bytes uint64) (entries uint64, known bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -73,6 +86,12 @@ type snapshotter struct {
 	raft    *localRaft
 	replica *replica
 	log     *watchedLog
+
+	// taking counts the snapshots that are being taken or have been announced to the other members.
+	taking atomic.Int32
+	// These hold the last result of chooseSpacing. shortBytes is the disk space that it missed.
+	dueBytes, shortBytes atomic.Uint64
+	keepsPrevious        atomic.Bool
 }
 
 // trailing returns the number of entries to retain after a snapshot.
@@ -98,6 +117,8 @@ func (s *snapshotter) take(ctx context.Context) error {
 	if kept, err := s.config.Storage.snapshots.List(); err == nil && len(kept) > 0 && kept[0].Index == s.replica.applied.Load() {
 		return nil
 	}
+	s.taking.Add(1)
+	defer s.taking.Add(-1)
 	err := await(ctx, s.raft.Snapshot(), time.Hour)
 	if err == nil || errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return nil
@@ -105,45 +126,20 @@ func (s *snapshotter) take(ctx context.Context) error {
 	return registry.Errorf(registry.CodeInternal, registry.Fields{}, "node %s failed to take a snapshot: %v", s.config.ID, err)
 }
 
-// watchLogSize drives log compaction. It takes a snapshot when the log has grown enough since the
-// last one, and limits the size of the trailing log.
-func (s *snapshotter) watchLogSize() {
-	interval := s.config.SnapshotInterval
-	// Add jitter, so that nodes that started together do not take snapshots at the same time.
-	pause := func() time.Duration { return interval + rand.N(interval) }
-	var failed time.Time
-	look := time.Now().Add(pause())
-	for range ticks(s.living, min(time.Second, interval)) {
-		// Raft limits the trailing log by entries, not bytes.
-		if err := s.raft.reload(func(c *raft.ReloadableConfig) { c.TrailingLogs = s.trailing() }); err != nil {
-			s.logger.Warn("failed to update trailing log limit", "error", err)
-		}
-		bytes, entries := s.log.bytes.Load(), uint64(0)
-		if time.Now().After(look) {
-			look = time.Now().Add(pause())
-			entries = s.entriesSinceSnapshot()
-		}
-		if entries >= s.config.SnapshotEntries || bytes >= s.config.Limits.LogBytes && time.Since(failed) > interval {
-			s.logger.Info("taking a snapshot", "log_entries", entries, "log_bytes", bytes)
-			if err := s.take(context.Background()); err != nil {
-				s.logger.Warn("failed to take snapshot", "error", err)
-				failed = time.Now()
-			}
-		}
+// removable limits a compaction that Raft has chosen, and returns the last entry to remove.
+func (s *snapshotter) removable(last uint64) uint64 {
+	if !s.keepsPrevious.Load() {
+		return last
 	}
-}
-
-// entriesSinceSnapshot returns the number of applied entries that no snapshot covers.
-func (s *snapshotter) entriesSinceSnapshot() uint64 {
-	covered, err := s.config.Storage.snapshots.HighWaterMark()
-	if err != nil {
-		s.logger.Warn("failed to count log entries since last snapshot", "error", err)
+	kept, err := s.config.Storage.snapshots.List()
+	if err != nil || len(kept) < 2 {
+		return last
 	}
-	return max(s.replica.applied.Load(), covered) - covered
+	return min(last, kept[1].Index)
 }
 
 // writeFailed raises an alarm. The node keeps serving, but its log is not compacted.
 func (s *snapshotter) writeFailed(err error) {
 	s.alarms.raise(watchdogWrite, "failed to write snapshot: free up space on the disk or repair it; until then the log and the restart time keep growing",
-		"error", err, "log_bytes", s.log.bytes.Load())
+		"error", err, "log_bytes", s.replica.growth.bytes())
 }

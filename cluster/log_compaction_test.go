@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/cluster/wal"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -111,4 +112,12 @@ func TestCompaction_IdleFollowerDoesNotRewriteSnapshot(t *testing.T) {
 		mustRegister(t, leader, fmt.Sprint("q", i))
 	}
 	c.eventually("a snapshot of new entries is written", func() bool { return snapshots.Newest() != got })
+}
+
+func TestLogSizes_CountTheLogFoundAtStartup(t *testing.T) {
+	s := logSizes{most: 10_000}
+	s.addStored([]wal.Segment{{First: 1, Last: 100, Bytes: mib}, {First: 101, Last: 200, Bytes: mib}, {First: 201, Last: 250, Bytes: mib / 2}})
+	if entries, known := s.within(2 * mib); !known || entries != 150 {
+		t.Errorf("%d entries fit (%v), want the 150 of the last two segments", entries, known)
+	}
 }

@@ -147,7 +147,8 @@ var gauges = []gauge{
 	newGauge("raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader.", func(r *reading) float64 { return float64(r.node.raft.lastContactMs()) / 1000 }),
 	newGauge("raft_voters", "Voters in the latest configuration.", func(r *reading) float64 { return float64(len(votersOf(r.node.raft.servers(), ""))) }),
 	newGauge("fsm_applied_index", "Last log index that the state machine has seen.", func(r *reading) float64 { return float64(r.node.replica.applied.Load()) }),
-	newGauge("log_bytes_since_snapshot", "Bytes appended to the log since the last successful snapshot began, or since the node started.", func(r *reading) float64 { return float64(r.node.log.bytes.Load()) }),
+	newGauge("log_bytes_since_snapshot", "Bytes of applied log entries that no snapshot covers.", func(r *reading) float64 { return float64(r.node.replica.growth.bytes()) }),
+	newGauge("snapshot_due_bytes", "Value of holdfast_log_bytes_since_snapshot at which the next snapshot is due.", func(r *reading) float64 { return float64(r.node.snapshots.dueBytes.Load()) }),
 	newGauge("backup_timestamp_seconds", "Unix time of the last complete backup served by this node; 0 if none.", func(r *reading) float64 { return float64(r.node.backedUpMs.Load()) / 1000 }),
 	newGauge("proposer_queue_length", "Writes waiting to be proposed.", func(r *reading) float64 {
 		if leadership := r.node.leader.leadership.Load(); leadership != nil {

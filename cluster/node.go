@@ -110,6 +110,7 @@ func Open(config Config) (*Node, error) {
 	if err := n.handshakes.bootstrap(); err != nil {
 		return nil, fmt.Errorf("write the first log entry: %w", err)
 	}
+	n.log.sizes.addStored(n.log.segments())
 	_, _, instanceID := n.identity.Self()
 	n.replica.appliedBefore = readApplied(config.Storage.dir, instanceID, config.Storage.LogStore)
 	notify := make(chan bool, 64)
@@ -135,6 +136,8 @@ func Open(config Config) (*Node, error) {
 	if err := n.handshakes.checkDataDir(); err != nil {
 		return nil, errors.Join(err, n.raft.Shutdown().Error())
 	}
+	// A snapshot on demand may come before the first tick.
+	n.snapshots.chooseSpacing()
 	n.identity.opened(n.handshakes)
 	n.raft.started.Store(true)
 	config.Storage.snapshots.Unpin()
@@ -170,7 +173,8 @@ func newNode(config Config, logger *slog.Logger) *Node {
 	r, identity := &localRaft{opened: time.Now()}, config.Storage.Identity()
 	writes := &disk{mu: make(chan struct{}, 1), closing: e.closing, failed: e.alarms.diskFailed}
 	log := &watchedLog{LogStore: config.Storage.LogStore, disk: writes, metrics: e.metrics, sizes: logSizes{most: config.TrailingLogs}}
-	state := &replica{env: e, machine: fsm.NewMachine(), identity: identity, hub: watchhub.New(), started: &r.started, snapshotBegins: log.snapshotBegins}
+	log.segments, log.snapshotted = config.Storage.segments, config.Storage.snapshots.HighWaterMark
+	state := &replica{env: e, machine: fsm.NewMachine(), identity: identity, hub: watchhub.New(), started: &r.started}
 
 	n := &Node{env: e, raft: r, log: log, replica: state, identity: identity, end: end, raftEnded: make(chan struct{})}
 	n.Registry = decide.NewRegistry(nodeLog{n}, registry.TierDurable, rand.Reader)
@@ -185,11 +189,13 @@ func newNode(config Config, logger *slog.Logger) *Node {
 		propose: n.Propose, status: n.ClusterStatus,
 	}
 	n.snapshots = &snapshotter{env: e, raft: r, replica: state, log: log}
+	n.snapshots.dueBytes.Store(config.Limits.LogBytes)
 	n.quota = &stateQuota{env: e, replica: state, memory: availableMemory("/")}
 	n.missing = &lossReports{env: e, replica: state}
 
 	// Raft drives the log and the replica, so they call back into the parts that are built on them.
 	log.ahead, log.appended, log.checkRemoval = n.leader.sendsAhead, n.elections.logReaches, n.divergence.checkRemoval
+	log.removable = n.snapshots.removable
 	state.otherHistory = n.divergence.otherHistory
 	state.replaced = func(end logEnd) {
 		log.replaced.Store(true)

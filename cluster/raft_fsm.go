@@ -28,9 +28,7 @@ type replica struct {
 	// otherHistory is called for an entry from a leader whose history has diverged from this
 	// node's.
 	otherHistory func(logEnd) error
-	// snapshotBegins is called before a snapshot is written, and its result once the snapshot is on
-	// disk.
-	snapshotBegins func() (written func())
+	growth       logGrowth
 	// waiting holds the calls to wake when processes become ready.
 	waiting  decide.Waiting
 	hub      *watchhub.Hub
@@ -90,6 +88,7 @@ func (r *replica) Apply(entry *raft.Log) any {
 	if result.Checkpoint != nil {
 		r.hashes.begin(entry.Index, result.Checkpoint)
 	}
+	r.growth.add(uint64(len(entry.Data)))
 	r.activity.count(r.machine, &result)
 	r.advance(entry.Index)
 	r.waiting.Wake(result.Ready)
@@ -117,7 +116,7 @@ func (r *replica) Snapshot() (raft.FSMSnapshot, error) {
 	if r.broken.Load() {
 		return nil, errBroken
 	}
-	written := r.snapshotBegins()
+	written := r.growth.mark(r.stateBytes())
 	return persister{r.machine.Snapshot(), r, written}, nil
 }
 
@@ -156,6 +155,7 @@ func (r *replica) restore(source io.Reader) error {
 	if err := r.identity.checkState(p.ClusterID); err != nil {
 		return err
 	}
+	r.growth.mark(r.stateBytes())(uint64(file.bytes))
 	r.advance(p.Index)
 	r.hub.Reset(p.Revision)
 	r.logger.Info("restored a snapshot", "index", r.applied.Load(), "bytes", file.bytes, "took", time.Since(begin).Round(time.Millisecond))
@@ -193,7 +193,7 @@ func (r *replica) awaitApplied(ctx context.Context, index uint64) error {
 type persister struct {
 	snapshot *fsm.Snapshot
 	replica  *replica
-	written  func()
+	written  func(fileBytes uint64)
 }
 
 // Persist implements [raft.FSMSnapshot].
@@ -210,7 +210,7 @@ func (p persister) Persist(sink raft.SnapshotSink) error {
 		return err
 	}
 	failpoint("snapshot.write.after_close")
-	p.written()
+	p.written(uint64(file.bytes))
 	p.replica.metrics.snapshots.WithLabelValues("write").Observe(time.Since(begin).Seconds())
 	p.replica.logger.Info("wrote a snapshot", "index", p.snapshot.Index(), "bytes", file.bytes, "took", time.Since(begin).Round(time.Millisecond))
 	return nil

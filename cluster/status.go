@@ -64,6 +64,8 @@ func (n *Node) ownStatus() registry.NodeStatus {
 		Missing:           n.missing.unaccepted(),
 		Word:              p.Word,
 		Start:             uint64(n.rollback.start),
+		Snapshotting:      n.snapshots.taking.Load() > 0,
+		DiskShortBytes:    n.snapshots.shortBytes.Load(),
 		TZData:            n.config.zones.Version,
 	}
 }

@@ -55,7 +55,8 @@ type Limits struct {
 	// Installs is the number of snapshots that may be sent to one peer within InstallWindow.
 	Installs      int
 	InstallWindow time.Duration
-	// LogBytes is the amount of log growth that triggers a snapshot.
+	// LogBytes is the amount of log growth that triggers a snapshot. The default grows with the size
+	// of the last snapshot, if the disk has room for that.
 	LogBytes uint64
 	// TrailingBytes limits the size of the log retained after a snapshot, in addition to
 	// [Config.TrailingLogs].
@@ -83,8 +84,6 @@ func (l *Limits) fill() {
 	setDefault(&l.LagEntries, defaultLagEntries)
 	setDefault(&l.Installs, defaultInstalls)
 	setDefault(&l.InstallWindow, defaultInstallWindow)
-	setDefault(&l.LogBytes, defaultLogBytes)
-	setDefault(&l.TrailingBytes, defaultTrailingBytes)
 	// The state is in memory twice while a snapshot is restored, plus garbage.
 	setDefault(&l.StateBytes, AvailableMemory()/4)
 }

@@ -51,7 +51,7 @@ func TestWatchdog_StalledAppendIsFatal(t *testing.T) {
 	go leader.Propose(short(t), anyCommand)
 	<-stores["n1"].stuck
 	// So much log asks for a snapshot, which waits for the append too.
-	leader.log.bytes.Store(1)
+	leader.replica.growth.add(1)
 	mustBeFatal(c, "append to the log store")
 	if alarms(leader, watchdogAppend) != 1 {
 		t.Error("the alarm was not counted")
@@ -250,13 +250,13 @@ func TestCompaction_LogBytesTriggerSnapshot(t *testing.T) {
 		config.Limits = Limits{LogBytes: 1000, Append: 10 * time.Second}
 	})
 	leader := c.leader()
-	leader.log.bytes.Store(1 << 20)
+	leader.replica.growth.add(1 << 20)
 	c.eventually("a snapshot is taken", func() bool {
 		snapshots, err := leader.config.Storage.snapshots.List()
 		return err == nil && len(snapshots) > 0
 	})
 	mustRegister(t, leader, "p")
-	if leader.log.bytes.Load() == 0 {
+	if leader.replica.growth.bytes() == 0 {
 		t.Error("appended bytes are not counted after a snapshot")
 	}
 }
@@ -271,14 +271,14 @@ func TestWatchdog_FailedSnapshotWriteRaisesAlarm(t *testing.T) {
 	if err := errors.Join(os.Rename(folder, folder+".aside"), os.WriteFile(folder, nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	before := leader.log.bytes.Load()
+	before := leader.replica.growth.bytes()
 	if err := leader.TakeSnapshot(t.Context()); err == nil {
 		t.Error("a snapshot was taken")
 	}
 	if alarms(leader, watchdogWrite) != 1 {
 		t.Error("the alarm was not counted")
 	}
-	if now := leader.log.bytes.Load(); before == 0 || now < before {
+	if now := leader.replica.growth.bytes(); before == 0 || now < before {
 		t.Errorf("%d bytes were appended since the last snapshot, and %d after one that failed", before, now)
 	}
 	if err := errors.Join(os.Remove(folder), os.Rename(folder+".aside", folder)); err != nil {
@@ -287,8 +287,8 @@ func TestWatchdog_FailedSnapshotWriteRaisesAlarm(t *testing.T) {
 	if err := leader.TakeSnapshot(t.Context()); err != nil {
 		t.Error(err)
 	}
-	if alarms(leader, watchdogWrite) != 1 || leader.log.bytes.Load() >= before {
-		t.Errorf("%v alarms, %d bytes since the snapshot that was written", alarms(leader, watchdogWrite), leader.log.bytes.Load())
+	if alarms(leader, watchdogWrite) != 1 || leader.replica.growth.bytes() >= before {
+		t.Errorf("%v alarms, %d bytes since the snapshot that was written", alarms(leader, watchdogWrite), leader.replica.growth.bytes())
 	}
 }
 

@@ -161,6 +161,27 @@ func (l *Log) LastIndex() (uint64, error) {
 	return l.last, nil
 }
 
+// Segment describes one file of a [Log].
+type Segment struct {
+	// First and Last are its first and last entry. Those before [Log.FirstIndex] are compacted.
+	First, Last uint64
+	// Bytes is the size of the file.
+	Bytes uint64
+}
+
+// Segments returns the files of the log, oldest first. It does no I/O.
+func (l *Log) Segments() []Segment {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	segments := make([]Segment, len(l.files))
+	last := l.last
+	for i, f := range slices.Backward(l.files) {
+		segments[i] = Segment{First: f.First, Last: last, Bytes: uint64(f.size.Load())}
+		last = f.First - 1
+	}
+	return segments
+}
+
 // GetLog implements [raft.LogStore]. It returns [raft.ErrLogNotFound] for an index outside the log,
 // and a different error for an unreadable entry.
 func (l *Log) GetLog(index uint64, log *raft.Log) error {
@@ -335,7 +356,12 @@ func (l *Log) change(first, last uint64, files []*file) error {
 // difference returns the segments that are in only one of two lists.
 func difference(old, next []*file) (removed, added []*file) {
 	without := func(files, others []*file) []*file {
-		return slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return slices.Contains(others, f) })
+		// A long log has thousands of segments, and appends wait for this.
+		excluded := make(map[*file]bool, len(others))
+		for _, f := range others {
+			excluded[f] = true
+		}
+		return slices.DeleteFunc(slices.Clone(files), func(f *file) bool { return excluded[f] })
 	}
 	return without(old, next), without(next, old)
 }

@@ -221,6 +221,18 @@ func (h *history) check() {
 			h.Fatalf("entry %d: %v", index, err)
 		}
 	}
+	h.checkSegments(wantLast)
+}
+
+func (h *history) checkSegments(last uint64) {
+	h.Helper()
+	for i, segment := range slices.Backward(h.log.Segments()) {
+		info, err := h.log.files[i].f.Stat()
+		if err != nil || segment.Last != last || segment.Bytes != uint64(info.Size()) {
+			h.Fatalf("segment %+v should end at %d, and its file is %+v (%v)", segment, last, info, err)
+		}
+		last = segment.First - 1
+	}
 }
 
 // files returns what is in the folder.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 )
@@ -65,8 +66,8 @@ func saveListing(list List, first, last uint64, files []*file) error {
 type file struct {
 	listedFile
 	f *os.File
-	// size is the length including the preallocated zeros. Only the writer accesses it.
-	size int64
+	// size is the length including the preallocated zeros. Only the writer changes it.
+	size atomic.Int64
 	// doubtful is the last write as read at open, until settle has rewritten it.
 	doubtful []byte
 
@@ -100,7 +101,13 @@ func openFile(dir string, listed listedFile, flag int) (*file, error) {
 	if err := checkHeader(header[:n], listed.First, listed.Seed); err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), opened.Close())
 	}
-	return &file{listedFile: listed, f: opened}, nil
+	info, err := opened.Stat()
+	if err != nil {
+		return nil, errors.Join(err, opened.Close())
+	}
+	f := &file{listedFile: listed, f: opened}
+	f.size.Store(info.Size())
+	return f, nil
 }
 
 // readEnd reads the last segment and returns the index of its last entry.
@@ -113,7 +120,7 @@ func (f *file) readEnd() (last uint64, err error) {
 	if later, found := laterWrite(data, c, f.First, f.Seed); found {
 		return 0, f.damaged(c, fmt.Sprintf("the later entry %d is readable", later))
 	}
-	f.offsets, f.size, f.doubtful = c.offsets, int64(len(data)), append([]byte(nil), data[c.lastWrite:c.end()]...)
+	f.offsets, f.doubtful = c.offsets, append([]byte(nil), data[c.lastWrite:c.end()]...)
 	return f.First + uint64(len(c.offsets)) - 2, nil
 }
 
@@ -124,8 +131,8 @@ func (f *file) damaged(c contents, why string) error {
 // settle rewrites the last write and zeroes everything after it, since what was read may differ
 // from what is on disk.
 func (f *file) settle() error {
-	for at := int64(f.end()); at < f.size; {
-		n, err := f.f.WriteAt(zeros[:min(f.size-at, growBytes)], at)
+	for at := int64(f.end()); at < f.size.Load(); {
+		n, err := f.f.WriteAt(zeros[:min(f.size.Load()-at, growBytes)], at)
 		if err != nil {
 			return err
 		}
@@ -145,12 +152,12 @@ func (f *file) write(b []byte, at uint32) error {
 	if _, err := f.f.WriteAt(b, int64(at)); err != nil {
 		return err
 	}
-	if end := int64(at) + int64(len(b)); end > f.size {
+	if end := int64(at) + int64(len(b)); end > f.size.Load() {
 		size := (end/growBytes + 1) * growBytes
 		if _, err := f.f.WriteAt(zeros[:size-end], end); err != nil {
 			return err
 		}
-		f.size = size
+		f.size.Store(size)
 	}
 	return syncData(f.f)
 }

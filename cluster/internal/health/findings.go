@@ -153,6 +153,7 @@ func (c *Checker) members() {
 			c.add(registry.SeverityWarning, "disk", m.ID, fmt.Sprintf("median latency of recent disk writes is %v", took.Round(time.Millisecond)),
 				"check its disk; if it is the leader, run: holdfast cluster transfer-leadership")
 		}
+		c.diskSpace(m)
 		c.alarm(m)
 		c.lost(m)
 		c.memory(m)

@@ -4,11 +4,21 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-registry/holdfast/cluster/wal"
 	"github.com/holdfast-registry/holdfast/fsm"
+)
+
+const (
+	// syncBytes is how much of a snapshot is written between two syncs. With a single sync at the
+	// end, the log's own syncs would queue behind gigabytes of dirty pages.
+	syncBytes = 4 << 20
+	// stateFile is the file to which Raft writes the content of a snapshot.
+	stateFile = "state.bin"
 )
 
 // sink is a snapshot being written, either by the local state machine or by the leader. One from
@@ -28,6 +38,8 @@ type sink struct {
 	closed   bool
 	// ended is set once the underlying sink has been closed or canceled.
 	ended bool
+	// unsynced is the number of bytes written since the last sync.
+	unsynced int
 }
 
 // MarkLocal declares that a sink from [Store.Create] receives this node's own state, which needs no
@@ -66,10 +78,25 @@ func (s *sink) Write(p []byte) (n int, err error) {
 
 func (s *sink) write(p []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(p)
+	s.unsynced += n
+	if err == nil && s.unsynced >= syncBytes {
+		s.unsynced = 0
+		err = s.sync()
+	}
 	if err != nil {
 		s.store.OnFailure(err)
 	}
 	return n, err
+}
+
+// sync flushes what Raft has written so far. Raft does not expose its descriptor, but a sync covers
+// the whole file through any descriptor.
+func (s *sink) sync() error {
+	file, err := os.OpenFile(filepath.Join(s.store.Path(s.ID())+TempSuffix, stateFile), os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(file.Sync(), file.Close())
 }
 
 func (s *sink) beginVerification() {

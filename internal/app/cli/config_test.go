@@ -58,7 +58,7 @@ func TestConfig_Precedence(t *testing.T) {
 	flags := []string{"--heartbeat-timeout", "3s", "--append-limit", "8s"}
 	got := served(t, d, flags...)
 	want := cluster.Timing{Heartbeat: 3 * time.Second, Election: 7 * time.Second, LeaderLease: 500 * time.Millisecond}
-	if got.Timing != want || got.HTTPAddr != "127.0.0.1:2" || got.SnapshotEntries != 11 || got.Limits != (cluster.Limits{Append: 8 * time.Second, LogBytes: 64 << 20, TrailingBytes: 1 << 30}) {
+	if got.Timing != want || got.HTTPAddr != "127.0.0.1:2" || got.SnapshotEntries != 11 || got.Limits != (cluster.Limits{Append: 8 * time.Second, LogBytes: 64 << 20}) {
 		t.Errorf("the node has %+v", got)
 	}
 	if got.ID != "n1" || len(got.Peers) != 2 || got.Peers[1] != (node.Peer{ID: "n2", Addr: "127.0.0.1:7502"}) {
@@ -277,9 +277,20 @@ func TestConfig_Defaults(t *testing.T) {
 	maps.Copy(d.env, serveEnv())
 	got, want := served(t, d), cluster.Defaults()
 	want.Timing.Commit = 0 // there is no flag for it
+	// These stay unset, so that the node scales them with its state.
+	want.SnapshotEntries, want.TrailingLogs, want.Limits.LogBytes, want.Limits.TrailingBytes = 0, 0, 0, 0
 	if got.Timing != want.Timing || got.SnapshotEntries != want.SnapshotEntries || got.SnapshotInterval != want.SnapshotInterval ||
 		got.TrailingLogs != want.TrailingLogs || got.Limits.Append != want.Limits.Append || got.Limits.LogBytes != want.Limits.LogBytes || got.Limits.TrailingBytes != want.Limits.TrailingBytes {
 		t.Errorf("serve starts with %+v, the defaults are %+v", got, want)
+	}
+}
+
+func TestConfig_CompactionSetToItsDefaultsIsExplicit(t *testing.T) {
+	d := newDesk(t)
+	d.env = map[string]string{"HOLDFAST_CONFIG": writeConfig(t, complete+"snapshot-bytes: 256MiB\n"), "HOLDFAST_TRAILING_BYTES": "1GiB"}
+	got := served(t, d, "--snapshot-entries", "65536", "--trailing-logs", "131072")
+	if got.SnapshotEntries != 65536 || got.TrailingLogs != 131072 || got.Limits.LogBytes != 256<<20 || got.Limits.TrailingBytes != 1<<30 {
+		t.Errorf("the node has %+v", got)
 	}
 }
 

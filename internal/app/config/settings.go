@@ -19,6 +19,8 @@ type Settings struct {
 	config node.Config
 	// tls points to the values of the global TLS flags.
 	tls *certs.Files
+	// flags tells a setting that was given from one that has its default.
+	flags *pflag.FlagSet
 
 	configFile, peers, advertise, streamOrigins string
 	join, insecure, pprof                       bool
@@ -42,7 +44,7 @@ var names = []string{
 // Bind defines the flags of a node in flags. tls holds the values of --tls-ca, --tls-cert and
 // --tls-key, which all commands share.
 func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
-	s := &Settings{tls: tls}
+	s := &Settings{tls: tls, flags: flags}
 	flags.StringVar(&s.configFile, "config", "", "YAML configuration `file`; flags and environment variables take precedence")
 	flags.StringVar(&s.config.ID, "id", "", "`id` of this node, as listed in --peers")
 	flags.StringVar(&s.config.DataDir, "data-dir", "", "data `directory` for the Raft log and snapshots")
@@ -60,11 +62,11 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.DurationVar(&s.config.Timing.Heartbeat, "heartbeat-timeout", defaults.Timing.Heartbeat, "how long a follower waits to hear from the leader before it starts an election")
 	flags.DurationVar(&s.config.Timing.Election, "election-timeout", defaults.Timing.Election, "how long a candidate waits for votes before it starts a new election")
 	flags.DurationVar(&s.config.Timing.LeaderLease, "leader-lease-timeout", defaults.Timing.LeaderLease, "how long a leader may go without contact with a quorum before it steps down")
-	flags.Uint64Var(&s.config.SnapshotEntries, "snapshot-entries", defaults.SnapshotEntries, "take a snapshot after this many log `entries`")
-	flags.Var(&s.snapshotBytes, "snapshot-bytes", "take a snapshot after this many `bytes` of log, for example 256MiB")
+	flags.Uint64Var(&s.config.SnapshotEntries, "snapshot-entries", defaults.SnapshotEntries, "take a snapshot after this many log `entries`; unless set, this grows with the state")
+	flags.Var(&s.snapshotBytes, "snapshot-bytes", "take a snapshot after this many `bytes` of log, for example 256MiB; unless set, this grows with the state")
 	flags.DurationVar(&s.config.SnapshotInterval, "snapshot-interval", defaults.SnapshotInterval, "how often to check whether --snapshot-entries has been reached")
 	flags.Uint64Var(&s.config.TrailingLogs, "trailing-logs", defaults.TrailingLogs, "log `entries` to retain after a snapshot, so that lagging followers can catch up")
-	flags.Var(&s.trailingBytes, "trailing-bytes", "maximum `bytes` of log to retain after a snapshot, for example 1GiB")
+	flags.Var(&s.trailingBytes, "trailing-bytes", "maximum `bytes` of log to retain after a snapshot, for example 1GiB; unless this or --trailing-logs is set, the log also reaches back to the previous snapshot")
 	flags.Var(&s.stateQuota, "state-quota", "memory quota for the state in `bytes`, above which new jobs are rejected, for example 4GiB (default: a quarter of the memory)")
 	flags.DurationVar(&s.config.Limits.Append, "append-limit", defaults.Limits.Append, "exit if a single log append stalls on disk for longer than this")
 	s.requestBytes = transport.DefaultRequestBytes

@@ -69,10 +69,24 @@ func (s *Settings) Resolve() (node.Config, error) {
 	config.TrailingLogs = max(config.TrailingLogs, minTrailingLogs)
 	config.Limits.LogBytes = uint64(s.snapshotBytes)
 	config.Limits.TrailingBytes = uint64(s.trailingBytes)
+	s.unsetDefaults(&config)
 	config.Limits.StateBytes = uint64(s.stateQuota)
 	config.UploadQuota = uint64(s.uploadQuota)
 	config.ClientLimits = transport.Limits{Connections: int(s.maxConnections), Calls: int(s.maxCalls), RequestBytes: uint64(s.requestBytes)}
 	return config, nil
+}
+
+// unsetDefaults clears the settings of log compaction that the operator did not give. A node scales
+// those with its state, and takes the others literally, even if they equal the default.
+func (s *Settings) unsetDefaults(config *node.Config) {
+	for name, value := range map[string]*uint64{
+		"snapshot-entries": &config.SnapshotEntries, "snapshot-bytes": &config.Limits.LogBytes,
+		"trailing-logs": &config.TrailingLogs, "trailing-bytes": &config.Limits.TrailingBytes,
+	} {
+		if !s.flags.Changed(name) {
+			*value = 0
+		}
+	}
 }
 
 // Pprof reports whether the node should serve Go's runtime profiles.
