@@ -22,6 +22,7 @@ addr: ":7400"
 http-addr: ":8400"
 
 # Holds the Raft log and snapshots. The systemd unit overrides this with --data-dir.
+# Plan six times the state, plus 2 GiB: see docs/operations/sizing.md.
 data-dir: /var/lib/holdfast
 
 # "holdfast cert init" creates these files. The user holdfast must be able to read them.

@@ -104,13 +104,14 @@ groups:
           description: 'If the node is the leader, run "holdfast cluster transfer-leadership". Then repair its disk or replace the node.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#slow-disk
       - alert: HoldfastNoSnapshots
-        expr: holdfast_log_bytes_since_snapshot > 512 * 1024 * 1024
+        # A node with a large state lets its log grow further. One of 0.3.0 or older has no such gauge.
+        expr: holdfast_log_bytes_since_snapshot > 512 * 1024 * 1024 unless holdfast_log_bytes_since_snapshot <= 2 * holdfast_snapshot_due_bytes
         for: 15m
         labels:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} has written {{ $value | humanize1024 }}B of log since its last snapshot.'
-          description: 'Free space on the disk or repair it. If you raised --snapshot-bytes, raise the threshold of this alert too.'
+          description: 'Free space on the disk or repair it.'
           runbook_url: https://github.com/holdfast-registry/holdfast/blob/main/docs/operations/troubleshooting.md#watchdog-alarms
       - alert: HoldfastCorruptSnapshot
         expr: holdfast_snapshot_corrupt > 0

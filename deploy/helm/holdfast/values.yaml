@@ -14,6 +14,7 @@ nodes:
   replicas: 3
   firstOrdinal: 0
   # Kubernetes rejects a later change of these two. An empty class is the default one.
+  # Plan 2.25 times the memory, plus 2Gi: see docs/operations/sizing.md.
   storage: 10Gi
   storageClass: ""
   cpu: 500m
