@@ -16,6 +16,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/loadgen"
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
 )
@@ -32,6 +33,7 @@ snapshot, node startup from a snapshot, and the cost of renewing many leases.`,
 		Example: "  go run . large\n  go run . large --processes 100000 --leases 10000",
 		Args:    cobra.NoArgs,
 	}
+	cmd.AddCommand(snapshotsCommand())
 	flags := cmd.Flags()
 	flags.StringSliceVar(&dirs, "disks", []string{os.TempDir()}, "`directories` for the nodes' data")
 	flags.IntVar(&processes, "processes", 1_000_000, "`number` of processes")
@@ -193,22 +195,12 @@ func (l *large) restart(ctx context.Context) (string, error) {
 		return "", err
 	}
 	node := l.cluster.Node((leader + 1) % l.cluster.Len())
-	c, err := client.Dial([]string{node.Addr})
-	if err != nil {
-		return "", err
-	}
-	defer c.Close()
-	if err := errors.Join(c.TakeSnapshot(ctx), node.Kill()); err != nil {
+	if err := takeSnapshot(ctx, node); err != nil {
 		return "", err
 	}
 	begin := time.Now()
-	if err := node.Start(); err != nil {
+	if err := restartNode(ctx, node); err != nil {
 		return "", err
-	}
-	for node.AwaitReady(ctx) != nil { // each call times out on its own
-		if ended, err := node.Exited(); ended || ctx.Err() != nil {
-			return "", errors.Join(err, ctx.Err())
-		}
 	}
 	return fmt.Sprintf("%.1f s", time.Since(begin).Seconds()), nil
 }
@@ -253,4 +245,32 @@ func (l *large) processorSeconds(ctx context.Context) (sum float64, err error) {
 		sum += seconds
 	}
 	return sum, nil
+}
+
+// takeSnapshot makes one node write a snapshot.
+func takeSnapshot(ctx context.Context, node *localcluster.Node) error {
+	c, err := client.Dial([]string{node.Addr})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(ctx, time.Hour)
+	defer cancel()
+	return c.TakeSnapshot(ctx)
+}
+
+// restartNode kills a node, starts it again, and waits until it is ready.
+func restartNode(ctx context.Context, node *localcluster.Node) error {
+	if err := node.Kill(); err != nil {
+		return err
+	}
+	if err := node.Start(); err != nil {
+		return err
+	}
+	for node.AwaitReady(ctx) != nil { // each call times out on its own
+		if ended, err := node.Exited(); ended || ctx.Err() != nil {
+			return errors.Join(fmt.Errorf("node %s did not become ready", node.ID), err, ctx.Err())
+		}
+	}
+	return nil
 }
