@@ -260,7 +260,8 @@ func (s *state) budgetStatus(id uint64) registry.BudgetStatus {
 	}
 	if first := s.lines.permits.first(budgetQueue(id)); first != nil {
 		unit, _ := s.exhaustedUnit(first, b)
-		status.Exhausted = unit != ""
+		// A step that cannot queue is there only because it exhausts the budget.
+		status.Exhausted = unit != "" || s.lines.permits.first(overtakersOf(id)) != nil
 	}
 	return status
 }

@@ -199,6 +199,21 @@ func (t *permits) at(processID, path string) (found []*permit) {
 	return found
 }
 
+// around returns the running steps around a permit, from the outside in.
+func (t *permits) around(w *permit) (found []*permit) {
+	for end := range len(w.Path) {
+		if w.Path[end] != '/' {
+			continue
+		}
+		for _, outer := range t.at(w.ProcessID, w.Path[:end]) {
+			if outer.State == permitRunning {
+				found = append(found, outer)
+			}
+		}
+	}
+	return found
+}
+
 // ofRun returns the permit that a lease has asked for with a number, or nil.
 func (t *permits) ofRun(processID, path string, fencing, run uint64) *permit {
 	for _, w := range t.at(processID, path) {

@@ -24,6 +24,8 @@ const (
 	queueOfBorrowers queueType = 4
 	// queueOfLoan blocks nothing. It finds the lanes that can borrow a slot.
 	queueOfLoan queueType = 5
+	// queueOfOvertakers blocks nothing. It finds the waiters of a budget that do not wait for their turn.
+	queueOfOvertakers queueType = 6
 )
 
 // queueID names a queue of waiters. The zero value is none.
@@ -40,6 +42,8 @@ func (a queueID) compare(b queueID) int {
 func (a queueID) ofKey() bool { return a.Type == queueOfKey || a.Type == queueOfBorrowers }
 
 func budgetQueue(id uint64) queueID { return queueID{Type: queueOfBudget, Budget: id} }
+
+func overtakersOf(id uint64) queueID { return queueID{Type: queueOfOvertakers, Budget: id} }
 
 // lane returns the lane of a permit that has keys. Keys have no control characters.
 func (w *permit) lane() queueID {
@@ -97,6 +101,9 @@ func (t *permitQueues) countWaiter(w *permit, sign int) {
 	if w.Queue.Type != queueOfLane {
 		setMember(t.queues, queued{w.Queue, w.Turn, w}, sign)
 		t.open(w.Queue)
+	}
+	if w.Queue.Type == queueOfBudget && w.cannotQueue() {
+		setMember(t.queues, queued{overtakersOf(w.Queue.Budget), w.Turn, w}, sign)
 	}
 	if w.Queue.Type != queueOfBudget && len(w.LimitKeys) > 0 {
 		lane := w.lane()
@@ -227,6 +234,27 @@ func (s *state) reviewPermits() {
 		if w := t.first(next.Queue); w != nil && w.Turn == next.Turn {
 			s.reviewWaiter(w)
 		}
+		if next.Queue.Type == queueOfBudget {
+			s.reviewOvertakers(next.Queue.Budget)
+		}
+	}
+}
+
+// reviewOvertakers lets a step that cannot queue leave the queue of a budget once that has room for it. The
+// first waiter may need the very reservation that the step's outer step keeps. A step that leaves opens the
+// queue again, for the next one.
+func (s *state) reviewOvertakers(id uint64) {
+	var found *permit
+	queue, examined := overtakersOf(id), 0
+	concrete(s.lines.permits.queues).Ascend(queued{queue: queue}, func(entry queued) bool {
+		if entry.queue == queue && !s.budgetBlocks(entry.permit, id, false) {
+			found = entry.permit
+		}
+		examined++
+		return entry.queue == queue && found == nil && examined < maxPermitsExamined
+	})
+	if found != nil {
+		s.reviewWaiter(found)
 	}
 }
 

@@ -199,19 +199,11 @@ func (s *state) findLenders(w *permit, p *process) {
 	for _, key := range w.LimitKeys {
 		w.Lenders = append(w.Lenders, uint64(one(slices.Contains(p.lease.Keys, key)))*jobLender)
 	}
-	for end := range len(w.Path) { // from the outside in, so that the nearest lender remains
-		if w.Path[end] != '/' {
-			continue
-		}
-		for _, outer := range s.lines.permits.at(p.id, w.Path[:end]) {
-			if outer.State != permitRunning {
-				continue
-			}
-			w.Outer, w.NestedSinceMs = rules.AddAmounts(w.Outer, outer.Estimate), s.ClockMs
-			for i, key := range w.LimitKeys {
-				if slices.Contains(outer.LimitKeys, key) {
-					w.Lenders[i] = outer.Ticket
-				}
+	for _, outer := range s.lines.permits.around(w) { // the nearest lender comes last, and remains
+		w.Outer, w.NestedSinceMs = rules.AddAmounts(w.Outer, outer.Estimate), s.ClockMs
+		for i, key := range w.LimitKeys {
+			if slices.Contains(outer.LimitKeys, key) {
+				w.Lenders[i] = outer.Ticket
 			}
 		}
 	}
@@ -327,7 +319,7 @@ func (v View) ReadyPermits(processID string) (paths []string) {
 const (
 	// maxStepWaits bounds [registry.ProcessRecord.StepWaits].
 	maxStepWaits = 8
-	// maxPermitsExamined bounds a search among the permits of one process.
+	// maxPermitsExamined bounds a search among the permits of one process or budget.
 	maxPermitsExamined = 256
 )
 

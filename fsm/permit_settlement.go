@@ -110,7 +110,7 @@ func (s *state) endPermit(w *permit, settlement *Settlement) (charge []registry.
 			s.lines.putPermit(w, &charged)
 			return charge
 		}
-		s.passOnLoans(w)
+		s.detachInnerSteps(w)
 	case permitCut: // the estimate has been charged, and stays so
 		charge = rules.MergeAmounts(charge, w.Estimate, func(used, estimate uint64) uint64 { return max(used, estimate) })
 		s.correctWindows(w, charge)
@@ -131,19 +131,22 @@ func (s *state) endPermit(w *permit, settlement *Settlement) (charge []registry.
 func (s *state) endChargedRuns(id, path string) {
 	for _, w := range s.lines.permits.at(id, path) {
 		if w.Charged && w.State == permitRunning {
-			s.passOnLoans(w)
+			s.detachInnerSteps(w)
 			s.lines.putPermit(w, nil)
 		}
 	}
 }
 
-// passOnLoans gives the steps that outlive an outer step its lenders.
-func (s *state) passOnLoans(outer *permit) {
+// detachInnerSteps is called when a running step ends. The steps that outlive it get its lenders, and no
+// longer need room for its estimate in their budgets.
+func (s *state) detachInnerSteps(outer *permit) {
 	for _, old := range s.lines.permits.under(outer.ProcessID, outer.Path+"/") {
-		if !slices.Contains(old.Lenders, outer.Ticket) {
+		w := *old
+		if w.Fencing == outer.Fencing && len(w.Outer) > 0 && !w.started() {
+			w.Outer = s.lines.permits.estimateAround(old, outer)
+		} else if !slices.Contains(old.Lenders, outer.Ticket) {
 			continue
 		}
-		w := *old
 		w.Lenders = slices.Clone(old.Lenders)
 		for i, key := range w.LimitKeys {
 			if at := slices.Index(outer.LimitKeys, key); at >= 0 && w.Lenders[i] == outer.Ticket {
@@ -155,6 +158,16 @@ func (s *state) passOnLoans(outer *permit) {
 		}
 		s.lines.putPermit(old, &w)
 	}
+}
+
+// estimateAround sums the estimates of the running steps around a permit, except for one that is ending.
+func (t *permits) estimateAround(w, ending *permit) (sum []registry.Amount) {
+	for _, outer := range t.around(w) {
+		if outer.Ticket != ending.Ticket {
+			sum = rules.AddAmounts(sum, outer.Estimate)
+		}
+	}
+	return sum
 }
 
 // maxUsageUnits limits the units in the usage of a job.

@@ -104,6 +104,42 @@ var budgetChecks = []Check{
 		},
 	},
 	{
+		Name: "a step that outlives its outer step needs no room for it",
+		Why:  "spec 5.53, 13.3: only the running steps around a request count, whether the outer step was charged or not",
+		check: func(s *scene) {
+			for name, used := range []uint64{0, 4} {
+				a, outer, inner := s.withBudget(fmt.Sprint("a", name), 10, true), costing(1, 5), costing(2, 6)
+				inner.Path = outer.Path + "/inner"
+				s.requests(a, outer, "granted")
+				s.requests(a, inner, "waiting")
+				s.settles(a, outer, used)
+				s.due(a, inner.Path)
+				s.requests(a, inner, "granted")
+				s.budgetIs(a, 10, used, 6)
+			}
+		},
+	},
+	{
+		Name: "an inner step of an at-most-once job waits behind no other step",
+		Why:  "spec 5.53, 13.3: the older waiter needs the reservation of the outer step, which waits for the inner one",
+		check: func(s *scene) {
+			root := s.withBudget("root", 10, true)
+			job := s.childOf(root.ProcessID, "once", new(registry.ParentLink))
+			job.Disposition = registry.OwnerBound
+			once, outer, large, small := s.leased(job), costing(1, 6), costing(2, 9), costing(3, 5)
+			large.Path, small.Path = outer.Path+"/large", outer.Path+"/small"
+			s.requests(once, outer, "granted")
+			s.requests(root, costing(1, 10), "waiting")
+			s.requests(once, large, "waiting")
+			s.requests(once, small, "waiting")
+			equal(s, "exhausted", s.get(root.ProcessID).Budgets[0].Exhausted, true)
+			s.done(s.permits().RaiseBudget(s.ctx, root.ProcessID, tokens(1), "first"))
+			s.due(once, small.Path)
+			s.due(root)
+			s.requests(once, small, "granted")
+		},
+	},
+	{
 		Name: "cleanup may overdraw a budget",
 		Why:  "spec 5.53, 13.3: in a job that has been canceled, and in a cleanup child",
 		check: func(s *scene) {

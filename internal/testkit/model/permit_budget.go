@@ -115,7 +115,7 @@ func (b *budget) constrains(p *permit) bool {
 // cannotWaitForOthers is the exception of spec 13.3: a step inside one with an estimate, in an
 // at-most-once job.
 func (p *permit) cannotWaitForOthers() bool {
-	return p.job.atMostOnce && slices.ContainsFunc(p.outer, func(outer *permit) bool { return len(outer.estimate) > 0 })
+	return p.job.atMostOnce && slices.ContainsFunc(p.outer, (*permit).hasEstimate)
 }
 
 // exhausts reports whether a step exhausts a budget that does not wait.

@@ -141,7 +141,7 @@ func (l *Ledger) EndLease(id string, how LeaseEnd) {
 		job.cutOff = job.running
 	}
 	job.leased, job.running = false, map[uint64]*permit{}
-	maps.DeleteFunc(job.waiters, func(_ string, w *permit) bool { return w.lease != job.leases && w.outer == nil })
+	maps.DeleteFunc(job.waiters, func(_ string, w *permit) bool { return w.lease != job.leases && !w.nested })
 	for _, w := range job.waiters {
 		if how != LeaseSuspended || w.lease != job.leases {
 			w.standing = Dormant
@@ -213,7 +213,7 @@ func (l *Ledger) Settle(id string, s Settlement) {
 	}
 	switch {
 	case run != nil:
-		l.passOnLoans(run)
+		l.detachInnerSteps(run)
 		charge := amounts{}
 		if !s.Unused {
 			maps.Copy(charge, run.estimate)

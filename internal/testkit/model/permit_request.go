@@ -35,9 +35,11 @@ type permit struct {
 	isCleanup bool
 	standing  Standing
 	ticket    uint64
-	// lease is the number of the job's lease that has asked last. outer has the steps that were running around
-	// it then, from the outside in, and lenders its lender under each key that has one.
+	// lease is the number of the job's lease that has asked last. nested means that steps were running around
+	// it then. outer has those that still are, or were at the end of the lease, from the outside in. lenders has
+	// its lender under each key that has one.
 	lease   int
+	nested  bool
 	outer   []*permit
 	lenders map[string]lender
 	// lapses counts the holds that have lapsed, and heldAtMs is when the last hold began.
@@ -58,6 +60,8 @@ func (p *permit) String() string {
 
 func (p *permit) has(key string) bool { return slices.Contains(p.LimitKeys, key) }
 
+func (p *permit) hasEstimate() bool { return len(p.estimate) > 0 }
+
 // isCurrent reports whether the job's live lease has asked for the permit.
 func (p *permit) isCurrent() bool { return p.job.leased && p.lease == p.job.leases }
 
@@ -65,10 +69,17 @@ func (p *permit) isAround(inner *permit) bool {
 	return p.job == inner.job && strings.HasPrefix(inner.Path, p.Path+"/")
 }
 
+// around returns the running steps around a step, from the outside in.
+func (l *Ledger) around(p *permit) []*permit {
+	outer := l.permits(func(run *permit) bool { return run.standing == Running && run.isAround(p) })
+	slices.SortStableFunc(outer, func(a, b *permit) int { return cmp.Compare(a.Path, b.Path) })
+	return outer
+}
+
 // findLenders fills in the steps around a step, and its lenders.
 func (l *Ledger) findLenders(p *permit) {
-	p.outer = l.permits(func(run *permit) bool { return run.standing == Running && run.isAround(p) })
-	slices.SortStableFunc(p.outer, func(a, b *permit) int { return cmp.Compare(a.Path, b.Path) })
+	p.outer = l.around(p)
+	p.nested = len(p.outer) > 0
 	p.lenders = map[string]lender{}
 	for _, key := range p.LimitKeys {
 		if slices.Contains(p.job.leaseKeys, key) {
@@ -82,9 +93,13 @@ func (l *Ledger) findLenders(p *permit) {
 	}
 }
 
-// passOnLoans gives the steps that outlive their lender the next one around them.
-func (l *Ledger) passOnLoans(ended *permit) {
+// detachInnerSteps gives the steps that outlive their lender the next one around them. Their budgets no
+// longer count its estimate.
+func (l *Ledger) detachInnerSteps(ended *permit) {
 	for _, p := range l.permits(ended.isAround) {
+		if p.isCurrent() && slices.ContainsFunc(p.outer, (*permit).hasEstimate) {
+			p.outer = l.around(p)
+		}
 		for key, from := range p.lenders {
 			if next, ok := ended.lenders[key]; from.step == ended && ok {
 				p.lenders[key] = next
@@ -161,7 +176,7 @@ func (p *permit) holdsFor(r registry.PermitRequest) bool {
 // inheritedHold returns a hold of an earlier lease that serves a new path, or nil. See spec 13.4.
 func (job *account) inheritedHold(r registry.PermitRequest) *permit {
 	for _, path := range slices.Sorted(maps.Keys(job.waiters)) {
-		if w := job.waiters[path]; !w.isCurrent() && w.outer == nil && w.standing == Held && slices.Equal(w.LimitKeys, r.LimitKeys) {
+		if w := job.waiters[path]; !w.isCurrent() && !w.nested && w.standing == Held && slices.Equal(w.LimitKeys, r.LimitKeys) {
 			return w
 		}
 	}
@@ -225,6 +240,9 @@ func (l *Ledger) lack(p *permit, waiters []*permit, reserved []string, b bound) 
 		if lack := l.lackUnder(key, p, waiters, jobs, b); lack != "" {
 			return lack
 		}
+	}
+	if p.cannotWaitForOthers() {
+		waiters = slices.DeleteFunc(slices.Clone(waiters), func(w *permit) bool { return w.standing == Waiting })
 	}
 	others := append(l.permits(func(other *permit) bool { return other.standing == Running }), waiters...)
 	if b == upper {

@@ -99,6 +99,9 @@ func (l *Ledger) ahead(w *permit) []*permit {
 // queuesForBudget reports whether one of a waiter's budgets may lack room for an older waiter, even in a
 // unit that this one does not need.
 func (l *Ledger) queuesForBudget(w *permit) bool {
+	if w.cannotWaitForOthers() {
+		return false
+	}
 	ahead, running := l.ahead(w), l.permits(func(p *permit) bool { return p.standing == Running })
 	for _, b := range w.job.budgets {
 		for i, older := range ahead {
