@@ -55,6 +55,9 @@ type permitChaos struct {
 	sent, open map[uint64][]openRequest
 	// steps has the last request at each path, which the next one mostly resembles.
 	steps map[model.StepID]registry.PermitRequest
+	// budgetsFirst marks a case in which steps mostly wait for budgets, and often inside each other. In the
+	// others, a limit key usually blocks them before a budget does.
+	budgetsFirst bool
 }
 
 type openRequest struct {
@@ -88,6 +91,12 @@ func (c *permitChaos) submit() {
 	}
 	if rarely(c.T, "at most once") {
 		r.Disposition = registry.OwnerBound
+	}
+	if c.budgetsFirst {
+		r.Budget = &registry.Budget{Amounts: tokens(pick(c.T, []uint64{12, 20, 16}, "total")), Wait: !rarely(c.T, "denies")}
+		if sometimes(c.T, "at most once") {
+			r.Disposition = registry.OwnerBound
+		}
 	}
 	if rapid.Bool().Draw(c.T, "child") {
 		c.on((*permitJob).unfinished, func(parent *permitJob) {
@@ -142,6 +151,9 @@ func (c *permitChaos) newRequest(j *permitJob, path string) registry.PermitReque
 			Path: path, LimitKeys: pick(c.T, permitKeys, "keys"), Estimate: pick(c.T, permitAmounts, "estimate"),
 			Once: strings.HasSuffix(path, "pay"), Cleanup: sometimes(c.T, "cleanup"),
 		}
+		if c.budgetsFirst && !sometimes(c.T, "any needs") {
+			r.LimitKeys, r.Estimate = nil, tokens(pick(c.T, []uint64{7, 4, 10}, "tokens"))
+		}
 	}
 	j.lastRun++
 	r.Run, c.steps[step] = j.lastRun, r
@@ -172,6 +184,12 @@ func (c *permitChaos) ask(j *permitJob) {
 		}
 	}
 	c.send(j, requests...)
+}
+
+// askInside asks for an outer step and then for one inside it.
+func (c *permitChaos) askInside(j *permitJob) {
+	inner := pick(c.T, []string{"x/1", "y/1", "x/1/i", "x/2"}, "inner path")
+	c.send(j, c.newRequest(j, inner[:strings.LastIndex(inner, "/")]), c.newRequest(j, inner))
 }
 
 // askForWaiters asks for the steps that are held or dormant, under this lease or an earlier one.
@@ -353,6 +371,10 @@ func (c *permitChaos) actions() (actions []func()) {
 	add := func(weight int, action func()) { actions = append(actions, slices.Repeat([]func(){action}, weight)...) }
 	unfinished := (*permitJob).unfinished
 	add(14, c.on(isWorking, c.ask))
+	if c.budgetsFirst {
+		add(10, c.on(isWorking, c.askInside))
+		add(6, c.on(anyJob, c.raise))
+	}
 	add(8, c.on(isWorking, c.askForWaiters))
 	add(4, c.on(hasLease, c.repeat))
 	add(12, c.on(isWorking, c.record))
@@ -416,7 +438,10 @@ func TestPermits_AgreeWithModel(t *testing.T) {
 		"denied as":   {registry.FailureBudgetExhausted, registry.FailureEstimateTooLarge, registry.FailureOutcomeUnknown},
 		"rejected as": {"Fenced", "LeaseExpired"},
 	}, func(t *rapid.T) {
-		c := &permitChaos{newPermitWorld(t, seen), map[uint64][]openRequest{}, map[uint64][]openRequest{}, map[model.StepID]registry.PermitRequest{}}
+		c := &permitChaos{
+			permitWorld: newPermitWorld(t, seen), sent: map[uint64][]openRequest{}, open: map[uint64][]openRequest{},
+			steps: map[model.StepID]registry.PermitRequest{}, budgetsFirst: sometimes(t, "budgets first"),
+		}
 		c.setLimit(registry.LimitTarget{Key: "api"}, pick(t, permitLimits, "limit"))
 		c.setLimit(registry.LimitTarget{Key: "db"}, pick(t, permitLimits, "limit"))
 		for range 3 {
