@@ -182,6 +182,8 @@ func TestRelay_AQuotaDelaysOnlyItsRows(t *testing.T) {
 
 		_, err := s.db.Exec(`DELETE FROM holdfast_outbox WHERE job_id IN ('flood-1', 'never fits')`)
 		s.must(err)
+		// The relay may have read the rows just before, and would deliver them if they had room.
+		s.awaitStatus("the relay has dropped the deleted rows", func(o registry.Outbox) bool { return o.Backlog.Delayed == delayed-2 })
 		share(2 * flood)
 		s.drain()
 		s.expectMissing("flood-1")
