@@ -10,6 +10,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport"
 )
 
@@ -27,6 +28,7 @@ type Settings struct {
 	maxConnections, maxCalls                    uint32
 	snapshotBytes, trailingBytes                byteSize
 	stateQuota, requestBytes, uploadQuota       byteSize
+	stepValueThreshold                          byteSize
 }
 
 // Names returns the names of all settings of a node, in display order. The TLS and logging settings
@@ -38,7 +40,7 @@ var names = []string{
 	"heartbeat-timeout", "election-timeout", "leader-lease-timeout",
 	"snapshot-entries", "snapshot-bytes", "snapshot-interval", "trailing-logs", "trailing-bytes", "state-quota", "append-limit",
 	"max-connections", "max-calls", "request-bytes", "hold-format", "fencing-floor", "tzdata",
-	"value-store", "value-grace", "upload-quota", "stream-retention", "stream-origins",
+	"value-store", "value-grace", "upload-quota", "step-value-threshold", "stream-retention", "stream-origins",
 }
 
 // Bind defines the flags of a node in flags. tls holds the values of --tls-ca, --tls-cert and
@@ -81,6 +83,9 @@ func Bind(flags *pflag.FlagSet, tls *certs.Files) *Settings {
 	flags.DurationVar(&s.config.ValueGrace, "value-grace", values.DefaultGrace, "how long a large value is retained after its job was deleted, for the sake of backups")
 	s.uploadQuota = values.DefaultUploadQuota
 	flags.Var(&s.uploadQuota, "upload-quota", "maximum `bytes` of large values that one caller has uploaded and no job has used yet")
+	s.stepValueThreshold = registry.MaxJSONBytes
+	flags.Var(&s.stepValueThreshold, "step-value-threshold", "store step results of more than this many `bytes` in the value store instead of in memory, from 4KiB to 1MiB. "+
+		"Backups then need the store. Clients from 0.3.0 on can read those jobs; older workers cannot claim them, and older clients cannot watch all their events")
 	flags.DurationVar(&s.config.StreamRetention, "stream-retention", cluster.DefaultStreamRetention, "how long output streams are retained after their job has finished")
 	flags.StringVar(&s.streamOrigins, "stream-origins", "", OriginsUsage)
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -72,6 +73,12 @@ func (s *Settings) Resolve() (node.Config, error) {
 	s.unsetDefaults(&config)
 	config.Limits.StateBytes = uint64(s.stateQuota)
 	config.UploadQuota = uint64(s.uploadQuota)
+	if s.stepValueThreshold < registry.MaxJSONBytes {
+		if len(peers) > 1 && config.ValueStore == "" {
+			return node.Config{}, Invalid("--step-value-threshold", "--step-value-threshold requires --value-store in a cluster of several nodes")
+		}
+		config.StepValueThreshold = int(s.stepValueThreshold)
+	}
 	config.ClientLimits = transport.Limits{Connections: int(s.maxConnections), Calls: int(s.maxCalls), RequestBytes: uint64(s.requestBytes)}
 	return config, nil
 }
@@ -241,6 +248,8 @@ func (s *Settings) checkTunables() error {
 		return Invalid("--value-grace", "--value-grace %v is too short: it also limits how long an upload may take, so use at least 1m", s.config.ValueGrace)
 	case s.uploadQuota < registry.MaxValueBytes:
 		return Invalid("--upload-quota", "--upload-quota %v is less than the maximum size of a single value: use at least 64MiB", &s.uploadQuota)
+	case s.stepValueThreshold < values.MinStepThreshold || s.stepValueThreshold > registry.MaxJSONBytes:
+		return Invalid("--step-value-threshold", "--step-value-threshold %v is out of range: use 4KiB to 1MiB, which is the default and moves no other results", &s.stepValueThreshold)
 	case s.config.StreamRetention < time.Second:
 		return Invalid("--stream-retention", "--stream-retention %v is too short for readers to get the end of a stream: use at least 1s", s.config.StreamRetention)
 	case s.config.FencingFloor > maxFencingFloor:
