@@ -41,7 +41,11 @@ func (c *Client) call(ctx context.Context, name string, request, answer proto.Me
 		ctx = c.withClaimMetadata(ctx, claim)
 	}
 	return c.try(ctx, call, request, func(ctx context.Context, conn *grpc.ClientConn, options ...grpc.CallOption) error {
-		return conn.Invoke(ctx, call.Method, request, answer, options...)
+		err := conn.Invoke(ctx, call.Method, request, answer, options...)
+		if err != nil && c.expandRejected(request, err) {
+			err = conn.Invoke(ctx, call.Method, request, answer, options...)
+		}
+		return err
 	})
 }
 

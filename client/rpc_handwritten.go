@@ -47,7 +47,7 @@ func (c *Client) CheckFence(ctx context.Context, processID string, fencingToken 
 //	…
 //	lease := answers[2].Claim.Acquired
 func (c *Client) Batch(ctx context.Context, operations []registry.Operation) ([]registry.OperationAnswer, error) {
-	request, err := wire.BatchRequest(operations)
+	request, err := c.batchRequest(operations)
 	if err != nil {
 		return nil, err
 	}

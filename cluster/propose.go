@@ -66,18 +66,22 @@ func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal
 	if p.command, err = n.encode(ctx, r, c); err != nil {
 		return nil, err
 	}
-	if size, limit := uint64(len(p.command)), uint64(maxCommandBytes); size > limit {
+	p.bytes = len(p.command)
+	if batch, ok := c.Body.(*fsm.Batch); ok {
+		p.bytes += batch.OmittedBytes()
+	}
+	if size, limit := uint64(p.bytes), uint64(maxCommandBytes); size > limit {
 		return nil, registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: &limit, Value: &size},
 			"the request encodes to a command of %d bytes, but the limit is %d", size, limit)
 	}
-	bytes := int64(len(p.command))
+	bytes := int64(p.bytes)
 	inFlight := n.quota.proposed.Add(bytes) - bytes
 	defer func() {
 		if err != nil {
 			n.quota.proposed.Add(-bytes)
 		}
 	}()
-	if err := n.quota.check(&c, len(p.command), uint64(inFlight)); err != nil {
+	if err := n.quota.check(&c, p.bytes, uint64(inFlight)); err != nil {
 		return nil, err
 	}
 	if err := n.checkSeen(ctx, &c); err != nil {
@@ -108,7 +112,7 @@ func (n *Node) inviteClaim(c *fsm.Command) (proceed func()) {
 }
 
 func (n *Node) await(ctx context.Context, p *proposal) (outcome, error) {
-	defer n.quota.proposed.Add(-int64(len(p.command)))
+	defer n.quota.proposed.Add(-int64(p.bytes))
 	select {
 	case out := <-p.done:
 		n.traceEntry(ctx, out.times)

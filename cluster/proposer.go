@@ -56,6 +56,8 @@ type leadership struct {
 type proposal struct {
 	// command is the encoded command.
 	command []byte
+	// bytes is the size that counts toward the quota. It includes what templates leave out.
+	bytes int
 	// alone gives the command a log entry of its own.
 	alone bool
 	// claims is set for a ClaimNext, and invites for a registration that one is about to follow.

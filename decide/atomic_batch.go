@@ -24,11 +24,12 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 			"the batch has %d operations, the limit is %d: split it", count, limit)
 	}
 	logs := make([]operationLog, len(operations))
-	work, registers := rules.NewWork(ctx), make(map[string]bool)
+	work, registers := rules.NewWork(ctx), make(map[string]bool, len(operations))
+	similar, operationCtx := new(template), unstamped(ctx)
 	run := func(i int) (registry.OperationAnswer, error) {
 		alone := *r
-		alone.log, alone.work = &logs[i], work
-		return operations[i].Do(unstamped(ctx), &alone)
+		alone.log, alone.work, alone.template = &logs[i], work, similar
+		return operations[i].Do(operationCtx, &alone)
 	}
 	for i := range operations {
 		if err := rules.ValidatePresent("operations", operations[i]); err != nil {
@@ -111,7 +112,7 @@ func (l *operationLog) Propose(_ context.Context, decide Decision) (fsm.Result, 
 // processes that earlier ones register.
 func decideBatch(records Records, logs []operationLog, registers map[string]bool) (fsm.Command, error) {
 	seen := batchRecords{Records: records, registers: registers, changed: make(map[string]*registry.ProcessRecord), retried: make(map[string][]registry.StepFailure)}
-	var commands []fsm.Command
+	commands := make([]fsm.Command, 0, len(logs))
 	for i := range logs {
 		c, err := logs[i].decision(&seen)
 		if err != nil {
@@ -120,10 +121,16 @@ func decideBatch(records Records, logs []operationLog, registers map[string]bool
 		if body, ok := c.Body.(*fsm.RegisterProcess); ok && i > 0 {
 			prepareSpawn(records, commands[i-1], body)
 		}
-		seen.add(&c)
+		if len(registers) < len(logs) { // registrations do not depend on each other
+			seen.add(&c)
+		}
 		commands = append(commands, c)
 	}
-	body, err := fsm.NewBatch(commands)
+	newBatch := fsm.NewBatch
+	if machine, ok := records.(*fsm.Machine); ok {
+		newBatch = machine.NewBatch
+	}
+	body, err := newBatch(commands)
 	if err != nil {
 		return fsm.Command{}, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "operations"}, "the operations do not form a valid batch: %v", err)
 	}

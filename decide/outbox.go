@@ -43,7 +43,7 @@ func (r *Registry) DeliverOutbox(ctx context.Context, d registry.OutboxDelivery)
 	ctx = unstamped(ctx)
 	result, err := r.propose(ctx, func(records Records) (fsm.Command, error) {
 		shared := *r
-		shared.work = rules.NewWork(ctx)
+		shared.work, shared.template = rules.NewWork(ctx), new(template)
 		body := &fsm.DeliverOutbox{Name: d.Name, FencingToken: d.FencingToken, Sequence: d.Sequence, TTLMs: d.TTLMs, Backlog: d.Backlog}
 		for _, row := range d.Rows {
 			decided, err := shared.decideRow(ctx, records, row)

@@ -22,17 +22,25 @@ func (r *Registry) RegisterProcess(ctx context.Context, registration registry.Pr
 
 // prepareRegistration validates a registration, and builds its command.
 func (r *Registry) prepareRegistration(ctx context.Context, registration registry.ProcessRegistration) (*fsm.RegisterProcess, error) {
-	rules.CompleteRegistration(&registration)
-	if err := rules.ValidateRegistration(registration); err != nil {
+	if body := r.template.prepare(ctx, &registration); body != nil {
+		return body, nil
+	}
+	complete := registration
+	rules.CompleteRegistration(&complete)
+	if err := rules.ValidateRegistration(complete); err != nil {
 		return nil, err
 	}
-	if err := checkSerialKey(ctx, &registration); err != nil {
+	if err := checkSerialKey(ctx, &complete); err != nil {
 		return nil, err
 	}
-	if err := r.compileSchemas(ctx, registration.ID, registration.EventTypes); err != nil {
+	if err := r.compileSchemas(ctx, complete.ID, complete.EventTypes); err != nil {
 		return nil, err
 	}
-	return registerProcess(registration)
+	body, err := registerProcess(complete)
+	if err == nil && r.template != nil {
+		*r.template = template{given: registration, complete: complete, declared: body.Registration.EventTypes}
+	}
+	return body, err
 }
 
 // registerProcess builds the command for a registration with complete event types.

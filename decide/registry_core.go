@@ -51,8 +51,9 @@ type Registry struct {
 	// clock is nil if the log does not run schedules.
 	clock Clock
 	zones *timeZones
-	// work is shared by the operations of a batch, and nil outside of one.
-	work *rules.Work
+	// work and template are shared by the operations of a batch, and nil outside of one.
+	work     *rules.Work
+	template *template
 }
 
 var (

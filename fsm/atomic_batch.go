@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -13,16 +14,50 @@ import (
 // in an entry, without the length prefix.
 type Batch struct {
 	Operations [][]byte `codec:"1,omitempty"`
+	// Similar has the registrations that Operations leaves out, in their order.
+	Similar []similarOperation `codec:"2,omitempty,format=4"`
 
 	commands []Command
 	// needed is the storage format that the operations require.
 	needed need
+	// omittedBytes is about how much longer the encoding would be without Similar.
+	omittedBytes int
+}
+
+// similarOperation is a shortened registration, and its index among all operations.
+type similarOperation struct {
+	Position uint64              `codec:"1,omitempty"`
+	Register similarRegistration `codec:"2"`
 }
 
 // NewBatch returns the command for a batch.
-func NewBatch(commands []Command) (*Batch, error) {
-	b := &Batch{}
-	for _, c := range commands {
+func NewBatch(commands []Command) (*Batch, error) { return newBatch(commands, false) }
+
+// NewBatch is like the function [NewBatch], but stores similar registrations with a template if the
+// state's format allows that. The effect is the same.
+func (m *Machine) NewBatch(commands []Command) (*Batch, error) {
+	var format uint32
+	m.Read(func(v View) { format = v.state.Format })
+	return newBatch(commands, format >= firstTemplateFormat)
+}
+
+func newBatch(commands []Command, shorten bool) (*Batch, error) {
+	if err := checkBatchLength(len(commands)); err != nil {
+		return nil, err
+	}
+	b := &Batch{commands: commands}
+	var template *RegisterProcess
+	var templateBytes int
+	for i, c := range commands {
+		if !kinds[c.Body.Kind()].batchable || c.Session != nil {
+			return nil, fmt.Errorf("operation %d cannot be part of a batch", i)
+		}
+		register, _ := c.Body.(*RegisterProcess)
+		if shorten && c.Life == nil && c.Fence == nil && register.resembles(template) {
+			b.Similar = append(b.Similar, similarOperation{uint64(i), register.shortened()})
+			b.omittedBytes += templateBytes
+			continue
+		}
 		data, needed, err := appendCommand(nil, c)
 		if err != nil {
 			return nil, err
@@ -31,8 +66,12 @@ func NewBatch(commands []Command) (*Batch, error) {
 			b.needed = needed
 		}
 		b.Operations = append(b.Operations, data[4:])
+		if register != nil {
+			own := rules.VariationOf(&register.Registration)
+			template, templateBytes = register, len(data)-own.Bytes()
+		}
 	}
-	return b, b.check()
+	return b, nil
 }
 
 func (*Batch) Kind() Kind { return KindBatch }
@@ -40,27 +79,61 @@ func (*Batch) Kind() Kind { return KindBatch }
 // Commands returns the operations, which must not be changed.
 func (b *Batch) Commands() []Command { return b.commands }
 
+// OmittedBytes returns about how many bytes the templates of a new batch have saved in its encoding. The
+// state grows by them all the same.
+func (b *Batch) OmittedBytes() int { return b.omittedBytes }
+
+func checkBatchLength(count int) error {
+	if count == 0 || count > registry.MaxBatchOperations {
+		return fmt.Errorf("batch of %d operations", count)
+	}
+	return nil
+}
+
 // check decodes the operations.
 func (b *Batch) check() error {
-	if len(b.Operations) == 0 || len(b.Operations) > registry.MaxBatchOperations {
-		return fmt.Errorf("batch of %d operations", len(b.Operations))
+	count := len(b.Operations) + len(b.Similar)
+	if err := checkBatchLength(count); err != nil {
+		return err
 	}
-	b.commands = make([]Command, 0, len(b.Operations))
-	for i, data := range b.Operations {
-		// Check the kind before decoding, so that batches never nest.
-		if len(data) < 2 || !kinds[Kind(binary.BigEndian.Uint16(data))].batchable {
-			return fmt.Errorf("operation %d cannot be part of a batch", i)
-		}
-		c, err := decodeCommand(data)
-		if err == nil && c.Session != nil {
-			err = errors.New("it has a session of its own")
+	b.commands = make([]Command, count)
+	whole, similar := b.Operations, b.Similar
+	var template *RegisterProcess
+	for i := range b.commands {
+		c := &b.commands[i]
+		var err error
+		switch {
+		case len(similar) > 0 && similar[0].Position == uint64(i):
+			if !similar[0].Register.fits(template) {
+				return fmt.Errorf("operation %d: %w", i, errNoTemplate)
+			}
+			c.Body, similar = similar[0].Register.expand(template), similar[1:]
+		case len(whole) > 0:
+			*c, err = decodeOperation(whole[0])
+			whole = whole[1:]
+			if register, ok := c.Body.(*RegisterProcess); ok {
+				template = register
+			}
+		default:
+			err = errors.New("it is missing")
 		}
 		if err != nil {
 			return fmt.Errorf("operation %d: %w", i, err)
 		}
-		b.commands = append(b.commands, c)
 	}
 	return nil
+}
+
+func decodeOperation(data []byte) (Command, error) {
+	// Check the kind before decoding, so that batches never nest.
+	if len(data) < 2 || !kinds[Kind(binary.BigEndian.Uint16(data))].batchable {
+		return Command{}, errors.New("it cannot be part of a batch")
+	}
+	c, err := decodeCommand(data)
+	if err == nil && c.Session != nil {
+		err = errors.New("it has a session of its own")
+	}
+	return c, err
 }
 
 // busy is the operation code for a claim that found the lease held. That is not an error outside a

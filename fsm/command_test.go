@@ -138,6 +138,7 @@ func walkStored(t reflect.Type, visit func(name string, f reflect.StructField)) 
 var rebuilt = map[string]string{
 	"Batch.commands":            "decoded from the operations",
 	"Batch.needed":              "known to who made the batch, for the log",
+	"Batch.omittedBytes":        "known to who made the batch, for the quota",
 	"Claim.Process":             "looked up by its life",
 	"Error.Message":             "made anew by whoever answers",
 	"Error.Unknown":             "an answer of apply is definite, but for lives that are gone",
@@ -158,6 +159,7 @@ var rebuilt = map[string]string{
 	"session.freezes":           "says who shares memory",
 	"state.freezes":             "says who shares memory",
 	"state.shared":              "saves copies",
+	"state.lastShared":          "saves time",
 	"state.scratch":             "saves memory",
 	"state.milestones":          "of the entry that is being applied",
 	"session.bytes":             "added up",

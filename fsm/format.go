@@ -81,6 +81,9 @@ func (m *Machine) Encode(c Command) ([]byte, error) {
 		header.fingerprint = fingerprintOf(c)
 		c.Session = &header
 	}
+	if delivery, ok := c.Body.(*DeliverOutbox); ok {
+		c.Body = delivery.withTemplates()
+	}
 	data, needed, err := appendCommand(make([]byte, 0, 256), c) // most commands are shorter
 	if err != nil {
 		return nil, registry.Errorf(registry.CodeInternal, registry.Fields{}, "encode the command: %v", err)

@@ -135,6 +135,7 @@ func goldenEntries() map[string]Entry {
 	} {
 		entries[name] = Entry{Commands: []Command{{Body: body}}}
 	}
+	entries["batch-with-template"] = Entry{Commands: []Command{{Body: batchWithTemplate()}}}
 	for format := firstFormat + 1; format <= NewestFormat; format++ {
 		for _, body := range broughtBy(format) {
 			entries[fmt.Sprintf("%s-%d", reflect.TypeOf(body).Elem().Name(), format)] = Entry{Commands: []Command{{Body: body}}}

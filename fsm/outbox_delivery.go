@@ -20,7 +20,7 @@ type DeliverOutbox struct {
 	Backlog      registry.OutboxBacklog `codec:"6"`
 }
 
-// OutboxRow has one of Submit, Signal and Refusal.
+// OutboxRow has one of Submit, Similar, Signal and Refusal.
 type OutboxRow struct {
 	ID     string           `codec:"1,omitempty"`
 	After  []uint64         `codec:"2,omitempty"`
@@ -29,6 +29,8 @@ type OutboxRow struct {
 	// Refusal comes from the leader, and has its message in the field Detail.
 	Refusal *registry.Error `codec:"5,omitempty"`
 	Queued  bool            `codec:"6,omitempty"`
+	// Similar is short for Submit. [Machine.Encode] sets it.
+	Similar *similarRegistration `codec:"7,omitempty"`
 }
 
 // receipt is the outcome of a row.
@@ -45,10 +47,15 @@ func (*DeliverOutbox) Kind() Kind { return KindDeliverOutbox }
 func (c *DeliverOutbox) outboxName() string { return c.Name }
 
 func (c *DeliverOutbox) check() error {
+	var template *RegisterProcess
 	for i, row := range c.Rows {
-		if row.Submit == nil && row.Signal == nil && row.Refusal == nil {
+		if row.Submit == nil && row.Similar == nil && row.Signal == nil && row.Refusal == nil {
 			return fmt.Errorf("row %d is empty", i)
 		}
+		if row.Submit == nil && row.Similar != nil && !row.Similar.fits(template) {
+			return fmt.Errorf("row %d: %w", i, errNoTemplate)
+		}
+		template = cmp.Or(row.Submit, template)
 		if slices.ContainsFunc(row.After, func(earlier uint64) bool { return earlier >= uint64(i) }) {
 			return fmt.Errorf("row %d follows a row that does not precede it", i)
 		}
@@ -66,8 +73,13 @@ func (c *DeliverOutbox) apply(s *state, command Command) Result {
 	o.SeenMs, o.TTLMs, o.Backlog = s.ClockMs, c.TTLMs, c.Backlog
 	if c.Sequence > o.Sequence {
 		o.Sequence, o.Receipts = c.Sequence, nil
-		for i := range c.Rows {
-			r := s.deliver(&c.Rows[i], o.Receipts, command.Caller)
+		var template *RegisterProcess
+		for _, row := range c.Rows {
+			template = cmp.Or(row.Submit, template)
+			if row.Submit == nil && row.Similar != nil {
+				row.Submit = row.Similar.expand(template)
+			}
+			r := s.deliver(&row, o.Receipts, command.Caller)
 			o.Receipts = append(o.Receipts, r)
 			if r.Refusal == nil && !r.Delayed {
 				o.Accepted++

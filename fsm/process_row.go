@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -340,6 +341,21 @@ const maxShared = 1024
 // share interns a registration and completes its event types. Equal registrations are stored once,
 // unless there are more than maxShared distinct ones.
 func (s *state) share(r *registry.ProcessRegistration) *registry.ProcessRegistration {
+	// Jobs tend to arrive in runs, and a comparison is much cheaper than a key.
+	last := &s.lastShared
+	if last.interned == nil || !rules.Similar(&last.declared, r) || !bytes.Equal(last.declared.Input.Metadata, r.Input.Metadata) {
+		last.declared, last.interned = *r, s.intern(r)
+	}
+	return last.interned
+}
+
+// sharedRegistration is an argument of share, and its result.
+type sharedRegistration struct {
+	declared registry.ProcessRegistration
+	interned *registry.ProcessRegistration
+}
+
+func (s *state) intern(r *registry.ProcessRegistration) *registry.ProcessRegistration {
 	s.scratch = appendMsgpack(s.scratch[:0], r)
 	key := sha256.Sum256(s.scratch)
 	if same := s.shared[key]; same != nil {

@@ -75,6 +75,8 @@ type state struct {
 	trees       trees
 	keyed       keyIndex
 
+	// lastShared caches the latest call of share.
+	lastShared sharedRegistration
 	// scratch is a buffer for encoding.
 	scratch []byte
 	// scratchRegistration is a buffer for split.

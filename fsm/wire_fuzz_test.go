@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -78,6 +79,12 @@ func FuzzFromTheWireToTheState(f *testing.F) {
 		f.Fatal(err)
 	}
 	f.Add(seed)
+	similar := &pb.SimilarRegistration{Id: "q", Input: []byte(`{"n": 1.0}`)}
+	seeds.Operations = slices.Insert(seeds.Operations, 2, &pb.BatchOperation{Operation: &pb.BatchOperation_RegisterSimilar{RegisterSimilar: similar}})
+	if seed, err = proto.Marshal(seeds); err != nil {
+		f.Fatal(err)
+	}
+	f.Add(seed)
 	f.Fuzz(func(t *testing.T, request []byte) {
 		var m pb.BatchRequest
 		if proto.Unmarshal(request, &m) != nil {
@@ -88,8 +95,10 @@ func FuzzFromTheWireToTheState(f *testing.F) {
 			return
 		}
 		log := &keptLog{machine: fsm.NewMachine()}
-		if _, err := log.append(fsm.Command{Body: &fsm.Takeover{Proposer: "n1", ClusterID: "c"}}); err != nil {
-			t.Fatal(err)
+		for _, body := range []fsm.Body{&fsm.Takeover{Proposer: "n1", ClusterID: "c"}, &fsm.RaiseFormat{Format: fsm.NewestFormat}} {
+			if _, err := log.append(fsm.Command{Body: body}); err != nil {
+				t.Fatal(err)
+			}
 		}
 		r := decide.NewRegistry(log, registry.TierDurable, rand.Reader)
 		for i, operation := range operations {

@@ -1,6 +1,9 @@
 package registry
 
-import "crypto/sha256"
+import (
+	"cmp"
+	"crypto/sha256"
+)
 
 // Hash returns the SHA-256 of the registration's JSON encoding, with raw JSON values canonicalized.
 // Two registrations are the same if their hashes are equal. EventTypes must already include the
@@ -11,12 +14,40 @@ import "crypto/sha256"
 // So are Parent, which the registry completes, the unique, debounce and serial keys, Budget, and
 // LargeInput, whose placeholder is in the input.
 func (r ProcessRegistration) Hash() ([32]byte, error) {
+	e := r.hashedText()
+	return sha256.Sum256(e.buf), e.err
+}
+
+// Hasher returns a function that computes the [ProcessRegistration.Hash] of r with another ID and
+// input. It encodes the other fields only once. The function is not safe for concurrent use.
+func (r ProcessRegistration) Hasher() func(id string, input ProcessInput) ([32]byte, error) {
+	r.ID, r.Input = "", ProcessInput{Kind: InputExternal}
+	whole := r.hashedText()
+	e := &encoder{canonical: true}
+	// The encoding of a registration begins with these two fields.
+	begin := func(id string, input ProcessInput) {
+		e.buf, e.err = e.buf[:0], nil
+		e.open('{')
+		e.str("id", id)
+		e.key("input")
+		input.encode(e)
+	}
+	begin(r.ID, r.Input)
+	rest := whole.buf[len(e.buf):]
+	return func(id string, input ProcessInput) ([32]byte, error) {
+		begin(id, input)
+		e.buf = append(e.buf, rest...)
+		return sha256.Sum256(e.buf), cmp.Or(e.err, whole.err)
+	}
+}
+
+func (r ProcessRegistration) hashedText() encoder {
 	r.Policy, r.NotBefore, r.LimitKeys, r.Parent = ProcessPolicy{}, Moment{}, nil, nil
 	r.Unique, r.Debounce, r.Serial, r.LargeInput = nil, nil, nil, nil
 	r.Budget = nil
 	e := encoder{buf: make([]byte, 0, 2<<10), canonical: true}
 	r.encode(&e)
-	return sha256.Sum256(e.buf), e.err
+	return e
 }
 
 // Hash returns a digest that is equal for equal references. Null metadata counts as absent. See

@@ -333,15 +333,6 @@ func (s *registryService) WorkCounts(ctx context.Context, in *pb.WorkCountsReque
 	return wire.WorkCountsResponse(answer), err
 }
 
-func (s *registryService) Batch(ctx context.Context, in *pb.BatchRequest) (*pb.BatchResponse, error) {
-	operations, err := wire.BatchArguments(in)
-	if err != nil {
-		return nil, err
-	}
-	answer, err := s.backend.Batch(ctx, operations)
-	return wire.BatchResponse(answer), err
-}
-
 func (s *registryService) PruneTerminalProcesses(ctx context.Context, in *pb.PruneTerminalProcessesRequest) (*pb.PruneTerminalProcessesResponse, error) {
 	cutoffEpochMs, err := wire.PruneTerminalProcessesArguments(in)
 	if err != nil {

@@ -34,6 +34,15 @@ func (s *registryService) ClaimNext(ctx context.Context, in *pb.ClaimNextRequest
 	return wire.ClaimNextResponseFor(ctx, claims), err
 }
 
+func (s *registryService) Batch(ctx context.Context, in *pb.BatchRequest) (*pb.BatchResponse, error) {
+	operations, err := wire.BatchArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answers, err := s.backend.Batch(ctx, operations)
+	return wire.BatchResponseFor(in, answers), err
+}
+
 func (s *registryService) ListRetention(ctx context.Context, _ *pb.ListRetentionRequest) (*pb.ListRetentionResponse, error) {
 	pruning, err := offered[registry.Pruning](s.backend)
 	if err != nil {

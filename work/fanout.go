@@ -28,15 +28,22 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 	if err := present(ctx, "registry", r); err != nil {
 		return nil, err
 	}
-	concurrency := jobs.DirectConcurrency
-	if _, isClient := r.(*client.Client); isClient {
-		concurrency = jobs.ClientConcurrency
+	bulk := jobs.Bulk[Job]{
+		Build: func(i int) (registry.ProcessRegistration, error) {
+			return newRegistration(submissions[i].Kind, submissions[i].Input, submissions[i].Options)
+		},
+		Submit:      func(job registry.ProcessRegistration) (Job, error) { return registerObserved(ctx, r, job) },
+		Concurrency: jobs.DirectConcurrency,
+		Result:      func(job jobs.Submitted) Job { return jobOf(job.ProcessRecord) },
 	}
-	build := func(i int) (registry.ProcessRegistration, error) {
-		return newRegistration(submissions[i].Kind, submissions[i].Input, submissions[i].Options)
+	// A wrapper of a client may have to see each registration, and a hook gives each its own context.
+	if c, isClient := r.(*client.Client); isClient {
+		bulk.Concurrency = jobs.ClientConcurrency
+		if !slices.ContainsFunc(hooksOf(ctx), func(h Hooks) bool { return h.Submit != nil }) {
+			bulk.Batches = c
+		}
 	}
-	submit := func(job registry.ProcessRegistration) (Job, error) { return registerObserved(ctx, r, job) }
-	return jobs.SubmitAll(len(submissions), concurrency, build, submit)
+	return bulk.SubmitAll(ctx, len(submissions))
 }
 
 // AwaitChildren is the fan-in of [AwaitChild]: it waits until all the jobs have finished, and

@@ -101,6 +101,7 @@ type BatchOperation struct {
 	//	*BatchOperation_ReleaseForRetry
 	//	*BatchOperation_Park
 	//	*BatchOperation_UpdateProcess
+	//	*BatchOperation_RegisterSimilar
 	Operation     isBatchOperation_Operation `protobuf_oneof:"operation"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -323,6 +324,15 @@ func (x *BatchOperation) GetUpdateProcess() *UpdateProcessRequest {
 	return nil
 }
 
+func (x *BatchOperation) GetRegisterSimilar() *SimilarRegistration {
+	if x != nil {
+		if x, ok := x.Operation.(*BatchOperation_RegisterSimilar); ok {
+			return x.RegisterSimilar
+		}
+	}
+	return nil
+}
+
 type isBatchOperation_Operation interface {
 	isBatchOperation_Operation()
 }
@@ -407,6 +417,12 @@ type BatchOperation_UpdateProcess struct {
 	UpdateProcess *UpdateProcessRequest `protobuf:"bytes,20,opt,name=update_process,json=updateProcess,proto3,oneof"`
 }
 
+type BatchOperation_RegisterSimilar struct {
+	// Short for a register_process that is like the nearest one before it. The size limit of the
+	// request applies as if it were written out.
+	RegisterSimilar *SimilarRegistration `protobuf:"bytes,21,opt,name=register_similar,json=registerSimilar,proto3,oneof"`
+}
+
 func (*BatchOperation_RegisterProcess) isBatchOperation_Operation() {}
 
 func (*BatchOperation_SetExternalRef) isBatchOperation_Operation() {}
@@ -447,6 +463,184 @@ func (*BatchOperation_Park) isBatchOperation_Operation() {}
 
 func (*BatchOperation_UpdateProcess) isBatchOperation_Operation() {}
 
+func (*BatchOperation_RegisterSimilar) isBatchOperation_Operation() {}
+
+// SimilarRegistration has the values in which a registration differs from a template. The template
+// must have an external input.
+type SimilarRegistration struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // required
+	// Replaces input.external.metadata. Defaults to null.
+	Input []byte `protobuf:"bytes,2,opt,name=input,proto3,oneof" json:"input,omitempty"`
+	// Replace parent.name and parent.key_id. They must be empty if the template has no parent.
+	ParentName    string `protobuf:"bytes,3,opt,name=parent_name,json=parentName,proto3" json:"parent_name,omitempty"`
+	ParentKeyId   string `protobuf:"bytes,4,opt,name=parent_key_id,json=parentKeyId,proto3" json:"parent_key_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SimilarRegistration) Reset() {
+	*x = SimilarRegistration{}
+	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SimilarRegistration) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SimilarRegistration) ProtoMessage() {}
+
+func (x *SimilarRegistration) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SimilarRegistration.ProtoReflect.Descriptor instead.
+func (*SimilarRegistration) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_batch_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SimilarRegistration) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *SimilarRegistration) GetInput() []byte {
+	if x != nil {
+		return x.Input
+	}
+	return nil
+}
+
+func (x *SimilarRegistration) GetParentName() string {
+	if x != nil {
+		return x.ParentName
+	}
+	return ""
+}
+
+func (x *SimilarRegistration) GetParentKeyId() string {
+	if x != nil {
+		return x.ParentKeyId
+	}
+	return ""
+}
+
+// SimilarRecord is short for the record of a running process. Its template is the nearest record
+// before it in answers. Record fields that are not listed here are empty.
+type SimilarRecord struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Registration     *SimilarRegistration   `protobuf:"bytes,1,opt,name=registration,proto3" json:"registration,omitempty"`
+	RegistrationHash string                 `protobuf:"bytes,2,opt,name=registration_hash,json=registrationHash,proto3" json:"registration_hash,omitempty"`
+	CreatedAtMs      uint64                 `protobuf:"varint,3,opt,name=created_at_ms,json=createdAtMs,proto3" json:"created_at_ms,omitempty"`
+	UpdatedAtMs      uint64                 `protobuf:"varint,4,opt,name=updated_at_ms,json=updatedAtMs,proto3" json:"updated_at_ms,omitempty"`
+	Life             uint64                 `protobuf:"varint,5,opt,name=life,proto3" json:"life,omitempty"`
+	Revision         uint64                 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	// Stands for runs.not_before_ms.
+	NotBeforeMs uint64 `protobuf:"varint,7,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"`
+	// The index of its operation.
+	Operation     uint32 `protobuf:"varint,8,opt,name=operation,proto3" json:"operation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SimilarRecord) Reset() {
+	*x = SimilarRecord{}
+	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SimilarRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SimilarRecord) ProtoMessage() {}
+
+func (x *SimilarRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SimilarRecord.ProtoReflect.Descriptor instead.
+func (*SimilarRecord) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_batch_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SimilarRecord) GetRegistration() *SimilarRegistration {
+	if x != nil {
+		return x.Registration
+	}
+	return nil
+}
+
+func (x *SimilarRecord) GetRegistrationHash() string {
+	if x != nil {
+		return x.RegistrationHash
+	}
+	return ""
+}
+
+func (x *SimilarRecord) GetCreatedAtMs() uint64 {
+	if x != nil {
+		return x.CreatedAtMs
+	}
+	return 0
+}
+
+func (x *SimilarRecord) GetUpdatedAtMs() uint64 {
+	if x != nil {
+		return x.UpdatedAtMs
+	}
+	return 0
+}
+
+func (x *SimilarRecord) GetLife() uint64 {
+	if x != nil {
+		return x.Life
+	}
+	return 0
+}
+
+func (x *SimilarRecord) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *SimilarRecord) GetNotBeforeMs() uint64 {
+	if x != nil {
+		return x.NotBeforeMs
+	}
+	return 0
+}
+
+func (x *SimilarRecord) GetOperation() uint32 {
+	if x != nil {
+		return x.Operation
+	}
+	return 0
+}
+
 // BatchAnswer is the result of one operation. Fields that its method does not return are absent.
 type BatchAnswer struct {
 	state         protoimpl.MessageState      `protogen:"open.v1"`
@@ -462,7 +656,7 @@ type BatchAnswer struct {
 
 func (x *BatchAnswer) Reset() {
 	*x = BatchAnswer{}
-	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[2]
+	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -474,7 +668,7 @@ func (x *BatchAnswer) String() string {
 func (*BatchAnswer) ProtoMessage() {}
 
 func (x *BatchAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[2]
+	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -487,7 +681,7 @@ func (x *BatchAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchAnswer.ProtoReflect.Descriptor instead.
 func (*BatchAnswer) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_batch_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_v1_registry_batch_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BatchAnswer) GetRecord() *ProcessRecord {
@@ -534,15 +728,17 @@ func (x *BatchAnswer) GetDeleted() *ProcessSessionDeleteReport {
 
 // BatchResponse has one result for each operation.
 type BatchResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Answers       []*BatchAnswer         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Answers []*BatchAnswer         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	// Only set if the request has a register_similar.
+	Compact       *CompactRecords `protobuf:"bytes,2,opt,name=compact,proto3" json:"compact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[3]
+	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +750,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[3]
+	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,12 +763,65 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_batch_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_registry_batch_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *BatchResponse) GetAnswers() []*BatchAnswer {
 	if x != nil {
 		return x.Answers
+	}
+	return nil
+}
+
+func (x *BatchResponse) GetCompact() *CompactRecords {
+	if x != nil {
+		return x.Compact
+	}
+	return nil
+}
+
+// CompactRecords has records of register_similar operations, in order. Their entries in answers are
+// empty.
+type CompactRecords struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       []*SimilarRecord       `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompactRecords) Reset() {
+	*x = CompactRecords{}
+	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompactRecords) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompactRecords) ProtoMessage() {}
+
+func (x *CompactRecords) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_batch_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompactRecords.ProtoReflect.Descriptor instead.
+func (*CompactRecords) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_batch_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *CompactRecords) GetRecords() []*SimilarRecord {
+	if x != nil {
+		return x.Records
 	}
 	return nil
 }
@@ -586,7 +835,7 @@ const file_holdfast_v1_registry_batch_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x1b.holdfast.v1.BatchOperationR\n" +
 	"operations\x123\n" +
-	"\asession\x18\x02 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"\x9d\r\n" +
+	"\asession\x18\x02 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"\xec\r\n" +
 	"\x0eBatchOperation\x12P\n" +
 	"\x10register_process\x18\x01 \x01(\v2#.holdfast.v1.RegisterProcessRequestH\x00R\x0fregisterProcess\x12N\n" +
 	"\x10set_external_ref\x18\x02 \x01(\v2\".holdfast.v1.SetExternalRefRequestH\x00R\x0esetExternalRef\x12P\n" +
@@ -608,17 +857,37 @@ const file_holdfast_v1_registry_batch_proto_rawDesc = "" +
 	"\x16complete_process_lease\x18\x11 \x01(\v2(.holdfast.v1.CompleteProcessLeaseRequestH\x00R\x14completeProcessLease\x12Q\n" +
 	"\x11release_for_retry\x18\x12 \x01(\v2#.holdfast.v1.ReleaseForRetryRequestH\x00R\x0freleaseForRetry\x12.\n" +
 	"\x04park\x18\x13 \x01(\v2\x18.holdfast.v1.ParkRequestH\x00R\x04park\x12J\n" +
-	"\x0eupdate_process\x18\x14 \x01(\v2!.holdfast.v1.UpdateProcessRequestH\x00R\rupdateProcessB\v\n" +
-	"\toperation\"\xe8\x02\n" +
+	"\x0eupdate_process\x18\x14 \x01(\v2!.holdfast.v1.UpdateProcessRequestH\x00R\rupdateProcess\x12M\n" +
+	"\x10register_similar\x18\x15 \x01(\v2 .holdfast.v1.SimilarRegistrationH\x00R\x0fregisterSimilarB\v\n" +
+	"\toperation\"\x8f\x01\n" +
+	"\x13SimilarRegistration\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x19\n" +
+	"\x05input\x18\x02 \x01(\fH\x00R\x05input\x88\x01\x01\x12\x1f\n" +
+	"\vparent_name\x18\x03 \x01(\tR\n" +
+	"parentName\x12\"\n" +
+	"\rparent_key_id\x18\x04 \x01(\tR\vparentKeyIdB\b\n" +
+	"\x06_input\"\xbc\x02\n" +
+	"\rSimilarRecord\x12D\n" +
+	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.SimilarRegistrationR\fregistration\x12+\n" +
+	"\x11registration_hash\x18\x02 \x01(\tR\x10registrationHash\x12\"\n" +
+	"\rcreated_at_ms\x18\x03 \x01(\x04R\vcreatedAtMs\x12\"\n" +
+	"\rupdated_at_ms\x18\x04 \x01(\x04R\vupdatedAtMs\x12\x12\n" +
+	"\x04life\x18\x05 \x01(\x04R\x04life\x12\x1a\n" +
+	"\brevision\x18\x06 \x01(\x04R\brevision\x12\"\n" +
+	"\rnot_before_ms\x18\a \x01(\x04R\vnotBeforeMs\x12\x1c\n" +
+	"\toperation\x18\b \x01(\rR\toperation\"\xe8\x02\n" +
 	"\vBatchAnswer\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06record\x12=\n" +
 	"\x06append\x18\x02 \x01(\v2%.holdfast.v1.ProcessEventAppendResultR\x06append\x125\n" +
 	"\x05grant\x18\x03 \x01(\v2\x1f.holdfast.v1.ProcessHandleGrantR\x05grant\x12;\n" +
 	"\x05claim\x18\x04 \x01(\v2%.holdfast.v1.ProcessLeaseClaimOutcomeR\x05claim\x12/\n" +
 	"\x05lease\x18\x05 \x01(\v2\x19.holdfast.v1.ProcessLeaseR\x05lease\x12A\n" +
-	"\adeleted\x18\x06 \x01(\v2'.holdfast.v1.ProcessSessionDeleteReportR\adeleted\"C\n" +
+	"\adeleted\x18\x06 \x01(\v2'.holdfast.v1.ProcessSessionDeleteReportR\adeleted\"z\n" +
 	"\rBatchResponse\x122\n" +
-	"\aanswers\x18\x01 \x03(\v2\x18.holdfast.v1.BatchAnswerR\aanswersB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\aanswers\x18\x01 \x03(\v2\x18.holdfast.v1.BatchAnswerR\aanswers\x125\n" +
+	"\acompact\x18\x02 \x01(\v2\x1b.holdfast.v1.CompactRecordsR\acompact\"F\n" +
+	"\x0eCompactRecords\x124\n" +
+	"\arecords\x18\x01 \x03(\v2\x1a.holdfast.v1.SimilarRecordR\arecordsB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_registry_batch_proto_rawDescOnce sync.Once
@@ -632,75 +901,82 @@ func file_holdfast_v1_registry_batch_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_registry_batch_proto_rawDescData
 }
 
-var file_holdfast_v1_registry_batch_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_holdfast_v1_registry_batch_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_holdfast_v1_registry_batch_proto_goTypes = []any{
 	(*BatchRequest)(nil),                     // 0: holdfast.v1.BatchRequest
 	(*BatchOperation)(nil),                   // 1: holdfast.v1.BatchOperation
-	(*BatchAnswer)(nil),                      // 2: holdfast.v1.BatchAnswer
-	(*BatchResponse)(nil),                    // 3: holdfast.v1.BatchResponse
-	(*SessionStamp)(nil),                     // 4: holdfast.v1.SessionStamp
-	(*RegisterProcessRequest)(nil),           // 5: holdfast.v1.RegisterProcessRequest
-	(*SetExternalRefRequest)(nil),            // 6: holdfast.v1.SetExternalRefRequest
-	(*CompleteProcessRequest)(nil),           // 7: holdfast.v1.CompleteProcessRequest
-	(*RecordFirstStartedRequest)(nil),        // 8: holdfast.v1.RecordFirstStartedRequest
-	(*RequestProcessAbandonRequest)(nil),     // 9: holdfast.v1.RequestProcessAbandonRequest
-	(*SetProcessWaitRequest)(nil),            // 10: holdfast.v1.SetProcessWaitRequest
-	(*ClearProcessWaitRequest)(nil),          // 11: holdfast.v1.ClearProcessWaitRequest
-	(*AppendEventRequest)(nil),               // 12: holdfast.v1.AppendEventRequest
-	(*AckWakeRequest)(nil),                   // 13: holdfast.v1.AckWakeRequest
-	(*GrantHandleRequest)(nil),               // 14: holdfast.v1.GrantHandleRequest
-	(*RevokeHandleRequest)(nil),              // 15: holdfast.v1.RevokeHandleRequest
-	(*TransferHandleGrantsRequest)(nil),      // 16: holdfast.v1.TransferHandleGrantsRequest
-	(*DeleteSessionProcessStateRequest)(nil), // 17: holdfast.v1.DeleteSessionProcessStateRequest
-	(*ClaimProcessLeaseRequest)(nil),         // 18: holdfast.v1.ClaimProcessLeaseRequest
-	(*ReclaimProcessLeaseRequest)(nil),       // 19: holdfast.v1.ReclaimProcessLeaseRequest
-	(*RenewProcessLeaseRequest)(nil),         // 20: holdfast.v1.RenewProcessLeaseRequest
-	(*CompleteProcessLeaseRequest)(nil),      // 21: holdfast.v1.CompleteProcessLeaseRequest
-	(*ReleaseForRetryRequest)(nil),           // 22: holdfast.v1.ReleaseForRetryRequest
-	(*ParkRequest)(nil),                      // 23: holdfast.v1.ParkRequest
-	(*UpdateProcessRequest)(nil),             // 24: holdfast.v1.UpdateProcessRequest
-	(*ProcessRecord)(nil),                    // 25: holdfast.v1.ProcessRecord
-	(*ProcessEventAppendResult)(nil),         // 26: holdfast.v1.ProcessEventAppendResult
-	(*ProcessHandleGrant)(nil),               // 27: holdfast.v1.ProcessHandleGrant
-	(*ProcessLeaseClaimOutcome)(nil),         // 28: holdfast.v1.ProcessLeaseClaimOutcome
-	(*ProcessLease)(nil),                     // 29: holdfast.v1.ProcessLease
-	(*ProcessSessionDeleteReport)(nil),       // 30: holdfast.v1.ProcessSessionDeleteReport
+	(*SimilarRegistration)(nil),              // 2: holdfast.v1.SimilarRegistration
+	(*SimilarRecord)(nil),                    // 3: holdfast.v1.SimilarRecord
+	(*BatchAnswer)(nil),                      // 4: holdfast.v1.BatchAnswer
+	(*BatchResponse)(nil),                    // 5: holdfast.v1.BatchResponse
+	(*CompactRecords)(nil),                   // 6: holdfast.v1.CompactRecords
+	(*SessionStamp)(nil),                     // 7: holdfast.v1.SessionStamp
+	(*RegisterProcessRequest)(nil),           // 8: holdfast.v1.RegisterProcessRequest
+	(*SetExternalRefRequest)(nil),            // 9: holdfast.v1.SetExternalRefRequest
+	(*CompleteProcessRequest)(nil),           // 10: holdfast.v1.CompleteProcessRequest
+	(*RecordFirstStartedRequest)(nil),        // 11: holdfast.v1.RecordFirstStartedRequest
+	(*RequestProcessAbandonRequest)(nil),     // 12: holdfast.v1.RequestProcessAbandonRequest
+	(*SetProcessWaitRequest)(nil),            // 13: holdfast.v1.SetProcessWaitRequest
+	(*ClearProcessWaitRequest)(nil),          // 14: holdfast.v1.ClearProcessWaitRequest
+	(*AppendEventRequest)(nil),               // 15: holdfast.v1.AppendEventRequest
+	(*AckWakeRequest)(nil),                   // 16: holdfast.v1.AckWakeRequest
+	(*GrantHandleRequest)(nil),               // 17: holdfast.v1.GrantHandleRequest
+	(*RevokeHandleRequest)(nil),              // 18: holdfast.v1.RevokeHandleRequest
+	(*TransferHandleGrantsRequest)(nil),      // 19: holdfast.v1.TransferHandleGrantsRequest
+	(*DeleteSessionProcessStateRequest)(nil), // 20: holdfast.v1.DeleteSessionProcessStateRequest
+	(*ClaimProcessLeaseRequest)(nil),         // 21: holdfast.v1.ClaimProcessLeaseRequest
+	(*ReclaimProcessLeaseRequest)(nil),       // 22: holdfast.v1.ReclaimProcessLeaseRequest
+	(*RenewProcessLeaseRequest)(nil),         // 23: holdfast.v1.RenewProcessLeaseRequest
+	(*CompleteProcessLeaseRequest)(nil),      // 24: holdfast.v1.CompleteProcessLeaseRequest
+	(*ReleaseForRetryRequest)(nil),           // 25: holdfast.v1.ReleaseForRetryRequest
+	(*ParkRequest)(nil),                      // 26: holdfast.v1.ParkRequest
+	(*UpdateProcessRequest)(nil),             // 27: holdfast.v1.UpdateProcessRequest
+	(*ProcessRecord)(nil),                    // 28: holdfast.v1.ProcessRecord
+	(*ProcessEventAppendResult)(nil),         // 29: holdfast.v1.ProcessEventAppendResult
+	(*ProcessHandleGrant)(nil),               // 30: holdfast.v1.ProcessHandleGrant
+	(*ProcessLeaseClaimOutcome)(nil),         // 31: holdfast.v1.ProcessLeaseClaimOutcome
+	(*ProcessLease)(nil),                     // 32: holdfast.v1.ProcessLease
+	(*ProcessSessionDeleteReport)(nil),       // 33: holdfast.v1.ProcessSessionDeleteReport
 }
 var file_holdfast_v1_registry_batch_proto_depIdxs = []int32{
 	1,  // 0: holdfast.v1.BatchRequest.operations:type_name -> holdfast.v1.BatchOperation
-	4,  // 1: holdfast.v1.BatchRequest.session:type_name -> holdfast.v1.SessionStamp
-	5,  // 2: holdfast.v1.BatchOperation.register_process:type_name -> holdfast.v1.RegisterProcessRequest
-	6,  // 3: holdfast.v1.BatchOperation.set_external_ref:type_name -> holdfast.v1.SetExternalRefRequest
-	7,  // 4: holdfast.v1.BatchOperation.complete_process:type_name -> holdfast.v1.CompleteProcessRequest
-	8,  // 5: holdfast.v1.BatchOperation.record_first_started:type_name -> holdfast.v1.RecordFirstStartedRequest
-	9,  // 6: holdfast.v1.BatchOperation.request_process_abandon:type_name -> holdfast.v1.RequestProcessAbandonRequest
-	10, // 7: holdfast.v1.BatchOperation.set_process_wait:type_name -> holdfast.v1.SetProcessWaitRequest
-	11, // 8: holdfast.v1.BatchOperation.clear_process_wait:type_name -> holdfast.v1.ClearProcessWaitRequest
-	12, // 9: holdfast.v1.BatchOperation.append_event:type_name -> holdfast.v1.AppendEventRequest
-	13, // 10: holdfast.v1.BatchOperation.ack_wake:type_name -> holdfast.v1.AckWakeRequest
-	14, // 11: holdfast.v1.BatchOperation.grant_handle:type_name -> holdfast.v1.GrantHandleRequest
-	15, // 12: holdfast.v1.BatchOperation.revoke_handle:type_name -> holdfast.v1.RevokeHandleRequest
-	16, // 13: holdfast.v1.BatchOperation.transfer_handle_grants:type_name -> holdfast.v1.TransferHandleGrantsRequest
-	17, // 14: holdfast.v1.BatchOperation.delete_session_process_state:type_name -> holdfast.v1.DeleteSessionProcessStateRequest
-	18, // 15: holdfast.v1.BatchOperation.claim_process_lease:type_name -> holdfast.v1.ClaimProcessLeaseRequest
-	19, // 16: holdfast.v1.BatchOperation.reclaim_process_lease:type_name -> holdfast.v1.ReclaimProcessLeaseRequest
-	20, // 17: holdfast.v1.BatchOperation.renew_process_lease:type_name -> holdfast.v1.RenewProcessLeaseRequest
-	21, // 18: holdfast.v1.BatchOperation.complete_process_lease:type_name -> holdfast.v1.CompleteProcessLeaseRequest
-	22, // 19: holdfast.v1.BatchOperation.release_for_retry:type_name -> holdfast.v1.ReleaseForRetryRequest
-	23, // 20: holdfast.v1.BatchOperation.park:type_name -> holdfast.v1.ParkRequest
-	24, // 21: holdfast.v1.BatchOperation.update_process:type_name -> holdfast.v1.UpdateProcessRequest
-	25, // 22: holdfast.v1.BatchAnswer.record:type_name -> holdfast.v1.ProcessRecord
-	26, // 23: holdfast.v1.BatchAnswer.append:type_name -> holdfast.v1.ProcessEventAppendResult
-	27, // 24: holdfast.v1.BatchAnswer.grant:type_name -> holdfast.v1.ProcessHandleGrant
-	28, // 25: holdfast.v1.BatchAnswer.claim:type_name -> holdfast.v1.ProcessLeaseClaimOutcome
-	29, // 26: holdfast.v1.BatchAnswer.lease:type_name -> holdfast.v1.ProcessLease
-	30, // 27: holdfast.v1.BatchAnswer.deleted:type_name -> holdfast.v1.ProcessSessionDeleteReport
-	2,  // 28: holdfast.v1.BatchResponse.answers:type_name -> holdfast.v1.BatchAnswer
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	7,  // 1: holdfast.v1.BatchRequest.session:type_name -> holdfast.v1.SessionStamp
+	8,  // 2: holdfast.v1.BatchOperation.register_process:type_name -> holdfast.v1.RegisterProcessRequest
+	9,  // 3: holdfast.v1.BatchOperation.set_external_ref:type_name -> holdfast.v1.SetExternalRefRequest
+	10, // 4: holdfast.v1.BatchOperation.complete_process:type_name -> holdfast.v1.CompleteProcessRequest
+	11, // 5: holdfast.v1.BatchOperation.record_first_started:type_name -> holdfast.v1.RecordFirstStartedRequest
+	12, // 6: holdfast.v1.BatchOperation.request_process_abandon:type_name -> holdfast.v1.RequestProcessAbandonRequest
+	13, // 7: holdfast.v1.BatchOperation.set_process_wait:type_name -> holdfast.v1.SetProcessWaitRequest
+	14, // 8: holdfast.v1.BatchOperation.clear_process_wait:type_name -> holdfast.v1.ClearProcessWaitRequest
+	15, // 9: holdfast.v1.BatchOperation.append_event:type_name -> holdfast.v1.AppendEventRequest
+	16, // 10: holdfast.v1.BatchOperation.ack_wake:type_name -> holdfast.v1.AckWakeRequest
+	17, // 11: holdfast.v1.BatchOperation.grant_handle:type_name -> holdfast.v1.GrantHandleRequest
+	18, // 12: holdfast.v1.BatchOperation.revoke_handle:type_name -> holdfast.v1.RevokeHandleRequest
+	19, // 13: holdfast.v1.BatchOperation.transfer_handle_grants:type_name -> holdfast.v1.TransferHandleGrantsRequest
+	20, // 14: holdfast.v1.BatchOperation.delete_session_process_state:type_name -> holdfast.v1.DeleteSessionProcessStateRequest
+	21, // 15: holdfast.v1.BatchOperation.claim_process_lease:type_name -> holdfast.v1.ClaimProcessLeaseRequest
+	22, // 16: holdfast.v1.BatchOperation.reclaim_process_lease:type_name -> holdfast.v1.ReclaimProcessLeaseRequest
+	23, // 17: holdfast.v1.BatchOperation.renew_process_lease:type_name -> holdfast.v1.RenewProcessLeaseRequest
+	24, // 18: holdfast.v1.BatchOperation.complete_process_lease:type_name -> holdfast.v1.CompleteProcessLeaseRequest
+	25, // 19: holdfast.v1.BatchOperation.release_for_retry:type_name -> holdfast.v1.ReleaseForRetryRequest
+	26, // 20: holdfast.v1.BatchOperation.park:type_name -> holdfast.v1.ParkRequest
+	27, // 21: holdfast.v1.BatchOperation.update_process:type_name -> holdfast.v1.UpdateProcessRequest
+	2,  // 22: holdfast.v1.BatchOperation.register_similar:type_name -> holdfast.v1.SimilarRegistration
+	2,  // 23: holdfast.v1.SimilarRecord.registration:type_name -> holdfast.v1.SimilarRegistration
+	28, // 24: holdfast.v1.BatchAnswer.record:type_name -> holdfast.v1.ProcessRecord
+	29, // 25: holdfast.v1.BatchAnswer.append:type_name -> holdfast.v1.ProcessEventAppendResult
+	30, // 26: holdfast.v1.BatchAnswer.grant:type_name -> holdfast.v1.ProcessHandleGrant
+	31, // 27: holdfast.v1.BatchAnswer.claim:type_name -> holdfast.v1.ProcessLeaseClaimOutcome
+	32, // 28: holdfast.v1.BatchAnswer.lease:type_name -> holdfast.v1.ProcessLease
+	33, // 29: holdfast.v1.BatchAnswer.deleted:type_name -> holdfast.v1.ProcessSessionDeleteReport
+	4,  // 30: holdfast.v1.BatchResponse.answers:type_name -> holdfast.v1.BatchAnswer
+	6,  // 31: holdfast.v1.BatchResponse.compact:type_name -> holdfast.v1.CompactRecords
+	3,  // 32: holdfast.v1.CompactRecords.records:type_name -> holdfast.v1.SimilarRecord
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_batch_proto_init() }
@@ -738,14 +1014,16 @@ func file_holdfast_v1_registry_batch_proto_init() {
 		(*BatchOperation_ReleaseForRetry)(nil),
 		(*BatchOperation_Park)(nil),
 		(*BatchOperation_UpdateProcess)(nil),
+		(*BatchOperation_RegisterSimilar)(nil),
 	}
+	file_holdfast_v1_registry_batch_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_registry_batch_proto_rawDesc), len(file_holdfast_v1_registry_batch_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -3,32 +3,67 @@ package wire
 import (
 	"fmt"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/operation"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
 // BatchRequest encodes a batch. It returns InvalidArgument for an unknown operation type.
 func BatchRequest(operations []registry.Operation) (*pb.BatchRequest, error) {
+	return batchRequest(operations, false)
+}
+
+// CompactBatchRequest is like [BatchRequest], but shortens similar registrations. Nodes up to 0.3.0
+// reject those with Unsupported.
+func CompactBatchRequest(operations []registry.Operation) (*pb.BatchRequest, error) {
+	return batchRequest(operations, true)
+}
+
+func batchRequest(operations []registry.Operation, shorten bool) (*pb.BatchRequest, error) {
 	out := &pb.BatchRequest{Operations: make([]*pb.BatchOperation, len(operations))}
-	for i, operation := range operations {
-		out.Operations[i] = new(pb.BatchOperation)
-		if !setOperation(out.Operations[i], operation) {
+	var template registry.ProcessRegistration
+	for i, op := range operations {
+		m := new(pb.BatchOperation)
+		out.Operations[i] = m
+		if register, ok := op.(operation.RegisterProcess); ok && shorten {
+			if r := &register.Registration; rules.Similar(&template, r) && sendable(r) {
+				m.Operation = &pb.BatchOperation_RegisterSimilar{RegisterSimilar: variationToPB(r)}
+				continue
+			}
+			template = register.Registration
+		}
+		if !setOperation(m, op) {
 			return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "operations", Operation: new(uint64(i))},
-				"operation %d of the batch has unsupported type %T: use an operation from package registry/operation", i, operation)
+				"operation %d of the batch has unsupported type %T: use an operation from package registry/operation", i, op)
 		}
 	}
 	return out, nil
 }
 
-// BatchArguments decodes the operations of a batch.
+// BatchArguments decodes the operations of a batch. It expands similar registrations, which then share
+// memory with their template.
 func BatchArguments(m *pb.BatchRequest) ([]registry.Operation, error) {
+	if err := checkExpansion(m); err != nil {
+		return nil, err
+	}
 	operations := make([]registry.Operation, len(m.GetOperations()))
+	var template registry.ProcessRegistration
 	for i, m := range m.GetOperations() {
-		operation, err := operationFromPB(m)
+		var err error
+		if similar := m.GetRegisterSimilar(); similar != nil {
+			register := operation.RegisterProcess{Registration: template}
+			err = vary(&register.Registration, similar)
+			operations[i] = register
+		} else {
+			operations[i], err = operationFromPB(m)
+		}
 		if err != nil {
 			return nil, atOperation(i, err)
 		}
-		operations[i] = operation
+		if m.GetRegisterProcess() != nil {
+			template = operations[i].(operation.RegisterProcess).Registration
+		}
 	}
 	return operations, nil
 }

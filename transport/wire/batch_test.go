@@ -29,7 +29,7 @@ func someOperations() []registry.Operation {
 func TestEveryOperationOfABatchCrossesTheWire(t *testing.T) {
 	operations := someOperations()
 	fields := (&pb.BatchOperation{}).ProtoReflect().Descriptor().Oneofs().ByName("operation").Fields()
-	if len(operations) != fields.Len() {
+	if len(operations) != fields.Len()-1 { // register_similar is no operation of its own
 		t.Errorf("%d operations here, the .proto file has %d", len(operations), fields.Len())
 	}
 	request, err := BatchRequest(operations)

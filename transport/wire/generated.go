@@ -5343,12 +5343,6 @@ func BatchResponse(answer []registry.OperationAnswer) *pb.BatchResponse {
 	return out
 }
 
-func BatchResult(m *pb.BatchResponse) (answer []registry.OperationAnswer, err error) {
-	d := new(decoder)
-	answer = list(d, m.Answers, "answers", (*decoder).operationAnswer)
-	return answer, d.failure()
-}
-
 func PruneTerminalProcessesRequest(cutoffEpochMs uint64) *pb.PruneTerminalProcessesRequest {
 	out := new(pb.PruneTerminalProcessesRequest)
 	out.CutoffEpochMs = cutoffEpochMs

@@ -39,8 +39,7 @@ func (s *Service) SubmitJobs(ctx context.Context, in *pb.SubmitJobsRequest) (*pb
 		registrations[i] = job
 	}
 	build := func(i int) (registry.ProcessRegistration, error) { return registrations[i], nil }
-	submit := func(job registry.ProcessRegistration) (jobs.Submitted, error) { return jobs.Submit(ctx, s.node, job) }
-	submitted, err := jobs.SubmitAll(len(registrations), jobs.DirectConcurrency, build, submit)
+	submitted, err := jobs.SubmitAll(ctx, s.node, len(registrations), jobs.DirectConcurrency, build)
 	if err != nil {
 		failed := *registry.AsError(err)
 		// Other jobs of the request may have been stored.

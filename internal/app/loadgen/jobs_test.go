@@ -20,7 +20,7 @@ import (
 
 // These benchmarks have three nodes and a worker in one process, so that one profile shows them all.
 
-var workProfile = flag.String("workprofile", "", "write a CPU profile of BenchmarkJobs or BenchmarkRuns, without its setup, to this file")
+var workProfile = flag.String("workprofile", "", "write a CPU profile of a benchmark, without its setup, to this file")
 
 func must(b *testing.B, err error) {
 	if err != nil {
@@ -72,6 +72,18 @@ func BenchmarkJobs(b *testing.B) {
 			measure(b, func() { must(b, w.Run(ctx)) })
 		})
 	}
+}
+
+// BenchmarkSubmitAll submits jobs in lists of a thousand.
+func BenchmarkSubmitAll(b *testing.B) {
+	c := dialCluster(b)
+	submissions := slices.Repeat([]work.Submission{{Kind: "job", Input: 1}}, b.N)
+	measure(b, func() {
+		for list := range slices.Chunk(submissions, 1000) {
+			_, err := work.SubmitAll(b.Context(), c, list)
+			must(b, err)
+		}
+	})
 }
 
 // BenchmarkRuns has callers that each submit a job with steps, and await its result.

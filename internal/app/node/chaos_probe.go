@@ -79,6 +79,8 @@ func reportsOf(request, answer any, err error) (reports []probe.Report) {
 		}
 	case *pb.RegisterProcessRequest:
 		reports = append(reports, probe.Report{Event: probe.Submitted, Job: m.GetRegistration().GetId()})
+	case *pb.SimilarRegistration:
+		reports = append(reports, probe.Report{Event: probe.Submitted, Job: m.GetId()})
 	case *pb.ClaimNextRequest:
 		claims, _ := wire.ClaimNextResult(answer.(*pb.ClaimNextResponse)) // a node has encoded it
 		for _, claim := range claims {

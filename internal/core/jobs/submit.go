@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
-	"sync/atomic"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -82,64 +80,6 @@ func DeclareEventTypes(ctx context.Context, r registry.Registry, job *registry.P
 		return nil
 	}
 	return err
-}
-
-// How many submissions [SubmitAll] should keep in flight. A cluster commits concurrent writes
-// together, and the Go client also sends them together.
-const (
-	DirectConcurrency = 32
-	ClientConcurrency = 3 * registry.MaxBatchOperations
-)
-
-// SubmitAll builds count jobs one after another, and calls submit for them concurrently. Jobs that
-// share one of their [Keys] are submitted in order. After an error it starts no further submission,
-// whose results remain zero, and returns all errors joined.
-func SubmitAll[T any](count, concurrency int, build func(i int) (registry.ProcessRegistration, error), submit func(registry.ProcessRegistration) (T, error)) ([]T, error) {
-	results, errs := make([]T, count), make([]error, count)
-	var working sync.WaitGroup
-	defer working.Wait() // build may run a user's code, which may panic
-	var failed atomic.Bool
-	slots := make(chan struct{}, concurrency)
-	// latest has, for each key, a channel that is closed when its latest submission is over.
-	latest := make(map[string]chan struct{})
-	for i := range count {
-		// work.AwaitChildren relies on the last job being the newest.
-		if i == count-1 {
-			working.Wait()
-		}
-		slots <- struct{}{}
-		if failed.Load() {
-			break
-		}
-		job, err := build(i)
-		if err != nil {
-			errs[i] = err
-			break
-		}
-		done := make(chan struct{})
-		var earlier []chan struct{}
-		for _, key := range Keys(&job) {
-			if before := latest[key]; before != nil {
-				earlier = append(earlier, before)
-			}
-			latest[key] = done
-		}
-		working.Go(func() {
-			defer func() { close(done); <-slots }()
-			for _, before := range earlier {
-				<-before
-				if failed.Load() {
-					return
-				}
-			}
-			results[i], errs[i] = submit(job)
-			if errs[i] != nil {
-				failed.Store(true)
-			}
-		})
-	}
-	working.Wait()
-	return results, errors.Join(errs...)
 }
 
 // difference describes the first difference between two jobs that matters to a handler, or returns

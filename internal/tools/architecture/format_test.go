@@ -54,6 +54,8 @@ var reached = map[string]string{
 		EventSignal="work.signal" NoteKey="work.note:"`,
 	"spec A35 fixes the rules of keys, and how many merged IDs are retained": `
 		Merges KeepsKey KeysSize MaxDebounceMs MaxMergedIDs=100000 ScheduleKeyPrefix="schedule/"`,
+	"spec A26 fixes what a registration takes from its template": `Variation.Apply Variation.Fits`,
+	"these choose between encodings with the same effect":        `Similar VariationOf Variation.Bytes`,
 	"spec 10 fixes the limits of streams, and spec 11 the names of entries and of the receipt": `
 		MaxStreamBytes=1048576 MaxStreamsPerProcess=16 EntryInput="input" EntryResult="result" FieldReceipt="receipt" LargeValueUnsupported`,
 	"spec 13 fixes the arithmetic of amounts, and the bounds of permits and pauses": `

@@ -362,14 +362,13 @@ func (g *group) submitChunks(ctx context.Context, s remote.Server, source string
 		calls, cancel = context.WithDeadline(calls, deadline)
 	}
 	defer cancel()
-	submit := func(job registry.ProcessRegistration) (jobs.Submitted, error) { return jobs.Submit(calls, s, job) }
 	all := make([]submitted, 0, len(specs))
 	for chunk := range slices.Chunk(specs, submitChunk) {
 		if ctx.Err() != nil {
 			return all, partlySubmitted(source, specs, all, errors.New("--timeout expired or the command was interrupted"))
 		}
 		build := func(i int) (registry.ProcessRegistration, error) { return chunk[i].registration() }
-		results, err := jobs.SubmitAll(len(chunk), jobs.ClientConcurrency, build, submit)
+		results, err := jobs.SubmitAll(calls, s, len(chunk), jobs.ClientConcurrency, build)
 		first := len(all)
 		for i := range results {
 			if results[i].ID != "" {
