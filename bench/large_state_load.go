@@ -36,7 +36,7 @@ const (
 	pruneJobs afterSteps = true
 )
 
-// stepWriter writes jobs whose steps are events of random text, which compresses by a quarter.
+// stepWriter writes jobs whose steps are events of random text, which does not compress.
 type stepWriter struct {
 	client *client.Client
 	jobs   atomic.Int64
