@@ -18,13 +18,17 @@ type childLog struct {
 	failed map[string]bool
 	// Every child that finished before untilMs, on the cluster's clock, is in one of the two.
 	untilMs uint64
-	// trusted counts the lists by time since the children were last read by ID.
-	trusted int
-	bytes   int
+	// fruitless counts the lists since a child was added, and fullLists those that this has caused.
+	fruitless, fullLists int
+	bytes                int
 }
 
-// childBytes estimates the memory of a child in the log, without its ID and result.
-const childBytes = 320
+const (
+	// childBytes estimates the memory of a child in the log, without its ID and result.
+	childBytes = 320
+	// firstFullList is more than the polls of a wait that lingers and is then suspended.
+	firstFullList = 16
+)
 
 // childLogOf returns the log of a job whose journal has this origin.
 func (c journalCache) childLogOf(id string, origin *logOrigin) *childLog {
@@ -68,18 +72,26 @@ func (l *childLog) plan(ids []string, finished map[string]*jobs.FinishedChild, d
 			read.unknown = append(read.unknown, id)
 		}
 	}
-	// A list by time misses a child if the cluster's clock was set back, or if the worker's token does not
-	// cover its kind. So n children are read by ID after n lists, which adds one record to each list.
-	listed := len(read.unknown) - len(read.unlisted)
-	switch {
-	case listed <= maxSingleReads:
+	if len(read.unknown)-len(read.unlisted) <= maxSingleReads {
 		read.unlisted = read.unknown
-	case l.trusted >= listed:
-		read.unlisted, l.trusted = read.unknown, 0
-	default:
-		l.trusted++
+	} else if l.dueForFullList() {
+		read.sinceMs = 0
 	}
 	return read
+}
+
+// dueForFullList counts a list by time, and reports whether it should be one of all children instead.
+// The former misses a child if the cluster's clock was set back, or if the worker's token does not cover
+// its kind, and the job would then be woken again and again. Each full list doubles the number of
+// fruitless ones before the next, so slow children cause only a few.
+func (l *childLog) dueForFullList() bool {
+	l.fruitless++
+	if l.fruitless < firstFullList<<l.fullLists {
+		return false
+	}
+	l.fruitless = 0
+	l.fullLists++
+	return true
 }
 
 // add notes children that have finished. Unless untilMs is 0, they are all that finished before it and
@@ -91,11 +103,11 @@ func (l *childLog) add(found map[string]*jobs.FinishedChild, detached map[string
 		switch {
 		case detached[id] || l.succeeded[id] != nil:
 		case !child.Failed():
-			l.succeeded[id] = child
+			l.succeeded[id], l.fruitless = child, 0
 			l.bytes += childBytes + len(id) + len(child.Output.Value)
 			delete(l.failed, id)
 		case !l.failed[id]:
-			l.failed[id] = true
+			l.failed[id], l.fruitless = true, 0
 			l.bytes += childBytes + len(id)
 		}
 	}
