@@ -12,6 +12,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,17 +60,17 @@ func checkPrograms(t *testing.T, flavor program) {
 				}
 			}()
 			straight := runProgram(t, p, fault{})
-			runProgram(t, p, fault{timerAt: everyPoint})
+			runProgram(t, p, fault{timerAt: everyPoint}).checkCacheHits(t)
 			for _, point := range interpret(p, &straight.choices).points {
 				runProgram(t, p, fault{timerAt: point})
 				runProgram(t, p, fault{snoozeAt: point})
 			}
 			for write := 1; write <= straight.writes; write++ {
-				runProgram(t, p, fault{dieBefore: write})
-				runProgram(t, p, fault{dieAfter: write})
+				runProgram(t, p, fault{dieBefore: write, keepsCache: write%2 == 0})
+				runProgram(t, p, fault{dieAfter: write, keepsCache: write%2 == 1})
 				if p.trees {
 					runProgram(t, p, fault{cancelAfter: write})
-					runProgram(t, p, fault{cancelAfter: write, dieAfter: write + 1 + write%9})
+					runProgram(t, p, fault{cancelAfter: write, dieAfter: write + 1 + write%9, keepsCache: write%2 == 0})
 				}
 			}
 		})
@@ -82,6 +83,9 @@ type fault struct {
 	timerAt, snoozeAt string
 	// dieBefore, dieAfter and cancelAfter number the worker's writes from 1.
 	dieBefore, dieAfter, cancelAfter int
+	// keepsCache gives the next worker the journal cache of the dead one. That is like a worker whose
+	// attempt has lost its lease and the response to a write, and runs on beside the next attempt.
+	keepsCache bool
 }
 
 const (
@@ -113,6 +117,31 @@ type experiment struct {
 	family
 	// firstSeen has the facts that must never change.
 	firstSeen map[string]string
+	// attempts is the job's count, and fullReads how often a worker has read its first event.
+	attempts  uint64
+	fullReads atomic.Uint64
+}
+
+// checkCacheHits makes sure that the replays of a run without deaths come from the journal cache. The
+// first event may be read by the first attempt, by the second, and by the third as the cached end.
+func (e *experiment) checkCacheHits(t *testing.T) {
+	if reads := e.fullReads.Load(); reads > 3 {
+		t.Errorf("%d attempts read the journal from its start %d times", e.attempts, reads)
+	}
+}
+
+// observedRegistry counts the full reads of an experiment's journal.
+type observedRegistry struct {
+	*memory.Registry
+	e *experiment
+}
+
+func (r observedRegistry) EventsAfter(ctx context.Context, id string, after uint64, request registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+	page, err := r.Registry.EventsAfter(ctx, id, after, request)
+	if after == 0 && len(page.Items) > 0 {
+		r.e.fullReads.Add(1)
+	}
+	return page, err
 }
 
 // runProgram runs a program with a fault, and stops the test if a property does not hold.
@@ -154,6 +183,7 @@ func runProgram(t *testing.T, p *program, f fault) *experiment {
 			e.collectChildren(t)
 		}
 	})
+	e.attempts = job.Runs.Attempts
 	e.checkChildren(job)
 	if job.State == registry.StateCancelled {
 		e.checkCleanup()
@@ -241,6 +271,7 @@ func sleepUnlessDone(ctx context.Context, d time.Duration) bool {
 
 // runWorkers starts a worker, and another one if that dies.
 func (e *experiment) runWorkers() {
+	var previous *work.Worker
 	for e.ctx.Err() == nil {
 		m := &mortal{e: e}
 		m.ctx, m.kill = context.WithCancel(e.ctx)
@@ -250,8 +281,12 @@ func (e *experiment) runWorkers() {
 		if e.spareSlot {
 			slots++
 		}
-		w := work.NewWorker(&view, work.WithConcurrency(slots), work.WithLeaseTTL(3*time.Second), work.WithSweepInterval(time.Hour),
+		w := work.NewWorker(observedRegistry{&view, e}, work.WithConcurrency(slots), work.WithLeaseTTL(3*time.Second), work.WithSweepInterval(time.Hour),
 			work.WithLogger(slog.New(slog.NewTextHandler(m, nil))))
+		if e.keepsCache && previous != nil {
+			w.TakeOverJournalCache(previous)
+		}
+		previous = w
 		work.Handle(w, programJob, func(ctx context.Context, run *work.Run, _ any) (string, error) {
 			e.goroutines.Add(1)
 			defer e.goroutines.Done()
