@@ -159,8 +159,9 @@ func TestFanOut_FindsAChildThatTheListsByTimeMiss(t *testing.T) {
 	})
 }
 
-// An attempt sees the failure, but the parent waits for the other children and does not record it.
+// An attempt sees the failures, but the parent waits for the other children and does not record them.
 func TestFanOut_DoesNotCacheAFailure(t *testing.T) {
+	const failures = 10 // fewer would be read singly anyway
 	for _, continued := range []bool{false, true} {
 		t.Run(fmt.Sprint("continued=", continued), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -168,10 +169,12 @@ func TestFanOut_DoesNotCacheAFailure(t *testing.T) {
 				var fixed atomic.Bool
 				parent := func(ctx context.Context, run *work.Run, n int) ([]int, error) {
 					var parts []*work.Future[int]
+					var ids []string
 					for i := range n {
 						parts = append(parts, work.Spawn[int](ctx, run, fmt.Sprint(i), "part", i))
+						ids = append(ids, parts[i].JobID())
 					}
-					failing.Store(parts[1].JobID())
+					failing.Store(ids[:failures])
 					all := work.Settle(ctx, parts...)
 					if _, err := work.Select(ctx, all, work.Timer(ctx, run, "look", 5*time.Second)); err != nil {
 						return nil, err
@@ -180,7 +183,7 @@ func TestFanOut_DoesNotCacheAFailure(t *testing.T) {
 				}
 				r := countReads(memory.New())
 				startFanOut(t, r, parent, 30, func(i int) error {
-					if i == 1 && !fixed.Load() {
+					if i < failures && !fixed.Load() {
 						return work.Fail("down", errors.New("503"))
 					}
 					return slowPart(i)
@@ -191,14 +194,16 @@ func TestFanOut_DoesNotCacheAFailure(t *testing.T) {
 						t.Fatalf("the parent returned %v", err)
 					}
 					if job, _ := work.Status(t.Context(), r.Registry, "parent"); job.Runs.Attempts > 3 {
-						t.Errorf("the parent needed %d attempts to see the failure again", job.Runs.Attempts)
+						t.Errorf("the parent needed %d attempts to see the failures again", job.Runs.Attempts)
 					}
 					return
 				}
 				time.Sleep(10 * time.Second)
 				fixed.Store(true)
-				_, err := r.Registry.(registry.Lives).ContinueProcess(t.Context(), failing.Load().(string), registry.Continuation{})
-				check(t, err)
+				for _, id := range failing.Load().([]string) {
+					_, err := r.Registry.(registry.Lives).ContinueProcess(t.Context(), id, registry.Continuation{})
+					check(t, err)
+				}
 				awaitFanOut(t, r, 30)
 			})
 		})
