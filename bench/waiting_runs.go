@@ -105,7 +105,7 @@ func (w *waitingRuns) result(id string, step int) string {
 
 func (w *waitingRuns) startWorker(ctx context.Context) (stop func() error) {
 	worker := work.NewWorker(w.client, work.WithConcurrency(64), work.WithLogger(warnings))
-	work.Handle(worker, jobKind, func(ctx context.Context, run *work.Run, _ struct{}) (ran int, err error) {
+	work.HandleWith(worker, jobKind, func(ctx context.Context, run *work.Run, _ struct{}) (ran int, err error) {
 		for step := range w.steps {
 			want := w.result(run.ID(), step)
 			got, err := work.Do(ctx, run, strconv.Itoa(step), func(context.Context) (string, error) {
@@ -121,7 +121,7 @@ func (w *waitingRuns) startWorker(ctx context.Context) (stop func() error) {
 		}
 		_, err = work.OnSignal[bool](ctx, run, "resume").Await(ctx)
 		return ran, err
-	})
+	}, work.HandlerVersion(1))
 	return startWorker(ctx, worker)
 }
 

@@ -20,7 +20,7 @@ type Move struct {
 	Large registry.LargeValue
 }
 
-func valueField(value registry.JSON) []byte { return slices.Concat([]byte(`"value":`), value) }
+const valueField = `"value":`
 
 // NewMove returns nil unless an append has a step result of more than threshold bytes, which [Restore]
 // would put back byte for byte.
@@ -33,16 +33,16 @@ func NewMove(request *registry.ProcessEventAppendRequest, threshold int) *Move {
 	if entry == nil || entry.Kind != KindResult && entry.Kind != KindCounted || len(entry.Value) <= threshold {
 		return nil
 	}
-	m := &Move{Whole: request.Payload, Value: entry.Value, Large: rules.DescribeValue(entry.Value)}
-	m.Rest = bytes.Replace(m.Whole, valueField(m.Value), valueField(m.Large.Placeholder()), 1)
-
 	// A hand-written payload may spell the field differently, or have the same text in another place.
-	event.Payload, event.Large = m.Rest, &m.Large
-	if cut := Parse(&event); cut == nil || !bytes.Equal(cut.Value, m.Large.Placeholder()) {
+	before, after, _ := bytes.Cut(request.Payload, []byte(valueField))
+	after, found := bytes.CutPrefix(after, entry.Value)
+	if !found {
 		return nil
 	}
-	Restore(&event, m.Value)
-	if !bytes.Equal(event.Payload, m.Whole) {
+	m := &Move{Whole: request.Payload, Value: entry.Value, Large: rules.DescribeValue(entry.Value)}
+	m.Rest = slices.Concat(before, []byte(valueField), m.Large.Placeholder(), after)
+	event.Payload = m.Rest
+	if cut := Parse(&event); cut == nil || !bytes.Equal(cut.Value, m.Large.Placeholder()) {
 		return nil
 	}
 	return m
@@ -57,8 +57,9 @@ func MayMove(request *registry.ProcessEventAppendRequest, threshold int) bool {
 // Restore replaces the placeholder and the reference of a step's event with its value. It does not
 // modify the bytes of the payload, which may be shared.
 func Restore(event *registry.ProcessEvent, value registry.JSON) {
-	if field := valueField(event.Large.Placeholder()); bytes.Contains(event.Payload, field) {
-		event.Payload, event.Large = bytes.Replace(event.Payload, field, valueField(value), 1), nil
+	before, after, _ := bytes.Cut(event.Payload, []byte(valueField))
+	if after, found := bytes.CutPrefix(after, event.Large.Placeholder()); found {
+		event.Payload, event.Large = slices.Concat(before, []byte(valueField), value, after), nil
 	}
 }
 
