@@ -457,6 +457,26 @@ func (c *Client) RaiseBudget(ctx context.Context, processID string, add []regist
 	return c.call(ctx, "RaiseBudget", wire.RaiseBudgetRequest(processID, add, requestID), new(pb.RaiseBudgetResponse))
 }
 
+// ContinueAsNew replaces a leased job with a new generation that has another input and only the
+// unread signals, and releases the lease. largeInput is the input's value, if input is only its
+// placeholder. A repeat changes nothing.
+//
+// Errors: InvalidArgument (also if an attached child is unfinished or a question is open), TooLarge,
+// NotFound, Fenced, Terminal, Busy (the job is to be canceled or abandoned), Unsupported.
+func (c *Client) ContinueAsNew(ctx context.Context, processID string, input registry.JSON, largeInput *registry.LargeValue, fence registry.Fence) error {
+	return c.call(ctx, "ContinueAsNew", wire.ContinueAsNewRequest(processID, input, largeInput, fence), new(pb.ContinueAsNewResponse))
+}
+
+// SignalOrRegister sends a signal to the job that holds the registration's unique key, or registers
+// the job with that signal, and returns the record of whichever job has it. A repeat with the same ID
+// changes nothing.
+//
+// Errors: InvalidArgument, TooLarge, AlreadyExists (the ID was used for another job or signal), Busy
+// (the holder is to be canceled or abandoned), QuotaExceeded, Unsupported.
+func (c *Client) SignalOrRegister(ctx context.Context, registration registry.ProcessRegistration, name string, value registry.JSON) (registry.ProcessRecord, error) {
+	return ask(ctx, c, "SignalOrRegister", wire.SignalOrRegisterRequest(registration, name, value), new(pb.SignalOrRegisterResponse), wire.SignalOrRegisterResult)
+}
+
 // ContinueProcess starts the next generation of a process, after doing the same for each child
 // whose failure caused it to fail.
 //

@@ -237,6 +237,14 @@ var plainMethods = []methodCase{
 		return nil, c.RaiseBudget(ctx, wiretest.Full[string](1), wiretest.Full[[]registry.Amount](2), wiretest.Full[string](3))
 	},
 		wire.RaiseBudgetRequest(wiretest.Full[string](1), wiretest.Full[[]registry.Amount](2), wiretest.Full[string](3)), new(pb.RaiseBudgetResponse), nil},
+	{"ContinueAsNew", func(ctx context.Context, c *Client) (any, error) {
+		return nil, c.ContinueAsNew(ctx, wiretest.Full[string](1), wiretest.Full[registry.JSON](2), wiretest.Full[*registry.LargeValue](3), wiretest.Full[registry.Fence](4))
+	},
+		wire.ContinueAsNewRequest(wiretest.Full[string](1), wiretest.Full[registry.JSON](2), wiretest.Full[*registry.LargeValue](3), wiretest.Full[registry.Fence](4)), new(pb.ContinueAsNewResponse), nil},
+	{"SignalOrRegister", func(ctx context.Context, c *Client) (any, error) {
+		return c.SignalOrRegister(ctx, wiretest.Full[registry.ProcessRegistration](1), wiretest.Full[string](2), wiretest.Full[registry.JSON](3))
+	},
+		wire.SignalOrRegisterRequest(wiretest.Full[registry.ProcessRegistration](1), wiretest.Full[string](2), wiretest.Full[registry.JSON](3)), wire.SignalOrRegisterResponse(wiretest.Full[registry.ProcessRecord](9)), wiretest.Full[registry.ProcessRecord](9)},
 	{"ContinueProcess", func(ctx context.Context, c *Client) (any, error) {
 		return c.ContinueProcess(ctx, wiretest.Full[string](1), wiretest.Full[registry.Continuation](2))
 	},

@@ -138,6 +138,9 @@ func (q *quotaCheck) admits(c *fsm.Command, bytes int) bool {
 		return q.hasParentInProgress(&body.Registration) && q.below(firstAttemptLevel) && q.admitsChild(&body.Registration)
 	case *fsm.AppendEvent:
 		return q.admitsEvent(body, c.Fence)
+	case *fsm.SignalOrRegister:
+		signal := body.Append(q.View)
+		return signal != nil && q.admitsEvent(signal, nil)
 	case *fsm.Batch:
 		return !slices.ContainsFunc(body.Commands(), func(op fsm.Command) bool { return !q.admits(&op, bytes) })
 	}
@@ -159,7 +162,7 @@ func (q *quotaCheck) exempt(c *fsm.Command) bool {
 		return true // see discardText
 	case *fsm.DeliverOutbox, *fsm.AcquireOutbox:
 		return true // see delayRows
-	case *fsm.RegisterProcess:
+	case *fsm.RegisterProcess, *fsm.SignalOrRegister:
 		return true // a repeat
 	case *fsm.AppendEvent:
 		if body.Terminal == nil && body.End == nil {
@@ -224,6 +227,8 @@ func (q *quotaCheck) isJobResult(c *fsm.Command) bool {
 	switch body := c.Body.(type) {
 	case *fsm.AppendEvent:
 		return c.Fence != nil && (body.EventType == rules.EventStep || body.EventType == rules.EventSignal)
+	case *fsm.ContinueAsNew:
+		return true
 	case *fsm.CompleteProcess:
 		record := q.Process(body.ProcessID)
 		return c.Fence != nil && record != nil &&

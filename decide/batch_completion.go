@@ -30,6 +30,12 @@ func (r *Registry) FinishProcesses(ctx context.Context, ends []registry.ProcessE
 			return nil, refusedAt(i, err)
 		}
 	}
-	result, err := r.propose(ctx, command(body, nil))
+	result, err := r.propose(ctx, func(records Records) (fsm.Command, error) {
+		for i := range body.Ends {
+			complete := &body.Ends[i].Complete
+			complete.Unread = unreadAtEnd(records, complete.ProcessID, &complete.Ending)
+		}
+		return fsm.Command{Body: body}, nil
+	})
 	return result.RefusedEnds, err
 }

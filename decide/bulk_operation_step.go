@@ -127,7 +127,7 @@ func eachPending(machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, add fu
 // processes are continued.
 func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, most int) (changed int) {
 	plan := r.newPlan(ctx, machine.Read, rules.ContinuationOf(row.Spec))
-	plan.leavesOut = func(child *fsm.Life) bool { return child.Life > row.Revision }
+	plan.leavesOut = func(child *fsm.Life) bool { return child.Origin > row.Revision }
 	plan.careful, plan.childrenOf = true, row.Spec.Filter.CausedBy
 	full := func() bool { return plan.full() || len(plan.lives) >= most || len(step.Refuse) == maxStepProcesses }
 	var busy bool

@@ -155,7 +155,10 @@ func (r *Registry) CompleteProcess(ctx context.Context, processID string, output
 	if err = cmp.Or(err, rules.ValidateFence(fence)); err != nil {
 		return registry.ProcessRecord{}, err
 	}
-	return r.proposeForRecord(ctx, command(&fsm.CompleteProcess{ProcessID: processID, Ending: end}, fence))
+	return r.proposeForRecord(ctx, func(records Records) (fsm.Command, error) {
+		body := &fsm.CompleteProcess{ProcessID: processID, Ending: end, Unread: unreadAtEnd(records, processID, &end)}
+		return fsm.Command{Body: body, Fence: fence}, nil
+	})
 }
 
 // RecordFirstStarted implements registry.Processes.

@@ -93,6 +93,16 @@ func (a *archive) retain(p *process) {
 	}
 }
 
+// over reports whether a generation has finished, or has continued as new.
+func (p *process) over() bool { return p.ended() || p.continuedAsNew() }
+
+func (p *process) overAtMs() uint64 {
+	if p.continuedAsNew() {
+		return p.stop.ContinuedAtMs
+	}
+	return p.endedAtMs()
+}
+
 func newFinish(p *process) *finish {
 	return &finish{ProcessID: p.id, Life: p.life, Revision: p.revision, size: p.ownBytes()}
 }
@@ -174,8 +184,8 @@ func (c *RegisterArchive) apply(s *state, _ Command) Result {
 	all := make([]finished, 0, s.processes.Len()-s.running.Len())
 	s.processes.Scan(func(_ string, current *process) bool {
 		for _, p := range [...]*process{current.earlier(), current} {
-			if p != nil && p.ended() && a.find(p) == nil {
-				all = append(all, finished{p.endedAtMs(), p.life, newFinish(p)})
+			if p != nil && p.over() && a.find(p) == nil {
+				all = append(all, finished{p.overAtMs(), p.life, newFinish(p)})
 			}
 		}
 		return true

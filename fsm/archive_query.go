@@ -40,6 +40,11 @@ func (v View) ReadBacklog(after registry.ArchiveCursor, afterEvent, nowMs uint64
 		if afterEvent == 0 {
 			item.Record = new(p.Record())
 			item.Record.EventTypes = nil
+			if p.continuedAsNew() { // released archivers take only finished records
+				output := &registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON(`{"continued_as_new":true}`)}
+				item.Record.Status = registry.ProcessStatus{State: registry.StateCompleted, AwaitOutput: output}
+				item.Record.EndedAtMs, item.AsNew = p.overAtMs(), true
+			}
 			if !fits(recordSize(item.Record)) {
 				return false
 			}

@@ -186,6 +186,9 @@ func (s *state) checkCaller(c Command) *registry.Error {
 		}
 		return nil
 	}
+	if body, ok := c.Body.(*SignalOrRegister); ok { // the holder of the key has the same kind
+		c.Body = &body.Register
+	}
 	if t.Role == registry.RoleSubmitter && !submitterMay(c) {
 		return registry.Errorf(registry.CodePermissionDenied, registry.Fields{},
 			"a submitter may only send signals and answers, and submit jobs that have no parent, cause or wake target: use a token of role app")

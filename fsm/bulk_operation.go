@@ -245,7 +245,7 @@ func (s *state) changeRunning(b *bulk, id string, body Body) {
 	switch p, ok := s.processes.Get(id); {
 	case !ok:
 		item.Refusal = RefusedPruned
-	case p.life != selected.Life:
+	case !p.succeeds(selected.Life):
 		item.Refusal = RefusedOtherLife
 	case p.ended():
 		item.Refusal = refusedEnded

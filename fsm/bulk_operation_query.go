@@ -144,7 +144,7 @@ func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 			if item.SerialKey = p.serialKey(); item.SerialKey != "" && b.Spec.Action.Continues() {
 				item.Rank = p.firstLife()
 			} else if item.SerialKey != "" {
-				item.Rank = never - p.life
+				item.Rank = never - p.origin()
 			}
 			items = append(items, item)
 		}
@@ -162,14 +162,14 @@ func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 func (v View) Recovered(b *Bulk, item BulkItem) bool {
 	p, ok := v.state.processes.Get(item.ProcessID)
 	problem := registry.ProcessListFilter{Stuck: b.Spec.Filter.Stuck, Code: b.Spec.Filter.Code}
-	return ok && p.life == item.Life && !p.ended() && !newMatcher(problem, 0).matches(v.state, p)
+	return ok && p.succeeds(item.Life) && !p.ended() && !newMatcher(problem, 0).matches(v.state, p)
 }
 
 // isFor reports whether the action applies to a process. It never does to a generation that began
 // or finished after the bulk operation started.
 func (b *Bulk) isFor(p *process) bool {
 	switch {
-	case p.life > b.Revision:
+	case p.origin() > b.Revision:
 		return false
 	case b.Spec.Action.Continues():
 		return p.ended() && !p.succeeded() && (p.revision <= b.Revision || p.terminal.OccurredAtMs < b.BeganAtMs)

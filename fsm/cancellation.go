@@ -21,6 +21,8 @@ type stopping struct {
 	EndRevision uint64 `codec:"2,omitempty"`
 	// FallbackMs is the lease time at which a provisional suspension ends, unless it is confirmed.
 	FallbackMs uint64 `codec:"3,omitempty,format=4"`
+	// ContinuedAtMs is when an earlier generation continued as new, on the cluster clock.
+	ContinuedAtMs uint64 `codec:"4,omitempty,format=4"`
 }
 
 func (p *process) cancellation() *registry.Cancellation {
@@ -79,7 +81,7 @@ func (parent *process) stops(child *process) bool {
 	case child.parent.Compensating && parent.status().State == registry.StateCancelled && !parent.forced():
 		return false
 	case parent.ended():
-		return parent.stop != nil && child.life < parent.stop.EndRevision
+		return parent.stop != nil && child.origin() < parent.stop.EndRevision
 	}
 	return parent.cancellation() != nil && !child.parent.Cleanup
 }

@@ -120,6 +120,9 @@ const (
 	KindAcquireOutbox Kind = 152
 	KindDeliverOutbox Kind = 153
 	KindDropOutbox    Kind = 154
+
+	KindContinueAsNew    Kind = 160
+	KindSignalOrRegister Kind = 161
 )
 
 // kinds describes each kind.
@@ -204,6 +207,9 @@ var kinds = map[Kind]struct {
 	KindAcquireOutbox: {body: empty[AcquireOutbox], format: 4},
 	KindDeliverOutbox: {body: empty[DeliverOutbox], format: 4},
 	KindDropOutbox:    {body: empty[DropOutbox], format: 4},
+
+	KindContinueAsNew:    {body: empty[ContinueAsNew], format: 4},
+	KindSignalOrRegister: {body: empty[SignalOrRegister], format: 4},
 }
 
 func empty[T any, P interface {

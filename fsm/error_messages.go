@@ -79,10 +79,22 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 			return fmt.Sprintf("child %q would never run: its serial key %q is held by its ancestor `%s`, or by a process that waits for that ancestor; use another key, or detach the child and do not wait for it",
 				cmp.Or(body.Registration.Parent.Name, body.Registration.ID), body.Registration.Serial.Key, f.ProcessID)
 		}
+		if f.Field == fieldOpenChild {
+			return fmt.Sprintf("job `%s` has the unfinished child `%s`: wait for the child first, or detach it", f.ProcessID, f.Detail)
+		}
+		if f.Field == fieldOpenQuestion {
+			return fmt.Sprintf("job `%s` has the open question %q, whose answer would be lost: wait for the question first", f.ProcessID, f.Detail)
+		}
+		if f.Field == fieldUntilStarted {
+			return fmt.Sprintf("job `%s` holds the unique key only until it starts, so it takes no signals for that key: use another key", f.ProcessID)
+		}
 		if f.Field == "disposition" {
 			return fmt.Sprintf("process `%s` is owner_bound and was started: only its owner can resume it, so it cannot be parked", f.ProcessID)
 		}
 	case registry.CodeBusy:
+		if f.Field == rules.FieldStopping {
+			return fmt.Sprintf("job `%s` is being canceled or abandoned: nothing was changed; try again when it has finished", f.ProcessID)
+		}
 		if f.Field == fieldSerialKey {
 			return fmt.Sprintf("process `%s` is waiting for an earlier process with its serial key: try again when that has finished", f.ProcessID)
 		}
@@ -127,6 +139,12 @@ func (s *state) textOfConflict(c Command, f *registry.Fields) string {
 	if f.Detail != "" { // the leader has explained why a process cannot be continued
 		return f.Detail
 	}
+	if f.ReplayKey != "" {
+		return fmt.Sprintf("job `%s` has already read the signal with the replay key `%s`, before it continued as new", f.ProcessID, f.ReplayKey)
+	}
+	if c.Body.Kind() == KindSignalOrRegister {
+		return fmt.Sprintf("the ID `%s` was used for another job or signal: the unique key identifies the job, so give each call an ID of its own, or none", f.ProcessID)
+	}
 	if f.EventType != "" {
 		return fmt.Sprintf("process `%s` already declares event type `%s` differently: a declared type cannot change, so use another name", f.ProcessID, f.EventType)
 	}
@@ -147,7 +165,7 @@ func textOfLimit(f *registry.Fields) string {
 	case "event_types":
 		remedy = "declare fewer or smaller ones"
 	case "events":
-		remedy = "complete the process and continue the work in a new one"
+		remedy = "let the job continue as new, or complete the process and continue the work in a new one"
 	case fieldDepth:
 		remedy = "make the tree flatter, or detach the child"
 	case "wake_target":

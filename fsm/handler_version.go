@@ -74,10 +74,18 @@ func (p *process) handlerVersion() uint32 {
 	return p.ran.HandlerVersion
 }
 
+// lowestVersion returns the version that a job has until a handler begins it.
+func (p *process) lowestVersion() uint32 {
+	if p.beganAsNew() {
+		return p.earlier().handlerVersion()
+	}
+	return 0
+}
+
 // takesVersion reports whether the next claim records its version, because no handler has begun the
 // job. A prefetched job that was returned has a first start, but neither an attempt nor a past lease.
 func (p *process) takesVersion() bool {
-	if p.handlerVersion() > 0 || p.inheritsVersion() {
+	if p.handlerVersion() > p.lowestVersion() || p.inheritsVersion() {
 		return false
 	}
 	if p.firstStarted != nil && (p.lease != nil || p.runs().Attempts > 0 || len(p.runs().PastLeases) > 0) {

@@ -22,7 +22,7 @@ type processKeys struct {
 
 // keyIndex is derived from the rows.
 type keyIndex struct {
-	// holders lists the processes of each key, oldest generation first.
+	// holders lists the processes of each key, by their origins.
 	holders tree[keyHolder]
 	// waits is the wait-for graph of the serial keys.
 	waits tree[keyWait]
@@ -85,13 +85,13 @@ func (p *process) heldKeys() (held heldKeys) {
 	}
 	k := p.keyed
 	if !p.ended() && (k.staysUnique() || (k.unique != nil || k.debounce != nil) && p.untouched()) {
-		held.merge = keyHolder{p.mergeName(), p.life, p.id}
+		held.merge = keyHolder{p.mergeName(), p.origin(), p.id}
 	}
 	if p.inSerialQueue() {
-		held.serial = keyHolder{serialName(k.serial.Key), p.life, p.id}
+		held.serial = keyHolder{serialName(k.serial.Key), p.origin(), p.id}
 	}
 	if k.ancestorKey != "" && !p.ended() {
-		held.wait = keyWait{k.ancestorKey, k.serial.Key, p.life}
+		held.wait = keyWait{k.ancestorKey, k.serial.Key, p.origin()}
 	}
 	return held
 }
@@ -160,7 +160,7 @@ func (s *state) annotateKeys(record *registry.ProcessRecord, p *process) {
 	}
 	// A search may have kept a version of the process whose predecessors are gone.
 	name := serialName(p.keyed.serial.Key)
-	if ahead, ok := s.keyed.newestBefore(name, p.life); ok {
+	if ahead, ok := s.keyed.newestBefore(name, p.origin()); ok {
 		holder, _ := s.keyed.oldest(name)
 		record.SerialWait = &registry.SerialWait{Ahead: ahead.id, Holder: holder.id}
 	}

@@ -25,7 +25,8 @@ func (r *mergeRow) before(other *mergeRow) bool {
 	return cmp.Or(cmp.Compare(r.FirstLife, other.FirstLife), cmp.Compare(r.Number, other.Number)) < 0
 }
 
-// merges is the table of merged registrations. Changing it creates no revision.
+// merges is the table of merged registrations. The request IDs of signals have one of their own. Changing
+// it creates no revision.
 type merges struct {
 	rows  tree[*mergeRow]
 	byID  orderedMap[string, *mergeRow]
@@ -52,6 +53,20 @@ func (t *merges) remove(row *mergeRow) {
 	t.bytes -= mergeBytes + len(row.ID)
 	if t.undo.active {
 		t.undo.note(func() { t.put(row) })
+	}
+}
+
+func (t *merges) has(id string) bool {
+	_, found := t.byID.Get(id)
+	return found
+}
+
+// add remembers an ID for a process, and forgets all but its latest ones.
+func (t *merges) add(id string, hash [sha256.Size]byte, p *process, retained uint64) {
+	number := t.count(p.firstLife()) + 1
+	t.put(&mergeRow{ID: id, Hash: hash, ProcessID: p.id, FirstLife: p.firstLife(), Number: number})
+	if number > retained {
+		t.forget(p.firstLife(), number-retained)
 	}
 }
 
@@ -111,7 +126,7 @@ func (s *state) holderOf(name keyName) *process {
 // merge applies a registration to the holder of its key. The holder keeps its own hash, so that a
 // repeat of its own registration is still recognized.
 func (s *state) merge(old *process, c *RegisterProcess) Result {
-	r, number := &c.Registration, s.merges.count(old.firstLife())+1
+	r := &c.Registration
 	var large *registry.LargeValue
 	if r.Debounce != nil {
 		var refusal *registry.Error
@@ -119,10 +134,7 @@ func (s *state) merge(old *process, c *RegisterProcess) Result {
 			return Result{Refusal: refusal}
 		}
 	}
-	s.merges.put(&mergeRow{ID: r.ID, Hash: c.Hash, ProcessID: old.id, FirstLife: old.firstLife(), Number: number})
-	if number > registry.MaxMergedIDs {
-		s.merges.forget(old.firstLife(), number-registry.MaxMergedIDs)
-	}
+	s.merges.add(r.ID, c.Hash, old, registry.MaxMergedIDs)
 	if r.Debounce == nil {
 		return Result{Process: old}
 	}

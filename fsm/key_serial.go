@@ -49,7 +49,7 @@ func (s *state) passOn(key string) {
 		return
 	}
 	// The entry of a pruned lease has no process.
-	if old, ok := s.processes.Get(first.id); ok && old.life == first.life && old.queuedBehind {
+	if old, ok := s.processes.Get(first.id); ok && old.origin() == first.life && old.queuedBehind {
 		p := *old
 		p.queuedBehind = false
 		s.put(old, &p)
@@ -157,5 +157,5 @@ func (v View) HasSerialQueue(key string) bool {
 		return false
 	}
 	p, ok := v.state.processes.Get(last.id)
-	return ok && p.life == last.life && !p.ended()
+	return ok && p.origin() == last.life && !p.ended()
 }

@@ -126,6 +126,37 @@ func (t *values) releaseAll(processID string, nowMs uint64) (count int) {
 	return count
 }
 
+// releaseUnused releases the values of a process that no retained generation refers to.
+func (t *values) releaseUnused(p *process, nowMs uint64) {
+	var rows []*Value
+	concrete(t.owned).Ascend(&Value{ProcessID: p.id}, func(row *Value) bool {
+		if row.ProcessID == p.id {
+			rows = append(rows, row)
+		}
+		return row.ProcessID == p.id
+	})
+	if len(rows) == 0 {
+		return
+	}
+	used := make(map[string]bool)
+	for ; p != nil; p = p.earlier() {
+		if p.largeInput != nil {
+			used[p.largeInput.SHA256] = true
+		}
+		for _, e := range p.events {
+			if e.Large != nil {
+				used[e.Large.SHA256] = true
+			}
+		}
+	}
+	for _, row := range rows {
+		if !used[row.SHA256] {
+			t.release(row, nowMs)
+		}
+		delete(used, row.SHA256) // one object for each hash is enough
+	}
+}
+
 // adopt gives an upload to a process, and returns the reference to store. It changes nothing if the
 // write has no large value, or if it returns an error. It must be a command's last check.
 func (t *values) adopt(processID string, presented *registry.LargeValue) (*registry.LargeValue, *registry.Error) {
@@ -239,7 +270,11 @@ func (v View) ValueAt(caller *registry.Caller, at registry.ValueLocation) (Value
 	if !ok {
 		return Value{}, notFound(at.ProcessID)
 	}
-	if p = s.inLife(p.id, cmp.Or(at.Life, p.life)); p != nil {
+	find := s.inLife
+	if at.Entry == registry.EntryResult { // an await knows only the generation in which it began
+		find = s.latestOf
+	}
+	if p = find(p.id, cmp.Or(at.Life, p.life)); p != nil {
 		if large := p.largeAt(at.Entry); large != nil {
 			if row := s.values.first(p.id, large.SHA256); row != nil {
 				return *row, nil

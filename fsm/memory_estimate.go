@@ -39,7 +39,7 @@ const (
 func (p *process) memory() int {
 	declared := p.Registration()
 	declared.EventTypes = rules.DeclaredEventTypes(declared.EventTypes) // all processes share the core types
-	bytes := processBytes + rules.RegistrationMemory(&declared)
+	bytes := processBytes + rules.RegistrationMemory(&declared) + p.inbox.memory()
 	if ref := p.externalRef; ref != nil {
 		bytes += len(ref.Metadata)
 	}
@@ -135,7 +135,7 @@ func (t *bulks) memory() int { return len(t.rows)*bulkBytes + t.items*bulkItemBy
 // restore.
 func (v View) Bytes() uint64 {
 	s := v.state
-	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.reliances.byHolder.Len()*relianceBytes+s.streams.bytes+s.values.bytes+s.archive.bytes+s.outboxes.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes+s.budgets.rows.Len()*budgetBytes) + s.sessions.all.bytes
+	return uint64(s.bytes+s.grants.bytes+s.schedules.bytes+s.lines.memory()+s.trees.memory()+s.keyed.memory()+s.merges.bytes+s.signalIDs.bytes+s.reliances.byHolder.Len()*relianceBytes+s.streams.bytes+s.values.bytes+s.archive.bytes+s.outboxes.bytes+s.bulks.memory()+s.sessions.rows.Len()*sessionBytes+s.tokens.rows.Len()*tokenBytes+s.budgets.rows.Len()*budgetBytes) + s.sessions.all.bytes
 }
 
 // Grows reports whether a command would add data that only deletion can reclaim: a generation, a
@@ -149,6 +149,8 @@ func (v View) Grows(c *Command) bool {
 	case *RegisterProcess:
 		p, _ := v.state.registered(&body.Registration)
 		return p == nil
+	case *SignalOrRegister:
+		return v.Grows(&Command{Body: &body.Register})
 	case *AppendEvent:
 		p, ok := v.state.processes.Get(body.ProcessID)
 		if !ok || body.Terminal != nil || body.End != nil || body.Refusal != nil {

@@ -83,7 +83,7 @@ func (f *copyFinder) retried(s *state, p *process) (yes, known bool) {
 			}
 			f.budget--
 			if cause := retry.provenance.CausedBy; cause != nil && cause.ProcessID == original {
-				scan.newest = max(scan.newest, retry.life)
+				scan.newest = max(scan.newest, retry.origin())
 			}
 			scan.last = id
 			return true

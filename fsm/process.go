@@ -139,8 +139,8 @@ func alreadyTerminal(p *process) *registry.Error {
 	return &registry.Error{Code: registry.CodeTerminal, Fields: registry.Fields{ProcessID: p.id, State: p.status().State.String()}}
 }
 
-// checkLife reports whether the command was decided against the current generation. p is nil if the
-// process does not exist.
+// checkLife reports whether the command was decided against the current generation, or against one with
+// the same event types and policy because it has continued as new. p is nil if the process does not exist.
 func checkLife(c Command, p *process) bool {
 	if c.Life == nil {
 		return true
@@ -148,7 +148,7 @@ func checkLife(c Command, p *process) bool {
 	if p == nil {
 		return *c.Life == 0
 	}
-	return *c.Life == p.life
+	return p.succeeds(*c.Life)
 }
 
 // checkFence rejects a write whose fence does not match the current lease, and an unfenced write if
@@ -291,7 +291,7 @@ func recordSize(r *registry.ProcessRecord) int {
 	for i := range r.Runs.PastLeases {
 		size += 64 + len(r.Runs.PastLeases[i].OwnerID) + len(r.Runs.PastLeases[i].Message)
 	}
-	size += stepFactsSize(&r.Runs) + usageSize(r.Runs.Usage)
+	size += stepFactsSize(&r.Runs) + usageSize(r.Runs.Usage) + len(r.Runs.Successor)
 	if r.Budget != nil {
 		size += amountBytes * len(r.Budget.Amounts)
 	}

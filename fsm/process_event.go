@@ -59,6 +59,8 @@ type CompleteProcess struct {
 	Ending
 	// Large has the receipt of the value for which the output has a placeholder.
 	Large *registry.LargeValue `codec:"9,omitempty,format=3"`
+	// Unread matters only for a success.
+	Unread *UnreadSignals `codec:"10,omitempty,format=4"`
 }
 
 // Ending is the terminal event for an output, as prepared by the leader.
@@ -134,17 +136,22 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 		if result, found := s.replayEvent(p, c.Replay.Key, c.PayloadHash); found {
 			return result
 		}
+		if refusal := s.repeatedSignal(p, c.Replay.Key, c.PayloadHash); refusal != nil && c.EventType == rules.EventSignal {
+			return Result{Refusal: refusal}
+		}
 	}
 	if c.Refusal != nil {
 		refusal := *c.Refusal
 		refusal.Fields.ProcessID = c.ProcessID
 		return Result{Refusal: &refusal}
 	}
-	if (c.Terminal != nil || c.End != nil) && p.ended() {
+	// The sender of a signal checks that its job is unfinished, but the job can finish after that.
+	needsReader := s.Format >= 4 && isSignal(c.EventType, c.replayKey())
+	if (c.Terminal != nil || c.End != nil || needsReader) && p.ended() {
 		return Result{Refusal: alreadyTerminal(p)}
 	}
-	if count := len(p.events); count >= registry.MaxEventsPerProcess && !endsProcess(c.EventType) {
-		return Result{Refusal: overLimit(registry.CodeTooLarge, registry.MaxEventsPerProcess, uint64(count)+1, registry.Fields{ProcessID: c.ProcessID, Field: "events"})}
+	if len(p.events) >= registry.MaxEventsPerProcess && !endsProcess(c.EventType) {
+		return Result{Refusal: tooManyEvents(p)}
 	}
 	child := s.readChild(p, c.Effect)
 	if child != nil && (!child.ended() || child.succeeded()) {
@@ -164,15 +171,24 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 		ProcessEvent: registry.ProcessEvent{EventType: c.EventType, Payload: c.Payload, Large: large, Semantics: registry.EventSemantics{Terminal: c.Terminal}},
 		PayloadHash:  c.PayloadHash, OutputHash: c.OutputHash,
 	}
-	if c.Replay != nil {
-		e.ReplayKey = c.Replay.Key
-	}
+	e.ReplayKey = c.replayKey()
 	result := s.storeEvent(p, e, c.Wake, c.Effect)
 	s.noteSettlement(c, command)
 	if child != nil {
 		s.markFailureRead(child.id)
 	}
 	return result
+}
+
+func (c *AppendEvent) replayKey() string {
+	if c.Replay == nil {
+		return ""
+	}
+	return c.Replay.Key
+}
+
+func tooManyEvents(p *process) *registry.Error {
+	return overLimit(registry.CodeTooLarge, registry.MaxEventsPerProcess, uint64(len(p.events))+1, registry.Fields{ProcessID: p.id, Field: "events"})
 }
 
 // apply appends the output's terminal event, except that a retry whose output differs only in the
@@ -200,6 +216,9 @@ func (c *CompleteProcess) apply(s *state, command Command) Result {
 	}
 	e := c.event()
 	e.Large = large
+	if s.Format >= 4 && c.Terminal.State == registry.StateCompleted {
+		return s.complete(p, e, c.Unread)
+	}
 	return s.storeEvent(p, e, nil, nil)
 }
 

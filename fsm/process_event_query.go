@@ -275,10 +275,14 @@ func (e *event) size() int {
 func (v View) WatchEvents(watch registry.EventWatch) (registry.WatchedEvents, error) {
 	present, ok := v.state.processes.Get(watch.ProcessID)
 	p := present
-	if watch.After.Life != 0 {
-		p = v.state.inLife(watch.ProcessID, watch.After.Life)
-	} else if !ok {
+	switch {
+	case watch.After.Life == 0 && !ok:
 		return registry.WatchedEvents{}, notFound(watch.ProcessID)
+	case watch.After.Life == 0:
+	case watch.EndOnly && watch.After.Sequence == 0:
+		p = v.state.latestOf(watch.ProcessID, watch.After.Life)
+	default:
+		p = v.state.inLife(watch.ProcessID, watch.After.Life)
 	}
 	if p == nil || p != present && p.watched(watch) == nil {
 		return registry.WatchedEvents{}, registry.Errorf(registry.CodeLifeEnded, registry.Fields{ProcessID: watch.ProcessID},
@@ -287,6 +291,9 @@ func (v View) WatchEvents(watch registry.EventWatch) (registry.WatchedEvents, er
 	// No change will wake a watch on an earlier generation, so it must keep reading until
 	// LifeEnded.
 	page := registry.WatchedEvents{Life: p.life, More: p != present}
+	if watch.After.Life != 0 {
+		page.Life = watch.After.Life // clients accept no other, even if the job has continued as new
+	}
 	bytes := 0
 	for e := p.watched(watch); e != nil; e = p.watched(watch) {
 		if len(page.Events) >= registry.WatchPageRows || bytes > 0 && bytes+e.size() > registry.WatchPageBytes {

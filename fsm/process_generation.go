@@ -21,6 +21,8 @@ type past struct {
 	firstLife uint64
 	// inheritsVersion means that the generation keeps the handler version of the previous one.
 	inheritsVersion bool
+	// origin is 0 unless the generation began by continuing as new. See [process.origin].
+	origin uint64
 	// last is the previous generation in its final state. Its own last is nil.
 	last *process
 }
@@ -53,9 +55,25 @@ func (p *process) earlier() *process {
 func (p *process) withoutEarlier() *process {
 	alone := *p
 	if p.past != nil {
-		alone.past, alone.bytes = &past{lives: p.past.lives, firstLife: p.past.firstLife, inheritsVersion: p.past.inheritsVersion}, p.ownBytes()
+		alone.past, alone.bytes = new(*p.past), p.ownBytes()
+		alone.past.last = nil
 	}
 	return &alone
+}
+
+// livesWith returns the past generations of the generation after p, which told describes.
+func (p *process) livesWith(told registry.PastLife) []registry.PastLife {
+	if p.past == nil {
+		return []registry.PastLife{told}
+	}
+	return appendNewest(p.past.lives, told, registry.MaxPastLives)
+}
+
+// carry appends a copy of an event from another generation or job, which does not trigger its wake again.
+func (p *process) carry(e *event) {
+	kept := *e
+	kept.ProcessID, kept.Sequence, kept.Semantics = p.id, uint64(len(p.events))+1, registry.EventSemantics{}
+	p.append(&kept)
 }
 
 // inLife returns the given generation of a process, or nil if it is not retained.
@@ -72,7 +90,7 @@ type NextLife struct {
 	ProcessID string `codec:"1,omitempty"`
 	// Revision is the revision of the record that the leader read.
 	Revision uint64 `codec:"2,omitempty"`
-	// Kept is a bitmap of the events to carry over. The lowest bit of the first byte is event 1.
+	// Kept has the events to carry over, as an [EventSet].
 	Kept []byte `codec:"3,omitempty"`
 	// Restart also discards the external reference.
 	Restart bool `codec:"4,omitempty"`
@@ -93,15 +111,21 @@ type NextLife struct {
 }
 
 // Keep marks the event with the given sequence number to be carried over.
-func (n *NextLife) Keep(sequence uint64) {
-	for uint64(len(n.Kept))*8 < sequence {
-		n.Kept = append(n.Kept, 0)
+func (n *NextLife) Keep(sequence uint64) { (*EventSet)(&n.Kept).Add(sequence) }
+
+// EventSet is a bitmap of sequence numbers. The lowest bit of the first byte is event 1.
+type EventSet []byte
+
+// Add adds a sequence number.
+func (set *EventSet) Add(sequence uint64) {
+	for uint64(len(*set))*8 < sequence {
+		*set = append(*set, 0)
 	}
-	n.Kept[(sequence-1)/8] |= 1 << ((sequence - 1) % 8)
+	(*set)[(sequence-1)/8] |= 1 << ((sequence - 1) % 8)
 }
 
-func (n *NextLife) keeps(sequence uint64) bool {
-	return sequence <= uint64(len(n.Kept))*8 && n.Kept[(sequence-1)/8]&(1<<((sequence-1)%8)) != 0
+func (set EventSet) has(sequence uint64) bool {
+	return sequence <= uint64(len(set))*8 && set[(sequence-1)/8]&(1<<((sequence-1)%8)) != 0
 }
 
 // ContinueProcesses starts the given generations in order. Its result is the last one.
@@ -208,7 +232,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	}
 	p := &process{
 		registrationHash: old.registrationHash, createdAtMs: s.ClockMs, updatedAtMs: s.ClockMs, life: s.Revision + 1, beganMs: s.LeaseTimeMs,
-		fencing: old.fencing, dueMs: old.dueMs, requiresHints: old.requiresHints && (!next.Restart || s.lines.permits.counts[old.id] > 0), ranOnce: old.ranOnce,
+		fencing: old.fencing, dueMs: old.dueMs, requiresHints: old.requiresHints && (!next.Restart || old.inbox != nil || s.lines.permits.counts[old.id] > 0), ranOnce: old.ranOnce,
 	}
 	if ms := old.runs().NotBeforeMs; ms > 0 {
 		p.setNotBefore(ms)
@@ -223,6 +247,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	s.register(p, registration, old.ancestorKey())
 	p.setRootLife(old.rootLife)
 	p.setBudgets(old.budgets)
+	p.setInbox(old.inbox.forNextGeneration())
 	if usage := old.runs().Usage; usage != nil {
 		runs := p.runs()
 		runs.Usage = usage
@@ -233,11 +258,8 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 		p.externalRef = old.externalRef
 	}
 	for _, e := range old.events {
-		if next.keeps(e.Sequence) {
-			kept := *e
-			// Clear the semantics so that the event does not trigger its wake again.
-			kept.Sequence, kept.Semantics = uint64(len(p.events))+1, registry.EventSemantics{}
-			p.append(&kept)
+		if EventSet(next.Kept).has(e.Sequence) {
+			p.carry(e)
 		}
 	}
 
@@ -252,12 +274,8 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 			told.Epoch = p.life
 		}
 	}
-	var lives []registry.PastLife
-	if old.past != nil {
-		lives = old.past.lives[max(0, len(old.past.lives)+1-registry.MaxPastLives):]
-		s.archive.retain(old.earlier())
-	}
-	p.past = &past{lives: append(slices.Clip(lives), told), firstLife: old.firstLife(), last: old.withoutEarlier()}
+	s.archive.retain(old.earlier())
+	p.past = &past{lives: old.livesWith(told), firstLife: old.firstLife(), last: old.withoutEarlier()}
 	if s.Format >= rules.VersionFormat && !next.Restart {
 		p.inheritVersion(old)
 	}
@@ -273,6 +291,8 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 // outside [Machine.Read].
 type Life struct {
 	registry.ProcessRecord
+	// Origin is the generation with which it was registered, or last continued by an operator.
+	Origin uint64
 	// First is the revision of the first registration. Leased is true if there is a live lease.
 	First  uint64
 	Leased bool
@@ -295,7 +315,7 @@ func (v View) Life(id string) *Life {
 	if !ok {
 		return nil
 	}
-	life := &Life{First: p.firstLife(), Leased: p.leased(), Stopping: v.state.cancelsChildren(p), RanOnce: p.ranOnce, events: p.events}
+	life := &Life{Origin: p.origin(), First: p.firstLife(), Leased: p.leased(), Stopping: v.state.cancelsChildren(p), RanOnce: p.ranOnce, events: p.events}
 	v.state.lines.permits.scan(id, "", func(w *permit) bool {
 		if w.Once && w.started() {
 			life.UnsettledOnce = w.Path

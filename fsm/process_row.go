@@ -56,6 +56,9 @@ type row struct {
 	Budgets []uint64 `codec:"21,omitempty,format=4"`
 	// RanOnce means that an at-most-once step of the process or of a descendant has started.
 	RanOnce bool `codec:"22,omitempty,format=4"`
+	// Origin is set if the generation began by continuing as new. See [process.origin].
+	Origin uint64 `codec:"23,omitempty,format=4"`
+	Inbox  *inbox `codec:"24,omitempty,format=4"`
 }
 
 // process is the in-memory representation of a process and its events. A node holds millions, so it
@@ -126,6 +129,7 @@ type details struct {
 	// These are as in row.
 	rootLife uint64
 	budgets  []uint64
+	inbox    *inbox
 }
 
 var noDetails details
@@ -149,7 +153,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 		p.wokenBy = new(r.WokenBy) // a copy, or the whole row would stay in memory
 	}
 	if len(record.PastLives) > 0 {
-		p.past = &past{lives: record.PastLives, firstLife: r.FirstLife, inheritsVersion: r.InheritsVersion}
+		p.past = &past{lives: record.PastLives, firstLife: r.FirstLife, inheritsVersion: r.InheritsVersion, origin: r.Origin}
 	}
 	var text [2 * sha256.Size]byte
 	copy(text[:], record.RegistrationHash)
@@ -170,6 +174,7 @@ func (s *state) newProcess(r *row, share func(*registry.ProcessRegistration) *re
 	p.common = share(s.split(p, &record.ProcessRegistration, r.AncestorKey))
 	p.setRootLife(r.RootLife)
 	p.setBudgets(r.Budgets)
+	p.setInbox(r.Inbox)
 	if p.serialKey() == "" && (r.QueuedBehind || r.AncestorKey != "") {
 		return nil, errors.New("a process without a serial key is in a serial queue")
 	}
@@ -187,10 +192,11 @@ func (s *state) amend(p *process, change func(*registry.ProcessRegistration)) {
 	r.EventTypes = rules.DeclaredEventTypes(r.EventTypes)
 	change(&r)
 	p.bytes -= p.memory()
-	rootLife, budgets := p.rootLife, p.budgets
+	rootLife, budgets, inbox := p.rootLife, p.budgets, p.inbox
 	s.register(p, r, p.ancestorKey())
 	p.setRootLife(rootLife)
 	p.setBudgets(budgets)
+	p.setInbox(inbox)
 	p.bytes += p.memory()
 }
 
@@ -303,12 +309,14 @@ func (p *process) row() row {
 	r.LostLeases, r.RequiresHints = p.lostLeases, p.requiresHints
 	r.RootLife, r.Unstarted = p.rootLife, p.unstarted
 	r.Budgets, r.RanOnce = p.budgets, p.ranOnce
+	r.Inbox = p.inbox
 	r.Record.EventTypes = rules.DeclaredEventTypes(r.Record.EventTypes)
 	if p.externalRef != nil {
 		r.RefHash = p.externalRef.hash
 	}
 	if p.past != nil {
 		r.FirstLife, r.InheritsVersion = p.past.firstLife, p.past.inheritsVersion
+		r.Origin = p.past.origin
 	}
 	if p.wokenBy != nil {
 		r.WokenBy = *p.wokenBy

@@ -30,7 +30,7 @@ func (a prunedLease) holder() keyHolder {
 func (p *process) prunedLease(stepSlots []string) prunedLease {
 	lease := prunedLease{EndMs: p.lease.EndMs, Fencing: p.fencing, OfKind: p.common.Identity.Kind, Keys: slices.Concat(p.lease.Keys, stepSlots)}
 	if p.inSerialQueue() {
-		lease.SerialKey, lease.ProcessID, lease.Life = p.serialKey(), p.id, p.life
+		lease.SerialKey, lease.ProcessID, lease.Life = p.serialKey(), p.id, p.origin()
 	}
 	return lease
 }

@@ -97,6 +97,9 @@ func (s *state) lookUp(r *Result) {
 		return
 	}
 	p := s.inLife(r.Subject.ProcessID, r.Subject.Life)
+	if r.Subject.Sequence == 0 {
+		p = s.latestOf(r.Subject.ProcessID, r.Subject.Life)
+	}
 	if p == nil {
 		r.Refusal = &registry.Error{
 			Code: registry.CodeLifeEnded, Unknown: true, Fields: registry.Fields{ProcessID: r.Subject.ProcessID},

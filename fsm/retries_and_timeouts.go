@@ -253,7 +253,7 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 		runs.Attempts, p.lease = 0, nil
 		p.unstarted = s.Format >= 4
 		if !p.inheritsVersion() {
-			runs.HandlerVersion = 0
+			runs.HandlerVersion = p.lowestVersion()
 		}
 		p.setRuns(runs)
 	} else {

@@ -30,8 +30,8 @@ import (
 //	      the grant histories by key and the reservations, then the streams by process
 //	      and name, then the large values by ID, then the archive and its backlog by
 //	      position, then the reliances by holder, then the budgets by ID, the permits by
-//	      process, path and ticket, the queues to review, and the outboxes by name, last
-//	      the end frame
+//	      process, path and ticket, the queues to review, the outboxes by name and the IDs of
+//	      signals by process, last the end frame
 //
 //	frame
 //	1     frame type, zero is invalid
@@ -76,6 +76,7 @@ const (
 	framePermit      byte = 30
 	frameOpenedQueue byte = 31
 	frameOutbox      byte = 32
+	frameSignalID    byte = 33
 	frameEnd         byte = 255
 )
 
@@ -301,4 +302,5 @@ func (s *frozen) write(f *frameWriter, written *atomic.Uint64) {
 	s.permits.Scan(func(row *permit) bool { return f.write(framePermit, row) })
 	s.opened.Scan(func(row opening) bool { return f.write(frameOpenedQueue, &row) })
 	s.outboxes.Scan(func(_ string, row *outbox) bool { return f.write(frameOutbox, row) })
+	s.signalIDs.Scan(func(row *mergeRow) bool { return f.write(frameSignalID, row) })
 }

@@ -44,7 +44,7 @@ func (l *stateLoader) addFinish(f *finish) error {
 	if a.ID == "" || f.Cursor.Position != a.Cursor.Position+uint64(a.backlog.Len())+1 {
 		return fmt.Errorf("the finish at position %d is out of order", f.Cursor.Position)
 	}
-	if p == nil || !p.ended() || p.id != f.ProcessID || p.life != f.Life || a.find(p) != nil {
+	if p == nil || !p.over() || p.id != f.ProcessID || p.life != f.Life || a.find(p) != nil {
 		return fmt.Errorf("the finish of process %q comes twice, or without its finished generation", f.ProcessID)
 	}
 	f.ProcessID, f.size = p.id, p.ownBytes()

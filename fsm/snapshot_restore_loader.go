@@ -82,6 +82,7 @@ var loaders = map[byte]func(l *stateLoader, payload []byte) error{
 	frameReliance: (*stateLoader).loadReliance,
 
 	frameOutbox:      (*stateLoader).loadOutbox,
+	frameSignalID:    (*stateLoader).loadSignalID,
 	frameBudget:      (*stateLoader).loadBudget,
 	framePermit:      (*stateLoader).loadPermit,
 	frameOpenedQueue: (*stateLoader).loadOpenedQueue,
@@ -460,7 +461,15 @@ func (l *stateLoader) loadBulkItem(payload []byte) error {
 }
 
 func (l *stateLoader) loadMerge(payload []byte) error {
-	row, table := new(mergeRow), &l.state.merges
+	return l.loadID(payload, &l.state.merges, func(p *process) bool { return p.keyed != nil })
+}
+
+func (l *stateLoader) loadSignalID(payload []byte) error {
+	return l.loadID(payload, &l.state.signalIDs, func(p *process) bool { return p.past != nil })
+}
+
+func (l *stateLoader) loadID(payload []byte, table *merges, mayHave func(*process) bool) error {
+	row := new(mergeRow)
 	if err := decodeMsgpack(payload, row); err != nil {
 		return err
 	}
@@ -469,7 +478,7 @@ func (l *stateLoader) loadMerge(payload []byte) error {
 		return fmt.Errorf("the merged ID %q comes twice or out of order", row.ID)
 	}
 	p, ok := l.state.processes.Get(row.ProcessID)
-	if !ok || p.keyed == nil || p.firstLife() != row.FirstLife {
+	if !ok || !mayHave(p) || p.firstLife() != row.FirstLife {
 		return fmt.Errorf("the ID %q is merged into the unknown process %q", row.ID, row.ProcessID)
 	}
 	row.ProcessID = p.id

@@ -53,6 +53,8 @@ type state struct {
 	schedules schedules
 	bulks     bulks
 	merges    merges
+	// signalIDs has the replay keys of the signals that jobs have read before they continued as new.
+	signalIDs merges
 	reliances reliances
 	streams   streams
 	values    values
@@ -117,6 +119,7 @@ func newState() *state {
 		trees:       newTrees(),
 		keyed:       newKeyIndex(),
 		merges:      newMerges(undo),
+		signalIDs:   newMerges(undo),
 		reliances:   newReliances(undo),
 		streams:     newStreams(undo),
 		values:      newValues(undo),
@@ -158,6 +161,7 @@ type frozen struct {
 	schedules orderedMap[string, *Schedule]
 	bulks     []*bulk
 	merges    tree[*mergeRow]
+	signalIDs tree[*mergeRow]
 	reliances tree[reliance]
 	streams   tree[*stream]
 	values    orderedMap[string, *Value]
@@ -178,7 +182,7 @@ func (s *state) freeze() *frozen {
 		limitTables: s.lines.freeze(), bulks: s.bulks.freeze(), merges: copyTree(s.merges.rows), reliances: copyTree(s.reliances.byHolder),
 		streams: copyTree(s.streams.rows), values: copyMap(s.values.rows), archive: s.archive.archiveRow, backlog: copyMap(s.archive.backlog),
 		budgets: copyMap(s.budgets.rows), permits: copyTree(s.lines.permits.rows), opened: copyTree(s.lines.permits.opened),
-		outboxes: copyMap(s.outboxes.rows),
+		outboxes: copyMap(s.outboxes.rows), signalIDs: copyTree(s.signalIDs.rows),
 	}
 }
 
@@ -228,6 +232,9 @@ func (s *state) remove(p *process) (rows int) {
 	if p.keyed != nil {
 		rows += s.merges.forget(p.firstLife(), never)
 		rows += s.reliances.forgetHolder(p.id)
+	}
+	if p.past != nil {
+		rows += s.signalIDs.forget(p.firstLife(), never)
 	}
 	rows += s.reliances.forgetCause(p.id)
 	s.streams.remove(p.id)

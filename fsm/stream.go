@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"unicode/utf8"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -31,6 +32,8 @@ type stream struct {
 	// Tail is 1 plus the offset at which the stream ended when the job last recorded a call. It is 0 if
 	// that is not known.
 	Tail uint64 `codec:"11,omitempty,format=4"`
+	// Begun is the offset at which the stream ended when the job last continued as new.
+	Begun uint64 `codec:"12,omitempty,format=4"`
 	// marksSize is the share of Marks in the stream's cap.
 	marksSize int
 }
@@ -43,8 +46,19 @@ type streamMark struct {
 	Reset   bool   `codec:"4,omitempty"`
 	// Empty marks a reset without text. It covers one byte all the same, so that it has a cursor.
 	Empty bool `codec:"5,omitempty"`
+	// Begun is that of the stream when the text was written.
+	Begun uint64 `codec:"7,omitempty,format=4"`
 	// Calls is the number of named calls before a handler's own text, or 0 if that is not known.
 	Calls uint32 `codec:"6,omitempty,format=4"`
+}
+
+// readerSource returns the source that readers see, which differs between the generations of a job that
+// continues as new. No path begins with "work.".
+func (m *streamMark) readerSource() string {
+	if m.Begun == 0 {
+		return m.Source
+	}
+	return "work." + strconv.FormatUint(m.Begun, 10) + "/" + m.Source
 }
 
 // size counts toward the cap, so it changes only with a format.
@@ -146,6 +160,18 @@ func (t *streams) beginLife(next NextLife) {
 	}
 }
 
+// beginAsNew keeps the next generation, whose steps have the same paths, from replacing earlier text.
+func (t *streams) beginAsNew(processID string) {
+	for _, old := range t.of(processID) {
+		row := *old
+		row.Begun = row.end()
+		t.put(&row)
+	}
+}
+
+// floor returns the offset before which no text can be replaced.
+func (r *stream) floor() uint64 { return max(r.Base, r.Begun) }
+
 // WriteStreams is the command for spec 10.1.
 type WriteStreams struct {
 	Writes []registry.StreamWrite `codec:"1,omitempty"`
@@ -239,6 +265,7 @@ func (r *stream) append(text registry.StreamText, format uint32) {
 }
 
 func (r *stream) addMark(m streamMark) {
+	m.Begun = r.Begun
 	r.Marks, r.marksSize = append(r.Marks, m), r.marksSize+m.size()
 }
 
@@ -250,7 +277,7 @@ func (r *stream) addReset(m streamMark, fencing uint64) {
 
 // lastMark returns the latest retained mark of a source that this generation's readers get, or nil.
 func (r *stream) lastMark(source string) *streamMark {
-	for i := len(r.Marks) - 1; i >= 0 && r.markEnd(i) > r.Base; i-- {
+	for i := len(r.Marks) - 1; i >= 0 && r.markEnd(i) > r.floor(); i-- {
 		if r.Marks[i].Source == source {
 			return &r.Marks[i]
 		}
@@ -263,7 +290,7 @@ func (r *stream) mayHaveText(source string) bool {
 	if last := r.lastMark(source); last != nil {
 		return !last.Empty
 	}
-	return r.Start > r.Base
+	return r.Start > r.floor()
 }
 
 // ObsoleteText names a step whose earlier text must not stay, even if the step writes no more.

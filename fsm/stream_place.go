@@ -46,7 +46,7 @@ func (m *streamMark) samePlace(other *streamMark) bool {
 // resetAliases ends the text that earlier leases have written at a mark's place under other sources.
 func (r *stream) resetAliases(next *streamMark) {
 	seen := map[string]bool{next.Source: true}
-	for i := len(r.Marks) - 1; i >= 0 && r.markEnd(i) > r.Base; i-- {
+	for i := len(r.Marks) - 1; i >= 0 && r.markEnd(i) > r.floor(); i-- {
 		m := r.Marks[i]
 		if !m.samePlace(next) || seen[m.Source] {
 			continue

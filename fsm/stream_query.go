@@ -72,7 +72,7 @@ func (v View) ReadStream(caller *registry.Caller, q registry.StreamQuery, nowMs 
 	if !ok {
 		return page, notFound(q.ProcessID)
 	}
-	p, first, end := s.inLife(q.ProcessID, cmp.Or(at.life, present.life)), row.Base, row.end()
+	p, first, end := s.latestOf(q.ProcessID, cmp.Or(at.life, present.life)), row.Base, row.end()
 	if p == nil {
 		return page, registry.Errorf(registry.CodeLifeEnded, registry.Fields{ProcessID: q.ProcessID},
 			"the cursor belongs to a generation of process `%s` that is gone: read the stream from its start", q.ProcessID)
@@ -83,7 +83,7 @@ func (v View) ReadStream(caller *registry.Caller, q registry.StreamQuery, nowMs 
 	resumes := at.life != 0 && at.String() == q.Cursor
 	gap := q.Cursor != "" && !(resumes && row.has(at, end))
 	if !resumes || gap {
-		at = streamCursor{life: p.life, offset: min(max(first, row.Start), end)}
+		at = streamCursor{life: p.origin(), offset: min(max(first, row.Start), end)}
 		// The cursor has to stay valid when another restart moves Base.
 		if at.offset > row.Start {
 			at.fencing = row.Marks[row.markAt(at.offset-1)].Fencing
@@ -131,7 +131,7 @@ func (r *stream) read(at streamCursor, end uint64) (chunks []registry.StreamChun
 	for i := r.markAt(at.offset); at.offset < end && len(chunks) < maxStreamPageChunks; i++ {
 		m, from := &r.Marks[i], at.offset
 		at.offset, at.fencing = min(r.markEnd(i), end), m.Fencing
-		chunk := registry.StreamChunk{Source: m.Source, Reset: m.Reset && m.Offset == from, Cursor: at.String()}
+		chunk := registry.StreamChunk{Source: m.readerSource(), Reset: m.Reset && m.Offset == from, Cursor: at.String()}
 		if !m.Empty {
 			chunk.Text = string(r.Text[from-r.Start : at.offset-r.Start])
 		}

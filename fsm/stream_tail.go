@@ -51,7 +51,7 @@ func (r *stream) tailMarks() (marks []streamMark) {
 		return nil
 	}
 	seen := make(map[string]bool)
-	for i := len(r.Marks) - 1; i >= 0 && r.markEnd(i) > max(r.Base, r.Tail-1); i-- {
+	for i := len(r.Marks) - 1; i >= 0 && r.markEnd(i) > max(r.floor(), r.Tail-1); i-- {
 		m := r.Marks[i]
 		if _, _, own := parsePlace(m.Source); own && !seen[m.Source] {
 			seen[m.Source] = true
@@ -65,13 +65,13 @@ func (r *stream) tailMarks() (marks []streamMark) {
 // does once it has started something new. The tail then has text that precedes a recorded call, which
 // the next replay does not write. Where that ends is unknown, since a new call shifts the later places.
 func (r *stream) tailMayRepeat(fencing uint64) bool {
-	if r.Start > r.Base {
+	if r.Start > r.floor() {
 		return true // the marks that would tell are gone
 	}
 	// The places that had text when the tail began, in both numberings.
 	numbers, calls := make(map[string]bool), make(map[uint32]bool)
 	for i, m := range r.Marks {
-		if _, _, own := parsePlace(m.Source); !own || r.markEnd(i) <= r.Base {
+		if _, _, own := parsePlace(m.Source); !own || r.markEnd(i) <= r.floor() {
 			continue
 		}
 		number, _, _ := strings.Cut(m.Source, "@")

@@ -41,7 +41,7 @@ func (c *CreateStreamToken) apply(s *state, _ Command) Result {
 		return Result{Refusal: overLimit(registry.CodeTooLarge, registry.MaxStreamsPerProcess, uint64(unwritten)+1, registry.Fields{ProcessID: p.id, Field: "streams"})}
 	}
 	live := liveTokens(row.Tokens, s.ClockMs)
-	row.Tokens = append(live[max(0, len(live)+1-maxStreamTokens):], streamToken{c.Hash, p.life, addClamped(s.ClockMs, c.TTLMs, 0)})
+	row.Tokens = append(live[max(0, len(live)+1-maxStreamTokens):], streamToken{c.Hash, p.origin(), addClamped(s.ClockMs, c.TTLMs, 0)})
 	s.streams.put(row)
 	return Result{}
 }

@@ -125,7 +125,7 @@ func (p *process) childKey() childKey {
 	if !p.attached() {
 		return childKey{}
 	}
-	key := childKey{p.parent.Life, stageRunning, p.life, p.id}
+	key := childKey{p.parent.Life, stageRunning, p.origin(), p.id}
 	switch {
 	case p.ended():
 		key.stage = stageFinished
@@ -165,9 +165,10 @@ func (s *state) moveInTrees(old, p *process) {
 	if old == nil {
 		return
 	}
-	if _, isParent := t.descendants[old.firstLife()]; isParent && (p == nil || old.ended() != p.ended() || old.cancellation() != p.cancellation()) {
+	if _, isParent := t.descendants[old.firstLife()]; isParent && (p == nil || old.ended() != p.ended() || old.cancellation() != p.cancellation() || old.life != p.life) {
 		s.reviewFamily(old.firstLife())
 		if p == nil {
+			s.uncountDescendants(old)
 			delete(t.descendants, old.firstLife())
 			delete(t.compensations, old.firstLife())
 		}
@@ -203,16 +204,40 @@ func (s *state) countDescendant(old, p *process) {
 		if p != nil {
 			*countOf(&counts, p.status().State)++
 		}
-		s.trees.descendants[ancestor.firstLife()] = counts
-		if counts == (registry.TreeCounts{}) {
-			delete(s.trees.descendants, ancestor.firstLife())
-		}
+		s.trees.setDescendants(ancestor, counts)
 		if old.compensates() {
 			s.trees.countCompensations(ancestor, -1)
 		}
 		if p.compensates() {
 			s.trees.countCompensations(ancestor, 1)
 		}
+	}
+}
+
+// uncountDescendants takes those of a deleted process out of its ancestors' counts, which they can no
+// longer reach. It has ancestors only if it was outgrown.
+func (s *state) uncountDescendants(deleted *process) {
+	gone, compensations := s.trees.descendants[deleted.firstLife()], s.trees.compensations[deleted.firstLife()]
+	ancestor := deleted
+	for depth := 0; ancestor.attached() && depth < registry.MaxTreeDepth; depth++ {
+		if ancestor = s.linkedParent(ancestor); ancestor == nil {
+			return
+		}
+		counts := s.trees.descendants[ancestor.firstLife()]
+		counts.Running -= gone.Running
+		counts.Completed -= gone.Completed
+		counts.Failed -= gone.Failed
+		counts.Cancelled -= gone.Cancelled
+		counts.Abandoned -= gone.Abandoned
+		s.trees.setDescendants(ancestor, counts)
+		s.trees.countCompensations(ancestor, -compensations)
+	}
+}
+
+func (t *trees) setDescendants(ancestor *process, counts registry.TreeCounts) {
+	t.descendants[ancestor.firstLife()] = counts
+	if counts == (registry.TreeCounts{}) {
+		delete(t.descendants, ancestor.firstLife())
 	}
 }
 
@@ -276,11 +301,20 @@ func (s *state) reviewFamily(family uint64) {
 		stopping = stopping || s.needsCancel(s.firstChild(family, stage))
 	}
 	mark(s.trees.stopping, stopping)
-	finished := s.firstChild(family, stageFinished)
-	mark(s.trees.orphaned, finished != nil && s.linkedParent(finished) == nil)
+	mark(s.trees.orphaned, s.isOrphan(s.firstChild(family, stageFinished)))
 }
 
-// firstOrphan returns a finished child whose parent has been deleted, or nil.
+// isOrphan reports whether the parent of a child, or the generation that spawned it, has been deleted.
+// child may be nil.
+func (s *state) isOrphan(child *process) bool {
+	if child == nil {
+		return false
+	}
+	parent := s.linkedParent(child)
+	return parent == nil || parent.outgrew(child)
+}
+
+// firstOrphan returns a finished orphan, or nil.
 func (s *state) firstOrphan() *process {
 	family, _, ok := s.trees.orphaned.Min()
 	if !ok {

@@ -100,4 +100,7 @@ type Finish struct {
 	// ends before the last event.
 	Events []ProcessEvent
 	More   bool
+	// AsNew means that the generation continued as new. Record shows it as completed, for archivers of
+	// 0.3.0, and a page without Record does not set it.
+	AsNew bool
 }

@@ -636,6 +636,7 @@ func (x PastLife) encode(e *encoder) {
 	e.optU64("kept_events", uint64(x.KeptEvents))
 	e.optU64("epoch", uint64(x.Epoch))
 	e.optU64("intact_trace", uint64(x.IntactTrace))
+	e.optBool("as_new", x.AsNew)
 	e.close('}')
 }
 
@@ -654,6 +655,7 @@ func readPastLife(in source) (PastLife, error) {
 		KeptEvents:    o.optU64("kept_events"),
 		Epoch:         o.optU64("epoch"),
 		IntactTrace:   o.optU64("intact_trace"),
+		AsNew:         o.optBool("as_new"),
 	}, o.done()
 }
 
@@ -1087,6 +1089,9 @@ func (x ProcessRuns) encode(e *encoder) {
 	e.optBool("lenient", x.Lenient)
 	encodeOptional(e, "late_call", x.LateCall)
 	encodeOptional(e, "usage", x.Usage)
+	if x.Successor != "" {
+		e.str("successor", x.Successor)
+	}
 	e.close('}')
 }
 
@@ -1107,6 +1112,7 @@ func readProcessRuns(in source) (ProcessRuns, error) {
 		Lenient:        o.optBool("lenient"),
 		LateCall:       optional(o, "late_call", readLateCall),
 		Usage:          optional(o, "usage", readUsage),
+		Successor:      o.optText("successor"),
 	}, o.done()
 }
 

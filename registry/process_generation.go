@@ -93,4 +93,7 @@ type PastLife struct {
 	// IntactTrace is the sequence, in the next generation, of the last kept event up to which the job's
 	// trace has lost nothing. It is 0 before storage format 4. See spec 9.11.
 	IntactTrace uint64 `codec:"12,omitempty,format=4" form:"intact_trace,omitempty"`
+	// AsNew means that its handler called [Conversations.ContinueAsNew]. It never finished, so State is
+	// running, and Epoch is one more than its own.
+	AsNew bool `codec:"13,omitempty,format=4" form:"as_new,omitempty"`
 }

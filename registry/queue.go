@@ -301,6 +301,9 @@ type ProcessRuns struct {
 	LateCall *LateCall `codec:"13,omitempty,format=4" form:"late_call"`
 	// Usage is nil until a step of the job or of an attached descendant has been charged. See spec 13.5.
 	Usage *Usage `codec:"14,omitempty,format=4" form:"usage"`
+	// Successor is the job that got the unread signals of [Conversations.SignalOrRegister] when this one
+	// completed.
+	Successor string `codec:"15,omitempty,format=4" form:"successor,omitempty"`
 }
 
 // Limits on [ProcessRuns.FailingSteps] and [ProcessRuns.Warnings]. The job's events have the full

@@ -584,6 +584,31 @@ func (s *registryService) RaiseBudget(ctx context.Context, in *pb.RaiseBudgetReq
 	return new(pb.RaiseBudgetResponse), backend.RaiseBudget(ctx, processID, add, requestID)
 }
 
+func (s *registryService) ContinueAsNew(ctx context.Context, in *pb.ContinueAsNewRequest) (*pb.ContinueAsNewResponse, error) {
+	backend, err := offered[registry.Conversations](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	processID, input, largeInput, fence, err := wire.ContinueAsNewArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	return new(pb.ContinueAsNewResponse), backend.ContinueAsNew(ctx, processID, input, largeInput, fence)
+}
+
+func (s *registryService) SignalOrRegister(ctx context.Context, in *pb.SignalOrRegisterRequest) (*pb.SignalOrRegisterResponse, error) {
+	backend, err := offered[registry.Conversations](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	registration, name, value, err := wire.SignalOrRegisterArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.SignalOrRegister(ctx, registration, name, value)
+	return wire.SignalOrRegisterResponse(answer), err
+}
+
 func (s *registryService) ContinueProcess(ctx context.Context, in *pb.ContinueProcessRequest) (*pb.ContinueProcessResponse, error) {
 	backend, err := offered[registry.Lives](s.backend)
 	if err != nil {

@@ -245,6 +245,14 @@ func (f *fakeBackend) RaiseBudget(ctx context.Context, processID string, add []r
 	return done(f, ctx, "RaiseBudget", processID, add, requestID)
 }
 
+func (f *fakeBackend) ContinueAsNew(ctx context.Context, processID string, input registry.JSON, largeInput *registry.LargeValue, fence registry.Fence) error {
+	return done(f, ctx, "ContinueAsNew", processID, input, largeInput, fence)
+}
+
+func (f *fakeBackend) SignalOrRegister(ctx context.Context, registration registry.ProcessRegistration, name string, value registry.JSON) (registry.ProcessRecord, error) {
+	return reply[registry.ProcessRecord](f, ctx, "SignalOrRegister", registration, name, value)
+}
+
 func (f *fakeBackend) ContinueProcess(ctx context.Context, processID string, how registry.Continuation) (registry.ProcessRecord, error) {
 	return reply[registry.ProcessRecord](f, ctx, "ContinueProcess", processID, how)
 }
@@ -525,6 +533,12 @@ var plainCalls = []callRow{
 	{"RaiseBudget", []any{wiretest.Full[string](1), wiretest.Full[[]registry.Amount](2), wiretest.Full[string](3)}, nil, func(args []any) proto.Message {
 		return wire.RaiseBudgetRequest(args[0].(string), args[1].([]registry.Amount), args[2].(string))
 	}, nil},
+	{"ContinueAsNew", []any{wiretest.Full[string](1), wiretest.Full[registry.JSON](2), wiretest.Full[*registry.LargeValue](3), wiretest.Full[registry.Fence](4)}, nil, func(args []any) proto.Message {
+		return wire.ContinueAsNewRequest(args[0].(string), args[1].(registry.JSON), args[2].(*registry.LargeValue), args[3].(registry.Fence))
+	}, nil},
+	{"SignalOrRegister", []any{wiretest.Full[registry.ProcessRegistration](1), wiretest.Full[string](2), wiretest.Full[registry.JSON](3)}, answerOf[registry.ProcessRecord](), func(args []any) proto.Message {
+		return wire.SignalOrRegisterRequest(args[0].(registry.ProcessRegistration), args[1].(string), args[2].(registry.JSON))
+	}, result(wire.SignalOrRegisterResult)},
 	{"ContinueProcess", []any{wiretest.Full[string](1), wiretest.Full[registry.Continuation](2)}, answerOf[registry.ProcessRecord](), func(args []any) proto.Message {
 		return wire.ContinueProcessRequest(args[0].(string), args[1].(registry.Continuation))
 	}, result(wire.ContinueProcessResult)},

@@ -6,7 +6,6 @@ import (
 	"math"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -68,7 +67,7 @@ func (c *call) recordVersion(ctx context.Context, path journal.Path, latest uint
 	}
 	// After a plain continue this is no first run: the previous generation may have stopped anywhere.
 	job := &c.run.process
-	first := (c.run.attempt == 1 || c.run.startedHere()) && rules.Epoch(job.Life, job.PastLives) == job.Life
+	first := (c.run.attempt == 1 || c.run.startedHere()) && journal.BeginsEpoch(job)
 	value := fmt.Sprint(c.replay.Version(latest, first || c.beyond))
 	marker := &journal.Entry{Kind: journal.KindVersion, Path: path, Value: registry.JSON(value)}
 	c.pin() // a later attempt may get 0

@@ -34,6 +34,9 @@ func WaitFor[T any](ctx context.Context, run *Run, name string) (T, error) {
 		return none, err
 	}
 	p, value, err := awaitSignal[T](ctx, c, func(c *call) progress { return progressOf(jobs.CheckSignal(c.replay, "", name)) })
+	if err == nil && p.Offer.Submitted {
+		return none, c.end(Fail(FailureInvalidStep, fmt.Errorf("signal %q is from work.SignalOrSubmit, which needs a record of its receipt: use work.OnSignal", name)))
+	}
 	if err == nil {
 		c.replay.Consume(c.step.frame, name, p.Offer.Ordinal)
 		c.passedWait(p.ReadyMs)

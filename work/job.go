@@ -41,8 +41,8 @@ type Job struct {
 	// LimitKeys are the keys set with [LimitKeys]. HeldBackBy lists those that throttle the job
 	// because they are at their limit or paused; [Submit] does not report them.
 	LimitKeys, HeldBackBy []string
-	// PastLives describes the most recent earlier generations, after each of which the finished job
-	// was continued or restarted. The times and Runs above belong to the current generation.
+	// PastLives describes the most recent earlier generations, after each of which the job
+	// continued as new, or was continued or restarted. The times and Runs above belong to the current generation.
 	PastLives []registry.PastLife
 	// Descendants counts the jobs that it has spawned, and theirs in turn, except [Detached] ones. It
 	// is nil if there are none.
@@ -338,6 +338,9 @@ func appendEntry(ctx context.Context, r registry.Registry, id string, entry *jou
 		return invalid("value", "cannot encode value as JSON: %v", err)
 	}
 	_, err = r.AppendEvent(ctx, id, request, nil)
+	if errors.Is(err, registry.ErrLifeEnded) {
+		return nil // a retry has found the write applied, to a generation that is gone by now
+	}
 	return err
 }
 

@@ -18,12 +18,13 @@ import (
 // releaseTimeout bounds the final writes of an attempt or of a shutdown.
 const releaseTimeout = 5 * time.Second
 
-// result is how an attempt ends. At most one of Output, Retry and parking is set; with none, the job is
-// released as if it had not run.
+// result is how an attempt ends. At most one of Output, Retry, parking and nextInput is set; with none, the
+// job is released as if it had not run.
 type result struct {
 	outcome Outcome
 	jobs.End
-	parking *parking
+	parking   *parking
+	nextInput registry.JSON
 	// err is for the log.
 	err error
 	// firstTry is the error of a try to store Output that has already been made.
@@ -102,6 +103,10 @@ func (e *result) rejected(run *Run, failure *jobs.Failure, err error) {
 // finishAttempt writes the result of an attempt, and changes it to what has become of that: it completes
 // the job if there is an output, and releases the lease.
 func (w *Worker) finishAttempt(writeCtx context.Context, run *Run, end *result) {
+	if end.nextInput != nil && w.continueAsNew(writeCtx, run, end) {
+		run.lease.Close()
+		return
+	}
 	if end.Output != nil {
 		completed := w.complete(writeCtx, run, end)
 		if _, released := w.registry.(registry.Batches); released && completed {

@@ -56,6 +56,8 @@ type pass struct {
 	finishing, returned bool
 	// dropped has the steps that were still running when it succeeded.
 	dropped []string
+	// nextInput is set if it has continued as new instead.
+	nextInput registry.JSON
 
 	// named is set once the handler has made a call that is not deprecated. Until then it is
 	// suspended exactly as released versions do it.
@@ -163,6 +165,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	if lost := p.registerPending(ctx); lost != nil {
 		p.stop = lost // even instead of a suspension, or the children would never start
 	}
+	err = p.acceptContinuation(err)
 	if p.stop == nil && p.replay != nil {
 		p.checkReturn(ctx, err)
 	}
@@ -323,5 +326,10 @@ func (r *Run) reportUnused() {
 		r.recordWarning("", fmt.Sprintf("%s: %q", message, names))
 	}
 	report(journal.UnreachedWarning, j.pass.unusedSteps())
+	if replay := j.pass.replay; replay != nil {
+		if warning := replay.UnreadWarning(); warning != nil {
+			r.recordWarning("", warning.Error.Message)
+		}
+	}
 	report("recorded steps have fields that the handler's types lack", journal.FirstNames(j.reshaped))
 }

@@ -226,6 +226,8 @@ const (
 	// OutcomeWaiting means that the job is suspended, for example until a signal arrives or a
 	// step's backoff is over.
 	OutcomeWaiting Outcome = "waiting"
+	// OutcomeContinued means that the job has started over: see [ContinueAsNew].
+	OutcomeContinued Outcome = "continued"
 	// OutcomeReleased means that the job was released unfinished: the worker shut down, a sweep
 	// took it from a dead holder, or another owner has it.
 	OutcomeReleased Outcome = "released"

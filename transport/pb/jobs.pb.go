@@ -24,14 +24,14 @@ var File_holdfast_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x16holdfast/v1/jobs.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1eholdfast/v1/jobs_streams.proto\x1a\x1dholdfast/v1/jobs_worker.proto\x1a\x1dholdfast/v1/large_value.proto2\x9c\n" +
-	"\n" +
+	"\x16holdfast/v1/jobs.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1eholdfast/v1/jobs_streams.proto\x1a\x1dholdfast/v1/jobs_worker.proto\x1a\x1dholdfast/v1/large_value.proto2\x80\v\n" +
 	"\x04Jobs\x12M\n" +
 	"\n" +
 	"SubmitJobs\x12\x1e.holdfast.v1.SubmitJobsRequest\x1a\x1f.holdfast.v1.SubmitJobsResponse\x12F\n" +
 	"\x06GetJob\x12\x1a.holdfast.v1.GetJobRequest\x1a\x1b.holdfast.v1.GetJobResponse\"\x03\x90\x02\x01\x12L\n" +
 	"\bAwaitJob\x12\x1c.holdfast.v1.AwaitJobRequest\x1a\x1d.holdfast.v1.AwaitJobResponse\"\x03\x90\x02\x01\x12J\n" +
-	"\tSignalJob\x12\x1d.holdfast.v1.SignalJobRequest\x1a\x1e.holdfast.v1.SignalJobResponse\x12J\n" +
+	"\tSignalJob\x12\x1d.holdfast.v1.SignalJobRequest\x1a\x1e.holdfast.v1.SignalJobResponse\x12b\n" +
+	"\x11SignalOrSubmitJob\x12%.holdfast.v1.SignalOrSubmitJobRequest\x1a&.holdfast.v1.SignalOrSubmitJobResponse\x12J\n" +
 	"\tAnswerJob\x12\x1d.holdfast.v1.AnswerJobRequest\x1a\x1e.holdfast.v1.AnswerJobResponse\x12J\n" +
 	"\tCancelJob\x12\x1d.holdfast.v1.CancelJobRequest\x1a\x1e.holdfast.v1.CancelJobResponse\x12G\n" +
 	"\bPollJobs\x12\x1c.holdfast.v1.PollJobsRequest\x1a\x1d.holdfast.v1.PollJobsResponse\x12U\n" +
@@ -52,70 +52,74 @@ var file_holdfast_v1_jobs_proto_goTypes = []any{
 	(*GetJobRequest)(nil),             // 1: holdfast.v1.GetJobRequest
 	(*AwaitJobRequest)(nil),           // 2: holdfast.v1.AwaitJobRequest
 	(*SignalJobRequest)(nil),          // 3: holdfast.v1.SignalJobRequest
-	(*AnswerJobRequest)(nil),          // 4: holdfast.v1.AnswerJobRequest
-	(*CancelJobRequest)(nil),          // 5: holdfast.v1.CancelJobRequest
-	(*PollJobsRequest)(nil),           // 6: holdfast.v1.PollJobsRequest
-	(*ReadJournalRequest)(nil),        // 7: holdfast.v1.ReadJournalRequest
-	(*HeartbeatJobsRequest)(nil),      // 8: holdfast.v1.HeartbeatJobsRequest
-	(*AdvanceJobsRequest)(nil),        // 9: holdfast.v1.AdvanceJobsRequest
-	(*FinishJobsRequest)(nil),         // 10: holdfast.v1.FinishJobsRequest
-	(*ScheduleJobsRequest)(nil),       // 11: holdfast.v1.ScheduleJobsRequest
-	(*WriteStreamsRequest)(nil),       // 12: holdfast.v1.WriteStreamsRequest
-	(*ReadStreamRequest)(nil),         // 13: holdfast.v1.ReadStreamRequest
-	(*CreateStreamTokenRequest)(nil),  // 14: holdfast.v1.CreateStreamTokenRequest
-	(*BeginUploadRequest)(nil),        // 15: holdfast.v1.BeginUploadRequest
-	(*SubmitJobsResponse)(nil),        // 16: holdfast.v1.SubmitJobsResponse
-	(*GetJobResponse)(nil),            // 17: holdfast.v1.GetJobResponse
-	(*AwaitJobResponse)(nil),          // 18: holdfast.v1.AwaitJobResponse
-	(*SignalJobResponse)(nil),         // 19: holdfast.v1.SignalJobResponse
-	(*AnswerJobResponse)(nil),         // 20: holdfast.v1.AnswerJobResponse
-	(*CancelJobResponse)(nil),         // 21: holdfast.v1.CancelJobResponse
-	(*PollJobsResponse)(nil),          // 22: holdfast.v1.PollJobsResponse
-	(*ReadJournalResponse)(nil),       // 23: holdfast.v1.ReadJournalResponse
-	(*HeartbeatJobsResponse)(nil),     // 24: holdfast.v1.HeartbeatJobsResponse
-	(*AdvanceJobsResponse)(nil),       // 25: holdfast.v1.AdvanceJobsResponse
-	(*FinishJobsResponse)(nil),        // 26: holdfast.v1.FinishJobsResponse
-	(*ScheduleJobsResponse)(nil),      // 27: holdfast.v1.ScheduleJobsResponse
-	(*WriteStreamsResponse)(nil),      // 28: holdfast.v1.WriteStreamsResponse
-	(*ReadStreamResponse)(nil),        // 29: holdfast.v1.ReadStreamResponse
-	(*CreateStreamTokenResponse)(nil), // 30: holdfast.v1.CreateStreamTokenResponse
-	(*BeginUploadResponse)(nil),       // 31: holdfast.v1.BeginUploadResponse
+	(*SignalOrSubmitJobRequest)(nil),  // 4: holdfast.v1.SignalOrSubmitJobRequest
+	(*AnswerJobRequest)(nil),          // 5: holdfast.v1.AnswerJobRequest
+	(*CancelJobRequest)(nil),          // 6: holdfast.v1.CancelJobRequest
+	(*PollJobsRequest)(nil),           // 7: holdfast.v1.PollJobsRequest
+	(*ReadJournalRequest)(nil),        // 8: holdfast.v1.ReadJournalRequest
+	(*HeartbeatJobsRequest)(nil),      // 9: holdfast.v1.HeartbeatJobsRequest
+	(*AdvanceJobsRequest)(nil),        // 10: holdfast.v1.AdvanceJobsRequest
+	(*FinishJobsRequest)(nil),         // 11: holdfast.v1.FinishJobsRequest
+	(*ScheduleJobsRequest)(nil),       // 12: holdfast.v1.ScheduleJobsRequest
+	(*WriteStreamsRequest)(nil),       // 13: holdfast.v1.WriteStreamsRequest
+	(*ReadStreamRequest)(nil),         // 14: holdfast.v1.ReadStreamRequest
+	(*CreateStreamTokenRequest)(nil),  // 15: holdfast.v1.CreateStreamTokenRequest
+	(*BeginUploadRequest)(nil),        // 16: holdfast.v1.BeginUploadRequest
+	(*SubmitJobsResponse)(nil),        // 17: holdfast.v1.SubmitJobsResponse
+	(*GetJobResponse)(nil),            // 18: holdfast.v1.GetJobResponse
+	(*AwaitJobResponse)(nil),          // 19: holdfast.v1.AwaitJobResponse
+	(*SignalJobResponse)(nil),         // 20: holdfast.v1.SignalJobResponse
+	(*SignalOrSubmitJobResponse)(nil), // 21: holdfast.v1.SignalOrSubmitJobResponse
+	(*AnswerJobResponse)(nil),         // 22: holdfast.v1.AnswerJobResponse
+	(*CancelJobResponse)(nil),         // 23: holdfast.v1.CancelJobResponse
+	(*PollJobsResponse)(nil),          // 24: holdfast.v1.PollJobsResponse
+	(*ReadJournalResponse)(nil),       // 25: holdfast.v1.ReadJournalResponse
+	(*HeartbeatJobsResponse)(nil),     // 26: holdfast.v1.HeartbeatJobsResponse
+	(*AdvanceJobsResponse)(nil),       // 27: holdfast.v1.AdvanceJobsResponse
+	(*FinishJobsResponse)(nil),        // 28: holdfast.v1.FinishJobsResponse
+	(*ScheduleJobsResponse)(nil),      // 29: holdfast.v1.ScheduleJobsResponse
+	(*WriteStreamsResponse)(nil),      // 30: holdfast.v1.WriteStreamsResponse
+	(*ReadStreamResponse)(nil),        // 31: holdfast.v1.ReadStreamResponse
+	(*CreateStreamTokenResponse)(nil), // 32: holdfast.v1.CreateStreamTokenResponse
+	(*BeginUploadResponse)(nil),       // 33: holdfast.v1.BeginUploadResponse
 }
 var file_holdfast_v1_jobs_proto_depIdxs = []int32{
 	0,  // 0: holdfast.v1.Jobs.SubmitJobs:input_type -> holdfast.v1.SubmitJobsRequest
 	1,  // 1: holdfast.v1.Jobs.GetJob:input_type -> holdfast.v1.GetJobRequest
 	2,  // 2: holdfast.v1.Jobs.AwaitJob:input_type -> holdfast.v1.AwaitJobRequest
 	3,  // 3: holdfast.v1.Jobs.SignalJob:input_type -> holdfast.v1.SignalJobRequest
-	4,  // 4: holdfast.v1.Jobs.AnswerJob:input_type -> holdfast.v1.AnswerJobRequest
-	5,  // 5: holdfast.v1.Jobs.CancelJob:input_type -> holdfast.v1.CancelJobRequest
-	6,  // 6: holdfast.v1.Jobs.PollJobs:input_type -> holdfast.v1.PollJobsRequest
-	7,  // 7: holdfast.v1.Jobs.ReadJournal:input_type -> holdfast.v1.ReadJournalRequest
-	8,  // 8: holdfast.v1.Jobs.HeartbeatJobs:input_type -> holdfast.v1.HeartbeatJobsRequest
-	9,  // 9: holdfast.v1.Jobs.AdvanceJobs:input_type -> holdfast.v1.AdvanceJobsRequest
-	10, // 10: holdfast.v1.Jobs.FinishJobs:input_type -> holdfast.v1.FinishJobsRequest
-	11, // 11: holdfast.v1.Jobs.ScheduleJobs:input_type -> holdfast.v1.ScheduleJobsRequest
-	12, // 12: holdfast.v1.Jobs.WriteStreams:input_type -> holdfast.v1.WriteStreamsRequest
-	13, // 13: holdfast.v1.Jobs.ReadStream:input_type -> holdfast.v1.ReadStreamRequest
-	14, // 14: holdfast.v1.Jobs.CreateStreamToken:input_type -> holdfast.v1.CreateStreamTokenRequest
-	15, // 15: holdfast.v1.Jobs.BeginUpload:input_type -> holdfast.v1.BeginUploadRequest
-	16, // 16: holdfast.v1.Jobs.SubmitJobs:output_type -> holdfast.v1.SubmitJobsResponse
-	17, // 17: holdfast.v1.Jobs.GetJob:output_type -> holdfast.v1.GetJobResponse
-	18, // 18: holdfast.v1.Jobs.AwaitJob:output_type -> holdfast.v1.AwaitJobResponse
-	19, // 19: holdfast.v1.Jobs.SignalJob:output_type -> holdfast.v1.SignalJobResponse
-	20, // 20: holdfast.v1.Jobs.AnswerJob:output_type -> holdfast.v1.AnswerJobResponse
-	21, // 21: holdfast.v1.Jobs.CancelJob:output_type -> holdfast.v1.CancelJobResponse
-	22, // 22: holdfast.v1.Jobs.PollJobs:output_type -> holdfast.v1.PollJobsResponse
-	23, // 23: holdfast.v1.Jobs.ReadJournal:output_type -> holdfast.v1.ReadJournalResponse
-	24, // 24: holdfast.v1.Jobs.HeartbeatJobs:output_type -> holdfast.v1.HeartbeatJobsResponse
-	25, // 25: holdfast.v1.Jobs.AdvanceJobs:output_type -> holdfast.v1.AdvanceJobsResponse
-	26, // 26: holdfast.v1.Jobs.FinishJobs:output_type -> holdfast.v1.FinishJobsResponse
-	27, // 27: holdfast.v1.Jobs.ScheduleJobs:output_type -> holdfast.v1.ScheduleJobsResponse
-	28, // 28: holdfast.v1.Jobs.WriteStreams:output_type -> holdfast.v1.WriteStreamsResponse
-	29, // 29: holdfast.v1.Jobs.ReadStream:output_type -> holdfast.v1.ReadStreamResponse
-	30, // 30: holdfast.v1.Jobs.CreateStreamToken:output_type -> holdfast.v1.CreateStreamTokenResponse
-	31, // 31: holdfast.v1.Jobs.BeginUpload:output_type -> holdfast.v1.BeginUploadResponse
-	16, // [16:32] is the sub-list for method output_type
-	0,  // [0:16] is the sub-list for method input_type
+	4,  // 4: holdfast.v1.Jobs.SignalOrSubmitJob:input_type -> holdfast.v1.SignalOrSubmitJobRequest
+	5,  // 5: holdfast.v1.Jobs.AnswerJob:input_type -> holdfast.v1.AnswerJobRequest
+	6,  // 6: holdfast.v1.Jobs.CancelJob:input_type -> holdfast.v1.CancelJobRequest
+	7,  // 7: holdfast.v1.Jobs.PollJobs:input_type -> holdfast.v1.PollJobsRequest
+	8,  // 8: holdfast.v1.Jobs.ReadJournal:input_type -> holdfast.v1.ReadJournalRequest
+	9,  // 9: holdfast.v1.Jobs.HeartbeatJobs:input_type -> holdfast.v1.HeartbeatJobsRequest
+	10, // 10: holdfast.v1.Jobs.AdvanceJobs:input_type -> holdfast.v1.AdvanceJobsRequest
+	11, // 11: holdfast.v1.Jobs.FinishJobs:input_type -> holdfast.v1.FinishJobsRequest
+	12, // 12: holdfast.v1.Jobs.ScheduleJobs:input_type -> holdfast.v1.ScheduleJobsRequest
+	13, // 13: holdfast.v1.Jobs.WriteStreams:input_type -> holdfast.v1.WriteStreamsRequest
+	14, // 14: holdfast.v1.Jobs.ReadStream:input_type -> holdfast.v1.ReadStreamRequest
+	15, // 15: holdfast.v1.Jobs.CreateStreamToken:input_type -> holdfast.v1.CreateStreamTokenRequest
+	16, // 16: holdfast.v1.Jobs.BeginUpload:input_type -> holdfast.v1.BeginUploadRequest
+	17, // 17: holdfast.v1.Jobs.SubmitJobs:output_type -> holdfast.v1.SubmitJobsResponse
+	18, // 18: holdfast.v1.Jobs.GetJob:output_type -> holdfast.v1.GetJobResponse
+	19, // 19: holdfast.v1.Jobs.AwaitJob:output_type -> holdfast.v1.AwaitJobResponse
+	20, // 20: holdfast.v1.Jobs.SignalJob:output_type -> holdfast.v1.SignalJobResponse
+	21, // 21: holdfast.v1.Jobs.SignalOrSubmitJob:output_type -> holdfast.v1.SignalOrSubmitJobResponse
+	22, // 22: holdfast.v1.Jobs.AnswerJob:output_type -> holdfast.v1.AnswerJobResponse
+	23, // 23: holdfast.v1.Jobs.CancelJob:output_type -> holdfast.v1.CancelJobResponse
+	24, // 24: holdfast.v1.Jobs.PollJobs:output_type -> holdfast.v1.PollJobsResponse
+	25, // 25: holdfast.v1.Jobs.ReadJournal:output_type -> holdfast.v1.ReadJournalResponse
+	26, // 26: holdfast.v1.Jobs.HeartbeatJobs:output_type -> holdfast.v1.HeartbeatJobsResponse
+	27, // 27: holdfast.v1.Jobs.AdvanceJobs:output_type -> holdfast.v1.AdvanceJobsResponse
+	28, // 28: holdfast.v1.Jobs.FinishJobs:output_type -> holdfast.v1.FinishJobsResponse
+	29, // 29: holdfast.v1.Jobs.ScheduleJobs:output_type -> holdfast.v1.ScheduleJobsResponse
+	30, // 30: holdfast.v1.Jobs.WriteStreams:output_type -> holdfast.v1.WriteStreamsResponse
+	31, // 31: holdfast.v1.Jobs.ReadStream:output_type -> holdfast.v1.ReadStreamResponse
+	32, // 32: holdfast.v1.Jobs.CreateStreamToken:output_type -> holdfast.v1.CreateStreamTokenResponse
+	33, // 33: holdfast.v1.Jobs.BeginUpload:output_type -> holdfast.v1.BeginUploadResponse
+	17, // [17:34] is the sub-list for method output_type
+	0,  // [0:17] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

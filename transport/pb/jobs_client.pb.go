@@ -383,7 +383,9 @@ type Job struct {
 	// What the steps of the job and of its tree have been charged, if anything.
 	Usage *Usage `protobuf:"bytes,19,opt,name=usage,proto3" json:"usage,omitempty"`
 	// The budgets that the job shares, nearest first. The response to a submission omits them.
-	Budgets       []*BudgetStatus `protobuf:"bytes,20,rep,name=budgets,proto3" json:"budgets,omitempty"`
+	Budgets []*BudgetStatus `protobuf:"bytes,20,rep,name=budgets,proto3" json:"budgets,omitempty"`
+	// The job that got the unread signals of SignalOrSubmitJob when this one completed.
+	Successor     string `protobuf:"bytes,21,opt,name=successor,proto3" json:"successor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -556,6 +558,13 @@ func (x *Job) GetBudgets() []*BudgetStatus {
 		return x.Budgets
 	}
 	return nil
+}
+
+func (x *Job) GetSuccessor() string {
+	if x != nil {
+		return x.Successor
+	}
+	return ""
 }
 
 // SubmitJobsRequest has 1 to 1,000 jobs. Those that share a key are submitted in their order.
@@ -954,6 +963,115 @@ func (*SignalJobResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{11}
 }
 
+// SignalOrSubmitJobRequest holds the arguments of SignalOrSubmitJob.
+type SignalOrSubmitJobRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Must have a unique key. Its ID belongs to this one call, and makes it safe to repeat.
+	Job  *JobSpec `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`   // required
+	Name string   `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // required
+	// JSON. The default is null.
+	Value         []byte `protobuf:"bytes,3,opt,name=value,proto3,oneof" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignalOrSubmitJobRequest) Reset() {
+	*x = SignalOrSubmitJobRequest{}
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignalOrSubmitJobRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignalOrSubmitJobRequest) ProtoMessage() {}
+
+func (x *SignalOrSubmitJobRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignalOrSubmitJobRequest.ProtoReflect.Descriptor instead.
+func (*SignalOrSubmitJobRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *SignalOrSubmitJobRequest) GetJob() *JobSpec {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *SignalOrSubmitJobRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SignalOrSubmitJobRequest) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+// SignalOrSubmitJobResponse is the result of SignalOrSubmitJob.
+type SignalOrSubmitJobResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The job that has the signal. It is a duplicate unless this call submitted it.
+	Job           *Job `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignalOrSubmitJobResponse) Reset() {
+	*x = SignalOrSubmitJobResponse{}
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignalOrSubmitJobResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignalOrSubmitJobResponse) ProtoMessage() {}
+
+func (x *SignalOrSubmitJobResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignalOrSubmitJobResponse.ProtoReflect.Descriptor instead.
+func (*SignalOrSubmitJobResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *SignalOrSubmitJobResponse) GetJob() *Job {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
 // AnswerJobRequest holds the arguments of AnswerJob. Without number and name, the job must have exactly
 // one open question.
 type AnswerJobRequest struct {
@@ -972,7 +1090,7 @@ type AnswerJobRequest struct {
 
 func (x *AnswerJobRequest) Reset() {
 	*x = AnswerJobRequest{}
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[12]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1102,7 @@ func (x *AnswerJobRequest) String() string {
 func (*AnswerJobRequest) ProtoMessage() {}
 
 func (x *AnswerJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[12]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1115,7 @@ func (x *AnswerJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerJobRequest.ProtoReflect.Descriptor instead.
 func (*AnswerJobRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AnswerJobRequest) GetJobId() string {
@@ -1046,7 +1164,7 @@ type AnswerJobResponse struct {
 
 func (x *AnswerJobResponse) Reset() {
 	*x = AnswerJobResponse{}
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[13]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1058,7 +1176,7 @@ func (x *AnswerJobResponse) String() string {
 func (*AnswerJobResponse) ProtoMessage() {}
 
 func (x *AnswerJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[13]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1071,7 +1189,7 @@ func (x *AnswerJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerJobResponse.ProtoReflect.Descriptor instead.
 func (*AnswerJobResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AnswerJobResponse) GetNumber() uint64 {
@@ -1092,7 +1210,7 @@ type CancelJobRequest struct {
 
 func (x *CancelJobRequest) Reset() {
 	*x = CancelJobRequest{}
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[14]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1222,7 @@ func (x *CancelJobRequest) String() string {
 func (*CancelJobRequest) ProtoMessage() {}
 
 func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[14]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1235,7 @@ func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CancelJobRequest) GetJobId() string {
@@ -1143,7 +1261,7 @@ type CancelJobResponse struct {
 
 func (x *CancelJobResponse) Reset() {
 	*x = CancelJobResponse{}
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[15]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1273,7 @@ func (x *CancelJobResponse) String() string {
 func (*CancelJobResponse) ProtoMessage() {}
 
 func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[15]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1286,7 @@ func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{17}
 }
 
 var File_holdfast_v1_jobs_client_proto protoreflect.FileDescriptor
@@ -1212,7 +1330,7 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1f\n" +
 	"\vdeadline_ms\x18\x03 \x01(\x04R\n" +
-	"deadlineMs\"\xb3\x06\n" +
+	"deadlineMs\"\xd1\x06\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12/\n" +
@@ -1235,7 +1353,8 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"largeInput\x12,\n" +
 	"\x04view\x18\x12 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04view\x12(\n" +
 	"\x05usage\x18\x13 \x01(\v2\x12.holdfast.v1.UsageR\x05usage\x123\n" +
-	"\abudgets\x18\x14 \x03(\v2\x19.holdfast.v1.BudgetStatusR\abudgetsB\t\n" +
+	"\abudgets\x18\x14 \x03(\v2\x19.holdfast.v1.BudgetStatusR\abudgets\x12\x1c\n" +
+	"\tsuccessor\x18\x15 \x01(\tR\tsuccessorB\t\n" +
 	"\a_resultB\b\n" +
 	"\x06_inputB\v\n" +
 	"\t_progress\"V\n" +
@@ -1260,7 +1379,14 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x04 \x01(\tR\trequestIdB\b\n" +
 	"\x06_value\"\x13\n" +
-	"\x11SignalJobResponse\"\x99\x01\n" +
+	"\x11SignalJobResponse\"{\n" +
+	"\x18SignalOrSubmitJobRequest\x12&\n" +
+	"\x03job\x18\x01 \x01(\v2\x14.holdfast.v1.JobSpecR\x03job\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
+	"\x05value\x18\x03 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
+	"\x06_value\"?\n" +
+	"\x19SignalOrSubmitJobResponse\x12\"\n" +
+	"\x03job\x18\x01 \x01(\v2\x10.holdfast.v1.JobR\x03job\"\x99\x01\n" +
 	"\x10AnswerJobRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x16\n" +
@@ -1288,65 +1414,69 @@ func file_holdfast_v1_jobs_client_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_jobs_client_proto_rawDescData
 }
 
-var file_holdfast_v1_jobs_client_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_holdfast_v1_jobs_client_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_holdfast_v1_jobs_client_proto_goTypes = []any{
-	(*JobSpec)(nil),            // 0: holdfast.v1.JobSpec
-	(*JobError)(nil),           // 1: holdfast.v1.JobError
-	(*JobQuestion)(nil),        // 2: holdfast.v1.JobQuestion
-	(*Job)(nil),                // 3: holdfast.v1.Job
-	(*SubmitJobsRequest)(nil),  // 4: holdfast.v1.SubmitJobsRequest
-	(*SubmitJobsResponse)(nil), // 5: holdfast.v1.SubmitJobsResponse
-	(*GetJobRequest)(nil),      // 6: holdfast.v1.GetJobRequest
-	(*GetJobResponse)(nil),     // 7: holdfast.v1.GetJobResponse
-	(*AwaitJobRequest)(nil),    // 8: holdfast.v1.AwaitJobRequest
-	(*AwaitJobResponse)(nil),   // 9: holdfast.v1.AwaitJobResponse
-	(*SignalJobRequest)(nil),   // 10: holdfast.v1.SignalJobRequest
-	(*SignalJobResponse)(nil),  // 11: holdfast.v1.SignalJobResponse
-	(*AnswerJobRequest)(nil),   // 12: holdfast.v1.AnswerJobRequest
-	(*AnswerJobResponse)(nil),  // 13: holdfast.v1.AnswerJobResponse
-	(*CancelJobRequest)(nil),   // 14: holdfast.v1.CancelJobRequest
-	(*CancelJobResponse)(nil),  // 15: holdfast.v1.CancelJobResponse
-	(*Backoff)(nil),            // 16: holdfast.v1.Backoff
-	(*Moment)(nil),             // 17: holdfast.v1.Moment
-	(*Label)(nil),              // 18: holdfast.v1.Label
-	(*UniqueKey)(nil),          // 19: holdfast.v1.UniqueKey
-	(*DebounceKey)(nil),        // 20: holdfast.v1.DebounceKey
-	(*SerialKey)(nil),          // 21: holdfast.v1.SerialKey
-	(*LargeValue)(nil),         // 22: holdfast.v1.LargeValue
-	(*Amount)(nil),             // 23: holdfast.v1.Amount
-	(ProcessState)(0),          // 24: holdfast.v1.ProcessState
-	(*StoredValue)(nil),        // 25: holdfast.v1.StoredValue
-	(*ProcessView)(nil),        // 26: holdfast.v1.ProcessView
-	(*Usage)(nil),              // 27: holdfast.v1.Usage
-	(*BudgetStatus)(nil),       // 28: holdfast.v1.BudgetStatus
+	(*JobSpec)(nil),                   // 0: holdfast.v1.JobSpec
+	(*JobError)(nil),                  // 1: holdfast.v1.JobError
+	(*JobQuestion)(nil),               // 2: holdfast.v1.JobQuestion
+	(*Job)(nil),                       // 3: holdfast.v1.Job
+	(*SubmitJobsRequest)(nil),         // 4: holdfast.v1.SubmitJobsRequest
+	(*SubmitJobsResponse)(nil),        // 5: holdfast.v1.SubmitJobsResponse
+	(*GetJobRequest)(nil),             // 6: holdfast.v1.GetJobRequest
+	(*GetJobResponse)(nil),            // 7: holdfast.v1.GetJobResponse
+	(*AwaitJobRequest)(nil),           // 8: holdfast.v1.AwaitJobRequest
+	(*AwaitJobResponse)(nil),          // 9: holdfast.v1.AwaitJobResponse
+	(*SignalJobRequest)(nil),          // 10: holdfast.v1.SignalJobRequest
+	(*SignalJobResponse)(nil),         // 11: holdfast.v1.SignalJobResponse
+	(*SignalOrSubmitJobRequest)(nil),  // 12: holdfast.v1.SignalOrSubmitJobRequest
+	(*SignalOrSubmitJobResponse)(nil), // 13: holdfast.v1.SignalOrSubmitJobResponse
+	(*AnswerJobRequest)(nil),          // 14: holdfast.v1.AnswerJobRequest
+	(*AnswerJobResponse)(nil),         // 15: holdfast.v1.AnswerJobResponse
+	(*CancelJobRequest)(nil),          // 16: holdfast.v1.CancelJobRequest
+	(*CancelJobResponse)(nil),         // 17: holdfast.v1.CancelJobResponse
+	(*Backoff)(nil),                   // 18: holdfast.v1.Backoff
+	(*Moment)(nil),                    // 19: holdfast.v1.Moment
+	(*Label)(nil),                     // 20: holdfast.v1.Label
+	(*UniqueKey)(nil),                 // 21: holdfast.v1.UniqueKey
+	(*DebounceKey)(nil),               // 22: holdfast.v1.DebounceKey
+	(*SerialKey)(nil),                 // 23: holdfast.v1.SerialKey
+	(*LargeValue)(nil),                // 24: holdfast.v1.LargeValue
+	(*Amount)(nil),                    // 25: holdfast.v1.Amount
+	(ProcessState)(0),                 // 26: holdfast.v1.ProcessState
+	(*StoredValue)(nil),               // 27: holdfast.v1.StoredValue
+	(*ProcessView)(nil),               // 28: holdfast.v1.ProcessView
+	(*Usage)(nil),                     // 29: holdfast.v1.Usage
+	(*BudgetStatus)(nil),              // 30: holdfast.v1.BudgetStatus
 }
 var file_holdfast_v1_jobs_client_proto_depIdxs = []int32{
-	16, // 0: holdfast.v1.JobSpec.backoff:type_name -> holdfast.v1.Backoff
-	17, // 1: holdfast.v1.JobSpec.not_before:type_name -> holdfast.v1.Moment
-	18, // 2: holdfast.v1.JobSpec.labels:type_name -> holdfast.v1.Label
-	19, // 3: holdfast.v1.JobSpec.unique:type_name -> holdfast.v1.UniqueKey
-	20, // 4: holdfast.v1.JobSpec.debounce:type_name -> holdfast.v1.DebounceKey
-	21, // 5: holdfast.v1.JobSpec.serial:type_name -> holdfast.v1.SerialKey
-	22, // 6: holdfast.v1.JobSpec.large_input:type_name -> holdfast.v1.LargeValue
-	23, // 7: holdfast.v1.JobSpec.budget:type_name -> holdfast.v1.Amount
-	24, // 8: holdfast.v1.Job.state:type_name -> holdfast.v1.ProcessState
+	18, // 0: holdfast.v1.JobSpec.backoff:type_name -> holdfast.v1.Backoff
+	19, // 1: holdfast.v1.JobSpec.not_before:type_name -> holdfast.v1.Moment
+	20, // 2: holdfast.v1.JobSpec.labels:type_name -> holdfast.v1.Label
+	21, // 3: holdfast.v1.JobSpec.unique:type_name -> holdfast.v1.UniqueKey
+	22, // 4: holdfast.v1.JobSpec.debounce:type_name -> holdfast.v1.DebounceKey
+	23, // 5: holdfast.v1.JobSpec.serial:type_name -> holdfast.v1.SerialKey
+	24, // 6: holdfast.v1.JobSpec.large_input:type_name -> holdfast.v1.LargeValue
+	25, // 7: holdfast.v1.JobSpec.budget:type_name -> holdfast.v1.Amount
+	26, // 8: holdfast.v1.Job.state:type_name -> holdfast.v1.ProcessState
 	1,  // 9: holdfast.v1.Job.error:type_name -> holdfast.v1.JobError
-	18, // 10: holdfast.v1.Job.labels:type_name -> holdfast.v1.Label
+	20, // 10: holdfast.v1.Job.labels:type_name -> holdfast.v1.Label
 	2,  // 11: holdfast.v1.Job.questions:type_name -> holdfast.v1.JobQuestion
-	25, // 12: holdfast.v1.Job.large_result:type_name -> holdfast.v1.StoredValue
-	25, // 13: holdfast.v1.Job.large_input:type_name -> holdfast.v1.StoredValue
-	26, // 14: holdfast.v1.Job.view:type_name -> holdfast.v1.ProcessView
-	27, // 15: holdfast.v1.Job.usage:type_name -> holdfast.v1.Usage
-	28, // 16: holdfast.v1.Job.budgets:type_name -> holdfast.v1.BudgetStatus
+	27, // 12: holdfast.v1.Job.large_result:type_name -> holdfast.v1.StoredValue
+	27, // 13: holdfast.v1.Job.large_input:type_name -> holdfast.v1.StoredValue
+	28, // 14: holdfast.v1.Job.view:type_name -> holdfast.v1.ProcessView
+	29, // 15: holdfast.v1.Job.usage:type_name -> holdfast.v1.Usage
+	30, // 16: holdfast.v1.Job.budgets:type_name -> holdfast.v1.BudgetStatus
 	0,  // 17: holdfast.v1.SubmitJobsRequest.jobs:type_name -> holdfast.v1.JobSpec
 	3,  // 18: holdfast.v1.SubmitJobsResponse.jobs:type_name -> holdfast.v1.Job
 	3,  // 19: holdfast.v1.GetJobResponse.job:type_name -> holdfast.v1.Job
 	3,  // 20: holdfast.v1.AwaitJobResponse.job:type_name -> holdfast.v1.Job
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	0,  // 21: holdfast.v1.SignalOrSubmitJobRequest.job:type_name -> holdfast.v1.JobSpec
+	3,  // 22: holdfast.v1.SignalOrSubmitJobResponse.job:type_name -> holdfast.v1.Job
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_client_proto_init() }
@@ -1361,13 +1491,14 @@ func file_holdfast_v1_jobs_client_proto_init() {
 	file_holdfast_v1_jobs_client_proto_msgTypes[3].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_client_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_client_proto_msgTypes[12].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_client_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_jobs_client_proto_rawDesc), len(file_holdfast_v1_jobs_client_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -23,6 +23,7 @@ const (
 	Jobs_GetJob_FullMethodName            = "/holdfast.v1.Jobs/GetJob"
 	Jobs_AwaitJob_FullMethodName          = "/holdfast.v1.Jobs/AwaitJob"
 	Jobs_SignalJob_FullMethodName         = "/holdfast.v1.Jobs/SignalJob"
+	Jobs_SignalOrSubmitJob_FullMethodName = "/holdfast.v1.Jobs/SignalOrSubmitJob"
 	Jobs_AnswerJob_FullMethodName         = "/holdfast.v1.Jobs/AnswerJob"
 	Jobs_CancelJob_FullMethodName         = "/holdfast.v1.Jobs/CancelJob"
 	Jobs_PollJobs_FullMethodName          = "/holdfast.v1.Jobs/PollJobs"
@@ -55,6 +56,10 @@ type JobsClient interface {
 	// SignalJob sends a named value, which is buffered until the job waits for it. Errors: NotFound,
 	// Terminal, ReplayConflict (the request ID was used for another signal).
 	SignalJob(ctx context.Context, in *SignalJobRequest, opts ...grpc.CallOption) (*SignalJobResponse, error)
+	// SignalOrSubmitJob signals the unfinished job that holds a unique key, or submits the job with that
+	// signal. It needs storage format 4. Errors: AlreadyExists (the ID was used for another job or signal),
+	// Busy (the holder is still being canceled: call again).
+	SignalOrSubmitJob(ctx context.Context, in *SignalOrSubmitJobRequest, opts ...grpc.CallOption) (*SignalOrSubmitJobResponse, error)
 	// AnswerJob answers an open question. Errors: NotFound, Terminal, ReplayConflict (no such question
 	// is open).
 	AnswerJob(ctx context.Context, in *AnswerJobRequest, opts ...grpc.CallOption) (*AnswerJobResponse, error)
@@ -129,6 +134,16 @@ func (c *jobsClient) SignalJob(ctx context.Context, in *SignalJobRequest, opts .
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SignalJobResponse)
 	err := c.cc.Invoke(ctx, Jobs_SignalJob_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) SignalOrSubmitJob(ctx context.Context, in *SignalOrSubmitJobRequest, opts ...grpc.CallOption) (*SignalOrSubmitJobResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignalOrSubmitJobResponse)
+	err := c.cc.Invoke(ctx, Jobs_SignalOrSubmitJob_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -273,6 +288,10 @@ type JobsServer interface {
 	// SignalJob sends a named value, which is buffered until the job waits for it. Errors: NotFound,
 	// Terminal, ReplayConflict (the request ID was used for another signal).
 	SignalJob(context.Context, *SignalJobRequest) (*SignalJobResponse, error)
+	// SignalOrSubmitJob signals the unfinished job that holds a unique key, or submits the job with that
+	// signal. It needs storage format 4. Errors: AlreadyExists (the ID was used for another job or signal),
+	// Busy (the holder is still being canceled: call again).
+	SignalOrSubmitJob(context.Context, *SignalOrSubmitJobRequest) (*SignalOrSubmitJobResponse, error)
 	// AnswerJob answers an open question. Errors: NotFound, Terminal, ReplayConflict (no such question
 	// is open).
 	AnswerJob(context.Context, *AnswerJobRequest) (*AnswerJobResponse, error)
@@ -324,6 +343,9 @@ func (UnimplementedJobsServer) AwaitJob(context.Context, *AwaitJobRequest) (*Awa
 }
 func (UnimplementedJobsServer) SignalJob(context.Context, *SignalJobRequest) (*SignalJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignalJob not implemented")
+}
+func (UnimplementedJobsServer) SignalOrSubmitJob(context.Context, *SignalOrSubmitJobRequest) (*SignalOrSubmitJobResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SignalOrSubmitJob not implemented")
 }
 func (UnimplementedJobsServer) AnswerJob(context.Context, *AnswerJobRequest) (*AnswerJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AnswerJob not implemented")
@@ -450,6 +472,24 @@ func _Jobs_SignalJob_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(JobsServer).SignalJob(ctx, req.(*SignalJobRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_SignalOrSubmitJob_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignalOrSubmitJobRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).SignalOrSubmitJob(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_SignalOrSubmitJob_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).SignalOrSubmitJob(ctx, req.(*SignalOrSubmitJobRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -692,6 +732,10 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SignalJob",
 			Handler:    _Jobs_SignalJob_Handler,
+		},
+		{
+			MethodName: "SignalOrSubmitJob",
+			Handler:    _Jobs_SignalOrSubmitJob_Handler,
 		},
 		{
 			MethodName: "AnswerJob",

@@ -2817,8 +2817,10 @@ type JobFinish struct {
 	//	*JobFinish_Failure
 	//	*JobFinish_Release
 	//	*JobFinish_LargeResult
+	//	*JobFinish_NextInput
+	//	*JobFinish_LargeNextInput
 	Outcome isJobFinish_Outcome `protobuf_oneof:"outcome"`
-	// With a result: recorded paths that the handler did not reach, which become a warning on the job.
+	// With a result or a next input: recorded paths that the handler did not reach.
 	Unreached []string `protobuf:"bytes,5,rep,name=unreached,proto3" json:"unreached,omitempty"`
 	// The handler knows that the job is canceled. If it does not, a job that cleans up gets another attempt.
 	CleaningUp    bool `protobuf:"varint,6,opt,name=cleaning_up,json=cleaningUp,proto3" json:"cleaning_up,omitempty"`
@@ -2906,6 +2908,24 @@ func (x *JobFinish) GetLargeResult() *LargeValue {
 	return nil
 }
 
+func (x *JobFinish) GetNextInput() []byte {
+	if x != nil {
+		if x, ok := x.Outcome.(*JobFinish_NextInput); ok {
+			return x.NextInput
+		}
+	}
+	return nil
+}
+
+func (x *JobFinish) GetLargeNextInput() *LargeValue {
+	if x != nil {
+		if x, ok := x.Outcome.(*JobFinish_LargeNextInput); ok {
+			return x.LargeNextInput
+		}
+	}
+	return nil
+}
+
 func (x *JobFinish) GetUnreached() []string {
 	if x != nil {
 		return x.Unreached
@@ -2945,6 +2965,16 @@ type JobFinish_LargeResult struct {
 	LargeResult *LargeValue `protobuf:"bytes,7,opt,name=large_result,json=largeResult,proto3,oneof"`
 }
 
+type JobFinish_NextInput struct {
+	// JSON: continues the job as new, with this input. It needs storage format 4.
+	NextInput []byte `protobuf:"bytes,8,opt,name=next_input,json=nextInput,proto3,oneof"`
+}
+
+type JobFinish_LargeNextInput struct {
+	// The same for an input over 1 MiB.
+	LargeNextInput *LargeValue `protobuf:"bytes,9,opt,name=large_next_input,json=largeNextInput,proto3,oneof"`
+}
+
 func (*JobFinish_Result) isJobFinish_Outcome() {}
 
 func (*JobFinish_Failure) isJobFinish_Outcome() {}
@@ -2952,6 +2982,10 @@ func (*JobFinish_Failure) isJobFinish_Outcome() {}
 func (*JobFinish_Release) isJobFinish_Outcome() {}
 
 func (*JobFinish_LargeResult) isJobFinish_Outcome() {}
+
+func (*JobFinish_NextInput) isJobFinish_Outcome() {}
+
+func (*JobFinish_LargeNextInput) isJobFinish_Outcome() {}
 
 // FinishJobsRequest has 1 to 256 attempts.
 type FinishJobsRequest struct {
@@ -3469,13 +3503,16 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x12AdvanceJobsRequest\x123\n" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAdvanceR\battempts\"P\n" +
 	"\x13AdvanceJobsResponse\x129\n" +
-	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\xab\x02\n" +
+	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\x91\x03\n" +
 	"\tJobFinish\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x18\n" +
 	"\x06result\x18\x02 \x01(\fH\x00R\x06result\x123\n" +
 	"\afailure\x18\x03 \x01(\v2\x17.holdfast.v1.JobFailureH\x00R\afailure\x12\x1a\n" +
 	"\arelease\x18\x04 \x01(\bH\x00R\arelease\x12<\n" +
-	"\flarge_result\x18\a \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\vlargeResult\x12\x1c\n" +
+	"\flarge_result\x18\a \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\vlargeResult\x12\x1f\n" +
+	"\n" +
+	"next_input\x18\b \x01(\fH\x00R\tnextInput\x12C\n" +
+	"\x10large_next_input\x18\t \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\x0elargeNextInput\x12\x1c\n" +
 	"\tunreached\x18\x05 \x03(\tR\tunreached\x12\x1f\n" +
 	"\vcleaning_up\x18\x06 \x01(\bR\n" +
 	"cleaningUpB\t\n" +
@@ -3632,16 +3669,17 @@ var file_holdfast_v1_jobs_worker_proto_depIdxs = []int32{
 	5,  // 45: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
 	17, // 46: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
 	44, // 47: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
-	31, // 48: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
-	14, // 49: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	42, // 50: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
-	45, // 51: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	34, // 52: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	44, // 48: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
+	31, // 49: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
+	14, // 50: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	42, // 51: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
+	45, // 52: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
+	34, // 53: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_worker_proto_init() }
@@ -3679,6 +3717,8 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobFinish_Failure)(nil),
 		(*JobFinish_Release)(nil),
 		(*JobFinish_LargeResult)(nil),
+		(*JobFinish_NextInput)(nil),
+		(*JobFinish_LargeNextInput)(nil),
 	}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}

@@ -2656,7 +2656,9 @@ type PastLife struct {
 	Epoch uint64 `protobuf:"varint,11,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The sequence, in the next generation, of the last kept event up to which the job's trace has
 	// lost nothing. 0 before format 4.
-	IntactTrace   uint64 `protobuf:"varint,12,opt,name=intact_trace,json=intactTrace,proto3" json:"intact_trace,omitempty"`
+	IntactTrace uint64 `protobuf:"varint,12,opt,name=intact_trace,json=intactTrace,proto3" json:"intact_trace,omitempty"`
+	// Its handler continued it as new. It never finished, so its state is running.
+	AsNew         bool `protobuf:"varint,13,opt,name=as_new,json=asNew,proto3" json:"as_new,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2773,6 +2775,13 @@ func (x *PastLife) GetIntactTrace() uint64 {
 		return x.IntactTrace
 	}
 	return 0
+}
+
+func (x *PastLife) GetAsNew() bool {
+	if x != nil {
+		return x.AsNew
+	}
+	return false
 }
 
 // ProcessListFilter selects records. An empty one selects running records.
@@ -4352,7 +4361,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x19\n" +
-	"\buntil_ms\x18\x04 \x01(\x04R\auntilMs\"\xf0\x02\n" +
+	"\buntil_ms\x18\x04 \x01(\x04R\auntilMs\"\x87\x03\n" +
 	"\bPastLife\x12\x12\n" +
 	"\x04life\x18\x01 \x01(\x04R\x04life\x12/\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\x12\x12\n" +
@@ -4367,7 +4376,8 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	" \x01(\x04R\n" +
 	"keptEvents\x12\x14\n" +
 	"\x05epoch\x18\v \x01(\x04R\x05epoch\x12!\n" +
-	"\fintact_trace\x18\f \x01(\x04R\vintactTrace\"\xa1\x04\n" +
+	"\fintact_trace\x18\f \x01(\x04R\vintactTrace\x12\x15\n" +
+	"\x06as_new\x18\r \x01(\bR\x05asNew\"\xa1\x04\n" +
 	"\x11ProcessListFilter\x12#\n" +
 	"\n" +
 	"definition\x18\x01 \x01(\fH\x00R\n" +

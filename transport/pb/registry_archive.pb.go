@@ -308,7 +308,9 @@ type Finish struct {
 	// Omits the core terminal events.
 	Events []*ProcessEvent `protobuf:"bytes,4,rep,name=events,proto3" json:"events,omitempty"`
 	// The page ends before the last event.
-	More          bool `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`
+	More bool `protobuf:"varint,5,opt,name=more,proto3" json:"more,omitempty"`
+	// The generation continued as new. Its record shows it as completed, for archivers of 0.3.0.
+	AsNew         bool `protobuf:"varint,6,opt,name=as_new,json=asNew,proto3" json:"as_new,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -374,6 +376,13 @@ func (x *Finish) GetEvents() []*ProcessEvent {
 func (x *Finish) GetMore() bool {
 	if x != nil {
 		return x.More
+	}
+	return false
+}
+
+func (x *Finish) GetAsNew() bool {
+	if x != nil {
+		return x.AsNew
 	}
 	return false
 }
@@ -883,13 +892,14 @@ const file_holdfast_v1_registry_archive_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\x122\n" +
 	"\x06stored\x18\x04 \x01(\v2\x1a.holdfast.v1.ArchiveCursorR\x06stored\x12\x18\n" +
 	"\aproblem\x18\x05 \x01(\tR\aproblem\x12 \n" +
-	"\vdescription\x18\x06 \x01(\tR\vdescription\"\xd3\x01\n" +
+	"\vdescription\x18\x06 \x01(\tR\vdescription\"\xea\x01\n" +
 	"\x06Finish\x122\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x1a.holdfast.v1.ArchiveCursorR\x06cursor\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x122\n" +
 	"\x06record\x18\x03 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06record\x121\n" +
 	"\x06events\x18\x04 \x03(\v2\x19.holdfast.v1.ProcessEventR\x06events\x12\x12\n" +
-	"\x04more\x18\x05 \x01(\bR\x04more\"\x7f\n" +
+	"\x04more\x18\x05 \x01(\bR\x04more\x12\x15\n" +
+	"\x06as_new\x18\x06 \x01(\bR\x05asNew\"\x7f\n" +
 	"\x16RegisterArchiveRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x123\n" +

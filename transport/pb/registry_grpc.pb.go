@@ -80,6 +80,8 @@ const (
 	Registry_AcquirePermits_FullMethodName            = "/holdfast.v1.Registry/AcquirePermits"
 	Registry_AwaitPermits_FullMethodName              = "/holdfast.v1.Registry/AwaitPermits"
 	Registry_RaiseBudget_FullMethodName               = "/holdfast.v1.Registry/RaiseBudget"
+	Registry_ContinueAsNew_FullMethodName             = "/holdfast.v1.Registry/ContinueAsNew"
+	Registry_SignalOrRegister_FullMethodName          = "/holdfast.v1.Registry/SignalOrRegister"
 	Registry_ContinueProcess_FullMethodName           = "/holdfast.v1.Registry/ContinueProcess"
 	Registry_PreviewContinue_FullMethodName           = "/holdfast.v1.Registry/PreviewContinue"
 	Registry_EarlierEvents_FullMethodName             = "/holdfast.v1.Registry/EarlierEvents"
@@ -287,6 +289,13 @@ type RegistryClient interface {
 	// RaiseBudget adds each amount to the nearest budget of a job that has its unit. Errors: NotFound,
 	// InvalidArgument (there is no such budget).
 	RaiseBudget(ctx context.Context, in *RaiseBudgetRequest, opts ...grpc.CallOption) (*RaiseBudgetResponse, error)
+	// ContinueAsNew replaces a leased job with a new generation that has another input and only the unread
+	// signals. Errors: NotFound, Fenced, Terminal, Busy (the job is to be canceled or abandoned),
+	// InvalidArgument (an attached child is unfinished, or a question is open).
+	ContinueAsNew(ctx context.Context, in *ContinueAsNewRequest, opts ...grpc.CallOption) (*ContinueAsNewResponse, error)
+	// SignalOrRegister signals the job that holds a unique key, or registers it with that signal. Errors:
+	// AlreadyExists, Busy (the holder is to be canceled or abandoned), QuotaExceeded.
+	SignalOrRegister(ctx context.Context, in *SignalOrRegisterRequest, opts ...grpc.CallOption) (*SignalOrRegisterResponse, error)
 	// ContinueProcess resumes an unsuccessful process as a new generation that keeps its recorded
 	// results. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
 	ContinueProcess(ctx context.Context, in *ContinueProcessRequest, opts ...grpc.CallOption) (*ContinueProcessResponse, error)
@@ -970,6 +979,26 @@ func (c *registryClient) RaiseBudget(ctx context.Context, in *RaiseBudgetRequest
 	return out, nil
 }
 
+func (c *registryClient) ContinueAsNew(ctx context.Context, in *ContinueAsNewRequest, opts ...grpc.CallOption) (*ContinueAsNewResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ContinueAsNewResponse)
+	err := c.cc.Invoke(ctx, Registry_ContinueAsNew_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *registryClient) SignalOrRegister(ctx context.Context, in *SignalOrRegisterRequest, opts ...grpc.CallOption) (*SignalOrRegisterResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignalOrRegisterResponse)
+	err := c.cc.Invoke(ctx, Registry_SignalOrRegister_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *registryClient) ContinueProcess(ctx context.Context, in *ContinueProcessRequest, opts ...grpc.CallOption) (*ContinueProcessResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ContinueProcessResponse)
@@ -1409,6 +1438,13 @@ type RegistryServer interface {
 	// RaiseBudget adds each amount to the nearest budget of a job that has its unit. Errors: NotFound,
 	// InvalidArgument (there is no such budget).
 	RaiseBudget(context.Context, *RaiseBudgetRequest) (*RaiseBudgetResponse, error)
+	// ContinueAsNew replaces a leased job with a new generation that has another input and only the unread
+	// signals. Errors: NotFound, Fenced, Terminal, Busy (the job is to be canceled or abandoned),
+	// InvalidArgument (an attached child is unfinished, or a question is open).
+	ContinueAsNew(context.Context, *ContinueAsNewRequest) (*ContinueAsNewResponse, error)
+	// SignalOrRegister signals the job that holds a unique key, or registers it with that signal. Errors:
+	// AlreadyExists, Busy (the holder is to be canceled or abandoned), QuotaExceeded.
+	SignalOrRegister(context.Context, *SignalOrRegisterRequest) (*SignalOrRegisterResponse, error)
 	// ContinueProcess resumes an unsuccessful process as a new generation that keeps its recorded
 	// results. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
 	ContinueProcess(context.Context, *ContinueProcessRequest) (*ContinueProcessResponse, error)
@@ -1664,6 +1700,12 @@ func (UnimplementedRegistryServer) AwaitPermits(context.Context, *AwaitPermitsRe
 }
 func (UnimplementedRegistryServer) RaiseBudget(context.Context, *RaiseBudgetRequest) (*RaiseBudgetResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RaiseBudget not implemented")
+}
+func (UnimplementedRegistryServer) ContinueAsNew(context.Context, *ContinueAsNewRequest) (*ContinueAsNewResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ContinueAsNew not implemented")
+}
+func (UnimplementedRegistryServer) SignalOrRegister(context.Context, *SignalOrRegisterRequest) (*SignalOrRegisterResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SignalOrRegister not implemented")
 }
 func (UnimplementedRegistryServer) ContinueProcess(context.Context, *ContinueProcessRequest) (*ContinueProcessResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ContinueProcess not implemented")
@@ -2862,6 +2904,42 @@ func _Registry_RaiseBudget_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_ContinueAsNew_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ContinueAsNewRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ContinueAsNew(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ContinueAsNew_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ContinueAsNew(ctx, req.(*ContinueAsNewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Registry_SignalOrRegister_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignalOrRegisterRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).SignalOrRegister(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_SignalOrRegister_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).SignalOrRegister(ctx, req.(*SignalOrRegisterRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Registry_ContinueProcess_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ContinueProcessRequest)
 	if err := dec(in); err != nil {
@@ -3580,6 +3658,14 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RaiseBudget",
 			Handler:    _Registry_RaiseBudget_Handler,
+		},
+		{
+			MethodName: "ContinueAsNew",
+			Handler:    _Registry_ContinueAsNew_Handler,
+		},
+		{
+			MethodName: "SignalOrRegister",
+			Handler:    _Registry_SignalOrRegister_Handler,
 		},
 		{
 			MethodName: "ContinueProcess",

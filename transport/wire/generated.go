@@ -1220,6 +1220,7 @@ func fillFinish(out *pb.Finish, in *registry.Finish) {
 	out.Record = pointer(in.Record, processRecordToPB)
 	out.Events = rows(in.Events, fillProcessEvent)
 	out.More = in.More
+	out.AsNew = in.AsNew
 }
 
 func (d *decoder) finish(m *pb.Finish) registry.Finish {
@@ -1232,6 +1233,7 @@ func (d *decoder) finish(m *pb.Finish) registry.Finish {
 		Record:   optional(d, m.Record, "record", (*decoder).processRecord),
 		Events:   list(d, m.Events, "events", (*decoder).processEvent),
 		More:     m.More,
+		AsNew:    m.AsNew,
 	}
 }
 
@@ -2395,6 +2397,7 @@ func fillPastLife(out *pb.PastLife, in *registry.PastLife) {
 	out.KeptEvents = in.KeptEvents
 	out.Epoch = in.Epoch
 	out.IntactTrace = in.IntactTrace
+	out.AsNew = in.AsNew
 }
 
 func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
@@ -2414,6 +2417,7 @@ func (d *decoder) pastLife(m *pb.PastLife) registry.PastLife {
 		KeptEvents:    m.KeptEvents,
 		Epoch:         m.Epoch,
 		IntactTrace:   m.IntactTrace,
+		AsNew:         m.AsNew,
 	}
 }
 
@@ -3131,7 +3135,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.Status = processStatusToPB(&in.Status)
 	out.Life = in.Life
 	out.Revision = in.Revision
-	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead || in.Runs.HandlerVersion != 0 || in.Runs.Lenient || in.Runs.LateCall != nil || in.Runs.Usage != nil {
+	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead || in.Runs.HandlerVersion != 0 || in.Runs.Lenient || in.Runs.LateCall != nil || in.Runs.Usage != nil || in.Runs.Successor != "" {
 		out.Runs = processRunsToPB(&in.Runs)
 	}
 	out.EndedAtMs = in.EndedAtMs
@@ -3270,6 +3274,7 @@ func fillProcessRuns(out *pb.ProcessRuns, in *registry.ProcessRuns) {
 	out.Lenient = in.Lenient
 	out.LateCall = pointer(in.LateCall, lateCallToPB)
 	out.Usage = pointer(in.Usage, usageToPB)
+	out.Successor = in.Successor
 }
 
 func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
@@ -3291,6 +3296,7 @@ func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
 		Lenient:        m.Lenient,
 		LateCall:       optional(d, m.LateCall, "late_call", (*decoder).lateCall),
 		Usage:          optional(d, m.Usage, "usage", (*decoder).usage),
+		Successor:      m.Successor,
 	}
 }
 
@@ -5769,6 +5775,52 @@ func RaiseBudgetArguments(m *pb.RaiseBudgetRequest) (processID string, add []reg
 	return processID, add, requestID, d.failure()
 }
 
+func ContinueAsNewRequest(processID string, input registry.JSON, largeInput *registry.LargeValue, fence registry.Fence) *pb.ContinueAsNewRequest {
+	out := new(pb.ContinueAsNewRequest)
+	out.ProcessId = processID
+	out.Input = input
+	out.LargeInput = pointer(largeInput, largeValueToPB)
+	out.Fence = fenceToPB(&fence)
+	return out
+}
+
+func ContinueAsNewArguments(m *pb.ContinueAsNewRequest) (processID string, input registry.JSON, largeInput *registry.LargeValue, fence registry.Fence, err error) {
+	d := new(decoder)
+	processID = m.ProcessId
+	input = m.Input
+	largeInput = optional(d, m.LargeInput, "large_input", (*decoder).largeValue)
+	fence = argument(d, m.Fence, "fence", (*decoder).fence)
+	return processID, input, largeInput, fence, d.failure()
+}
+
+func SignalOrRegisterRequest(registration registry.ProcessRegistration, name string, value registry.JSON) *pb.SignalOrRegisterRequest {
+	out := new(pb.SignalOrRegisterRequest)
+	out.Registration = processRegistrationToPB(&registration)
+	out.Name = name
+	out.Value = value
+	return out
+}
+
+func SignalOrRegisterArguments(m *pb.SignalOrRegisterRequest) (registration registry.ProcessRegistration, name string, value registry.JSON, err error) {
+	d := new(decoder)
+	registration = argument(d, m.Registration, "registration", (*decoder).processRegistration)
+	name = m.Name
+	value = m.Value
+	return registration, name, value, d.failure()
+}
+
+func SignalOrRegisterResponse(answer registry.ProcessRecord) *pb.SignalOrRegisterResponse {
+	out := new(pb.SignalOrRegisterResponse)
+	out.Record = processRecordToPB(&answer)
+	return out
+}
+
+func SignalOrRegisterResult(m *pb.SignalOrRegisterResponse) (answer registry.ProcessRecord, err error) {
+	d := new(decoder)
+	answer = argument(d, m.Record, "record", (*decoder).processRecord)
+	return answer, d.failure()
+}
+
 func ContinueProcessRequest(processID string, how registry.Continuation) *pb.ContinueProcessRequest {
 	out := new(pb.ContinueProcessRequest)
 	out.ProcessId = processID
@@ -6570,6 +6622,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 		m.Session = value
 	case *pb.CompleteProcessRequest:
 		m.Session = value
+	case *pb.ContinueAsNewRequest:
+		m.Session = value
 	case *pb.ContinueProcessRequest:
 		m.Session = value
 	case *pb.DeleteSessionProcessStateRequest:
@@ -6629,6 +6683,8 @@ func SetSession(request proto.Message, value *pb.SessionStamp) bool {
 	case *pb.SetRetentionRequest:
 		m.Session = value
 	case *pb.SetScheduleRequest:
+		m.Session = value
+	case *pb.SignalOrRegisterRequest:
 		m.Session = value
 	case *pb.StartBulkRequest:
 		m.Session = value

@@ -66,6 +66,9 @@ func (r rows) add(t *table, f *registry.Finish, values ...any) {
 	r[t] = append(r[t], append(row, makeStorable(t, row)))
 }
 
+// StateContinued is the state of a generation that has continued as new.
+const StateContinued = "continued"
+
 // addFinish adds the rows of one finish.
 func (r rows) addFinish(f *registry.Finish) error {
 	record, output := f.Record, f.Record.Status.AwaitOutput
@@ -81,9 +84,13 @@ func (r rows) addFinish(f *registry.Finish) error {
 	if record.FirstStarted != nil {
 		startedAt = timestamp(record.FirstStarted.StartedAtMs)
 	}
-	r.add(jobs, f, record.Identity.Kind, record.Status.State.String(), timestamp(record.CreatedAtMs), startedAt,
+	state, result := record.Status.State.String(), string(output.Value)
+	if f.AsNew {
+		state, result = StateContinued, ""
+	}
+	r.add(jobs, f, record.Identity.Kind, state, timestamp(record.CreatedAtMs), startedAt,
 		integer(record.Runs.Attempts), integer(record.Runs.Failures), int64(record.Policy.Priority), marshal(labels), orNull(parentID(record)),
-		orNull(string(journal.Input(record.Input))), orNull(string(output.Value)), orNull(output.Code), orNull(output.Message), orNull(string(details)),
+		orNull(string(journal.Input(record.Input))), orNull(result), orNull(output.Code), orNull(output.Message), orNull(string(details)),
 		integer(f.Cursor.History), integer(f.Cursor.Position))
 
 	for i := range f.Events {
@@ -161,13 +168,14 @@ type details struct {
 	LargeResult    *registry.LargeValue         `json:"large_result,omitempty"`
 	Usage          *registry.Usage              `json:"usage,omitempty"`
 	Budget         *registry.Budget             `json:"budget,omitempty"`
+	Successor      string                       `json:"successor,omitempty"`
 }
 
 func detailsOf(r *registry.ProcessRecord) (registry.JSON, error) {
 	d := details{
 		Label: r.Identity.Label, Definition: r.Identity.Definition, Parent: r.Parent, LimitKeys: r.LimitKeys, Unique: r.Unique, Debounce: r.Debounce, Serial: r.Serial,
 		ExternalRef: r.ExternalRef, AbandonRequest: r.AbandonRequest, Cancellation: r.Runs.Cancellation, Warnings: r.Runs.Warnings, PastLives: r.PastLives,
-		LargeInput: r.LargeInput, LargeResult: r.LargeResult, Usage: r.Runs.Usage, Budget: r.Budget,
+		LargeInput: r.LargeInput, LargeResult: r.LargeResult, Usage: r.Runs.Usage, Budget: r.Budget, Successor: r.Runs.Successor,
 	}
 	if r.Input.Kind != registry.InputExternal {
 		d.Input = &r.Input

@@ -20,8 +20,8 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 	leases := make([]*pb.JobLease, len(in.Attempts))
 	for i, finish := range in.Attempts {
 		leases[i] = finish.Lease
-		if finish.GetResult() == nil && finish.GetLargeResult() == nil && finish.GetFailure() == nil && !finish.GetRelease() {
-			return nil, errorAt("attempts", i, invalid("result", "give a result, a failure or release"))
+		if finish.GetResult() == nil && finish.GetLargeResult() == nil && finish.GetFailure() == nil && !finish.GetRelease() && !continues(finish) {
+			return nil, errorAt("attempts", i, invalid("result", "give a result, a next input, a failure or release"))
 		}
 	}
 	statuses, err := s.eachAttempt(ctx, "attempts", rules.MaxAttempts, leases, func(a *attempt, i int) error {
@@ -30,6 +30,8 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 			return a.fail(ctx, failureFromPB(finish.GetFailure()), finish.CleaningUp)
 		case finish.GetRelease():
 			return a.release(ctx)
+		case continues(finish):
+			return a.continueAsNew(ctx, finish)
 		default:
 			return a.succeed(ctx, finish)
 		}
@@ -44,6 +46,10 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 	return &pb.FinishJobsResponse{Statuses: statuses}, err
 }
 
+func continues(finish *pb.JobFinish) bool {
+	return finish.GetNextInput() != nil || finish.GetLargeNextInput() != nil
+}
+
 func (a *attempt) succeed(ctx context.Context, finish *pb.JobFinish) error {
 	if len(finish.Unreached) > 0 {
 		var names []string
@@ -53,6 +59,7 @@ func (a *attempt) succeed(ctx context.Context, finish *pb.JobFinish) error {
 		warning := journal.Warning("", fmt.Sprintf("%s: %q", journal.UnreachedWarning, journal.FirstNames(names)))
 		_ = a.write(ctx, []journal.Write{{Entry: warning}}) // no reason to lose the result
 	}
+	a.warnOfUnreadSignals(ctx)
 	var err error
 	if finish.GetLargeResult() != nil {
 		err = a.finish(ctx, registry.ProcessEnd{LargeResult: largeValueOf(finish.GetLargeResult())})

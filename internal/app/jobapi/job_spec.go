@@ -55,6 +55,7 @@ func jobOf(record *registry.ProcessRecord) *pb.Job {
 	job := &pb.Job{
 		Id: record.ID, Kind: record.Identity.Kind, State: pb.ProcessState(record.Status.State), Labels: labelsOf(record),
 		SubmittedAtMs: record.CreatedAtMs, FinishedAtMs: record.EndedAtMs, Attempts: record.Runs.Attempts, Failures: record.Runs.Failures,
+		Successor: record.Runs.Successor,
 	}
 	if usage := record.Runs.Usage; usage != nil {
 		job.Usage = wire.UsageToPB(*usage)

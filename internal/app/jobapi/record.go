@@ -263,7 +263,7 @@ func (d *advance) afterSending(path journal.Path, withinMs uint64) (*journal.Ent
 
 // version returns the value of a new version marker. Spec 9.5.
 func (d *advance) version(m *pb.JobVersion) uint64 {
-	first := d.job.Runs.Attempts == 1 && rules.Epoch(d.job.Life, d.job.PastLives) == d.job.Life
+	first := d.job.Runs.Attempts == 1 && journal.BeginsEpoch(&d.job)
 	if m.GetUnreached() || !first && (m.GetConcurrent() || !d.replay.Resumed()) {
 		return 0
 	}

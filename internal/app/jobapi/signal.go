@@ -48,11 +48,16 @@ func (s *Service) SignalJob(ctx context.Context, in *pb.SignalJobRequest) (*pb.S
 		} else if err != nil {
 			return nil, err
 		}
-		if request.Replay == nil || !log.has(func(e *registry.ProcessEvent) bool { return e.ReplayKey == request.Replay.Key }) {
+		// Only the state machine knows the request IDs of earlier generations. It rejects any other.
+		continuedAsNew := slices.ContainsFunc(record.PastLives, func(past registry.PastLife) bool { return past.AsNew })
+		if request.Replay == nil || !continuedAsNew && !log.has(func(e *registry.ProcessEvent) bool { return e.ReplayKey == request.Replay.Key }) {
 			return nil, finished
 		}
 	}
-	if _, err = s.node.AppendEvent(ctx, in.JobId, request, nil); errors.Is(err, registry.ErrReplayConflict) {
+	switch _, err = s.node.AppendEvent(ctx, in.JobId, request, nil); registry.CodeOf(err) {
+	case registry.CodeAlreadyExists: // an earlier generation has read it
+		err = nil
+	case registry.CodeReplayConflict:
 		err = registry.Errorf(registry.CodeReplayConflict, registry.Fields{ProcessID: in.JobId},
 			"job `%s` got another signal with the request ID `%s`: use a new ID for each signal", in.JobId, in.RequestId)
 	}

@@ -73,6 +73,8 @@ type Entry struct {
 	AtMs     uint64 `json:"-"`
 	// Large is that of the event too. With it, Value is a placeholder.
 	Large *registry.LargeValue `json:"-"`
+	// Submitted marks a signal from SignalOrRegister.
+	Submitted bool `json:"-"`
 
 	// Name is for people and for released readers, except in signals and counted steps.
 	Name  string        `json:"name"`
@@ -249,6 +251,7 @@ func Parse(event *registry.ProcessEvent) *Entry {
 			return nil
 		}
 		e.Kind, e.Name, e.Value = KindSignal, signal.Name, signal.Value
+		e.Submitted = strings.HasPrefix(event.ReplayKey, rules.SubmittedKey)
 		if number, ok := strings.CutPrefix(event.ReplayKey, rules.AnswerKey); ok {
 			e.Kind = KindClosing
 			e.Question, _ = strconv.ParseUint(number, 10, 64)

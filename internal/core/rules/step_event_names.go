@@ -17,9 +17,18 @@ const (
 	AskedStep    = "work.asked "
 	// AnswerKey plus the number is the replay key of the signal that closes a question.
 	AnswerKey = "work.answer:"
+	// SubmittedKey plus the ID of a call is the replay key of a signal from SignalOrRegister.
+	SubmittedKey = "work.submitted:"
 	// NoteKey begins the replay key of an entry that records no call, such as a warning.
 	NoteKey = "work.note:"
 )
+
+// UnreadSignalsWarning begins the warning of a job that completes with unread signals. The state machine
+// stores it, so it changes only with a format.
+const UnreadSignalsWarning = "the job completed without reading all of its signals"
+
+// FieldStopping is the field of the error Busy for a job that is to be canceled or abandoned.
+const FieldStopping = "cancellation"
 
 // AwaitedChild returns the child's ID if replayKey belongs to the first step that awaited a child.
 func AwaitedChild(replayKey string) (id string, ok bool) {

@@ -32,6 +32,7 @@ type Server interface {
 	registry.Schedules
 	registry.Limits
 	registry.Permits
+	registry.Conversations
 	registry.Lives
 	registry.Bulks
 	registry.Diagnostics

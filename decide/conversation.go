@@ -1,0 +1,103 @@
+package decide
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+var _ registry.Conversations = (*Registry)(nil)
+
+// ContinueAsNew implements registry.Conversations.
+func (r *Registry) ContinueAsNew(ctx context.Context, processID string, input registry.JSON, largeInput *registry.LargeValue, fence registry.Fence) error {
+	err := cmp.Or(rules.ValidateID("process_id", processID), registry.CheckJSON("input", input), rules.ValidateFence(&fence),
+		rules.ValidateLargeValue("large_input", largeInput, input))
+	if err != nil {
+		return err
+	}
+	_, err = r.propose(ctx, func(records Records) (fsm.Command, error) {
+		machine, err := machineOf(records)
+		if err != nil {
+			return fsm.Command{}, err
+		}
+		entries, through := readJournal(machine, processID)
+		body := &fsm.ContinueAsNew{ProcessID: processID, Input: input, Large: largeInput, Unread: &fsm.UnreadSignals{Through: through}}
+		for _, signal := range entries.UnreadSignals() {
+			body.Unread.Events.Add(signal.Sequence)
+		}
+		if open := entries.OpenQuestions(); len(open) > 0 {
+			body.OpenQuestion = cmp.Or(rules.CutText(open[0].Name, maxDetailBytes), "?")
+		}
+		return fsm.Command{Body: body, Fence: &fence, Call: processID + " " + fence.LeaseToken}, nil
+	})
+	return tooOld(err)
+}
+
+// readJournal parses a job's journal outside the state lock. through is the last event of its log.
+func readJournal(machine *fsm.Machine, id string) (entries *journal.Journal, through uint64) {
+	var life *fsm.Life
+	machine.Read(func(v fsm.View) { life = v.Life(id) })
+	entries = journal.New()
+	if life != nil {
+		for event := range life.Events() {
+			entries.Extend(event)
+			through = event.Sequence
+		}
+	}
+	return entries, through
+}
+
+// unreadAtEnd returns the signals that a job leaves unread if it ends as given, or nil if that does not
+// matter or it has none so far.
+func unreadAtEnd(records Records, id string, end *fsm.Ending) *fsm.UnreadSignals {
+	if batch, ok := records.(*batchRecords); ok {
+		records = batch.Records
+	}
+	machine, ok := records.(*fsm.Machine)
+	if !ok || end.Terminal.State != registry.StateCompleted {
+		return nil
+	}
+	var hasSignals bool
+	machine.Read(func(v fsm.View) { hasSignals = v.HasSignals(id) })
+	if !hasSignals {
+		return nil
+	}
+	entries, through := readJournal(machine, id)
+	unread, listened := &fsm.UnreadSignals{Through: through}, entries.Listened()
+	for _, signal := range entries.UnreadSignals() {
+		if signal.Submitted || listened[signal.Name] {
+			unread.Events.Add(signal.Sequence)
+		}
+	}
+	return unread
+}
+
+// SignalOrRegister implements registry.Conversations.
+func (r *Registry) SignalOrRegister(ctx context.Context, registration registry.ProcessRegistration, name string, value registry.JSON) (registry.ProcessRecord, error) {
+	if err := jobs.CheckTakesSignals(&registration); err != nil {
+		return registry.ProcessRecord{}, err
+	}
+	register, err := r.prepareRegistration(ctx, registration)
+	if err != nil {
+		return registry.ProcessRecord{}, err
+	}
+	_, payload, err := jobs.SignalRequest(registration.ID, name, value)
+	if err != nil {
+		return registry.ProcessRecord{}, err
+	}
+	body := &fsm.SignalOrRegister{Register: *register, Payload: payload.Text(), PayloadHash: payload.Hash()}
+	body.Register.Hash = sha256.Sum256(slices.Concat(register.Hash[:], body.PayloadHash[:], []byte(registration.Unique.Key)))
+	record, err := r.proposeForRecord(ctx, func(records Records) (fsm.Command, error) {
+		_, err := machineOf(records) // or a completion could not tell which signals have been read
+		return fsm.Command{Body: body, Call: fmt.Sprintf("%q %x", registration.Unique.Key, body.PayloadHash)}, err
+	})
+	return record, tooOld(err)
+}

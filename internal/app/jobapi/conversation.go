@@ -1,0 +1,115 @@
+package jobapi
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/transport/pb"
+)
+
+// This file has signal-or-submit and continue-as-new. Spec 15.
+
+// stoppingWait is how long a request waits for the holder of its key to be canceled. Workers learn of a
+// cancellation within a second.
+const stoppingWait = 3 * time.Second
+
+// SignalOrSubmitJob implements [pb.JobsServer].
+func (s *Service) SignalOrSubmitJob(ctx context.Context, in *pb.SignalOrSubmitJobRequest) (*pb.SignalOrSubmitJobResponse, error) {
+	ctx, done := s.begin(ctx)
+	defer done()
+	job, err := s.registrationOf(in.Job, nil)
+	if err == nil {
+		err = cmp.Or(jobs.Complete(&job), rules.ValidateID("name", in.Name))
+	}
+	if err != nil {
+		return nil, err
+	}
+	patience, cancel := context.WithTimeout(ctx, stoppingWait)
+	defer cancel()
+	submitted, err := jobs.SignalOrSubmit(ctx, patience, s.node, job, in.Name, orNull(in.Value))
+	if err != nil {
+		return nil, err
+	}
+	out := jobOf(&submitted.ProcessRecord)
+	out.Duplicate = submitted.Duplicate
+	return &pb.SignalOrSubmitJobResponse{Job: out}, nil
+}
+
+// continueAsNew ends an attempt whose handler has asked for a new generation.
+func (a *attempt) continueAsNew(ctx context.Context, finish *pb.JobFinish) error {
+	if a.stop().Requested() {
+		return a.fail(ctx, new(jobs.Failure), finish.CleaningUp)
+	}
+	if err := a.checkReachedReceipts(ctx, finish.Unreached); err != nil {
+		return err
+	}
+	input := registry.JSON(finish.GetNextInput())
+	var large *registry.LargeValue
+	if finish.GetLargeNextInput() != nil {
+		large = largeValueOf(finish.GetLargeNextInput())
+		input = large.Placeholder()
+	}
+	err := a.node.ContinueAsNew(ctx, a.job.ID, input, large, *a.fence())
+	switch failure := jobs.CannotContinue(err); {
+	case err == nil:
+		a.journals.forget(a.job.ID)
+	case failure != nil:
+		return failure
+	case jobs.Stopping(err):
+		if err := a.refresh(ctx); err != nil {
+			return err
+		}
+		return a.release(ctx)
+	case registry.CodeOf(err) == registry.CodeTerminal:
+		return errJobFinished
+	}
+	return a.end(err)
+}
+
+// checkReachedReceipts fails an attempt that would drop a signal which an earlier one has taken.
+func (a *attempt) checkReachedReceipts(ctx context.Context, unreached []string) error {
+	if len(unreached) == 0 {
+		return nil
+	}
+	parsed, err := a.openJournal(ctx)
+	if err != nil {
+		return err
+	}
+	defer parsed.Unlock()
+	receipt := parsed.LastReceipt()
+	if receipt != nil && slices.ContainsFunc(unreached, func(path string) bool { return journal.Within(string(receipt.Path), path) }) {
+		return &jobs.Failure{Code: rules.FailureStepChanged, Message: journal.ContinuesEarly(receipt).Error()}
+	}
+	return nil
+}
+
+// warnOfUnreadSignals ignores errors, since a warning is no reason to lose a result.
+func (a *attempt) warnOfUnreadSignals(ctx context.Context) {
+	if signals, _ := a.node.CountEventsThrough(ctx, a.job.ID, rules.EventSignal, registry.MaxEventSequence); signals == 0 {
+		return
+	}
+	parsed, err := a.openJournal(ctx)
+	if err != nil {
+		return
+	}
+	warning := journal.NewReplay(parsed.Journal, 0, false).UnreadWarning()
+	parsed.Unlock()
+	if warning != nil {
+		_ = a.write(ctx, []journal.Write{{Entry: warning}})
+	}
+}
+
+// openJournal returns the whole journal, locked.
+func (a *attempt) openJournal(ctx context.Context) (*parsedJournal, error) {
+	if err := a.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	parsed, err := a.journals.open(ctx, &a.job)
+	return parsed, fencedIfEnded(err)
+}

@@ -1,0 +1,122 @@
+package journal
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file finds the signals that a job has not read, and says when it may continue as new. Spec 15.
+
+// A journal is long once this many calls have an outcome, or their values and the signals that they
+// have taken have this many bytes.
+const (
+	longCalls = 1000
+	longBytes = 2 << 20
+)
+
+// recentCalls is how many of the latest entries a handler must have reached to count as caught up. Older
+// ones may belong to steps that a deploy has removed, and would keep the job from ever continuing.
+const recentCalls = 100
+
+// Long reports whether the job should continue as new. Unread signals do not count, because they would
+// carry over.
+func (j *Journal) Long() bool {
+	if len(j.outcomes)+len(j.counted) >= longCalls {
+		return true
+	}
+	var bytes uint64
+	for _, e := range j.steps {
+		bytes += uint64(len(e.Value))
+		if e.Large != nil {
+			bytes += e.Large.Size
+		}
+		if taken := j.Taken(e); taken != nil {
+			bytes += uint64(len(taken.Value))
+		}
+	}
+	return bytes >= longBytes
+}
+
+// CaughtUp reports whether the handler has reached the latest entries.
+func (r *Replay) CaughtUp() bool {
+	recent := r.steps[max(0, len(r.steps)-recentCalls):]
+	return !slices.ContainsFunc(recent, func(e *Entry) bool { return !r.hasReached(e) })
+}
+
+// LastReceipt returns the latest entry of a wait that has taken a signal, or nil.
+func (j *Journal) LastReceipt() *Entry {
+	for _, e := range slices.Backward(j.steps) {
+		if e.Kind == KindReceived {
+			return e
+		}
+	}
+	return nil
+}
+
+// HasReached reports whether the handler has made the call that recorded an entry, or replayed a step
+// around it.
+func (r *Replay) HasReached(e *Entry) bool { return r.hasReached(e) }
+
+// ContinuesEarly returns the error of a handler that continues as new before it has reached a receipt.
+func ContinuesEarly(receipt *Entry) error {
+	return fmt.Errorf("the handler continues as new before %q, where an earlier attempt took a signal that would now be lost: "+
+		"let a step or the check for a long journal decide when to continue", receipt.Path.String())
+}
+
+// UnreadSignals returns the signals that no wait has taken or skipped, by name and then in order.
+func (j *Journal) UnreadSignals() (unread []*Entry) {
+	for _, name := range slices.Sorted(maps.Keys(j.signals)) {
+		for _, signal := range j.signals[name][min(j.takenThrough[name], uint64(len(j.signals[name]))):] {
+			if !j.taken[numbered{name, signal.Ordinal}] {
+				unread = append(unread, signal)
+			}
+		}
+	}
+	return unread
+}
+
+// Listened returns the names of the signals for which a wait is recorded. The deprecated wait records
+// nothing, so only its worker can tell whether a signal of another name has been read.
+func (j *Journal) Listened() map[string]bool {
+	names := make(map[string]bool)
+	for _, e := range j.steps {
+		if e.Kind == KindListen {
+			names[e.Signal] = true
+		}
+	}
+	return names
+}
+
+// TookWithoutRecord reports whether the deprecated wait has consumed a signal.
+func (r *Replay) TookWithoutRecord() bool {
+	for id := range r.consumed {
+		if !r.taken[id] {
+			return true
+		}
+	}
+	return false
+}
+
+// UnreadWarning returns the warning for a handler that is about to complete its job, or nil. It leaves
+// out the signals that a successor may get.
+func (r *Replay) UnreadWarning() *Entry {
+	var names []string
+	for _, signal := range r.UnreadSignals() {
+		if !signal.Submitted && !r.consumed[numbered{signal.Name, signal.Ordinal}] {
+			names = append(names, signal.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return Warning("", fmt.Sprintf("%s: %q", rules.UnreadSignalsWarning, FirstNames(names)))
+}
+
+// BeginsEpoch reports whether no earlier generation has had the job's idempotency keys.
+func BeginsEpoch(job *registry.ProcessRecord) bool {
+	return LastContinue(job).AsNew || rules.Epoch(job.Life, job.PastLives) == job.Life
+}

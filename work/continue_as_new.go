@@ -1,0 +1,153 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// ErrContinueAsNew matches the error of [ContinueAsNew], which middleware should not count as a failure.
+var ErrContinueAsNew = errors.New("job continues as new")
+
+// continuation is the error with which a handler asks for a new generation.
+type continuation struct {
+	pass  *pass
+	input registry.JSON
+	// receipt is the journal's latest when the handler chose the input.
+	receipt *journal.Entry
+}
+
+func (*continuation) Error() string { return ErrContinueAsNew.Error() }
+func (*continuation) Unwrap() error { return ErrContinueAsNew }
+
+// ContinueAsNew returns an error that the handler must return. The job then starts over with the given
+// input and an empty journal, which keeps a job that never ends cheap: see [ShouldContinueAsNew].
+//
+// It keeps its ID, options, keys, budget, streams and unread signals, and callers keep waiting for its
+// result. Its steps get new idempotency keys, and it takes the [HandlerVersion] of its next attempt. A
+// job that has been canceled does not continue.
+//
+// The job fails with [FailureInvalidStep] if the call is inside a step, if another goroutine is still in
+// a step or wait, if an attached child or a question is open, or if [WaitFor] has taken a signal. It
+// needs a cluster with storage format 4.
+func ContinueAsNew(ctx context.Context, run *Run, input any) error {
+	if err := present(ctx, "run", run); err != nil {
+		return err
+	}
+	text, err := encode("input", input)
+	if err != nil {
+		return Fail(FailureOutput, fmt.Errorf("cannot continue as new: %w", err))
+	}
+	ctx = unwatched(ctx)
+	c := run.enter(ctx, namedCall)
+	defer c.leave()
+	if c.step.parent != nil && c.misuse == nil {
+		return c.end(cannotContinue("the call is inside step %q: make it in the handler", c.step.source))
+	}
+	if err := c.load(ctx); err != nil {
+		return err
+	}
+	return &continuation{pass: c.pass, input: text, receipt: c.replay.LastReceipt()}
+}
+
+// ShouldContinueAsNew reports whether the job's journal has 1,000 finished steps and waits, or 2 MiB of
+// their values. It is a step with the given name, so that a replay gets the same answer, and its errors
+// are those of [Do]. It is safe to add to the handler of jobs that are already running.
+func ShouldContinueAsNew(ctx context.Context, run *Run, name string) (bool, error) {
+	if err := present(ctx, "run", run); err != nil {
+		return false, err
+	}
+	ctx = unwatched(ctx)
+	c := run.enter(ctx, namedCall)
+	defer c.leave()
+	if err := c.load(ctx); err != nil {
+		return false, err
+	}
+	path, caughtUp := c.scope.Child(name), c.replay.CaughtUp()
+	if !caughtUp && !c.replay.Has(path) && !rules.Strict(&run.process) {
+		return false, nil // a deploy has added the call to turns that are over
+	}
+	long := caughtUp && !c.replay.Has(path) && c.replay.Long()
+	return namedStep(ctx, c, c.step.path, path, func(context.Context) (bool, error) { return long, nil }, nil)
+}
+
+func cannotContinue(format string, args ...any) error {
+	return Fail(FailureInvalidStep, fmt.Errorf("cannot continue as new: "+format, args...))
+}
+
+// acceptContinuation returns nil for the error of [ContinueAsNew], which then counts like a result, and
+// any other error unchanged.
+func (p *pass) acceptContinuation(err error) error {
+	next, ok := errors.AsType[*continuation](err)
+	if !ok || p.stop != nil {
+		return err
+	}
+	switch {
+	case next.pass != p:
+		return cannotContinue("the error belongs to another run of a handler")
+	case p.root.calls > 0 || p.replay.LastReceipt() != next.receipt:
+		return cannotContinue("a step or wait is still in progress, or has taken a signal since the call: wait for all goroutines first")
+	case p.replay.TookWithoutRecord():
+		return cannotContinue("work.WaitFor does not record which signals it takes: use work.OnSignal")
+	case next.receipt != nil && !p.replay.HasReached(next.receipt):
+		return Code(FailureStepChanged, journal.ContinuesEarly(next.receipt))
+	}
+	p.nextInput = next.input
+	return nil
+}
+
+// nextInput returns the input with which the handler that has succeeded continues as new, or nil.
+func (r *Run) nextInput() registry.JSON {
+	r.journal.mu.Lock()
+	defer r.journal.mu.Unlock()
+	return r.journal.pass.nextInput
+}
+
+// continueAsNew starts the next generation. If it does not, it changes the result to what has to be
+// written instead.
+func (w *Worker) continueAsNew(writeCtx context.Context, run *Run, end *result) (continued bool) {
+	err := run.writeContinuation(writeCtx, end.nextInput)
+	switch failure := jobs.CannotContinue(err); {
+	case err == nil:
+		return true
+	case jobs.Stopping(err):
+		err = w.checkRequests(writeCtx, run)
+		*end = result{outcome: OutcomeReleased, err: err}
+		if output := cmp.Or(run.stopRequests().Output(&run.process, true, nowMs()), jobs.AfterShutdown(&run.process, nowMs())); output != nil {
+			*end = endWith(jobs.End{Output: output}, err)
+		}
+	case failure != nil:
+		end.rejected(run, failure, err)
+	case rules.RejectedByProxy(err):
+		end.rejected(run, &jobs.Failure{Code: FailureRequestTooLarge, Message: err.Error()}, err)
+	case errors.Is(err, registry.ErrUnsupported):
+		end.rejected(run, &jobs.Failure{Code: FailureHandler, Message: "cannot continue as new: " + err.Error()}, err)
+	case errors.Is(err, registry.ErrTerminal), errors.Is(err, registry.ErrNotFound):
+		*end = result{outcome: OutcomeReleased, err: errors.Join(ErrProcessEnded, err)}
+	default:
+		*end = result{outcome: OutcomeLost, err: err}
+	}
+	return false
+}
+
+func (r *Run) writeContinuation(writeCtx context.Context, input registry.JSON) error {
+	conversations, ok := r.registry.(registry.Conversations)
+	if !ok {
+		return registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the worker's registry does not implement registry.Conversations")
+	}
+	write := func(input registry.JSON, large *registry.LargeValue) error {
+		return r.store(writeCtx, func(ctx context.Context) error {
+			return conversations.ContinueAsNew(ctx, r.ID(), input, large, *r.granted.Fence())
+		})
+	}
+	if len(input) <= registry.MaxJSONBytes {
+		return write(input, nil)
+	}
+	return r.upload(writeCtx, input, func(large registry.LargeValue) error { return write(large.Placeholder(), &large) })
+}
