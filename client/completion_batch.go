@@ -32,9 +32,9 @@ func (c *Client) prepareShared(ctx context.Context, out *registry.ProcessAwaitOu
 }
 
 // CompleteAndReleaseAsync is like [Lease.CompleteAndRelease], but returns at once, and later calls done
-// with the error, once and in a goroutine of its own. Completions that share a call need no goroutine
-// while they wait, which is much cheaper for a worker with many short jobs. The write ends with ctx, or
-// with the trust window that the lease has now. The caller must not change output until done is called.
+// with the error, once and in another goroutine, which it may block. Completions that share a call need no
+// goroutine while they wait, which is much cheaper for a worker with many short jobs. The write ends with
+// ctx, or with the trust window that the lease has now. Do not change output until done is called.
 func (l *Lease) CompleteAndReleaseAsync(ctx context.Context, output registry.ProcessAwaitOutput, done func(error)) {
 	if err := rules.ValidateContext(ctx); err != nil {
 		go done(err)

@@ -46,15 +46,46 @@ type sharedWrite[T, R any] struct {
 	called   atomic.Bool
 }
 
-// end hands the caller its result.
-func (w *sharedWrite[T, R]) end(err error) {
-	if w.callback == nil {
-		w.err = err
-		close(w.done)
-	} else if w.called.CompareAndSwap(false, true) {
-		go w.callback(err)
+// endAll hands the callers their results, and does not block. Their error is err, or else their own.
+//
+// A new goroutine has to grow its stack, which takes longer than most callbacks. So each goroutine makes
+// as many as it can, and first starts a successor, which takes over if a callback blocks.
+func endAll[T, R any](writes []*sharedWrite[T, R], err error) {
+	var callbacks []*sharedWrite[T, R]
+	for _, write := range writes {
+		if write.callback == nil {
+			write.err = cmp.Or(err, write.err)
+			close(write.done)
+		} else if write.called.CompareAndSwap(false, true) {
+			callbacks = append(callbacks, write)
+		}
+	}
+	var taken atomic.Int64
+	var callBack func()
+	callBack = func() {
+		for first := true; ; first = false {
+			i := int(taken.Add(1)) - 1
+			if i >= len(callbacks) {
+				return
+			}
+			if first && i+1 < len(callbacks) {
+				go callBack()
+			}
+			write := callbacks[i]
+			if err != nil { // the call may still be in flight, and set write.err
+				write.callback(err)
+			} else {
+				write.callback(write.err)
+			}
+		}
+	}
+	if len(callbacks) > 0 {
+		go callBack()
 	}
 }
+
+// end is like endAll for one write.
+func (w *sharedWrite[T, R]) end(err error) { endAll([]*sharedWrite[T, R]{w}, err) }
 
 // unanswered is the error of a write whose caller has left while it was in flight.
 func (w *sharedWrite[T, R]) unanswered() error {
@@ -135,9 +166,7 @@ func (q *sharedQueue[T, R]) sendAll() {
 		if err != nil && registry.IsDefinite(err) && !retry.Transient(err) || errors.Is(err, registry.ErrQuotaExceeded) {
 			err = errSendAlone // one invalid item, or the group's size, must not fail the rest
 		}
-		for _, write := range group {
-			write.end(cmp.Or(err, write.err))
-		}
+		endAll(group, err)
 	}
 }
 
@@ -149,9 +178,7 @@ func (q *sharedQueue[T, R]) bypass(group []*sharedWrite[T, R], sent <-chan struc
 		waiting := q.waiting
 		q.waiting = nil
 		q.mu.Unlock()
-		for _, write := range waiting {
-			write.end(errSendAlone)
-		}
+		endAll(waiting, errSendAlone)
 		for _, write := range group {
 			if write.callback != nil && (write.caller.Err() != nil || !time.Now().Before(write.deadline)) {
 				write.end(write.unanswered())

@@ -112,6 +112,7 @@ func (w *Worker) claimRequest(plan claimPlan, kinds []string) registry.ClaimNext
 
 // runInSlot starts an attempt, which frees its slot and then its lease, and then calls done.
 func (w *Worker) runInSlot(ctx, writeCtx context.Context, slots *slotTable, job heldJob, done func()) {
+	growStack()
 	run := w.newRun(job.ClaimedProcess, job.answered)
 	run.slots = slots
 	run.slot.began = slots.clock()

@@ -59,3 +59,15 @@ func creatorOfGoroutine() string {
 	_, id, _ := bytes.Cut(line, []byte(" in goroutine "))
 	return string(id)
 }
+
+// growStack gives a new goroutine the stack that an attempt needs. Growing it later, in two steps and with
+// many frames to move, would take as long as a short handler.
+//
+//go:noinline
+func growStack() {
+	var frame [5 << 10]byte
+	keepFrame(frame[:])
+}
+
+//go:noinline
+func keepFrame([]byte) {}
