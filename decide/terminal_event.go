@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"strings"
@@ -21,18 +22,31 @@ func ending(processID string, output registry.ProcessAwaitOutput) (fsm.Ending, e
 	if err != nil {
 		return fsm.Ending{}, err
 	}
-	// Read the output back from the event, so that it is stored exactly as an append of the same
-	// event would store it: with only the fields of its kind, and a normalized control.
-	core, _ := rules.CoreEventType(request.EventType)
-	materialised, err := rules.Materialise(core, payload, nil)
+	terminal, err := terminalOf(output, request.EventType, payload)
 	if err != nil {
 		return fsm.Ending{}, err
 	}
-	outputHash, err := materialised.Terminal.AwaitOutput.Hash()
+	outputHash, err := terminal.AwaitOutput.Hash()
 	return fsm.Ending{
 		EventType: request.EventType, Payload: request.Payload, PayloadHash: payload.Hash(), ReplayKey: request.Replay.Key,
-		Terminal: *materialised.Terminal, OutputHash: outputHash[:],
+		Terminal: terminal, OutputHash: outputHash[:],
 	}, err
+}
+
+// terminalOf returns an output exactly as an append of its event would store it: with only the fields
+// of its kind, and a normalized control.
+func terminalOf(output registry.ProcessAwaitOutput, eventType string, payload rules.Payload) (registry.EventTerminal, error) {
+	// Nearly all outputs are plain successes, and reading one back would only remove the space around its value.
+	if output.Kind == registry.OutputSuccess && len(output.Control) == 0 && len(payload.Text()) <= registry.MaxMaterialisedBytes {
+		plain := registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: bytes.Trim(output.Value, " \t\r\n")}
+		return registry.EventTerminal{State: registry.StateCompleted, AwaitOutput: plain}, nil
+	}
+	core, _ := rules.CoreEventType(eventType)
+	materialised, err := rules.Materialise(core, payload, nil)
+	if err != nil {
+		return registry.EventTerminal{}, err
+	}
+	return *materialised.Terminal, nil
 }
 
 // maxEndsAtOnce limits how many processes the leader fails with one command.

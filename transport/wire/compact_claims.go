@@ -4,6 +4,7 @@ import (
 	"context"
 	"reflect"
 	"slices"
+	"unsafe"
 
 	"google.golang.org/grpc/metadata"
 
@@ -38,7 +39,7 @@ func ClaimNextResponseFor(ctx context.Context, answer []registry.ClaimedProcess)
 			compact := compactOf(claim, len(out.Claims)-1)
 			// Comparing the result keeps this correct when records get new fields.
 			expand(expanded, whole, compact)
-			if reflect.DeepEqual(expanded, claim) {
+			if identical(expanded, claim) || reflect.DeepEqual(expanded, claim) {
 				out.Compact.Claims = append(out.Compact.Claims, compact)
 				continue
 			}
@@ -46,6 +47,14 @@ func ClaimNextResponseFor(ctx context.Context, answer []registry.ClaimedProcess)
 		whole, out.Claims = claim, append(out.Claims, claimedProcessToPB(claim))
 	}
 	return out
+}
+
+// identical reports whether two claims have the same bytes in memory, which implies that they are equal.
+// Similar claims usually do, because the state machine shares their strings and lists, and this
+// comparison is far faster than a deep one.
+func identical(a, b *registry.ClaimedProcess) bool {
+	type memory [unsafe.Sizeof(*a)]byte
+	return *(*memory)(unsafe.Pointer(a)) == *(*memory)(unsafe.Pointer(b))
 }
 
 func compactOf(claim *registry.ClaimedProcess, after int) *pb.CompactClaim {
