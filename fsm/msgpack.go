@@ -63,9 +63,7 @@ func (e *encoder) value(v reflect.Value) {
 			} else {
 				e.length(n, 0, 0xdc, 0xdd)
 			}
-			for i := range n {
-				e.value(v.Index(i))
-			}
+			e.elements(v)
 		}
 	case reflect.Bool:
 		e.out = append(e.out, 0xc2)
@@ -74,6 +72,21 @@ func (e *encoder) value(v reflect.Value) {
 		}
 	default:
 		e.number(v.Uint())
+	}
+}
+
+// maxReservedBytes limits the room that is reserved for the rest of a list.
+const maxReservedBytes = 128 << 10
+
+// elements writes the elements of a list. They tend to have one size, so the first tells how much room
+// the others need, and the buffer is not copied again and again as it grows.
+func (e *encoder) elements(v reflect.Value) {
+	start := len(e.out)
+	for i := range v.Len() {
+		if i == 1 {
+			e.out = slices.Grow(e.out, min(len(e.out)-start, maxReservedBytes/v.Len())*v.Len())
+		}
+		e.value(v.Index(i))
 	}
 }
 

@@ -185,11 +185,14 @@ func (d *decoder) number() uint64 {
 	return n
 }
 
-// list reads a list. It grows the slice as elements arrive, so a corrupt length cannot force a
-// large allocation.
+// list reads a list. It grows the slice as elements arrive, so a corrupt length cannot force an
+// allocation much larger than the input.
 func (d *decoder) list(v reflect.Value) {
 	n := d.length(0x90, 15, 0, 0xdc, 0xdd)
 	room := min(n, 16)
+	if d.depth <= 2 { // a command's own list, which cannot be nested to multiply the allocation
+		room = min(n, max(16, 4*len(d.in)/max(1, int(v.Type().Elem().Size()))))
+	}
 	v.Set(reflect.MakeSlice(v.Type(), room, room))
 	for i := 0; i < n && d.err == nil; i++ {
 		if i == room {
