@@ -25,10 +25,12 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 	}
 	logs := make([]operationLog, len(operations))
 	work, registers := rules.NewWork(ctx), make(map[string]bool, len(operations))
-	similar, operationCtx := new(template), unstamped(ctx)
+	operationCtx := unstamped(ctx)
+	shared := *r
+	shared.work, shared.template = work, new(template)
 	run := func(i int) (registry.OperationAnswer, error) {
-		alone := *r
-		alone.log, alone.work, alone.template = &logs[i], work, similar
+		alone := shared
+		alone.log = &logs[i]
 		return operations[i].Do(operationCtx, &alone)
 	}
 	for i := range operations {
@@ -36,7 +38,14 @@ func (r *Registry) Batch(ctx context.Context, operations []registry.Operation) (
 			return nil, refusedAt(i, err)
 		}
 		if register, ok := operations[i].(operation.RegisterProcess); ok {
-			registers[register.Registration.ID] = true
+			// A batch may have many, and the method would allocate a record for each.
+			body, err := shared.prepareRegistration(operationCtx, register.Registration)
+			if err != nil {
+				return nil, refusedAt(i, err)
+			}
+			registers[body.Registration.ID] = true
+			logs[i].decision = command(body, nil)
+			continue
 		}
 		logs[i].Log = r.log
 		if _, err := run(i); err == nil {

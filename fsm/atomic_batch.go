@@ -142,6 +142,7 @@ const busy = "Busy"
 
 // apply gives each operation its own revision, and lets it see the changes of the earlier ones.
 func (b *Batch) apply(s *state, batch Command) Result {
+	s.changes = slices.Grow(s.changes, len(b.commands))
 	begin := s.beginBatch()
 	result := Result{Batch: make([]Result, 0, len(b.commands))}
 	for i, c := range b.commands {

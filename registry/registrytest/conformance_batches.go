@@ -164,6 +164,37 @@ func (s *scene) answerForm(a registry.OperationAnswer, stage string) string {
 
 var batchChecks = []Check{
 	{
+		Name: "similar registrations keep their own values, hashes and results",
+		Why:  "spec A26: each operation returns what it would return alone",
+		check: func(s *scene) {
+			similar := func(name, input string) registry.ProcessRegistration {
+				r := waking(s.id(name), nil)
+				r.Identity.Kind, r.Input = "similar", registry.ProcessInput{Kind: registry.InputExternal, Metadata: registry.JSON(input)}
+				return r
+			}
+			batch := func(registrations ...registry.ProcessRegistration) []registry.Operation {
+				return mapped(registrations, func(r registry.ProcessRegistration) registry.Operation {
+					return operation.RegisterProcess{Registration: r}
+				})
+			}
+			s.register(similar("finished", `0`))
+			s.complete(s.id("finished"), success(`1`))
+			urgent := similar("urgent", `3`)
+			urgent.Policy.Priority = 1
+			registrations := []registry.ProcessRegistration{similar("a", `1`), similar("b", `{"y":1,"x":2}`), similar("finished", `0`), urgent, similar("c", `4`), similar("d", `5`)}
+			for i, answer := range s.batched(batch(registrations...)...) {
+				// A single registration with another hash would be rejected.
+				s.same("the record of "+registrations[i].ID, *answer.Record, s.register(registrations[i]))
+			}
+
+			s.batchRefused(failure(s.batch(s.ctx, batch(similar("e", `6`), similar("a", `7`))...)), 1, "AlreadyExists")
+			blank := similar("f", `8`)
+			blank.ID = " "
+			s.named(s.refused(registry.CodeInvalidArgument, failure(s.batch(s.ctx, batch(similar("e", `6`), blank)...))).Fields, 1, "InvalidArgument")
+			s.refused(registry.CodeNotFound, failure(s.Registry.GetProcess(s.ctx, s.id("e"))))
+		},
+	},
+	{
 		Name: "operations are done in their order, and each sees those before it",
 		Why:  "spec A26: in their order; each operation is decided on what those before it did, sees their effect",
 		check: func(s *scene) {

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -21,21 +22,32 @@ func CheckKnown(request proto.Message) *registry.Error {
 		"this node does not know field %d of %s because it runs an older version than the client: nothing was changed; upgrade all nodes first", number, message)
 }
 
-// messageFields caches the message-typed fields of each message type.
-var messageFields sync.Map
+// nesting lists where a message type may have other messages.
+type nesting struct {
+	fields []protoreflect.FieldDescriptor
+	// oneofs are apart, because asking for the one field that is set is faster than trying all.
+	oneofs []protoreflect.OneofDescriptor
+}
 
-func nestedFields(d protoreflect.MessageDescriptor) []protoreflect.FieldDescriptor {
-	if fields, ok := messageFields.Load(d); ok {
-		return fields.([]protoreflect.FieldDescriptor)
+// nestings caches the nesting of each message type.
+var nestings sync.Map
+
+func nestingOf(d protoreflect.MessageDescriptor) *nesting {
+	if known, ok := nestings.Load(d); ok {
+		return known.(*nesting)
 	}
-	var fields []protoreflect.FieldDescriptor
+	n := new(nesting)
 	for i := range d.Fields().Len() {
-		if field := d.Fields().Get(i); field.Message() != nil {
-			fields = append(fields, field)
+		switch field := d.Fields().Get(i); {
+		case field.Message() == nil:
+		case field.ContainingOneof() == nil:
+			n.fields = append(n.fields, field)
+		case !slices.Contains(n.oneofs, field.ContainingOneof()):
+			n.oneofs = append(n.oneofs, field.ContainingOneof())
 		}
 	}
-	messageFields.Store(d, fields)
-	return fields
+	nestings.Store(d, n)
+	return n
 }
 
 // unknownField returns the number of the first unknown field, or 0, and the
@@ -45,7 +57,15 @@ func unknownField(m protoreflect.Message) (protoreflect.Name, protowire.Number) 
 		number, _, _ := protowire.ConsumeTag(unknown)
 		return m.Descriptor().Name(), number
 	}
-	for _, field := range nestedFields(m.Descriptor()) {
+	nested := nestingOf(m.Descriptor())
+	for _, oneof := range nested.oneofs {
+		if field := m.WhichOneof(oneof); field != nil && field.Message() != nil {
+			if name, number := unknownField(m.Get(field).Message()); number != 0 {
+				return name, number
+			}
+		}
+	}
+	for _, field := range nested.fields {
 		switch {
 		case !m.Has(field):
 		case field.IsList():
