@@ -30,7 +30,8 @@ type bulkSubmitter interface {
 }
 
 var jobStarters = map[string]startFunc[jobSystem]{
-	"holdfast": startHoldfastJobs, "river": startRiver, "river-tuned": startTunedRiver, "asynq": startAsynq,
+	"holdfast": startHoldfastJobs, "river": startDefaultRiver, "river-tuned": startTunedRiver, "asynq": startAsynq,
+	"embedded": startEmbeddedJobs, "river-replicated": startReplicatedRiver,
 }
 
 type jobOptions struct {
@@ -53,11 +54,15 @@ Asynq on a Redis that syncs every write. River runs twice: with its default fetc
   - how fast jobs are submitted, one at a time by 64 callers and in bulk;
   - the latency from submit to result, idle and at 10, 50 and 90 % of the maximum load.
 
+For equal durability, --only also takes embedded, which is one node in this process, and
+river-replicated, which is river-tuned on a PostgreSQL with two standbys and quorum commit.
+
 Round 0 sizes the backlogs and is not reported. Every job must run once and be stored as
 completed. The results are printed as Markdown.`,
 		Example: `  go run . jobs
   go run . jobs --sync-delay 2ms --time 0
   go run . jobs --only holdfast,river-tuned --handler-time 0 --time 0
+  go run . jobs --only embedded,river-tuned,holdfast,river-replicated
   go run . jobs --only holdfast --size 1000000`,
 		Args: cobra.NoArgs,
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/embedded"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/operation"
 	"github.com/holdfast-registry/holdfast/work"
@@ -16,10 +17,13 @@ import (
 const (
 	jobKind       = "job"
 	holdfastLabel = "Holdfast"
+	embeddedLabel = "Holdfast, embedded"
 )
 
 type holdfastJobs struct {
-	nodes *holdfast
+	// Either nodes or embedded is set.
+	nodes    *holdfast
+	embedded *embedded.Node
 	// client uses the default options, which include client sessions.
 	client *client.Client
 	label  string
@@ -35,6 +39,18 @@ func startHoldfastJobs(ctx context.Context, work string, d disks) (jobSystem, er
 		h.client, err = client.Dial(h.nodes.cluster.Addrs())
 	}
 	return h, err
+}
+
+func startEmbeddedJobs(ctx context.Context, _ string, d disks) (jobSystem, error) {
+	dir, err := d.dataDir(0, "holdfast-embedded")
+	if err != nil {
+		return nil, err
+	}
+	node, err := embedded.Start(ctx, embedded.Config{DataDir: dir, Logger: warnings})
+	if err != nil {
+		return nil, err
+	}
+	return &holdfastJobs{embedded: node, client: node.Client(), label: embeddedLabel}, node.Ready(ctx)
 }
 
 func startFilledHoldfast(size int) startFunc[jobSystem] {
@@ -54,7 +70,11 @@ func (h *holdfastJobs) Settings() string {
 	if err != nil {
 		commit = []byte("(unknown version)")
 	}
-	return fmt.Sprintf("%s, %d nodes, default options", strings.TrimSpace(string(commit)), h.nodes.cluster.Len())
+	nodes := "one node in the callers' process"
+	if h.nodes != nil {
+		nodes = fmt.Sprint(h.nodes.cluster.Len(), " nodes")
+	}
+	return fmt.Sprintf("%s, %s, default options", strings.TrimSpace(string(commit)), nodes)
 }
 
 func (h *holdfastJobs) Submit(ctx context.Context, number int) (func() error, error) {
@@ -139,6 +159,9 @@ func (h *holdfastJobs) fill(ctx context.Context, size int) error {
 }
 
 func (h *holdfastJobs) Close() error {
+	if h.embedded != nil {
+		return h.embedded.Close()
+	}
 	if h.client != nil {
 		_ = h.client.Close() // the nodes are stopped next
 	}

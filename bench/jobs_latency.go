@@ -18,7 +18,7 @@ func (c *jobComparison) measureLatencies(ctx context.Context, s jobSystem) error
 			return err
 		}
 	}
-	if h, ok := s.(*holdfastJobs); ok {
+	if h, ok := s.(*holdfastJobs); ok && h.nodes != nil {
 		return h.throughEachNode(func(id string, one jobSystem) error { return c.latency(ctx, s, one, 0, "through "+id) })
 	}
 	return nil

@@ -20,42 +20,46 @@ type riverJobs struct {
 	fetchCooldown time.Duration
 }
 
+var (
+	startDefaultRiver    = startRiver(river.FetchCooldownDefault, false)
+	startTunedRiver      = startRiver(river.FetchCooldownMin, false)
+	startReplicatedRiver = startRiver(river.FetchCooldownMin, true)
+)
+
 type riverJob struct{ Number int }
 
 func (riverJob) Kind() string { return jobKind }
 
-func startRiver(ctx context.Context, work string, d disks) (jobSystem, error) {
-	return startRiverWith(ctx, work, d, river.FetchCooldownDefault)
-}
-
-func startTunedRiver(ctx context.Context, work string, d disks) (jobSystem, error) {
-	return startRiverWith(ctx, work, d, river.FetchCooldownMin)
-}
-
-func startRiverWith(ctx context.Context, work string, d disks, fetchCooldown time.Duration) (jobSystem, error) {
-	s, err := startPostgres(ctx, work, d, 1)
-	if s == nil {
-		return nil, err
-	}
-	r := &riverJobs{postgres: s.(*postgres), fetchCooldown: fetchCooldown}
-	if err != nil {
+func startRiver(fetchCooldown time.Duration, replicated bool) startFunc[jobSystem] {
+	return func(ctx context.Context, work string, d disks) (jobSystem, error) {
+		p, err := startPostgresFor(ctx, work, d, replicated)
+		if p == nil {
+			return nil, err
+		}
+		r := &riverJobs{postgres: p, fetchCooldown: fetchCooldown}
+		if err == nil {
+			err = r.open(ctx)
+		}
 		return r, err
 	}
+}
+
+func (r *riverJobs) open(ctx context.Context) error {
 	migrator, err := rivermigrate.New(riverpgxv5.New(r.pool), nil)
 	if err == nil {
 		_, err = migrator.Migrate(ctx, rivermigrate.DirectionUp, nil)
 	}
 	if err == nil {
-		r.client, err = river.NewClient(riverpgxv5.New(r.pool), &river.Config{FetchCooldown: fetchCooldown})
+		r.client, err = river.NewClient(riverpgxv5.New(r.pool), &river.Config{FetchCooldown: r.fetchCooldown})
 	}
-	return r, err
+	return err
 }
 
 func (r *riverJobs) Label() string {
 	if r.fetchCooldown == river.FetchCooldownDefault {
 		return "River"
 	}
-	return "River, tuned"
+	return r.labelOf("River, tuned")
 }
 
 func (r *riverJobs) Settings() string {

@@ -25,7 +25,7 @@ type outboxSystem interface {
 }
 
 var outboxStarters = map[string]startFunc[outboxSystem]{
-	"holdfast": startHoldfastOutbox, "river": asOutbox(startRiver), "river-tuned": asOutbox(startTunedRiver),
+	"holdfast": startHoldfastOutbox, "river": asOutbox(startDefaultRiver), "river-tuned": asOutbox(startTunedRiver),
 }
 
 const (

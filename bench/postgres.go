@@ -17,13 +17,14 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// postgres is one server without a replica. Each step is one statement.
+// postgres is one server, by default without standbys. Each step is one statement.
 type postgres struct {
 	registry.Registry // the methods that no workload calls are nil
 	bin, dir, log     string
 	port              int
 	version, settings string
 	pool              *pgxpool.Pool
+	standbys          []*postgres
 }
 
 // errAbsent means that a system cannot run here, which is not a failure.
@@ -116,7 +117,13 @@ func (p *postgres) run(ctx context.Context, program string, arguments ...string)
 	return nil
 }
 
-func (p *postgres) Label() string { return "PostgreSQL " + strings.Fields(p.version)[0] + ", one node" }
+func (p *postgres) Label() string {
+	nodes := "one node"
+	if len(p.standbys) > 0 {
+		nodes = fmt.Sprintf("%d standbys, `synchronous_standby_names` %s", len(p.standbys), quorumCommit)
+	}
+	return "PostgreSQL " + strings.Fields(p.version)[0] + ", " + nodes
+}
 
 func (p *postgres) Settings() string {
 	return fmt.Sprintf("%s, `%s`, a pool of %d connections", p.Label(), p.settings, p.pool.Config().MaxConns)
@@ -159,7 +166,11 @@ func (p *postgres) Close() error {
 	if p.pool != nil {
 		p.pool.Close()
 	}
-	return p.run(context.Background(), "pg_ctl", "-D", p.dir, "-m", "immediate", "stop")
+	err := p.run(context.Background(), "pg_ctl", "-D", p.dir, "-m", "immediate", "stop")
+	for _, standby := range p.standbys {
+		err = errors.Join(err, standby.Close())
+	}
+	return err
 }
 
 // change runs a statement that has to change one row.

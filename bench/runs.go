@@ -44,6 +44,9 @@ func runsCommand() *cobra.Command {
 three Restate nodes. The systems are loaded in turn by callers that start a function and await
 its result: many callers with 3 steps for throughput, and one with 0 and 10 steps for latency.
 
+For equal durability, --only also takes embedded, which is one node in this process, and
+dbos-replicated, which is DBOS on a PostgreSQL with two standbys and quorum commit.
+
 Round 0 is a warm-up and is not reported. Every run must return the right result and be stored
 as completed, and every step must run once. The results are printed as Markdown.
 
@@ -51,6 +54,7 @@ Restate's server asks GitHub for its latest release at startup, and has no setti
 The comparison therefore runs in a network namespace that has only a loopback interface.`,
 		Example: `  go run . runs
   go run . runs --sync-delay 2ms
+  go run . runs --only embedded,dbos,holdfast,dbos-replicated
   go run . runs --only holdfast,dbos --rounds 1 --time 1s`,
 		Args: cobra.NoArgs,
 	}
@@ -92,7 +96,10 @@ func compareRuns(ctx context.Context, o *runOptions, out io.Writer) error {
 	if len(o.callers) == 0 || slices.Min(o.callers) < 1 || o.restatePartitions < 1 || o.time <= 0 {
 		return errors.New("--callers, --restate-partitions and --time must be positive")
 	}
-	starters := map[string]startFunc[runSystem]{"holdfast": startHoldfastRuns, "dbos": startDBOS, "restate": o.startRestate}
+	starters := map[string]startFunc[runSystem]{
+		"holdfast": startHoldfastRuns, "dbos": startDBOS(false), "restate": o.startRestate,
+		"embedded": startEmbeddedRuns, "dbos-replicated": startDBOS(true),
+	}
 	return o.compare(ctx, starters, holdfastLabel, []int{0, 10}, out)
 }
 

@@ -16,26 +16,32 @@ type dbosRuns struct {
 	app dbos.Context
 }
 
-func startDBOS(ctx context.Context, work string, d disks) (runSystem, error) {
-	s, err := startPostgres(ctx, work, d, 1)
-	if s == nil {
-		return nil, err
-	}
-	r := &dbosRuns{postgres: s.(*postgres)}
-	if err != nil {
+func startDBOS(replicated bool) startFunc[runSystem] {
+	return func(ctx context.Context, work string, d disks) (runSystem, error) {
+		p, err := startPostgresFor(ctx, work, d, replicated)
+		if p == nil {
+			return nil, err
+		}
+		r := &dbosRuns{postgres: p}
+		if err == nil {
+			err = r.launch(ctx)
+		}
 		return r, err
 	}
+}
+
+func (r *dbosRuns) launch(ctx context.Context) error {
 	// DBOS's own pool would have only 20 connections.
 	app, err := dbos.NewContext(ctx, dbos.Config{AppName: "bench", SystemDBPool: r.pool, Logger: warnings})
 	if err != nil {
-		return r, err
+		return err
 	}
 	r.app = app
 	dbos.RegisterWorkflow(app, r.workflow)
-	return r, dbos.Launch(app)
+	return dbos.Launch(app)
 }
 
-func (r *dbosRuns) Label() string { return "DBOS" }
+func (r *dbosRuns) Label() string { return r.labelOf("DBOS") }
 
 func (r *dbosRuns) Settings() string {
 	return fmt.Sprintf("Go %s, workflows run in the caller's process without a queue; %s",

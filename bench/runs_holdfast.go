@@ -19,7 +19,15 @@ type holdfastRuns struct {
 }
 
 func startHoldfastRuns(ctx context.Context, work string, d disks) (runSystem, error) {
-	s, err := startHoldfastJobs(ctx, work, d)
+	return runsOn(startHoldfastJobs(ctx, work, d))
+}
+
+func startEmbeddedRuns(ctx context.Context, work string, d disks) (runSystem, error) {
+	return runsOn(startEmbeddedJobs(ctx, work, d))
+}
+
+// runsOn takes the results of a startFunc for holdfastJobs.
+func runsOn(s jobSystem, err error) (runSystem, error) {
 	if s == nil {
 		return nil, err
 	}

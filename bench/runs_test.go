@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 // Restate takes part only if the test runs in a network namespace with nothing but loopback.
@@ -20,6 +22,25 @@ func TestAShortComparisonOfRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"| 4 callers, 3 steps |", "| 1 caller, 0 steps |", "| 1 caller, 10 steps |"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the tables lack %q:\n%s", want, out.String())
+		}
+	}
+}
+
+func TestCompareRuns_AtEqualDurability(t *testing.T) {
+	if _, err := postgresBinDir(); err != nil {
+		prereqtest.Missing(t, err)
+	}
+	var out strings.Builder
+	o := runOptions{
+		comparisonOptions: comparisonOptions{disks: []string{os.TempDir()}, only: []string{"embedded", "dbos-replicated"}, rounds: 1},
+		callers:           []int{4}, time: 30 * time.Millisecond, restatePartitions: 1,
+	}
+	if err := compareRuns(t.Context(), &o, &out); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"| Holdfast, embedded | DBOS, 2 standbys |\n", quorumCommit} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the tables lack %q:\n%s", want, out.String())
 		}

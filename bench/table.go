@@ -36,12 +36,21 @@ func (t *table) latest(row, system string) float64 {
 
 // ratios divides the figures of Holdfast by those of a peer in the same round. Noise that lasts
 // longer than a measurement cancels out, which it does not in a ratio of two medians.
-func (t *table) ratios(row, peer string) (ratios []float64) {
-	ours, theirs := t.figures[cell{row, t.ours}], t.figures[cell{row, peer}]
+func (t *table) ratios(row, system, peer string) (ratios []float64) {
+	ours, theirs := t.figures[cell{row, system}], t.figures[cell{row, peer}]
 	for round := range min(len(ours), len(theirs)) {
 		ratios = append(ratios, ours[round]/theirs[round])
 	}
 	return ratios
+}
+
+// compares reports whether the table has the ratio of a system to a peer. The embedded node is only
+// compared with peers that store one copy, as it does.
+func (t *table) compares(system, peer string) bool {
+	if peer == t.ours || peer == embeddedLabel || t.peer != "" && peer != t.peer {
+		return false
+	}
+	return system != embeddedLabel || !strings.HasSuffix(peer, replicatedSuffix)
 }
 
 // print writes the table as Markdown, without the columns that have no figures.
@@ -65,9 +74,11 @@ func (t *table) print(out io.Writer, systems []string) {
 	for _, system := range systems {
 		column(system, func(row string) []float64 { return t.figures[cell{row, system}] })
 	}
-	for _, system := range systems {
-		if system != t.ours && (t.peer == "" || system == t.peer) {
-			column(t.ours+" / "+system, func(row string) []float64 { return t.ratios(row, system) })
+	for _, system := range []string{t.ours, embeddedLabel} {
+		for _, peer := range systems {
+			if t.compares(system, peer) {
+				column(system+" / "+peer, func(row string) []float64 { return t.ratios(row, system, peer) })
+			}
 		}
 	}
 	for i, row := range t.rows {

@@ -27,3 +27,21 @@ func TestRatiosAreComputedWithinRounds(t *testing.T) {
 		t.Errorf("got %s\nwant %s", out.String(), want)
 	}
 }
+
+func TestTable_ComparesTheEmbeddedNodeWithOneCopy(t *testing.T) {
+	systems := []string{holdfastLabel, embeddedLabel, "Peer", "Peer" + replicatedSuffix}
+	figures := newTable("Speed")
+	for i, system := range systems {
+		figures.add("row", system, float64(int(8)>>i))
+	}
+	var out strings.Builder
+	figures.print(&out, systems)
+	for _, want := range []string{
+		"| Peer, 2 standbys | Holdfast / Peer | Holdfast / Peer, 2 standbys | Holdfast, embedded / Peer |\n",
+		"| 4 (4 to 4) | 8 (8 to 8) | 2 (2 to 2) |\n",
+	} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the table lacks %q:\n%s", want, out.String())
+		}
+	}
+}

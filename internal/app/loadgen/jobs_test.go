@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"log/slog"
 	"os"
 	"runtime/pprof"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/embedded"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -88,13 +90,28 @@ func BenchmarkSubmitAll(b *testing.B) {
 
 // BenchmarkRuns has callers that each submit a job with steps, and await its result.
 func BenchmarkRuns(b *testing.B) {
+	benchmarkRuns(b, dialCluster)
+}
+
+// BenchmarkEmbedded is BenchmarkRuns on one embedded node.
+func BenchmarkEmbedded(b *testing.B) {
+	benchmarkRuns(b, func(b *testing.B) *client.Client {
+		node, err := embedded.Start(b.Context(), embedded.Config{DataDir: b.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+		must(b, err)
+		b.Cleanup(func() { _ = node.Close() })
+		must(b, node.Ready(b.Context()))
+		return node.Client()
+	})
+}
+
+func benchmarkRuns(b *testing.B, dial func(*testing.B) *client.Client) {
 	for _, c := range []struct{ callers, steps, version int }{{1, 0, 0}, {1, 10, 0}, {64, 3, 0}, {64, 3, 1}, {512, 3, 0}, {512, 3, 1}} {
 		b.Run(fmt.Sprintf("callers=%d/steps=%d/version=%d", c.callers, c.steps, c.version), func(b *testing.B) {
 			var options []work.HandlerOption
 			if c.version > 0 {
 				options = append(options, work.HandlerVersion(c.version))
 			}
-			cluster := dialCluster(b)
+			cluster := dial(b)
 			w := work.NewWorker(cluster, work.WithConcurrency(max(c.callers, work.DefaultConcurrency)))
 			work.HandleWith(w, "run", func(ctx context.Context, run *work.Run, steps int) (n int, err error) {
 				for i := 0; i < steps && err == nil; i++ {
