@@ -80,7 +80,8 @@ func startPostgres(ctx context.Context, work string, d disks, _ int) (system, er
 // postgresBinDir finds the directory with the newest server's binaries.
 func postgresBinDir() (string, error) {
 	if path, err := exec.LookPath("initdb"); err == nil {
-		return filepath.Dir(path), nil
+		path, err = filepath.EvalSymlinks(path) // PATH may have links to only some of the binaries
+		return filepath.Dir(path), err
 	}
 	// Debian and its derivatives install each version in a directory that is not in PATH.
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
