@@ -1,7 +1,5 @@
 package fsm
 
-import "github.com/holdfast-registry/holdfast/registry"
-
 // This file finds the step results that a leader has moved to the value store. See spec 11.4.
 
 // MovedResult returns the row from which a node can restore a step result of a process. It also finds
@@ -23,7 +21,7 @@ func (v View) MovedResult(processID, sha256 string) (Value, bool) {
 
 // listedSize is [event.size] in a page, in which a node restores moved results.
 func (v View) listedSize(e *event) int {
-	if e.Large != nil && e.Large.Size <= registry.MaxJSONBytes {
+	if e.Large != nil {
 		if _, moved := v.MovedResult(e.ProcessID, e.Large.SHA256); moved {
 			return e.size() + int(e.Large.Size)
 		}
