@@ -37,6 +37,10 @@ func describe(c fsm.Command, records decide.Records) string {
 			return ""
 		}
 		return "job " + body.Registration.ID
+	case *fsm.SignalOrRegister:
+		return "job or signal " + body.Register.Registration.ID
+	case *fsm.ContinueAsNew:
+		return "the next generation of " + body.ProcessID
 	case *fsm.RecordFirstStarted:
 		if record := records.Process(body.ProcessID); record != nil && record.FirstStarted != nil {
 			return ""

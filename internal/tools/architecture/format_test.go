@@ -62,6 +62,8 @@ var reached = map[string]string{
 		AddAmounts AmountOf Charge HasUnit MergeAmounts MaxAmount=9007199254740991 MaxPermits=10000 MaxStepPauseMs=3600000 MaxUnits=8 MaxWarningBytes=512`,
 	"spec 14.2 fixes the number of outboxes, what a repeat is, and which rows are delayed": `
 		MaxOutboxes=100 InputExternal=4 EqualJSON UploadExpired`,
+	"spec 15 fixes the keys of signals, how many are retained, the warning and the ID of a successor": `
+		AnswerKey="work.answer:" SubmittedKey="work.submitted:" MaxSignalIDs=10000 FieldStopping="cancellation" MaxIDBytes=512 UnreadSignalsWarning`,
 	"only responses and wake-ups that are not stored go by these": `
 		FailureBudgetExhausted="budget_exhausted" FailureEstimateTooLarge="estimate_too_large" FailureInvalidStep="invalid_step"
 		FailureOutcomeUnknown="outcome_unknown" AwaitsBudget="budget" AwaitsLimit="limit" PermitTopic`,

@@ -64,6 +64,7 @@ func (p Printer) RecordWith(r registry.ProcessRecord, status func(*ui.Table)) er
 		UsageRows(t, r.Runs.Usage)
 		p.BudgetRows(t, &r)
 		t.Fact("what to do", p.replayAdvice(&r))
+		t.Fact("successor", r.Runs.Successor)
 		for _, life := range r.PastLives {
 			t.Row("past generation", pastLifeText(life))
 		}
@@ -160,6 +161,9 @@ func runsRows(t *ui.Table, r *registry.ProcessRecord) {
 
 // pastLifeText summarizes a past generation in one line.
 func pastLifeText(life registry.PastLife) string {
+	if life.AsNew {
+		return "continued as new at " + ui.Time(life.EndedAtMs)
+	}
 	text := strings.TrimSpace(life.State.String()+" "+life.Code) + " at " + ui.Time(life.EndedAtMs) + "; continued by " + ui.Author(life.By)
 	if life.Bulk > 0 {
 		text += " in bulk operation " + ui.Number(life.Bulk)

@@ -39,6 +39,7 @@ type submitFlags struct {
 	setKeys func(*registry.ProcessRegistration) error
 	file    *string
 	wait    bool
+	signal  signalFlags
 }
 
 func Submit(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
@@ -52,6 +53,10 @@ file with @file, or from stdin with -. The default is null. It may have up to 64
 
 With --id the command is idempotent: repeating it returns the existing job, even a finished one.
 If another job holds the --unique or --debounce key, that job's ID is printed.
+
+--signal sends a signal to the unfinished job that holds the --unique key, or submits the job with
+that signal. If the job completes before it reads the signal, a successor gets it. --id then
+identifies this one signal. It needs storage format 4.
 
 --wait prints the result instead of the ID. The exit code then reflects the outcome: 0 succeeded,
 5 failed, 6 canceled, 7 abandoned. A job fails only when it has used up --max-failures. The wait
@@ -71,6 +76,7 @@ every line is valid. The output has a line for each job, in the same order.`,
 		Example: `  holdfast job submit resize '{"file":"a.png"}' --wait
   holdfast job submit email @input.json --id welcome-ann --max-failures 3 --label team=mail
   holdfast job submit reindex --after 10m --unique products
+  holdfast job submit chat --unique user/7 --signal message --signal-value '"hello"'
   holdfast job submit research '"heat pumps"' --budget tokens=2000000,microdollars=5000000
   holdfast job submit resize --jobs jobs.jsonl --priority 2`,
 	}
@@ -84,11 +90,15 @@ every line is valid. The output has a line for each job, in the same order.`,
 		if err != nil {
 			return err
 		}
+		submit, err := f.signal.submitter(g.term.Stdin)
+		if err != nil {
+			return err
+		}
 		return g.conn.CallsWith(registry.MaxDelayMs*time.Millisecond, func(ctx context.Context, s remote.Server, _ []string) error {
 			ctx, cancel := g.conn.WithTypedTimeout(ctx, cmd)
 			defer cancel()
 			if f.file == nil {
-				return g.submitOne(ctx, s, specs[0], f.wait)
+				return g.submitOne(ctx, s, specs[0], submit, f.wait)
 			}
 			return g.submitMany(ctx, s, sourceName(*f.file), specs, f.wait)
 		})(cmd, args)
@@ -121,6 +131,7 @@ func (f *submitFlags) bind(cmd *cobra.Command) {
 	f.setKeys = jobflags.BindKeys(cmd, cmdline.JobSubject)
 	cmd.MarkFlagsMutuallyExclusive("after", "not-before")
 	cmd.MarkFlagsMutuallyExclusive("id", "jobs")
+	f.signal.bind(cmd)
 }
 
 func (f *submitFlags) checkArgs(cmd *cobra.Command, args []string) error {
@@ -233,13 +244,13 @@ func (j *submitted) notPrinted(err error) error {
 	return remote.PartialError{Err: fmt.Errorf("job `%s` was submitted, but cannot be printed: %w", j.ID, err)}
 }
 
-func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, wait bool) error {
+func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, submit submitter, wait bool) error {
 	registration, err := spec.registration()
 	if err != nil {
 		return err
 	}
 	answered := g.term.Every(remote.SilentFor, func() { g.term.Notice("no response from %s yet, still trying", strings.Join(g.conn.Addrs, ", ")) })
-	job, err := jobs.Submit(ctx, s, registration)
+	job, err := submit(ctx, s, registration)
 	answered()
 	if err != nil && !registry.IsDefinite(err) {
 		return fmt.Errorf("job `%s` may have been submitted; to retry safely, pass that as --id: %w", *spec.ID, err)

@@ -168,7 +168,7 @@ function timeline({ record, lease, history, wakes, children }, start, end) {
 const dayRow = ({ at }, held) => h('li', { class: `day${held ? ' held' : ''}`, 'data-key': date(at) }, h('span', {}, date(at)))
 
 // pastLife returns how an earlier life ended, and who let the process go on.
-const pastLife = (life) => [
+const pastLife = (life) => life.as_new ? [{ at: life.continued_at_ms, key: `after ${life.life}`, mark: 'begin', text: 'Continued as new' }] : [
   { at: life.ended_at_ms, key: `life ${life.life}`, mark: 'alarm', text: `Generation finished as ${life.state}`, detail: failure(life) },
   { at: life.continued_at_ms, key: `after ${life.life}`, mark: 'begin', text: [h('b', {}, author(life.by)), ' continued the process', life.bulk > 0 && [', in ', h('a', { href: `bulks?id=${life.bulk}` }, `bulk operation ${life.bulk}`)]], detail: life.reason },
 ]

@@ -1,0 +1,363 @@
+package work_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worktest"
+)
+
+// generation returns the number that the handler has passed to ContinueAsNew, or 0.
+func (s script) generation() (n int) {
+	fmt.Sscan(string(s.run.Process().Input.Metadata), &n)
+	return n
+}
+
+func (s script) next(ctx context.Context) (any, error) {
+	return nil, work.ContinueAsNew(ctx, s.run, s.generation()+1)
+}
+
+// echo reads a message in each generation, until it gets "bye".
+func echo(ctx context.Context, s script) (any, error) {
+	message, err := work.OnSignal[string](ctx, s.run, "message").Await(ctx)
+	if err != nil || message == "bye" {
+		return s.generation(), err
+	}
+	if _, err := work.Do(ctx, s.run, "reply", s.effect(message, nil)); err != nil {
+		return nil, err
+	}
+	return s.next(ctx)
+}
+
+func TestContinueAsNew_CarriesUnreadSignalsInOrder(t *testing.T) {
+	playBoth(t, echo, func(s *scenario) {
+		for _, message := range strings.Fields("a b c") {
+			s.signal("message", message)
+		}
+		s.suspends()
+		if events := s.history(); strings.Contains(string(events), `"reply"`) {
+			t.Errorf("the journal has an earlier generation's step: %s", events)
+		}
+		s.signal("message", "bye")
+		s.completes("3")
+		s.did("a b c")
+	})
+}
+
+func TestContinueAsNew_SurvivesACrashAtEveryWrite(t *testing.T) {
+	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
+		s := &scenario{T: t, r: r}
+		start(func(w *work.Worker, _ work.Registry) {
+			work.Handle(w, "job", func(ctx context.Context, run *work.Run, read string) (string, error) {
+				message, err := work.OnSignal[string](ctx, run, "message").Await(ctx)
+				if err != nil || message == "bye" {
+					return read, err
+				}
+				return "", work.ContinueAsNew(ctx, run, read+message)
+			})
+		})
+		submit(t, r, "job", "", work.After(time.Second))
+		for _, message := range strings.Fields("a b c bye") {
+			s.signal("message", message)
+		}
+		s.completes("abc")
+	})
+}
+
+func TestContinueAsNew_GivesStepsNewKeys(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		_, err := work.Do(ctx, s.run, "charge", func(ctx context.Context) (any, error) {
+			if s.note(work.IdempotencyKey(ctx)) > 1 {
+				return nil, work.Fail("repeated", errors.New("an earlier generation had this key"))
+			}
+			return nil, nil
+		}, work.StepOnce())
+		if err != nil || s.generation() == 2*registry.MaxPastLives {
+			return "done", err
+		}
+		return s.next(ctx)
+	}, func(s *scenario) { s.completes("done") })
+}
+
+func TestContinueAsNew_KeepsItsKeysBudgetAndDeadline(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.run.ID() != "job" {
+			return nil, s.do(ctx, "second", nil)
+		}
+		if err := cmp.Or(s.spend(ctx, "turn", 10, tokens(10)), s.nap(ctx)); err != nil {
+			return nil, err
+		}
+		return s.next(ctx)
+	}, func(s *scenario) {
+		_, err := work.Submit(s.Context(), s.r, "job", nil, work.ID("second"), work.Serial("line"))
+		check(t, err)
+		time.Sleep(150 * time.Second)
+		if job, err := work.Submit(s.Context(), s.r, "job", nil, work.Unique("one")); err != nil || job.ID != "job" {
+			t.Errorf("a submission with its key got %q, %v", job.ID, err)
+		}
+		s.fails(registry.FailureTimeout, "")
+		_, err = work.Await[any](s.Context(), s.r, "second")
+		check(t, err)
+		s.did("turn turn turn turn second")
+		s.spent(40)
+	}, work.Serial("line"), work.Unique("one"), budgetOf(100), work.Timeout(210*time.Second))
+}
+
+func TestContinueAsNew_LosesToACancelRequest(t *testing.T) {
+	// The request arrives after the handler's last call, so only the cluster can know of it.
+	handler := func(ctx context.Context, s script) (any, error) {
+		if err := s.do(ctx, "work", nil); err != nil {
+			return nil, err
+		}
+		if ctx.Err() != nil {
+			return nil, cmp.Or(s.do(context.WithoutCancel(ctx), "cleanup", nil), ctx.Err())
+		}
+		_, next := s.next(ctx)
+		return nil, cmp.Or(work.Cancel(context.WithoutCancel(ctx), s.r, "job", "enough"), next)
+	}
+	for name, option := range map[string]work.Option{"plain": work.Attempts(1), "once": work.Once(), "cleanup": work.CleanupTimeout(time.Minute)} {
+		t.Run(name, func(t *testing.T) {
+			play(t, handler, func(s *scenario) {
+				s.fails("", "enough")
+				if record := s.record(); record.Status.State != registry.StateCancelled || len(record.PastLives) > 0 {
+					t.Errorf("the job is %s after %+v", record.Status.State, record.PastLives)
+				}
+			}, option)
+		})
+	}
+}
+
+func TestContinueAsNew_FailsWhileSomethingIsOpen(t *testing.T) {
+	for message, handler := range map[string]scenarioHandler{
+		`inside step "outer"`: func(ctx context.Context, s script) (any, error) {
+			return work.Do(ctx, s.run, "outer", s.next)
+		},
+		"still in progress": func(ctx context.Context, s script) (any, error) {
+			go work.Do(ctx, s.run, "slow", s.slow("slow", time.Minute))
+			time.Sleep(time.Second)
+			return s.next(ctx)
+		},
+		"has taken a signal since": func(ctx context.Context, s script) (any, error) {
+			_, next := s.next(ctx)
+			return nil, cmp.Or(s.listen(ctx, "message"), next)
+		},
+		"unfinished child": func(ctx context.Context, s script) (any, error) {
+			work.Spawn[any](ctx, s.run, "child", "unserved", nil)
+			return s.next(ctx)
+		},
+		`open question "ok"`: func(ctx context.Context, s script) (any, error) {
+			question := work.Question[bool](ctx, s.run, "ok", time.Hour, func(context.Context, uint64) error { return nil })
+			if _, err := work.Select(ctx, question, work.Timer(ctx, s.run, "soon", time.Minute)); err != nil {
+				return nil, err
+			}
+			return s.next(ctx)
+		},
+		"use work.OnSignal": func(ctx context.Context, s script) (any, error) {
+			//lint:ignore SA1019 the deprecated wait is the subject
+			if _, err := work.WaitFor[string](ctx, s.run, "message"); err != nil {
+				return nil, err
+			}
+			return s.next(ctx)
+		},
+	} {
+		t.Run(message, func(t *testing.T) {
+			play(t, handler, func(s *scenario) {
+				s.signal("message", "a")
+				s.fails(work.FailureInvalidStep, message)
+			})
+		})
+	}
+}
+
+func TestContinueAsNew_DeletesTheChildrenOfOldGenerations(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.run.ID() != "job" {
+			return nil, nil
+		}
+		if _, err := work.Spawn[any](ctx, s.run, "child", "job", nil).Await(ctx); err != nil {
+			return nil, err
+		}
+		if s.generation() < 10 {
+			return s.next(ctx)
+		}
+		return "done", s.nap(ctx)
+	}, func(s *scenario) {
+		s.completes("done")
+		if counts := s.status().Descendants; *counts != (registry.TreeCounts{Completed: 2}) {
+			t.Errorf("the descendants are %+v, want those of the last two generations", counts)
+		}
+	})
+}
+
+// turns has a turn for each message. The deploy adds a condition on which it continues as new.
+func turns(enough func(ctx context.Context, s script, turn int) (bool, error)) scenarioHandler {
+	return func(ctx context.Context, s script) (any, error) {
+		for turn := s.generation(); ; turn++ {
+			ctx := work.Scope(ctx, fmt.Sprint(turn))
+			message, err := work.OnSignal[string](ctx, s.run, "message").Await(ctx)
+			if err != nil || message == "bye" {
+				return turn, err
+			}
+			if !s.deployed.Load() {
+				continue
+			}
+			if done, err := enough(ctx, s, turn); err != nil {
+				return nil, err
+			} else if done {
+				return nil, work.ContinueAsNew(ctx, s.run, turn+1)
+			}
+		}
+	}
+}
+
+func TestShouldContinueAsNew_CanBeAddedToALongJob(t *testing.T) {
+	play(t, turns(func(ctx context.Context, s script, _ int) (bool, error) {
+		return work.ShouldContinueAsNew(ctx, s.run, "long")
+	}), func(s *scenario) {
+		for range 3 {
+			s.signal("message", strings.Repeat("m", 800_000))
+		}
+		s.suspends()
+		s.deployed.Store(true)
+		for _, message := range strings.Fields("a b c") {
+			s.signal("message", message)
+			s.suspends()
+		}
+		s.signal("message", "bye")
+		s.completes("6")
+		if past := s.record().PastLives; len(past) != 1 || !past[0].AsNew {
+			t.Errorf("the past generations are %+v, want one", past)
+		}
+	})
+}
+
+func TestContinueAsNew_DropsNoSignalThatAnEarlierAttemptTook(t *testing.T) {
+	play(t, turns(func(context.Context, script, int) (bool, error) { return true, nil }), func(s *scenario) {
+		s.signal("message", "a")
+		s.signal("message", "b")
+		s.suspends()
+		s.deployed.Store(true)
+		s.signal("message", "c")
+		s.fails(work.FailureStepChanged, `before "1/message"`)
+	}, work.Attempts(1))
+}
+
+func TestContinueAsNew_TakesALargeInput(t *testing.T) {
+	worktest.Run(t, func(w *work.Worker) {
+		work.Handle(w, "grow", func(ctx context.Context, run *work.Run, in string) (string, error) {
+			if len(in) < len(document)+3 {
+				return "", work.ContinueAsNew(ctx, run, document+strings.Repeat("!", max(0, len(in)-len(document))+1))
+			}
+			return in, nil
+		})
+	}, func(t *testing.T, r work.Registry) {
+		_, err := work.Submit(t.Context(), r, "grow", "", work.ID("job"))
+		check(t, err)
+		s := &scenario{T: t, r: r}
+		s.returns(document + "!!!")
+	})
+}
+
+func TestContinueAsNew_TakesTheVersionOfItsNextAttempt(t *testing.T) {
+	playStrict(t, echo, func(s *scenario) {
+		s.signal("message", "a")
+		s.suspends()
+		claim := func(version uint32) []registry.ClaimedProcess {
+			claims, err := s.r.ClaimNext(s.Context(), registry.ClaimNextRequest{
+				Owner: registry.LeaseOwnerIdentity{OwnerID: "other", IncarnationID: "1"}, Kinds: []string{"unserved"}, TTLMs: 1000, Limit: 1,
+				HandlerVersions: []registry.HandlerVersion{{Kind: "unserved", Version: version}},
+			})
+			check(t, err)
+			return claims
+		}
+		_, err := work.Submit(s.Context(), s.r, "unserved", nil)
+		check(t, err)
+		first := claim(2)[0]
+		check(t, s.r.(registry.Conversations).ContinueAsNew(s.Context(), first.Record.ID, registry.JSON("1"), nil, *first.Lease.Fence()))
+		if older := claim(1); len(older) > 0 {
+			t.Fatal("an older handler got the job")
+		}
+		if version := claim(3)[0].Record.Runs.HandlerVersion; version != 3 {
+			t.Errorf("the version is %d, want 3", version)
+		}
+	})
+}
+
+func TestContinueAsNew_AwaitsAndStreamsCarryOn(t *testing.T) {
+	t.Parallel()
+	const generations, senders = 24, 3
+	c := dial(t, nodetest.Start(t, 1, nil))
+	registerWork(t, c, "chat", registry.Rerunnable)
+	token, err := c.CreateStreamToken(t.Context(), "chat", "reply", 600_000)
+	check(t, err)
+	raw := c.WatchEvents(registry.EventWatch{ProcessID: "chat", EventType: work.EventSignal})
+	defer raw.Close()
+	check(t, work.Signal(t.Context(), c, "chat", "unread", 0))
+	_, err = raw.Next(t.Context())
+	check(t, err)
+
+	startWorker(t, c, func(ctx context.Context, run *work.Run, in any) (any, error) {
+		read, _ := in.(string)
+		message, err := work.OnSignal[string](ctx, run, "message").Await(ctx)
+		if err == nil {
+			_, err = work.Do(ctx, run, "reply", func(ctx context.Context) (int, error) { return fmt.Fprint(work.Stream(ctx, run, "reply"), message) })
+		}
+		read += message
+		if err != nil || len(read) == generations {
+			return read, err
+		}
+		return nil, work.ContinueAsNew(ctx, run, read)
+	})
+	var background sync.WaitGroup
+	defer background.Wait()
+	var streamed string
+	background.Go(func() {
+		query := registry.StreamQuery{ProcessID: "chat", Stream: "reply", Token: token.Token, WaitMs: 1000}
+		for state := registry.StateRunning; !state.Terminal(); {
+			page, err := c.ReadStream(t.Context(), query)
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			for _, chunk := range page.Chunks {
+				streamed += chunk.Text
+				if chunk.Reset || chunk.Gap {
+					t.Errorf("a generation has replaced the text of another: %+v", chunk)
+				}
+			}
+			query.Cursor, state = page.Cursor, page.State
+		}
+	})
+	for sender := range senders {
+		background.Go(func() {
+			for range generations / senders {
+				if err := work.Signal(t.Context(), c, "chat", "message", fmt.Sprint(sender)); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	read, err := work.Await[string](t.Context(), c, "chat")
+	check(t, err)
+	background.Wait()
+	for sender := range senders {
+		if count := strings.Count(read, fmt.Sprint(sender)); count != generations/senders || streamed != read {
+			t.Errorf("the job has read %q, and streamed %q", read, streamed)
+		}
+	}
+	for err == nil {
+		_, err = raw.Next(t.Context())
+	}
+	if !errors.Is(err, registry.ErrLifeEnded) {
+		t.Errorf("a watch of events ended with %v", err)
+	}
+}

@@ -1,0 +1,161 @@
+package work_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+var withKey = work.Unique("user/7")
+
+func (s *scenario) send(message string, opts ...work.Option) work.Job {
+	s.Helper()
+	job, err := work.SignalOrSubmit(s.Context(), s.r.(registry.Conversations), "job", "user/7", "input of "+message, "message", message, opts...)
+	check(s.T, err)
+	return job
+}
+
+// chain waits for a job and its successors, and returns their results.
+func (s *scenario) chain(id string) (results []string) {
+	s.Helper()
+	for id != "" {
+		result, err := work.Await[any](s.Context(), s.r, id)
+		check(s.T, err)
+		job, err := work.Status(s.Context(), s.r, id)
+		check(s.T, err)
+		results, id = append(results, fmt.Sprint(result)), job.Runs.Successor
+	}
+	return results
+}
+
+// digest reads one message, and takes a minute to send it.
+func digest(ctx context.Context, s script) (any, error) {
+	message, err := work.OnSignal[string](ctx, s.run, "message").Await(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.down(); message == "fails" && err != nil {
+		return nil, err
+	}
+	_, err = work.Do(ctx, s.run, "send", s.slow(message, time.Minute))
+	return string(s.run.Process().Input.Metadata), err
+}
+
+func TestSignalOrSubmit_ASuccessorGetsWhatArrivesInTheLastStep(t *testing.T) {
+	playBoth(t, digest, func(s *scenario) {
+		s.send("a")
+		time.Sleep(time.Second)
+		for _, message := range strings.Fields("b b c b") {
+			if job := s.send(message, work.ID(message)); job.ID != "job" || !job.Duplicate {
+				t.Errorf("%s went to %+v", message, job)
+			}
+		}
+		if inputs := strings.Join(s.chain("job"), " "); inputs != `null "input of c" "input of c"` {
+			t.Errorf("the jobs had the inputs %s", inputs)
+		}
+		s.send("b", work.ID("b"))
+		if job := s.send("d"); job.Duplicate || len(s.chain(job.ID)) != 1 {
+			t.Errorf("a signal for a free key went to %+v", job)
+		}
+		s.did("a b c d")
+		if warnings := s.record().Runs.Warnings; len(warnings) > 0 {
+			t.Errorf("the warnings are %q", warnings)
+		}
+	}, withKey)
+}
+
+func TestSignalOrSubmit_RejectsAnIDOfAnotherSignal(t *testing.T) {
+	play(t, digest, func(s *scenario) {
+		s.send("a", work.ID("chat"))
+		_, err := work.SignalOrSubmit(s.Context(), s.r.(registry.Conversations), "job", "user/7", "input of a", "message", "b", work.ID("chat"))
+		if !errors.Is(err, registry.ErrAlreadyExists) || !strings.Contains(err.Error(), "an ID of its own") {
+			t.Errorf("the error is %v", err)
+		}
+	}, withKey)
+}
+
+func TestSignalOrSubmit_AFailedJobKeepsItsSignals(t *testing.T) {
+	play(t, digest, func(s *scenario) {
+		s.send("fails")
+		s.send("b")
+		s.fails("down", "503")
+		check(t, s.resume(registry.Continuation{}))
+		s.chain("job")
+		s.did("fails b")
+	}, withKey, work.After(time.Second))
+}
+
+func TestSignalOrSubmit_WaitsForAJobThatIsBeingCanceled(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.run.ID() != "job" {
+			return digest(ctx, s)
+		}
+		time.Sleep(time.Minute)
+		s.note("stopped")
+		return nil, ctx.Err()
+	}, func(s *scenario) {
+		time.Sleep(time.Second)
+		check(t, work.Cancel(s.Context(), s.r, "job", "enough"))
+		s.chain(s.send("a").ID)
+		s.did("stopped a")
+	}, withKey)
+}
+
+func TestSignalOrSubmit_AHandlerThatReadsNothingGetsNoEndlessChain(t *testing.T) {
+	play(t, func(context.Context, script) (any, error) { return "declined", nil }, func(s *scenario) {
+		s.send("a")
+		if results := s.chain("job"); len(results) != 2 {
+			t.Errorf("the results are %q", results)
+		}
+		successor, err := work.Status(s.Context(), s.r, s.record().Runs.Successor)
+		check(t, err)
+		if len(successor.Runs.Warnings) != 1 {
+			t.Errorf("the successor's warnings are %q", successor.Runs.Warnings)
+		}
+	}, withKey, work.After(time.Second))
+}
+
+func TestSignalOrSubmit_RejectsTheDeprecatedWait(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		//lint:ignore SA1019 the deprecated wait is the subject
+		return work.WaitFor[string](ctx, s.run, "message")
+	}, func(s *scenario) {
+		s.send("a")
+		s.fails(work.FailureInvalidStep, "use work.OnSignal")
+	}, withKey)
+}
+
+func TestSignal_AnUnreadOneGivesOneWarning(t *testing.T) {
+	for _, name := range []string{"message", "misspelled"} {
+		t.Run(name, func(t *testing.T) {
+			play(t, digest, func(s *scenario) {
+				s.signal(name, "a")
+				s.signal("message", "b")
+				s.completes("null")
+				s.warns("without reading all of its signals")
+				if warnings := s.record().Runs.Warnings; len(warnings) != 1 {
+					t.Errorf("the warnings are %q", warnings)
+				}
+			}, work.After(time.Second))
+		})
+	}
+}
+
+func TestSignal_OneThatArrivesAfterTheLastCallGivesAWarning(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if err := s.listen(ctx, "message"); err != nil {
+			return nil, err
+		}
+		return "done", work.Signal(ctx, s.r, "job", "message", "late")
+	}, func(s *scenario) {
+		s.signal("message", "a")
+		s.completes("done")
+		s.warns("without reading all of its signals")
+	})
+}
