@@ -338,8 +338,8 @@ func appendEntry(ctx context.Context, r registry.Registry, id string, entry *jou
 		return invalid("value", "cannot encode value as JSON: %v", err)
 	}
 	_, err = r.AppendEvent(ctx, id, request, nil)
-	if errors.Is(err, registry.ErrLifeEnded) {
-		return nil // a retry has found the write applied, to a generation that is gone by now
+	if errors.Is(err, registry.ErrLifeEnded) || errors.Is(err, registry.ErrAlreadyExists) {
+		return nil // a retry has found the write applied, to an earlier generation
 	}
 	return err
 }

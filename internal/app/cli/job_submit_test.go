@@ -91,6 +91,23 @@ func TestJobSubmit_ReportsExistingJob(t *testing.T) {
 	}
 }
 
+func TestJobSubmit_Signal(t *testing.T) {
+	d := newDesk(t)
+	for _, id := range []string{"j", "second", "second"} {
+		if got := d.must("job", "submit", "k", "--unique", "u", "--signal", "message", "--signal-value", `"hello"`, "--id", id); got != "j\n" {
+			t.Errorf("printed %q", got)
+		}
+	}
+	if history := d.must("job", "history", "j"); strings.Count(history, "hello") != 2 {
+		t.Errorf("the history is\n%s", history)
+	}
+	for flags, message := range map[string]string{"--signal message": "give a unique key", "--unique u --signal-value 1": "needs --signal"} {
+		if got := d.run(strings.Fields("job submit k " + flags)...); got.code == cmdline.ExitOK || !strings.Contains(got.stderr, message) {
+			t.Errorf("%s: %+v", flags, got)
+		}
+	}
+}
+
 func TestJobSubmit_FileEncodings(t *testing.T) {
 	const lines = "\ufeff" + `{"id":"a","input":"é","labels":{"team":"own"},"limit_keys":["z"]}` + "\r\n\r\n \t\n\ufeff" + `{"id":"b","kind":"other","priority":0}` + "\r\n" + `{"id":""}`
 	var wide []byte

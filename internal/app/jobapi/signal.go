@@ -108,7 +108,10 @@ func (s *Service) AnswerJob(ctx context.Context, in *pb.AnswerJobRequest) (*pb.A
 	if err == nil {
 		_, err = s.node.AppendEvent(ctx, in.JobId, request, nil)
 	}
-	if errors.Is(err, registry.ErrReplayConflict) {
+	switch registry.CodeOf(err) {
+	case registry.CodeAlreadyExists: // an earlier generation has got this answer
+		err = nil
+	case registry.CodeReplayConflict:
 		err = errClosed(in.JobId)
 	}
 	return &pb.AnswerJobResponse{Number: number}, err

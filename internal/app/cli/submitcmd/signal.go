@@ -13,30 +13,33 @@ import (
 )
 
 // signalFlags turn a submission into a signal-or-submit.
-type signalFlags struct{ name, value *string }
-
-type submitter func(context.Context, remote.Server, registry.ProcessRegistration) (jobs.Submitted, error)
+type signalFlags struct {
+	name, valueArg *string
+	value          registry.JSON
+}
 
 func (f *signalFlags) bind(cmd *cobra.Command) {
 	cmdline.BindOptional(cmd.Flags(), &f.name, "signal", "send the signal of this `name` to the job with the --unique key, or submit the job with it")
-	cmdline.BindOptional(cmd.Flags(), &f.value, "signal-value", "`JSON` value of --signal: inline, @file, or - for stdin (default null)")
+	cmdline.BindOptional(cmd.Flags(), &f.valueArg, "signal-value", "`JSON` value of --signal: inline, @file, or - for stdin (default null)")
 	cmd.MarkFlagsMutuallyExclusive("signal", "jobs")
 }
 
-// submitter returns the call that the flags select.
-func (f *signalFlags) submitter(stdin io.Reader) (_ submitter, err error) {
-	value := registry.JSON("null")
+func (f *signalFlags) read(stdin io.Reader) (err error) {
 	switch {
-	case f.name == nil && f.value != nil:
-		return nil, cmdline.Usagef("signal", "--signal-value needs --signal, with the name of the signal")
+	case f.valueArg == nil:
+		f.value = registry.JSON("null")
 	case f.name == nil:
-		return func(ctx context.Context, s remote.Server, job registry.ProcessRegistration) (jobs.Submitted, error) {
-			return jobs.Submit(ctx, s, job)
-		}, nil
-	case f.value != nil:
-		value, err = cmdline.ReadValue(stdin, registry.MaxJSONBytes, "signal-value", *f.value)
+		err = cmdline.Usagef("signal", "--signal-value needs --signal, with the name of the signal")
+	default:
+		f.value, err = cmdline.ReadValue(stdin, registry.MaxJSONBytes, "signal-value", *f.valueArg)
 	}
-	return func(ctx context.Context, s remote.Server, job registry.ProcessRegistration) (jobs.Submitted, error) {
-		return jobs.SignalOrSubmit(ctx, ctx, s, job, *f.name, value)
-	}, err
+	return err
+}
+
+// submit submits a job, with the signal if there is one.
+func (f *signalFlags) submit(ctx context.Context, s remote.Server, job registry.ProcessRegistration) (jobs.Submitted, error) {
+	if f.name == nil {
+		return jobs.Submit(ctx, s, job)
+	}
+	return jobs.SignalOrSubmit(ctx, ctx, s, job, *f.name, f.value)
 }

@@ -90,15 +90,14 @@ every line is valid. The output has a line for each job, in the same order.`,
 		if err != nil {
 			return err
 		}
-		submit, err := f.signal.submitter(g.term.Stdin)
-		if err != nil {
+		if err := f.signal.read(g.term.Stdin); err != nil {
 			return err
 		}
 		return g.conn.CallsWith(registry.MaxDelayMs*time.Millisecond, func(ctx context.Context, s remote.Server, _ []string) error {
 			ctx, cancel := g.conn.WithTypedTimeout(ctx, cmd)
 			defer cancel()
 			if f.file == nil {
-				return g.submitOne(ctx, s, specs[0], submit, f.wait)
+				return g.submitOne(ctx, s, specs[0], &f.signal, f.wait)
 			}
 			return g.submitMany(ctx, s, sourceName(*f.file), specs, f.wait)
 		})(cmd, args)
@@ -244,20 +243,20 @@ func (j *submitted) notPrinted(err error) error {
 	return remote.PartialError{Err: fmt.Errorf("job `%s` was submitted, but cannot be printed: %w", j.ID, err)}
 }
 
-func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, submit submitter, wait bool) error {
+func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, signal *signalFlags, wait bool) error {
 	registration, err := spec.registration()
 	if err != nil {
 		return err
 	}
 	answered := g.term.Every(remote.SilentFor, func() { g.term.Notice("no response from %s yet, still trying", strings.Join(g.conn.Addrs, ", ")) })
-	job, err := submit(ctx, s, registration)
+	job, err := signal.submit(ctx, s, registration)
 	answered()
 	if err != nil && !registry.IsDefinite(err) {
 		return fmt.Errorf("job `%s` may have been submitted; to retry safely, pass that as --id: %w", *spec.ID, err)
 	} else if err != nil {
 		return err
 	}
-	if job.Duplicate {
+	if job.Duplicate && signal.name == nil {
 		g.term.Notice("no job was created: the submission was merged into %s, which has the same key", job.ID)
 	} else if job.Status.State.Terminal() {
 		g.term.Notice("job %s already exists and is %s; it does not run again", job.ID, job.Status.State)
