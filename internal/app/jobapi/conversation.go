@@ -44,7 +44,7 @@ func (s *Service) SignalOrSubmitJob(ctx context.Context, in *pb.SignalOrSubmitJo
 // continueAsNew ends an attempt whose handler has asked for a new generation.
 func (a *attempt) continueAsNew(ctx context.Context, finish *pb.JobFinish) error {
 	if a.stop().Requested() {
-		return a.fail(ctx, new(jobs.Failure), finish.CleaningUp)
+		return a.stopInstead(ctx, finish.CleaningUp)
 	}
 	if err := a.checkReachedReceipts(ctx, finish.Unreached); err != nil {
 		return err
@@ -65,11 +65,21 @@ func (a *attempt) continueAsNew(ctx context.Context, finish *pb.JobFinish) error
 		if err := a.refresh(ctx); err != nil {
 			return err
 		}
-		return a.release(ctx)
+		return a.stopInstead(ctx, false)
 	case registry.CodeOf(err) == registry.CodeTerminal:
 		return errJobFinished
 	}
 	return a.end(err)
+}
+
+// stopInstead finishes a job that is stopping, or releases it for its cleanup. The error tells a worker
+// that has not heard of the cancellation yet that there is no new generation.
+func (a *attempt) stopInstead(ctx context.Context, cleanedUp bool) error {
+	a.status.Error = &pb.JobError{Code: "cancelled", Message: "the job is stopping, so it does not continue as new"}
+	if output := a.stoppedOutput(!cleanedUp); output != nil {
+		return a.complete(ctx, output)
+	}
+	return a.release(ctx)
 }
 
 // checkReachedReceipts fails an attempt that would drop a signal which an earlier one has taken.
