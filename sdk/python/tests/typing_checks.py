@@ -44,10 +44,19 @@ async def async_job(run: Run, number: int) -> str:
     return ""
 
 
+@app.job("chat")
+async def chat(run: Run[int], turn: int) -> str:
+    if await run.should_continue_as_new("long"):
+        run.continue_as_new("one")  # type: ignore[arg-type]
+    run.continue_as_new(turn + 1)
+
+
 async def client() -> None:
     assert_type(async_job, JobDefinition[int, str])
     assert_type(await app.result(await app.submit(async_job, 1)), str)
     assert_type(await app.result("id", int), int)
+    assert_type(chat, JobDefinition[int, str])
+    assert_type(await app.signal_or_submit(chat, "key", 0, "message", "hello"), Job[str])
     assert_type(app.sync.submit("kind", {}), Job[Any])
     assert_type(app.sync.submit_many([Submission(sync_job, "")]), list[Job[int]])
     await app.submit(async_job, 1, priorty=1)  # type: ignore[call-arg]

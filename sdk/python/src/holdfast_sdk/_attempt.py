@@ -12,9 +12,10 @@ from . import _dropped, _transactions
 from ._advance import Advancer
 from ._batch import Batcher
 from ._cancellation import Cancellation
+from ._continuation import Continuation, ContinueAsNew, request_in
 from ._delays import Delays
 from ._divergence import Divergence
-from ._errors import StepError, failure_of, is_final, pause_in
+from ._errors import StepError, drop_tracebacks, failure_of, is_final, pause_in
 from ._exits import pass_to_host
 from ._frames import CallState, Frame, Position, position
 from ._hung import warn_unless_stopped
@@ -99,6 +100,7 @@ class Attempt(AttemptState):
         """Creates the parts that belong to one run of the handler."""
         self.cancel_received, self.replay.absent = False, set()
         self.replay.begin(self.root)
+        self.continuation = Continuation(self)
         self.withholding = Withholding(self, self.replay, self.restarts, self._divergence)
         self.cancellation = Cancellation(
             self, self.replay, self.withholding, self.ordering, self.suspension
@@ -143,6 +145,7 @@ class Attempt(AttemptState):
                 await self.tasks.settle_leftovers()
             self._warnings.closed = True
             await self.advancer.flush()
+            self.continuation.check_signals()
             if self._verdict is RESTART and self.transfers.retain:
                 await self.transfers.finish_downloads()
             if not self.lease.trusted():
@@ -175,6 +178,8 @@ class Attempt(AttemptState):
         if root.error is not None:
             return {"failure": await self.failure_in(root, root.error)}
         self.carry_on(root)
+        if isinstance(root.value, ContinueAsNew):
+            return self.continuation.accept(root.value)
         try:
             result = self._encode_result(root.value, returns)
         except Exception as error:
@@ -300,12 +305,21 @@ class Attempt(AttemptState):
                 value = self._drain(where, function, await value)
             frame.value = value
         except BaseException as error:  # even SystemExit must fail only this job
-            frame.error = error
+            if request := request_in(error, frame):
+                drop_tracebacks(error)
+                frame.value = request
+            else:
+                frame.error = error
             frame.told |= pass_to_host(frame, error)
             if broke_pool(error) and not self.lease.job["confirm_start"]:
                 self.stop()  # the shutdown must not cost the job an attempt
         frame.task = None
+        continues = isinstance(frame.value, ContinueAsNew)
+        if continues and frame.calls:
+            await self.tasks.settle()  # the tasks that it has just canceled leave their calls
         await self._conclude(frame)
+        if continues:
+            self.continuation.check_calls(frame)
         if self.cancel_requested:
             await self.cancellation.finish_cleanups(frame)
         stopped = frame.told or self.halted or self.cancel_requested

@@ -1,5 +1,6 @@
 """Submits, reads and steers jobs."""
 
+import asyncio
 import contextlib
 import contextvars
 import functools
@@ -21,7 +22,7 @@ from ._errors import AnyTimeoutError, ClusterError, JobFailedError, ProxyError
 from ._middleware import Middleware, Operation, surround
 from ._options import In, JobDefinition, JobOptions, Out, check_input, definition_of, job_spec
 from ._round_trip import CHANGED, check_foreign, log_once
-from ._transport import MAX_BATCH_BYTES, Transport
+from ._transport import MAX_BATCH_BYTES, Transport, backoffs
 from ._values import Duration, Large, Message, decode, dumps, encode, milliseconds, plain, seconds
 
 _DEV_NODES = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
@@ -114,6 +115,8 @@ class Job(Generic[Out]):
     """The same, plus the steps of its attached descendants."""
     budgets: Sequence[BudgetStatus] = ()
     """Its own budget and those of its ancestors, nearest first."""
+    successor: str | None = None
+    """The job that got the unread signals of `signal_or_submit` when this one completed."""
 
 
 class Submission(Generic[Out]):
@@ -301,6 +304,42 @@ class Client:
         """
         await self._send("SignalJob", job, value, request_id, name=name)
 
+    async def signal_or_submit(
+        self,
+        job: JobDefinition[In, Out] | str,
+        key: str,
+        input: In,
+        name: str,
+        value: object = None,
+        **options: Unpack[JobOptions],
+    ) -> Job[Out]:
+        """Signals the unfinished job with this unique key, or submits the job with that signal.
+
+        Returns the job that has the signal, which is a `duplicate` unless this call submitted it.
+        If that job completes before it has read the signal, its `successor` gets it. An `id`
+        belongs to this one call, and makes it safe to repeat. While the holder of the key is being
+        canceled, the call waits, and after `call_timeout` raises ClusterError with the code "Busy".
+        """
+        with self._submitting([_keyed_submission(job, key, input, options)]) as (outgoing,):
+            return await self._signal_or_submit(outgoing, name, encode_message(value))
+
+    async def _signal_or_submit(self, outgoing: _Outgoing, name: str, data: Any) -> Job[Any]:
+        spec, result_type, operation = outgoing
+        deadline, delays = _io.now() + self._call_timeout, backoffs()
+        while True:
+            try:
+                job = await self._call("SignalOrSubmitJob", job=spec, name=name, value=data)
+                break
+            except ClusterError as error:
+                if error.code == "Unsupported":  # a node of 0.3.0 reports only an unknown method
+                    message = "signal_or_submit needs storage format 4: upgrade the cluster"
+                    raise ClusterError(error.code, message, error.definite) from error
+                if error.code != "Busy" or _io.now() >= deadline:
+                    raise
+            await asyncio.sleep(next(delays))
+        operation.job_id, operation.outcome = job["id"], "completed"
+        return _job_of(job, result_type)
+
     async def answer(
         self,
         job: Job[Any] | str,
@@ -433,6 +472,19 @@ class SyncClient:
     ) -> None:
         _io.block_on(self._client.signal(job, name, encode_message(value), request_id=request_id))
 
+    def signal_or_submit(
+        self,
+        job: JobDefinition[In, Out] | str,
+        key: str,
+        input: In,
+        name: str,
+        value: object = None,
+        **options: Unpack[JobOptions],
+    ) -> Job[Out]:
+        client = self._client
+        with client._submitting([_keyed_submission(job, key, input, options)]) as (outgoing,):
+            return _io.block_on(client._signal_or_submit(outgoing, name, encode_message(value)))
+
     def answer(
         self,
         job: Job[Any] | str,
@@ -463,6 +515,18 @@ class SyncClient:
 
     def stream_token(self, job: Job[Any] | str, name: str, *, ttl: Duration = 300) -> StreamToken:
         return _io.block_on(self._client.stream_token(job, name, ttl=ttl))
+
+
+def _keyed_submission(
+    job: JobDefinition[In, Out] | str, key: str, input: In, options: JobOptions
+) -> Submission[Out]:
+    if "unique_key" in options:
+        raise TypeError("signal_or_submit takes the unique key as `key`, and not as an option")
+    keyed: JobOptions = {**options, "unique_key": key}
+    submission = Submission(job, input, **keyed)
+    if "large_input" in submission._spec:
+        raise ValueError("the input is stored with every signal, so it can have at most 1 MiB")
+    return submission
 
 
 def encode_message(value: object) -> Any:
@@ -547,4 +611,5 @@ def _job_of(job: Message, result_type: Any) -> Job[Any]:
         usage=job.get("usage", {}).get("own") or {},
         tree_usage=job.get("usage", {}).get("tree") or {},
         budgets=tuple(map(_budget_of, job.get("budgets", ()))),
+        successor=job.get("successor") or None,
     )

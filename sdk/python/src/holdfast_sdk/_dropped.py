@@ -61,7 +61,7 @@ class Watched(functools.partial[Any]):
 
 def watch(run: object, locate: Callable[[], Position]) -> None:
     """Wraps the named calls of a run, whose coroutines do nothing until they are awaited."""
-    for name in ("step", "sleep", "wait_for", "ask", "map", "_sql_step"):
+    for name in ("step", "sleep", "wait_for", "ask", "map", "should_continue_as_new", "_sql_step"):
         method = Watched(getattr(run, name))
         method.locate = locate
         setattr(run, name, method)

@@ -205,12 +205,12 @@ def _chain(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
         return
     seen.add(id(error))
     yield error
-    for inner in (*_members_of(error), error.__cause__):
+    for inner in (*members_of(error), error.__cause__):
         if isinstance(inner, BaseException):
             yield from _chain(inner, seen)
 
 
-def _members_of(error: BaseException) -> tuple[object, ...]:
+def members_of(error: BaseException) -> tuple[object, ...]:
     """Python 3.10 has no ExceptionGroup, but libraries backport it."""
     try:
         members = getattr(error, "exceptions", ())

@@ -112,6 +112,9 @@ class Journal:
     def reach(self, path: str) -> None:
         self._unreached.pop(path, None)
 
+    def is_unreached(self, path: str) -> bool:
+        return path in self._unreached and self._replayed(path)
+
     def unreached(self) -> list[str]:
         """Returns the inherited calls that a replay should make, and this one has not made yet."""
         return [path for path in self._unreached if self._replayed(path)]

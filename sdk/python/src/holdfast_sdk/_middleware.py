@@ -26,12 +26,13 @@ class Operation:
     step: str = ""
     """The path of the step."""
     outcome: Literal[
-        "completed", "failed", "retried", "waiting", "cancelled", "released", "lost"
+        "completed", "continued", "failed", "retried", "waiting", "cancelled", "released", "lost"
     ] = "cancelled"
     """How it has ended, in the terms of package work.
 
     "retried" is a failure that is not final, unless it was the last attempt. "waiting" is a
-    suspension or a snooze, "released" a shutdown, and "lost" a lost lease.
+    suspension or a snooze, "released" a shutdown, and "lost" a lost lease. "continued" is an
+    attempt that has continued its job as new.
     """
     error_code: str = ""
     """Set if the outcome is "failed" or "retried"."""

@@ -5,9 +5,9 @@ import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from decimal import Decimal
-from typing import Any, Final, TypeVar, overload
+from typing import Any, Final, Generic, NoReturn, overload
 
-from typing_extensions import TypeVarTuple, Unpack, deprecated
+from typing_extensions import TypeVar, TypeVarTuple, Unpack, deprecated
 
 from . import _dropped, _steps, _waits
 from ._amounts import split_usage
@@ -35,11 +35,12 @@ from ._waits import Future
 T = TypeVar("T")
 R = TypeVar("R")
 Args = TypeVarTuple("Args")
+NextInput = TypeVar("NextInput", contravariant=True, default=Any)
 
 VERSION_DEPRECATION: Final = "pass version= to @app.job, and branch on run.handler_version"
 
 
-class BaseRun:
+class BaseRun(Generic[NextInput]):
     """The part of `Run` and `SyncRun` that never blocks. Any thread may use it."""
 
     def __init__(self, attempt: Attempt) -> None:
@@ -165,6 +166,18 @@ class BaseRun:
 
         return Stream(attempt.output, name, frame)
 
+    def continue_as_new(self, input: NextInput) -> NoReturn:
+        """Ends the handler, and starts the job over with this input and an empty journal.
+
+        The job keeps its ID, options, keys, budget, streams and unread signals, and callers keep
+        waiting for its result. It raises an exception that `except Exception` does not catch, and
+        that has to leave the handler. Annotate the run as `Run[Input]` to have `input` checked.
+
+        The job fails with "invalid_step" if the call is inside a step, or if another call, a
+        question or an attached child is open. A canceled job gets asyncio.CancelledError instead.
+        """
+        self._attempt.continuation.request(self._where, input)
+
     @contextmanager
     def scope(self, name: str) -> Iterator[None]:
         """Prefixes the names of the calls in the block, as each iteration of a loop needs."""
@@ -183,7 +196,7 @@ class BaseRun:
             yield
 
 
-class Run(BaseRun):
+class Run(BaseRun[NextInput]):
     """One run of an async handler.
 
     The handler is replayed from the top after a wait, an error or a crash, and each call that has
@@ -272,6 +285,22 @@ class Run(BaseRun):
         run even if one fails, and the error of the lowest index is then raised.
         """
         return await map_items(self._attempt, self._where, name, list(items), function, limit)
+
+    async def should_continue_as_new(self, name: str) -> bool:
+        """Reports whether the journal has 1,000 finished calls, or 2 MiB of their values.
+
+        It is a step with this name, so that a replay gets the same answer. It is always false on a
+        cluster without storage format 4, where the job could not continue.
+        """
+        attempt, continuation = self._attempt, self._attempt.continuation
+        recorded = attempt.journal.has(self._where.scope, name)
+        if not (recorded or attempt.strict or continuation.caught_up()):
+            return False  # a deploy has added the call to turns that are over
+
+        async def is_due() -> bool:
+            return continuation.is_due()
+
+        return await self.step(name, is_due, returns=bool)
 
     @deprecated(VERSION_DEPRECATION, category=None)
     async def version(self, name: str, latest: int) -> int:

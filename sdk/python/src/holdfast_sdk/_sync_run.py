@@ -10,7 +10,7 @@ from ._attempt import Attempt
 from ._errors import StepError
 from ._frames import at
 from ._options import In, JobDefinition, JobOptions, Out, StepOptions
-from ._run import VERSION_DEPRECATION, Args, BaseRun, Run
+from ._run import VERSION_DEPRECATION, Args, BaseRun, NextInput, Run
 from ._sql import Backend
 from ._threads import in_new_thread, on_loop
 from ._values import Duration
@@ -20,7 +20,7 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 
-class SyncRun(BaseRun):
+class SyncRun(BaseRun[NextInput]):
     """One run of a sync handler, with the blocking form of each call of `Run`.
 
     The function of a step runs in the thread that calls `step`. As in `Run`, calls raise
@@ -29,7 +29,7 @@ class SyncRun(BaseRun):
 
     def __init__(self, attempt: Attempt) -> None:
         super().__init__(attempt)
-        self._run = Run(attempt)
+        self._run: Run = Run(attempt)
         attempt.tasks.watch_threads()
 
     def step(
@@ -69,6 +69,9 @@ class SyncRun(BaseRun):
         """Like `Run.map`, with a thread for each item."""
         listed, threaded = list(items), functools.partial(in_new_thread, function)
         return self._block(lambda: self._run.map(name, listed, threaded, limit=limit))
+
+    def should_continue_as_new(self, name: str) -> bool:
+        return self._block(lambda: self._run.should_continue_as_new(name))
 
     @deprecated(VERSION_DEPRECATION, category=None)
     def version(self, name: str, latest: int) -> int:

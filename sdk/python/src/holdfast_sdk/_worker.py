@@ -309,7 +309,8 @@ class Worker:
         return await attempt.run(handler, arguments, definition.result_type)
 
     async def _finish(self, attempt: Attempt, outcome: Message, operation: Operation) -> None:
-        lease, large = attempt.lease, outcome.get("large_result")
+        lease = attempt.lease
+        large = outcome.get("large_result") or outcome.get("large_next_input")
         self._journals.forget(lease.job_id)  # only a suspended job is likely to be back soon
         await attempt.output.flush()  # while a lost lease or dropped text is still worth a warning
         lease.releasing = True
@@ -323,7 +324,7 @@ class Worker:
             return
         except ClusterError as error:
             log.warning("job %s: the cluster rejected its outcome: %s", lease.job_id, error)
-            if "result" in outcome or large:
+            if "result" in outcome or "next_input" in outcome or large:
                 failure = {"code": "output_refused", "message": truncate(error.message)}
                 await self._finish(attempt, {"failure": failure | {"final": True}}, operation)
             return
@@ -380,5 +381,7 @@ def _note(operation: Operation, outcome: Message, status: Message) -> None:
         operation.outcome = "cancelled"
     elif failure := error | {"final": True} if error else outcome.get("failure"):
         note_failure(operation, failure)
+    elif outcome.keys() & {"next_input", "large_next_input"}:
+        operation.outcome = "continued"
     else:
         operation.outcome = "released" if "release" in outcome else "completed"

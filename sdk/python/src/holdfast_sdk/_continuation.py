@@ -1,0 +1,117 @@
+"""Continue-as-new: when a handler should start a new generation, and whether it may. Spec 15.3."""
+
+import itertools
+from typing import Any, NoReturn
+
+from ._errors import members_of
+from ._frames import Frame, Position
+from ._journal import add_parents
+from ._options import check_input
+from ._state import AttemptState
+from ._values import Message, decode, dumps, encode, field_for
+
+_LONG_CALLS = 1000
+_LONG_BYTES = 2 << 20
+# Older calls may belong to steps that a deploy has removed, and would keep a job from continuing.
+_RECENT_CALLS = 100
+
+
+class ContinueAsNew(BaseException):
+    """Unwinds a handler, and then takes the place of its result."""
+
+    def __init__(self, root: Frame, outcome: Message, receipt: str) -> None:
+        super().__init__("the job continues as new: let this exception leave the handler")
+        self.root, self.outcome, self.receipt = root, outcome, receipt
+
+
+def request_in(error: BaseException, frame: Frame) -> ContinueAsNew | None:
+    """Returns the request with which a handler has ended, even if a task group has wrapped it."""
+    if isinstance(error, ContinueAsNew):
+        return error if error.root is frame else None
+    members = members_of(error)
+    if len(members) == 1 and isinstance(members[0], BaseException) and members[0] is not error:
+        return request_in(members[0], frame)
+    return None
+
+
+class Continuation:
+    """It belongs to one run of the handler."""
+
+    def __init__(self, attempt: AttemptState) -> None:
+        self._attempt, self._journal = attempt, attempt.journal
+        self._sizes: dict[str, int] = {}
+        self._receipt: str | None = None
+        """The latest receipt when the handler chose the input that is about to be stored."""
+
+    def caught_up(self) -> bool:
+        recent = itertools.islice(reversed(self._journal.calls), _RECENT_CALLS)
+        return not any(map(self._journal.is_unreached, recent))
+
+    def is_due(self) -> bool:
+        return self._attempt.traced and self.caught_up() and self._is_long()
+
+    def _is_long(self) -> bool:
+        for path, call in self._journal.calls.items():
+            if call["done"] and path not in self._sizes:
+                large = call.get("large_value")
+                self._sizes[path] = large["size"] if large else len(dumps(call.get("value")))
+        return len(self._sizes) >= _LONG_CALLS or sum(self._sizes.values()) >= _LONG_BYTES
+
+    def request(self, where: Position, input: object) -> NoReturn:
+        """Any thread may call it."""
+        attempt = self._attempt
+        attempt.check_interrupted(where)  # so that a canceled job cleans up as at any other call
+        if where.frame.caller:
+            problem = f"the call is inside {where.frame.description}: make it in the handler"
+            attempt.abort(where, "invalid_step", f"cannot continue as new: {problem}")
+        if not attempt.traced:
+            message = "continue_as_new needs storage format 4: upgrade the cluster"
+            attempt.abort(where, "unsupported", message)
+        try:
+            data = self._encode(input)
+        except Exception as error:
+            attempt.abort(where, "output_refused", f"cannot store the next input: {error}")
+        # The node looks only for the latest receipt and the steps around it.
+        receipt = self._latest_receipt()
+        around = {receipt}
+        add_parents(around, receipt)
+        unreached = sorted(filter(self._journal.is_unreached, around))
+        outcome = field_for("next_input", data) | {"unreached": unreached}
+        raise ContinueAsNew(where.frame, outcome, receipt)
+
+    def _encode(self, input: object) -> Any:
+        definition = self._attempt.kind.handler.definition
+        data = encode(input, definition.input_type, large=True)
+        decode(data, definition.input_type)  # or no attempt of the next generation could start
+        check_input(definition, input, field_for("input", data), self._attempt.warn)
+        return data
+
+    def check_calls(self, root: Frame) -> None:
+        """Applies to a handler that has ended with a request."""
+        attempt = self._attempt
+        if root.calls and not (root.told or attempt.halted or attempt.cancel_requested):
+            self._reject("a step or wait is still in progress: await or cancel its task first")
+
+    def accept(self, request: ContinueAsNew) -> Message:
+        """Returns the outcome for FinishJobs, which `check_signals` may still replace."""
+        self._receipt = request.receipt
+        return request.outcome
+
+    def check_signals(self) -> None:
+        """Follows the last record, whose response may show that a canceled wait took a signal."""
+        if self._receipt is None or self._attempt.halted:
+            return
+        if (receipt := self._latest_receipt()) != self._receipt:
+            self._reject(f"{receipt!r} has taken a signal since the call, which would be lost")
+
+    def _reject(self, problem: str) -> None:
+        self._attempt.fail("invalid_step", f"cannot continue as new: {problem}")
+
+    def _latest_receipt(self) -> str:
+        """Returns the path of the latest wait that has taken a signal, if any. Thread-safe."""
+        receipts = (
+            (call["sequence"], path)
+            for path, call in self._journal.calls.copy().items()
+            if call.get("type") == "signal" and call["done"] and "error" not in call
+        )
+        return max(receipts, default=(0, ""))[1]
