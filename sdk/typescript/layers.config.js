@@ -3,7 +3,7 @@ const layers = {
   application: "index|testing|otel|app|client|outbox|worker|hooks|hung|suspension|shutdown|chaos",
   calls: "run|definition|step|sqlstep|admission|future|group|map|calls",
   attempt: "attempt",
-  parts: "replay|restarts|stay|delivery|cancellation|stream|transfers|warnings|yielding",
+  parts: "replay|restarts|stay|delivery|cancellation|continuation|stream|transfers|warnings|yielding",
   state: "state",
   blocks:
     "context|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots",

@@ -9,7 +9,8 @@ import type { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
 import { type Registration, Worker, type WorkerOptions } from "./worker.js";
 
-type Handler<Input, Result> = (run: Run, input: Input) => Result | PromiseLike<Result>;
+/** `In` is what the input schema accepts, and `Input` what it returns. */
+type Handler<Input, Result, In = Input> = (run: Run<NoInfer<In>>, input: Input) => Result | PromiseLike<Result>;
 
 type Defaults = JobOptions & { input?: undefined; result?: undefined };
 
@@ -24,12 +25,12 @@ export class Holdfast extends Client {
   job<In, Input, Out, Result>(
     kind: string,
     options: JobOptions & { input: Schema<In, Input>; result: Schema<Out, Result>; version?: number },
-    handler?: Handler<Input, NoInfer<Out | Result>>,
+    handler?: Handler<Input, NoInfer<Out | Result>, In | Input>,
   ): JobDefinition<In, Result>;
   job<In, Input, Out>(
     kind: string,
     options: JobOptions & { input: Schema<In, Input>; result?: undefined; version?: number },
-    handler?: Handler<Input, Out>,
+    handler?: Handler<Input, Out, In | Input>,
   ): JobDefinition<In, Stored<Out>>;
   job<Input, Out, Result>(
     kind: string,
@@ -71,6 +72,8 @@ export class Holdfast extends Client {
         }));
         return this.submitMany(await Promise.all(specs), call);
       },
+      signalOrSubmit: async (key, input, name, value, own) =>
+        this.signalOrSubmit(kind, key, await checked(input), name, value, withDefaults(options, own)),
       result: async (id, call) => validate(options.result, await this.result(id, call)),
       schedule: (name, cron, input, own = {}) => {
         const job = jobSpec(kind, encode(input), withDefaults(options, own));

@@ -1,6 +1,7 @@
 import { Cancellation } from "./cancellation.js";
 import { lost, type Method, type Reply } from "./channel.js";
 import { type Context, contexts, Frame, handled, Parked, sharedController } from "./context.js";
+import { Continuation } from "./continuation.js";
 import { Delivery } from "./delivery.js";
 import { Exchange, joinStatuses, maxRecordsPerRequest, type Request, splitAdvance } from "./exchange.js";
 import { describe, type Ending, endingOf, failureOf, isFinal } from "./failure.js";
@@ -55,6 +56,7 @@ export class Attempt implements AttemptState {
   readonly transfers: Transfers;
   readonly warnings: Warnings;
   readonly cancellation: Cancellation;
+  readonly continuation = new Continuation(this);
   readonly delivery: Delivery;
   readonly restarts: Restarts;
   readonly replay: Replay;
@@ -287,11 +289,14 @@ export class Attempt implements AttemptState {
       this.reactions.begin();
       const result = await contexts.run(this.root, handler);
       frame.resultBytes = result.text.length;
-      this.#missedCancel = this.cancellation.requested === undefined;
+      const continues = this.continuation.requested;
+      // A canceled job may complete, but it does not continue, and so has yet to clean up.
+      this.#missedCancel = continues || this.cancellation.requested === undefined;
       if (!this.replay.returned(frame)) return release;
       // Only success ends the replay: a handler that fails may hold a part of the text that is already stored.
       this.streams.advance();
       if (this.toldOfCancel) return { failure: { code: "cancelled", message: "" } };
+      if (continues) return { result, unreached: this.continuation.conclude(), continues };
       return { result, unreached: [...this.journal.unreached].slice(0, maxUnreached) };
     } catch (error) {
       const failure = this.failureOf(error);
@@ -316,7 +321,8 @@ export class Attempt implements AttemptState {
     this.permits.onRelease = undefined;
     this.transfers.abort();
     this.replay.end();
-    for (const step of this.observations) step.end(ending.outcome === "completed" ? { outcome: "cancelled" } : ending);
+    const succeeded = ending.outcome === "completed" || ending.outcome === "continued";
+    for (const step of this.observations) step.end(succeeded ? { outcome: "cancelled" } : ending);
     if (this.suspended) {
       for (const step of this.steps) if (step.hasWorked) this.warnings.repeatsWork(step);
       return;
@@ -336,10 +342,9 @@ export class Attempt implements AttemptState {
     if ("result" in outcome) {
       if (this.output.abandoned) return this.#finish(this.#halt ?? release);
       const upload = Upload.of(outcome.result);
-      if (upload) {
-        if (!(await this.#store("the handler's result", [upload]))) return this.#finish(this.#halt ?? release);
-        fields = { large_result: upload, unreached: outcome.unreached };
-      }
+      const [field, what] = outcome.continues ? ["next_input", "the next input"] : ["result", "the handler's result"];
+      if (upload && !(await this.#store(what, [upload]))) return this.#finish(this.#halt ?? release);
+      fields = { [upload ? `large_${field}` : field]: upload ?? outcome.result, unreached: outcome.unreached };
     }
     const { held } = this;
     const reply = await this.#request("FinishJobs", held ? fields : release);
@@ -360,7 +365,7 @@ export class Attempt implements AttemptState {
     }
     if ("failure" in outcome)
       return this.cancellation.requested === undefined ? endingOf(outcome.failure) : { outcome: "cancelled" };
-    if (!reply.error) return { outcome: "completed" };
+    if (!reply.error) return { outcome: outcome.continues ? "continued" : "completed" };
     this.warn("the node ended the job attempt", { ...reply.error });
     return this.#endedByNode(reply.error);
   }

@@ -1,4 +1,5 @@
 import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import { type Amounts, checkAmounts } from "./amounts.js";
 import { type ConnectionOptions, type Logger, resolveConnection } from "./connection.js";
 import { HoldfastError, JobFailedError } from "./errors.js";
@@ -6,10 +7,10 @@ import type { Hooks } from "./hooks.js";
 import { type Job, jobOf, newJobId } from "./job.js";
 import { encode, Encoded, fitting, maxLargeBytes } from "./json.js";
 import { Observation, type Submission } from "./observation.js";
-import { type CallOptions, jobSpec, type SubmitOptions } from "./options.js";
+import { type CallOptions, jobSpec, type SignalOrSubmitOptions, type SubmitOptions } from "./options.js";
 import { isOverProxyLimit } from "./proxies.js";
 import { changeOf, reportChange } from "./roundtrip.js";
-import { duration } from "./time.js";
+import { duration, retryDelay } from "./time.js";
 import type { StreamChunk } from "./transcript.js";
 import { Transport } from "./transport.js";
 import { download, Item, Upload } from "./values.js";
@@ -191,6 +192,60 @@ export class Client {
     const encoded = this.#encode(`the signal "${name}"`, value);
     const request = { job_id: id, name, value: encoded, request_id: options.requestId || randomUUID() };
     await this.transport.call("SignalJob", request, options.signal);
+  }
+
+  /**
+   * Signals the unfinished job of a kind that has this unique key, or submits the job with that signal. It returns
+   * the job that has the signal, which is a `duplicate` unless this call submitted it. If that job completes before
+   * it has read the signal, its `successor` gets it. The input can have 1 MiB.
+   *
+   * While the holder of the key is being canceled, the call waits, and after `retryForMs` fails with `Busy`.
+   */
+  async signalOrSubmit(
+    kind: string,
+    key: string,
+    input: unknown,
+    name: string,
+    value?: unknown,
+    options: SignalOrSubmitOptions = {},
+  ): Promise<Job> {
+    const labels = { ...options.labels };
+    const submission: Submission = Observation.begin(this.hooks, this.logger, (hooks) =>
+      hooks.submit?.({ kind, labels }),
+    );
+    try {
+      const encoded = this.#encode(`the input of a "${kind}" job`, input, maxLargeBytes);
+      if (Upload.of(encoded))
+        throw new RangeError("the input is stored with every signal, so it can have at most 1 MiB");
+      // Without an ID, a retry could send the signal twice.
+      const spec = jobSpec(kind, encoded, { ...options, id: options.id || newJobId(kind), labels, unique: { key } });
+      const request = { job: spec, name, value: this.#encode(`the signal "${name}"`, value) };
+      const job = await this.#signalOrSubmit(request, options.signal);
+      submission.end({ id: job.id });
+      return await this.#load(job, options.signal);
+    } catch (error) {
+      submission.end({ error });
+      throw error;
+    }
+  }
+
+  async #signalOrSubmit(request: object, signal: AbortSignal | undefined): Promise<wire.Job> {
+    const giveUpAt = performance.now() + this.transport.connection.retryForMs;
+    for (let tries = 0; ; tries++) {
+      try {
+        return await this.transport.call<wire.Job>("SignalOrSubmitJob", request, signal);
+      } catch (cause) {
+        if (!(cause instanceof HoldfastError)) throw cause;
+        // A node of 0.3.0 reports only an unknown method.
+        if (cause.code === "Unsupported") {
+          const message = "signalOrSubmit needs storage format 4: upgrade the cluster";
+          throw new HoldfastError(cause.code, message, { definite: cause.definite, cause });
+        }
+        if (cause.code !== "Busy" || performance.now() >= giveUpAt) throw cause;
+      }
+      // If the signal ends the sleep, the next try throws its reason.
+      await sleep(retryDelay(tries), undefined, { signal }).catch(() => undefined);
+    }
   }
 
   /** Answers the question with that `number` or `name`, or else the job's only open question. */

@@ -1,7 +1,7 @@
 import type { Logger } from "./connection.js";
 import type { Job } from "./job.js";
 import { encode, type Encoded, maxLargeBytes } from "./json.js";
-import type { CallOptions, JobOptions, ScheduleOptions, SubmitOptions } from "./options.js";
+import type { CallOptions, JobOptions, ScheduleOptions, SignalOrSubmitOptions, SubmitOptions } from "./options.js";
 import { changeOf, changeThrough, reportChange } from "./roundtrip.js";
 import type { Schema } from "./schema.js";
 
@@ -24,6 +24,14 @@ export interface JobDefinition<Input = unknown, Result = unknown> {
   /** Like `Holdfast.submit`, but it checks the input and applies the default options. */
   submit(input: Input, options?: SubmitOptions & CallOptions): Promise<Job>;
   submitMany(jobs: Iterable<SubmitOptions & { input: Input }>, options?: CallOptions): Promise<Job[]>;
+  /** Like `Holdfast.signalOrSubmit`, but it checks the input and applies the default options. */
+  signalOrSubmit(
+    key: string,
+    input: Input,
+    name: string,
+    value?: unknown,
+    options?: SignalOrSubmitOptions,
+  ): Promise<Job>;
   /** Like `Holdfast.result`, but it checks the result. */
   result(id: string, options?: CallOptions): Promise<Result>;
   /**

@@ -59,9 +59,10 @@ export function isFinal({ final, causes }: wire.Failure): boolean {
 export interface Ending {
   /**
    * `retried` is a failure that is not final, unless the job has used up its attempts. `waiting` is a
-   * suspension or a snooze, `released` a shutdown, and `lost` a lost lease.
+   * suspension or a snooze, `released` a shutdown, and `lost` a lost lease. `continued` is an attempt that has
+   * continued its job as new.
    */
-  outcome: "completed" | "failed" | "retried" | "waiting" | "cancelled" | "released" | "lost";
+  outcome: "completed" | "continued" | "failed" | "retried" | "waiting" | "cancelled" | "released" | "lost";
   /** Set if the outcome is `failed` or `retried`. */
   error?: { code: string; message: string };
 }

@@ -19,7 +19,15 @@ export type { Hooks } from "./hooks.js";
 export type { Job } from "./job.js";
 export type { Stored } from "./json.js";
 export type { Observer, SubmitObserver } from "./observation.js";
-export type { Backoff, CallOptions, JobOptions, ScheduleOptions, SpawnOptions, SubmitOptions } from "./options.js";
+export type {
+  Backoff,
+  CallOptions,
+  JobOptions,
+  ScheduleOptions,
+  SignalOrSubmitOptions,
+  SpawnOptions,
+  SubmitOptions,
+} from "./options.js";
 export type { Outbox } from "./outbox.js";
 export type { Run } from "./run.js";
 export type { Schema } from "./schema.js";

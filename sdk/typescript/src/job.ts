@@ -51,11 +51,23 @@ export interface Job {
     /** Steps are waiting until the budget is raised. */
     exhausted: boolean;
   }[];
+  /** The job that got the unread signals of `signalOrSubmit` when this one completed. */
+  successor?: string;
 }
 
 /** @internal */
 export function jobOf(fields: wire.Job): Job {
-  const { submitted_at_ms, started_at_ms, finished_at_ms, questions, view, usage, budgets = [], ...job } = fields;
+  const {
+    submitted_at_ms,
+    started_at_ms,
+    finished_at_ms,
+    questions,
+    view,
+    usage,
+    budgets = [],
+    successor,
+    ...job
+  } = fields;
   const date = (ms: number) => (ms > 0 ? new Date(ms) : undefined);
   return {
     ...job,
@@ -70,6 +82,7 @@ export function jobOf(fields: wire.Job): Job {
     },
     ...(usage && { usage: usage.own ?? {}, treeUsage: usage.tree ?? {} }),
     ...(budgets.length > 0 && { budgets: budgets.map(budgetOf) }),
+    ...(successor && { successor }),
   };
 }
 

@@ -54,6 +54,11 @@ export interface SubmitOptions extends JobOptions {
   causedBy?: string;
 }
 
+export interface SignalOrSubmitOptions extends Omit<SubmitOptions, "unique">, CallOptions {
+  /** Belongs to this one call, and makes a repeat by the application harmless. A new job gets it as its ID. */
+  id?: string;
+}
+
 export interface SpawnOptions extends JobOptions, Pick<SubmitOptions, "notBefore"> {
   /** The child keeps running when its parent is canceled or finishes. */
   detached?: boolean;

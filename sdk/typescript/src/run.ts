@@ -1,6 +1,6 @@
 import { type Amounts, splitUsage } from "./amounts.js";
 import type { Attempt } from "./attempt.js";
-import { checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
+import { checkFrame, checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
 import { type Context, contexts, handled, LazyPromise, Parked } from "./context.js";
 import type { Database } from "./database.js";
 import type { JobDefinition } from "./definition.js";
@@ -10,7 +10,7 @@ import { join, select } from "./group.js";
 import { maxLargeBytes, type Stored } from "./json.js";
 import { mapItems } from "./map.js";
 import { budgetSpec, jobSpec, type SpawnOptions, withDefaults } from "./options.js";
-import { childPath, displayPath } from "./path.js";
+import { childPath, displayPath, endPath } from "./path.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { type Schema, validate } from "./schema.js";
 import { SqlStep } from "./sqlstep.js";
@@ -31,7 +31,7 @@ type Futures = readonly Future<unknown>[];
  * When the job is suspended, or the attempt ends in another way, the pending calls of a strict job throw an
  * error with the name `AttemptEnded`, and so do all later ones. Those of other jobs never settle.
  */
-export class Run {
+export class Run<NextInput = unknown> {
   /** The ID of the job. */
   readonly id: string;
   readonly kind: string;
@@ -300,6 +300,44 @@ export class Run {
       }
       return deliver(attempt, context, ticket, outcome, schema);
     });
+  }
+
+  /**
+   * Ends the handler, and starts the job over with this input and an empty journal. The job keeps its ID, options,
+   * keys, budget, streams and unread signals, and callers keep waiting for its result. Return or await the promise,
+   * which settles only like a call of a suspended job. In a canceled job, it throws the reason of `run.signal`.
+   *
+   * The job fails with `invalid_step` if the call is inside a step, or if another call, a question or an attached
+   * child is open.
+   */
+  continueAsNew(input: NextInput): Promise<never> {
+    const attempt = this.#attempt;
+    const { context, cancellation } = attempt;
+    const alone = context.frame.working;
+    attempt.active(endPath(context.frame.path));
+    const requested = attempt.call(context, () => {
+      checkFrame(attempt, context);
+      if (cancellation.requested !== undefined) {
+        cancellation.receive();
+        attempt.toldOfCancel = true;
+        attempt.root.signal.throwIfAborted();
+      }
+      attempt.continuation.request(context, input, alone);
+      return Promise.resolve();
+    });
+    return handled(requested.then(() => attempt.unwinding.park()));
+  }
+
+  /**
+   * Reports whether the journal has 1,000 finished calls, or 2 MiB of their values. It is a step with this name, so
+   * that a replay gets the same answer. It is always false on a cluster without storage format 4.
+   */
+  shouldContinueAsNew(name: string): Promise<boolean> {
+    const { context, continuation, journal, rules } = this.#attempt;
+    const recorded = journal.get(childPath(context.scope, name)) !== undefined;
+    // A deploy has added the call to turns that are over.
+    if (!recorded && !rules.strict && !continuation.caughtUp) return Promise.resolve(false);
+    return this.step(name, () => continuation.due);
   }
 
   /** Runs a function whose names are independent of those outside, as for the body of a loop. */

@@ -54,6 +54,7 @@ export interface Job {
   large_result?: StoredValue;
   usage?: { own?: Amounts; tree?: Amounts };
   budgets?: Budget[];
+  successor?: string;
 }
 
 export interface Budget {
@@ -222,4 +223,6 @@ export interface StreamPage {
   state: Job["state"];
 }
 
-export type Outcome = { result: Encoded; unreached: string[] } | { failure: Failure } | { release: true };
+/** With `continues`, the result is the input of the next generation. */
+export type Outcome =
+  { result: Encoded; unreached: string[]; continues?: true } | { failure: Failure } | { release: true };

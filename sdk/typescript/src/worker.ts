@@ -284,9 +284,11 @@ export class Worker {
     const decoded = await validate(input, stored).catch((error: unknown) => {
       throw new TypeError(`the input does not match its schema: ${describe(error)}`);
     });
-    const value = await handler(run, decoded as never);
-    const { encoded, change } = await encodeResult(value, result);
-    const refusal = attempt.warnings.check("the handler's result", change);
+    const { continuation } = attempt;
+    const value = await continuation.run(() => handler(run, decoded as never));
+    const [what, schema] = continuation.requested ? ["the next input", input] : ["the handler's result", result];
+    const { encoded, change } = await encodeResult(what, value, schema);
+    const refusal = attempt.warnings.check(what, change);
     if (refusal) throw new PermanentError("output_refused", refusal);
     return encoded;
   }
@@ -312,11 +314,11 @@ export class Worker {
   }
 }
 
-async function encodeResult(value: unknown, schema: Schema | undefined) {
+async function encodeResult(what: string, value: unknown, schema: Schema | undefined) {
   try {
     const encoded = encode(value, maxLargeBytes);
     return { encoded, change: schema ? await changeThrough(schema, value, encoded) : changeOf(value) };
   } catch (cause) {
-    throw new PermanentError("output_refused", "the handler's result cannot be stored", { cause });
+    throw new PermanentError("output_refused", `${what} cannot be stored`, { cause });
   }
 }

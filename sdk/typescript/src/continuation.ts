@@ -1,0 +1,89 @@
+// Continue-as-new: when a handler should start a new generation, and whether it may. Spec 15.3.
+import { type Context, Parked } from "./context.js";
+import { stringify } from "./json.js";
+import { displayPath, scopesOf } from "./path.js";
+import type { AttemptState } from "./state.js";
+import type * as wire from "./wire.js";
+
+const longCalls = 1000;
+const longBytes = 2 << 20;
+/** Older calls may belong to steps that a deploy has removed, and would keep a job from ever continuing. */
+const recentCalls = 100;
+
+export class Continuation {
+  readonly #attempt: AttemptState;
+  readonly #sizes = new Map<string, number>();
+  /** Is set until the handler has ended, in either way. */
+  #end: ((input: unknown) => void) | undefined;
+  /** How many calls the handler had made when it asked to continue. */
+  #callsMade: number | undefined;
+
+  constructor(attempt: AttemptState) {
+    this.#attempt = attempt;
+  }
+
+  get requested(): boolean {
+    return this.#callsMade !== undefined;
+  }
+
+  get caughtUp(): boolean {
+    const { calls, unreached } = this.#attempt.journal;
+    return !calls.slice(-recentCalls).some(({ path }) => unreached.has(path));
+  }
+
+  get due(): boolean {
+    return this.#attempt.job.traced === true && this.caughtUp && this.#isLong();
+  }
+
+  #isLong(): boolean {
+    let bytes = 0;
+    for (const { path, done, value, large_value } of this.#attempt.journal.calls) {
+      if (!done) continue;
+      const size = this.#sizes.get(path) ?? large_value?.size ?? Buffer.byteLength(stringify(value));
+      this.#sizes.set(path, size);
+      bytes += size;
+    }
+    return this.#sizes.size >= longCalls || bytes >= longBytes;
+  }
+
+  /** Resolves with the handler's result or, once that is `requested`, with the next input. */
+  run(handler: () => unknown): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const ending = (settle: (value: unknown) => void) => (value: unknown) => {
+        this.#end = undefined;
+        settle(value);
+      };
+      this.#end = ending(resolve);
+      Promise.resolve(handler()).then(ending(resolve), ending(reject));
+    });
+  }
+
+  /** Ends the handler. `alone` means that it was in no other call. */
+  request({ frame }: Context, input: unknown, alone: boolean): void {
+    if (!this.#end) throw new Parked();
+    if (frame.parent) this.#reject(`the call is inside step "${displayPath(frame.path)}": make it in the handler`);
+    if (!alone) this.#reject("a step or wait is still in progress: await it first, or use run.select for a race");
+    if (!this.#attempt.job.traced)
+      this.#attempt.fail("unsupported", "continueAsNew needs storage format 4: upgrade the cluster");
+    this.#callsMade = frame.callsMade;
+    this.#end(input);
+  }
+
+  /** Checks the handler again after its input has been validated, and returns the `unreached` for the node. */
+  conclude(): string[] {
+    const { journal, root } = this.#attempt;
+    if (root.frame.callsMade !== this.#callsMade)
+      this.#reject("a step or wait has begun since the call: await all branches first, and then the call");
+    // The node looks only for the latest wait that has taken a signal, and the steps around it.
+    const receipt = journal.calls.filter(isReceipt).sort((a, b) => b.sequence - a.sequence)[0];
+    return receipt ? [receipt.path, ...scopesOf(receipt.path)].filter((path) => journal.unreached.has(path)) : [];
+  }
+
+  #reject(problem: string): never {
+    return this.#attempt.fail("invalid_step", `cannot continue as new: ${problem}`);
+  }
+}
+
+function isReceipt({ type, done, error }: wire.Call): boolean {
+  return type === "signal" && done && !error;
+}
