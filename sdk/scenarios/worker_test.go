@@ -144,6 +144,10 @@ func (o op) run(ctx context.Context, run *work.Run) (any, error) {
 	case "version":
 		//lint:ignore SA1019 released programs use it
 		return work.Version(ctx, run, o.Name, o.Latest)
+	case "long":
+		return work.ShouldContinueAsNew(ctx, run, o.Name)
+	case "continue":
+		return nil, work.ContinueAsNew(ctx, run, program{Ops: o.Ops})
 	case "progress":
 		return nil, run.Progress(o.Value)
 	case "write":

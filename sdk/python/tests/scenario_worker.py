@@ -81,6 +81,10 @@ async def run_op(run: Run, op: Op) -> Any:
             return await run_scope(run, name, op.get("ops"))
         case "version":
             return await run.version(name, op.get("latest", 0))
+        case "long":
+            return await run.should_continue_as_new(name)
+        case "continue":
+            run.continue_as_new({"ops": op.get("ops")})
         case "progress":
             run.progress(op.get("value"))
         case "write":

@@ -22,11 +22,11 @@ type Op = { catch?: boolean } & (
   | { op: "parallel"; branches?: Op[][] }
   | { op: "scope"; name: string; ops?: Op[] }
   | { op: "version"; name: string; latest?: number }
-  | { op: "write"; name: string }
+  | { op: "write" | "long"; name: string }
   | { op: "progress" | "echo"; value?: unknown }
   | { op: "block" | "dawdle"; ms?: number }
   | { op: "fail"; code: string; final?: boolean }
-  | { op: "swallow"; ops?: Op[] }
+  | { op: "swallow" | "continue"; ops?: Op[] }
 );
 
 const { SCENARIO_KIND: kind = "", SCENARIO_URL: url = "", SCENARIO_CRON: cron } = process.env;
@@ -101,6 +101,10 @@ async function perform(run: Run, op: Op): Promise<unknown> {
     case "version":
       // eslint-disable-next-line @typescript-eslint/no-deprecated
       return run.version(op.name, op.latest ?? 0);
+    case "long":
+      return run.shouldContinueAsNew(op.name);
+    case "continue":
+      return run.continueAsNew({ ops: op.ops });
     case "progress":
       return run.progress(op.value);
     case "write":
