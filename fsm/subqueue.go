@@ -185,7 +185,7 @@ func (l *lines) move(old, p *process) {
 	otherKeys := before.running != after.running || !slices.Equal(before.line.Keys, after.line.Keys)
 	otherSlot := before.slot != after.slot || !slices.Equal(before.slotKeys, after.slotKeys)
 	otherLine := before.due != after.due || before.started != after.started || otherKeys || before.line.Priority != after.line.Priority ||
-		before.line.needs() != after.line.needs()
+		before.line.needs() != after.line.needs() || before.due && old.life != p.life // it has continued as new
 	if otherLine && before.due {
 		l.leave(before.line, old)
 	}
