@@ -28,10 +28,10 @@ func (r *Registry) ContinueAsNew(ctx context.Context, processID string, input re
 		if err != nil {
 			return fsm.Command{}, err
 		}
-		entries, through := readJournal(machine, processID)
-		body := &fsm.ContinueAsNew{ProcessID: processID, Input: input, Large: largeInput, Unread: &fsm.UnreadSignals{Through: through}}
+		entries, unread := readJournal(machine, processID)
+		body := &fsm.ContinueAsNew{ProcessID: processID, Input: input, Large: largeInput, Unread: unread}
 		for _, signal := range entries.UnreadSignals() {
-			body.Unread.Events.Add(signal.Sequence)
+			unread.Events.Add(signal.Sequence)
 		}
 		if open := entries.OpenQuestions(); len(open) > 0 {
 			body.OpenQuestion = cmp.Or(rules.CutText(open[0].Name, maxDetailBytes), "?")
@@ -41,18 +41,19 @@ func (r *Registry) ContinueAsNew(ctx context.Context, processID string, input re
 	return tooOld(err)
 }
 
-// readJournal parses a job's journal outside the state lock. through is the last event of its log.
-func readJournal(machine *fsm.Machine, id string) (entries *journal.Journal, through uint64) {
+// readJournal parses a job's journal outside the state lock. unread says what it has read, and has no events yet.
+func readJournal(machine *fsm.Machine, id string) (entries *journal.Journal, unread *fsm.UnreadSignals) {
 	var life *fsm.Life
 	machine.Read(func(v fsm.View) { life = v.Life(id) })
-	entries = journal.New()
+	entries, unread = journal.New(), new(fsm.UnreadSignals)
 	if life != nil {
+		unread.Life = life.Life
 		for event := range life.Events() {
 			entries.Extend(event)
-			through = event.Sequence
+			unread.Through = event.Sequence
 		}
 	}
-	return entries, through
+	return entries, unread
 }
 
 // unreadAtEnd returns the signals that a job leaves unread if it ends as given, or nil if that does not
@@ -70,8 +71,8 @@ func unreadAtEnd(records Records, id string, end *fsm.Ending) *fsm.UnreadSignals
 	if !hasSignals {
 		return nil
 	}
-	entries, through := readJournal(machine, id)
-	unread, listened := &fsm.UnreadSignals{Through: through}, entries.Listened()
+	entries, unread := readJournal(machine, id)
+	listened := entries.Listened()
 	for _, signal := range entries.UnreadSignals() {
 		if signal.Submitted || listened[signal.Name] {
 			unread.Events.Add(signal.Sequence)

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"strconv"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -122,6 +121,7 @@ func (c *ContinueAsNew) refusal(s *state, p *process, command Command) *registry
 func (s *state) closeGeneration(p *process) *process {
 	s.streams.passTail(p)
 	s.streams.beginAsNew(p.id)
+	s.reliances.forgetCause(p.id)
 	s.dropPermits(p.id) // the next generation uses the same paths
 	p, _ = s.processes.Get(p.id)
 	if p.lease != nil {
@@ -168,15 +168,13 @@ func (s *state) linkPast(old, p *process) {
 	s.archive.retain(old.earlier())
 }
 
-// carrySignals copies the unread signals, and remembers the request IDs of the others.
+// carrySignals copies the unread signals, and remembers the request IDs of the others. Those of answers
+// keep a late answer to a closed question from being acknowledged.
 func (s *state) carrySignals(old, p *process, unread *UnreadSignals) {
-	for e := range old.signals() {
-		switch id, submitted := strings.CutPrefix(e.ReplayKey, rules.SubmittedKey); {
-		case unread.has(e):
+	for e := range old.signalsAndAnswers() {
+		if isSignal(e.EventType, e.ReplayKey) && unread.has(old, e) {
 			p.carry(e)
-		case e.ReplayKey == "":
-		case submitted && s.merges.has(id): // already remembered
-		default:
+		} else if e.ReplayKey != "" {
 			s.signalIDs.add(signalID(old, e.ReplayKey), e.PayloadHash, old, registry.MaxSignalIDs)
 		}
 	}
@@ -204,7 +202,7 @@ func (s *state) repeatedSignal(p *process, replayKey string, payloadHash [32]byt
 	return refuse(registry.CodeAlreadyExists, fields).Refusal
 }
 
-// outgrew reports whether a finished child belongs to a generation of p that is no longer retained.
+// outgrew reports whether a child, or another job that p has caused, belongs to a generation of p that is no longer retained.
 func (p *process) outgrew(child *process) bool {
 	return p.beganAsNew() && child.origin() < p.earlier().life
 }

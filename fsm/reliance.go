@@ -11,7 +11,7 @@ import (
 // absorbed. They may await it, and it does not name them as its cause. See spec A35.
 
 // reliance records that a registration with a cause was merged into a holder. It is deleted with either
-// process, so an ID that is used again inherits nothing, and when the cause succeeds.
+// process, so an ID that is used again inherits nothing, and when the cause succeeds or continues as new.
 type reliance struct {
 	HolderID string `codec:"1,omitempty,format=4"`
 	CauseID  string `codec:"2,omitempty,format=4"`

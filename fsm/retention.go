@@ -100,7 +100,7 @@ func (s *state) retainingCause(p *process) *process {
 	}
 	cause, ok := s.processes.Get(p.causeID())
 	// If two processes name each other as their cause, the older one can be deleted.
-	if ok && (!cause.ended() || !cause.succeeded() && cause.firstLife() < p.firstLife()) {
+	if ok && !cause.outgrew(p) && (!cause.ended() || !cause.succeeded() && cause.firstLife() < p.firstLife()) {
 		return cause
 	}
 	return nil

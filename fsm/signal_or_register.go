@@ -23,10 +23,12 @@ type UnreadSignals struct {
 	// Through is the last event that the leader has looked at.
 	Through uint64   `codec:"1,omitempty,format=4"`
 	Events  EventSet `codec:"2,omitempty,format=4"`
+	// Life is the generation that the leader has looked at. A completion without a fence can meet another.
+	Life uint64 `codec:"3,omitempty,format=4"`
 }
 
-func (u *UnreadSignals) has(e *event) bool {
-	return u == nil || e.Sequence > u.Through || u.Events.has(e.Sequence)
+func (u *UnreadSignals) has(p *process, e *event) bool {
+	return u == nil || u.Life != p.life || e.Sequence > u.Through || u.Events.has(e.Sequence)
 }
 
 // isSignal is false for the event that closes a question.
@@ -34,11 +36,11 @@ func isSignal(eventType, replayKey string) bool {
 	return eventType == rules.EventSignal && !strings.HasPrefix(replayKey, rules.AnswerKey)
 }
 
-// signals iterates over the signals of a process, oldest first.
-func (p *process) signals() iter.Seq[*event] {
+// signalsAndAnswers iterates over the events of type work.signal, oldest first.
+func (p *process) signalsAndAnswers() iter.Seq[*event] {
 	return func(yield func(*event) bool) {
 		for e, _ := p.ofType(rules.EventSignal, 0); e != nil; e, _ = p.ofType(rules.EventSignal, e.Sequence) {
-			if isSignal(e.EventType, e.ReplayKey) && !yield(e) {
+			if !yield(e) {
 				return
 			}
 		}
@@ -58,7 +60,7 @@ func (v View) HasSignals(id string) bool {
 // inbox belongs to a job that has had a signal from [SignalOrRegister]. It is immutable.
 type inbox struct {
 	// Successor is the registration of the latest such call.
-	Successor RegisterProcess `codec:"1,format=4"`
+	Successor RegisterProcess `codec:"1"`
 	// Initial is how many signals the job was registered with. They are its first events.
 	Initial uint64 `codec:"2,omitempty,format=4"`
 }
@@ -145,6 +147,7 @@ func (c *SignalOrRegister) apply(s *state, command Command) Result {
 	}
 	// The holder may have got the signal from a predecessor, which has been deleted with its merged IDs.
 	if result, found := s.replayEvent(holder, signal.ReplayKey, signal.PayloadHash); found {
+		result.Event = nil // or a cached response would be tied to this generation
 		return result
 	}
 	switch refusal := s.repeatedSignal(holder, signal.ReplayKey, signal.PayloadHash); {
@@ -225,10 +228,11 @@ func (s *state) complete(old *process, end *event, unread *UnreadSignals) Result
 // sortUnread returns the unread signals that a successor gets, and whether there are others.
 func (p *process) sortUnread(unread *UnreadSignals) (passed []*event, dropped bool) {
 	readAny := false
-	for e := range p.signals() {
+	for e := range p.signalsAndAnswers() {
 		submitted := p.inbox != nil && strings.HasPrefix(e.ReplayKey, rules.SubmittedKey)
 		switch {
-		case !unread.has(e):
+		case !isSignal(e.EventType, e.ReplayKey):
+		case !unread.has(p, e):
 			readAny = readAny || submitted
 		case submitted:
 			passed = append(passed, e)
