@@ -97,7 +97,8 @@ func (a *api) call(method, body string, args ...any) (r reply) {
 		text, err := a.post(a.t.Context(), method, fmt.Sprintf(body, args...))
 		check(a.t, err)
 		r = reply{a.t, decode(a.t, string(text))}
-		if code := r.at("code").value; code == "NoLeader" || code == "NotLeader" || code == "OutcomeUnknown" {
+		code := cmp.Or(r.at("code").value, r.at("statuses", 0, "retry", "code").value)
+		if code == "NoLeader" || code == "NotLeader" || code == "OutcomeUnknown" {
 			return fmt.Errorf("%s", text)
 		}
 		return nil
