@@ -32,7 +32,7 @@ func journalRules() []Mutant {
 		rule("trouble_ignored", "the handler's result overrides a failed registry call", "work/replay_pass.go", "case stop != errReturned:", "case false:", "TestDo_EngineErrorEndsTheAttempt"),
 		rule("wait_cancels", "a wait cancels steps in flight", "work/suspend.go", "if awaitsQuiet && p.inFlight > 0 {", "if false {", "TestWait_LetsConcurrentStepsFinish"),
 		rule("late_lost", "a slow goroutine's step waits for the wake-up", "work/suspend_late_calls.go", "len(p.late) == 0 ||", "true ||", "TestWait_LetsConcurrentStepsFinish"),
-		rule("signal_twice", "a recorded signal is consumed again", replay, "!r.taken[id] && !r.consumed[id]", "!r.consumed[id]", "TestSignal_IsConsumedOnce"),
+		rule("signal_twice", "a recorded signal is consumed again", "internal/core/journal/step_index.go", "j.taken[numbered{e.Signal, e.Ordinal}] = true", "", "TestSignal_IsConsumedOnce"),
 		rule("deadline_renewed", "resending a question extends its deadline", "internal/core/journal/waits.go", "return round > 1 &&", "return false &&", "TestQuestion_UndecodableAnswerIsAskedAgain"),
 		rule("version_doubt", "a job whose version is ambiguous gets the latest one", replay, "if !beyond || len(", "if len(", "TestVersion"),
 		rule("version_passed", "a job with later entries gets the latest version", replay, " || len(r.Unreached()) > 0 {", " {", "TestVersion"),

@@ -16,8 +16,8 @@ func ofSDKs() []Mutant {
 	return []Mutant{
 		mutant("submit_twice", "a repeated submission creates another job",
 			"internal/app/jobapi/submit.go", `registrations[i] = job`, `job.ID += time.Now().Format("-150405.000000"); registrations[i] = job`, check.SubmittedOnce),
-		mutant("journal_short", "a poll omits the last call of the journal",
-			"internal/app/jobapi/poll.go", `= page.Journal, page.Trace,`, `= page.Journal[:max(0, len(page.Journal)-1)], page.Trace,`, check.StepsAreKept),
+		mutant("journal_short", "a page of the journal omits its last call",
+			"internal/app/jobapi/replay.go", "part.Trace...)\n\t}", "part.Trace...)\n\t}\n\tpage.Journal = page.Journal[:max(0, len(page.Journal)-1)]", check.StepsAreKept),
 		mutant("signal_repeat", "a repeated signal is stored again",
 			"internal/app/jobapi/signal.go", `signalKey + in.RequestId}`, `signalKey + in.RequestId + rand.Text()}`, check.SignalsArrive),
 		mutant("child_id", "a parent gets its child's ID in place of its result",
