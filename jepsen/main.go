@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-registry/holdfast/internal/app/config"
+	"github.com/holdfast-registry/holdfast/jepsen/listener"
 	"github.com/holdfast-registry/holdfast/jepsen/run"
 	"github.com/holdfast-registry/holdfast/jepsen/teller"
 	"github.com/holdfast-registry/holdfast/jepsen/worker"
@@ -37,7 +38,7 @@ func execute(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		SilenceErrors: true, SilenceUsage: true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
-	root.AddCommand(runCommand(), checkCommand(), soakCommand(), mutantsCommand(), lookCommand(), workerCommand(), tellerCommand())
+	root.AddCommand(runCommand(), checkCommand(), soakCommand(), mutantsCommand(), lookCommand(), workerCommand(), tellerCommand(), listenerCommand())
 	for _, cmd := range root.Commands() {
 		cmd.Flags().VisitAll(func(flag *pflag.Flag) { flag.Value = config.Decimal(flag.Value) })
 	}
@@ -60,6 +61,13 @@ func workerCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return worker.Run(cmd.Context(), os.Stdin, cmd.OutOrStdout())
 		},
+	}
+}
+
+func listenerCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: run.ListenerCommand, Short: "Run a worker of the conversations (started by the harness)", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return listener.Run(cmd.Context(), cmd.OutOrStdout()) },
 	}
 }
 

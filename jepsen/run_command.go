@@ -30,7 +30,7 @@ func choices() string {
 	var b strings.Builder
 	b.WriteString("Workloads:\n")
 	for _, w := range workload.All() {
-		fmt.Fprintf(&b, "  %-12s %s\n", w.Name, w.Help)
+		fmt.Fprintf(&b, "  %-13s %s\n", w.Name, w.Help)
 	}
 	b.WriteString("\nNemeses:\n")
 	for _, n := range nemesis.All() {
@@ -38,7 +38,7 @@ func choices() string {
 	}
 	b.WriteString("\nSituations (counted in every run):\n")
 	for _, s := range coverage.All() {
-		fmt.Fprintf(&b, "  %-15s %s (%s)\n", s.Name, s.Counted, s.Flags)
+		fmt.Fprintf(&b, "  %-16s %s (%s)\n", s.Name, s.Counted, s.Flags)
 	}
 	return b.String()
 }
@@ -57,6 +57,7 @@ func (f *runFlags) bind(cmd *cobra.Command, length time.Duration) {
 	flags.DurationVar(&f.Time, "time", length, "duration of the load and fault injection")
 	flags.StringVar(&f.Workload, "workload", "mixed", "`name` of the workload")
 	flags.IntVar(&f.Transfers, "transfers", 0, "with workload bank, extend the load until this `number` of transfers is committed")
+	flags.IntVar(&f.Continues, "continues", 0, "with workload conversations, extend the load until jobs have continued as new this `number` of times")
 	flags.StringVar(&f.Nemeses, "nemesis", nemesis.Default, "comma-separated `names` of nemeses, or none")
 	flags.Uint64Var(&f.Seed, "seed", 0, "seed `number` for faults and client calls (default random, and printed)")
 	flags.StringVar(&f.Net, "net", run.NetProxy, "`network` between nodes and clients: proxy, or netns (needs root on Linux; partitions only)")

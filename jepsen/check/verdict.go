@@ -145,6 +145,14 @@ const (
 	OutboxEmpties       Sentence = "after the faults, the outbox is empty, no row was rejected, and every job has completed"
 )
 
+// The checked guarantees of continue-as-new and signal-or-submit.
+const (
+	SignalsAreReadOnce Sentence = "across generations and successors, every acknowledged signal is read exactly once however often it was sent, and no signal is read that was not sent"
+	SendersKeepOrder   Sentence = "across generations and successors, the signals of one sender are read in the order in which it sent them"
+	OneJobPerKey       Sentence = "signal-or-submit never gives a key two unfinished jobs"
+	ClientsCarryOn     Sentence = "a new generation or a successor fails no signal or await, and a stream's reader gets the text of every generation"
+)
+
 // Violation is evidence that a guarantee did not hold.
 type Violation struct {
 	Sentence Sentence `json:"sentence"`
@@ -266,6 +274,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"sdk permits", v, ofSDK(checkSDKPermits)},
 		{"sdk archive", v, ofSDK(checkSDKArchive)},
 		{"bank", v, checkBank},
+		{"conversations", v, checkConversations},
 		{"lease time", each, checkLeaseTime},
 		{"porcupine register", each, checkRegisters},
 		{"porcupine lease", each, checkLeases},

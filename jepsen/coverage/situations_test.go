@@ -64,7 +64,10 @@ func everything() *history.History {
 		{Type: history.ReportReceived, Process: "typescript-worker1.0", Value: "1.0 9 hash"},
 		{Type: history.ReportChunk, Chunk: &history.Chunk{Reset: true}},
 		{Type: history.ReportLateWrite},
+		{Type: history.ReportRepeatedLate},
 	}
+	conversations := []history.ConversationJob{{Successor: "next"}, {Result: history.Conversation{Continues: 1}}}
+	h.SDK.Stored = &history.Stored{Conversations: &history.Conversations{Jobs: conversations}}
 	return h
 }
 

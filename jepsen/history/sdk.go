@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// SDK is what the workloads sdk and bank have recorded.
+// SDK is what the workloads sdk, bank and conversations have recorded.
 type SDK struct {
 	// Plans are those of the jobs that clients were told to submit.
 	Plans []SDKPlan
@@ -99,6 +99,11 @@ type Report struct {
 	Key   string `json:"key,omitempty"`
 	Chunk *Chunk `json:"chunk,omitempty"`
 	Error string `json:"error,omitempty"`
+	// In the conversations workload, Name is a key. Continues counts a job's earlier generations, and
+	// Retries the requests of a sender that had no definite response.
+	Message   Message `json:"message,omitzero"`
+	Continues int     `json:"continues,omitempty"`
+	Retries   int     `json:"retries,omitempty"`
 }
 
 // ReportType says what a report is about.
@@ -129,6 +134,12 @@ const (
 	ReportCommitted ReportType = "committed"
 	// ReportAborted is any other one. It may have committed if there is an Error.
 	ReportAborted ReportType = "aborted"
+	// ReportSent is a message that was acknowledged, unless there is an Error.
+	ReportSent ReportType = "sent"
+	// ReportRepeated is the same for a message that was sent before.
+	ReportRepeated ReportType = "repeated"
+	// ReportRepeatedLate is the repeat of a SignalJob whose message an earlier generation has read.
+	ReportRepeatedLate ReportType = "repeated_late"
 )
 
 // Digest stands for a value. A small value is an ID that is unique in the run, and its own digest.
@@ -162,6 +173,8 @@ type Stored struct {
 	Permits uint64 `json:"permits,omitempty"`
 	// Bank is the only field that the bank workload sets.
 	Bank *Bank `json:"bank,omitempty"`
+	// Conversations is the only field that the conversations workload sets.
+	Conversations *Conversations `json:"conversations,omitempty"`
 }
 
 // ArchivedJob is a row of the archive's table of jobs.

@@ -11,7 +11,6 @@ import (
 
 	"github.com/holdfast-registry/holdfast/jepsen/history"
 	"github.com/holdfast-registry/holdfast/jepsen/nemesis"
-	"github.com/holdfast-registry/holdfast/jepsen/sdkload"
 )
 
 // The bounds of the fault-free period between a recovery and the next fault. It lets leases expire,
@@ -22,8 +21,8 @@ const leastCalm, mostCalm = 700 * time.Millisecond, 2500 * time.Millisecond
 func (r *run) strike(ctx context.Context) error {
 	bag := &bag{nemeses: r.nemeses, random: r.random}
 	for {
-		if bank, ok := r.sdks.(*sdkload.Bank); ok {
-			bank.Calm(ctx, r.faults)
+		if paced, ok := r.sdks.(pacedLoad); ok {
+			paced.Calm(ctx, r.faults)
 		}
 		calm := leastCalm + time.Duration(r.random.Int64N(int64(mostCalm-leastCalm)))
 		select {
@@ -88,8 +87,8 @@ func (r *run) round(ctx context.Context, chosen []nemesis.Nemesis) (round Round,
 	if r.workload.SDKs {
 		ops = "" // its history has reports instead
 	}
-	if bank, ok := r.sdks.(*sdkload.Bank); ok {
-		ops = fmt.Sprintf("; %d transfers", bank.Committed())
+	if paced, ok := r.sdks.(pacedLoad); ok {
+		ops = "; " + paced.Progress()
 	}
 	fmt.Fprintf(r.Progress, "%6.1fs  fault %d: %s; lasted %v, recovered in %v%s\n", began.Seconds(), number, detail,
 		ended.Sub(r.began.Add(began)).Round(time.Millisecond), time.Since(ended).Round(time.Millisecond), ops)

@@ -28,8 +28,8 @@ const (
 	NetNS    = "netns"
 )
 
-// WorkerCommand is the command that calls worker.Run, and TellerCommand the one that calls teller.Run.
-const WorkerCommand, TellerCommand = "worker", "teller"
+// The commands that call worker.Run, teller.Run and listener.Run.
+const WorkerCommand, TellerCommand, ListenerCommand = "worker", "teller", "listener"
 
 // Options say what a run is.
 type Options struct {
@@ -38,7 +38,7 @@ type Options struct {
 	// Programs are those that a nemesis upgrades through, where Upgrades tells that
 	// there must be some. The first is that of Binary.
 	Programs []nemesis.Program `json:"programs,omitempty"`
-	// Worker is a program with WorkerCommand and TellerCommand, by default this one.
+	// Worker is a program with WorkerCommand, TellerCommand and ListenerCommand, by default this one.
 	Worker string `json:"worker,omitempty"`
 	// Dir takes everything that the run leaves behind. It must be empty.
 	Dir string `json:"dir"`
@@ -50,6 +50,8 @@ type Options struct {
 	Workload string        `json:"workload"`
 	// Transfers extends the load of the bank until that many have been committed.
 	Transfers int `json:"transfers,omitempty"`
+	// Continues extends the load of the conversations until jobs have continued as new that often.
+	Continues int `json:"continues,omitempty"`
 	// Nemeses is a list with commas, or "none".
 	Nemeses string `json:"nemeses"`
 	// Seed decides the faults and what the clients do. How calls and faults fall
@@ -157,6 +159,8 @@ func (o Options) checkNumbers() error {
 		return errors.New("--time must be positive, for example 30s")
 	case o.Transfers < 0, o.Transfers > 0 && o.Workload != "bank":
 		return errors.New("--transfers must be positive, and needs --workload bank")
+	case o.Continues < 0, o.Continues > 0 && o.Workload != "conversations":
+		return errors.New("--continues must be positive, and needs --workload conversations")
 	}
 	return nil
 }

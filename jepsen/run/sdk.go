@@ -21,10 +21,21 @@ type sdkLoad interface {
 	Close() error
 }
 
+// pacedLoad spaces its faults by its progress, and lasts until it has reached its goals, so that a slow
+// machine takes longer instead of testing less.
+type pacedLoad interface {
+	Calm(load context.Context, faults int)
+	AwaitGoals(ctx context.Context)
+	Progress() string
+}
+
 // checkSDKs tells why a workload of package sdkload cannot run with these options, or on this machine.
 func (s *setup) checkSDKs() error {
 	if s.TLS || s.Upgrades() {
 		return fmt.Errorf("workload %s supports neither --tls nor the upgrade nemeses", s.Workload)
+	}
+	if s.workload.Conversations {
+		return nil
 	}
 	return sdkload.CheckTools(s.workload.Bank)
 }
@@ -33,6 +44,7 @@ func (s *setup) checkSDKs() error {
 func (r *run) prepareSDKs(ctx context.Context) error {
 	options := sdkload.Options{
 		Recorder: r.recorder, Dir: r.Dir, Seed: r.Seed, Binary: r.Binary, Teller: []string{r.Worker, TellerCommand}, Transfers: r.Transfers,
+		Listener: []string{r.Worker, ListenerCommand}, Continues: r.Continues,
 		Admin: r.admin, Addrs: r.cluster.Addrs(), HTTPAddr: r.httpFronts(),
 	}
 	switch {
@@ -42,6 +54,12 @@ func (r *run) prepareSDKs(ctx context.Context) error {
 			return err
 		}
 		r.sdks = bank
+	case r.workload.Conversations:
+		conversations, err := sdkload.NewConversations(options)
+		if err != nil {
+			return err
+		}
+		r.sdks = conversations
 	case r.workload.SDKs:
 		load, err := sdkload.New(ctx, options)
 		if err != nil {
@@ -52,17 +70,16 @@ func (r *run) prepareSDKs(ctx context.Context) error {
 	return nil
 }
 
-// loadContext returns a context that is done when the load is over. The bank extends the load until
-// it has reached its goals, so that a slow machine takes longer instead of testing less.
+// loadContext returns a context that is done when the load is over.
 func (r *run) loadContext(ctx context.Context, length time.Duration) (context.Context, context.CancelFunc) {
-	bank, ok := r.sdks.(*sdkload.Bank)
+	paced, ok := r.sdks.(pacedLoad)
 	if !ok {
 		return context.WithTimeout(ctx, length)
 	}
 	load, stop := context.WithCancel(ctx)
 	go func() {
 		retry.Sleep(load, length)
-		bank.AwaitGoals(load)
+		paced.AwaitGoals(load)
 		stop()
 	}()
 	return load, stop

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -184,29 +183,17 @@ func (b *Bank) record(report history.Report) {
 	})
 }
 
-// Committed returns the number of transfers whose commit was acknowledged.
-func (b *Bank) Committed() int {
+// Progress says how many transfers have an acknowledged commit.
+func (b *Bank) Progress() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.committed
+	return fmt.Sprint(b.committed, " transfers")
 }
 
 // AwaitGoals waits until enough transfers are committed, and every driver and every kind of fault
-// has had its turn. It gives up if the run gets no closer to that.
+// has had its turn.
 func (b *Bank) AwaitGoals(ctx context.Context) {
-	for previous := math.MaxInt; previous > 0; {
-		distance := previous
-		patience, cancel := context.WithTimeout(ctx, finishTimeout)
-		b.await(patience, func() bool {
-			distance = len(b.goals) + max(0, b.Transfers-b.committed)
-			return distance < previous
-		})
-		cancel()
-		if distance == previous {
-			return
-		}
-		previous = distance
-	}
+	b.approach(ctx, func() int { return len(b.goals) + max(0, b.Transfers-b.committed) })
 }
 
 // Finish waits for the committed transfers, and records what the database holds.

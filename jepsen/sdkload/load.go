@@ -1,7 +1,7 @@
 // Package sdkload has the workloads that run the SDKs and PostgreSQL. [Load] is Python and
 // TypeScript clients and workers that use the job API, and archivers that copy their jobs. [Bank]
 // moves money through the outbox and SQL steps. Both inject faults into their processes, while the
-// nemeses do the same to the nodes.
+// nemeses do the same to the nodes. So does [Conversations], which sends signals to Go workers.
 package sdkload
 
 import (
@@ -30,7 +30,7 @@ const (
 	finishTimeout = 90 * time.Second
 )
 
-// Options configures a [Load] or a [Bank].
+// Options configures a [Load], a [Bank] or [Conversations].
 type Options struct {
 	Recorder *history.Recorder
 	// Dir receives the programs' logs.
@@ -42,6 +42,9 @@ type Options struct {
 	Teller []string
 	// Transfers is the least number of transfers that the bank commits.
 	Transfers int
+	// Listener is the command of the conversations' workers, and Continues the least number of continues-as-new.
+	Listener  []string
+	Continues int
 	// Admin reads the final state, and Addrs are the gRPC addresses of the nodes.
 	Admin *client.Client
 	Addrs []string

@@ -3,6 +3,7 @@ package sdkload
 import (
 	"context"
 	"errors"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"syscall"
@@ -86,6 +87,23 @@ func (s *supervisor) await(ctx context.Context, condition func() bool) {
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// approach waits until a distance, which it reads under s.mu, is 0. It gives up if the run gets no closer.
+func (s *supervisor) approach(ctx context.Context, remaining func() int) {
+	for previous := math.MaxInt; previous > 0; {
+		distance := previous
+		patience, cancel := context.WithTimeout(ctx, finishTimeout)
+		s.await(patience, func() bool {
+			distance = remaining()
+			return distance < previous
+		})
+		cancel()
+		if distance == previous {
+			return
+		}
+		previous = distance
 	}
 }
 

@@ -32,6 +32,8 @@ type Workload struct {
 	SDKs bool
 	// Bank selects the programs of the bank among those.
 	Bank bool
+	// Conversations selects the Go workers and senders of that package instead.
+	Conversations bool
 	// Lanes is the number of concurrent calls per client session, if more than one.
 	Lanes int
 	// Flags are node flags. They override those of the nemeses.
@@ -58,12 +60,16 @@ func All() []Workload {
 			Name: "bank", Help: "transfers through the outbox and SQL steps with every driver; the relays, the workers and PostgreSQL are killed and paused too",
 			SDKs: true, Bank: true,
 		},
+		{
+			Name: "conversations", Help: "retried and repeated signals to jobs that continue as new or have successors; the workers are killed and paused too",
+			SDKs: true, Conversations: true, Flags: []string{"--snapshot-entries", "256", "--snapshot-interval", "1s"},
+		},
 		{Name: "grants", Help: "grant, revoke, transfer and list handles, one or two at a time, and delete session scopes", turn: (*actor).grantTurn},
 		{Name: "waits", Help: "set and clear waits, and record first starts, external references and abandon requests, with and without a lease", turn: (*actor).waitTurn},
 		{Name: "prune", Help: "prune and re-register processes while other clients lease them and append to them", turn: (*actor).lifeTurn},
 		{Name: "batches", Help: "atomic batches: on shared logs, rejected midway, and from registration to completion", turn: (*actor).batchTurn},
 		{Name: "watch", Help: "open, drop and resume event and change streams while processes are written, pruned and re-registered", turn: (*actor).streamTurn, Watchers: 2},
-		{Name: "mixed", Help: "all of the above except jobs, sdk and bank, plus the remaining calls and a few streams", turn: (*actor).mixedTurn, prunesEarly: true, Watchers: 1},
+		{Name: "mixed", Help: "all of the above except jobs, sdk, bank and conversations, plus the remaining calls and a few streams", turn: (*actor).mixedTurn, prunesEarly: true, Watchers: 1},
 		{
 			Name: "heavy", Help: "24 MiB of large events that fill log segments, a snapshot every second or two, and concurrent writes per client",
 			turn: (*actor).heavyTurn, Lanes: 4, Flags: []string{"--snapshot-entries", "64", "--snapshot-interval", "1s"},
