@@ -190,6 +190,7 @@ var rebuilt = map[string]string{
 	"state.charges":             "empty between two entries",
 	"state.keyed":               "made from the processes",
 	"state.merges":              "frames of their own",
+	"state.signalIDs":           "frames of their own",
 	"state.reliances":           "frames of their own",
 	"state.streams":             "frames of their own",
 	"state.values":              "frames of their own",
@@ -362,6 +363,9 @@ func TestEveryFieldOfACommandComesBack(t *testing.T) {
 		case *DeliverOutbox:
 			fill(b)
 			followFirstRow(b)
+		case *SignalOrRegister:
+			fill(b)
+			b.makeValid()
 		default:
 			fill(body)
 		}

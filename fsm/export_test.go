@@ -186,7 +186,7 @@ func (c *consistency) trees() {
 		if s.needsCancel(p) {
 			again.stopping.Set(p.parent.Life, struct{}{})
 		}
-		if p.ended() && s.linkedParent(p) == nil {
+		if p.ended() && s.isOrphan(p) {
 			again.orphaned.Set(p.parent.Life, struct{}{})
 		}
 		for below := p; below.attached() && s.linkedParent(below) != nil; below = s.linkedParent(below) {
@@ -215,7 +215,7 @@ func (c *consistency) keys() {
 	s.processes.Scan(func(id string, p *process) bool {
 		if p.inSerialQueue() {
 			first, _ := s.keyed.oldest(serialName(p.serialKey()))
-			c.want(p.queuedBehind == (first.life != p.life), "%q: queued behind %v, and %q is first", id, p.queuedBehind, first.id)
+			c.want(p.queuedBehind == (first.life != p.origin()), "%q: queued behind %v, and %q is first", id, p.queuedBehind, first.id)
 		}
 		return true
 	})
@@ -317,7 +317,7 @@ func (c *consistency) backlog() {
 		again.add(f)
 		p := c.generationOf(f)
 		c.want(position == a.Cursor.Position+uint64(again.backlog.Len()), "the backlog has position %d after %d others", position, again.backlog.Len()-1)
-		c.want(p != nil && p.ended() && a.find(p) == f, "the finish of %q has no finished generation", f.ProcessID)
+		c.want(p != nil && p.over() && a.find(p) == f, "the finish of %q has no finished generation", f.ProcessID)
 		c.want((f.removed == nil) == (c.inLife(f.ProcessID, f.Life) != nil), "the finish of %q is retained twice", f.ProcessID)
 		return true
 	})

@@ -59,6 +59,9 @@ func broughtBy(format uint32) (bodies []Body) {
 			c.Rows[0].Refusal = &registry.Error{Code: registry.CodeNotFound, Fields: registry.Fields{MergedInto: "new"}}
 			followFirstRow(c)
 		}
+		if c, ok := body.(*SignalOrRegister); ok {
+			c.makeValid()
+		}
 		if _, needed, err := appendCommand(nil, Command{Body: body}); err == nil && needed.format == format {
 			bodies = append(bodies, body)
 		}

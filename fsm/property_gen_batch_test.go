@@ -146,7 +146,9 @@ func (h *harness) mismatch(op model.Op, command fsm.Command) bool {
 // otherLife tells whether a command was decided on another life of its process,
 // or before an event type came that it depends on.
 func otherLife(state *model.State, command fsm.Command) bool {
-	ofLife := func(id string) bool { return command.Life != nil && *command.Life != state.Life(id) }
+	ofLife := func(id string) bool {
+		return command.Life != nil && *command.Life != state.Life(id) && !state.Processes[id].Succeeds(*command.Life)
+	}
 	switch body := command.Body.(type) {
 	case *fsm.AppendEvent:
 		return ofLife(body.ProcessID) || body.Refusal != nil && body.Refusal.Code == registry.CodeUndeclaredEvent &&

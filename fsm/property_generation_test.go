@@ -3,6 +3,7 @@ package fsm_test
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"pgregory.net/rapid"
 
@@ -20,7 +21,7 @@ func (h *harness) continueCall(t *rapid.T, id string) *call {
 	if ended := h.ended(); len(ended) > 0 && !rarely(t, "any process") {
 		id = pick(t, ended, "ended process")
 	}
-	if slices.Contains(readerIDs, id) {
+	if slices.Contains(readerIDs, id) || strings.HasPrefix(id, chatPrefix) {
 		return h.completeCall(t, id)
 	}
 	return continueCall(id, registry.Continuation{Restart: sometimes(t, "restart"), IncludeOnce: !rarely(t, "not once"), Reason: "back"})

@@ -100,7 +100,7 @@ func (h *harness) observeLeases(t *rapid.T, all []registry.ProcessRecord, alone 
 		if r.Serial != nil {
 			l.serialKey = r.Serial.Key
 			for _, other := range all {
-				if other.Serial != nil && *other.Serial == *r.Serial && other.Life < r.Life && other.Status.State == registry.StateRunning {
+				if other.Serial != nil && *other.Serial == *r.Serial && other.Status.State == registry.StateRunning && h.origin(other.ID) < h.origin(r.ID) {
 					t.Fatalf("%s was leased before %s, which is ahead of it under the serial key %s", r.ID, other.ID, l.serialKey)
 				}
 			}
@@ -116,6 +116,11 @@ func (h *harness) observeLeases(t *rapid.T, all []registry.ProcessRecord, alone 
 		h.live[lease.FencingToken] = l
 	}
 	return granted
+}
+
+func (h *harness) origin(id string) (origin uint64) {
+	h.log.machine.Read(func(v fsm.View) { origin = v.Life(id).Origin })
+	return origin
 }
 
 // checkConcurrency checks the keys under which ClaimNext has just granted leases. Other keys can be

@@ -74,6 +74,19 @@ func (h *harness) largeResultCall(t *rapid.T, id string) *call {
 	}}})
 }
 
+func (h *harness) largeContinueCall(t *rapid.T, id string) *call {
+	p := h.model.Processes[h.such(t, id, func(p *model.Process) bool { return unfinished(p) && p.Lease.Held })]
+	if p == nil || !p.Lease.Held {
+		return h.claimLargeCall(t, id)
+	}
+	op := model.ContinueAsNew{ProcessID: p.Registration.ID, Input: registry.JSON(`2`), Fence: fenceOf(p)}
+	if rapid.Bool().Draw(t, "large input") {
+		op.LargeInput = h.receipt(t)
+		op.Input = op.LargeInput.Placeholder()
+	}
+	return continueAsNewCall(op)
+}
+
 func (h *harness) claimLargeCall(t *rapid.T, _ string) *call {
 	return claimNextCall(model.ClaimNext{Owner: pick(t, owners, "owner"), TTLMs: 1000, Limit: 2, LargeValues: !sometimes(t, "an older worker")})
 }
@@ -88,6 +101,7 @@ var largeValueGenerators = []generator{
 	{"large input", 4, (*harness).largeInputCall},
 	{"large step", 3, (*harness).largeStepCall},
 	{"large result", 3, (*harness).largeResultCall},
+	{"continue as new", 3, (*harness).largeContinueCall},
 	{"claim next", 3, (*harness).claimLargeCall},
 	{"next stage", 4, (*harness).nextStageCall},
 	{"batch", 2, (*harness).batchCall},
@@ -129,6 +143,7 @@ func TestLargeValues_AgreeWithModel(t *testing.T) {
 	wanted := map[string][]string{
 		"a":                 {"forgotten value", "released value", "value at input", "value at result", "value at 1"},
 		"RegisterProcess":   {"NotFound"},
+		"ContinueAsNew":     {"changed", "NotFound"},
 		"ClaimProcessLease": {"Unsupported"},
 		"Undone":            {"RegisterProcess", "AppendEvent"},
 	}

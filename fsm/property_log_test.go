@@ -274,6 +274,7 @@ func (h *harness) runBatch(t *rapid.T, calls []*call) {
 		if result.Refused {
 			t.Fatal("the entry was refused in its own term")
 		}
+		h.model.Decide()
 		if _, ok := h.model.Apply(model.Entry{Term: h.term, CommitTerm: h.term, StampMs: h.stamp}); !ok {
 			t.Fatal("the model refuses the entry")
 		}
@@ -282,6 +283,7 @@ func (h *harness) runBatch(t *rapid.T, calls []*call) {
 				applied = append(applied, c)
 			}
 		}
+		h.model.Decided = nil
 		for i, c := range pending {
 			p := c.posted
 			h.log.resume(c, func() { p.outcome <- outcome{result: result.Results[i]} })

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -52,6 +53,8 @@ func (h *harness) nextStageCall(t *rapid.T, id string) *call {
 			return e.EventType == "work.step" && !registry.EqualJSON(e.Payload, registry.JSON(stepResult))
 		})
 		return continueCall(id, registry.Continuation{Restart: discards || sometimes(t, "restart")})
+	case p.Lease.Held && rarely(t, "continue as new"):
+		return continueAsNewCall(model.ContinueAsNew{ProcessID: id, Input: registry.JSON(`2`), Fence: fenceOf(p)})
 	case p.Lease.Held && sometimes(t, "finish"):
 		return write(model.CompleteProcess{ProcessID: id, Output: pick(t, []registry.ProcessAwaitOutput{outputs[4], outputs[5], outputs[0]}, "output")})
 	}
@@ -124,6 +127,24 @@ var streamGenerators = []generator{
 type streamReader struct {
 	query registry.StreamQuery
 	at    model.StreamCursor
+	// got and want number the generations in the sources, because the model has no byte offsets.
+	got, want generations
+}
+
+// generations has the prefixes of sources in the order of their appearance.
+type generations []string
+
+func (g *generations) renumber(chunks []registry.StreamChunk) {
+	for i, chunk := range chunks {
+		prefix, source, _ := strings.Cut(chunk.Source, "/")
+		if !strings.HasPrefix(prefix, "work.") {
+			continue
+		}
+		if !slices.Contains(*g, prefix) {
+			*g = append(*g, prefix)
+		}
+		chunks[i].Source = fmt.Sprintf("work.%d/%s", slices.Index(*g, prefix), source)
+	}
 }
 
 // newStreamReader sometimes creates a token for the reader.
@@ -167,7 +188,12 @@ func (h *harness) read(t *rapid.T, reader *streamReader) {
 	}
 	var chunks []registry.StreamChunk
 	for _, piece := range want.Pieces {
-		chunks = append(chunks, registry.StreamChunk{Source: piece.Source, Text: piece.Text, Reset: piece.Reset})
+		source := piece.Source
+		if piece.Begun > 0 {
+			source = fmt.Sprintf("work.%d/%s", piece.Begun, source)
+			h.reach.seen("a text after a continue as new")
+		}
+		chunks = append(chunks, registry.StreamChunk{Source: source, Text: piece.Text, Reset: piece.Reset})
 		h.reach.seenIf("a reset", piece.Reset && piece.Text != "")
 		h.reach.seenIf("a reset without text", piece.Text == "")
 		h.reach.seenIf("a reset of a tail", piece.Text == "" && piece.Source[0] == '/')
@@ -176,11 +202,13 @@ func (h *harness) read(t *rapid.T, reader *streamReader) {
 		chunks = append(chunks, make([]registry.StreamChunk, max(0, 1-len(chunks)))...)
 		chunks[0].Gap = true
 	}
+	reader.got.renumber(got.Chunks)
+	reader.want.renumber(chunks)
 	if !slices.Equal(joined(got.Chunks), joined(chunks)) || got.State != want.State {
 		t.Fatalf("%+v\n got  %+v, %v\n want %+v, %v", q, got.Chunks, got.State, chunks, want.State)
 	}
 	h.reach.seenIf("a gap", want.Gap)
-	h.reach.seenIf("a read of the previous generation", want.Next.Life != h.model.Life(q.ProcessID))
+	h.reach.seenIf("a read of the previous generation", !h.model.Processes[q.ProcessID].Succeeds(want.Next.Life))
 	reader.query.Cursor, reader.at = got.Cursor, want.Next
 }
 
@@ -189,7 +217,8 @@ func (h *harness) read(t *rapid.T, reader *streamReader) {
 func TestStreams_AgreeWithModel(t *testing.T) {
 	seen := newReach()
 	wanted := map[string][]string{
-		"a": {"reset", "reset without text", "reset of a tail", "gap", "read of the previous generation"}, "ReadStream": {"NotFound", "LifeEnded", "Unauthenticated"},
+		"a":          {"reset", "reset without text", "reset of a tail", "gap", "read of the previous generation", "text after a continue as new"},
+		"ReadStream": {"NotFound", "LifeEnded", "Unauthenticated"},
 	}
 	seen.check(t, wanted, func(t *rapid.T) {
 		h := newHarness(t, seen)

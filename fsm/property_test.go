@@ -55,6 +55,7 @@ type harness struct {
 	registrations map[string]registry.ProcessRegistration
 	appends       []model.AppendEvent
 	uploads       []model.BeginUpload
+	submitted     []model.SignalOrRegister
 	clients       []*client
 	// stamped are the writes that were made in sessions.
 	stamped []*call

@@ -135,7 +135,7 @@ func goldenLaterState(t testing.TB) *rig {
 }
 
 // goldenPermitState has a budget, a permit in each state, the window of a unit rate, a step's pause, an
-// outbox with a receipt of each sort, and a queue to review.
+// outbox with a receipt of each sort, a conversation, and a queue to review.
 func goldenPermitState(t testing.TB) *rig {
 	r := newLimitRig(t)
 	cost := []registry.Amount{{Unit: "tokens", Value: 4}}
@@ -171,6 +171,7 @@ func goldenPermitState(t testing.TB) *rig {
 			{ID: "delayed", Refusal: &registry.Error{Code: registry.CodeQuotaExceeded, Fields: registry.Fields{Field: "state"}}},
 		},
 	})
+	r.addGoldenConversation()
 	// Only an entry with thousands of waiters leaves a queue to the next one.
 	r.m.state.lines.permits.open(queueID{Type: queueOfKey, Name: "api"})
 	return r

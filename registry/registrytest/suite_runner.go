@@ -107,6 +107,8 @@ const (
 	NeedsReplay Need = "replay"
 	// NeedsPermits requires [registry.Permits], [registry.Limits] and what [NeedsReplay] does.
 	NeedsPermits Need = "permits"
+	// NeedsConversations requires [registry.Conversations] and what [NeedsReplay] does.
+	NeedsConversations Need = "conversations"
 )
 
 // offers reports whether the harness has the capability.
@@ -133,6 +135,7 @@ func (h Harness) offers(need Need) bool {
 	has[NeedsTrees] = h.Trees && has[NeedsLives] && has[NeedsPruning]
 	has[NeedsReplay] = h.Replay && has[NeedsTrees]
 	has[NeedsPermits] = implements[registry.Permits](r) && has[NeedsLimits] && has[NeedsReplay]
+	has[NeedsConversations] = implements[registry.Conversations](r) && has[NeedsReplay]
 	has[NeedsKeys] = h.Keys && has[NeedsTrees] && has[NeedsBulks] && has[NeedsBatches]
 	offered, known := has[need]
 	return offered || !known

@@ -49,6 +49,7 @@ var topics = []topic{
 	{"Suspensions and cleanups", needing(NeedsReplay, replayStateChecks)},
 	{"Permits", needing(NeedsPermits, permitChecks)},
 	{"Budgets", needing(NeedsPermits, budgetChecks)},
+	{"Conversations", needing(NeedsConversations, conversationChecks)},
 }
 
 // needing gives the checks that name no capability of their own that of their topic.

@@ -32,10 +32,11 @@ const allowedRoles = `
 	DeclareSchedule:ak SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:ak ListSchedules:oakvu
 	SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa
 	AcquirePermits:ak AwaitPermits:ak RaiseBudget:ak
+	ContinueAsNew:ak SignalOrRegister:aku
 	ContinueProcess:ak PreviewContinue:oakvu EarlierEvents:oaksvu
 	StartBulk: SetBulkState: RemoveBulk: PreviewBulk:oa GetBulk:oa ListBulks:oa ListBulkRefusals:oa
 
-	SubmitJobs:aku GetJob:oaksvu AwaitJob:oaksvu SignalJob:aksu AnswerJob:aksu CancelJob:aks
+	SubmitJobs:aku GetJob:oaksvu AwaitJob:oaksvu SignalJob:aksu SignalOrSubmitJob:aku AnswerJob:aksu CancelJob:aks
 	PollJobs:ak ReadJournal:ak HeartbeatJobs:ak AdvanceJobs:ak FinishJobs:ak ScheduleJobs:ak
 	WriteStreams:ak ReadStream:oaksvu CreateStreamToken:aku BeginUpload:aku UploadValue:aku ReadValue:oaksvu
 	WatchEvents:oaksvu WatchChanges:oa

@@ -65,13 +65,13 @@ func (op RegisterArchive) step(s *State) Answer {
 	var finished []*Process
 	for _, current := range s.Processes {
 		for _, p := range []*Process{current, current.Earlier} {
-			if p != nil && p.State != registry.StateRunning && a.find(p) < 0 {
+			if p != nil && (p.State != registry.StateRunning || p.ContinuedAtMs != 0) && a.find(p) < 0 {
 				finished = append(finished, p)
 			}
 		}
 	}
 	slices.SortFunc(finished, func(p, q *Process) int {
-		return cmp.Or(cmp.Compare(p.recordAnswer().Record.EndedAtMs, q.recordAnswer().Record.EndedAtMs), cmp.Compare(p.Life, q.Life))
+		return cmp.Or(cmp.Compare(p.archived().EndedAtMs, q.archived().EndedAtMs), cmp.Compare(p.Life, q.Life))
 	})
 	for _, p := range finished {
 		a.add(p)
@@ -116,12 +116,22 @@ func (op DropArchive) step(s *State) Answer {
 	return Answer{}
 }
 
+// archived returns the record in a finish. See spec 12.2 and 15.1.
+func (p *Process) archived() *registry.ProcessRecord {
+	record := p.recordAnswer().Record
+	record.EventTypes = nil
+	if p.ContinuedAtMs != 0 {
+		output := &registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON(`{"continued_as_new":true}`)}
+		record.Status, record.EndedAtMs = registry.ProcessStatus{State: registry.StateCompleted, AwaitOutput: output}, p.ContinuedAtMs
+	}
+	return record
+}
+
 // ReadBacklog models spec 12.2 from the archive's cursor. Its cursors have no history ID.
 func (s *State) ReadBacklog() (finishes []registry.Finish) {
 	for i, f := range s.Archive.Backlog {
 		p := cmp.Or(f.Removed, s.generation(f.ProcessID, f.Life))
-		finish := registry.Finish{Cursor: registry.ArchiveCursor{Position: s.Archive.Cursor + 1 + uint64(i)}, Revision: f.Revision, Record: p.recordAnswer().Record}
-		finish.Record.EventTypes = nil
+		finish := registry.Finish{Cursor: registry.ArchiveCursor{Position: s.Archive.Cursor + 1 + uint64(i)}, Revision: f.Revision, Record: p.archived(), AsNew: p.ContinuedAtMs != 0}
 		for _, e := range p.Events {
 			if !slices.Contains([]string{"process.completed", "process.failed", "process.cancelled", "process.abandoned"}, e.EventType) {
 				finish.Events = append(finish.Events, e.ProcessEvent)

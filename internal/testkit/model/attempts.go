@@ -157,7 +157,7 @@ func (s *State) releaseForRetry(op ReleaseForRetry) Answer {
 	if op.Retry.Unstarted && p.Runs.Attempts == 1 && len(p.Runs.PastLeases) == 0 {
 		p.Runs.Attempts, p.Lease.Over = 0, true
 		if !p.InheritsVersion {
-			p.Runs.HandlerVersion = 0
+			p.Runs.HandlerVersion = p.lowestVersion()
 		}
 	}
 	s.release(p)

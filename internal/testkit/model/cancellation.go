@@ -56,7 +56,7 @@ func (s *State) isStopped(p *Process) bool {
 	case parent.State == registry.StateCancelled && p.Compensates() && !parent.wasForced():
 		return false
 	case parent.State != registry.StateRunning:
-		return parent.EndRevision > p.Life
+		return parent.EndRevision > p.origin()
 	default:
 		return parent.Runs.Cancellation != nil && !p.Registration.Parent.Cleanup
 	}

@@ -136,8 +136,8 @@ func (s *State) refresh(op Op, a Answer) Answer {
 	}
 	switch {
 	case a.Record != nil:
-		p := s.lifeAt(a.Record.ID, a.Record.Life)
-		if p == nil || p.Life != a.Record.Life {
+		p := s.following(a.Record.ID, a.Record.Life)
+		if p == nil {
 			return refuse(registry.CodeLifeEnded, a.Record.ID)
 		}
 		a.Record = p.recordAnswer().Record

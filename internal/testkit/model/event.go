@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -40,6 +41,9 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 			}
 			return p.appendAnswer(e.ProcessEvent, request.WakeTargetScope)
 		}
+		if a := p.refuseRetained(request.Replay.Key, hash); a.Code != 0 && request.EventType == signalType { // spec 15.1
+			return a
+		}
 	}
 	about := func(code registry.Code) Answer {
 		a := refuse(code, op.ProcessID)
@@ -69,7 +73,8 @@ func (s *State) append(op AppendEvent, p *Process, declared *registry.ProcessEve
 		return about(registry.CodePayloadRejected)
 	}
 	asksToCancel := request.EventType == "process.cancel_requested"
-	if (semantics.Terminal != nil || asksToCancel) && p.State != registry.StateRunning { // 8
+	needsReader := s.KeepsRelied && isSignal(request.EventType, cmp.Or(request.Replay, new(registry.Replay)).Key) // spec 15
+	if (semantics.Terminal != nil || asksToCancel || needsReader) && p.State != registry.StateRunning {           // 8
 		return p.refuseTerminal()
 	}
 	e := registry.ProcessEvent{ // 9

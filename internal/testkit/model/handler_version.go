@@ -16,8 +16,11 @@ type Needs struct {
 }
 
 func (p *Process) needs() Needs {
-	link := p.Registration.Parent
-	return Needs{p.Registration.Identity.Kind, p.Runs.HandlerVersion, link != nil && link.KeyID != "", p.isSuspect(), p.hasLargeValues()}
+	return Needs{p.Registration.Identity.Kind, p.Runs.HandlerVersion, p.derivesKeys() || p.Successor != nil, p.isSuspect(), p.hasLargeValues()}
+}
+
+func (p *Process) derivesKeys() bool {
+	return p.Registration.Parent != nil && p.Registration.Parent.KeyID != ""
 }
 
 func (op ClaimNext) versionFor(kind string) uint32 {
@@ -45,13 +48,13 @@ func (s *State) ReadyFor(op ClaimNext) []*Process {
 func (p *Process) hasItsVersion() bool {
 	returned := !p.Lease.Held && p.Runs.Attempts == 0 && len(p.Runs.PastLeases) == 0
 	hasSteps := slices.ContainsFunc(p.Events, func(e Event) bool { return e.EventType == "work.step" })
-	return p.Runs.HandlerVersion > 0 || p.InheritsVersion || p.FirstStarted != nil && !returned || hasSteps
+	return p.Runs.HandlerVersion > p.lowestVersion() || p.InheritsVersion || p.FirstStarted != nil && !returned || hasSteps
 }
 
 // keyFor returns the idempotency key of a path. See spec 9.3.
 func (p *Process) keyFor(path string) string {
 	id, epoch := p.Registration.ID, p.epoch()
-	if link := p.Registration.Parent; p.needs().DerivedKeys {
+	if link := p.Registration.Parent; p.derivesKeys() {
 		id, epoch = link.KeyID, link.KeyEpoch
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s\n%d\n%s", id, epoch, path))

@@ -27,7 +27,7 @@ func (s *State) Holder(r registry.ProcessRegistration) (holder *Process) {
 		return nil
 	}
 	for _, p := range s.Processes {
-		if shareKey(p.Registration, r) && s.holdsKey(p) && (holder == nil || p.Life > holder.Life) {
+		if shareKey(p.Registration, r) && s.holdsKey(p) && (holder == nil || p.origin() > holder.origin()) {
 			holder = p
 		}
 	}

@@ -25,7 +25,7 @@ func (s *State) SerialQueue(key string) (queue []*Process) {
 			queue = append(queue, p)
 		}
 	}
-	slices.SortFunc(queue, func(a, b *Process) int { return cmp.Compare(a.Life, b.Life) })
+	slices.SortFunc(queue, func(a, b *Process) int { return cmp.Compare(a.origin(), b.origin()) })
 	return queue
 }
 

@@ -87,7 +87,9 @@ func (p *Process) hasLargeValues() bool {
 // ValueAt models ReadValue of spec 11.2. It returns nil for NotFound.
 func (s *State) ValueAt(at registry.ValueLocation) *registry.LargeValue {
 	p := s.Processes[at.ProcessID]
-	if at.Life != 0 {
+	if at.Life != 0 && at.Entry == "result" { // spec 15.1
+		p = s.following(at.ProcessID, at.Life)
+	} else if at.Life != 0 {
 		p = s.generation(at.ProcessID, at.Life)
 	}
 	switch {

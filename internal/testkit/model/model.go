@@ -59,8 +59,11 @@ type State struct {
 	// lost leases are counted. See spec 9.13 and A25.
 	HasVersions bool
 	// KeepsRelied enables the behavior of format 4 and later: a merge retains its holder, a cycle of
-	// serial keys fails a child, and streams have tails. See spec A35 and 10.1.
+	// serial keys fails a child, and streams have tails. See spec A35 and 10.1. It also enables spec 15.
 	KeepsRelied bool
+	// Decided has the event logs by generation, as the leader saw them when it decided the current
+	// operations. If it is nil, the leader sees the current ones.
+	Decided map[uint64][]Event
 }
 
 // Grant is a scope and a process. See spec A18.
@@ -124,6 +127,14 @@ type Process struct {
 	Reliers []uint64
 	// Streams has the output streams by name. Clones of the state share it.
 	Streams map[string]Stream
+	// Origin is 0 unless the generation began by continuing as new, and ContinuedAtMs unless it ended so.
+	// SignalIDs has the payload hashes of earlier signals by replay key. See spec 15.1.
+	Origin, ContinuedAtMs uint64
+	SignalIDs             map[string][32]byte
+	// Successor is nil until the job gets a signal from SignalOrRegister. InitialSignals is how many this
+	// generation was registered with. See spec 15.2.
+	Successor      *Successor
+	InitialSignals int
 }
 
 // Event is a stored event. Repeats of it have the same hash.

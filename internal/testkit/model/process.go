@@ -18,29 +18,10 @@ type register struct {
 }
 
 func (op register) step(s *State) Answer {
-	r := op.Registration
-	r.EventTypes = completeTypes(r.EventTypes)
-	sum, err := r.Hash()
-	if err != nil {
-		panic(err)
-	}
+	r, sum := completed(op.Registration)
 	hash := hex.EncodeToString(sum[:])
-	repeat := func(p *Process, existing string) Answer {
-		if existing == hash {
-			s.rely(p, r)
-			return p.recordAnswer()
-		}
-		a := refuse(registry.CodeAlreadyExists, r.ID)
-		a.Fields.ExistingHash, a.Fields.NewHash = existing, hash
+	if a, found := s.repeatRegistration(r, hash); found {
 		return a
-	}
-	if r.Unique != nil || r.Debounce != nil {
-		if p, existing := s.mergedInto(r.ID); p != nil {
-			return repeat(p, existing)
-		}
-	}
-	if p := s.Processes[r.ID]; p != nil {
-		return repeat(p, p.Hash)
 	}
 	if holder := s.Holder(r); holder != nil {
 		return s.merge(holder, r, hash)
@@ -48,13 +29,47 @@ func (op register) step(s *State) Answer {
 	if !op.Scheduled && s.exceedsShare(&Process{Registration: r}) {
 		return refuse(registry.CodeQuotaExceeded, r.ID)
 	}
+	return s.create(r, hash, op.Spawned)
+}
+
+// completed returns a registration with all its event types, and its hash.
+func completed(r registry.ProcessRegistration) (registry.ProcessRegistration, [32]byte) {
+	r.EventTypes = completeTypes(r.EventTypes)
+	sum, err := r.Hash()
+	if err != nil {
+		panic(err)
+	}
+	return r, sum
+}
+
+// repeatRegistration responds to a registration whose ID has been used.
+func (s *State) repeatRegistration(r registry.ProcessRegistration, hash string) (_ Answer, found bool) {
+	var p *Process
+	var existing string
+	if r.Unique != nil || r.Debounce != nil {
+		p, existing = s.mergedInto(r.ID)
+	}
+	if own := s.Processes[r.ID]; p == nil && own != nil {
+		p, existing = own, own.Hash
+	}
+	if p == nil {
+		return Answer{}, false
+	}
+	if existing != hash {
+		return Answer{Code: registry.CodeAlreadyExists, Fields: registry.Fields{ProcessID: r.ID, ExistingHash: existing, NewHash: hash}}, true
+	}
+	s.rely(p, r)
+	return p.recordAnswer(), true
+}
+
+func (s *State) create(r registry.ProcessRegistration, hash string, spawned bool) Answer {
 	if r.Parent != nil {
 		if a := s.link(&r); a.Code != 0 {
 			return a
 		}
 	}
 	p := &Process{Registration: r, Hash: hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs, Acked: map[uint64]bool{}}
-	mayFail := s.KeepsRelied && op.Spawned && p.IsAttached()
+	mayFail := s.KeepsRelied && spawned && p.IsAttached()
 	if ancestor := s.deadlocksWith(p); ancestor != nil && (!mayFail || ancestor.SerialKey() == p.SerialKey()) {
 		return refuse(registry.CodeInvalidArgument, ancestor.Registration.ID)
 	}
@@ -222,6 +237,7 @@ func (s *State) completeProcess(op CompleteProcess, large *registry.LargeValue) 
 		eventType := "process." + map[registry.OutputKind]string{
 			registry.OutputSuccess: "completed", registry.OutputFailure: "failed", registry.OutputCancelled: "cancelled", registry.OutputAbandoned: "abandoned",
 		}[op.Output.Kind]
+		wasRunning := p.State == registry.StateRunning
 		a := s.do(AppendEvent{ProcessID: op.ProcessID, Fence: op.Fence, Request: registry.ProcessEventAppendRequest{
 			EventType: eventType,
 			Large:     large,
@@ -230,6 +246,9 @@ func (s *State) completeProcess(op CompleteProcess, large *registry.LargeValue) 
 		}})
 		if a.Code != 0 {
 			return a
+		}
+		if s.KeepsRelied && wasRunning && p.State == registry.StateCompleted {
+			s.passSignals(p)
 		}
 		return p.recordAnswer()
 	})

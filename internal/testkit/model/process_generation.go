@@ -29,7 +29,7 @@ func (op ContinueProcess) step(s *State) Answer {
 		p := &Process{
 			Registration: old.Registration, Hash: old.Hash, State: registry.StateRunning, CreatedAtMs: s.ClockMs, BeganMs: s.LeaseTimeMs,
 			Acked: map[uint64]bool{}, Lease: Lease{Fencing: old.Lease.Fencing}, FirstLife: old.FirstLife, Earlier: old.clone(),
-			Merged: old.Merged, AncestorKey: old.AncestorKey, Reliers: old.Reliers,
+			Merged: old.Merged, AncestorKey: old.AncestorKey, Reliers: old.Reliers, Successor: old.Successor, SignalIDs: old.SignalIDs,
 		}
 		p.Earlier.Earlier = nil
 		p.inheritStreams(old, op.How.Restart)
@@ -51,7 +51,7 @@ func (op ContinueProcess) step(s *State) Answer {
 		} else if s.ShowsSteps {
 			newest.Epoch = old.epoch()
 		}
-		if op.How.Restart && p.needs().DerivedKeys {
+		if op.How.Restart && p.derivesKeys() {
 			p.Registration.Parent = new(*old.Registration.Parent)
 			p.Registration.Parent.KeyEpoch = p.Revision
 		}

@@ -6,7 +6,14 @@ import "github.com/holdfast-registry/holdfast/registry"
 type PruneTerminalProcesses struct{ CutoffMs uint64 }
 
 func (op PruneTerminalProcesses) step(s *State) Answer {
-	return s.prune(s.ids(), func(p *Process) bool { return p.UpdatedAtMs < op.CutoffMs })
+	// Outgrown children go first, and with them the compensations that their roots wait for.
+	before := s.Revision
+	orphans := s.prune(nil, nil).Pruned
+	a := s.prune(s.ids(), func(p *Process) bool { return p.UpdatedAtMs < op.CutoffMs })
+	a.Pruned.PrunedProcesses += orphans.PrunedProcesses
+	a.Pruned.PrunedEvents += orphans.PrunedEvents
+	s.Revision = min(s.Revision, before+1)
+	return a
 }
 
 // PruneProcesses models spec A29. The implementation chooses the processes by their records.
@@ -79,7 +86,7 @@ func (s *State) Needed(p *Process) bool {
 // retainingCause returns the cause of p if that retains it, or nil.
 func (s *State) retainingCause(p *Process) *Process {
 	cause := s.Processes[p.cause()]
-	if cause != nil && (cause.State == registry.StateRunning || cause.State != registry.StateCompleted && cause.FirstLife < p.FirstLife) {
+	if cause != nil && !cause.Outgrew(p) && (cause.State == registry.StateRunning || cause.State != registry.StateCompleted && cause.FirstLife < p.FirstLife) {
 		return cause
 	}
 	return nil

@@ -18,6 +18,8 @@ type Stream struct {
 	// Base is where the readers of the current generation begin, and EarlierEnd where those of the
 	// previous one stop.
 	Base, EarlierEnd int
+	// Begun is where the stream ended when the job last continued as new. See spec 15.1.
+	Begun int
 	// Tail is where the text after the last recorded call begins.
 	Tail int
 	// Fencing and Sequence identify the latest write.
@@ -30,6 +32,8 @@ type Piece struct {
 	Source, Text string
 	Reset        bool
 	Fencing      uint64
+	// Begun is that of the stream. Readers tell the sources of generations apart by it.
+	Begun int
 }
 
 // StreamToken allows reading a stream of one generation.
@@ -49,9 +53,12 @@ func (p *Process) editStream(name string, edit func(*Stream)) {
 	p.Streams = streams
 }
 
+// floor is where the text begins that the current generation can replace.
+func (st *Stream) floor() int { return max(st.Base, st.Begun) }
+
 // latest returns the latest piece of a source that the current generation's readers still get.
 func (st *Stream) latest(source string) (Piece, bool) {
-	for _, piece := range slices.Backward(st.Pieces[max(st.Base, st.Dropped):]) {
+	for _, piece := range slices.Backward(st.Pieces[max(st.floor(), st.Dropped):]) {
 		if piece.Source == source {
 			return piece, true
 		}
@@ -64,7 +71,7 @@ func (st *Stream) mayHoldText(source string) bool {
 	if piece, ok := st.latest(source); ok {
 		return piece.Text != ""
 	}
-	return st.Dropped > st.Base
+	return st.Dropped > st.floor()
 }
 
 // WriteStreams models spec 10.1. Discard is set by a leader whose state is nearly full.
@@ -94,7 +101,7 @@ func (op WriteStreams) write(p *Process, w registry.StreamWrite) {
 		}
 		p.editStream(text.Stream, func(st *Stream) {
 			st.Fencing, st.Sequence = w.Fence.FencingToken, w.Sequence
-			st.Pieces = append(st.Pieces, Piece{text.Source, text.Text, text.First && st.mayHoldText(text.Source), st.Fencing})
+			st.Pieces = append(st.Pieces, Piece{text.Source, text.Text, text.First && st.mayHoldText(text.Source), st.Fencing, st.Begun})
 			if op.Discard {
 				st.Dropped = len(st.Pieces)
 			}
@@ -118,7 +125,7 @@ func (p *Process) withdrawText(e registry.ProcessEvent) {
 	for name := range p.Streams {
 		p.editStream(name, func(st *Stream) {
 			if piece, ok := st.latest(key[1]); ok && piece.Text != "" && (entry.Kind == "retry" || piece.Fencing != p.Lease.Fencing) {
-				st.Pieces = append(st.Pieces, Piece{Source: key[1], Reset: true, Fencing: p.Lease.Fencing})
+				st.Pieces = append(st.Pieces, Piece{Source: key[1], Reset: true, Fencing: p.Lease.Fencing, Begun: st.Begun})
 			}
 		})
 	}
@@ -130,9 +137,12 @@ var handlerSource = regexp.MustCompile(`^/\d+(@\d+)?$`)
 func (p *Process) withdrawTails(e registry.ProcessEvent) {
 	recordsCall := e.EventType == "work.step" && !strings.HasPrefix(e.ReplayKey, "work.note:")
 	succeeds := e.Semantics.Terminal != nil && e.Semantics.Terminal.State == registry.StateCompleted
-	if p.State != registry.StateRunning || !recordsCall && !succeeds {
-		return
+	if p.State == registry.StateRunning && (recordsCall || succeeds) {
+		p.endTails()
 	}
+}
+
+func (p *Process) endTails() {
 	valid := map[uint64]bool{}
 	for _, past := range p.Runs.PastLeases {
 		valid[past.FencingToken] = past.Code == ""
@@ -142,7 +152,7 @@ func (p *Process) withdrawTails(e registry.ProcessEvent) {
 		p.editStream(name, func(st *Stream) {
 			for _, piece := range slices.Backward(st.withdrawableTail(p.Lease.Fencing)) {
 				if last, _ := st.latest(piece.Source); handlerSource.MatchString(last.Source) && last.Text != "" && !valid[last.Fencing] {
-					st.Pieces = append(st.Pieces, Piece{Source: last.Source, Reset: true, Fencing: p.Lease.Fencing})
+					st.Pieces = append(st.Pieces, Piece{Source: last.Source, Reset: true, Fencing: p.Lease.Fencing, Begun: st.Begun})
 				}
 			}
 			st.Tail = len(st.Pieces)
@@ -152,11 +162,11 @@ func (p *Process) withdrawTails(e registry.ProcessEvent) {
 
 // withdrawableTail returns the tail, unless an earlier lease may have replaced older text in it.
 func (st *Stream) withdrawableTail(fencing uint64) []Piece {
-	if st.Dropped > st.Base {
+	if st.Dropped > st.floor() {
 		return nil
 	}
-	begin := max(st.Tail, st.Base)
-	older := Stream{Pieces: st.Pieces[st.Base:begin]}
+	begin := max(st.Tail, st.floor())
+	older := Stream{Pieces: st.Pieces[st.floor():begin]}
 	for _, piece := range st.Pieces[begin:] {
 		if last, _ := older.latest(piece.Source); last.Text != "" && piece.Fencing != fencing && handlerSource.MatchString(piece.Source) {
 			return nil
@@ -201,7 +211,9 @@ type CreateStreamToken struct {
 
 func (op CreateStreamToken) step(s *State) Answer {
 	return s.withProcess(op.ProcessID, func(p *Process) Answer {
-		p.editStream(op.Stream, func(st *Stream) { st.Tokens = append(st.Tokens, StreamToken{op.Secret, p.Life, s.ClockMs + op.TTLMs}) })
+		p.editStream(op.Stream, func(st *Stream) {
+			st.Tokens = append(st.Tokens, StreamToken{op.Secret, p.origin(), s.ClockMs + op.TTLMs})
+		})
 		return Answer{}
 	})
 }
@@ -240,14 +252,14 @@ func (s *State) ReadStream(id, name string, from StreamCursor, secret string) (S
 	switch {
 	case current == nil:
 		return StreamPage{}, registry.CodeNotFound
-	case life == 0 || life == current.Life:
-	case current.Earlier != nil && life == current.Earlier.Life:
+	case life == 0 || current.Succeeds(life):
+	case current.Earlier.Succeeds(life):
 		p, end = current.Earlier, st.EarlierEnd
 	default:
 		return StreamPage{}, registry.CodeLifeEnded
 	}
-	page, start := StreamPage{Next: StreamCursor{p.Life, end}, State: p.State}, from.Pieces
-	if from.Life != p.Life || start < min(st.Dropped, end) {
+	page, start := StreamPage{Next: StreamCursor{p.origin(), end}, State: p.State}, from.Pieces
+	if from.Life != p.origin() || start < min(st.Dropped, end) {
 		start = min(max(st.Base, st.Dropped), end)
 		page.Gap = from != StreamCursor{} || start > st.Base
 	}
