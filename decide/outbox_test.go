@@ -306,3 +306,17 @@ func TestOutboxes_DisasterRecoveryKeepsReceiptsAndFencesRelays(t *testing.T) {
 		t.Errorf("the new lease is %+v, %v", lease, err)
 	}
 }
+
+func TestDeliverOutbox_SimilarRowsKeepTheirOwnResults(t *testing.T) {
+	r := newTestRelay(t)
+	with := func(id, input string) registry.OutboxRow {
+		return submitOf(id, "mail", func(job *registry.ProcessRegistration) { job.Input.Metadata = registry.JSON(input) })
+	}
+	second := with("b", "2")
+	r.deliver("accepted InvalidArgument accepted AlreadyExists accepted", with("a", "1"), with(" ", "0"), second, with("a", "3"), with("b", "2"))
+	// A single registration with another hash would be rejected.
+	record, err := r.RegisterProcess(r.ctx, *second.Job)
+	if err != nil || string(record.Input.Metadata) != "2" {
+		t.Errorf("the second job is %+v, %v", record, err)
+	}
+}
