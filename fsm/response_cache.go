@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 	"fmt"
+	"reflect"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -36,15 +37,64 @@ type subject struct {
 
 // encodeAnswer encodes a result for the response cache.
 func (s *state) encodeAnswer(c Command, result *Result) []byte {
-	s.scratch = appendMsgpack(s.scratch[:0], &answer{Kind: c.Body.Kind(), Result: result.kept(), Fingerprint: c.Session.fingerprint})
+	if short := recordsAnswerOf(c, result); short != nil {
+		s.scratch = appendMsgpack(s.scratch[:0], short)
+	} else {
+		s.scratch = appendMsgpack(s.scratch[:0], &answer{Kind: c.Body.Kind(), Result: result.kept(), Fingerprint: c.Session.fingerprint})
+	}
 	return bytes.Clone(s.scratch)
+}
+
+// recordsAnswer has the encoding of the [answer] to a batch that returns only records, as one of
+// registrations does. It spares the encoder the many empty fields of each [Result].
+type recordsAnswer struct {
+	Kind   Kind `codec:"1,omitempty"`
+	Result struct {
+		Answered
+		Batch []recordResult `codec:"10,omitempty"`
+	} `codec:"2"`
+	Fingerprint uint32 `codec:"3,omitempty"`
+}
+
+type recordResult struct {
+	Answered
+	Subject subject `codec:"6"`
+}
+
+// recordsAnswerOf returns nil for any other result.
+func recordsAnswerOf(c Command, result *Result) *recordsAnswer {
+	if len(result.Batch) == 0 {
+		return nil
+	}
+	rest := *result
+	rest.Batch, rest.Answered = nil, Answered{}
+	restValue := reflect.ValueOf(&rest).Elem()
+	if !restValue.IsZero() {
+		return nil
+	}
+	a := &recordsAnswer{Kind: c.Body.Kind(), Fingerprint: c.Session.fingerprint}
+	a.Result.Answered, a.Result.Batch = result.Answered, make([]recordResult, len(result.Batch))
+	for i := range result.Batch {
+		one := &result.Batch[i]
+		rest = *one
+		rest.Process, rest.Answered = nil, Answered{}
+		if one.Process == nil || !restValue.IsZero() {
+			return nil
+		}
+		a.Result.Batch[i] = recordResult{one.Answered, one.Process.subject()}
+	}
+	return a
+}
+
+func (p *process) subject() subject {
+	return subject{ProcessID: p.id, Life: p.life, WakeTarget: p.wakeTarget}
 }
 
 // kept returns the result in its stored form, with a subject in place of the record and event.
 func (r *Result) kept() Result {
 	k := *r
 	if p := r.Process; p != nil {
-		k.Subject = &subject{ProcessID: p.id, Life: p.life, WakeTarget: p.wakeTarget}
+		k.Subject = new(p.subject())
 		if r.Event != nil {
 			k.Subject.Sequence = r.Event.Sequence
 		}

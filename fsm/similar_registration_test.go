@@ -75,3 +75,16 @@ func TestDeliverOutbox_Templates(t *testing.T) {
 	short.Rows = short.Rows[1:]
 	want(t, "rejected without a template", errors.Is(short.check(), errNoTemplate), true)
 }
+
+func TestRecordsAnswer_HasTheEncodingOfAnAnswer(t *testing.T) {
+	r := newRig(t)
+	c := Command{Session: &SessionHeader{fingerprint: 7}, Body: batchOf(Command{Body: targeting("a", "s", "f")}, Command{Body: work("b", "k", registry.Rerunnable)})}
+	result := r.must(c.Body)
+	short := recordsAnswerOf(c, &result)
+	if short == nil {
+		t.Fatal("a batch of registrations has no short answer")
+	}
+	want(t, "the encoding", string(appendMsgpack(nil, short)), string(appendMsgpack(nil, &answer{Kind: KindBatch, Result: result.kept(), Fingerprint: 7})))
+	result.Batch[1].Busy = true
+	want(t, "a short answer with another field", recordsAnswerOf(c, &result), nil)
+}

@@ -18,6 +18,9 @@ type Submission struct {
 	Options []Option
 }
 
+// idsAtOnce is how many IDs SubmitAll generates with one timestamp.
+const idsAtOnce = 1000
+
 // SubmitAll submits jobs concurrently and returns them in the same order. Jobs that share a [Serial],
 // [Unique] or [Debounce] key are submitted one after another, in the order of the list.
 //
@@ -28,9 +31,13 @@ func SubmitAll(ctx context.Context, r registry.Registry, submissions []Submissio
 	if err := present(ctx, "registry", r); err != nil {
 		return nil, err
 	}
+	var suffixes []string
 	bulk := jobs.Bulk[Job]{
 		Build: func(i int) (registry.ProcessRegistration, error) {
-			return newRegistration(submissions[i].Kind, submissions[i].Input, submissions[i].Options)
+			if i%idsAtOnce == 0 {
+				suffixes = jobs.IDSuffixes(min(idsAtOnce, len(submissions)-i), nowMs())
+			}
+			return submissions[i].registration(suffixes[i%idsAtOnce])
 		},
 		Submit:      func(job registry.ProcessRegistration) (Job, error) { return registerObserved(ctx, r, job) },
 		Concurrency: jobs.DirectConcurrency,

@@ -143,12 +143,17 @@ func registerObserved(ctx context.Context, r registry.Registry, registration reg
 
 // newRegistration builds the process registration for a job.
 func newRegistration(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
-	text, err := encode("input", input)
-	if err = cmp.Or(jobs.CheckKind(kind), err, rules.ValidateAllPresent("opts", opts)); err != nil {
+	return Submission{kind, input, opts}.registration(jobs.IDSuffixes(1, nowMs())[0])
+}
+
+// registration builds the process registration, whose ID ends with the suffix unless an option sets it.
+func (s Submission) registration(idSuffix string) (registry.ProcessRegistration, error) {
+	text, err := encode("input", s.Input)
+	if err = cmp.Or(jobs.CheckKind(s.Kind), err, rules.ValidateAllPresent("opts", s.Options)); err != nil {
 		return registry.ProcessRegistration{}, err
 	}
-	registration := jobs.New(kind, text, nowMs())
-	for _, opt := range opts {
+	registration := jobs.NewWithSuffix(s.Kind, text, idSuffix)
+	for _, opt := range s.Options {
 		before := jobs.Keys(&registration)
 		opt(&registration)
 		if err := checkKeysKept(before, &registration); err != nil {

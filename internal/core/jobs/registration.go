@@ -30,7 +30,12 @@ const NoTimeLeftMs = 1
 
 // New returns the registration of a job with a generated ID and the default options.
 func New(kind string, input registry.JSON, nowMs uint64) registry.ProcessRegistration {
-	job := journal.NewJob(newID(kind, nowMs), kind, input)
+	return NewWithSuffix(kind, input, idSuffix(nowMs))
+}
+
+// NewWithSuffix is like [New], with one of the [IDSuffixes].
+func NewWithSuffix(kind string, input registry.JSON, suffix string) registry.ProcessRegistration {
+	job := journal.NewJob(kind+"-"+suffix, kind, input)
 	job.Policy = DefaultPolicy()
 	return job
 }
@@ -41,21 +46,32 @@ const maxIDPrefixBytes = 32
 
 // Inherit gives a new job the ID of a child, and the defaults that come from its parent.
 func Inherit(child *registry.ProcessRegistration, parent *registry.ProcessRecord, nowMs uint64) {
-	child.ID = newID(rules.CutText(child.Identity.Kind, maxIDPrefixBytes), nowMs)
+	child.ID = rules.CutText(child.Identity.Kind, maxIDPrefixBytes) + "-" + idSuffix(nowMs)
 	child.Policy.Priority, child.Policy.Labels = parent.Policy.Priority, slices.Clone(parent.Policy.Labels)
 }
 
 // idLetters is the alphabet of crypto/rand.Text, in ascending order.
 const idLetters = "234567ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
-// newID returns an ID with a 45-bit timestamp followed by 85 random bits. Jobs that run at about the
-// same time are thus adjacent in a node's tables, which improves CPU cache locality.
-func newID(prefix string, nowMs uint64) string {
+// idSuffix returns the end of an ID: a 45-bit timestamp followed by 85 random bits. Jobs that run at about
+// the same time are thus adjacent in a node's tables, which improves CPU cache locality.
+func idSuffix(nowMs uint64) string {
 	var stamp [9]byte
 	for i := len(stamp) - 1; i >= 0; i, nowMs = i-1, nowMs/32 {
 		stamp[i] = idLetters[nowMs%32]
 	}
-	return prefix + "-" + string(stamp[:]) + rand.Text()[len(stamp):]
+	return string(stamp[:]) + rand.Text()[len(stamp):]
+}
+
+// IDSuffixes returns the ends of generated IDs in ascending order, which a node can append to its tables
+// without a search.
+func IDSuffixes(count int, nowMs uint64) []string {
+	suffixes := make([]string, count)
+	for i := range suffixes {
+		suffixes[i] = idSuffix(nowMs)
+	}
+	slices.Sort(suffixes)
+	return suffixes
 }
 
 // CheckKind rejects a kind that no worker could claim.
