@@ -83,8 +83,7 @@ func (j runningJob) awaitNoUnusedUploads(objects int) {
 
 func TestMove_ReadsReturnWhatWasWritten(t *testing.T) {
 	j := startJob(t)
-	signal := must((&journal.Entry{Kind: journal.KindSignal, Name: "s", Value: journal.Parse(&registry.ProcessEvent{
-		EventType: "work.step", Payload: step("s", movedSize).Payload}).Value}).Request())
+	signal := must((&journal.Entry{Kind: journal.KindSignal, Name: "s", Value: fmt.Appendf(nil, "%q", strings.Repeat("s", movedSize))}).Request())
 	signal.Replay = &registry.Replay{Key: "signal"}
 	spaced := step("spaced", movedSize)
 	spaced.Payload = bytes.Replace(spaced.Payload, []byte(`"value":`), []byte(`"value": `), 1)
