@@ -63,7 +63,8 @@ var reached = map[string]string{
 	"spec 14.2 fixes the number of outboxes, what a repeat is, and which rows are delayed": `
 		MaxOutboxes=100 InputExternal=4 EqualJSON UploadExpired`,
 	"spec 15 fixes the keys of signals, how many are retained, the warning and the ID of a successor": `
-		AnswerKey="work.answer:" SubmittedKey="work.submitted:" MaxSignalIDs=10000 FieldStopping="cancellation" MaxIDBytes=512 UnreadSignalsWarning`,
+		AnswerKey="work.answer:" SubmittedKey="work.submitted:" MaxSignalIDs=10000 FieldStopping="cancellation" MaxIDBytes=512
+		UnreadSignalsWarning="the_job_completed_without_reading_all_of_its_signals"`,
 	"only responses and wake-ups that are not stored go by these": `
 		FailureBudgetExhausted="budget_exhausted" FailureEstimateTooLarge="estimate_too_large" FailureInvalidStep="invalid_step"
 		FailureOutcomeUnknown="outcome_unknown" AwaitsBudget="budget" AwaitsLimit="limit" PermitTopic`,
@@ -71,7 +72,7 @@ var reached = map[string]string{
 		CurrentFailure StuckAfterMs=3600000 StatusFailed=3 AwaitedChild BulkRelease=4 BulkAction.Continues DescribeBulk
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
 		StatusAny=6 StateFailed=3 StateAbandoned=5 OrderNewest=1 OrderEnded=2 OrderDuration=3 OrderAttempts=4 RetryMark="-retry-" Unforeseen
-		DefinitionMatcher SessionScope.ScopeID Errorf RegistrationBytes`,
+		OutputSuccess=1 DefinitionMatcher SessionScope.ScopeID Errorf RegistrationBytes`,
 	"an estimate that no result depends on": `RegistrationMemory MaxLimitKeys=4`,
 	"spec A31 fixes the key of a kind":      `KindKeyPrefix="kind/"`,
 }
@@ -95,7 +96,7 @@ func (s *source) uses() map[string]bool {
 			name := strings.NewReplacer(pkg.Path()+".", "", "(", "", ")", "", "*", "").Replace(object.FullName())
 			found[name] = true
 		case *types.Const:
-			found[object.Name()+"="+object.Val().ExactString()] = true
+			found[object.Name()+"="+strings.ReplaceAll(object.Val().ExactString(), " ", "_")] = true
 		case *types.Var:
 			if !object.IsField() {
 				found[object.Name()] = true
