@@ -9,8 +9,7 @@ import type { Run } from "./run.js";
 import { type Schema, validate } from "./schema.js";
 import { type Registration, Worker, type WorkerOptions } from "./worker.js";
 
-/** `In` is what the input schema accepts, and `Input` what it returns. */
-type Handler<Input, Result, In = Input> = (run: Run<NoInfer<In>>, input: Input) => Result | PromiseLike<Result>;
+type Handler<Input, Result> = (run: Run, input: Input) => Result | PromiseLike<Result>;
 
 type Defaults = JobOptions & { input?: undefined; result?: undefined };
 
@@ -25,12 +24,12 @@ export class Holdfast extends Client {
   job<In, Input, Out, Result>(
     kind: string,
     options: JobOptions & { input: Schema<In, Input>; result: Schema<Out, Result>; version?: number },
-    handler?: Handler<Input, NoInfer<Out | Result>, In | Input>,
+    handler?: Handler<Input, NoInfer<Out | Result>>,
   ): JobDefinition<In, Result>;
   job<In, Input, Out>(
     kind: string,
     options: JobOptions & { input: Schema<In, Input>; result?: undefined; version?: number },
-    handler?: Handler<Input, Out, In | Input>,
+    handler?: Handler<Input, Out>,
   ): JobDefinition<In, Stored<Out>>;
   job<Input, Out, Result>(
     kind: string,

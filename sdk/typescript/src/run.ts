@@ -308,7 +308,7 @@ export class Run<NextInput = unknown> {
    * which settles only like a call of a suspended job. In a canceled job, it throws the reason of `run.signal`.
    *
    * The job fails with `invalid_step` if the call is inside a step, or if another call, a question or an attached
-   * child is open.
+   * child is open. Annotate the run as `Run<Input>` to have `input` checked.
    */
   continueAsNew(input: NextInput): Promise<never> {
     const attempt = this.#attempt;

@@ -54,7 +54,7 @@ for (const version of [undefined, 1]) {
 
 test("a job continues with a large input, even if the call is not awaited", async (t) => {
   const f = new Fixture(t, [node()]);
-  const job = f.app.job(f.kind, (run, input: string) => {
+  const job = f.app.job(f.kind, (run: Run<string>, input: string) => {
     // @ts-expect-error: the next input has the type of the input
     if (input === "never") void run.continueAsNew(1);
     if (input === "") void run.continueAsNew("x".repeat(2 << 20));
