@@ -296,8 +296,9 @@ type Life struct {
 	// First is the revision of the first registration. Leased is true if there is a live lease.
 	First  uint64
 	Leased bool
-	// EarlierRevision is the last revision of the previous generation, or 0.
-	EarlierRevision uint64
+	// EarlierRevision and EarlierFencing are the last revision and fencing token of the previous
+	// generation, or 0.
+	EarlierRevision, EarlierFencing uint64
 	// Stopping is true while some of its children are being canceled.
 	Stopping bool
 	// UniqueRival is the ID of the process that has taken its unique key since it finished, or "".
@@ -323,7 +324,7 @@ func (v View) Life(id string) *Life {
 		return life.UnsettledOnce == ""
 	})
 	if earlier := p.earlier(); earlier != nil {
-		life.EarlierRevision = earlier.revision
+		life.EarlierRevision, life.EarlierFencing = earlier.revision, earlier.fencing
 	}
 	if rival := v.state.uniqueRival(p); rival != nil {
 		life.UniqueRival = rival.id

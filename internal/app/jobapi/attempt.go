@@ -131,6 +131,7 @@ func (a *attempt) failureOf(err error) *jobs.Failure {
 func (a *attempt) formerStatus(ctx context.Context, cause error) *pb.JobAttemptStatus {
 	job, _ := a.node.GetProcess(ctx, a.lease.JobId) // a deleted job has no past lease
 	switch past := journal.PreviousLease(&job); {
+	case a.hasContinued(ctx, &job):
 	case past.FencingToken != a.lease.FencingToken || past.Code != "" || errors.Is(cause, registry.ErrLeaseExpired) || past.EndedAtMs == 0:
 		return &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_LOST}
 	case job.Runs.Parked != nil:

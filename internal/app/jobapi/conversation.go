@@ -82,6 +82,15 @@ func (a *attempt) stopInstead(ctx context.Context, cleanedUp bool) error {
 	return a.release(ctx)
 }
 
+// hasContinued reports whether this attempt has continued the job as new, in an earlier request.
+func (a *attempt) hasContinued(ctx context.Context, job *registry.ProcessRecord) bool {
+	if !journal.LastContinue(job).AsNew {
+		return false
+	}
+	log, err := readLog(ctx, a.node, job)
+	return err == nil && log.EarlierFencing == a.lease.FencingToken
+}
+
 // checkReachedReceipts fails an attempt that would drop a signal which an earlier one has taken.
 func (a *attempt) checkReachedReceipts(ctx context.Context, unreached []string) error {
 	if len(unreached) == 0 {

@@ -25,7 +25,7 @@ func TestContinueAsNew_ARetriedSignalArrivesOnce(t *testing.T) {
 	for value := range 3 {
 		x := a.poll()
 		x.receive(value)
-		x.finish(`"next_input": %d`, value)
+		x.finish(`"next_input": %d`, value).has(`{"state": "ended"}`)
 		signal(0, "a").has(`{"code": null}`)
 	}
 	signal(9, "a").has(`{"code": "ReplayConflict"}`)
