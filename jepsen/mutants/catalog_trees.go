@@ -13,7 +13,7 @@ func ofTrees() []Mutant {
 		cancellation = "fsm/cancellation.go"
 		applyCancels = `func (c *CancelChildren) apply(s *state, _ Command) Result {`
 		forced       = `func (p *process) forced() bool {`
-		orphaned     = `finished != nil && s.linkedParent(finished) == nil`
+		orphaned     = `parent == nil || parent.outgrew(child)`
 	)
 	mutant := func(name, breaks, file, old, new string, broken ...check.Sentence) Mutant {
 		return Mutant{Name: name, Breaks: breaks, Edits: []variant.Edit{{File: file, Old: old, New: new}}, Run: Run{"jobs", "none", 6 * time.Second, broken}}
@@ -41,9 +41,9 @@ func ofTrees() []Mutant {
 		mutant("no_wakeup", "a child does not wake its parent",
 			"fsm/state.go", `s.wakeParent(p)`, ``, check.TreesSettle),
 		mutant("child_alone", "a finished child is deleted without its root",
-			"fsm/tree.go", orphaned, `finished != nil`, check.TreesGoWhole),
+			"fsm/tree.go", orphaned, `parent == nil || true`, check.TreesGoWhole),
 		mutant("root_alone", "a root is deleted without its children",
-			"fsm/tree.go", orphaned, `finished != nil && false`, check.TreesGoWhole),
+			"fsm/tree.go", orphaned, `parent == nil && false`, check.TreesGoWhole),
 		restored,
 		mutant("spawn_unfenced", "a spawn has no fence",
 			"work/journal_batch.go", `r.granted.Fence(), writes`, `nil, writes`, check.StaleSpawnsNothing),
