@@ -31,6 +31,7 @@ var (
 		{"signal", 6, (*harness).signalCall},
 		{"spawn", 8, (*harness).spawnCall},
 		{"finish a child", 5, (*harness).finishChildCall},
+		{"undone completion", 2, (*harness).undoneCompletionCall},
 		{"batch", 4, (*harness).batchCall},
 		{"in a session", 8, (*harness).stampedCall},
 		{"claim next", 3, (*harness).claimNextCall},
@@ -158,6 +159,28 @@ func (h *harness) finishChildCall(t *rapid.T, id string) *call {
 	return write(model.CompleteProcess{ProcessID: id, Output: pick(t, outputs, "output")})
 }
 
+func (h *harness) undoneCompletionCall(t *rapid.T, id string) *call {
+	id = h.chat(t, id)
+	return batchOf(model.CompleteProcess{ProcessID: id, Output: outputs[0], Fence: h.fence(t, id)}, model.AckWake{ProcessID: "nobody", Sequence: 1})
+}
+
+// outgrowChild gives a process a child and a grandchild, finishes the child, and continues as new twice.
+// Random calls rarely get that far.
+func (h *harness) outgrowChild(t *rapid.T) {
+	root := h.such(t, "none", unfinished)
+	child := fmt.Sprint("child", h.index)
+	for _, pair := range [][2]string{{child, root}, {"grand" + child, child}} {
+		r := job(pair[0])
+		r.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: pair[1]}
+		r.Parent = pick(t, []*registry.ParentLink{{}, {Compensating: true}, {KeyID: "spawn"}}, "link")
+		h.runBatch(t, []*call{write(model.RegisterProcess{Registration: r})})
+	}
+	h.runBatch(t, []*call{write(model.CompleteProcess{ProcessID: child, Output: pick(t, outputs, "output")})})
+	for range 4 {
+		h.runBatch(t, []*call{h.continueOrClaim(t, root)})
+	}
+}
+
 // continueChat restarts a chat unless the model knows that a continue keeps its whole journal.
 func (h *harness) continueChat(t *rapid.T) {
 	id := h.such(t, "none", func(p *model.Process) bool { return isChat(p) && !unfinished(p) && p.State != registry.StateCompleted })
@@ -200,8 +223,8 @@ func (r *reach) countConversations(before, after *model.State) {
 	for id, old := range before.Processes {
 		p := after.Processes[id]
 		if p == nil {
-			parent := after.Parent(old)
-			r.seenIf("an outgrown child", parent != nil)
+			r.seenIf("an outgrown child", after.Parent(old) != nil)
+			r.seenIf("a grandchild of an outgrown child", before.Parent(old) != nil && after.Parent(old) == nil && after.Parent(before.Parent(old)) != nil)
 			continue
 		}
 		if p.Origin != 0 && p.Life > old.Life {
@@ -210,7 +233,6 @@ func (r *reach) countConversations(before, after *model.State) {
 			r.seenIf("a child that continues as new", p.IsAttached())
 			r.seenIf("a serial holder that continues as new", p.SerialKey() != "" && len(after.SerialQueue(p.SerialKey())) > 1)
 		}
-		r.seenIf("a grandchild of an outgrown child", before.Parent(old) != nil && after.Parent(p) == nil && before.Parent(old).IsAttached())
 		r.seenIf("a successor", p.Runs.Successor != old.Runs.Successor)
 		r.seenIf("a warning", unfinished(old) && !unfinished(p) && len(p.Runs.Warnings) > len(old.Runs.Warnings))
 	}
@@ -221,7 +243,7 @@ func (r *reach) countConversations(before, after *model.State) {
 func TestConversations_AgreeWithModel(t *testing.T) {
 	seen := newReach()
 	wanted := map[string][]string{
-		"a":                {"carried signal", "retained request ID", "child that continues as new", "successor", "warning"},
+		"a":                {"carried signal", "retained request ID", "child that continues as new", "successor", "warning", "grandchild of an outgrown child"},
 		"an":               {"outgrown child"},
 		"ContinueAsNew":    {"changed", "unchanged", "Fenced", "Busy", "InvalidArgument"},
 		"SignalOrRegister": {"changed", "unchanged", "AlreadyExists"},
@@ -231,8 +253,9 @@ func TestConversations_AgreeWithModel(t *testing.T) {
 		h := newHarness(t, seen)
 		h.raiseFormat(t, fsm.NewestFormat)
 		h.generators, h.weighted = conversationGenerators, weighted(conversationGenerators)
-		actions := h.treeActions([]int{6, 2, 12}, h.checkConversations, seen.countConversations)
+		actions := h.treeActions([]int{3, 1, 6}, h.checkConversations, seen.countConversations)
 		actions["an operator continues a chat"] = h.continueChat
+		actions["a child is outgrown"] = h.outgrowChild
 		actions["archive"] = func(t *rapid.T) {
 			h.runBatch(t, []*call{h.archiveCall(t)})
 			h.checkArchive(t)

@@ -50,7 +50,7 @@ func (s *scene) leaseJob(id string) registry.ProcessLease {
 var conversationChecks = []Check{
 	{
 		Name: "continue-as-new carries the unread signals over, once",
-		Why:  "spec 15.1: the new generation has the new input, and neither a repeat nor a retried signal changes it",
+		Why:  "spec 5.54, 15.1: the new generation has the new input, and neither a repeat nor a retried signal changes it",
 		check: func(s *scene) {
 			id := s.signalChat("a", `1`)
 			sent := event("work.signal", `{"name":"message","value":2}`, "work.sent:2")
@@ -76,7 +76,7 @@ var conversationChecks = []Check{
 	},
 	{
 		Name: "a stale fence, an open question and a cancel request prevent continue-as-new",
-		Why:  "spec 15.1, 15.2: a cancel request wins, and a job that is being canceled takes no signal",
+		Why:  "spec 5.54, 15.1, 15.2: a cancel request wins, and a job that is being canceled takes no signal",
 		check: func(s *scene) {
 			id := s.signalChat("a", `1`)
 			stale := s.leaseJob(id)
@@ -92,7 +92,7 @@ var conversationChecks = []Check{
 	},
 	{
 		Name: "a job that completes passes its unread signals to one successor",
-		Why:  "spec 15.2: no acknowledged signal is lost or repeated",
+		Why:  "spec 5.54, 15.2: no acknowledged signal is lost or repeated",
 		check: func(s *scene) {
 			id := s.signalChat("a", `1`)
 			s.receive(id, 1)
@@ -109,7 +109,7 @@ var conversationChecks = []Check{
 	},
 	{
 		Name: "a job that declines its first signal completes with a warning",
-		Why:  "spec 15.2: otherwise one successor would follow another",
+		Why:  "spec 5.54, 15.2: otherwise one successor would follow another",
 		check: func(s *scene) {
 			runs := s.complete(s.signalChat("a", `1`), success(`1`)).Runs
 			equal(s, "the successor", runs.Successor, "")

@@ -96,7 +96,7 @@ func TestABrokenRegistryFailsTheCheckThatSpeaksOfIt(t *testing.T) {
 var (
 	cited   = regexp.MustCompile(`\b(A\d+|\d\.\d+)\b`)
 	heading = regexp.MustCompile(`(?m)^### +(A\d+|[2-5]\.\d+) `)
-	chapter = regexp.MustCompile(`^spec (\d|15)\b`)
+	chapter = regexp.MustCompile(`^spec \d\b`)
 )
 
 // TestEveryCheckSaysWhatForAndEverySectionIsChecked compares the checks with
