@@ -1011,7 +1011,10 @@ type PollJobsRequest struct {
 	WaitMs uint64 `protobuf:"varint,5,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// An earlier request with this poll ID got no response. If that one leased jobs, their leases are
 	// renewed and returned, and no others.
-	Repeat        bool `protobuf:"varint,6,opt,name=repeat,proto3" json:"repeat,omitempty"`
+	Repeat bool `protobuf:"varint,6,opt,name=repeat,proto3" json:"repeat,omitempty"`
+	// How many jobs of the limit have no slot yet. They come last, and only while a delay or a crash
+	// cannot harm the next job. It excludes wait_ms, and needs storage format 4.
+	Prefetch      uint32 `protobuf:"varint,7,opt,name=prefetch,proto3" json:"prefetch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1086,6 +1089,13 @@ func (x *PollJobsRequest) GetRepeat() bool {
 		return x.Repeat
 	}
 	return false
+}
+
+func (x *PollJobsRequest) GetPrefetch() uint32 {
+	if x != nil {
+		return x.Prefetch
+	}
+	return 0
 }
 
 // PollJobsResponse lists the attempts in the order in which they were due.
@@ -2819,6 +2829,7 @@ type JobFinish struct {
 	//	*JobFinish_LargeResult
 	//	*JobFinish_NextInput
 	//	*JobFinish_LargeNextInput
+	//	*JobFinish_Unstarted
 	Outcome isJobFinish_Outcome `protobuf_oneof:"outcome"`
 	// With a result or a next input: recorded paths that the handler did not reach.
 	Unreached []string `protobuf:"bytes,5,rep,name=unreached,proto3" json:"unreached,omitempty"`
@@ -2926,6 +2937,15 @@ func (x *JobFinish) GetLargeNextInput() *LargeValue {
 	return nil
 }
 
+func (x *JobFinish) GetUnstarted() bool {
+	if x != nil {
+		if x, ok := x.Outcome.(*JobFinish_Unstarted); ok {
+			return x.Unstarted
+		}
+	}
+	return false
+}
+
 func (x *JobFinish) GetUnreached() []string {
 	if x != nil {
 		return x.Unreached
@@ -2975,6 +2995,12 @@ type JobFinish_LargeNextInput struct {
 	LargeNextInput *LargeValue `protobuf:"bytes,9,opt,name=large_next_input,json=largeNextInput,proto3,oneof"`
 }
 
+type JobFinish_Unstarted struct {
+	// Returns a prefetched job whose handler was not called. The attempt does not count. It needs
+	// storage format 4.
+	Unstarted bool `protobuf:"varint,10,opt,name=unstarted,proto3,oneof"`
+}
+
 func (*JobFinish_Result) isJobFinish_Outcome() {}
 
 func (*JobFinish_Failure) isJobFinish_Outcome() {}
@@ -2986,6 +3012,8 @@ func (*JobFinish_LargeResult) isJobFinish_Outcome() {}
 func (*JobFinish_NextInput) isJobFinish_Outcome() {}
 
 func (*JobFinish_LargeNextInput) isJobFinish_Outcome() {}
+
+func (*JobFinish_Unstarted) isJobFinish_Outcome() {}
 
 // FinishJobsRequest has 1 to 256 attempts.
 type FinishJobsRequest struct {
@@ -3354,14 +3382,15 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"journal_id\x18\x16 \x01(\tH\x02R\tjournalId\x88\x01\x01B\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
 	"\x0e_journal_afterB\r\n" +
-	"\v_journal_id\"\xbc\x01\n" +
+	"\v_journal_id\"\xd8\x01\n" +
 	"\x0fPollJobsRequest\x12.\n" +
 	"\x06worker\x18\x01 \x01(\v2\x16.holdfast.v1.JobWorkerR\x06worker\x12\x17\n" +
 	"\apoll_id\x18\x02 \x01(\tR\x06pollId\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x19\n" +
 	"\blease_ms\x18\x04 \x01(\x04R\aleaseMs\x12\x17\n" +
 	"\await_ms\x18\x05 \x01(\x04R\x06waitMs\x12\x16\n" +
-	"\x06repeat\x18\x06 \x01(\bR\x06repeat\"G\n" +
+	"\x06repeat\x18\x06 \x01(\bR\x06repeat\x12\x1a\n" +
+	"\bprefetch\x18\a \x01(\rR\bprefetch\"G\n" +
 	"\x10PollJobsResponse\x123\n" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAttemptR\battempts\"A\n" +
 	"\x12ReadJournalRequest\x12\x15\n" +
@@ -3503,7 +3532,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x12AdvanceJobsRequest\x123\n" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAdvanceR\battempts\"P\n" +
 	"\x13AdvanceJobsResponse\x129\n" +
-	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\x91\x03\n" +
+	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\xb1\x03\n" +
 	"\tJobFinish\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x18\n" +
 	"\x06result\x18\x02 \x01(\fH\x00R\x06result\x123\n" +
@@ -3512,7 +3541,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\flarge_result\x18\a \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\vlargeResult\x12\x1f\n" +
 	"\n" +
 	"next_input\x18\b \x01(\fH\x00R\tnextInput\x12C\n" +
-	"\x10large_next_input\x18\t \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\x0elargeNextInput\x12\x1c\n" +
+	"\x10large_next_input\x18\t \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\x0elargeNextInput\x12\x1e\n" +
+	"\tunstarted\x18\n" +
+	" \x01(\bH\x00R\tunstarted\x12\x1c\n" +
 	"\tunreached\x18\x05 \x03(\tR\tunreached\x12\x1f\n" +
 	"\vcleaning_up\x18\x06 \x01(\bR\n" +
 	"cleaningUpB\t\n" +
@@ -3719,6 +3750,7 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobFinish_LargeResult)(nil),
 		(*JobFinish_NextInput)(nil),
 		(*JobFinish_LargeNextInput)(nil),
+		(*JobFinish_Unstarted)(nil),
 	}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}

@@ -20,8 +20,8 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 	leases := make([]*pb.JobLease, len(in.Attempts))
 	for i, finish := range in.Attempts {
 		leases[i] = finish.Lease
-		if finish.GetResult() == nil && finish.GetLargeResult() == nil && finish.GetFailure() == nil && !finish.GetRelease() && !continues(finish) {
-			return nil, errorAt("attempts", i, invalid("result", "give a result, a next input, a failure or release"))
+		if finish.GetResult() == nil && finish.GetLargeResult() == nil && finish.GetFailure() == nil && !releases(finish) && !continues(finish) {
+			return nil, errorAt("attempts", i, invalid("result", "give a result, a next input, a failure, release or unstarted"))
 		}
 	}
 	statuses, err := s.eachAttempt(ctx, "attempts", rules.MaxAttempts, leases, func(a *attempt, i int) error {
@@ -30,6 +30,8 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 			return a.fail(ctx, failureFromPB(finish.GetFailure()), finish.CleaningUp)
 		case finish.GetRelease():
 			return a.release(ctx)
+		case finish.GetUnstarted():
+			return a.retry(ctx, registry.Retry{Unstarted: true})
 		case continues(finish):
 			return a.continueAsNew(ctx, finish)
 		default:
@@ -45,6 +47,8 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 	})
 	return &pb.FinishJobsResponse{Statuses: statuses}, err
 }
+
+func releases(finish *pb.JobFinish) bool { return finish.GetRelease() || finish.GetUnstarted() }
 
 func continues(finish *pb.JobFinish) bool {
 	return finish.GetNextInput() != nil || finish.GetLargeNextInput() != nil

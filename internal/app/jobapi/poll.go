@@ -96,7 +96,7 @@ func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry
 	return s.node.ClaimNext(ctx, registry.ClaimNextRequest{
 		Owner: owner, TTLMs: in.LeaseMs, Limit: int(in.Limit), Kinds: in.Worker.Kinds, WaitMs: in.WaitMs, Start: true,
 		HandlerVersions: handlerVersionsOf(in.Worker), DerivesKeys: in.Worker.DerivesKeys || wire.Accepts(ctx, wire.DerivesKeys),
-		IsolateCrashes: true,
+		IsolateCrashes: true, Prefetch: int(in.Prefetch),
 	})
 }
 
