@@ -83,7 +83,7 @@ class Attempt(AttemptState):
         self._divergence = Divergence(self, self.replay, self.restarts)
         self.advancer = Advancer(self, self.replay, self.suspension, self.transfers, batcher)
         self._warnings = JobWarnings(self, self.advancer)
-        self._yielding = Yielding(self, self.advancer, self.transfers, slots)
+        self.yielding = Yielding(self, self.advancer, self.transfers, slots)
         self._prepare_run()
         self.stopped: asyncio.Future[None] | None = None
         """Gets its result when the handler is told to stop."""
@@ -485,7 +485,7 @@ class Attempt(AttemptState):
         frame.given_up.clear()
 
     def try_yield(self, blocked_at: float, needs_store: bool) -> bool:
-        self._yielding.give_way(blocked_at, needs_store)
+        self.yielding.give_way(blocked_at, needs_store)
         return self.yielded
 
     def has_slot(self) -> bool:

@@ -91,8 +91,8 @@ class Leases:
         self._polled = False
         self._warned_at = float("-inf")
         self._per_heartbeat = _MAX_HEARTBEAT_LEASES
-        self._traced = False
-        """The cluster has storage format 4, so its nodes accept `hung`."""
+        self.traced = False
+        """The cluster has storage format 4, so its nodes accept `hung` and `prefetch`."""
         self._reported_hung = self.hung = 0
 
     def forget(self, lease: Lease) -> None:
@@ -100,20 +100,22 @@ class Leases:
         self._held.discard(lease)
 
     async def poll(
-        self, limit: int, without: set[str], stop: "concurrent.futures.Future[None]"
+        self, slots: int, prefetch: int, without: set[str], stop: "concurrent.futures.Future[None]"
     ) -> list[Lease]:
-        """Leases up to `limit` jobs, which are renewed from then on. `stop` ends the wait."""
+        """Leases jobs, which are renewed from then on. `stop` ends the wait."""
         worker = self._worker | {"kinds": [k for k in self._worker["kinds"] if k not in without]}
         if versions := [each for each in self._versions if each["kind"] not in without]:
             worker["handler_versions"] = versions
         request = {
             "worker": worker,
             "poll_id": secrets.token_hex(16),
-            "limit": limit,
+            "limit": slots + prefetch,
             "lease_ms": milliseconds(self._ttl),
             "wait_ms": milliseconds(min(_PARTIAL_POLL_SECONDS if without else 10, self._ttl / 5)),
         }
-        polling = asyncio.create_task(self._poll_until_answered(request))
+        # A poll that waited would prefetch the jobs that other idle workers could start.
+        sized = request | {"prefetch": prefetch, "wait_ms": 0} if prefetch else request
+        polling = asyncio.create_task(self._poll_until_answered(sized))
         either: list[asyncio.Future[Any]] = [polling, asyncio.wrap_future(stop)]
         try:
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
@@ -139,6 +141,9 @@ class Leases:
                 if misconfigured and not await self._awaits_upgrade(request):
                     raise
                 self._warn("failed to poll for jobs", error)
+                if error.code == "InvalidArgument" and "prefetch" in request:  # a node of 0.3.0
+                    self.traced = False
+                    request["limit"] -= request.pop("prefetch")
             request = request | {"repeat": True}
             await asyncio.sleep(next(delays))
 
@@ -159,7 +164,7 @@ class Leases:
         leases = [Lease(job, self._ttl, requested_at) for job in response["attempts"]]
         self._held.update(leases)
         self._polled = True
-        self._traced |= any(lease.job.get("traced", False) for lease in leases)
+        self.traced |= any(lease.job.get("traced", False) for lease in leases)
         return leases
 
     async def keep(self) -> None:
@@ -193,7 +198,7 @@ class Leases:
         requested_at = now()
         renew = any(requested_at - lease.renewed_at >= self._ttl / 3 for lease in leases)
         hung = self.hung
-        shows_hung = hung > 0 and self._traced
+        shows_hung = hung > 0 and self.traced
         request = {
             "worker": self._worker | {"hung": hung} if shows_hung else self._worker,
             "leases": [lease.message for lease in leases],
@@ -205,7 +210,7 @@ class Leases:
             if error.code == "TooLarge" and len(leases) > 1:
                 self._per_heartbeat = len(leases) // 2
             elif error.code == "InvalidArgument":
-                self._traced = False
+                self.traced = False
             raise
         self._reported_hung = hung
         for lease, status in zip(leases, response["statuses"], strict=True):

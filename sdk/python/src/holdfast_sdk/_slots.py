@@ -38,6 +38,10 @@ class Slots:
         return self._hung.free_slots(self._holders) - len(self._waiting)
 
     @property
+    def loans(self) -> int:
+        return len(self._loans)
+
+    @property
     def _overflow(self) -> int:
         return sum(not loan.charge for loan in self._loans.values())
 
@@ -58,15 +62,26 @@ class Slots:
             self._loans[attempt] = loan._replace(needs_store=needs_store)
         if attempt not in self._holders:
             return
-        charge = max(held_bytes(), _MIN_CHARGE_BYTES)
+        charge = self._charge(attempt, held_bytes())
+        if charge or self._overflow < self._size:
+            self.free(attempt)
+            self._loans[attempt] = _Loan(charge, needs_store)
+            self._on_loan()
+
+    def hold_result(self, attempt: AttemptState, held_bytes: int) -> None:
+        """Frees the slot of an attempt that has only its result to store, if it fits the budget."""
+        if attempt in self._holders and (charge := self._charge(attempt, held_bytes)):
+            self.free(attempt)
+            self._loans[attempt] = _Loan(charge, needs_store=False)
+
+    def _charge(self, attempt: AttemptState, held_bytes: int) -> int:
+        """Returns an attempt's part of the budget, or 0 if it does not fit."""
+        charge = max(held_bytes, _MIN_CHARGE_BYTES)
         room = _BUDGET_BYTES - sum(loan.charge for loan in self._loans.values())
         # A crash must not take many jobs with it that cannot run again.
         job = attempt.lease.job
         fits = charge <= room and not job["confirm_start"] and not job.get("single_attempt")
-        if fits or self._overflow < self._size:
-            self.free(attempt)
-            self._loans[attempt] = _Loan(charge if fits else 0, needs_store)
-            self._on_loan()
+        return charge if fits else 0
 
     def request(self, attempt: AttemptState) -> None:
         """Queues an attempt for a slot, ahead of the jobs that have yet to be polled for."""

@@ -26,6 +26,7 @@ from ._leases import Lease, Leases
 from ._leftovers import Leftovers
 from ._middleware import Operation, note_failure
 from ._output_sender import OutputSender
+from ._prefetch import MIN_TTL_SECONDS, Prefetcher
 from ._run import Run
 from ._slots import Slots
 from ._state import RELEASE
@@ -35,7 +36,6 @@ from ._transfers import Receipts
 from ._transport import TRANSIENT
 from ._values import Duration, Message, decode, seconds
 
-_MAX_POLL = 100
 _SCHEDULE_SECONDS = 10
 # With the default drain timeout, this stays below the 30 s grace period of most supervisors.
 _STOP_SECONDS = 10.0
@@ -55,6 +55,7 @@ class Worker:
         id: str | None = None,
         version: str = "",
         max_hung: int | None = None,
+        prefetch: bool = False,
     ) -> None:
         """Configures the worker.
 
@@ -67,6 +68,10 @@ class Worker:
         of them, by default `concurrency`, give up their slots. A handler that is blocked by a full
         cluster or an unavailable value store lends its slot, unless `max_hung` is 0, or is not set
         and `concurrency` is 1.
+
+        With `prefetch`, a worker that has a backlog of short jobs leases about 20 ms of work ahead,
+        and starts the next job while a result is being stored. If it dies, up to 400 more jobs
+        count a failed attempt. It needs a `concurrency` of 2 and a `lease_ttl` of 1 s, or more.
         """
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1, got {concurrency}")
@@ -78,6 +83,8 @@ class Worker:
             raise ValueError(f"max_hung must not be negative, got {max_hung}")
         self._app, self._concurrency, self._id, self._version = app, concurrency, id, version
         self._ttl, self._drain_timeout = seconds(lease_ttl), seconds(drain_timeout)
+        # With one slot, programs can rely on the queue's order, which released jobs would disturb.
+        self._prefetches = prefetch and concurrency > 1 and self._ttl >= MIN_TTL_SECONDS
         self._attempts: dict[asyncio.Task[None], Attempt] = {}
         limit = concurrency if max_hung is None else max_hung
         self._hung = HungHandlers(concurrency, limit, self._note_hung)
@@ -150,6 +157,8 @@ class Worker:
         self._leftovers = Leftovers(self._transport, self._extensions)
         self._advances = Batcher(self._transport, "AdvanceJobs", self._ttl)
         self._finishes = Batcher(self._transport, "FinishJobs", self._ttl)
+        releases = Batcher(self._transport, "FinishJobs", self._ttl)
+        self._prefetcher = Prefetcher(self._leases, releases, self._concurrency, self._prefetches)
         self._sender = OutputSender(self._transport, self._ttl)
         serving = asyncio.create_task(self._serve(worker))
         try:
@@ -171,8 +180,10 @@ class Worker:
             await self._poll_until_stopped()
         finally:
             scheduler.cancel()
+            releasing = _io.start(self._prefetcher.close(_io.now() + _RELEASE_SECONDS))
             try:
                 await self._drain()
+                await asyncio.wrap_future(releasing)
             finally:
                 for service in services:
                     service.cancel()
@@ -188,21 +199,29 @@ class Worker:
 
     async def _poll_until_stopped(self) -> None:
         while not self._stopping:
-            if (free := min(self._slots.unclaimed, _MAX_POLL)) <= 0:
+            self._start_prefetched(reserved=0)
+            stalled = self._slots.stalled_kinds(self._kinds)
+            plan = self._prefetcher.plan(self._slots.unclaimed, self._slots.loans, stalled)
+            if not plan.slots and not plan.prefetch:
                 await self._await_news()
                 continue
             abandon: concurrent.futures.Future[None] = concurrent.futures.Future()
-            stalled = self._slots.stalled_kinds(self._kinds)
-            poll = asyncio.wrap_future(_io.start(self._leases.poll(free, stalled, abandon)))
+            poll = asyncio.wrap_future(_io.start(self._prefetcher.poll(plan, stalled, abandon)))
             poll.add_done_callback(lambda _: self._news.set())
             try:
                 while not poll.done() and not self._stopping:
+                    self._start_prefetched(reserved=plan.slots)
                     await self._await_news()
             except asyncio.CancelledError:  # the event loop is shutting down
                 self._stopping = True
             if not poll.done():
                 abandon.set_result(None)
             self._start(await poll)
+
+    def _start_prefetched(self, reserved: int) -> None:
+        # After a stall, they would probably take the remaining slots and stall too.
+        if self._prefetches and not self._slots.stalled_kinds(self._kinds):
+            self._start(self._prefetcher.take(self._slots.unclaimed - reserved))
 
     def _start(self, leases: list[Lease]) -> None:
         for lease in leases:
@@ -265,6 +284,8 @@ class Worker:
             except BaseException as error:  # a validator may raise anything
                 outcome = RELEASE if pass_to_host(attempt.root, error) else _crash(lease, error)
             attempt.transfers.close()
+            if self._prefetches:
+                self._make_way(attempt, outcome)
             if attempt.released:
                 _note(operation, RELEASE, attempt.ending)
             else:
@@ -274,6 +295,14 @@ class Worker:
                 await self._finish(attempt, outcome, operation)
                 if lost and operation.outcome == "released":
                     operation.outcome = "lost"
+
+    def _make_way(self, attempt: Attempt, outcome: Message) -> None:
+        """Lets the next job start as soon as a handler has succeeded."""
+        self._prefetcher.note_run(_io.now() - attempt.began)
+        # A node of 0.3.0 does not say which jobs could not run again after a crash.
+        if "result" in outcome and not attempt.released and attempt.lease.job.get("traced"):
+            attempt.yielding.hold_result(outcome)
+            self._news.set()
 
     async def _handle(self, attempt: Attempt) -> Message:
         lease = attempt.lease

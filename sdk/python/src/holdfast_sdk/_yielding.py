@@ -8,7 +8,7 @@ from ._io import log, now
 from ._slots import Slots
 from ._state import AttemptState
 from ._transfers import Transfers
-from ._values import dumps
+from ._values import Message, dumps
 
 _PATIENCE_SECONDS = 1
 _DELAY_MS = 1000
@@ -37,6 +37,10 @@ class Yielding:
                 self._postpone()
         elif (due or needs_store) and (self._transfers.closed or not self._slots.exclusive):
             self._slots.lend(attempt, self._held_bytes, needs_store)
+
+    def hold_result(self, outcome: Message) -> None:
+        """Frees the slot while a result is being stored."""
+        self._slots.hold_result(self._attempt, self._held_bytes() + len(dumps(outcome)))
 
     def _can_replay(self) -> bool:
         attempt, root = self._attempt, self._attempt.root
