@@ -16,6 +16,7 @@ export interface ThreadConfig {
   };
   leaseMs: number;
   maxHung: number;
+  prefetch: boolean;
   /** The CA certificates that the main thread trusts by default. */
   certificates: string[] | undefined;
   /** Encoded JobSchedule messages. */
@@ -26,7 +27,7 @@ export interface ThreadConfig {
 export interface Lending {
   /** How many wait for a child. */
   parents: number;
-  /** How many wait for room or for the value store. */
+  /** How many wait for room or for the value store, or have only their result left to store. */
   stalled: number;
   /** Polls leave out these kinds, because they would take the last slots. */
   stalledKinds: ReadonlySet<string>;
@@ -41,6 +42,7 @@ export type Reply = wire.Status | { rejected: string; proxyFault: HoldfastError[
 export type ToThread =
   | { type: "request"; key: number; method: Method; body: string }
   | { type: "yielded"; key: number }
+  | { type: "ran"; ms: number }
   | { type: "free"; key: number }
   | { type: "hung"; count: number }
   | { type: "lent"; lending: Lending }

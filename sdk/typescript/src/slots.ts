@@ -69,14 +69,14 @@ export class Slots {
       this.#changed();
     }
     if (known || this.#returning.has(key)) return;
-    const charge = Math.max(heldBytes(), minChargeBytes);
-    const used = [...this.#stalled.values()].reduce((sum, stall) => sum + stall.charge, 0);
-    // A crash must not take many jobs with it that cannot run again.
-    const fits = used + charge <= budgetBytes && !job.confirm_start && !job.single_attempt;
-    if (!fits && this.#overflow >= this.#size) return;
-    this.#stalled.set(key, { kind: job.kind, charge: fits ? charge : 0, needsStore });
-    this.#vacate(key);
-    this.#changed();
+    const charge = this.#charge(job, heldBytes());
+    if (charge > 0 || this.#overflow < this.#size) this.#lend(key, { kind: job.kind, charge, needsStore });
+  }
+
+  /** Frees the slot of an attempt that has only its result to store, if it fits the budget. */
+  holdResult(key: number, job: wire.Attempt, heldBytes: number): void {
+    const charge = this.#running.has(key) ? this.#charge(job, heldBytes) : 0;
+    if (charge > 0) this.#lend(key, { kind: job.kind, charge, needsStore: false });
   }
 
   /** The attempt has stalled, or is already waiting for a slot. */
@@ -89,6 +89,20 @@ export class Slots {
     this.#endStall(key);
     this.#endWait(key);
     this.#vacate(key);
+  }
+
+  /** Returns an attempt's part of the budget, or 0 if it does not fit. */
+  #charge(job: wire.Attempt, heldBytes: number): number {
+    const charge = Math.max(heldBytes, minChargeBytes);
+    const used = [...this.#stalled.values()].reduce((sum, stall) => sum + stall.charge, 0);
+    // A crash must not take many jobs with it that cannot run again.
+    return used + charge <= budgetBytes && !job.confirm_start && !job.single_attempt ? charge : 0;
+  }
+
+  #lend(key: number, stall: Stall): void {
+    this.#stalled.set(key, stall);
+    this.#vacate(key);
+    this.#changed();
   }
 
   get #overflow(): number {

@@ -31,6 +31,7 @@ import type { Transport } from "./transport.js";
 import { prepareUnwinding } from "./unwinding.js";
 import { Receipts } from "./values.js";
 import type * as wire from "./wire.js";
+import { heldBytes } from "./yielding.js";
 
 export interface WorkerOptions {
   /** The maximum number of handlers that run at once. The default is 10. */
@@ -55,6 +56,12 @@ export interface WorkerOptions {
    * its slot either, even to the jobs that it is waiting for.
    */
   maxHung?: number;
+  /**
+   * With a backlog of short jobs, leases about 20 ms of work ahead, and starts the next job while a result is being
+   * stored. If the worker dies, up to 400 more jobs count a failed attempt. It needs a concurrency of 2 and a lease
+   * TTL of a second, or more. The default is false.
+   */
+  prefetch?: boolean;
   /** Shown by `holdfast worker list`. The default ID is `hostname:pid`. */
   id?: string;
   version?: string;
@@ -69,6 +76,7 @@ export interface Registration {
 }
 
 const minLeaseTtlMs = 200;
+const minPrefetchTtlMs = 1000;
 /** With the default drain timeout, it stays below the 30 s grace period of most process supervisors. */
 const stopTimeoutMs = 10_000;
 
@@ -85,6 +93,7 @@ export class Worker {
   readonly #exit: boolean | undefined;
   readonly #leaseMs: number;
   readonly #drainTimeoutMs: number;
+  readonly #prefetch: boolean;
   readonly #hung: HungHandlers;
   readonly #slots: Slots;
   readonly #receipts = new Receipts();
@@ -121,6 +130,9 @@ export class Worker {
     this.#transport = transport;
     this.#outbox = new Outbox(transport, leaseMs);
     this.#leaseMs = leaseMs;
+    // With one slot, programs can rely on the order of the queue, which released jobs would disturb.
+    const prefetch = options.prefetch === true && slots > 1 && leaseMs >= minPrefetchTtlMs;
+    this.#prefetch = prefetch;
     this.#logger = logger;
     this.#hooks = hooks;
     this.#handlers = handlers;
@@ -142,7 +154,7 @@ export class Worker {
     const worker = { id, kinds: [...handlers.keys()], host: hostname(), version, slots, handler_versions };
     const { connection } = transport;
     const certificates = defaultCertificates(connection);
-    const workerData: ThreadConfig = { connection, worker, leaseMs, maxHung, certificates, schedules };
+    const workerData: ThreadConfig = { connection, worker, leaseMs, maxHung, prefetch, certificates, schedules };
     // The application's flags, such as loaders and --input-type, are not meant for this script.
     this.#thread = new Thread(threadSource, { eval: true, execArgv: [], workerData });
   }
@@ -209,6 +221,12 @@ export class Worker {
   }
 
   async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
+    const beganAt = performance.now();
+    let timed = this.#prefetch;
+    const noteRun = () => {
+      if (timed) this.#post({ type: "ran", ms: performance.now() - beganAt });
+      timed = false;
+    };
     this.#latest.set(job.lease.job_id, key);
     this.#suspensions.forget(job.lease.job_id);
     job.late_call = this.#suspensions.takeLateCall(job);
@@ -237,7 +255,14 @@ export class Worker {
       observeChild: (child) => Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.submit?.(child)),
       request: (method, fields) => {
         if (this.#stopped) return Promise.resolve(lost);
-        this.#post({ type: "request", key, method, body: stringify(fields) });
+        const body = stringify(fields);
+        this.#post({ type: "request", key, method, body });
+        if (method === "FinishJobs") {
+          noteRun();
+          // A node of 0.3.0 does not say which jobs could not run again after a crash.
+          if (this.#prefetch && job.traced && "result" in fields)
+            this.#slots.holdResult(key, job, heldBytes(attempt) + body.length);
+        }
         return new Promise((resolve) => this.#replies.set(key, resolve));
       },
     };
@@ -255,6 +280,7 @@ export class Worker {
     };
     const observation = Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(run));
     observation.end(await observation.around(runToEnd));
+    noteRun();
     this.#hung.remove(key);
     // The next attempt can overtake the response to the suspension, and may need a lock that this handler holds.
     const resumed = this.#latest.get(job.lease.job_id) !== key;

@@ -18,7 +18,7 @@ export class Link implements Logger {
   hurried = false;
   /** How many handlers are hung. */
   hung = 0;
-  /** The latest attempt has come from a cluster with storage format 4, whose nodes know the field `hung`. */
+  /** The latest attempt has come from a cluster with storage format 4, whose nodes know `hung` and `prefetch`. */
   traced = false;
   readonly #warnedAt = new Map<string, number>();
   readonly #accepted = new Set<string>();
@@ -39,7 +39,7 @@ export class Link implements Logger {
       return response;
     } catch (error) {
       // The next try must pass even if the node is an old one after all.
-      if (error instanceof HoldfastError && error.code === "InvalidArgument" && error.message.includes("hung"))
+      if (error instanceof HoldfastError && error.code === "InvalidArgument" && /hung|prefetch/.test(error.message))
         this.traced = false;
       throw error;
     }

@@ -25,8 +25,8 @@ const requests = {
   FinishJobs: new Requests(link, leases, "FinishJobs"),
 };
 const journals = new Journals(link.transport);
-const poller = new Poller(link, leases, requests.FinishJobs, journals);
 const drain = new AbortController();
+const poller = new Poller(link, leases, requests.FinishJobs, journals, drain.signal);
 
 parentPort?.on("message", (messages: ToThread[]) => {
   for (const message of messages) {
@@ -37,6 +37,8 @@ parentPort?.on("message", (messages: ToThread[]) => {
       void requests[method].request(key, body).then((reply) => link.post({ type: "reply", key, reply }));
     } else if (message.type === "yielded") {
       requests.AdvanceJobs.withdraw(message.key);
+    } else if (message.type === "ran") {
+      poller.noteRun(message.ms);
     } else if (message.type === "free") {
       poller.free(message.key);
     } else if (message.type === "hung") {
@@ -53,7 +55,7 @@ parentPort?.on("message", (messages: ToThread[]) => {
   }
 });
 
-void poller.run(drain.signal).then(() => link.post({ type: "drained" }));
+void poller.run().then(() => link.post({ type: "drained" }));
 
 const schedules = link.config.schedules.map((text) => new Encoded(text));
 while (schedules.length > 0) void declare(schedules.splice(0, fitting(schedules, maxSchedulesPerRequest)));

@@ -1,0 +1,108 @@
+import assert from "node:assert/strict";
+import { describe, test, type TestContext } from "node:test";
+import { deferred, eventually, Fixture, type Proxied, proxy, sharedNode } from "./helpers.js";
+
+const node = sharedNode();
+/** With so many slots, handlers count as short unless they take a second. */
+const concurrency = 50;
+
+interface Poll {
+  limit: number;
+  wait_ms: number;
+  prefetch?: number;
+}
+
+/** One wave of quick jobs, and then jobs that wait for a gate. Each returns its attempt. */
+async function backlog(t: TestContext, intercept?: (call: Proxied) => Promise<Response | undefined> | undefined) {
+  const seen = { polls: [] as Poll[], unstarted: 0, started: 0 };
+  const url = await proxy(t, node(), (call) => {
+    if (call.method === "PollJobs") seen.polls.push(JSON.parse(call.body) as Poll);
+    if (call.method === "FinishJobs") seen.unstarted += call.body.split('"unstarted":true').length - 1;
+    return intercept?.(call) ?? call.forward();
+  });
+  const f = new Fixture(t, [url]);
+  const gate = deferred();
+  const job = f.app.job(f.kind, async (run) => {
+    if (++seen.started > concurrency) await gate.promise;
+    return run.attempt;
+  });
+  const jobs = await job.submitMany(Array.from({ length: 2 * concurrency + 10 }, () => ({ input: null })));
+  const attempts = async () => {
+    gate.resolve();
+    const direct = new Fixture(t, [node()]).app;
+    return Promise.all(jobs.map(({ id }) => direct.result(id)));
+  };
+  return { f, seen, gate, attempts };
+}
+
+describe("prefetching", () => {
+  test("is off by default", async (t) => {
+    const { f, seen, attempts } = await backlog(t);
+    f.work({ concurrency });
+    assert.deepEqual(new Set(await attempts()), new Set([1]));
+    assert.ok(seen.polls.every((poll) => poll.prefetch === undefined && poll.limit <= concurrency));
+  });
+
+  test("returns a job without a slot, and its attempt does not count", async (t) => {
+    const { f, seen, attempts } = await backlog(t);
+    f.work({ concurrency, prefetch: true });
+    await eventually(() => seen.unstarted > 0 && seen.started >= 2 * concurrency);
+    assert.equal(seen.started, 2 * concurrency);
+    assert.deepEqual(new Set(await attempts()), new Set([1]));
+    assert.ok(seen.polls.every((poll) => poll.prefetch === undefined || poll.wait_ms === 0));
+  });
+
+  test("returns the prefetched jobs of a poll that a drain has abandoned", async (t) => {
+    const leased = deferred<number>();
+    const { f, seen, gate, attempts } = await backlog(t, ({ method, body, forward }) => {
+      const { limit, prefetch } = method === "PollJobs" ? (JSON.parse(body) as Poll) : { limit: 0, prefetch: 0 };
+      if (!prefetch) return undefined;
+      return forward().then(async (response) => {
+        const { attempts } = (await response.json()) as { attempts: unknown[] };
+        leased.resolve(attempts.length - (limit - prefetch));
+        return undefined;
+      });
+    });
+    const stop = f.work({ concurrency, prefetch: true, drainTimeoutMs: 20_000 });
+    const prefetched = await leased.promise;
+    gate.resolve();
+    await stop();
+    assert.ok(prefetched > 0);
+    assert.equal(seen.unstarted, prefetched);
+    f.work({ concurrency });
+    assert.equal((await attempts()).length, seen.started);
+  });
+
+  test("polls without the field if a node rejects it", async (t) => {
+    const rejection = { code: "InvalidArgument", message: "prefetch: unknown field", definite: true };
+    const { f, seen, attempts } = await backlog(t, ({ body }) =>
+      body.includes('"prefetch"') ? Promise.resolve(Response.json(rejection, { status: 400 })) : undefined,
+    );
+    f.work({ concurrency, prefetch: true });
+    assert.deepEqual(new Set(await attempts()), new Set([1]));
+    assert.ok(seen.polls.some((poll) => poll.prefetch));
+  });
+
+  for (const [attempts, expected] of [
+    [3, concurrency + 256],
+    [1, concurrency],
+  ] as const) {
+    test(`runs ${expected} jobs of ${attempts} attempts while no result is stored`, async (t) => {
+      const storing = deferred();
+      const url = await proxy(t, node(), async ({ method, forward }) => {
+        if (method === "FinishJobs") await storing.promise;
+        return forward();
+      });
+      const f = new Fixture(t, [url]);
+      let ran = 0;
+      const job = f.app.job(f.kind, () => Promise.resolve(++ran));
+      const jobs = await job.submitMany(Array.from({ length: expected + 130 }, () => ({ input: null, attempts })));
+      const stop = f.work({ concurrency, prefetch: true, drainTimeoutMs: 20_000 });
+      await eventually(() => ran >= expected);
+      await f.app.get(jobs[0]?.id ?? ""); // gives a worker without a bound the time to exceed it
+      assert.equal(ran, expected);
+      storing.resolve();
+      await stop();
+    });
+  }
+});
