@@ -30,7 +30,11 @@ type holdfastJobs struct {
 }
 
 func startHoldfastJobs(ctx context.Context, work string, d disks) (jobSystem, error) {
-	s, err := startHoldfast(ctx, work, d, 3)
+	return startHoldfastNodes(ctx, work, d, 3)
+}
+
+func startHoldfastNodes(ctx context.Context, work string, d disks, nodes int) (jobSystem, error) {
+	s, err := startHoldfast(ctx, work, d, nodes)
 	if s == nil {
 		return nil, err
 	}

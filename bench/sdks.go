@@ -17,7 +17,8 @@ import (
 type sdkOptions struct {
 	comparisonOptions
 	handlers           []int
-	callers            int
+	callers, nodes     int
+	prefetch           bool
 	time               time.Duration
 	python, typescript string
 	dbosPool           int
@@ -33,11 +34,15 @@ func sdksCommand() *cobra.Command {
 process. They are loaded in turn with a backlog of empty jobs, with many callers that start a
 function of 3 steps and await its result, and with one caller of a function without steps.
 
+For equal durability, give --nodes 1, or put dbos-replicated in the place of dbos in --only. That is
+DBOS on a PostgreSQL with two standbys and quorum commit.
+
 Round 0 is a warm-up and is not reported. Every job must return the right result and be stored
 as completed, and every handler and step must run once. The results are printed as Markdown.
 
 Without --python and --typescript, pip and npm install what is needed into a temporary directory.`,
 		Example: `  go run . sdks --rounds 3
+  go run . sdks --nodes 1 --prefetch
   go run . sdks --only python,dbos --sync-delay 2ms
   go run . sdks --python .venv/bin/python --typescript ../sdk/typescript`,
 		Args: cobra.NoArgs,
@@ -46,6 +51,8 @@ Without --python and --typescript, pip and npm install what is needed into a tem
 	flags := cmd.Flags()
 	flags.IntSliceVar(&o.handlers, "handlers", []int{10, 100}, "`numbers` of concurrent handlers for the backlog")
 	flags.IntVar(&o.callers, "callers", 64, "`number` of concurrent callers")
+	flags.IntVar(&o.nodes, "nodes", 3, "`number` of Holdfast nodes")
+	flags.BoolVar(&o.prefetch, "prefetch", false, "let the Holdfast workers prefetch")
 	flags.DurationVar(&o.time, "time", time.Second, "how long callers start new runs, and about how long a backlog lasts")
 	flags.StringVar(&o.python, "python", "", "Python `interpreter` that has ../sdk/python and sdks/requirements.txt installed")
 	flags.StringVar(&o.typescript, "typescript", "", "`directory` of the TypeScript SDK, in which npm ci has run")
@@ -72,8 +79,8 @@ type sdkLoad struct {
 }
 
 func compareSDKs(ctx context.Context, o *sdkOptions, out io.Writer) (err error) {
-	if len(o.handlers) == 0 || slices.Min(o.handlers) < 1 || o.callers < 1 || o.time <= 0 {
-		return errors.New("--handlers, --callers and --time must be positive")
+	if len(o.handlers) == 0 || slices.Min(o.handlers) < 1 || o.callers < 1 || o.nodes < 1 || o.time <= 0 {
+		return errors.New("--handlers, --callers, --nodes and --time must be positive")
 	}
 	if o.dbosPool < 2 || o.dbosPool > maxConnections || o.dbosPolling < 0 {
 		return fmt.Errorf("--dbos-pool must be between 2 and %d, and --dbos-polling must not be negative", maxConnections)
@@ -87,6 +94,9 @@ func compareSDKs(ctx context.Context, o *sdkOptions, out io.Writer) (err error) 
 	latency := newTable("Start a function and await its result, median ms")
 	for _, t := range []*table{backlogs, throughput, latency} {
 		t.ours, t.peer = pythonLabel, dbosPythonLabel
+		if slices.Contains(o.only, "dbos-replicated") {
+			t.peer += replicatedSuffix
+		}
 	}
 	var loads []sdkLoad
 	for _, handlers := range o.handlers {
@@ -95,7 +105,9 @@ func compareSDKs(ctx context.Context, o *sdkOptions, out io.Writer) (err error) 
 	loads = append(loads, c.runs(runLoad{o.callers, 3, throughput, runsPerSecond}), c.runs(runLoad{1, 0, latency, medianLatency}))
 
 	defer func() { err = errors.Join(err, c.close()) }()
-	starters := map[string]startFunc[sdkSystem]{"python": c.startPython, "typescript": c.startTypeScript, "dbos": c.startDBOS}
+	starters := map[string]startFunc[sdkSystem]{
+		"python": c.startPython, "typescript": c.startTypeScript, "dbos": c.startDBOS(false), "dbos-replicated": c.startDBOS(true),
+	}
 	if err := c.startAll(ctx, starters); err != nil {
 		return err
 	}
@@ -155,6 +167,7 @@ func (c *sdkComparison) runs(l runLoad) sdkLoad {
 func (c *sdkComparison) request(ctx context.Context, s sdkSystem, request sdkRequest) (sdkReport, error) {
 	c.requests++
 	request.Prefix = fmt.Sprintf("%s-%d-", jobKind, c.requests)
+	request.Prefetch = c.o.prefetch
 	report, err := s.measure(ctx, request)
 	if err != nil {
 		return report, err

@@ -20,6 +20,8 @@ type sdkRequest struct {
 	Prefix   string `json:"prefix"`
 	Handlers int    `json:"handlers"`
 	Steps    int    `json:"steps"`
+	// Prefetch is the option of Holdfast's workers.
+	Prefetch bool `json:"prefetch"`
 	// Jobs is the size of a backlog, which is submitted before the worker starts. If it is 0, each
 	// of the Callers instead starts and awaits one job after another, for Seconds.
 	Jobs    int     `json:"jobs"`

@@ -29,6 +29,7 @@ type holdfastSDK struct {
 	label       string
 	cluster     *holdfastJobs
 	ownsCluster bool
+	prefetch    bool
 }
 
 func (c *sdkComparison) startPython(ctx context.Context, work string, d disks) (sdkSystem, error) {
@@ -48,9 +49,9 @@ func (c *sdkComparison) startTypeScript(ctx context.Context, work string, d disk
 }
 
 func (c *sdkComparison) startHoldfastSDK(ctx context.Context, work string, d disks, label, interpreter, script string) (sdkSystem, error) {
-	h := &holdfastSDK{label: label, cluster: c.cluster}
+	h := &holdfastSDK{label: label, cluster: c.cluster, prefetch: c.o.prefetch}
 	if c.cluster == nil {
-		s, err := startHoldfastJobs(ctx, work, d)
+		s, err := startHoldfastNodes(ctx, work, d, c.o.nodes)
 		if s == nil {
 			return nil, err
 		}
@@ -70,8 +71,8 @@ func (c *sdkComparison) startHoldfastSDK(ctx context.Context, work string, d dis
 func (h *holdfastSDK) Label() string { return h.label }
 
 func (h *holdfastSDK) Settings() string {
-	return fmt.Sprintf("%s; one process with the callers and a worker, which has a handler for each caller and at least %d; Holdfast %s",
-		h.settings, work.DefaultConcurrency, h.cluster.Settings())
+	return fmt.Sprintf("%s; one process with the callers and a worker, which has a handler for each caller and at least %d; prefetch: %t; Holdfast %s",
+		h.settings, work.DefaultConcurrency, h.prefetch, h.cluster.Settings())
 }
 
 func (h *holdfastSDK) completed(ctx context.Context, request sdkRequest) (count int, err error) {
@@ -99,24 +100,26 @@ type dbosPython struct {
 	counted int
 }
 
-func (c *sdkComparison) startDBOS(ctx context.Context, work string, d disks) (sdkSystem, error) {
-	s, err := startPostgres(ctx, work, d, 1)
-	if s == nil {
-		return nil, err
+func (c *sdkComparison) startDBOS(replicated bool) startFunc[sdkSystem] {
+	return func(ctx context.Context, work string, d disks) (sdkSystem, error) {
+		server, err := startPostgresFor(ctx, work, d, replicated)
+		if server == nil {
+			return nil, err
+		}
+		p := &dbosPython{server: server}
+		if err != nil {
+			return p, err
+		}
+		python, err := c.o.pythonWith(ctx, work, "dbos", "-r", "sdks/requirements.txt")
+		if err != nil {
+			return p, err
+		}
+		url := fmt.Sprintf("postgresql://bench@127.0.0.1:%d/postgres?sslmode=disable", p.server.port)
+		return p, p.start(ctx, python, "sdks/with_dbos.py", url, fmt.Sprint(c.o.dbosPool), fmt.Sprint(c.o.dbosPolling.Seconds()))
 	}
-	p := &dbosPython{server: s.(*postgres)}
-	if err != nil {
-		return p, err
-	}
-	python, err := c.o.pythonWith(ctx, work, "dbos", "-r", "sdks/requirements.txt")
-	if err != nil {
-		return p, err
-	}
-	url := fmt.Sprintf("postgresql://bench@127.0.0.1:%d/postgres?sslmode=disable", p.server.port)
-	return p, p.start(ctx, python, "sdks/with_dbos.py", url, fmt.Sprint(c.o.dbosPool), fmt.Sprint(c.o.dbosPolling.Seconds()))
 }
 
-func (p *dbosPython) Label() string { return dbosPythonLabel }
+func (p *dbosPython) Label() string { return p.server.labelOf(dbosPythonLabel) }
 
 func (p *dbosPython) Settings() string {
 	return fmt.Sprintf("%s; %s, `%s`", p.settings, p.server.Label(), p.server.settings)

@@ -13,6 +13,7 @@ from importlib.metadata import version
 class Request:
     prefix: str
     handlers: int
+    prefetch: bool
     jobs: int
     callers: int
     steps: int

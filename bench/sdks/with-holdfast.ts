@@ -6,6 +6,7 @@ import { Holdfast, type Run } from "holdfast-sdk";
 interface Request {
   prefix: string;
   handlers: number;
+  prefetch: boolean;
   jobs: number;
   callers: number;
   steps: number;
@@ -26,7 +27,7 @@ async function measure(request: Request): Promise<Report> {
   const report = new Report();
   const stop = new AbortController();
   const app = new Holdfast({ nodes: process.argv[2]?.split(",") });
-  const work = () => app.work({ concurrency: request.handlers, signal: stop.signal });
+  const work = () => app.work({ concurrency: request.handlers, prefetch: request.prefetch, signal: stop.signal });
   const idOf = (number: number) => `${request.prefix}${number}`;
 
   const definition = app.job("typescript", async (run: Run, number: number) => {

@@ -32,7 +32,7 @@ async def measure(request: Request) -> Report:
 
     @contextlib.asynccontextmanager
     async def working() -> AsyncIterator[None]:
-        worker = Worker(app, concurrency=request.handlers)
+        worker = Worker(app, concurrency=request.handlers, prefetch=request.prefetch)
         serving = asyncio.create_task(worker.serve())
         serving.add_done_callback(lambda _: all_ran.set())  # do not wait for a failed worker
         try:
