@@ -8,6 +8,7 @@ import _thread as threads
 import asyncio
 import atexit
 import concurrent.futures
+import contextlib
 import contextvars
 import functools
 import logging
@@ -17,7 +18,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar, cast
+from typing import Any, Generic, TypeVar, cast
 
 import aiohttp
 from yarl import URL
@@ -155,11 +156,54 @@ def on_thread() -> bool:
     return threading.current_thread() is _current().thread
 
 
+class _Call(Generic[T]):
+    """Links a task on the I/O thread to a future of another event loop.
+
+    Unlike `wrap_future` of `start`, it needs no third future with a lock. That future would cost a
+    tenth of all that the SDK does for a job without steps.
+    """
+
+    _task: "asyncio.Task[T]"
+
+    def __init__(self, coroutine: Coroutine[Any, Any, T]) -> None:
+        self.result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self.result.add_done_callback(self._cancel)
+        soon(functools.partial(self._begin, coroutine))
+
+    def _begin(self, coroutine: Coroutine[Any, Any, T]) -> None:
+        self._task = asyncio.create_task(coroutine)
+        self._task.add_done_callback(self._report)
+
+    def _cancel(self, result: "asyncio.Future[T]") -> None:
+        if result.cancelled():
+            soon(lambda: self._task.cancel())  # `_begin` may not have run yet
+
+    def _report(self, task: "asyncio.Task[T]") -> None:
+        error = None if task.cancelled() else task.exception()
+        with contextlib.suppress(RuntimeError):  # the caller's loop is already closed
+            self.result.get_loop().call_soon_threadsafe(self._deliver, task, error)
+
+    def _deliver(self, task: "asyncio.Task[T]", error: BaseException | None) -> None:
+        if self.result.done():
+            return
+        if task.cancelled():
+            self.result.cancel()
+        elif error is not None:
+            self.result.set_exception(error)
+        else:
+            self.result.set_result(task.result())
+
+
+def future_of(coroutine: Coroutine[Any, Any, T]) -> "asyncio.Future[T]":
+    """Like `start`, but returns a future of the running event loop."""
+    return _Call(coroutine).result
+
+
 async def call(coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine on the I/O thread, from any event loop."""
     if on_thread():
         return await coroutine
-    return await asyncio.wrap_future(start(coroutine))
+    return await future_of(coroutine)
 
 
 def block_on(coroutine: Coroutine[Any, Any, T]) -> T:

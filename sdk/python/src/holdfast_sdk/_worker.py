@@ -169,10 +169,10 @@ class Worker:
             raise
 
     async def _serve(self, worker: Message) -> None:
-        keeper = asyncio.wrap_future(_io.start(self._leases.keep()))
-        scheduler = asyncio.wrap_future(_io.start(self._declare_schedules(worker["id"])))
-        sender = asyncio.wrap_future(_io.start(self._sender.run()))
-        watchdog = asyncio.wrap_future(_io.start(self._hung.run()))
+        keeper = _io.future_of(self._leases.keep())
+        scheduler = _io.future_of(self._declare_schedules(worker["id"]))
+        sender = _io.future_of(self._sender.run())
+        watchdog = _io.future_of(self._hung.run())
         services = keeper, scheduler, sender, watchdog
         for service in services:
             service.add_done_callback(self._stop_on_error)
@@ -180,10 +180,10 @@ class Worker:
             await self._poll_until_stopped()
         finally:
             scheduler.cancel()
-            releasing = _io.start(self._prefetcher.close(_io.now() + _RELEASE_SECONDS))
+            releasing = _io.future_of(self._prefetcher.close(_io.now() + _RELEASE_SECONDS))
             try:
                 await self._drain()
-                await asyncio.wrap_future(releasing)
+                await releasing
             finally:
                 for service in services:
                     service.cancel()
@@ -206,7 +206,7 @@ class Worker:
                 await self._await_news()
                 continue
             abandon: concurrent.futures.Future[None] = concurrent.futures.Future()
-            poll = asyncio.wrap_future(_io.start(self._prefetcher.poll(plan, stalled, abandon)))
+            poll = _io.future_of(self._prefetcher.poll(plan, stalled, abandon))
             poll.add_done_callback(lambda _: self._news.set())
             try:
                 while not poll.done() and not self._stopping:
