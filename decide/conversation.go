@@ -77,6 +77,7 @@ func unreadAtEnd(records Records, id string, end *fsm.Ending) *fsm.UnreadSignals
 		if signal.Submitted || listened[signal.Name] {
 			unread.Events.Add(signal.Sequence)
 		}
+		unread.Awaited = unread.Awaited || signal.Submitted && listened[signal.Name]
 	}
 	return unread
 }

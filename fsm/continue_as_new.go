@@ -149,7 +149,10 @@ func (c *ContinueAsNew) nextGeneration(s *state, old *process, large *registry.L
 	s.register(p, registration, old.ancestorKey())
 	p.setRootLife(old.rootLife)
 	p.setBudgets(old.budgets)
-	p.setInbox(old.inbox.forNextGeneration())
+	p.setInbox(old.inbox)
+	if old.hasReadSubmitted(c.Unread) {
+		p.setInbox(old.inbox.afterProgress())
+	}
 	p.setRuns(registry.ProcessRuns{HandlerVersion: old.handlerVersion(), Usage: old.runs().Usage})
 	return p
 }

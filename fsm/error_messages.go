@@ -143,7 +143,7 @@ func (s *state) textOfConflict(c Command, f *registry.Fields) string {
 		return fmt.Sprintf("job `%s` has already read the signal with the replay key `%s`, before it continued as new", f.ProcessID, f.ReplayKey)
 	}
 	if c.Body.Kind() == KindSignalOrRegister {
-		return fmt.Sprintf("the ID `%s` was used for another job or signal: the unique key identifies the job, so give each call an ID of its own, or none", f.ProcessID)
+		return fmt.Sprintf("the ID `%s` was used for another job, input or signal: the unique key identifies the job, so give each call an ID of its own, or none", f.ProcessID)
 	}
 	if f.EventType != "" {
 		return fmt.Sprintf("process `%s` already declares event type `%s` differently: a declared type cannot change, so use another name", f.ProcessID, f.EventType)

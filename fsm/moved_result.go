@@ -19,6 +19,15 @@ func (v View) MovedResult(processID, sha256 string) (Value, bool) {
 	return *row, true
 }
 
+// AnyReleasedResult returns a moved result of a deleted generation.
+func (v View) AnyReleasedResult() (Value, bool) {
+	row, ok := v.state.values.released.Min()
+	if !ok {
+		return Value{}, false
+	}
+	return *row, true
+}
+
 // listedSize is [event.size] in a page, in which a node restores moved results.
 func (v View) listedSize(e *event) int {
 	if e.Large != nil {

@@ -247,7 +247,7 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	s.register(p, registration, old.ancestorKey())
 	p.setRootLife(old.rootLife)
 	p.setBudgets(old.budgets)
-	p.setInbox(old.inbox.forNextGeneration())
+	p.setInbox(old.inbox.afterProgress())
 	if usage := old.runs().Usage; usage != nil {
 		runs := p.runs()
 		runs.Usage = usage

@@ -25,6 +25,8 @@ type UnreadSignals struct {
 	Events  EventSet `codec:"2,omitempty,format=4"`
 	// Life is the generation that the leader has looked at. A completion without a fence can meet another.
 	Life uint64 `codec:"3,omitempty,format=4"`
+	// Awaited means that the handler has waited for one of Events that is from [SignalOrRegister].
+	Awaited bool `codec:"4,omitempty,format=4"`
 }
 
 func (u *UnreadSignals) has(p *process, e *event) bool {
@@ -61,12 +63,18 @@ func (v View) HasSignals(id string) bool {
 type inbox struct {
 	// Successor is the registration of the latest such call.
 	Successor RegisterProcess `codec:"1"`
-	// Initial is how many signals the job was registered with. They are its first events.
+	// Initial is how many signals the job was registered with, which are its first events, and Misses how
+	// many jobs in a row have passed them on without reading any. Both are 0 once a generation has read one.
 	Initial uint64 `codec:"2,omitempty,format=4"`
+	Misses  uint64 `codec:"3,omitempty,format=4"`
 }
 
-// forNextGeneration accepts nil.
-func (in *inbox) forNextGeneration() *inbox {
+// maxMisses ends a chain of successors whose waits always give up before they take a signal.
+const maxMisses = 100
+
+// afterProgress returns the inbox for the next generation of a job that has read a signal, or that an
+// operator has continued. It accepts nil.
+func (in *inbox) afterProgress() *inbox {
 	if in == nil {
 		return nil
 	}
@@ -143,7 +151,7 @@ func (c *SignalOrRegister) apply(s *state, command Command) Result {
 		if refusal := s.checkShares(r, command); refusal != nil {
 			return Result{Refusal: refusal}
 		}
-		return s.registerWithSignals(c.Register, r.ID, []*event{signal})
+		return s.registerWithSignals(c.Register, r.ID, []*event{signal}, 0)
 	}
 	// The holder may have got the signal from a predecessor, which has been deleted with its merged IDs.
 	if result, found := s.replayEvent(holder, signal.ReplayKey, signal.PayloadHash); found {
@@ -164,7 +172,7 @@ func (c *SignalOrRegister) apply(s *state, command Command) Result {
 	s.rely(holder, r, command)
 	in := &inbox{Successor: c.Register}
 	if holder.inbox != nil {
-		in.Initial = holder.inbox.Initial
+		in.Initial, in.Misses = holder.inbox.Initial, holder.inbox.Misses
 	}
 	p := holder.withInbox(in)
 	s.put(holder, p)
@@ -185,14 +193,14 @@ func (p *process) refuseSignal() *registry.Error {
 }
 
 // registerWithSignals creates a job under the given ID, with signals as its first events.
-func (s *state) registerWithSignals(call RegisterProcess, id string, signals []*event) Result {
+func (s *state) registerWithSignals(call RegisterProcess, id string, signals []*event, misses uint64) Result {
 	register := call
 	register.Registration.ID = id
 	result := register.create(s)
 	if result.Refusal != nil {
 		return result
 	}
-	p := result.Process.withInbox(&inbox{Successor: call, Initial: uint64(len(signals))})
+	p := result.Process.withInbox(&inbox{Successor: call, Initial: uint64(len(signals)), Misses: misses})
 	for _, e := range signals {
 		p.carry(e)
 	}
@@ -203,7 +211,7 @@ func (s *state) registerWithSignals(call RegisterProcess, id string, signals []*
 // complete appends the terminal event of a successful process. Its unread signals from
 // [SignalOrRegister] go to a successor, and any others leave a warning.
 func (s *state) complete(old *process, end *event, unread *UnreadSignals) Result {
-	passed, dropped := old.sortUnread(unread)
+	passed, misses, dropped := old.sortUnread(unread)
 	if old.inbox == nil && !dropped {
 		return s.storeEvent(old, end, nil, nil)
 	}
@@ -220,31 +228,45 @@ func (s *state) complete(old *process, end *event, unread *UnreadSignals) Result
 	s.put(old, p)
 	result := s.storeEvent(p, end, nil, nil)
 	if len(passed) > 0 {
-		s.registerWithSignals(old.inbox.Successor, p.runs().Successor, passed)
+		s.registerWithSignals(old.inbox.Successor, p.runs().Successor, passed, misses)
 	}
 	return result
 }
 
-// sortUnread returns the unread signals that a successor gets, and whether there are others.
-func (p *process) sortUnread(unread *UnreadSignals) (passed []*event, dropped bool) {
-	readAny := false
+// sortUnread returns the unread signals that a successor gets, its [inbox.Misses], and whether there are
+// other unread signals.
+func (p *process) sortUnread(unread *UnreadSignals) (passed []*event, misses uint64, dropped bool) {
 	for e := range p.signalsAndAnswers() {
-		submitted := p.inbox != nil && strings.HasPrefix(e.ReplayKey, rules.SubmittedKey)
 		switch {
-		case !isSignal(e.EventType, e.ReplayKey):
-		case !unread.has(p, e):
-			readAny = readAny || submitted
-		case submitted:
+		case !isSignal(e.EventType, e.ReplayKey) || !unread.has(p, e):
+		case p.isSubmitted(e):
 			passed = append(passed, e)
 		default:
 			dropped = true
 		}
 	}
-	if readAny || len(passed) == 0 {
-		return passed, dropped
+	if len(passed) == 0 || p.hasReadSubmitted(unread) {
+		return passed, 0, dropped
+	}
+	if unread != nil && unread.Life == p.life && unread.Awaited && p.inbox.Misses < maxMisses {
+		return passed, p.inbox.Misses + 1, dropped
 	}
 	// The handler has declined the signals that it began with, and so would one successor after another.
-	return passed[min(p.inbox.Initial, uint64(len(passed))):], dropped || p.inbox.Initial > 0
+	return passed[min(p.inbox.Initial, uint64(len(passed))):], 0, dropped || p.inbox.Initial > 0
+}
+
+// isSubmitted reports whether a signal of the process is from [SignalOrRegister].
+func (p *process) isSubmitted(e *event) bool {
+	return p.inbox != nil && strings.HasPrefix(e.ReplayKey, rules.SubmittedKey)
+}
+
+func (p *process) hasReadSubmitted(unread *UnreadSignals) bool {
+	for e := range p.signalsAndAnswers() {
+		if p.isSubmitted(e) && !unread.has(p, e) {
+			return true
+		}
+	}
+	return false
 }
 
 // successorID returns an unused ID that begins with that of a call.

@@ -96,7 +96,7 @@ func (p *pass) acceptContinuation(err error) error {
 	case p.replay.TookWithoutRecord():
 		return cannotContinue("work.WaitFor does not record which signals it takes: use work.OnSignal")
 	case next.receipt != nil && !p.replay.HasReached(next.receipt):
-		return Code(FailureStepChanged, journal.ContinuesEarly(next.receipt))
+		return Code(FailureStepChanged, journal.EndsEarly(next.receipt))
 	}
 	p.nextInput = next.input
 	return nil

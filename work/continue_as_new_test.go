@@ -162,7 +162,6 @@ func TestContinueAsNew_FailsWhileSomethingIsOpen(t *testing.T) {
 			return s.next(ctx)
 		},
 		"use work.OnSignal": func(ctx context.Context, s script) (any, error) {
-			//lint:ignore SA1019 the deprecated wait is the subject
 			if _, err := work.WaitFor[string](ctx, s.run, "message"); err != nil {
 				return nil, err
 			}

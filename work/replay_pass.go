@@ -248,6 +248,8 @@ func (p *pass) checkReturn(ctx context.Context, err error) {
 		p.halt(divergence{step})
 	} else if p.canceled {
 		p.halt(ErrCancelRequested)
+	} else if receipt := p.replay.LastSubmittedReceipt(); receipt != nil && !p.replay.HasReached(receipt) {
+		p.halt(Code(FailureStepChanged, journal.EndsEarly(receipt)))
 	} else {
 		p.warnOfFailedStep()
 		_ = c.recordInterruptions(ctx, &p.root, proceeding) // likewise

@@ -108,22 +108,58 @@ func TestSignalOrSubmit_WaitsForAJobThatIsBeingCanceled(t *testing.T) {
 }
 
 func TestSignalOrSubmit_AHandlerThatReadsNothingGetsNoEndlessChain(t *testing.T) {
-	play(t, func(context.Context, script) (any, error) { return "declined", nil }, func(s *scenario) {
-		s.send("a")
-		if results := s.chain("job"); len(results) != 2 {
-			t.Errorf("the results are %q", results)
-		}
-		successor, err := work.Status(s.Context(), s.r, s.record().Runs.Successor)
-		check(t, err)
-		if len(successor.Runs.Warnings) != 1 {
-			t.Errorf("the successor's warnings are %q", successor.Runs.Warnings)
-		}
+	for name, test := range map[string]struct {
+		handler scenarioHandler
+		jobs    int
+	}{
+		"returns": {func(context.Context, script) (any, error) { return nil, nil }, 2},
+		"continues first": {func(ctx context.Context, s script) (any, error) {
+			if s.generation() == 0 {
+				return s.next(ctx)
+			}
+			return nil, nil
+		}, 2},
+		"gives up its wait": {func(ctx context.Context, s script) (any, error) {
+			work.OnSignal[string](ctx, s.run, "message")
+			return nil, nil
+		}, 101},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, test.handler, func(s *scenario) {
+				s.send("a")
+				if jobs := len(s.chain("job")); jobs != test.jobs {
+					t.Errorf("%d jobs ran, want %d", jobs, test.jobs)
+				}
+			}, withKey, work.After(time.Second))
+		})
+	}
+}
+
+func TestSignalOrSubmit_ARestartKeepsTheSignals(t *testing.T) {
+	play(t, digest, func(s *scenario) {
+		s.send("fails")
+		s.send("b")
+		s.fails("down", "503")
+		check(t, s.resume(registry.Continuation{Restart: true}))
+		s.chain("job")
+		s.did("fails b")
 	}, withKey, work.After(time.Second))
+}
+
+func TestSignalOrSubmit_AHandlerCannotReturnBeforeASignalThatItHasTaken(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if err := s.do(ctx, "first", nil); err != nil || s.deployed.Swap(true) {
+			return nil, err
+		}
+		return nil, errors.Join(s.listen(ctx, "message"), errors.New("503"))
+	}, func(s *scenario) {
+		s.send("a")
+		s.fails(work.FailureStepChanged, `before "message"`)
+	}, withKey, work.After(time.Second), work.Attempts(2))
 }
 
 func TestSignalOrSubmit_RejectsTheDeprecatedWait(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
-		//lint:ignore SA1019 the deprecated wait is the subject
 		return work.WaitFor[string](ctx, s.run, "message")
 	}, func(s *scenario) {
 		s.send("a")

@@ -89,7 +89,7 @@ func jobWithMovedResult(t *testing.T, c *client.Client, result string) (id strin
 	recorded := make(chan string, 1)
 	w := work.NewWorker(c, work.WithLogger(nodetest.Logger(t)))
 	work.Handle(w, "report", func(ctx context.Context, run *work.Run, _ string) (string, error) {
-		if _, err := work.Step(ctx, run, "fetch", func(context.Context) (string, error) { return result, nil }); err != nil {
+		if _, err := work.Do(ctx, run, "fetch", func(context.Context) (string, error) { return result, nil }); err != nil {
 			return "", err
 		}
 		recorded <- run.ID()

@@ -46,7 +46,7 @@ func (a *attempt) continueAsNew(ctx context.Context, finish *pb.JobFinish) error
 	if a.stop().Requested() {
 		return a.stopInstead(ctx, finish.CleaningUp)
 	}
-	if err := a.checkReachedReceipts(ctx, finish.Unreached); err != nil {
+	if err := a.checkReachedReceipt(ctx, finish.Unreached, (*journal.Journal).LastReceipt); err != nil {
 		return err
 	}
 	input := registry.JSON(finish.GetNextInput())
@@ -91,8 +91,8 @@ func (a *attempt) hasContinued(ctx context.Context, job *registry.ProcessRecord)
 	return err == nil && log.EarlierFencing == a.lease.FencingToken
 }
 
-// checkReachedReceipts fails an attempt that would drop a signal which an earlier one has taken.
-func (a *attempt) checkReachedReceipts(ctx context.Context, unreached []string) error {
+// checkReachedReceipt fails an attempt that would drop a signal which an earlier one has taken.
+func (a *attempt) checkReachedReceipt(ctx context.Context, unreached []string, find func(*journal.Journal) *journal.Entry) error {
 	if len(unreached) == 0 {
 		return nil
 	}
@@ -101,9 +101,9 @@ func (a *attempt) checkReachedReceipts(ctx context.Context, unreached []string) 
 		return err
 	}
 	defer parsed.Unlock()
-	receipt := parsed.LastReceipt()
+	receipt := find(parsed.Journal)
 	if receipt != nil && slices.ContainsFunc(unreached, func(path string) bool { return journal.Within(string(receipt.Path), path) }) {
-		return &jobs.Failure{Code: rules.FailureStepChanged, Message: journal.ContinuesEarly(receipt).Error()}
+		return &jobs.Failure{Code: rules.FailureStepChanged, Message: journal.EndsEarly(receipt).Error()}
 	}
 	return nil
 }

@@ -55,6 +55,9 @@ func continues(finish *pb.JobFinish) bool {
 }
 
 func (a *attempt) succeed(ctx context.Context, finish *pb.JobFinish) error {
+	if err := a.checkReachedReceipt(ctx, finish.Unreached, (*journal.Journal).LastSubmittedReceipt); err != nil {
+		return err
+	}
 	if len(finish.Unreached) > 0 {
 		var names []string
 		for _, path := range finish.Unreached {

@@ -243,6 +243,11 @@ func TestRestore_ArchiveOfDeletedJob(t *testing.T) {
 		t.Errorf("during an outage: %v", err)
 	}
 	j.store.failing = ""
+	j.SetStore(must(valuestore.Open(t.TempDir())))
+	if _, err := j.Store(j.ctx, content); err == nil {
+		t.Error("an upload went to an empty mount point, which makes the result look lost")
+	}
+	j.SetStore(j.store)
 	if err := os.WriteFile(j.objects()[0], []byte("changed"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -101,12 +101,15 @@ func (s *Service) lookUp(ctx context.Context, find func(fsm.View) (fsm.Value, er
 	return row, cmp.Or(err, refusal)
 }
 
-// anyStored returns a value that belongs to a job.
+// anyStored returns a value that belongs to a job, or that the archive may still read.
 func (s *Service) anyStored(ctx context.Context) (row fsm.Value, ok bool) {
 	_ = s.read(ctx, func(v fsm.View) { // on a broken node, the call fails anyway
 		for row = range v.Values() {
 			ok = true
 			return
+		}
+		if archive := v.Archive(0); archive.Cursor.Position < archive.Last {
+			row, ok = v.AnyReleasedResult()
 		}
 	})
 	return row, ok

@@ -106,7 +106,9 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 		p.discardCauses(job.Status.AwaitOutput, how.From == "")
 	}
 	for i := range p.events[cut:] {
-		p.events[cut+i].discarded = true
+		// A signal from SignalOrRegister is input, and its sender cannot repeat it. It goes only if it is named.
+		event := &p.events[cut+i]
+		event.discarded = !event.Entry.Submitted || i == 0 && how.From == event.label()
 	}
 	p.resetUnfinished(nowMs)
 	p.discardStaleGroups()

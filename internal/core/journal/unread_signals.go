@@ -61,10 +61,25 @@ func (j *Journal) LastReceipt() *Entry {
 // around it.
 func (r *Replay) HasReached(e *Entry) bool { return r.hasReached(e) }
 
-// ContinuesEarly returns the error of a handler that continues as new before it has reached a receipt.
-func ContinuesEarly(receipt *Entry) error {
-	return fmt.Errorf("the handler continues as new before %q, where an earlier attempt took a signal that would now be lost: "+
-		"let a step or the check for a long journal decide when to continue", receipt.Path.String())
+// LastSubmittedReceipt is like LastReceipt, but returns nil unless the signal is from SignalOrRegister.
+func (j *Journal) LastSubmittedReceipt() *Entry {
+	if len(j.signals) == 0 {
+		return nil
+	}
+	receipt := j.LastReceipt()
+	if receipt == nil {
+		return nil
+	}
+	if signal := j.Taken(receipt); signal == nil || !signal.Submitted {
+		return nil
+	}
+	return receipt
+}
+
+// EndsEarly returns the error of a handler that returns or continues as new before it has reached a receipt.
+func EndsEarly(receipt *Entry) error {
+	return fmt.Errorf("the handler ends before %q, where an earlier attempt took a signal that would now be lost: "+
+		"let a step decide when to return or to continue as new", receipt.Path.String())
 }
 
 // UnreadSignals returns the signals that no wait has taken or skipped, by name and then in order.

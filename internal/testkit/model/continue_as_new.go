@@ -67,6 +67,9 @@ func (s *State) nextGeneration(old *Process) *Process {
 	maps.Copy(p.SignalIDs, old.SignalIDs)
 	unread := s.unreadSignals(old)
 	p.carry(unread)
+	if len(submitted(unread)) == len(submitted(old.Events)) {
+		p.InitialSignals = old.InitialSignals
+	}
 	for _, e := range old.Events {
 		carried := slices.ContainsFunc(unread, func(signal Event) bool { return signal.Sequence == e.Sequence })
 		if e.EventType == signalType && e.ReplayKey != "" && !carried {

@@ -37,6 +37,8 @@ func (op ContinueProcess) step(s *State) Answer {
 		p.NotBeforeMs, p.Runs.NotBeforeMs = old.NotBeforeMs, old.Runs.NotBeforeMs
 		if !op.How.Restart {
 			p.ExternalRef, p.Events = old.ExternalRef, keptEvents(old)
+		} else {
+			p.carry(submitted(old.Events))
 		}
 		if !op.How.Restart && s.HasVersions {
 			p.InheritsVersion, p.Runs.HandlerVersion, p.Runs.Lenient = old.hasItsVersion(), old.Runs.HandlerVersion, old.Runs.Lenient

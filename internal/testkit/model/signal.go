@@ -174,21 +174,27 @@ func (s *State) createWithSignals(call *Successor, id string, signals []Event) A
 	return a
 }
 
-// passSignals gives a job that has just completed its warning and its successor. See spec 15.2.
+// submitted returns the signals of SignalOrRegister among events.
+func submitted(events []Event) []Event {
+	return slices.DeleteFunc(slices.Clone(events), func(e Event) bool { return !e.isSubmitted() })
+}
+
+// passSignals gives a job that has just completed its warning and its successor. See spec 15.2. No test
+// reaches the limit on successors that miss their signals.
 func (s *State) passSignals(p *Process) {
 	log, unread := s.decidedLog(p), s.unreadSignals(p)
-	count := func(events []Event) int {
-		return len(slices.DeleteFunc(slices.Clone(events), func(e Event) bool { return !e.isSubmitted() }))
+	listened := func(e Event) bool {
+		return hasEntry(log, func(x entry) bool { return x.Kind == "listen" && x.Signal == entryOf(e).Name })
 	}
-	readNone := count(unread) == count(p.Events)
+	awaited := slices.ContainsFunc(unread, func(e Event) bool { return e.isSubmitted() && e.Sequence <= uint64(len(log)) && listened(e) })
+	readNone := len(submitted(unread)) == len(submitted(p.Events))
 	var passed []Event
 	var warns bool
 	for _, e := range unread {
-		listens := func(x entry) bool { return x.Kind == "listen" && x.Signal == entryOf(e).Name }
 		switch {
 		case !e.isSubmitted():
-			warns = warns || e.Sequence > uint64(len(log)) || hasEntry(log, listens)
-		case readNone && e.Sequence <= uint64(p.InitialSignals):
+			warns = warns || e.Sequence > uint64(len(log)) || listened(e)
+		case readNone && !awaited && e.Sequence <= uint64(p.InitialSignals):
 			warns = true
 		default:
 			passed = append(passed, e)

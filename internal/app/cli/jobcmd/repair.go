@@ -53,8 +53,9 @@ func (g *group) jobRestart(n cmdline.Subject) *cobra.Command {
 		Use:   "restart ID | FILTERS",
 		Short: "Rerun a failed {job} from the beginning, under the same ID",
 		Long: `Starts a new generation of a failed, canceled or abandoned {job} under the same ID, and
-discards all of its step results, signals and answers. It spawns its children again; those
-submitted with an ID keep their results. A delay that has not elapsed still applies.` + withFilters,
+discards all of its step results, signals and answers, except signals from signal-or-submit. It
+spawns its children again; those submitted with an ID keep their results. A delay that has not
+elapsed still applies.` + withFilters,
 		Example: "  holdfast {job} restart report-3\n  holdfast {job} restart --status failed --kind report --dry-run",
 	}, &registry.BulkSpec{Action: registry.BulkRestart})
 }

@@ -279,6 +279,11 @@ func (g *group) submitOne(ctx context.Context, s remote.Server, spec *jobSpec, s
 	if err != nil {
 		return err
 	}
+	if signal.name != nil {
+		if record, err := s.GetProcess(ctx, job.ID); err == nil && record.Runs.Successor != "" {
+			g.term.Notice("job %s has passed its unread signals, perhaps this one too, to %s", job.ID, record.Runs.Successor)
+		}
+	}
 	err = g.term.EmitLine(out, func(t *ui.Table) {
 		if failure == nil {
 			t.Line(string(out.Result))
