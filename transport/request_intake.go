@@ -69,13 +69,25 @@ func (in *incoming) decode(encoded []byte) error {
 	}
 	var size int
 	size, in.refused = footprint.Of(in.message.ProtoReflect().Descriptor(), encoded)
-	if in.refused == nil && size > in.exempt && in.denial == nil {
-		in.charged, in.refused = in.budget.charge(in.calls.payer(in.ctx), size)
-	}
+	in.charge(size)
 	if in.refused != nil {
 		return nil
 	}
-	return proto.Unmarshal(encoded, in.message)
+	if err := proto.Unmarshal(encoded, in.message); err != nil {
+		return err
+	}
+	// A small batch with templates can cost as much as the largest request.
+	if batch, ok := in.message.(*pb.BatchRequest); ok && wire.IsCompact(batch) {
+		in.release()
+		in.charge(size + wire.OmittedBytes(batch))
+	}
+	return nil
+}
+
+func (in *incoming) charge(size int) {
+	if in.refused == nil && size > in.exempt && in.denial == nil {
+		in.charged, in.refused = in.budget.charge(in.calls.payer(in.ctx), size)
+	}
 }
 
 func (in *incoming) release() {

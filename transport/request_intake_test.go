@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/testkit/calltest"
@@ -161,6 +162,20 @@ func TestBudget_LeavesRoomForOthers(t *testing.T) {
 	charge(payer{name: "one more", session: true}, 1, false)
 	charge(payer{name: "app"}, 40, true)
 	releaseAll()
+}
+
+func TestIncoming_ChargesWhatTemplatesOmit(t *testing.T) {
+	const templateBytes, similar = 10_000, 50
+	template := &pb.ProcessRegistration{Id: "first", EnvRef: new(string(make([]byte, templateBytes)))}
+	batch := &pb.BatchRequest{Operations: []*pb.BatchOperation{{Operation: &pb.BatchOperation_RegisterProcess{RegisterProcess: &pb.RegisterProcessRequest{Registration: template}}}}}
+	for range similar {
+		batch.Operations = append(batch.Operations, &pb.BatchOperation{Operation: &pb.BatchOperation_RegisterSimilar{RegisterSimilar: &pb.SimilarRegistration{Id: "next"}}})
+	}
+	encoded, err := proto.Marshal(batch)
+	in := &incoming{ctx: t.Context(), calls: new(calls), message: new(pb.BatchRequest), maxBytes: len(encoded), exempt: smallMessage, budget: newBudget("requests", 1<<20)}
+	if err := errors.Join(err, in.decode(encoded)); err != nil || in.budget.all < similar*templateBytes {
+		t.Errorf("%d bytes are charged: %v", in.budget.all, err)
+	}
 }
 
 // awaitCharged waits until a budget is in use, or until it is not.

@@ -42,6 +42,20 @@ func IsCompact(m *pb.BatchRequest) bool {
 	return slices.ContainsFunc(m.GetOperations(), func(op *pb.BatchOperation) bool { return op.GetRegisterSimilar() != nil })
 }
 
+// OmittedBytes returns how much longer a batch would be with its similar registrations written out.
+func OmittedBytes(m *pb.BatchRequest) (omitted int) {
+	shared := 0
+	for _, op := range m.Operations {
+		if r := op.GetRegisterProcess().GetRegistration(); r != nil {
+			own := len(r.Id) + len(r.GetInput().GetExternal().GetMetadata()) + len(r.GetParent().GetName()) + len(r.GetParent().GetKeyId())
+			shared = proto.Size(r) - own
+		} else if op.GetRegisterSimilar() != nil {
+			omitted += shared
+		}
+	}
+	return omitted
+}
+
 // checkExpansion applies the limits of a request to what a compact one stands for, so that templates let
 // no caller make a node do or store more than it could without them.
 func checkExpansion(m *pb.BatchRequest) error {
@@ -51,15 +65,7 @@ func checkExpansion(m *pb.BatchRequest) error {
 	if err := rules.ValidateCount("operations", len(m.Operations), registry.MaxBatchOperations); err != nil {
 		return err
 	}
-	size, shared := proto.Size(m), 0
-	for _, op := range m.Operations {
-		if r := op.GetRegisterProcess().GetRegistration(); r != nil {
-			own := len(r.Id) + len(r.GetInput().GetExternal().GetMetadata()) + len(r.GetParent().GetName()) + len(r.GetParent().GetKeyId())
-			shared = proto.Size(r) - own
-		} else if op.GetRegisterSimilar() != nil {
-			size += shared
-		}
-	}
+	size := proto.Size(m) + OmittedBytes(m)
 	if size > registry.MaxRequestBytes {
 		return registry.Errorf(registry.CodeTooLarge, registry.Fields{Field: "request", Limit: new(uint64(registry.MaxRequestBytes)), Value: new(uint64(size))},
 			"the batch has %d bytes with its similar registrations written out, more than the %d allowed: split it", size, registry.MaxRequestBytes)

@@ -101,7 +101,7 @@ func restoreResults(ctx context.Context, s remote.Server, history *journal.Histo
 		at := registry.ValueLocation{ProcessID: history.Record.ID, Entry: strconv.FormatUint(event.Sequence, 10), Life: history.Record.Life}
 		value, err := remote.ReadLarge(ctx, s, at, event.Large)
 		if err != nil {
-			return err
+			return fmt.Errorf("cannot read entry %s from the value store: %w", at.Entry, err)
 		}
 		if json.Valid(value) { // no node has parsed what a client uploaded
 			journal.Restore(event, value)
