@@ -26,7 +26,7 @@ type ContinueAsNewRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ProcessId string                 `protobuf:"bytes,1,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"` // required
 	// JSON.
-	Input []byte `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"` // required
+	Input []byte `protobuf:"bytes,2,opt,name=input,proto3,oneof" json:"input,omitempty"` // required
 	// The value of the input, with its receipt. The input is then its placeholder.
 	LargeInput    *LargeValue   `protobuf:"bytes,3,opt,name=large_input,json=largeInput,proto3" json:"large_input,omitempty"`
 	Fence         *Fence        `protobuf:"bytes,4,opt,name=fence,proto3" json:"fence,omitempty"` // required
@@ -144,7 +144,7 @@ type SignalOrRegisterRequest struct {
 	Registration *ProcessRegistration `protobuf:"bytes,1,opt,name=registration,proto3" json:"registration,omitempty"` // required
 	Name         string               `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                 // required
 	// JSON.
-	Value         []byte        `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"` // required
+	Value         []byte        `protobuf:"bytes,3,opt,name=value,proto3,oneof" json:"value,omitempty"` // required
 	Session       *SessionStamp `protobuf:"bytes,100,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -257,21 +257,23 @@ var File_holdfast_v1_registry_conversations_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_conversations_proto_rawDesc = "" +
 	"\n" +
-	"(holdfast/v1/registry_conversations.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\"\xe4\x01\n" +
+	"(holdfast/v1/registry_conversations.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\"\xf3\x01\n" +
 	"\x14ContinueAsNewRequest\x12\x1d\n" +
 	"\n" +
-	"process_id\x18\x01 \x01(\tR\tprocessId\x12\x14\n" +
-	"\x05input\x18\x02 \x01(\fR\x05input\x128\n" +
+	"process_id\x18\x01 \x01(\tR\tprocessId\x12\x19\n" +
+	"\x05input\x18\x02 \x01(\fH\x00R\x05input\x88\x01\x01\x128\n" +
 	"\vlarge_input\x18\x03 \x01(\v2\x17.holdfast.v1.LargeValueR\n" +
 	"largeInput\x12(\n" +
 	"\x05fence\x18\x04 \x01(\v2\x12.holdfast.v1.FenceR\x05fence\x123\n" +
-	"\asession\x18d \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"\x17\n" +
-	"\x15ContinueAsNewResponse\"\xbe\x01\n" +
+	"\asession\x18d \x01(\v2\x19.holdfast.v1.SessionStampR\asessionB\b\n" +
+	"\x06_input\"\x17\n" +
+	"\x15ContinueAsNewResponse\"\xcd\x01\n" +
 	"\x17SignalOrRegisterRequest\x12D\n" +
 	"\fregistration\x18\x01 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\fR\x05value\x123\n" +
-	"\asession\x18d \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"N\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x19\n" +
+	"\x05value\x18\x03 \x01(\fH\x00R\x05value\x88\x01\x01\x123\n" +
+	"\asession\x18d \x01(\v2\x19.holdfast.v1.SessionStampR\asessionB\b\n" +
+	"\x06_value\"N\n" +
 	"\x18SignalOrRegisterResponse\x122\n" +
 	"\x06record\x18\x01 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06recordB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
@@ -322,6 +324,8 @@ func file_holdfast_v1_registry_conversations_proto_init() {
 	file_holdfast_v1_large_value_proto_init()
 	file_holdfast_v1_lease_proto_init()
 	file_holdfast_v1_process_proto_init()
+	file_holdfast_v1_registry_conversations_proto_msgTypes[0].OneofWrappers = []any{}
+	file_holdfast_v1_registry_conversations_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

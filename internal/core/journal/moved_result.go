@@ -75,6 +75,9 @@ func WithMoves(ctx context.Context, moves map[MoveKey]*Move) context.Context {
 
 // MoveOf returns the upload that [WithMoves] has for an append, or nil.
 func MoveOf(ctx context.Context, processID string, request *registry.ProcessEventAppendRequest) *Move {
+	if ctx == nil { // the write reports that
+		return nil
+	}
 	moves, _ := ctx.Value(movesKey{}).(map[MoveKey]*Move)
 	if len(moves) == 0 || !MayMove(request, 0) {
 		return nil
