@@ -35,7 +35,7 @@ async function backlog(t: TestContext, intercept?: (call: Proxied) => Promise<Re
   return { f, seen, gate, attempts };
 }
 
-describe("prefetching", () => {
+void describe("prefetching", () => {
   test("is off by default", async (t) => {
     const { f, seen, attempts } = await backlog(t);
     f.work({ concurrency });
