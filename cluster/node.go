@@ -173,7 +173,7 @@ func newNode(config Config, logger *slog.Logger) *Node {
 	r, identity := &localRaft{opened: time.Now()}, config.Storage.Identity()
 	writes := &disk{mu: make(chan struct{}, 1), closing: e.closing, failed: e.alarms.diskFailed}
 	log := &watchedLog{LogStore: config.Storage.LogStore, disk: writes, metrics: e.metrics, sizes: logSizes{most: config.TrailingLogs}}
-	log.segments, log.snapshotted = config.Storage.segments, config.Storage.snapshots.HighWaterMark
+	log.segments, log.snapshotted = config.Storage.log.Segments, config.Storage.snapshots.HighWaterMark
 	state := &replica{env: e, machine: fsm.NewMachine(), identity: identity, hub: watchhub.New(), started: &r.started}
 
 	n := &Node{env: e, raft: r, log: log, replica: state, identity: identity, end: end, raftEnded: make(chan struct{})}

@@ -52,7 +52,7 @@ type Storage struct {
 
 	dir       string
 	store     store
-	segments  func() []wal.Segment
+	log       *wal.Log
 	snapshots *snapshot.Store
 	identity  *Identity
 }
@@ -130,7 +130,7 @@ func OpenStorage(dir, nodeID string) (*Storage, error) {
 		store.Close()
 		return nil, fmt.Errorf("data directory %s: %w", dir, err)
 	}
-	return &Storage{LogStore: store, dir: dir, store: store, segments: log.Segments, snapshots: snapshots, identity: identity}, nil
+	return &Storage{LogStore: store, dir: dir, store: store, log: log, snapshots: snapshots, identity: identity}, nil
 }
 
 // notOpened explains why the stable store could not be opened.

@@ -209,7 +209,9 @@ func (e *experiment) compare(result string, runs registry.ProcessRuns) {
 		e.problemf("the finished job has failing steps: %+v", runs.FailingSteps)
 	}
 	for _, warning := range runs.Warnings {
-		if !strings.HasPrefix(warning, "skipped") {
+		// A program may get more signals than it takes, because their number is an upper bound.
+		unread := strings.HasPrefix(warning, "the job completed without reading") && len(e.signals) > 0
+		if !strings.HasPrefix(warning, "skipped") && !unread {
 			e.problemf("the job has a warning: %s", warning)
 		}
 	}
