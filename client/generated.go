@@ -477,6 +477,14 @@ func (c *Client) SignalOrRegister(ctx context.Context, registration registry.Pro
 	return ask(ctx, c, "SignalOrRegister", wire.SignalOrRegisterRequest(registration, name, value), new(pb.SignalOrRegisterResponse), wire.SignalOrRegisterResult)
 }
 
+// ListQuestions returns a page of the open questions, oldest first. Its cost does not depend on the
+// number of other jobs.
+//
+// Errors: InvalidArgument, TooLarge.
+func (c *Client) ListQuestions(ctx context.Context, filter registry.QuestionFilter, page registry.PageRequest) (registry.Page[registry.OpenQuestion], error) {
+	return ask(ctx, c, "ListQuestions", wire.ListQuestionsRequest(filter, page), new(pb.ListQuestionsResponse), wire.ListQuestionsResult)
+}
+
 // ContinueProcess starts the next generation of a process, after doing the same for each child
 // whose failure caused it to fail.
 //

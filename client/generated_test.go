@@ -245,6 +245,10 @@ var plainMethods = []methodCase{
 		return c.SignalOrRegister(ctx, wiretest.Full[registry.ProcessRegistration](1), wiretest.Full[string](2), wiretest.Full[registry.JSON](3))
 	},
 		wire.SignalOrRegisterRequest(wiretest.Full[registry.ProcessRegistration](1), wiretest.Full[string](2), wiretest.Full[registry.JSON](3)), wire.SignalOrRegisterResponse(wiretest.Full[registry.ProcessRecord](9)), wiretest.Full[registry.ProcessRecord](9)},
+	{"ListQuestions", func(ctx context.Context, c *Client) (any, error) {
+		return c.ListQuestions(ctx, wiretest.Full[registry.QuestionFilter](1), wiretest.Full[registry.PageRequest](2))
+	},
+		wire.ListQuestionsRequest(wiretest.Full[registry.QuestionFilter](1), wiretest.Full[registry.PageRequest](2)), wire.ListQuestionsResponse(wiretest.Full[registry.Page[registry.OpenQuestion]](9)), wiretest.Full[registry.Page[registry.OpenQuestion]](9)},
 	{"ContinueProcess", func(ctx context.Context, c *Client) (any, error) {
 		return c.ContinueProcess(ctx, wiretest.Full[string](1), wiretest.Full[registry.Continuation](2))
 	},

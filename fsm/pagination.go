@@ -22,6 +22,7 @@ const (
 	listBulks            byte = 11
 	listBulkRefusals     byte = 12
 	listSearch           byte = 13
+	listQuestions        byte = 14
 )
 
 // pageTokenFormat is the first byte of a token.

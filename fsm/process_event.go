@@ -8,6 +8,7 @@ import (
 
 	"github.com/tidwall/btree"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -51,6 +52,8 @@ type AppendEvent struct {
 	// Moved means that the leader has put Large in place of a step's result. PayloadHash is that of the
 	// payload with the result, so a repeat is recognized whether or not it is moved too.
 	Moved bool `codec:"16,omitempty,format=4"`
+	// By is the caller, if the event answers a question.
+	By *registry.Author `codec:"17,omitempty,format=4"`
 }
 
 // CompleteProcess is the command for spec 5.17. It appends the terminal event for an output.
@@ -168,7 +171,7 @@ func (c *AppendEvent) append(s *state, command Command) Result {
 		s.streams.reset(p, c.Obsolete)
 	}
 	e := &event{
-		ProcessEvent: registry.ProcessEvent{EventType: c.EventType, Payload: c.Payload, Large: large, Semantics: registry.EventSemantics{Terminal: c.Terminal}},
+		ProcessEvent: registry.ProcessEvent{EventType: c.EventType, Payload: c.Payload, Large: large, By: c.By, Semantics: registry.EventSemantics{Terminal: c.Terminal}},
 		PayloadHash:  c.PayloadHash, OutputHash: c.OutputHash,
 	}
 	e.ReplayKey = c.replayKey()
@@ -327,6 +330,7 @@ func (p *process) append(e *event) {
 	p.events = append(p.events, e)
 	p.bytes += e.memory()
 	p.largeEvents = p.largeEvents || e.Large != nil
+	p.asked = p.asked || journal.MayAsk(&e.ProcessEvent)
 	if p.index != nil {
 		p.index.add(e, p.wakes(e))
 	} else if len(p.events) > maxUnindexed {

@@ -264,6 +264,9 @@ func (e *event) size() int {
 	if w := e.Semantics.Wake; w != nil {
 		size += len(w.Input) + len(w.DedupeKey)
 	}
+	if e.By != nil {
+		size += 32 + len(e.By.Name)
+	}
 	return size
 }
 

@@ -97,6 +97,7 @@ type process struct {
 	unstarted      bool
 	ranOnce        bool
 	largeEvents    bool    // not in row: it follows from the events
+	asked          bool    // the same, for a question
 	wokenBy        *string // nil for none
 	stop           *stopping
 

@@ -303,7 +303,7 @@ func (v View) WorkCounts(most int, wanted func(kind string) bool) []registry.Wor
 		sum := s.lines.ofKinds(kind)
 		counts = append(counts, registry.WorkCount{
 			Kind: kind, Ready: uint64(sum.ready), Running: uint64(of.running), Waiting: uint64(of.ids.Len() - of.running - sum.ready), Failing: uint64(of.failing),
-			OldestReadyMs: sum.oldestReadyMs, HeldBack: uint64(sum.due - sum.ready),
+			OldestReadyMs: sum.oldestReadyMs, HeldBack: uint64(sum.due - sum.ready), Questions: s.questions.ofKind[kind],
 		})
 		return len(counts) < most
 	})

@@ -76,6 +76,7 @@ type state struct {
 	queue       queue
 	trees       trees
 	keyed       keyIndex
+	questions   questions
 
 	// lastShared caches the latest call of share.
 	lastShared sharedRegistration
@@ -118,6 +119,7 @@ func newState() *state {
 		queue:       newQueue(),
 		trees:       newTrees(),
 		keyed:       newKeyIndex(),
+		questions:   newQuestions(),
 		merges:      newMerges(undo),
 		signalIDs:   newMerges(undo),
 		reliances:   newReliances(undo),
@@ -299,6 +301,7 @@ func (s *state) reindex(old, p *process) {
 	s.keyed.move(old, p)
 	s.streams.move(old, p)
 	s.budgets.move(old, p)
+	s.questions.move(old, p)
 }
 
 // either returns the first version that is not nil.

@@ -77,6 +77,7 @@ func (v ProcessEvent) encode(e *encoder) {
 	e.u64("nanos_since_epoch", v.OccurredAtMs%msPerSecond*nanosPerMs)
 	e.close('}')
 	encodeOptional(e, "large", v.Large)
+	encodeOptional(e, "by", v.By)
 	e.close('}')
 }
 
@@ -91,6 +92,7 @@ func readProcessEvent(in source) (ProcessEvent, error) {
 		Semantics:    required(o, "semantics", readEventSemantics),
 		OccurredAtMs: required(o, "occurred_at", readSystemTime),
 		Large:        optional(o, "large", readLargeValue),
+		By:           optional(o, "by", readAuthor),
 	}, o.done()
 }
 

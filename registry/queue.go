@@ -356,4 +356,6 @@ type WorkCount struct {
 	// HeldBack counts the throttled processes: waiting ones that would be ready but for a limit or
 	// a pause.
 	HeldBack uint64 `json:"held_back,omitempty"`
+	// Questions counts their open questions.
+	Questions uint64 `json:"questions,omitempty"`
 }

@@ -609,6 +609,20 @@ func (s *registryService) SignalOrRegister(ctx context.Context, in *pb.SignalOrR
 	return wire.SignalOrRegisterResponse(answer), err
 }
 
+func (s *registryService) ListQuestions(ctx context.Context, in *pb.ListQuestionsRequest) (*pb.ListQuestionsResponse, error) {
+	backend, err := offered[registry.Questions](s.backend)
+	if err != nil {
+		return nil, err
+	}
+	filter, page, err := wire.ListQuestionsArguments(in)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := backend.ListQuestions(ctx, filter, page)
+	defer s.cpu.take()()
+	return wire.ListQuestionsResponse(answer), err
+}
+
 func (s *registryService) ContinueProcess(ctx context.Context, in *pb.ContinueProcessRequest) (*pb.ContinueProcessResponse, error) {
 	backend, err := offered[registry.Lives](s.backend)
 	if err != nil {

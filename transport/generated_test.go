@@ -253,6 +253,10 @@ func (f *fakeBackend) SignalOrRegister(ctx context.Context, registration registr
 	return reply[registry.ProcessRecord](f, ctx, "SignalOrRegister", registration, name, value)
 }
 
+func (f *fakeBackend) ListQuestions(ctx context.Context, filter registry.QuestionFilter, page registry.PageRequest) (registry.Page[registry.OpenQuestion], error) {
+	return reply[registry.Page[registry.OpenQuestion]](f, ctx, "ListQuestions", filter, page)
+}
+
 func (f *fakeBackend) ContinueProcess(ctx context.Context, processID string, how registry.Continuation) (registry.ProcessRecord, error) {
 	return reply[registry.ProcessRecord](f, ctx, "ContinueProcess", processID, how)
 }
@@ -539,6 +543,9 @@ var plainCalls = []callRow{
 	{"SignalOrRegister", []any{wiretest.Full[registry.ProcessRegistration](1), wiretest.Full[string](2), wiretest.Full[registry.JSON](3)}, answerOf[registry.ProcessRecord](), func(args []any) proto.Message {
 		return wire.SignalOrRegisterRequest(args[0].(registry.ProcessRegistration), args[1].(string), args[2].(registry.JSON))
 	}, result(wire.SignalOrRegisterResult)},
+	{"ListQuestions", []any{wiretest.Full[registry.QuestionFilter](1), wiretest.Full[registry.PageRequest](2)}, answerOf[registry.Page[registry.OpenQuestion]](), func(args []any) proto.Message {
+		return wire.ListQuestionsRequest(args[0].(registry.QuestionFilter), args[1].(registry.PageRequest))
+	}, result(wire.ListQuestionsResult)},
 	{"ContinueProcess", []any{wiretest.Full[string](1), wiretest.Full[registry.Continuation](2)}, answerOf[registry.ProcessRecord](), func(args []any) proto.Message {
 		return wire.ContinueProcessRequest(args[0].(string), args[1].(registry.Continuation))
 	}, result(wire.ContinueProcessResult)},

@@ -194,7 +194,9 @@ type ProcessEvent struct {
 	Semantics    *EventSemantics `protobuf:"bytes,6,opt,name=semantics,proto3" json:"semantics,omitempty"`
 	OccurredAtMs uint64          `protobuf:"varint,7,opt,name=occurred_at_ms,json=occurredAtMs,proto3" json:"occurred_at_ms,omitempty"`
 	// The result of the step or process, for which the payload has a placeholder.
-	Large         *LargeValue `protobuf:"bytes,8,opt,name=large,proto3" json:"large,omitempty"`
+	Large *LargeValue `protobuf:"bytes,8,opt,name=large,proto3" json:"large,omitempty"`
+	// Who has answered a question with this event. It needs storage format 4.
+	By            *Author `protobuf:"bytes,9,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -281,6 +283,13 @@ func (x *ProcessEvent) GetOccurredAtMs() uint64 {
 func (x *ProcessEvent) GetLarge() *LargeValue {
 	if x != nil {
 		return x.Large
+	}
+	return nil
+}
+
+func (x *ProcessEvent) GetBy() *Author {
+	if x != nil {
+		return x.By
 	}
 	return nil
 }
@@ -596,7 +605,7 @@ var File_holdfast_v1_event_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_event_proto_rawDesc = "" +
 	"\n" +
-	"\x17holdfast/v1/event.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/large_value.proto\x1a\x19holdfast/v1/process.proto\"t\n" +
+	"\x17holdfast/v1/event.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/large_value.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"t\n" +
 	"\x0eEventSemantics\x126\n" +
 	"\bterminal\x18\x01 \x01(\v2\x1a.holdfast.v1.EventTerminalR\bterminal\x12*\n" +
 	"\x04wake\x18\x02 \x01(\v2\x16.holdfast.v1.EventWakeR\x04wake\"\x84\x01\n" +
@@ -606,7 +615,7 @@ const file_holdfast_v1_event_proto_rawDesc = "" +
 	"\tEventWake\x12\x14\n" +
 	"\x05input\x18\x01 \x01(\tR\x05input\x12\x1d\n" +
 	"\n" +
-	"dedupe_key\x18\x02 \x01(\tR\tdedupeKey\"\xc2\x02\n" +
+	"dedupe_key\x18\x02 \x01(\tR\tdedupeKey\"\xe7\x02\n" +
 	"\fProcessEvent\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x12\x1a\n" +
@@ -618,7 +627,8 @@ const file_holdfast_v1_event_proto_rawDesc = "" +
 	"replay_key\x18\x05 \x01(\tR\treplayKey\x129\n" +
 	"\tsemantics\x18\x06 \x01(\v2\x1b.holdfast.v1.EventSemanticsR\tsemantics\x12$\n" +
 	"\x0eoccurred_at_ms\x18\a \x01(\x04R\foccurredAtMs\x12-\n" +
-	"\x05large\x18\b \x01(\v2\x17.holdfast.v1.LargeValueR\x05largeB\n" +
+	"\x05large\x18\b \x01(\v2\x17.holdfast.v1.LargeValueR\x05large\x12#\n" +
+	"\x02by\x18\t \x01(\v2\x13.holdfast.v1.AuthorR\x02byB\n" +
 	"\n" +
 	"\b_payload\"\x1a\n" +
 	"\x06Replay\x12\x10\n" +
@@ -677,8 +687,9 @@ var file_holdfast_v1_event_proto_goTypes = []any{
 	(ProcessState)(0),                 // 8: holdfast.v1.ProcessState
 	(*ProcessAwaitOutput)(nil),        // 9: holdfast.v1.ProcessAwaitOutput
 	(*LargeValue)(nil),                // 10: holdfast.v1.LargeValue
-	(*SessionScope)(nil),              // 11: holdfast.v1.SessionScope
-	(*CausalRef)(nil),                 // 12: holdfast.v1.CausalRef
+	(*Author)(nil),                    // 11: holdfast.v1.Author
+	(*SessionScope)(nil),              // 12: holdfast.v1.SessionScope
+	(*CausalRef)(nil),                 // 13: holdfast.v1.CausalRef
 }
 var file_holdfast_v1_event_proto_depIdxs = []int32{
 	1,  // 0: holdfast.v1.EventSemantics.terminal:type_name -> holdfast.v1.EventTerminal
@@ -687,17 +698,18 @@ var file_holdfast_v1_event_proto_depIdxs = []int32{
 	9,  // 3: holdfast.v1.EventTerminal.await_output:type_name -> holdfast.v1.ProcessAwaitOutput
 	0,  // 4: holdfast.v1.ProcessEvent.semantics:type_name -> holdfast.v1.EventSemantics
 	10, // 5: holdfast.v1.ProcessEvent.large:type_name -> holdfast.v1.LargeValue
-	4,  // 6: holdfast.v1.ProcessEventAppendRequest.replay:type_name -> holdfast.v1.Replay
-	11, // 7: holdfast.v1.ProcessEventAppendRequest.wake_target_scope:type_name -> holdfast.v1.SessionScope
-	10, // 8: holdfast.v1.ProcessEventAppendRequest.large:type_name -> holdfast.v1.LargeValue
-	3,  // 9: holdfast.v1.ProcessEventAppendResult.event:type_name -> holdfast.v1.ProcessEvent
-	7,  // 10: holdfast.v1.ProcessEventAppendResult.wake_delivery:type_name -> holdfast.v1.ProcessWakeDelivery
-	12, // 11: holdfast.v1.ProcessWakeDelivery.process_caused_by:type_name -> holdfast.v1.CausalRef
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	11, // 6: holdfast.v1.ProcessEvent.by:type_name -> holdfast.v1.Author
+	4,  // 7: holdfast.v1.ProcessEventAppendRequest.replay:type_name -> holdfast.v1.Replay
+	12, // 8: holdfast.v1.ProcessEventAppendRequest.wake_target_scope:type_name -> holdfast.v1.SessionScope
+	10, // 9: holdfast.v1.ProcessEventAppendRequest.large:type_name -> holdfast.v1.LargeValue
+	3,  // 10: holdfast.v1.ProcessEventAppendResult.event:type_name -> holdfast.v1.ProcessEvent
+	7,  // 11: holdfast.v1.ProcessEventAppendResult.wake_delivery:type_name -> holdfast.v1.ProcessWakeDelivery
+	13, // 12: holdfast.v1.ProcessWakeDelivery.process_caused_by:type_name -> holdfast.v1.CausalRef
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_event_proto_init() }
@@ -707,6 +719,7 @@ func file_holdfast_v1_event_proto_init() {
 	}
 	file_holdfast_v1_large_value_proto_init()
 	file_holdfast_v1_process_proto_init()
+	file_holdfast_v1_work_proto_init()
 	file_holdfast_v1_event_proto_msgTypes[3].OneofWrappers = []any{}
 	file_holdfast_v1_event_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}

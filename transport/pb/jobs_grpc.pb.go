@@ -61,7 +61,7 @@ type JobsClient interface {
 	// Busy (the holder is still being canceled: call again).
 	SignalOrSubmitJob(ctx context.Context, in *SignalOrSubmitJobRequest, opts ...grpc.CallOption) (*SignalOrSubmitJobResponse, error)
 	// AnswerJob answers an open question. Errors: NotFound, Terminal, ReplayConflict (no such question
-	// is open).
+	// is open), PayloadRejected (the question is validated, and the answer does not match its schema).
 	AnswerJob(ctx context.Context, in *AnswerJobRequest, opts ...grpc.CallOption) (*AnswerJobResponse, error)
 	// CancelJob requests the cancellation of a job and its children. Errors: NotFound, Terminal.
 	CancelJob(ctx context.Context, in *CancelJobRequest, opts ...grpc.CallOption) (*CancelJobResponse, error)
@@ -293,7 +293,7 @@ type JobsServer interface {
 	// Busy (the holder is still being canceled: call again).
 	SignalOrSubmitJob(context.Context, *SignalOrSubmitJobRequest) (*SignalOrSubmitJobResponse, error)
 	// AnswerJob answers an open question. Errors: NotFound, Terminal, ReplayConflict (no such question
-	// is open).
+	// is open), PayloadRejected (the question is validated, and the answer does not match its schema).
 	AnswerJob(context.Context, *AnswerJobRequest) (*AnswerJobResponse, error)
 	// CancelJob requests the cancellation of a job and its children. Errors: NotFound, Terminal.
 	CancelJob(context.Context, *CancelJobRequest) (*CancelJobResponse, error)

@@ -471,7 +471,10 @@ type JobCall struct {
 	// When the outcome of a timer, signal wait, question or child was ready, on the cluster's clock.
 	ReadyMs *uint64 `protobuf:"varint,14,opt,name=ready_ms,json=readyMs,proto3,oneof" json:"ready_ms,omitempty"`
 	// JSON: the hints that were recorded with the result of a step. Present only beside a value.
-	Hints         []byte `protobuf:"bytes,15,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
+	Hints []byte `protobuf:"bytes,15,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
+	// JSON: the payload that a question was asked with. A handler that now passes another one must fail the
+	// attempt as "step_changed", because the answer is not about that.
+	Payload       []byte `protobuf:"bytes,16,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -607,6 +610,13 @@ func (x *JobCall) GetReadyMs() uint64 {
 func (x *JobCall) GetHints() []byte {
 	if x != nil {
 		return x.Hints
+	}
+	return nil
+}
+
+func (x *JobCall) GetPayload() []byte {
+	if x != nil {
+		return x.Payload
 	}
 	return nil
 }
@@ -1541,7 +1551,10 @@ type JobFailure struct {
 	// Runs it again after retry_after_ms without counting a failure.
 	Snooze bool `protobuf:"varint,5,opt,name=snooze,proto3" json:"snooze,omitempty"`
 	// The paths of the recorded failures that led to this one. They make it final.
-	Causes        []string `protobuf:"bytes,6,rep,name=causes,proto3" json:"causes,omitempty"`
+	Causes []string `protobuf:"bytes,6,rep,name=causes,proto3" json:"causes,omitempty"`
+	// Where it happened, without the values of variables. The node cuts it to 8 KiB, and does not retain that
+	// of every retry. It needs storage format 4.
+	Traceback     string `protobuf:"bytes,7,opt,name=traceback,proto3" json:"traceback,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1616,6 +1629,13 @@ func (x *JobFailure) GetCauses() []string {
 		return x.Causes
 	}
 	return nil
+}
+
+func (x *JobFailure) GetTraceback() string {
+	if x != nil {
+		return x.Traceback
+	}
+	return ""
 }
 
 // JobStepFailure is a failed run of a step.
@@ -2104,6 +2124,79 @@ func (x *JobRelease) GetUnused() bool {
 	return false
 }
 
+// JobPrompt is what a person sees of a question. It needs storage format 4.
+type JobPrompt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 1 KiB.
+	Title string `protobuf:"bytes,1,opt,name=title,proto3" json:"title,omitempty"`
+	// JSON: what the question is about, at most 256 KiB.
+	Payload []byte `protobuf:"bytes,2,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
+	// JSON: the JSON Schema of the answer, at most 64 KiB.
+	Schema []byte `protobuf:"bytes,3,opt,name=schema,proto3,oneof" json:"schema,omitempty"`
+	// The node rejects an answer that does not match the schema.
+	Validated     bool `protobuf:"varint,4,opt,name=validated,proto3" json:"validated,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobPrompt) Reset() {
+	*x = JobPrompt{}
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobPrompt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobPrompt) ProtoMessage() {}
+
+func (x *JobPrompt) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobPrompt.ProtoReflect.Descriptor instead.
+func (*JobPrompt) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *JobPrompt) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *JobPrompt) GetPayload() []byte {
+	if x != nil {
+		return x.Payload
+	}
+	return nil
+}
+
+func (x *JobPrompt) GetSchema() []byte {
+	if x != nil {
+		return x.Schema
+	}
+	return nil
+}
+
+func (x *JobPrompt) GetValidated() bool {
+	if x != nil {
+		return x.Validated
+	}
+	return false
+}
+
 // JobRecord is something that a handler has done or started.
 type JobRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2138,14 +2231,20 @@ type JobRecord struct {
 	// then on. It needs format 4.
 	Hints []byte `protobuf:"bytes,18,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
 	// For the result, failure or release of a step that has asked for a permit or reported usage. It needs format 4.
-	Settlement    *JobSettlement `protobuf:"bytes,20,opt,name=settlement,proto3" json:"settlement,omitempty"`
+	Settlement *JobSettlement `protobuf:"bytes,20,opt,name=settlement,proto3" json:"settlement,omitempty"`
+	// For a question.
+	Prompt *JobPrompt `protobuf:"bytes,21,opt,name=prompt,proto3" json:"prompt,omitempty"`
+	// For the result or failure of a step: its display name, and a short record of its arguments. The node cuts
+	// them to 256 bytes and 1 KiB, and no replay depends on them. They need format 4.
+	Title         string `protobuf:"bytes,22,opt,name=title,proto3" json:"title,omitempty"`
+	Arguments     string `protobuf:"bytes,23,opt,name=arguments,proto3" json:"arguments,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobRecord) Reset() {
 	*x = JobRecord{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2256,7 @@ func (x *JobRecord) String() string {
 func (*JobRecord) ProtoMessage() {}
 
 func (x *JobRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[22]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2269,7 @@ func (x *JobRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRecord.ProtoReflect.Descriptor instead.
 func (*JobRecord) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JobRecord) GetPath() string {
@@ -2346,6 +2445,27 @@ func (x *JobRecord) GetSettlement() *JobSettlement {
 	return nil
 }
 
+func (x *JobRecord) GetPrompt() *JobPrompt {
+	if x != nil {
+		return x.Prompt
+	}
+	return nil
+}
+
+func (x *JobRecord) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
+}
+
+func (x *JobRecord) GetArguments() string {
+	if x != nil {
+		return x.Arguments
+	}
+	return ""
+}
+
 type isJobRecord_What interface {
 	isJobRecord_What()
 }
@@ -2452,7 +2572,7 @@ type JobOffer struct {
 
 func (x *JobOffer) Reset() {
 	*x = JobOffer{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2584,7 @@ func (x *JobOffer) String() string {
 func (*JobOffer) ProtoMessage() {}
 
 func (x *JobOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[23]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2597,7 @@ func (x *JobOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobOffer.ProtoReflect.Descriptor instead.
 func (*JobOffer) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *JobOffer) GetPath() string {
@@ -2531,7 +2651,7 @@ type JobWait struct {
 
 func (x *JobWait) Reset() {
 	*x = JobWait{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2543,7 +2663,7 @@ func (x *JobWait) String() string {
 func (*JobWait) ProtoMessage() {}
 
 func (x *JobWait) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[24]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2556,7 +2676,7 @@ func (x *JobWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobWait.ProtoReflect.Descriptor instead.
 func (*JobWait) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *JobWait) GetPath() string {
@@ -2636,7 +2756,7 @@ type JobAdvance struct {
 
 func (x *JobAdvance) Reset() {
 	*x = JobAdvance{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2648,7 +2768,7 @@ func (x *JobAdvance) String() string {
 func (*JobAdvance) ProtoMessage() {}
 
 func (x *JobAdvance) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[25]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2661,7 +2781,7 @@ func (x *JobAdvance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAdvance.ProtoReflect.Descriptor instead.
 func (*JobAdvance) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *JobAdvance) GetLease() *JobLease {
@@ -2737,7 +2857,7 @@ type AdvanceJobsRequest struct {
 
 func (x *AdvanceJobsRequest) Reset() {
 	*x = AdvanceJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2749,7 +2869,7 @@ func (x *AdvanceJobsRequest) String() string {
 func (*AdvanceJobsRequest) ProtoMessage() {}
 
 func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[26]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2762,7 +2882,7 @@ func (x *AdvanceJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AdvanceJobsRequest) GetAttempts() []*JobAdvance {
@@ -2782,7 +2902,7 @@ type AdvanceJobsResponse struct {
 
 func (x *AdvanceJobsResponse) Reset() {
 	*x = AdvanceJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +2914,7 @@ func (x *AdvanceJobsResponse) String() string {
 func (*AdvanceJobsResponse) ProtoMessage() {}
 
 func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[27]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +2927,7 @@ func (x *AdvanceJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceJobsResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AdvanceJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -2841,7 +2961,7 @@ type JobFinish struct {
 
 func (x *JobFinish) Reset() {
 	*x = JobFinish{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +2973,7 @@ func (x *JobFinish) String() string {
 func (*JobFinish) ProtoMessage() {}
 
 func (x *JobFinish) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[28]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +2986,7 @@ func (x *JobFinish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobFinish.ProtoReflect.Descriptor instead.
 func (*JobFinish) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *JobFinish) GetLease() *JobLease {
@@ -3025,7 +3145,7 @@ type FinishJobsRequest struct {
 
 func (x *FinishJobsRequest) Reset() {
 	*x = FinishJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3157,7 @@ func (x *FinishJobsRequest) String() string {
 func (*FinishJobsRequest) ProtoMessage() {}
 
 func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[29]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3170,7 @@ func (x *FinishJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsRequest.ProtoReflect.Descriptor instead.
 func (*FinishJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *FinishJobsRequest) GetAttempts() []*JobFinish {
@@ -3070,7 +3190,7 @@ type FinishJobsResponse struct {
 
 func (x *FinishJobsResponse) Reset() {
 	*x = FinishJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3082,7 +3202,7 @@ func (x *FinishJobsResponse) String() string {
 func (*FinishJobsResponse) ProtoMessage() {}
 
 func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[30]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3095,7 +3215,7 @@ func (x *FinishJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishJobsResponse.ProtoReflect.Descriptor instead.
 func (*FinishJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *FinishJobsResponse) GetStatuses() []*JobAttemptStatus {
@@ -3123,7 +3243,7 @@ type JobSchedule struct {
 
 func (x *JobSchedule) Reset() {
 	*x = JobSchedule{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3135,7 +3255,7 @@ func (x *JobSchedule) String() string {
 func (*JobSchedule) ProtoMessage() {}
 
 func (x *JobSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[31]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3148,7 +3268,7 @@ func (x *JobSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSchedule.ProtoReflect.Descriptor instead.
 func (*JobSchedule) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JobSchedule) GetName() string {
@@ -3197,7 +3317,7 @@ type ScheduleJobsRequest struct {
 
 func (x *ScheduleJobsRequest) Reset() {
 	*x = ScheduleJobsRequest{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3209,7 +3329,7 @@ func (x *ScheduleJobsRequest) String() string {
 func (*ScheduleJobsRequest) ProtoMessage() {}
 
 func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[32]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3222,7 +3342,7 @@ func (x *ScheduleJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsRequest.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ScheduleJobsRequest) GetWorkerId() string {
@@ -3250,7 +3370,7 @@ type ScheduleJobsResponse struct {
 
 func (x *ScheduleJobsResponse) Reset() {
 	*x = ScheduleJobsResponse{}
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3262,7 +3382,7 @@ func (x *ScheduleJobsResponse) String() string {
 func (*ScheduleJobsResponse) ProtoMessage() {}
 
 func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[33]
+	mi := &file_holdfast_v1_jobs_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3275,7 +3395,7 @@ func (x *ScheduleJobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleJobsResponse.ProtoReflect.Descriptor instead.
 func (*ScheduleJobsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_jobs_worker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ScheduleJobsResponse) GetWarnings() []string {
@@ -3306,7 +3426,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rfencing_token\x18\x03 \x01(\x04R\ffencingToken\x12\x1c\n" +
-	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xf3\x04\n" +
+	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\x9e\x05\n" +
 	"\aJobCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x18.holdfast.v1.JobCallTypeH\x00R\x04type\x88\x01\x01\x12\x1a\n" +
@@ -3325,7 +3445,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\vlarge_value\x18\r \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
 	"largeValue\x12\x1e\n" +
 	"\bready_ms\x18\x0e \x01(\x04H\bR\areadyMs\x88\x01\x01\x12\x19\n" +
-	"\x05hints\x18\x0f \x01(\fH\tR\x05hints\x88\x01\x01B\a\n" +
+	"\x05hints\x18\x0f \x01(\fH\tR\x05hints\x88\x01\x01\x12\x1d\n" +
+	"\apayload\x18\x10 \x01(\fH\n" +
+	"R\apayload\x88\x01\x01B\a\n" +
 	"\x05_typeB\b\n" +
 	"\x06_valueB\n" +
 	"\n" +
@@ -3337,7 +3459,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"_send_pathB\t\n" +
 	"\a_winnerB\v\n" +
 	"\t_ready_msB\b\n" +
-	"\x06_hints\"\xd6\x01\n" +
+	"\x06_hintsB\n" +
+	"\n" +
+	"\b_payload\"\xd6\x01\n" +
 	"\rJobTraceEvent\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.holdfast.v1.JobTraceEventTypeR\x04type\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +
@@ -3428,7 +3552,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06leases\x18\x02 \x03(\v2\x15.holdfast.v1.JobLeaseR\x06leases\x12\x19\n" +
 	"\blease_ms\x18\x03 \x01(\x04R\aleaseMs\"R\n" +
 	"\x15HeartbeatJobsResponse\x129\n" +
-	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\xa6\x01\n" +
+	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\xc4\x01\n" +
 	"\n" +
 	"JobFailure\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
@@ -3436,7 +3560,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05final\x18\x03 \x01(\bR\x05final\x12$\n" +
 	"\x0eretry_after_ms\x18\x04 \x01(\x04R\fretryAfterMs\x12\x16\n" +
 	"\x06snooze\x18\x05 \x01(\bR\x06snooze\x12\x16\n" +
-	"\x06causes\x18\x06 \x03(\tR\x06causes\"\xbb\x01\n" +
+	"\x06causes\x18\x06 \x03(\tR\x06causes\x12\x1c\n" +
+	"\ttraceback\x18\a \x01(\tR\ttraceback\"\xbb\x01\n" +
 	"\x0eJobStepFailure\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.holdfast.v1.JobFailureR\afailure\x12\x18\n" +
 	"\aretries\x18\x02 \x01(\x04R\aretries\x12\x1f\n" +
@@ -3475,7 +3600,15 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bpause_ms\x18\x05 \x01(\x04R\apauseMs\"$\n" +
 	"\n" +
 	"JobRelease\x12\x16\n" +
-	"\x06unused\x18\x01 \x01(\bR\x06unused\"\xb4\x06\n" +
+	"\x06unused\x18\x01 \x01(\bR\x06unused\"\x92\x01\n" +
+	"\tJobPrompt\x12\x14\n" +
+	"\x05title\x18\x01 \x01(\tR\x05title\x12\x1d\n" +
+	"\apayload\x18\x02 \x01(\fH\x00R\apayload\x88\x01\x01\x12\x1b\n" +
+	"\x06schema\x18\x03 \x01(\fH\x01R\x06schema\x88\x01\x01\x12\x1c\n" +
+	"\tvalidated\x18\x04 \x01(\bR\tvalidatedB\n" +
+	"\n" +
+	"\b_payloadB\t\n" +
+	"\a_schema\"\x98\a\n" +
 	"\tJobRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x18\n" +
@@ -3499,7 +3632,10 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05hints\x18\x12 \x01(\fH\x01R\x05hints\x88\x01\x01\x12:\n" +
 	"\n" +
 	"settlement\x18\x14 \x01(\v2\x1a.holdfast.v1.JobSettlementR\n" +
-	"settlementB\x06\n" +
+	"settlement\x12.\n" +
+	"\x06prompt\x18\x15 \x01(\v2\x16.holdfast.v1.JobPromptR\x06prompt\x12\x14\n" +
+	"\x05title\x18\x16 \x01(\tR\x05title\x12\x1c\n" +
+	"\targuments\x18\x17 \x01(\tR\targumentsB\x06\n" +
 	"\x04whatB\b\n" +
 	"\x06_hints\"g\n" +
 	"\bJobOffer\x12\x12\n" +
@@ -3602,7 +3738,7 @@ func file_holdfast_v1_jobs_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_jobs_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_holdfast_v1_jobs_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(JobCallType)(0),              // 0: holdfast.v1.JobCallType
 	(JobTraceEventType)(0),        // 1: holdfast.v1.JobTraceEventType
@@ -3629,88 +3765,90 @@ var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(*JobPermit)(nil),             // 22: holdfast.v1.JobPermit
 	(*JobSettlement)(nil),         // 23: holdfast.v1.JobSettlement
 	(*JobRelease)(nil),            // 24: holdfast.v1.JobRelease
-	(*JobRecord)(nil),             // 25: holdfast.v1.JobRecord
-	(*JobOffer)(nil),              // 26: holdfast.v1.JobOffer
-	(*JobWait)(nil),               // 27: holdfast.v1.JobWait
-	(*JobAdvance)(nil),            // 28: holdfast.v1.JobAdvance
-	(*AdvanceJobsRequest)(nil),    // 29: holdfast.v1.AdvanceJobsRequest
-	(*AdvanceJobsResponse)(nil),   // 30: holdfast.v1.AdvanceJobsResponse
-	(*JobFinish)(nil),             // 31: holdfast.v1.JobFinish
-	(*FinishJobsRequest)(nil),     // 32: holdfast.v1.FinishJobsRequest
-	(*FinishJobsResponse)(nil),    // 33: holdfast.v1.FinishJobsResponse
-	(*JobSchedule)(nil),           // 34: holdfast.v1.JobSchedule
-	(*ScheduleJobsRequest)(nil),   // 35: holdfast.v1.ScheduleJobsRequest
-	(*ScheduleJobsResponse)(nil),  // 36: holdfast.v1.ScheduleJobsResponse
-	(*JobError)(nil),              // 37: holdfast.v1.JobError
-	(*StoredValue)(nil),           // 38: holdfast.v1.StoredValue
-	(*Label)(nil),                 // 39: holdfast.v1.Label
-	(*ErrorDetail)(nil),           // 40: holdfast.v1.ErrorDetail
-	(*Backoff)(nil),               // 41: holdfast.v1.Backoff
-	(*JobSpec)(nil),               // 42: holdfast.v1.JobSpec
-	(*Amount)(nil),                // 43: holdfast.v1.Amount
-	(*LargeValue)(nil),            // 44: holdfast.v1.LargeValue
-	(ScheduleOverlap)(0),          // 45: holdfast.v1.ScheduleOverlap
+	(*JobPrompt)(nil),             // 25: holdfast.v1.JobPrompt
+	(*JobRecord)(nil),             // 26: holdfast.v1.JobRecord
+	(*JobOffer)(nil),              // 27: holdfast.v1.JobOffer
+	(*JobWait)(nil),               // 28: holdfast.v1.JobWait
+	(*JobAdvance)(nil),            // 29: holdfast.v1.JobAdvance
+	(*AdvanceJobsRequest)(nil),    // 30: holdfast.v1.AdvanceJobsRequest
+	(*AdvanceJobsResponse)(nil),   // 31: holdfast.v1.AdvanceJobsResponse
+	(*JobFinish)(nil),             // 32: holdfast.v1.JobFinish
+	(*FinishJobsRequest)(nil),     // 33: holdfast.v1.FinishJobsRequest
+	(*FinishJobsResponse)(nil),    // 34: holdfast.v1.FinishJobsResponse
+	(*JobSchedule)(nil),           // 35: holdfast.v1.JobSchedule
+	(*ScheduleJobsRequest)(nil),   // 36: holdfast.v1.ScheduleJobsRequest
+	(*ScheduleJobsResponse)(nil),  // 37: holdfast.v1.ScheduleJobsResponse
+	(*JobError)(nil),              // 38: holdfast.v1.JobError
+	(*StoredValue)(nil),           // 39: holdfast.v1.StoredValue
+	(*Label)(nil),                 // 40: holdfast.v1.Label
+	(*ErrorDetail)(nil),           // 41: holdfast.v1.ErrorDetail
+	(*Backoff)(nil),               // 42: holdfast.v1.Backoff
+	(*JobSpec)(nil),               // 43: holdfast.v1.JobSpec
+	(*Amount)(nil),                // 44: holdfast.v1.Amount
+	(*LargeValue)(nil),            // 45: holdfast.v1.LargeValue
+	(ScheduleOverlap)(0),          // 46: holdfast.v1.ScheduleOverlap
 }
 var file_holdfast_v1_jobs_worker_proto_depIdxs = []int32{
 	4,  // 0: holdfast.v1.JobWorker.handler_versions:type_name -> holdfast.v1.JobHandlerVersion
 	0,  // 1: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
-	37, // 2: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
-	38, // 3: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
+	38, // 2: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
+	39, // 3: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
 	1,  // 4: holdfast.v1.JobTraceEvent.type:type_name -> holdfast.v1.JobTraceEventType
 	5,  // 5: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
-	39, // 6: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
+	40, // 6: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
 	6,  // 7: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
-	38, // 8: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
+	39, // 8: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
 	7,  // 9: holdfast.v1.JobAttempt.trace:type_name -> holdfast.v1.JobTraceEvent
 	8,  // 10: holdfast.v1.JobAttempt.late_call:type_name -> holdfast.v1.JobLateCall
 	3,  // 11: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
 	9,  // 12: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
 	6,  // 13: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
 	7,  // 14: holdfast.v1.ReadJournalResponse.trace:type_name -> holdfast.v1.JobTraceEvent
-	40, // 15: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
+	41, // 15: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
 	2,  // 16: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
-	37, // 17: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
+	38, // 17: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
 	6,  // 18: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
 	6,  // 19: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
-	26, // 20: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
+	27, // 20: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
 	3,  // 21: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
 	5,  // 22: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
 	14, // 23: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
 	17, // 24: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
-	41, // 25: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
-	42, // 26: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
-	43, // 27: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
-	43, // 28: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
+	42, // 25: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
+	43, // 26: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
+	44, // 27: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
+	44, // 28: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
 	18, // 29: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
 	19, // 30: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
 	20, // 31: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
 	21, // 32: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
-	44, // 33: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
-	37, // 34: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
+	45, // 33: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
+	38, // 34: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
 	24, // 35: holdfast.v1.JobRecord.release:type_name -> holdfast.v1.JobRelease
 	23, // 36: holdfast.v1.JobRecord.settlement:type_name -> holdfast.v1.JobSettlement
-	22, // 37: holdfast.v1.JobWait.permit:type_name -> holdfast.v1.JobPermit
-	5,  // 38: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
-	25, // 39: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
-	27, // 40: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
-	7,  // 41: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
-	25, // 42: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
-	28, // 43: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
-	14, // 44: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	5,  // 45: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
-	17, // 46: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
-	44, // 47: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
-	44, // 48: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
-	31, // 49: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
-	14, // 50: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	42, // 51: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
-	45, // 52: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	34, // 53: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	25, // 37: holdfast.v1.JobRecord.prompt:type_name -> holdfast.v1.JobPrompt
+	22, // 38: holdfast.v1.JobWait.permit:type_name -> holdfast.v1.JobPermit
+	5,  // 39: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
+	26, // 40: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
+	28, // 41: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
+	7,  // 42: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
+	26, // 43: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
+	29, // 44: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
+	14, // 45: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	5,  // 46: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
+	17, // 47: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
+	45, // 48: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
+	45, // 49: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
+	32, // 50: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
+	14, // 51: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	43, // 52: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
+	46, // 53: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
+	35, // 54: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_worker_proto_init() }
@@ -3728,7 +3866,8 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 	file_holdfast_v1_jobs_worker_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[11].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[15].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[22].OneofWrappers = []any{
+	file_holdfast_v1_jobs_worker_proto_msgTypes[22].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[23].OneofWrappers = []any{
 		(*JobRecord_Result)(nil),
 		(*JobRecord_Failure)(nil),
 		(*JobRecord_Interrupted)(nil),
@@ -3743,7 +3882,7 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobRecord_Warning)(nil),
 		(*JobRecord_Release)(nil),
 	}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[28].OneofWrappers = []any{
+	file_holdfast_v1_jobs_worker_proto_msgTypes[29].OneofWrappers = []any{
 		(*JobFinish_Result)(nil),
 		(*JobFinish_Failure)(nil),
 		(*JobFinish_Release)(nil),
@@ -3752,14 +3891,14 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobFinish_LargeNextInput)(nil),
 		(*JobFinish_Unstarted)(nil),
 	}
-	file_holdfast_v1_jobs_worker_proto_msgTypes[31].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[32].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_jobs_worker_proto_rawDesc), len(file_holdfast_v1_jobs_worker_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   34,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -82,6 +82,7 @@ const (
 	Registry_RaiseBudget_FullMethodName               = "/holdfast.v1.Registry/RaiseBudget"
 	Registry_ContinueAsNew_FullMethodName             = "/holdfast.v1.Registry/ContinueAsNew"
 	Registry_SignalOrRegister_FullMethodName          = "/holdfast.v1.Registry/SignalOrRegister"
+	Registry_ListQuestions_FullMethodName             = "/holdfast.v1.Registry/ListQuestions"
 	Registry_ContinueProcess_FullMethodName           = "/holdfast.v1.Registry/ContinueProcess"
 	Registry_PreviewContinue_FullMethodName           = "/holdfast.v1.Registry/PreviewContinue"
 	Registry_EarlierEvents_FullMethodName             = "/holdfast.v1.Registry/EarlierEvents"
@@ -296,6 +297,8 @@ type RegistryClient interface {
 	// SignalOrRegister signals the job that holds a unique key, or registers it with that signal. Errors:
 	// AlreadyExists, Busy (the holder is to be canceled or abandoned), QuotaExceeded.
 	SignalOrRegister(ctx context.Context, in *SignalOrRegisterRequest, opts ...grpc.CallOption) (*SignalOrRegisterResponse, error)
+	// ListQuestions returns a page of the open questions of jobs, oldest first.
+	ListQuestions(ctx context.Context, in *ListQuestionsRequest, opts ...grpc.CallOption) (*ListQuestionsResponse, error)
 	// ContinueProcess resumes an unsuccessful process as a new generation that keeps its recorded
 	// results. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
 	ContinueProcess(ctx context.Context, in *ContinueProcessRequest, opts ...grpc.CallOption) (*ContinueProcessResponse, error)
@@ -999,6 +1002,16 @@ func (c *registryClient) SignalOrRegister(ctx context.Context, in *SignalOrRegis
 	return out, nil
 }
 
+func (c *registryClient) ListQuestions(ctx context.Context, in *ListQuestionsRequest, opts ...grpc.CallOption) (*ListQuestionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListQuestionsResponse)
+	err := c.cc.Invoke(ctx, Registry_ListQuestions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *registryClient) ContinueProcess(ctx context.Context, in *ContinueProcessRequest, opts ...grpc.CallOption) (*ContinueProcessResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ContinueProcessResponse)
@@ -1445,6 +1458,8 @@ type RegistryServer interface {
 	// SignalOrRegister signals the job that holds a unique key, or registers it with that signal. Errors:
 	// AlreadyExists, Busy (the holder is to be canceled or abandoned), QuotaExceeded.
 	SignalOrRegister(context.Context, *SignalOrRegisterRequest) (*SignalOrRegisterResponse, error)
+	// ListQuestions returns a page of the open questions of jobs, oldest first.
+	ListQuestions(context.Context, *ListQuestionsRequest) (*ListQuestionsResponse, error)
 	// ContinueProcess resumes an unsuccessful process as a new generation that keeps its recorded
 	// results. Errors: NotFound, Busy, InvalidArgument, QuotaExceeded.
 	ContinueProcess(context.Context, *ContinueProcessRequest) (*ContinueProcessResponse, error)
@@ -1706,6 +1721,9 @@ func (UnimplementedRegistryServer) ContinueAsNew(context.Context, *ContinueAsNew
 }
 func (UnimplementedRegistryServer) SignalOrRegister(context.Context, *SignalOrRegisterRequest) (*SignalOrRegisterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SignalOrRegister not implemented")
+}
+func (UnimplementedRegistryServer) ListQuestions(context.Context, *ListQuestionsRequest) (*ListQuestionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListQuestions not implemented")
 }
 func (UnimplementedRegistryServer) ContinueProcess(context.Context, *ContinueProcessRequest) (*ContinueProcessResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ContinueProcess not implemented")
@@ -2940,6 +2958,24 @@ func _Registry_SignalOrRegister_Handler(srv interface{}, ctx context.Context, de
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Registry_ListQuestions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListQuestionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RegistryServer).ListQuestions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Registry_ListQuestions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RegistryServer).ListQuestions(ctx, req.(*ListQuestionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Registry_ContinueProcess_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ContinueProcessRequest)
 	if err := dec(in); err != nil {
@@ -3666,6 +3702,10 @@ var Registry_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SignalOrRegister",
 			Handler:    _Registry_SignalOrRegister_Handler,
+		},
+		{
+			MethodName: "ListQuestions",
+			Handler:    _Registry_ListQuestions_Handler,
 		},
 		{
 			MethodName: "ContinueProcess",

@@ -997,7 +997,9 @@ type WorkCount struct {
 	// When the oldest ready process was registered; 0 if there is none.
 	OldestReadyMs uint64 `protobuf:"varint,6,opt,name=oldest_ready_ms,json=oldestReadyMs,proto3" json:"oldest_ready_ms,omitempty"`
 	// The waiting processes that are only throttled by a limit or a pause.
-	HeldBack      uint64 `protobuf:"varint,7,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
+	HeldBack uint64 `protobuf:"varint,7,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
+	// The open questions of these processes.
+	Questions     uint64 `protobuf:"varint,8,opt,name=questions,proto3" json:"questions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1077,6 +1079,13 @@ func (x *WorkCount) GetOldestReadyMs() uint64 {
 func (x *WorkCount) GetHeldBack() uint64 {
 	if x != nil {
 		return x.HeldBack
+	}
+	return 0
+}
+
+func (x *WorkCount) GetQuestions() uint64 {
+	if x != nil {
+		return x.Questions
 	}
 	return 0
 }
@@ -2086,7 +2095,7 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\rclaimed_at_ms\x18\x03 \x01(\x04R\vclaimedAtMs\x12\x1e\n" +
 	"\vended_at_ms\x18\x04 \x01(\x04R\tendedAtMs\x12\x12\n" +
 	"\x04code\x18\x05 \x01(\tR\x04code\x12\x18\n" +
-	"\amessage\x18\x06 \x01(\tR\amessage\"\xc8\x01\n" +
+	"\amessage\x18\x06 \x01(\tR\amessage\"\xe6\x01\n" +
 	"\tWorkCount\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\x04R\x05ready\x12\x18\n" +
@@ -2094,7 +2103,8 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\awaiting\x18\x04 \x01(\x04R\awaiting\x12\x18\n" +
 	"\afailing\x18\x05 \x01(\x04R\afailing\x12&\n" +
 	"\x0foldest_ready_ms\x18\x06 \x01(\x04R\roldestReadyMs\x12\x1b\n" +
-	"\theld_back\x18\a \x01(\x04R\bheldBack\"<\n" +
+	"\theld_back\x18\a \x01(\x04R\bheldBack\x12\x1c\n" +
+	"\tquestions\x18\b \x01(\x04R\tquestions\"<\n" +
 	"\x06Author\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +

@@ -1896,6 +1896,51 @@ func (d *decoder) nodeStatus(m *pb.NodeStatus) registry.NodeStatus {
 	}
 }
 
+func OpenQuestionToPB(in registry.OpenQuestion) *pb.OpenQuestion { return openQuestionToPB(&in) }
+
+func OpenQuestionFromPB(m *pb.OpenQuestion) (registry.OpenQuestion, error) {
+	return decode(m, "openQuestion", (*decoder).openQuestion)
+}
+
+func openQuestionToPB(in *registry.OpenQuestion) *pb.OpenQuestion {
+	out := new(pb.OpenQuestion)
+	fillOpenQuestion(out, in)
+	return out
+}
+
+func fillOpenQuestion(out *pb.OpenQuestion, in *registry.OpenQuestion) {
+	out.ProcessId = in.ProcessID
+	out.Kind = in.Kind
+	out.Labels = rows(in.Labels, fillLabel)
+	out.Name = in.Name
+	out.Number = in.Number
+	out.AskedAtMs = in.AskedAtMs
+	out.DeadlineMs = in.DeadlineMs
+	out.Title = in.Title
+	out.Payload = in.Payload
+	out.Schema = in.Schema
+	out.Validated = in.Validated
+}
+
+func (d *decoder) openQuestion(m *pb.OpenQuestion) registry.OpenQuestion {
+	if m == nil {
+		return registry.OpenQuestion{}
+	}
+	return registry.OpenQuestion{
+		ProcessID:  m.ProcessId,
+		Kind:       m.Kind,
+		Labels:     list(d, m.Labels, "labels", (*decoder).label),
+		Name:       m.Name,
+		Number:     m.Number,
+		AskedAtMs:  m.AskedAtMs,
+		DeadlineMs: m.DeadlineMs,
+		Title:      m.Title,
+		Payload:    m.Payload,
+		Schema:     m.Schema,
+		Validated:  m.Validated,
+	}
+}
+
 func OpenWaitToPB(in registry.OpenWait) *pb.OpenWait { return openWaitToPB(&in) }
 
 func OpenWaitFromPB(m *pb.OpenWait) (registry.OpenWait, error) {
@@ -2613,6 +2658,7 @@ func fillProcessEvent(out *pb.ProcessEvent, in *registry.ProcessEvent) {
 	}
 	out.OccurredAtMs = in.OccurredAtMs
 	out.Large = pointer(in.Large, largeValueToPB)
+	out.By = pointer(in.By, authorToPB)
 }
 
 func (d *decoder) processEvent(m *pb.ProcessEvent) registry.ProcessEvent {
@@ -2628,6 +2674,7 @@ func (d *decoder) processEvent(m *pb.ProcessEvent) registry.ProcessEvent {
 		Semantics:    nested(d, m.Semantics, "semantics", (*decoder).eventSemantics),
 		OccurredAtMs: m.OccurredAtMs,
 		Large:        optional(d, m.Large, "large", (*decoder).largeValue),
+		By:           optional(d, m.By, "by", (*decoder).author),
 	}
 }
 
@@ -3498,6 +3545,37 @@ func (d *decoder) provenance(m *pb.Provenance) registry.Provenance {
 	}
 }
 
+func QuestionFilterToPB(in registry.QuestionFilter) *pb.QuestionFilter {
+	return questionFilterToPB(&in)
+}
+
+func QuestionFilterFromPB(m *pb.QuestionFilter) (registry.QuestionFilter, error) {
+	return decode(m, "questionFilter", (*decoder).questionFilter)
+}
+
+func questionFilterToPB(in *registry.QuestionFilter) *pb.QuestionFilter {
+	out := new(pb.QuestionFilter)
+	fillQuestionFilter(out, in)
+	return out
+}
+
+func fillQuestionFilter(out *pb.QuestionFilter, in *registry.QuestionFilter) {
+	out.Kind = in.Kind
+	out.Labels = rows(in.Labels, fillLabel)
+	out.ProcessId = in.ProcessID
+}
+
+func (d *decoder) questionFilter(m *pb.QuestionFilter) registry.QuestionFilter {
+	if m == nil {
+		return registry.QuestionFilter{}
+	}
+	return registry.QuestionFilter{
+		Kind:      m.Kind,
+		Labels:    list(d, m.Labels, "labels", (*decoder).label),
+		ProcessID: m.ProcessId,
+	}
+}
+
 func RefusedEndToPB(in registry.RefusedEnd) *pb.RefusedEnd { return refusedEndToPB(&in) }
 
 func RefusedEndFromPB(m *pb.RefusedEnd) (registry.RefusedEnd, error) {
@@ -4331,6 +4409,7 @@ func fillWorkCount(out *pb.WorkCount, in *registry.WorkCount) {
 	out.Failing = in.Failing
 	out.OldestReadyMs = in.OldestReadyMs
 	out.HeldBack = in.HeldBack
+	out.Questions = in.Questions
 }
 
 func (d *decoder) workCount(m *pb.WorkCount) registry.WorkCount {
@@ -4345,6 +4424,7 @@ func (d *decoder) workCount(m *pb.WorkCount) registry.WorkCount {
 		Failing:       m.Failing,
 		OldestReadyMs: m.OldestReadyMs,
 		HeldBack:      m.HeldBack,
+		Questions:     m.Questions,
 	}
 }
 
@@ -5821,6 +5901,34 @@ func SignalOrRegisterResult(m *pb.SignalOrRegisterResponse) (answer registry.Pro
 	return answer, d.failure()
 }
 
+func ListQuestionsRequest(filter registry.QuestionFilter, page registry.PageRequest) *pb.ListQuestionsRequest {
+	out := new(pb.ListQuestionsRequest)
+	out.Filter = questionFilterToPB(&filter)
+	out.Page = pageRequestToPB(&page)
+	return out
+}
+
+func ListQuestionsArguments(m *pb.ListQuestionsRequest) (filter registry.QuestionFilter, page registry.PageRequest, err error) {
+	d := new(decoder)
+	filter = nested(d, m.Filter, "filter", (*decoder).questionFilter)
+	page = nested(d, m.Page, "page", (*decoder).pageRequest)
+	return filter, page, d.failure()
+}
+
+func ListQuestionsResponse(answer registry.Page[registry.OpenQuestion]) *pb.ListQuestionsResponse {
+	out := new(pb.ListQuestionsResponse)
+	out.Questions = rows(answer.Items, fillOpenQuestion)
+	out.NextPageToken = answer.NextToken
+	return out
+}
+
+func ListQuestionsResult(m *pb.ListQuestionsResponse) (answer registry.Page[registry.OpenQuestion], err error) {
+	d := new(decoder)
+	answer.Items = list(d, m.Questions, "questions", (*decoder).openQuestion)
+	answer.NextToken = m.NextPageToken
+	return answer, d.failure()
+}
+
 func ContinueProcessRequest(processID string, how registry.Continuation) *pb.ContinueProcessRequest {
 	out := new(pb.ContinueProcessRequest)
 	out.ProcessId = processID
@@ -6740,6 +6848,8 @@ func SetReadLevel(request proto.Message, value pb.ReadLevel) bool {
 	case *pb.ListOutboxesRequest:
 		m.ReadLevel = value
 	case *pb.ListProcessesRequest:
+		m.ReadLevel = value
+	case *pb.ListQuestionsRequest:
 		m.ReadLevel = value
 	case *pb.ListRetentionRequest:
 		m.ReadLevel = value

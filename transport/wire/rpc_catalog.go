@@ -147,6 +147,7 @@ var rowsOfCalls = map[string]row{
 
 	"ContinueAsNew":    {Roles: apps},
 	"SignalOrRegister": {Roles: apps | submitters},
+	"ListQuestions":    {Roles: jobReaders},
 
 	"ContinueProcess":  {Roles: apps},
 	"PreviewContinue":  {Roles: readers},

@@ -166,6 +166,9 @@ func (a *attempt) write(ctx context.Context, writes []journal.Write) error {
 		}
 		answers, err := a.values.Batch(ctx, operations)
 		if err = journal.Unbatched(err); journal.NeverStored(err) {
+			if registry.AsError(err).Fields.Field == journal.FieldSchema {
+				return jobs.Fatal(rules.FailureInvalidStep, "%v", err)
+			}
 			if slices.ContainsFunc(writes[:len(appends)], func(w journal.Write) bool { return w.Child != nil }) {
 				return jobs.Fatal(rules.FailureInvalidStep, "cannot spawn children: %v", err)
 			}

@@ -103,6 +103,9 @@ func (a *attempt) fail(ctx context.Context, failure *jobs.Failure, cleanedUp boo
 	if err != nil {
 		return err
 	}
+	if note := end.TracebackNote(&a.job, failure); note != nil {
+		_ = a.write(ctx, []journal.Write{{Entry: note}}) // the failure matters more
+	}
 	if end.Output != nil {
 		return a.complete(ctx, end.Output)
 	}
@@ -174,6 +177,7 @@ func failureFromPB(m *pb.JobFailure) *jobs.Failure {
 	failure := &jobs.Failure{
 		Code: journal.Truncate(cmp.Or(m.GetCode(), rules.FailureHandler)), Message: journal.Truncate(m.GetMessage()), Final: m.GetFinal(), Snooze: m.GetSnooze(),
 		NotBefore: registry.Moment{AfterMs: min(m.GetRetryAfterMs(), registry.MaxDelayMs)}, Causes: pathsOf(m.GetCauses()),
+		Traceback: m.GetTraceback(),
 	}
 	if failure.Snooze { // no delay would select the backoff
 		failure.NotBefore.AfterMs = max(1, failure.NotBefore.AfterMs)

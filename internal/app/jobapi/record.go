@@ -69,9 +69,10 @@ func (d *advance) record(ctx context.Context) error {
 		}
 	}
 	err := d.store(ctx, writes, reports...)
-	if _, rejected := errors.AsType[*jobs.Failure](err); rejected && len(reports) > 0 {
-		// A report may be the cause, and must not cost the steps their outcomes.
+	if _, rejected := errors.AsType[*jobs.Failure](err); rejected && (len(reports) > 0 || slices.ContainsFunc(writes, isValidated)) {
+		// A report or a schema may be the cause, and must not cost the steps their outcomes.
 		firstInvalid = cmp.Or(firstInvalid, err)
+		writes = slices.DeleteFunc(writes, isValidated)
 		err = d.store(ctx, writes)
 	}
 	// Warnings must not keep a job from finishing, which may be what frees memory.
@@ -96,6 +97,8 @@ func (d *advance) record(ctx context.Context) error {
 }
 
 func isNoWarning(w journal.Write) bool { return w.Entry.Kind != journal.KindWarning }
+
+func isValidated(w journal.Write) bool { return w.Entry.Prompt != nil && w.Entry.Prompt.Validated }
 
 // checkMaySpawn keeps a child that the caller may not create from failing the batch that it shares with
 // finished steps. The failure is not final, because a worker with another token may get the job.
@@ -152,21 +155,24 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 	if err := path.Awaited().Check(); err != nil && !(r.GetInterrupted() != nil && path.IsGroup()) {
 		return w, jobs.Fatal(rules.FailureInvalidStep, "%v", err)
 	}
-	tookMs := min(r.TookMs, longestMs)
+	tookMs, details := min(r.TookMs, longestMs), journal.Details{Title: r.Title, Arguments: r.Arguments}
 	switch what := r.What.(type) {
 	case *pb.JobRecord_Result:
 		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: what.Result, Hints: r.Hints, After: after, TookMs: tookMs}
 		w.Entry.Settlement = settlementOf(r.Settlement)
+		w.Entry.AddDetails(details)
 		err = checkStorable(w.Entry)
 	case *pb.JobRecord_LargeResult:
 		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Hints: r.Hints, After: after, TookMs: tookMs}
 		w.Entry.Settlement = settlementOf(r.Settlement)
+		w.Entry.AddDetails(details)
 		w.Entry.SetLarge(*largeValueOf(what.LargeResult))
 		err = checkStorable(w.Entry)
 	case *pb.JobRecord_Failure:
 		w.Entry, err = d.afterFailure(path, what.Failure, r.Settlement.GetOnce())
 		w.Entry.After, w.Entry.TookMs = after, tookMs
 		w.Entry.Settlement = settlementOf(r.Settlement)
+		w.Entry.AddDetails(details)
 	case *pb.JobRecord_Release:
 		w.Entry, err = d.releaseOf(r)
 	case *pb.JobRecord_Interrupted:
@@ -178,6 +184,7 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 		w.Entry = &journal.Entry{Kind: journal.KindListen, Path: path, Signal: what.Signal}
 	case *pb.JobRecord_Question:
 		w.Entry = jobs.NewRound(path, 1)
+		w.Entry.Prompt, err = promptOf(path, r.Prompt)
 		if jobs.AtMostOnce(&d.job) {
 			err = jobs.ErrAtMostOnce
 		}
@@ -195,6 +202,17 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 		err = jobs.Fatal(rules.FailureInvalidStep, "the record for %q says nothing", path)
 	}
 	return w, err
+}
+
+func promptOf(path journal.Path, m *pb.JobPrompt) (*journal.Prompt, error) {
+	if m == nil {
+		return nil, nil
+	}
+	prompt := &journal.Prompt{Title: m.Title, Payload: m.Payload, Schema: m.Schema, Validated: m.Validated}
+	if err := prompt.Check(); err != nil {
+		return nil, jobs.Fatal(rules.FailureInvalidStep, "question %q: %v", path, err)
+	}
+	return prompt, nil
 }
 
 // longestMs is about 290 years, the longest duration in Go. It keeps deadlines from overflowing.

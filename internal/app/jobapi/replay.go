@@ -147,6 +147,9 @@ func (s *Service) callOf(ctx context.Context, job *registry.ProcessRecord, e *jo
 		call.ChildId, call.ChildKind = &e.Child, &e.JobKind
 	case journal.KindQuestion:
 		call.Number, call.SendPath = new(e.Number()), new(string(sendPath(e)))
+		if e.Prompt != nil {
+			call.Payload = e.Prompt.Payload
+		}
 	case journal.KindSelected:
 		call.Winner = new(string(e.Winner))
 	case journal.KindResult, journal.KindCounted, journal.KindVersion:

@@ -47,8 +47,12 @@ func (p RetryPolicy) AfterFailure(j *journal.Journal, path journal.Path, f *Fail
 		failure.Exhausted = true
 	default:
 		retry.DelayMs = cmp.Or(retry.DelayMs, rules.BackoffMs(p.Backoff, retry.Attempts))
+		if journal.KeepsTraceback(retry.Attempts) {
+			retry.AddDetails(journal.Details{Traceback: f.Traceback})
+		}
 		return retry
 	}
+	failure.AddDetails(journal.Details{Traceback: f.Traceback})
 	return failure
 }
 

@@ -104,6 +104,23 @@ func AfterFailure(job *registry.ProcessRecord, j *journal.Journal, f *Failure) E
 	return End{Output: &output}
 }
 
+// TracebackNote returns the note to write before the end of an attempt that has failed, or nil.
+func (e End) TracebackNote(job *registry.ProcessRecord, f *Failure) *journal.Entry {
+	if f.Traceback == "" {
+		return nil
+	}
+	if e.Retry != nil {
+		// Only failures that count are bounded.
+		n, counts := job.Runs.Failures+1, e.Retry.Failure != nil && !e.Retry.Uncounted
+		if !counts || n != job.Policy.MaxFailures && !journal.KeepsTraceback(n) {
+			return nil
+		}
+	}
+	note := &journal.Entry{Kind: journal.KindTraceback, Error: &journal.Error{Code: f.Code, Message: f.Message}}
+	note.AddDetails(journal.Details{Traceback: f.Traceback})
+	return note
+}
+
 // FinishOne finishes one job, and releases its lease.
 func FinishOne(ctx context.Context, r registry.Finisher, end registry.ProcessEnd) error {
 	if end.LargeResult != nil {

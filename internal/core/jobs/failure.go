@@ -17,7 +17,8 @@ type Failure struct {
 	// NotBefore replaces the backoff unless it is zero.
 	NotBefore registry.Moment
 	// Causes are the paths of the step errors that it wraps.
-	Causes []journal.Path
+	Causes    []journal.Path
+	Traceback string
 }
 
 func (f *Failure) Error() string { return f.Message }

@@ -297,8 +297,8 @@ func (r *Replay) FinishCounted(f *Frame, value registry.JSON) (e *Entry, abort f
 // first, so that a result which released versions could store still fits. It reports whether there
 // were any.
 func (e *Entry) Shrink() bool {
-	if e.TookMs != 0 {
-		e.TookMs = 0
+	if e.TookMs != 0 || e.Details != nil {
+		e.TookMs, e.Details = 0, nil
 		return true
 	}
 	if slices.ContainsFunc(e.Failed, func(f FailedCall) bool { return f.Chain != nil }) {

@@ -2,7 +2,6 @@ package journal
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -63,14 +62,7 @@ func Input(input registry.ProcessInput) registry.JSON {
 }
 
 // Truncate returns valid UTF-8 that fits the registry's limit for strings.
-func Truncate(text string) string {
-	text = strings.ToValidUTF8(text, "\uFFFD")
-	if len(text) <= registry.MaxStringBytes {
-		return text
-	}
-	const mark = " …"
-	return rules.CutText(text, registry.MaxStringBytes-len(mark)) + mark
-}
+func Truncate(text string) string { return cutEnd(text, registry.MaxStringBytes) }
 
 // Failed returns the output of a job that has failed.
 func Failed(code, message string) registry.ProcessAwaitOutput {

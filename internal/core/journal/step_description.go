@@ -33,7 +33,11 @@ type Line struct {
 	// Child is the ID of a job that was spawned or has failed.
 	Child string `json:"child,omitempty"`
 	// Usage is what this run of the step was charged.
-	Usage Units `json:"usage,omitempty"`
+	Usage  Units   `json:"usage,omitempty"`
+	Prompt *Prompt `json:"prompt,omitempty"`
+	// By is who has answered a question.
+	By *registry.Author `json:"by,omitempty"`
+	Details
 }
 
 // Hidden reports whether the entry, which may be nil, serves only the replay and means nothing to people.
@@ -52,6 +56,10 @@ func (e *Entry) Describe() Line {
 	line := Line{
 		Kind: e.Kind, Name: cmp.Or(e.Path.String(), e.Signal), Value: e.Value, Error: e.Error,
 		Attempts: e.Attempts, TookMs: e.TookMs, Question: e.Question, Ordinal: e.Ordinal, Child: e.Child, Usage: e.Usage,
+		Prompt: e.Prompt, By: e.By,
+	}
+	if e.Details != nil {
+		line.Details = *e.Details
 	}
 	if e.Path.IsGroup() { // the hash means nothing to a reader
 		line.Name = line.Name[:strings.LastIndexByte(line.Name, ' ')]

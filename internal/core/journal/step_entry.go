@@ -37,6 +37,7 @@ const (
 	KindWarning     Kind = "warning"
 	KindTrace       Kind = "trace"
 	KindReleased    Kind = "released"
+	KindTraceback   Kind = "traceback"
 )
 
 // The kinds of events that predate the kind field. They are told apart by type and replay key.
@@ -75,6 +76,8 @@ type Entry struct {
 	Large *registry.LargeValue `json:"-"`
 	// Submitted marks a signal from SignalOrRegister.
 	Submitted bool `json:"-"`
+	// By is who has answered with a closing.
+	By *registry.Author `json:"-"`
 
 	// Name is for people and for released readers, except in signals and counted steps.
 	Name  string        `json:"name"`
@@ -114,6 +117,9 @@ type Entry struct {
 	// FencingToken keeps a trace or a release from being taken for a repeat of an earlier attempt's.
 	FencingToken uint64 `json:"fencing_token,omitempty"`
 	Settlement
+	// Prompt is in the first round of a question. No replay depends on it, or on Details.
+	Prompt  *Prompt  `json:"prompt,omitempty"`
+	Details *Details `json:"details,omitempty"`
 
 	// The remaining fields keep counted steps aligned. Spec 9.7.
 	Used       *Usage       `json:"used,omitempty"`
@@ -152,6 +158,7 @@ func (e *Entry) DueMs() uint64 { return e.AtMs + e.DelayMs }
 func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 	request := registry.ProcessEventAppendRequest{EventType: rules.EventStep, Large: e.Large}
 	var key string
+	var note bool
 	switch path := string(e.Path); e.Kind {
 	case KindProgress:
 		key = fmt.Sprintf("%s%d:%d", ProgressKey, e.FencingToken, e.N)
@@ -162,8 +169,8 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 		request.EventType, e.Name, key = rules.EventSignal, "work.answer", fmt.Sprint(rules.AnswerKey, e.Question)
 	case KindCounted:
 		key = CountedKey(e.Name, e.N)
-	case KindSkipped, KindWarning, KindTrace, KindReleased:
-		e.Name = reservedPrefix + string(e.Kind)
+	case KindSkipped, KindWarning, KindTrace, KindReleased, KindTraceback:
+		e.Name, note = reservedPrefix+string(e.Kind), true
 	case KindQuestion:
 		// Released versions of Answer look for this name.
 		e.Name, key = rules.QuestionStep+e.Path.String(), fmt.Sprintf("%s%d:%s", keyQuestion, e.N, path)
@@ -183,7 +190,7 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 	}
 	var err error
 	request.Payload, err = Marshal(&payload)
-	if e.Kind == KindSkipped || e.Kind == KindWarning || e.Kind == KindTrace || e.Kind == KindReleased {
+	if note {
 		sum := sha256.Sum256(request.Payload)
 		key = fmt.Sprintf("%s%x", keyNote, sum[:16])
 	}
@@ -253,7 +260,7 @@ func Parse(event *registry.ProcessEvent) *Entry {
 		e.Kind, e.Name, e.Value = KindSignal, signal.Name, signal.Value
 		e.Submitted = strings.HasPrefix(event.ReplayKey, rules.SubmittedKey)
 		if number, ok := strings.CutPrefix(event.ReplayKey, rules.AnswerKey); ok {
-			e.Kind = KindClosing
+			e.Kind, e.By = KindClosing, event.By
 			e.Question, _ = strconv.ParseUint(number, 10, 64)
 		}
 		return e

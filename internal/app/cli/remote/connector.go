@@ -33,6 +33,7 @@ type Server interface {
 	registry.Limits
 	registry.Permits
 	registry.Conversations
+	registry.Questions
 	registry.Lives
 	registry.Bulks
 	registry.Diagnostics

@@ -1,0 +1,38 @@
+package registry
+
+import "context"
+
+// Questions lists what jobs have asked. Implementations are safe for concurrent use. See spec 16.
+type Questions interface {
+	// ListQuestions returns a page of the open questions, oldest first. Its cost does not depend on the
+	// number of other jobs.
+	//
+	// Errors: InvalidArgument, TooLarge.
+	ListQuestions(ctx context.Context, filter QuestionFilter, page PageRequest) (Page[OpenQuestion], error)
+}
+
+// QuestionFilter selects the questions of the jobs that match all of its fields. The zero value selects all.
+type QuestionFilter struct {
+	Kind      string  `json:"kind,omitempty"`
+	Labels    []Label `json:"labels,omitempty"`
+	ProcessID string  `json:"process_id,omitempty"`
+}
+
+// OpenQuestion is a question of an unfinished job that can be answered. Times are on the cluster clock.
+type OpenQuestion struct {
+	// ProcessID, Kind and Labels are those of the job.
+	ProcessID string  `json:"process_id"`
+	Kind      string  `json:"kind"`
+	Labels    []Label `json:"labels,omitempty"`
+	Name      string  `json:"name"`
+	Number    uint64  `json:"number"`
+	AskedAtMs uint64  `json:"asked_at_ms"`
+	// DeadlineMs is 0 while the question is being sent.
+	DeadlineMs uint64 `json:"deadline_ms,omitempty"`
+	Title      string `json:"title,omitempty"`
+	// Payload is what the question is about, and Schema the JSON Schema of its answer. Each may be nil.
+	Payload JSON `json:"payload,omitempty"`
+	Schema  JSON `json:"schema,omitempty"`
+	// Validated means that an answer which does not match Schema is rejected.
+	Validated bool `json:"validated,omitempty"`
+}
