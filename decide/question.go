@@ -45,24 +45,24 @@ func (r *Registry) decideQuestion(ctx context.Context, records Records, body *fs
 	if prompt := journal.PromptOf(event); prompt.Validated {
 		return r.checkAnswerable(ctx, machine, &prompt)
 	}
-	if _, closes := journal.ClosedNumber(event.ReplayKey); !closes {
+	if _, closes := rules.ClosedNumber(event.ReplayKey); !closes {
 		return nil
 	}
 	closing := journal.Parse(event)
 	if closing == nil || closing.Kind != journal.KindClosing || closing.Answer() == nil {
 		return nil
 	}
-	var first *registry.ProcessEvent
+	var question registry.OpenQuestion
 	machine.Read(func(v fsm.View) {
 		if v.Position().Format >= rules.VersionFormat {
 			body.By = new(authorOf(ctx))
 		}
 		// The state machine rejects another caller, who must not learn of the schema.
 		if v.MayUse(registry.OptionsFrom(ctx).Caller, body.ProcessID) {
-			first = v.FirstRound(body.ProcessID, closing.Question)
+			question = v.Question(body.ProcessID, closing.Question)
 		}
 	})
-	return r.checkAnswer(ctx, first, closing)
+	return r.checkAnswer(ctx, &question, closing.Answer())
 }
 
 // checkAnswerable rejects a validated question that would get no answer, or whose answer the next leader might
@@ -80,15 +80,14 @@ func (r *Registry) checkAnswerable(ctx context.Context, machine *fsm.Machine, pr
 	return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: journal.FieldSchema}, "answers cannot be validated with the schema of the question: %s", rules.CutText(err.Error(), maxDetailBytes))
 }
 
-func (r *Registry) checkAnswer(ctx context.Context, firstRound *registry.ProcessEvent, closing *journal.Entry) error {
-	prompt := journal.PromptOf(firstRound)
-	if !prompt.Validated {
+func (r *Registry) checkAnswer(ctx context.Context, question *registry.OpenQuestion, answer registry.JSON) error {
+	if !question.Validated {
 		return nil
 	}
-	err := r.schemas.check(prompt.Schema, closing.Answer(), r.newWork(ctx))
+	err := r.schemas.check(question.Schema, answer, r.newWork(ctx))
 	if _, isRegistryError := errors.AsType[*registry.Error](err); err == nil || isRegistryError {
 		return err
 	}
-	fields := registry.Fields{ProcessID: firstRound.ProcessID, EventType: rules.EventSignal, Detail: rules.CutText(err.Error(), maxDetailBytes)}
-	return registry.Errorf(registry.CodePayloadRejected, fields, "the answer does not match the schema of the question, which is still open: %s", fields.Detail)
+	fields := registry.Fields{ProcessID: question.ProcessID, EventType: rules.EventSignal, Detail: rules.CutText(err.Error(), maxDetailBytes)}
+	return registry.Errorf(registry.CodePayloadRejected, fields, "the answer does not match the schema of question %q, which stays open: %s", question.Name, fields.Detail)
 }

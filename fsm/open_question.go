@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -19,7 +19,7 @@ type questions struct {
 }
 
 type question struct {
-	journal.Round
+	rules.Round
 	processID      string
 	atMs, sequence uint64
 }
@@ -44,7 +44,7 @@ type listedQuestion struct {
 func newQuestions() questions {
 	return questions{
 		byPath: newTree(func(a, b *question) bool {
-			return cmp.Or(strings.Compare(a.processID, b.processID), cmp.Compare(a.Path, b.Path), cmp.Compare(a.sequence, b.sequence)) < 0
+			return cmp.Or(strings.Compare(a.processID, b.processID), strings.Compare(a.Path, b.Path), cmp.Compare(a.sequence, b.sequence)) < 0
 		}),
 		byNumber: newTree(func(a, b *question) bool {
 			return cmp.Or(strings.Compare(a.processID, b.processID), cmp.Compare(a.Number, b.Number), cmp.Compare(a.sequence, b.sequence)) < 0
@@ -80,7 +80,7 @@ func (x *questions) move(old, p *process) {
 		return
 	}
 	if had {
-		for _, q := range x.fromPath(old.id, "", func(journal.Path) bool { return true }) {
+		for _, q := range x.fromPath(old.id, "", func(string) bool { return true }) {
 			x.remove(old, q)
 		}
 	}
@@ -92,7 +92,7 @@ func (x *questions) move(old, p *process) {
 }
 
 func (x *questions) addIfOpen(p *process, e *event) {
-	round, opens := journal.RoundOf(&e.ProcessEvent)
+	round, opens := rules.RoundOf(&e.ProcessEvent)
 	if !opens || !round.Open(p.findEvent) {
 		return
 	}
@@ -128,12 +128,12 @@ func (p *process) questionLists() []questionList {
 
 func (x *questions) removeClosedBy(p *process, e *event) {
 	var affected []*question
-	if number, closes := journal.ClosedNumber(e.ReplayKey); closes {
+	if number, closes := rules.ClosedNumber(e.ReplayKey); closes {
 		affected = x.withNumber(p.id, number)
-	} else if path := journal.OutcomePath(e.ReplayKey); path != "" {
-		inside := func(other journal.Path) bool { return strings.HasPrefix(string(other), string(path)+"/") }
+	} else if path := rules.OutcomePath(e.ReplayKey); path != "" {
+		inside := func(other string) bool { return strings.HasPrefix(other, path+"/") }
 		affected = slices.Concat(x.atPath(p.id, path), x.fromPath(p.id, path+"/", inside))
-		if parent := path.Parent(); parent != "" { // the step that sends a question may have failed
+		if parent := rules.ParentPath(path); parent != "" { // the step that sends a question may have failed
 			affected = append(affected, x.atPath(p.id, parent)...)
 		}
 	}
@@ -144,18 +144,18 @@ func (x *questions) removeClosedBy(p *process, e *event) {
 	}
 }
 
-func (x *questions) atPath(id string, path journal.Path) []*question {
-	return x.fromPath(id, path, func(other journal.Path) bool { return other == path })
+func (x *questions) atPath(id, path string) []*question {
+	return x.fromPath(id, path, func(other string) bool { return other == path })
 }
 
 // fromPath returns the questions of a job from a path on, until a path is not wanted.
-func (x *questions) fromPath(id string, first journal.Path, wanted func(journal.Path) bool) []*question {
-	return collectWhile(x.byPath, &question{processID: id, Round: journal.Round{Path: first}}, func(q *question) bool { return q.processID == id && wanted(q.Path) })
+func (x *questions) fromPath(id, first string, wanted func(string) bool) []*question {
+	return collectWhile(x.byPath, &question{processID: id, Round: rules.Round{Path: first}}, func(q *question) bool { return q.processID == id && wanted(q.Path) })
 }
 
 // withNumber returns several questions only for a journal that was written by hand.
 func (x *questions) withNumber(id string, number uint64) []*question {
-	return collectWhile(x.byNumber, &question{processID: id, Round: journal.Round{Number: number}}, func(q *question) bool { return q.processID == id && q.Number == number })
+	return collectWhile(x.byNumber, &question{processID: id, Round: rules.Round{Number: number}}, func(q *question) bool { return q.processID == id && q.Number == number })
 }
 
 func collectWhile(index tree[*question], first *question, wanted func(*question) bool) (found []*question) {

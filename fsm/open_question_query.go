@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -60,12 +60,9 @@ func (q *question) cursor() string {
 }
 
 func (q *question) describe(p *process) registry.OpenQuestion {
-	prompt := journal.PromptOf(q.First(p.findEvent))
-	return registry.OpenQuestion{
-		ProcessID: p.id, Kind: p.common.Identity.Kind, Labels: slices.Clone(p.labels),
-		Name: q.Name, Number: q.Number, AskedAtMs: q.atMs, DeadlineMs: q.DeadlineMs(p.findEvent),
-		Title: prompt.Title, Payload: prompt.Payload, Schema: prompt.Schema, Validated: prompt.Validated,
-	}
+	open := registry.OpenQuestion{ProcessID: p.id, Kind: p.common.Identity.Kind, Labels: p.labels, AskedAtMs: q.atMs}
+	q.Describe(p.findEvent, &open)
+	return open
 }
 
 // questionBytes is about how many bytes a question takes on the wire.
@@ -77,24 +74,24 @@ func questionBytes(q *registry.OpenQuestion) int {
 	return size
 }
 
-// FirstRound returns the event with the prompt of the question that has a number, or nil. It also finds a
-// question that is not open, because a continue may open it again.
-func (v View) FirstRound(id string, number uint64) *registry.ProcessEvent {
+// Question returns the question of a job that has a number, or the zero value. It also finds one that is not
+// open, because a continue may open it again.
+func (v View) Question(id string, number uint64) registry.OpenQuestion {
 	p, ok := v.state.processes.Get(id)
 	if !ok || !p.asked {
-		return nil
+		return registry.OpenQuestion{}
 	}
 	if open := v.state.questions.withNumber(id, number); len(open) > 0 {
-		return open[0].First(p.findEvent)
+		return open[0].describe(p)
 	}
 	digits := strconv.AppendUint(nil, number, 10)
 	for _, e := range slices.Backward(p.events) {
-		if !journal.MayAsk(&e.ProcessEvent) || !bytes.Contains(e.Payload, digits) {
+		if !rules.MayAsk(&e.ProcessEvent) || !bytes.Contains(e.Payload, digits) {
 			continue
 		}
-		if round, opens := journal.RoundOf(&e.ProcessEvent); opens && round.Number == number {
-			return round.First(p.findEvent)
+		if round, opens := rules.RoundOf(&e.ProcessEvent); opens && round.Number == number {
+			return (&question{Round: round, atMs: e.OccurredAtMs}).describe(p)
 		}
 	}
-	return nil
+	return registry.OpenQuestion{}
 }

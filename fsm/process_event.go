@@ -8,7 +8,6 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -330,7 +329,7 @@ func (p *process) append(e *event) {
 	p.events = append(p.events, e)
 	p.bytes += e.memory()
 	p.largeEvents = p.largeEvents || e.Large != nil
-	p.asked = p.asked || journal.MayAsk(&e.ProcessEvent)
+	p.asked = p.asked || rules.MayAsk(&e.ProcessEvent)
 	if p.index != nil {
 		p.index.add(e, p.wakes(e))
 	} else if len(p.events) > maxUnindexed {

@@ -63,7 +63,10 @@ type stepOptions struct {
 	timeout time.Duration
 	result  reflect.Type
 	// permit has the limit keys, the estimate and Once.
-	permit registry.PermitRequest
+	permit  registry.PermitRequest
+	details journal.Details
+	// function is the application's, for a traceback.
+	function any
 }
 
 // StepAttempts sets how many runs of the step may fail before the failure is final; 0 is no limit.
@@ -167,7 +170,9 @@ func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn
 		err = c.holdIfCommitted(ctx, path, optionsOf[T](c, opts), err)
 	}
 	if outcome == nil && err == nil {
-		outcome, err = c.runToOutcome(ctx, path, func(ctx context.Context) (any, error) { return fn(ctx) }, optionsOf[T](c, opts))
+		o := optionsOf[T](c, opts)
+		o.function = fn
+		outcome, err = c.runToOutcome(ctx, path, func(ctx context.Context) (any, error) { return fn(ctx) }, o)
 	}
 	switch {
 	case err == errDryRun:
@@ -387,6 +392,7 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 		if m.Once && timedOut && !final {
 			failure.Code = registry.FailureOutcomeUnknown
 		}
+		c.run.worker.addTraceback(failure, err, o.function)
 		entry = o.AfterFailure(c.replay.Journal, path, failure)
 	}
 	entry.After, entry.TookMs = after, s.tookMs
@@ -396,6 +402,7 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 			return nil, err
 		}
 	}
+	entry.AddDetails(o.details)
 	return c.concludeRun(ctx, s, entry, pause)
 }
 

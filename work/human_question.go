@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"reflect"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -28,26 +30,50 @@ var ErrQuestionClosed = jobs.ErrQuestionClosed
 // counted from that call, the question expires: [Future.Await] returns a [*StepError] that matches
 // [ErrNoAnswer]. If an answer does not decode into T, send is called again with a new number, and the
 // deadline stays.
+//
+// The question is also listed by [Questions] and in the console. [QuestionWith] gives it a title and a payload.
 func Question[T any](ctx context.Context, run *Run, name string, within time.Duration, send func(ctx context.Context, number uint64) error) *Future[T] {
+	return question[T](ctx, run, name, within, Prompt{Send: send})
+}
+
+// QuestionWith is [Question] with what a person needs to decide in the console's inbox:
+//
+//	approved, err := work.QuestionWith[bool](ctx, run, "approve", 72*time.Hour, work.Prompt{
+//		Title:   "Refund order " + refund.Order + "?",
+//		Payload: refund,
+//	}).Await(ctx)
+func QuestionWith[T any](ctx context.Context, run *Run, name string, within time.Duration, prompt Prompt) *Future[T] {
+	if prompt.Send == nil {
+		prompt.Send = func(context.Context, uint64) error { return nil }
+	}
+	return question[T](ctx, run, name, within, prompt)
+}
+
+func question[T any](ctx context.Context, run *Run, name string, within time.Duration, prompt Prompt) *Future[T] {
 	ctx = unwatched(ctx)
 	f := new(Future[T])
+	stored, invalid := prompt.encode()
 	// current is the latest round that has been opened.
 	var current round
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
 		next = round{path: f.path, n: previous.n + 1}
 		start := c.replay.Round(f.path, next.n)
-		if start == nil {
+		switch {
+		case next.n == 1:
+			start, err = c.firstRound(ctx, f.path, stored, reflect.TypeFor[T]())
+		case start == nil:
 			start = jobs.NewRound(f.path, next.n)
-			if err := c.recordStart(ctx, start); err != nil {
-				return next, err
-			}
+			err = c.recordStart(ctx, start)
+		}
+		if err != nil {
+			return next, err
 		}
 		next.number = start.Number()
-		next.untilMs, err = namedStep(ctx, c, f.path, f.path.Child(journal.SendStep(next.n)), func(ctx context.Context) (int64, error) {
+		next.untilMs, err = namedStep(ctx, c, f.path, f.path.Child(rules.SendStep(next.n)), func(ctx context.Context) (int64, error) {
 			run.journal.mu.Lock()
 			now := timeOf(run.journal.nowMs())
 			run.journal.mu.Unlock()
-			return next.send(ctx, run, previous, now, within, send)
+			return next.send(ctx, run, previous, now, within, prompt.Send)
 		}, nil)
 		if err == nil {
 			current = next
@@ -61,7 +87,7 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 	}
 	f.result = takenValue[T]
 	return f.create(ctx, run, name, journal.KindQuestion, func(c *call) (err error) {
-		if err := rules.ValidatePresent("send", send); err != nil {
+		if err := cmp.Or(rules.ValidatePresent("send", prompt.Send), invalid); err != nil {
 			return c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", name, err)))
 		}
 		if err := run.checkSuspendable(); err != nil {
@@ -145,8 +171,8 @@ func (c *call) awaitClosing(ctx context.Context, r round) (progress, error) {
 // value. After an OutcomeUnknown error the answer may have been stored, in which case a second call
 // returns [ErrQuestionClosed].
 //
-// Errors: [ErrQuestionClosed], [registry.ErrNotFound], and [registry.ErrTerminal] if the job has
-// finished.
+// Errors: [ErrQuestionClosed], [registry.ErrNotFound], [registry.ErrTerminal] if the job has finished, and
+// [registry.ErrPayloadRejected] if the value does not match the schema of a validated [Prompt].
 func Answer(ctx context.Context, r registry.Registry, id string, number uint64, value any) error {
 	text, err := encode("value", value)
 	if err = cmp.Or(present(ctx, "registry", r), err); err != nil {
@@ -169,4 +195,15 @@ func Answer(ctx context.Context, r registry.Registry, id string, number uint64, 
 		return fmt.Errorf("job `%s`, question %d: %w", id, number, ErrQuestionClosed)
 	}
 	return err
+}
+
+// Questions yields the open questions that match a filter, oldest first. Pass the ProcessID and Number of one
+// to [Answer].
+func Questions(ctx context.Context, r registry.Questions, filter registry.QuestionFilter) iter.Seq2[registry.OpenQuestion, error] {
+	return registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.OpenQuestion], error) {
+		if err := present(ctx, "registry", r); err != nil {
+			return registry.Page[registry.OpenQuestion]{}, err
+		}
+		return r.ListQuestions(ctx, filter, page)
+	})
 }

@@ -51,9 +51,14 @@ func (r *Run) resultOf(err error) result {
 	}
 	failure := failureOf(err)
 	failure.Final = failure.Final && !failure.Snooze // an error that wraps both postpones the job
+	r.worker.addTraceback(failure, err, nil)
 	r.journal.mu.Lock()
-	defer r.journal.mu.Unlock()
-	return endWith(jobs.AfterFailure(&r.process, cmp.Or(r.journal.entries, journal.New()), failure), err)
+	end := jobs.AfterFailure(&r.process, cmp.Or(r.journal.entries, journal.New()), failure)
+	r.journal.mu.Unlock()
+	if note := end.TracebackNote(&r.process, failure); note != nil {
+		r.recordTraceback(note)
+	}
+	return endWith(end, err)
 }
 
 // interruptedResult returns false if only the handler's error decides the result.

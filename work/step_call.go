@@ -325,6 +325,12 @@ func (c *call) writeError(entry *journal.Entry, err error) error {
 		c.run.journal.children.forgetFailures()
 		return errChildContinued
 	}
+	if entry.Prompt != nil && journal.NeverStored(err) {
+		return c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", entry.Path, err)))
+	}
+	if entry.Prompt != nil && errors.Is(err, registry.ErrUnsupported) {
+		return c.end(Code(FailureUnsupported, err))
+	}
 	if journal.NeverStored(err) {
 		err = c.run.unstorableResult(cmp.Or(entry.Name, entry.Path.String()), err)
 	}

@@ -48,6 +48,8 @@ type streamWriter struct {
 	step *stepRun
 	name string
 	err  error
+	// lenient allows a write from inside an inner step.
+	lenient bool
 	// partial is the start of a character that the last write has split. The journal's lock guards it.
 	partial []byte
 }
@@ -77,7 +79,7 @@ func (w *streamWriter) write(data []byte) error {
 	defer j.mu.Unlock()
 	p := s.pass
 	misuse := rules.ValidateStreamName(w.name)
-	if len(p.running) > s.depth && inspectStack().steps > s.depth {
+	if !w.lenient && len(p.running) > s.depth && inspectStack().steps > s.depth {
 		misuse = fmt.Errorf("stream %q is written inside a step with a writer from an outer context: call work.Stream with the context that the step's function received", w.name)
 	}
 	switch {

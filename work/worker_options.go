@@ -41,6 +41,7 @@ type workerOptions struct {
 	concurrency   int
 	maxHung       *int
 	noPrefetch    bool
+	noTracebacks  bool
 	leaseTTL      time.Duration
 	sweepInterval time.Duration
 	drainTimeout  time.Duration

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -48,5 +47,5 @@ func (s *Service) openQuestions(ctx context.Context, job *registry.ProcessRecord
 }
 
 func concernsQuestion(event *registry.ProcessEvent) bool {
-	return journal.MayAsk(event) || strings.HasPrefix(event.ReplayKey, rules.AnswerKey)
+	return rules.MayAsk(event) || strings.HasPrefix(event.ReplayKey, rules.AnswerKey)
 }

@@ -273,7 +273,7 @@ func (d *advance) afterSending(path journal.Path, withinMs uint64) (*journal.Ent
 	if round == nil || sendPath(round) != path {
 		return sent, jobs.Fatal(rules.FailureInvalidStep, "%q does not send an open question", path)
 	}
-	if previous := d.replay.Outcome(round.Path.Child(journal.SendStep(round.N - 1))); previous != nil && journal.KeepsDeadline(&d.job, round.N, int64(previous.Number())) {
+	if previous := d.replay.Outcome(round.Path.Child(rules.SendStep(round.N - 1))); previous != nil && journal.KeepsDeadline(&d.job, round.N, int64(previous.Number())) {
 		sent.Value = previous.Value
 	}
 	return sent, nil

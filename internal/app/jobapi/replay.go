@@ -190,7 +190,7 @@ func endsWait(e *journal.Entry) bool {
 	return e.Kind == journal.KindFailure && e.Child != ""
 }
 
-func sendPath(round *journal.Entry) journal.Path { return round.Path.Child(journal.SendStep(round.N)) }
+func sendPath(round *journal.Entry) journal.Path { return round.Path.Child(rules.SendStep(round.N)) }
 
 func ownValue(job *registry.ProcessRecord, e *journal.Entry) (registry.JSON, *pb.StoredValue) {
 	return inlineOrStored(job, strconv.FormatUint(e.Sequence, 10), e.Value, e.Large)

@@ -297,7 +297,7 @@ func (p *Plan) resetUnfinished(nowMs uint64) {
 		}
 	}
 	for path, round := range lastRounds {
-		if sent := outcomes[path.Child(SendStep(round.N))]; sent != nil && sent.Entry.Kind == KindResult {
+		if sent := outcomes[path.Child(rules.SendStep(round.N))]; sent != nil && sent.Entry.Kind == KindResult {
 			reopen(sent, closings[round.Number()], nowMs)
 		}
 	}

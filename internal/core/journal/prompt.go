@@ -53,9 +53,9 @@ func (p *Prompt) Check() error {
 	return registry.CheckJSON("its payload or schema", stored)
 }
 
-// PromptOf returns the prompt in an event, which may be nil, or the zero value.
+// PromptOf returns the prompt in an event, or the zero value.
 func PromptOf(event *registry.ProcessEvent) Prompt {
-	if event == nil || event.EventType != rules.EventStep || !MayAsk(event) {
+	if !rules.MayAsk(event) {
 		return Prompt{}
 	}
 	if e := Parse(event); e != nil && e.Kind == KindQuestion && e.Prompt != nil {

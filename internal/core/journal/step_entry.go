@@ -53,11 +53,11 @@ const (
 
 // The prefixes of replay keys.
 const (
-	keyCounted  = rules.EventStep + ":"
-	keyOutcome  = "work.outcome:"
+	keyCounted  = rules.CountedKey
+	keyOutcome  = rules.OutcomeKey
 	keyStart    = "work.start:"
 	keyRetry    = "work.retry:"
-	keyQuestion = "work.question:"
+	keyQuestion = rules.QuestionKey
 	keyNote     = rules.NoteKey
 	// ProgressKey belongs to a progress report, which is no entry.
 	ProgressKey = rules.EventProgress + ":"

@@ -22,32 +22,22 @@ const (
 	reservedPrefix = "work."
 )
 
-var (
-	escaper   = strings.NewReplacer("%", "%25", "/", "%2F")
-	unescaper = strings.NewReplacer("%25", "%", "%2F", "/")
-)
-
 // Child returns the path of a name inside p.
 func (p Path) Child(name string) Path {
 	if p == "" {
-		return Path(escaper.Replace(name))
+		return Path(rules.EscapeName(name))
 	}
-	return p + "/" + Path(escaper.Replace(name))
+	return p + "/" + Path(rules.EscapeName(name))
 }
 
 // Parent returns the path of the enclosing scope.
-func (p Path) Parent() Path { return p[:max(0, strings.LastIndexByte(string(p), '/'))] }
+func (p Path) Parent() Path { return Path(rules.ParentPath(string(p))) }
 
 // Name returns the stored form of the last name, without the scopes.
 func (p Path) Name() string { return string(p[strings.LastIndexByte(string(p), '/')+1:]) }
 
 // String returns the display form. Names may contain slashes, so it is not always unique.
-func (p Path) String() string {
-	if !strings.Contains(string(p), "%") { // spares the leader an allocation for each step
-		return string(p)
-	}
-	return unescaper.Replace(string(p))
-}
+func (p Path) String() string { return rules.UnescapePath(string(p)) }
 
 // Check reports why p cannot identify an entry, or returns nil.
 func (p Path) Check() error {
@@ -97,14 +87,6 @@ func (p Path) splitAwait() (child Path, n uint64) {
 func Within(path, scope string) bool {
 	rest, ok := strings.CutPrefix(path, scope)
 	return ok && (rest == "" || rest[0] == '/')
-}
-
-// SendStep returns the name of the step that sends a round of a question.
-func SendStep(round uint64) string {
-	if round == 1 {
-		return "send"
-	}
-	return fmt.Sprint("send ", round)
 }
 
 // IdempotencyKey returns the key of a step, given the job's [rules.KeyScope].

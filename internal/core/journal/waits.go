@@ -70,16 +70,10 @@ type OpenQuestion struct {
 
 // OpenQuestions is [Journal.OpenQuestions] for all events of a job.
 func OpenQuestions(events []registry.ProcessEvent) []OpenQuestion {
-	if !slices.ContainsFunc(events, func(e registry.ProcessEvent) bool { return MayAsk(&e) }) {
+	if !slices.ContainsFunc(events, func(e registry.ProcessEvent) bool { return rules.MayAsk(&e) }) {
 		return nil
 	}
 	return Load(events).OpenQuestions()
-}
-
-// MayAsk is false for an event that opens no question. Most jobs ask none, and their results need not
-// be parsed to find that out.
-func MayAsk(event *registry.ProcessEvent) bool {
-	return strings.Contains(event.ReplayKey, strings.TrimSpace(rules.QuestionStep))
 }
 
 func (e *Entry) opensQuestion() bool {
@@ -96,7 +90,7 @@ func (j *Journal) OpenQuestions() (open []OpenQuestion) {
 		case j.finished(e.Path):
 			continue
 		default:
-			deadline = j.Outcome(e.Path.Child(SendStep(e.N)))
+			deadline = j.Outcome(e.Path.Child(rules.SendStep(e.N)))
 		}
 		if deadline != nil {
 			q.DeadlineMs = deadline.Number()

@@ -15,6 +15,10 @@ const (
 	// number names the step that sent the question and holds its deadline.
 	QuestionStep = "work.question "
 	AskedStep    = "work.asked "
+	// CountedKey, OutcomeKey and QuestionKey begin the replay keys of entries. Spec 9.2.
+	CountedKey  = EventStep + ":"
+	OutcomeKey  = "work.outcome:"
+	QuestionKey = "work.question:"
 	// AnswerKey plus the number is the replay key of the signal that closes a question.
 	AnswerKey = "work.answer:"
 	// SubmittedKey plus the ID of a call is the replay key of a signal from SignalOrRegister.
@@ -34,6 +38,25 @@ const FieldStopping = "cancellation"
 func AwaitedChild(replayKey string) (id string, ok bool) {
 	return strings.CutPrefix(replayKey, EventStep+":1:"+AwaitStep)
 }
+
+var (
+	escaper   = strings.NewReplacer("%", "%25", "/", "%2F")
+	unescaper = strings.NewReplacer("%25", "%", "%2F", "/")
+)
+
+// EscapeName returns the form that a name has in the path of a step.
+func EscapeName(name string) string { return escaper.Replace(name) }
+
+// UnescapePath returns the display form of a path.
+func UnescapePath(path string) string {
+	if !strings.Contains(path, "%") { // spares the leader an allocation for each step
+		return path
+	}
+	return unescaper.Replace(path)
+}
+
+// ParentPath returns the path of the enclosing scope.
+func ParentPath(path string) string { return path[:max(0, strings.LastIndexByte(path, '/'))] }
 
 // RetryMark separates the ID of an unsuccessful process from the number of the copy that `job
 // retry` made of it. The console depends on it too.

@@ -73,6 +73,8 @@ var reached = map[string]string{
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
 		StatusAny=6 StateFailed=3 StateAbandoned=5 OrderNewest=1 OrderEnded=2 OrderDuration=3 OrderAttempts=4 RetryMark="-retry-" Unforeseen
 		OutputSuccess=1 DefinitionMatcher SessionScope.ScopeID Errorf RegistrationBytes`,
+	"only the index of open questions goes by these, and no command reads it": `
+		MayAsk RoundOf Round.Open Round.Describe OutcomePath ParentPath ClosedNumber`,
 	"an estimate that no result depends on": `RegistrationMemory MaxLimitKeys=4`,
 	"spec A31 fixes the key of a kind":      `KindKeyPrefix="kind/"`,
 }

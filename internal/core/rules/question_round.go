@@ -1,0 +1,147 @@
+package rules
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file tells which questions are open by replay keys, for an index that cannot afford to parse whole
+// journals. Package journal comes to the same result. Spec 16.3.
+
+// Round is one sending of a question.
+type Round struct {
+	Name   string
+	Number uint64
+	// Path is empty for a question of the deprecated Ask.
+	Path string
+	n    uint64
+}
+
+// EventFinder returns the event of a job that has a replay key, or nil.
+type EventFinder func(replayKey string) *registry.ProcessEvent
+
+// MayAsk is false for an event that opens no question. Most jobs ask none, and their results need not
+// be parsed to find that out.
+func MayAsk(event *registry.ProcessEvent) bool {
+	return event.EventType == EventStep && strings.Contains(event.ReplayKey, strings.TrimSpace(QuestionStep))
+}
+
+// RoundOf returns the round that an event opens.
+func RoundOf(event *registry.ProcessEvent) (_ Round, opens bool) {
+	if !MayAsk(event) {
+		return Round{}, false
+	}
+	if n, path := cutNumbered(event.ReplayKey, QuestionKey); n > 0 {
+		return Round{Name: UnescapePath(path), Number: numberIn(event), Path: path, n: n}, true
+	}
+	_, step := cutNumbered(event.ReplayKey, CountedKey)
+	name, opens := strings.CutPrefix(step, QuestionStep)
+	if !opens {
+		return Round{}, false
+	}
+	return Round{Name: name, Number: numberIn(event)}, true
+}
+
+// cutNumbered splits a key of the form PREFIX:N:REST. It returns zero values for another key.
+func cutNumbered(replayKey, prefix string) (n uint64, rest string) {
+	rest, hasPrefix := strings.CutPrefix(replayKey, prefix)
+	digits, rest, hasRest := strings.Cut(rest, ":")
+	if !hasPrefix || !hasRest {
+		return 0, ""
+	}
+	if n, err := strconv.ParseUint(digits, 10, 64); err == nil && n > 0 {
+		return n, rest
+	}
+	return 0, ""
+}
+
+func numberIn(entry *registry.ProcessEvent) uint64 {
+	number, _ := strconv.ParseUint(string(jsontext.Child(entry.Payload, "value")), 10, 64)
+	return number
+}
+
+// Open reports whether the round is neither closed nor given up.
+func (r *Round) Open(find EventFinder) bool {
+	if find(fmt.Sprint(AnswerKey, r.Number)) != nil {
+		return false
+	}
+	for path := r.Path; path != ""; path = ParentPath(path) {
+		if find.outcome(path) != nil {
+			return false
+		}
+	}
+	sent := r.sent(find)
+	return sent == nil || jsontext.Child(sent.Payload, "error") == nil
+}
+
+// Describe fills in what a question has from its entries.
+func (r *Round) Describe(find EventFinder, q *registry.OpenQuestion) {
+	q.Name, q.Number = r.Name, r.Number
+	if sent := r.sent(find); sent != nil {
+		q.DeadlineMs = numberIn(sent)
+	}
+	first := find.step(QuestionKey + "1:" + r.Path)
+	if first == nil {
+		return
+	}
+	if prompt := jsontext.Child(first.Payload, "prompt"); prompt != nil {
+		q.Title, _ = jsontext.Unquote(jsontext.Child(prompt, "title"))
+		q.Payload, q.Schema = jsontext.Child(prompt, "payload"), jsontext.Child(prompt, "schema")
+		q.Validated = string(jsontext.Child(prompt, "validated")) == "true"
+	}
+}
+
+// sent returns the outcome of the step that sends the round, or nil.
+func (r *Round) sent(find EventFinder) *registry.ProcessEvent {
+	if r.Path == "" {
+		return find.step(fmt.Sprintf("%s1:%s%d", CountedKey, AskedStep, r.Number))
+	}
+	return find.outcome(r.Path + "/" + SendStep(r.n))
+}
+
+// SendStep returns the name of the step that sends a round of a question.
+func SendStep(round uint64) string {
+	if round == 1 {
+		return "send"
+	}
+	return fmt.Sprint("send ", round)
+}
+
+func (find EventFinder) outcome(path string) *registry.ProcessEvent {
+	if outcome := find.step(OutcomeKey + path); outcome != nil || ParentPath(path) != "" {
+		return outcome
+	}
+	return find.step(CountedKey + "1:" + UnescapePath(path))
+}
+
+func (find EventFinder) step(replayKey string) *registry.ProcessEvent {
+	if event := find(replayKey); event != nil && event.EventType == EventStep {
+		return event
+	}
+	return nil
+}
+
+// OutcomePath returns the path whose outcome has a replay key, or "".
+func OutcomePath(replayKey string) string {
+	if path, ok := strings.CutPrefix(replayKey, OutcomeKey); ok {
+		return path
+	}
+	if n, name := cutNumbered(replayKey, CountedKey); n == 1 {
+		return EscapeName(name)
+	}
+	return ""
+}
+
+// ClosedNumber returns the number of the question that the event with a replay key closes.
+func ClosedNumber(replayKey string) (number uint64, closes bool) {
+	digits, closes := strings.CutPrefix(replayKey, AnswerKey)
+	if !closes {
+		return 0, false
+	}
+	number, err := strconv.ParseUint(digits, 10, 64)
+	return number, err == nil
+}
