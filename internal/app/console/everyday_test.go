@@ -148,7 +148,7 @@ func testNeedsALook(t *testing.T, s *site, b *browser) {
 	b.click("Retry")
 	b.see("Creates a copy")
 	b.fill("reason", "the bug is fixed")
-	b.click("Retry process")
+	b.click("Retry job")
 	b.focused("h1", "loan-crashed-retry-1")
 	b.open("")
 	b.see("Nothing needs attention.")

@@ -29,7 +29,7 @@ func TestKeysAreShownAndRetriesRespectThem(t *testing.T) {
 		b.open("process?id=" + name + "-old")
 		b.click("Retry")
 		b.fill("reason", "once more")
-		b.click("Retry process")
+		b.click("Retry job")
 		b.see(map[string]string{"unique": "Merged submissions", "debounced": "caused by debounced-old"}[name])
 	}
 	b.fine()

@@ -66,6 +66,6 @@ func testLargeValues(t *testing.T, s *site, b *browser) {
 	}
 	b.click("Retry")
 	b.fill("reason", "once more")
-	b.click("Retry process")
+	b.click("Retry job")
 	b.see("The console cannot copy a large input. Run: holdfast job retry scan")
 }

@@ -26,7 +26,7 @@ func testRepairsKeepDelays(t *testing.T, s *site, b *browser) {
 	b.open("process?id=renewal-2")
 	b.click("Retry")
 	b.fill("reason", "it is needed")
-	b.click("Retry process")
+	b.click("Retry job")
 	b.see("caused by renewal-2", "Starting in 30 days")
 }
 

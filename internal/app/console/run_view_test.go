@@ -244,7 +244,7 @@ func testLongNumbers(t *testing.T, s *site, b *browser) {
 	s.fail(t, "ledger-1", "closed", "")
 	b.click("Retry")
 	b.fill("reason", "it is open")
-	b.click("Retry process")
+	b.click("Retry job")
 	b.focused("h1", "ledger-1-retry-1")
 	again, err := s.GetProcess(t.Context(), "ledger-1-retry-1")
 	check(t, err)

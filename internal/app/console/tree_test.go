@@ -42,7 +42,7 @@ func TestATreeIsShown(t *testing.T) {
 	b.click("Cancel")
 	b.see("This also cancels 3 unfinished descendants.")
 	b.fill("reason", "enough")
-	b.click("Cancel process")
+	b.click("Cancel job")
 	b.see("research, cleaning up", "3 cancelled")
 	record(t, s, "run", journal.Entry{Kind: journal.KindFailure, Path: "part a", Child: "a", Error: &journal.Error{Code: "cancelled"}},
 		journal.Entry{Kind: journal.KindJoined, Path: journal.GroupAll.Path("", nil)},
@@ -53,10 +53,10 @@ func TestATreeIsShown(t *testing.T) {
 	b.see("run, as part a", "by its parent")
 	b.click("Retry")
 	b.fill("reason", "once more")
-	b.click("Retry process")
+	b.click("Retry job")
 	b.see("Its parent would never read a copy")
 	b.await("another copy is asked for", `document.querySelector('[name=another]').checked = true`)
-	b.click("Retry process")
+	b.click("Retry job")
 	b.see("caused by a")
 	copies, err := s.ListProcesses(t.Context(), registry.ProcessListFilter{CausedBy: "a"}, registry.PageRequest{})
 	check(t, err)

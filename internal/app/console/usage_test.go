@@ -79,7 +79,7 @@ func TestUsageAndBudgets(t *testing.T) {
 	b.see("Spent 0 of 8 tokens")
 	b.click("Retry")
 	b.fill("reason", "once more")
-	b.click("Retry process")
+	b.click("Retry job")
 	b.see("caused by small", "Spent 0 of 7 tokens")
 	b.fine()
 }

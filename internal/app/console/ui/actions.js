@@ -7,7 +7,7 @@ import { field, h } from './dom.js'
 import { parse } from './json.js'
 import { processAddress } from './rows.js'
 import { fromField, shellOperand, short, toField } from './text.js'
-import { count, list, span, within } from './words.js'
+import { count, list, noun, span, within } from './words.js'
 
 const names = (all) => list(all.map((name) => short(name)))
 
@@ -15,41 +15,41 @@ const names = (all) => list(all.map((name) => short(name)))
 export function actionsOf(record, lease) {
   const id = record.id
   if (record.status.state !== 'running') {
-    return [record.status.state !== 'completed' && { name: 'Continue', act: () => goOn(id) }, { name: 'Retry', act: () => again(record) }].filter(Boolean)
+    return [record.status.state !== 'completed' && { name: 'Continue', act: () => goOn(id, noun(record)) }, { name: 'Retry', act: () => again(record) }].filter(Boolean)
   }
   const held = lease && lease.expires_at_epoch_ms > now()
   return [
-    !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Release', act: () => runNow(id) },
+    !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Release', act: () => runNow(id, noun(record)) },
     signals(record).length > 0 && { name: 'Signal', act: () => signal(record) },
-    lease && { name: 'Release lease', act: () => release(id, lease) },
-    { name: 'Cancel', act: () => cancel(record) },
+    lease && { name: 'Take from worker', act: () => release(id, lease, noun(record)) },
+    { name: 'Cancel', act: () => cancel(record, noun(record)) },
   ].filter(Boolean)
 }
 
-const goOn = (id) => ask({
+const goOn = (id, job) => ask({
   title: `Continue ${short(id)}?`,
   async text() {
     const { kept, children, handled, handled_by: ancestor, not_before_ms: due } = await call('PreviewContinue', { process_id: id })
     return [
-      `Starts a new generation of this process. It keeps its ID${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempt count is reset.`,
+      `Starts a new generation of this ${job}. It keeps its ID${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempt count is reset.`,
       due ? `It keeps its delay, and is ready ${within(due, now())}.` : 'It is ready immediately.',
       children > 0 && `${count(children, 'child is', 'children are')} continued with it.`,
-      handled.length > 0 && `The failure of ${names(handled)} is kept, because this process has handled it.`,
+      handled.length > 0 && `The failure of ${names(handled)} is kept, because this ${job} has handled it.`,
       ancestor && `Warning: ${short(ancestor)} has proceeded without it and may have done the work another way.`,
     ].filter(Boolean).join(' ')
   },
-  button: 'Continue process',
+  button: `Continue ${job}`,
   act: ({ reason }) => call('ContinueProcess', { process_id: id, how: { reason } }),
 })
 
-const cancel = ({ id, policy, descendants }) => ask({
+const cancel = ({ id, policy, descendants }, job) => ask({
   title: `Cancel ${short(id)}?`,
   text: [
-    'Requests cancellation of this process.',
+    `Requests cancellation of this ${job}.`,
     policy?.cleanup_ms ? `If it has started, it gets ${span(policy.cleanup_ms)} to clean up.` : 'If no worker is running it, it is canceled immediately.',
     descendants?.running && `This also cancels ${count(descendants.running, 'unfinished descendant')}.`,
   ].filter(Boolean).join(' '),
-  button: 'Cancel process', keep: 'Keep process',
+  button: `Cancel ${job}`, keep: `Keep ${job}`,
   act: ({ reason }, key) => call('AppendEvent', {
     process_id: id, request: { event_type: 'process.cancel_requested', payload: { reason }, replay: { key: `cancel:${key}` } },
   }),
@@ -57,17 +57,17 @@ const cancel = ({ id, policy, descendants }) => ask({
 
 const resumed = (id, reason, key) => ({ append_event: { process_id: id, request: { event_type: 'process.resumed', payload: { reason }, replay: { key: `resumed:${key}` } } } })
 
-const runNow = (id) => ask({
+const runNow = (id, job) => ask({
   title: `Release ${short(id)}?`,
-  text: 'Cuts short the delay, backoff or suspension of this process, so that the next available worker runs it. Limits and pauses still apply.',
-  button: 'Release process',
+  text: `Cuts short the delay, backoff or suspension of this ${job}, so that the next available worker runs it. Limits and pauses still apply.`,
+  button: `Release ${job}`,
   act: ({ reason }, key) => call('Batch', { operations: [{ update_process: { process_id: id, not_before: {} } }, resumed(id, reason, key)] }),
 })
 
-const release = (id, lease) => ask({
-  title: `Release the lease of ${short(lease.owner.owner_id)} on ${short(id)}?`,
-  text: 'The current attempt counts as failed, and the worker is fenced off: its later writes to this process are rejected. If attempts remain, another worker takes over.',
-  button: 'Force release',
+const release = (id, lease, job) => ask({
+  title: `Take ${short(id)} from ${short(lease.owner.owner_id)}?`,
+  text: `The current attempt counts as failed, and the worker’s later writes to this ${job} are rejected. If attempts remain, another worker takes over.`,
+  button: `Take ${job}`,
   act: ({ reason }) => call('ReleaseForRetry', {
     completion: { process_id: id, lease_token: lease.lease_token }, failure: { code: 'released', message: reason },
   }),
@@ -83,7 +83,7 @@ function again(record) {
       (record.budget ? ' The copy gets a new budget of the initial size.' : '') +
       (record.budgets?.some((budget) => budget.process_id !== record.id) ? ' The budgets of its ancestors do not limit the copy.' : '') +
       (due ? ` The copy keeps the delay, and is ready ${within(due, now())}.` : '') + (succeeded ? '' : ' If an earlier retry is running or has succeeded, it is shown instead.'),
-    button: 'Retry process',
+    button: `Retry ${noun(record)}`,
     fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another copy, regardless of earlier retries'))],
     async act({ reason, another }, key) {
       // The record has only a placeholder for a large input.
@@ -155,7 +155,7 @@ function signal(record) {
   const named = types.includes('work.signal')
   return ask({
     title: `Send a signal to ${short(record.id)}`,
-    text: 'Sends one signal to this process. The signal is buffered until the process waits for it.',
+    text: `Sends one signal to this ${noun(record)}. The signal is buffered until the ${noun(record)} waits for it.`,
     button: 'Send',
     fields: [
       named ? field('Name', h('input', { name: 'name', required: true, autocomplete: 'off', placeholder: 'approve' }))

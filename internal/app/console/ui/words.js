@@ -4,14 +4,21 @@ import { short } from './text.js'
 
 const units = [['day', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1000]]
 
-// span says how long something takes: "3 min", "2 days".
-export function span(ms) {
+function inLargestUnit(ms) {
   for (const [name, size] of units) {
     const n = Math.floor(ms / size)
     if (n >= 1) return name === 'day' && n > 1 ? `${n} days` : `${n} ${name}`
   }
   return 'under 1 s'
 }
+
+function inTwoUnits(ms) {
+  const [[, size], [, smaller]] = units.slice(units.findIndex(([, size]) => ms >= size))
+  return ms % size < smaller ? inLargestUnit(ms) : `${inLargestUnit(ms)} ${inLargestUnit(ms % size)}`
+}
+
+// span says how long something takes: "3 min", "2 days 23 h".
+export const span = (ms) => ms >= 3_600_000 ? inTwoUnits(ms) : inLargestUnit(ms)
 
 // duration is span for times that are compared: "40 ms", "1.5 s", "2.3 h".
 export function duration(ms) {
@@ -24,8 +31,7 @@ export function duration(ms) {
 export function elapsed(ms) {
   if (ms < 1000) return `${Math.round(ms)} ms`
   if (ms < 60_000) return `${Number((ms / 1000).toPrecision(3))} s`
-  const [[, size], [, smaller]] = units.slice(units.findIndex(([, size]) => ms >= size))
-  return ms % size < smaller ? span(ms) : `${span(ms)} ${span(ms % size)}`
+  return inTwoUnits(ms)
 }
 
 export const bytes = (n) => n < 2 ** 20 ? `${(n / 2 ** 10).toFixed(1)} KiB` : `${(n / 2 ** 20).toFixed(1)} MiB`
@@ -79,7 +85,7 @@ export const dayAndClock = (ms, now) => date(ms) === date(now) ? clock(ms) : ins
 export const author = ({ name, unverified }) => short(name || 'unknown') + (unverified ? ' (unverified)' : '')
 
 const causes = {
-  lease_expired: 'lease expired without a heartbeat',
+  lease_expired: 'the worker stopped sending heartbeats',
   holder_died: 'the worker died',
   attempt_timeout: 'attempt timed out',
   timeout: 'timed out',
@@ -102,6 +108,17 @@ export function failing({ wait, runs = {} }) {
   const lease = leases?.at(-1)
   const failedLast = last && lease && lease.ended_at_ms === last.at_ms && (lease.code ?? '') === last.code
   return { attempt: failedLast && !parked && !wait ? last : undefined, step: parked && !notBefore ? undefined : steps?.at(-1) }
+}
+
+// noun is "job" for a process that has a journal, and "process" for any other.
+export const noun = (record) => record.event_types?.some(({ name }) => name === 'work.step') ? 'job' : 'process'
+
+// attempts counts the failed attempts and the one after them. runs.attempts also counts each wake-up.
+export function attempts({ runs = {}, view, status }) {
+  const past = runs.past_leases ?? []
+  const failed = Math.max(runs.failures ?? 0, past.filter((lease) => lease.code).length)
+  const lastFailed = Boolean(past.at(-1)?.code) && !view?.holder && status.state !== 'completed'
+  return Math.min(runs.attempts ?? 0, lastFailed ? failed : failed + 1)
 }
 
 const awaitedThings = {
