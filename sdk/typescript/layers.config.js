@@ -1,16 +1,16 @@
 // The layers of src/, from the top down, for dependency-cruiser. README.md describes them.
 const layers = {
   application: "index|testing|otel|app|client|outbox|worker|hooks|hung|suspension|shutdown|chaos",
-  calls: "run|definition|step|sqlstep|admission|future|group|map|calls",
+  calls: "run|definition|step|sqlstep|admission|future|group|map|prompt|calls",
   attempt: "attempt",
-  parts: "replay|restarts|stay|delivery|cancellation|continuation|stream|transfers|warnings|yielding",
+  parts: "replay|restarts|stay|delivery|cancellation|continuation|stream|transfers|warnings|listeners|yielding",
   state: "state",
   blocks:
-    "context|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots",
+    "context|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots|log",
   records: "order|trace|journal|reactions|timers|delays|path",
   thread: "thread/[a-z]+|thread-source\\.d|channel",
   requests: "options|validation|database|values|roundtrip|transport|pool|connection|certificates|positions|proxies",
-  values: "failure|errors|amounts|job|wire|transcript|schema|losses|json|time|realm",
+  values: "failure|traceback|details|errors|amounts|job|question|wire|transcript|schema|losses|json|time|realm",
 };
 
 const files = (patterns) => `^src/(${patterns.join("|")})\\.ts$`;

@@ -8,6 +8,7 @@ import { describe, type Ending, endingOf, failureOf, isFinal } from "./failure.j
 import { Journal } from "./journal.js";
 import { encode, type Encoded } from "./json.js";
 import { type Late, Linger, unnamedCall } from "./linger.js";
+import { Listeners } from "./listeners.js";
 import type { Observation } from "./observation.js";
 import { Order, type Rules } from "./order.js";
 import { Output } from "./output.js";
@@ -24,6 +25,7 @@ import { Streams } from "./stream.js";
 import { maxTimerMs, type Trust } from "./time.js";
 import { unwatchTimers, watchTimers } from "./timer-watch.js";
 import { Trace } from "./trace.js";
+import { tracebackOf } from "./traceback.js";
 import { Transfers } from "./transfers.js";
 import { Unwinding } from "./unwinding.js";
 import { Item, Upload } from "./values.js";
@@ -55,6 +57,7 @@ export class Attempt implements AttemptState {
   readonly streams: Streams;
   readonly transfers: Transfers;
   readonly warnings: Warnings;
+  readonly listeners: Listeners;
   readonly cancellation: Cancellation;
   readonly continuation = new Continuation(this);
   readonly delivery: Delivery;
@@ -127,8 +130,10 @@ export class Attempt implements AttemptState {
     );
     this.output = new Output(this, host.outbox, previous?.output);
     this.streams = new Streams(this, this.output);
+    frame.log = (source, text) => this.streams.log(source, text);
     this.transfers = new Transfers(this, previous?.transfers);
     this.warnings = new Warnings(this);
+    this.listeners = new Listeners(this.warnings);
     this.cancellation = new Cancellation(this, this.#interrupt, () => this.delivery.schedule());
     this.delivery = new Delivery(this, this.cancellation, {
       paceOf: (ticket) => this.restarts.paceOf(ticket),
@@ -305,7 +310,7 @@ export class Attempt implements AttemptState {
       if (this.unwinding.started || !this.replay.returned(frame, failure)) return release;
       if (!failure.snooze && !signal.aborted) this.warn("job attempt failed", { code: failure.code, error });
       if (failure.causes?.length) this.recordInterruptions(frame);
-      return { failure };
+      return { failure: this.withTraceback(failure, error) };
     }
   }
 
@@ -317,8 +322,9 @@ export class Attempt implements AttemptState {
   }
 
   #close(ending: Ending): void {
-    // A connection that a step has opened retains its meter, which must not lead to the attempt.
+    // A connection that a step has opened retains its meter and frame, which must not lead to the attempt.
     this.permits.onRelease = undefined;
+    this.root.frame.log = undefined;
     this.transfers.abort();
     this.replay.end();
     const succeeded = ending.outcome === "completed" || ending.outcome === "continued";
@@ -349,6 +355,9 @@ export class Attempt implements AttemptState {
     const { held } = this;
     const reply = await this.#request("FinishJobs", held ? fields : release);
     if ("rejected" in reply) {
+      // A firewall may object to the paths in a traceback, and the failure matters more.
+      if ("failure" in outcome && outcome.failure.traceback)
+        return this.#finish({ failure: { ...outcome.failure, traceback: undefined } });
       this.warn("failed to finish job attempt", { error: reply.rejected });
       const failure = failureFor(reply.proxyFault ?? "output_refused", reply.rejected);
       // A proxy may accept a failure with another message.
@@ -576,6 +585,11 @@ export class Attempt implements AttemptState {
 
   failureOf(error: unknown): wire.Failure {
     return failureOf(error, (path) => this.journal.outcome(path)?.error !== undefined);
+  }
+
+  withTraceback(failure: wire.Failure, error: unknown): wire.Failure {
+    if (!this.host.tracebacks || !this.job.traced || failure.snooze) return failure;
+    return { ...failure, traceback: tracebackOf(error) };
   }
 
   warn(message: string, fields?: Record<string, unknown>): void {

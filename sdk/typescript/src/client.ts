@@ -6,9 +6,11 @@ import { HoldfastError, JobFailedError } from "./errors.js";
 import type { Hooks } from "./hooks.js";
 import { type Job, jobOf, newJobId } from "./job.js";
 import { encode, Encoded, fitting, maxLargeBytes } from "./json.js";
+import { withoutJobLog } from "./log.js";
 import { Observation, type Submission } from "./observation.js";
 import { type CallOptions, jobSpec, type SignalOrSubmitOptions, type SubmitOptions } from "./options.js";
 import { isOverProxyLimit } from "./proxies.js";
+import { type Question, questionOf } from "./question.js";
 import { changeOf, reportChange } from "./roundtrip.js";
 import { duration, retryDelay } from "./time.js";
 import type { StreamChunk } from "./transcript.js";
@@ -235,26 +237,56 @@ export class Client {
       try {
         return await this.transport.call<wire.Job>("SignalOrSubmitJob", request, signal);
       } catch (cause) {
-        if (!(cause instanceof HoldfastError)) throw cause;
-        // A node of 0.3.0 reports only an unknown method.
-        if (cause.code === "Unsupported") {
-          const message = "signalOrSubmit needs storage format 4: upgrade the cluster";
-          throw new HoldfastError(cause.code, message, { definite: cause.definite, cause });
-        }
-        if (cause.code !== "Busy" || performance.now() >= giveUpAt) throw cause;
+        const retries = cause instanceof HoldfastError && cause.code === "Busy" && performance.now() < giveUpAt;
+        if (!retries) throw explainUnsupported(cause, "signalOrSubmit needs storage format 4: upgrade the cluster");
       }
       // If the signal ends the sleep, the next try throws its reason.
       await sleep(retryDelay(tries), undefined, { signal }).catch(() => undefined);
     }
   }
 
+  /** Yields the open questions of the jobs that match all of the given fields, oldest first. */
+  async *questions(
+    options: CallOptions & { kind?: string; labels?: Record<string, string>; jobId?: string } = {},
+  ): AsyncGenerator<Question, void, undefined> {
+    const { kind, labels, jobId, signal } = options;
+    // Either would match more questions than the caller means to answer.
+    if (jobId === "") throw new TypeError("jobId must not be empty");
+    if (Object.values<unknown>(labels ?? {}).includes(undefined)) throw new TypeError("a label must not be undefined");
+    const filter = { kind, labels: labels && { ...labels }, process_id: jobId };
+    let token = "";
+    do {
+      const page = await this.#listQuestions({ filter, page: { token } }, signal);
+      for (const question of page.questions) {
+        signal?.throwIfAborted();
+        yield questionOf(question);
+      }
+      token = page.next_page_token;
+    } while (token);
+  }
+
+  async #listQuestions(request: object, signal: AbortSignal | undefined): Promise<wire.QuestionPage> {
+    try {
+      return await this.transport.call<wire.QuestionPage>("ListQuestions", request, signal);
+    } catch (cause) {
+      throw explainUnsupported(cause, "this cluster cannot list questions: upgrade all nodes");
+    }
+  }
+
+  /**
+   * Answers a listed question. If that is validated and the value does not match, it throws a `HoldfastError` with
+   * the code `PayloadRejected`, and the question stays open.
+   */
+  answer(question: Pick<Question, "jobId" | "number">, value: unknown, options?: MessageOptions): Promise<void>;
   /** Answers the question with that `number` or `name`, or else the job's only open question. */
+  answer(id: string, value: unknown, options?: MessageOptions & { number?: number; name?: string }): Promise<void>;
   async answer(
-    id: string,
+    target: string | Pick<Question, "jobId" | "number">,
     value: unknown,
     options: MessageOptions & { number?: number; name?: string } = {},
   ): Promise<void> {
-    const { number, name, requestId, signal } = options;
+    const { name, requestId, signal } = options;
+    const { jobId: id, number } = typeof target === "object" ? target : { jobId: target, number: options.number };
     const encoded = this.#encode("an answer", value);
     const request = { job_id: id, value: encoded, number, name, request_id: requestId || randomUUID() };
     await this.transport.call("AnswerJob", request, signal);
@@ -274,15 +306,21 @@ export class Client {
   }
 }
 
+/** A node of 0.3.0 reports only an unknown method. */
+function explainUnsupported(cause: unknown, message: string): unknown {
+  if (!(cause instanceof HoldfastError) || cause.code !== "Unsupported") return cause;
+  return new HoldfastError(cause.code, message, { definite: cause.definite, cause });
+}
+
 /** A logger can throw, as JSON.stringify does for the circular errors of HTTP clients. That must not affect a job. */
 function guarded(logger: Logger): Logger {
   return {
     warn(message, fields) {
       try {
-        logger.warn(message, fields);
+        withoutJobLog(() => logger.warn(message, fields));
       } catch (error) {
         // The fields may have secrets that the logger would have redacted.
-        console.warn("the logger failed", { message, error });
+        withoutJobLog(() => console.warn("the logger failed", { message, error }));
       }
     },
   };

@@ -53,6 +53,8 @@ export class Frame {
   transactional = false;
   /** A call in it, or in a step inside of it, will never settle. */
   parked = false;
+  /** In the handler's frame, until the attempt is over: writes to the job's log. */
+  log: ((source: Frame, text: string) => void) | undefined;
 
   constructor(parent: Frame | undefined, path: string, order: Order, strict: boolean) {
     this.parent = parent;

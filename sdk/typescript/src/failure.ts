@@ -97,10 +97,15 @@ export function errorTree(root: unknown): unknown[] {
   const errors = new Set([root]);
   for (const error of errors) {
     if (!isError(error)) continue;
-    if (isAggregate(error) && Array.isArray(error.errors)) for (const inner of error.errors) errors.add(inner);
+    for (const inner of innerErrors(error)) errors.add(inner);
     if (error.cause !== undefined) errors.add(error.cause);
   }
   return [...errors];
+}
+
+/** Returns the errors in an AggregateError. */
+export function innerErrors(error: Error): unknown[] {
+  return isAggregate(error) && Array.isArray(error.errors) ? error.errors : [];
 }
 
 function isAggregate(error: Error): error is AggregateError {

@@ -156,11 +156,14 @@ async function resolve<T>(attempt: Attempt, context: Context, future: Future<T>)
   const wait = new Wait(attempt, context, future);
   const recorded = attempt.journal.outcome(wait.path);
   const ticket = openWait(attempt, context, wait.path, future.path, recorded);
+  attempt.listeners.add([future], ticket, recorded !== undefined);
   await future.held;
   if (!recorded) await clearance(attempt, context, ticket);
   const outcome = await wait.outcome();
   try {
-    return await deliver(attempt, context, ticket, outcome, future.schema);
+    const value = await deliver(attempt, context, ticket, outcome, future.schema);
+    attempt.listeners.took(context.frame, future.path, ticket);
+    return value;
   } finally {
     wait.end(outcome);
   }

@@ -31,6 +31,7 @@ export async function select(attempt: Attempt, context: Context, futures: Future
   const { order } = context.frame;
   const recorded = attempt.journal.outcome(path);
   const ticket = openWait(attempt, context, path, last.path, recorded);
+  attempt.listeners.add(futures, ticket, recorded !== undefined);
   await started(futures);
   if (!recorded) await clearance(attempt, context, ticket);
   const check = (offer: wire.Offer) => waits[members.indexOf(offer.member)]?.check(offer);
@@ -41,7 +42,9 @@ export async function select(attempt: Attempt, context: Context, futures: Future
   const winner = waits[index] ?? attempt.fail("step_changed", `the winner of "${path}" is not one of its futures`);
   const won = { ...(await winner.outcome()), sequence: outcome.sequence };
   try {
-    return [index, await deliver(attempt, context, ticket, won, winner.future.schema)];
+    const value = await deliver(attempt, context, ticket, won, winner.future.schema);
+    attempt.listeners.took(context.frame, winner.path, ticket);
+    return [index, value];
   } finally {
     winner.end(won);
     // A handler in another language awaits the winner in a call of its own, unless that is a timer.

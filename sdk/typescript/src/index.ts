@@ -18,6 +18,7 @@ export type { Future } from "./future.js";
 export type { Hooks } from "./hooks.js";
 export type { Job } from "./job.js";
 export type { Stored } from "./json.js";
+export { jobLog } from "./log.js";
 export type { Observer, SubmitObserver } from "./observation.js";
 export type {
   Backoff,
@@ -29,6 +30,8 @@ export type {
   SubmitOptions,
 } from "./options.js";
 export type { Outbox } from "./outbox.js";
+export type { AskOptions } from "./prompt.js";
+export type { Question } from "./question.js";
 export type { Run } from "./run.js";
 export type { Schema } from "./schema.js";
 export type { Step, StepOptions } from "./step.js";

@@ -11,8 +11,9 @@ import { maxLargeBytes, type Stored } from "./json.js";
 import { mapItems } from "./map.js";
 import { budgetSpec, jobSpec, type SpawnOptions, withDefaults } from "./options.js";
 import { childPath, displayPath, endPath } from "./path.js";
+import { type AskOptions, checkPayload, promptOf } from "./prompt.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
-import { type Schema, validate } from "./schema.js";
+import { booleanSchema, type Schema, validate } from "./schema.js";
 import { SqlStep } from "./sqlstep.js";
 import { runStep, type Step, type StepOptions, type StepSpec } from "./step.js";
 import type { Stream } from "./stream.js";
@@ -21,6 +22,7 @@ import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
 type Futures = readonly Future<unknown>[];
+type Asking = AskOptions & { schema?: Schema | BooleanConstructor };
 
 /**
  * One attempt at a job, as passed to its handler.
@@ -269,26 +271,37 @@ export class Run<NextInput = unknown> {
   }
 
   /**
-   * Asks a person or another system, and waits for the answer. `send` runs as a step, and passes on the
-   * `number` that `Holdfast.answer` takes. After an answer that does not match the schema, it runs again
-   * with a new number. After `withinMs`, the call throws a StepError with the code `no_answer`.
+   * Asks a person or another system, and waits for the answer. The question is listed in the console's inbox and by
+   * `Holdfast.questions`. With `schema: Boolean`, the inbox offers Approve and Reject. After an answer that does not
+   * match the schema, the question is asked again with a new number.
    */
+  ask(name: string, options: AskOptions & { schema: BooleanConstructor }): Promise<boolean>;
+  ask<T = unknown>(name: string, options: AskOptions & { schema?: Schema<unknown, T> }): Promise<T>;
+  /** The short form of a question that has only the option `send`. */
   ask<T = unknown>(
     name: string,
     send: (question: Step & { readonly number: number }) => unknown,
-    { withinMs, schema }: { withinMs: number; schema?: Schema<unknown, T> },
-  ): Promise<T> {
+    options: { withinMs: number; schema?: Schema<unknown, T> },
+  ): Promise<T>;
+  ask(name: string, ...args: [Asking] | [AskOptions["send"], Asking]): Promise<unknown> {
+    const options = args.length === 1 ? { ...args[0] } : { ...args[1], send: args[0] };
+    const { withinMs, send } = options;
+    const schema = options.schema === Boolean ? booleanSchema : (options.schema as Schema | undefined);
     const attempt = this.#attempt;
     return enterNamed(attempt, name, "question", async (context, ticket) => {
       const { path } = ticket;
       const within = duration("withinMs", Math.max(0, withinMs));
       const check = (offer: wire.Offer) => validate(schema, offer.value);
+      if (send !== undefined && typeof send !== "function")
+        attempt.fail("invalid_step", `question "${path}": send must be a function`);
+      checkPayload(attempt, path, options.payload);
+      const start = () =>
+        record(attempt, context, { path, question: true, prompt: promptOf(attempt, path, options, schema) });
       let outcome = outcomeOf(attempt, context, path);
       while (!outcome) {
-        const { number = 0, send_path = "" } =
-          attempt.journal.get(path) ?? (await record(attempt, context, { path, question: true }));
+        const { number = 0, send_path = "" } = attempt.journal.get(path) ?? (await start());
         const fn = async (step: Step) => {
-          await send({ ...step, number });
+          await send?.({ ...step, number });
         };
         const sent = await runStep(attempt, context, { path: send_path, ticket, fn, withinMs: within });
         if (sent.error) {

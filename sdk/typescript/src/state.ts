@@ -28,6 +28,7 @@ export interface Host {
   /** Unwinding an earlier handler of the job has disturbed a branch. */
   readonly disturbed: boolean;
   readonly leaseMs: number;
+  readonly tracebacks: boolean;
   readonly slots: Slots;
   readonly receipts: Receipts;
   /** Identifies the attempt in its worker. */

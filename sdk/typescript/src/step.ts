@@ -3,6 +3,7 @@ import type { Amounts } from "./amounts.js";
 import type { Attempt } from "./attempt.js";
 import { clearance, knownOutcome, outcomeOf } from "./calls.js";
 import { type Context, contexts, Frame, Parked, sharedController } from "./context.js";
+import { type Details, detailsOf } from "./details.js";
 import { RetryableError } from "./errors.js";
 import { describe, type Ending, endingOf, isFinal, pauseOf } from "./failure.js";
 import { Future } from "./future.js";
@@ -43,6 +44,10 @@ export interface StepOptions {
    * After a crash, a lost lease or a timeout, the step fails with `outcome_unknown`.
    */
   once?: boolean;
+  /** A display name of up to 256 bytes, for the console. Unlike the step's name, it can change at any time. */
+  title?: string;
+  /** Its first 1 KiB of JSON is recorded with each run. Whoever may read the job can read it, so leave out secrets. */
+  arguments?: unknown;
 }
 
 /** @internal */
@@ -162,7 +167,8 @@ async function recover(attempt: Attempt, context: Context, frame: Frame, spec: S
   frame.meter = new Meter(attempt.permits, spec.path, needs);
   const cleanup = attempt.replay.isCleanup(spec.ticket.order, spec.path);
   await endRun(attempt, context, frame);
-  await recordResult(attempt, frame, spec, result, { after: attempt.journal.lastFailure?.path, cleanup });
+  const after = attempt.journal.lastFailure?.path;
+  await recordResult(attempt, frame, spec, result, { after, cleanup, ...detailsFor(attempt, spec) });
 }
 
 /** The driver's timers and connections belong to the step, and not to the function around it. */
@@ -184,6 +190,8 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   const attempts = spec.attempts === Infinity ? 0 : spec.attempts;
   const { exchange, journal, replay, rules } = attempt;
   const backoff = backoffSpec(spec.backoff);
+  // The function may change its arguments.
+  const details = detailsFor(attempt, spec);
   const startedAt = performance.now();
   let run = await callFunction(attempt, context, frame, spec);
   if (spec.sql && "error" in run) {
@@ -197,7 +205,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   await endRun(attempt, context, frame, "error" in run ? attempt.failureOf(run.error) : undefined);
 
   if ("result" in run) {
-    await recordResult(attempt, frame, spec, run.result, { after, took_ms, cleanup });
+    await recordResult(attempt, frame, spec, run.result, { after, took_ms, cleanup, ...details });
     return { outcome: "completed" };
   }
   // No later run could find out how an at-most-once step has ended.
@@ -215,7 +223,8 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     after,
     took_ms,
     cleanup,
-    failure: { failure, retries, attempts, backoff },
+    ...details,
+    failure: { failure: attempt.withTraceback(failure, run.error), retries, attempts, backoff },
     settlement: settle(attempt, frame, run.error),
   });
   attempt.warnings.ifDropped(context.frame, path, "failed");
@@ -223,6 +232,11 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     attempt.warn("step failed; will retry", { step: path, code: failure.code, error: run.error });
   }
   return endingOf(failure, call.done);
+}
+
+/** A node of 0.3.0 would reject the fields. */
+function detailsFor(attempt: Attempt, spec: StepSpec): Details {
+  return attempt.job.traced ? detailsOf(spec) : {};
 }
 
 async function recordResult(

@@ -46,6 +46,12 @@ export class Streams {
     };
   }
 
+  /** Unlike a write, logging does not count as activity, and a line that comes too late is not worth a warning. */
+  log(frame: Frame, text: string): void {
+    const { recording, held } = this.#attempt;
+    if (recording && held && !frame.returned) this.#add(frame, "log", text);
+  }
+
   #write(frame: Frame, stream: string, text: string): void {
     const attempt = this.#attempt;
     if (frame.returned) {
@@ -55,6 +61,11 @@ export class Streams {
     }
     // A step in flight keeps the job from being suspended anyway.
     if (!frame.parent || !frame.inFlight) attempt.active();
+    this.#add(frame, stream, text);
+  }
+
+  #add(frame: Frame, stream: string, text: string): void {
+    const attempt = this.#attempt;
     const source = frame.parent ? frame.path : handlerSource(frame, attempt.job.traced);
     const replaying = !frame.parent && !this.#advanced && attempt.journal.unreached.size > 0;
     if (replaying) this.#held.push([this.#output, frame, stream, source, text]);

@@ -91,6 +91,8 @@ export interface Call {
   child_kind?: string;
   number?: number;
   send_path?: string;
+  /** What a question was asked about. */
+  payload?: unknown;
   winner?: string;
   large_value?: StoredValue;
   /** When the outcome of a wait was ready. */
@@ -99,6 +101,32 @@ export interface Call {
   interrupted?: boolean;
   /** The SDK's own copy of a large result that it has just recorded, until the handler gets it. */
   recorded?: Encoded;
+}
+
+export interface Prompt {
+  title?: string;
+  payload?: Encoded;
+  schema?: Encoded;
+  validated?: true;
+}
+
+export interface OpenQuestion {
+  process_id: string;
+  kind: string;
+  labels: { key: string; value: string }[];
+  name: string;
+  number: number;
+  asked_at_ms: number;
+  deadline_ms: number;
+  title: string;
+  payload?: unknown;
+  schema?: Record<string, unknown>;
+  validated: boolean;
+}
+
+export interface QuestionPage {
+  questions: OpenQuestion[];
+  next_page_token: string;
 }
 
 export interface TraceFlags {
@@ -177,6 +205,7 @@ export interface Failure {
   retry_after_ms?: number;
   snooze?: boolean;
   causes?: string[];
+  traceback?: string;
 }
 
 export interface Wait {

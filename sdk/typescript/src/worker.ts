@@ -62,6 +62,11 @@ export interface WorkerOptions {
    * TTL of a second, or more. The default is false.
    */
   prefetch?: boolean;
+  /**
+   * Stores the stack of an error with the failure of its step or handler, where whoever may read the job can see
+   * its function names and file paths. The default is true.
+   */
+  tracebacks?: boolean;
   /** Shown by `holdfast worker list`. The default ID is `hostname:pid`. */
   id?: string;
   version?: string;
@@ -94,6 +99,7 @@ export class Worker {
   readonly #leaseMs: number;
   readonly #drainTimeoutMs: number;
   readonly #prefetch: boolean;
+  readonly #tracebacks: boolean;
   readonly #hung: HungHandlers;
   readonly #slots: Slots;
   readonly #receipts = new Receipts();
@@ -120,6 +126,7 @@ export class Worker {
     options: WorkerOptions,
   ) {
     const { concurrency: slots = 10, maxHung = slots, id = `${hostname()}:${process.pid}`, version } = options;
+    const { tracebacks = true } = options;
     const leaseMs = duration("leaseTtlMs", options.leaseTtlMs ?? 30_000);
     if (handlers.size === 0) throw new TypeError("a worker needs at least one job kind with a handler");
     if (!Number.isInteger(slots) || slots < 1) throw new RangeError(`concurrency must be at least 1, got ${slots}`);
@@ -127,12 +134,15 @@ export class Worker {
     if (!(maxHung >= 0) || Math.floor(maxHung) !== maxHung)
       throw new RangeError(`maxHung must be at least 0, got ${maxHung}`);
     if (options.exit && options.signal) throw new TypeError("exit acts on SIGTERM and SIGINT, so it excludes signal");
+    // The string "false" from the environment must not leave them on.
+    if (typeof tracebacks !== "boolean") throw new TypeError("tracebacks must be true or false");
     this.#transport = transport;
     this.#outbox = new Outbox(transport, leaseMs);
     this.#leaseMs = leaseMs;
     // With one slot, programs can rely on the order of the queue, which released jobs would disturb.
     const prefetch = options.prefetch === true && slots > 1 && leaseMs >= minPrefetchTtlMs;
     this.#prefetch = prefetch;
+    this.#tracebacks = tracebacks;
     this.#logger = logger;
     this.#hooks = hooks;
     this.#handlers = handlers;
@@ -239,6 +249,7 @@ export class Worker {
       lingerMs: this.#suspensions.lingerMs(job),
       disturbed: this.#suspensions.hasDisturbed(job.lease.job_id),
       leaseMs: this.#leaseMs,
+      tracebacks: this.#tracebacks,
       slots: this.#slots,
       receipts: this.#receipts,
       key,

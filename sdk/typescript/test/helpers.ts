@@ -158,6 +158,16 @@ export async function warningsOf(node: string, id: string): Promise<string[]> {
   return errors.map(({ code, message }) => `${code}: ${message}`);
 }
 
+type Details = { title?: string; arguments?: string; traceback?: string };
+
+/** Returns the details of those entries of a job that have any, each with the kind of its entry. */
+export async function detailsOf(node: string, id: string): Promise<(Details & { kind: string })[]> {
+  const { events } = JSON.parse(await call(node, "EventsAfter", { process_id: id })) as {
+    events: { payload: { kind: string; details?: Details } | null }[];
+  };
+  return events.flatMap(({ payload }) => (payload?.details ? { kind: payload.kind, ...payload.details } : []));
+}
+
 /** Creates a directory for one test. */
 export async function temporaryDirectory(t: TestContext): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), "holdfast-test-"));
@@ -252,4 +262,15 @@ export async function proxy(
     server.close().closeAllConnections();
   });
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** Starts a proxy that tells workers that the cluster lacks storage format 4. It adds their requests to `sent`. */
+export function beforeFormat4(t: TestContext, node: string, sent: string[]): Promise<string> {
+  return proxy(t, node, async ({ body, forward }) => {
+    sent.push(body);
+    const reply = await forward();
+    return new Response((await reply.text()).replaceAll(/"traced":\s*true/g, '"traced":false'), {
+      status: reply.status,
+    });
+  });
 }

@@ -4,7 +4,7 @@ import { test, type TestContext } from "node:test";
 import { type Database, type JobOptions, PermanentError, type Run, type StepOptions } from "holdfast-sdk";
 import type pg from "pg";
 import { z } from "zod";
-import { call, codeOf, deferred, eventually, Fixture, proxy, sharedNode } from "./helpers.js";
+import { call, codeOf, deferred, detailsOf, eventually, Fixture, proxy, sharedNode } from "./helpers.js";
 import { inTransaction, poolFor, sharedPostgres } from "./postgres.js";
 
 const node = sharedNode();
@@ -391,4 +391,19 @@ test("a branch that outlives a failed SQL step writes nothing", async (t) => {
     return String(await late);
   });
   assert.deepEqual(got, ["Error: the transaction of this SQL step has ended", 0]);
+});
+
+test("a SQL step records its title, its arguments and the traceback of a failed run", async (t) => {
+  const pool = poolFor(t, postgres);
+  const f = new Fixture(t, [node()]);
+  let runs = 0;
+  const debit = () => assert.ok(++runs > 1);
+  const job = f.app.job(f.kind, (run) => run.sqlStep("debit", pool, debit, { backoff, title: "Debit", arguments: 5 }));
+  f.work();
+  const { id } = await f.app.wait((await job.submit(null)).id);
+  const [{ traceback = "", ...retry } = {}, result] = await detailsOf(node(), id);
+  const details = { title: "Debit", arguments: "5" };
+  assert.deepEqual(retry, { kind: "retry", ...details });
+  assert.deepEqual(result, { kind: "result", ...details });
+  assert.match(traceback, /at debit .*sqlstep\.test\.js/);
 });

@@ -1,0 +1,187 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { type AskOptions, type Holdfast, type Question, type Run, type Schema, Snooze } from "holdfast-sdk";
+import { z } from "zod";
+import { beforeFormat4, eventually, Fixture, proxy, sharedNode, suspended } from "./helpers.js";
+
+const node = sharedNode();
+const withinMs = 60_000;
+
+type Filter = Parameters<Holdfast["questions"]>[0];
+
+async function list(app: Holdfast, filter: Filter): Promise<Question[]> {
+  const questions = [];
+  for await (const question of app.questions(filter)) questions.push(question);
+  return questions;
+}
+
+/** Waits until a job has an open question that has been sent. `other` is the number of one that does not count. */
+async function asked({ app }: Fixture, jobId: string, other = 0): Promise<Question> {
+  let question: Question | undefined;
+  await eventually(async () => {
+    [question] = await list(app, { jobId });
+    return question?.deadline !== undefined && question.number !== other;
+  });
+  return question as Question;
+}
+
+/** Starts a job with one attempt, and returns its ID. */
+async function start(f: Fixture, handler: (run: Run) => unknown): Promise<string> {
+  const job = f.app.job(f.kind, { version: 1, attempts: 1 }, handler);
+  f.work();
+  return (await job.submit(null)).id;
+}
+
+/** Like `start`, with a job for each row of a table. They share a worker, which is slow to start. */
+async function startEach<Row>(f: Fixture, table: Record<string, Row>, handler: (run: Run, row: Row) => unknown) {
+  const job = f.app.job(f.kind, { version: 1, attempts: 1 }, (run, what: string) => handler(run, table[what] as Row));
+  f.work();
+  const submit = async ([what, row]: [string, Row]) => ({ id: (await job.submit(what)).id, what, row });
+  return Promise.all(Object.entries(table).map(submit));
+}
+
+void describe("a question", { concurrency: true }, () => {
+  test("is listed with its prompt, and asked again after an answer of another type", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const payload = { cents: 2n ** 60n, note: "<b>" };
+    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+      const approved: boolean = await run.ask("approve", {
+        title: "Refund \ud83d",
+        payload,
+        schema: Boolean,
+        withinMs,
+      });
+      return approved;
+    });
+    f.work();
+    const { id } = await job.submit(null, { labels: { team: "a" } });
+    const first = await asked(f, id);
+    const { number, askedAt, deadline, ...prompt } = first;
+    const expected = { jobId: id, kind: f.kind, labels: { team: "a" }, name: "approve", title: "Refund \ufffd" };
+    assert.deepEqual(prompt, { ...expected, payload, jsonSchema: { type: "boolean" }, validated: false });
+    assert.ok(askedAt.getTime() > 0 && deadline && deadline > askedAt);
+
+    await f.app.answer(first, "yes");
+    const second = await asked(f, id, number);
+    assert.deepEqual([second.title, second.payload], [first.title, payload]);
+    await suspended(node(), id);
+    await assert.rejects(f.app.answer(first, true), { code: "ReplayConflict" });
+    await f.app.answer(second, false);
+    assert.deepEqual([await job.result(id), await list(f.app, { jobId: id })], [false, []]);
+  });
+
+  test("is validated with the input side of its schema, and stays open after a rejection", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const sent: number[] = [];
+    const schema = z.object({ cents: z.string().transform(Number), note: z.string().default("none") });
+    const send = ({ number }: { number: number }) => sent.push(number);
+    const id = await start(f, (run) => run.ask("amount", { schema, validate: true, send, withinMs }));
+    const question = await asked(f, id);
+    assert.deepEqual([question.validated, question.jsonSchema?.required], [true, ["cents"]]);
+    const message = /does not match the schema of question "amount", which stays open.*cents/s;
+    await assert.rejects(f.app.answer(question, { cents: 5 }), { code: "PayloadRejected", definite: true, message });
+    await f.app.answer(question, { cents: "5" });
+    assert.deepEqual([await f.app.result(id), sent], [{ cents: 5, note: "none" }, [question.number]]);
+  });
+
+  const large = z.string().describe("x".repeat(64 << 10));
+  const forms: Record<string, [options: Partial<AskOptions> & { schema?: Schema }, expected: unknown]> = {
+    "no schema": [{}, undefined],
+    "a schema without a JSON form": [{ schema: z.coerce.date() }, undefined],
+    "a large schema": [{ schema: large }, undefined],
+    "its own JSON Schema": [{ schema: z.string(), jsonSchema: { enum: ["a"] } }, { enum: ["a"] }],
+  };
+  test("has a form only if there is a JSON Schema", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const jobs = await startEach(f, forms, (run, [options]) => run.ask("form", { ...options, withinMs }));
+    for (const { id, what, row } of jobs) assert.deepEqual((await asked(f, id)).jsonSchema, row[1], what);
+  });
+
+  const mistakes: Record<string, [options: Partial<AskOptions> & { schema?: Schema }, message: RegExp]> = {
+    "a long title": [{ title: "ä".repeat(513) }, /title has 1026 bytes/],
+    "a large payload": [{ payload: "x".repeat(3 << 20) }, /payload has \d+ bytes/],
+    "a payload that is not JSON": [{ payload: new Map() }, /payload is not JSON: a Map/],
+    "half a character in its payload": [{ payload: "\ud83d" }, /payload has an unpaired surrogate/],
+    "validation without a schema": [{ validate: true }, /validate needs the option jsonSchema/],
+    "validation with a large schema": [{ validate: true, schema: large }, /JSON Schema has \d+ bytes/],
+    "a JSON Schema that does not compile": [{ validate: true, jsonSchema: { type: 1 } }, /cannot be validated/],
+    "a validator as its JSON Schema": [{ jsonSchema: z.boolean() }, /is a validator/],
+    "a promise for send": [{ send: Promise.resolve() as never }, /send must be a function/],
+  };
+  test("with a mistake fails its job", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const jobs = await startEach(f, mistakes, (run, [options]) => run.ask("wrong", { ...options, withinMs }));
+    for (const { id, what, row } of jobs)
+      await assert.rejects(f.app.result(id), { code: "invalid_step", message: row[1] }, what);
+  });
+
+  const replays: Record<string, [first: unknown, later: unknown, outcome: unknown]> = {
+    "another order of fields": [{ a: 1, b: 2 }, { b: 2, a: 1 }, true],
+    "a new payload": [undefined, 1, true],
+    "no payload": [1, undefined, true],
+    "another payload": [{ cents: 500 }, { cents: 90_000 }, "step_changed"],
+    "a payload in place of null": [null, 1, "step_changed"],
+  };
+  test("that has been answered is replayed unless its payload has changed", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const answered = new Set<string>();
+    const jobs = await startEach(f, replays, async (run, [first, later]) => {
+      const options = answered.has(run.id) ? { title: "new", payload: later } : { title: "old", payload: first };
+      const answer = await run.ask("approve", { ...options, withinMs });
+      if (answered.has(run.id)) return answer;
+      answered.add(run.id);
+      throw new Snooze(1);
+    });
+    for (const { id, what, row } of jobs) {
+      await f.app.answer(await asked(f, id), true);
+      const { result, error } = await f.app.wait(id);
+      assert.equal(result ?? error?.code, row[2], what);
+    }
+  });
+
+  test("before format 4 loses a derived schema, and cannot have a prompt", async (t) => {
+    const sent: string[] = [];
+    const f = new Fixture(t, [await beforeFormat4(t, node(), sent)]);
+    const id = await start(f, async (run) => {
+      await run.ask("plain", { schema: z.boolean(), withinMs });
+      await run.ask("titled", { title: "Refund?", withinMs });
+    });
+    await f.app.answer(await asked(f, id), true);
+    await assert.rejects(f.app.result(id), { code: "unsupported", message: /"titled".*upgrade the cluster/ });
+    assert.doesNotMatch(sent.join(), /"prompt"/);
+  });
+});
+
+void describe("the list of questions", { concurrency: true }, () => {
+  test("has those of a kind, label or job, on pages that may be empty", async (t) => {
+    let requests = 0;
+    const url = await proxy(t, node(), async ({ body }) => {
+      const request = JSON.parse(body) as { page: { token: string } };
+      const token = request.page.token.replace("empty ", "");
+      if (requests++ % 2 === 0) return Response.json({ questions: [], next_page_token: `empty ${token}` });
+      const smaller = JSON.stringify({ ...request, page: { token, size: 1 } });
+      const headers = { "content-type": "application/json" };
+      return fetch(`${node()}/api/v1/ListQuestions`, { method: "POST", headers, body: smaller });
+    });
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, (run) => run.ask("approve", { withinMs }));
+    f.work();
+    const jobs = await job.submitMany(["a", "b", "a"].map((team) => ({ input: null, labels: { [f.kind]: team } })));
+    const ids = jobs.map(({ id }) => id);
+    for (const id of ids) await asked(f, id);
+
+    const { app } = new Fixture(t, [url]);
+    const idsOf = async (filter: Filter) => (await list(app, filter)).map(({ jobId }) => jobId).sort();
+    assert.deepEqual(await idsOf({ kind: f.kind }), ids.toSorted());
+    assert.deepEqual(await idsOf({ labels: { [f.kind]: "a" } }), [ids[0], ids[2]].sort());
+    assert.deepEqual(await idsOf({ jobId: ids[1] }), [ids[1]]);
+    await assert.rejects(idsOf({ jobId: "" }), /must not be empty/);
+    await assert.rejects(idsOf({ labels: { team: undefined as never } }), /must not be undefined/);
+  });
+
+  test("is a clear error on an older cluster", async (t) => {
+    const unknown = { code: "Unsupported", message: "unknown method", definite: true };
+    const url = await proxy(t, node(), () => Promise.resolve(Response.json(unknown, { status: 404 })));
+    await assert.rejects(list(new Fixture(t, [url]).app, {}), { code: "Unsupported", message: /upgrade all nodes/ });
+  });
+});
