@@ -75,6 +75,12 @@ def history(addr, job_id):
     return [entry for entry in entries if entry.get("kind") != "trace"]
 
 
+def details_of(cluster, job):
+    """Returns the details of the entries that have any, each with the entry's kind."""
+    entries = history(cluster.addrs[0], job.id)
+    return [{"kind": each["kind"], **each["details"]} for each in entries if "details" in each]
+
+
 def warnings_of(cluster, job):
     """Returns the texts of the last four warnings on a job."""
     shown = cli("job", "get", job.id, "--output", "json", "--addrs", cluster.addrs[0])

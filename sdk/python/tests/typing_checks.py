@@ -38,6 +38,7 @@ async def async_job(run: Run, number: int) -> str:
     assert_type(await run.all([run.spawn("child", sync_job, "")]), list[int])
     assert_type(await run.settle([run.spawn("other", sync_job, "")]), list[int | StepError])
     assert_type(await run.map("each", ["url"], fetch, limit=2), list[bytes])
+    assert_type(await run.ask("ok", bool, timeout=1, title="OK?", payload=number), bool)
     await run.step("wrong argument", fetch, 1)  # type: ignore[arg-type]
     run.spawn("wrong input", sync_job, 1)  # type: ignore[misc]
     print(number, file=run.stream("log"), flush=True)
@@ -59,6 +60,9 @@ async def client() -> None:
     assert_type(await app.signal_or_submit(chat, "key", 0, "message", "hello"), Job[str])
     assert_type(app.sync.submit("kind", {}), Job[Any])
     assert_type(app.sync.submit_many([Submission(sync_job, "")]), list[Job[int]])
+    async for question in app.questions(kind=async_job):
+        await app.answer(question, True)
+        await app.answer(question, True, number=1)  # type: ignore[call-overload]
     await app.submit(async_job, 1, priorty=1)  # type: ignore[call-arg]
 
 

@@ -2,7 +2,7 @@
 
 from ._app import Holdfast
 from ._chunks import StreamChunk, StreamToken, Transcript
-from ._client import BudgetStatus, Job, JobView, OpenWait, Question, Submission, SyncClient
+from ._client import BudgetStatus, Job, JobView, OpenWait, Submission, SyncClient
 from ._errors import (
     ClusterError,
     JobFailedError,
@@ -12,8 +12,10 @@ from ._errors import (
     Snooze,
     StepError,
 )
+from ._log_handler import LogHandler
 from ._middleware import Operation
 from ._options import Backoff, JobDefinition, JobOptions, StepOptions
+from ._questions import OpenQuestion, Question
 from ._run import Run
 from ._sync_run import SyncRun
 from ._waits import Future
@@ -30,6 +32,8 @@ __all__ = [
     "JobFailedError",
     "JobOptions",
     "JobView",
+    "LogHandler",
+    "OpenQuestion",
     "OpenWait",
     "Operation",
     "PauseKey",

@@ -15,7 +15,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from pydantic_ai import RunContext
-from pydantic_ai.messages import UserPromptPart
+from pydantic_ai.messages import ToolCallPart, UserPromptPart
 from pydantic_ai.models import ModelRequestParameters
 
 from ._attempt import attempt_of
@@ -54,12 +54,16 @@ def _names_in(where: Position) -> _Names:
 
 def step_name(where: Position, name: str, context: RunContext[Any] | None) -> str:
     """Returns a name that is the same in every replay."""
-    return _names_in(where).take(_with_tool_call(name, context))
+    return _names_in(where).take(_with_tool_call(name, context.tool_call_id if context else None))
 
 
-def _with_tool_call(name: str, context: RunContext[Any] | None) -> str:
+def approval_name(where: Position, agent: str, call: ToolCallPart) -> str:
+    name = f"{agent}__approve:{call.tool_name}"
+    return _names_in(where).take(_with_tool_call(name, call.tool_call_id))
+
+
+def _with_tool_call(name: str, call: str | None) -> str:
     """Parallel tool calls may start in any order, but their IDs are in a recorded response."""
-    call = context.tool_call_id if context else None
     if not call:
         return name
     if not re.fullmatch(r"[!-~]{1,64}", call):  # the model chooses it
@@ -112,7 +116,8 @@ class Request:
         always_streams: bool,
     ) -> None:
         self.hints: Message = {"prompt": _digest(_prompt_of(context))}
-        self.name = _request_name(where, _with_tool_call(name, context), self.hints, always_streams)
+        own = _with_tool_call(name, context.tool_call_id)
+        self.name = _request_name(where, own, self.hints, always_streams)
         self._where, self.path, self._tools = where, _path(where, self.name), offer.tool_defs
 
     def check_prompt(self) -> None:

@@ -14,6 +14,7 @@ from ._batch import Batcher
 from ._cancellation import Cancellation
 from ._continuation import Continuation, ContinueAsNew, request_in
 from ._delays import Delays
+from ._details import Recording
 from ._divergence import Divergence
 from ._errors import StepError, drop_tracebacks, failure_of, is_final, pause_in
 from ._exits import pass_to_host
@@ -39,8 +40,10 @@ from ._state import RELEASE, RESTART, AttemptState
 from ._suspension import Suspension
 from ._tasks import start_untracked
 from ._threads import in_thread
+from ._tracebacks import traceback_of
 from ._transfers import Receipts, Transfers
 from ._transport import Transport
+from ._unread import UnreadSignals
 from ._values import Message, encode, field_for, shape_for
 from ._withholding import Withholding
 from ._yielding import Yielding
@@ -69,10 +72,12 @@ class Attempt(AttemptState):
         delays: Delays,
         slots: Slots,
         receipts: Receipts,
+        recording: Recording,
         worker_stopping: Callable[[], bool],
     ) -> None:
         super().__init__(lease, kind, delays, worker_stopping)
         self.transport, self.middleware, self.slots = transport, middleware, slots
+        self.recording = recording
         # A part gets the parts that it uses, so this is also the order of their layers.
         self.output = Output(self, sender)
         self.transfers = Transfers(self, self.output, transport, receipts)
@@ -101,6 +106,7 @@ class Attempt(AttemptState):
         self.cancel_received, self.replay.absent = False, set()
         self.replay.begin(self.root)
         self.continuation = Continuation(self)
+        self.unread = UnreadSignals(self.journal)
         self.withholding = Withholding(self, self.replay, self.restarts, self._divergence)
         self.cancellation = Cancellation(
             self, self.replay, self.withholding, self.ordering, self.suspension
@@ -143,6 +149,7 @@ class Attempt(AttemptState):
             await self.await_drain()
             if self.root.succeeded:
                 await self.tasks.settle_leftovers()
+                await self._report_unread_signals()
             self._warnings.closed = True
             await self.advancer.flush()
             self.continuation.check_signals()
@@ -156,6 +163,15 @@ class Attempt(AttemptState):
             self.restarts.begin_run()
             self.root = Frame(self)
             self._prepare_run()
+
+    async def _report_unread_signals(self) -> None:
+        if self.unread.has_open_waits():  # the node may be giving one of them a signal
+            await self.advancer.await_response()
+        for path in [] if self.halted else self.unread.paths():
+            message = f"{path!r} has taken a signal that the handler never read"
+            advice = "read the result of its task, or use run.select, whose losers take nothing"
+            self.warn("signal_unread", f"{message}: {advice}", path)
+            self.continuation.note_unread(f"{message}: {advice}")
 
     async def _run_once(
         self, handler: Callable[..., object], args: tuple[object, ...], returns: Any
@@ -210,6 +226,8 @@ class Attempt(AttemptState):
                 log.warning(
                     "job %s: %s failed: %s", self.lease.job_id, what, message, exc_info=trace
                 )
+            if self.traced and self.recording.tracebacks and (text := traceback_of(error)):
+                failure["traceback"] = text
         if (pause := pause_in(error)) and not frame.may_pause(pause.key):
             message = f"{frame.description} cannot pause {pause.key!r}"
             advice = "raise PauseKey in a step that has the key in its limit_keys"

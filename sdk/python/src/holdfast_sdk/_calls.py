@@ -125,6 +125,7 @@ class Call(CallState):
         self.recordable = True
         """The journal can have an interruption at its path."""
         self.marks = Message()
+        """The fields that all records of a step's outcomes have."""
         self.running: Frame | None = None
         """The latest run of a step's function, until its outcome is no longer needed."""
         self._latest_failure = attempt.journal.latest_failure
@@ -197,7 +198,7 @@ class Call(CallState):
         if not admit(attempt, where, self.path):
             await self.await_release(where)
         self.dawdled = attempt.replay.note_call(where, self.path, where.frame.calls > 1)
-        self.marks = cleanup_mark(attempt)
+        self.marks |= cleanup_mark(attempt)
         attempt.check_halted(where)
 
     async def await_release(self, where: Position) -> None:

@@ -10,7 +10,7 @@ import time
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
-from typing import Any, Generic, NamedTuple
+from typing import Any, Generic, NamedTuple, overload
 
 from typing_extensions import Unpack
 
@@ -21,23 +21,26 @@ from ._credentials import Credentials, File
 from ._errors import AnyTimeoutError, ClusterError, JobFailedError, ProxyError
 from ._middleware import Middleware, Operation, surround
 from ._options import In, JobDefinition, JobOptions, Out, check_input, definition_of, job_spec
+from ._questions import OpenQuestion, Question, open_question_of, question_filter
 from ._round_trip import CHANGED, check_foreign, log_once
 from ._transport import MAX_BATCH_BYTES, Transport, backoffs
-from ._values import Duration, Large, Message, decode, dumps, encode, milliseconds, plain, seconds
+from ._values import (
+    Duration,
+    Large,
+    Message,
+    decode,
+    dumps,
+    encode,
+    milliseconds,
+    plain,
+    seconds,
+    time_of,
+)
 
 _DEV_NODES = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
 _MAX_SUBMISSIONS = 1000
 _AWAIT_SECONDS = 10
 _ID_LETTERS = "234567ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-
-
-@dataclass(frozen=True)
-class Question:
-    """A question that waits for its answer. It has no deadline while it is being sent."""
-
-    name: str
-    number: int
-    deadline: datetime | None
 
 
 @dataclass(frozen=True)
@@ -340,6 +343,39 @@ class Client:
         operation.job_id, operation.outcome = job["id"], "completed"
         return _job_of(job, result_type)
 
+    async def questions(
+        self,
+        *,
+        kind: JobDefinition[Any, Any] | str | None = None,
+        labels: Mapping[str, str] | None = None,
+        job: Job[Any] | str | None = None,
+    ) -> AsyncIterator[OpenQuestion]:
+        """Yields the open questions of the jobs that match all arguments, oldest first."""
+        wanted = question_filter(kind, labels, None if job is None else _id_of(job))
+        token: str | None = ""
+        while token is not None:
+            questions, token = await self._list_questions(wanted, token)
+            for question in questions:
+                yield question
+
+    async def _list_questions(
+        self, wanted: Message, token: str
+    ) -> tuple[list[OpenQuestion], str | None]:
+        """Returns a page, which may be empty, and the token of the next one if there is any."""
+        try:
+            page = await self._call("ListQuestions", filter=wanted, page={"token": token})
+        except ClusterError as error:
+            if error.code != "Unsupported":
+                raise
+            message = "the node is too old to list questions: upgrade the cluster"
+            raise ClusterError(error.code, message, error.definite) from error
+        return list(map(open_question_of, page["questions"])), page["next_page_token"] or None
+
+    @overload
+    async def answer(
+        self, job: OpenQuestion, value: object, *, request_id: str | None = None
+    ) -> None: ...
+    @overload
     async def answer(
         self,
         job: Job[Any] | str,
@@ -348,12 +384,23 @@ class Client:
         number: int = 0,
         name: str = "",
         request_id: str | None = None,
+    ) -> None: ...
+    async def answer(
+        self,
+        job: Job[Any] | str | OpenQuestion,
+        value: object,
+        *,
+        number: int = 0,
+        name: str = "",
+        request_id: str | None = None,
     ) -> None:
-        """Answers the open question with this number or name, or else the job's only one.
+        """Answers a listed question, or a job's with this number or name, or else its only one.
 
-        Raises ClusterError with the code "ReplayConflict" if no such question is open.
+        Raises ClusterError with the code "ReplayConflict" if no such question is open, and with
+        "PayloadRejected" if the value does not match the schema of a validated one.
         """
-        await self._send("AnswerJob", job, value, request_id, number=number, name=name)
+        job, which = _addressee(job, number, name)
+        await self._send("AnswerJob", job, value, request_id, **which)
 
     async def cancel(self, job: Job[Any] | str, reason: str = "") -> None:
         """Requests the cancellation of a job and its children."""
@@ -485,6 +532,24 @@ class SyncClient:
         with client._submitting([_keyed_submission(job, key, input, options)]) as (outgoing,):
             return _io.block_on(client._signal_or_submit(outgoing, name, encode_message(value)))
 
+    def questions(
+        self,
+        *,
+        kind: JobDefinition[Any, Any] | str | None = None,
+        labels: Mapping[str, str] | None = None,
+        job: Job[Any] | str | None = None,
+    ) -> Iterator[OpenQuestion]:
+        wanted = question_filter(kind, labels, None if job is None else _id_of(job))
+        token: str | None = ""
+        while token is not None:
+            questions, token = _io.block_on(self._client._list_questions(wanted, token))
+            yield from questions
+
+    @overload
+    def answer(
+        self, job: OpenQuestion, value: object, *, request_id: str | None = None
+    ) -> None: ...
+    @overload
     def answer(
         self,
         job: Job[Any] | str,
@@ -493,11 +558,19 @@ class SyncClient:
         number: int = 0,
         name: str = "",
         request_id: str | None = None,
+    ) -> None: ...
+    def answer(
+        self,
+        job: Job[Any] | str | OpenQuestion,
+        value: object,
+        *,
+        number: int = 0,
+        name: str = "",
+        request_id: str | None = None,
     ) -> None:
         data = encode_message(value)
-        _io.block_on(
-            self._client.answer(job, data, number=number, name=name, request_id=request_id)
-        )
+        job, which = _addressee(job, number, name)
+        _io.block_on(self._client.answer(job, data, request_id=request_id, **which))
 
     def cancel(self, job: Job[Any] | str, reason: str = "") -> None:
         _io.block_on(self._client.cancel(job, reason))
@@ -527,6 +600,17 @@ def _keyed_submission(
     if "large_input" in submission._spec:
         raise ValueError("the input is stored with every signal, so it can have at most 1 MiB")
     return submission
+
+
+def _addressee(
+    job: Job[Any] | str | OpenQuestion, number: int, name: str
+) -> tuple[Job[Any] | str, Message]:
+    """Returns the job to answer, and the fields that select its question."""
+    if not isinstance(job, OpenQuestion):
+        return job, {"number": number, "name": name}
+    if number or name:
+        raise TypeError("answer takes a listed question, or a job with a number or name, not both")
+    return job.job_id, {"number": job.number}
 
 
 def encode_message(value: object) -> Any:
@@ -563,13 +647,9 @@ def _result_type_of(job: Job[Any] | str) -> Any:
     return Any if isinstance(job, str) else job._result_type
 
 
-def _time_of(epoch_ms: int) -> datetime | None:
-    return datetime.fromtimestamp(epoch_ms / 1000, timezone.utc) if epoch_ms else None
-
-
 def _view_of(view: Message) -> JobView:
     waits = [
-        OpenWait(each["type"], each["name"], each["count"], _time_of(each["until_ms"]))
+        OpenWait(each["type"], each["name"], each["count"], time_of(each["until_ms"]))
         for each in view["waits"]
     ]
     return JobView(view["phase"], view["holder"] or None, waits)
@@ -594,16 +674,16 @@ def _job_of(job: Message, result_type: Any) -> Job[Any]:
         error_code=job.get("error", {}).get("code"),
         error_message=job.get("error", {}).get("message"),
         labels=job.get("labels") or {},
-        submitted_at=_time_of(job["submitted_at_ms"]),
-        started_at=_time_of(job["started_at_ms"]),
-        finished_at=_time_of(job["finished_at_ms"]),
+        submitted_at=time_of(job["submitted_at_ms"]),
+        started_at=time_of(job["started_at_ms"]),
+        finished_at=time_of(job["finished_at_ms"]),
         attempts=job["attempts"],
         failures=job["failures"],
         duplicate=job["duplicate"],
         input=plain(job.get("input")),
         progress=job.get("progress"),
         questions=[
-            Question(each["name"], each["number"], _time_of(each["deadline_ms"]))
+            Question(each["name"], each["number"], time_of(each["deadline_ms"]))
             for each in job["questions"]
         ],
         _result_type=result_type,

@@ -104,6 +104,11 @@ class Continuation:
         if (receipt := self._latest_receipt()) != self._receipt:
             self._reject(f"{receipt!r} has taken a signal since the call, which would be lost")
 
+    def note_unread(self, problem: str) -> None:
+        """A new generation would have neither an unread signal nor the warning about it."""
+        if self._receipt is not None and not self._attempt.halted:
+            self._reject(problem)
+
     def _reject(self, problem: str) -> None:
         self._attempt.fail("invalid_step", f"cannot continue as new: {problem}")
 

@@ -232,6 +232,6 @@ def text_of(error: object) -> str:
         return "<str() failed>"
 
 
-def truncate(text: str) -> str:
-    """Returns valid UTF-8 within the API's limit for strings."""
-    return text.encode(errors="replace")[:_MAX_TEXT_BYTES].decode(errors="ignore")
+def truncate(text: str, limit: int = _MAX_TEXT_BYTES) -> str:
+    """Returns valid UTF-8 of at most `limit` bytes, by default the API's limit for strings."""
+    return text[:limit].encode(errors="replace")[:limit].decode(errors="ignore")

@@ -103,6 +103,8 @@ _inherited: list[_Thread | None] = []
 
 def _current() -> _Thread:
     global _thread
+    if _thread:  # a signal handler or finalizer that logs may get here while its thread is inside
+        return _thread
     with _lock:
         _thread = _thread or _Thread()
         return _thread

@@ -23,7 +23,7 @@ _DEBOUNCE_PERIODS = 10
 def valid_options(spec: Message) -> Message:
     """Returns the options of a JobSpec for a row. Raises TypeError or ValueError."""
     check_id(spec["id"])
-    _check_text("the kind", spec["kind"], _MAX_KIND_BYTES)
+    check_text("the kind", spec["kind"], _MAX_KIND_BYTES)
     if not spec["kind"] or "\0" in spec["kind"]:
         raise ValueError(f"the kind {spec['kind']!r} is empty or has a NUL character")
     columns = ("id", "kind", "input", "large_input")
@@ -54,7 +54,7 @@ def check_id(job_id: Any) -> None:
 
 
 def check_name(what: str, name: Any, limit: int = _MAX_NAME_BYTES) -> None:
-    _check_text(what, name, limit)
+    check_text(what, name, limit)
     if not NAME.fullmatch(name):
         raise ValueError(f"{what} is {name!r}: use a non-empty string without control characters")
 
@@ -83,7 +83,7 @@ def _containers(values: list[Any]) -> list[Any]:
     return [each for each in values if isinstance(each, dict | list)]
 
 
-def _check_text(what: str, text: object, limit: int) -> None:
+def check_text(what: str, text: object, limit: int) -> None:
     if not isinstance(text, str):
         raise TypeError(f"{what} must be a str, not {text!r}")
     try:
@@ -125,7 +125,7 @@ def _check_labels(labels: Mapping[str, str]) -> None:
         raise ValueError(f"the job has {len(labels)} labels, and can have {_MAX_LABELS}")
     for key, value in labels.items():
         check_name("the key of a label", key, _MAX_LABEL_BYTES)
-        _check_text(f"the label {key!r}", value, _MAX_LABEL_BYTES)
+        check_text(f"the label {key!r}", value, _MAX_LABEL_BYTES)
 
 
 def _check_keys(options: Message) -> None:

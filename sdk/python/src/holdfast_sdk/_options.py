@@ -41,6 +41,10 @@ class StepOptions(TypedDict, total=False):
     """What each run reserves in budgets and unit rates, and is charged unless it reports usage."""
     once: bool
     """At-most-once execution: if a run is cut off, the step fails with "outcome_unknown"."""
+    title: str
+    """The display name, for the console. Unlike the name, it can change at any time."""
+    record_arguments: bool
+    """Stores a short `repr` of the arguments, which may hold secrets. The worker has a default."""
 
 
 class JobOptions(TypedDict, total=False):

@@ -6,6 +6,7 @@ import asyncio
 import codecs
 import concurrent.futures
 import io
+import os
 import threading
 from collections import deque
 from collections.abc import Callable
@@ -28,6 +29,7 @@ _MIN_SPLIT_BYTES = 256
 """A proxy that rejects a write of this size lets no worker run."""
 _LEASE_CHECK_SECONDS = 0.1
 _LOSS_NOTICE = "[text lost: a proxy rejected it]"
+_OVERFLOW_NOTICE = "[lines dropped: they were logged faster than they could be stored]"
 
 _Decoder = codecs.getincrementaldecoder("utf-16-le")
 
@@ -90,6 +92,8 @@ class Output:
         self._lock = threading.Condition()
         self._names: set[str] = set()
         self._warned = False
+        self._pid = os.getpid()
+        self._overflowing = False
         self.abandoned = False
         """It has given up text that a later attempt can write, so this one must record nothing."""
 
@@ -147,7 +151,18 @@ class Output:
 
     # Writing.
 
-    def write(self, frame: Frame, stream: str, text: str) -> None:
+    def write_line(self, frame: Frame, stream: str, line: str) -> None:
+        """Like `write`, but it drops the line instead of waiting for room."""
+        if os.getpid() != self._pid:  # a fork has no sender, and may have copied a held lock
+            return
+        with self._lock:
+            was_overflowing, self._overflowing = self._overflowing, not self._has_room()
+            if self._overflowing and was_overflowing:
+                return
+            text = _OVERFLOW_NOTICE if self._overflowing else line
+        self.write(frame, stream, f"{text}\n", wait=False)
+
+    def write(self, frame: Frame, stream: str, text: str, wait: bool = True) -> None:
         attempt = self._attempt
         with self._lock:
             if len(self._names) < _MAX_STREAMS:
@@ -156,7 +171,7 @@ class Output:
             self.warn(f"a job can have only {_MAX_STREAMS} streams, so it cannot have {stream!r}")
             return
         # The I/O thread gets here if a logging handler writes to a stream.
-        while not self._await_room() and not _io.on_thread() and attempt.lease.persists():
+        while wait and not self._await_room() and not _io.on_thread() and attempt.lease.persists():
             pass
         with self._lock:
             # A step that outlasts the handler may still be recorded, and then needs all its text.
@@ -181,12 +196,13 @@ class Output:
         counted = self._attempt.traced and self._named_calls
         return f"/{self._calls}@{self._named_calls}" if counted else f"/{self._calls}"
 
+    def _has_room(self) -> bool:
+        return self._written_bytes - self._settled_bytes < _MAX_PENDING_BYTES
+
     def _await_room(self) -> bool:
+        timeout = 0 if _io.on_thread() else _LEASE_CHECK_SECONDS
         with self._lock:
-            return self._lock.wait_for(
-                lambda: self._written_bytes - self._settled_bytes < _MAX_PENDING_BYTES,
-                0 if _io.on_thread() else _LEASE_CHECK_SECONDS,
-            )
+            return self._lock.wait_for(self._has_room, timeout)
 
     def _hold(self, piece: _Piece) -> None:
         self._held.append(piece)

@@ -10,7 +10,7 @@ from typing import Any, Final, Generic, NoReturn, overload
 from typing_extensions import TypeVar, TypeVarTuple, Unpack, deprecated
 
 from . import _dropped, _steps, _waits
-from ._amounts import split_usage
+from ._amounts import split_usage, valid_flag
 from ._attempt import Attempt
 from ._calls import claim
 from ._errors import PermanentError, SignalTimeoutError, StepError
@@ -28,6 +28,7 @@ from ._options import (
     job_spec,
 )
 from ._output import Stream
+from ._prompts import Prompt
 from ._sql import Backend
 from ._values import Duration, encode, milliseconds
 from ._waits import Future
@@ -47,6 +48,9 @@ class BaseRun(Generic[NextInput]):
         self._attempt = attempt
         self._root = Position(attempt.root)
         self._loop_thread = threading.get_ident()
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} of job {self.job_id!r}>"
 
     @property
     def _where(self) -> Position:
@@ -266,14 +270,30 @@ class Run(BaseRun[NextInput]):
         return await signal
 
     async def ask(
-        self, name: str, returns: type[T], send: Callable[[int], object], *, timeout: Duration
+        self,
+        name: str,
+        returns: type[T],
+        send: Callable[[int], object] = lambda number: None,
+        *,
+        timeout: Duration,
+        title: str = "",
+        payload: object = None,
+        schema: Mapping[str, Any] | None = None,
+        validate: bool = False,
     ) -> T:
         """Asks a question, and returns its answer.
 
-        `send` runs as a step, and passes the question's number to whoever will call `answer`.
-        Raises StepError with the code "no_answer" after `timeout`.
+        The console and `questions` list it with its `title` and `payload`. Every replay must pass
+        the same payload, or the attempt fails with "step_changed". `send` runs as a step, and
+        passes the question's number to whoever will call `answer`. Raises StepError with the code
+        "no_answer" after `timeout`.
+
+        The console draws a form from `schema`, which defaults to the JSON Schema of `returns`.
+        With `validate`, the cluster rejects an answer that does not match it.
         """
-        answer: T = await _steps.ask(self._attempt, self._where, name, returns, send, timeout)
+        attempt, where = self._attempt, self._where
+        prompt = Prompt(title, payload, schema, valid_flag("validate", validate))
+        answer: T = await _steps.ask(attempt, where, name, returns, send, timeout, prompt)
         return answer
 
     async def map(

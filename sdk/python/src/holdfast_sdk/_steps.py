@@ -7,15 +7,18 @@ from contextlib import suppress
 from typing import Any, NamedTuple, cast
 
 from . import _dropped, _transactions
+from ._amounts import valid_flag
 from ._annotations import annotation_of
 from ._attempt import Attempt, is_async
 from ._calls import Call, claim
+from ._details import step_details
 from ._errors import PermanentError, RetryableError, failure_of, is_final, pause_fields, pause_in
 from ._frames import Frame, Position
 from ._io import log
 from ._meter import Meter, Needs, needs_of
 from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
+from ._prompts import Prompt, encode_payload, is_same_payload, prompt_message
 from ._round_trip import CHANGED, check
 from ._shapes import Shape
 from ._sql import Backend
@@ -59,6 +62,7 @@ async def step(
     check_options(options, StepOptions)
     options = _with_valid_retries(attempt, options)
     needs = needs_of(options)
+    valid_flag("record_arguments", options.get("record_arguments"))
     if not callable(function):
         raise TypeError(f"step {name!r} needs a function and its arguments, not {function!r}")
     if backend and not backend.bridge and is_async(function):
@@ -88,6 +92,8 @@ async def step(
         return fields
 
     async with Call(attempt, where, path) as call:
+        if attempt.traced and not call.was_done:
+            call.marks |= step_details(attempt.recording, options, args)
         body = _Body(function, args, success, shape_for(returns))
         if backend:
             await _complete_sql(call, StepRow(attempt, path, backend), body, options, needs)
@@ -278,7 +284,8 @@ def _final(failure: Message) -> Message:
     message = failure["message"]
     if failure.get("snooze"):
         message = "the step was snoozed, but runs at most once"
-    return {"code": failure["code"], "message": message, "causes": failure["causes"], "final": True}
+    retained = {key: failure[key] for key in failure.keys() - {"snooze", "retry_after_ms"}}
+    return retained | {"message": message, "final": True}
 
 
 def _may_clean_up(call: Call, path: str) -> bool:
@@ -375,6 +382,7 @@ async def ask(
     annotation: Any,
     send: Callable[[int], object],
     timeout: Duration,
+    prompt: Prompt,
 ) -> Any:
     adapter_for(annotation)
     sent = {"sent_within_ms": milliseconds(timeout)}
@@ -382,7 +390,7 @@ async def ask(
     where, path = claim(attempt, where, name, "question")
     async with Call(attempt, where, path) as call:
         await call.begin()
-        await _record_once(attempt, where, {"path": path, "question": True})
+        await _open_question(call, annotation, prompt)
         while not journal.done(path):  # an answer that does not decode starts another round
             number, send_path = journal.calls[path]["number"], journal.calls[path]["send_path"]
             await _complete(call, send_path, _Body(send, (number,), lambda _: sent), {}, Needs())
@@ -390,6 +398,32 @@ async def ask(
                 return await call.outcome(source=send_path)
             await call.wait([{"path": path}], {path: annotation})
         return await call.outcome(annotation)
+
+
+async def _open_question(call: Call, annotation: Any, prompt: Prompt) -> None:
+    """Records a question, or checks that it is the recorded one."""
+    attempt, where, path = call.attempt, call.where, call.path
+    record: Message = {"path": path, "question": True}
+    is_new = path not in attempt.journal.calls
+    if is_new and prompt and not attempt.traced:
+        message = f"question {path!r} has a title, payload, schema or validation"
+        attempt.abort(where, "unsupported", f"{message}: upgrade the cluster to storage format 4")
+    try:
+        payload = encode_payload(prompt.payload)
+        if is_new and attempt.traced:
+            record["prompt"] = prompt_message(prompt, payload, annotation)
+    except (TypeError, ValueError) as error:
+        attempt.abort(where, "invalid_step", f"question {path!r}: {error}")
+    await _record_once(attempt, where, record)
+    recorded = attempt.journal.calls[path].get("payload")
+    if None not in (payload, recorded) and not is_same_payload(prompt.payload, payload, recorded):
+        attempt.abort(
+            where,
+            "step_changed",
+            f"question {path!r} was asked with another payload, so its answer does not apply:"
+            " compute the payload from the job's input and the results of steps, or give the"
+            " question another name",
+        )
 
 
 async def version(attempt: Attempt, where: Position, name: str, latest: int) -> int:

@@ -1,7 +1,7 @@
 """The blocking form of a run."""
 
 import functools
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, TypeVar
 
 from typing_extensions import Unpack, deprecated
@@ -59,9 +59,29 @@ class SyncRun(BaseRun[NextInput]):
         return self._block(lambda: self._run.wait_for(name, returns, timeout=timeout))
 
     def ask(
-        self, name: str, returns: type[T], send: Callable[[int], object], *, timeout: Duration
+        self,
+        name: str,
+        returns: type[T],
+        send: Callable[[int], object] = lambda number: None,
+        *,
+        timeout: Duration,
+        title: str = "",
+        payload: object = None,
+        schema: Mapping[str, Any] | None = None,
+        validate: bool = False,
     ) -> T:
-        return self._block(lambda: self._run.ask(name, returns, send, timeout=timeout))
+        return self._block(
+            lambda: self._run.ask(
+                name,
+                returns,
+                send,
+                timeout=timeout,
+                title=title,
+                payload=payload,
+                schema=schema,
+                validate=validate,
+            )
+        )
 
     def map(
         self, name: str, items: Iterable[T], function: Callable[[T], R], *, limit: int

@@ -14,6 +14,7 @@ from typing import Any
 from ._branches import Branches, innermost_frame
 from ._exits import Guarded
 from ._frames import Frame, position
+from ._unread import task_class
 
 # An outcome takes about two iterations of the event loop to pass each gather or task group.
 _SETTLE_ITERATIONS = 10
@@ -140,7 +141,7 @@ class _TaskFactory:
         if self._previous:
             task = self._previous(loop, coro, **options)
         else:
-            task = asyncio.Task(coro, loop=loop, **options)
+            task = (task_class(coro) if where else asyncio.Task)(coro, loop=loop, **options)
         if where:
             where.frame.attempt.add_task(task, where.frame)
         return task

@@ -5,7 +5,7 @@ import json
 import math
 from collections import deque
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any
 
@@ -61,6 +61,10 @@ def seconds(duration: Duration) -> float:
 def milliseconds(duration: Duration) -> int:
     """Rounds up to at least 1, because the API reads 0 as "no limit" or "the default"."""
     return max(1, math.ceil(round(seconds(duration) * 1000, 3)))
+
+
+def time_of(epoch_ms: int) -> datetime | None:
+    return datetime.fromtimestamp(epoch_ms / 1000, timezone.utc) if epoch_ms else None
 
 
 def dumps(data: Any) -> bytes:

@@ -32,6 +32,7 @@ class Future(Generic[T_co]):
         self._selected = False
         """It has won a select, and has not been awaited since."""
         self._spawned = "child_id" in attempt.journal.calls.get(path, {})
+        self._note_wait()
         if not attempt.draining and (call := attempt.journal.calls.get(path)):
             wanted = start["spawn"]["job"]["kind"] if kind == "child" else None
             if wanted and (recorded := call.get("child_kind", wanted)) != wanted:
@@ -69,6 +70,14 @@ class Future(Generic[T_co]):
                 _observe_spawn(attempt, start["spawn"]["job"])
         attempt.advancer.record({"path": path, **start})
 
+    def _note_wait(self) -> None:
+        if self._kind == "signal":
+            self._attempt.unread.note_wait(self._path)
+
+    def _note_delivery(self) -> None:
+        if self._kind == "signal":
+            self._attempt.unread.note_delivery(self._path)
+
     def __await__(self) -> Generator[Any, None, T_co]:
         return self._wait().__await__()
 
@@ -84,10 +93,12 @@ class Future(Generic[T_co]):
             await _await_starts(call, [self])
             if self._selected:
                 self._selected = False
+                self._note_wait()
                 await call.await_rivals()
             while not attempt.journal.done(path):
                 await call.wait([{"path": path}], _signal_types([self]))
             value: T_co = await call.outcome(self._returns)
+        self._note_delivery()
         return value
 
     def _wait_path(self, frame: Frame, settle: bool = False) -> str:
@@ -164,6 +175,7 @@ async def select(attempt: Attempt, where: Position, futures: Sequence[Future[Any
         await call.outcome()
     winner = members[attempt.journal.calls[path]["winner"]]
     winner._selected = attempt.traced
+    winner._note_delivery()  # a handler may only need to know which has won
     return winner
 
 
@@ -192,6 +204,8 @@ async def join(
                 raise
         last = max((journal.calls[path] for path in paths), key=lambda entry: entry["sequence"])
         data = await call.turn(last, paths)
+    for each in futures:
+        each._note_delivery()
     return [
         error_of(attempt, path)
         if journal.failed(path)

@@ -11,10 +11,12 @@ from collections.abc import Callable
 from typing import Any
 
 from . import _event_loop, _io, _signals, _thread_pool
+from ._amounts import valid_flag
 from ._app import Holdfast
 from ._attempt import Attempt, is_async
 from ._batch import Batcher
 from ._delays import Delays
+from ._details import Recording
 from ._errors import ClusterError, ProxyError, text_of, truncate
 from ._exits import guard_callbacks, pass_to_host
 from ._extensions import Extensions
@@ -56,6 +58,8 @@ class Worker:
         version: str = "",
         max_hung: int | None = None,
         prefetch: bool = False,
+        tracebacks: bool = True,
+        record_arguments: bool = False,
     ) -> None:
         """Configures the worker.
 
@@ -72,6 +76,9 @@ class Worker:
         With `prefetch`, a worker that has a backlog of short jobs leases about 20 ms of work ahead,
         and starts the next job while a result is being stored. If it dies, up to 400 more jobs
         count a failed attempt. It needs a `concurrency` of 2 and a `lease_ttl` of 1 s, or more.
+
+        Whoever may read a job can read the `tracebacks` of its failures, which have source lines
+        but no local variables. `record_arguments` is the default of that option of a step.
         """
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1, got {concurrency}")
@@ -85,6 +92,9 @@ class Worker:
         self._ttl, self._drain_timeout = seconds(lease_ttl), seconds(drain_timeout)
         # With one slot, programs can rely on the queue's order, which released jobs would disturb.
         self._prefetches = prefetch and concurrency > 1 and self._ttl >= MIN_TTL_SECONDS
+        self._recording = Recording(
+            valid_flag("tracebacks", tracebacks), valid_flag("record_arguments", record_arguments)
+        )
         self._attempts: dict[asyncio.Task[None], Attempt] = {}
         limit = concurrency if max_hung is None else max_hung
         self._hung = HungHandlers(concurrency, limit, self._note_hung)
@@ -236,6 +246,7 @@ class Worker:
                 self._delays,
                 self._slots,
                 self._receipts,
+                self._recording,
                 lambda: self._stopping,
             )
             self._slots.request(attempt)

@@ -6,23 +6,30 @@ It needs the extra `pydantic-ai`, and Python 3.11 or later.
 import asyncio
 import inspect
 import json
+import math
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, ClassVar
 
 from pydantic_ai import AgentRunResult, RunContext, exceptions
-from pydantic_ai.agent import EventStreamHandler
-from pydantic_ai.capabilities import WrapRunHandler
+from pydantic_ai.agent import AbstractAgent, EventStreamHandler
+from pydantic_ai.capabilities import AbstractCapability, CombinedCapability, WrapRunHandler
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     BaseDurabilityCapability,
+    CapabilityOperationId,
     DurabilityEngineSpec,
     DurableOperationId,
     EventStreamHandlerId,
     JournalCallableOperationBackend,
     ModelCancelSuspendedResponseId,
+    ModelCompactMessagesId,
     ModelCountTokensId,
     ModelRequestId,
     RoleBasedOperationConfig,
+    ToolsetCallToolId,
+    ToolsetGetInstructionsId,
+    ToolsetGetToolsId,
+    ToolsetValidateToolArgumentsId,
     is_non_retryable,
     model_error_retry_after,
 )
@@ -47,6 +54,7 @@ from pydantic_ai.models import Model, ModelRequestParameters
 from pydantic_ai.tools import AgentDepsT
 
 from . import _steps
+from ._agent_approvals import Approvals
 from ._agent_replay import Request, check_renamed, response_in, step_name
 from ._agent_tasks import run_on, sparing_threads
 from ._agent_usage import MONEY, cost_in, estimate_of, usage_in
@@ -56,7 +64,7 @@ from ._frames import Position, position
 from ._meter import Needs, needs_of
 from ._options import StepOptions
 from ._run import Run
-from ._values import Message
+from ._values import Duration, Message, seconds
 
 __all__ = ["HoldfastDurability"]
 
@@ -71,7 +79,7 @@ _CATEGORIES = {
     if issubclass(each, ModelAPIError) and "message" in list(inspect.signature(each).parameters)[:2]
 }
 
-_Function = Callable[[], Awaitable[object]]
+_Function = Callable[..., Awaitable[object]]
 
 
 class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
@@ -98,6 +106,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         models: Mapping[str, Model] | None = None,
         event_stream_handler: EventStreamHandler[AgentDepsT] | None = None,
         name: str | None = None,
+        approval_timeout: Duration | None = None,
     ) -> None:
         """`model_steps` and `tool_steps` set the retries, timeouts and limits of those steps.
 
@@ -106,7 +115,14 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         If that has `microdollars`, it also reports its cost. A 429 pauses its first limit key.
 
         `stream` names an output stream of the job, which gets the model's text as it arrives.
+
+        With an `approval_timeout`, a tool call that requires approval becomes a question with the
+        tool's name and arguments. The model is told if the answer is false, or if there is none in
+        that time. Without one, the run ends with `DeferredToolRequests`, as it does outside a job.
         """
+        if approval_timeout is not None and not 0 < seconds(approval_timeout) < math.inf:
+            raise ValueError(f"approval_timeout must be positive and finite: {approval_timeout}")
+        self._approval_timeout = approval_timeout
         for options in filter(None, (model_steps, tool_steps)):
             needs_of(options)  # so that invalid ones fail on import
         self._has_own_handler = event_stream_handler is not None
@@ -116,6 +132,13 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         self._step_options = RoleBasedOperationConfig[StepOptions](
             model=model_steps or {}, tool=tool_steps or {}, event={}, capability={}
         )
+
+    def for_agent(self, agent: AbstractAgent[AgentDepsT, Any]) -> AbstractCapability[AgentDepsT]:
+        bound = super().for_agent(agent)
+        if self._approval_timeout is None:
+            return bound
+        approvals = Approvals(self.name or agent.name or "", self._approval_timeout)
+        return CombinedCapability([approvals, bound])
 
     @property
     def in_durable_context(self) -> bool:
@@ -205,15 +228,19 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
 
         is_request = isinstance(operation_id, ModelRequestId)
 
-        async def function() -> Any:
+        async def function(*_: object) -> Any:
             return await run_on(agent_loop, lambda: _run_body(body, is_request))
 
         async def record() -> object:
             context, options = _find(RunContext, cache_key), config.copy()
+            options.setdefault("title", _title_of(operation_id, cache_key))
             if isinstance(operation_id, ModelCountTokensId | ModelCancelSuspendedResponseId):
                 options.pop("estimate", None)  # it is that of a request
             if not isinstance(operation_id, ModelRequestId):
-                return await _step(where, step_name(where, name, context), function, options, {})
+                numbered = step_name(where, name, context)
+                # The function does not need a tool's arguments, but the step may record them.
+                args = cache_key[1:2] if isinstance(operation_id, ToolsetCallToolId) else ()
+                return await _step(where, numbered, function, args, options, {})
             offer = _find(ModelRequestParameters, cache_key)
             request = Request(where, name, context, offer, self.always_streams)
             if _needs_estimate(where, options, request):
@@ -232,6 +259,32 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
 
 def _find(wanted: type, cache_key: tuple[object, ...]) -> Any:
     return next((part for part in cache_key if isinstance(part, wanted)), None)
+
+
+def _title_of(operation: DurableOperationId, cache_key: tuple[object, ...]) -> str:
+    """The cache key of an operation on a tool begins with the tool's name."""
+    match operation:
+        case ModelRequestId():
+            return operation.model_name
+        case ToolsetCallToolId():
+            return f"{_find(str, cache_key)}"
+        case ToolsetValidateToolArgumentsId():
+            return f"{_find(str, cache_key)}: validate arguments"
+        case ModelCountTokensId():
+            return f"{operation.model_name}: count tokens"
+        case ModelCompactMessagesId():
+            return f"{operation.model_name}: compact messages"
+        case ModelCancelSuspendedResponseId():
+            return f"{operation.model_name}: cancel response"
+        case ToolsetGetToolsId():
+            return f"{operation.toolset_id}: list tools"
+        case ToolsetGetInstructionsId():
+            return f"{operation.toolset_id}: get instructions"
+        case CapabilityOperationId():
+            return f"{operation.capability_id}: {operation.operation}"
+        case EventStreamHandlerId():
+            return "handle events"
+    return ""  # that of a later version of Pydantic AI
 
 
 def _needs_estimate(where: Position, options: StepOptions, request: Request) -> bool:
@@ -256,10 +309,15 @@ def _report(usage: Mapping[str, int]) -> None:
 
 
 async def _step(
-    where: Position, name: str, function: _Function, options: StepOptions, hints: Message
+    where: Position,
+    name: str,
+    function: _Function,
+    args: tuple[object, ...],
+    options: StepOptions,
+    hints: Message,
 ) -> Any:
     await check_renamed(where, name, hints)
-    return await _steps.step(attempt_of(where.frame), where, name, function, (), options, hints)
+    return await _steps.step(attempt_of(where.frame), where, name, function, args, options, hints)
 
 
 async def _request(
@@ -274,7 +332,7 @@ async def _request(
         return result
 
     request.check_prompt()
-    result = await _step(where, request.name, send, options, request.hints)
+    result = await _step(where, request.name, send, (), options, request.hints)
     request.check_tools(result)
     return result
 

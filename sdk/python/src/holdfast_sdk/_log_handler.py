@@ -1,0 +1,51 @@
+"""Copies the lines that a job logs to its stream."""
+
+import logging
+from contextvars import ContextVar
+
+from ._attempt import attempt_of
+from ._errors import truncate
+from ._frames import position
+
+_STREAM = "log"
+_FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
+_MAX_RECORD_BYTES = 16 << 10
+# The SDK logs about the stream itself. asyncio reports a forgotten task when that is collected,
+# which can happen inside any other job.
+_IGNORED_LOGGERS = ("holdfast_sdk", "asyncio")
+
+_emitting: ContextVar[bool] = ContextVar("holdfast_emitting", default=False)
+
+
+class LogHandler(logging.Handler):
+    """Writes what is logged inside a handler or step to the stream "log" of its job.
+
+    It ignores other records, so add it to the root logger. It never blocks or fails a job: while
+    1 MiB of the job's text is unsent, it drops lines. Whoever may read the job can read them.
+    """
+
+    def __init__(self, level: int | str = logging.NOTSET) -> None:
+        super().__init__(level)
+        self.setFormatter(logging.Formatter(_FORMAT))
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        """Takes no lock, because formatting runs the application's code, which may need others."""
+        # Since Python 3.12, a filter can return another record.
+        passed = self.filter(record)
+        if passed:
+            self.emit(passed if isinstance(passed, logging.LogRecord) else record)
+        return bool(passed)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        where = position.get()
+        if where is None or _emitting.get():  # the `__str__` of an argument may log too
+            return
+        token = _emitting.set(True)
+        try:
+            if (record.name or "").partition(".")[0] not in _IGNORED_LOGGERS:
+                line = truncate(self.format(record), _MAX_RECORD_BYTES)
+                attempt_of(where.frame).output.write_line(where.frame, _STREAM, line)
+        except Exception:
+            self.handleError(record)
+        finally:
+            _emitting.reset(token)

@@ -1,0 +1,194 @@
+import asyncio
+import json
+from collections.abc import Callable
+from decimal import Decimal
+from typing import Literal
+
+import pytest
+from pydantic import BaseModel, Field
+from support import error, eventually, history, proxy
+
+from holdfast_sdk import ClusterError, Holdfast, JobFailedError
+from holdfast_sdk._prompts import is_same_payload
+
+
+class Decision(BaseModel):
+    verdict: Literal["pay", "deny"]
+    amount: Decimal = Field(Decimal(0), ge=0)
+
+
+class Tagged(BaseModel):
+    tags: set[str] = Field(serialization_alias="Tags")
+
+
+@pytest.fixture
+def asked(app):
+    """Waits for a job's only question to be sent, and returns it."""
+
+    def asked(job):
+        (question,) = eventually(lambda: [q for q in app.sync.questions(job=job) if q.deadline])
+        return question
+
+    return asked
+
+
+def test_a_listed_question_has_its_prompt_and_can_be_answered(app, kind, start):
+    @app.job(kind, version=1)
+    async def refund(run, cents: int) -> bool:
+        payload = {"cents": cents}
+        return await run.ask("approve", bool, timeout=600, title="Refund?", payload=payload)
+
+    small = start(refund, 500, labels={"team": "a"})
+    large = app.sync.submit(refund, 90_000, labels={"team": "b"})
+    eventually(lambda: sum(bool(q.deadline) for q in app.sync.questions(kind=refund)) == 2)
+
+    async def approve():
+        (question,) = [q async for q in app.questions(kind=kind, labels={"team": "b"})]
+        await app.answer(question, True)
+        return question
+
+    question = asyncio.run(approve())
+    assert (question.job_id, question.kind, question.labels) == (large.id, kind, {"team": "b"})
+    assert (question.name, question.title) == ("approve", "Refund?")
+    assert (question.payload, question.schema) == ({"cents": 90_000}, {"type": "boolean"})
+    assert question.asked_at < question.deadline
+    assert app.sync.result(large, timeout=20) is True
+    assert [q.job_id for q in app.sync.questions(kind=kind)] == [small.id]
+    with pytest.raises(TypeError, match="not both"):
+        app.sync.answer(question, True, name="approve")
+    with pytest.raises(ValueError, match="must not be empty"):
+        list(app.sync.questions(job=""))
+
+
+def test_a_validated_question_stays_open_after_a_rejected_answer(app, kind, start, asked):
+    @app.job(kind)
+    def job(run, _) -> Decision:
+        return run.ask("decide", Decision, timeout=600, validate=True)
+
+    submitted = start(job)
+    question = asked(submitted)
+    assert question.validated
+    with pytest.raises(ClusterError, match=r"PayloadRejected.*stays open.*verdict"):
+        app.sync.answer(question, {"verdict": "maybe"})
+    answer = Decision(verdict="pay", amount=Decimal("1.50"))
+    app.sync.answer(question, answer)
+    assert app.sync.result(submitted, timeout=20) == answer
+
+
+def test_a_later_round_keeps_the_prompt_and_checks_the_payload(app, kind, start, asked):
+    amounts = [500]
+
+    @app.job(kind, attempts=1)
+    async def job(run, _):
+        await run.ask("count", int, timeout=600, payload=amounts, schema={"minimum": 1})
+
+    submitted = start(job)
+    first = asked(submitted)
+    app.sync.answer(first, "no number")
+    second = asked(submitted)
+    assert second.number != first.number
+    assert (second.payload, second.schema) == ([500], {"minimum": 1})
+    eventually(lambda: app.sync.get(submitted).view.holder is None)
+    amounts[0] = 90_000
+    app.sync.answer(second, 1)
+    eventually(lambda: app.sync.get(submitted).error_code == "step_changed")
+    assert "another payload" in app.sync.get(submitted).error_message
+
+
+def test_a_replay_may_have_another_title_and_order_of_a_set(app, kind, start, asked):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        members = set([0, 8] if run.attempt == 1 else [8, 0])  # they collide
+        title = f"attempt {run.attempt}"
+        await run.ask("ok", bool, timeout=600, title=title, payload={"ids": members})
+        return list(members)
+
+    submitted = start(job)
+    question = asked(submitted)
+    eventually(lambda: app.sync.get(submitted).view.holder is None)
+    app.sync.answer(question, True)
+    assert (question.payload["ids"], app.sync.result(submitted, timeout=20)) == ([0, 8], [8, 0])
+
+
+@pytest.mark.parametrize(
+    ("value", "data", "recorded", "same"),
+    [
+        ({"a": 1, "b": 2.0}, {"a": 1, "b": 2.0}, {"b": 2, "a": 1}, True),
+        ([1], [1], [True], False),
+        ([1, 2], [1, 2], [2, 1], False),
+        ({1, 2}, [1, 2], [1, 3], False),
+        ({(1, 2)}, [[1, 2]], [[2, 1]], False),
+        ({frozenset({1, 2})}, [[1, 2]], [[2, 1]], True),
+        ([{1, 2}, [3, 4]], [[1, 2], [3, 4]], [[2, 1], [3, 4]], True),
+        ([{1, 2}, [3, 4]], [[1, 2], [3, 4]], [[1, 2], [4, 3]], False),
+        (Tagged(tags={"a", "b"}), {"Tags": ["a", "b"]}, {"Tags": ["b", "a"]}, True),
+    ],
+)
+def test_only_the_order_of_sets_is_ignored(value, data, recorded, same):
+    assert is_same_payload(value, data, recorded) is same
+
+
+@pytest.mark.parametrize(
+    ("options", "problem"),
+    [
+        ({"title": "é" * 513}, "its title has 1026 bytes"),
+        ({"title": "\ud800"}, "not valid Unicode"),
+        ({"payload": "x" * (256 << 10)}, "its payload has 262146 bytes"),
+        ({"payload": object()}, "its payload cannot be stored"),
+        ({"schema": "bool"}, "must be a JSON Schema"),
+        ({"schema": {"type": 7}, "validate": True}, "cannot be validated"),
+        ({"returns": Callable, "validate": True}, "has no JSON Schema"),
+    ],
+)
+def test_an_invalid_prompt_fails_the_job(app, kind, result, options, problem):
+    @app.job(kind)
+    async def job(run, _):
+        await run.ask("ok", timeout=600, **{"returns": bool, **options})
+
+    with pytest.raises(JobFailedError, match=f"invalid_step.*{problem}"):
+        result(job)
+
+
+def test_a_type_without_a_schema_can_still_be_asked_for(app, kind, start, asked):
+    @app.job(kind)
+    async def job(run, _):
+        await run.ask("ok", Callable, timeout=600)
+
+    question = asked(start(job))
+    assert (question.title, question.payload, question.schema) == ("", None, None)
+
+
+def test_an_older_cluster_gets_only_a_question_without_a_prompt(cluster, app, kind, start, asked):
+    @app.job(kind)
+    async def job(run, _):
+        run._attempt.traced = False
+        await run.ask("plain", bool, timeout=600)
+        await run.ask("titled", bool, timeout=600, title="Refund?")
+
+    submitted = start(job)
+    app.sync.answer(asked(submitted), True)
+    eventually(lambda: app.sync.get(submitted).error_code == "unsupported")
+    assert not any("prompt" in entry for entry in history(cluster.addrs[0], submitted.id))
+    with (
+        proxy(cluster.urls[0], intercept=lambda *_: error(404, "Unsupported")) as url,
+        pytest.raises(ClusterError, match=r"Unsupported.*upgrade the cluster"),
+    ):
+        list(Holdfast(url).sync.questions())
+
+
+def test_listing_follows_an_empty_page(cluster, kind):
+    row = {"process_id": "other", "kind": kind, "name": "ok", "number": 1, "title": ""}
+    row |= {"asked_at_ms": 1, "deadline_ms": 0, "validated": False}
+    pages = {"": ([], "a"), "a": ([row], "b"), "b": ([], "c"), "c": ([row], "")}
+
+    def paged(_, request):
+        questions, token = pages[json.loads(request)["page"]["token"]]
+        return 200, {"questions": questions, "next_page_token": token}
+
+    async def listed(client):
+        return [each async for each in client.questions()]
+
+    with proxy(cluster.urls[0], intercept=paged) as url:
+        client = Holdfast(url)
+        assert [each.job_id for each in client.sync.questions()] == ["other"] * 2
+        assert asyncio.run(listed(client)) == list(client.sync.questions())

@@ -1,0 +1,115 @@
+import asyncio
+import threading
+
+import pytest
+from support import proxy, running, warnings_of
+
+from holdfast_sdk import Holdfast, JobFailedError
+
+WAITS = {
+    "wait_for": lambda run: run.wait_for("message", str),
+    "with a timeout": lambda run: run.wait_for("message", str, timeout=600),
+    "future": lambda run: run.signal("message", str),
+}
+
+
+@pytest.fixture
+def unread(cluster, app, start):
+    """Runs a job to its end, and returns the waits that its warnings are about."""
+
+    def unread(job):
+        submitted = start(job)
+        app.sync.result(submitted, timeout=20)
+        warnings = warnings_of(cluster, submitted)
+        return [text.partition(" has taken a signal")[0] for text in warnings]
+
+    return unread
+
+
+async def lose_then_take(app, run, wait, value="hello"):
+    """Returns the task of a wait that has lost a race, and then taken a signal."""
+    loser = asyncio.ensure_future(wait)
+    winner = asyncio.create_task(run.step("win", lambda: None))
+    await asyncio.wait([loser, winner], return_when=asyncio.FIRST_COMPLETED)
+    await run.step("send", app.signal, run.job_id, "message", value)
+    await asyncio.wait([loser])
+    return loser
+
+
+@pytest.mark.parametrize(
+    ("wait", "version"), [("wait_for", None), ("wait_for", 1), ("with a timeout", 1), ("future", 1)]
+)
+def test_a_loser_that_takes_a_signal_is_reported(app, kind, unread, replay_once, wait, version):
+    @app.job(kind, version=version)
+    async def job(run, _):
+        await lose_then_take(app, run, WAITS[wait](run))
+        await replay_once(run)
+
+    assert unread(job) == ["'message'"]
+
+
+def test_continue_as_new_does_not_discard_an_unread_signal(app, kind, result):
+    @app.job(kind, version=1)
+    async def job(run, continued):
+        if not continued:
+            await lose_then_take(app, run, run.wait_for("message", str))
+            run.continue_as_new(True)
+
+    with pytest.raises(JobFailedError, match=r"cannot continue as new: 'message' has taken"):
+        result(job)
+
+
+@pytest.mark.parametrize("how", ["await", "result", "gather", "wrapper", "no value"])
+def test_a_signal_that_was_read_is_not_reported(app, kind, unread, how):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        async def listen():
+            await run.wait_for("message", str)
+
+        match how:
+            case "wrapper":
+                await lose_then_take(app, run, listen())
+            case "no value":
+                await lose_then_take(app, run, run.wait_for("message", None), None)
+            case "result":
+                (await lose_then_take(app, run, run.wait_for("message", str))).result()
+            case _:
+                task = await lose_then_take(app, run, run.wait_for("message", str))
+                await (task if how == "await" else asyncio.gather(task))
+
+    assert unread(job) == []
+
+
+def test_the_winner_of_a_select_need_not_be_awaited(app, kind, unread):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        await run.step("send", app.signal, run.job_id, "stop", True)
+        await run.select(run.signal("stop", bool), run.signal("other", bool))
+
+    assert unread(job) == []
+
+
+def test_a_signal_that_is_taken_while_the_handler_returns_is_reported(cluster, kind):
+    taken, returned = threading.Event(), threading.Event()
+    tasks = []
+
+    def delay_receipt(method, request, _):
+        if b"offer_id" in request:
+            taken.set()
+            returned.wait(20)
+
+    with proxy(cluster.urls[0], delay_receipt) as url:
+        app = Holdfast(url)
+
+        @app.job(kind, version=1)
+        async def job(run, _):
+            await run.step("send", app.signal, run.job_id, "message", "hello")
+            tasks.append(asyncio.create_task(run.wait_for("message", str)))
+            await asyncio.to_thread(taken.wait, 20)
+            run._attempt.root.runner.add_done_callback(lambda _: returned.set())
+
+        with running(app):
+            submitted = app.sync.submit(job, None)
+            app.sync.result(submitted, timeout=20)
+    (warning,) = warnings_of(cluster, submitted)
+    assert "'message' has taken a signal" in warning
