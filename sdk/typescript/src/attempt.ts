@@ -587,9 +587,9 @@ export class Attempt implements AttemptState {
     return failureOf(error, (path) => this.journal.outcome(path)?.error !== undefined);
   }
 
-  withTraceback(failure: wire.Failure, error: unknown): wire.Failure {
+  withTraceback(failure: wire.Failure, error: unknown, site?: Error): wire.Failure {
     if (!this.host.tracebacks || !this.job.traced || failure.snooze) return failure;
-    return { ...failure, traceback: tracebackOf(error) };
+    return { ...failure, traceback: tracebackOf(error, site) };
   }
 
   warn(message: string, fields?: Record<string, unknown>): void {

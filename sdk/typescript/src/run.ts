@@ -120,11 +120,14 @@ export class Run<NextInput = unknown> {
     if (kind.version === undefined && attempt.job.traced) {
       kind.warnOnce("handler has steps but no version; declare one, so that its replays are checked");
     }
+    // A replay of recorded steps must not pay for their stacks.
+    const runs = typeof name === "string" && !attempt.journal.outcome(childPath(attempt.context.scope, name));
+    const site = runs && attempt.host.tracebacks ? new Error() : undefined;
     return enterNamed(attempt, name, "step", async (context, ticket) => {
       const { path } = ticket;
       // The easy mistake of passing a promise would otherwise be retried for hours.
       if (typeof fn !== "function") attempt.fail("invalid_step", `step "${path}" needs a function`);
-      const outcome = await runStep(attempt, context, { ...options, path, ticket, ...workAt(path) });
+      const outcome = await runStep(attempt, context, { ...options, path, ticket, site, ...workAt(path) });
       return deliver(attempt, context, ticket, outcome, options.schema);
     });
   }

@@ -58,6 +58,8 @@ export interface StepSpec extends StepOptions {
   /** Only the function of a SQL step gets `tx`. */
   fn: (step: Step, tx?: unknown) => unknown;
   sql?: SqlStep;
+  /** It has the stack of the step's call. */
+  site?: Error;
   schema?: Schema;
   /** Set for the step that sends a question, which records this instead of a result. */
   withinMs?: number;
@@ -224,7 +226,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     took_ms,
     cleanup,
     ...details,
-    failure: { failure: attempt.withTraceback(failure, run.error), retries, attempts, backoff },
+    failure: { failure: attempt.withTraceback(failure, run.error, spec.site), retries, attempts, backoff },
     settlement: settle(attempt, frame, run.error),
   });
   attempt.warnings.ifDropped(context.frame, path, "failed");

@@ -21,16 +21,23 @@ interface Section {
 /**
  * Returns the names, messages and application frames of an error and of those that it wraps, or undefined if there
  * is no such frame. Unlike util.inspect, it omits their other properties, which may hold a request's credentials.
+ * `site` has the stack of a step's call, for a function that only returns a promise and so is in no error's stack.
  */
-export function tracebackOf(thrown: unknown): string | undefined {
+export function tracebackOf(thrown: unknown, site?: Error): string | undefined {
   let sections: Section[];
   try {
     sections = sectionsOf(thrown, "", new Set());
   } catch {
     return undefined; // a getter of the error has thrown
   }
-  if (sections.every(({ frames }) => frames.length === 0)) return undefined;
+  if (site && !sections.some(hasFrames) && !(thrown instanceof StepError))
+    sections.push({ heading: "In the step that was called", frames: framesOf(site) });
+  if (!sections.some(hasFrames)) return undefined;
   return cutMiddle(sections.flatMap(({ heading, frames }) => [heading, ...frames]).join("\n"));
+}
+
+function hasFrames({ frames }: Section): boolean {
+  return frames.length > 0;
 }
 
 function sectionsOf(error: unknown, label: string, seen: Set<Error>): Section[] {

@@ -1,6 +1,7 @@
 // Tracebacks, the titles and arguments of steps, and logs.
 import assert from "node:assert/strict";
 import { Console } from "node:console";
+import { readFile } from "node:fs/promises";
 import { describe, test, type TestContext } from "node:test";
 import { Holdfast, jobLog, PermanentError, type Run, Snooze, type WorkerOptions } from "holdfast-sdk";
 import { beforeFormat4, deferred, detailsOf, Fixture, proxy, sharedNode, suspended } from "./helpers.js";
@@ -68,14 +69,15 @@ void describe("a traceback", { concurrency: true }, () => {
     assert.ok(Buffer.byteLength(traceback) <= 8 << 10);
   });
 
-  test("is absent if a step throws something without a stack", async (t) => {
+  test("falls back on the call of a step that throws something without frames", async (t) => {
     const unreadable = Object.defineProperty(new Error("unreadable"), "stack", { get: throwing("no") });
-    const values = [null, "text", { stack: " at x" }, unreadable];
-    const { error, details } = await finish(new Fixture(t, [node()]), async (run) => {
-      const steps = await Promise.allSettled(values.map((value, i) => run.step(`tool ${i}`, throwing(value))));
-      assert.ok(steps.every(({ status }) => status === "rejected"));
+    const tools = [() => readFile("missing"), ...[null, "text", { stack: " at x" }, unreadable].map(throwing)];
+    const { error, details } = await finish(new Fixture(t, [node()]), async function callTools(run) {
+      for (const [i, tool] of tools.entries()) await assert.rejects(run.step(`tool ${i}`, tool), { name: "StepError" });
     });
-    assert.deepEqual([error, details], [undefined, []]);
+    assert.deepEqual([error, details.length], [undefined, 4]);
+    assert.match(details[0]?.traceback ?? "", /^Error: ENOENT/);
+    for (const { traceback = "" } of details) assert.match(traceback, /^In the step that was called\n +at callTools /m);
   });
 
   async function failTwice(run: Run): Promise<void> {
