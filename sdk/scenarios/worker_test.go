@@ -32,6 +32,7 @@ type program struct {
 type op struct {
 	Op        string          `json:"op"`
 	Name      string          `json:"name,omitempty"`
+	Title     string          `json:"title,omitempty"`
 	Kind      string          `json:"kind,omitempty"`
 	Code      string          `json:"code,omitempty"`
 	Ms        int             `json:"ms,omitempty"`
@@ -131,6 +132,9 @@ func (o op) run(ctx context.Context, run *work.Run) (any, error) {
 			_, err := makeEffect(ctx, effect{Job: run.ID(), Name: o.Name, Number: number})
 			return err
 		}).Await(ctx)
+	case "approve":
+		prompt := work.Prompt{Title: o.Title, Payload: o.Value, Validate: true}
+		return work.QuestionWith[bool](ctx, run, o.Name, milliseconds(o.Ms), prompt).Await(ctx)
 	case "children":
 		var children []*work.Future[any]
 		for i, input := range o.Inputs {
@@ -189,7 +193,7 @@ func (o op) parallel(ctx context.Context, run *work.Run) (_ any, first error) {
 }
 
 func (o op) step(ctx context.Context, run *work.Run) (any, error) {
-	options := []work.StepOption{work.StepTimeout(milliseconds(o.TimeoutMs))}
+	options := []work.StepOption{work.StepTimeout(milliseconds(o.TimeoutMs)), work.StepTitle(o.Title)}
 	if o.Attempts > 0 {
 		options = append(options, work.StepAttempts(o.Attempts))
 	}

@@ -69,6 +69,10 @@ async def run_op(run: Run, op: Op) -> Any:
                 return "timeout"
         case "ask":
             return await run.ask(name, bool, lambda n: effect(run, name, n), timeout=seconds)
+        case "approve":
+            return await run.ask(
+                name, bool, timeout=seconds, title=op["title"], payload=op["value"], validate=True
+            )
         case "children":
             inputs = enumerate(op.get("inputs") or [])
             return await run.all(
@@ -109,6 +113,8 @@ async def run_op(run: Run, op: Op) -> Any:
 
 def step_options(op: Op) -> StepOptions:
     options = StepOptions()
+    if "title" in op:
+        options["title"] = op["title"]
     if "attempts" in op:
         options["attempts"] = op["attempts"]
     if op.get("backoff_ms"):

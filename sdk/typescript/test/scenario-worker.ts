@@ -8,6 +8,7 @@ type Op = { catch?: boolean } & (
   | {
       op: "step";
       name: string;
+      title?: string;
       attempts?: number;
       backoff_ms?: number;
       timeout_ms?: number;
@@ -17,6 +18,7 @@ type Op = { catch?: boolean } & (
       once?: boolean;
     }
   | { op: "timer" | "ask"; name: string; ms?: number }
+  | { op: "approve"; name: string; ms: number; title: string; value: unknown }
   | { op: "signal"; name: string; ms?: number }
   | { op: "children"; name: string; kind: string; inputs?: unknown[] }
   | { op: "parallel"; branches?: Op[][] }
@@ -78,8 +80,8 @@ async function perform(run: Run, op: Op): Promise<unknown> {
         const value = await effect(run, op.name, step);
         return op.ops?.length ? interpret(run, op.ops) : value;
       };
-      const { attempts, timeout_ms: timeoutMs, limit_keys: limitKeys, estimate, once } = op;
-      return run.step(op.name, fn, { attempts, backoff, timeoutMs, limitKeys, estimate, once });
+      const { title, attempts, timeout_ms: timeoutMs, limit_keys: limitKeys, estimate, once } = op;
+      return run.step(op.name, fn, { title, attempts, backoff, timeoutMs, limitKeys, estimate, once });
     }
     case "timer":
       return run.sleep(op.name, op.ms ?? 0);
@@ -90,6 +92,8 @@ async function perform(run: Run, op: Op): Promise<unknown> {
         withinMs: op.ms ?? 0,
         schema,
       });
+    case "approve":
+      return run.ask(op.name, { title: op.title, payload: op.value, schema, validate: true, withinMs: op.ms });
     case "children":
       return run.all(
         (op.inputs ?? []).map((input, i) => run.spawn(`${op.name} ${i}`, op.kind, input, { attempts: 1 })),
