@@ -62,6 +62,9 @@ SELDOM_VALID = {
 
 Json = dict[str, Any]
 
+# A generated schema is seldom an object. The last of these does not compile.
+ANSWER_SCHEMAS: list[Json] = [{}, {"type": "boolean"}, {"required": ["a"]}, {"type": 1}]
+
 
 class Api:
     """Sends requests, and checks every response against the document."""
@@ -202,10 +205,13 @@ class Life:
                 self._learn("replayed", attempt["journal"])
         return self._lease is not None
 
-    def advance(self, records: list[Json], waits: list[Json]) -> None:
+    def advance(self, records: list[Json], waits: list[Json], prompt: Json) -> None:
         rng = self._rng
         pending = [path for path, call in self._calls.items() if not call["done"]]
         records = [self._record(record) for record in records]
+        for record in records:
+            if "question" in record and rng.random() < 0.5:
+                record["prompt"] = self._plausible(prompt)
         waits = [self._wait(wait, rng.choice(pending)) for wait in waits if pending]
         flags = {"suspend": bool(waits) and rng.random() < 0.2, "cleaning_up": rng.random() < 0.3}
         self._attempt("AdvanceJobs", {"records": records, "waits": waits} | flags)
@@ -242,6 +248,7 @@ class Life:
     def _learn(self, how: str, calls: list[Json]) -> None:
         for call in calls:
             self._reached[f"{how} {call.get('type', 'other')}"] += 1
+            self._reached["payload"] += "payload" in call
             self._calls[call["path"]] = self._calls.get(call["path"], {}) | call
 
     def _record(self, generated: Json) -> Json:
@@ -271,7 +278,7 @@ class Life:
         rng, result = self._rng, copy.deepcopy(generated)
         paths = list(self._calls) or ["call 0"]
         for name, value in generated.items():
-            if name in ("input", "result", "value", "progress") or not self._mostly():
+            if name in ("input", "result", "value", "progress", "payload") or not self._mostly():
                 continue
             if name in SELDOM_VALID:
                 del result[name]
@@ -281,6 +288,8 @@ class Life:
                 result[name] = rng.choices(paths, k=len(value))
             elif name in ("kind", "signal", "name", "key", "stream", "source", "text"):
                 result[name] = "approve"
+            elif name == "schema":
+                result[name] = rng.choice(ANSWER_SCHEMAS)
             elif name == "backoff":
                 result[name] = {"first_ms": rng.choice([1, 1, 10_000])}
             elif name == "limit_keys":
@@ -297,6 +306,7 @@ class Life:
 def test_generated_requests_for_real_jobs(api: Api) -> None:
     records, finishes = generate_choices(api, "JobRecord", 8), generate_choices(api, "JobFinish", 8)
     jobs, waits = generate(api, "JobSpec", 20), generate(api, "JobWait", 20)
+    prompts = generate(api, "JobPrompt", 20)
     schemas = {name: f"{name}Request" for name in ON_A_JOB} | {"WriteStreams": "JobStreamText"}
     steering = {name: generate(api, schema, 8) for name, schema in schemas.items()}
 
@@ -304,7 +314,7 @@ def test_generated_requests_for_real_jobs(api: Api) -> None:
         *(f"recorded {t}" for t in ("step", "timer", "signal", "question", "child", "version")),
         *("resolved timer", "offer", "replayed step", "SignalJob", "HeartbeatJobs"),
         *("AdvanceJobs running", "AdvanceJobs suspended", "FinishJobs ended"),
-        *("WriteStreams", "chunk", "CreateStreamToken"),
+        *("WriteStreams", "chunk", "CreateStreamToken", "payload"),
     }
     rng, reached = random.Random(SEED), Counter[str]()
     # Timers and backoffs make the responses, and so all later choices, depend on timing. The rarest
@@ -324,7 +334,7 @@ def test_generated_requests_for_real_jobs(api: Api) -> None:
                 life.finish(rng.choice(rng.choice(finishes)))
             else:
                 some = [rng.choice(rng.choice(records)) for _ in range(rng.choice([0, 1, 1, 2]))]
-                life.advance(some, rng.choices(waits, k=rng.randrange(3)))
+                life.advance(some, rng.choices(waits, k=rng.randrange(3)), rng.choice(prompts))
         life.steer("ReadStream", rng.choice(steering["ReadStream"]))
 
     print(dict(sorted(reached.items())))
