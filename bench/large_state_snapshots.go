@@ -207,7 +207,7 @@ func (r *snapshotRun) approach(ctx context.Context) error {
 	if r.label != baselineLabel {
 		// The nodes have replayed an overdue log, and compact it first. The baseline counts its log
 		// from the restart.
-		err := r.eachNode(func(node *localcluster.Node) error { return awaitCompaction(ctx, node) })
+		err := r.eachNode(func(node *localcluster.Node) error { return compact(ctx, node) })
 		if err != nil {
 			return err
 		}
@@ -305,17 +305,12 @@ func nodeGauge(ctx context.Context, node *localcluster.Node, name string) (float
 	return gauge(ctx, "http://"+node.HTTPAddr+"/metrics", name)
 }
 
-// awaitCompaction waits until a node has taken the snapshot that was due, and has set the next one.
-func awaitCompaction(ctx context.Context, node *localcluster.Node) error {
-	for retry.Sleep(ctx, 100*time.Millisecond) {
-		bytes, err := nodeGauge(ctx, node, "holdfast_log_bytes_since_snapshot")
-		if err != nil {
-			return err
-		}
-		if bytes < fixedSpacing {
-			retry.Sleep(ctx, 2*settling)
-			break
-		}
+// compact gives all nodes the same distance to their next snapshot. One that was due during a replay may have
+// left any length of log.
+func compact(ctx context.Context, node *localcluster.Node) error {
+	if err := takeSnapshot(ctx, node); err != nil {
+		return err
 	}
+	retry.Sleep(ctx, 2*settling) // the node sets the next spacing
 	return ctx.Err()
 }

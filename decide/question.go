@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -88,6 +89,11 @@ func (r *Registry) checkAnswer(ctx context.Context, question *registry.OpenQuest
 	if _, isRegistryError := errors.AsType[*registry.Error](err); err == nil || isRegistryError {
 		return err
 	}
-	fields := registry.Fields{ProcessID: question.ProcessID, EventType: rules.EventSignal, Detail: rules.CutText(err.Error(), maxDetailBytes)}
+	// The validator calls what it checks a payload, which is something else in a question.
+	detail := err.Error()
+	if rest, ok := strings.CutPrefix(detail, "payload"); ok {
+		detail = "answer" + rest
+	}
+	fields := registry.Fields{ProcessID: question.ProcessID, EventType: rules.EventSignal, Detail: rules.CutText(detail, maxDetailBytes)}
 	return registry.Errorf(registry.CodePayloadRejected, fields, "the answer does not match the schema of question %q, which stays open: %s", question.Name, fields.Detail)
 }

@@ -505,6 +505,45 @@ func readMoment(in source) (Moment, error) {
 	}, o.done()
 }
 
+func (x OpenQuestion) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *OpenQuestion) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *OpenQuestion) read(in source) error           { return unmarshal(x, in, readOpenQuestion) }
+
+func (x OpenQuestion) encode(e *encoder) {
+	e.open('{')
+	e.str("process_id", x.ProcessID)
+	e.str("kind", x.Kind)
+	e.unlessEmpty("labels", labels(x.Labels))
+	e.str("name", x.Name)
+	e.u64("number", uint64(x.Number))
+	e.u64("asked_at_ms", uint64(x.AskedAtMs))
+	e.optU64("deadline_ms", uint64(x.DeadlineMs))
+	if x.Title != "" {
+		e.str("title", x.Title)
+	}
+	e.optFree("payload", x.Payload)
+	e.optFree("schema", x.Schema)
+	e.optBool("validated", x.Validated)
+	e.close('}')
+}
+
+func readOpenQuestion(in source) (OpenQuestion, error) {
+	o := readObject(in)
+	return OpenQuestion{
+		ProcessID:  o.str("process_id"),
+		Kind:       o.str("kind"),
+		Labels:     orDefault(o, "labels", nil, readLabels),
+		Name:       o.str("name"),
+		Number:     o.u64("number"),
+		AskedAtMs:  o.u64("asked_at_ms"),
+		DeadlineMs: o.optU64("deadline_ms"),
+		Title:      o.optText("title"),
+		Payload:    o.optFree("payload"),
+		Schema:     o.optFree("schema"),
+		Validated:  o.optBool("validated"),
+	}, o.done()
+}
+
 func (x OpenWait) MarshalJSON() ([]byte, error)    { return marshal(x) }
 func (x *OpenWait) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
 func (x *OpenWait) read(in source) error           { return unmarshal(x, in, readOpenWait) }
@@ -1215,6 +1254,31 @@ func readProvenance(in source) (Provenance, error) {
 	return Provenance{
 		Originator: required(o, "originator", readOriginator),
 		CausedBy:   optional(o, "caused_by", readCausalRef),
+	}, o.done()
+}
+
+func (x QuestionFilter) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *QuestionFilter) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *QuestionFilter) read(in source) error           { return unmarshal(x, in, readQuestionFilter) }
+
+func (x QuestionFilter) encode(e *encoder) {
+	e.open('{')
+	if x.Kind != "" {
+		e.str("kind", x.Kind)
+	}
+	e.unlessEmpty("labels", labels(x.Labels))
+	if x.ProcessID != "" {
+		e.str("process_id", x.ProcessID)
+	}
+	e.close('}')
+}
+
+func readQuestionFilter(in source) (QuestionFilter, error) {
+	o := readObject(in)
+	return QuestionFilter{
+		Kind:      o.optText("kind"),
+		Labels:    orDefault(o, "labels", nil, readLabels),
+		ProcessID: o.optText("process_id"),
 	}, o.done()
 }
 

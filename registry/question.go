@@ -13,26 +13,26 @@ type Questions interface {
 
 // QuestionFilter selects the questions of the jobs that match all of its fields. The zero value selects all.
 type QuestionFilter struct {
-	Kind      string  `json:"kind,omitempty"`
-	Labels    []Label `json:"labels,omitempty"`
-	ProcessID string  `json:"process_id,omitempty"`
+	Kind      string  `form:"kind,omitempty"`
+	Labels    []Label `form:"labels,omitempty"`
+	ProcessID string  `form:"process_id,omitempty"`
 }
 
 // OpenQuestion is a question of an unfinished job that can be answered. Times are on the cluster clock.
 type OpenQuestion struct {
 	// ProcessID, Kind and Labels are those of the job.
-	ProcessID string  `json:"process_id"`
-	Kind      string  `json:"kind"`
-	Labels    []Label `json:"labels,omitempty"`
-	Name      string  `json:"name"`
-	Number    uint64  `json:"number"`
-	AskedAtMs uint64  `json:"asked_at_ms"`
+	ProcessID string  `form:"process_id"`
+	Kind      string  `form:"kind"`
+	Labels    []Label `form:"labels,omitempty"`
+	Name      string  `form:"name"`
+	Number    uint64  `form:"number"`
+	AskedAtMs uint64  `form:"asked_at_ms"`
 	// DeadlineMs is 0 while the question is being sent.
-	DeadlineMs uint64 `json:"deadline_ms,omitempty"`
-	Title      string `json:"title,omitempty"`
+	DeadlineMs uint64 `form:"deadline_ms,omitempty"`
+	Title      string `form:"title,omitempty"`
 	// Payload is what the question is about, and Schema the JSON Schema of its answer. Each may be nil.
-	Payload JSON `json:"payload,omitempty"`
-	Schema  JSON `json:"schema,omitempty"`
+	Payload JSON `form:"payload,omitempty"`
+	Schema  JSON `form:"schema,omitempty"`
 	// Validated means that an answer which does not match Schema is rejected.
-	Validated bool `json:"validated,omitempty"`
+	Validated bool `form:"validated,omitempty"`
 }

@@ -106,7 +106,7 @@ FROM jobs FULL JOIN (
 	SELECT job_id, generation, revision, json_agg(json_build_object('sequence', sequence, 'value', value::text) ORDER BY sequence) AS entries
 	FROM (
 		SELECT job_id, generation, revision, sequence, value FROM steps
-		UNION ALL SELECT job_id, generation, revision, sequence, payload FROM events WHERE type <> 'work.usage'
+		UNION ALL SELECT job_id, generation, revision, sequence, payload FROM events WHERE type <> 'work.details'
 	) AS entry GROUP BY job_id, generation, revision
 ) AS journal USING (job_id, generation, revision)
 WHERE lost IS NOT TRUE ORDER BY job_id`

@@ -97,7 +97,7 @@ func appendField(dst []byte, field protoreflect.FieldDescriptor, value protorefl
 		return appendValue(dst, field, value)
 	}
 	// Released responses of other services have lists of pairs.
-	if isLabels(field) && strings.HasPrefix(field.ParentFile().Path(), "holdfast/v1/jobs") {
+	if isLabels(field) && (strings.HasPrefix(field.ParentFile().Path(), "holdfast/v1/jobs") || field.Parent().Name() == "OpenQuestion") {
 		return appendLabels(dst, value.List()), nil
 	}
 	if isAmounts(field) {

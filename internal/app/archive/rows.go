@@ -122,6 +122,10 @@ func (r rows) addEvent(f *registry.Finish, event *registry.ProcessEvent) {
 		return
 	}
 	line := entry.Describe()
+	if line.Kind == journal.KindTraceback { // its error is in the failures already
+		r.add(events, f, sequence, at, EventDetails, nil, marshal(EntryDetails{Details: line.Details}))
+		return
+	}
 	failure := cmp.Or(line.Error, new(journal.Error))
 	var dueAt any
 	if line.DueMs > 0 {
@@ -129,15 +133,23 @@ func (r rows) addEvent(f *registry.Finish, event *registry.ProcessEvent) {
 	}
 	r.add(steps, f, sequence, at, string(line.Kind), orNull(line.Name), orNull(string(line.Value)), orNull(integer(line.TookMs)), orNull(integer(line.Attempts)),
 		orNull(failure.Code), orNull(failure.Message), dueAt, orNull(integer(line.Question)), orNull(line.Child))
-	if len(line.Usage) > 0 {
-		r.add(events, f, sequence, at, EventUsage, nil, marshal(line.Usage))
+	if details := marshal(EntryDetails{Usage: line.Usage, Prompt: line.Prompt, By: line.By, Details: line.Details}); details != "{}" {
+		r.add(events, f, sequence, at, EventDetails, nil, details)
 	}
 }
 
-// EventUsage is the type of the row in events that has the usage of the step with the same sequence. A
-// new column would need a new schema version, which stops older archivers, and would break the logical
+// EventDetails is the type of the row in events that has the [EntryDetails] of the step with the same sequence.
+// New columns would need a new schema version, which stops older archivers, and would break the logical
 // replicas of the table.
-const EventUsage = "work.usage"
+const EventDetails = "work.details"
+
+// EntryDetails are the parts of an entry that have no column.
+type EntryDetails struct {
+	Usage  journal.Units    `json:"usage,omitempty"`
+	Prompt *journal.Prompt  `json:"prompt,omitempty"`
+	By     *registry.Author `json:"by,omitempty"`
+	journal.Details
+}
 
 // parentID returns the job that caused a job. A longer string than any ID would not fit the index.
 func parentID(r *registry.ProcessRecord) string {
@@ -192,8 +204,8 @@ func detailsOf(r *registry.ProcessRecord) (registry.JSON, error) {
 	return journal.Marshal(&d)
 }
 
-func marshal[T []string | map[string]string | journal.Units](value T) string {
-	text, _ := journal.Marshal(value) // strings and numbers always have a JSON form
+func marshal[T []string | map[string]string | EntryDetails](value T) string {
+	text, _ := journal.Marshal(value) // they have only strings, numbers and parsed JSON
 	return string(text)
 }
 

@@ -100,6 +100,7 @@ func TestTheQueriesOfTheManualFindRows(t *testing.T) {
 		s.runOrder()
 		s.archive()
 		s.runAgents()
+		s.runRefund()
 		s.archive()
 		page, err := os.ReadFile("../../../docs/operations/archive.md")
 		s.must(err)
@@ -114,7 +115,7 @@ func TestTheQueriesOfTheManualFindRows(t *testing.T) {
 				count++
 			}
 		}
-		if want := map[bool]int{true: 2, false: 12}[onSQLite]; count != want {
+		if want := map[bool]int{true: 2, false: 13}[onSQLite]; count != want {
 			s.Errorf("%d queries, want %d", count, want)
 		}
 	})

@@ -67,7 +67,7 @@ func TestUsage(t *testing.T) {
 		s.archive()
 		s.want(`SELECT (details->'usage'->'own'->>'tokens') || '/' || (details->'usage'->'tree'->>'tokens') || '/' || (details->'budget'->'amounts'->>'tokens')
 			FROM jobs WHERE job_id = 'agent' ORDER BY generation`, "1/11/5000 101/111/5000 1000/1000/5000")
-		s.want(`SELECT name || ':' || (payload->>'tokens') FROM steps JOIN events USING (job_id, generation, revision, finished_at, sequence)
+		s.want(`SELECT name || ':' || (payload->'usage'->>'tokens') FROM steps JOIN events USING (job_id, generation, revision, finished_at, sequence)
 			WHERE job_id = 'agent' ORDER BY generation, sequence`, "plan:1 plan:1 draft:100 draft:1000")
 		s.want(`SELECT count(*) FROM jobs WHERE job_id = 'before' AND details IS NULL`, "1")
 		// Archivers of 0.3.0 stop at any other version.

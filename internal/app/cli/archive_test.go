@@ -52,7 +52,7 @@ func TestArchiveCommands(t *testing.T) {
 
 	expect(cmdline.ExitError, "holdfast archive get a", "job", "get", "a")
 	expect(cmdline.ExitOK, "two lines  [31m", "archive", "get", "a")
-	d.shows(t, "archive get a", `usage tokens=5 initial budget tokens=9 .* result plan 1; usage \{"tokens":5\} `)
+	d.shows(t, "archive get a", `usage tokens=5 initial budget tokens=9 .* result plan 1; \{"usage":\{"tokens":5\}\} `)
 	expect(cmdline.ExitOK, `"input":{"n":1}`, "archive", "get", "a", "--output", "json")
 	expect(cmdline.ExitError, "no finish of job `a` with revision 1", "archive", "get", "a", "--revision", "1")
 	expect(cmdline.ExitOK, `"backlog":0`, "archive", "status", "--output", "json")

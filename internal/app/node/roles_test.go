@@ -32,7 +32,7 @@ const allowedRoles = `
 	DeclareSchedule:ak SetSchedule: RemoveSchedule: PauseSchedule: ResumeSchedule: RunSchedule:ak ListSchedules:oakvu
 	SetLimit: RemoveLimit: PauseLimit: ResumeLimit: ListLimits:oa ListLimitKeys:oa
 	AcquirePermits:ak AwaitPermits:ak RaiseBudget:ak
-	ContinueAsNew:ak SignalOrRegister:aku
+	ContinueAsNew:ak SignalOrRegister:aku ListQuestions:oaksvu
 	ContinueProcess:ak PreviewContinue:oakvu EarlierEvents:oaksvu
 	StartBulk: SetBulkState: RemoveBulk: PreviewBulk:oa GetBulk:oa ListBulks:oa ListBulkRefusals:oa
 

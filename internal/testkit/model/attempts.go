@@ -314,6 +314,7 @@ func (WorkCounts) step(s *State) Answer {
 		if p.isFailing() {
 			count.Failing++
 		}
+		count.Questions += openQuestions(p.Events)
 		counts[kind] = count
 	}
 	var a Answer

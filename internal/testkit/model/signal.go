@@ -41,11 +41,17 @@ func hasEntry(log []Event, wanted func(entry) bool) bool {
 	return slices.ContainsFunc(log, func(e Event) bool { return e.EventType == "work.step" && wanted(entryOf(e)) })
 }
 
-// hasOpenQuestion knows only questions that are closed by their answer.
-func hasOpenQuestion(log []Event) bool {
-	return hasEntry(log, func(question entry) bool {
+// openQuestions knows only questions that are closed by their answer.
+func openQuestions(log []Event) (count uint64) {
+	isOpen := func(question entry) bool {
 		return question.Kind == "question" && !slices.ContainsFunc(log, func(e Event) bool { return e.ReplayKey == answerKey+string(question.Value) })
-	})
+	}
+	for i := range log {
+		if hasEntry(log[i:i+1], isOpen) {
+			count++
+		}
+	}
+	return count
 }
 
 // Decide notes that the operations which follow were decided against the current state. See spec 15.

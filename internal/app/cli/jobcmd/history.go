@@ -28,7 +28,7 @@ func (g *group) jobHistory(n cmdline.Subject) *cobra.Command {
 		Long: `Prints the journal of a {job}, oldest entry first: step results, retries and failures, timers,
 signals, questions and children. Long values are truncated. After a continue it shows the current
 generation, including the entries that were carried over. A result of more than 1 MiB appears as a
-reference, followed by the command that prints it.
+reference, followed by the command that prints it. The latest traceback comes last.
 
 A step shows the usage that each of its runs was charged. "released" is a run without an outcome.
 A run that a crash cut off has no entry, so only "{job} get" counts its charge.
@@ -135,6 +135,7 @@ func spawnedChildren(ctx context.Context, r registry.Registry, history *journal.
 
 func historyRows(t *ui.Table, history *journal.History) {
 	rows := 0
+	var lastTraceback journal.Line
 	row := func(atMs uint64, what, name, detail string) {
 		rows++
 		if rows == 1 {
@@ -154,6 +155,9 @@ func historyRows(t *ui.Table, history *journal.History) {
 			if entry.Kind == journal.KindJoined && len(entry.Causes) > 0 {
 				detail = ui.Count(len(entry.Causes), "failure") + ", first " + ui.Shorten(entry.Causes[0].String(), ui.MaxNameBytes)
 			}
+			if line.Traceback != "" {
+				lastTraceback = line
+			}
 			row(event.OccurredAtMs, string(line.Kind), line.Name, detail)
 		} else if event.EventType == registry.EventCancelRequested && history.Record.Runs.Cancellation != nil {
 			// The entries after it belong to the cleanup.
@@ -166,6 +170,18 @@ func historyRows(t *ui.Table, history *journal.History) {
 	if rows == 0 {
 		t.Line("the journal is empty")
 	}
+	tracebackLines(t, &lastTraceback)
+}
+
+func tracebackLines(t *ui.Table, line *journal.Line) {
+	if line.Traceback == "" || line.Error == nil {
+		return
+	}
+	t.Line("")
+	t.Line(ui.OneLine("latest traceback, of " + cmp.Or(line.Name, "the handler") + ": " + ui.ErrorText(line.Error.Code, line.Error.Message)))
+	for text := range strings.Lines(line.Traceback) {
+		t.Line("  " + ui.OneLine(strings.TrimSuffix(text, "\n")))
+	}
 }
 
 // lineDetail formats the fields that are set in a journal line. It depends on the kind only to
@@ -177,8 +193,13 @@ func lineDetail(line *journal.Line) string {
 			parts = append(parts, text)
 		}
 	}
+	add(line.Title != "", ui.Shorten(line.Title, ui.MaxNameBytes))
 	add(line.Child != "", "child "+ui.Shorten(line.Child, ui.MaxNameBytes))
 	add(line.Question > 0, fmt.Sprint("question ", line.Question))
+	if prompt := line.Prompt; prompt != nil {
+		add(prompt.Title != "", ui.Shorten(prompt.Title, ui.MaxDetailBytes))
+		add(prompt.Payload != nil, ui.ValueText(prompt.Payload))
+	}
 	add(line.Ordinal > 0, fmt.Sprint("signal ", line.Ordinal))
 	if line.Error != nil {
 		text := ui.ErrorText(line.Error.Code, line.Error.Message)
@@ -189,6 +210,10 @@ func lineDetail(line *journal.Line) string {
 	}
 	add(line.Kind == journal.KindRetry && line.Error == nil, "snoozed")
 	add(len(line.Value) > 0, ui.ValueText(line.Value))
+	if line.By != nil {
+		add(true, "by "+ui.Author(*line.By))
+	}
+	add(line.Arguments != "", "arguments "+ui.Shorten(line.Arguments, ui.MaxDetailBytes))
 	label := "due "
 	if line.Kind == journal.KindRetry {
 		label = "next attempt "

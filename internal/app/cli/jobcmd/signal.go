@@ -67,7 +67,8 @@ nothing: select one with --question or --number. A number is never used again, s
 it cannot match a later question.
 
 The value is JSON: inline, from a file with @file, or from stdin with -. If it does not have the
-type that the handler expects, the job asks again with a new number.`,
+type that the handler expects, the job asks again with a new number. A validated question rejects
+a value that does not match its schema, and stays open. The job's history records who has answered.`,
 		Example: `  holdfast job answer order-17 true
   holdfast job answer order-17 '"express"' --question shipping
   holdfast job answer order-17 false --number 4817230095512`,

@@ -26,8 +26,7 @@ const StuckUsage = "only unfinished {jobs} that are failing, or that no worker h
 func (f *Filter) Bind(flags *pflag.FlagSet, n cmdline.Subject) {
 	f.flags = flags
 	cmdline.BindWord(flags, &f.Base.Status, "status", "filter by `status`: any, running, completed, failed, cancelled or abandoned")
-	flags.StringVar(&f.Base.Kind, "kind", "", "filter by `kind`")
-	flags.StringToStringVar(&f.labels, "label", nil, "filter by label, as `KEY=VALUE`; may be repeated")
+	f.BindKindAndLabels(flags)
 	flags.StringVar(&f.Base.IDPrefix, "id-prefix", "", "filter by ID `prefix`")
 	flags.StringVar(&f.Base.Owner, "owner", "", "filter by the `id` of the current lease owner")
 	flags.StringVar(&f.Base.CausedBy, "caused-by", "", n.Expand("filter by the `id` of the parent {job}"))
@@ -35,6 +34,11 @@ func (f *Filter) Bind(flags *pflag.FlagSet, n cmdline.Subject) {
 	flags.StringVar(&f.Base.Code, "code", "", "filter by error `code`: of the final failure or, if unfinished, of the attempt or step that is being retried")
 	flags.DurationVar(&f.registered, "registered-within", 0, "filter by registration within the last `duration`, for example 24h")
 	flags.DurationVar(&f.ended, "ended-within", 0, "filter by finish time within the last `duration`; selects only finished ones")
+}
+
+func (f *Filter) BindKindAndLabels(flags *pflag.FlagSet) {
+	flags.StringVar(&f.Base.Kind, "kind", "", "filter by `kind`")
+	flags.StringToStringVar(&f.labels, "label", nil, "filter by label, as `KEY=VALUE`; may be repeated")
 }
 
 // CheckPeriods rejects a negative duration, which would select everything.

@@ -325,9 +325,9 @@ func archivedJobRows(t *ui.Table, job *archive.Job) {
 		add(row, "recorded_at", cell(row, "type"), cell(row, "name"), cmp.Or(errorCell(row), cell(row, "value"), cell(row, "child_id"), cell(row, "due_at")))
 	}
 	for _, row := range job.Events {
-		if at, ofStep := stepLines[row["sequence"]]; ofStep && row["type"] == archive.EventUsage {
+		if at, ofStep := stepLines[row["sequence"]]; ofStep && row["type"] == archive.EventDetails {
 			detail := &lines[at].cells[3]
-			*detail = strings.TrimPrefix(*detail+"; usage "+cell(row, "payload"), "-; ")
+			*detail = strings.TrimPrefix(*detail+"; "+cell(row, "payload"), "-; ")
 			continue
 		}
 		add(row, "recorded_at", "event", cell(row, "type"), cell(row, "payload"))

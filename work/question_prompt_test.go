@@ -1,0 +1,157 @@
+package work_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+func (s *scenario) questions() (open []registry.OpenQuestion) {
+	s.Helper()
+	for question, err := range work.Questions(s.Context(), s.r.(registry.Questions), registry.QuestionFilter{Kind: "job"}) {
+		check(s.T, err)
+		open = append(open, question)
+	}
+	return open
+}
+
+// question returns the only open question, once the job waits for it.
+func (s *scenario) question() registry.OpenQuestion {
+	s.Helper()
+	s.suspends()
+	open := s.questions()
+	if len(open) != 1 {
+		s.Fatalf("the open questions are %+v", open)
+	}
+	return open[0]
+}
+
+func (s *scenario) answer(number uint64, value any) error {
+	return work.Answer(s.Context(), s.r, "job", number, value)
+}
+
+func asking[T any](prompt work.Prompt) scenarioHandler {
+	return func(ctx context.Context, s script) (any, error) {
+		return work.QuestionWith[T](ctx, s.run, "approve", time.Hour, prompt).Await(ctx)
+	}
+}
+
+func TestQuestionWith_IsListedWithItsPromptInEveryRound(t *testing.T) {
+	playBoth(t, asking[bool](work.Prompt{Title: "Refund?", Payload: map[string]any{"cents": uint64(1<<53 + 1)}}), func(s *scenario) {
+		first := s.question()
+		check(t, s.answer(first.Number, "not a boolean"))
+		second := s.question()
+		if second.Number == first.Number || second.DeadlineMs != first.DeadlineMs || first.DeadlineMs != first.AskedAtMs+3_600_000 {
+			t.Errorf("the rounds are %+v and %+v", first, second)
+		}
+		for _, q := range []registry.OpenQuestion{first, second} {
+			if q.Title != "Refund?" || string(q.Payload) != `{"cents":9007199254740993}` || string(q.Schema) != `{"type":"boolean"}` {
+				t.Errorf("the question is %+v", q)
+			}
+		}
+		check(t, s.answer(second.Number, true))
+		if open := s.questions(); len(open) > 0 {
+			t.Errorf("after the answer, %+v is open", open)
+		}
+		s.completes("true")
+	})
+}
+
+func TestQuestionWith_AnAnswerDoesNotApplyToAnotherPayload(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		cents := 500
+		if s.deployed.Load() {
+			cents = 90_000
+		}
+		if _, err := asking[bool](work.Prompt{Payload: cents})(ctx, s); err != nil {
+			return nil, err
+		}
+		return cents, s.do(ctx, "refund", nil)
+	}, func(s *scenario) {
+		number := s.question().Number
+		s.deployed.Store(true)
+		check(t, s.answer(number, true))
+		time.Sleep(time.Minute)
+		if failure := s.record().Runs.LastFailure; failure == nil || failure.Code != work.FailureStepChanged {
+			t.Errorf("the last failure is %+v", failure)
+		}
+		s.did("")
+		s.deployed.Store(false)
+		s.completes("500")
+	})
+}
+
+func TestQuestionWith_ValidatesAlsoAfterAFailure(t *testing.T) {
+	prompt := work.Prompt{Schema: registry.JSON(`{"type":"integer","maximum":100}`), Validate: true}
+	play(t, asking[int](prompt), func(s *scenario) {
+		number := s.question().Number
+		if err := s.answer(number, 101); !errors.Is(err, registry.ErrPayloadRejected) || !strings.Contains(err.Error(), "approve") {
+			t.Errorf("an answer over the maximum: %v", err)
+		}
+		s.fails(work.FailureNoAnswer, "")
+		check(t, s.resume(registry.Continuation{}))
+		if err := s.answer(s.question().Number, 101); !errors.Is(err, registry.ErrPayloadRejected) {
+			t.Errorf("after a continue: %v", err)
+		}
+		check(t, s.answer(number, 100))
+		s.completes("100")
+	})
+}
+
+func TestQuestionWith_AnInvalidPromptFailsTheJob(t *testing.T) {
+	for message, prompt := range map[string]work.Prompt{
+		"its title has 1025 bytes": {Title: strings.Repeat("t", 1025)},
+		"not valid UTF-8":          {Title: "\xff"},
+		"pass a link":              {Payload: strings.Repeat("p", 256<<10)},
+		"cannot encode payload":    {Payload: func() {}},
+		"not a JSON object":        {Schema: registry.JSON(`true`)},
+		"is not JSON":              {Schema: registry.JSON(`{`)},
+		"cannot be validated":      {Schema: registry.JSON(`{"type":"bool"}`), Validate: true},
+	} {
+		play(t, asking[bool](prompt), func(s *scenario) { s.fails(work.FailureInvalidStep, message) })
+	}
+}
+
+type tree struct {
+	Children []tree `json:"children,omitempty"`
+}
+
+type verdict struct {
+	tree
+	Approved bool            `json:"approved"`
+	Cents    uint            `json:"cents,omitempty"`
+	Note     *string         `json:"note"`
+	ID       int64           `json:"id,string"`
+	Address  netip.Addr      `json:"address"`
+	At       time.Time       `json:"at"`
+	Raw      json.RawMessage `json:"raw"`
+	Bytes    []byte
+	Counts   map[int]float64
+	Tree     *tree
+	Secret   string `json:"-"`
+}
+
+func TestQuestionWith_ADerivedSchemaAcceptsWhatTheTypeEncodes(t *testing.T) {
+	full := verdict{
+		tree: tree{[]tree{{}}}, Cents: 1, Note: new("n"), ID: 7, Address: netip.IPv6Loopback(), Raw: json.RawMessage(`[1]`),
+		Bytes: []byte{1}, Counts: map[int]float64{1: 0.5}, Tree: &tree{[]tree{{}}},
+	}
+	for _, answer := range []verdict{{}, full} {
+		play(t, asking[verdict](work.Prompt{Validate: true}), func(s *scenario) {
+			number := s.question().Number
+			if err := s.answer(number, map[string]bool{"aproved": true}); !errors.Is(err, registry.ErrPayloadRejected) {
+				t.Errorf("a misspelled field: %v", err)
+			}
+			check(t, s.answer(number, answer))
+			_, err := s.await()
+			check(t, err)
+		})
+	}
+}
