@@ -179,6 +179,9 @@ func describeWorker(id workerID, pollers []poller, running map[string]int, calle
 		if silentMs := nowMs - min(nowMs, p.lastMs); !p.unheard && (w.LastContactMs == nil || silentMs < *w.LastContactMs) {
 			w.LastContactMs = &silentMs
 		}
+		if sinceMs, polled := p.sincePoll(nowMs); polled && (w.LastPollMs == nil || sinceMs < *w.LastPollMs) {
+			w.LastPollMs = &sinceMs
+		}
 	}
 	slices.Sort(w.Kinds)
 	w.Kinds = slices.DeleteFunc(slices.Compact(w.Kinds), func(kind string) bool { return !caller.MayUse(kind) })

@@ -103,6 +103,11 @@ func TestListWorkers_KeepsPollingAndRunningWorkers(t *testing.T) {
 	})
 	s.passWindow()
 	s.expect("after a silence", "busy[email sms]1 idle[fax]0 !emial")
+	list, err := s.n.ListWorkers(ctx, registry.WorkerQuery{})
+	s.check(nil, err)
+	if busy, idle := *list.Workers[0].LastPollMs, *list.Workers[1].LastPollMs; busy != workerWindowMs || idle != 0 {
+		t.Errorf("the busy worker polled %d ms ago, and the idle one %d ms ago", busy, idle)
+	}
 
 	restricted := registry.WithOptions(ctx, registry.CallOptions{Caller: &registry.Caller{Name: "t", Role: registry.RoleApp, Kinds: []string{"sms"}}})
 	if got := s.summary(restricted, registry.WorkerQuery{}); got != "busy[sms]0" {

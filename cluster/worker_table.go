@@ -38,6 +38,8 @@ type poller struct {
 	// polls counts the claims in flight.
 	polls  int
 	lastMs uint64
+	// polledMs is when the latest claim returned.
+	polledMs uint64
 	// unheard marks an entry that ListWorkers inferred from a lease.
 	unheard bool
 }
@@ -60,6 +62,14 @@ func (p *poller) accepts(kind string) bool {
 }
 
 func (p *poller) recent(nowMs uint64) bool { return p.polls > 0 || nowMs < p.lastMs+workerWindowMs }
+
+// sincePoll returns the time since a claim was in flight, and false if there has been none.
+func (p *poller) sincePoll(nowMs uint64) (uint64, bool) {
+	if p.polls > 0 {
+		return 0, true
+	}
+	return nowMs - min(nowMs, p.polledMs), p.handlers != nil
+}
 
 // pollerBytes is the size of the texts that identify an entry. Those of a report are short.
 func pollerBytes(id workerID, kinds []string) int {
@@ -140,7 +150,8 @@ func (t *workerTable) endPoll(p *poller, nowMs uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p != nil {
-		p.polls, p.lastMs = p.polls-1, nowMs
+		p.polls--
+		p.lastMs, p.polledMs = nowMs, nowMs
 	}
 }
 

@@ -85,4 +85,8 @@ type Worker struct {
 	LastContactMs *uint64 `json:"last_contact_ms,omitempty"`
 	// Hung is the latest [WorkerReport.Hung].
 	Hung uint64 `json:"hung,omitempty"`
+	// LastPollMs is the time since it last had a [Queue.ClaimNext] in flight, and 0 during one. A worker with
+	// a free slot polls without a pause, so this grows as soon as one exits. It is nil if the leader has
+	// seen no claim, or runs 0.3.0.
+	LastPollMs *uint64 `json:"last_poll_ms,omitempty"`
 }

@@ -41,7 +41,9 @@ type Worker struct {
 	// The time since its last claim, renewal or report.
 	LastContactMs *uint64 `protobuf:"varint,9,opt,name=last_contact_ms,json=lastContactMs,proto3,oneof" json:"last_contact_ms,omitempty"`
 	// How many of its handlers have not returned, although their attempts are over.
-	Hung          uint64 `protobuf:"varint,10,opt,name=hung,proto3" json:"hung,omitempty"`
+	Hung uint64 `protobuf:"varint,10,opt,name=hung,proto3" json:"hung,omitempty"`
+	// The time since it last had a claim in flight, and 0 during one.
+	LastPollMs    *uint64 `protobuf:"varint,11,opt,name=last_poll_ms,json=lastPollMs,proto3,oneof" json:"last_poll_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -142,6 +144,13 @@ func (x *Worker) GetLastContactMs() uint64 {
 func (x *Worker) GetHung() uint64 {
 	if x != nil {
 		return x.Hung
+	}
+	return 0
+}
+
+func (x *Worker) GetLastPollMs() uint64 {
+	if x != nil && x.LastPollMs != nil {
+		return *x.LastPollMs
 	}
 	return 0
 }
@@ -431,7 +440,7 @@ var File_holdfast_v1_registry_workers_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\n" +
-	"\"holdfast/v1/registry_workers.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"\x94\x02\n" +
+	"\"holdfast/v1/registry_workers.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"\xcc\x02\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
@@ -443,8 +452,11 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\arunning\x18\b \x01(\x04R\arunning\x12+\n" +
 	"\x0flast_contact_ms\x18\t \x01(\x04H\x00R\rlastContactMs\x88\x01\x01\x12\x12\n" +
 	"\x04hung\x18\n" +
-	" \x01(\x04R\x04hungB\x12\n" +
-	"\x10_last_contact_ms\"u\n" +
+	" \x01(\x04R\x04hung\x12%\n" +
+	"\flast_poll_ms\x18\v \x01(\x04H\x01R\n" +
+	"lastPollMs\x88\x01\x01B\x12\n" +
+	"\x10_last_contact_msB\x0f\n" +
+	"\r_last_poll_ms\"u\n" +
 	"\x12ListWorkersRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x125\n" +

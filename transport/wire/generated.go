@@ -4451,6 +4451,7 @@ func fillWorker(out *pb.Worker, in *registry.Worker) {
 	out.Running = in.Running
 	out.LastContactMs = in.LastContactMs
 	out.Hung = in.Hung
+	out.LastPollMs = in.LastPollMs
 }
 
 func (d *decoder) worker(m *pb.Worker) registry.Worker {
@@ -4468,6 +4469,7 @@ func (d *decoder) worker(m *pb.Worker) registry.Worker {
 		Running:       m.Running,
 		LastContactMs: m.LastContactMs,
 		Hung:          m.Hung,
+		LastPollMs:    m.LastPollMs,
 	}
 }
 
