@@ -69,12 +69,12 @@ func testFocus(t *testing.T, s *site, b *browser) {
 	b.press(kb.Tab)
 	b.focused("a", "Skip to content")
 	b.press(kb.Enter)
-	b.focused("h1", "Processes: key")
+	b.focused("h1", "Jobs: key")
 
 	// A filter applies at once, is told, and keeps the focus.
 	b.focus("[name=status]")
 	b.press(kb.ArrowUp)
-	b.await("the count is told", `location.search.includes('status=any') && document.getElementById('spoken').textContent === '3 processes match'`)
+	b.await("the count is told", `location.search.includes('status=any') && document.getElementById('spoken').textContent === '3 jobs match'`)
 	b.focused("[name=status]", "")
 
 	// Rows come and go around the one that has the focus.
@@ -103,7 +103,7 @@ func testFocus(t *testing.T, s *site, b *browser) {
 	b.see("Cancelled")
 	b.focused("h1", "key-2")
 	b.do("go back", chromedp.Evaluate[chromedp.Void]("void history.back()"))
-	b.focused("h1", "Processes: key")
+	b.focused("h1", "Jobs: key")
 }
 
 // contrast is true if all colours of text stand out from both backgrounds as WCAG AA asks.
@@ -129,10 +129,11 @@ func testEveryPage(t *testing.T, s *site, b *browser) {
 	b.await("dark colours can be read", contrast)
 	for name, address := range map[string]string{
 		"overview": "", "list": "processes?status=any&time=ended&kind=" + kind, "process": "process?id=" + longID + "2", "activity": "activity?kind=" + kind,
-		"failures": "failures", "workers": "workers", "schedules": "schedules", "limits": "limits?prefix=", "repairs": "bulks", "nodes": "nodes",
+		"inbox": "inbox", "failures": "failures", "workers": "workers", "schedules": "schedules", "limits": "limits?prefix=", "repairs": "bulks", "nodes": "nodes",
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := b.in(t)
+			b.dark(true)
 			b.open(address)
 			b.picture()
 			b.await("the page is as wide as the screen", `document.documentElement.scrollWidth <= 320`)
@@ -146,6 +147,7 @@ func testEveryPage(t *testing.T, s *site, b *browser) {
 					t.Errorf("two buttons are called %q", node.name)
 				}
 			}
+			b.accessible()
 		})
 	}
 }

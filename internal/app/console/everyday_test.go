@@ -33,6 +33,7 @@ func TestEveryDay(t *testing.T) {
 		run  func(*testing.T, *site, *browser)
 	}{
 		{"only what a person has to act on needs attention", testNeedsALook}, // first: it sees all kinds
+		{"the job list is a table with states", testJobTable},
 		{"lists have orders and times in their address", testOrders},
 		{"hidden characters are shown, and long ids shortened", testStrangeIDs},
 		{"rates and times are drawn and told", testActivity},
@@ -142,7 +143,7 @@ func testNeedsALook(t *testing.T, s *site, b *browser) {
 	s.submit(t, "loan", "loan-crashed")
 	s.fail(t, "loan-crashed", work.FailurePanic, "index out of range")
 	b.open("")
-	b.see("1 process needs attention.")
+	b.see("1 job needs attention.")
 	b.listed("loan-crashed")
 	b.open("process?id=loan-crashed")
 	b.click("Retry")
@@ -159,12 +160,12 @@ func testNeedsALook(t *testing.T, s *site, b *browser) {
 		s.fail(t, fmt.Sprint("loan-", i), work.FailurePanic, "index out of range")
 	}
 	b.click("and 3 more")
-	b.see("11 processes match")
+	b.see("11 jobs match")
 	b.open("processes?look=1&status=failed&kind=loan")
-	b.see("11 processes match")
+	b.see("11 jobs match")
 	b.await("no action takes other processes than these", `!document.querySelector('.matching button')`)
-	b.click("all failed processes")
-	b.see("13 processes match", "All matching")
+	b.click("all failed jobs")
+	b.see("13 jobs match", "All matching")
 }
 
 func testOrders(t *testing.T, s *site, b *browser) {
@@ -296,7 +297,7 @@ func testAround(t *testing.T, s *site, b *browser) {
 	}
 	b.picture()
 	b.click("Pause bulk operation 1")
-	b.await("it tells how many are left", `/Leaves [23] processes unchanged/.test(document.body.innerText)`)
+	b.await("it tells how many are left", `/Leaves [23] jobs unchanged/.test(document.body.innerText)`)
 	b.open("process?id=tax-2")
 	b.see("Key office/0 has a limit: 1 of 5 running.", "Key kind/tax is paused")
 	check(t, work.SetSchedule(ctx, s, work.ScheduleSpec{Name: "first-sunday", Times: "TZ=Europe/Berlin 0 3 1-7 7 */7", Kind: "audit"}))
@@ -314,7 +315,7 @@ func testSomeKinds(t *testing.T, s *site, b *browser) {
 			return http.StatusForbidden, map[string]string{"code": "PermissionDenied", "message": "the token is for some kinds"}
 		}))
 	}
-	for address, text := range map[string]string{"": "own\t", "processes?kind=own": "1 process matches", "process?id=own-1": "Queued for the next available worker"} {
+	for address, text := range map[string]string{"": "own\t", "processes?kind=own": "1 job matches", "process?id=own-1": "Queued for the next available worker"} {
 		b.open(address)
 		b.see(text)
 	}

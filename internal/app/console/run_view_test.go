@@ -3,7 +3,6 @@
 package console_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -200,28 +199,6 @@ func testManyChildren(t *testing.T, s *site, b *browser) {
 	b.open("process?id=fan")
 	b.see("wilted: no water")
 	b.hear("treeitem", "leaf-001, child, waiting")
-}
-
-func testOpenQuestions(t *testing.T, s *site, b *browser) {
-	s.runWorker(t, func(w *work.Worker) {
-		work.Handle(w, "publish", func(ctx context.Context, run *work.Run, _ any) (uint64, error) {
-			//lint:ignore SA1019 Its questions are stored differently.
-			return work.Ask[uint64](ctx, run, "which", 24*time.Hour+time.Minute, func(context.Context, uint64) error { return nil })
-		})
-	})
-	s.submit(t, "publish", "publish-1")
-	b.open("process?id=publish-1")
-	b.await("the deadline has a date and a zone", `/It expires in 1 day, on \w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.questions').innerText)`)
-	b.await("so has the summary", `/waiting for an answer to which until \w+ \d+, \d{4}, [\d:]{8} UTC/.test(document.querySelector('.lead').innerText)`)
-	b.hear("treeitem", "which, question, waiting")
-	b.click("Answer which")
-	b.fill("value", "seven")
-	b.click("Send answer")
-	b.see("not valid JSON")
-	b.fill("value", "18446744073709551615")
-	b.click("Send answer")
-	b.await("the job returns the exact answer", `document.querySelector('.values').innerText.includes('18446744073709551615')`)
-	b.hear("treeitem", "which, question, completed")
 }
 
 func testLongNumbers(t *testing.T, s *site, b *browser) {

@@ -69,7 +69,7 @@ func TestPicturesOfTheManual(t *testing.T) {
 		{"console", "", "need attention.", false},
 		{"console-run", "process?id=research-17", "yearly output", false},
 		{"console-failures", "failures", "503 Service Unavailable", false},
-		{"console-list", "processes?status=any&kind=invoice", "processes match", false},
+		{"console-list", "processes?status=any&kind=invoice", "jobs match", false},
 		{"console-activity", "activity?last=15m", "Queue time", true},
 	} {
 		t.Run(picture.name, func(t *testing.T) {

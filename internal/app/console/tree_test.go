@@ -34,7 +34,8 @@ func TestATreeIsShown(t *testing.T) {
 
 	b.open("processes")
 	b.listed("run")
-	b.see("waiting for up to 2 children; descendants: 3 unfinished", "1 attempt")
+	b.see("waiting for up to 2 children; descendants: 3 unfinished")
+	b.cells(".processes td.attempts", "1")
 	b.click("Include 3 children")
 	b.listed("c", "b", "a", "run")
 	b.open("process?id=run")

@@ -22,7 +22,7 @@ func TestWorkersAndCutLists(t *testing.T) {
 	s.submit(t, "emial", "emial-1")
 	s.next(t, "email")
 	check(t, s.ReportWorker(t.Context(), registry.WorkerReport{Owner: worker, Kinds: []string{"email"}, Host: "mail-3", Version: "v9.9.9", Slots: 4, Hung: 2}))
-	b.see("worker-7", "mail-3", "v9.9.9", "1 of 4", "Hung handlers", "2: read its log")
+	b.see("worker-7", "mail-3", "v9.9.9", "1 of 4", "2 hung handlers: read its log")
 	b.picture()
 
 	// A real leader gives this verdict only after 90 seconds.
@@ -38,6 +38,18 @@ func TestWorkersAndCutLists(t *testing.T) {
 	b.open("workers")
 	b.see("order: no worker has the handler version or client library for 1 queued job")
 
+	// The times are since the last contact and since the last poll.
+	times := func(name string, running, contactMs, pollMs uint64) registry.Worker {
+		return registry.Worker{Name: name, Slots: 2, Running: running, LastContactMs: &contactMs, LastPollMs: &pollMs}
+	}
+	stub("ListWorkers", registry.WorkerList{Complete: true, Workers: []registry.Worker{
+		times("polling", 0, 20_000, 0), times("full", 2, 9000, 600_000), times("draining", 1, 2000, 9000),
+		times("exited", 0, 4000, 4000), times("killed", 1, 4000, 4000), times("killed when full", 2, 40_000, 600_000),
+		{Name: "of an older leader", LastContactMs: new(uint64(50_000))}, {Name: "before the election", Running: 1},
+	}})
+	b.open("workers")
+	b.cells(".workers td.state", "Idle,Busy,Busy,Disconnected,Disconnected,Disconnected,Idle,Unknown")
+
 	counts := make([]registry.WorkCount, registry.MaxWorkCounts)
 	for i := range counts {
 		counts[i] = registry.WorkCount{Kind: fmt.Sprint("k", i), Running: 1}
@@ -45,4 +57,6 @@ func TestWorkersAndCutLists(t *testing.T) {
 	stub("WorkCounts", map[string]any{"counts": counts})
 	b.open("")
 	b.see("Only the first 1,000 kinds")
+	b.open("workers")
+	b.accessible()
 }

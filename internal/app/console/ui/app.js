@@ -1,12 +1,13 @@
 // Which page is shown, keeping it fresh, and the keys.
 
 import { forget, isStale, token } from './api.js'
-import { field, focusPage, h, showDialog, update } from './dom.js'
+import { field, focusPage, h, narrow, showDialog, update } from './dom.js'
 import { processAddress } from './rows.js'
 import { fromField, visible } from './text.js'
 import * as activity from './activity.js'
 import * as bulks from './bulks.js'
 import * as failures from './failures.js'
+import * as inbox from './inbox.js'
 import * as limits from './limits.js'
 import * as nodes from './nodes.js'
 import * as overview from './overview.js'
@@ -15,7 +16,7 @@ import * as processes from './processes.js'
 import * as schedules from './schedules.js'
 import * as workers from './workers.js'
 
-const pages = { '': overview, processes, process, failures, activity, workers, schedules, limits, bulks, nodes }
+const pages = { '': overview, inbox, processes, process, failures, activity, workers, schedules, limits, bulks, nodes }
 const main = document.getElementById('main')
 const notice = document.getElementById('notice')
 
@@ -26,6 +27,9 @@ let loads = 0
 let timer
 // known tells that there is something on the page that is worth keeping.
 let known = false
+
+// visit changes whenever a page is opened, and not when it is refreshed.
+export const visit = () => shown
 
 function here() {
   const name = location.pathname.split('/').pop()
@@ -105,7 +109,7 @@ function failed(error) {
   // What was known is worth more than an empty page.
   if (known) return say(`${error.message} Showing the last data received.`)
   say('')
-  update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? `${here().name === 'bulks' ? 'Bulk operation' : 'Process'} not found.` : 'The request failed.')),
+  update(main, h('section', { class: 'lead' }, h('h1', {}, h('em', {}, error.code === 'NotFound' ? `${here().name === 'bulks' ? 'Bulk operation' : 'Job'} not found.` : 'The request failed.')),
     h('p', {}, error.code === 'Unsupported' ? 'This page is unavailable until all nodes are upgraded.' : error.message)))
 }
 
@@ -144,6 +148,7 @@ document.getElementById('find').onsubmit = (event) => {
 }
 
 addEventListener('popstate', (event) => arrive(event.state?.top))
+narrow.addEventListener('change', refresh)
 document.addEventListener('visibilitychange', () => document.hidden ? clearTimeout(timer) : refresh())
 document.addEventListener('click', (event) => {
   const link = event.target.closest('a[href]')
@@ -153,9 +158,10 @@ document.addEventListener('click', (event) => {
 })
 
 const keys = {
-  '/': ['find a process', () => document.querySelector('#find input').focus()],
+  '/': ['find a job', () => document.querySelector('#find input').focus()],
   o: ['overview', () => go('./')],
-  p: ['processes', () => go('processes?status=any')],
+  i: ['inbox', () => go('inbox')],
+  p: ['jobs', () => go('processes?status=any')],
   f: ['failures', () => go('failures')],
   a: ['activity', () => go('activity')],
   w: ['workers', () => go('workers')],

@@ -21,7 +21,7 @@ const actions = {
 const sum = (counts) => counts.reduce((all, { count }) => all + count, 0)
 
 function progress({ action, done, selecting, selected, children, refused }) {
-  if (selecting) return `Selecting processes, ${number(selected)} so far`
+  if (selecting) return `Selecting jobs, ${number(selected)} so far`
   return [
     `${number(done)} of ${number(selected)} ${actions[action]?.done ?? action}`,
     children > 0 && `with ${count(children, 'child', 'children')}`,
@@ -51,7 +51,7 @@ function readiness(action, { delayed, first_due_ms: first, last_due_ms: last }, 
 }
 
 const begin = (spec, group) => ask({
-  title: `${actions[spec.action].name} all ${group ? `processes of “${group}”` : 'matching processes'}?`,
+  title: `${actions[spec.action].name} all ${group ? `jobs of “${group}”` : 'matching jobs'}?`,
   async text() {
     const preview = await read('PreviewBulk', { spec })
     const done = preview.selected - sum(preview.refused)
@@ -76,7 +76,7 @@ export function show({ bulks, refusals, next_page_token: next }, params) {
   return [
     h('section', { class: 'lead short' }, h('h1', {}, 'Bulk operations')),
     bulks.length > 0 ? h('section', { class: 'cards' }, bulks.map(card))
-      : h('p', { class: 'empty' }, 'No bulk operations. To start one, ', h('a', { href: 'processes?status=failed' }, 'filter processes'), ' and choose an action under “All matching”.'),
+      : h('p', { class: 'empty' }, 'No bulk operations. To start one, ', h('a', { href: 'processes?status=failed' }, 'filter jobs'), ' and choose an action under “All matching”.'),
     refusals && h('section', {}, h('h2', {}, 'Rejected'), refusals.map(({ process_id: id, reason, other_id: other }) =>
       h('p', { 'data-key': id }, processLink(id), `: ${reason}${reason === 'parent_finished' ? ' (continue its parent instead)' : ''} `, other && processLink(other)))),
     pager(params, next, pageSize),
@@ -93,7 +93,7 @@ function card(bulk) {
       fact('Filter', bulk.description),
       fact('Started by', `${author(bulk.by)}, ${ago(bulk.began_at_ms, now())}`),
       fact('Reason', bulk.reason),
-      bulk.refused.length > 0 && fact('Rejected', h('a', { href: `bulks?id=${id}` }, 'Show processes'))),
+      bulk.refused.length > 0 && fact('Rejected', h('a', { href: `bulks?id=${id}` }, 'Show jobs'))),
     !bulk.ended_at_ms && h('div', { class: 'actions' }, pauseButton(bulk), steer(bulk, 'Stop', 'stopped', (left) => `Stops the operation permanently and leaves ${left} unchanged. Changes already made are not rolled back.`)))
 }
 
@@ -111,7 +111,7 @@ const steer = ({ id }, name, state, tell) => action(name, `bulk operation ${id}`
   title: `${name} bulk operation ${id}?`,
   async text() {
     const { selecting, selected, done, refused } = await read('GetBulk', { id })
-    return tell((selecting ? 'at least ' : '') + count(selected - done - sum(refused), 'process', 'processes'))
+    return tell((selecting ? 'at least ' : '') + count(selected - done - sum(refused), 'job'))
   },
   button: `${name} operation`, reason: state !== 'running',
   act: ({ reason }) => call('SetBulkState', { id, state, reason }),

@@ -97,6 +97,14 @@ function updateNode(old, fresh) {
   if (['SELECT', 'INPUT'].includes(old.nodeName) && old !== document.activeElement && (old.value !== value || old.checked !== checked)) Object.assign(old, { value, checked })
 }
 
+// narrow matches where the style sheets use their layout for a phone.
+export const narrow = matchMedia('(max-width: 52rem)')
+
+// table has a header for each column, given as [name, class].
+export const table = (props, columns, rows) => h('table', props,
+  h('thead', {}, h('tr', {}, columns.map(([name, style]) => h('th', { scope: 'col', class: style }, name)))),
+  h('tbody', {}, rows))
+
 // fact is a row of a list of names and values, or nothing without a value.
 export const fact = (name, value) => ![undefined, '', false].includes(value) && h('div', {}, h('dt', {}, name), h('dd', {}, value))
 

@@ -104,8 +104,8 @@ export function show({ failed, retrying }, params) {
       field('Finished', h('select', { onchange: (/** @type {{target: HTMLSelectElement}} */ { target }) => choose({ last: target.value || null }) },
         Object.entries({ [last]: `Last ${last}`, ...lasts }).map(([value, text]) => h('option', { value, selected: value === last }, text)))),
       h('label', { class: 'check' }, h('input', { type: 'checkbox', checked: roots === '1', onchange: () => choose({ roots: roots === '1' ? '0' : '1' }) }), h('span', {}, 'Roots only'))),
-    section('Failed', failed, { ...Object.fromEntries(params), status: 'failed', time: 'ended', roots }, 'No failed process matches.'),
-    section('Failing and being retried', retrying, { status: 'running', roots: '0' }, 'No process is failing.'),
+    section('Failed', failed, { ...Object.fromEntries(params), status: 'failed', time: 'ended', roots }, 'No failed job matches.'),
+    section('Failing and being retried', retrying, { status: 'running', roots: '0' }, 'No job is failing.'),
   ]
 }
 

@@ -25,6 +25,9 @@ class Digits {
   }
 }
 
+/** @type {(value: unknown) => boolean} */
+export const isNumber = (value) => typeof value === 'number' || value instanceof Digits
+
 /**
  * Like JSON.parse. Pass the result to {@link stringify}, never to JSON.stringify.
  * @param {string} text

@@ -38,12 +38,14 @@ export function show({ cluster, work, look, around, activity, failed }, params) 
   const told = nodesTold(cluster)
   const found = (cluster.findings ?? []).filter(({ severity, check }) => severity !== 'notice' && check !== 'leader') // the first sentence tells of the leader
   const budgets = (cluster.findings ?? []).filter(({ check }) => check === 'budget')
+  const questions = work?.reduce((sum, kind) => sum + (kind.questions ?? 0), 0)
   return [
     h('section', { class: 'lead' },
-      headline(cluster, look, told, found, budgets, work?.filter((kind) => overdue(kind) || kind.unserved && kind.ready > 0) ?? []),
+      headline(cluster, look, told, found, budgets, work?.filter((kind) => overdue(kind) || kind.unserved && kind.ready > 0) ?? [], questions),
+      questions > 0 && h('p', { 'data-key': 'questions' }, h('a', { href: 'inbox', class: 'asks' }, `${count(questions, 'question is', 'questions are')} waiting for a person`), '.'),
       h('p', {}, told.text)),
     failed && cluster.leader && h('p', { class: 'empty' }, failed.message),
-    work && !look && h('p', { class: 'empty' }, 'Processes that need attention cannot be listed until all nodes are upgraded.'),
+    work && !look && h('p', { class: 'empty' }, 'Jobs that need attention cannot be listed until all nodes are upgraded.'),
     found.length > 0 && h('section', { 'data-key': 'found' }, h('h2', {}, 'Cluster health'), findings(found)),
     budgets.length > 0 && h('section', { 'data-key': 'budgets' }, h('h2', {}, 'Exhausted budgets'), findings(budgets)),
     look?.total > 0 && h('section', { 'data-key': 'look' },
@@ -59,15 +61,16 @@ export function show({ cluster, work, look, around, activity, failed }, params) 
   ]
 }
 
-function headline(cluster, look, told, found, budgets, late) {
+function headline(cluster, look, told, found, budgets, late, questions) {
   if (!cluster.leader) return h('h1', {}, h('em', {}, 'No leader.'), ' Writes are unavailable until a quorum of nodes is up.')
   if (look?.total > 0) {
-    return h('h1', {}, h('em', {}, count(look.total, 'process', 'processes')), look.total === 1 ? ' needs attention.' : ' need attention.')
+    return h('h1', {}, h('em', {}, count(look.total, 'job')), look.total === 1 ? ' needs attention.' : ' need attention.')
   }
   if (told.trouble) return h('h1', {}, h('em', {}, told.trouble))
   if (late.length > 0) return h('h1', {}, h('em', {}, late.length > 3 ? count(late.length, 'kind') : list(late.map((kind) => short(kind.kind)))), late.length > 1 ? ' are waiting for workers.' : ' is waiting for workers.')
   if (found.length > 0) return h('h1', {}, h('em', {}, 'The cluster'), ' needs attention.')
   if (budgets.length > 0) return h('h1', {}, h('em', {}, 'Jobs'), ' are waiting for a larger budget.')
+  if (questions > 0) return h('h1', {}, 'Jobs are waiting for answers.')
   return h('h1', {}, look ? 'Nothing needs attention.' : 'The cluster is up.')
 }
 
@@ -76,7 +79,7 @@ const shownKinds = 20
 function workTable(all, params) {
   const work = params.get('kinds') ? all : largest(all)
   if (work.length === 0) {
-    return h('p', { class: 'empty' }, 'All queues are empty. ', h('a', { href: 'processes?status=any' }, 'Finished processes'), ' are retained until they are pruned.')
+    return h('p', { class: 'empty' }, 'All queues are empty. ', h('a', { href: 'processes?status=any' }, 'Finished jobs'), ' are retained until they are pruned.')
   }
   const cut = all.length === mostKinds
   const most = Math.max(...work.map(total))
@@ -93,10 +96,11 @@ function workTable(all, params) {
       h('td', { class: 'bar' }, bar(kind, most), kind.unserved && h('small', {}, h('a', { href: 'workers', class: 'alarm' }, noWorker))),
       h('td', { 'data-name': 'running' }, number(kind.running)),
       h('td', { 'data-name': 'queued' }, number(kind.ready), overdue(kind) && h('small', { class: 'alarm' }, `for ${span(now() - kind.oldest_ready_ms)}`)),
-      h('td', { 'data-name': 'waiting' }, number(kind.waiting), kind.held_back > 0 && h('small', {}, h('a', { href: `processes?kind=${encodeURIComponent(kind.kind)}` }, `${number(kind.held_back)} throttled`))),
+      h('td', { 'data-name': 'waiting' }, number(kind.waiting), kind.held_back > 0 && h('small', {}, h('a', { href: `processes?kind=${encodeURIComponent(kind.kind)}` }, `${number(kind.held_back)} throttled`)),
+        kind.questions > 0 && h('small', {}, h('a', { href: `inbox?kind=${encodeURIComponent(kind.kind)}` }, count(kind.questions, 'question')))),
       h('td', { 'data-name': 'failing', class: kind.failing ? 'alarm' : undefined }, number(kind.failing)))))),
   work.length < all.length && h('p', { class: 'more' }, h('a', { href: './?kinds=all' }, `${cut ? 'The first' : 'All'} ${number(all.length)} kinds`)),
-  cut && h('p', { class: 'more' }, `Only the first ${number(mostKinds)} kinds by name are counted. To see another, `, h('a', { href: 'processes' }, 'filter processes'), ' by its kind.')]
+  cut && h('p', { class: 'more' }, `Only the first ${number(mostKinds)} kinds by name are counted. To see another, `, h('a', { href: 'processes' }, 'filter jobs'), ' by its kind.')]
 }
 
 const total = (kind) => kind.ready + kind.running + kind.waiting

@@ -9,7 +9,7 @@ import { rows } from './rows.js'
 import { short } from './text.js'
 import { count } from './words.js'
 
-export const title = (params) => params.get('kind') ? `Processes: ${short(params.get('kind'))}` : 'Processes'
+export const title = (params) => params.get('kind') ? `Jobs: ${short(params.get('kind'))}` : 'Jobs'
 export const every = 5000
 
 const pageSize = 100
@@ -36,10 +36,10 @@ async function search(query, token) {
 
 export function show({ records, total, children, next_page_token: next, restarted, query, kinds, around }, params) {
   return [
-    h('section', { class: 'lead short' }, h('h1', {}, title(params)),
+    h('section', { class: 'lead short inline' }, h('h1', {}, title(params)),
       query.filter.kind && h('p', {}, h('a', { href: `activity?kind=${encodeURIComponent(query.filter.kind)}` }, 'Throughput and latency'))),
     queryForm(query, params, kinds),
-    around,
+    around && h('div', { class: 'compact', 'data-key': 'around' }, around),
     h('div', { class: 'actions matching', 'data-key': 'matching' },
       h('h2', {}, totalTold(total), children > 0 && h('a', { href: changed(params, { roots: '0', page: null }) }, `Include ${count(children, 'child', 'children')}`)),
       total > 0 && (query.needs_look ? repairHint(params) : allThatMatch(query.filter))),
@@ -49,10 +49,10 @@ export function show({ records, total, children, next_page_token: next, restarte
   ]
 }
 
-const totalTold = (total) => total ? count(total, 'process matches', 'processes match') : 'No process matches'
+const totalTold = (total) => total ? count(total, 'job matches', 'jobs match') : 'No job matches'
 
 // spoken is what a screen reader hears after a change of the filter.
 export const spoken = ({ total }) => totalTold(total)
 
 // A bulk cannot select what needs a look, so it would change other processes than those shown.
-const repairHint = (params) => h('span', {}, 'To start a bulk operation, list ', h('a', { href: changed(params, { look: null, page: null, status: 'failed' }) }, 'all failed processes'), '.')
+const repairHint = (params) => h('span', {}, 'To start a bulk operation, list ', h('a', { href: changed(params, { look: null, page: null, status: 'failed' }) }, 'all failed jobs'), '.')

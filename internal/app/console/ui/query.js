@@ -2,14 +2,14 @@
 
 import { call, now, optional } from './api.js'
 import { go } from './app.js'
-import { field, h } from './dom.js'
+import { field, h, narrow } from './dom.js'
 import { fromField, toField } from './text.js'
 import { zone } from './words.js'
 
 const statuses = { any: 'All', running: 'Unfinished', failed: 'Failed', completed: 'Completed', cancelled: 'Cancelled', abandoned: 'Abandoned' }
-const orders = { newest: 'Newest first', ended: 'Last finished first', duration: 'Longest first', attempts: 'Most attempts first' }
+const orders = { newest: 'Newest first', ended: 'Last finished first', duration: 'Longest first', attempts: 'Most runs first' }
 export const lasts = { '': 'Any time', '15m': 'Last 15 minutes', '1h': 'Last hour', '6h': 'Last 6 hours', '24h': 'Last 24 hours', '7d': 'Last 7 days' }
-const moments = { registered: 'Registration time', ended: 'Finish time' }
+const moments = { registered: 'Submission time', ended: 'Finish time' }
 
 // texts are the names in the address of the texts of a filter.
 const texts = { kind: 'kind', id: 'id_prefix', owner: 'owner', cause: 'caused_by', code: 'code' }
@@ -34,14 +34,17 @@ export function queryOf(params) {
   const filter = { status: oneOf(params, 'status', statuses, look || moment === 'ended' || params.get('id') || params.get('cause') ? 'any' : 'running') }
   for (const [name, member] of Object.entries(texts)) if (params.get(name)) filter[member] = params.get(name)
   if (oneOf(params, 'roots', { 0: 'all', 1: 'roots only' }, '0') === '1') filter.roots = true
-  if (params.get('label')) {
-    const [key, ...value] = params.get('label').split('=')
-    filter.labels = { [key.trim()]: value.join('=').trim() }
-  }
+  if (params.get('label')) filter.labels = labelOf(params.get('label'))
   const since = Math.max(instant(params, 'since'), lastBegins(params))
   if (since) filter[`${moment}_since_ms`] = since
   if (params.get('until')) filter[`${moment}_until_ms`] = instant(params, 'until')
   return { filter, order: oneOf(params, 'order', orders, 'newest'), needs_look: look }
+}
+
+// labelOf reads name=value.
+export function labelOf(text) {
+  const [key, ...value] = text.split('=')
+  return { [key.trim()]: value.join('=').trim() }
 }
 
 function unreadable(params, name, wanted) {
@@ -76,21 +79,26 @@ export function queryForm(query, params, kinds) {
   const choice = (name, choices, chosen) => h('select', { name }, Object.entries(choices).map(([value, words]) => h('option', { value, selected: value === chosen }, words)))
   const time = (name) => h('input', { name, type: 'datetime-local', step: 'any', max: '9999-12-31T00:00', value: local(instant(params, name)) })
   const last = params.get('last') ?? ''
-  const used = rare.filter((name) => params.get(name)).length
-  return h('form', { class: 'filter', 'data-key': 'filter', 'aria-label': 'Filter', onsubmit: apply, onchange: apply },
+  const used = [...rare, ...narrow.matches ? ['code', 'label', 'last', 'order', 'look'] : []].filter((name) => params.get(name)).length
+  // A phone has room for two fields.
+  const common = [
+    field('Error code', text('code', 'any code')),
+    field('Label', text('label', 'name=value')),
+    field('Time', choice('last', { ...lasts, [last]: lasts[last] ?? `Last ${last}` }, last)),
+    field('Sort', choice('order', orders, query.order)),
+    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'look', value: '1', checked: query.needs_look }), h('span', {}, 'Needs attention')),
+    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'roots', value: '1', checked: Boolean(query.filter.roots) }), h('span', {}, 'Roots only')),
+  ]
+  return h('form', { class: 'filter jobs', 'data-key': 'filter', 'aria-label': 'Filter', onsubmit: apply, onchange: apply },
     h('div', {},
       field('Status', choice('status', statuses, query.filter.status)),
       field('Kind', text('kind', 'any', { list: 'kinds' })),
-      field('Error code', text('code', 'any code')),
-      field('Label', text('label', 'name=value')),
-      field('Time', choice('last', { ...lasts, [last]: lasts[last] ?? `Last ${last}` }, last)),
-      field('Sort', choice('order', orders, query.order))),
-    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'look', value: '1', checked: query.needs_look }), h('span', {}, 'Needs attention')),
-    h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'roots', value: '1', checked: Boolean(query.filter.roots) }), h('span', {}, 'Roots only')),
-    h('details', { open: used > 0 }, h('summary', {}, 'More filters', used > 0 && ` (${used} in use)`), h('div', {},
+      !narrow.matches && common),
+    h('details', { open: used > 0 && !narrow.matches }, h('summary', {}, narrow.matches ? 'More' : 'More filters', used > 0 && ` (${used})`), h('div', {},
+      narrow.matches && common,
       field('ID prefix', text('id', 'any')),
       field('Worker', text('owner', 'any')),
-      field('Caused by', text('cause', 'process ID')),
+      field('Caused by', text('cause', 'job ID')),
       field('Time range applies to', choice('time', moments, params.get('time') || 'registered')),
       field(`From (${zone(instant(params, 'since') || now())})`, time('since')),
       field(`Until (${zone(instant(params, 'until') || now())})`, time('until')))),

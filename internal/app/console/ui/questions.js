@@ -1,24 +1,112 @@
 // @ts-check
-// The open questions of a job, and the dialog that answers one.
+// Lists of open questions, for the inbox and for the page of a job.
+//
+// One click answers a question, so a card must not move while it is on the page. A closed question
+// keeps its place until the reader clears it or opens a page, and a new one goes to the end.
 
-import { typedValue, valueField } from './actions.js'
-import { call, isStale, now, optional } from './api.js'
-import { action, ask } from './ask.js'
-import { h } from './dom.js'
-import { short } from './text.js'
-import { instant, within } from './words.js'
+import { call, isStale, optional, readKept } from './api.js'
+import { refresh, visit } from './app.js'
+import { focusPage, h } from './dom.js'
+import { QuestionCard } from './question_card.js'
 
 /**
  * @typedef {import('./history.js').History} History
- * @typedef {{name: string, number: number, deadline_ms: number}} Question
+ * @typedef {import('./question_card.js').Question} Question
  */
 
-/** @type {WeakMap<History, {events: number, open: Question[]}>} */
-const known = new WeakMap()
+/** A page that stays open takes no more cards than this. */
+const mostCards = 100
+const mostOfJob = 20
+
+/** @type {Map<string, QuestionCard>} The latest cards. A draft thus survives a look at its job. */
+const recent = new Map()
+
+/** The cards of the open page, in their order. */
+let page = { visit: 0, cards: /** @type {Map<string, QuestionCard>} */ (new Map()) }
+
+/** @type {(question: Question) => string} */
+const keyOf = ({ process_id: job, number }) => `${number} ${job}`
+
+/** @param {Question} question */
+function cardFor(question) {
+  const key = keyOf(question)
+  const known = recent.get(key)
+  // A card that was made from GetJob lacks the payload and the form.
+  const card = known?.question.asked_at_ms === question.asked_at_ms && known ? known : new QuestionCard(question)
+  card.problem = ''
+  recent.delete(key)
+  recent.set(key, card)
+  for (const old of [...recent.keys()].slice(0, -mostCards)) recent.delete(old)
+  return card
+}
 
 /**
- * GetJob reads the whole journal, so it is called only while a question may be open, and only after
- * a new event.
+ * Brings the cards of the page up to date, and returns them.
+ * @param {Question[]} open The open questions, oldest first.
+ * @param {boolean} cut Later ones follow.
+ * @returns {{cards: QuestionCard[], full: boolean}} If it is full, an open question has no card.
+ */
+export function cardsOf(open, cut) {
+  if (page.visit !== visit()) page = { visit: visit(), cards: new Map() }
+  const { cards } = page
+  const listed = new Map(open.map((question) => [keyOf(question), question]))
+  const until = cut ? open.at(-1)?.asked_at_ms ?? 0 : Infinity
+  for (const [key, card] of cards) {
+    if ((card.question.asked_at_ms ?? 0) < until && !listed.has(key)) card.listed = false
+  }
+  for (const [key, question] of listed) {
+    if (!cards.has(key) && cards.size >= mostCards) continue
+    const card = cards.get(key) ?? cardFor(question)
+    card.listed = true
+    card.question.deadline_ms = question.deadline_ms
+    cards.set(key, card)
+  }
+  return { cards: [...cards.values()], full: [...listed.keys()].some((key) => !cards.has(key)) }
+}
+
+function clearClosed() {
+  for (const [key, card] of page.cards) {
+    if (card.closed) page.cards.delete(key)
+  }
+  focusPage()
+  refresh()
+}
+
+/**
+ * @param {string} heading
+ * @param {{cards: QuestionCard[], full: boolean}} list
+ * @param {boolean} namesJobs
+ */
+export function cardList(heading, { cards, full }, namesJobs) {
+  for (const card of cards) card.namesJob = namesJobs
+  return [
+    h('div', { class: 'heading' }, h('h2', {}, heading),
+      cards.some((card) => card.closed) && h('button', { type: 'button', class: 'quiet', onclick: clearClosed }, 'Clear closed')),
+    cards.length > 0 && h('ul', {}, cards.map((card) => card.show())),
+    full && h('p', { class: 'more' }, 'Clear the closed questions to see more.'),
+  ]
+}
+
+/** @type {WeakMap<History, {events: number, open: Question[]}>} */
+const fromGetJob = new WeakMap()
+
+/**
+ * Asks a node of 0.3.0. GetJob reads the whole journal, so it is called only after a new event.
+ * @param {string} id
+ * @param {History} history
+ */
+async function withoutPrompts(id, history) {
+  const events = history.more ? -1 : history.events.length
+  if (fromGetJob.get(history)?.events !== events && !isStale()) {
+    /** @type {{questions?: Question[]} | undefined} */
+    const job = await optional(call('GetJob', { job_id: id }))
+    fromGetJob.set(history, { events, open: job?.questions?.map((question) => ({ ...question, process_id: id })) ?? [] })
+  }
+  return fromGetJob.get(history)?.open ?? []
+}
+
+/**
+ * Returns the oldest open questions of a job: one more than are shown, if it has more.
  * @param {import('./history.js').ProcessRecord} record
  * @param {History} history
  * @returns {Promise<Question[]>}
@@ -26,41 +114,18 @@ const known = new WeakMap()
 export async function openQuestions(record, history) {
   const possible = history.more || [...history.questions.values()].some((row) => row.state === 'waiting')
   if (record.status.state !== 'running' || !possible) return []
-  const events = history.more ? -1 : history.events.length
-  if (known.get(history)?.events !== events && !isStale()) {
-    const job = await optional(call('GetJob', { job_id: record.id }))
-    known.set(history, { events, open: job?.questions ?? [] })
-  }
-  return known.get(history)?.open ?? []
+  const listed = await optional(readKept('ListQuestions', { filter: { process_id: record.id }, page: { size: mostOfJob + 1 } }))
+  return listed ? listed.questions ?? [] : withoutPrompts(record.id, history)
 }
-
-/** @param {Question} question */
-function deadline({ deadline_ms: due }) {
-  if (!due) return 'It is being sent.'
-  return due > now() ? `It expires ${within(due, now())}, on ${instant(due)}.` : `Its deadline passed on ${instant(due)}.`
-}
-
-/**
- * @param {string} id
- * @param {Question} question
- */
-const answer = (id, question) => ask({
-  title: `Answer ${short(question.name)}`,
-  text: `Sends the answer to ${short(id)}. A question can be answered only once. ${deadline(question)}`,
-  button: 'Send answer', reason: false, fields: /** @type {any} */ ([valueField('')]),
-  act: (/** @type {{value: string}} */ { value }, /** @type {string} */ key) =>
-    call('AnswerJob', { job_id: id, number: question.number, value: typedValue(value), request_id: key }),
-})
-
-const mostQuestions = 20
 
 /**
  * @param {string} id
  * @param {Question[]} questions
  */
-export const questionList = (id, questions) => questions.length > 0 && h('section', { class: 'questions', 'data-key': 'questions' },
-  h('h2', { class: 'unseen' }, 'Open questions'),
-  h('ul', {}, questions.slice(0, mostQuestions).map((question) => h('li', { 'data-key': String(question.number) },
-    h('div', {}, h('p', {}, 'Question ', h('b', {}, short(question.name, 96)), ' is waiting for an answer.'), h('p', { class: 'detail' }, deadline(question))),
-    action('Answer', short(question.name), () => answer(id, question))))),
-  questions.length > mostQuestions && h('p', { class: 'more' }, `These are the oldest ${mostQuestions} of ${questions.length} open questions.`))
+export function questionList(id, questions) {
+  const more = questions.length > mostOfJob
+  const list = cardsOf(questions.slice(0, mostOfJob), more)
+  return list.cards.length > 0 && h('section', { class: 'questions', 'data-key': `questions ${id}` },
+    cardList('Questions', list, false),
+    more && h('p', { class: 'more' }, 'It has more open questions. They appear as these are answered.'))
+}

@@ -1,10 +1,10 @@
 // Processes as rows of a list, and links to them.
 
 import { now } from './api.js'
-import { h } from './dom.js'
-import { short } from './text.js'
+import { h, narrow, table } from './dom.js'
+import { short, visible } from './text.js'
 import { treeUsage } from './usage.js'
-import { ago, count, descendantsTold, elapsed, failing, told } from './words.js'
+import { ago, attempts, descendantsTold, elapsed, failing, number, told } from './words.js'
 
 export const processAddress = (id) => `process?id=${encodeURIComponent(id)}`
 
@@ -14,7 +14,7 @@ export const kindAddress = (kind) => `processes?status=any&kind=${encodeURICompo
 
 const submitted = (record) => ago(record.past_lives?.at(-1).continued_at_ms ?? record.created_at_ms, now())
 
-const finished = (record) => record.ended_at_ms ? `finished ${ago(record.ended_at_ms, now())}` : 'unfinished'
+const finished = (record) => record.ended_at_ms ? ago(record.ended_at_ms, now()) : 'unfinished'
 
 // ranFor is the time from the first start to the finish, or to now.
 export function ranFor(record) {
@@ -27,15 +27,40 @@ const family = ({ parent, provenance, descendants }) => [
   parent && `child of ${short(provenance.caused_by.process_id)}`, descendants && `descendants: ${descendantsTold(descendants)}`,
 ].filter(Boolean).join('; ')
 
+const phases = { running: 'Running', queued: 'Queued', waiting: 'Waiting' }
+const ends = { completed: 'Completed', failed: 'Failed', cancelled: 'Cancelled', abandoned: 'Abandoned' }
+
+// stateName is one word. A leader of 0.3.0 serves no view, and so no phase.
+function stateName(record) {
+  const { status, view } = record
+  if (status.state !== 'running') return ends[status.state] ?? status.state
+  const { attempt, step } = failing(record)
+  if (record.runs?.cancellation) return 'Canceling'
+  if (attempt || step) return 'Retrying'
+  if (view?.waits?.some((wait) => wait.type === 'limit') && !view.holder) return 'Throttled'
+  return phases[view?.phase] ?? 'Unfinished'
+}
+
+// details says what the state does not.
+function details(record) {
+  const { state } = record.status
+  const text = state === 'running' ? told(record, now()) : told(record, now()).slice(state.length + ': '.length)
+  return [text, family(record), treeUsage(record) && `used ${treeUsage(record)}`].filter(Boolean).join('; ')
+}
+
 export function rows(records, order = 'newest') {
-  return h('ul', { class: 'processes', 'data-key': 'rows' }, records.map((record) => h('li', { 'data-key': record.id, 'data-row': true },
-    h('a', { href: processAddress(record.id) },
-      stateMark(record),
-      h('b', {}, short(record.id, 36)),
-      h('span', { class: 'kind' }, short(record.identity.kind)),
-      h('span', { class: 'told' }, [told(record, now()), family(record), treeUsage(record) && `used ${treeUsage(record)}`].filter(Boolean).join('; ')),
-      h('span', { class: 'effort' }, h('small', {}, ranFor(record)), h('small', {}, record.runs?.attempts > 0 && count(record.runs.attempts, 'attempt'))),
-      h('small', {}, (order === 'ended' ? finished : submitted)(record))))))
+  const columns = [['ID', 'id'], ['State', 'state'], ['Kind', 'kind'], ['Details', 'told'], ['Attempts', 'attempts'], ['Duration', 'lasted'], [order === 'ended' ? 'Finished' : 'Submitted', 'when']]
+  return table({ class: 'list processes', 'data-key': 'rows', 'aria-label': 'Jobs' }, columns, records.map((record) => {
+    const state = stateName(record)
+    return h('tr', { 'data-key': record.id, 'data-row': true },
+      h('th', { scope: 'row', class: 'id' }, h('a', { href: processAddress(record.id), title: visible(record.id) }, h('b', {}, short(record.id, narrow.matches ? 26 : 36)))),
+      h('td', { class: ['Failed', 'Retrying'].includes(state) ? 'state alarm' : 'state' }, h('span', { 'aria-hidden': 'true' }, stateMark(record)), state),
+      h('td', { class: 'kind' }, short(record.identity.kind)),
+      h('td', { class: 'told', title: visible(short(details(record), 500)) }, details(record)),
+      h('td', { class: 'attempts' }, attempts(record) > 0 && number(attempts(record))),
+      h('td', { class: 'lasted' }, record.runs?.attempts > 0 || record.first_started ? ranFor(record) : ''),
+      h('td', { class: 'when' }, (order === 'ended' ? finished : submitted)(record)))
+  }))
 }
 
 const shapes = {

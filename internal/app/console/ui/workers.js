@@ -1,9 +1,9 @@
 // The workers that the leader knows, and the kinds that none of them has asked for.
 
 import { optional, read, readKept } from './api.js'
-import { fact, h } from './dom.js'
+import { h, table } from './dom.js'
 import { kindAddress } from './rows.js'
-import { short } from './text.js'
+import { short, visible } from './text.js'
 import { ago, count, number } from './words.js'
 
 export const title = () => 'Workers'
@@ -14,7 +14,7 @@ export const noWorker = 'no worker has asked for this kind'
 // mostKinds is where WorkCounts and the list of unserved kinds end.
 export const mostKinds = 1000
 
-const mostWorkers = 200
+const mostWorkers = 500
 
 // unserved returns the kinds without a worker, among all kinds if none is given.
 export async function unserved(kind = '') {
@@ -36,19 +36,51 @@ export function show({ workers, total, complete, unserved: kinds = [], unmatched
     unmatched.length > 0 && h('section', { 'data-key': 'unmatched' }, h('h2', {}, 'Jobs that need a newer worker'),
       h('ul', { class: 'around' }, unmatched.map(({ kind, ready }) => h('li', { 'data-key': kind, 'data-row': true },
         h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), `: no worker has the handler version or client library for ${count(ready, 'queued job')}.`))))),
-    workers?.length > 0 ? h('section', { class: 'cards', 'data-key': 'workers' }, workers.map(card)) : h('p', { class: 'empty' }, 'No workers are known.'),
+    workers?.length > 0 ? h('section', { 'data-key': 'workers' }, h('h2', {}, tally(workers)),
+      table({ class: 'list workers', 'aria-label': 'Workers' }, columns, workers.map(row))) : h('p', { class: 'empty' }, 'No workers are known.'),
     total > workers?.length && h('p', { class: 'more' }, `Showing ${number(workers.length)} of ${count(total, 'worker')}. Choose a kind, or run `, h('code', {}, 'holdfast worker list'), '.'),
   ]
 }
 
-function card({ name, host, version, slots, running, hung, kinds = [], all_kinds: all, last_contact_ms: silent }, i) {
-  return h('article', { 'data-key': `${i} ${name}`, 'data-row': true },
-    h('h2', {}, short(name)),
-    h('dl', {},
-      fact('Host', host ? short(host) : 'unknown'),
-      fact('Kinds', all ? 'all' : kinds.flatMap((kind, i) => [i > 0 && ', ', h('a', { href: `workers?kind=${encodeURIComponent(kind)}` }, short(kind))])),
-      fact('Client version', version ? short(version) : 'unknown'),
-      fact('Slots in use', slots ? `${number(Math.min(running, slots))} of ${number(slots)}` : number(running)),
-      hung > 0 && fact('Hung handlers', `${number(hung)}: read its log, and restart it`),
-      fact('Last contact', silent === undefined ? 'before the election' : ago(0, silent))))
+const columns = [['Name', 'id'], ['State', 'state'], ['Kinds', 'told'], ['Slots in use', 'slots'], ['Host', 'host'], ['Client version', 'version'], ['Last contact', 'when']]
+
+// A worker with a free slot polls again at once, and any worker reports every 15 seconds.
+const betweenPollsMs = 3000
+const betweenReportsMs = 35_000
+
+// stateOf infers whether a worker is there. One that exits or is killed says no goodbye, but its poll ends.
+function stateOf({ slots, running, hung, last_contact_ms: silent, last_poll_ms: polled }) {
+  if (silent === undefined) return 'Unknown'
+  const alive = running > 0 ? 'Busy' : 'Idle'
+  if (polled < betweenPollsMs) return alive
+  // A leader of 0.3.0 does not tell of polls, and a worker that does not report is silent during one.
+  if (polled === undefined) return silent < (slots ? betweenReportsMs : 70_000) ? alive : 'Disconnected'
+  if (silent >= betweenReportsMs) return 'Disconnected'
+  if (hung > 0) return 'Busy'
+  // A worker that is shutting down has stopped polling, and still renews its leases.
+  return running === 0 || running < slots && silent >= polled ? 'Disconnected' : 'Busy'
+}
+
+function tally(workers) {
+  const gone = workers.filter((worker) => stateOf(worker) === 'Disconnected').length
+  return gone > 0 ? `${number(workers.length - gone)} connected, ${number(gone)} disconnected` : count(workers.length, 'worker')
+}
+
+const marks = { Busy: 'leads', Idle: 'running' }
+
+function row(worker) {
+  const { name, host, pid, version, slots, running, hung, kinds = [], all_kinds: all, last_contact_ms: silent } = worker
+  const state = stateOf(worker)
+  const gone = state === 'Disconnected'
+  const used = slots ? `${number(Math.min(running, slots))} of ${number(slots)}` : number(running)
+  return h('tr', { 'data-key': `${name} ${host} ${pid}`, 'data-row': true, class: gone && 'gone' },
+    h('th', { scope: 'row', class: 'id' }, h('a', { href: `processes?owner=${encodeURIComponent(name)}`, title: visible(name) }, short(name, 36))),
+    h('td', { class: 'state' },
+      h('svg', { class: `mark ${marks[state] ?? ''}`, viewBox: '0 0 16 16', 'aria-hidden': 'true' }, gone ? h('path', { d: 'M3.5 8h9' }) : h('circle', { cx: 8, cy: 8, r: 4.5 })), state),
+    h('td', { class: 'told' }, all ? 'all' : kinds.flatMap((kind, i) => [i > 0 && ', ', h('a', { href: `workers?kind=${encodeURIComponent(kind)}` }, short(kind))]),
+      hung > 0 && h('p', { class: 'alarm' }, `${count(hung, 'hung handler')}: read its log, and restart it`)),
+    h('td', { class: 'slots' }, gone ? running > 0 && `holds ${number(running)}` : used),
+    h('td', { class: 'host' }, host ? short(host) : 'unknown'),
+    h('td', { class: 'version' }, version ? short(version) : 'unknown'),
+    h('td', { class: 'when' }, silent === undefined ? 'before the election' : ago(0, silent)))
 }
