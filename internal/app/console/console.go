@@ -1,5 +1,5 @@
-// Package console serves the web console at /ui/: processes that need attention, queues by kind,
-// and the timeline of each process. It consists of embedded static files. The browser reads events
+// Package console serves the web console at /ui/: jobs that need attention, queues by kind, open
+// questions, and the run of each job. It consists of embedded static files. The browser reads events
 // through [JournalHandler], and everything else from the JSON API of the same node.
 package console
 

@@ -60,6 +60,7 @@ func TestPicturesOfTheManual(t *testing.T) {
 		})
 	}
 	app.runWorker(t, sampleAgent(200*time.Millisecond))
+	app.submitRefunds(ctx, t)
 	app.runWorkload(ctx, t)
 
 	for _, picture := range []struct {
@@ -67,6 +68,7 @@ func TestPicturesOfTheManual(t *testing.T) {
 		dark                bool
 	}{
 		{"console", "", "need attention.", false},
+		{"console-inbox", "inbox", "Refund order 1042?", false},
 		{"console-run", "process?id=research-17", "yearly output", false},
 		{"console-failures", "failures", "503 Service Unavailable", false},
 		{"console-list", "processes?status=any&kind=invoice", "jobs match", false},
@@ -74,7 +76,7 @@ func TestPicturesOfTheManual(t *testing.T) {
 	} {
 		t.Run(picture.name, func(t *testing.T) {
 			b := b.in(t)
-			b.size(1280, 600)
+			b.size(1440, 600)
 			b.dark(picture.dark)
 			b.open(picture.address)
 			b.see(picture.text)
@@ -115,7 +117,40 @@ func (s *shop) worker(t *testing.T, id string) *work.Worker {
 	work.Handle(w, "invoice", func(ctx context.Context, _ *work.Run, _ any) (string, error) {
 		return "paid", callService(ctx, 3*time.Second, s.bankDown.Load(), "bank API: 503 Service Unavailable")
 	})
+	work.Handle(w, "refund", func(ctx context.Context, run *work.Run, in refund) (bool, error) {
+		prompt := work.Prompt{Title: fmt.Sprintf("Refund order %d?", in.Order), Payload: in}
+		return work.QuestionWith[bool](ctx, run, "approve", 72*time.Hour, prompt).Await(ctx)
+	})
+	work.Handle(w, "claim", func(ctx context.Context, run *work.Run, in refund) (settlement, error) {
+		prompt := work.Prompt{Title: fmt.Sprintf("How much of order %d is covered?", in.Order), Payload: in}
+		return work.QuestionWith[settlement](ctx, run, "settle", 8*time.Hour, prompt).Await(ctx)
+	})
 	return w
+}
+
+type refund struct {
+	Order  int    `json:"order"`
+	Cents  int    `json:"cents"`
+	Reason string `json:"reason"`
+}
+
+type settlement struct {
+	Cents int     `json:"cents"`
+	Note  *string `json:"note"`
+}
+
+func (s *shop) submitRefunds(ctx context.Context, t *testing.T) {
+	for _, job := range []struct {
+		kind string
+		refund
+	}{
+		{"refund", refund{1041, 500, "Shipping was charged twice"}},
+		{"refund", refund{1042, 90_000, "The parcel never arrived"}},
+		{"claim", refund{1043, 24_900, "One of three chairs is scratched"}},
+	} {
+		_, err := work.Submit(ctx, s, job.kind, job.refund, work.ID(fmt.Sprint(job.kind, "-", job.Order)))
+		check(t, err)
+	}
 }
 
 // runWorkload submits jobs once a second. The mail server has an outage, the bank has a short one
