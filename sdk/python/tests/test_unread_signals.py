@@ -59,6 +59,21 @@ def test_continue_as_new_does_not_discard_an_unread_signal(app, kind, result):
         result(job)
 
 
+@pytest.mark.parametrize("wrap", [asyncio.ensure_future, lambda future: future])
+def test_a_signal_that_a_step_has_read_does_not_fail_a_replay(app, kind, result, replay_once, wrap):
+    @app.job(kind, version=1)
+    async def job(run, continued):
+        if continued:
+            return "continued"
+        await run.step("send", app.signal, run.job_id, "message", "hello")
+        waiting = wrap(run.signal("message", str))
+        await run.step("read", lambda: waiting)
+        await replay_once(run)
+        return run.continue_as_new(True)
+
+    assert result(job) == "continued"
+
+
 @pytest.mark.parametrize("how", ["await", "result", "gather", "wrapper", "no value"])
 def test_a_signal_that_was_read_is_not_reported(app, kind, unread, how):
     @app.job(kind, version=1)

@@ -56,8 +56,6 @@ class Advancer:
         self._queue: deque[_Pending] = deque()
         self._sending: list[_Pending] = []
         self._last_sent: asyncio.Event | None = None
-        self._responded = asyncio.Event()
-        self._responded.set()
         self._suspending: asyncio.Future[None] | None = None
         self._verdicts: dict[str, Message] = {}
         self._recheck_at = 0.0
@@ -126,10 +124,6 @@ class Advancer:
             await self._last_sent.wait()
         if self._suspending:  # no step may start while the node decides
             await asyncio.shield(self._suspending)
-
-    async def await_response(self) -> None:
-        """Returns when the request in flight is over. Unlike `flush`, it counts one with waits."""
-        await self._responded.wait()
 
     async def wait(self, waiter: Waiter) -> None:
         self.waiters[waiter] = None
@@ -369,7 +363,6 @@ class Advancer:
             request["provisional"] = True
         large = _large_in(batch[0].record) if batch else None
         self._sending = batch
-        self._responded.clear()
         try:
             status = await self._transfers.send(self._batcher, request, large)
             granted = self.permits.answered(status.get("granted", ()))
@@ -399,7 +392,6 @@ class Advancer:
             attempt.fail("output_refused" if too_large else "invalid_step", error.message)
         finally:
             self._sending = []
-            self._responded.set()
             for each in batch:
                 each.sent.set()
             if self._suspending:

@@ -165,13 +165,15 @@ class Attempt(AttemptState):
             self._prepare_run()
 
     async def _report_unread_signals(self) -> None:
-        if self.unread.has_open_waits():  # the node may be giving one of them a signal
-            await self.advancer.await_response()
+        await self.advancer.flush()  # a wait may have taken one before its interruption is stored
         for path in [] if self.halted else self.unread.paths():
             message = f"{path!r} has taken a signal that the handler never read"
-            advice = "read the result of its task, or use run.select, whose losers take nothing"
+            advice = "read its task's result outside of steps, or race with run.select"
+            if self.unread.is_certain(path):
+                self.continuation.note_unread(f"{message}: {advice}")
+            else:
+                message += ", unless a step did in an earlier attempt"
             self.warn("signal_unread", f"{message}: {advice}", path)
-            self.continuation.note_unread(f"{message}: {advice}")
 
     async def _run_once(
         self, handler: Callable[..., object], args: tuple[object, ...], returns: Any

@@ -92,7 +92,9 @@ async def step(
         return fields
 
     async with Call(attempt, where, path) as call:
-        if attempt.traced and not call.was_done:
+        if call.was_done:
+            attempt.unread.note_skipped_step(path)
+        elif attempt.traced:
             call.marks |= step_details(attempt.recording, options, args)
         body = _Body(function, args, success, shape_for(returns))
         if backend:

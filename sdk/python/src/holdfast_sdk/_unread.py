@@ -40,29 +40,35 @@ class UnreadSignals:
 
     def __init__(self, journal: Journal) -> None:
         self._journal = journal
-        self._holders: dict[str, WaitTask | None] = {}
-        """By the path of a wait, the task whose result has its signal, or None before that."""
+        self._holders: dict[str, list[WaitTask]] = {}
+        """By the path of a wait, the tasks whose results have its signal."""
+        self._read: set[str] = set()
+        self._skipped_until = 0
+        """The sequence of the latest step that this run has replayed instead of running it."""
 
     def note_wait(self, path: str) -> None:
-        self._holders[path] = None
+        if path not in self._read:
+            self._holders.setdefault(path, [])
+
+    def note_skipped_step(self, path: str) -> None:
+        self._skipped_until = max(self._skipped_until, self._journal.calls[path]["sequence"])
 
     def note_delivery(self, path: str) -> None:
         """Follows the return of a wait's outcome to the current task."""
         task = asyncio.current_task()
         # Without a value there is nothing to read, and it is enough to see that the task is done.
         has_value = self._journal.calls.get(path, {}).get("value") is not None
-        if isinstance(task, WaitTask) and has_value:
-            self._holders[path] = task
-        else:
+        if not (isinstance(task, WaitTask) and has_value):
+            self._read.add(path)
             self._holders.pop(path, None)
-
-    def has_open_waits(self) -> bool:
-        return not all(map(self._journal.done, self._holders))
+        elif path in self._holders:
+            self._holders[path].append(task)
 
     def paths(self) -> list[str]:
         journal = self._journal
-        return [
-            path
-            for path, task in self._holders.items()
-            if journal.done(path) and not journal.failed(path) and not (task and task.was_read)
-        ]
+        taken = (path for path in self._holders if journal.done(path) and not journal.failed(path))
+        return [path for path in taken if not any(task.was_read for task in self._holders[path])]
+
+    def is_certain(self, path: str) -> bool:
+        """Reports whether no step can have read the signal in an earlier run."""
+        return bool(self._journal.calls[path]["sequence"] > self._skipped_until)

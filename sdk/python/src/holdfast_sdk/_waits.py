@@ -32,7 +32,6 @@ class Future(Generic[T_co]):
         self._selected = False
         """It has won a select, and has not been awaited since."""
         self._spawned = "child_id" in attempt.journal.calls.get(path, {})
-        self._note_wait()
         if not attempt.draining and (call := attempt.journal.calls.get(path)):
             wanted = start["spawn"]["job"]["kind"] if kind == "child" else None
             if wanted and (recorded := call.get("child_kind", wanted)) != wanted:
@@ -70,10 +69,6 @@ class Future(Generic[T_co]):
                 _observe_spawn(attempt, start["spawn"]["job"])
         attempt.advancer.record({"path": path, **start})
 
-    def _note_wait(self) -> None:
-        if self._kind == "signal":
-            self._attempt.unread.note_wait(self._path)
-
     def _note_delivery(self) -> None:
         if self._kind == "signal":
             self._attempt.unread.note_delivery(self._path)
@@ -93,7 +88,6 @@ class Future(Generic[T_co]):
             await _await_starts(call, [self])
             if self._selected:
                 self._selected = False
-                self._note_wait()
                 await call.await_rivals()
             while not attempt.journal.done(path):
                 await call.wait([{"path": path}], _signal_types([self]))
@@ -121,7 +115,10 @@ def _next_wait(attempt: Attempt, frame: Frame, path: str, skip_recorded: bool = 
 
 
 async def _await_starts(call: Call, futures: Sequence[Future[Any]]) -> None:
-    """Waits for the futures that a strict replay has held."""
+    """Precedes each wait, and waits for the futures that a strict replay has held."""
+    for future in futures:
+        if future._kind == "signal":
+            call.attempt.unread.note_wait(future._path)
     try:
         for future in futures:
             if future._unstarted is not None:
