@@ -399,6 +399,6 @@ func testOpenQuestions(t *testing.T, s *site, b *browser) {
 	b.see("not valid JSON")
 	b.typeInto("[name=json]", "18446744073709551615")
 	b.click("Send answer")
-	b.await("the job returns the exact answer", `document.querySelector('.values').innerText.includes('18446744073709551615')`)
+	b.await("the job returns the exact answer", `document.querySelector('.row-details').innerText.includes('18446744073709551615')`)
 	b.hear("treeitem", "which, question, completed")
 }

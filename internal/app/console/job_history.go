@@ -15,7 +15,7 @@ import (
 const JournalPrefix = Prefix + "journal/"
 
 // JournalHandler serves EventsAfter with each event in the form that the page shows, so the page has
-// no rules of its own for the journal. Long values are cut unless the URL has the parameter `whole`.
+// no rules of its own for the journal. Long values and texts are cut unless the URL has the parameter `whole`.
 //
 // The caller's request goes to api with nothing changed but its URL, so authentication, roles,
 // cross-origin protection and limits are those of the API.
@@ -53,9 +53,16 @@ type shownEvent struct {
 	Terminal bool        `json:"terminal,omitempty"`
 	Wake     *string     `json:"wake,omitempty"`
 	Value    *shownValue `json:"value,omitempty"`
-	// Line and Row are nil for an event that is not part of the journal.
+	// Line and Row are nil for an event that is not part of the journal. The traceback of a handler has no Row.
 	Line *journal.Line `json:"line,omitempty"`
 	Row  *rowChange    `json:"row,omitempty"`
+	// Partial means that Line has only the start of a text, or lacks a question's payload.
+	Partial bool `json:"partial,omitempty"`
+	// Path is set for a failure, which is one of the Causes of those that it has led to.
+	Path   journal.Path   `json:"path,omitempty"`
+	Causes []journal.Path `json:"causes,omitempty"`
+	// Source is that of the step's text in streams, if it is not the path of its row.
+	Source string `json:"source,omitempty"`
 }
 
 // shownValue is the value of a journal entry, or the payload of another event.
@@ -104,6 +111,13 @@ func describeEvent(event *registry.ProcessEvent, entry *journal.Entry, whole boo
 		line := entry.Describe()
 		value, line.Value = line.Value, nil
 		shown.Line, shown.Row = &line, changeOf(entry, &line)
+		shown.Partial = !whole && shorten(&line)
+		if entry.Failure() {
+			shown.Path, shown.Causes = entry.Path, entry.Causes
+		}
+		if entry.Kind == journal.KindCounted && line.Kind == journal.KindResult && entry.N > 1 {
+			shown.Source = journal.CountedSource(entry.Name, entry.N)
+		}
 	}
 	switch {
 	case shown.Terminal:
@@ -116,6 +130,26 @@ func describeEvent(event *registry.ProcessEvent, entry *journal.Entry, whole boo
 		shown.Value = &shownValue{Text: string(value), Size: uint64(len(value))}
 	}
 	return shown
+}
+
+// shorten cuts what only the panel of a selected row shows in full, and reports whether anything is missing.
+func shorten(line *journal.Line) (partial bool) {
+	cut := func(text string) string {
+		if len(text) <= previewBytes {
+			return text
+		}
+		partial = true
+		return rules.CutText(text, previewBytes)
+	}
+	line.Arguments, line.Traceback = cut(line.Arguments), cut(line.Traceback)
+	if line.Error != nil {
+		line.Error = &journal.Error{Code: line.Error.Code, Message: cut(line.Error.Message)}
+	}
+	if prompt := line.Prompt; prompt != nil {
+		line.Prompt = &journal.Prompt{Title: cut(prompt.Title)}
+		partial = partial || prompt.Payload != nil
+	}
+	return partial
 }
 
 // heldResponse holds back the status and body of a response. Headers and deadlines pass through.

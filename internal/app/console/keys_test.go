@@ -20,7 +20,8 @@ func TestKeysAreShownAndRetriesRespectThem(t *testing.T) {
 	})
 	s.submit(t, "turn", "second", work.Serial("<b>chat</b>"))
 	b.open("process?id=second")
-	b.see("waiting for its turn after first", "<b>chat</b>", "Waiting behind", "Key held by")
+	b.openDetails()
+	b.see("Waiting for its turn after first", "<b>chat</b>", "Waiting behind", "Key held by")
 
 	for name, key := range map[string]work.Option{"unique": work.Unique("k"), "debounced": work.Debounce("k", time.Hour)} {
 		s.submit(t, name, name+"-old", key)
@@ -30,7 +31,9 @@ func TestKeysAreShownAndRetriesRespectThem(t *testing.T) {
 		b.click("Retry")
 		b.fill("reason", "once more")
 		b.click("Retry job")
-		b.see(map[string]string{"unique": "Merged submissions", "debounced": "caused by debounced-old"}[name])
+		b.await("another job is shown", `!document.querySelector('h1').textContent.endsWith('-old')`)
+		b.openDetails()
+		b.see(map[string]string{"unique": "Merged submissions", "debounced": "Caused by\ndebounced-old"}[name])
 	}
 	b.fine()
 }

@@ -51,10 +51,11 @@ func testLargeValues(t *testing.T, s *site, b *browser) {
 	_, err = chromedp.Call(b.ctx, cdpbrowser.SetDownloadBehavior, cdpbrowser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: folder})
 	check(t, err)
 	b.open("process?id=scan")
-	b.see("Large value, 2.0 MiB", "Large value, 3.0 MiB", "Large value, 4.0 MiB")
-	b.await("no placeholder is shown", `!document.body.textContent.includes('SHA-256')`)
 	b.picture()
 	for entry, want := range values {
+		b.clickRow(map[string]string{"input": "scan", "1": "read", "result": "scan"}[entry])
+		b.panelHas(fmt.Sprintf("Large value, %d.0 MiB", len(want)>>20))
+		b.await("no placeholder is shown", `!document.body.textContent.includes('SHA-256')`)
 		b.click("Download scan-" + entry)
 		nodetest.Eventually(t, entry+" is downloaded", func() error {
 			got, err := os.ReadFile(filepath.Join(folder, "scan-"+entry+".json"))

@@ -46,6 +46,7 @@ func TestOlderNode_JournalAdvancesWithoutThrough(t *testing.T) {
 	}))
 	b := openBrowser(t, s.front.URL)
 	b.open("process?id=order-17")
+	b.openDetails()
 	b.see("order.packed", "order.shipped")
 	b.fine()
 }

@@ -32,22 +32,22 @@ func testOutput(t *testing.T, s *site, b *browser) {
 	write(registry.StreamText{Stream: "answer", Source: "/0", Text: "!"}, registry.StreamText{Stream: "answer", Source: "draft", Text: " warm"})
 	shows("<b>Hi</b>\n\t⟨U+202E⟩!|It is warm")
 	write(registry.StreamText{Stream: "answer", Source: "draft", First: true, Text: "It is cold"},
-		registry.StreamText{Stream: "log", Source: "draft", First: true, Text: "first line\n"})
+		registry.StreamText{Stream: "notes", Source: "draft", First: true, Text: "first line\n"})
 	shows("<b>Hi</b>\n\t⟨U+202E⟩!|It is cold")
 	b.focus(".output [type=checkbox]")
 	b.press(" ")
 	shows("<b>Hi</b>\n\t⟨U+202E⟩!|It is warm|It is cold")
 	b.picture()
 
-	b.click("Stream log")
+	b.click("Stream notes")
 	shows("first line\n")
 	// The reader is away while the stream overflows, and finds a gap.
 	b.click("Nodes")
 	b.see("n1 is the leader.")
 	for range 6 {
-		write(registry.StreamText{Stream: "log", Source: "draft", Text: strings.Repeat(strings.Repeat("é", 49)+"\n", 2500)})
+		write(registry.StreamText{Stream: "notes", Source: "draft", Text: strings.Repeat(strings.Repeat("é", 49)+"\n", 2500)})
 	}
-	write(registry.StreamText{Stream: "log", Source: "draft", Text: "last line"})
+	write(registry.StreamText{Stream: "notes", Source: "draft", Text: "last line"})
 	b.do("go back", chromedp.Evaluate[chromedp.Void]("void history.back()"))
 	b.await("the pane has only what follows the gap, and is at its end", `(() => {
 		const pane = document.querySelector('.output .text'), text = pane.textContent
@@ -62,7 +62,7 @@ func testOutputWithoutLineBreaks(t *testing.T, s *site, b *browser) {
 	b.open("process?id=ramble")
 	for i := range uint64(5) {
 		end := fmt.Sprint("end ", i)
-		text := registry.StreamText{Stream: "log", Source: "draft", First: i == 0, Text: strings.Repeat("and so on ", 24_000) + end}
+		text := registry.StreamText{Stream: "notes", Source: "draft", First: i == 0, Text: strings.Repeat("and so on ", 24_000) + end}
 		rejected, err := s.WriteStreams(t.Context(), []registry.StreamWrite{{ProcessID: "ramble", Fence: fence, Sequence: i + 1, Texts: []registry.StreamText{text}}})
 		check(t, errors.Join(append(rejected, err)...))
 		// The page must keep up, because a gap would drop the earlier text for it.

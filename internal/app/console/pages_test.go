@@ -172,13 +172,15 @@ func testTimeline(t *testing.T, s *site, b *browser) {
 		t.Fatal(err)
 	}
 	b.open("process?id=" + job.ID)
+	b.openDetails()
 	b.see("Queued for the next available worker", "Registered", "Lisbon")
 	claimed := s.next(t, "trip")
 	b.see("Running on worker-7", fmt.Sprint("token ", claimed.Lease.FencingToken))
 	if _, err := s.AppendEvent(ctx, job.ID, registry.ProcessEventAppendRequest{EventType: work.EventStep, Payload: registry.JSON(`{"name":"book","value":214}`)}, nil); err != nil {
 		t.Fatal(err)
 	}
-	b.see("Step book completed", "214")
+	b.clickRow("book, step, completed")
+	b.panelHas("214")
 	if err := s.Park(ctx, completion(claimed), registry.Parking{EventTypes: []string{work.EventSignal}, AfterSequence: 1}); err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +200,9 @@ func testActions(t *testing.T, s *site, b *browser) {
 	b.fill("reason", "the budget allows it")
 	b.picture()
 	b.click("Send")
-	b.see("Signal approve", "Queued for the next available worker")
+	b.hear("treeitem", "approve, signal")
+	b.openDetails()
+	b.see("Queued for the next available worker")
 	claimed := s.next(t, "trip")
 	b.see("Running on worker-7")
 	b.click("Take from worker")
@@ -215,12 +219,16 @@ func testActions(t *testing.T, s *site, b *browser) {
 	b.click("Retry")
 	b.fill("reason", "the trip is on")
 	b.click("Retry job")
-	b.see("caused by trip-1", "the trip is on", "Queued for the next available worker")
+	b.see("Caused by\ntrip-1")
+	b.openDetails()
+	b.see("the trip is on", "Queued for the next available worker")
 	b.open("process?id=trip-1")
 	b.click("Retry")
 	b.fill("reason", "a second click")
 	b.click("Retry job")
-	b.see("caused by trip-1", "the trip is on")
+	b.see("Caused by\ntrip-1")
+	b.openDetails()
+	b.see("the trip is on")
 	retries := registry.ProcessListFilter{CausedBy: "trip-1", IDPrefix: "trip-1-retry-"}
 	page, err := s.ListProcesses(ctx, retries, registry.PageRequest{})
 	if err != nil || len(page.Items) != 1 {
@@ -238,6 +246,7 @@ func testActions(t *testing.T, s *site, b *browser) {
 	b.click("Release")
 	b.fill("reason", "there is a new card")
 	b.click("Release process")
+	b.openDetails()
 	b.see("Resumed", "there is a new card", "Queued for the next available worker")
 }
 
@@ -281,7 +290,7 @@ func testLimits(t *testing.T, s *site, b *browser) {
 	s.next(t, "summary")
 	b.see("per key", "at most 600 per 90 s", "at most 70", "at most 1.0 MiB")
 	b.open("process?id=summary-2")
-	b.see("throttled by customer/ann")
+	b.see("Throttled by customer/ann")
 	b.open("limits?prefix=customer/")
 	b.see("1 of 1", "1, the oldest for", "2 of 70", "KiB of 1.0 MiB")
 	b.click("Pause")
@@ -312,7 +321,8 @@ func testRepairs(t *testing.T, s *site, b *browser) {
 	b.see("It keeps its ID")
 	b.fill("reason", "it is needed")
 	b.click("Continue job")
-	b.see("Generation finished as cancelled", "continued the process", "it is needed", "Queued for the next available worker")
+	b.openDetails()
+	b.see("Generation finished as cancelled", "continued it", "it is needed", "Queued for the next available worker")
 	b.open("processes?status=cancelled&kind=fax")
 	b.click("Continue")
 	b.see("2 of 3 continued, 1 rejected (once)", "3 × fax: cancelled")
@@ -421,6 +431,7 @@ func TestLogIn(t *testing.T) {
 	_, err = work.Submit(t.Context(), operator, "trip", 1, work.ID("trip-1"))
 	check(t, err)
 	b.open("process?id=trip-1")
+	b.openDetails()
 	b.see("Registered")
 	if err := operator.RevokeToken(t.Context(), token.ID); err != nil {
 		t.Fatal(err)

@@ -27,7 +27,7 @@ func testRepairsKeepDelays(t *testing.T, s *site, b *browser) {
 	b.click("Retry")
 	b.fill("reason", "it is needed")
 	b.click("Retry job")
-	b.see("caused by renewal-2", "Starting in 30 days")
+	b.see("Caused by\nrenewal-2", "Starting in 30 days")
 }
 
 func testARecoveredJobIsNotFailing(t *testing.T, s *site, b *browser) {

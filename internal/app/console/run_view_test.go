@@ -23,15 +23,18 @@ func TestTheRunView(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
 	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
-	nodetest.Eventually(t, "the cluster has format 3", func() error {
-		_, err := work.Submit(t.Context(), s, "probe", nil, work.CleanupTimeout(time.Hour))
-		return err
-	})
+	check(t, s.Nodes[s.AwaitLeader()].AwaitFormat(t.Context()))
 	for _, test := range []struct {
 		name string
 		run  func(*testing.T, *site, *browser)
 	}{
 		{"an agent is a tree of bars", testWaterfall},
+		{"the line of a failed tool is found", testFailedTool},
+		{"a failure is followed into a child", testCauseInChild},
+		{"a handler's attempts have their tracebacks", testHandlerTraceback},
+		{"titles, arguments, tracebacks and logs stay text", testHostileDetails},
+		{"dropped log lines are noted", testDroppedLog},
+		{"the events of a process are under its details", testRawEvents},
 		{"long waits are shortened", testTimeAxis},
 		{"a long journal is read to its end, and drawn in part", testLongJournal},
 		{"children are read as they come into view", testManyChildren},
@@ -59,7 +62,7 @@ func (b *browser) selected(label string) {
 	b.await("the selected row is "+label, fmt.Sprintf(`(() => {
 		const tree = document.querySelector('[role=tree]'), row = tree.ariaActiveDescendantElement
 		const [outer, inner] = [tree, row].map((e) => e.getBoundingClientRect())
-		return row.ariaLabel.startsWith(%q) && inner.top >= outer.top - 1 && inner.bottom <= outer.bottom + 1
+		return row.textContent.startsWith(%q) && inner.top >= outer.top - 1 && inner.bottom <= outer.bottom + 1
 	})()`, label))
 }
 
@@ -78,7 +81,7 @@ func testWaterfall(t *testing.T, s *site, b *browser) {
 	}
 	until("the agent has asked", func(job registry.ProcessRecord) bool { return job.Runs.Parked != nil && job.Runs.NotBeforeMs > 0 })
 	b.open("process?id=run")
-	b.see("Question approve is waiting for an answer.", "research, waiting for an answer to approve until ")
+	b.see("Question approve is waiting for an answer.", "Waiting for an answer to approve until ")
 	b.await("the retried step's text is there once", `document.querySelector('.output .text').innerText.match(/Heat pumps work|yearly output/g).length === 2`)
 	b.click("Fold all")
 	b.outlined("run .plan .search .write .approve")
@@ -93,7 +96,7 @@ func testWaterfall(t *testing.T, s *site, b *browser) {
 
 	b.focus("[role=tree]")
 	b.press(kb.ArrowLeft + kb.ArrowLeft + kb.ArrowUp + kb.ArrowRight + kb.ArrowRight)
-	b.await("a child is selected", `document.querySelector('[aria-selected=true]').ariaLabel.includes(', child, completed')`)
+	b.await("a child is selected", `document.querySelector('[aria-selected=true]').textContent.includes(', child, completed')`)
 	b.press(kb.ArrowRight)
 	b.hear("treeitem", "rank, step, completed")
 	b.picture()
@@ -119,6 +122,7 @@ func testWaterfall(t *testing.T, s *site, b *browser) {
 		b.click("Next error")
 		b.await("it fits", `document.documentElement.scrollWidth <= 320`)
 		b.picture()
+		b.accessible()
 	})
 }
 
@@ -153,7 +157,7 @@ func testLongJournal(t *testing.T, s *site, b *browser) {
 	began := time.Now()
 	b.open("process?id=long")
 	opened := time.Since(began)
-	b.see("11,001 rows", "Events 9,951 to 10,000 of 10,000", "Step turn 999/call 9999 completed")
+	b.see("11,001 rows")
 	t.Logf("the page opened after %v, and had all events after %v", opened, time.Since(began))
 	b.await("few rows are in the document", `document.querySelectorAll('[role=treeitem]').length < 40`)
 	b.focus("[role=tree]")
@@ -167,8 +171,9 @@ func testLongJournal(t *testing.T, s *site, b *browser) {
 		const { left, width } = document.querySelector('[role=treeitem]:last-child i').style
 		return parseFloat(left) + parseFloat(width) > 99.9
 	})()`)
-	b.click("Oldest")
-	b.see("Events 1 to 50 of 10,000", "Step turn 0/call 0 completed", "Registered")
+	b.do("reload", chromedp.Reload())
+	b.selected("call 9998")
+	b.see("11,001 rows")
 
 	b.await("the page is timed", `window.timing ??= import('./process.js').then(async (page) => {
 		const { update } = await import('./dom.js'), main = document.querySelector('main'), tree = main.querySelector('[role=tree]')
@@ -184,6 +189,30 @@ func testLongJournal(t *testing.T, s *site, b *browser) {
 	timed, err := chromedp.Run(b.ctx, chromedp.Evaluate[string]("timed"))
 	check(t, err)
 	t.Log(timed)
+}
+
+func testRawEvents(t *testing.T, s *site, b *browser) {
+	_, err := s.RegisterProcess(t.Context(), registry.ProcessRegistration{
+		ID: "build", Disposition: registry.Rerunnable, Identity: registry.ProcessIdentity{Kind: "build"},
+		Input:      registry.ProcessInput{Kind: registry.InputExternal, Metadata: registry.JSON("1")},
+		EventTypes: []registry.ProcessEventType{{Name: "build.line", PayloadSchema: registry.JSON("{}")}},
+	})
+	check(t, err)
+	var appends []registry.Operation
+	for i := range 60 {
+		request := registry.ProcessEventAppendRequest{EventType: "build.line", Payload: fmt.Appendf(nil, `"line %d"`, i)}
+		appends = append(appends, operation.AppendEvent{ProcessID: "build", Request: request})
+	}
+	s.batch(t, appends)
+	b.open("process?id=build")
+	b.selected("build, process")
+	b.await("the details are folded", `!/Disposition|line 59/.test(document.body.innerText)`)
+	b.tabTo(".run-details > summary")
+	b.press(kb.Enter)
+	b.see("Events 11 to 60 of 60", `"line 59"`, "Disposition")
+	b.click("Oldest")
+	b.see("Events 1 to 50 of 60", `"line 0"`, "Registered")
+	b.accessible()
 }
 
 func testManyChildren(t *testing.T, s *site, b *browser) {
@@ -212,7 +241,7 @@ func testLongNumbers(t *testing.T, s *site, b *browser) {
 	b.fill("value", numbers)
 	b.fill("reason", "by phone")
 	b.click("Send")
-	b.see("Signal book")
+	b.hear("treeitem", "book, signal")
 	events, err := s.EventsAfter(t.Context(), "ledger-1", 0, registry.PageRequest{})
 	check(t, err)
 	if !strings.Contains(string(events.Items[0].Payload), numbers) {

@@ -55,9 +55,9 @@ func TestUsageAndBudgets(t *testing.T) {
 		name, address string
 		texts         []string
 	}{
-		{"budget-root", "process?id=%3Cb%3Erun%3C/b%3E", []string{
+		{"budget-root", "process?id=%3Cb%3Erun%3C/b%3E&row=plan", []string{
 			"Tree usage\n5,200 tokens", "Usage\n1,200 tokens", "Steps wait for\nthe budget of <b>run</b>", "Spent 5,200 of 10,000 tokens", "job budget --add UNIT=N '<b>run</b>'",
-			"plan\n1,200 tokens", "child search, 4,000 tokens", "Step plan ran without an outcome used 200 tokens",
+			"plan\n1,200 tokens", "child search, 4,000 tokens", "ran without an outcome used 200 tokens",
 		}},
 		{"budget-child", "process?id=child", []string{"Shared with <b>run</b>", "Steps wait for\nlimit api", "of job `child` failed: <i>429", "2 steps are waiting"}},
 		{"budget-limits", "limits", []string{"Paused until", "0 of 5 constructor per 1 s, 5,200 of 90,000 tokens per 1 h", "0 running, 2 waiting", "<i>search"}},
@@ -80,6 +80,6 @@ func TestUsageAndBudgets(t *testing.T) {
 	b.click("Retry")
 	b.fill("reason", "once more")
 	b.click("Retry job")
-	b.see("caused by small", "Spent 0 of 7 tokens")
+	b.see("Caused by\nsmall", "Spent 0 of 7 tokens")
 	b.fine()
 }

@@ -44,8 +44,11 @@ const (
 	stateInterrupted = "interrupted"
 )
 
-// changeOf returns the change for an entry and its description.
+// changeOf returns the change for an entry and its description, or nil if it belongs to the job's own row.
 func changeOf(e *journal.Entry, line *journal.Line) *rowChange {
+	if line.Kind == journal.KindTraceback {
+		return nil
+	}
 	c := placeOf(e, line)
 	// Without took_ms a run has no length: the previous entry says nothing about when it started.
 	run := func(kind string) bar {

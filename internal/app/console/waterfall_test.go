@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
@@ -31,16 +32,47 @@ func TestEntriesBecomeRowsAndBars(t *testing.T) {
 		"{[a] b 0 b step  [] }":                                                 *journal.Release("a/b", 1, journal.Settlement{Usage: journal.Units{"tokens": 1}}),
 		"{[]  0 go signal completed [] }":                                       {Kind: journal.KindSignal, Name: "go"},
 	} {
-		request, err := entry.Request()
-		if err != nil {
-			t.Fatal(err)
-		}
-		event := registry.ProcessEvent{EventType: request.EventType, Payload: request.Payload, OccurredAtMs: 1000}
-		if request.Replay != nil {
-			event.ReplayKey = request.Replay.Key
-		}
-		if got := fmt.Sprint(*describeEvent(&event, journal.Parse(&event), false).Row); got != want {
-			t.Errorf("%s:\n got %s\nwant %s", request.Payload, got, want)
+		event := eventOf(t, entry)
+		if got := fmt.Sprint(*describeEvent(event, journal.Parse(event), false).Row); got != want {
+			t.Errorf("%s:\n got %s\nwant %s", event.Payload, got, want)
 		}
 	}
+}
+
+func TestLongTextsAreCutUntilTheWholeIsAskedFor(t *testing.T) {
+	long := strings.Repeat("é", 2000)
+	for name, entry := range map[string]journal.Entry{
+		"traceback":         {Kind: journal.KindFailure, Path: "a", Error: &journal.Error{}, Details: &journal.Details{Traceback: long}},
+		"handler traceback": {Kind: journal.KindTraceback, Error: &journal.Error{}, Details: &journal.Details{Traceback: long}},
+		"message":           {Kind: journal.KindRetry, Path: "a", N: 1, Error: &journal.Error{Message: long}},
+		"arguments":         {Kind: journal.KindResult, Path: "a", Details: &journal.Details{Arguments: long}},
+		"title":             {Kind: journal.KindQuestion, Path: "a", N: 1, Prompt: &journal.Prompt{Title: long}},
+		"payload":           {Kind: journal.KindQuestion, Path: "a", N: 1, Prompt: &journal.Prompt{Payload: registry.JSON(`"` + long + `"`)}},
+	} {
+		event := eventOf(t, entry)
+		for _, whole := range []bool{false, true} {
+			shown := describeEvent(event, journal.Parse(event), whole)
+			text, err := journal.Marshal(shown)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if shown.Partial == whole || strings.Contains(string(text), long) != whole || !whole && len(text) > 1024 {
+				t.Errorf("%s, whole is %t: %s", name, whole, text)
+			}
+		}
+	}
+}
+
+// eventOf returns the event that stores an entry at 1000 ms.
+func eventOf(t *testing.T, entry journal.Entry) *registry.ProcessEvent {
+	t.Helper()
+	request, err := entry.Request()
+	if err != nil {
+		t.Fatal(err)
+	}
+	event := &registry.ProcessEvent{EventType: request.EventType, Payload: request.Payload, OccurredAtMs: 1000}
+	if request.Replay != nil {
+		event.ReplayKey = request.Replay.Key
+	}
+	return event
 }

@@ -1,8 +1,8 @@
 // @ts-check
 // A run as a tree of rows with their times at this moment, in the order in which they started.
 
-import { newRow } from './history.js'
-import { failing } from './words.js'
+import { newRow, unnamed } from './history.js'
+import { failing, noun } from './words.js'
 
 /**
  * @typedef {import('./history.js').Row} Row
@@ -50,9 +50,9 @@ export function outline(run, now) {
   if (!history) return undefined
   // A process can cause others without a journal entry.
   for (const { id } of run.caused) {
-    const key = `\n${id}`
+    const key = unnamed(id)
     if (history.children.has(id) || history.more) history.root.inner.delete(key)
-    else if (!history.root.inner.has(key)) history.root.inner.set(key, { ...newRow(id), type: 'child', child: id })
+    else if (!history.root.inner.has(key)) history.root.inner.set(key, { ...newRow(id, key), type: 'child', child: id })
   }
   /** Each process is listed once, even if jobs wait for each other. */
   const listed = new Set()
@@ -100,7 +100,7 @@ export function outline(run, now) {
     }
     return item
   }
-  return { ...itemOf(history.root, history, undefined, 1, run.id), type: 'process' }
+  return Object.assign(itemOf(history.root, history, undefined, 1, run.id), { type: noun(run.records.get(run.id)) })
 }
 
 /**

@@ -1,67 +1,24 @@
 // @ts-check
-// The output streams of a job, in one pane that follows them while the page is visible.
+// The output streams of a job, in one pane that follows them while the page is visible. The log is in
+// the panel of the waterfall instead.
 
 import { call } from './api.js'
 import { h, update } from './dom.js'
-import { short, visible } from './text.js'
+import { logStream } from './log.js'
+import { short } from './text.js'
+import { partView, sourceName, Transcript } from './transcript.js'
 import { count, number } from './words.js'
 
-/**
- * @typedef {{text?: string, source?: string, reset?: boolean, gap?: boolean}} Chunk
- * @typedef {{key: number, source: string, text: string, endsLine: boolean, superseded: boolean, node?: Text}} Part
- */
-
-/** A part ends at a line break after this many characters, so that new text lays out only the last. */
-const partLength = 8000
-/** A part also ends in mid-line rather than grow past this, because only whole parts are dropped. */
-const hardPartLength = 64_000
 const mostParts = 1000
-/** A stream holds no more either. */
-const mostCharacters = 1 << 20
 
 /** @type {(ms: number) => Promise<void>} */
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms))
-
-/** The text of one stream by the reader rules, except that superseded text is marked and retained. */
-class Transcript {
-  /** @type {Part[]} */
-  parts = []
-  cursor = ''
-  keys = 0
-  /** Whether earlier text has been dropped, by the cluster or by this page. */
-  dropped = false
-  ended = false
-  following = false
-
-  /** @param {Chunk} chunk */
-  add({ text = '', source = '', reset, gap }) {
-    if (gap) Object.assign(this, { parts: [], dropped: true })
-    if (reset) for (const part of this.parts) part.superseded ||= part.source === source
-    for (const line of text.split(/(?<=\n)/).filter(Boolean)) {
-      // Concurrent steps take turns by the line, or their tokens would be unreadable.
-      const last = this.parts.findLast((part) => part.source === source)
-      const continues = last && !last.superseded && last.text.length + line.length <= hardPartLength &&
-        (!last.endsLine || last === this.parts.at(-1) && last.text.length < partLength)
-      const part = continues ? last : { key: ++this.keys, source, text: '', endsLine: false, superseded: false }
-      if (part !== last) this.parts.push(part)
-      Object.assign(part, { text: part.text + line, endsLine: line.endsWith('\n'), node: undefined })
-    }
-  }
-
-  trim() {
-    let length = this.parts.reduce((sum, part) => sum + part.text.length, 0)
-    while (this.parts.length > 1 && (this.parts.length > mostParts || length > mostCharacters)) {
-      length -= this.parts.shift()?.text.length ?? 0
-      this.dropped = true
-    }
-  }
-}
 
 export class Output {
   /** @type {string[]} */
   streams = []
   stream = ''
-  transcript = new Transcript()
+  transcript = new Transcript(mostParts)
   showSuperseded = false
   /** New text scrolls the pane, unless the reader has scrolled up. */
   atEnd = true
@@ -99,7 +56,7 @@ export class Output {
       const page = await call('ReadStream', { job_id: this.id, stream: stream || 'output', cursor: transcript.cursor, wait_ms: transcript.cursor ? 2000 : 0 })
       const finished = page.state !== 'running'
       this.problem = ''
-      this.streams = page.streams?.length ? page.streams : this.streams
+      if (page.streams?.length) this.streams = page.streams.filter((/** @type {string} */ name) => name !== logStream)
       if (stream || this.streams.length === 0 && page.chunks?.length) {
         for (const chunk of page.chunks ?? []) transcript.add(chunk)
         transcript.trim()
@@ -127,7 +84,7 @@ export class Output {
 
   /** @param {string} stream */
   choose(stream) {
-    Object.assign(this, { stream, transcript: new Transcript(), atEnd: true })
+    Object.assign(this, { stream, transcript: new Transcript(mostParts), atEnd: true })
     this.redraw()
     this.follow()
   }
@@ -156,21 +113,7 @@ export class Output {
         dropped && h('p', { class: 'detail', 'data-key': 'dropped' }, ended && parts.length === 0 ? 'The output is no longer retained.'
           : parts.length === mostParts ? `Only the last ${number(mostParts)} parts are shown.` : 'Earlier text has been dropped.'),
         !cursor && h('p', { class: 'detail', 'data-key': 'loading' }, 'Loading…'),
-        shown.map((part, i) => partView(part, shown[i - 1]))),
+        shown.map((part, i) => partView(part, shown[i - 1], sourceName(part.source), 'superseded'))),
     ]
   }
-}
-
-/**
- * @param {Part} part
- * @param {Part | undefined} previous
- */
-function partView(part, previous) {
-  const { key, source, text, superseded } = part
-  const continues = previous?.source === source && previous.superseded === superseded
-  // Line breaks and tabs are layout here. Other control characters are shown as everywhere else.
-  part.node ??= new Text(text.replace(/\r\n/g, '\n').replace(/[^\n\t]+/g, visible))
-  const name = source.startsWith('/') ? 'handler' : short(source.replaceAll('%2F', '/').replaceAll('%25', '%'), 40)
-  return h('div', { 'data-key': key, class: [superseded && 'superseded', continues && 'continues'].filter(Boolean).join(' ') },
-    h('small', {}, !continues && [name, superseded && h('em', {}, 'superseded')]), h('pre', {}, part.node.cloneNode()))
 }

@@ -1,11 +1,12 @@
-// The page of one process. It ends with a timeline, the newest on top, whose line is drawn through
-// while a worker holds the lease, and dotted otherwise.
+// The page of one job or process. Its folded details have a timeline of what the waterfall lacks, the
+// newest on top, whose line is drawn through while a worker holds the lease, and dotted otherwise.
 
 import { actionsOf } from './actions.js'
 import { now, optional, read, readKept } from './api.js'
 import { announce, refresh } from './app.js'
 import { aroundProcess } from './around.js'
 import { action } from './ask.js'
+import { mostLeases } from './attempts.js'
 import { fact, h } from './dom.js'
 import { parse } from './json.js'
 import { Output } from './output.js'
@@ -13,18 +14,16 @@ import { openQuestions, questionList } from './questions.js'
 import { replayAdvice } from './replay_advice.js'
 import { kindAddress, processLink, ranFor, stateMark } from './rows.js'
 import { json, short, spaced } from './text.js'
-import { amountsTold, budgetSection, ownUsage, treeUsage } from './usage.js'
-import { eventValue, inputAndResult } from './values.js'
+import { budgetSection, ownUsage, treeUsage } from './usage.js'
+import { eventValue } from './values.js'
 import { Waterfall } from './waterfall.js'
-import { ago, author, canceling, clock, count, date, dayAndClock, descendantsTold, doing, failure, instant, number, sentence, span, stepFailure, stepWaits, told, zone } from './words.js'
+import { ago, attempts, author, canceling, clock, count, date, dayAndClock, descendantsTold, doing, failure, instant, number, sentence, span, stepWaits, told, zone } from './words.js'
 import { noWorker, unserved } from './workers.js'
 
-export const title = (params) => short(params.get('id') ?? 'Process')
+export const title = (params) => short(params.get('id') ?? 'Job')
 export const every = 1000
 
 const eventsPerPage = 50
-// mostLeases is how many past leases a record lists.
-const mostLeases = 8
 
 // view is what has been read and chosen on the page. Its end is the number of events up to the last
 // one in the timeline, or undefined to follow the newest.
@@ -51,7 +50,9 @@ export async function load(params) {
   const [history] = await Promise.all([run.readHistory(record), waterfall.readChildren()])
   const { kind } = record.identity
   const needsWorker = record.view && !['running', 'finished'].includes(record.view.phase)
-  const [around, alone, questions] = await Promise.all([aroundProcess(record), needsWorker && unserved(kind).then((kinds) => kinds.has(kind)), openQuestions(record, history)])
+  const [around, alone, questions] = await Promise.all([
+    aroundProcess(record), needsWorker && unserved(kind).then((kinds) => kinds.has(kind)), openQuestions(record, history), waterfall.readSelected(),
+  ])
   return {
     record, lease, history, questions, waterfall, output, wakes: wakes.events, grants: grants.grants, moreGrants: Boolean(grants.next_page_token),
     children: children.records, childCount: children.total, around, alone,
@@ -60,41 +61,48 @@ export async function load(params) {
 
 export function show(data) {
   const { record, lease, history, questions } = data
-  const end = view.end ?? history.events.length
+  const end = view.end ?? history.others.length
   const start = Math.max(0, end - eventsPerPage)
   return [
     h('section', { class: 'lead process' },
       h('h1', {}, short(record.id)),
       h('p', {}, stateMark(record), h('span', {}, summary(record, lease))),
       data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
-      replayAdvice(record),
       h('div', { class: 'actions' }, actionsOf(record, lease).map(({ name, act }) => action(name, null, act)))),
     h('dl', { class: 'figures', 'data-key': 'figures' },
+      fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, short(record.identity.kind))),
       fact('Submitted', instant(record.created_at_ms)),
       fact('Finished', record.ended_at_ms && (date(record.ended_at_ms) === date(record.created_at_ms) ? clock : instant)(record.ended_at_ms)),
       fact('Duration', ranFor(record)),
-      fact('Attempts', record.runs?.attempts ? number(record.runs.attempts) : record.status.state === 'running' && 'none yet'),
+      fact('Attempts', attempts(record) ? number(attempts(record)) : record.status.state === 'running' && 'none yet'),
       fact('Usage', ownUsage(record)),
       treeUsage(record) !== ownUsage(record) && fact('Tree usage', treeUsage(record)),
       fact('Steps wait for', stepWaits(record)),
-      fact('Parent', parentTold(record))),
+      fact('Waiting behind', record.serial_wait && processLink(record.serial_wait.ahead)),
+      fact('Parent', parentTold(record)),
+      fact('Caused by', !record.parent && record.provenance.caused_by?.process_id && processLink(record.provenance.caused_by.process_id)),
+      data.childCount > 0 && fact('Children', h('a', { href: `processes?cause=${encodeURIComponent(record.id)}` }, number(data.childCount))),
+      fact('Descendants', descendantsTold(record.descendants)),
+      fact('Labels', record.policy?.labels && Object.entries(record.policy.labels).map(([name, text]) => h('a', { class: 'label', href: `processes?status=any&label=${encodeURIComponent(`${name}=${text}`)}` }, `${name} ${text}`)))),
+    replayAdvice(record),
     budgetSection(record),
     questionList(record.id, questions),
-    inputAndResult(record, 'h2'),
     data.waterfall.show(),
     data.output.show(),
     data.around,
-    h('div', { class: 'columns', 'data-key': 'columns' },
-      h('section', {},
-        h('div', { class: 'toolbar' }, h('h2', {}, 'Timeline'), h('p', {}, `Newest first, in ${zone(history.events[end - 1]?.at_ms ?? now())}`), turner(history, start, end)),
-        h('ol', { class: 'timeline' }, timeline(data, start, end)),
-        omitted(data)),
-      facts(data)),
+    h('details', { class: 'run-details', 'data-key': 'details' },
+      h('summary', {}, h('h2', {}, 'Details'), ' ', h('span', {}, ['Settings', 'leases', history.others.some((event) => !event.terminal) && count(history.others.length, 'event')].filter(Boolean).join(', '))),
+      h('div', { class: 'columns' },
+        h('section', {},
+          h('div', { class: 'toolbar' }, h('h3', {}, 'Timeline'), h('p', {}, `Newest first, in ${zone(history.others[end - 1]?.at_ms ?? now())}`), turner(history, start, end)),
+          h('ol', { class: 'timeline' }, timeline(data, start, end)),
+          omitted(data)),
+        facts(data))),
   ]
 }
 
 // turner says which events the timeline has, with buttons for the others.
-function turner({ events, more }, start, end) {
+function turner({ others: events, more }, start, end) {
   const turn = (name, to) => h('button', { type: 'button', class: 'quiet', 'aria-disabled': String(to === end), onclick() {
     view.end = to < events.length ? to : undefined
     refresh()
@@ -109,26 +117,27 @@ function turner({ events, more }, start, end) {
 // omitted says what the timeline lacks, apart from earlier events.
 function omitted({ record: { runs = {} }, lease, children, childCount }) {
   const past = runs.past_leases ?? []
-  const attempts = (runs.attempts ?? 0) - past.length - (lease && !past.some((ended) => ended.fencing_token === lease.fencing_token) ? 1 : 0)
-  const parts = [childCount > children.length && count(childCount - children.length, 'earlier child', 'earlier children'), past.length === mostLeases && attempts > 0 && count(attempts, 'earlier attempt')].filter(Boolean)
+  const leases = (runs.attempts ?? 0) - past.length - (lease && !past.some((ended) => ended.fencing_token === lease.fencing_token) ? 1 : 0)
+  const parts = [childCount > children.length && count(childCount - children.length, 'earlier child', 'earlier children'), past.length === mostLeases && leases > 0 && count(leases, 'earlier lease')].filter(Boolean)
   return parts.length > 0 && h('p', { class: 'more' }, `Not shown: ${parts.join(' and ')}.`)
 }
 
 // The lease is read by a call of its own, so it may be another than the one in the view.
 const isHolder = (lease, { view }) => lease && lease.owner.owner_id === view?.holder
 
+// summary leaves the error to the waterfall's panel.
 function summary(record, lease) {
-  const kind = short(record.identity.kind)
-  if (record.status.state !== 'running') return `${kind}, ${short(told(record, now()), 150)}`
-  const text = [kind, canceling(record), doing(record, now())].filter(Boolean).join(', ')
-  return isHolder(lease, record) ? `${text} for ${span(now() - lease.claimed_at_epoch_ms)}` : text
+  const { state } = record.status
+  const text = state === 'running' ? [canceling(record), record.abandon_request && 'abandon requested', doing(record, now())].filter(Boolean).join(', ')
+    : state === 'failed' ? state : short(told(record, now()), 150)
+  return text[0].toUpperCase() + text.slice(1) + (isHolder(lease, record) ? ` for ${span(now() - lease.claimed_at_epoch_ms)}` : '')
 }
 
 // timeline returns what happened, the newest first, around the events from start to end.
 function timeline({ record, lease, history, wakes, children }, start, end) {
-  const events = history.events.slice(start, end)
-  const newest = end === history.events.length && !history.more
-  const [since, until] = [start > 0 ? history.events[start - 1].at_ms : 0, newest ? Infinity : events.at(-1)?.at_ms]
+  const events = history.others.slice(start, end)
+  const newest = end === history.others.length && !history.more
+  const [since, until] = [start > 0 ? history.others[start - 1].at_ms : 0, newest ? Infinity : events.at(-1)?.at_ms]
   const waking = new Set(wakes.map((event) => event.sequence))
   const moments = [
     ...record.past_lives?.flatMap(pastLife) ?? [{ at: record.created_at_ms, key: 'registered', mark: 'begin', text: 'Registered', detail: cause(record) }],
@@ -136,7 +145,7 @@ function timeline({ record, lease, history, wakes, children }, start, end) {
     ...children.filter((child) => !history.children.has(child.id)).map((child) => ({
       at: child.created_at_ms, key: `child ${child.id}`, text: ['Started child ', processLink(child.id)], detail: told(child, now()),
     })),
-    ...events.map((event) => eventMoment(event, waking.has(event.sequence), children, record, history)),
+    ...events.map((event) => eventMoment(event, waking.has(event.sequence), record, history)),
   ]
   if (record.abandon_request) {
     const { requested_at_ms: at, requested_by: by, reason } = record.abandon_request
@@ -170,21 +179,19 @@ const dayRow = ({ at }, held) => h('li', { class: `day${held ? ' held' : ''}`, '
 // pastLife returns how an earlier life ended, and who let the process go on.
 const pastLife = (life) => life.as_new ? [{ at: life.continued_at_ms, key: `after ${life.life}`, mark: 'begin', text: 'Continued as new' }] : [
   { at: life.ended_at_ms, key: `life ${life.life}`, mark: 'alarm', text: `Generation finished as ${life.state}`, detail: failure(life) },
-  { at: life.continued_at_ms, key: `after ${life.life}`, mark: 'begin', text: [h('b', {}, author(life.by)), ' continued the process', life.bulk > 0 && [', in ', h('a', { href: `bulks?id=${life.bulk}` }, `bulk operation ${life.bulk}`)]], detail: life.reason },
+  { at: life.continued_at_ms, key: `after ${life.life}`, mark: 'begin', text: [h('b', {}, author(life.by)), ' continued it', life.bulk > 0 && [', in ', h('a', { href: `bulks?id=${life.bulk}` }, `bulk operation ${life.bulk}`)]], detail: life.reason },
 ]
 
 // holds returns who took the process, and how he came to lose it.
 function holds(record, lease) {
-  const { past_leases: past = [], last_failure: last } = record.runs ?? {}
+  const { past_leases: past = [] } = record.runs ?? {}
   const moments = []
   const take = (owner, token, at) => moments.push({ at, key: `token ${token}`, mark: 'hold', takes: true, text: [h('b', {}, short(owner)), ' acquired the lease'], detail: `fencing token ${token}` })
-  for (const { owner_id: owner, fencing_token: token, claimed_at_ms: from, ended_at_ms: at, code, message } of past) {
+  for (const { owner_id: owner, fencing_token: token, claimed_at_ms: from, ended_at_ms: at, code } of past) {
     take(owner, token, from)
-    // Of the last failure all is known, of those before the beginning.
-    const cause = code && failure(last?.at_ms === at ? last : { code, message })
     moments.push({
       at, key: `end of ${token}`, ends: true, mark: code && 'alarm',
-      text: [h('b', {}, short(owner)), code ? ` failed after ${span(at - from)}` : ' released the lease'], detail: cause,
+      text: [h('b', {}, short(owner)), code ? ` failed after ${span(at - from)}` : ' released the lease'],
     })
   }
   // A lease that ran out is among those that ended, until another worker comes.
@@ -222,11 +229,8 @@ function cause(record) {
 
 const ends = { 'process.completed': 'Completed', 'process.failed': 'Failed', 'process.cancelled': 'Cancelled', 'process.abandoned': 'Abandoned' }
 
-function eventMoment(event, waking, children, record, history) {
+function eventMoment(event, waking, record, history) {
   const moment = { at: event.at_ms, key: `event ${event.sequence}`, event, ...eventTold(event, record, eventValue(history, event)) }
-  const child = event.line?.kind === 'spawn' && children.find(({ id }) => id === event.line.child)
-  if (child) moment.detail = told(child, now())
-  if (event.line?.usage) moment.text = [moment.text, h('small', {}, ` used ${amountsTold(event.line.usage)}`)]
   const { wake } = event
   if (wake !== undefined) moment.detail = [moment.detail, h('p', { class: 'detail' }, waking ? 'Woke its session (not yet acknowledged): ' : 'Woke its session: ', wake)]
   return moment
@@ -234,9 +238,9 @@ function eventMoment(event, waking, children, record, history) {
 
 function eventTold({ event_type: type, terminal, value, line }, { status }, shown) {
   if (terminal) {
-    // The record was read before the event, and may not have the output yet. The result is at the top of the page.
+    // The record was read before the event, and may not have the output yet. A result or an error is in the waterfall's panel.
     const { state, await_output: output } = status
-    return { mark: state === 'failed' ? 'end alarm' : 'end', text: ends[type] ?? `${type}: ${state}`, detail: output?.type === 'failure' ? failure(output) : output?.message ?? '' }
+    return { mark: state === 'failed' ? 'end alarm' : 'end', text: ends[type] ?? `${type}: ${state}`, detail: output?.type === 'failure' ? '' : output?.message ?? '' }
   }
   if (line) return lineTold(line, value, shown)
   const reason = () => value?.text && !value.cut ? parse(value.text)?.reason : shown
@@ -303,6 +307,8 @@ async function copy(text, button) {
   announce(button.textContent)
 }
 
+export const copyButton = (id) => h('button', { type: 'button', class: 'quiet', onclick: (event) => copy(id, event.currentTarget) }, 'Copy ID')
+
 const parentTold = ({ parent, provenance }) => parent && [
   processLink(provenance.caused_by.process_id), parent.name && `, as ${short(parent.name, 96)}`, parent.detached ? ' (detached)' : parent.cleanup && ' (part of its cleanup)',
 ]
@@ -310,30 +316,23 @@ const parentTold = ({ parent, provenance }) => parent && [
 const cancellationTold = ({ at_ms: at, by_parent: byParent, forced, reason }) =>
   `requested ${ago(at, now())}${byParent ? ' by its parent' : ''}${forced ? ', forced' : ''}${reason ? `: ${reason}` : ''}`
 
-function facts({ record, grants, moreGrants, childCount }) {
+function facts({ record, grants, moreGrants }) {
   const { runs = {}, policy = {} } = record
-  return h('aside', { 'aria-label': 'Details' }, h('dl', { class: 'facts' },
-    fact('ID', [h('code', { id: 'id' }, spaced(record.id)), h('button', { type: 'button', class: 'quiet', onclick: (event) => copy(record.id, event.currentTarget) }, 'Copy ID')]),
-    fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, record.identity.kind)),
+  return h('div', {}, h('dl', { class: 'facts' },
     fact('Name', record.identity.label),
     fact('Cancellation', runs.cancellation && cancellationTold(runs.cancellation)),
     fact('Handler version', runs.handler_version && `${runs.handler_version}, ${runs.lenient ? 'made lenient by an operator' : 'strict'}`),
     fact('Failed attempts', runs.failures && `${number(runs.failures)}${policy.max_failures ? ` of ${number(policy.max_failures)} allowed` : ''}`),
-    fact('Failing steps', runs.failing_steps?.map((step) => h('p', { class: 'alarm' }, stepFailure(step)))),
     fact('Warnings', runs.warnings?.map((warning) => h('p', {}, warning))),
-    childCount > 0 && fact('Children', h('a', { href: `processes?cause=${encodeURIComponent(record.id)}` }, count(childCount, 'process', 'processes'))),
-    fact('Descendants', descendantsTold(record.descendants)),
     fact('Unique key', record.unique && `${record.unique.key}${record.unique.until_started ? ', until started' : ''}`),
     fact('Debounce key', record.debounce && `${record.debounce.key}, for ${span(record.debounce.period_ms)}`),
     fact('Merged submissions', record.merged && number(record.merged)),
     fact('Serial key', record.serial?.key),
     fact('Crash isolation', record.suspect && 'It has lost two leases in a row, and each worker runs one such job at a time.'),
-    fact('Waiting behind', record.serial_wait && processLink(record.serial_wait.ahead)),
     fact('Key held by', record.serial_wait && processLink(record.serial_wait.holder)),
     fact('Priority', policy.priority),
     fact('Timeout', [policy.attempt_ms && `${span(policy.attempt_ms)} per attempt`, policy.total_ms && `${span(policy.total_ms)} in total`, policy.cleanup_ms && `${span(policy.cleanup_ms)} for cleanup`].filter(Boolean).join(', ')),
     fact('Disposition', dispositions[record.disposition]),
-    fact('Labels', policy.labels && Object.entries(policy.labels).map(([name, text]) => h('a', { class: 'label', href: `processes?status=any&label=${encodeURIComponent(`${name}=${text}`)}` }, `${name} ${text}`))),
     fact('External reference', record.external_ref && `${record.external_ref.id} in ${record.external_ref.backend}`),
     fact('Sessions', grants.length ? grants.map((grant) => grant.session_id).join(', ') + (moreGrants ? ' and more' : '') : ''),
     fact('Updated', ago(record.updated_at_ms, now()))))

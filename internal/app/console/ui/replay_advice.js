@@ -1,18 +1,57 @@
 // @ts-check
-// What to do about a job whose replay fails. `holdfast job get` gives the same advice.
+// What has gone wrong in a job's replay, and what to do. `holdfast job get` gives the same advice.
 
 import { h } from './dom.js'
 import { shellOperand } from './text.js'
 import { failing } from './words.js'
 
+/**
+ * A failure has only a code and a message, so the two calls are taken from the message, as the Go worker,
+ * the Python SDK, its agents and the TypeScript SDK word it. For any other, the panel still has the message.
+ */
+const wordings = [
+  /^the replay found (?<made>.+), and (?<recorded>.+) is missing: /,
+  /^the replay (?<made>.+), but did not (?<recorded>.+) as recorded/,
+  /^the replay (?<made>called .+) instead of (?<recorded>the recorded .+): if an agent/,
+  /^(?:the handler|step ".+") did not (?<recorded>.+) as it had before, but (?<made>.+?)(?:; the replay may need a longer attempt timeout)?$/,
+]
+
+/**
+ * Shows a call by its path alone, and anything else in the worker's words.
+ * @param {string} words
+ */
+function callView(words) {
+  const path = /^(?:the new call|the recorded(?: call)?|call|called) (["'])(.*)\1$/.exec(words)?.[2]
+  return path ? h('code', {}, path) : words
+}
+
+/** @param {string} message */
+function bothCalls(message) {
+  const calls = wordings.map((wording) => wording.exec(message)?.groups).find(Boolean)
+  return calls && h('dl', { class: 'calls' },
+    h('div', {}, h('dt', {}, 'Recorded'), h('dd', {}, callView(calls.recorded))),
+    h('div', {}, h('dt', {}, 'In the replay'), h('dd', {}, callView(calls.made))))
+}
+
+/** @type {(title: string, ...content: unknown[]) => Element} */
+const advice = (title, ...content) => h('section', { class: 'advice', 'data-key': 'advice' }, h('h2', {}, title), content)
+
 /** @param {import('./history.js').ProcessRecord} record */
 export function replayAdvice(record) {
-  const code = record.status.state === 'running' && failing(record).attempt?.code
-  if (code === 'replay_restarted') {
-    return h('p', {}, 'The handler’s own timeouts keep firing during its replay. Move delays into steps, lengthen the timeouts, or reduce the load on the worker.')
+  const { await_output: output } = record.status
+  // A job with causes has the code of one of them, which may be a child.
+  const { code, message = '' } = (output ? !output.raw?.causes && output : failing(record).attempt) || {}
+  if (code === 'replay_restarted' && !output) {
+    return advice('The replay keeps restarting',
+      h('p', {}, 'The handler’s own timeouts keep firing during its replay. Move delays into steps, lengthen the timeouts, or reduce the load on the worker.'))
   }
-  if (code !== 'replay_diverged' || record.runs.lenient) return false
-  return h('p', {}, h('span', {},
-    'Its replay has diverged. Deploy code that makes the recorded calls, and the job recovers by itself. To let it take the new path, which may repeat or skip effects, run ',
-    h('code', {}, `holdfast job release --lenient ${shellOperand(record.id)}`)))
+  if (code !== 'replay_diverged' || record.runs?.lenient) return false
+  const command = (/** @type {string} */ words) => h('code', {}, `holdfast job ${words} ${shellOperand(record.id)}`)
+  const remedies = output
+    ? [['This job runs at most once, so it is not retried. Deploy code that makes the recorded calls, then run ', command('continue --include-once')]]
+    : [
+        'Roll back, or deploy code that makes the recorded calls. The job then recovers by itself.',
+        ['Or let it take the new path, which may repeat or skip effects: ', command('release --lenient')],
+      ]
+  return advice('The replay has diverged', bothCalls(message), remedies.map((remedy) => h('p', {}, remedy)))
 }

@@ -3,6 +3,7 @@
 
 import { read } from './api.js'
 import { History } from './history.js'
+import { Log } from './log.js'
 
 /** @typedef {import('./history.js').ProcessRecord} ProcessRecord */
 
@@ -16,6 +17,8 @@ export class Run {
   denied = new Set()
   /** @type {Map<string, History>} */
   histories = new Map()
+  /** @type {Map<string, Log>} */
+  logs = new Map()
   /** @type {Map<string, number>} The revision of the record that each history is known to cover. */
   covered = new Map()
   /** @type {any} The lease on the process itself. */
@@ -57,6 +60,17 @@ export class Run {
         throw error
       }
     }
+  }
+
+  /**
+   * Reads the new log lines of a job, and reports whether there is anything new to show.
+   * @param {ProcessRecord} record
+   */
+  readLog(record) {
+    const known = this.logs.get(record.id)
+    const log = known && known.life === record.life ? known : new Log(record)
+    this.logs.set(record.id, log)
+    return log.catchUp()
   }
 
   /**

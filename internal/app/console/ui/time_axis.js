@@ -16,8 +16,8 @@
 
 const mostBreaks = 5
 const shortestBreakMs = 5000
-/** The share of the width that each break gets. */
-const breakWidth = 0.1
+/** The share of the width that a break gets, and the most that all get together. */
+const [widestBreak, allBreaks] = [0.16, 0.5]
 
 const steps = [1, 2, 5, 10, 20, 50, 100, 200, 500, ...[1, 2, 5, 10, 15, 30].flatMap((n) => [n * 1000, n * 60_000]), ...[1, 2, 6, 12].map((n) => n * 3_600_000)].sort((a, b) => a - b)
 
@@ -55,6 +55,7 @@ export function timeAxis(spans, shorten, mostTicks) {
   const to = spans.reduce((last, span) => Math.max(last, span.to), from + 1)
   const idle = idleStretches(spans, to - from)
   const breaks = shorten ? idle : []
+  const breakWidth = Math.min(widestBreak, allBreaks / breaks.length)
   const msPerWidth = breaks.reduce((rest, gap) => rest - (gap.to - gap.from), to - from) / (1 - breaks.length * breakWidth)
 
   /** @param {number} ms */

@@ -25,13 +25,23 @@ export const amountsTold = (amounts = {}) => Object.entries(amounts).map(([unit,
  * Returns the sum over the runs of a step.
  * @param {import('./history.js').Event[]} events
  */
-export function stepUsage(events) {
+export function stepAmounts(events) {
   /** @type {Amounts} */
   const sum = Object.create(null)
   for (const { line } of events) {
     for (const [unit, value] of Object.entries(line.usage ?? {})) sum[unit] = amountOf(sum, unit) + Number(value)
   }
-  return amountsTold(sum)
+  return sum
+}
+
+/**
+ * Leaves out the parts of a model's tokens, for a row that has little room.
+ * @param {Amounts} [amounts]
+ */
+export function amountsInBrief(amounts = {}) {
+  const isPart = (/** @type {string} */ unit) => unit.endsWith('_tokens') && Object.hasOwn(amounts, 'tokens')
+  const main = Object.entries(amounts).filter(([unit]) => !isPart(unit))
+  return amountsTold(Object.fromEntries(main.sort(([a], [b]) => Number(b === 'tokens') - Number(a === 'tokens'))))
 }
 
 /** @type {(record?: ProcessRecord) => string} */

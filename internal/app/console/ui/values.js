@@ -2,12 +2,12 @@
 // Inputs, results and the values of events. A large value is shown by its size, with a download:
 // the JSON in its place is only a placeholder.
 
-import { now, request } from './api.js'
+import { request } from './api.js'
 import { announce, refresh } from './app.js'
 import { h } from './dom.js'
 import { parse } from './json.js'
 import { json, short } from './text.js'
-import { bytes, failure, sentence, told } from './words.js'
+import { bytes } from './words.js'
 
 /**
  * @typedef {import('./history.js').Event} Event
@@ -17,6 +17,8 @@ import { bytes, failure, sentence, told } from './words.js'
 
 /** Laying out a megabyte of JSON would stall the page. */
 const mostCharacters = 50_000
+
+const busy = 'Loading…'
 
 /** @type {Map<string, string>} How each download or read is going, by job, generation and entry. */
 const progress = new Map()
@@ -30,7 +32,6 @@ const formatted = new WeakMap()
  * @param {() => Promise<void>} task
  */
 async function track(key, task) {
-  const busy = 'Loading…'
   if (progress.get(key) === busy) return
   progress.set(key, busy)
   refresh()
@@ -81,7 +82,7 @@ function largeValue({ id, life }, entry, size) {
  * @param {() => unknown} value
  * @param {string} name
  */
-function block(owner, value, name) {
+export function block(owner, value, name) {
   const text = formatted.get(owner) ?? json(value(), 2) ?? 'null'
   formatted.set(owner, text)
   if (text.length <= mostCharacters) return h('pre', { tabindex: 0 }, text)
@@ -91,42 +92,73 @@ function block(owner, value, name) {
   ]
 }
 
+/** @type {(history: History, event: Event) => string} */
+const keyOf = (history, event) => `${history.id} ${history.life} ${event.sequence}`
+
+/**
+ * Reads what the node has cut from an event.
+ * @param {History} history
+ * @param {Event} event
+ */
+export function readWhole(history, event) {
+  if (event.partial || event.value?.cut) track(keyOf(history, event), () => history.readWhole(event))
+}
+
+/**
+ * Shows a part of an event, once all of it has been read.
+ * @param {History} history
+ * @param {Event} event
+ * @param {() => unknown} show
+ */
+export function whenWhole(history, event, show) {
+  if (!event.partial && !event.value?.cut) return show()
+  const state = progress.get(keyOf(history, event))
+  if (!state) queueMicrotask(() => readWhole(history, event))
+  const failed = state && state !== busy
+  return h('p', { class: 'detail' }, state ?? busy, ' ',
+    failed && h('button', { type: 'button', class: 'quiet', onclick: () => readWhole(history, event) }, 'Try again'))
+}
+
+/**
+ * Shows the whole value of an event.
+ * @param {History} history
+ * @param {Event} event
+ */
+export function wholeValue(history, event) {
+  const { value, sequence } = event
+  if (!value) return ''
+  if (value.large) return largeValue(history, String(sequence), value.size)
+  return whenWhole(history, event, () => block(value, () => parse(value.text), `${history.id}-${sequence}`))
+}
+
 /**
  * Shows the value of an event: a short one on its line, and a long one after a click.
  * @param {History} history
  * @param {Event} event
- * @param {boolean} [unfolded] Show a long value at once.
  */
-export function eventValue(history, event, unfolded) {
-  const { value, sequence } = event
-  if (value?.large) return largeValue(history, String(sequence), value.size)
+export function eventValue(history, event) {
+  const { value } = event
+  if (value?.large) return wholeValue(history, event)
   if (!value || ['null', '{}'].includes(value.text)) return ''
   const text = value.cut ? value.text.replace(/\s+/g, ' ') : json(parse(value.text)) ?? ''
   if (!value.cut && text.length <= 72) return h('p', { class: 'detail' }, h('code', {}, text))
-  const key = `${history.id} ${history.life} ${sequence}`
-  const readWhole = () => event.value?.cut && track(key, () => history.readWhole(event))
-  if (unfolded && !progress.has(key)) queueMicrotask(readWhole)
-  const whole = value.cut ? h('p', { class: 'detail' }, progress.get(key) ?? 'Loading…') : block(value, () => parse(value.text), `${history.id}-${sequence}`)
-  if (unfolded) return whole
-  return h('details', {}, h('summary', { onclick: () => void readWhole() }, h('code', {}, `${[...text.slice(0, 128)].slice(0, 64).join('')}…`), value.size > 1024 && ` ${bytes(value.size)}`), whole)
+  const whole = value.cut ? h('p', { class: 'detail' }, progress.get(keyOf(history, event)) ?? busy) : wholeValue(history, event)
+  return h('details', {},
+    h('summary', { onclick: () => readWhole(history, event) }, h('code', {}, `${[...text.slice(0, 128)].slice(0, 64).join('')}…`), value.size > 1024 && ` ${bytes(value.size)}`),
+    whole)
 }
 
-/**
- * @param {ProcessRecord} record
- * @param {string} heading The tag for the two headings.
- */
-export function inputAndResult(record, heading) {
-  const { id, input, large_input: largeInput, large_result: largeResult, status } = record
-  const output = status.await_output
+/** @param {ProcessRecord} record */
+export function jobInput(record) {
+  const { id, input, large_input: large } = record
+  if (large) return largeValue(record, 'input', large.size)
   const given = Object.entries(input).filter(([name]) => name !== 'type')
-  const result = () => {
-    if (largeResult) return largeValue(record, 'result', largeResult.size)
-    if (output?.type === 'success') return block(output, () => output.value, `${id}-result`)
-    if (output?.type === 'failure') return h('pre', { tabindex: 0, class: 'alarm' }, output.message?.includes('\n') ? `${output.code}: ${output.message}` : failure(output))
-    return h('p', { class: 'none' }, output ? sentence(told(record, now())) : 'None yet.')
-  }
-  return h('div', { class: 'values', 'data-key': 'values' },
-    h('div', {}, h(heading, {}, 'Input'),
-      largeInput ? largeValue(record, 'input', largeInput.size) : block(input, () => given.length === 1 ? given[0][1] : Object.fromEntries(given), `${id}-input`)),
-    h('div', {}, h(heading, {}, output?.type === 'failure' ? 'Error' : 'Result'), result()))
+  return block(input, () => given.length === 1 ? given[0][1] : Object.fromEntries(given), `${id}-input`)
+}
+
+/** @param {ProcessRecord} record */
+export function jobResult(record) {
+  const { id, large_result: large, status: { await_output: output } } = record
+  if (large) return largeValue(record, 'result', large.size)
+  return output?.type === 'success' && block(output, () => output.value, `${id}-result`)
 }

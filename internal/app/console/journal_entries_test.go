@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-func TestTheTimelineTellsEntriesApart(t *testing.T) {
+func TestThePanelTellsEntriesApart(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, 1)
 	b := openBrowser(t, "http://"+s.Nodes[0].HTTPAddr())
@@ -48,20 +48,47 @@ func TestTheTimelineTellsEntriesApart(t *testing.T) {
 	check(t, s.Park(t.Context(), completion(claimed), registry.Parking{Until: registry.Moment{AfterMs: hour}}))
 
 	b.open("process?id=" + id)
-	b.see("Version fraud check is 0", "Step reserve completed", "18446744073709551615", "Step pay/card failed permanently", "declined: the card has expired",
-		"quote was interrupted", "Timer cool off started", "Timer cool off fired", "payment started waiting for a signal", "<i>twelve</i>", "Signal paid was skipped",
-		"payment consumed signal 2", "Question approve opened", "number 9007199254740993", "Question legacy opened", "Question 5 sent", "Entry of kind future",
-		"Step poll snoozed", "Step pay/wallet failed on attempt 3, next attempt at", "Retrying step pay/wallet in")
-	b.await("the facts have the failing step and both warnings", `['step pay/wallet failed 3 times: bank_down: no route', 'signal paid is not a number', 'audit is no longer called']
-		.every((text) => document.querySelector('.facts').innerText.includes(text))`)
-	if text := b.text(); strings.Contains(text, " finished") || strings.Contains(text, "undefined") {
-		t.Errorf("the page says:\n%s", text)
+	b.selected("wallet, step, retrying")
+	b.see("Retrying step pay/wallet in")
+	shows := func(panels map[string][]string) {
+		t.Helper()
+		for row, texts := range panels {
+			b.clickRow(row)
+			b.panelHas(texts...)
+			if text := b.text(); strings.Contains(text, " finished") || strings.Contains(text, "undefined") {
+				t.Errorf("the page says:\n%s", text)
+			}
+		}
 	}
+	shows(map[string][]string{
+		"fraud check":              {"Version fraud check is 0"},
+		"reserve, step, completed": {"18446744073709551615"},
+		"card, step, failed":       {"pay/card", "declined: the card has expired"},
+		"quote, step, interrupted": {"context canceled"},
+		"cool off":                 {"Timer cool off started", "Timer cool off fired"},
+		"payment":                  {"payment started waiting for a signal", "payment consumed signal 2"},
+		"paid, signal":             {"<i>twelve</i>"},
+		"skipped":                  {"Signal paid was skipped", "signal paid is not a number"},
+		"approve":                  {"Question approve opened", "number 9007199254740993"},
+		"legacy":                   {"Question legacy opened", "Question 5 sent"},
+		"warning":                  {"audit is no longer called"},
+		"new":                      {"Entry of kind future"},
+		"poll":                     {"Snoozed"},
+		"wallet":                   {"bank_down: no route", "Attempt 3 failed next run at"},
+	})
+	b.openDetails()
+	b.await("the facts have both warnings", `['signal paid is not a number', 'audit is no longer called']
+		.every((text) => document.querySelector('.facts').innerText.includes(text))`)
 	b.picture()
 	record(t, s, id, *journal.Closing(9007199254740993, registry.JSON("true"), 1), *journal.Closing(5, nil, 1),
 		journal.Entry{Kind: journal.KindAnswered, Path: "approve", Question: 9007199254740993},
 		journal.Entry{Kind: journal.KindExpired, Path: "review", Error: &journal.Error{Message: "no answer in time"}})
-	b.see("Question 9007199254740993 answered", "Question 5 closed without an answer", "Question approve consumed its answer", "Question review expired")
+	b.hear("treeitem", "review")
+	shows(map[string][]string{
+		"approve": {"Question 9007199254740993 answered", "Question approve consumed its answer"},
+		"legacy":  {"Question 5 closed without an answer"},
+		"review":  {"Question review expired", "no answer in time"},
+	})
 
 	b.open("processes?look=1")
 	b.see("step pay/wallet failed 3 times: bank_down: no route; retrying step pay/wallet in")
