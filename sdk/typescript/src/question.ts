@@ -27,7 +27,7 @@ export function questionOf(listed: wire.OpenQuestion): Question {
   return {
     jobId: process_id,
     kind,
-    labels: Object.fromEntries(labels.map(({ key, value }) => [key, value])),
+    labels,
     name,
     number,
     askedAt: new Date(asked_at_ms),

@@ -113,7 +113,7 @@ export interface Prompt {
 export interface OpenQuestion {
   process_id: string;
   kind: string;
-  labels: { key: string; value: string }[];
+  labels: Record<string, string>;
   name: string;
   number: number;
   asked_at_ms: number;
