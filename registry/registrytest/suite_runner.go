@@ -109,6 +109,8 @@ const (
 	NeedsPermits Need = "permits"
 	// NeedsConversations requires [registry.Conversations] and what [NeedsReplay] does.
 	NeedsConversations Need = "conversations"
+	// NeedsQuestions requires [registry.Questions] and what [NeedsReplay] does.
+	NeedsQuestions Need = "questions"
 )
 
 // offers reports whether the harness has the capability.
@@ -136,6 +138,7 @@ func (h Harness) offers(need Need) bool {
 	has[NeedsReplay] = h.Replay && has[NeedsTrees]
 	has[NeedsPermits] = implements[registry.Permits](r) && has[NeedsLimits] && has[NeedsReplay]
 	has[NeedsConversations] = implements[registry.Conversations](r) && has[NeedsReplay]
+	has[NeedsQuestions] = implements[registry.Questions](r) && has[NeedsReplay]
 	has[NeedsKeys] = h.Keys && has[NeedsTrees] && has[NeedsBulks] && has[NeedsBatches]
 	offered, known := has[need]
 	return offered || !known

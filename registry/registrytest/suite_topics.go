@@ -50,6 +50,7 @@ var topics = []topic{
 	{"Permits", needing(NeedsPermits, permitChecks)},
 	{"Budgets", needing(NeedsPermits, budgetChecks)},
 	{"Conversations", needing(NeedsConversations, conversationChecks)},
+	{"Open questions", needing(NeedsQuestions, questionChecks)},
 }
 
 // needing gives the checks that name no capability of their own that of their topic.
