@@ -59,7 +59,7 @@ def open_question_of(question: Message) -> OpenQuestion:
         deadline=time_of(question["deadline_ms"]),
         job_id=question["process_id"],
         kind=question["kind"],
-        labels={each["key"]: each["value"] for each in question.get("labels") or ()},
+        labels=question.get("labels") or {},
         asked_at=time_of(question["asked_at_ms"]),
         title=question["title"],
         payload=question.get("payload"),
