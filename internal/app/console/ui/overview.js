@@ -42,7 +42,7 @@ export function show({ cluster, work, look, around, activity, failed }, params) 
   return [
     h('section', { class: 'lead' },
       headline(cluster, look, told, found, budgets, work?.filter((kind) => overdue(kind) || kind.unserved && kind.ready > 0) ?? [], questions),
-      questions > 0 && h('p', { 'data-key': 'questions' }, h('a', { href: 'inbox', class: 'asks' }, `${count(questions, 'question is', 'questions are')} waiting for a person`), '.'),
+      questions > 0 && h('p', { 'data-key': 'questions' }, h('a', { href: 'inbox' }, `${count(questions, 'question is', 'questions are')} waiting for a person`), '.'),
       h('p', {}, told.text)),
     failed && cluster.leader && h('p', { class: 'empty' }, failed.message),
     work && !look && h('p', { class: 'empty' }, 'Jobs that need attention cannot be listed until all nodes are upgraded.'),

@@ -30,6 +30,8 @@ const family = ({ parent, provenance, descendants }) => [
 const phases = { running: 'Running', queued: 'Queued', waiting: 'Waiting' }
 const ends = { completed: 'Completed', failed: 'Failed', cancelled: 'Cancelled', abandoned: 'Abandoned' }
 
+const styles = { Failed: 'alarm', Retrying: 'alarm', Running: 'held' }
+
 // stateName is one word. A leader of 0.3.0 serves no view, and so no phase.
 function stateName(record) {
   const { status, view } = record
@@ -53,8 +55,8 @@ export function rows(records, order = 'newest') {
   return table({ class: 'list processes', 'data-key': 'rows', 'aria-label': 'Jobs' }, columns, records.map((record) => {
     const state = stateName(record)
     return h('tr', { 'data-key': record.id, 'data-row': true },
-      h('th', { scope: 'row', class: 'id' }, h('a', { href: processAddress(record.id), title: visible(record.id) }, h('b', {}, short(record.id, narrow.matches ? 26 : 36)))),
-      h('td', { class: ['Failed', 'Retrying'].includes(state) ? 'state alarm' : 'state' }, h('span', { 'aria-hidden': 'true' }, stateMark(record)), state),
+      h('th', { scope: 'row', class: 'id' }, h('a', { href: processAddress(record.id), title: visible(record.id) }, h('b', {}, short(record.id, narrow.matches ? 28 : 34)))),
+      h('td', { class: `state ${styles[state] ?? ''}` }, h('span', { 'aria-hidden': 'true' }, stateMark(record)), state),
       h('td', { class: 'kind' }, short(record.identity.kind)),
       h('td', { class: 'told', title: visible(short(details(record), 500)) }, details(record)),
       h('td', { class: 'attempts' }, attempts(record) > 0 && number(attempts(record))),

@@ -1,7 +1,7 @@
 // The workers that the leader knows, and the kinds that none of them has asked for.
 
 import { optional, read, readKept } from './api.js'
-import { h, table } from './dom.js'
+import { h, narrow, table } from './dom.js'
 import { kindAddress } from './rows.js'
 import { short, visible } from './text.js'
 import { ago, count, number } from './words.js'
@@ -74,7 +74,7 @@ function row(worker) {
   const gone = state === 'Disconnected'
   const used = slots ? `${number(Math.min(running, slots))} of ${number(slots)}` : number(running)
   return h('tr', { 'data-key': `${name} ${host} ${pid}`, 'data-row': true, class: gone && 'gone' },
-    h('th', { scope: 'row', class: 'id' }, h('a', { href: `processes?owner=${encodeURIComponent(name)}`, title: visible(name) }, short(name, 36))),
+    h('th', { scope: 'row', class: 'id' }, h('a', { href: `processes?owner=${encodeURIComponent(name)}`, title: visible(name) }, short(name, narrow.matches ? 28 : 34))),
     h('td', { class: 'state' },
       h('svg', { class: `mark ${marks[state] ?? ''}`, viewBox: '0 0 16 16', 'aria-hidden': 'true' }, gone ? h('path', { d: 'M3.5 8h9' }) : h('circle', { cx: 8, cy: 8, r: 4.5 })), state),
     h('td', { class: 'told' }, all ? 'all' : kinds.flatMap((kind, i) => [i > 0 && ', ', h('a', { href: `workers?kind=${encodeURIComponent(kind)}` }, short(kind))]),
