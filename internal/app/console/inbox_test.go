@@ -208,6 +208,19 @@ func testCardsKeepTheirPlace(t *testing.T, in *inbox) {
 	in.clickAt(in.centerOf("Reject: Refund order 17?, place-2"), 1)
 	in.returns("place-1", "false")
 	in.returns("place-2", "false")
+	in.see("Rejected")
+
+	// Clearing the closed cards moves another under the pointer, just before a click.
+	in.do("move a card and click", chromedp.Evaluate[chromedp.Void](`void import('./app.js').then(async (app) => {
+		const stopped = performance.now()
+		performance.now = () => stopped
+		const button = (label) => [...document.querySelectorAll('button')].find((button) => button.ariaLabel === label)
+		document.querySelector('.questions .heading button').click()
+		while (document.querySelector('.closed')) await app.refresh()
+		button('Approve: Refund order 17?, place-3').dispatchEvent(new MouseEvent('click', { detail: 1 }))
+		button('Reject: Refund order 17?, place-3').click()
+	})`))
+	in.returns("place-3", "false")
 	in.accessible()
 }
 

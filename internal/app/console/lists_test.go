@@ -46,5 +46,12 @@ func testJobTable(t *testing.T, s *site, b *browser) {
 		b.open("processes?status=any&kind=table")
 		b.await(fmt.Sprint(screen.rows, " rows are in view"), fmt.Sprintf(`document.querySelectorAll('.processes tbody tr')[%d].getBoundingClientRect().bottom <= innerHeight`, screen.rows-1))
 		b.await("the filters take one line", `document.querySelector('.filter').offsetHeight < 70`)
+		b.await("an ID is not cut off", `[...document.querySelectorAll('.processes .id a')].every((link) => link.clientWidth > 200)`)
 	}
+	b.size(1440, 900)
+	b.open("processes?kind=table&status=failed")
+	b.accessible()
+	b.click("Continue all matching")
+	b.see("1 of 1 continued")
+	b.accessible()
 }

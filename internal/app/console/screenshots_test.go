@@ -13,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/chromedp"
-
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
@@ -69,7 +67,7 @@ func TestPicturesOfTheManual(t *testing.T) {
 	}{
 		{"console", "", "need attention.", false},
 		{"console-inbox", "inbox", "Refund order 1042?", false},
-		{"console-run", "process?id=research-17", "yearly output", false},
+		{"console-run", "process?id=research-17&row=write/draft", "yearly output", false},
 		{"console-failures", "failures", "503 Service Unavailable", false},
 		{"console-list", "processes?status=any&kind=invoice", "jobs match", false},
 		{"console-activity", "activity?last=15m", "Queue time", true},
@@ -80,8 +78,6 @@ func TestPicturesOfTheManual(t *testing.T) {
 			b.dark(picture.dark)
 			b.open(picture.address)
 			b.see(picture.text)
-			// The timeline would double the height of a run's picture.
-			b.do("crop", chromedp.Evaluate[chromedp.Void](`document.querySelector('.columns')?.style.setProperty('display', 'none')`))
 			b.picture()
 			b.fine()
 		})

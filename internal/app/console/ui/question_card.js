@@ -43,14 +43,10 @@ const examples = { 'date-time': '2026-03-01T14:30:00Z', date: '2026-03-01', time
 /** @type {(choice: unknown) => string | undefined} */
 const choiceName = (choice) => typeof choice === 'boolean' ? choice ? 'Yes' : 'No' : typeof choice === 'string' && choice ? spaced(choice) : json(choice)
 
-/**
- * The second click of a double click may land on a button that the first has put there.
- * @param {MouseEvent} event
- */
-function isRepeat(event) {
-  if (event.detail > 1) event.preventDefault()
-  return event.detail > 1
-}
+/** About the time in which a reader notices that a card has moved. */
+const reactionMs = 700
+/** A smaller shift leaves the pointer on the same button, or on none. */
+const harmlessPixels = 40
 
 export class QuestionCard {
   /** @param {Question} question */
@@ -71,6 +67,7 @@ export class QuestionCard {
     this.problem = ''
     /** A page that has the questions of several jobs names the job. */
     this.namesJob = false
+    this.movedAt = -Infinity
   }
 
   get closed() {
@@ -83,6 +80,27 @@ export class QuestionCard {
 
   get title() {
     return this.question.title?.trim() || this.question.name
+  }
+
+  top() {
+    return document.getElementById(this.id)?.getBoundingClientRect().top ?? Infinity
+  }
+
+  /** Call it before a refresh changes the page, which may insert this card or something above it. */
+  watchForMove() {
+    const before = this.top()
+    queueMicrotask(() => {
+      if (Math.abs(this.top() - before) > harmlessPixels) this.movedAt = performance.now()
+    })
+  }
+
+  /**
+   * Reports whether a click was aimed at something else: the card has just moved under the pointer,
+   * or the first click of a double click has changed the page. A key press has no detail.
+   * @param {MouseEvent} event
+   */
+  isStray(event) {
+    return event.detail > 1 || event.detail === 1 && performance.now() - this.movedAt < reactionMs
   }
 
   show() {
@@ -158,12 +176,12 @@ export class QuestionCard {
     /** @type {(name: string, props: object) => Element} */
     const button = (name, props) => h('button', { 'data-key': name, 'aria-label': `${name}: ${about}`, 'aria-disabled': String(this.locked), ...props }, name)
     /** @type {(act: () => unknown) => object} */
-    const click = (act) => ({ type: 'button', onclick: (/** @type {MouseEvent} */ event) => void (isRepeat(event) || this.locked || act()) })
+    const click = (act) => ({ type: 'button', onclick: (/** @type {MouseEvent} */ event) => void (this.isStray(event) || this.locked || act()) })
     const decides = !this.inJSON && this.form?.shape === 'decision'
     return [
       decides && button('Approve', { class: 'strong', ...click(() => this.send(true, 'Approved')) }),
       decides && button('Reject', click(() => this.send(false, 'Rejected'))),
-      !decides && button('Send answer', { class: 'strong', onclick: (/** @type {MouseEvent} */ event) => void isRepeat(event) }),
+      !decides && button('Send answer', { class: 'strong', onclick: (/** @type {MouseEvent} */ event) => void (this.isStray(event) && event.preventDefault()) }),
       this.form && button(this.inJSON ? 'Use form' : 'Use JSON', { class: 'quiet', 'data-key': 'switch', ...click(() => this.switchControls()) }),
     ]
   }

@@ -47,7 +47,8 @@ function cardFor(question) {
  * @returns {{cards: QuestionCard[], full: boolean}} If it is full, an open question has no card.
  */
 export function cardsOf(open, cut) {
-  if (page.visit !== visit()) page = { visit: visit(), cards: new Map() }
+  const refreshed = page.visit === visit()
+  if (!refreshed) page = { visit: visit(), cards: new Map() }
   const { cards } = page
   const listed = new Map(open.map((question) => [keyOf(question), question]))
   const until = cut ? open.at(-1)?.asked_at_ms ?? 0 : Infinity
@@ -60,6 +61,7 @@ export function cardsOf(open, cut) {
     card.listed = true
     card.question.deadline_ms = question.deadline_ms
     cards.set(key, card)
+    if (refreshed) card.watchForMove()
   }
   return { cards: [...cards.values()], full: [...listed.keys()].some((key) => !cards.has(key)) }
 }

@@ -82,5 +82,5 @@ function row(worker) {
     h('td', { class: 'slots' }, gone ? running > 0 && `holds ${number(running)}` : used),
     h('td', { class: 'host' }, host ? short(host) : 'unknown'),
     h('td', { class: 'version' }, version ? short(version) : 'unknown'),
-    h('td', { class: 'when' }, silent === undefined ? 'before the election' : ago(0, silent)))
+    h('td', { class: 'when' }, silent === undefined ? 'unknown' : ago(0, silent)))
 }
