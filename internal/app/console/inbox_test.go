@@ -333,6 +333,7 @@ func testFailedAnswers(t *testing.T, in *inbox) {
 // holdList keeps the page from learning that a question has been closed.
 func (in *inbox) holdList() {
 	in.site.front.reject("ListQuestions", http.StatusServiceUnavailable, "Overloaded")
+	in.refresh() // discards a response that is on its way
 }
 
 // reject responds to all calls of a method with an error.

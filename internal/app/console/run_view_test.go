@@ -81,7 +81,7 @@ func testWaterfall(t *testing.T, s *site, b *browser) {
 	}
 	until("the agent has asked", func(job registry.ProcessRecord) bool { return job.Runs.Parked != nil && job.Runs.NotBeforeMs > 0 })
 	b.open("process?id=run")
-	b.see("Question approve is waiting for an answer.", "Waiting for an answer to approve until ")
+	b.see("Publish the report?", "Waiting for an answer to approve until ")
 	b.await("the retried step's text is there once", `document.querySelector('.output .text').innerText.match(/Heat pumps work|yearly output/g).length === 2`)
 	b.click("Fold all")
 	b.outlined("run .plan .search .write .approve")
@@ -104,13 +104,10 @@ func testWaterfall(t *testing.T, s *site, b *browser) {
 	b.focused("h1", "search-")
 
 	b.open("process?id=run")
-	b.click("Answer approve")
-	b.focused("dialog textarea", "")
-	b.press(`"yes"`)
-	b.click("Send answer")
+	b.click("Approve")
 	until("the agent has finished", func(job registry.ProcessRecord) bool { return job.EndedAtMs > 0 })
 	b.open("process?id=run")
-	b.see(`"approval": "yes"`)
+	b.see(`"approval": "true"`)
 	b.hear("treeitem", "approve, question, completed")
 	b.await("no question is open", `!document.querySelector('.questions')`)
 	t.Run("on a dark phone", func(t *testing.T) {

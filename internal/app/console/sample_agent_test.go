@@ -83,7 +83,8 @@ func sampleAgent(beat time.Duration) func(*work.Worker) {
 		if err != nil {
 			return nil, err
 		}
-		approval, err := work.Question[any](ctx, run, "approve", 25*time.Hour, func(context.Context, uint64) error { return nil }).Await(ctx)
+		prompt := work.Prompt{Title: "Publish the report?", Payload: map[string]string{"to": "reports/heat-pumps"}}
+		approval, err := work.QuestionWith[bool](ctx, run, "approve", 25*time.Hour, prompt).Await(ctx)
 		if err != nil {
 			return nil, err
 		}
