@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -258,4 +259,46 @@ func testDroppedLog(t *testing.T, s *site, b *browser) {
 	}
 	b.open("process?id=chatty&row=first")
 	b.panelHas("The oldest lines of this job’s log have been dropped.")
+}
+
+func testLogRetention(t *testing.T, _ *site, b *browser) {
+	s := startSite(t, 1, func(c *node.Config) { c.StreamRetention = time.Millisecond })
+	check(t, s.Nodes[0].AwaitFormat(t.Context()))
+	s.submit(t, "brief", "brief")
+	claimed := s.next(t, "brief")
+	s.log(t, claimed, 1, "tool", "hello\n")
+	failure := journal.Entry{Kind: journal.KindFailure, Path: "tool", Error: &journal.Error{Code: "broken"}}
+	record(t, s, "brief", failure)
+	s.failBecause(t, claimed, failure)
+	nodetest.Eventually(t, "the log is dropped", func() error {
+		for chunk, err := range work.Follow(t.Context(), s.Client, "brief", "log", "") {
+			if err != nil || chunk.Gap {
+				return err
+			}
+		}
+		return errors.New("it is retained")
+	})
+	b.base = "http://" + s.Nodes[0].HTTPAddr()
+	b.open("process?id=brief")
+	b.panelHas("Stream retention has dropped")
+}
+
+func testDisplayNames(t *testing.T, s *site, b *browser) {
+	s.submit(t, "named", "named")
+	claimed := s.next(t, "named")
+	s.log(t, claimed, 1, "agent__request", "hello\n")
+	retry := journal.Entry{Kind: journal.KindRetry, Path: "agent__request", N: 1, Attempts: 1, DelayMs: 3_600_000, Error: &journal.Error{Message: "busy"}, Details: &journal.Details{Title: "small-model"}}
+	retry.Usage = journal.Units{"tokens": 130, "input_tokens": 104, "output_tokens": 26}
+	request, err := retry.Request()
+	check(t, err)
+	_, err = s.AppendEvent(t.Context(), "named", request, claimed.Lease.Fence())
+	check(t, err)
+	check(t, s.Park(t.Context(), completion(claimed), registry.Parking{Until: registry.Moment{AfterMs: 3_600_000}}))
+
+	b.open("process?id=named")
+	b.selected("small-model, step, retrying")
+	b.see("Retrying step small-model in", "small-model\n130 tokens\n")
+	b.panelHas("agent__request", "130 tokens (104 input, 26 output)")
+	b.clickRow("named")
+	b.panelHas("small-model", "hello")
 }

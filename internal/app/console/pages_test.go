@@ -30,10 +30,15 @@ type site struct {
 	front *front
 }
 
-func startSite(t *testing.T, nodes int) *site {
+func startSite(t *testing.T, nodes int, configure ...func(*node.Config)) *site {
 	t.Helper()
 	prereqtest.Chromium(t)
-	cluster := nodetest.Start(t, nodes, func(c *node.Config) { c.HTTPAddr = "127.0.0.1:0" })
+	cluster := nodetest.Start(t, nodes, func(c *node.Config) {
+		c.HTTPAddr = "127.0.0.1:0"
+		for _, change := range configure {
+			change(c)
+		}
+	})
 	c, err := client.Dial(cluster.Addrs(), client.WithRetryTimeout(nodetest.Patience))
 	check(t, err)
 	t.Cleanup(func() { c.Close() })

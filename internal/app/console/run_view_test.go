@@ -34,6 +34,8 @@ func TestTheRunView(t *testing.T) {
 		{"a handler's attempts have their tracebacks", testHandlerTraceback},
 		{"titles, arguments, tracebacks and logs stay text", testHostileDetails},
 		{"dropped log lines are noted", testDroppedLog},
+		{"so is a log that retention has dropped", testLogRetention},
+		{"steps go by their display names", testDisplayNames},
 		{"the events of a process are under its details", testRawEvents},
 		{"long waits are shortened", testTimeAxis},
 		{"a long journal is read to its end, and drawn in part", testLongJournal},

@@ -5,7 +5,7 @@ import { now } from './api.js'
 import { h } from './dom.js'
 import { short } from './text.js'
 import { errorView, headline, sameError, tracebackOf, tracedIn } from './traceback.js'
-import { amountsInBrief } from './usage.js'
+import { amountsTold } from './usage.js'
 import { whenWhole } from './values.js'
 import { count, dayAndClock, elapsed } from './words.js'
 
@@ -51,7 +51,7 @@ export function stepAttempts(events) {
       key: String(event.sequence),
       at: event.at_ms - took,
       text: snoozed ? 'Snoozed' : `Attempt ${number} ${outcomes[kind]}`,
-      facts: [took > 0 && `ran ${elapsed(took)}`, usage && `used ${amountsInBrief(usage)}`, pending && `next run at ${dayAndClock(due, now())}`],
+      facts: [took > 0 && `ran ${elapsed(took)}`, usage && `used ${amountsTold(usage)}`, pending && `next run at ${dayAndClock(due, now())}`],
       error,
       event,
       traced: traceback && event,

@@ -64,6 +64,8 @@ export class History {
   failures = new Map()
   /** @type {Map<string, Row>} The steps that have been retried, by the display form of their path. */
   retried = new Map()
+  /** @type {Map<string, string>} The display names, by the display form of their path. */
+  titles = new Map()
   /** @type {Map<string, Row>} The rows of questions, by number. */
   questions = new Map()
   /** @type {Set<string>} The children that have a row. */
@@ -113,6 +115,7 @@ export class History {
     if (event.path) this.failures.set(event.path, row)
     if (state === 'retrying') this.retried.set(event.line.name, row)
     row.title = event.line.title ?? event.line.prompt?.title ?? row.title
+    if (row.title && key) this.titles.set(event.line.name, row.title)
     row.source = event.source ?? row.source
     if (question) this.questions.set(question, row)
     if (child) this.children.add(row.child = child)

@@ -6,6 +6,8 @@ import { h } from './dom.js'
 import { partView, sourceName, Transcript } from './transcript.js'
 import { number } from './words.js'
 
+/** @typedef {import('./transcript.js').Part} Part */
+
 export const logStream = 'log'
 
 const mostShownParts = 1000
@@ -54,15 +56,20 @@ export class Log {
 
   /**
    * Shows the lines of a step or scope and of the steps inside it, or returns false if there is nothing to say.
+   * @param {Map<string, string>} titles
    * @param {string} [source] The default is the whole job.
    */
-  show(source) {
+  show(titles, source) {
     const { parts, dropped, ended } = this.transcript
     // "name//2" is the second call of a counted step, and not inside the first.
     const inside = (/** @type {string} */ other) => other.startsWith(`${source}/`) && !other.startsWith(`${source}//`)
     const own = source ? parts.filter((part) => part.source === source || inside(part.source)) : parts
     const shown = own.slice(-mostShownParts)
-    const nameOf = (/** @type {string} */ other) => other === source ? '' : sourceName(source ? other.slice(source.length + 1) : other)
+    /** @type {(part: Part, previous?: Part) => string} */
+    const nameOf = (part, previous) => {
+      if (part.source !== source) return sourceName(part.source, titles)
+      return previous?.superseded && !part.superseded ? 'latest attempt' : ''
+    }
     const notes = [
       this.problem && `Cannot read the log. ${this.problem}`,
       dropped && (ended && parts.length === 0 ? 'Stream retention has dropped this job’s log lines, if it had any.' : 'The oldest lines of this job’s log have been dropped.'),
@@ -72,7 +79,7 @@ export class Log {
     return [
       notes.map((note) => h('p', { class: 'detail' }, note)),
       shown.length > 0 && h('div', { class: 'log', 'data-key': 'log', tabindex: 0, role: 'group', 'aria-label': 'Log lines' },
-        h('div', {}, shown.map((part, i) => partView(part, shown[i - 1], nameOf(part.source) || (!part.superseded && shown[i - 1]?.superseded ? 'latest attempt' : ''), 'earlier attempt')))),
+        h('div', {}, shown.map((part, i) => partView(part, shown[i - 1], nameOf(part, shown[i - 1]), 'earlier attempt')))),
     ]
   }
 }

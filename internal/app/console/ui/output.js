@@ -19,6 +19,8 @@ export class Output {
   streams = []
   stream = ''
   transcript = new Transcript(mostParts)
+  /** @type {Map<string, string>} The display names of the job's steps. */
+  titles = new Map()
   showSuperseded = false
   /** New text scrolls the pane, unless the reader has scrolled up. */
   atEnd = true
@@ -89,7 +91,9 @@ export class Output {
     this.follow()
   }
 
-  show() {
+  /** @param {import('./history.js').History} history */
+  show(history) {
+    this.titles = history.titles
     this.follow()
     return h('section', { class: 'output', 'data-key': this.key }, this.content())
   }
@@ -113,7 +117,7 @@ export class Output {
         dropped && h('p', { class: 'detail', 'data-key': 'dropped' }, ended && parts.length === 0 ? 'The output is no longer retained.'
           : parts.length === mostParts ? `Only the last ${number(mostParts)} parts are shown.` : 'Earlier text has been dropped.'),
         !cursor && h('p', { class: 'detail', 'data-key': 'loading' }, 'Loading…'),
-        shown.map((part, i) => partView(part, shown[i - 1], sourceName(part.source), 'superseded'))),
+        shown.map((part, i) => partView(part, shown[i - 1], sourceName(part.source, this.titles), 'superseded'))),
     ]
   }
 }

@@ -66,7 +66,7 @@ export function show(data) {
   return [
     h('section', { class: 'lead process' },
       h('h1', {}, short(record.id)),
-      h('p', {}, stateMark(record), h('span', {}, summary(record, lease))),
+      h('p', {}, stateMark(record), h('span', {}, summary(withTitles(record, history), lease))),
       data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
       h('div', { class: 'actions' }, actionsOf(record, lease).map(({ name, act }) => action(name, null, act)))),
     h('dl', { class: 'figures', 'data-key': 'figures' },
@@ -88,7 +88,7 @@ export function show(data) {
     budgetSection(record),
     questionList(record.id, questions),
     data.waterfall.show(),
-    data.output.show(),
+    data.output.show(history),
     data.around,
     h('details', { class: 'run-details', 'data-key': 'details' },
       h('summary', {}, h('h2', {}, 'Details'), ' ', h('span', {}, ['Settings', 'leases', history.others.some((event) => !event.terminal) && count(history.others.length, 'event')].filter(Boolean).join(', '))),
@@ -124,6 +124,12 @@ function omitted({ record: { runs = {} }, lease, children, childCount }) {
 
 // The lease is read by a call of its own, so it may be another than the one in the view.
 const isHolder = (lease, { view }) => lease && lease.owner.owner_id === view?.holder
+
+// withTitles returns a record whose waits have the display names of their steps and questions.
+function withTitles(record, { titles }) {
+  const titled = (wait) => ['retry', 'answer'].includes(wait.type) ? { ...wait, name: titles.get(wait.name) ?? wait.name } : wait
+  return { ...record, view: record.view && { ...record.view, waits: record.view.waits?.map(titled) } }
+}
 
 // summary leaves the error to the waterfall's panel.
 function summary(record, lease) {

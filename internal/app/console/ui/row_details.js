@@ -63,7 +63,7 @@ export function rowDetails(item, waterfall) {
     identity(item),
     item.level > 1 && figures(item, waterfall.items[0].from),
     item.record ? jobParts(item, waterfall) : entryParts(item, waterfall),
-    logs && part('Log', log?.show(job ? undefined : row.source ?? row.path)))
+    logs && part('Log', log?.show(item.history.titles, job ? undefined : row.source ?? row.path)))
 }
 
 /** @param {Item} item */
@@ -138,7 +138,7 @@ function jobParts(item, waterfall) {
       attemptList(attempts, history ?? item.history, error || undefined, reading),
       incomplete && h('p', { class: 'detail' }, `The cluster retains only the last ${mostLeases} attempts and wake-ups.`),
     ]),
-    part('In its parent', entries.length > 0 && entryList(item, entries, { error: entries.find(({ line }) => line.error) }, waterfall)),
+    part('In its parent', entries.length > 0 && entryList(item, entries, { error: error ? entries.find(({ line }) => line.error) : undefined }, waterfall)),
   ]
 }
 

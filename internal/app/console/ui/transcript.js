@@ -75,8 +75,15 @@ export class Transcript {
   }
 }
 
-/** @type {(source: string) => string} */
-export const sourceName = (source) => source.startsWith('/') ? 'handler' : short(source.replaceAll('%2F', '/').replaceAll('%25', '%'), 40)
+/**
+ * @param {string} source
+ * @param {Map<string, string>} titles Those of the job's history.
+ */
+export function sourceName(source, titles) {
+  if (source.startsWith('/')) return 'handler'
+  const path = source.replaceAll('%2F', '/').replaceAll('%25', '%')
+  return short(titles.get(path) ?? path, 40)
+}
 
 /**
  * @param {Part} part

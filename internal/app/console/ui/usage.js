@@ -18,8 +18,19 @@ import { number } from './words.js'
  */
 export const amountOf = (amounts = {}, unit) => Object.hasOwn(amounts, unit) ? amounts[unit] : 0
 
-/** @type {(amounts?: Amounts) => string} */
-export const amountsTold = (amounts = {}) => Object.entries(amounts).map(([unit, value]) => `${number(value)} ${unit}`).join(', ')
+/** The units that a model's `tokens` are the sum of, with their names in that role. */
+const tokenParts = new Map([['input_tokens', 'input'], ['output_tokens', 'output']])
+
+/**
+ * @param {Amounts} [amounts]
+ * @param {boolean} [brief] Leave out the parts of the tokens.
+ */
+export function amountsTold(amounts = {}, brief = false) {
+  const all = Object.entries(amounts)
+  const parts = Object.hasOwn(amounts, 'tokens') ? all.filter(([unit]) => tokenParts.has(unit)) : []
+  const split = brief || parts.length === 0 ? '' : ` (${parts.map(([unit, value]) => `${number(value)} ${tokenParts.get(unit)}`).join(', ')})`
+  return all.filter((amount) => !parts.includes(amount)).map(([unit, value]) => `${number(value)} ${unit}${unit === 'tokens' ? split : ''}`).join(', ')
+}
 
 /**
  * Returns the sum over the runs of a step.
@@ -32,16 +43,6 @@ export function stepAmounts(events) {
     for (const [unit, value] of Object.entries(line.usage ?? {})) sum[unit] = amountOf(sum, unit) + Number(value)
   }
   return sum
-}
-
-/**
- * Leaves out the parts of a model's tokens, for a row that has little room.
- * @param {Amounts} [amounts]
- */
-export function amountsInBrief(amounts = {}) {
-  const isPart = (/** @type {string} */ unit) => unit.endsWith('_tokens') && Object.hasOwn(amounts, 'tokens')
-  const main = Object.entries(amounts).filter(([unit]) => !isPart(unit))
-  return amountsTold(Object.fromEntries(main.sort(([a], [b]) => Number(b === 'tokens') - Number(a === 'tokens'))))
 }
 
 /** @type {(record?: ProcessRecord) => string} */

@@ -12,7 +12,7 @@ import { Run } from './run.js'
 import { addressOf, causeOf, nearest, readAlong } from './selection.js'
 import { short } from './text.js'
 import { timeAxis } from './time_axis.js'
-import { amountsInBrief, stepAmounts } from './usage.js'
+import { amountsTold, stepAmounts } from './usage.js'
 import { clock, count, duration, elapsed, failure, number } from './words.js'
 
 /**
@@ -262,7 +262,7 @@ export class Waterfall {
     const took = item.to > item.from ? elapsed(item.to - item.from) : ''
     const canOpen = this.canOpen(item)
     const selected = item === this.current
-    const usage = amountsInBrief(item.job ? item.record?.runs?.usage?.tree : stepAmounts(row.events))
+    const usage = amountsTold(item.job ? item.record?.runs?.usage?.tree : stepAmounts(row.events), true)
     const note = [noteOf(item, this.isOpen(item), selected), usage].filter(Boolean).join(', ')
     return h('div', {
       role: 'treeitem', id: row.key, 'data-key': row.key, class: state, 'aria-level': level, 'aria-selected': String(selected),
