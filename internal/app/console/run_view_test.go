@@ -83,12 +83,12 @@ func testWaterfall(t *testing.T, s *site, b *browser) {
 	}
 	until("the agent has asked", func(job registry.ProcessRecord) bool { return job.Runs.Parked != nil && job.Runs.NotBeforeMs > 0 })
 	b.open("process?id=run")
-	b.see("Publish the report?", "Waiting for an answer to approve until ")
+	b.see("Waiting for an answer to “Publish the report?” until ")
 	b.await("the retried step's text is there once", `document.querySelector('.output .text').innerText.match(/Heat pumps work|yearly output/g).length === 2`)
 	b.click("Fold all")
-	b.outlined("run .plan .search .write .approve")
+	b.outlined("run .plan .search .write .Publish the report?")
 	b.click("Next error")
-	b.outlined("run .plan .search .write ..outline ..draft .approve")
+	b.outlined("run .plan .search .write ..outline ..draft .Publish the report?")
 	b.selected("draft, step, completed")
 	b.await("the details have the error", `document.querySelector('.row-details').innerText.includes('529 overloaded')`)
 	b.await("two attempts and a backoff follow each other", `(() => {
@@ -110,7 +110,7 @@ func testWaterfall(t *testing.T, s *site, b *browser) {
 	until("the agent has finished", func(job registry.ProcessRecord) bool { return job.EndedAtMs > 0 })
 	b.open("process?id=run")
 	b.see(`"approval": "true"`)
-	b.hear("treeitem", "approve, question, completed")
+	b.hear("treeitem", "Publish the report?, question, completed")
 	b.await("no question is open", `!document.querySelector('.questions')`)
 	t.Run("on a dark phone", func(t *testing.T) {
 		b := b.in(t)

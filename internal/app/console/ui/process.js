@@ -127,7 +127,11 @@ const isHolder = (lease, { view }) => lease && lease.owner.owner_id === view?.ho
 
 // withTitles returns a record whose waits have the display names of their steps and questions.
 function withTitles(record, { titles }) {
-  const titled = (wait) => ['retry', 'answer'].includes(wait.type) ? { ...wait, name: titles.get(wait.name) ?? wait.name } : wait
+  const titled = (wait) => {
+    const title = titles.get(wait.name)
+    if (title && wait.type === 'answer') return { ...wait, name: `“${title}”` }
+    return title && wait.type === 'retry' ? { ...wait, name: title } : wait
+  }
   return { ...record, view: record.view && { ...record.view, waits: record.view.waits?.map(titled) } }
 }
 
