@@ -45,6 +45,7 @@ var listLimits = map[protoreflect.FullName]listLimit{
 	"holdfast.v1.ProcessListFilter.labels":          {registry.MaxLabels, registry.CodeTooLarge},
 	"holdfast.v1.ProcessPolicy.labels":              {registry.MaxLabels, registry.CodeTooLarge},
 	"holdfast.v1.ProcessRegistration.event_types":   {registry.MaxEventTypes, registry.CodeTooLarge},
+	"holdfast.v1.QuestionFilter.labels":             {registry.MaxLabels, registry.CodeTooLarge},
 	"holdfast.v1.RaiseBudgetRequest.add":            {registry.MaxUnits, registry.CodeTooLarge},
 	"holdfast.v1.ScheduleJobsRequest.schedules":     {rules.MaxDeclared, registry.CodeTooLarge},
 	"holdfast.v1.ScheduleSpec.jobs":                 {registry.MaxScheduledJobs, registry.CodeTooLarge},
