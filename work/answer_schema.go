@@ -83,7 +83,7 @@ func (w *schemaWriter) of(t reflect.Type) string {
 // ofStruct requires the fields that are always encoded, except pointers. It leaves out the fields of embedded
 // structs, for which encoding/json has intricate rules, and says that there may be more.
 func (w *schemaWriter) ofStruct(t reflect.Type) string {
-	var properties, required []string
+	var names, properties, required []string
 	var more string
 	for field := range t.Fields() {
 		tag := strings.Split(field.Tag.Get("json"), ",")
@@ -95,6 +95,10 @@ func (w *schemaWriter) ofStruct(t reflect.Type) string {
 		if !field.IsExported() || field.Tag.Get("json") == "-" {
 			continue
 		}
+		if slices.Contains(names, name) {
+			return anything // encoding/json picks one of the fields, or none
+		}
+		names = append(names, name)
 		if slices.Contains(tag[1:], "string") {
 			properties = append(properties, name+":"+anything)
 		} else {

@@ -30,6 +30,8 @@ type future struct {
 	// check tells, without I/O, whether resolve would block. resolve waits for the outcome.
 	check   func(c *call) progress
 	resolve func(ctx context.Context, c *call) (*journal.Entry, error)
+	// verify, if it is set, rejects a replay whose arguments differ from the recorded ones.
+	verify func(c *call) error
 	// child is the start of a spawned child. empty marks a group that has nothing to wait for.
 	child *journal.Entry
 	empty bool
@@ -276,6 +278,9 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 	started := c.replay.Start(f.path)
 	if kind == journal.KindSpawn && err == nil {
 		f.child = started
+	}
+	if err == nil && f.verify != nil {
+		err = f.verify(c)
 	}
 	if err == nil && outcome == nil && (started == nil || kind == journal.KindSpawn) {
 		err = f.adopt(c, start(c))

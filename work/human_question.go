@@ -57,14 +57,7 @@ func question[T any](ctx context.Context, run *Run, name string, within time.Dur
 	var current round
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
 		next = round{path: f.path, n: previous.n + 1}
-		start := c.replay.Round(f.path, next.n)
-		switch {
-		case next.n == 1:
-			start, err = c.firstRound(ctx, f.path, stored, reflect.TypeFor[T]())
-		case start == nil:
-			start = jobs.NewRound(f.path, next.n)
-			err = c.recordStart(ctx, start)
-		}
+		start, err := c.openRound(ctx, next, stored, reflect.TypeFor[T]())
 		if err != nil {
 			return next, err
 		}
@@ -86,6 +79,7 @@ func question[T any](ctx context.Context, run *Run, name string, within time.Dur
 		return outcome, err
 	}
 	f.result = takenValue[T]
+	f.verify = func(c *call) error { return c.checkPayload(f.path, stored.Payload) }
 	return f.create(ctx, run, name, journal.KindQuestion, func(c *call) (err error) {
 		if err := cmp.Or(rules.ValidatePresent("send", prompt.Send), invalid); err != nil {
 			return c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", name, err)))
@@ -167,9 +161,9 @@ func (c *call) awaitClosing(ctx context.Context, r round) (progress, error) {
 	return p, c.workerError(err)
 }
 
-// Answer replies to the [Question] with the given number. If it returns nil, the job receives this
-// value. After an OutcomeUnknown error the answer may have been stored, in which case a second call
-// returns [ErrQuestionClosed].
+// Answer replies to the [Question] with the given number. If it returns nil, this value is the
+// question's answer. After an OutcomeUnknown error the answer may have been stored, in which case a second
+// call returns [ErrQuestionClosed].
 //
 // Errors: [ErrQuestionClosed], [registry.ErrNotFound], [registry.ErrTerminal] if the job has finished, and
 // [registry.ErrPayloadRejected] if the value does not match the schema of a validated [Prompt].
@@ -181,20 +175,33 @@ func Answer(ctx context.Context, r registry.Registry, id string, number uint64, 
 	if err := checkRunning(ctx, r, id); err != nil {
 		return err
 	}
-	question, err := lastEvent(ctx, r, id, EventStep, func(event registry.ProcessEvent) bool {
-		entry := journal.Parse(&event)
-		return entry != nil && entry.Asks(number)
-	})
+	open, err := mayBeOpen(ctx, r, id, number)
 	if err != nil {
 		return err
 	}
-	if question != nil {
+	if open {
 		err = appendEntry(ctx, r, id, journal.Closing(number, text, jobs.NewQuestionNumber()))
 	}
-	if question == nil || errors.Is(err, registry.ErrReplayConflict) {
+	if !open || errors.Is(err, registry.ErrReplayConflict) {
 		return fmt.Errorf("job `%s`, question %d: %w", id, number, ErrQuestionClosed)
 	}
 	return err
+}
+
+// mayBeOpen reports whether a job has asked a question, and has not given it up since.
+func mayBeOpen(ctx context.Context, r registry.Registry, id string, number uint64) (open bool, err error) {
+	var asked rules.Round
+	_, err = lastEvent(ctx, r, id, EventStep, func(event registry.ProcessEvent) bool {
+		entry := journal.Parse(&event)
+		if entry == nil || !entry.Asks(number) {
+			open = open && !asked.EndedBy(&event)
+			return false
+		}
+		asked, _ = rules.RoundOf(&event)
+		open = true
+		return true
+	})
+	return open, err
 }
 
 // Questions yields the open questions that match a filter, oldest first. Pass the ProcessID and Number of one

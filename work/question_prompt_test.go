@@ -88,6 +88,89 @@ func TestQuestionWith_AnAnswerDoesNotApplyToAnotherPayload(t *testing.T) {
 	})
 }
 
+func TestQuestionWith_ComparesThePayloadAlsoAfterTheAnswer(t *testing.T) {
+	for _, test := range []struct{ before, after, differs string }{
+		{`500`, `90000`, "payload,"},
+		{`{"items":[{"cents":500}]}`, `{"items":[{"cents":90000}]}`, "payload.items[0].cents,"},
+		{`{"items":[1]}`, `{"items":[1,0]}`, "payload.items,"},
+		{`{"cents":500}`, `{"cents":500,"fee":100}`, "payload.fee,"},
+		{`{"cents":500,"fee":100}`, `{"cents":500}`, "payload.fee,"},
+		{`{"cents":0}`, `{"cents":null}`, "payload.cents,"},
+		{`{"cents":500}`, `{"cents":500,"to":{"name":"","bank":1}}`, "payload.to,"},
+		{`{"cents":500,"old":null}`, `{"note":"","cents":500,"fee":0,"rate":0.0,"gift":false,"tags":[],"to":{"name":""}}`, ""},
+	} {
+		t.Run(test.after, func(t *testing.T) {
+			play(t, func(ctx context.Context, s script) (any, error) {
+				payload := test.before
+				if s.deployed.Load() {
+					payload = test.after
+				}
+				if _, err := asking[bool](work.Prompt{Payload: json.RawMessage(payload)})(ctx, s); err != nil {
+					return nil, err
+				}
+				return work.OnSignal[string](ctx, s.run, "pay").Await(ctx)
+			}, func(s *scenario) {
+				check(t, s.answer(s.question().Number, true))
+				s.suspends()
+				s.deployed.Store(true)
+				check(t, work.Signal(t.Context(), s.r, "job", "pay", "paid"))
+				if test.differs != "" {
+					time.Sleep(time.Minute)
+					failure := s.record().Runs.LastFailure
+					if failure == nil || failure.Code != work.FailureStepChanged || !strings.Contains(failure.Message, "another "+test.differs) {
+						t.Errorf("the last failure is %+v", failure)
+					}
+					s.deployed.Store(false)
+				}
+				s.completes("paid")
+			})
+		})
+	}
+}
+
+func TestQuestionWith_AsksAgainWithTheSchemaOfTheNewType(t *testing.T) {
+	prompt := work.Prompt{Title: "Refund?", Payload: 500, Validate: true}
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		if s.deployed.Load() {
+			return asking[int](prompt)(ctx, s)
+		}
+		return asking[bool](prompt)(ctx, s)
+	}, func(s *scenario) {
+		number := s.question().Number
+		s.deployed.Store(true)
+		check(t, s.answer(number, true))
+		again := s.question()
+		if again.Title != "Refund?" || string(again.Payload) != "500" || string(again.Schema) != `{"type":"integer"}` {
+			t.Errorf("the question is %+v", again)
+		}
+		if err := s.answer(again.Number, true); !errors.Is(err, registry.ErrPayloadRejected) {
+			t.Errorf("an answer of the old type: %v", err)
+		}
+		check(t, s.answer(again.Number, 300))
+		s.completes("300")
+	})
+}
+
+func TestAnswer_IsRejectedOnceTheJobHasGivenTheQuestionUp(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		_, err := work.Do(ctx, s.run, "review", func(ctx context.Context) (bool, error) {
+			approval := work.QuestionWith[bool](ctx, s.run, "approve", time.Hour, work.Prompt{})
+			_, err := work.Select(ctx, approval, work.Timer(ctx, s.run, "patience", time.Minute))
+			return false, err
+		})
+		if err != nil {
+			return nil, err
+		}
+		return work.OnSignal[string](ctx, s.run, "next").Await(ctx)
+	}, func(s *scenario) {
+		number := s.question().Number
+		time.Sleep(2 * time.Minute)
+		if err := s.answer(number, true); !errors.Is(err, work.ErrQuestionClosed) {
+			t.Errorf("the answer got %v", err)
+		}
+	})
+}
+
 func TestQuestionWith_ValidatesAlsoAfterAFailure(t *testing.T) {
 	prompt := work.Prompt{Schema: registry.JSON(`{"type":"integer","maximum":100}`), Validate: true}
 	play(t, asking[int](prompt), func(s *scenario) {

@@ -2644,7 +2644,10 @@ type JobWait struct {
 	Settle bool `protobuf:"varint,6,opt,name=settle,proto3" json:"settle,omitempty"`
 	// The step at this path waits for a permit. A denial is recorded as its failure, and resolves the
 	// wait. It needs format 4.
-	Permit        *JobPermit `protobuf:"bytes,7,opt,name=permit,proto3" json:"permit,omitempty"`
+	Permit *JobPermit `protobuf:"bytes,7,opt,name=permit,proto3" json:"permit,omitempty"`
+	// With the rejection of an answer: the next round takes the schema and validation of this prompt, since
+	// the answer's type may have changed. It needs format 4.
+	Prompt        *JobPrompt `protobuf:"bytes,8,opt,name=prompt,proto3" json:"prompt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2724,6 +2727,13 @@ func (x *JobWait) GetSettle() bool {
 func (x *JobWait) GetPermit() *JobPermit {
 	if x != nil {
 		return x.Permit
+	}
+	return nil
+}
+
+func (x *JobWait) GetPrompt() *JobPrompt {
+	if x != nil {
+		return x.Prompt
 	}
 	return nil
 }
@@ -3642,7 +3652,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12\x19\n" +
 	"\boffer_id\x18\x03 \x01(\tR\aofferId\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\fR\x05value\"\xce\x01\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\"\xfe\x01\n" +
 	"\aJobWait\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x19\n" +
@@ -3650,7 +3660,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\trejection\x18\x04 \x01(\tR\trejection\x12\x14\n" +
 	"\x05group\x18\x05 \x01(\rR\x05group\x12\x16\n" +
 	"\x06settle\x18\x06 \x01(\bR\x06settle\x12.\n" +
-	"\x06permit\x18\a \x01(\v2\x16.holdfast.v1.JobPermitR\x06permit\"\xfe\x02\n" +
+	"\x06permit\x18\a \x01(\v2\x16.holdfast.v1.JobPermitR\x06permit\x12.\n" +
+	"\x06prompt\x18\b \x01(\v2\x16.holdfast.v1.JobPromptR\x06prompt\"\xfe\x02\n" +
 	"\n" +
 	"JobAdvance\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x120\n" +
@@ -3828,27 +3839,28 @@ var file_holdfast_v1_jobs_worker_proto_depIdxs = []int32{
 	23, // 36: holdfast.v1.JobRecord.settlement:type_name -> holdfast.v1.JobSettlement
 	25, // 37: holdfast.v1.JobRecord.prompt:type_name -> holdfast.v1.JobPrompt
 	22, // 38: holdfast.v1.JobWait.permit:type_name -> holdfast.v1.JobPermit
-	5,  // 39: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
-	26, // 40: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
-	28, // 41: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
-	7,  // 42: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
-	26, // 43: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
-	29, // 44: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
-	14, // 45: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	5,  // 46: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
-	17, // 47: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
-	45, // 48: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
-	45, // 49: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
-	32, // 50: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
-	14, // 51: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	43, // 52: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
-	46, // 53: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	35, // 54: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	25, // 39: holdfast.v1.JobWait.prompt:type_name -> holdfast.v1.JobPrompt
+	5,  // 40: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
+	26, // 41: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
+	28, // 42: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
+	7,  // 43: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
+	26, // 44: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
+	29, // 45: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
+	14, // 46: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	5,  // 47: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
+	17, // 48: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
+	45, // 49: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
+	45, // 50: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
+	32, // 51: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
+	14, // 52: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	43, // 53: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
+	46, // 54: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
+	35, // 55: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_worker_proto_init() }

@@ -25,6 +25,22 @@ func TestPrompt_IsListedValidatedAndReplayed(t *testing.T) {
 	a.call("RecentEvents", `{"process_id": "j", "limit": 1}`).has(`{"events": [{"by": {"unverified": true}}]}`)
 }
 
+func TestPrompt_ALaterRoundTakesTheCurrentSchema(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	x := a.poll()
+	x.advance(`"records": [%s]`, validated)
+	x.advance(`"records": [{"path": "approve/send", "sent_within_ms": 3600000}]`)
+	a.call("AnswerJob", `{"job_id": "j", "value": true}`).has(`{"code": null}`)
+	offer := x.advance(`"waits": [{"path": "approve"}]`).at("offers", 0, "offer_id")
+	x.advance(`"waits": [{"path": "approve", "offer_id": %s, "rejection": "not a number",
+		"prompt": {"title": "Another", "payload": 1, "schema": {"type": "number"}, "validated": true}}]`, offer)
+
+	a.call("ListQuestions", `{}`).has(`{"questions": [{"title": "Refund?", "payload": {"cents": 500}, "schema": {"type": "number"}}]}`)
+	a.call("AnswerJob", `{"job_id": "j", "value": true}`).has(`{"code": "PayloadRejected"}`)
+	a.call("AnswerJob", `{"job_id": "j", "value": 300}`).has(`{"code": null}`)
+}
+
 func TestPrompt_AnInvalidOneCostsNoStepItsResult(t *testing.T) {
 	a := start(t, 1, nil)
 	for id, prompt := range map[string]string{

@@ -183,8 +183,9 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 	case *pb.JobRecord_Signal:
 		w.Entry = &journal.Entry{Kind: journal.KindListen, Path: path, Signal: what.Signal}
 	case *pb.JobRecord_Question:
-		w.Entry = jobs.NewRound(path, 1)
-		w.Entry.Prompt, err = promptOf(path, r.Prompt)
+		var prompt *journal.Prompt
+		prompt, err = promptOf(path, r.Prompt)
+		w.Entry = jobs.NewRound(path, 1, prompt)
 		if jobs.AtMostOnce(&d.job) {
 			err = jobs.ErrAtMostOnce
 		}

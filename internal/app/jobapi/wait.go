@@ -128,7 +128,8 @@ func (d *advance) decide(ctx context.Context, w *pb.JobWait, notes *[]journal.Wr
 		}
 		*notes = append(*notes, journal.Write{Entry: jobs.Skipped(p.Offer, w.Rejection)})
 		if p.Offer.Kind == journal.KindClosing {
-			return d.nextRound(path, p.ReadyMs), member, nil
+			prompt, err := promptOf(path, w.Prompt)
+			return d.nextRound(path, p.ReadyMs, prompt), member, err
 		}
 	}
 }
@@ -225,14 +226,15 @@ func (d *advance) checkQuestion(round *journal.Entry) progress {
 	}
 	state := jobs.CheckQuestion(d.replay.Journal, round.Path, round.Number(), sent.Number(), d.node.NowMs())
 	if _, skipped := d.replay.Closing(round.Number()); skipped && state.Offer != nil {
-		return d.nextRound(round.Path, state.ReadyMs)
+		return d.nextRound(round.Path, state.ReadyMs, nil)
 	}
 	return unrecorded(state)
 }
 
 // nextRound asks a question again after an answer that does not decode.
-func (d *advance) nextRound(path journal.Path, readyMs uint64) progress {
-	return unrecorded(jobs.WaitState{Outcome: jobs.NewRound(path, d.replay.LastRound(path).N+1), ReadyMs: readyMs})
+func (d *advance) nextRound(path journal.Path, readyMs uint64, prompt *journal.Prompt) progress {
+	round := jobs.NewRound(path, d.replay.LastRound(path).N+1, prompt)
+	return unrecorded(jobs.WaitState{Outcome: round, ReadyMs: readyMs})
 }
 
 func (d *advance) checkBackoff(retry *journal.Entry) progress {

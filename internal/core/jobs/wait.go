@@ -84,9 +84,13 @@ func Skipped(offer *journal.Entry, why string) *journal.Entry {
 	return note
 }
 
-// NewRound returns the entry that opens the nth round of a question.
-func NewRound(path journal.Path, n uint64) *journal.Entry {
-	return &journal.Entry{Kind: journal.KindQuestion, Path: path, N: n, Value: fmt.Append(nil, NewQuestionNumber())}
+// NewRound returns the entry that opens the nth round of a question. A later round keeps the title and
+// payload of the first.
+func NewRound(path journal.Path, n uint64, prompt *journal.Prompt) *journal.Entry {
+	if n > 1 && prompt != nil {
+		prompt = &journal.Prompt{Schema: prompt.Schema, Validated: prompt.Validated}
+	}
+	return &journal.Entry{Kind: journal.KindQuestion, Path: path, N: n, Value: fmt.Append(nil, NewQuestionNumber()), Prompt: prompt}
 }
 
 // NewQuestionNumber draws a number. Counting would repeat one when a deleted job's ID is used again.

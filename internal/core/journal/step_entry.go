@@ -117,7 +117,7 @@ type Entry struct {
 	// FencingToken keeps a trace or a release from being taken for a repeat of an earlier attempt's.
 	FencingToken uint64 `json:"fencing_token,omitempty"`
 	Settlement
-	// Prompt is in the first round of a question. No replay depends on it, or on Details.
+	// Prompt is in a round of a question. A replay reads only its payload, and nothing of Details.
 	Prompt  *Prompt  `json:"prompt,omitempty"`
 	Details *Details `json:"details,omitempty"`
 

@@ -78,21 +78,40 @@ func (r *Round) Open(find EventFinder) bool {
 	return sent == nil || jsontext.Child(sent.Payload, "error") == nil
 }
 
+// EndedBy reports whether an event closes the round or gives it up.
+func (r *Round) EndedBy(event *registry.ProcessEvent) bool {
+	return !r.Open(func(replayKey string) *registry.ProcessEvent {
+		if replayKey != event.ReplayKey {
+			return nil
+		}
+		return event
+	})
+}
+
 // Describe fills in what a question has from its entries.
 func (r *Round) Describe(find EventFinder, q *registry.OpenQuestion) {
 	q.Name, q.Number = r.Name, r.Number
 	if sent := r.sent(find); sent != nil {
 		q.DeadlineMs = numberIn(sent)
 	}
-	first := find.step(QuestionKey + "1:" + r.Path)
-	if first == nil {
-		return
+	prompt := find.prompt(r.Path, 1)
+	q.Title, _ = jsontext.Unquote(jsontext.Child(prompt, "title"))
+	q.Payload = jsontext.Child(prompt, "payload")
+	if r.n > 1 {
+		if own := find.prompt(r.Path, r.n); own != nil {
+			prompt = own
+		}
 	}
-	if prompt := jsontext.Child(first.Payload, "prompt"); prompt != nil {
-		q.Title, _ = jsontext.Unquote(jsontext.Child(prompt, "title"))
-		q.Payload, q.Schema = jsontext.Child(prompt, "payload"), jsontext.Child(prompt, "schema")
-		q.Validated = string(jsontext.Child(prompt, "validated")) == "true"
+	q.Schema = jsontext.Child(prompt, "schema")
+	q.Validated = string(jsontext.Child(prompt, "validated")) == "true"
+}
+
+// prompt returns the JSON of the prompt of a round, or nil.
+func (find EventFinder) prompt(path string, round uint64) []byte {
+	if event := find.step(fmt.Sprint(QuestionKey, round, ":", path)); event != nil {
+		return jsontext.Child(event.Payload, "prompt")
 	}
+	return nil
 }
 
 // sent returns the outcome of the step that sends the round, or nil.
