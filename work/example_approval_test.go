@@ -23,7 +23,7 @@ func ExampleQuestionWith() {
 		work.Handle(w, "refund", func(ctx context.Context, run *work.Run, refund Refund) (string, error) {
 			approved, err := work.QuestionWith[bool](ctx, run, "approve", 72*time.Hour, work.Prompt{
 				Title:   "Refund order " + refund.Order + "?",
-				Payload: refund,
+				Payload: map[string]any{"order": refund.Order, "cents": refund.Cents},
 			}).Await(ctx)
 			if errors.Is(err, work.ErrNoAnswer) {
 				return "not approved in time", nil

@@ -40,7 +40,7 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 //
 //	approved, err := work.QuestionWith[bool](ctx, run, "approve", 72*time.Hour, work.Prompt{
 //		Title:   "Refund order " + refund.Order + "?",
-//		Payload: refund,
+//		Payload: map[string]any{"cents": refund.Cents},
 //	}).Await(ctx)
 func QuestionWith[T any](ctx context.Context, run *Run, name string, within time.Duration, prompt Prompt) *Future[T] {
 	if prompt.Send == nil {

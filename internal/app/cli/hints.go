@@ -55,6 +55,9 @@ func (a *app) hint(err error) string {
 	case registry.CodeTerminal:
 		return "to see its outcome: " + call(n.Name+" get "+process)
 	case registry.CodeUndeclaredEvent, registry.CodePayloadRejected:
+		if e.Code == registry.CodePayloadRejected && e.Fields.EventType == rules.EventSignal {
+			return "to see the schema: " + call("job questions "+process)
+		}
 		return "to see the declared event types: " + call(n.Name+" get --output json "+process)
 	case registry.CodeMissingReplayKey:
 		return "add an idempotency key, and reuse it on retries: --replay-key KEY"

@@ -30,6 +30,9 @@ func TestJobQuestions_ListsAndShows(t *testing.T) {
 			t.Errorf("%s: %+v", command, got)
 		}
 	}
+	if got := d.runWith("", "job", "answer", "big", "1"); !strings.Contains(got.stderr, "job questions big") {
+		t.Errorf("a rejected answer: %+v", got)
+	}
 	d.must("job", "answer", "big", "true")
 	d.sees("job questions big", "no open questions")
 	d.sees("job history big", `question 42; Refund [2J?; {"cents":90000}`, "question 42; true; by ")
@@ -45,4 +48,16 @@ func TestJobHistory_EndsWithTheLatestTraceback(t *testing.T) {
 	if strings.Contains(output, "old.py") || strings.Contains(output, "\x1b") {
 		t.Errorf("the output is %q", output)
 	}
+}
+
+func TestJobHistory_FindsTheTracebackOfARepeatedFailure(t *testing.T) {
+	d := newDesk(t)
+	note := func(message string) journal.Entry {
+		return journal.Entry{Kind: journal.KindTraceback, Error: &journal.Error{Code: "bad", Message: message}, Details: &journal.Details{Traceback: message + ".py"}}
+	}
+	d.job("p", note("a"), note("b"))
+	if _, err := d.CompleteProcess(t.Context(), "p", registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: "bad", Message: "a"}, nil); err != nil {
+		t.Fatal(err)
+	}
+	d.sees("job history p", "latest traceback, of the handler: bad: a a.py")
 }

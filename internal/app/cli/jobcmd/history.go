@@ -135,7 +135,7 @@ func spawnedChildren(ctx context.Context, r registry.Registry, history *journal.
 
 func historyRows(t *ui.Table, history *journal.History) {
 	rows := 0
-	var lastTraceback journal.Line
+	var tracebacks []journal.Line
 	row := func(atMs uint64, what, name, detail string) {
 		rows++
 		if rows == 1 {
@@ -155,8 +155,8 @@ func historyRows(t *ui.Table, history *journal.History) {
 			if entry.Kind == journal.KindJoined && len(entry.Causes) > 0 {
 				detail = ui.Count(len(entry.Causes), "failure") + ", first " + ui.Shorten(entry.Causes[0].String(), ui.MaxNameBytes)
 			}
-			if line.Traceback != "" {
-				lastTraceback = line
+			if line.Traceback != "" && line.Error != nil {
+				tracebacks = append(tracebacks, line)
 			}
 			row(event.OccurredAtMs, string(line.Kind), line.Name, detail)
 		} else if event.EventType == registry.EventCancelRequested && history.Record.Runs.Cancellation != nil {
@@ -170,13 +170,29 @@ func historyRows(t *ui.Table, history *journal.History) {
 	if rows == 0 {
 		t.Line("the journal is empty")
 	}
-	tracebackLines(t, &lastTraceback)
+	if len(tracebacks) > 0 {
+		tracebackLines(t, latestTraceback(tracebacks, &history.Record))
+	}
+}
+
+// latestTraceback allows for a handler that fails again in an earlier way, whose traceback is stored only once.
+func latestTraceback(lines []journal.Line, job *registry.ProcessRecord) *journal.Line {
+	var latest journal.Error
+	if end := job.Status.AwaitOutput; end != nil {
+		latest = journal.Error{Code: end.Code, Message: end.Message}
+	} else if failure := job.Runs.LastFailure; failure != nil {
+		latest = journal.Error{Code: failure.Code, Message: failure.Message}
+	}
+	last := &lines[len(lines)-1]
+	for _, line := range slices.Backward(lines) {
+		if last.Kind == journal.KindTraceback && line.Kind == journal.KindTraceback && line.Error.Code == latest.Code && line.Error.Message == latest.Message {
+			return &line
+		}
+	}
+	return last
 }
 
 func tracebackLines(t *ui.Table, line *journal.Line) {
-	if line.Traceback == "" || line.Error == nil {
-		return
-	}
 	t.Line("")
 	t.Line(ui.OneLine("latest traceback, of " + cmp.Or(line.Name, "the handler") + ": " + ui.ErrorText(line.Error.Code, line.Error.Message)))
 	for text := range strings.Lines(line.Traceback) {
