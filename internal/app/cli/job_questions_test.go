@@ -53,11 +53,9 @@ func TestJobHistory_EndsWithTheLatestTraceback(t *testing.T) {
 func TestJobHistory_FindsTheTracebackOfARepeatedFailure(t *testing.T) {
 	d := newDesk(t)
 	note := func(message string) journal.Entry {
-		return journal.Entry{Kind: journal.KindTraceback, Error: &journal.Error{Code: "bad", Message: message}, Details: &journal.Details{Traceback: message + ".py"}}
+		return journal.Entry{Kind: journal.KindTraceback, Error: &journal.Error{Code: "busy", Message: message}, Details: &journal.Details{Traceback: message + ".py"}}
 	}
 	d.job("p", note("a"), note("b"))
-	if _, err := d.CompleteProcess(t.Context(), "p", registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: "bad", Message: "a"}, nil); err != nil {
-		t.Fatal(err)
-	}
-	d.sees("job history p", "latest traceback, of the handler: bad: a a.py")
+	d.failBecause("p", "a")
+	d.sees("job history p", "latest traceback, of the handler: busy: a a.py")
 }
