@@ -40,7 +40,7 @@ def refunder(effects, calls, *capabilities, output_type=str, **options):
     @agent.tool
     async def credit(context: RunContext, cents: int) -> str:
         if cents > 100 and not context.tool_call_approved:
-            raise ApprovalRequired
+            raise ApprovalRequired(metadata={"limit": 100})
         effects.append(cents)
         return f"credited {cents}"
 
@@ -81,7 +81,7 @@ def test_parallel_calls_become_questions(app, kind, start, effects, asked, versi
     job = start(app.job(kind, version=version)(sync_handler if sync else handler))
     questions = asked(job, 3)
     titles = {cents: question.title for cents, question in questions.items()}
-    assert titles == {500: "refund", 90_000: "refund", 200: "credit"}
+    assert titles == {500: "refund", 90_000: "refund", 200: "credit (limit: 100)"}
     app.sync.answer(questions[200], True)
     app.sync.answer(questions[90_000], False)
     assert asked(job, 1) == {500: questions[500]}

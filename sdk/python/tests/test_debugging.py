@@ -99,6 +99,12 @@ def test_a_group_shows_its_members():
     assert traceback_of(ExceptionGroup("one", [passed_on])) == ""  # noqa: F821
 
 
+def test_a_traceback_has_the_notes():
+    error = caught(look_up, "user")
+    error.__notes__ = ["in order 17"]  # as add_note does from Python 3.11
+    assert traceback_of(error).endswith("KeyError: 'user'\nin order 17\n")
+
+
 def test_a_broken_exception_has_a_traceback():
     class BrokenError(Exception):
         def __str__(self):

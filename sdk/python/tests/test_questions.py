@@ -1,15 +1,17 @@
 import asyncio
 import json
+import math
+from collections import UserString
 from collections.abc import Callable
 from decimal import Decimal
-from typing import Literal
+from typing import Annotated, Literal
 
 import pytest
 from pydantic import BaseModel, Field
 from support import error, eventually, history, proxy
 
 from holdfast_sdk import ClusterError, Holdfast, JobFailedError
-from holdfast_sdk._prompts import is_same_payload
+from holdfast_sdk._prompts import difference
 
 
 class Decision(BaseModel):
@@ -121,18 +123,102 @@ def test_a_replay_may_have_another_title_and_order_of_a_set(app, kind, start, as
         ({frozenset({1, 2})}, [[1, 2]], [[2, 1]], True),
         ([{1, 2}, [3, 4]], [[1, 2], [3, 4]], [[2, 1], [3, 4]], True),
         ([{1, 2}, [3, 4]], [[1, 2], [3, 4]], [[1, 2], [4, 3]], False),
+        ({(1, 2), (2, 1)}, [[1, 2], [2, 1]], [[2, 1], [1, 2]], True),
+        ({1, 2}, [{"a": 0, "n": 2}, {"a": 0, "n": 1}], [{"n": 1}, {"n": 2}], True),
         (Tagged(tags={"a", "b"}), {"Tags": ["a", "b"]}, {"Tags": ["b", "a"]}, True),
     ],
 )
 def test_only_the_order_of_sets_is_ignored(value, data, recorded, same):
-    assert is_same_payload(value, data, recorded) is same
+    assert (difference("payload", value, data, recorded) == "") is same
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "path"),
+    [
+        (500, 90_000, "payload"),
+        ({"items": [{"cents": 500}]}, {"items": [{"cents": 90_000}]}, "payload.items[0].cents"),
+        ({"items": [1]}, {"items": [1, 0]}, "payload.items"),
+        ({"cents": 500}, {"cents": 500, "fee": 100}, "payload.fee"),
+        ({"cents": 500, "fee": 100}, {"cents": 500}, "payload.fee"),
+        ({"cents": 0}, {"cents": None}, "payload.cents"),
+        ({"cents": 500}, {"cents": 500, "to": {"name": "", "bank": 1}}, "payload.to"),
+        ({"old": None}, {"note": "", "fee": 0.0, "gift": False, "tags": [], "to": {"n": 0}}, ""),
+    ],
+)
+def test_only_an_empty_field_may_be_added_or_removed(before, after, path):
+    assert difference("payload", after, after, before) == path
+
+
+def test_the_payload_is_compared_after_the_answer(app, kind, start, asked):
+    payload = {"cents": 500}
+
+    @app.job(kind, attempts=1)
+    async def job(run, _):
+        await run.ask("ok", bool, timeout=600, payload=payload)
+        await run.ask("next", bool, timeout=600)
+
+    submitted = start(job)
+    question = asked(submitted)
+    eventually(lambda: app.sync.get(submitted).view.holder is None)
+    payload["note"] = None
+    app.sync.answer(question, True)
+    question = asked(submitted)
+    eventually(lambda: app.sync.get(submitted).view.holder is None)
+    payload["cents"] = 90_000
+    app.sync.answer(question, True)
+    eventually(lambda: app.sync.get(submitted).error_code == "step_changed")
+    assert "another payload.cents," in app.sync.get(submitted).error_message
+
+
+def test_a_later_round_has_the_schema_of_the_new_type(app, kind, start, asked):
+    types = [bool]
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        return await run.ask("ok", types[-1], timeout=600, title="Pay?", payload=5, validate=True)
+
+    submitted = start(job)
+    first = asked(submitted)
+    eventually(lambda: app.sync.get(submitted).view.holder is None)
+    types.append(int)
+    app.sync.answer(first, True)
+    second = asked(submitted)
+    assert (second.title, second.payload, second.schema) == ("Pay?", 5, {"type": "integer"})
+    with pytest.raises(ClusterError, match="PayloadRejected"):
+        app.sync.answer(second, True)
+    app.sync.answer(second, 300)
+    assert app.sync.result(submitted, timeout=20) == 300
+
+
+def test_a_derived_schema_accepts_what_the_type_accepts(app, kind, start, asked):
+    word = Annotated[str, Field(pattern=r"^\w+$")]
+
+    class Form(BaseModel):
+        pattern: word
+        names: list[word | None]
+        ages: dict[Annotated[str, Field(pattern=r"^\u00e0")], int]
+        cap: float = math.inf
+
+    @app.job(kind)
+    async def job(run, _):
+        title = UserString("Who\ud800")  # like a lazy translation, it is no str
+        return (await run.ask("who", Form, timeout=600, title=title, validate=True)).pattern
+
+    submitted = start(job)
+    question = asked(submitted)
+    assert question.title == "Who?"
+    answer = {"pattern": "José", "names": ["José"], "ages": {"à": 1}}
+    with pytest.raises(ClusterError, match="PayloadRejected"):
+        app.sync.answer(question, answer | {"pattern": 1})
+    app.sync.answer(question, answer)
+    assert app.sync.result(submitted, timeout=20) == "José"
 
 
 @pytest.mark.parametrize(
     ("options", "problem"),
     [
         ({"title": "é" * 513}, "its title has 1026 bytes"),
-        ({"title": "\ud800"}, "not valid Unicode"),
+        ({"payload": [{1: "a", "1": "b"}]}, "two keys that are the same"),
         ({"payload": "x" * (256 << 10)}, "its payload has 262146 bytes"),
         ({"payload": object()}, "its payload cannot be stored"),
         ({"schema": "bool"}, "must be a JSON Schema"),

@@ -444,5 +444,7 @@ class Advancer:
                     decode(offer["value"], waiter.types[member])
                 except BaseException as error:  # a validator may raise anything
                     verdict["rejection"] = truncate(f"cannot decode the value: {text_of(error)}")
+                    if waiter.prompt is not None:
+                        verdict["prompt"] = waiter.prompt
                 self._recheck_at = 0
                 return

@@ -1,27 +1,36 @@
-"""Turns the tool calls of a Pydantic AI agent that require approval into questions."""
+"""Turns the tool calls of a Pydantic AI agent that require approval into questions.
+
+Whether a call needs approval is decided outside of steps, so a replay may decide otherwise. The
+record wins: a question that was asked is obeyed, and a call that has run is not asked about.
+"""
 
 import asyncio
-from typing import Any
+from collections.abc import Mapping
+from typing import Any, NoReturn
 
 from pydantic_ai import DeferredToolRequests, DeferredToolResults, RunContext, ToolDenied
 from pydantic_ai.capabilities import AbstractCapability, CapabilityOrdering
+from pydantic_ai.exceptions import ApprovalRequired, SkipToolExecution
 from pydantic_ai.messages import ToolCallPart
 
 from . import _steps
-from ._agent_replay import approval_name
+from ._agent_replay import ToolCall
 from ._agent_tasks import run_on
 from ._attempt import attempt_of
-from ._errors import StepError
+from ._errors import StepError, text_of, truncate
 from ._frames import Position, position
-from ._prompts import Prompt, encode_payload
+from ._prompts import MAX_TITLE_BYTES, Prompt, encode_payload
 from ._values import Duration
+
+_EXPIRED = "The tool call was not approved in time."
 
 
 class Approvals(AbstractCapability[Any]):
     """It is a capability of its own, because `run_stream` changes for any that has this hook."""
 
-    def __init__(self, agent_name: str, timeout: Duration) -> None:
-        self._agent_name, self._timeout = agent_name, timeout
+    def __init__(self, agent_name: str, timeout: Duration | None) -> None:
+        """Without a timeout it asks nothing, and only guards the calls with recorded questions."""
+        self.agent_name, self._timeout = agent_name, timeout
 
     @classmethod
     def get_serialization_name(cls) -> str | None:
@@ -38,22 +47,40 @@ class Approvals(AbstractCapability[Any]):
         if where is None or not requests.approvals:
             return None
 
-        async def ask_all() -> list[bool | ToolDenied]:
-            return await asyncio.gather(*(self._ask(where, call) for call in requests.approvals))
+        async def decide_all() -> list[bool | ToolDenied]:
+            metadata = requests.metadata
+            return await asyncio.gather(
+                *(
+                    self._decide(where, part, metadata.get(part.tool_call_id) or {})
+                    for part in requests.approvals
+                )
+            )
 
-        decisions = await run_on(where.frame.attempt.loop, ask_all)
+        decisions = await run_on(where.frame.attempt.loop, decide_all)
         ids = [call.tool_call_id for call in requests.approvals]
         return requests.build_results(approvals=dict(zip(ids, decisions, strict=True)))
 
-    async def _ask(self, where: Position, call: ToolCallPart) -> bool | ToolDenied:
+    async def _decide(
+        self, where: Position, part: ToolCallPart, metadata: Mapping[str, Any]
+    ) -> bool | ToolDenied:
+        call = ToolCall(where, self.agent_name, part.tool_call_id)
+        if call.asked:  # the ID has come again, and not from the model
+            call.count()
+        if call.question is None and call.has_run():
+            return True
         # These are recorded. The validated arguments have defaults, which may differ in a replay.
-        arguments = call.args_as_dict()
+        arguments = part.args_as_dict()
         try:
             encode_payload(arguments)
         except ValueError as error:  # the model has chosen them, so it gets the error
             return ToolDenied(f"The tool call cannot be shown to a person for approval: {error}.")
-        name = approval_name(where, self._agent_name, call)
-        prompt = Prompt(title=call.tool_name, payload=arguments, validate=True)
+        return await self._ask(call, _title_of(part.tool_name, metadata), arguments)
+
+    async def _ask(self, call: ToolCall, title: str, payload: object) -> bool | ToolDenied:
+        if self._timeout is None:
+            _abort(call)
+        where, name = call.where, call.question_name
+        prompt = Prompt(title=title, payload=payload, validate=True)
         try:
             approved: bool = await _steps.ask(
                 attempt_of(where.frame), where, name, bool, lambda _: None, self._timeout, prompt
@@ -61,5 +88,42 @@ class Approvals(AbstractCapability[Any]):
         except StepError as error:
             if error.code != "no_answer":
                 raise
-            return ToolDenied("The tool call was not approved in time.")
+            return ToolDenied(_EXPIRED)
         return approved
+
+    async def guard(self, call: ToolCall, step: str, approved: bool) -> None:
+        """Precedes the step of a tool, and raises unless its question, if any, has the answer true.
+
+        `approved` is Pydantic AI's view, which any handler can set.
+        """
+        question = call.question
+        if question is None or call.asks_in(step):
+            return
+        if not call.asked:
+            if not approved and self._timeout is not None:
+                raise ApprovalRequired  # so that it is asked in its recorded place
+            await self._ask(call, "", None)
+        if question.get("value") is not True:
+            raise SkipToolExecution(ToolDenied(_EXPIRED) if "error" in question else ToolDenied())
+
+    async def check_unanswered(self, where: Position, requests: DeferredToolRequests) -> None:
+        """Keeps a run from ending with a request that has become a question before."""
+        for part in requests.approvals:
+            call = ToolCall(where, self.agent_name, part.tool_call_id)
+            if call.question is not None and not call.asked:
+                _abort(call)
+
+
+def _title_of(tool: str, metadata: Mapping[str, Any]) -> str:
+    """The metadata is not in the payload, because a replay may compute another."""
+    notes = ", ".join(f"{name}: {text_of(value)}" for name, value in metadata.items())
+    return truncate(f"{tool} ({notes})" if notes else tool, MAX_TITLE_BYTES)
+
+
+def _abort(call: ToolCall) -> NoReturn:
+    attempt_of(call.where.frame).abort(
+        call.where,
+        "step_changed",
+        f"the job has asked {call.question_name!r} for the approval of a tool call, but the agent"
+        " has no approval_timeout: keep that option for jobs in flight",
+    )

@@ -12,10 +12,11 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import unquote
 from weakref import WeakKeyDictionary
 
 from pydantic_ai import RunContext
-from pydantic_ai.messages import ToolCallPart, UserPromptPart
+from pydantic_ai.messages import UserPromptPart
 from pydantic_ai.models import ModelRequestParameters
 
 from ._attempt import attempt_of
@@ -57,9 +58,81 @@ def step_name(where: Position, name: str, context: RunContext[Any] | None) -> st
     return _names_in(where).take(_with_tool_call(name, context.tool_call_id if context else None))
 
 
-def approval_name(where: Position, agent: str, call: ToolCallPart) -> str:
-    name = f"{agent}__approve:{call.tool_name}"
-    return _names_in(where).take(_with_tool_call(name, call.tool_call_id))
+def count_tool_calls(where: Position, agent: str, result: Any) -> None:
+    """Numbers the calls in a model's response, because some models reuse their IDs."""
+    for part in response_in(result)["parts"]:
+        if part["part_kind"] == "tool-call":
+            _names_in(where).take(_approval_name(agent, part["tool_call_id"]))
+
+
+def _approval_name(agent: str, call_id: str | None) -> str:
+    return _with_tool_call(f"{agent}__approve", call_id)
+
+
+class ToolCall:
+    """Finds the records of the latest tool call with an ID, whether or not it needs approval."""
+
+    def __init__(self, where: Position, agent: str, call_id: str | None) -> None:
+        self.where, self._agent, self._id = where, agent, call_id
+        self._names, self._journal = _names_in(where), attempt_of(where.frame).journal
+        self._name = _approval_name(agent, call_id)
+        if not self._number:  # it comes from a message history
+            self.count()
+
+    def count(self) -> None:
+        self._names.take(self._name)
+
+    @property
+    def _number(self) -> int:
+        return self._names.uses[self._name]
+
+    @property
+    def hints(self) -> Message:
+        """They tell its steps from those of other calls with the same ID."""
+        return {"call": self._number} if self._number > 1 else {}
+
+    @property
+    def question_name(self) -> str:
+        return f"{self._name} #{self._number}"
+
+    @property
+    def question(self) -> Message | None:
+        """The record of the question for its approval."""
+        if not self._journal.has(self.where.scope, self.question_name):
+            return None
+        return self._journal.calls[_path(self.where, self.question_name)]
+
+    @property
+    def asked(self) -> bool:
+        """Whether this replay has come to that question."""
+        return _path(self.where, self.question_name) in self.where.frame.names
+
+    def asks_in(self, step: str) -> bool:
+        """Reports whether its next step of this name is recorded as raising ApprovalRequired."""
+        name = self._names.peek(_with_tool_call(step, self._id))
+        return self._outcome(_path(self.where, name)) == "approval_required"
+
+    def has_run(self) -> bool:
+        """Reports whether the tool has a result that this replay has yet to reach."""
+        call = re.escape(_with_tool_call("", self._id))
+        step = re.compile(rf"{re.escape(self._agent)}__.*\.call_tool\S*{call} #\d+")
+        return any(
+            path.rpartition("/")[0] == self.where.scope
+            and path not in self.where.frame.names
+            and step.fullmatch(unquote(path.rpartition("/")[2]))
+            and self._outcome(path) not in (None, "approval_required")
+            for path in self._journal.calls
+        )
+
+    def _outcome(self, path: str) -> str | None:
+        """Returns the kind of a step's result, if it has one and belongs to this call."""
+        journal = self._journal
+        if not journal.done(path) or journal.failed(path):
+            return None
+        if journal.hints(path).get("call", 1) != self._number:
+            return None
+        value = journal.calls[path].get("value")
+        return str(value.get("kind")) if isinstance(value, dict) else "tool_return"
 
 
 def _with_tool_call(name: str, call: str | None) -> str:

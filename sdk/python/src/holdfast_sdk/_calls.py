@@ -207,14 +207,18 @@ class Call(CallState):
         self.held = False
 
     async def wait(
-        self, waits: list[Message], types: dict[str, Any], fail_fast: bool = False
+        self,
+        waits: list[Message],
+        types: dict[str, Any],
+        fail_fast: bool = False,
+        prompt: Message | None = None,
     ) -> None:
         """Blocks until the node has resolved some waits."""
         attempt = self.attempt
         await self._admit_wait()
         await attempt.proceed(self.where)
         await _transactions.check_call(attempt, self.where, self.origin)
-        await attempt.advancer.wait(Waiter(self.where, waits, types, fail_fast))
+        await attempt.advancer.wait(Waiter(self.where, waits, types, fail_fast, prompt=prompt))
 
     async def _admit_wait(self) -> None:
         """Returns when the node may resolve a wait.

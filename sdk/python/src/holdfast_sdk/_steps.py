@@ -18,7 +18,7 @@ from ._io import log
 from ._meter import Meter, Needs, needs_of
 from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
-from ._prompts import Prompt, encode_payload, is_same_payload, prompt_message
+from ._prompts import Prompt, difference, encode_payload, prompt_message, schema_message
 from ._round_trip import CHANGED, check
 from ._shapes import Shape
 from ._sql import Backend
@@ -398,7 +398,11 @@ async def ask(
             await _complete(call, send_path, _Body(send, (number,), lambda _: sent), {}, Needs())
             if journal.failed(send_path):
                 return await call.outcome(source=send_path)
-            await call.wait([{"path": path}], {path: annotation})
+            current = None
+            if attempt.traced:
+                with suppress(TypeError, ValueError):  # the next round then keeps the first one's
+                    current = schema_message(prompt, annotation)
+            await call.wait([{"path": path}], {path: annotation}, prompt=current)
         return await call.outcome(annotation)
 
 
@@ -418,13 +422,14 @@ async def _open_question(call: Call, annotation: Any, prompt: Prompt) -> None:
         attempt.abort(where, "invalid_step", f"question {path!r}: {error}")
     await _record_once(attempt, where, record)
     recorded = attempt.journal.calls[path].get("payload")
-    if None not in (payload, recorded) and not is_same_payload(prompt.payload, payload, recorded):
+    if payload is None or recorded is None:
+        return
+    if field := difference("payload", prompt.payload, payload, recorded):
         attempt.abort(
             where,
             "step_changed",
-            f"question {path!r} was asked with another payload, so its answer does not apply:"
-            " compute the payload from the job's input and the results of steps, or give the"
-            " question another name",
+            f"question {path!r} was asked with another {field}, so its answer does not apply:"
+            " deploy the code that asked it, and keep the payload the same in every replay",
         )
 
 

@@ -33,6 +33,8 @@ class Waiter:
     fail_fast: bool = False
     meter: Meter | None = None
     """The run of a step whose permit it waits for."""
+    prompt: Message | None = None
+    """The JobPrompt for the next round of a question, if the answer is rejected."""
     over: asyncio.Future[None] = field(default_factory=asyncio.Future)
     task: asyncio.Task[Any] | None = field(default_factory=asyncio.current_task)
 

@@ -104,12 +104,18 @@ def _is_ours(frame: FrameType) -> bool:
 def _format_section(section: _Section, stack: str, limit: int) -> str:
     """The message gets a quarter of the limit, so that the innermost frame survives the cut."""
     name, message = type(section.error).__qualname__, text_of(section.error)
-    text = truncate(f"{name}: {message}" if message else name, limit // 4) + "\n"
+    lines = [f"{name}: {message}" if message else name, *_notes_of(section.error)]
+    text = truncate("\n".join(lines), limit // 4) + "\n"
     if stack:
         text = f"Traceback (most recent call last):\n{stack}{text}"
     if section.heading:
         text = f"\n{section.heading}\n\n{text}"
     return _cut_middle(textwrap.indent(text, "  " * section.depth), limit)
+
+
+def _notes_of(error: BaseException) -> list[str]:
+    notes = vars(error).get("__notes__")
+    return [text_of(note) for note in notes] if isinstance(notes, list) else []
 
 
 def _cut_middle(text: str, limit: int) -> str:

@@ -10,7 +10,7 @@ import math
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, ClassVar
 
-from pydantic_ai import AgentRunResult, RunContext, exceptions
+from pydantic_ai import AgentRunResult, DeferredToolRequests, RunContext, exceptions
 from pydantic_ai.agent import AbstractAgent, EventStreamHandler
 from pydantic_ai.capabilities import AbstractCapability, CombinedCapability, WrapRunHandler
 from pydantic_ai.durable_exec import (
@@ -55,7 +55,14 @@ from pydantic_ai.tools import AgentDepsT
 
 from . import _steps
 from ._agent_approvals import Approvals
-from ._agent_replay import Request, check_renamed, response_in, step_name
+from ._agent_replay import (
+    Request,
+    ToolCall,
+    check_renamed,
+    count_tool_calls,
+    response_in,
+    step_name,
+)
 from ._agent_tasks import run_on, sparing_threads
 from ._agent_usage import MONEY, cost_in, estimate_of, usage_in
 from ._attempt import attempt_of
@@ -158,21 +165,27 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler
     ) -> AgentRunResult[Any]:
         """Makes an exceeded usage limit final, because a replay would count the same usage."""
+        where = position.get()
         try:
-            return await super().wrap_run(ctx, handler=handler)
+            result = await super().wrap_run(ctx, handler=handler)
         except UsageLimitExceeded as error:
-            where = position.get()
             job = where.frame.attempt.lease.job if where else {}
             # A job of 0.3.0 has neither, and may rely on its retries to outlast a deploy.
             if job.get("handler_version") or job.get("budgeted"):
                 # As a cause, it decides the failure, and the handler can still catch the error.
                 raise error from PermanentError(type(error).__name__, str(error))
             raise
+        if where and isinstance(requests := result.output, DeferredToolRequests):
+            approvals = Approvals(self.name, self._approval_timeout)
+            loop = where.frame.attempt.loop
+            await run_on(loop, lambda: approvals.check_unanswered(where, requests))
+        return result
 
     def get_durable_operation_backend(self) -> JournalCallableOperationBackend[StepOptions]:
         backend = _Backend(
             agent_name=self.name, default_model_id=self.default_model_id, config=self._step_options
         )
+        backend.approvals = Approvals(self.name, self._approval_timeout)
         backend.records_events = self._has_own_handler
         backend.always_streams = self.has_wrap_run_event_stream
         return backend
@@ -208,6 +221,7 @@ def _streaming(
 
 
 class _Backend(JournalCallableOperationBackend[StepOptions]):
+    approvals: Approvals
     records_events = True
     """Without a handler of the user's, the delivery of an event has no effect to record."""
     always_streams = False
@@ -236,16 +250,21 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
             options.setdefault("title", _title_of(operation_id, cache_key))
             if isinstance(operation_id, ModelCountTokensId | ModelCancelSuspendedResponseId):
                 options.pop("estimate", None)  # it is that of a request
+            if isinstance(operation_id, ToolsetCallToolId):
+                call = ToolCall(where, self.approvals.agent_name, context.tool_call_id)
+                await self.approvals.guard(call, name, context.tool_call_approved)
+                numbered = step_name(where, name, context)
+                # The function does not need the tool's arguments, but the step may record them.
+                return await _step(where, numbered, function, cache_key[1:2], options, call.hints)
             if not isinstance(operation_id, ModelRequestId):
                 numbered = step_name(where, name, context)
-                # The function does not need a tool's arguments, but the step may record them.
-                args = cache_key[1:2] if isinstance(operation_id, ToolsetCallToolId) else ()
-                return await _step(where, numbered, function, args, options, {})
+                return await _step(where, numbered, function, (), options, {})
             offer = _find(ModelRequestParameters, cache_key)
             request = Request(where, name, context, offer, self.always_streams)
             if _needs_estimate(where, options, request):
                 options["estimate"] = {**_estimate(cache_key), **needs_of(options).estimate}
             result = await _request(where, function, options, request)
+            count_tool_calls(where, self.approvals.agent_name, result)
             return result if operation_id.streaming else response_in(result)
 
         try:
