@@ -10,7 +10,8 @@ const layers = {
   records: "order|trace|journal|reactions|timers|delays|path",
   thread: "thread/[a-z]+|thread-source\\.d|channel",
   requests: "options|validation|database|values|roundtrip|transport|pool|connection|certificates|positions|proxies",
-  values: "failure|traceback|details|errors|amounts|job|question|wire|transcript|schema|losses|json|time|realm",
+  values:
+    "failure|traceback|details|errors|amounts|job|question|wire|transcript|schema|difference|losses|json|time|realm",
 };
 
 const files = (patterns) => `^src/(${patterns.join("|")})\\.ts$`;

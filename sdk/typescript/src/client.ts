@@ -275,7 +275,8 @@ export class Client {
 
   /**
    * Answers a listed question. If that is validated and the value does not match, it throws a `HoldfastError` with
-   * the code `PayloadRejected`, and the question stays open.
+   * the code `PayloadRejected`, and the question stays open. The code is `ReplayConflict` if the question is
+   * already closed, and `Terminal` if its job has finished.
    */
   answer(question: Pick<Question, "jobId" | "number">, value: unknown, options?: MessageOptions): Promise<void>;
   /** Answers the question with that `number` or `name`, or else the job's only open question. */

@@ -32,6 +32,8 @@ export class Frame {
   namedCalls = 0;
   /** For each stream: the source that it has last written as, and half a character that it has held back. */
   readonly streams = new Map<string, { source: string; half: string }>();
+  /** Its last log line was dropped, and the log says so. */
+  dropsLog = false;
   /** The function has been called. */
   entered = false;
   /** The size of its result, unless that is in a record. */

@@ -23,6 +23,8 @@ export interface Waiting {
   readonly context: Context;
   /** Throws if the handler's type does not accept the value that is offered. */
   readonly check?: (offer: wire.Offer) => Promise<unknown> | undefined;
+  /** Returns the prompt with which a question is asked again after `check` has thrown. */
+  readonly nextPrompt?: () => wire.Prompt | undefined;
   /** Reports that the group of this wait is over. */
   readonly withdrawn?: () => boolean;
   /** Reports that the wait has to be made again in another form. */
@@ -262,7 +264,13 @@ export class Exchange {
     } catch (error) {
       rejection = describe(error) || "the value is invalid";
     }
-    Object.assign(waiter.wait, { offer_id: offer.offer_id, rejection });
+    try {
+      const prompt = rejection === undefined ? undefined : waiter.nextPrompt?.();
+      Object.assign(waiter.wait, { offer_id: offer.offer_id, rejection, prompt });
+    } catch (error) {
+      // An invalid prompt has halted the attempt, which ends the wait.
+      if (!(error instanceof Parked)) throw error;
+    }
     this.#waitsDue = true;
   }
 }

@@ -10,6 +10,8 @@ import type * as wire from "./wire.js";
 const gatherMs = 50;
 const maxWriteBytes = 256 << 10;
 const maxPendingBytes = 8 << 20;
+/** A logger cannot wait for room, so its lines are dropped beyond this many pending bytes. */
+const maxPendingLogBytes = 1 << 20;
 /** Applies to the texts of a write, and to the writes of a request. */
 const maxItems = 1000;
 /** Counts JSON, which can have six times the bytes of its text. A request may have 2 MiB. */
@@ -42,6 +44,7 @@ export class Output {
   /** How many bytes were added, and how many of them are stored or dropped. */
   #added = 0;
   #settled = 0;
+  #maxPending = maxPendingBytes;
   #sequence: number;
   /** The limit of a write's JSON, which a proxy may have lowered. */
   #maxSize = maxRequestBytes;
@@ -64,12 +67,18 @@ export class Output {
     return Math.min(maxPieceBytes, this.#maxSize);
   }
 
+  /** Reports whether there is room for a log line. That room is in addition to what other text may take. */
+  admitLog(text: string): boolean {
+    this.#maxPending = maxPendingBytes + maxPendingLogBytes;
+    return this.#added - this.#settled + Buffer.byteLength(text) <= maxPendingLogBytes;
+  }
+
   /** Queues text, and reports whether there was room for it. */
   add(to: Omit<wire.StreamText, "text">, text: string): boolean {
     // A node accepts an expired lease until it is superseded, so the step could be recorded without its text.
     if (this.#attempt.recording && !this.#attempt.held) this.abandoned = true;
     if (this.abandoned || !this.#attempt.held) return false;
-    if (this.#added - this.#settled >= maxPendingBytes) {
+    if (this.#added - this.#settled >= this.#maxPending) {
       this.warnOnce("stream text dropped: it is written faster than it is stored; await write", { stream: to.stream });
       return false;
     }

@@ -1,15 +1,19 @@
 // What a person sees of a question. Spec 16.1.
-import { inspect, isDeepStrictEqual } from "node:util";
+import { inspect } from "node:util";
 import type { Attempt } from "./attempt.js";
+import { difference } from "./difference.js";
 import { describe } from "./failure.js";
 import { Encoded, maxDepth, parse, stringify, unstorable } from "./json.js";
 import { changeOf } from "./roundtrip.js";
-import { jsonSchemaOf, type Schema } from "./schema.js";
+import { isSchema, jsonSchemaOf, type Schema, withoutPatterns } from "./schema.js";
 import type { Step } from "./step.js";
 import type * as wire from "./wire.js";
 
 export interface AskOptions {
-  /** After this time, the call throws a StepError with the code `no_answer`. */
+  /**
+   * After this time, a worker closes the question, and the call throws a StepError with the code `no_answer`.
+   * An answer that comes after the deadline, but before a worker has closed the question, still counts.
+   */
   withinMs: number;
   /** One line of at most 1 KiB. */
   title?: string;
@@ -51,17 +55,36 @@ export function promptOf(
   return given || prompt.schema ? prompt : undefined;
 }
 
+/** @internal Returns the prompt for the round after a rejected answer, since a deploy may have changed its type. */
+export function nextPromptOf(
+  attempt: Attempt,
+  path: string,
+  { jsonSchema, validate }: AskOptions,
+  schema: Schema | undefined,
+): wire.Prompt | undefined {
+  if (!attempt.job.traced) return undefined;
+  // An empty one is sent too, because it replaces the schema of the first round.
+  return orInvalid(attempt, path, () => encodePrompt({ jsonSchema, validate }, schema));
+}
+
+/** @internal Fails the job for a schema that would reject every answer. */
+export function checkSchema(attempt: Attempt, path: string, schema: unknown): void {
+  if (schema === undefined || isSchema(schema)) return;
+  const advice = "use one such as z.string(), or pass a JSON Schema as the option jsonSchema";
+  attempt.fail("invalid_step", `question "${path}": its schema is neither Boolean nor a validator: ${advice}`);
+}
+
 /** @internal Fails the attempt if a question was asked about something else, because its answer does not apply. */
 export function checkPayload(attempt: Attempt, path: string, payload: unknown): void {
   const recorded = attempt.journal.get(path)?.payload;
   if (recorded === undefined || payload === undefined) return;
   const text = orInvalid(attempt, path, () => jsonOf("payload", payload).text);
-  // The recorded one is copied too, since it may come from another realm.
-  if (isDeepStrictEqual(parse(text), parse(stringify(recorded)))) return;
-  const advice = "compute the payload from the job's input and the results of steps, or give the question another name";
+  const where = difference("payload", recorded, parse(text));
+  if (!where) return;
+  const advice = "deploy the code that asked it, and keep the payload the same in every replay";
   attempt.fail(
     "step_changed",
-    `question "${path}" was asked with another payload, so its answer does not apply: ${advice}`,
+    `question "${path}" was asked with another ${where}, so its answer does not apply: ${advice}`,
   );
 }
 
@@ -74,7 +97,7 @@ function orInvalid<T>(attempt: Attempt, path: string, encode: () => T): T {
 }
 
 /** A node checks all this too, but it may have to reject the whole request, with the records of other steps. */
-function encodePrompt(options: AskOptions, schema: Schema | undefined): wire.Prompt {
+function encodePrompt(options: Partial<AskOptions>, schema: Schema | undefined): wire.Prompt {
   const { title, payload, jsonSchema, validate = false } = options;
   if (typeof validate !== "boolean") throw new TypeError(`validate must be true or false, got ${inspect(validate)}`);
   return {
@@ -99,7 +122,8 @@ function encodeTitle(title: unknown): string {
 /** A schema that only draws a form is not worth failing a job for. */
 function deriveSchema(schema: Schema | undefined, validated: boolean): Encoded | undefined {
   try {
-    return encodeSchema(jsonSchemaOf(schema));
+    const derived = jsonSchemaOf(schema);
+    return encodeSchema(validated ? withoutPatterns(derived) : derived);
   } catch (cause) {
     if (!validated) return undefined;
     throw new TypeError("validate needs the option jsonSchema, because none can be derived", { cause });

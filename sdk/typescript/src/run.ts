@@ -11,7 +11,7 @@ import { maxLargeBytes, type Stored } from "./json.js";
 import { mapItems } from "./map.js";
 import { budgetSpec, jobSpec, type SpawnOptions, withDefaults } from "./options.js";
 import { childPath, displayPath, endPath } from "./path.js";
-import { type AskOptions, checkPayload, promptOf } from "./prompt.js";
+import { type AskOptions, checkPayload, checkSchema, nextPromptOf, promptOf } from "./prompt.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { booleanSchema, type Schema, validate } from "./schema.js";
 import { SqlStep } from "./sqlstep.js";
@@ -295,11 +295,15 @@ export class Run<NextInput = unknown> {
       const { path } = ticket;
       const within = duration("withinMs", Math.max(0, withinMs));
       const check = (offer: wire.Offer) => validate(schema, offer.value);
+      const nextPrompt = () => nextPromptOf(attempt, path, options, schema);
       if (send !== undefined && typeof send !== "function")
         attempt.fail("invalid_step", `question "${path}": send must be a function`);
       checkPayload(attempt, path, options.payload);
-      const start = () =>
-        record(attempt, context, { path, question: true, prompt: promptOf(attempt, path, options, schema) });
+      const start = () => {
+        // The short form was released without this check.
+        if (args.length === 1) checkSchema(attempt, path, schema);
+        return record(attempt, context, { path, question: true, prompt: promptOf(attempt, path, options, schema) });
+      };
       let outcome = outcomeOf(attempt, context, path);
       while (!outcome) {
         const { number = 0, send_path = "" } = attempt.journal.get(path) ?? (await start());
@@ -311,7 +315,7 @@ export class Run<NextInput = unknown> {
           outcome = (context.signal.aborted ? outcomeOf(attempt, context, path) : undefined) ?? sent;
         } else {
           await clearance(attempt, context, ticket);
-          outcome = await awaitNews(attempt, { wait: { path }, context, check });
+          outcome = await awaitNews(attempt, { wait: { path }, context, check, nextPrompt });
         }
       }
       return deliver(attempt, context, ticket, outcome, schema);

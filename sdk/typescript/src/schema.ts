@@ -27,6 +27,11 @@ export async function validate<T>(schema: Schema<unknown, T> | undefined, value:
   throw new TypeError(message + hint);
 }
 
+/** @internal */
+export function isSchema(value: unknown): value is Schema {
+  return typeof (value as Partial<Schema> | null | undefined)?.["~standard"]?.validate === "function";
+}
+
 /** @internal What `schema: Boolean` stands for. */
 export const booleanSchema = {
   "~standard": {
@@ -49,6 +54,34 @@ export function jsonSchemaOf(schema: Schema | undefined): object {
   const { $schema, ...keywords } = converter.input({ target: "draft-2020-12" });
   // Nodes assume this draft, and the other SDKs do not name it either.
   return $schema === "https://json-schema.org/draft/2020-12/schema" ? keywords : { $schema, ...keywords };
+}
+
+// The keywords whose values are schemas, lists of them, or maps of them. Others, such as `default`, may hold any
+// value. `not` and `if` are missing because a looser schema in them can make the whole stricter.
+const nestingKeywords = ["items", "prefixItems", "contains", "additionalProperties", "propertyNames", "allOf", "anyOf"];
+const namingKeywords = ["properties", "$defs", "definitions"];
+
+/**
+ * @internal Returns a JSON Schema that leaves patterns to the validator. A node uses RE2, which has no lookahead,
+ * and does not get a pattern's flags, so it would reject the schema or valid answers.
+ */
+export function withoutPatterns(jsonSchema: unknown): unknown {
+  if (Array.isArray(jsonSchema)) return jsonSchema.map(withoutPatterns);
+  if (typeof jsonSchema !== "object" || jsonSchema === null) return jsonSchema;
+  const { oneOf, patternProperties, ...keywords } = jsonSchema as Record<string, unknown>;
+  delete keywords.pattern;
+  // It would now apply to the fields that have matched a pattern.
+  if (patternProperties) delete keywords.additionalProperties;
+  // Without their patterns, several alternatives may match.
+  if (oneOf) keywords.anyOf ??= oneOf;
+  for (const [keyword, value] of Object.entries(keywords)) {
+    if (nestingKeywords.includes(keyword)) keywords[keyword] = withoutPatterns(value);
+    if (namingKeywords.includes(keyword)) {
+      const named = Object.entries(value ?? {}).map(([name, inner]) => [name, withoutPatterns(inner)]);
+      keywords[keyword] = Object.fromEntries(named);
+    }
+  }
+  return keywords;
 }
 
 function describe({ message, path = [] }: Issue): string {

@@ -3,6 +3,8 @@ import type { Frame } from "./context.js";
 import type { Output } from "./output.js";
 import type { AttemptState } from "./state.js";
 
+const overflowNotice = "[lines dropped: they were logged faster than they could be stored]\n";
+
 /** One of a job's output streams. */
 export interface Stream {
   /**
@@ -22,7 +24,7 @@ export class Streams {
    * What the handler has written outside steps since its last call, while recorded calls were unreached. It is
    * a repeat if the next call is one of those. It is new if a deploy has removed them.
    */
-  #held: Parameters<typeof send>[] = [];
+  #held: (() => void)[] = [];
 
   constructor(attempt: AttemptState, output: Output) {
     this.#attempt = attempt;
@@ -49,7 +51,7 @@ export class Streams {
   /** Unlike a write, logging does not count as activity, and a line that comes too late is not worth a warning. */
   log(frame: Frame, text: string): void {
     const { recording, held } = this.#attempt;
-    if (recording && held && !frame.returned) this.#add(frame, "log", text);
+    if (recording && held && !frame.returned) this.#add(frame, "log", text, sendLog);
   }
 
   #write(frame: Frame, stream: string, text: string): void {
@@ -61,15 +63,16 @@ export class Streams {
     }
     // A step in flight keeps the job from being suspended anyway.
     if (!frame.parent || !frame.inFlight) attempt.active();
-    this.#add(frame, stream, text);
+    this.#add(frame, stream, text, send);
   }
 
-  #add(frame: Frame, stream: string, text: string): void {
+  #add(frame: Frame, stream: string, text: string, sender: typeof send): void {
     const attempt = this.#attempt;
     const source = frame.parent ? frame.path : handlerSource(frame, attempt.job.traced);
     const replaying = !frame.parent && !this.#advanced && attempt.journal.unreached.size > 0;
-    if (replaying) this.#held.push([this.#output, frame, stream, source, text]);
-    else send(this.#output, frame, stream, source, text);
+    const write = () => sender(this.#output, frame, stream, source, text);
+    if (replaying) this.#held.push(write);
+    else write();
   }
 
   /** The handler has reached a call that is recorded. */
@@ -80,13 +83,21 @@ export class Streams {
   /** The handler has started something new, or has succeeded. */
   advance(): void {
     this.#advanced = true;
-    for (const write of this.#held.splice(0)) send(...write);
+    for (const write of this.#held.splice(0)) write();
   }
 }
 
 /** A worker of 0.3.0 goes by the first number, and another language by the second. */
 function handlerSource({ callsMade, namedCalls }: Frame, traced = false): string {
   return traced && namedCalls > 0 ? `/${callsMade}@${namedCalls}` : `/${callsMade}`;
+}
+
+/** Replaces each run of lines for which there is no room with one notice. */
+function sendLog(output: Output, frame: Frame, stream: string, source: string, text: string): void {
+  const admitted = output.admitLog(text);
+  if (admitted) send(output, frame, stream, source, text);
+  else if (!frame.dropsLog) send(output, frame, stream, source, overflowNotice);
+  frame.dropsLog = !admitted;
 }
 
 function send(output: Output, frame: Frame, stream: string, source: string, written: string): void {

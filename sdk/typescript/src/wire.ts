@@ -216,6 +216,7 @@ export interface Wait {
   group?: number;
   settle?: boolean;
   permit?: Permit;
+  prompt?: Prompt;
 }
 
 export interface Permit {

@@ -203,6 +203,32 @@ void describe("jobLog", { concurrency: true }, () => {
     assert.deepEqual([await logOf(f.app, id), (await f.app.get(id)).attempts], [{}, 2]);
   });
 
+  const notice = "[lines dropped: they were logged faster than they could be stored]\n";
+  for (const [what, lines, bytes] of [
+    ["many lines", 1000, 10_000],
+    ["one long line", 1, 9 << 20],
+  ] as const) {
+    test(`marks where it has dropped ${what}, and costs no other stream its text`, async (t) => {
+      const log = jobLog();
+      const f = new Fixture(t, [node()]);
+      const job = f.app.job(f.kind, { version: 1 }, (run) =>
+        run.step("a", async () => {
+          for (let i = 0; i < lines; i++) log.write(`${"x".repeat(bytes)}\n`);
+          // It stays just below the limit for text that is not awaited.
+          void run.stream("draft").write("x".repeat((8 << 20) - 1));
+          await run.stream("answer").write("the answer");
+          log.write("later\n");
+        }),
+      );
+      f.work();
+      const { id } = await job.submit(null);
+      let answer = "";
+      for await (const { text } of f.app.follow(id, "answer")) answer += text;
+      assert.equal(answer, "the answer");
+      assert.equal((await logOf(f.app, id)).a?.replaceAll(/x+\n/g, ""), `${notice}later\n`);
+    });
+  }
+
   test("omits the SDK's own warnings, which have the properties of errors", async (t) => {
     const printed: string[] = [];
     const logger = new Console(jobLog({ write: (text) => printed.push(text) }));

@@ -7,6 +7,7 @@ import { beforeFormat4, eventually, Fixture, proxy, sharedNode, suspended } from
 const node = sharedNode();
 const withinMs = 60_000;
 
+type Options = Partial<AskOptions> & { schema?: Schema };
 type Filter = Parameters<Holdfast["questions"]>[0];
 
 async function list(app: Holdfast, filter: Filter): Promise<Question[]> {
@@ -40,6 +41,11 @@ async function startEach<Row>(f: Fixture, table: Record<string, Row>, handler: (
   return Promise.all(Object.entries(table).map(submit));
 }
 
+/** Asks with other options once the job has been suspended. */
+function askAcrossDeploy(run: Run, before: Options, after: Options): Promise<unknown> {
+  return run.ask("approve", { ...(run.attempt === 1 ? before : after), withinMs });
+}
+
 void describe("a question", { concurrency: true }, () => {
   test("is listed with its prompt, and asked again after an answer of another type", async (t) => {
     const f = new Fixture(t, [node()]);
@@ -68,6 +74,7 @@ void describe("a question", { concurrency: true }, () => {
     await assert.rejects(f.app.answer(first, true), { code: "ReplayConflict" });
     await f.app.answer(second, false);
     assert.deepEqual([await job.result(id), await list(f.app, { jobId: id })], [false, []]);
+    await assert.rejects(f.app.answer(second, false), { code: "Terminal" });
   });
 
   test("is validated with the input side of its schema, and stays open after a rejection", async (t) => {
@@ -84,11 +91,77 @@ void describe("a question", { concurrency: true }, () => {
     assert.deepEqual([await f.app.result(id), sent], [{ cents: 5, note: "none" }, [question.number]]);
   });
 
+  const retyped: Record<string, [options: Options, expected: unknown[]]> = {
+    "another type": [{ schema: z.number(), validate: true }, [{ type: "number" }, true]],
+    "a type without a JSON form": [{ schema: z.custom((value) => value === 300) }, [undefined, false]],
+  };
+  test("is asked again with the schema of a deploy", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const jobs = await startEach(f, retyped, (run, [options]) =>
+      askAcrossDeploy(run, { title: "old", payload: 500, schema: z.boolean(), validate: true }, options),
+    );
+    for (const { id, what, row } of jobs) {
+      const first = await asked(f, id);
+      await suspended(node(), id);
+      await f.app.answer(first, true);
+      const second = await asked(f, id, first.number);
+      assert.deepEqual(
+        [second.title, second.payload, second.jsonSchema, second.validated],
+        ["old", 500, ...row[1]],
+        what,
+      );
+      await f.app.answer(second, 300);
+      assert.equal(await f.app.result(id), 300, what);
+    }
+  });
+
+  const invalid: Record<string, Partial<AskOptions>> = {
+    "needs the option jsonSchema": { validate: true },
+    "cannot be validated": { validate: true, jsonSchema: { type: 1 } },
+  };
+  test("fails its job if it cannot be asked again with the schema of a deploy", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const schema = z.custom(() => false);
+    const jobs = await startEach(f, invalid, (run, options) => askAcrossDeploy(run, {}, { ...options, schema }));
+    for (const { id, what } of jobs) {
+      await suspended(node(), id);
+      await f.app.answer(await asked(f, id), true);
+      await assert.rejects(f.app.result(id), { code: "invalid_step", message: new RegExp(what) });
+    }
+  });
+
+  const yes = z.string().regex(/^yes$/i);
+  const shared = z.hostname().meta({ id: "host" });
+  const patterns: Record<string, [schema: Schema, valid: unknown, invalid: unknown]> = {
+    "a flag": [yes, "YES", 1],
+    "a lookahead": [z.array(shared).nullable(), ["example.com"], [1]],
+    "a field named pattern": [z.strictObject({ pattern: yes }), { pattern: "YES" }, { pattern: 1 }],
+    "exclusive alternatives": [z.xor([z.email(), yes]), "YES", 1],
+    "the keys of a record": [z.record(yes, z.tuple([yes])), { YES: ["YES"] }, { YES: [1] }],
+    "the keys of a loose record": [z.looseRecord(z.hostname(), z.number()), { "example.com": 1 }, 1],
+  };
+  test("is validated without the patterns of a derived schema", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const jobs = await startEach(f, patterns, (run, [schema]) => run.ask("text", { schema, validate: true, withinMs }));
+    for (const { id, what, row } of jobs) {
+      const question = await asked(f, id);
+      await assert.rejects(f.app.answer(question, row[2]), { code: "PayloadRejected" }, what);
+      await f.app.answer(question, row[1]);
+      assert.deepEqual(await f.app.result(id), row[1], what);
+    }
+  });
+
   const large = z.string().describe("x".repeat(64 << 10));
-  const forms: Record<string, [options: Partial<AskOptions> & { schema?: Schema }, expected: unknown]> = {
+  const forms: Record<string, [options: Options, expected: unknown]> = {
     "no schema": [{}, undefined],
     "a schema without a JSON form": [{ schema: z.coerce.date() }, undefined],
     "a large schema": [{ schema: large }, undefined],
+    "a pattern": [{ schema: z.string().regex(/a/) }, { type: "string", pattern: "a" }],
+    "its own pattern": [{ jsonSchema: { pattern: "a" }, validate: true }, { pattern: "a" }],
+    "a default with a field named pattern": [
+      { schema: z.any().default({ pattern: "a" }), validate: true },
+      { default: { pattern: "a" } },
+    ],
     "its own JSON Schema": [{ schema: z.string(), jsonSchema: { enum: ["a"] } }, { enum: ["a"] }],
   };
   test("has a form only if there is a JSON Schema", async (t) => {
@@ -97,7 +170,7 @@ void describe("a question", { concurrency: true }, () => {
     for (const { id, what, row } of jobs) assert.deepEqual((await asked(f, id)).jsonSchema, row[1], what);
   });
 
-  const mistakes: Record<string, [options: Partial<AskOptions> & { schema?: Schema }, message: RegExp]> = {
+  const mistakes: Record<string, [options: Options, message: RegExp]> = {
     "a long title": [{ title: "ä".repeat(513) }, /title has 1026 bytes/],
     "a large payload": [{ payload: "x".repeat(3 << 20) }, /payload has \d+ bytes/],
     "a payload that is not JSON": [{ payload: new Map() }, /payload is not JSON: a Map/],
@@ -106,6 +179,8 @@ void describe("a question", { concurrency: true }, () => {
     "validation with a large schema": [{ validate: true, schema: large }, /JSON Schema has \d+ bytes/],
     "a JSON Schema that does not compile": [{ validate: true, jsonSchema: { type: 1 } }, /cannot be validated/],
     "a validator as its JSON Schema": [{ jsonSchema: z.boolean() }, /is a validator/],
+    "a constructor as its schema": [{ schema: String as never }, /neither Boolean nor a validator/],
+    "a JSON Schema as its schema": [{ schema: { type: "string" } as never }, /neither Boolean nor a validator/],
     "a promise for send": [{ send: Promise.resolve() as never }, /send must be a function/],
   };
   test("with a mistake fails its job", async (t) => {
@@ -115,12 +190,32 @@ void describe("a question", { concurrency: true }, () => {
       await assert.rejects(f.app.result(id), { code: "invalid_step", message: row[1] }, what);
   });
 
-  const replays: Record<string, [first: unknown, later: unknown, outcome: unknown]> = {
-    "another order of fields": [{ a: 1, b: 2 }, { b: 2, a: 1 }, true],
-    "a new payload": [undefined, 1, true],
-    "no payload": [1, undefined, true],
-    "another payload": [{ cents: 500 }, { cents: 90_000 }, "step_changed"],
-    "a payload in place of null": [null, 1, "step_changed"],
+  test("in the short form is asked whatever its schema is", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const id = await start(f, (run) => run.ask("old", () => undefined, { schema: String as never, withinMs: 0 }));
+    await assert.rejects(f.app.result(id), { message: /no_answer|no answer/ });
+  });
+
+  const empty = { note: "", fee: 0, gift: false, tags: [], to: { name: "" }, constructor: null };
+  const replays: Record<string, [first: unknown, later: unknown, differs?: string]> = {
+    "another order of fields": [
+      { a: 1, b: 2n ** 60n, c: 1e21 },
+      { c: 1e21, b: 2n ** 60n, a: 1 },
+    ],
+    "a new payload": [undefined, 1],
+    "no payload": [1, undefined],
+    "empty fields": [
+      { cents: 500, old: null },
+      { cents: 500, ...empty },
+    ],
+    "a payload in place of null": [null, 1, "payload"],
+    "another item": [{ items: [{ cents: 500 }] }, { items: [{ cents: 90_000 }] }, "payload.items[0].cents"],
+    "an empty item": [{ items: [1] }, { items: [1, 0] }, "payload.items"],
+    "a new field": [{ cents: 500 }, { cents: 500, fee: 100 }, "payload.fee"],
+    "a missing field": [{ cents: 500, fee: 100 }, { cents: 500 }, "payload.fee"],
+    "another empty value": [{ cents: 0 }, { cents: null }, "payload.cents"],
+    "an object that is partly empty": [{ cents: 500 }, { cents: 500, to: { name: "", bank: 1 } }, "payload.to"],
+    "several fields": [{ b: 1, a: 1 }, { b: 2, a: 2 }, "payload.a"],
   };
   test("that has been answered is replayed unless its payload has changed", async (t) => {
     const f = new Fixture(t, [node()]);
@@ -135,7 +230,28 @@ void describe("a question", { concurrency: true }, () => {
     for (const { id, what, row } of jobs) {
       await f.app.answer(await asked(f, id), true);
       const { result, error } = await f.app.wait(id);
-      assert.equal(result ?? error?.code, row[2], what);
+      const differs = /was asked with another (\S+), so/.exec(error?.message ?? "")?.[1];
+      assert.deepEqual([result ?? error?.code, differs], [row[2] ? "step_changed" : true, row[2]], what);
+    }
+  });
+
+  test("has its payload compared in a later round, and after the outcome of that", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const deployed = new Set<string>();
+    const jobs = await startEach(f, { open: false, answered: true }, async (run) => {
+      await run.ask("approve", { payload: deployed.has(run.id) ? 90_000 : 500, schema: Boolean, withinMs });
+      await run.waitFor("pay");
+    });
+    for (const { id, what, row: answered } of jobs) {
+      const first = await asked(f, id);
+      await f.app.answer(first, "yes");
+      const second = await asked(f, id, first.number);
+      if (answered) await f.app.answer(second, true);
+      await suspended(node(), id);
+      deployed.add(id);
+      await f.app.signal(id, "pay");
+      if (!answered) await f.app.answer(second, true);
+      await assert.rejects(f.app.result(id), { code: "step_changed" }, what);
     }
   });
 
@@ -146,7 +262,9 @@ void describe("a question", { concurrency: true }, () => {
       await run.ask("plain", { schema: z.boolean(), withinMs });
       await run.ask("titled", { title: "Refund?", withinMs });
     });
-    await f.app.answer(await asked(f, id), true);
+    const first = await asked(f, id);
+    await f.app.answer(first, "yes");
+    await f.app.answer(await asked(f, id, first.number), true);
     await assert.rejects(f.app.result(id), { code: "unsupported", message: /"titled".*upgrade the cluster/ });
     assert.doesNotMatch(sent.join(), /"prompt"/);
   });
