@@ -10,12 +10,27 @@ from pydantic_ai import Agent, ApprovalRequired, DeferredToolRequests, RunContex
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
 from pydantic_ai.models.function import FunctionModel
-from pydantic_ai.toolsets import FunctionToolset
+from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
 from support import cli, eventually
 
 from holdfast_sdk.pydantic_ai import HoldfastDurability
 
 DENIED = "The tool call was denied."
+
+
+class CustomToolset(AbstractToolset):
+    """Pydantic AI does not make steps of its calls."""
+
+    id = None
+
+    def __init__(self, tools):
+        self._tools = tools
+
+    async def get_tools(self, ctx):
+        return await self._tools.get_tools(ctx)
+
+    async def call_tool(self, *args):
+        return await self._tools.call_tool(*args)
 
 
 def agent_with(settings, effects, responses):
@@ -40,7 +55,9 @@ def agent_with(settings, effects, responses):
 
     declared = settings.by == "handler" or (settings.by == "deploy" and settings.limit < 500)
     tools = FunctionToolset([Tool(refund, requires_approval=declared)], id="tools")
-    if settings.by == "toolset":
+    if settings.by == "custom":
+        tools = CustomToolset(tools)
+    if settings.by in ("toolset", "custom"):
         tools = tools.approval_required(lambda _, __, args: args["cents"] > settings.limit)
     capabilities = [HoldfastDurability(approval_timeout=settings.timeout)]
     if settings.by in ("handler", "tool"):
@@ -89,7 +106,8 @@ def question(app):
 
 
 @pytest.mark.parametrize(
-    ("by", "version"), [("handler", None), ("toolset", None), ("deploy", 1), ("tool", 1)]
+    ("by", "version"),
+    [("handler", None), ("toolset", None), ("custom", None), ("deploy", 1), ("tool", 1)],
 )
 def test_a_rejection_outlasts_the_need_for_approval(app, play, question, effects, by, version):
     job, settings = play(by, version, [[500]])

@@ -6,12 +6,14 @@ record wins: a question that was asked is obeyed, and a call that has run is not
 
 import asyncio
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, NoReturn
 
 from pydantic_ai import DeferredToolRequests, DeferredToolResults, RunContext, ToolDenied
 from pydantic_ai.capabilities import AbstractCapability, CapabilityOrdering
 from pydantic_ai.exceptions import ApprovalRequired, SkipToolExecution
 from pydantic_ai.messages import ToolCallPart
+from pydantic_ai.toolsets import ToolsetTool, WrapperToolset
 
 from . import _steps
 from ._agent_replay import ToolCall
@@ -112,6 +114,24 @@ class Approvals(AbstractCapability[Any]):
             call = ToolCall(where, self.agent_name, part.tool_call_id)
             if call.question is not None and not call.asked:
                 _abort(call)
+
+
+@dataclass
+class GuardedToolset(WrapperToolset[Any]):
+    """Guards a toolset whose calls Pydantic AI does not make steps, like a custom class."""
+
+    approvals: Approvals
+
+    async def call_tool(
+        self, name: str, tool_args: dict[str, Any], ctx: RunContext[Any], tool: ToolsetTool[Any]
+    ) -> Any:
+        async def guard(where: Position) -> None:
+            call = ToolCall(where, self.approvals.agent_name, ctx.tool_call_id)
+            await self.approvals.guard(call, name, ctx.tool_call_approved)
+
+        if where := position.get():
+            await run_on(where.frame.attempt.loop, lambda: guard(where))
+        return await super().call_tool(name, tool_args, ctx, tool)
 
 
 def _title_of(tool: str, metadata: Mapping[str, Any]) -> str:

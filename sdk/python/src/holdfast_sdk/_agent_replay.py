@@ -27,6 +27,7 @@ from ._trace import name_of
 from ._values import Message
 
 _REQUEST, _STREAMED_REQUEST = "__model.request", "__model.request_stream"
+_APPROVE = "__approve"
 # What remains of the name of a first request or a tool call without its agent and its toolset.
 _ROLE = re.compile(r"(__model\.request).* #1$|(\.call_tool.*)")
 
@@ -66,7 +67,13 @@ def count_tool_calls(where: Position, agent: str, result: Any) -> None:
 
 
 def _approval_name(agent: str, call_id: str | None) -> str:
-    return _with_tool_call(f"{agent}__approve", call_id)
+    return _with_tool_call(agent + _APPROVE, call_id)
+
+
+def has_approvals(where: Position) -> bool:
+    """Reports whether the job may have asked for the approval of a tool call."""
+    paths = list(attempt_of(where.frame).journal.calls)  # a sync handler has another thread
+    return any(_APPROVE in path for path in paths)
 
 
 class ToolCall:

@@ -52,14 +52,16 @@ from pydantic_ai.messages import (
 )
 from pydantic_ai.models import Model, ModelRequestParameters
 from pydantic_ai.tools import AgentDepsT
+from pydantic_ai.toolsets import AbstractToolset
 
 from . import _steps
-from ._agent_approvals import Approvals
+from ._agent_approvals import Approvals, GuardedToolset
 from ._agent_replay import (
     Request,
     ToolCall,
     check_renamed,
     count_tool_calls,
+    has_approvals,
     response_in,
     step_name,
 )
@@ -146,6 +148,16 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
             return bound
         approvals = Approvals(self.name or agent.name or "", self._approval_timeout)
         return CombinedCapability([approvals, bound])
+
+    def get_wrapper_toolset(
+        self, toolset: AbstractToolset[AgentDepsT]
+    ) -> AbstractToolset[AgentDepsT] | None:
+        durable, where = super().get_wrapper_toolset(toolset), position.get()
+        if where is None or not has_approvals(where):
+            return durable
+        approvals = Approvals(self.name, self._approval_timeout)
+        # This skips the durable toolsets, whose calls the backend guards.
+        return (durable or toolset).visit_and_replace(lambda leaf: GuardedToolset(leaf, approvals))
 
     @property
     def in_durable_context(self) -> bool:
