@@ -56,6 +56,10 @@ func TestJobHistory_FindsTheTracebackOfARepeatedFailure(t *testing.T) {
 		return journal.Entry{Kind: journal.KindTraceback, Error: &journal.Error{Code: "busy", Message: message}, Details: &journal.Details{Traceback: message + ".py"}}
 	}
 	d.job("p", note("a"), note("b"))
-	d.failBecause("p", "a")
+	lease := d.claim("p", "worker")
+	failure := registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExecution, Code: "busy", Message: "a"}
+	if _, err := d.CompleteProcess(t.Context(), "p", failure, lease.Fence()); err != nil {
+		t.Fatal(err)
+	}
 	d.sees("job history p", "latest traceback, of the handler: busy: a a.py")
 }
