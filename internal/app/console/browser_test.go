@@ -112,8 +112,9 @@ func (b *browser) press(keys string) {
 // as well.
 func (b *browser) shortcut(key string) {
 	b.t.Helper()
+	text := strings.Replace(key, "Enter", "\r", 1)
 	for _, event := range []input.DispatchKeyEventParams{
-		{Type: input.DispatchKeyEventTypeKeyDown, Key: key, Text: key}, {Type: input.DispatchKeyEventTypeKeyUp, Key: key},
+		{Type: input.DispatchKeyEventTypeKeyDown, Key: key, Text: text}, {Type: input.DispatchKeyEventTypeKeyUp, Key: key},
 	} {
 		if _, err := chromedp.Call(b.ctx, input.DispatchKeyEvent, event); err != nil {
 			b.t.Fatal(err)

@@ -154,6 +154,8 @@ func testFailedTool(t *testing.T, s *site, b *browser) {
 		b.press(kb.Escape)
 		b.focused("[role=tree]", "")
 	})
+	b.click("Continue")
+	b.see("It keeps its ID, and small-model.")
 }
 
 // tabTo presses the tab key until the focus is on such an element.
@@ -211,6 +213,31 @@ func testHandlerTraceback(t *testing.T, s *site, b *browser) {
 	b.openDetails()
 	b.see("fencing token", "Disposition")
 	b.accessible()
+}
+
+func testRepeatedTraceback(t *testing.T, s *site, b *browser) {
+	s.submit(t, "relapse", "relapse")
+	// An empty place stands for a note that is not stored again.
+	fail := func(message, place string) {
+		claimed := s.next(t, "relapse")
+		if place != "" {
+			failure := &journal.Error{Code: work.FailureHandler, Message: message}
+			record(t, s, "relapse", journal.Entry{Kind: journal.KindTraceback, Error: failure, Details: &journal.Details{Traceback: "    at " + place + ":1:1"}})
+		}
+		retry := registry.Retry{NotBefore: registry.Moment{AfterMs: 1}, Failure: &registry.RunFailure{Code: work.FailureHandler, Message: message}}
+		check(t, s.ReleaseForRetry(t.Context(), completion(claimed), retry))
+		b.open("process?id=relapse")
+	}
+	fail("A", "first.ts")
+	fail("B", "second.ts")
+	fail("A", "")
+	b.cells(".part > .traceback .own", "    at first.ts:1:1")
+
+	// The same error now comes from two places.
+	fail("A", "third.ts")
+	b.cells(".part > .traceback .own", "    at third.ts:1:1")
+	fail("A", "")
+	b.panelHas("This attempt stored no new traceback.", "third.ts", "first.ts")
 }
 
 func testHostileDetails(t *testing.T, s *site, b *browser) {

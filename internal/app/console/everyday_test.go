@@ -41,6 +41,7 @@ func TestEveryDay(t *testing.T) {
 		{"repairs keep a delay, and say so", testRepairsKeepDelays},
 		{"a job that has recovered is not shown as failing", testARecoveredJobIsNotFailing},
 		{"failures are grouped by kind and cause, and repaired by group", testFailureGroups},
+		{"lists show and group by the innermost error", testInnermostErrors},
 		{"long numbers keep their digits", testLongNumbers},
 		{"an open question has a deadline and can be answered", testOpenQuestions},
 		{"the focus is never lost", testFocus},

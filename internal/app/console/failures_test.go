@@ -47,3 +47,20 @@ func testFailureGroups(t *testing.T, s *site, b *browser) {
 		t.Errorf("%d have failed, want the 3 that were declined", len(left.Items))
 	}
 }
+
+func testInnermostErrors(t *testing.T, s *site, b *browser) {
+	for i, message := range []string{
+		`step 'tools/call pyd_ai_ab' failed: handler_failed: KeyError: 0`,
+		`step "ann's call" failed: handler_failed: step 'tool "cd"' failed: handler_failed: KeyError: 0`,
+		`step "say \"ef\"" failed: handler_failed: KeyError: 0`,
+		`look up: step "tool" failed: step_timeout: too slow`,
+	} {
+		id := fmt.Sprint("wrapped-", i)
+		s.submit(t, "wrapped", id)
+		s.fail(t, id, work.FailureHandler, message)
+	}
+	b.open("processes?status=failed&kind=wrapped")
+	b.cells(".processes td.told", "step_timeout: look up: too slow,KeyError: 0,KeyError: 0,KeyError: 0")
+	b.open("failures?kind=wrapped")
+	b.cells(".failures .detail", "KeyError: 0 wrapped-2 and 2 similar,step_timeout: look up: too slow wrapped-3")
+}

@@ -57,6 +57,10 @@ func TestInbox(t *testing.T) {
 		{"keyboard", testApproveByKeyboard},
 		{"cards keep their place", testCardsKeepTheirPlace},
 		{"form", testAnswerForm},
+		{"defaults", testFormDefaults},
+		{"form and JSON", testFormAndJSON},
+		{"formats and patterns", testFormatsAndPatterns},
+		{"asked again", testAskedAgain},
 		{"schemas", testSchemas},
 		{"failed answers", testFailedAnswers},
 		{"hostile text", testHostileQuestion},
@@ -239,7 +243,8 @@ func testAnswerForm(t *testing.T, in *inbox) {
 	in.click("Send answer")
 	in.see("pay_by needs a value.")
 	in.focused("select", "voucher")
-	in.press(kb.ArrowDown + kb.ArrowDown + kb.Tab + "0" + kb.Enter)
+	in.press(kb.ArrowDown + kb.ArrowDown + kb.Tab + "0")
+	in.click("Send answer")
 	in.see("Cents must be more than 0.")
 	in.typeInto("[name=field-1]", "18446744073709551615")
 	in.typeInto("[name=field-3]", "by ph")
@@ -279,6 +284,7 @@ func testSchemas(t *testing.T, in *inbox) {
 		`{"type":"object","properties":{"a":{"type":"string"}},"additionalProperties":true}`:  "",
 		`{"type":"object","properties":{"a":{"type":"string"}},"required":["b"]}`:             "",
 		`{"type":"object","properties":{"a":{"type":"array"}}}`:                               "",
+		`{"anyOf":[{"type":"number"},{"type":"string"}]}`:                                     `value "1"`,
 		`{"anyOf":[{"type":"string"},{"type":"number"}]}`:                                     "",
 		`{"anyOf":[{"$ref":"#"},{"$ref":"#"},{"$ref":"#"},{"$ref":"#"},{"$ref":"#"}]}`:        "",
 		`{"$ref":"#/nowhere"}`:                      "",
@@ -294,7 +300,8 @@ func testSchemas(t *testing.T, in *inbox) {
 }
 
 func testFailedAnswers(t *testing.T, in *inbox) {
-	in.ask("ask", "code-1", asking{Schema: `{"type":"string","pattern":"^[A-Z]+$"}`, Validate: true})
+	// The form leaves a pattern with a group to the cluster.
+	in.ask("ask", "code-1", asking{Schema: `{"type":"string","pattern":"^([A-Z]+)$"}`, Validate: true})
 	in.openOwn()
 	in.typeInto("[name=field-0]", "lower"+kb.Enter)
 	in.see("The answer does not match the schema:")
@@ -302,7 +309,7 @@ func testFailedAnswers(t *testing.T, in *inbox) {
 
 	in.site.front.reject("AnswerJob", http.StatusForbidden, "PermissionDenied")
 	in.press(kb.Enter)
-	in.see("Your token may not answer questions.")
+	in.see("Your token may not answer questions.", "such as a submitter’s")
 
 	// The answer arrives, and its response is lost.
 	in.site.front.answers.Store("AnswerJob", answer(func(request string) (int, any) {
@@ -317,7 +324,7 @@ func testFailedAnswers(t *testing.T, in *inbox) {
 	in.returns("code-1", `"UPPER"`)
 	in.site.front.answers.Delete("AnswerJob")
 	in.press(kb.Enter)
-	in.see("The job has your answer.")
+	in.see("Your answer is recorded.")
 
 	// Another person is faster.
 	in.site.front.answers.Clear()

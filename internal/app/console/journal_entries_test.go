@@ -91,7 +91,7 @@ func TestThePanelTellsEntriesApart(t *testing.T) {
 	})
 
 	b.open("processes?look=1")
-	b.see("step pay/wallet failed 3 times: bank_down: no route; retrying step pay/wallet in")
+	b.see("bank_down: no route; step pay/wallet failed 3 times; retrying step pay/wallet in")
 	b.await("the job is marked as failing", `document.querySelector('.processes .mark.failing') !== null`)
 	b.fine()
 }

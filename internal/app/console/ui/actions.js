@@ -11,27 +11,27 @@ import { count, list, noun, span, within } from './words.js'
 
 const names = (all) => list(all.map((name) => short(name)))
 
-// actionsOf returns what can be done to a process now.
-export function actionsOf(record, lease) {
+// actionsOf returns what can be done to a process now. titles has the display names of its steps.
+export function actionsOf(record, lease, titles) {
   const id = record.id
   if (record.status.state !== 'running') {
-    return [record.status.state !== 'completed' && { name: 'Continue', act: () => goOn(id, noun(record)) }, { name: 'Retry', act: () => again(record) }].filter(Boolean)
+    return [record.status.state !== 'completed' && { name: 'Continue', act: () => goOn(id, noun(record), titles) }, { name: 'Retry', act: () => again(record) }].filter(Boolean)
   }
   const held = lease && lease.expires_at_epoch_ms > now()
   return [
     !held && (record.runs?.not_before_ms || record.runs?.parked) && { name: 'Release', act: () => runNow(id, noun(record)) },
     signals(record).length > 0 && { name: 'Signal', act: () => signal(record) },
-    lease && { name: 'Take from worker', act: () => release(id, lease, noun(record)) },
+    lease && record.view?.phase !== 'queued' && { name: 'Take from worker', act: () => release(id, lease, noun(record)) },
     { name: 'Cancel', act: () => cancel(record, noun(record)) },
   ].filter(Boolean)
 }
 
-const goOn = (id, job) => ask({
+const goOn = (id, job, titles) => ask({
   title: `Continue ${short(id)}?`,
   async text() {
     const { kept, children, handled, handled_by: ancestor, not_before_ms: due } = await call('PreviewContinue', { process_id: id })
     return [
-      `Starts a new generation of this ${job}. It keeps its ID${kept.length > 0 ? `, and ${list(kept)}` : ''}. Its attempt count is reset.`,
+      `Starts a new generation of this ${job}. It keeps its ID${kept.length > 0 ? `, and ${list(kept.map((path) => titles.get(path) ?? path))}` : ''}. Its attempt count is reset.`,
       due ? `It keeps its delay, and is ready ${within(due, now())}.` : 'It is ready immediately.',
       children > 0 && `${count(children, 'child is', 'children are')} continued with it.`,
       handled.length > 0 && `The failure of ${names(handled)} is kept, because this ${job} has handled it.`,
@@ -146,7 +146,7 @@ export function typedValue(text) {
   try {
     return parse(text)
   } catch {
-    throw new Error('The value is not valid JSON. Strings need double quotes.')
+    throw new Error('The value is not valid JSON. Check its commas, and that strings have double quotes.')
   }
 }
 

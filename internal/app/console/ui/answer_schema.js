@@ -2,7 +2,8 @@
 // Reads the JSON Schema of an answer as the fields of a form, and what was typed into them as a value.
 
 import { isNumber, parse } from './json.js'
-import { fromField, json, toField } from './text.js'
+import { fromField, fromSigns, json, toField, visible } from './text.js'
+import { formats, violates } from './text_formats.js'
 
 /**
  * @typedef {Record<string, any>} Schema
@@ -12,6 +13,7 @@ import { fromField, json, toField } from './text.js'
  * @property {string} label
  * @property {Schema} schema Without references, and without its alternative null.
  * @property {unknown[] | undefined} choices The values of a boolean or an enum.
+ * @property {boolean} multiline
  * @property {boolean} nullable
  * @property {boolean} required
  *
@@ -62,8 +64,12 @@ class Resolver {
     if (listOf(allOf).length > 1) return [{}]
     const inner = reference === undefined ? allOf ?? anyOf ?? oneOf : [this.target(reference)]
     if (inner === undefined) return Array.isArray(own.type) ? own.type.map((type) => ({ ...own, type })) : [own]
-    // The title of a definition is the name of a type, which does not label a field.
-    return listOf(inner).flatMap((part) => this.alternatives(part, level + 1)).map((part) => ({ ...part, title: undefined, ...own }))
+    // The title of a definition is the name of a type, which does not label a field. That of a
+    // constant among several names a choice.
+    return listOf(inner).flatMap((part) => this.alternatives(part, level + 1)).map((part) => {
+      const choiceTitle = inner.length > 1 && 'const' in part ? part.title : undefined
+      return { choiceTitle, ...part, title: undefined, ...own }
+    })
   }
 
   /**
@@ -75,9 +81,13 @@ class Resolver {
     const all = this.alternatives(given)
     const others = all.filter((part) => part.type !== 'null' && part.const !== null)
     const nullable = others.length < all.length || others.some((part) => valuesOf(part)?.includes(null))
+    // A decimal is a number or a string, and only the string keeps its digits in every decoder.
+    const isDecimal = others.map((part) => part.type).join() === 'number,string' && !others.some(valuesOf)
+    if (isDecimal) return { schema: others[1], nullable }
     if (others.length === 0 || !others.every(valuesOf)) return { schema: others.length === 1 ? others[0] : {}, nullable }
     const values = new Set(others.flatMap(valuesOf).filter((value) => value !== null))
-    return { schema: { ...others[0], enum: [...values] }, nullable }
+    const choiceTitles = new Map(others.map((part) => [part.const, part.choiceTitle]))
+    return { schema: { ...others[0], enum: [...values], choiceTitles }, nullable }
   }
 }
 
@@ -93,7 +103,8 @@ function fieldOf({ schema, nullable }, name, required) {
   const simple = choices ? Array.isArray(choices) && choices.length > 0 && choices.length <= mostChoices : ['string', 'number', 'integer'].includes(schema.type)
   if (!simple) return undefined
   const label = typeof schema.title === 'string' && schema.title.trim() ? schema.title : name.trim() || json(name)
-  return { name, label: String(label), schema, choices, nullable, required }
+  const multiline = !choices && typeof schema.default === 'string' && schema.default.includes('\n')
+  return { name, label: String(label), schema, choices, multiline, nullable, required }
 }
 
 /**
@@ -119,12 +130,39 @@ export function formOf(root) {
 }
 
 /**
- * Returns what a field holds at first. That of a choice is its index.
+ * Returns the text that stands for a value in a field, if there is one. That of a choice is its index.
+ * @param {Field} field
+ * @param {unknown} value
+ * @returns {string | undefined}
+ */
+function textOf({ schema, choices, multiline, nullable }, value) {
+  if (value === null) return nullable ? '' : undefined
+  if (choices) {
+    const index = choices.findIndex((choice) => json(choice) === json(value))
+    return index < 0 ? undefined : String(index)
+  }
+  if (schema.type !== 'string') return isNumber(value) ? String(value) : undefined
+  if (typeof value !== 'string' || value === '' && nullable) return undefined
+  return multiline ? value.split('\n').map(visible).join('\n') : toField(value)
+}
+
+/**
+ * Returns what a field holds at first.
  * @param {Field} field
  */
-export function initialText({ schema, choices }) {
-  if (choices) return String(choices.findIndex((choice) => json(choice) === json(schema.default))).replace('-1', '')
-  return typeof schema.default === 'string' || isNumber(schema.default) ? toField(String(schema.default)) : ''
+export const initialText = (field) => textOf(field, field.schema.default) ?? ''
+
+/**
+ * Returns the texts of the fields for an answer, or nothing if the form cannot show all of it.
+ * @param {Form} form
+ * @param {unknown} answer
+ * @returns {string[] | undefined}
+ */
+export function textsOf({ shape, fields }, answer) {
+  const values = shape === 'object' ? answer : { [fields[0].name]: answer }
+  if (!isObject(values) || !Object.keys(values).every((name) => fields.some((field) => field.name === name))) return undefined
+  const texts = fields.map((field) => Object.hasOwn(values, field.name) ? textOf(field, values[field.name]) : initialText(field))
+  return texts.every((text) => text !== undefined) ? texts : undefined
 }
 
 /** What is wrong with the text of a field. */
@@ -167,21 +205,32 @@ function numberOf(field, text) {
  * @param {string} text
  */
 function stringOf(field, text) {
-  const { minLength, maxLength } = field.schema
+  const { minLength, maxLength, pattern } = field.schema
   const length = [...text].length
   if (length < minLength) throw new FieldError(field, length === 0 ? 'needs a value' : `must have at least ${minLength} characters`)
   if (length > maxLength) throw new FieldError(field, `must have at most ${maxLength} characters`)
+  const format = formats.get(field.schema.format)
+  if (format && !format.accepts(text)) throw new FieldError(field, `must be ${format.name}, such as ${format.example}`)
+  if (typeof pattern === 'string' && violates(text, pattern)) throw new FieldError(field, `must match the pattern ${pattern}`)
   return text
 }
+
+/**
+ * Reports whether a field may be left out. One with a default may not, because the job would then get
+ * a value that the form no longer shows.
+ * @param {Field} field
+ */
+export const mayBeOmitted = (field) => !field.required && initialText(field) === ''
 
 /**
  * Reports whether a field must be filled in. In an object, the empty string is an ordinary value of a text.
  * @param {Form} form
  * @param {Field} field
  */
-export function needsValue(form, { schema, choices, nullable, required }) {
+export function needsValue(form, field) {
+  const { schema, choices, nullable } = field
   const plainText = schema.type === 'string' && !choices && !schema.format && !schema.pattern && !(schema.minLength > 0)
-  return required && !nullable && !(plainText && form.shape === 'object')
+  return !mayBeOmitted(field) && !nullable && !(plainText && form.shape === 'object')
 }
 
 /**
@@ -192,13 +241,15 @@ export function needsValue(form, { schema, choices, nullable, required }) {
  */
 function valueOf(form, field, typed) {
   const { schema, choices } = field
-  const text = fromField(typed)
+  const text = field.multiline ? fromSigns(typed) : fromField(typed)
   if (text !== '') return choices ? choices[Number(text)] : schema.type === 'string' ? stringOf(field, text) : numberOf(field, text)
   if (needsValue(form, field)) throw new FieldError(field, 'needs a value')
   if (field.nullable) return null
-  // Leaving out a text that was cleared would bring its default back.
-  return schema.type === 'string' && !choices && (field.required || schema.default) ? stringOf(field, '') : undefined
+  return mayBeOmitted(field) ? undefined : ''
 }
+
+/** @type {(form: Form, values: unknown[]) => unknown} */
+const assembled = (form, values) => form.shape === 'object' ? Object.fromEntries(form.fields.map(({ name }, i) => [name, values[i]])) : values[0]
 
 /**
  * Returns the answer for the texts of the fields, or throws a {@link FieldError}.
@@ -206,6 +257,21 @@ function valueOf(form, field, typed) {
  * @param {string[]} texts
  */
 export function answerOf(form, texts) {
-  const values = form.fields.map((field, i) => valueOf(form, field, texts[i]))
-  return form.shape === 'object' ? Object.fromEntries(form.fields.map(({ name }, i) => [name, values[i]])) : values[0]
+  return assembled(form, form.fields.map((field, i) => valueOf(form, field, texts[i])))
+}
+
+/**
+ * Returns the contents of a form as JSON. A field that is not valid yet has its text.
+ * @param {Form} form
+ * @param {string[]} texts
+ */
+export function draftOf(form, texts) {
+  const values = form.fields.map((field, i) => {
+    try {
+      return valueOf(form, field, texts[i])
+    } catch {
+      return fromField(texts[i]) || undefined
+    }
+  })
+  return json(assembled(form, values), 2) ?? ''
 }

@@ -4,7 +4,7 @@
 import { now } from './api.js'
 import { h } from './dom.js'
 import { short } from './text.js'
-import { errorView, headline, sameError, tracebackOf, tracedIn } from './traceback.js'
+import { errorView, handlerTraces, headline, sameError, tracebacksOf } from './traceback.js'
 import { amountsTold } from './usage.js'
 import { whenWhole } from './values.js'
 import { count, dayAndClock, elapsed } from './words.js'
@@ -23,7 +23,7 @@ import { count, dayAndClock, elapsed } from './words.js'
  * @property {(string | false)[]} facts
  * @property {Failure} [error]
  * @property {Event} [event] The one that has the whole error.
- * @property {Event} [traced] The one that has its traceback.
+ * @property {Event[]} traced Those that may have its traceback.
  */
 
 /** @type {Record<string, string>} */
@@ -54,7 +54,7 @@ export function stepAttempts(events) {
       facts: [took > 0 && `ran ${elapsed(took)}`, usage && `used ${amountsTold(usage)}`, pending && `next run at ${dayAndClock(due, now())}`],
       error,
       event,
-      traced: traceback && event,
+      traced: traceback ? [event] : [],
     }
   })
 }
@@ -69,7 +69,8 @@ export const mostLeases = 8
  * @param {Event[]} tracebacks
  * @returns {Attempt[]}
  */
-export function jobAttempts({ runs = {}, status }, lease, tracebacks) {
+export function jobAttempts(record, lease, tracebacks) {
+  const { runs = {}, status } = record
   const leases = [...runs.past_leases ?? []]
   const allKnown = leases.length < mostLeases || runs.attempts <= leases.length
   if (lease && !leases.some((held) => held.fencing_token === lease.fencing_token)) {
@@ -90,11 +91,11 @@ export function jobAttempts({ runs = {}, status }, lease, tracebacks) {
     const outcome = error ? 'failed' : status.state === 'running' ? '' : status.state
     return {
       key: `token ${group[0].fencing_token}`,
-      at: group[0].claimed_at_ms,
+      at: (error ? last : group[0]).claimed_at_ms, // a failure can come days after the first start
       text: ['Attempt', allKnown && i + 1, outcome].filter(Boolean).join(' '),
       facts: [`ran ${elapsed(ran)} on ${short(last.owner_id)}`, group.length > 1 && count(group.length - 1, 'wake-up')],
       error,
-      traced: error && tracedIn(tracebacks, error),
+      traced: error ? handlerTraces(tracebacks, record, error, last.ended_at_ms) : [],
     }
   })
 }
@@ -137,10 +138,10 @@ function attemptError({ key, error = {}, event, traced }, history, previous, rea
   const repeated = sameError(error, previous) || previous && headline(previous) === text
   const label = repeated ? h('span', { class: 'detail' }, 'The same error') : h('span', { class: 'alarm' }, short(text, 160))
   const abridged = short(text, 160) !== text || error.message?.trim().includes('\n')
-  if (!traced && !abridged) return h('p', {}, label)
+  if (traced.length === 0 && !abridged) return h('p', {}, label)
   const open = reading.unfolded.has(key)
   const message = () => errorView(event?.line.error ?? error)
   return h('details', { open },
     h('summary', { onclick: () => reading.unfold(key) }, label),
-    open && [abridged && (event ? whenWhole(history, event, message) : message()), traced && tracebackOf(history, traced)])
+    open && [abridged && (event ? whenWhole(history, event, message) : message()), tracebacksOf(history, traced)])
 }

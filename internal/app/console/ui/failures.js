@@ -9,7 +9,7 @@ import { changed, field, h } from './dom.js'
 import { lasts, queryOf, withDefaultRoots } from './query.js'
 import { processLink } from './rows.js'
 import { short } from './text.js'
-import { ago, count, failing, failure, number } from './words.js'
+import { ago, count, failing, failure, innermost, number } from './words.js'
 
 /**
  * @typedef {import('./history.js').ProcessRecord} ProcessRecord
@@ -34,7 +34,11 @@ const mostMessages = 3
 function failureOf(record) {
   const { attempt, step } = failing(record)
   const cause = record.status.await_output ?? (step && !(attempt?.at_ms >= step.at_ms) ? step : attempt)
-  return cause && { id: record.id, code: cause.code ?? '', message: cause.message ?? '', at: record.ended_at_ms || cause.at_ms }
+  if (!cause) return undefined
+  const inner = innermost(cause)
+  // The heading of the group has the outer code.
+  const message = failure({ code: inner.code === cause.code ? '' : inner.code, message: inner.message })
+  return { id: record.id, code: cause.code ?? '', message, at: record.ended_at_ms || cause.at_ms }
 }
 
 /**
@@ -147,7 +151,7 @@ function messages({ failures, count: total }) {
   const sample = failures.length < total ? ` of the newest ${number(failures.length)}` : ''
   return [
     sorted.slice(0, mostMessages).map(([{ id, message }, ...others]) => h('p', { class: 'detail' },
-      short(failure({ code: 'failed', message }), 160), ' ', h('small', {}, processLink(id), others.length > 0 && ` and ${number(others.length)} similar${sample}`))),
+      short(message, 160), ' ', h('small', {}, processLink(id), others.length > 0 && ` and ${number(others.length)} similar${sample}`))),
     sorted.length > mostMessages && h('p', {}, h('small', {}, `and ${count(sorted.length - mostMessages, 'other message')}`)),
   ]
 }

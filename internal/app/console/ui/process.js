@@ -68,7 +68,7 @@ export function show(data) {
       h('h1', {}, short(record.id)),
       h('p', {}, stateMark(record), h('span', {}, summary(withTitles(record, history), lease))),
       data.alone && h('p', {}, h('a', { href: 'workers', class: 'alarm' }, sentence(noWorker))),
-      h('div', { class: 'actions' }, actionsOf(record, lease).map(({ name, act }) => action(name, null, act)))),
+      h('div', { class: 'actions' }, actionsOf(record, lease, history.titles).map(({ name, act }) => action(name, null, act)))),
     h('dl', { class: 'figures', 'data-key': 'figures' },
       fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, short(record.identity.kind))),
       fact('Submitted', instant(record.created_at_ms)),

@@ -3,7 +3,7 @@
 // here and not only in the page, so that no refresh can lose it.
 
 import { typedValue } from './actions.js'
-import { answerOf, FieldError, formOf, initialText, needsValue } from './answer_schema.js'
+import { answerOf, draftOf, FieldError, formOf, initialText, mayBeOmitted, needsValue, textsOf } from './answer_schema.js'
 import { call, forget, now } from './api.js'
 import { announce, refresh } from './app.js'
 import { random } from './ask.js'
@@ -11,6 +11,7 @@ import { h, update } from './dom.js'
 import { payloadView } from './payload.js'
 import { processLink } from './rows.js'
 import { json, short, spaced, visible } from './text.js'
+import { formats } from './text_formats.js'
 import { instant, within } from './words.js'
 
 /**
@@ -29,7 +30,7 @@ import { instant, within } from './words.js'
 
 /** @type {Record<string, string>} */
 const problems = {
-  PermissionDenied: 'Your token may not answer questions. Log in with that of an operator.',
+  PermissionDenied: 'Your token may not answer questions. Log in with one that may signal jobs of this kind, such as a submitter’s.',
   Unsupported: 'Questions cannot be answered here until all nodes are upgraded. Use holdfast job answer.',
 }
 
@@ -37,11 +38,17 @@ const problems = {
 const closedCodes = ['ReplayConflict', 'Terminal', 'NotFound']
 const unknownCodes = ['Unreachable', 'OutcomeUnknown']
 
-/** @type {Record<string, string>} */
-const examples = { 'date-time': '2026-03-01T14:30:00Z', date: '2026-03-01', time: '14:30:00Z' }
-
 /** @type {(choice: unknown) => string | undefined} */
-const choiceName = (choice) => typeof choice === 'boolean' ? choice ? 'Yes' : 'No' : typeof choice === 'string' && choice ? spaced(choice) : json(choice)
+const valueName = (choice) => typeof choice === 'boolean' ? choice ? 'Yes' : 'No' : typeof choice === 'string' && choice ? spaced(choice) : json(choice)
+
+/**
+ * @param {import('./answer_schema.js').Field} field
+ * @param {unknown} choice
+ */
+function choiceName({ schema }, choice) {
+  const title = schema.choiceTitles instanceof Map && schema.choiceTitles.get(choice)
+  return typeof title === 'string' && title.trim() ? title : valueName(choice)
+}
 
 /** About the time in which a reader notices that a card has moved. */
 const reactionMs = 700
@@ -65,6 +72,13 @@ export class QuestionCard {
     /** How this browser's answer has closed the question. */
     this.outcome = ''
     this.problem = ''
+    /** An answer was sent, and no response has said whether it was recorded. */
+    this.inDoubt = false
+    this.edited = false
+    /** This browser has shown an earlier round of the question. */
+    this.askedAgain = false
+    /** It has shown a later one. */
+    this.superseded = false
     /** A page that has the questions of several jobs names the job. */
     this.namesJob = false
     this.movedAt = -Infinity
@@ -115,16 +129,23 @@ export class QuestionCard {
   contents() {
     const { process_id: job, kind, name } = this.question
     const origin = [this.namesJob && processLink(job), this.namesJob && kind && short(kind), this.title !== name && short(name)].filter(Boolean)
+    const problem = this.problemText()
     return h('div', { class: this.closed ? 'question closed' : 'question' },
       h('div', {},
         h('h3', {}, this.title),
         origin.length > 0 && h('p', { class: 'hint' }, origin.map((part, i) => [i > 0 && ' · ', h('bdi', {}, part)])),
+        this.askedAgain && h('p', { class: 'hint' }, h('em', {}, 'Asked again.'), ' If the job could not use an earlier answer, its page says why.'),
         this.payload()),
       h('form', { novalidate: true, onsubmit: (/** @type {Event} */ event) => this.submit(event) },
         this.status(),
         h('div', { class: 'fields' }, this.inJSON ? this.jsonControl() : this.form?.shape !== 'decision' && this.form?.fields.map((_, i) => this.control(i))),
         h('div', { class: 'answers' }, this.buttons()),
-        h('p', { class: 'problem', role: 'alert', tabindex: this.problem.length > 100 && 0 }, this.problem)))
+        h('p', { class: 'problem', role: 'alert', tabindex: problem.length > 100 && 0 }, problem)))
+  }
+
+  problemText() {
+    if (this.inDoubt && this.closed) return 'This answer may have been recorded. The job’s page shows the answer that it has.'
+    return this.problem
   }
 
   /** The status always has two lines, so that the card keeps its height. */
@@ -133,7 +154,8 @@ export class QuestionCard {
     /** @type {(first: unknown, second: string) => Element} */
     const lines = (first, second) => h('div', { class: 'status' }, h('p', {}, first), h('p', { class: 'hint' }, second))
     if (this.sending) return lines('Sending…', '')
-    if (this.outcome) return lines(h('b', {}, this.outcome), 'The job has your answer.')
+    if (this.superseded && this.closed) return lines(h('em', {}, 'The job has asked again'), 'The new question is further down.')
+    if (this.outcome) return lines(h('b', {}, this.outcome), 'Your answer is recorded.')
     if (!this.listed) return lines(h('b', {}, 'No longer open'), 'It was answered, expired or canceled.')
     if (!due) return lines('No deadline yet', 'The question is being sent.')
     if (due <= now()) return lines(h('em', {}, 'The deadline has passed'), instant(due))
@@ -148,22 +170,43 @@ export class QuestionCard {
     const needed = needsValue(form, field)
     const props = {
       name: `field-${i}`, required: needed,
-      oninput: (/** @type {{target: HTMLInputElement}} */ { target }) => void (this.texts[i] = target.value),
+      oninput: (/** @type {{target: HTMLInputElement}} */ { target }) => {
+        this.texts[i] = target.value
+        this.edited = true
+      },
+      // Enter would send the fields that the reader has not come to yet.
+      onkeydown: (/** @type {KeyboardEvent} */ event) => {
+        if (event.key === 'Enter' && form.fields.length > 1 && !field.multiline) event.preventDefault()
+      },
     }
-    const control = field.choices
-      ? h('select', props,
-        h('option', { value: '' }, needed ? 'Choose…' : 'None'),
-        field.choices.map((choice, n) => h('option', { value: n, selected: this.texts[i] === String(n) }, choiceName(choice))))
-      : h('input', { ...props, value: this.texts[i], readonly: this.locked, autocomplete: 'off', placeholder: placeholder(type, format) })
+    const textProps = { ...props, readonly: this.locked, autocomplete: 'off', placeholder: placeholder(type, format) }
     return h('label', { 'data-key': props.name },
-      h('span', {}, field.label, !needed && ' (optional)'), control, typeof description === 'string' && h('small', {}, description))
+      h('span', {}, field.label, (field.nullable || mayBeOmitted(field)) && ' (optional)'),
+      field.choices && h('select', props, this.options(field, this.texts[i])),
+      field.multiline && h('textarea', { ...textProps, rows: 6 }, withLineBreaks(this.texts[i])),
+      !field.choices && !field.multiline && h('input', { ...textProps, value: this.texts[i] }),
+      typeof description === 'string' && h('small', {}, description))
+  }
+
+  /**
+   * A select cannot be read-only, and a disabled one would lose the focus. So its other options are disabled.
+   * @param {import('./answer_schema.js').Field} field
+   * @param {string} chosen
+   */
+  options(field, chosen) {
+    /** @type {(value: string, name: string | undefined) => Element} */
+    const option = (value, name) => h('option', { value, selected: value === chosen, disabled: this.locked && value !== chosen }, name)
+    const empty = emptyChoice(field)
+    return [empty !== undefined && option('', empty), field.choices?.map((choice, n) => option(String(n), choiceName(field, choice)))]
   }
 
   jsonControl() {
     const { schema } = this.question
-    const oninput = (/** @type {{target: HTMLTextAreaElement}} */ { target }) => void (this.jsonText = target.value)
-    // A text area has line breaks, which h would show as signs.
-    const text = document.createTextNode(this.jsonText)
+    const oninput = (/** @type {{target: HTMLTextAreaElement}} */ { target }) => {
+      this.jsonText = target.value
+      this.edited = true
+    }
+    const text = withLineBreaks(this.jsonText)
     return [
       h('label', { 'data-key': 'json' }, h('span', {}, 'Answer (JSON)'), h('textarea', { name: 'json', rows: 3, required: true, readonly: this.locked, spellcheck: 'false', oninput }, text)),
       schema !== undefined && h('details', { 'data-key': 'schema' }, h('summary', {}, 'Schema'), h('pre', { tabindex: 0 }, json(schema, 2))),
@@ -186,10 +229,18 @@ export class QuestionCard {
     ]
   }
 
+  /** Switches between the form and JSON, and takes along what was typed. */
   switchControls() {
-    this.inJSON = !this.inJSON
-    this.problem = ''
-    if (this.inJSON && this.form && !this.jsonText) this.jsonText = draftJSON(this.form, this.texts)
+    const form = /** @type {import('./answer_schema.js').Form} */ (this.form)
+    const draft = draftOf(form, this.texts)
+    const hasOwnJSON = this.inJSON && this.jsonText !== draft && this.jsonText.trim() !== ''
+    const texts = hasOwnJSON ? textsOfJSON(form, this.jsonText) : this.texts
+    if (texts) {
+      this.texts = texts
+      this.jsonText = draft
+      this.inJSON = !this.inJSON
+    }
+    this.problem = texts ? '' : 'The form cannot show this JSON. Correct it, or delete it to return to the form.'
     this.redraw()
   }
 
@@ -221,10 +272,12 @@ export class QuestionCard {
     try {
       await call('AnswerJob', { job_id: job, number, value, request_id: this.id })
       this.outcome = outcome
+      this.inDoubt = false
       announce(`${outcome}: ${this.title}`)
     } catch (error) {
       const { code, message } = /** @type {{code: string, message: string}} */ (error)
       this.problem = problemOf(code, message)
+      this.inDoubt = unknownCodes.includes(code)
       if (closedCodes.includes(code)) this.listed = false
     }
     this.sending = false
@@ -238,19 +291,34 @@ export class QuestionCard {
 function placeholder(type, format) {
   if (type !== 'string') return type === 'integer' ? 'whole number' : 'number'
   if (typeof format !== 'string') return ''
-  return Object.hasOwn(examples, format) ? examples[format] : visible(short(format))
+  return formats.get(format)?.example ?? visible(short(format))
 }
 
 /**
- * Returns the contents of a form as JSON, if they are complete.
- * @param {import('./answer_schema.js').Form} form
- * @param {string[]} texts
+ * Returns the content of a text area, whose line breaks h would show as signs.
+ * @param {string} text
  */
-function draftJSON(form, texts) {
+const withLineBreaks = (text) => document.createTextNode(text)
+
+/**
+ * Names what it means to choose no value. A field with a default always has one.
+ * @param {import('./answer_schema.js').Field} field
+ */
+function emptyChoice(field) {
+  if (field.nullable) return 'None'
+  if (mayBeOmitted(field)) return 'Leave out'
+  return initialText(field) === '' ? 'Choose…' : undefined
+}
+
+/**
+ * @param {import('./answer_schema.js').Form} form
+ * @param {string} text
+ */
+function textsOfJSON(form, text) {
   try {
-    return json(answerOf(form, texts), 2) ?? ''
+    return textsOf(form, typedValue(text))
   } catch {
-    return ''
+    return undefined
   }
 }
 

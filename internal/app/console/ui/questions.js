@@ -18,7 +18,7 @@ import { QuestionCard } from './question_card.js'
 const mostCards = 100
 const mostOfJob = 20
 
-/** @type {Map<string, QuestionCard>} The latest cards. A draft thus survives a look at its job. */
+/** @type {Map<string, QuestionCard>} The latest cards and those with a draft, which thus survives a look at other pages. */
 const recent = new Map()
 
 /** The cards of the open page, in their order. */
@@ -36,8 +36,25 @@ function cardFor(question) {
   card.problem = ''
   recent.delete(key)
   recent.set(key, card)
-  for (const old of [...recent.keys()].slice(0, -mostCards)) recent.delete(old)
+  if (card !== known) markRounds(card)
+  for (const [oldKey, old] of [...recent].slice(0, -mostCards)) {
+    if (!old.edited || old.closed) recent.delete(oldKey)
+  }
   return card
+}
+
+/**
+ * A job that cannot use an answer asks again under the same name, with a new number.
+ * @param {QuestionCard} card A new one.
+ */
+function markRounds(card) {
+  const { process_id: job, name, asked_at_ms: askedAt = 0 } = card.question
+  for (const other of recent.values()) {
+    const { question } = other
+    if (question.process_id !== job || question.name !== name || (question.asked_at_ms ?? askedAt) >= askedAt) continue
+    other.superseded = true
+    card.askedAgain = true
+  }
 }
 
 /**
@@ -85,7 +102,7 @@ export function cardList(heading, { cards, full }, namesJobs) {
     h('div', { class: 'heading' }, h('h2', {}, heading),
       cards.some((card) => card.closed) && h('button', { type: 'button', class: 'quiet', onclick: clearClosed }, 'Clear closed')),
     cards.length > 0 && h('ul', {}, cards.map((card) => card.show())),
-    full && h('p', { class: 'more' }, 'Clear the closed questions to see more.'),
+    full && h('p', { class: 'more' }, h('button', { type: 'button', class: 'quiet', onclick: clearClosed }, 'Clear the closed questions to see more')),
   ]
 }
 

@@ -9,7 +9,7 @@ import { copyButton, lineTold } from './process.js'
 import { processLink } from './rows.js'
 import { addressOf, failedRow, nearest } from './selection.js'
 import { short, spaced } from './text.js'
-import { errorView, sameError, tracebackOf, tracedIn } from './traceback.js'
+import { errorView, handlerTraces, sameError, tracebackOf, tracebacksOf, tracedIn } from './traceback.js'
 import { amountsTold, ownUsage, stepAmounts, treeUsage } from './usage.js'
 import { block, eventValue, jobInput, jobResult, whenWhole, wholeValue } from './values.js'
 import { author, count, dayAndClock, doing, elapsed, failing } from './words.js'
@@ -118,7 +118,7 @@ function jobParts(item, waterfall) {
   const history = run.histories.get(record.id)
   const tracebacks = history?.tracebacks ?? []
   const error = output ? output.type === 'failure' && output : failing(record).attempt
-  const traced = error && tracedIn(tracebacks, error)
+  const traced = error && handlerTraces(tracebacks, record, error, record.ended_at_ms || error.at_ms)
   const attempts = jobAttempts(record, level === 1 ? run.lease : undefined, tracebacks)
   const incomplete = record.runs?.past_leases?.length === mostLeases && record.runs.attempts > mostLeases + (run.lease && level === 1 ? 1 : 0)
   const progress = !output && history?.others.findLast((event) => event.event_type === 'work.progress')
@@ -127,7 +127,7 @@ function jobParts(item, waterfall) {
   return [
     part('Error', error && [
       errorView(error),
-      history && traced && tracebackOf(history, traced),
+      history && tracebacksOf(history, traced),
       history && output && causeLink(item, failedRow(record, history), waterfall),
     ]),
     level > 1 && output?.type === 'cancelled' && part('Reason', output.message && h('p', {}, output.message)),

@@ -16,7 +16,9 @@ export const visible = (text) => text.replace(hidden, sign)
 // toField is the text for a field of a form, and fromField takes it back.
 export const toField = (text) => visible(text).replace(/^ | $/g, sign)
 
-export const fromField = (text) => text.trim().replace(/⟨U\+((?:10|[\dA-F])?[\dA-F]{4})⟩/g, (_, code) => String.fromCodePoint(parseInt(code, 16)))
+export const fromField = (text) => fromSigns(text.trim())
+
+export const fromSigns = (text) => text.replace(/⟨U\+((?:10|[\dA-F])?[\dA-F]{4})⟩/g, (_, code) => String.fromCodePoint(parseInt(code, 16)))
 
 // spaced shows the spaces of a name that a browser would swallow.
 export const spaced = (name) => name.replace(/^ | $| (?= )|(?<= ) /g, '␣')

@@ -96,3 +96,31 @@ export function sameError(a, b) {
  * @param {Failure} error
  */
 export const tracedIn = (events, error) => events.findLast(({ line }) => line.traceback && sameError(line.error, error))
+
+/**
+ * Returns the notes that may have the traceback of a handler's failure, newest first. Equal notes are
+ * stored once, so an attempt without its own may have failed like any earlier one with that error.
+ * @param {Event[]} notes
+ * @param {import('./history.js').ProcessRecord} record
+ * @param {Failure} error
+ * @param {number} at When the attempt failed.
+ */
+export function handlerTraces(notes, { runs }, error, at) {
+  /** @type {{code?: string, ended_at_ms: number}[]} */
+  const leases = runs?.past_leases ?? []
+  const previous = leases.findLast((lease) => lease.code && lease.ended_at_ms < at)?.ended_at_ms ?? 0
+  const matches = notes.filter(({ line, at_ms: written }) => written <= at && line.traceback && sameError(line.error, error)).reverse()
+  return matches[0]?.at_ms > previous ? [matches[0]] : matches
+}
+
+const mostCandidates = 4
+
+/**
+ * Shows the traceback of a failure, or those that it may have had.
+ * @param {History} history
+ * @param {Event[]} events
+ */
+export const tracebacksOf = (history, events) => [
+  events.length > 1 && h('p', { class: 'detail' }, 'This attempt stored no new traceback. Earlier attempts with the same error had these:'),
+  events.slice(0, mostCandidates).map((event) => tracebackOf(history, event)),
+]

@@ -98,8 +98,19 @@ export function failure({ code, message }) {
   return [known ?? code, message && message !== known ? message.trim().replace(/\r?\n\s*/g, ' ↵ ') : ''].filter(Boolean).join(': ') || 'no reason given'
 }
 
-// stepFailure says which step is being retried, and why.
-export const stepFailure = ({ step, attempts = 1, ...error }) => `step ${short(step)} failed ${attempts === 1 ? 'once' : `${attempts} times`}: ${failure(error)}`
+// Each SDK puts this before the error of a step that the handler passes on.
+const stepWrapper = /(?<=^|: )step (['"]).*?\1 failed: ([^\s:]*)(?:: ?|$)/g
+
+// innermost returns an error without the steps that it has passed through. Their paths can be long,
+// and often differ between jobs that failed for the same reason.
+export function innermost({ code, message = '' }) {
+  const innerCode = [...message.matchAll(stepWrapper)].at(-1)?.[2]
+  const isGeneric = !code || causes[code] === ''
+  return { code: isGeneric && innerCode ? innerCode : code, message: message.replace(stepWrapper, '') }
+}
+
+// stepFailure says why a step is being retried, and which. A narrow list cuts off the end.
+export const stepFailure = ({ step, attempts = 1, ...error }) => `${failure(innermost(error))}; step ${short(step)} failed ${attempts === 1 ? 'once' : `${attempts} times`}`
 
 // failing returns the attempt and the step that an unfinished process has not recovered from, by
 // the rule that the cluster uses for filters and counts (spec 3.20).
@@ -164,7 +175,7 @@ export function told(record, now) {
   switch (status.state) {
     case 'running': break
     case 'completed': return 'completed'
-    case 'failed': return `failed: ${failure(output)}`
+    case 'failed': return `failed: ${failure(innermost(output))}`
     case 'cancelled': return output.message ? `cancelled: ${output.message}` : 'cancelled'
     default: return 'abandoned'
   }
@@ -175,7 +186,7 @@ export function told(record, now) {
     // Some failures use no attempt, and show only in the past leases.
     const inARow = runs.past_leases.length - 1 - runs.past_leases.findLastIndex((lease) => !lease.code)
     const times = Math.max(runs.failures ?? 0, inARow)
-    const last = `failed ${times === 1 ? 'once' : `${times} times`}: ${failure(attempt)}`
+    const last = `failed ${times === 1 ? 'once' : `${times} times`}: ${failure(innermost(attempt))}`
     return `${last}; ${waits}`
   }
   if (record.abandon_request) return 'abandon requested'
