@@ -10,7 +10,7 @@ from pydantic_ai import Agent, ApprovalRequired, DeferredToolRequests, RunContex
 from pydantic_ai.capabilities import HandleDeferredToolCalls
 from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
 from pydantic_ai.models.function import FunctionModel
-from pydantic_ai.toolsets import AbstractToolset, FunctionToolset
+from pydantic_ai.toolsets import AbstractToolset, FunctionToolset, WrapperToolset
 from support import cli, eventually
 
 from holdfast_sdk.pydantic_ai import HoldfastDurability
@@ -31,6 +31,14 @@ class CustomToolset(AbstractToolset):
 
     async def call_tool(self, *args):
         return await self._tools.call_tool(*args)
+
+
+class ScopedToolset(WrapperToolset):
+    """Runs each call in a scope of its own, which the call's question is not in."""
+
+    async def call_tool(self, name, args, ctx, tool):
+        with ctx.deps.scope(f"tool {ctx.tool_call_approved}"):
+            return await super().call_tool(name, args, ctx, tool)
 
 
 def agent_with(settings, effects, responses):
@@ -57,8 +65,10 @@ def agent_with(settings, effects, responses):
     tools = FunctionToolset([Tool(refund, requires_approval=declared)], id="tools")
     if settings.by == "custom":
         tools = CustomToolset(tools)
-    if settings.by in ("toolset", "custom"):
+    if settings.by in ("toolset", "custom", "scope"):
         tools = tools.approval_required(lambda _, __, args: args["cents"] > settings.limit)
+    if settings.by == "scope":
+        tools = ScopedToolset(tools)
     capabilities = [HoldfastDurability(approval_timeout=settings.timeout)]
     if settings.by in ("handler", "tool"):
         capabilities.append(HandleDeferredToolCalls(approve_small))
@@ -80,7 +90,7 @@ def play(app, kind, start, effects):
 
         @app.job(kind, version=version)
         async def handler(run, _):
-            result = await agent_with(settings, effects, responses).run("Refund.")
+            result = await agent_with(settings, effects, responses).run("Refund.", deps=run)
             await run.ask("next", bool, timeout=600)
             return [part.content for each in result.all_messages()[2::2] for part in each.parts]
 
@@ -107,7 +117,14 @@ def question(app):
 
 @pytest.mark.parametrize(
     ("by", "version"),
-    [("handler", None), ("toolset", None), ("custom", None), ("deploy", 1), ("tool", 1)],
+    [
+        ("handler", None),
+        ("toolset", None),
+        ("custom", None),
+        ("scope", None),
+        ("deploy", 1),
+        ("tool", 1),
+    ],
 )
 def test_a_rejection_outlasts_the_need_for_approval(app, play, question, effects, by, version):
     job, settings = play(by, version, [[500]])

@@ -93,13 +93,14 @@ class Approvals(AbstractCapability[Any]):
             return ToolDenied(_EXPIRED)
         return approved
 
-    async def guard(self, call: ToolCall, step: str, approved: bool) -> None:
+    async def guard(self, running: ToolCall, step: str, approved: bool) -> None:
         """Precedes the step of a tool, and raises unless its question, if any, has the answer true.
 
         `approved` is Pydantic AI's view, which any handler can set.
         """
+        call = running.where_asked()
         question = call.question
-        if question is None or call.asks_in(step):
+        if question is None or running.asks_in(step):
             return
         if not call.asked:
             if not approved and self._timeout is not None:

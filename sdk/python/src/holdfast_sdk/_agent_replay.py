@@ -10,6 +10,7 @@ import math
 import re
 from collections import Counter
 from collections.abc import Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import unquote
@@ -30,6 +31,9 @@ _REQUEST, _STREAMED_REQUEST = "__model.request", "__model.request_stream"
 _APPROVE = "__approve"
 # What remains of the name of a first request or a tool call without its agent and its toolset.
 _ROLE = re.compile(r"(__model\.request).* #1$|(\.call_tool.*)")
+
+agent_position: ContextVar[Position | None] = ContextVar("agent_position", default=None)
+"""Where the agent's run began. Pydantic AI restores what `wrap_run` sets when the run ends."""
 
 
 @dataclass
@@ -85,6 +89,13 @@ class ToolCall:
         self._name = _approval_name(agent, call_id)
         if not self._number:  # it comes from a message history
             self.count()
+
+    def where_asked(self) -> "ToolCall":
+        """Returns the call in its question's scope, from which a wrapper may have moved it."""
+        outer = agent_position.get()
+        if outer is None or self.question is not None:
+            return self
+        return ToolCall(outer, self._agent, self._id)
 
     def count(self) -> None:
         self._names.take(self._name)

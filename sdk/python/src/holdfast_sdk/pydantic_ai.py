@@ -59,6 +59,7 @@ from ._agent_approvals import Approvals, GuardedToolset
 from ._agent_replay import (
     Request,
     ToolCall,
+    agent_position,
     check_renamed,
     count_tool_calls,
     has_approvals,
@@ -178,6 +179,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
     ) -> AgentRunResult[Any]:
         """Makes an exceeded usage limit final, because a replay would count the same usage."""
         where = position.get()
+        agent_position.set(where)
         try:
             result = await super().wrap_run(ctx, handler=handler)
         except UsageLimitExceeded as error:
