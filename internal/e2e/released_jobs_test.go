@@ -172,8 +172,8 @@ func checkReleasedArchive(t *testing.T, n releasedJobs, db *sql.DB, url string) 
 	}
 	for _, dir := range []string{n.dir, "../../docs/operations"} {
 		for _, query := range manualQueries(t, readText(t, dir, manualFile), url, n.killed) {
-			// No release records usage. Package archive checks the results of the queries that read it.
-			wantRows := !strings.Contains(query, "'tokens'")
+			// No release records usage, or who has answered. Package archive checks the results of the queries that read those.
+			wantRows := !strings.Contains(query, "'tokens'") && !strings.Contains(query, "answered_by")
 			if rows := queryRows(t, db, query); (len(rows) > 0) != wantRows {
 				t.Errorf("this query of %s finds %d rows:\n%s", filepath.Join(dir, manualFile), len(rows), query)
 			}

@@ -98,15 +98,16 @@ func (l *Load) awaitArchive(ctx context.Context) (backlog uint64, err error) {
 	}
 }
 
-// archiveQuery returns each job with its events. A row without a job has no state. The usage of
-// a step is a second row with its sequence, and no event of the job.
+// archiveQuery returns each job with its events. A row without a job has no state. The details of
+// a step are a second row with its sequence, and no event of the job. Those of a handler's failure are its only row.
 const archiveQuery = `
 SELECT job_id, generation, coalesce(state, ''), coalesce(result::text, ''), coalesce(entries, '[]')::text
 FROM jobs FULL JOIN (
 	SELECT job_id, generation, revision, json_agg(json_build_object('sequence', sequence, 'value', value::text) ORDER BY sequence) AS entries
 	FROM (
 		SELECT job_id, generation, revision, sequence, value FROM steps
-		UNION ALL SELECT job_id, generation, revision, sequence, payload FROM events WHERE type <> 'work.details'
+		UNION ALL SELECT job_id, generation, revision, sequence, payload FROM events
+		WHERE type <> 'work.details' OR (job_id, generation, revision, sequence) NOT IN (SELECT job_id, generation, revision, sequence FROM steps)
 	) AS entry GROUP BY job_id, generation, revision
 ) AS journal USING (job_id, generation, revision)
 WHERE lost IS NOT TRUE ORDER BY job_id`

@@ -75,6 +75,8 @@ func TestRun(t *testing.T) {
 		"other interpreters":       {prints: "versions: python python node node", ends: passed},
 		"given interpreter":        {env: []string{"OLDEST_PYTHON=/mine"}, prints: "versions: mine python node node", ends: passed},
 		"interpreter is refused":   {env: []string{"FAIL=micromamba * nodejs=24", "EXITS=1 1 1 1"}, fails: true},
+		"axe-core is refused":      {env: []string{"FAIL=npm ci *", "EXITS=1 1 1 1"}, fails: true},
+		"benchmarks fail to vet":   {env: []string{"FAIL=go vet -C bench *", "EXITS=1"}, fails: true},
 		"no micromamba":            {absent: "micromamba", fails: true, prints: "missing: micromamba, or python=3.10"},
 		"not strict":               {absent: "micromamba", env: []string{"HOLDFAST_TEST_STRICT="}, prints: "strict=\n", ends: passed},
 		"quick":                    {args: []string{"quick"}, env: []string{"FAIL=@(jepsen *|go test -race*)", "EXITS=1 1"}, prints: "strict=1", ends: passed},
@@ -126,10 +128,10 @@ func run(t *testing.T, script, absent string, args, env []string) (string, error
 			write(t, filepath.Join(bin, name), fake)
 		}
 	}
-	for _, name := range strings.Fields("bash env awk cat cp dirname grep mktemp nice rm sed sort tail tee timeout touch wc") {
+	for _, name := range strings.Fields("bash env awk cat cp dirname grep mkdir mktemp nice rm sed sort tail tee timeout touch wc") {
 		must(t, os.Symlink(prereqtest.Binary(t, name), filepath.Join(bin, name)))
 	}
-	for _, name := range []string{"deploy/check", "deploy/check-packages", "sdk/check", ".ci/race-packages"} {
+	for _, name := range []string{"deploy/check", "deploy/check-packages", "sdk/check", ".ci/race-packages", "internal/app/console/package.json", "internal/app/console/package-lock.json"} {
 		write(t, filepath.Join(dir, name), fake)
 	}
 	for _, name := range []string{".ci/test", script} {

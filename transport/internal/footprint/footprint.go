@@ -16,7 +16,7 @@ import (
 const (
 	// MaxBytes limits the decoded size of a request. The largest valid one is an AdvanceJobs with
 	// nothing but waits.
-	MaxBytes = 68 << 20
+	MaxBytes = 70 << 20
 	// MaxAnonymousBytes limits the encoded size of a request whose caller has not authenticated. It fits
 	// every ReadStream, even in JSON with each character escaped.
 	MaxAnonymousBytes = 8 << 10
