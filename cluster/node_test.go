@@ -25,11 +25,12 @@ func TestMembership_IdleClusterStillReadsAndSnapshots(t *testing.T) {
 	if err := leader.AddMember(t.Context(), "n4", "mem-n4", false); err != nil {
 		t.Fatal(err)
 	}
-	// Nothing was written since: the last entry is a configuration entry.
+	// The last entry is a configuration entry, unless the leader has just written one of its own.
+	commit := leader.raft.CommitIndex()
 	if err := leader.Read(t.Context(), func(fsm.View) {}); err != nil {
 		t.Fatalf("read after the membership change: %v", err)
 	}
-	if applied, commit := leader.replica.applied.Load(), leader.raft.CommitIndex(); applied != commit {
+	if applied := leader.replica.applied.Load(); applied < commit {
 		t.Fatalf("the state machine is at %d, raft has committed %d", applied, commit)
 	}
 	for range 2 {
