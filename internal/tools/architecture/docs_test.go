@@ -270,10 +270,10 @@ func TestCitationsOfTheContract(t *testing.T) {
 	}
 }
 
-var goBlock = regexp.MustCompile("(?ms)^```go\n(.*?)^```$")
+var goBlock = regexp.MustCompile("(?ms)^(<!-- from \\S+ -->\n)?```go\n(.*?)^```$")
 
 // TestDocumentsShowWhatIsCompiled keeps the Go in the documents and in the
-// examples the same, but for indentation.
+// examples the same, but for indentation. Package excerpts checks the blocks that name their file.
 func TestDocumentsShowWhatIsCompiled(t *testing.T) {
 	examples := make(map[string]string)
 	for name, content := range readTree(t, ".go") {
@@ -285,8 +285,8 @@ func TestDocumentsShowWhatIsCompiled(t *testing.T) {
 	for name, document := range readTree(t, ".md") {
 		for _, block := range goBlock.FindAllStringSubmatch(document, -1) {
 			found++
-			if !compiled(examples, block[1]) {
-				t.Errorf("%s shows code that is in none of the examples:\n%s", name, block[1])
+			if block[1] == "" && !compiled(examples, block[2]) {
+				t.Errorf("%s shows code that is in none of the examples:\n%s", name, block[2])
 			}
 		}
 	}
