@@ -14,17 +14,28 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// ErrRejected matches the error of [Await] for a row that the relay has set aside. The error also wraps a
+// ErrRejected matches the error of [Await] and [Delivered] for a row that the relay has set aside. The error also wraps a
 // [*registry.Error] with the reason.
 var ErrRejected = errors.New("the job's row was rejected")
 
-// Await is like [work.Await] for an ID from [Submit]. Call it after the commit. It waits until the relay has
-// delivered the row, and follows a merge by [work.Unique] or [work.Debounce]. With pgx, get db from
-// stdlib.OpenDBFromPool.
+// Delivered waits until the relay has delivered the row of an ID from [Submit], and returns the ID to use in
+// the cluster, as for [work.Status]. After a merge by [work.Unique] or [work.Debounce], that is another job's.
+// Call it after the commit. With pgx, get db from stdlib.OpenDBFromPool.
 //
 // Errors: [ErrRejected]; [registry.ErrNotFound] if the transaction has not committed, or retention has deleted
-// the job; those of [work.Await] and of db.
+// the job; those of db.
+func Delivered(ctx context.Context, db *sql.DB, r registry.Registry, id string) (string, error) {
+	job, err := afterDelivery(ctx, db, r, id, work.Status)
+	return job.ID, err
+}
+
+// Await is like [work.Await] for an ID from [Submit]. It first waits like [Delivered], and has the errors of both.
 func Await[T any](ctx context.Context, db *sql.DB, r registry.Registry, id string) (T, error) {
+	return afterDelivery(ctx, db, r, id, work.Await[T])
+}
+
+// afterDelivery calls read for the job that a row has become.
+func afterDelivery[T any](ctx context.Context, db *sql.DB, r registry.Registry, id string, read func(context.Context, registry.Registry, string) (T, error)) (T, error) {
 	var none T
 	if err := cmp.Or(rules.ValidatePresent("db", db), rules.ValidatePresent("registry", r), rules.ValidateID("id", id), checkText("id", id)); err != nil {
 		return none, err
@@ -32,9 +43,9 @@ func Await[T any](ctx context.Context, db *sql.DB, r registry.Registry, id strin
 	if err := awaitDelivery(ctx, db, id); err != nil {
 		return none, err
 	}
-	result, err := work.Await[T](ctx, r, id)
+	result, err := read(ctx, r, id)
 	if missing, ok := errors.AsType[*registry.Error](err); ok && missing.Fields.MergedInto != "" {
-		return work.Await[T](ctx, r, missing.Fields.MergedInto)
+		return read(ctx, r, missing.Fields.MergedInto)
 	}
 	return result, err
 }

@@ -147,6 +147,9 @@ func TestAwait_FollowsAMerge(t *testing.T) {
 		if got := s.signals(first); len(got) != 1 {
 			s.Errorf("the holder of the key has the signals %q", got)
 		}
+		if id, err := worksql.Delivered(s.Context(), s.db, s.cluster, second); id != first || err != nil {
+			s.Errorf("Delivered of a merged ID: %q, %v", id, err)
+		}
 		s.runEcho()
 		s.expectResult(second, "first")
 		if _, err := work.Await[string](s.Context(), s.cluster, second); !errors.Is(err, registry.ErrNotFound) {

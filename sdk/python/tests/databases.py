@@ -150,6 +150,9 @@ class Sync(Library):
                 native.rollback()
         return value
 
+    def delivered(self, job_id):
+        return self.database.delivered(job_id, timeout=20)
+
     def result(self, *args, timeout=20):
         return self.database.result(*args, timeout=timeout)
 
@@ -182,6 +185,9 @@ class Async(Sync):
 
         return asyncio.run(write())
 
+    def delivered(self, job_id):
+        return asyncio.run(self.database.delivered(job_id, timeout=20))
+
     def result(self, *args, timeout=20):
         return asyncio.run(self.database.result(*args, timeout=timeout))
 
@@ -210,6 +216,9 @@ class Django(Library):
             value = getattr(self.database, method)(*args, **options)
             transaction.set_rollback(not commit, self.using)
         return value
+
+    def delivered(self, job_id):
+        return self.database.delivered(job_id, timeout=20)
 
     def result(self, *args, timeout=20):
         return self.database.result(*args, timeout=timeout)

@@ -153,14 +153,14 @@ def test_what_a_node_would_reject_is_not_written(app, kind, db):
         assert connection.scalar(sqlalchemy.text("SELECT txid_current_if_assigned()")) is None
 
 
-@on("psycopg", "aiosqlite")
+@on("psycopg", "aiosqlite", "django")
 def test_result_follows_a_merge_and_reports_a_rejection(cluster, app, kind, db):
     job = app.job(kind)(lambda run, number: number)
     first = db.write("submit", job, 1, unique_key="key")
     merged = db.write("submit", job, 2, unique_key="key")
     with pytest.raises(TimeoutError):
         db.result(merged, timeout=0.05)
-    delivered(db, merged)
+    assert db.delivered(first) == db.delivered(merged) == first
     with cluster.worker(app):
         assert db.result(merged) == 1
     with pytest.raises(ClusterError, match="NotFound"):
@@ -168,6 +168,8 @@ def test_result_follows_a_merge_and_reports_a_rejection(cluster, app, kind, db):
     db.write("submit", job, 3, id=first)
     with pytest.raises(ClusterError, match="different"):
         db.result(first)
+    with pytest.raises(ClusterError, match="different"):
+        db.delivered(first)
 
 
 def test_submit_needs_no_cluster_and_runs_the_middleware(app, kind, db):

@@ -97,16 +97,29 @@ export class Outbox {
   }
 
   /**
+   * Waits until a committed submit has reached the cluster, and returns the ID to use there, as for `follow`. That is
+   * another job's ID after a merge. If the row was rejected, it throws the cluster's {@link HoldfastError}.
+   */
+  async delivered(id: string, options: CallOptions = {}): Promise<string> {
+    const job = await this.#afterDelivery(id, options, (each) => this.#client.get(each, options));
+    return job.id;
+  }
+
+  /**
    * Like `Holdfast.wait`, for an ID from `submit` whose transaction has committed. It waits for the delivery, and
    * follows a merge into another job. If the row was rejected, it throws the cluster's {@link HoldfastError}.
    */
   async wait(id: string, options: CallOptions = {}): Promise<Job> {
-    await this.#delivered(id, options.signal);
+    return this.#afterDelivery(id, options, (each) => this.#client.wait(each, options));
+  }
+
+  async #afterDelivery(id: string, { signal }: CallOptions, read: (id: string) => Promise<Job>): Promise<Job> {
+    await this.#awaitDelivery(id, signal);
     try {
-      return await this.#client.wait(id, options);
+      return await read(id);
     } catch (error) {
       if (!(error instanceof HoldfastError) || !error.mergedInto) throw error;
-      return { ...(await this.#client.wait(error.mergedInto, options)), duplicate: true };
+      return { ...(await read(error.mergedInto)), duplicate: true };
     }
   }
 
@@ -121,7 +134,7 @@ export class Outbox {
     return validate(schema, job.result ?? null);
   }
 
-  async #delivered(id: string, signal: AbortSignal | undefined): Promise<void> {
+  async #awaitDelivery(id: string, signal: AbortSignal | undefined): Promise<void> {
     type Row = { state: "pending" | "rejected"; code: string; message: string; began: string };
     let began: string | undefined;
     for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, longestPauseMs)) {

@@ -94,6 +94,9 @@ test("outbox: a wait follows a merge, and reports a rejected row and a failed jo
   relay(t);
   const outbox = f.app.outbox(pool);
   await assert.rejects(outbox.wait(taken.id), { name: "HoldfastError", code: "AlreadyExists" });
+  await assert.rejects(outbox.delivered(taken.id), { code: "AlreadyExists" });
+  assert.equal(await outbox.delivered(ids.first), ids.first);
+  assert.equal(await outbox.delivered(ids.merged), ids.first);
   f.work();
   const { id, result, duplicate } = await outbox.wait(ids.merged);
   assert.deepEqual({ id, result, duplicate }, { id: ids.first, result: "done", duplicate: true });

@@ -1,6 +1,7 @@
 """Writes submits and signals into the outbox, and awaits their jobs. Spec 14.1 and 14.3."""
 
 import math
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 from . import _io, _sql
@@ -56,17 +57,28 @@ def _payload(data: Any) -> str:
     return text.decode()
 
 
+def delivered(client: Client, backend: Backend, job_id: str, timeout: Duration | None) -> str:
+    _await_delivery(backend, job_id, _deadline(timeout))
+    finding = _following_merges(job_id, lambda each: client._get(each, input=False))
+    found: str = _sql.on_io_thread(backend, finding)["id"]
+    return found
+
+
 def result(
     client: Client, backend: Backend, job_id: str, returns: Any, timeout: Duration | None
 ) -> Any:
-    check_id(job_id)
-    deadline = _io.now() + (math.inf if timeout is None else seconds(timeout))
+    deadline = _deadline(timeout)
     _await_delivery(backend, job_id, deadline)
-    data = _sql.on_io_thread(backend, _await_job(client, job_id, deadline))
-    return decode(data, returns or Any)
+    waiting = _following_merges(job_id, lambda each: client._await(each, deadline - _io.now()))
+    return decode(_sql.on_io_thread(backend, waiting), returns or Any)
+
+
+def _deadline(timeout: Duration | None) -> float:
+    return _io.now() + (math.inf if timeout is None else seconds(timeout))
 
 
 def _await_delivery(backend: Backend, job_id: str, deadline: float) -> None:
+    check_id(job_id)
     pause = _FIRST_PAUSE_SECONDS
     while rows := _sql.execute(backend.query, _STATE, {"job_id": job_id}):
         state, code, message, _ = rows[0]
@@ -79,10 +91,10 @@ def _await_delivery(backend: Backend, job_id: str, deadline: float) -> None:
         pause = min(2 * pause, _LONGEST_PAUSE_SECONDS)
 
 
-async def _await_job(client: Client, job_id: str, deadline: float) -> Any:
+async def _following_merges(job_id: str, call: Callable[[str], Awaitable[Any]]) -> Any:
     while True:
         try:
-            return await client._await(job_id, deadline - _io.now())
+            return await call(job_id)
         except ClusterError as error:
             if error.code != "NotFound" or not error._merged_into:
                 raise

@@ -49,6 +49,13 @@ class Database:
         """Sends a signal if and only if the enclosing `atomic` block commits."""
         _outbox.signal(self._backend.writer(), job_id, name, value)
 
+    def delivered(self, job_id: str, *, timeout: Duration | None = None) -> str:
+        """Waits until a committed submit has reached the cluster, and returns the ID to use there.
+
+        That is another job's ID after a merge. Raises ClusterError if the submit was rejected.
+        """
+        return _outbox.delivered(self._app, self._backend, job_id, timeout)
+
     def result(
         self, job_id: str, returns: type[Out] | None = None, *, timeout: Duration | None = None
     ) -> Out:

@@ -74,6 +74,13 @@ class Database(Generic[Tx]):
         """Sends a signal if and only if the transaction commits."""
         _outbox.signal(_writer(transaction), job_id, name, value)
 
+    def delivered(self, job_id: str, *, timeout: Duration | None = None) -> str:
+        """Waits until a committed submit has reached the cluster, and returns the ID to use there.
+
+        That is another job's ID after a merge. Raises ClusterError if the submit was rejected.
+        """
+        return _outbox.delivered(self._app, self._backend, job_id, timeout)
+
     def result(
         self, job_id: str, returns: type[Out] | None = None, *, timeout: Duration | None = None
     ) -> Out:
@@ -162,6 +169,11 @@ class AsyncDatabase(Generic[Tx]):
     ) -> None:
         await transaction.run_sync(
             lambda inner: _outbox.signal(_writer(inner), job_id, name, value)
+        )
+
+    async def delivered(self, job_id: str, *, timeout: Duration | None = None) -> str:
+        return await self._bridge.enter(
+            lambda: _outbox.delivered(self._app, self._backend, job_id, timeout)
         )
 
     async def result(
