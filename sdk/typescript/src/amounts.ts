@@ -50,8 +50,8 @@ export function splitUsage(usage: unknown): { amounts: Amounts; faults: string[]
   return { amounts, faults };
 }
 
-/** A Map has no entries of its own, and would pass for an empty object. */
-function isRecord(value: unknown): value is Record<string, unknown> {
+/** @internal A Map has no entries of its own, and would pass for an empty object. */
+export function isRecord(value: unknown): value is Record<string, unknown> {
   return Object.prototype.toString.call(value) === "[object Object]";
 }
 

@@ -6,12 +6,17 @@ import { HoldfastError, JobFailedError } from "./errors.js";
 import type { Hooks } from "./hooks.js";
 import { type Job, jobOf, newJobId } from "./job.js";
 import { encode, Encoded, fitting, maxLargeBytes } from "./json.js";
+import { Limits } from "./limits.js";
+import { countJobs, type JobFilter, listJobs, type QueueStatus } from "./listing.js";
 import { withoutJobLog } from "./log.js";
 import { Observation, type Submission } from "./observation.js";
 import { type CallOptions, jobSpec, type SignalOrSubmitOptions, type SubmitOptions } from "./options.js";
 import { isOverProxyLimit } from "./proxies.js";
 import { type Question, questionOf } from "./question.js";
+import { checkNames } from "./registry.js";
+import { Repair, type RestartOptions } from "./repair.js";
 import { changeOf, reportChange } from "./roundtrip.js";
+import { Schedules } from "./schedules.js";
 import { duration, retryDelay } from "./time.js";
 import type { StreamChunk } from "./transcript.js";
 import { Transport } from "./transport.js";
@@ -37,6 +42,10 @@ const longPollMs = 25_000;
 
 /** Submits, reads and steers jobs. */
 export class Client {
+  /** Sets, reads and pauses concurrency limits and rate limits. */
+  readonly limits = new Limits(() => this.transport);
+  /** Lists, pauses and triggers the cluster's cron schedules. */
+  readonly schedules = new Schedules(() => this.transport);
   /** @internal */
   protected readonly logger: Logger;
   /** @internal */
@@ -135,6 +144,20 @@ export class Client {
   /** Returns a job with its input, progress, open questions and view. */
   async get(id: string, { signal }: CallOptions = {}): Promise<Job> {
     return this.#load(await this.transport.call<wire.Job>("GetJob", { job_id: id }, signal), signal);
+  }
+
+  /**
+   * Yields the jobs that match, by default the unfinished ones, each with its `view` and without its input and result.
+   * It fetches pages as needed. They are not one snapshot, but without an `order`, a job that matches throughout
+   * appears exactly once.
+   */
+  jobs(filter: JobFilter & CallOptions = {}): AsyncGenerator<Job, void, undefined> {
+    return listJobs(this.transport, filter);
+  }
+
+  /** Counts the unfinished jobs of each kind that has any. */
+  async queues({ signal }: CallOptions = {}): Promise<Map<string, QueueStatus>> {
+    return countJobs(this.transport, signal);
   }
 
   /** Waits until a job has finished, in whatever state. */
@@ -291,6 +314,31 @@ export class Client {
     const encoded = this.#encode("an answer", value);
     const request = { job_id: id, value: encoded, number, name, request_id: requestId || randomUUID() };
     await this.transport.call("AnswerJob", request, signal);
+  }
+
+  /**
+   * Resumes a failed, canceled or abandoned job after its last completed step. `fromStep` is the path of a step, which
+   * runs again with everything after it.
+   */
+  async continueJob(id: string, options: RestartOptions & { fromStep?: string } = {}): Promise<Job> {
+    const { fromStep, includeOnce, reason, signal } = options;
+    checkNames("continueJob", options, ["fromStep", "includeOnce", "reason"]);
+    if (fromStep === "") throw new TypeError("fromStep must not be empty: omit it to keep all steps");
+    return new Repair(this.transport, id, signal).continue({ from: fromStep, include_once: includeOnce, reason });
+  }
+
+  /** Like `continueJob`, but discards all that the job has recorded. */
+  async restart(id: string, { includeOnce, reason, signal }: RestartOptions = {}): Promise<Job> {
+    return new Repair(this.transport, id, signal).continue({ restart: true, include_once: includeOnce, reason });
+  }
+
+  /**
+   * Makes a waiting job ready now, or returns a copy of a finished one, which runs every step again under a new ID.
+   * If an unsuccessful job has a copy that is running or has completed, that is returned as a `duplicate`, unless
+   * `again` is set. A completed job is copied by every call.
+   */
+  async retry(id: string, { again = false, signal }: CallOptions & { again?: boolean } = {}): Promise<Job> {
+    return new Repair(this.transport, id, signal).retry(again);
   }
 
   /** Adds each amount to the nearest budget of a job that has its unit, and resumes the steps that wait for it. */

@@ -18,6 +18,8 @@ export type { Future } from "./future.js";
 export type { Hooks } from "./hooks.js";
 export type { Job } from "./job.js";
 export type { Stored } from "./json.js";
+export type { LimitOptions, LimitStatus, Pause, Rate } from "./limits.js";
+export type { JobFilter, QueueStatus } from "./listing.js";
 export { jobLog } from "./log.js";
 export type { Observer, SubmitObserver } from "./observation.js";
 export type {
@@ -33,6 +35,7 @@ export type { Outbox } from "./outbox.js";
 export type { AskOptions } from "./prompt.js";
 export type { Question } from "./question.js";
 export type { Run } from "./run.js";
+export type { ScheduleStatus } from "./schedules.js";
 export type { Schema } from "./schema.js";
 export type { Step, StepOptions } from "./step.js";
 export type { Stream } from "./stream.js";

@@ -16,6 +16,17 @@ export const requestTimeoutMs = 5000;
 
 const transientCodes = new Set(["NotLeader", "NoLeader", "Overloaded", "OutcomeUnknown", "HistoryLost"]);
 
+/** What a call can handle in its response. Unlike a field, the header is harmless to a node of 0.3.0. */
+const accepted: Partial<Record<string, string>> = {
+  PollJobs: "derived-keys, cached-journals",
+  ListProcesses: "view, large-values",
+  SearchProcesses: "view, large-values",
+  GetProcess: "large-values",
+  RegisterProcess: "large-values",
+  UpdateProcess: "large-values",
+  ContinueProcess: "large-values",
+};
+
 export function isTransient(error: HoldfastError): boolean {
   return transientCodes.has(error.code);
 }
@@ -87,9 +98,8 @@ export class Transport {
     const url = `${nodes[index] ?? ""}/api/v1/${route}`;
     const headers: Request["headers"] = {};
     if (body) headers["content-type"] = typeof body === "string" ? "application/json" : "application/octet-stream";
-    // Unlike the field derives_keys, the header is harmless to a node of 0.3.0.
-    if (route === "PollJobs")
-      Object.assign(headers, this.positions.headers(), { "holdfast-accept": "derived-keys, cached-journals" });
+    if (accepted[route]) headers["holdfast-accept"] = accepted[route];
+    if (route === "PollJobs") Object.assign(headers, this.positions.headers());
     if (cluster) headers["holdfast-cluster"] = cluster;
     if (this.#token) headers.authorization = `Bearer ${this.#token()}`;
 

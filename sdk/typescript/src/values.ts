@@ -14,7 +14,7 @@ export class Upload {
   readonly #value: Encoded;
   #reference: wire.LargeValue | undefined;
 
-  private constructor(value: Encoded) {
+  constructor(value: Encoded) {
     this.#value = value;
   }
 
@@ -100,6 +100,11 @@ export class Item extends Encoded {
 
 /** Reads, verifies and parses a value. If the store has lost or changed it, the code is `NotFound` or `Corrupt`. */
 export async function download(transport: Transport, value: wire.StoredValue, retry: Retry): Promise<unknown> {
+  return parse(await downloadText(transport, value, retry));
+}
+
+/** Like `download`, but returns the JSON as it is stored. */
+export async function downloadText(transport: Transport, value: wire.StoredValue, retry: Retry): Promise<string> {
   const { job_id, entry, generation } = value.location;
   const route = `ReadValue?${new URLSearchParams({ job_id, entry, generation: String(generation) }).toString()}`;
   let damaged = 0;
@@ -111,7 +116,7 @@ export async function download(transport: Transport, value: wire.StoredValue, re
   const body = await transport.retry(retry, (tries) =>
     transport.request(route, undefined, timeoutMs(value.size, tries), retry.signal, verify),
   );
-  return parse(body.toString());
+  return body.toString();
 }
 
 function sha256(bytes: Buffer): string {

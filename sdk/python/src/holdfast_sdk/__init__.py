@@ -2,7 +2,7 @@
 
 from ._app import Holdfast
 from ._chunks import StreamChunk, StreamToken, Transcript
-from ._client import BudgetStatus, Job, JobView, OpenWait, Submission, SyncClient
+from ._client import Submission, SyncClient
 from ._errors import (
     ClusterError,
     JobFailedError,
@@ -12,11 +12,15 @@ from ._errors import (
     Snooze,
     StepError,
 )
+from ._job import BudgetStatus, Job, JobView, OpenWait
+from ._job_list import QueueStatus
+from ._limits import LimitStatus, Pause
 from ._log_handler import LogHandler
 from ._middleware import Operation
 from ._options import Backoff, JobDefinition, JobOptions, StepOptions
 from ._questions import OpenQuestion, Question
 from ._run import Run
+from ._schedules import ScheduleStatus
 from ._sync_run import SyncRun
 from ._waits import Future
 from ._worker import Worker
@@ -32,15 +36,19 @@ __all__ = [
     "JobFailedError",
     "JobOptions",
     "JobView",
+    "LimitStatus",
     "LogHandler",
     "OpenQuestion",
     "OpenWait",
     "Operation",
+    "Pause",
     "PauseKey",
     "PermanentError",
     "Question",
+    "QueueStatus",
     "RetryableError",
     "Run",
+    "ScheduleStatus",
     "Snooze",
     "StepError",
     "StepOptions",

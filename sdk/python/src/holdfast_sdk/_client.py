@@ -8,21 +8,25 @@ import os
 import secrets
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from typing import Any, Generic, NamedTuple, overload
 
 from typing_extensions import Unpack
 
-from . import _io, _large
+from . import _io, _job_repair, _large
 from ._amounts import valid_amounts
 from ._chunks import StreamChunk, StreamToken
 from ._credentials import Credentials, File
 from ._errors import AnyTimeoutError, ClusterError, JobFailedError, ProxyError
+from ._job import Job, job_of
+from ._job_list import JobFilter, QueueStatus, job_message, list_jobs, queue_of
+from ._limits import Limits, SyncLimits
 from ._middleware import Middleware, Operation, surround
 from ._options import In, JobDefinition, JobOptions, Out, check_input, definition_of, job_spec
-from ._questions import OpenQuestion, Question, open_question_of, question_filter
+from ._questions import OpenQuestion, open_question_of, question_filter
+from ._registry import Listing, Registry
 from ._round_trip import CHANGED, check_foreign, log_once
+from ._schedules import Schedules, SyncSchedules
 from ._transport import MAX_BATCH_BYTES, Transport, backoffs
 from ._values import (
     Duration,
@@ -32,94 +36,13 @@ from ._values import (
     dumps,
     encode,
     milliseconds,
-    plain,
     seconds,
-    time_of,
 )
 
 _DEV_NODES = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402"
 _MAX_SUBMISSIONS = 1000
 _AWAIT_SECONDS = 10
 _ID_LETTERS = "234567ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-
-
-@dataclass(frozen=True)
-class OpenWait:
-    """One thing that a job is waiting for."""
-
-    type: str
-    """For example signal, answer, children, time, retry or limit."""
-    name: str
-    count: int
-    """The number of children."""
-    until: datetime | None
-
-
-@dataclass(frozen=True)
-class JobView:
-    """What a job is doing."""
-
-    phase: str
-    """One of queued, running, waiting, backing_off and finished."""
-    holder: str | None
-    """The worker that holds the job's lease."""
-    waits: Sequence[OpenWait]
-
-
-@dataclass(frozen=True)
-class BudgetStatus:
-    """The current state of a budget, in amounts by unit."""
-
-    job_id: str
-    """The job that was given the budget."""
-    total: Mapping[str, int]
-    """It includes what `raise_budget` has added."""
-    spent: Mapping[str, int]
-    reserved: Mapping[str, int]
-    """The estimates of the steps that are running."""
-    wait: bool
-    """The job was submitted with `wait_for_budget`."""
-    exhausted: bool
-    """Steps are waiting until the budget is raised."""
-
-
-@dataclass(frozen=True)
-class Job(Generic[Out]):
-    """A snapshot of a job.
-
-    Only `get` fills in `input`, `progress`, `questions`, `view` and `budgets`.
-    """
-
-    id: str
-    kind: str
-    state: str
-    """One of running, which includes waiting, completed, failed, cancelled and abandoned."""
-    error_code: str | None
-    """Why the job did not complete or, while it is running, why its last attempt failed."""
-    error_message: str | None
-    labels: Mapping[str, str]
-    submitted_at: datetime | None
-    started_at: datetime | None
-    finished_at: datetime | None
-    attempts: int
-    """How often the job has been dispatched, including after suspensions."""
-    failures: int
-    duplicate: bool
-    """The submission was merged into this job, which held its unique or debounce key."""
-    input: Any
-    progress: Any
-    questions: Sequence[Question]
-    _result_type: Any = field(repr=False, compare=False)
-    view: JobView | None = None
-    """A node of 0.3.0 reports none."""
-    usage: Mapping[str, int] = field(default_factory=dict)
-    """What the job's steps have been charged."""
-    tree_usage: Mapping[str, int] = field(default_factory=dict)
-    """The same, plus the steps of its attached descendants."""
-    budgets: Sequence[BudgetStatus] = ()
-    """Its own budget and those of its ancestors, nearest first."""
-    successor: str | None = None
-    """The job that got the unread signals of `signal_or_submit` when this one completed."""
 
 
 class Submission(Generic[Out]):
@@ -198,6 +121,19 @@ class Client:
         """The same calls for code without an event loop."""
         return SyncClient(self)
 
+    @property
+    def limits(self) -> Limits:
+        """Sets, reads and pauses concurrency limits and rate limits."""
+        return Limits(self._registry)
+
+    @property
+    def schedules(self) -> Schedules:
+        """Lists, pauses and triggers the cluster's cron schedules."""
+        return Schedules(self._registry)
+
+    def _registry(self) -> Registry:
+        return Registry(self._transport, self._call_timeout)
+
     async def submit(
         self, job: JobDefinition[In, Out] | str, input: In, **options: Unpack[JobOptions]
     ) -> Job[Out]:
@@ -257,7 +193,7 @@ class Client:
                 continue
             for (_, result_type, operation), job in zip(batch, response["jobs"], strict=True):
                 operation.job_id, operation.outcome = job["id"], "completed"
-                jobs.append(_job_of(job, result_type))
+                jobs.append(job_of(job, result_type))
         return jobs
 
     async def _submit_batch(self, specs: list[Message]) -> Message:
@@ -274,7 +210,7 @@ class Client:
 
     async def get(self, job: Job[Out] | str, *, input: bool = True) -> Job[Out]:
         """Returns the current state of a job. `input=False` saves downloading a large input."""
-        return _job_of(await self._get(job, input), _result_type_of(job))
+        return job_of(await self._get(job, input), _result_type_of(job))
 
     async def _get(self, job: Job[Any] | str, input: bool) -> Message:
         found = await self._call("GetJob", job_id=_id_of(job))
@@ -283,6 +219,24 @@ class Client:
         elif stored := found.get("large_input"):
             found["input"] = await self._download(stored)
         return found
+
+    def jobs(self, **wanted: Unpack[JobFilter]) -> AsyncIterator[Job[Any]]:
+        """Yields the jobs that match, by default the unfinished ones, each with its `view`.
+
+        It fetches pages as needed. They are not one snapshot, but without an `order`, a job that
+        matches throughout appears exactly once.
+        """
+        return self._jobs(wanted).stream()
+
+    def _jobs(self, wanted: JobFilter) -> Listing[Job[Any]]:
+        kind = wanted.get("kind")
+        result_type = kind.result_type if isinstance(kind, JobDefinition) else Any
+        return list_jobs(self._registry(), wanted, result_type)
+
+    async def queues(self) -> dict[str, QueueStatus]:
+        """Counts the unfinished jobs of each kind that has any."""
+        counts = (await self._call("WorkCounts"))["counts"]
+        return {count["kind"]: queue_of(count) for count in counts}
 
     async def result(
         self,
@@ -341,7 +295,7 @@ class Client:
                     raise
             await asyncio.sleep(next(delays))
         operation.job_id, operation.outcome = job["id"], "completed"
-        return _job_of(job, result_type)
+        return job_of(job, result_type)
 
     async def questions(
         self,
@@ -405,6 +359,41 @@ class Client:
     async def cancel(self, job: Job[Any] | str, reason: str = "") -> None:
         """Requests the cancellation of a job and its children."""
         await self._call("CancelJob", job_id=_id_of(job), reason=reason)
+
+    async def continue_job(
+        self,
+        job: Job[Out] | str,
+        *,
+        from_step: str | None = None,
+        include_once: bool = False,
+        reason: str = "",
+    ) -> Job[Out]:
+        """Resumes a failed, canceled or abandoned job after its last completed step.
+
+        `from_step` is the path of a step, which runs again with everything after it.
+        `include_once` also reruns at-most-once jobs and steps, which may repeat their effects.
+        """
+        how = {"from": from_step, "include_once": include_once, "reason": reason}
+        record = await _job_repair.continue_job(self._registry(), _id_of(job), how)
+        return job_of(job_message(record), _result_type_of(job))
+
+    async def restart(
+        self, job: Job[Out] | str, *, include_once: bool = False, reason: str = ""
+    ) -> Job[Out]:
+        """Like `continue_job`, but discards all that the job has recorded."""
+        how = {"restart": True, "include_once": include_once, "reason": reason}
+        record = await _job_repair.continue_job(self._registry(), _id_of(job), how)
+        return job_of(job_message(record), _result_type_of(job))
+
+    async def retry(self, job: Job[Out] | str, *, again: bool = False) -> Job[Out]:
+        """Makes a waiting job ready now, or returns a copy of a finished one, under a new ID.
+
+        The copy runs every step again. If an unsuccessful job has a copy that is running or has
+        completed, that is returned as a `duplicate`, unless `again` is set. A completed job is
+        copied by every call.
+        """
+        record, duplicate = await _job_repair.retry(self._registry(), _id_of(job), again)
+        return job_of(job_message(record) | {"duplicate": duplicate}, _result_type_of(job))
 
     async def raise_budget(
         self, job: Job[Any] | str, add: Mapping[str, int], *, request_id: str | None = None
@@ -490,6 +479,8 @@ class SyncClient:
 
     def __init__(self, client: Client) -> None:
         self._client = client
+        self.limits = SyncLimits(client.limits)
+        self.schedules = SyncSchedules(client.schedules)
 
     def submit(
         self, job: JobDefinition[In, Out] | str, input: In, **options: Unpack[JobOptions]
@@ -501,7 +492,13 @@ class SyncClient:
             return _io.block_on(self._client._submit(outgoing))
 
     def get(self, job: Job[Out] | str, *, input: bool = True) -> Job[Out]:
-        return _job_of(_io.block_on(self._client._get(job, input)), _result_type_of(job))
+        return job_of(_io.block_on(self._client._get(job, input)), _result_type_of(job))
+
+    def jobs(self, **wanted: Unpack[JobFilter]) -> Iterator[Job[Any]]:
+        return iter(self._client._jobs(wanted))
+
+    def queues(self) -> dict[str, QueueStatus]:
+        return _io.block_on(self._client.queues())
 
     def result(
         self,
@@ -575,6 +572,27 @@ class SyncClient:
     def cancel(self, job: Job[Any] | str, reason: str = "") -> None:
         _io.block_on(self._client.cancel(job, reason))
 
+    def continue_job(
+        self,
+        job: Job[Out] | str,
+        *,
+        from_step: str | None = None,
+        include_once: bool = False,
+        reason: str = "",
+    ) -> Job[Out]:
+        resuming = self._client.continue_job(
+            job, from_step=from_step, include_once=include_once, reason=reason
+        )
+        return _io.block_on(resuming)
+
+    def restart(
+        self, job: Job[Out] | str, *, include_once: bool = False, reason: str = ""
+    ) -> Job[Out]:
+        return _io.block_on(self._client.restart(job, include_once=include_once, reason=reason))
+
+    def retry(self, job: Job[Out] | str, *, again: bool = False) -> Job[Out]:
+        return _io.block_on(self._client.retry(job, again=again))
+
     def raise_budget(
         self, job: Job[Any] | str, add: Mapping[str, int], *, request_id: str | None = None
     ) -> None:
@@ -645,51 +663,3 @@ def _id_of(job: Job[Any] | str) -> str:
 
 def _result_type_of(job: Job[Any] | str) -> Any:
     return Any if isinstance(job, str) else job._result_type
-
-
-def _view_of(view: Message) -> JobView:
-    waits = [
-        OpenWait(each["type"], each["name"], each["count"], time_of(each["until_ms"]))
-        for each in view["waits"]
-    ]
-    return JobView(view["phase"], view["holder"] or None, waits)
-
-
-def _budget_of(budget: Message) -> BudgetStatus:
-    return BudgetStatus(
-        job_id=budget["process_id"],
-        total=budget.get("total") or {},
-        spent=budget.get("spent") or {},
-        reserved=budget.get("reserved") or {},
-        wait=budget.get("wait", False),
-        exhausted=budget.get("exhausted", False),
-    )
-
-
-def _job_of(job: Message, result_type: Any) -> Job[Any]:
-    return Job(
-        id=job["id"],
-        kind=job["kind"],
-        state=job["state"],
-        error_code=job.get("error", {}).get("code"),
-        error_message=job.get("error", {}).get("message"),
-        labels=job.get("labels") or {},
-        submitted_at=time_of(job["submitted_at_ms"]),
-        started_at=time_of(job["started_at_ms"]),
-        finished_at=time_of(job["finished_at_ms"]),
-        attempts=job["attempts"],
-        failures=job["failures"],
-        duplicate=job["duplicate"],
-        input=plain(job.get("input")),
-        progress=job.get("progress"),
-        questions=[
-            Question(each["name"], each["number"], time_of(each["deadline_ms"]))
-            for each in job["questions"]
-        ],
-        _result_type=result_type,
-        view=_view_of(job["view"]) if "view" in job else None,
-        usage=job.get("usage", {}).get("own") or {},
-        tree_usage=job.get("usage", {}).get("tree") or {},
-        budgets=tuple(map(_budget_of, job.get("budgets", ()))),
-        successor=job.get("successor") or None,
-    )

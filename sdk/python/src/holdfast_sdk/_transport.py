@@ -32,6 +32,16 @@ _HISTORIES = 8
 _TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_EARLY, HTTPStatus.TOO_MANY_REQUESTS)
 # A node of 0.3.0 has no error code of its own for this.
 _UNKNOWN_BUDGET = re.compile(r"\.(wait_for_)?budget: unknown field$")
+# What a call can handle in its response. Unlike a field, the header is harmless to a node of 0.3.0.
+_ACCEPTED = {
+    "PollJobs": "derived-keys, cached-journals",
+    "ListProcesses": "view, large-values",
+    "SearchProcesses": "view, large-values",
+    "GetProcess": "large-values",
+    "RegisterProcess": "large-values",
+    "UpdateProcess": "large-values",
+    "ContinueProcess": "large-values",
+}
 
 error_codes: ContextVar[set[str] | None] = ContextVar("error_codes", default=None)
 """Collects the errors of a task's calls while they are still being retried."""
@@ -193,8 +203,8 @@ class Transport:
             headers["Authorization"] = f"Bearer {self._credentials.token}"
         if self._cluster:
             headers["holdfast-cluster"] = self._cluster
-        if method == "PollJobs":  # a node of 0.3.0 would reject the field `derives_keys`
-            headers["holdfast-accept"] = "derived-keys, cached-journals"
+        if method in _ACCEPTED:
+            headers["holdfast-accept"] = _ACCEPTED[method]
         if method == "PollJobs" and self._revisions:
             positions = (f"{revision}.{word}" for word, revision in self._revisions.items())
             headers["holdfast-position"] = ",".join(positions)
