@@ -3,97 +3,100 @@ package guides_test
 import (
 	"context"
 	"fmt"
+	"testing"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/registry/memory"
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-type Query struct{ ID, Text string }
-
-type Hits []string
-
-func Example_fanOut() {
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-	c := memory.New()
-	w := work.NewWorker(c)
-	work.Handle(w, "search", func(_ context.Context, _ *work.Run, q Query) (Hits, error) {
-		return Hits{q.Text + ".html"}, nil
-	})
-	work.Handle(w, "research", func(ctx context.Context, run *work.Run, queries []Query) ([]Hits, error) {
-		var searches []*work.Future[Hits]
-		for _, q := range queries {
-			searches = append(searches, work.Spawn[Hits](ctx, run, "search/"+q.ID, "search", q))
+func handleSearch(w *work.Worker) {
+	work.Handle(w, "search", func(_ context.Context, _ *work.Run, query string) (string, error) {
+		if query == "slow" {
+			return "", work.Snooze(2 * time.Hour)
 		}
-		hits, err := work.All(ctx, searches...)
-		return hits, err
+		return query + ".html", nil
 	})
-	go w.Run(ctx)
-
-	fmt.Println(work.Await[[]Hits](ctx, c, submit(ctx, c, "research", []Query{{"1", "raft"}, {"2", "leases"}})))
-	// Output: [[raft.html] [leases.html]] <nil>
 }
 
-func Example_select() {
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-	c := memory.New()
-	w := work.NewWorker(c)
-	work.Handle(w, "expense", func(ctx context.Context, run *work.Run, _ any) (bool, error) {
-		approval, deadline := work.OnSignal[bool](ctx, run, "approve"), work.Timer(ctx, run, "deadline", 72*time.Hour)
-		first, err := work.Select(ctx, approval, deadline)
+func TestChildJobs_FanOut(t *testing.T) {
+	setup := func(w *work.Worker) {
+		handleSearch(w)
+		// region fan-out
+		work.HandleWith(w, "research", func(ctx context.Context, run *work.Run, queries []string) ([]string, error) {
+			var searches []*work.Future[string]
+			for i, query := range queries {
+				searches = append(searches, work.Spawn[string](ctx, run, fmt.Sprint("search ", i), "search", query))
+			}
+			return work.All(ctx, searches...)
+		}, work.HandlerVersion(1))
+		// endregion
+	}
+	worktest.Run(t, setup, func(t *testing.T, c work.Registry) {
+		job := must(work.Submit(t.Context(), c, "research", []string{"raft", "leases"}))
+		wantResult(t, c, job, []string{"raft.html", "leases.html"})
+	})
+}
+
+func TestChildJobs_Select(t *testing.T) {
+	lookUp := func(ctx context.Context, run *work.Run, query string) (string, error) {
+		// region select
+		child := work.Spawn[string](ctx, run, "search", "search", query)
+		deadline := work.Timer(ctx, run, "deadline", time.Hour)
+		first, err := work.Select(ctx, child, deadline)
 		if err != nil {
-			return false, err
+			return "", err
 		}
 		if first == deadline {
-			return false, nil
+			return "no result in time", nil
 		}
-		return approval.Await(ctx)
+		return child.Await(ctx)
+		// endregion
+	}
+	setup := func(w *work.Worker) {
+		handleSearch(w)
+		work.HandleWith(w, "lookup", lookUp, work.HandlerVersion(1))
+	}
+	worktest.Run(t, setup, func(t *testing.T, c work.Registry) {
+		wantResult(t, c, must(work.Submit(t.Context(), c, "lookup", "raft")), "raft.html")
+		wantResult(t, c, must(work.Submit(t.Context(), c, "lookup", "slow")), "no result in time")
 	})
-	go w.Run(ctx)
-
-	id := submit(ctx, c, "expense", nil)
-	fmt.Println(work.Signal(ctx, c, id, "approve", true))
-	fmt.Println(work.Await[bool](ctx, c, id))
-	// Output:
-	// <nil>
-	// true <nil>
 }
 
-func Example_cleanup() {
-	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
-	c := memory.New()
-	w := work.NewWorker(c)
-	work.Handle(w, "release-room", func(_ context.Context, _ *work.Run, room string) (bool, error) {
-		fmt.Println("released room", room)
+func TestChildJobs_SuspendedJobCleansUp(t *testing.T) {
+	releases := 0
+	reserve := func(context.Context) (bool, error) { return true, nil }
+	release := func(context.Context) (bool, error) {
+		releases++
 		return true, nil
-	})
-	work.Handle(w, "trip", func(ctx context.Context, run *work.Run, room string) (bool, error) {
-		paid, err := work.OnSignal[bool](ctx, run, "paid").Await(ctx)
-		if _, canceled := run.CancelRequested(); canceled && err != nil {
-			ctx := context.WithoutCancel(ctx)
-			if _, err := work.Spawn[bool](ctx, run, "release", "release-room", room).Await(ctx); err != nil {
-				return false, err
+	}
+	setup := func(w *work.Worker) {
+		// region cleanup
+		work.HandleWith(w, "booking", func(ctx context.Context, run *work.Run, room string) (paid bool, err error) {
+			_, err = work.Do(ctx, run, "reserve", reserve)
+			if err == nil {
+				paid, err = work.OnSignal[bool](ctx, run, "paid").Await(ctx)
 			}
+			if _, canceled := run.CancelRequested(); canceled && err != nil {
+				if _, err := work.Do(context.WithoutCancel(ctx), run, "release", release); err != nil {
+					return false, err
+				}
+			}
+			return paid, err
+		}, work.HandlerVersion(1))
+		// endregion
+	}
+	worktest.Run(t, setup, func(t *testing.T, c work.Registry) {
+		ctx := t.Context()
+		// region cleanup
+		job, err := work.Submit(ctx, c, "booking", "12", work.CleanupTimeout(10*time.Minute))
+		// endregion
+		check(t, err)
+		time.Sleep(time.Minute) // on the fake clock
+		check(t, work.Cancel(ctx, c, job.ID, ""))
+		if failure := awaitFailure(t, c, job); failure.State != registry.StateCancelled || releases != 1 {
+			t.Errorf("%v, after %d releases", failure, releases)
 		}
-		return paid, err
 	})
-	go w.Run(ctx)
-
-	id := submit(ctx, c, "trip", "12", work.CleanupTimeout(time.Minute))
-	for job := range work.Watch(ctx, c, id) {
-		if job.Runs.Parked != nil {
-			break
-		}
-	}
-	if err := work.Cancel(ctx, c, id, "plans changed"); err != nil {
-		fmt.Println(err)
-	}
-	job, err := work.AwaitTree(ctx, c, id)
-	fmt.Println(job.State, job.Descendants.Completed, err)
-	// Output:
-	// released room 12
-	// cancelled 1 <nil>
 }

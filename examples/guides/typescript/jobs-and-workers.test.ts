@@ -1,17 +1,46 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import "./support.js";
+// region worker
 import { Holdfast } from "holdfast-sdk";
-import { holdfast, work } from "./support.js";
 
 const app = new Holdfast();
 
-const greet = app.job("greet", (_run, name: string) => `Hello, ${name}`);
+const greet = app.job("greet", { version: 1 }, (run, name: string) => `Hello, ${name}`);
+// endregion
 
-work(app);
+async function submitThenStop(): Promise<string> {
+  try {
+    // region submit
+    const job = await greet.submit("Ann");
+    const greeting = await greet.result(job.id);
+    // endregion
+    return greeting;
+  } finally {
+    process.kill(process.pid, "SIGTERM");
+  }
+}
 
-test("submit", async () => {
-  const job = await greet.submit("Ann");
-  const greeting = await greet.result(job.id);
-  assert.equal(greeting, "Hello, Ann");
-  assert.match(await holdfast("job", "get", job.id), /completed/);
+test("the worker runs until SIGTERM", async () => {
+  const greeting = submitThenStop();
+  // region worker
+  await app.work({ concurrency: 20 }); // until SIGTERM or SIGINT
+  // endregion
+  assert.equal(await greeting, "Hello, Ann");
+});
+
+test("a delayed job is canceled at once", async () => {
+  // region options
+  const job = await greet.submit("Ann", {
+    notBefore: { afterMs: 3_600_000 },
+    priority: 5,
+    labels: { customer: "ann" },
+  });
+  // endregion
+  // region cancel
+  await app.cancel(job.id, { reason: "no longer needed" });
+  const { state } = await app.get(job.id); // "cancelled"
+  // endregion
+  assert.equal(state, "cancelled");
+  assert.deepEqual(job.labels, { customer: "ann" });
 });

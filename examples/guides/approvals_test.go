@@ -1,0 +1,66 @@
+package guides_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
+	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worktest"
+)
+
+func TestApprovals(t *testing.T) {
+	type Refund struct {
+		Order string
+		Cents int
+	}
+	pay := func(context.Context, Refund) (string, error) { return "refunded", nil }
+	setup := func(w *work.Worker) {
+		// region ask
+		work.HandleWith(w, "refund", func(ctx context.Context, run *work.Run, refund Refund) (string, error) {
+			approved, err := work.QuestionWith[bool](ctx, run, "approve", 72*time.Hour, work.Prompt{
+				Title:   "Refund order " + refund.Order + "?",
+				Payload: map[string]any{"order": refund.Order, "cents": refund.Cents},
+			}).Await(ctx)
+			switch {
+			case errors.Is(err, work.ErrNoAnswer):
+				return "expired", nil
+			case err != nil:
+				return "", err
+			case !approved:
+				return "rejected", nil
+			}
+			return work.Do(ctx, run, "pay", func(ctx context.Context) (string, error) {
+				return pay(ctx, refund)
+			})
+		}, work.HandlerVersion(1))
+		// endregion
+	}
+	worktest.Run(t, setup, func(t *testing.T, c work.Registry) {
+		small := must(work.Submit(t.Context(), c, "refund", Refund{"17", 250}))
+		large := must(work.Submit(t.Context(), c, "refund", Refund{"18", 90_000}))
+		time.Sleep(time.Minute) // on the fake clock
+		check(t, reviewRefunds(t.Context(), c.(*memory.Registry)))
+		wantResult(t, c, small, "refunded")
+		wantResult(t, c, large, "rejected")
+	})
+}
+
+func reviewRefunds(ctx context.Context, c *memory.Registry) error {
+	review := func(title string, _ registry.JSON) bool { return title == "Refund order 17?" }
+	// region answer
+	for question, err := range work.Questions(ctx, c, registry.QuestionFilter{Kind: "refund"}) {
+		if err != nil {
+			return err
+		}
+		approved := review(question.Title, question.Payload)
+		if err := work.Answer(ctx, c, question.ProcessID, question.Number, approved); err != nil {
+			return err
+		}
+	}
+	// endregion
+	return nil
+}

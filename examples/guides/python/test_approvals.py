@@ -1,0 +1,56 @@
+from datetime import timedelta
+
+from pydantic import BaseModel
+from waiting import suspended
+
+from holdfast_sdk import Holdfast, Run, StepError
+
+app = Holdfast()
+
+
+class Refund(BaseModel):
+    order: str
+    cents: int
+
+
+async def pay(refund: Refund) -> str:
+    return "refunded"
+
+
+# region ask
+@app.job("refund", version=1)
+async def process_refund(run: Run, refund: Refund) -> str:
+    try:
+        approved = await run.ask(
+            "approve",
+            bool,
+            title=f"Refund order {refund.order}?",
+            payload={"order": refund.order, "cents": refund.cents},
+            timeout=timedelta(days=3),
+        )
+    except StepError as error:
+        if error.code != "no_answer":
+            raise
+        return "expired"
+    if not approved:
+        return "rejected"
+    return await run.step("pay", pay, refund)
+    # endregion
+
+
+async def review(title: str, payload: dict[str, object]) -> bool:
+    return title == "Refund order 17?" and payload["cents"] == 250
+
+
+async def test_approve_and_reject() -> None:
+    small = await app.submit(process_refund, Refund(order="17", cents=250))
+    large = await app.submit(process_refund, Refund(order="18", cents=90_000))
+    await suspended(app, small)
+    await suspended(app, large)
+    # region answer
+    async for question in app.questions(kind="refund"):
+        approved = await review(question.title, question.payload)
+        await app.answer(question, approved)
+    # endregion
+    assert await app.result(small) == "refunded"
+    assert await app.result(large) == "rejected"

@@ -1,0 +1,41 @@
+import itertools
+
+from waiting import suspended
+
+from holdfast_sdk import Holdfast, Run
+
+app = Holdfast()
+
+
+async def reply(history: list[str], message: str) -> str:
+    return f"re: {message}"
+
+
+# region chat
+@app.job("chat", version=1)
+async def chat(run: Run, history: list[str]) -> list[str]:
+    for turn in itertools.count():
+        with run.scope(f"turn {turn}"):
+            message = await run.wait_for("message", str)
+            if message == "bye":
+                break
+            response = await run.step("reply", reply, history, message)
+            history = [*history, message, response][-20:]
+            if await run.should_continue_as_new("long"):
+                run.continue_as_new(history)
+    return history
+    # endregion
+
+
+async def test_messages_reach_one_job_once() -> None:
+    user = "ann"
+    jobs = []
+    for message_id, text in [("message-1", "hi"), ("message-1", "hi"), ("message-2", "bye")]:
+        # region send
+        job = await app.signal_or_submit(chat, f"user/{user}", [], "message", text, id=message_id)
+        # endregion
+        jobs.append(job)
+        if text != "bye":
+            await suspended(app, job)
+    assert len({job.id for job in jobs}) == 1
+    assert await app.result(jobs[0]) == ["hi", "re: hi"]

@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { Holdfast, StepError } from "holdfast-sdk";
+import { work } from "./support.js";
+import { suspended } from "./waiting.js";
+
+interface Refund {
+  order: string;
+  cents: number;
+}
+
+const app = new Holdfast();
+const pay = (refund: Refund) => `refunded ${refund.cents}`;
+
+// region ask
+const processRefund = app.job("refund", { version: 1 }, async (run, refund: Refund) => {
+  try {
+    const approved = await run.ask("approve", {
+      schema: Boolean,
+      title: `Refund order ${refund.order}?`,
+      payload: { order: refund.order, cents: refund.cents },
+      withinMs: 3 * 24 * 3_600_000,
+    });
+    if (!approved) return "rejected";
+  } catch (error) {
+    if (error instanceof StepError && error.code === "no_answer") return "expired";
+    throw error;
+  }
+  return run.step("pay", () => pay(refund));
+});
+// endregion
+
+work(app);
+
+function review(title: string | undefined, payload: unknown): Promise<boolean> {
+  return Promise.resolve(title === "Refund order 17?" && isDeepStrictEqual(payload, { order: "17", cents: 250 }));
+}
+
+test("one refund is approved, and one rejected", async () => {
+  const small = await processRefund.submit({ order: "17", cents: 250 });
+  const large = await processRefund.submit({ order: "18", cents: 90_000 });
+  await suspended(app, small.id);
+  await suspended(app, large.id);
+  // region answer
+  for await (const question of app.questions({ kind: "refund" })) {
+    const approved = await review(question.title, question.payload);
+    await app.answer(question, approved);
+  }
+  // endregion
+  assert.equal(await processRefund.result(small.id), "refunded 250");
+  assert.equal(await processRefund.result(large.id), "rejected");
+});
