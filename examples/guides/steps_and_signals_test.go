@@ -105,13 +105,12 @@ func TestSteps_Map(t *testing.T) {
 	download := func(_ context.Context, url string) (string, error) { return "page " + url, nil }
 	handler := func(ctx context.Context, run *work.Run, urls []string) ([]string, error) {
 		// region map
-		pages, err := work.Map(ctx, run, "pages", urls, 8, func(ctx context.Context, url string) (string, error) {
+		return work.Map(ctx, run, "pages", urls, 8, func(ctx context.Context, url string) (string, error) {
 			return work.Do(ctx, run, "fetch", func(ctx context.Context) (string, error) {
 				return download(ctx, url)
 			})
 		})
 		// endregion
-		return pages, err
 	}
 	worktest.Run(t, handling("crawl", handler), func(t *testing.T, c work.Registry) {
 		job := must(work.Submit(t.Context(), c, "crawl", []string{"a", "b"}))

@@ -23,24 +23,24 @@ def worker() -> None:
     """The guide shows how to run the worker."""
 
 
-async def submit_then_stop() -> str:
+async def submit_then_stop() -> None:
     try:
         # region submit
         job = await app.submit(greet, "Ann")
         greeting = await app.result(job)  # without an event loop: app.sync.submit, app.sync.result
         # endregion
-        return greeting
+        assert greeting == "Hello, Ann"
     finally:
         os.kill(os.getpid(), signal.SIGTERM)
 
 
 def test_worker_runs_until_sigterm() -> None:
     with ThreadPoolExecutor(1) as thread:
-        greeting = thread.submit(asyncio.run, submit_then_stop())
+        client = thread.submit(asyncio.run, submit_then_stop())
         # region worker
         Worker(app, concurrency=20).run()  # until SIGTERM or SIGINT
         # endregion
-    assert greeting.result() == "Hello, Ann"
+    client.result()
 
 
 async def test_delayed_job_is_canceled_at_once() -> None:

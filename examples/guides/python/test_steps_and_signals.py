@@ -106,9 +106,8 @@ async def download(url: str) -> str:
 @app.job("crawl", version=1)
 async def crawl(run: Run, urls: list[str]) -> list[str]:
     # region map
-    pages = await run.map("pages", urls, lambda url: run.step("fetch", download, url), limit=8)
+    return await run.map("pages", urls, lambda url: run.step("fetch", download, url), limit=8)
     # endregion
-    return pages
 
 
 async def test_map() -> None:

@@ -73,9 +73,8 @@ function download(url: string): string {
 
 const crawl = app.job("crawl", { version: 1 }, async (run, urls: string[]) => {
   // region map
-  const pages = await run.map("pages", urls, (url) => run.step("fetch", () => download(url)), { limit: 8 });
+  return await run.map("pages", urls, (url) => run.step("fetch", () => download(url)), { limit: 8 });
   // endregion
-  return pages;
 });
 
 function wire(cents: number): void {
