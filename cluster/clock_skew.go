@@ -109,6 +109,9 @@ func (n *Node) takeoverStamp(ctx context.Context) uint64 {
 
 // watchClocks raises an alarm on the leader for every skewed clock, including the cluster's own.
 func (n *Node) watchClocks() {
+	if n.config.TimeSkipping { // its wall clock follows a skip only after the state has made it
+		return
+	}
 	raise := n.alarms.repeating(watchdogClock)
 	for range ticks(n.living, n.config.Limits.LagInterval) {
 		if !n.leader.isServing() {

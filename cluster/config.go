@@ -141,6 +141,9 @@ type Config struct {
 	// StreamRetention is how long the output streams of a finished process are retained while this
 	// node is the leader. 0 selects [DefaultStreamRetention].
 	StreamRetention time.Duration
+	// TimeSkipping makes the node's wall clock follow [fsm.SkipTime]. It is for a test's cluster of one
+	// node that is never restarted.
+	TimeSkipping bool
 	// zones is the database in use, which Open selects.
 	zones *cron.Zones
 	unset unsetCompaction
@@ -179,6 +182,9 @@ func (c *Config) fill() error {
 	}
 	if c.Clock == nil {
 		c.Clock = SystemClock()
+	}
+	if c.TimeSkipping {
+		c.Clock = &skippingClock{Clock: c.Clock}
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/bootclock"
@@ -26,6 +27,23 @@ func (systemClock) WallMs() uint64 { return uint64(max(0, time.Now().UnixMilli()
 
 func (systemClock) BootMs() uint64 { return uint64(bootclock.Now().Milliseconds()) }
 
+// skippingClock adds the skipped time to a wall clock. Its boot clock stays real, since that measures
+// how long workers have been silent.
+type skippingClock struct {
+	Clock
+	skippedMs atomic.Uint64
+}
+
+func (c *skippingClock) WallMs() uint64 { return c.Clock.WallMs() + c.skippedMs.Load() }
+
+// SkippedMs returns how much time a node with [Config.TimeSkipping] has skipped.
+func (n *Node) SkippedMs() uint64 {
+	if clock, skips := n.config.Clock.(*skippingClock); skips {
+		return clock.skippedMs.Load()
+	}
+	return 0
+}
+
 // leaderClock generates the entry timestamps of one term: the cluster time at the takeover, plus
 // the monotonic time elapsed since. Spec A3. It is safe for concurrent use.
 type leaderClock struct {
@@ -39,7 +57,7 @@ func newLeaderClock(clock Clock, takeoverClockMs uint64) *leaderClock {
 	return &leaderClock{clock: clock, stamp: takeoverClockMs, bootMs: clock.BootMs()}
 }
 
-// set moves the clock back after the cluster's clock has been reset.
+// set moves the clock after the cluster's clock has been reset, or has skipped.
 func (c *leaderClock) set(ms uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

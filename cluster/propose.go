@@ -62,7 +62,8 @@ func (n *Node) enqueue(ctx context.Context, decide decide.Decision) (_ *proposal
 	n.quota.discardText(&c)
 	n.quota.delayRows(&c)
 	kind := c.Body.Kind()
-	p := &proposal{alone: kind == fsm.KindMendClock || kind == fsm.KindAcceptLoss, claims: kind == fsm.KindClaimNextLease, done: make(chan outcome, 1)}
+	alone := kind == fsm.KindMendClock || kind == fsm.KindSkipTime || kind == fsm.KindAcceptLoss
+	p := &proposal{alone: alone, claims: kind == fsm.KindClaimNextLease, done: make(chan outcome, 1)}
 	if p.command, err = n.encode(ctx, r, c); err != nil {
 		return nil, err
 	}

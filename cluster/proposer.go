@@ -316,9 +316,12 @@ func (p *proposer) propose() bool {
 	p.metrics.batchBytes.Observe(float64(len(entry)))
 	p.metrics.commitSeconds.Observe(time.Since(begin).Seconds())
 	p.watchTransfer(future.Error())
-	if err == nil && result.ClockMs < stamp {
-		// The cluster's clock was reset, so later timestamps must not continue from the old time.
+	if err == nil && result.ClockMs != stamp {
+		// The cluster's clock was reset or has skipped, so later timestamps must not continue from the old time.
 		p.leadership.clock.set(result.ClockMs)
+	}
+	if clock, skips := p.config.Clock.(*skippingClock); skips && err == nil && result.ClockMs > stamp {
+		clock.skippedMs.Add(result.ClockMs - stamp)
 	}
 	var times *entryTimes
 	if err == nil {

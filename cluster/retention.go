@@ -27,7 +27,8 @@ func (n *Node) keepRetention() {
 		led := n.leader.leadership.Load()
 		var hasRules bool
 		n.replica.machine.Read(func(v fsm.View) { hasRules = len(v.Retention()) > 0 })
-		if led == nil || !hasRules {
+		// After a skip, it would depend on real time whether a test still finds its jobs.
+		if led == nil || !hasRules || n.config.TimeSkipping {
 			continue
 		}
 		// While the clock cannot be trusted, the pass deletes only archived processes.

@@ -55,6 +55,7 @@ const (
 	KindMendClock    Kind = 6
 	KindRecordLogs   Kind = 7
 	KindAcceptLoss   Kind = 8
+	KindSkipTime     Kind = 9
 
 	KindRegisterProcess       Kind = 16
 	KindSetExternalRef        Kind = 17
@@ -142,6 +143,7 @@ var kinds = map[Kind]struct {
 	KindMendClock:    {body: empty[MendClock]},
 	KindRecordLogs:   {body: empty[RecordLogs], format: 2},
 	KindAcceptLoss:   {body: empty[AcceptLoss], format: 2},
+	KindSkipTime:     {body: empty[SkipTime], format: 4},
 
 	KindRegisterProcess:       {body: empty[RegisterProcess], batchable: true},
 	KindSetExternalRef:        {body: empty[SetExternalRef], batchable: true},

@@ -124,7 +124,9 @@ def examples(count: int) -> settings:
 
 def test_the_document_is_valid(api: Api) -> None:
     api.schema.validate()
-    assert {path.removeprefix("/api/v1/") for path in api.document["paths"]} == set(OPERATIONS)
+    operations = {path.removeprefix("/api/v1/") for path in api.document["paths"]}
+    # The tests' cluster runs in real time, and rejects every SkipTime.
+    assert operations == {*OPERATIONS, "SkipTime"}
 
 
 @pytest.mark.parametrize("mode", GenerationMode, ids=lambda mode: mode.value)

@@ -24,7 +24,7 @@ var File_holdfast_v1_jobs_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_proto_rawDesc = "" +
 	"\n" +
-	"\x16holdfast/v1/jobs.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1eholdfast/v1/jobs_streams.proto\x1a\x1dholdfast/v1/jobs_worker.proto\x1a\x1dholdfast/v1/large_value.proto2\x80\v\n" +
+	"\x16holdfast/v1/jobs.proto\x12\vholdfast.v1\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1eholdfast/v1/jobs_streams.proto\x1a\x1dholdfast/v1/jobs_worker.proto\x1a\x1dholdfast/v1/large_value.proto2\xc9\v\n" +
 	"\x04Jobs\x12M\n" +
 	"\n" +
 	"SubmitJobs\x12\x1e.holdfast.v1.SubmitJobsRequest\x1a\x1f.holdfast.v1.SubmitJobsResponse\x12F\n" +
@@ -45,7 +45,8 @@ const file_holdfast_v1_jobs_proto_rawDesc = "" +
 	"\n" +
 	"ReadStream\x12\x1e.holdfast.v1.ReadStreamRequest\x1a\x1f.holdfast.v1.ReadStreamResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\x11CreateStreamToken\x12%.holdfast.v1.CreateStreamTokenRequest\x1a&.holdfast.v1.CreateStreamTokenResponse\x12P\n" +
-	"\vBeginUpload\x12\x1f.holdfast.v1.BeginUploadRequest\x1a .holdfast.v1.BeginUploadResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\vBeginUpload\x12\x1f.holdfast.v1.BeginUploadRequest\x1a .holdfast.v1.BeginUploadResponse\x12G\n" +
+	"\bSkipTime\x12\x1c.holdfast.v1.SkipTimeRequest\x1a\x1d.holdfast.v1.SkipTimeResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var file_holdfast_v1_jobs_proto_goTypes = []any{
 	(*SubmitJobsRequest)(nil),         // 0: holdfast.v1.SubmitJobsRequest
@@ -65,23 +66,25 @@ var file_holdfast_v1_jobs_proto_goTypes = []any{
 	(*ReadStreamRequest)(nil),         // 14: holdfast.v1.ReadStreamRequest
 	(*CreateStreamTokenRequest)(nil),  // 15: holdfast.v1.CreateStreamTokenRequest
 	(*BeginUploadRequest)(nil),        // 16: holdfast.v1.BeginUploadRequest
-	(*SubmitJobsResponse)(nil),        // 17: holdfast.v1.SubmitJobsResponse
-	(*GetJobResponse)(nil),            // 18: holdfast.v1.GetJobResponse
-	(*AwaitJobResponse)(nil),          // 19: holdfast.v1.AwaitJobResponse
-	(*SignalJobResponse)(nil),         // 20: holdfast.v1.SignalJobResponse
-	(*SignalOrSubmitJobResponse)(nil), // 21: holdfast.v1.SignalOrSubmitJobResponse
-	(*AnswerJobResponse)(nil),         // 22: holdfast.v1.AnswerJobResponse
-	(*CancelJobResponse)(nil),         // 23: holdfast.v1.CancelJobResponse
-	(*PollJobsResponse)(nil),          // 24: holdfast.v1.PollJobsResponse
-	(*ReadJournalResponse)(nil),       // 25: holdfast.v1.ReadJournalResponse
-	(*HeartbeatJobsResponse)(nil),     // 26: holdfast.v1.HeartbeatJobsResponse
-	(*AdvanceJobsResponse)(nil),       // 27: holdfast.v1.AdvanceJobsResponse
-	(*FinishJobsResponse)(nil),        // 28: holdfast.v1.FinishJobsResponse
-	(*ScheduleJobsResponse)(nil),      // 29: holdfast.v1.ScheduleJobsResponse
-	(*WriteStreamsResponse)(nil),      // 30: holdfast.v1.WriteStreamsResponse
-	(*ReadStreamResponse)(nil),        // 31: holdfast.v1.ReadStreamResponse
-	(*CreateStreamTokenResponse)(nil), // 32: holdfast.v1.CreateStreamTokenResponse
-	(*BeginUploadResponse)(nil),       // 33: holdfast.v1.BeginUploadResponse
+	(*SkipTimeRequest)(nil),           // 17: holdfast.v1.SkipTimeRequest
+	(*SubmitJobsResponse)(nil),        // 18: holdfast.v1.SubmitJobsResponse
+	(*GetJobResponse)(nil),            // 19: holdfast.v1.GetJobResponse
+	(*AwaitJobResponse)(nil),          // 20: holdfast.v1.AwaitJobResponse
+	(*SignalJobResponse)(nil),         // 21: holdfast.v1.SignalJobResponse
+	(*SignalOrSubmitJobResponse)(nil), // 22: holdfast.v1.SignalOrSubmitJobResponse
+	(*AnswerJobResponse)(nil),         // 23: holdfast.v1.AnswerJobResponse
+	(*CancelJobResponse)(nil),         // 24: holdfast.v1.CancelJobResponse
+	(*PollJobsResponse)(nil),          // 25: holdfast.v1.PollJobsResponse
+	(*ReadJournalResponse)(nil),       // 26: holdfast.v1.ReadJournalResponse
+	(*HeartbeatJobsResponse)(nil),     // 27: holdfast.v1.HeartbeatJobsResponse
+	(*AdvanceJobsResponse)(nil),       // 28: holdfast.v1.AdvanceJobsResponse
+	(*FinishJobsResponse)(nil),        // 29: holdfast.v1.FinishJobsResponse
+	(*ScheduleJobsResponse)(nil),      // 30: holdfast.v1.ScheduleJobsResponse
+	(*WriteStreamsResponse)(nil),      // 31: holdfast.v1.WriteStreamsResponse
+	(*ReadStreamResponse)(nil),        // 32: holdfast.v1.ReadStreamResponse
+	(*CreateStreamTokenResponse)(nil), // 33: holdfast.v1.CreateStreamTokenResponse
+	(*BeginUploadResponse)(nil),       // 34: holdfast.v1.BeginUploadResponse
+	(*SkipTimeResponse)(nil),          // 35: holdfast.v1.SkipTimeResponse
 }
 var file_holdfast_v1_jobs_proto_depIdxs = []int32{
 	0,  // 0: holdfast.v1.Jobs.SubmitJobs:input_type -> holdfast.v1.SubmitJobsRequest
@@ -101,25 +104,27 @@ var file_holdfast_v1_jobs_proto_depIdxs = []int32{
 	14, // 14: holdfast.v1.Jobs.ReadStream:input_type -> holdfast.v1.ReadStreamRequest
 	15, // 15: holdfast.v1.Jobs.CreateStreamToken:input_type -> holdfast.v1.CreateStreamTokenRequest
 	16, // 16: holdfast.v1.Jobs.BeginUpload:input_type -> holdfast.v1.BeginUploadRequest
-	17, // 17: holdfast.v1.Jobs.SubmitJobs:output_type -> holdfast.v1.SubmitJobsResponse
-	18, // 18: holdfast.v1.Jobs.GetJob:output_type -> holdfast.v1.GetJobResponse
-	19, // 19: holdfast.v1.Jobs.AwaitJob:output_type -> holdfast.v1.AwaitJobResponse
-	20, // 20: holdfast.v1.Jobs.SignalJob:output_type -> holdfast.v1.SignalJobResponse
-	21, // 21: holdfast.v1.Jobs.SignalOrSubmitJob:output_type -> holdfast.v1.SignalOrSubmitJobResponse
-	22, // 22: holdfast.v1.Jobs.AnswerJob:output_type -> holdfast.v1.AnswerJobResponse
-	23, // 23: holdfast.v1.Jobs.CancelJob:output_type -> holdfast.v1.CancelJobResponse
-	24, // 24: holdfast.v1.Jobs.PollJobs:output_type -> holdfast.v1.PollJobsResponse
-	25, // 25: holdfast.v1.Jobs.ReadJournal:output_type -> holdfast.v1.ReadJournalResponse
-	26, // 26: holdfast.v1.Jobs.HeartbeatJobs:output_type -> holdfast.v1.HeartbeatJobsResponse
-	27, // 27: holdfast.v1.Jobs.AdvanceJobs:output_type -> holdfast.v1.AdvanceJobsResponse
-	28, // 28: holdfast.v1.Jobs.FinishJobs:output_type -> holdfast.v1.FinishJobsResponse
-	29, // 29: holdfast.v1.Jobs.ScheduleJobs:output_type -> holdfast.v1.ScheduleJobsResponse
-	30, // 30: holdfast.v1.Jobs.WriteStreams:output_type -> holdfast.v1.WriteStreamsResponse
-	31, // 31: holdfast.v1.Jobs.ReadStream:output_type -> holdfast.v1.ReadStreamResponse
-	32, // 32: holdfast.v1.Jobs.CreateStreamToken:output_type -> holdfast.v1.CreateStreamTokenResponse
-	33, // 33: holdfast.v1.Jobs.BeginUpload:output_type -> holdfast.v1.BeginUploadResponse
-	17, // [17:34] is the sub-list for method output_type
-	0,  // [0:17] is the sub-list for method input_type
+	17, // 17: holdfast.v1.Jobs.SkipTime:input_type -> holdfast.v1.SkipTimeRequest
+	18, // 18: holdfast.v1.Jobs.SubmitJobs:output_type -> holdfast.v1.SubmitJobsResponse
+	19, // 19: holdfast.v1.Jobs.GetJob:output_type -> holdfast.v1.GetJobResponse
+	20, // 20: holdfast.v1.Jobs.AwaitJob:output_type -> holdfast.v1.AwaitJobResponse
+	21, // 21: holdfast.v1.Jobs.SignalJob:output_type -> holdfast.v1.SignalJobResponse
+	22, // 22: holdfast.v1.Jobs.SignalOrSubmitJob:output_type -> holdfast.v1.SignalOrSubmitJobResponse
+	23, // 23: holdfast.v1.Jobs.AnswerJob:output_type -> holdfast.v1.AnswerJobResponse
+	24, // 24: holdfast.v1.Jobs.CancelJob:output_type -> holdfast.v1.CancelJobResponse
+	25, // 25: holdfast.v1.Jobs.PollJobs:output_type -> holdfast.v1.PollJobsResponse
+	26, // 26: holdfast.v1.Jobs.ReadJournal:output_type -> holdfast.v1.ReadJournalResponse
+	27, // 27: holdfast.v1.Jobs.HeartbeatJobs:output_type -> holdfast.v1.HeartbeatJobsResponse
+	28, // 28: holdfast.v1.Jobs.AdvanceJobs:output_type -> holdfast.v1.AdvanceJobsResponse
+	29, // 29: holdfast.v1.Jobs.FinishJobs:output_type -> holdfast.v1.FinishJobsResponse
+	30, // 30: holdfast.v1.Jobs.ScheduleJobs:output_type -> holdfast.v1.ScheduleJobsResponse
+	31, // 31: holdfast.v1.Jobs.WriteStreams:output_type -> holdfast.v1.WriteStreamsResponse
+	32, // 32: holdfast.v1.Jobs.ReadStream:output_type -> holdfast.v1.ReadStreamResponse
+	33, // 33: holdfast.v1.Jobs.CreateStreamToken:output_type -> holdfast.v1.CreateStreamTokenResponse
+	34, // 34: holdfast.v1.Jobs.BeginUpload:output_type -> holdfast.v1.BeginUploadResponse
+	35, // 35: holdfast.v1.Jobs.SkipTime:output_type -> holdfast.v1.SkipTimeResponse
+	18, // [18:36] is the sub-list for method output_type
+	0,  // [0:18] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

@@ -1289,6 +1289,142 @@ func (*CancelJobResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{17}
 }
 
+// SkipTimeRequest holds the arguments of SkipTime.
+type SkipTimeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The skipped_ms to reach. Without it, the call only reads the clock.
+	TotalMs *uint64 `protobuf:"varint,1,opt,name=total_ms,json=totalMs,proto3,oneof" json:"total_ms,omitempty"`
+	// Skips although jobs are ready, running or provisionally suspended.
+	Force bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
+	// How long the call may take, at most 60,000.
+	WaitMs        uint64 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SkipTimeRequest) Reset() {
+	*x = SkipTimeRequest{}
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SkipTimeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SkipTimeRequest) ProtoMessage() {}
+
+func (x *SkipTimeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SkipTimeRequest.ProtoReflect.Descriptor instead.
+func (*SkipTimeRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *SkipTimeRequest) GetTotalMs() uint64 {
+	if x != nil && x.TotalMs != nil {
+		return *x.TotalMs
+	}
+	return 0
+}
+
+func (x *SkipTimeRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *SkipTimeRequest) GetWaitMs() uint64 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+// SkipTimeResponse is the result of SkipTime.
+type SkipTimeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The cluster clock, and how much of it has been skipped.
+	NowMs     uint64 `protobuf:"varint,1,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
+	SkippedMs uint64 `protobuf:"varint,2,opt,name=skipped_ms,json=skippedMs,proto3" json:"skipped_ms,omitempty"`
+	// The total has been reached, and the jobs have reacted. Otherwise, call again.
+	Done bool `protobuf:"varint,3,opt,name=done,proto3" json:"done,omitempty"`
+	// A job that was busy at the end of a call that could not skip at all.
+	BlockedBy     string `protobuf:"bytes,4,opt,name=blocked_by,json=blockedBy,proto3" json:"blocked_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SkipTimeResponse) Reset() {
+	*x = SkipTimeResponse{}
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SkipTimeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SkipTimeResponse) ProtoMessage() {}
+
+func (x *SkipTimeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SkipTimeResponse.ProtoReflect.Descriptor instead.
+func (*SkipTimeResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *SkipTimeResponse) GetNowMs() uint64 {
+	if x != nil {
+		return x.NowMs
+	}
+	return 0
+}
+
+func (x *SkipTimeResponse) GetSkippedMs() uint64 {
+	if x != nil {
+		return x.SkippedMs
+	}
+	return 0
+}
+
+func (x *SkipTimeResponse) GetDone() bool {
+	if x != nil {
+		return x.Done
+	}
+	return false
+}
+
+func (x *SkipTimeResponse) GetBlockedBy() string {
+	if x != nil {
+		return x.BlockedBy
+	}
+	return ""
+}
+
 var File_holdfast_v1_jobs_client_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
@@ -1400,7 +1536,19 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x13\n" +
-	"\x11CancelJobResponseB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
+	"\x11CancelJobResponse\"m\n" +
+	"\x0fSkipTimeRequest\x12\x1e\n" +
+	"\btotal_ms\x18\x01 \x01(\x04H\x00R\atotalMs\x88\x01\x01\x12\x14\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\x12\x17\n" +
+	"\await_ms\x18\x03 \x01(\x04R\x06waitMsB\v\n" +
+	"\t_total_ms\"{\n" +
+	"\x10SkipTimeResponse\x12\x15\n" +
+	"\x06now_ms\x18\x01 \x01(\x04R\x05nowMs\x12\x1d\n" +
+	"\n" +
+	"skipped_ms\x18\x02 \x01(\x04R\tskippedMs\x12\x12\n" +
+	"\x04done\x18\x03 \x01(\bR\x04done\x12\x1d\n" +
+	"\n" +
+	"blocked_by\x18\x04 \x01(\tR\tblockedByB7Z5github.com/holdfast-registry/holdfast/transport/pb;pbb\x06proto3"
 
 var (
 	file_holdfast_v1_jobs_client_proto_rawDescOnce sync.Once
@@ -1414,7 +1562,7 @@ func file_holdfast_v1_jobs_client_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_jobs_client_proto_rawDescData
 }
 
-var file_holdfast_v1_jobs_client_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_holdfast_v1_jobs_client_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_holdfast_v1_jobs_client_proto_goTypes = []any{
 	(*JobSpec)(nil),                   // 0: holdfast.v1.JobSpec
 	(*JobError)(nil),                  // 1: holdfast.v1.JobError
@@ -1434,38 +1582,40 @@ var file_holdfast_v1_jobs_client_proto_goTypes = []any{
 	(*AnswerJobResponse)(nil),         // 15: holdfast.v1.AnswerJobResponse
 	(*CancelJobRequest)(nil),          // 16: holdfast.v1.CancelJobRequest
 	(*CancelJobResponse)(nil),         // 17: holdfast.v1.CancelJobResponse
-	(*Backoff)(nil),                   // 18: holdfast.v1.Backoff
-	(*Moment)(nil),                    // 19: holdfast.v1.Moment
-	(*Label)(nil),                     // 20: holdfast.v1.Label
-	(*UniqueKey)(nil),                 // 21: holdfast.v1.UniqueKey
-	(*DebounceKey)(nil),               // 22: holdfast.v1.DebounceKey
-	(*SerialKey)(nil),                 // 23: holdfast.v1.SerialKey
-	(*LargeValue)(nil),                // 24: holdfast.v1.LargeValue
-	(*Amount)(nil),                    // 25: holdfast.v1.Amount
-	(ProcessState)(0),                 // 26: holdfast.v1.ProcessState
-	(*StoredValue)(nil),               // 27: holdfast.v1.StoredValue
-	(*ProcessView)(nil),               // 28: holdfast.v1.ProcessView
-	(*Usage)(nil),                     // 29: holdfast.v1.Usage
-	(*BudgetStatus)(nil),              // 30: holdfast.v1.BudgetStatus
+	(*SkipTimeRequest)(nil),           // 18: holdfast.v1.SkipTimeRequest
+	(*SkipTimeResponse)(nil),          // 19: holdfast.v1.SkipTimeResponse
+	(*Backoff)(nil),                   // 20: holdfast.v1.Backoff
+	(*Moment)(nil),                    // 21: holdfast.v1.Moment
+	(*Label)(nil),                     // 22: holdfast.v1.Label
+	(*UniqueKey)(nil),                 // 23: holdfast.v1.UniqueKey
+	(*DebounceKey)(nil),               // 24: holdfast.v1.DebounceKey
+	(*SerialKey)(nil),                 // 25: holdfast.v1.SerialKey
+	(*LargeValue)(nil),                // 26: holdfast.v1.LargeValue
+	(*Amount)(nil),                    // 27: holdfast.v1.Amount
+	(ProcessState)(0),                 // 28: holdfast.v1.ProcessState
+	(*StoredValue)(nil),               // 29: holdfast.v1.StoredValue
+	(*ProcessView)(nil),               // 30: holdfast.v1.ProcessView
+	(*Usage)(nil),                     // 31: holdfast.v1.Usage
+	(*BudgetStatus)(nil),              // 32: holdfast.v1.BudgetStatus
 }
 var file_holdfast_v1_jobs_client_proto_depIdxs = []int32{
-	18, // 0: holdfast.v1.JobSpec.backoff:type_name -> holdfast.v1.Backoff
-	19, // 1: holdfast.v1.JobSpec.not_before:type_name -> holdfast.v1.Moment
-	20, // 2: holdfast.v1.JobSpec.labels:type_name -> holdfast.v1.Label
-	21, // 3: holdfast.v1.JobSpec.unique:type_name -> holdfast.v1.UniqueKey
-	22, // 4: holdfast.v1.JobSpec.debounce:type_name -> holdfast.v1.DebounceKey
-	23, // 5: holdfast.v1.JobSpec.serial:type_name -> holdfast.v1.SerialKey
-	24, // 6: holdfast.v1.JobSpec.large_input:type_name -> holdfast.v1.LargeValue
-	25, // 7: holdfast.v1.JobSpec.budget:type_name -> holdfast.v1.Amount
-	26, // 8: holdfast.v1.Job.state:type_name -> holdfast.v1.ProcessState
+	20, // 0: holdfast.v1.JobSpec.backoff:type_name -> holdfast.v1.Backoff
+	21, // 1: holdfast.v1.JobSpec.not_before:type_name -> holdfast.v1.Moment
+	22, // 2: holdfast.v1.JobSpec.labels:type_name -> holdfast.v1.Label
+	23, // 3: holdfast.v1.JobSpec.unique:type_name -> holdfast.v1.UniqueKey
+	24, // 4: holdfast.v1.JobSpec.debounce:type_name -> holdfast.v1.DebounceKey
+	25, // 5: holdfast.v1.JobSpec.serial:type_name -> holdfast.v1.SerialKey
+	26, // 6: holdfast.v1.JobSpec.large_input:type_name -> holdfast.v1.LargeValue
+	27, // 7: holdfast.v1.JobSpec.budget:type_name -> holdfast.v1.Amount
+	28, // 8: holdfast.v1.Job.state:type_name -> holdfast.v1.ProcessState
 	1,  // 9: holdfast.v1.Job.error:type_name -> holdfast.v1.JobError
-	20, // 10: holdfast.v1.Job.labels:type_name -> holdfast.v1.Label
+	22, // 10: holdfast.v1.Job.labels:type_name -> holdfast.v1.Label
 	2,  // 11: holdfast.v1.Job.questions:type_name -> holdfast.v1.JobQuestion
-	27, // 12: holdfast.v1.Job.large_result:type_name -> holdfast.v1.StoredValue
-	27, // 13: holdfast.v1.Job.large_input:type_name -> holdfast.v1.StoredValue
-	28, // 14: holdfast.v1.Job.view:type_name -> holdfast.v1.ProcessView
-	29, // 15: holdfast.v1.Job.usage:type_name -> holdfast.v1.Usage
-	30, // 16: holdfast.v1.Job.budgets:type_name -> holdfast.v1.BudgetStatus
+	29, // 12: holdfast.v1.Job.large_result:type_name -> holdfast.v1.StoredValue
+	29, // 13: holdfast.v1.Job.large_input:type_name -> holdfast.v1.StoredValue
+	30, // 14: holdfast.v1.Job.view:type_name -> holdfast.v1.ProcessView
+	31, // 15: holdfast.v1.Job.usage:type_name -> holdfast.v1.Usage
+	32, // 16: holdfast.v1.Job.budgets:type_name -> holdfast.v1.BudgetStatus
 	0,  // 17: holdfast.v1.SubmitJobsRequest.jobs:type_name -> holdfast.v1.JobSpec
 	3,  // 18: holdfast.v1.SubmitJobsResponse.jobs:type_name -> holdfast.v1.Job
 	3,  // 19: holdfast.v1.GetJobResponse.job:type_name -> holdfast.v1.Job
@@ -1492,13 +1642,14 @@ func file_holdfast_v1_jobs_client_proto_init() {
 	file_holdfast_v1_jobs_client_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_client_proto_msgTypes[12].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_client_proto_msgTypes[14].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_client_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_jobs_client_proto_rawDesc), len(file_holdfast_v1_jobs_client_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -36,6 +36,7 @@ const (
 	Jobs_ReadStream_FullMethodName        = "/holdfast.v1.Jobs/ReadStream"
 	Jobs_CreateStreamToken_FullMethodName = "/holdfast.v1.Jobs/CreateStreamToken"
 	Jobs_BeginUpload_FullMethodName       = "/holdfast.v1.Jobs/BeginUpload"
+	Jobs_SkipTime_FullMethodName          = "/holdfast.v1.Jobs/SkipTime"
 )
 
 // JobsClient is the client API for Jobs service.
@@ -90,6 +91,9 @@ type JobsClient interface {
 	// BeginUpload announces a large value, whose bytes then go to Values.UploadValue. Errors: TooLarge (the
 	// value is over 64 MiB, or the cluster has no value store).
 	BeginUpload(ctx context.Context, in *BeginUploadRequest, opts ...grpc.CallOption) (*BeginUploadResponse, error)
+	// SkipTime moves the clock of a cluster for tests forward, from timer to timer. Errors: InvalidArgument
+	// (the cluster was not started with `holdfast dev --time-skipping`).
+	SkipTime(ctx context.Context, in *SkipTimeRequest, opts ...grpc.CallOption) (*SkipTimeResponse, error)
 }
 
 type jobsClient struct {
@@ -270,6 +274,16 @@ func (c *jobsClient) BeginUpload(ctx context.Context, in *BeginUploadRequest, op
 	return out, nil
 }
 
+func (c *jobsClient) SkipTime(ctx context.Context, in *SkipTimeRequest, opts ...grpc.CallOption) (*SkipTimeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SkipTimeResponse)
+	err := c.cc.Invoke(ctx, Jobs_SkipTime_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // JobsServer is the server API for Jobs service.
 // All implementations must embed UnimplementedJobsServer
 // for forward compatibility.
@@ -322,6 +336,9 @@ type JobsServer interface {
 	// BeginUpload announces a large value, whose bytes then go to Values.UploadValue. Errors: TooLarge (the
 	// value is over 64 MiB, or the cluster has no value store).
 	BeginUpload(context.Context, *BeginUploadRequest) (*BeginUploadResponse, error)
+	// SkipTime moves the clock of a cluster for tests forward, from timer to timer. Errors: InvalidArgument
+	// (the cluster was not started with `holdfast dev --time-skipping`).
+	SkipTime(context.Context, *SkipTimeRequest) (*SkipTimeResponse, error)
 	mustEmbedUnimplementedJobsServer()
 }
 
@@ -382,6 +399,9 @@ func (UnimplementedJobsServer) CreateStreamToken(context.Context, *CreateStreamT
 }
 func (UnimplementedJobsServer) BeginUpload(context.Context, *BeginUploadRequest) (*BeginUploadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method BeginUpload not implemented")
+}
+func (UnimplementedJobsServer) SkipTime(context.Context, *SkipTimeRequest) (*SkipTimeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SkipTime not implemented")
 }
 func (UnimplementedJobsServer) mustEmbedUnimplementedJobsServer() {}
 func (UnimplementedJobsServer) testEmbeddedByValue()              {}
@@ -710,6 +730,24 @@ func _Jobs_BeginUpload_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Jobs_SkipTime_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SkipTimeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).SkipTime(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_SkipTime_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).SkipTime(ctx, req.(*SkipTimeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Jobs_ServiceDesc is the grpc.ServiceDesc for Jobs service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -784,6 +822,10 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "BeginUpload",
 			Handler:    _Jobs_BeginUpload_Handler,
+		},
+		{
+			MethodName: "SkipTime",
+			Handler:    _Jobs_SkipTime_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -818,7 +818,9 @@ type JobAttempt struct {
 	Budgeted bool `protobuf:"varint,21,opt,name=budgeted,proto3" json:"budgeted,omitempty"`
 	// Present if the poll accepts "cached-journals", and a long journal is therefore left to ReadJournal.
 	// Pages that were read under this ID are still valid, so only what follows them has to be read.
-	JournalId     *string `protobuf:"bytes,22,opt,name=journal_id,json=journalId,proto3,oneof" json:"journal_id,omitempty"`
+	JournalId *string `protobuf:"bytes,22,opt,name=journal_id,json=journalId,proto3,oneof" json:"journal_id,omitempty"`
+	// The cluster skips time, but not while a job is suspended provisionally, so the worker should confirm early.
+	TimeSkipping  bool `protobuf:"varint,23,opt,name=time_skipping,json=timeSkipping,proto3" json:"time_skipping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1005,6 +1007,13 @@ func (x *JobAttempt) GetJournalId() string {
 		return *x.JournalId
 	}
 	return ""
+}
+
+func (x *JobAttempt) GetTimeSkipping() bool {
+	if x != nil {
+		return x.TimeSkipping
+	}
+	return false
 }
 
 // PollJobsRequest holds the arguments of PollJobs.
@@ -3484,7 +3493,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bdeadline\x18\a \x01(\bR\bdeadline\"6\n" +
 	"\vJobLateCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xd4\x06\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xf9\x06\n" +
 	"\n" +
 	"JobAttempt\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x12\n" +
@@ -3513,7 +3522,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x0esingle_attempt\x18\x14 \x01(\bR\rsingleAttempt\x12\x1a\n" +
 	"\bbudgeted\x18\x15 \x01(\bR\bbudgeted\x12\"\n" +
 	"\n" +
-	"journal_id\x18\x16 \x01(\tH\x02R\tjournalId\x88\x01\x01B\x10\n" +
+	"journal_id\x18\x16 \x01(\tH\x02R\tjournalId\x88\x01\x01\x12#\n" +
+	"\rtime_skipping\x18\x17 \x01(\bR\ftimeSkippingB\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
 	"\x0e_journal_afterB\r\n" +
 	"\v_journal_id\"\xd8\x01\n" +

@@ -187,6 +187,7 @@ var rowsOfCalls = map[string]row{
 	"AdvanceJobs":       {Roles: apps, Repeatable: true},
 	"FinishJobs":        {Roles: apps, Repeatable: true},
 	"ScheduleJobs":      {Roles: apps, Repeatable: true},
+	"SkipTime":          {Repeatable: true},
 
 	"WriteStreams":      {Roles: apps, Repeatable: true},
 	"ReadStream":        {Roles: jobReaders, AnyNode: true},

@@ -65,3 +65,38 @@ func TestDev_ConfiguresItsNodes(t *testing.T) {
 		}
 	}
 }
+
+func TestDev_TimeSkippingNeedsNewDataThatStaysInPlace(t *testing.T) {
+	if got := newDesk(t).run("dev", "--time-skipping", "--nodes", "3"); got.code != cmdline.ExitUsage || !strings.Contains(got.stderr, "runs one node") {
+		t.Errorf("%+v", got)
+	}
+	start := func(dir string, timeSkipping bool) (*node.Node, error) {
+		return node.Start(t.Context(), node.Config{ID: "n1", DataDir: dir, Addr: "127.0.0.1:0", Advertise: "127.0.0.1:0", TimeSkipping: timeSkipping})
+	}
+	skipping, ordinary := t.TempDir(), t.TempDir()
+	n, err := start(skipping, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, err := range []error{n.SaveBackup(t.Context(), nil), n.AddMember(t.Context(), "n2", "127.0.0.1:0", false)} {
+		if err == nil || !strings.Contains(err.Error(), "a cluster that skips time") {
+			t.Errorf("got %v, want the state to stay on its node", err)
+		}
+	}
+	err = n.Close(t.Context())
+	if err == nil {
+		n, err = start(ordinary, false)
+	}
+	if err != nil || n.Close(t.Context()) != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := start(ordinary, true); err == nil || !strings.Contains(err.Error(), "only a new cluster can skip time") {
+		t.Errorf("time skipping with old data: %v", err)
+	}
+	for _, timeSkipping := range []bool{false, true} {
+		if _, err := start(skipping, timeSkipping); err == nil || !strings.Contains(err.Error(), "is from `holdfast dev --time-skipping`") {
+			t.Errorf("a restart with time skipping %v: %v", timeSkipping, err)
+		}
+	}
+}

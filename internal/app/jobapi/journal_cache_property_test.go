@@ -69,7 +69,7 @@ func (w *cacheWorld) newService() *jobapi.Service {
 	node := w.nodes.Nodes[0].Node
 	store, err := values.New(node, values.Config{DataDir: w.nodes.Dir(0), Logger: nodetest.Logger(w.t)})
 	check(w.t, err)
-	return jobapi.New(node, store, 1)
+	return jobapi.New(node, store, nil, 1)
 }
 
 // must returns the response to a call of the service.

@@ -51,6 +51,7 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 		// Other errors mean that the job was finished or deleted meanwhile.
 		if attempt != nil && errs[i] == nil {
 			attempt.Traced = format >= rules.VersionFormat
+			attempt.TimeSkipping = s.skipper != nil
 			out.Attempts = append(out.Attempts, attempt)
 		}
 	}

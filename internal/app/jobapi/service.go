@@ -11,6 +11,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/app/timeskip"
 	"github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
@@ -19,8 +20,10 @@ import (
 // Service serves the calls that reach the leader.
 type Service struct {
 	pb.UnimplementedJobsServer
-	node     *cluster.Node
-	values   *values.Service
+	node   *cluster.Node
+	values *values.Service
+	// skipper is nil unless the cluster skips time.
+	skipper  *timeskip.Skipper
 	inFlight inFlight
 	repeated repeatedPolls
 	journals *journalCache
@@ -28,9 +31,9 @@ type Service struct {
 	longReads chan struct{}
 }
 
-// New returns the service of a node. stateQuota is its [cluster.Limits.StateBytes].
-func New(node *cluster.Node, values *values.Service, stateQuota uint64) *Service {
-	return &Service{node: node, values: values, journals: newJournalCache(node, stateQuota), longReads: make(chan struct{}, maxLongReads)}
+// New returns the service of a node. skipper may be nil, and stateQuota is its [cluster.Limits.StateBytes].
+func New(node *cluster.Node, values *values.Service, skipper *timeskip.Skipper, stateQuota uint64) *Service {
+	return &Service{node: node, values: values, skipper: skipper, journals: newJournalCache(node, stateQuota), longReads: make(chan struct{}, maxLongReads)}
 }
 
 // begin returns the context for the registry calls of a request, which may be concurrent. Its reads are

@@ -98,6 +98,7 @@ func (s *Service) await(ctx context.Context, id string, waitMs uint64) (registry
 		default:
 		}
 	})()
+	defer s.skipWhileAwaiting(ctx, id)()
 	timeout := time.NewTimer(time.Duration(waitMs) * time.Millisecond)
 	defer timeout.Stop()
 	for {

@@ -105,6 +105,9 @@ func (s *suspension) recheckMs() uint64 {
 	if s.any.Listens() || len(s.any.Children)+len(s.groups) > 0 {
 		ms = max(pollMs, pollShare*uint64((time.Since(s.began)+s.loading).Milliseconds()))
 	}
+	if s.skipper != nil { // a timer may be due at any moment
+		ms = min(ms, pollMs)
+	}
 	if s.any.Permits {
 		ms = min(ms, s.permitRecheckMs())
 	}

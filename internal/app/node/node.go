@@ -23,6 +23,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/jobapi"
+	"github.com/holdfast-registry/holdfast/internal/app/timeskip"
 	"github.com/holdfast-registry/holdfast/internal/app/values"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -105,6 +106,8 @@ type Config struct {
 	// BreakKit is the URL of a `holdfast break` run, which receives call reports and controls the
 	// clock.
 	BreakKit string
+	// TimeSkipping lets tests skip time. It needs a new data directory, and a cluster of one node.
+	TimeSkipping bool
 }
 
 // raftTimeout bounds a Raft RPC. Large snapshot transfers get more time.
@@ -122,6 +125,7 @@ type Node struct {
 	conns        *transport.NodeConns
 	peers        *transport.Peers
 	values       *values.Service
+	skipper      *timeskip.Skipper
 	rpc          *raft.NetworkTransport
 	public       *transport.Server
 	internal     *transport.Server
@@ -166,6 +170,9 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 			n.undoStart()
 		}
 	}()
+	if err = timeskip.ClaimDataDir(config.DataDir, config.TimeSkipping); err != nil {
+		return nil, err
+	}
 	if n.storage, err = cluster.OpenStorage(config.DataDir, config.ID); err != nil {
 		return nil, err
 	}
@@ -213,10 +220,13 @@ func Start(ctx context.Context, config Config) (_ *Node, err error) {
 		SnapshotEntries: config.SnapshotEntries, SnapshotInterval: config.SnapshotInterval, TrailingLogs: config.TrailingLogs,
 		Logger: config.Logger, Fatal: n.fatal, Version: config.Version, ReadsFormat: config.HoldFormat, TZData: config.TZData,
 		CertificateEnds: certificateEnds, Credentials: credentials, Tracer: traces.cluster(), Clock: breakKit(config.BreakKit).clock(),
-		StreamRetention: config.StreamRetention,
+		StreamRetention: config.StreamRetention, TimeSkipping: config.TimeSkipping,
 	})
 	if err != nil {
 		return nil, err
+	}
+	if config.TimeSkipping {
+		n.skipper = timeskip.New(n.Node)
 	}
 	n.values, err = values.New(n.Node, values.Config{
 		Location: config.ValueStore, DataDir: config.DataDir, Grace: config.ValueGrace, UploadQuota: config.UploadQuota,
@@ -291,11 +301,26 @@ func (i identity) Greeted(peer transport.Hello, verified bool, greeting []byte) 
 
 // AddMember implements [registry.Admin].
 func (n *Node) AddMember(ctx context.Context, id, addr string, force bool) error {
+	if n.config.TimeSkipping {
+		return errSkipsTime
+	}
 	if err := n.values.CheckGrowth(ctx); err != nil {
 		return err
 	}
 	return n.Node.AddMember(ctx, id, addr, force)
 }
+
+// SaveBackup implements [registry.Admin].
+func (n *Node) SaveBackup(ctx context.Context, receive func(registry.BackupPart) error) error {
+	if n.config.TimeSkipping {
+		return errSkipsTime
+	}
+	return n.Node.SaveBackup(ctx, receive)
+}
+
+// errSkipsTime keeps a state whose times may be in the future from reaching another node.
+var errSkipsTime = registry.Errorf(registry.CodeInvalidArgument, registry.Fields{},
+	"a cluster that skips time has one node and no backups: start one without --time-skipping")
 
 // serveRPC starts the public and the internal gRPC server. Forwarded calls arrive at the internal
 // one, which does not forward them again.
@@ -304,7 +329,7 @@ func (n *Node) serveRPC() {
 	if n.certificates != nil {
 		callers = n.Node
 	}
-	trace, jobs := tracing{n.config.Tracing}.server(), jobapi.New(n.Node, n.values, n.config.Limits.StateBytes)
+	trace, jobs := tracing{n.config.Tracing}.server(), jobapi.New(n.Node, n.values, n.skipper, n.config.Limits.StateBytes)
 	n.metrics.MustRegister(jobs.Metrics()...)
 	n.public = transport.NewServer(transport.ServerConfig{
 		Backend: n, Cluster: n.clusterID, Callers: callers, Certificates: n.certificates, Watches: n.Node, WatchLimits: n.config.WatchLimits,

@@ -20,6 +20,11 @@ export class Holdfast extends Client {
   readonly #handlers = new Map<string, Registration>();
   readonly #schedules: string[] = [];
 
+  /** @internal */
+  get declaredSchedules(): readonly string[] {
+    return this.#schedules;
+  }
+
   /** Defines a kind of job. Omit the handler in an application that only submits or spawns it. */
   job<In, Input, Out, Result>(
     kind: string,

@@ -80,6 +80,12 @@ export class Suspensions {
     this.#updateLater(lease, this.#delays.confirmMs, undefined);
   }
 
+  /** A cluster that skips time waits for the confirmation, so this follows as soon as the handler is known to be idle. */
+  confirmEarly({ lease, time_skipping }: wire.Attempt): void {
+    if (!time_skipping || this.#confirmations.get(lease.job_id)?.fencingToken !== lease.fencing_token) return;
+    this.#updateLater(lease, this.#delays.lingerMs, undefined);
+  }
+
   /** Wakes the job instead, unless a wait does so soon. Its next attempt does not unwind before the confirmation. */
   #doubt(lease: wire.Lease): void {
     if (this.#confirmations.get(lease.job_id)?.fencingToken !== lease.fencing_token) return;
@@ -108,13 +114,14 @@ export class Suspensions {
    * Unwinds a suspended handler as soon as it cannot proceed by itself. Until then, rejecting a wait could
    * end a race that a native timer, or the work of a step around that wait, is about to win.
    */
-  unwindLater({ job: { lease }, unwinding, root, steps, wokenInVain }: Attempt): void {
+  unwindLater({ job: attempt, unwinding, root, steps, wokenInVain }: Attempt): void {
+    const { lease, time_skipping } = attempt;
     const { job_id: job, fencing_token } = lease;
     const frames = [root.frame, ...steps];
     const pendingTimers = () => frames.flatMap((frame) => frame.timers?.pending ?? []);
     const timeouts = pendingTimers().filter(isTimeout);
     const patient = wokenInVain || frames.some((frame) => frame.parent);
-    const confirmAt = performance.now() + this.#delays.confirmMs;
+    const confirmAt = performance.now() + (time_skipping ? 0 : this.#delays.confirmMs);
     const mayProceed = () =>
       timeouts.some(isPending) || (performance.now() < confirmAt && (patient || pendingTimers().length > 0));
     if (!wokenInVain) {
@@ -124,14 +131,18 @@ export class Suspensions {
         this.#doubt(lease);
       };
     }
-    if (!mayProceed()) {
+    const start = () => {
+      this.confirmEarly(attempt);
       unwinding.start();
+    };
+    if (!mayProceed()) {
+      start();
       return;
     }
     const unwind = () => {
       clearInterval(check);
       this.#unwindings.delete(job);
-      unwinding.start();
+      start();
     };
     const check = setInterval(() => {
       if (!mayProceed()) unwind();

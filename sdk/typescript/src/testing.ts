@@ -3,13 +3,18 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import type { Holdfast } from "./app.js";
 import { realProcess } from "./realm.js";
+import { type AdvanceOptions, SkippingClock, type TimeSpan } from "./skipping.js";
 import type { WorkerOptions } from "./worker.js";
+
+export type { AdvanceOptions, TimeSpan } from "./skipping.js";
 
 export interface TestClusterOptions {
   /** The default is 1. */
   nodes?: number;
   /** The path of `holdfast`. The default is `HOLDFAST_BIN`, or else the one in `PATH`. */
   binary?: string;
+  /** Awaiting a job skips ahead whenever all jobs wait, and {@link TestCluster.advance} works. It needs one node. */
+  timeSkipping?: boolean;
 }
 
 export interface TestCluster {
@@ -20,6 +25,13 @@ export interface TestCluster {
    * function that it returns shuts that worker down.
    */
   work(app: Holdfast, options?: Omit<WorkerOptions, "signal">): () => Promise<void>;
+  /**
+   * Skips time. Timers, deadlines, backoffs and schedules fire in order. Before each of them, and at the end, it waits
+   * until no job is ready or running.
+   */
+  advance(by: TimeSpan, options?: AdvanceOptions): Promise<void>;
+  /** Returns the time of a cluster that skips time, which is real time plus all that was skipped. */
+  now(): Promise<Date>;
   /** Stops the workers and the nodes, and deletes their data. */
   stop(): Promise<void>;
 }
@@ -34,10 +46,11 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     const port = randomInt(20_000, 32_000);
     const nodes = Array.from({ length: count }, (_, i) => `http://127.0.0.1:${port + count + i}`);
     const args = ["dev", `--nodes=${count}`, `--base-port=${port}`, `--http-port=${port + count}`];
+    if (options.timeSkipping) args.push("--time-skipping");
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("HOLDFAST_")));
     const child = spawn(binary, args, { env, stdio: ["ignore", "pipe", "pipe"] });
     const failure = await ready(child);
-    if (failure === undefined) return clusterOf(child, nodes);
+    if (failure === undefined) return clusterOf(child, nodes, options.timeSkipping ? new SkippingClock(nodes) : undefined);
     if (!failure.includes("in use") || tries === maxPortTries) throw new Error(`cannot start ${binary}: ${failure}`);
   }
 }
@@ -57,17 +70,24 @@ function ready(child: ChildProcess): Promise<string | undefined> {
   });
 }
 
-function clusterOf(child: ChildProcess, nodes: string[]): TestCluster {
+function clusterOf(child: ChildProcess, nodes: string[], clock: SkippingClock | undefined): TestCluster {
   const exited = new Promise((resolve) => child.once("close", resolve));
   const kill = () => child.kill();
   // A test runner that calls process.exit must not leave the nodes running.
   realProcess().once("exit", kill);
   const workers = new Set<() => Promise<void>>();
+  const requireClock = () => {
+    if (!clock) throw new TypeError("this cluster runs in real time: use startCluster({ timeSkipping: true })");
+    return clock;
+  };
   return {
     nodes,
+    advance: async (by, options) => requireClock().advance(by, options),
+    now: async () => requireClock().now(),
     work(app, options) {
       const shutdown = new AbortController();
       app.connect({ nodes, env: {} });
+      clock?.declare(app.declaredSchedules);
       // If the worker fails, the unhandled rejection fails the test, which would otherwise wait for ever.
       const worker = app.work({ ...options, drainTimeoutMs: options?.drainTimeoutMs ?? 0, signal: shutdown.signal });
       const stop = () => {

@@ -167,6 +167,7 @@ export interface Attempt extends JournalPage {
   cancel_reason?: string;
   /** A node of 0.3.0 sends none of the following. */
   traced?: boolean;
+  time_skipping?: boolean;
   handler_version?: number;
   strict?: boolean;
   key_id?: string;

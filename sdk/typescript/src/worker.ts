@@ -309,6 +309,7 @@ export class Worker {
     if (waits && job.traced) this.#suspensions.confirmLater(job.lease);
     if (waits && job.strict) this.#suspensions.unwindLater(attempt);
     else if (job.strict) unwinding.start();
+    else if (waits) this.#suspensions.confirmEarly(job);
   }
 
   async #handle(attempt: Attempt, run: Run): Promise<Encoded> {

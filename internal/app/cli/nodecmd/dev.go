@@ -36,6 +36,7 @@ type devFlags struct {
 	nodes, basePort, httpPort int
 	dataDir                   string
 	streamOrigins             []string
+	timeSkipping              bool
 }
 
 func Dev(term *ui.Terminal, conn *remote.Connector, env *cmdline.Environment, start Starter, version string) *cobra.Command {
@@ -49,7 +50,10 @@ Once a leader is serving, it prints the line "ready: ADDRESSES" and some command
 try. Node i listens on --base-port + i, and serves HTTP (the console at /ui/, /metrics
 and more) on --http-port + i. Without --data-dir, data is stored in a temporary
 directory that is removed on exit. The nodes share its subdirectory "values" for large
-values.`,
+values.
+
+With --time-skipping, a single node lets the SDKs' test helpers skip from one timer to the
+next. Its data cannot be used again.`,
 		Example: "  holdfast dev\n  holdfast dev --nodes 1 --base-port 9400 --http-port 8080\n  holdfast dev --data-dir ./dev-data --log-level info\n  holdfast dev --stream-origins http://localhost:3000",
 		Args:    cobra.NoArgs,
 	}
@@ -57,11 +61,15 @@ values.`,
 	cmd.Flags().IntVar(&f.basePort, "base-port", 7400, "`port` of the first node")
 	cmd.Flags().IntVar(&f.httpPort, "http-port", 0, "HTTP `port` of the first node (default --base-port + 1000)")
 	cmd.Flags().StringVar(&f.dataDir, "data-dir", "", "`directory` to store the data in (default a temporary one)")
+	cmd.Flags().BoolVar(&f.timeSkipping, "time-skipping", false, "let tests skip time, on one node with new data")
 	origins := cmd.Flags().String("stream-origins", "", config.OriginsUsage)
 	config.FromEnv(cmd.Flags(), "stream-origins")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
 		if f.streamOrigins, err = config.ParseOrigins(*origins); err != nil {
 			return g.env.Blame(err)
+		}
+		if f.timeSkipping && !cmd.Flags().Changed("nodes") {
+			f.nodes = 1
 		}
 		if err := f.check(cmd.Flags().Changed("http-port")); err != nil {
 			return err
@@ -75,6 +83,9 @@ values.`,
 func (f *devFlags) check(hasHTTPPort bool) error {
 	if f.nodes < 1 || f.nodes > maxDevNodes {
 		return cmdline.Usagef("--nodes", "--nodes must be between 1 and %d, got %d", maxDevNodes, f.nodes)
+	}
+	if f.timeSkipping && f.nodes != 1 {
+		return cmdline.Usagef("--nodes", "--time-skipping runs one node, got --nodes %d", f.nodes)
 	}
 	last := 65535 - f.nodes + 1
 	lastBase := last
@@ -180,7 +191,7 @@ func (c *devCluster) start(ctx context.Context, f *devFlags, dataDir string, log
 		n, err := c.startNode(ctx, node.Config{
 			ID: peer.ID, DataDir: filepath.Join(dataDir, peer.ID), Addr: peer.Addr, HTTPAddr: f.httpAddr(i),
 			Peers: slices.Clone(peers), Log: log, Version: c.version, NoHandover: true,
-			ValueStore: filepath.Join(dataDir, "values"), StreamOrigins: f.streamOrigins,
+			ValueStore: filepath.Join(dataDir, "values"), StreamOrigins: f.streamOrigins, TimeSkipping: f.timeSkipping,
 			Fatal: func(err error) { c.fatal <- fmt.Errorf("node %s failed: %w", peer.ID, err) },
 		})
 		if err != nil {

@@ -14,19 +14,25 @@ import tempfile
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
 
 from typing_extensions import Self
 
+from . import _io
 from ._app import Holdfast
 from ._credentials import Credentials
+from ._time_skipping import SkippingClock
 from ._transport import Transport
+from ._values import Duration
 from ._worker import Worker
 
 __all__ = ["Cluster", "find_binary"]
 
 _START_TRIES = 3
+# The lease of a killed worker expires within this time.
+_ADVANCE_SECONDS = 45
 _RELAY_START_SECONDS = 60
 
 
@@ -51,8 +57,11 @@ class Cluster:
     addrs: list[str]
     """The nodes' gRPC addresses, for HOLDFAST_ADDRS."""
 
-    def __init__(self, nodes: int = 1) -> None:
-        self._nodes = nodes
+    def __init__(self, nodes: int = 1, *, time_skipping: bool = False) -> None:
+        """With `time_skipping`, awaiting a job skips ahead whenever all jobs wait. See `advance`."""
+        if time_skipping and nodes != 1:
+            raise ValueError(f"a cluster that skips time has one node, got {nodes}")
+        self._nodes, self._time_skipping = nodes, time_skipping
         self._resources = contextlib.ExitStack()
 
     def __enter__(self) -> Self:
@@ -75,12 +84,14 @@ class Cluster:
         ports = _free_ports(2 * self._nodes)
         self.addrs = [f"127.0.0.1:{port}" for port in ports[: self._nodes]]
         self.urls = [f"http://127.0.0.1:{port}" for port in ports[self._nodes :]]
-        flags = {
+        flags: dict[str, object] = {
             "nodes": self._nodes,
             "base-port": ports[0],
             "http-port": ports[self._nodes],
             "data-dir": resources.enter_context(tempfile.TemporaryDirectory(prefix="holdfast-")),
         }
+        if self._time_skipping:  # older servers do not know the flag
+            flags["time-skipping"] = "true"
         process = subprocess.Popen(
             [find_binary(), "dev", *(f"--{name}={value}" for name, value in flags.items())],
             env=_environment(),
@@ -93,6 +104,41 @@ class Cluster:
         resources.callback(process.kill)  # the data is about to be deleted
         # `dev` exits if it is not ready within a minute.
         return any(line.startswith("ready:") for line in process.stdout or ())
+
+    def advance(
+        self,
+        by: timedelta = timedelta(0),
+        *,
+        wait: bool = True,
+        timeout: Duration = _ADVANCE_SECONDS,
+        **units: float,
+    ) -> None:
+        """Skips time, such as `days=3`. Timers, deadlines, backoffs and schedules fire in order.
+
+        Before each of them, and at the end, it waits until no job is ready or running, unless
+        `wait` is false. It raises TimeoutError if that takes more than `timeout` in real time.
+        """
+        _io.block_on(self._clock().advance(by + timedelta(**units), wait, timeout))
+
+    async def advance_async(
+        self,
+        by: timedelta = timedelta(0),
+        *,
+        wait: bool = True,
+        timeout: Duration = _ADVANCE_SECONDS,
+        **units: float,
+    ) -> None:
+        """Like `advance`, for a test whose event loop also runs the worker."""
+        await _io.call(self._clock().advance(by + timedelta(**units), wait, timeout))
+
+    def now(self) -> datetime:
+        """Returns the cluster's time in UTC, which is real time plus all that was skipped."""
+        return _io.block_on(self._clock().now())
+
+    def _clock(self) -> SkippingClock:
+        if not self._time_skipping:
+            raise RuntimeError("this cluster runs in real time: use Cluster(time_skipping=True)")
+        return SkippingClock(Transport(self.urls, Credentials(), cluster=""))
 
     @contextlib.contextmanager
     def connect(self, app: Holdfast) -> Iterator[None]:
@@ -114,6 +160,8 @@ class Cluster:
         They see the caller's context variables, such as an enclosing `agent.override`.
         """
         worker = Worker(app, **{"drain_timeout": 0, **options})
+        if self._time_skipping:
+            _io.block_on(self._clock().declare(list(app._schedules)))
         with self.connect(app), ThreadPoolExecutor(1, "holdfast-worker") as thread:
             running = thread.submit(contextvars.copy_context().run, worker.run)
             try:
