@@ -3,6 +3,8 @@ package guides_test
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/registry"
@@ -10,7 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
-func TestConversations_MessagesReachOneJobOnce(t *testing.T) {
+func TestConversations(t *testing.T) {
 	reply := func(_ context.Context, _ []string, message string) (string, error) { return "re: " + message, nil }
 	setup := func(w *work.Worker) {
 		// region chat
@@ -53,5 +55,15 @@ func TestConversations_MessagesReachOneJobOnce(t *testing.T) {
 		send("ann", "message-1", "hi")
 		send("ann", "message-2", "bye")
 		wantResult(t, r, job, []string{"hi", "re: hi"})
+
+		long := strings.Repeat("x", 25_000) // fifty such turns make the journal long
+		for i := range 50 {
+			send("bob", fmt.Sprint("long-", i), long)
+		}
+		job = send("bob", "last", "bye")
+		wantResult(t, r, job, slices.Repeat([]string{long, "re: " + long}, 10))
+		if job := must(work.Status(ctx, r, job.ID)); len(job.PastLives) == 0 {
+			t.Error("the job has not continued as new")
+		}
 	})
 }

@@ -1,8 +1,10 @@
 import itertools
+import subprocess
 
 from waiting import suspended
 
 from holdfast_sdk import Holdfast, Run
+from holdfast_sdk.testing import find_binary
 
 app = Holdfast()
 
@@ -39,3 +41,12 @@ async def test_messages_reach_one_job_once() -> None:
             await suspended(app, job)
     assert len({job.id for job in jobs}) == 1
     assert await app.result(jobs[0]) == ["hi", "re: hi"]
+
+
+def test_history_survives_continue_as_new() -> None:
+    long = "x" * 600_000  # two such turns make the journal long
+    for text in [long, long, "bye"]:
+        job = app.sync.signal_or_submit(chat, "user/bob", [], "message", text)
+    assert len(app.sync.result(job)) == 4
+    record = subprocess.check_output([find_binary(), "job", "get", job.id, "--output", "json"])
+    assert b'"as_new"' in record

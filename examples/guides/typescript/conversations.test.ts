@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Holdfast } from "holdfast-sdk";
-import { work } from "./support.js";
+import { holdfast, work } from "./support.js";
 
 const app = new Holdfast();
 const reply = (history: string[], message: string) => `re: ${message}`;
@@ -33,4 +33,13 @@ test("messages reach one job once", async () => {
   assert.equal(await send("ann", "message-1", "hi"), id);
   assert.equal(await send("ann", "message-2", "bye"), id);
   assert.deepEqual(await chat.result(id), ["hi", "re: hi"]);
+});
+
+test("the history survives continue-as-new", async () => {
+  const long = "x".repeat(600_000); // two such turns make the journal long
+  const id = await send("bob", "message-3", long);
+  await send("bob", "message-4", long);
+  await send("bob", "message-5", "bye");
+  assert.equal((await chat.result(id)).length, 4);
+  assert.match(await holdfast("job", "get", id, "--output", "json"), /"as_new"/);
 });
