@@ -22,7 +22,7 @@ SDK_DIST  ?= dist
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race vet staticcheck lint generate manifest check-generated fuzz-short jepsen-short bench bench-compare programs release sdk-python sdk-typescript check-sdks image ci clean
+.PHONY: help build test race vet staticcheck lint generate manifest check-generated fuzz-short jepsen-short bench bench-compare programs release sdk-python sdk-typescript site check-sdks image ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -133,6 +133,11 @@ image: programs ## build the holdfast container image with DOCKER (docker)
 	mkdir dist/data
 	$(DOCKER) build --build-arg TARGETARCH=$(shell $(GO) env GOARCH) --tag holdfast --file deploy/Dockerfile dist
 
+site: ## build the manual as a searchable site into site/, and fail on a broken link
+	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
+	$(PYTHON) -m pip install --quiet --no-compile --target "$$dir" --requirement internal/tools/site/requirements.txt && \
+	PYTHONPATH="$$dir" $(PYTHON) internal/tools/site/build.py
+
 check-sdks: ## lint and test the SDKs, their packages and the OpenAPI document
 	sdk/check
 
@@ -140,4 +145,4 @@ ci: ## run the CI checks
 	.ci/run
 
 clean: ## remove build output
-	rm -rf bin dist
+	rm -rf bin dist site
