@@ -42,6 +42,7 @@ async def deliver(run: Run, event: Event) -> int:
     return await run.step("post", post, run, event, timeout=30)
 
 
+# region lifespan
 def stop_server(_: object) -> None:
     signal.raise_signal(signal.SIGTERM)
 
@@ -58,6 +59,7 @@ async def lifespan(_: FastAPI) -> AsyncIterator[None]:
 
 
 api = FastAPI(lifespan=lifespan)
+# endregion
 
 
 @api.put("/events/{name}", status_code=202)

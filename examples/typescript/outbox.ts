@@ -1,5 +1,5 @@
 // Submits a job in the transaction that inserts an order, and writes the order's invoice exactly once.
-// Start `holdfast dev` and `holdfast outbox run --from "$DATABASE_URL"`, and see docs/guides/typescript.md.
+// Start `holdfast dev` and `holdfast outbox run --from "$DATABASE_URL"`, and see docs/guides/sql-transactions.md.
 import { Holdfast } from "holdfast-sdk";
 import pg from "pg";
 
@@ -8,12 +8,15 @@ const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL });
 // Without a listener, an idle connection that the server closes would crash the process.
 pool.on("error", (error) => console.warn(error.message));
 
+// region step
 const invoice = app.job("invoice", { version: 1 }, (run, { order }: { order: number }) =>
   // After a crash, the replay reads the result from the database instead of inserting again.
   run.sqlStep("insert", pool, (tx) => insert(tx, "INSERT INTO invoices (order_id) VALUES ($1) RETURNING id", order)),
 );
+// endregion
 
 async function placeOrder(total: number): Promise<{ order: number; job: string }> {
+  // region submit
   const tx = await pool.connect();
   try {
     await tx.query("BEGIN");
@@ -28,6 +31,7 @@ async function placeOrder(total: number): Promise<{ order: number; job: string }
   } finally {
     tx.release();
   }
+  // endregion
 }
 
 async function insert(tx: pg.PoolClient, statement: string, value: number): Promise<number> {
@@ -41,7 +45,10 @@ const shutdown = new AbortController();
 const worker = app.work({ signal: shutdown.signal });
 try {
   const { order, job } = await placeOrder(20);
-  console.log(`order ${order} has invoice ${await app.outbox(pool).result(invoice, job)}`);
+  // region await
+  const number = await app.outbox(pool).result(invoice, job);
+  // endregion
+  console.log(`order ${order} has invoice ${number}`);
 } finally {
   shutdown.abort();
   await worker;

@@ -5,8 +5,10 @@ from holdfast_sdk.django import Database
 
 from .models import Account, Transfer
 
+# region handler
 app = Holdfast()
-db = Database(app)
+db = Database(app)  # from holdfast_sdk.django
+# endregion
 
 
 def load(transfer_id: int) -> tuple[str, str, int]:
@@ -19,6 +21,7 @@ def book(account: str, amount: int) -> None:
     Account.objects.filter(name=account).update(balance=F("balance") + amount)
 
 
+# region handler
 @app.job("transfer", version=1)
 def process_transfer(run: SyncRun, transfer_id: int) -> None:
     source, target, amount = run.step("load", load, transfer_id)
@@ -28,3 +31,4 @@ def process_transfer(run: SyncRun, transfer_id: int) -> None:
         db.step(run, "credit", book, target, amount)
     else:
         db.step(run, "refund", book, source, amount)
+    # endregion

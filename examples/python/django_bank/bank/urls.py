@@ -13,9 +13,11 @@ def create_transfer(request: HttpRequest) -> JsonResponse:
     form = TransferForm(request.POST)
     if not form.is_valid():
         return JsonResponse(form.errors, status=400)
+    # region submit
     with transaction.atomic():  # the job exists if and only if the transfer does
         transfer = form.save()
         job_id = db.submit(process_transfer, transfer.id, id=f"transfer-{transfer.id}")
+    # endregion
     return JsonResponse({"job": job_id}, status=202)
 
 

@@ -1,0 +1,88 @@
+package guides_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/memory"
+	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worktest"
+)
+
+// handleResearch registers a handler that makes 5 drafts, each of which uses 3,000 tokens.
+func handleResearch(w *work.Worker) {
+	type Reply struct {
+		Text   string
+		Tokens uint64
+	}
+	complete := func(context.Context, string) (Reply, error) { return Reply{Text: "a draft", Tokens: 3000}, nil }
+	draft := func(ctx context.Context, run *work.Run, name, prompt string) (string, error) {
+		// region step
+		return work.Do(ctx, run, name, func(ctx context.Context) (string, error) {
+			reply, err := complete(ctx, prompt)
+			if err != nil {
+				return "", err
+			}
+			return reply.Text, work.ReportUsage(ctx, work.Units{"tokens": reply.Tokens})
+		}, work.StepEstimate(work.Units{"tokens": 4000}))
+		// endregion
+	}
+	work.HandleWith(w, "research", func(ctx context.Context, run *work.Run, topic string) ([]string, error) {
+		// region exhausted
+		var drafts []string
+		for i := range 5 {
+			text, err := draft(ctx, run, fmt.Sprint("draft ", i), topic)
+			if failed, ok := errors.AsType[*work.StepError](err); ok && failed.Code == registry.FailureBudgetExhausted {
+				break
+			}
+			if err != nil {
+				return nil, err
+			}
+			drafts = append(drafts, text)
+		}
+		return drafts, nil
+		// endregion
+	}, work.HandlerVersion(1))
+}
+
+func TestBudgets_Exhausted(t *testing.T) {
+	worktest.Run(t, handleResearch, func(t *testing.T, c work.Registry) {
+		ctx, topic := t.Context(), "raft"
+		// region submit
+		job, err := work.Submit(ctx, c, "research", topic, work.Budget(work.Units{"tokens": 10_000}))
+		// endregion
+		check(t, err)
+		drafts := must(work.Await[[]string](ctx, c, job.ID))
+		// region usage
+		job, err = work.Status(ctx, c, job.ID)
+		tokens := job.TreeUsage["tokens"]
+		// endregion
+		if err != nil || len(drafts) != 3 || tokens != 9000 {
+			t.Errorf("got %d drafts for %d tokens, %v", len(drafts), tokens, err)
+		}
+	})
+}
+
+func TestBudgets_Wait(t *testing.T) {
+	worktest.Run(t, handleResearch, func(t *testing.T, r work.Registry) {
+		ctx, c, topic := t.Context(), r.(*memory.Registry), "raft"
+		// region wait
+		job, err := work.Submit(ctx, c, "research", topic,
+			work.Budget(work.Units{"tokens": 10_000}),
+			work.WaitForBudget())
+		// endregion
+		check(t, err)
+		time.Sleep(time.Minute)
+		// region wait
+		err = work.RaiseBudget(ctx, c, job.ID, work.Units{"tokens": 50_000})
+		// endregion
+		check(t, err)
+		if drafts := must(work.Await[[]string](ctx, c, job.ID)); len(drafts) != 5 {
+			t.Errorf("got %d drafts", len(drafts))
+		}
+	})
+}

@@ -1,0 +1,41 @@
+import asyncio
+from collections.abc import Iterator
+
+import pytest
+
+from holdfast_sdk import Holdfast, Run
+from holdfast_sdk.testing import Cluster
+
+app = Holdfast()
+
+
+@app.job("report")
+async def report(run: Run, period: str) -> str:
+    return period
+
+
+# region nightly
+app.schedule("nightly", "0 3 * * *", report, "yesterday")
+# endregion
+# region options
+app.schedule("hourly", "@hourly", report, "today", missed=1, overlap="skip")
+# endregion
+
+
+@pytest.fixture(scope="module", autouse=True)
+def worker() -> Iterator[None]:
+    """Declared schedules outlive their worker, so these get a node of their own."""
+    with Cluster() as cluster, cluster.worker(app):
+        yield
+
+
+async def test_schedules() -> None:
+    crons: dict[str, list[str]] = {}
+    while len(crons) < 2:  # until the worker has declared both
+        await asyncio.sleep(0.02)
+        crons = {schedule.name: list(schedule.cron) async for schedule in app.schedules.list()}
+    assert crons == {"hourly": ["@hourly"], "nightly": ["0 3 * * *"]}
+    # region run
+    job = await app.schedules.run("nightly")
+    # endregion
+    assert await app.result(job) == "yesterday"

@@ -1,0 +1,34 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+import { Holdfast } from "holdfast-sdk";
+import { startCluster } from "holdfast-sdk/testing";
+
+const app = new Holdfast();
+
+const report = app.job("report", (_run, period: string) => period);
+
+// region nightly
+report.schedule("nightly", "0 3 * * *", "yesterday");
+// endregion
+// region options
+report.schedule("hourly", "@hourly", "today", { missed: 1, overlap: "skip" });
+// endregion
+
+test("schedules", async (t) => {
+  // Declared schedules outlive their worker, so these get a node of their own.
+  const cluster = await startCluster();
+  t.after(() => cluster.stop());
+  cluster.work(app);
+  const crons: Record<string, readonly string[]> = {};
+  // Until the worker has declared both.
+  while (Object.keys(crons).length < 2) {
+    await setTimeout(20);
+    for await (const { name, cron } of app.schedules.list()) crons[name] = cron;
+  }
+  assert.deepEqual(crons, { hourly: ["@hourly"], nightly: ["0 3 * * *"] });
+  // region run
+  const job = await app.schedules.run("nightly");
+  // endregion
+  assert.equal(await report.result(job.id), "yesterday");
+});

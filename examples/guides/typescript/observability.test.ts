@@ -1,0 +1,79 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { Holdfast, type Hooks, JobFailedError, PermanentError } from "holdfast-sdk";
+import { tracing } from "holdfast-sdk/otel";
+import { work } from "./support.js";
+
+const app = new Holdfast();
+
+const importFiles = app.job("import", async (run, files: string[]) => {
+  for (let done = 1; done <= files.length; done++) {
+    // region progress
+    await run.progress({ done, total: files.length });
+    // endregion
+  }
+});
+
+const welcome = app.job("welcome", (_run, customer: string) => {
+  throw new PermanentError("no_such_customer", customer);
+});
+
+work(app);
+
+test("list", async (t) => {
+  const printed = t.mock.method(console, "log", () => undefined);
+  const failed = await welcome.submit("ann");
+  await assert.rejects(app.result(failed.id), JobFailedError);
+  // region list
+  for await (const job of app.jobs({ state: "failed", code: "no_such_customer" })) {
+    console.log(job.id);
+  }
+  // endregion
+  assert.ok(printed.mock.calls.some((call) => call.arguments[0] === failed.id));
+});
+
+test("progress", async () => {
+  const job = await importFiles.submit(["a.csv", "b.csv"]);
+  await app.result(job.id);
+  // region read-progress
+  const { progress } = await app.get(job.id);
+  // endregion
+  assert.deepEqual(progress, { done: 2, total: 2 });
+});
+
+async function runOrder(app: Holdfast): Promise<void> {
+  const order = app.job("order", { version: 1 }, (run, total: number) => run.step("charge", () => `paid ${total}`));
+  const shutdown = new AbortController();
+  const worker = app.work({ signal: shutdown.signal });
+  try {
+    await order.result((await order.submit(20)).id);
+  } finally {
+    shutdown.abort();
+    await worker;
+  }
+}
+
+test("tracing", async () => {
+  const exporter = new InMemorySpanExporter();
+  const tracerProvider = new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+  // region tracing
+  const app = new Holdfast({ hooks: [tracing({ tracerProvider })] }); // from holdfast-sdk/otel
+  // endregion
+  await runOrder(app);
+  const names = exporter.getFinishedSpans().map((span) => span.name);
+  assert.deepEqual(names.sort(), ["run order", "step charge", "submit order"]);
+});
+
+test("hooks", async () => {
+  const outcomes: string[] = [];
+  const record = (step: string, outcome: string) => void outcomes.push(`${step} ${outcome}`);
+  // region hooks
+  const metrics: Hooks = {
+    step: (_run, name) => ({ end: ({ outcome }) => record(name, outcome) }),
+  };
+  const app = new Holdfast({ hooks: [metrics] });
+  // endregion
+  await runOrder(app);
+  assert.deepEqual(outcomes, ["charge completed"]);
+});

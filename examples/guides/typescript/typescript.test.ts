@@ -1,0 +1,74 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { Holdfast, PermanentError, StepError } from "holdfast-sdk";
+import { z } from "zod";
+import { work } from "./support.js";
+
+const app = new Holdfast();
+
+// region schema
+const Meeting = z.object({ topic: z.string(), start: z.coerce.date() });
+
+const invite = app.job("invite", { input: Meeting, attempts: 5 }, (_run, meeting) => {
+  return `${meeting.topic} in ${meeting.start.getUTCFullYear()}`; // start is a Date again
+});
+// endregion
+
+const download = app.job("download", { version: 1 }, (run, url: string) => {
+  // region signal
+  return run.step("download", async ({ signal }) => {
+    const response = await fetch(url, { signal });
+    return response.text();
+  });
+  // endregion
+});
+
+function charge(total: number): string {
+  throw new PermanentError("card_declined", `cannot charge ${total}`);
+}
+
+const pay = app.job("pay", { version: 1 }, async (run, total: number) => {
+  // region catch
+  try {
+    return await run.step("charge", () => charge(total));
+  } catch (error) {
+    if (!(error instanceof StepError)) throw error;
+    return `not paid: ${error.code}`;
+  }
+  // endregion
+});
+
+async function quote(carrier: string, signal: AbortSignal): Promise<string> {
+  if (carrier === "slow") await once(signal, "abort");
+  return `a quote from ${carrier}`;
+}
+
+const ship = app.job("ship", { version: 1 }, (run, carriers: string[]) => {
+  // region race
+  return run.step("quote", ({ signal }) => Promise.any(carriers.map((carrier) => quote(carrier, signal))));
+  // endregion
+});
+
+work(app);
+
+test("schema", async () => {
+  const { id } = await invite.submit({ topic: "Raft", start: new Date("2030-06-01") });
+  assert.equal(await invite.result(id), "Raft in 2030");
+  await assert.rejects(invite.submit({ topic: "Raft", start: "soon" }));
+});
+
+test("signal", async () => {
+  const { id } = await download.submit("data:,hello");
+  assert.equal(await download.result(id), "hello");
+});
+
+test("catch", async () => {
+  const { id } = await pay.submit(20);
+  assert.equal(await pay.result(id), "not paid: card_declined");
+});
+
+test("race", async () => {
+  const { id } = await ship.submit(["slow", "fast"]);
+  assert.equal(await ship.result(id), "a quote from fast");
+});
