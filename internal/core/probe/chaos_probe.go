@@ -17,7 +17,7 @@ const Variable = "HOLDFAST_BREAK"
 type Event string
 
 // The events that workers report. They are a public protocol for SDKs in other languages: see
-// docs/guides/chaos-testing.md.
+// docs/reference/chaos.md.
 const (
 	HandlerBegan    Event = "handler_began"
 	HandlerReturned Event = "handler_returned"

@@ -6,7 +6,7 @@ type Reporter = (lease: wire.Lease, event: string, step?: string) => Promise<voi
 
 const reportTimeoutMs = 60_000;
 
-/** Returns a function that reports to `holdfast break`, if that started this process. See docs/guides/chaos-testing.md. */
+/** Returns a function that reports to `holdfast break`, if that started this process. See docs/reference/chaos.md. */
 export function chaosReporter(logger: Logger): Reporter | undefined {
   const url = process.env.HOLDFAST_BREAK;
   if (!url) return undefined;
