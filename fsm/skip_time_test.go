@@ -48,7 +48,10 @@ func TestSkipTime_WaitsForJobsAndStopsAtTheirTimers(t *testing.T) {
 	if ms := toNextTimer(); ms != dayMs {
 		t.Fatalf("%d ms were skipped, want a day", ms)
 	}
-	wantBusy("woken by the next entry")
+	if ms := r.skip(SkipTime{MaxMs: dayMs, Revision: r.position().Revision}); ms != 0 {
+		t.Fatalf("%d ms were skipped by the entry that woke the job", ms)
+	}
+	wantBusy("woken")
 }
 
 func TestSkipTime_MovesWhatLivesInRealTime(t *testing.T) {

@@ -118,7 +118,7 @@ def test_a_rate_limit_and_a_job_timeout_are_skipped_to(cluster, app):
             app.sync.result(job)
         assert (cluster.now() - began) // timedelta(hours=1) == 2
         with pytest.raises(JobFailedError, match="timeout"):
-            app.sync.result(app.sync.submit(mail, None, after=9 * DAY, timeout=DAY))
+            app.sync.result(app.sync.submit(mail, None, not_before=9 * DAY, timeout=DAY))
 
 
 def test_a_running_job_holds_the_clock_unless_told_and_keeps_its_lease(cluster, app):
