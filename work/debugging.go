@@ -41,13 +41,17 @@ const logStream = "log"
 // Logger returns a logger whose lines go to the worker's logger, and at the levels from Info to the job's stream
 // "log". Call it inside a step, with that step's context, and the console shows the lines with the step. Unlike
 // a [Stream], it never fails the job.
+//
+// It is silent while [Run.Replaying]: it holds a line until the handler reaches its next recorded call. If the
+// handler starts something new, fails or returns instead, the worker's logger gets the line after all.
 func Logger(ctx context.Context, run *Run) *slog.Logger {
 	w := Stream(ctx, run, logStream).(*streamWriter)
 	if w.err != nil {
 		return slog.Default()
 	}
 	w.lenient = true
-	return slog.New(slog.NewMultiHandler(slog.NewTextHandler(w, nil), run.worker.logger.With("job", run.ID()).Handler()))
+	quiet := quietHandler{run.worker.logger.With("job", run.ID()).Handler(), w}
+	return slog.New(slog.NewMultiHandler(slog.NewTextHandler(w, nil), quiet))
 }
 
 // addTraceback completes the failure of a handler, or of a step's function if that is not nil. An error has no

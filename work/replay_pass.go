@@ -171,6 +171,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	}
 	p.unwindForRestart()
 	p.returned = true
+	p.releaseLines()
 	if p.stop == nil && err == nil {
 		p.goLive()
 		p.root.succeeded, p.dropped = true, p.droppedSteps(&p.root)

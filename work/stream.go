@@ -146,6 +146,8 @@ type handlerText struct {
 	held      []heldText
 	heldBytes int
 	live      bool
+	// heldLines has the lines of that stretch for the worker's logger.
+	heldLines []heldLine
 }
 
 // branch is the current stretch of code in one scope.
@@ -170,12 +172,20 @@ func (h *handlerText) branch(scope journal.Path) *branch {
 	return h.branches[scope]
 }
 
+// branchOf returns the scope of the calling goroutine, or "" if that is the handler's own or has none.
+func branchOf(scope journal.Path) journal.Path {
+	if scope.Check() != nil || inspectStack().handler {
+		return ""
+	}
+	return scope
+}
+
 // emit queues the text of a step or of the handler.
 func (p *pass) emit(s *stepRun, scope journal.Path, stream, text string) {
 	t, streams := heldText{StreamText: registry.StreamText{Stream: stream, Source: s.source, Text: text}}, &s.streams
 	switch {
 	case s.parent != nil:
-	case scope.Check() != nil || inspectStack().handler:
+	case branchOf(scope) == "":
 		t.Source = "/" + strconv.Itoa(p.names)
 	default:
 		b := p.branch(scope)
@@ -204,12 +214,16 @@ func (p *pass) passedName(scope journal.Path, recorded func() bool) {
 		b := p.branch(outer)
 		b.names, b.streams = b.names+1, nil
 	}
-	if len(p.held) == 0 || !recorded() {
+	if len(p.held)+len(p.heldLines) == 0 || !recorded() {
 		return
 	}
 	joined := inspectStack().handler
+	passed := func(branch journal.Path) bool {
+		return joined || branch == "" || journal.Within(string(scope), string(branch))
+	}
+	p.dropLines(passed)
 	p.held = slices.DeleteFunc(p.held, func(t heldText) bool {
-		stored := joined || t.branch == "" || journal.Within(string(scope), string(t.branch))
+		stored := passed(t.branch)
 		if stored {
 			p.heldBytes -= len(t.Text)
 		}
@@ -222,6 +236,7 @@ func (p *pass) passedName(scope journal.Path, recorded func() bool) {
 func (p *pass) goLive() {
 	p.live = true
 	p.sendHeld()
+	p.releaseLines()
 }
 
 func (p *pass) sendHeld() {

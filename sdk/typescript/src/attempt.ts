@@ -131,6 +131,7 @@ export class Attempt implements AttemptState {
     this.output = new Output(this, host.outbox, previous?.output);
     this.streams = new Streams(this, this.output);
     frame.log = (source, text) => this.streams.log(source, text);
+    frame.holdLine = (emit) => this.streams.holdLine(emit);
     this.transfers = new Transfers(this, previous?.transfers);
     this.warnings = new Warnings(this);
     this.listeners = new Listeners(this.warnings);
@@ -304,6 +305,7 @@ export class Attempt implements AttemptState {
       if (continues) return { result, unreached: this.continuation.conclude(), continues };
       return { result, unreached: [...this.journal.unreached].slice(0, maxUnreached) };
     } catch (error) {
+      this.streams.releaseLines();
       const failure = this.failureOf(error);
       this.#missedCancel =
         this.cancellation.requested === undefined || (this.cancellation.pending && !isFinal(failure));
@@ -324,7 +326,9 @@ export class Attempt implements AttemptState {
   #close(ending: Ending): void {
     // A connection that a step has opened retains its meter and frame, which must not lead to the attempt.
     this.permits.onRelease = undefined;
+    this.streams.releaseLines();
     this.root.frame.log = undefined;
+    this.root.frame.holdLine = undefined;
     this.transfers.abort();
     this.replay.end();
     const succeeded = ending.outcome === "completed" || ending.outcome === "continued";

@@ -57,6 +57,8 @@ export class Frame {
   parked = false;
   /** In the handler's frame, until the attempt is over: writes to the job's log. */
   log: ((source: Frame, text: string) => void) | undefined;
+  /** Likewise: takes a line of the application's logger during a replay, and reports whether it has. */
+  holdLine: ((emit: () => unknown) => boolean) | undefined;
 
   constructor(parent: Frame | undefined, path: string, order: Order, strict: boolean) {
     this.parent = parent;

@@ -34,6 +34,7 @@ export type {
 export type { Outbox } from "./outbox.js";
 export type { AskOptions } from "./prompt.js";
 export type { Question } from "./question.js";
+export { quietInReplay } from "./quiet.js";
 export type { Run } from "./run.js";
 export type { ScheduleStatus } from "./schedules.js";
 export type { Schema } from "./schema.js";

@@ -64,6 +64,17 @@ export class Run<NextInput = unknown> {
     return this.#attempt.context.signal;
   }
 
+  /**
+   * The handler is repeating code that an earlier run has passed: that run recorded a call which this one has yet to
+   * reach, and this one has neither started anything new nor received a cancellation. It is false inside a step.
+   *
+   * Use it to skip a metric, and never to choose a call. It is also true where a deploy has removed a recorded call,
+   * so log with `quietInReplay`, which notices that.
+   */
+  get replaying(): boolean {
+    return this.#attempt.streams.replays(this.#attempt.context.frame);
+  }
+
   /** Is defined once the job has been canceled. It may be empty. */
   get cancelReason(): string | undefined {
     return this.#attempt.cancellation.reason;

@@ -4,6 +4,8 @@ import type { Output } from "./output.js";
 import type { AttemptState } from "./state.js";
 
 const overflowNotice = "[lines dropped: they were logged faster than they could be stored]\n";
+/** Further lines before the next recorded call are logged at once. */
+const maxHeldLines = 1000;
 
 /** One of a job's output streams. */
 export interface Stream {
@@ -25,6 +27,8 @@ export class Streams {
    * a repeat if the next call is one of those. It is new if a deploy has removed them.
    */
   #held: (() => void)[] = [];
+  /** The same for the lines of the application's loggers. It is undefined once they have been released. */
+  #lines: (() => unknown)[] | undefined = [];
 
   constructor(attempt: AttemptState, output: Output) {
     this.#attempt = attempt;
@@ -75,15 +79,43 @@ export class Streams {
     else write();
   }
 
+  /** Reports whether a function is the handler, and is before a recorded call. */
+  replays(frame: Frame): boolean {
+    const { journal, rules } = this.#attempt;
+    return !frame.parent && this.#lines !== undefined && journal.unreached.size > 0 && !rules.canceled;
+  }
+
+  holdLine(emit: () => unknown): boolean {
+    const lines = this.#lines;
+    if (!lines || lines.length >= maxHeldLines || !this.replays(this.#attempt.root.frame)) return false;
+    lines.push(emit);
+    return true;
+  }
+
+  /** Logs the held lines, because the handler has started something new, or is over. */
+  releaseLines(): void {
+    const lines = this.#lines ?? [];
+    this.#lines = undefined;
+    for (const emit of lines) {
+      try {
+        emit();
+      } catch (error) {
+        this.#attempt.warn("failed to log a line that a replay had held", { error });
+      }
+    }
+  }
+
   /** The handler has reached a call that is recorded. */
   replayed(): void {
     this.#held = [];
+    this.#lines &&= [];
   }
 
   /** The handler has started something new, or has succeeded. */
   advance(): void {
     this.#advanced = true;
     for (const write of this.#held.splice(0)) write();
+    this.releaseLines();
   }
 }
 

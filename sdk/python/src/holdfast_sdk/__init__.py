@@ -15,7 +15,7 @@ from ._errors import (
 from ._job import BudgetStatus, Job, JobView, OpenWait
 from ._job_list import QueueStatus
 from ._limits import LimitStatus, Pause
-from ._log_handler import LogHandler
+from ._log_handler import LogHandler, quiet_in_replay
 from ._middleware import Operation
 from ._options import Backoff, JobDefinition, JobOptions, StepOptions
 from ._questions import OpenQuestion, Question
@@ -59,4 +59,5 @@ __all__ = [
     "SyncRun",
     "Transcript",
     "Worker",
+    "quiet_in_replay",
 ]

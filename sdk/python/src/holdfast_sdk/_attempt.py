@@ -186,6 +186,7 @@ class Attempt(AttemptState):
         self.cancellation.notice(from_start=True)
         if await self.execute(Position(root), handler, args):
             self.stop()  # the event loop is shutting down
+        self.output.lines.release()
         await self.lease.report("handler_returned")
         if self._verdict is not None or self.released:
             return self._verdict or RELEASE

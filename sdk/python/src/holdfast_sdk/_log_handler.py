@@ -1,11 +1,15 @@
-"""Copies the lines that a job logs to its stream."""
+"""Copies the lines that a job logs to its stream, and keeps a replay from repeating them."""
 
+import functools
 import logging
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
+from typing import TypeVar
 
 from ._attempt import attempt_of
 from ._errors import truncate
 from ._frames import position
+
+Target = TypeVar("Target", bound=logging.Logger | logging.Handler)
 
 _STREAM = "log"
 _FORMAT = "%(asctime)s %(levelname)s %(name)s: %(message)s"
@@ -42,10 +46,44 @@ class LogHandler(logging.Handler):
             return
         token = _emitting.set(True)
         try:
-            if (record.name or "").partition(".")[0] not in _IGNORED_LOGGERS:
+            if not _is_ignored(record):
                 line = truncate(self.format(record), _MAX_RECORD_BYTES)
                 attempt_of(where.frame).output.write_line(where.frame, _STREAM, line)
         except Exception:
             self.handleError(record)
         finally:
             _emitting.reset(token)
+
+
+def quiet_in_replay(target: Target) -> Target:
+    """Makes a logger silent while a handler is replayed, and returns it.
+
+    A line is held until the job's handler reaches its next recorded call. If that starts something
+    new, fails or returns instead, the line is logged after all. Outside of jobs, and inside steps,
+    nothing changes. A logger's children are not affected: pass a `logging.Handler` to cover them.
+    """
+    if not isinstance(target, logging.Logger | logging.Handler):
+        raise TypeError(f"quiet_in_replay takes a logging.Logger or Handler, not {target!r}")
+    if not any(isinstance(each, _ReplayFilter) for each in target.filters):
+        target.addFilter(_ReplayFilter(target))
+    return target
+
+
+class _ReplayFilter:
+    def __init__(self, target: logging.Logger | logging.Handler) -> None:
+        self._target = target
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        where = position.get()
+        if where is None or _is_ignored(record):
+            return True
+        output = attempt_of(where.frame).output
+        if not output.replays(where.frame):
+            return True
+        # The application's filters and formatters may read context variables.
+        emit = functools.partial(copy_context().run, self._target.handle, record)
+        return not output.lines.hold(emit)
+
+
+def _is_ignored(record: logging.LogRecord) -> bool:
+    return (record.name or "").partition(".")[0] in _IGNORED_LOGGERS

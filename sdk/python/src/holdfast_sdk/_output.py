@@ -15,6 +15,7 @@ from typing import NamedTuple, Protocol
 
 from . import _io
 from ._frames import Frame
+from ._held_lines import HeldLines
 from ._journal import NAME
 from ._state import AttemptState
 from ._values import Message, dumps
@@ -105,6 +106,8 @@ class Output:
         """It has started something new, and `end_replay` is due."""
         self._held: deque[_Piece] = deque()
         self._held_bytes = 0
+        self.lines = HeldLines()
+        """Those of the application's own loggers."""
 
         self._pending: deque[_Piece] = deque()
         self._writes: deque[_Write] = deque()
@@ -120,6 +123,13 @@ class Output:
             self._calls, self._named_calls, self._diverged = 0, 0, False
             self._ahead = self._attempt.journal.replayable()
             self._discard_held()
+            self.lines = HeldLines()
+
+    def replays(self, frame: Frame) -> bool:
+        """Reports whether a function is the handler, and is before a recorded call. Thread-safe."""
+        attempt = self._attempt
+        behind = bool(self._ahead) and not self.lines.released
+        return frame is attempt.root and behind and attempt.cancel_reason is None
 
     def note_call(self, frame: Frame, path: str = "", starts: bool = False) -> None:
         """Notes a durable call, and whether it `starts` something that the journal lacks."""
@@ -128,14 +138,18 @@ class Output:
                 self._calls += 1
                 self._named_calls += bool(path)
             # A step that has no record yet may contain calls that have one.
-            inside = starts and self._held and any(p.startswith(f"{path}/") for p in self._ahead)
+            holds = self._held or self.lines
+            inside = starts and holds and any(p.startswith(f"{path}/") for p in self._ahead)
             if inside or path in self._ahead:
                 self._ahead.discard(path)
                 self._discard_held()  # the attempt that recorded the call has stored that text
+                self.lines.drop()
             if starts and self._ahead and not self._diverged:
                 self._diverged = True
                 # The other branches of a gather may be about to reach recorded calls.
                 self._attempt.loop.call_soon(self.end_replay)
+        if starts:  # outside of the lock, because it runs the application's logging handlers
+            self.lines.release()
 
     def end_replay(self) -> None:
         """Sends the held text, which turns out to be new."""

@@ -73,6 +73,18 @@ class BaseRun(Generic[NextInput]):
         return int(self._attempt.lease.job["attempt"])
 
     @property
+    def replaying(self) -> bool:
+        """Whether the handler is repeating code that an earlier run has passed.
+
+        That run recorded a call which this one has yet to reach, and this one has neither started
+        anything new nor received a cancellation. It is false inside the function of a step.
+
+        Use it to skip a metric, and never to choose a call. It is also true where a deploy has
+        removed a recorded call, so log with `quiet_in_replay`, which notices that.
+        """
+        return self._attempt.output.replays(self._where.frame)
+
+    @property
     def handler_version(self) -> int:
         """The version of the handler that started the job, or 0 if that declared none.
 

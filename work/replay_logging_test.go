@@ -1,0 +1,69 @@
+package work_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/work"
+)
+
+func TestLogger_IsSilentInAReplay(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		s.note(fmt.Sprint(s.run.Replaying(ctx)))
+		work.Logger(ctx, s.run).With("order", 17).Warn("start")
+		var branches sync.WaitGroup
+		for _, name := range []string{"a", "b"} {
+			branches.Go(func() {
+				ctx := work.Scope(ctx, name)
+				_, _ = work.Do(ctx, s.run, "step", func(ctx context.Context) (bool, error) {
+					work.Logger(ctx, s.run).Warn("inside", "replaying", s.run.Replaying(ctx))
+					return true, nil
+				})
+				work.Logger(ctx, s.run).Warn("joined")
+			})
+		}
+		branches.Wait()
+		if err := s.shortNap(ctx); err != nil {
+			return nil, err
+		}
+		s.note(fmt.Sprint(s.run.Replaying(ctx)))
+		work.Logger(ctx, s.run).Warn("end")
+		return "done", nil
+	}, func(s *scenario) {
+		s.completes("done")
+		s.did("false true false")
+		s.logs("msg=start job=job order=17", 1)
+		s.logs("msg=inside job=job replaying=false", 2)
+		s.logs("msg=joined", 2)
+		s.logs("msg=end", 1)
+	})
+}
+
+func TestLogger_LogsALineThatNoRecordedCallFollows(t *testing.T) {
+	for name, instead := range map[string]func(context.Context, script) error{
+		"new step": func(ctx context.Context, s script) error { return s.do(ctx, "second", nil) },
+		"return":   func(context.Context, script) error { return nil },
+		"fail":     func(context.Context, script) error { return work.Fail("broken", errors.New("broken")) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(ctx context.Context, s script) (any, error) {
+				work.Logger(ctx, s.run).Warn("start")
+				if err := s.do(ctx, "first", nil); err != nil {
+					return nil, err
+				}
+				if s.note("run") == 1 { // a deploy removes the timer
+					return nil, s.shortNap(ctx)
+				}
+				work.Logger(ctx, s.run).Warn("new")
+				return nil, instead(ctx, s)
+			}, func(s *scenario) {
+				_, _ = s.await()
+				s.logs("msg=start", 1)
+				s.logs("msg=new", 1)
+			})
+		})
+	}
+}
