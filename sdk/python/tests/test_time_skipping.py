@@ -182,3 +182,26 @@ def test_mistakes_are_rejected(cluster):
         Cluster().advance(days=1)
     with pytest.raises(ValueError, match="one node"):
         Cluster(3, time_skipping=True)
+
+
+def test_a_task_that_waits_for_an_event_does_not_delay_a_skip(cluster, app, monkeypatch):
+    monkeypatch.setattr("holdfast_sdk._leftovers._CONFIRM_SECONDS", 3600)
+    steps = []
+
+    @app.job("nap", version=1)
+    async def nap(run, _) -> int:
+        async def prepare():
+            await asyncio.sleep(2)  # past the first check of the suspension
+            await run.step("prepare", steps.append, "prepare")
+            await asyncio.Event().wait()
+
+        background = asyncio.create_task(prepare())
+        await run.sleep("nap", DAY)
+        await run.step("wake", steps.append, "wake")
+        background.cancel()
+        return run.attempt
+
+    with cluster.worker(app):
+        attempts = app.sync.result(app.sync.submit(nap, None), timeout=50)
+    assert steps == ["prepare", "wake"]
+    assert attempts == 3  # the first, one for the late call, and one after the skip

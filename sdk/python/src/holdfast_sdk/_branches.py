@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import inspect
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
 from types import FrameType, MethodType
@@ -155,6 +156,21 @@ def innermost_frame(task: Task) -> FrameType | None:
         coroutine = coroutine.cr_await
     frame: FrameType | None = getattr(coroutine, "cr_frame", None)
     return frame
+
+
+def waiting_frame(task: Task) -> FrameType | None:
+    """Like `innermost_frame`, but it also enters the async generators that the task iterates."""
+    frame: FrameType | None = None
+    awaiting: Any = task.get_coro()
+    while True:
+        if hasattr(awaiting, "cr_frame"):
+            frame, awaiting = awaiting.cr_frame, awaiting.cr_await
+        elif inspect.isasyncgen(awaiting):
+            frame, awaiting = awaiting.ag_frame, awaiting.ag_await
+        elif generators := list(filter(inspect.isasyncgen, gc.get_referents(awaiting))):
+            awaiting = generators[0]  # the awaitable of `anext` has no attribute for it
+        else:
+            return frame
 
 
 def _timeouts_of(task: Task) -> Iterator[float]:

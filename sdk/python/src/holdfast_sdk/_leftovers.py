@@ -127,7 +127,10 @@ class Leftovers:
         while not attempt.halted and now() - began < _LINGER_SECONDS * job.backoff:
             await asyncio.wait([stopped], timeout=_CHECK_SECONDS)
             idle = attempt.tasks.proven_idle()
-            if not confirmed and not attempt.halted and (idle or now() - began >= _CONFIRM_SECONDS):
+            # A cluster's skip waits for the confirmation. A late call still wakes the job after it.
+            early = attempt.lease.job.get("time_skipping") and attempt.tasks.all_blocked()
+            due = idle or early or now() - began >= _CONFIRM_SECONDS
+            if due and not confirmed and not attempt.halted:
                 attempt.suspension.confirming = True
                 confirmed = await self._update(job, {})
             if idle:

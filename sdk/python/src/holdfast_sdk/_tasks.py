@@ -9,9 +9,10 @@ import sys
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from types import FrameType
 from typing import Any
 
-from ._branches import Branches, innermost_frame
+from ._branches import Branches, innermost_frame, waiting_frame
 from ._exits import Guarded
 from ._frames import Frame, position
 from ._unread import task_class
@@ -75,6 +76,25 @@ class Tasks:
         """Unlike `seem_idle`, it allows for timeouts, and for what the handler has not started."""
         return self._all_idle(proof=True) and not self._has_new_threads()
 
+    def all_blocked(self) -> bool:
+        """Reports whether each task is idle, or waits for an event, lock or queue with no timeout.
+
+        Pydantic AI's tasks wait for each other like that. It proves nothing, because a callback or
+        another job may release such a task.
+        """
+        tasks = (task for task, frame in self._frames.items() if not frame.finished)
+        blocked = all(self._idle(task, proof=True) or self._blocked(task) for task in tasks)
+        return blocked and not self._has_new_threads()
+
+    def _blocked(self, task: "asyncio.Task[Any]") -> bool:
+        awaited, frame = getattr(task, "_fut_waiter", None), waiting_frame(task)
+        if awaited is None or awaited.done() or frame is None:
+            return False
+        if any(self.branches.timeouts_around(task)):
+            return False
+        module = frame.f_globals.get("__name__")
+        return module in ("asyncio.locks", "asyncio.queues") or self._is_join(frame, proof=True)
+
     def busy_step(self) -> str | None:
         """Returns a step whose function is doing something besides waiting, if there is one."""
         steps = ((task, f) for task, f in self._frames.items() if f.caller and not f.finished)
@@ -100,7 +120,9 @@ class Tasks:
             return True
         if gathered := getattr(awaited, "_children", None):
             return self._tracks(gathered)
-        join = innermost_frame(task)
+        return self._is_join(innermost_frame(task), proof)
+
+    def _is_join(self, join: FrameType | None, proof: bool) -> bool:
         if not join or join.f_code.co_name not in _JOINS.get(
             join.f_globals.get("__name__", ""), ()
         ):
