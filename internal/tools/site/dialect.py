@@ -51,7 +51,7 @@ def _tabs(blocks: list[str]) -> str:
 def _tab_set(tabs: dict[str | None, str]) -> str:
     if len(tabs) == 1:
         return "".join(tabs.values())
-    parts = []
+    parts: list[str] = []
     for label, block in tabs.items():
         marker = "===" if parts else "===!"  # which starts a new set
         code = block.replace(f"```sh\n# {label}\n", "```sh\n")
