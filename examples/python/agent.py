@@ -8,12 +8,8 @@ To share a provider's rate between all workers, run:
 
     holdfast limit set model --unit-rate tokens=90000/1m
 
-The second agent waits until a person approves its refund in the console's inbox:
-
-    holdfast job submit support '"Please refund order 17."' --wait
+support_agent/ is a whole application, with approvals and a stream.
 """
-
-from datetime import timedelta
 
 from pydantic_ai import Agent
 from pydantic_ai.models.test import TestModel
@@ -42,24 +38,6 @@ async def weather(city: str) -> str:
 @app.job("forecast", version=1, budget={"tokens": 100_000})
 async def forecast(run: Run, question: str) -> str:
     return (await agent.run(question)).output
-
-
-support_agent = Agent(
-    TestModel(),
-    name="support",
-    capabilities=[HoldfastDurability(approval_timeout=timedelta(days=3))],
-)
-
-
-@support_agent.tool_plain(requires_approval=True)
-async def refund(order: str, cents: int) -> str:
-    """Refunds an order."""
-    return f"refunded {cents} cents of order {order}"
-
-
-@app.job("support", version=1)
-async def support(run: Run, request: str) -> str:
-    return (await support_agent.run(request)).output
 
 
 if __name__ == "__main__":

@@ -1,6 +1,4 @@
 import asyncio
-import runpy
-from pathlib import Path
 
 import pytest
 
@@ -182,13 +180,3 @@ def test_steps_show_the_model_the_tool_and_its_line(cluster, app, kind, start, e
     assert model == {"kind": "result", "title": "fake"}
     assert (tool["title"], tool["arguments"]) == ("broken", "{'index': 0}")
     assert tool["traceback"].endswith("in broken\n    return {}[index]\nKeyError: 0\n")
-
-
-def test_the_example_asks_before_a_refund(cluster):
-    example = runpy.run_path(str(Path(__file__).parents[3] / "examples/python/agent.py"))
-    app = example["app"]
-    with cluster.worker(app):
-        job = app.sync.submit(example["support"], "Refund order 17.")
-        (question,) = eventually(lambda: list(app.sync.questions(job=job)))
-        app.sync.answer(question, True)
-        assert "refunded" in app.sync.result(job, timeout=20)
