@@ -10,7 +10,7 @@ export interface ProcessRecord extends Record<string, unknown> {
   status: { state: wire.Job["state"]; await_output?: { code?: string; message?: string } };
   life: number;
   provenance: { caused_by?: { process_id?: string } };
-  parent?: { detached?: boolean };
+  parent?: { name?: string; detached?: boolean };
   policy?: { labels?: Record<string, string> };
   created_at_ms: number;
   first_started?: { started_at_ms: number };
@@ -20,6 +20,7 @@ export interface ProcessRecord extends Record<string, unknown> {
     failures?: number;
     last_failure?: { code: string; message?: string };
     not_before_ms?: number;
+    parked?: { provisional?: boolean };
     usage?: wire.Job["usage"];
     successor?: string;
   };

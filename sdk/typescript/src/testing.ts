@@ -2,10 +2,12 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import type { Holdfast } from "./app.js";
+import { CrashTest, type KillOptions } from "./kills.js";
 import { realProcess } from "./realm.js";
 import { type AdvanceOptions, SkippingClock, type TimeSpan } from "./skipping.js";
 import type { WorkerOptions } from "./worker.js";
 
+export type { KillOptions } from "./kills.js";
 export type { AdvanceOptions, TimeSpan } from "./skipping.js";
 
 export interface TestClusterOptions {
@@ -50,9 +52,26 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("HOLDFAST_")));
     const child = spawn(binary, args, { env, stdio: ["ignore", "pipe", "pipe"] });
     const failure = await ready(child);
-    if (failure === undefined) return clusterOf(child, nodes, options.timeSkipping ? new SkippingClock(nodes) : undefined);
+    if (failure === undefined)
+      return clusterOf(child, nodes, options.timeSkipping ? new SkippingClock(nodes) : undefined);
     if (!failure.includes("in use") || tries === maxPortTries) throw new Error(`cannot start ${binary}: ${failure}`);
   }
+}
+
+/**
+ * A crash test, which finds the effects that are repeated or lost when a worker dies. It calls `scenario` once plainly,
+ * and once for each kill point: just before and just after each of the worker's writes. There the worker is killed,
+ * and a second one takes over. Each run has an empty cluster that skips time, to which the application is connected.
+ * The scenario resets its fakes, submits jobs, waits for all of them, and asserts on their effects.
+ *
+ * It rejects with the first kill point that fails. Pass that as `only` to run it alone.
+ */
+export function runWithKills(
+  app: Holdfast,
+  scenario: (cluster: TestCluster) => unknown,
+  options: KillOptions = {},
+): Promise<void> {
+  return new CrashTest(() => startCluster({ timeSkipping: true }), app, scenario, options).run();
 }
 
 /** Resolves with nothing when the nodes are ready, or with the reason why they never will be. */

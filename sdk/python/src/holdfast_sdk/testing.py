@@ -12,7 +12,7 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -23,12 +23,13 @@ from typing_extensions import Self
 from . import _io
 from ._app import Holdfast
 from ._credentials import Credentials
+from ._kills import CrashTest
 from ._time_skipping import SkippingClock
 from ._transport import Transport
 from ._values import Duration
 from ._worker import Worker
 
-__all__ = ["Cluster", "find_binary"]
+__all__ = ["Cluster", "find_binary", "run_with_kills"]
 
 _START_TRIES = 3
 # The lease of a killed worker expires within this time.
@@ -58,7 +59,7 @@ class Cluster:
     """The nodes' gRPC addresses, for HOLDFAST_ADDRS."""
 
     def __init__(self, nodes: int = 1, *, time_skipping: bool = False) -> None:
-        """With `time_skipping`, awaiting a job skips ahead whenever all jobs wait. See `advance`."""
+        """With `time_skipping`, awaiting a job skips ahead while all jobs wait. See `advance`."""
         if time_skipping and nodes != 1:
             raise ValueError(f"a cluster that skips time has one node, got {nodes}")
         self._nodes, self._time_skipping = nodes, time_skipping
@@ -196,6 +197,23 @@ class Cluster:
                     raise RuntimeError(f"`holdfast outbox run` did not start:\n{output}")
                 time.sleep(0.01)
             yield
+
+
+def run_with_kills(
+    app: Holdfast, scenario: Callable[[Cluster], object], *, only: str | None = None, **options: Any
+) -> None:
+    """A crash test, which finds the effects that are repeated or lost when a worker dies.
+
+    It calls `scenario` once plainly, and once for each kill point: just before and just after each
+    of the worker's writes. There the worker is killed, and a second one takes over. Each run has an
+    empty cluster that skips time, to which the app is connected. The scenario, which may be async,
+    resets its fakes, submits jobs, waits for all of them, and asserts on their effects.
+
+    Raises AssertionError with the first kill point that fails. Pass that as `only` to run it alone.
+    `options` are those of `Worker`. It blocks, so call it from a test that is not async.
+    """
+    __tracebackhide__ = True
+    CrashTest(lambda: Cluster(time_skipping=True), app, scenario, options).run(only)
 
 
 def _environment() -> dict[str, str]:
