@@ -1,0 +1,44 @@
+import pytest
+
+from holdfast_sdk import Holdfast, Run
+from holdfast_sdk.testing import Cluster, run_with_kills
+
+app = Holdfast()
+
+# region handler
+payments: dict[str, int] = {}  # a fake bank, which deduplicates by key
+
+
+@app.job("order", version=1)
+async def order(run: Run, cents: int) -> str:
+    def pay() -> None:
+        payments[run.idempotency_key] = cents
+
+    await run.step("pay", pay)
+    return "paid"
+    # endregion
+
+
+@pytest.fixture
+def worker() -> None:
+    """These tests run their own workers."""
+
+
+# region test
+def test_an_order_is_paid(holdfast_cluster: Cluster) -> None:
+    with holdfast_cluster.worker(app):
+        job = app.sync.submit(order, 250)
+        assert app.sync.result(job, timeout=10) == "paid"
+    # endregion
+
+
+# region kills
+def test_an_order_is_paid_once() -> None:
+    def scenario(cluster: Cluster) -> None:
+        payments.clear()
+        job = app.sync.submit(order, 250)
+        app.sync.result(job, timeout=10)
+        assert len(payments) == 1
+
+    run_with_kills(app, scenario)
+    # endregion

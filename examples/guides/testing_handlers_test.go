@@ -1,0 +1,57 @@
+package guides_test
+
+import (
+	"context"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worktest"
+)
+
+// region handler
+// payments is a fake bank, which deduplicates by key.
+func handlePaidOrders(w *work.Worker, payments map[string]int) {
+	work.HandleWith(w, "order", func(ctx context.Context, run *work.Run, cents int) (string, error) {
+		return work.Do(ctx, run, "pay", func(ctx context.Context) (string, error) {
+			payments[work.IdempotencyKey(ctx)] = cents
+			return "paid", nil
+		})
+	}, work.HandlerVersion(1))
+}
+
+// endregion
+
+// region test
+func TestOrderIsPaid(t *testing.T) {
+	setup := func(w *work.Worker) { handlePaidOrders(w, map[string]int{}) }
+	worktest.Run(t, setup, func(t *testing.T, r work.Registry) {
+		job, err := work.Submit(t.Context(), r, "order", 250)
+		if err != nil {
+			t.Fatal(err)
+		}
+		result, err := work.Await[string](t.Context(), r, job.ID)
+		if err != nil || result != "paid" {
+			t.Errorf("the job returned %q, %v", result, err)
+		}
+	})
+}
+
+// endregion
+
+// region kills
+func TestOrderIsPaidOnce(t *testing.T) {
+	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
+		payments := map[string]int{} // outlives the worker
+		start(func(w *work.Worker, _ work.Registry) { handlePaidOrders(w, payments) })
+		job, err := work.Submit(t.Context(), r, "order", 250)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = work.Await[string](t.Context(), r, job.ID)
+		if err != nil || len(payments) != 1 {
+			t.Errorf("%d payments, %v", len(payments), err)
+		}
+	})
+}
+
+// endregion

@@ -1,0 +1,39 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Holdfast } from "holdfast-sdk";
+import { runWithKills, startCluster } from "holdfast-sdk/testing";
+
+const app = new Holdfast();
+
+// region handler
+const payments = new Map<string, number>(); // a fake bank, which deduplicates by key
+
+const order = app.job("order", { version: 1 }, async (run, cents: number) => {
+  await run.step("pay", ({ idempotencyKey }) => {
+    payments.set(idempotencyKey, cents);
+  });
+  return "paid";
+});
+// endregion
+
+// region test
+test("an order is paid", async (t) => {
+  const cluster = await startCluster();
+  t.after(() => cluster.stop());
+  cluster.work(app);
+
+  const job = await order.submit(250);
+  assert.equal(await order.result(job.id), "paid");
+});
+// endregion
+
+// region kills
+test("an order is paid once", async () => {
+  await runWithKills(app, async () => {
+    payments.clear();
+    const job = await order.submit(250);
+    await order.result(job.id);
+    assert.equal(payments.size, 1);
+  });
+});
+// endregion
