@@ -71,22 +71,27 @@ func (b *build) files(source fs.FS) ([]file, error) {
 	return files, nil
 }
 
-func gzipped(content []byte) []byte {
+// gzipped uses the best compression, which Debian requires of documents.
+func gzipped(content []byte) []byte { return gzippedAt(gzip.BestCompression, content) }
+
+func gzippedAt(level int, content []byte) []byte {
 	var out bytes.Buffer
-	// Debian requires the best compression. Neither the level nor a write to a buffer can fail.
-	w, _ := gzip.NewWriterLevel(&out, gzip.BestCompression)
+	// Neither a valid level nor a write to a buffer can fail.
+	w, _ := gzip.NewWriterLevel(&out, level)
 	_, _ = w.Write(content)
 	_ = w.Close()
 	return out.Bytes()
 }
 
-// tarOf writes no directory entries, because tar would apply their modes and owners to the
+func tarOf(b *build, files []file) ([]byte, error) { return tarBelow(b.name()+"/", b, files) }
+
+// tarBelow writes no directory entries, because tar would apply their modes and owners to the
 // existing directories in /usr/local.
-func tarOf(b *build, files []file) ([]byte, error) {
+func tarBelow(prefix string, b *build, files []file) ([]byte, error) {
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
 	for _, f := range files {
-		header := tar.Header{Name: b.name() + "/" + f.path, Mode: int64(f.mode()), Size: int64(len(f.content)), ModTime: b.time}
+		header := tar.Header{Name: prefix + f.path, Mode: int64(f.mode()), Size: int64(len(f.content)), ModTime: b.time}
 		if err := w.WriteHeader(&header); err != nil {
 			return nil, err
 		}
@@ -95,7 +100,8 @@ func tarOf(b *build, files []file) ([]byte, error) {
 		}
 	}
 	err := w.Close()
-	return gzipped(out.Bytes()), err
+	// The best compression takes several times as long for a binary, and saves less than 1 %.
+	return gzippedAt(gzip.DefaultCompression, out.Bytes()), err
 }
 
 func zipOf(b *build, files []file) ([]byte, error) { return zipBelow(b.name()+"/", b, files) }

@@ -1,7 +1,7 @@
-// Command pack builds release archives from the binaries of "make release", plus deb and rpm
-// packages for Linux and Python wheels of the binary. Run it from the module root:
+// Command pack builds release archives and SBOMs from the binaries of "make release", plus deb and
+// rpm packages for Linux, and wheels and npm packages of the binary. Run it from the module root:
 //
-//	pack [-nfpm BINARY] [-wheels] [-no-archives] DIR OS/ARCH...
+//	pack [FLAG...] DIR OS/ARCH...
 //
 // The output is reproducible: it depends only on the binaries and the sources, not on the time,
 // user or umask. Its file names start with "holdfast_" and have a separate checksum file, because
@@ -25,19 +25,20 @@ import (
 
 // options selects what to build. The zero value builds only the archives.
 type options struct {
-	nfpm               string
-	wheels, noArchives bool
+	nfpm, tag               string
+	languages, npmNamesHeld bool
 }
 
 func main() {
 	log.SetFlags(0)
 	var o options
 	flag.StringVar(&o.nfpm, "nfpm", "", "the nfpm `binary` that builds deb and rpm packages (default: build none)")
-	flag.BoolVar(&o.wheels, "wheels", false, "build the Python wheel holdfast-server")
-	flag.BoolVar(&o.noArchives, "no-archives", false, "build no archives, deb or rpm")
+	flag.StringVar(&o.tag, "tag", "", "fail unless the binaries, the SDKs and the chart have the version of this git `tag`")
+	flag.BoolVar(&o.languages, "languages", false, "build holdfast-server for Python and npm")
+	flag.BoolVar(&o.npmNamesHeld, "npm-names-held", false, "let the npm launcher depend on its platform packages in the registry")
 	flag.Parse()
 	if flag.NArg() < 2 {
-		log.Fatal("usage: pack [-nfpm BINARY] [-wheels] [-no-archives] DIR OS/ARCH...")
+		log.Fatal("usage: pack [FLAG...] DIR OS/ARCH...")
 	}
 	if err := pack(os.DirFS("."), o, flag.Arg(0), flag.Args()[1:]); err != nil {
 		log.Fatal("pack: ", err)
@@ -47,23 +48,30 @@ func main() {
 // pack reads the binaries in dist, and writes the archives, packages and checksums there. The
 // checksums include the SDK packages that dist already has.
 func pack(source fs.FS, o options, dist string, platforms []string) error {
-	var names []string
+	var builds []*build
 	for _, platform := range platforms {
 		b, err := readBuild(dist, platform)
 		if err != nil {
 			return err
 		}
-		made, err := b.artifacts(source, o)
-		if err != nil {
+		builds = append(builds, b)
+	}
+	if o.tag != "" {
+		if err := checkTag(source, o.tag, builds); err != nil {
 			return err
 		}
-		for _, f := range made {
-			fmt.Println(filepath.Join(dist, f.path))
-			if err := os.WriteFile(filepath.Join(dist, f.path), f.content, 0o644); err != nil {
-				return err
-			}
-			names = append(names, f.path)
+	}
+	made, err := artifacts(builds, source, o)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, f := range made {
+		fmt.Println(filepath.Join(dist, f.path))
+		if err := os.WriteFile(filepath.Join(dist, f.path), f.content, 0o644); err != nil {
+			return err
 		}
+		names = append(names, f.path)
 	}
 	sdks, _ := fs.Glob(os.DirFS(dist), "holdfast_sdk*") // the pattern is valid
 	var sums []byte
@@ -77,22 +85,32 @@ func pack(source fs.FS, o options, dist string, platforms []string) error {
 	return os.WriteFile(filepath.Join(dist, "SHA256SUMS.packages"), sums, 0o644)
 }
 
-// artifacts returns the files to release for a build, besides its bare binary.
-func (b *build) artifacts(source fs.FS, o options) (made []file, err error) {
-	if !o.noArchives {
-		if made, err = b.archives(source, o.nfpm); err != nil {
+// artifacts returns the files to release, besides the bare binaries and the SDKs.
+func artifacts(builds []*build, source fs.FS, o options) ([]file, error) {
+	var made []file
+	for _, b := range builds {
+		archives, err := b.archives(source, o.nfpm)
+		if err != nil {
 			return nil, err
 		}
+		made = append(made, archives...)
 	}
-	if !o.wheels {
+	if !o.languages {
 		return made, nil
 	}
-	if b.wheelTags() == nil {
-		log.Printf("pack: no wheel is built for %s/%s, which has no Python platform tag", b.os, b.arch)
-		return made, nil
+	for _, b := range builds {
+		if b.wheelTags() == nil {
+			log.Printf("pack: no wheel or npm package is built for %s/%s", b.os, b.arch)
+			continue
+		}
+		wheel, err := wheelOf(b, source)
+		if err != nil {
+			return nil, err
+		}
+		made = append(made, wheel)
 	}
-	wheel, err := wheelOf(b, source)
-	return append(made, wheel), err
+	tarballs, err := npmPackages(builds, source, o.npmNamesHeld)
+	return append(made, tarballs...), err
 }
 
 func (b *build) archives(source fs.FS, nfpm string) ([]file, error) {
@@ -110,6 +128,9 @@ func (b *build) archives(source fs.FS, nfpm string) ([]file, error) {
 	}
 	// This file accompanies the bare binary, and goes into the container image.
 	made := map[string][]byte{".licenses.txt": slices.Concat(license, []byte("\n"), b.licenses)}
+	if made[".cdx.json"], err = sbomOf(b); err != nil {
+		return nil, err
+	}
 	if made[suffix], err = archive(b, files); err != nil {
 		return nil, err
 	}
@@ -131,6 +152,7 @@ func (b *build) archives(source fs.FS, nfpm string) ([]file, error) {
 type build struct {
 	os, arch string
 	binary   []byte
+	info     *buildinfo.BuildInfo
 	cgo      bool
 	// licenses are those of the third-party code in the binary.
 	licenses []byte
@@ -159,6 +181,7 @@ func readBuild(dist, platform string) (*build, error) {
 	if err != nil {
 		return nil, err
 	}
+	b.info = info
 	if strings.HasPrefix(info.Main.Version, "v") {
 		b.version = info.Main.Version
 	}

@@ -107,8 +107,9 @@ func TestTheArchivesOfAllSystems(t *testing.T) {
 			archive := must(os.ReadFile(filepath.Join(dist, c.archive)))
 			folder, _, _ := strings.Cut(c.archive, ".")
 			licenses := must(os.ReadFile(filepath.Join(dist, folder+".licenses.txt")))
+			sbom := must(os.ReadFile(filepath.Join(dist, folder+".cdx.json")))
 			if sums := must(os.ReadFile(filepath.Join(dist, "SHA256SUMS.packages"))); string(sums) !=
-				fmt.Sprintf("%x  %s.licenses.txt\n%x  %s\n", sha256.Sum256(licenses), folder, sha256.Sum256(archive), c.archive) {
+				fmt.Sprintf("%x  %s.cdx.json\n%x  %s.licenses.txt\n%x  %s\n", sha256.Sum256(sbom), folder, sha256.Sum256(licenses), folder, sha256.Sum256(archive), c.archive) {
 				t.Errorf("the checksums are %s", sums)
 			}
 			for _, want := range []string{"Mozilla Public License", "go mod download github.com/hashicorp/raft@v", "The Go Authors", "--- NOTICE ---", "The Prometheus Authors"} {

@@ -84,11 +84,14 @@ func TestTheWheelsOfAllSystems(t *testing.T) {
 	}
 }
 
-func TestEveryReleasePlatformHasAWheel(t *testing.T) {
+func TestEveryReleasePlatformHasAWheelAndAnNPMPackage(t *testing.T) {
 	platforms := regexp.MustCompile(`(?m)^PLATFORMS \?= (.*)$`).FindSubmatch(must(os.ReadFile(root + "/Makefile")))[1]
 	for platform := range strings.FieldsSeq(string(platforms)) {
 		if wheelPlatforms[platform] == nil {
 			t.Errorf("%s has no platform tag", platform)
+		}
+		if _, ok := npmPlatforms[platform]; !ok {
+			t.Errorf("%s has no name in Node.js", platform)
 		}
 	}
 }
@@ -99,7 +102,7 @@ func TestAWheelWithoutItsSourcesIsNotBuilt(t *testing.T) {
 	}
 }
 
-func TestTheChecksumsCoverTheWheelAndTheSDKs(t *testing.T) {
+func TestTheChecksumsCoverThePackagesAndTheSDKs(t *testing.T) {
 	t.Parallel()
 	dist := t.TempDir()
 	sdks := []string{"holdfast_sdk-1.0-py3-none-any.whl", "holdfast_sdk.tgz"}
@@ -108,11 +111,15 @@ func TestTheChecksumsCoverTheWheelAndTheSDKs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := pack(os.DirFS(root), options{wheels: true, noArchives: true}, dist, []string{"darwin/arm64"}); err != nil {
+	if err := pack(os.DirFS(root), options{languages: true}, dist, []string{"darwin/arm64"}); err != nil {
 		t.Fatal(err)
 	}
 	want := ""
-	for _, name := range append([]string{"holdfast_server-0.0.0.dev0-py3-none-macosx_12_0_arm64.whl"}, sdks...) {
+	made := []string{
+		"holdfast_darwin_arm64.cdx.json", "holdfast_darwin_arm64.licenses.txt", "holdfast_darwin_arm64.tar.gz",
+		"holdfast_server-0.0.0.dev0-py3-none-macosx_12_0_arm64.whl", "holdfast_server_darwin_arm64.tgz", "holdfast_server.tgz",
+	}
+	for _, name := range append(made, sdks...) {
 		want += fmt.Sprintf("%x  %s\n", sha256.Sum256(must(os.ReadFile(filepath.Join(dist, name)))), name)
 	}
 	if sums := string(must(os.ReadFile(filepath.Join(dist, "SHA256SUMS.packages")))); sums != want {
