@@ -16,13 +16,21 @@ BENCH_TIME     ?= 0.5s
 DOCKER    ?= docker
 PYTHON    ?= python3
 NPM       ?= npm
+ACTIONLINT ?= actionlint
 # Where sdk-python and sdk-typescript put their packages.
 SDK_DIST  ?= dist
 # The target platforms of a release.
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
+# The git tag of a release. If it is set, every artifact must have its version.
+RELEASE_TAG ?=
+# "true" once the project holds its names on npm. Until then, no package may depend on them.
+NPM_NAMES_HELD ?=
+# GOFLAGS must be non-empty to override a value set with "go env -w". sdk/check clears these
+# settings, with which it would compile all packages again.
+RELEASE_ENV ?= CGO_ENABLED=0 GOFLAGS=-buildvcs=auto
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race vet staticcheck lint generate manifest check-generated fuzz-short jepsen-short bench bench-compare programs release sdk-python sdk-typescript site check-sdks image ci clean
+.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm sdk-python sdk-typescript site check-sdks image ci clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -63,6 +71,9 @@ check-generated: ## fail if the generated protobuf code or the OpenAPI document 
 	{ echo "transport/pb is out of date: run 'make generate' and commit"; exit 1; }
 	$(GO) test -tags slow -run UpToDate ./internal/tools/openapi
 
+check-workflows: ## check the GitHub workflows with ACTIONLINT (actionlint)
+	$(ACTIONLINT)
+
 # Without -fuzzminimizetime, minimizing takes a minute per input.
 fuzz-short: ## run every fuzz test for FUZZTIME (10s)
 	@for package in $$($(GO) list -tags slow ./...); do \
@@ -98,9 +109,21 @@ bench-compare: ## compare the benchmarks with those of the commit BASE (BASE=<co
 	$(TOOLS) benchstat base="$$dir/base.txt" now="$$dir/now.txt"
 
 # Builds are reproducible: the same commit and toolchains give the same bytes on any machine.
-release: programs ## build binaries, archives, deb, rpm and wheels for PLATFORMS, and the SDKs, into dist/, with checksums
+release: programs ## build all artifacts for PLATFORMS into dist/, with checksums and SBOMs
 	$(MAKE) sdk-python sdk-typescript SDK_DIST=dist
-	nfpm=$$($(GO) tool -n -modfile=tools/nfpm.mod nfpm) && $(GO) run ./internal/tools/pack -nfpm "$$nfpm" -wheels dist $(PLATFORMS)
+	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
+	$(GO) build -modfile=tools/nfpm.mod -o "$$dir/nfpm" github.com/goreleaser/nfpm/v2/cmd/nfpm && \
+	$(GO) run ./internal/tools/pack -nfpm "$$dir/nfpm" -languages -tag "$$RELEASE_TAG" \
+		$(if $(filter true,$(NPM_NAMES_HELD)),-npm-names-held) dist $(PLATFORMS)
+
+publish-github: ## publish dist/ as the GitHub release of RELEASE_TAG
+	.ci/publish github
+
+publish-pypi: ## publish the wheels of RELEASE_TAG from dist/
+	.ci/publish pypi
+
+publish-npm: ## publish the npm packages of RELEASE_TAG from dist/
+	.ci/publish npm
 
 # The build backend is pinned, because the wheel records its version.
 sdk-python: ## build the wheel of the Python SDK into SDK_DIST (dist)
@@ -116,14 +139,13 @@ sdk-typescript: ## build the npm tarball of the TypeScript SDK into SDK_DIST (di
 	$(NPM) ci --ignore-scripts && $(NPM) pack --loglevel warn --pack-destination "$(abspath $(SDK_DIST))"
 	cd "$(SDK_DIST)" && mv holdfast-sdk-*.tgz holdfast_sdk.tgz
 
-# GOFLAGS must be non-empty to override a value set with "go env -w".
 programs: ## build only the release binaries
 	rm -rf dist
 	@for platform in $(PLATFORMS); do \
 		os=$${platform%/*}; arch=$${platform#*/}; file=dist/holdfast-$$os-$$arch; \
 		test $$os != windows || file=$$file.exe; \
 		echo "$$file"; \
-		CGO_ENABLED=0 GOOS=$$os GOARCH=$$arch GOFLAGS=-buildvcs=auto $(GO) build -trimpath -ldflags '-s -w' -o $$file ./cmd/holdfast || exit 1; \
+		$(RELEASE_ENV) GOOS=$$os GOARCH=$$arch $(GO) build -trimpath -ldflags '-s -w' -o $$file ./cmd/holdfast || exit 1; \
 	done
 	cd dist && if command -v sha256sum >/dev/null; then sha256sum holdfast-*; else shasum -a 256 holdfast-*; fi > SHA256SUMS
 

@@ -1,0 +1,95 @@
+# Builds and publishes a tag. CONTRIBUTING.md lists what publishing needs. Keep logic out of this
+# file: only GitHub can run it. Each destination has a job, so that a failed one can be run again.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]+.[0-9]+.[0-9]+*"]
+
+permissions:
+  contents: read
+
+env:
+  RELEASE_TAG: ${{ github.ref_name }}
+
+jobs:
+  ci:
+    uses: ./.github/workflows/ci.yml
+
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          fetch-depth: 0 # the binary takes its version from the tag
+          persist-credentials: false
+      # A release uses no cache, which another run could have written.
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache: false
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
+        with:
+          node-version: 24
+          package-manager-cache: false
+      - run: make release
+        env:
+          NPM_NAMES_HELD: ${{ vars.NPM_NAMES_HELD }}
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: dist
+          path: dist
+          if-no-files-found: error
+
+  github:
+    needs: [ci, build]
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      contents: write
+    steps:
+      - &checkout
+        uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - &download
+        uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: dist
+          path: dist
+      - run: make publish-github
+        env:
+          GH_TOKEN: ${{ github.token }}
+
+  pypi:
+    if: vars.PYPI_NAMES_HELD == 'true'
+    needs: github
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      contents: read
+      id-token: write # trusted publishing
+    steps:
+      - *checkout
+      - *download
+      - run: pipx install uv==0.13.15
+      - run: make publish-pypi
+
+  npm:
+    if: vars.NPM_NAMES_HELD == 'true'
+    needs: github
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      contents: read
+      id-token: write # trusted publishing
+    steps:
+      - *checkout
+      - *download
+      - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
+        with:
+          node-version: 24 # trusted publishing needs npm 11.5.1
+          package-manager-cache: false
+      - run: make publish-npm
