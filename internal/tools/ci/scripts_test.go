@@ -23,6 +23,9 @@ if [[ $line == $FAIL ]]; then
 fi
 case $line in
 "go build -o "*/jepsen*) cp "$0" "$3" ;;
+"go list -tags=slow ./...") printf 'clockless\nother\n' ;;
+"go list -tags=slow ./fsm/"*) echo clockless ;;
+"npm install --prefix "*) mkdir -p "$3/node_modules/.bin" && cp "$0" "$3/node_modules/.bin/buf" ;;
 "go test "*)
 	echo "strict=$HOLDFAST_TEST_STRICT"
 	case $status in
@@ -44,7 +47,7 @@ const (
 )
 
 func TestRun(t *testing.T) {
-	const lastStep = "FAIL=go test -tags=slow * @(./...|pkg)"
+	const lastStep = "FAIL=go test -tags=slow * @(./work other|pkg)"
 	const injection = "FAIL=jepsen run --nodes 5 *"
 	for name, test := range map[string]struct {
 		args, env []string
@@ -54,34 +57,38 @@ func TestRun(t *testing.T) {
 		lists     string // "" means that there is no list
 		ends      string
 	}{
-		"all pass":                 {prints: "strict=1", ends: passed},
-		"bug beside another run":   {env: []string{"FAIL=jepsen run * old-folder*", "EXITS=1"}, fails: true},
-		"no verdict beside a run":  {env: []string{"FAIL=jepsen run * --tls", "EXITS=2"}, lists: "FLAKY: jepsen run --workload mixed", ends: passed},
-		"flaky test":               {env: []string{lastStep, "EXITS=1"}, lists: "FLAKY: go test -tags=slow -timeout=40m -run='^(TestOne)$' pkg\n", ends: passed},
-		"failing test":             {env: []string{lastStep, "EXITS=1 1"}, fails: true, lists: "FAILED AGAIN: go test", ends: failed},
-		"data race":                {env: []string{lastStep, "EXITS=66"}, fails: true},
-		"flaky in the background":  {env: []string{"FAIL=go test -race -timeout*", "EXITS=1"}, lists: "FLAKY: go test -race", ends: passed},
-		"failing in the idle time": {env: []string{"FAIL=go test -tags=slow * ./api *", "EXITS=66"}, fails: true},
-		"flaky, then a failure":    {env: []string{"FAIL=jepsen @(run --nodes 5|mutants) *", "EXITS=2 0 1"}, fails: true, lists: "FLAKY: jepsen run"},
-		"injection has no verdict": {env: []string{injection, "EXITS=2"}, lists: "FLAKY: jepsen run --nodes 5", ends: passed},
-		"injection never has one":  {env: []string{injection, "EXITS=2 2"}, fails: true, lists: "FAILED AGAIN: jepsen run --nodes 5"},
-		"injection finds a bug":    {env: []string{injection, "EXITS=1"}, fails: true},
-		"mutant needs two seeds":   {env: []string{"SEEDS=2"}, lists: "caught one, run 2", ends: passed},
-		"mutant survives":          {env: []string{"FAIL=jepsen mutants*", "EXITS=1"}, fails: true},
-		"installation passes":      {absent: "chromium", prints: "== packages: chromium", ends: passed},
-		"installation fails":       {absent: "chromium", env: []string{"FAIL=apt-get install*", "EXITS=1 1 1 1"}, fails: true},
-		"no root to install":       {absent: "chromium", env: []string{"USER_ID=1000"}, fails: true, prints: "missing: chromium"},
-		"no SeaweedFS":             {absent: "weed", prints: "== packages: seaweedfs", ends: passed},
-		"other interpreters":       {prints: "versions: python python node node", ends: passed},
-		"given interpreter":        {env: []string{"OLDEST_PYTHON=/mine"}, prints: "versions: mine python node node", ends: passed},
-		"interpreter is refused":   {env: []string{"FAIL=micromamba * nodejs=24", "EXITS=1 1 1 1"}, fails: true},
-		"axe-core is refused":      {env: []string{"FAIL=npm ci *", "EXITS=1 1 1 1"}, fails: true},
-		"benchmarks fail to vet":   {env: []string{"FAIL=go vet -C bench *", "EXITS=1"}, fails: true},
-		"no micromamba":            {absent: "micromamba", fails: true, prints: "missing: micromamba, or python=3.10"},
-		"not strict":               {absent: "micromamba", env: []string{"HOLDFAST_TEST_STRICT="}, prints: "strict=\n", ends: passed},
-		"quick":                    {args: []string{"quick"}, env: []string{"FAIL=@(jepsen *|go test -race*)", "EXITS=1 1"}, prints: "strict=1", ends: passed},
-		"quick, flaky":             {args: []string{"quick"}, env: []string{"FAIL=go test*", "EXITS=1"}, lists: "FLAKY: go test", ends: passed},
-		"unknown argument":         {args: []string{"fast"}, fails: true, prints: "usage:"},
+		"all pass":                  {prints: "strict=1", ends: passed},
+		"bug beside another run":    {env: []string{"FAIL=jepsen run * old-folder*", "EXITS=1"}, fails: true},
+		"no verdict beside a run":   {env: []string{"FAIL=jepsen run * --tls", "EXITS=2"}, lists: "FLAKY: jepsen run --workload mixed", ends: passed},
+		"flaky test":                {env: []string{lastStep, "EXITS=1"}, lists: "FLAKY: go test -tags=slow -timeout=40m -run='^(TestOne)$' pkg\n", ends: passed},
+		"failing test":              {env: []string{lastStep, "EXITS=1 1"}, fails: true, lists: "FAILED AGAIN: go test", ends: failed},
+		"data race":                 {env: []string{lastStep, "EXITS=66"}, fails: true},
+		"linter fails in idle time": {env: []string{"FAIL=go vet -tags slow *", "EXITS=1"}, fails: true},
+		"protos break a release":    {env: []string{"FAIL=buf breaking *", "EXITS=1"}, fails: true, prints: "breaks released clients"},
+		"workflow is invalid":       {env: []string{"FAIL=make * check-workflows", "EXITS=1"}, fails: true},
+		"packages fail on Debian":   {env: []string{"FAIL=check-packages*", "EXITS=1"}, fails: true},
+		"flaky in the background":   {env: []string{"FAIL=go test -race -timeout*", "EXITS=1"}, lists: "FLAKY: go test -race", ends: passed},
+		"failing in the idle time":  {env: []string{"FAIL=go test -tags=slow * ./api *", "EXITS=66"}, fails: true},
+		"flaky, then a failure":     {env: []string{"FAIL=jepsen @(run --nodes 5|mutants) *", "EXITS=2 0 1"}, fails: true, lists: "FLAKY: jepsen run"},
+		"injection has no verdict":  {env: []string{injection, "EXITS=2"}, lists: "FLAKY: jepsen run --nodes 5", ends: passed},
+		"injection never has one":   {env: []string{injection, "EXITS=2 2"}, fails: true, lists: "FAILED AGAIN: jepsen run --nodes 5"},
+		"injection finds a bug":     {env: []string{injection, "EXITS=1"}, fails: true},
+		"mutant needs two seeds":    {env: []string{"SEEDS=2"}, lists: "caught one, run 2", ends: passed},
+		"mutant survives":           {env: []string{"FAIL=jepsen mutants*", "EXITS=1"}, fails: true},
+		"installation passes":       {absent: "chromium", prints: "== packages: chromium", ends: passed},
+		"installation fails":        {absent: "chromium", env: []string{"FAIL=apt-get install*", "EXITS=1 1 1 1"}, fails: true},
+		"no root to install":        {absent: "chromium", env: []string{"USER_ID=1000"}, fails: true, prints: "missing: chromium"},
+		"no SeaweedFS":              {absent: "weed", prints: "== packages: seaweedfs", ends: passed},
+		"other interpreters":        {prints: "versions: python python node node", ends: passed},
+		"given interpreter":         {env: []string{"OLDEST_PYTHON=/mine"}, prints: "versions: mine python node node", ends: passed},
+		"interpreter is refused":    {env: []string{"FAIL=micromamba * nodejs=24", "EXITS=1 1 1 1"}, fails: true},
+		"axe-core is refused":       {env: []string{"FAIL=npm ci *", "EXITS=1 1 1 1"}, fails: true},
+		"benchmarks fail to vet":    {env: []string{"FAIL=go vet -C bench *", "EXITS=1"}, fails: true},
+		"no micromamba":             {absent: "micromamba", fails: true, prints: "missing: micromamba, or python=3.10"},
+		"not strict":                {absent: "micromamba", env: []string{"HOLDFAST_TEST_STRICT="}, prints: "strict=\n", ends: passed},
+		"quick":                     {args: []string{"quick"}, env: []string{"FAIL=@(jepsen *|go test -race*)", "EXITS=1 1"}, prints: "strict=1", ends: passed},
+		"quick, flaky":              {args: []string{"quick"}, env: []string{"FAIL=go test*", "EXITS=1"}, lists: "FLAKY: go test", ends: passed},
+		"unknown argument":          {args: []string{"fast"}, fails: true, prints: "usage:"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			output, err := run(t, ".ci/run", test.absent, test.args, test.env)
@@ -123,27 +130,32 @@ func run(t *testing.T, script, absent string, args, env []string) (string, error
 	t.Helper()
 	dir := t.TempDir()
 	bin := filepath.Join(dir, "bin")
-	for _, name := range strings.Fields("go git xargs diff id sleep apt-get chromium python3 node npm make promtool prometheus postgres ip systemd-analyze weed micromamba") {
+	for _, name := range strings.Fields("go git xargs diff id sleep renice apt-get chromium python3 node npm make promtool prometheus postgres ip systemd-analyze weed micromamba") {
 		if name != absent {
 			write(t, filepath.Join(bin, name), fake)
 		}
 	}
-	for _, name := range strings.Fields("bash env awk cat cp dirname grep mkdir mktemp nice rm sed sort tail tee timeout touch wc") {
+	for _, name := range strings.Fields("bash env awk cat cp dirname grep mkdir mktemp rm sed sort tail tee timeout touch wc") {
 		must(t, os.Symlink(prereqtest.Binary(t, name), filepath.Join(bin, name)))
 	}
 	for _, name := range []string{"deploy/check", "deploy/check-packages", "sdk/check", ".ci/race-packages", "internal/app/console/package.json", "internal/app/console/package-lock.json"} {
 		write(t, filepath.Join(dir, name), fake)
 	}
-	for _, name := range []string{".ci/test", script} {
-		text, err := os.ReadFile(filepath.Join("../../..", name))
-		must(t, err)
-		write(t, filepath.Join(dir, name), string(text))
-	}
+	copyFromCheckout(t, dir, ".ci/test", script)
 	command := exec.Command(filepath.Join(dir, script), args...)
 	command.Env = append([]string{"PATH=" + bin, "HOME=" + dir, "TMPDIR=" + dir}, env...)
 	output, err := command.CombinedOutput()
 	t.Logf("%s printed:\n%s", script, output)
 	return string(output), err
+}
+
+func copyFromCheckout(t *testing.T, dir string, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		text, err := os.ReadFile(filepath.Join("../../..", name))
+		must(t, err)
+		write(t, filepath.Join(dir, name), string(text))
+	}
 }
 
 func write(t *testing.T, path, text string) {

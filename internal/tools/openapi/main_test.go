@@ -21,9 +21,12 @@ func descriptors(t *testing.T) *descriptorpb.FileDescriptorSet {
 	if _, err := os.ReadDir(root + "/transport/pb/holdfast/v1"); err != nil {
 		t.Fatal(err)
 	}
-	// Unlike go tool, go run applies GOFLAGS, so it finds the buf that .ci/run has compiled.
-	buf := exec.CommandContext(t.Context(), "go", "run", "-modfile=tools/go.mod", "github.com/bufbuild/buf/cmd/buf",
-		"build", "--as-file-descriptor-set", "--output", "-")
+	command := []string{"go", "run", "-modfile=tools/go.mod", "github.com/bufbuild/buf/cmd/buf"}
+	if installed := os.Getenv("BUF"); installed != "" { // by .ci/run, which saves compiling it
+		command = []string{installed}
+	}
+	command = append(command, "build", "--as-file-descriptor-set", "--output", "-")
+	buf := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	buf.Dir, buf.Stderr = root, os.Stderr
 	encoded, err := buf.Output()
 	set := new(descriptorpb.FileDescriptorSet)
