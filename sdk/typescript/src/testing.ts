@@ -1,6 +1,8 @@
 // Runs real nodes and workers in tests.
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
+import { createRequire } from "node:module";
+import { join } from "node:path";
 import type { Holdfast } from "./app.js";
 import { CrashTest, type KillOptions } from "./kills.js";
 import { realProcess } from "./realm.js";
@@ -13,7 +15,7 @@ export type { AdvanceOptions, TimeSpan } from "./skipping.js";
 export interface TestClusterOptions {
   /** The default is 1. */
   nodes?: number;
-  /** The path of `holdfast`. The default is `HOLDFAST_BIN`, or else the one in `PATH`. */
+  /** The path of `holdfast`. By default it is found in `HOLDFAST_BIN`, the package `holdfast-server`, or `PATH`. */
   binary?: string;
   /** Awaiting a job skips ahead whenever all jobs wait, and {@link TestCluster.advance} works. It needs one node. */
   timeSkipping?: boolean;
@@ -42,7 +44,7 @@ const maxPortTries = 5;
 
 /** Starts a cluster with `holdfast dev` on free loopback ports, and resolves when it has a leader. */
 export async function startCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
-  const { nodes: count = 1, binary = process.env.HOLDFAST_BIN || "holdfast" } = options;
+  const { nodes: count = 1, binary = findBinary() } = options;
   for (let tries = 1; ; tries++) {
     // Nodes need consecutive ports, so port 0 cannot be used. These are below those of outgoing connections.
     const port = randomInt(20_000, 32_000);
@@ -74,6 +76,18 @@ export function runWithKills(
   return new CrashTest(() => startCluster({ timeSkipping: true }), app, scenario, options).run();
 }
 
+function findBinary(): string {
+  if (process.env.HOLDFAST_BIN) return process.env.HOLDFAST_BIN;
+  // The server is a dependency of the project under test, not of the SDK.
+  const load = createRequire(join(process.cwd(), "package.json"));
+  try {
+    load.resolve("holdfast-server");
+  } catch {
+    return "holdfast";
+  }
+  return (load("holdfast-server") as { binary(): string }).binary();
+}
+
 /** Resolves with nothing when the nodes are ready, or with the reason why they never will be. */
 function ready(child: ChildProcess): Promise<string | undefined> {
   let output = "";
@@ -84,7 +98,9 @@ function ready(child: ChildProcess): Promise<string | undefined> {
     };
     child.stdout?.on("data", collect);
     child.stderr?.on("data", collect);
-    child.on("error", (error) => resolve(`${error.message}; put holdfast in PATH, or set HOLDFAST_BIN`));
+    child.on("error", (error) =>
+      resolve(`${error.message}; install the holdfast-server tarballs, put holdfast in PATH, or set HOLDFAST_BIN`),
+    );
     child.on("close", () => resolve(output.trim()));
   });
 }
