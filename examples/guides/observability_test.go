@@ -70,6 +70,26 @@ func TestObservability_Progress(t *testing.T) {
 	})
 }
 
+func TestObservability_Logger(t *testing.T) {
+	var output strings.Builder
+	worktest.Run(t, func(w *work.Worker) {
+		// region logger
+		work.HandleWith(w, "approve", func(ctx context.Context, run *work.Run, order string) (bool, error) {
+			work.Logger(ctx, run).Info("needs an approval", "order", order) // logged once
+			return work.OnSignal[bool](ctx, run, "approve").Await(ctx)
+		}, work.HandlerVersion(1))
+		// endregion
+	}, func(t *testing.T, c work.Registry) {
+		job := must(work.Submit(t.Context(), c, "approve", "tea"))
+		time.Sleep(time.Minute) // the job is suspended, and will be replayed
+		check(t, work.Signal(t.Context(), c, job.ID, "approve", true))
+		wantResult(t, c, job, true)
+	}, work.WithLogger(slog.New(slog.NewTextHandler(&output, nil))))
+	if n := strings.Count(output.String(), "needs an approval"); n != 1 {
+		t.Errorf("the line was logged %d times", n)
+	}
+}
+
 // runOrder runs a job with one step, and returns when its worker has stopped.
 func runOrder(ctx context.Context, t *testing.T, c work.Registry, w *work.Worker) {
 	t.Helper()

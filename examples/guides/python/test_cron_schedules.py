@@ -23,18 +23,23 @@ app.schedule("hourly", "@hourly", report, "today", missed=1, overlap="skip")
 
 
 @pytest.fixture(scope="module", autouse=True)
-def worker() -> Iterator[None]:
-    """Declared schedules outlive their worker, so these get a node of their own."""
-    with Cluster() as cluster, cluster.worker(app):
-        yield
+def worker() -> Iterator[Cluster]:
+    """The schedules get a node of their own, whose clock the test advances."""
+    with Cluster(time_skipping=True) as cluster, cluster.worker(app):
+        yield cluster
 
 
-async def test_schedules() -> None:
+async def test_schedules(worker: Cluster) -> None:
     crons: dict[str, list[str]] = {}
     while len(crons) < 2:  # until the worker has declared both
         await asyncio.sleep(0.02)
         crons = {schedule.name: list(schedule.cron) async for schedule in app.schedules.list()}
     assert crons == {"hourly": ["@hourly"], "nightly": ["0 3 * * *"]}
+
+    await worker.advance_async(days=1)
+    nightly = [job.id async for job in app.jobs(state="any", id_prefix="nightly-")]
+    assert nightly[0].endswith("T030000Z")
+
     # region run
     job = await app.schedules.run("nightly")
     # endregion

@@ -1,3 +1,4 @@
+import logging
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -6,12 +7,23 @@ import pytest
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from waiting import suspended
 
-from holdfast_sdk import Holdfast, JobFailedError, Operation, PermanentError, Run
+from holdfast_sdk import Holdfast, JobFailedError, Operation, PermanentError, Run, quiet_in_replay
 from holdfast_sdk.opentelemetry import Tracing
 from holdfast_sdk.testing import Cluster
 
 app = Holdfast()
+
+# region logger
+log = quiet_in_replay(logging.getLogger("shop"))
+
+
+@app.job("approve", version=1)
+async def approve(run: Run, order: str) -> bool:
+    log.warning("%s needs an approval", order)  # logged once
+    return await run.wait_for("approve", bool)
+    # endregion
 
 
 @app.job("import")
@@ -49,6 +61,15 @@ async def test_progress() -> None:
     progress = (await app.get(job)).progress
     # endregion
     assert progress == {"done": 2, "total": 2}
+
+
+async def test_logger(caplog: pytest.LogCaptureFixture) -> None:
+    job = await app.submit(approve, "tea")
+    await suspended(app, job)
+    await app.signal(job, "approve", True)
+    assert await app.result(job)
+    lines = [record.getMessage() for record in caplog.records if record.name == "shop"]
+    assert lines == ["tea needs an approval"]
 
 
 def run_order(cluster: Cluster, app: Holdfast) -> None:

@@ -16,8 +16,7 @@ report.schedule("hourly", "@hourly", "today", { missed: 1, overlap: "skip" });
 // endregion
 
 test("schedules", async (t) => {
-  // Declared schedules outlive their worker, so these get a node of their own.
-  const cluster = await startCluster();
+  const cluster = await startCluster({ timeSkipping: true });
   t.after(() => cluster.stop());
   cluster.work(app);
   const crons: Record<string, readonly string[]> = {};
@@ -27,6 +26,11 @@ test("schedules", async (t) => {
     for await (const { name, cron } of app.schedules.list()) crons[name] = cron;
   }
   assert.deepEqual(crons, { hourly: ["@hourly"], nightly: ["0 3 * * *"] });
+
+  await cluster.advance({ days: 1 });
+  const nightly = await app.jobs({ state: "any", idPrefix: "nightly-" }).next();
+  assert.match(nightly.value?.id ?? "", /T030000Z$/);
+
   // region run
   const job = await app.schedules.run("nightly");
   // endregion

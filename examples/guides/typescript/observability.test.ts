@@ -1,11 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
-import { Holdfast, type Hooks, JobFailedError, PermanentError } from "holdfast-sdk";
+import { Holdfast, type Hooks, JobFailedError, PermanentError, quietInReplay } from "holdfast-sdk";
 import { tracing } from "holdfast-sdk/otel";
 import { work } from "./support.js";
+import { suspended } from "./waiting.js";
 
 const app = new Holdfast();
+
+// region logger
+const log = quietInReplay(console); // or another logger, such as pino's
+
+const approve = app.job("approve", { version: 1 }, (run, order: string) => {
+  log.info(`${order} needs an approval`); // logged once
+  return run.waitFor<boolean>("approve");
+});
+// endregion
 
 const importFiles = app.job("import", async (run, files: string[]) => {
   for (let done = 1; done <= files.length; done++) {
@@ -40,6 +50,16 @@ test("progress", async () => {
   const { progress } = await app.get(job.id);
   // endregion
   assert.deepEqual(progress, { done: 2, total: 2 });
+});
+
+test("logger", async (t) => {
+  const lines: string[] = [];
+  t.mock.method(console, "info", (line: string) => lines.push(line));
+  const job = await approve.submit("tea");
+  await suspended(app, job.id);
+  await app.signal(job.id, "approve", true);
+  assert.equal(await approve.result(job.id), true);
+  assert.deepEqual(lines, ["tea needs an approval"]);
 });
 
 async function runOrder(app: Holdfast): Promise<void> {
