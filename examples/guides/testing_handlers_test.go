@@ -3,6 +3,7 @@ package guides_test
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/holdfast-registry/holdfast/work"
 	"github.com/holdfast-registry/holdfast/work/worktest"
@@ -32,6 +33,30 @@ func TestOrderIsPaid(t *testing.T) {
 		result, err := work.Await[string](t.Context(), r, job.ID)
 		if err != nil || result != "paid" {
 			t.Errorf("the job returned %q, %v", result, err)
+		}
+	})
+}
+
+// endregion
+
+// region skipping
+func handleTrials(w *work.Worker) {
+	work.HandleWith(w, "trial", func(ctx context.Context, run *work.Run, customer string) (string, error) {
+		_, err := work.Timer(ctx, run, "trial", 72*time.Hour).Await(ctx)
+		return "expired", err
+	}, work.HandlerVersion(1))
+}
+
+func TestTrialLastsThreeDays(t *testing.T) {
+	worktest.Run(t, handleTrials, func(t *testing.T, r work.Registry) {
+		job, err := work.Submit(t.Context(), r, "trial", "c-1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now() // the clock is fake, and time.Sleep passes at once
+		_, err = work.Await[string](t.Context(), r, job.ID)
+		if took := time.Since(began); err != nil || took < 72*time.Hour {
+			t.Errorf("the trial took %v, %v", took, err)
 		}
 	})
 }

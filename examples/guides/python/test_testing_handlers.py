@@ -1,3 +1,5 @@
+from datetime import timedelta
+
 import pytest
 
 from holdfast_sdk import Holdfast, Run
@@ -29,6 +31,23 @@ def test_an_order_is_paid(holdfast_cluster: Cluster) -> None:
     with holdfast_cluster.worker(app):
         job = app.sync.submit(order, 250)
         assert app.sync.result(job, timeout=10) == "paid"
+    # endregion
+
+
+# region skipping
+@app.job("trial", version=1)
+async def trial(run: Run, customer: str) -> str:
+    await run.sleep("trial", timedelta(days=3))
+    return "expired"
+
+
+def test_a_trial_lasts_three_days(holdfast_time_skipping_cluster: Cluster) -> None:
+    cluster = holdfast_time_skipping_cluster  # or: with Cluster(time_skipping=True)
+    with cluster.worker(app):
+        job = app.sync.submit(trial, "c-1")
+        cluster.advance(days=2)
+        assert app.sync.get(job).state == "running"
+        assert app.sync.result(job) == "expired"  # skips the third day
     # endregion
 
 

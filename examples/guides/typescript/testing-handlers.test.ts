@@ -27,6 +27,24 @@ test("an order is paid", async (t) => {
 });
 // endregion
 
+// region skipping
+const trial = app.job("trial", { version: 1 }, async (run) => {
+  await run.sleep("trial", 3 * 24 * 3_600_000);
+  return "expired";
+});
+
+test("a trial lasts three days", async (t) => {
+  const cluster = await startCluster({ timeSkipping: true });
+  t.after(() => cluster.stop());
+  cluster.work(app);
+
+  const job = await trial.submit("c-1");
+  await cluster.advance({ days: 2 });
+  assert.equal((await app.get(job.id)).state, "running");
+  assert.equal(await trial.result(job.id), "expired"); // skips the third day
+});
+// endregion
+
 // region kills
 test("an order is paid once", async () => {
   await runWithKills(app, async () => {
