@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/holdfast-registry/holdfast/internal/core/pbjson"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/internal/footprint"
@@ -87,10 +88,10 @@ func (d *requestDecoder) field(m protoreflect.Message, field protoreflect.FieldD
 	if refused := d.meter.AddList(field, length(raw)); refused != nil {
 		return refused
 	}
-	if isLabels(field) {
+	if pbjson.IsLabels(field) {
 		return readLabels(m, field, raw, at)
 	}
-	if isAmounts(field) {
+	if pbjson.IsAmounts(field) {
 		return readAmounts(m, field, raw, at)
 	}
 	if raw[0] != '[' {
@@ -118,10 +119,10 @@ func (d *requestDecoder) value(into protoreflect.Value, field protoreflect.Field
 	case protoreflect.BytesKind: // raw JSON
 		return protoreflect.ValueOfBytes(raw), nil
 	case protoreflect.EnumKind:
-		if number, ok := enumNumber(field.Enum(), unquote(raw)); ok {
+		if number, ok := pbjson.EnumNumber(field.Enum(), unquote(raw)); ok {
 			return protoreflect.ValueOfEnum(number), nil
 		}
-		return into, invalid(at, "%s: %s is not one of %s", at, rules.CutText(string(raw), maxQuotedBytes), strings.Join(enumWords(field.Enum()), ", "))
+		return into, invalid(at, "%s: %s is not one of %s", at, rules.CutText(string(raw), maxQuotedBytes), strings.Join(pbjson.EnumWords(field.Enum()), ", "))
 	case protoreflect.StringKind:
 		return readScalar[string](field, raw, at)
 	case protoreflect.BoolKind:
@@ -168,11 +169,6 @@ func readLabels(m protoreflect.Message, field protoreflect.FieldDescriptor, raw 
 		list.Append(protoreflect.ValueOfMessage((&pb.Label{Key: label.Key, Value: label.Value}).ProtoReflect()))
 	}
 	return nil
-}
-
-// Amounts are an object from units to numbers, as in package registry.
-func isAmounts(field protoreflect.FieldDescriptor) bool {
-	return field.Kind() == protoreflect.MessageKind && field.Message().FullName() == "holdfast.v1.Amount"
 }
 
 func readAmounts(m protoreflect.Message, field protoreflect.FieldDescriptor, raw []byte, at string) error {
