@@ -148,6 +148,9 @@ func mayObserveCalls(option grpc.DialOption) bool {
 // else [DefaultAddrs]. The first client in a process that falls back to DefaultAddrs logs a
 // warning: see [WithLogger].
 //
+// Under `holdfast job check`, it ignores its arguments, and every call fails with
+// [registry.ErrPermissionDenied].
+//
 // Dial does not wait for a connection, so an unreachable cluster is reported by the first call. It
 // returns [registry.ErrInvalidArgument] for an invalid address or option.
 func Dial(addrs []string, opts ...Option) (*Client, error) {
@@ -157,6 +160,9 @@ func Dial(addrs []string, opts ...Option) (*Client, error) {
 		logger:         slog.New(slog.DiscardHandler),
 		bootClock:      bootclock.Now,
 		streamSilence:  defaultSilence,
+	}
+	if os.Getenv(rules.CheckVariable) != "" {
+		addrs, opts = disconnected()
 	}
 	fallsBack := false
 	if len(addrs) == 0 {

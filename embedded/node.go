@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/cluster"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
 
 const (
@@ -41,8 +43,27 @@ type Node struct {
 
 // Start opens the data directory and starts a node, which runs until [Node.Close]; ctx limits only the
 // start. It does not wait for a leader, because the other members may not be running yet: see [Node.Ready].
+//
+// Under `holdfast job check`, it opens nothing, and the node's client rejects every call.
 func Start(ctx context.Context, config Config) (*Node, error) {
+	if os.Getenv(rules.CheckVariable) != "" {
+		return standIn()
+	}
 	return startWith(ctx, config, func(*node.Config) {})
+}
+
+// standIn returns a node that does not run. A real one could lock the data directory, or join the cluster.
+func standIn() (*Node, error) {
+	c, err := client.Dial(nil)
+	if err != nil {
+		return nil, err
+	}
+	n := &Node{client: c, done: make(chan struct{})}
+	n.close = sync.OnceFunc(func() {
+		n.closeErr = c.Close()
+		close(n.done)
+	})
+	return n, nil
 }
 
 // startWith lets tests inject faults.
@@ -169,11 +190,21 @@ func (n *Node) Addr() string {
 }
 
 // HTTPAddr returns the address at which the node serves HTTP, or "".
-func (n *Node) HTTPAddr() string { return n.running.Load().HTTPAddr() }
+func (n *Node) HTTPAddr() string {
+	if n.isStandIn() {
+		return ""
+	}
+	return n.running.Load().HTTPAddr()
+}
+
+func (n *Node) isStandIn() bool { return n.running.Load() == nil }
 
 // Ready blocks until the cluster has a leader and this node has caught up with it. It returns an error if
 // the node stops or ctx is done first.
 func (n *Node) Ready(ctx context.Context) error {
+	if n.isStandIn() {
+		return nil
+	}
 	for {
 		err := n.running.Load().AwaitFormat(ctx)
 		if err == nil {

@@ -68,7 +68,10 @@ func countedStep[T any](ctx context.Context, c *call, name string, fn func(conte
 	case next.StandIn != nil:
 		return value, &standIn{name, next.StandIn.Chain}
 	case next.Result != nil:
-		return decodeResult[T](c, next.Result)
+		if value, err = decodeResult[T](c, next.Result); err == nil {
+			err = c.stopAfterLastCall()
+		}
+		return value, err
 	}
 	if err := c.prepareCounted(ctx, name, next); err == errDryRun {
 		return value, nil

@@ -12,7 +12,8 @@ type HandlerOption func(*handlerOptions)
 
 type handlerOptions struct {
 	// version is nil unless the handler declares one.
-	version *int
+	version   *int
+	checkable bool
 }
 
 // HandlerVersion declares the version of a handler, from 1 to 1,000. A job keeps the version of the
@@ -39,10 +40,10 @@ func HandleWith[In, Out any](w *Worker, kind string, fn func(ctx context.Context
 //	}
 func (r *Run) HandlerVersion() int { return int(r.process.Runs.HandlerVersion) }
 
-// declaredVersion returns the version in the options of a handler, or 0.
-func declaredVersion(kind string, opts []HandlerOption) (uint32, error) {
+// declaredOptions returns what the options of a handler say. Without a version, that is 0.
+func declaredOptions(kind string, opts []HandlerOption) (version uint32, checkable bool, err error) {
 	if err := rules.ValidateAllPresent("opts", opts); err != nil {
-		return 0, err
+		return 0, false, err
 	}
 	var o handlerOptions
 	for _, opt := range opts {
@@ -50,11 +51,11 @@ func declaredVersion(kind string, opts []HandlerOption) (uint32, error) {
 	}
 	switch {
 	case o.version == nil:
-		return 0, nil
+		return 0, o.checkable, nil
 	case *o.version < 1 || *o.version > rules.MaxHandlerVersion:
-		return 0, invalid("version", "the handler of kind %q has version %d: give 1 to %d", kind, *o.version, rules.MaxHandlerVersion)
+		return 0, false, invalid("version", "the handler of kind %q has version %d: give 1 to %d", kind, *o.version, rules.MaxHandlerVersion)
 	}
-	return uint32(*o.version), nil
+	return uint32(*o.version), o.checkable, nil
 }
 
 // handlerVersions returns the versions that the worker's claims declare.

@@ -225,7 +225,7 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 		event.AtMs = calledMs + uint64(time.Since(c.began).Milliseconds()) + 1
 	}
 	c.note(c.step, event)
-	return nil
+	return c.stopAfterLastCall()
 }
 
 func timedOut(ctx context.Context) bool { return errors.Is(ctx.Err(), context.DeadlineExceeded) }

@@ -211,6 +211,8 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	}
 	if next != nil {
 		p.waitUntil(func() bool { return p.root.calls == 0 }) // or a step could run twice at once
+	} else if run.worker.checking != nil {
+		run.worker.checking.note(p, err)
 	} else if run.worker.dryRun != nil {
 		code := ""
 		if err != nil {

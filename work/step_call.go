@@ -430,9 +430,12 @@ func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint6
 // errDryRun makes a call of a dry run return a zero value.
 var errDryRun = errors.New("the step was not run")
 
-// skipInDryRun takes the place of a step or wait that is not recorded, in a dry run. It returns nil in
-// any other run.
+// skipInDryRun takes the place of a step or wait that is not recorded, in a dry run or a deploy
+// check. It returns nil in any other run.
 func (c *call) skipInDryRun(ctx context.Context, name string, path journal.Path) error {
+	if c.run.worker.checking != nil {
+		return c.waitInCheck(ctx, name, path)
+	}
 	dry := c.run.worker.dryRun
 	if dry == nil {
 		return nil

@@ -162,7 +162,7 @@ func (c *call) preferCommitted(ctx context.Context, entry *journal.Entry, o step
 // holdIfCommitted is called with the interruption of a call that a replay was holding. A SQL step that has
 // committed belongs to the job's path after all, so it waits for its turn instead.
 func (c *call) holdIfCommitted(ctx context.Context, path journal.Path, o stepOptions, interruption error) error {
-	if o.Database == nil {
+	if o.Database == nil || c.run.worker.checking != nil {
 		return interruption
 	}
 	result, err := c.findResult(ctx, o.Database, path)

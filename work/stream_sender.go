@@ -61,7 +61,7 @@ func (s *streamSender) begin(writeCtx context.Context) {
 // queueText hands text to the worker's sender. It does not block.
 func (r *Run) queueText(t registry.StreamText) {
 	w, s := r.worker, &r.worker.sender
-	if w.dryRun != nil {
+	if w.dryRun != nil || w.checking != nil {
 		return
 	}
 	s.mu.Lock()

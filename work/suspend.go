@@ -229,6 +229,10 @@ func (p *pass) suspendIfQuiet() time.Duration {
 	if awaitsQuiet && p.inFlight > 0 {
 		return recheckInterval
 	}
+	if p.hasReplayedAll() {
+		p.cancel(p.halt(errChecked))
+		return 0
+	}
 	if p.run.cancelWithheld() { // nothing would wake the job for its cleanup
 		return recheckInterval
 	}
@@ -299,6 +303,10 @@ func (p *pass) expectsSiblings() (expects bool) {
 
 // suspend stops the pass, which then ends with the suspension.
 func (p *pass) suspend(parking *parking) {
+	if p.run.worker.checking != nil {
+		p.cancel(p.halt(errChecked))
+		return
+	}
 	p.parking, p.suspendedAt = parking, time.Now()
 	for w := range p.waits {
 		p.branchWaited = p.branchWaited || w.inBranch

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/rehearsal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -33,6 +34,9 @@ type Worker struct {
 	handlers map[string]handler
 	// versions has the version of each handler, or 0.
 	versions map[string]uint32
+	// checkable has the kinds that a deploy check may replay. checking is set in the worker that replays one job.
+	checkable map[string]bool
+	checking  *jobCheck
 	// misuse is the error from an invalid call of NewWorker, Handle or Schedule. Run returns it.
 	misuse    error
 	schedules []*jobs.Schedule
@@ -42,7 +46,7 @@ type Worker struct {
 	journals  journalCache
 
 	delays  replayDelays
-	removed removedCalls
+	removed *removedCalls
 	// suspended has the provisional suspensions that are not confirmed yet, by the job's ID.
 	suspended sync.Map
 	// runningOn has the handlers of suspended jobs that have not returned, by the job's ID.
@@ -76,6 +80,7 @@ func NewWorker(r Registry, opts ...WorkerOption) *Worker {
 	}
 	w := &Worker{
 		workerOptions: newWorkerOptions(r, opts), registry: r, handlers: make(map[string]handler), versions: make(map[string]uint32), misuse: misuse,
+		checkable: make(map[string]bool), removed: new(removedCalls),
 		runs: make(map[*Run]struct{}), orphans: make(map[string]registry.LeaseOwnerIdentity), reportDue: make(chan struct{}, 1),
 	}
 	w.sweeper.worker = w
@@ -121,7 +126,7 @@ func decodingInput[In, Out any](fn func(ctx context.Context, run *Run, in In) (O
 }
 
 func (w *Worker) handle(kind string, h handler, opts ...HandlerOption) {
-	version, err := declaredVersion(kind, opts)
+	version, checkable, err := declaredOptions(kind, opts)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
@@ -136,7 +141,7 @@ func (w *Worker) handle(kind string, h handler, opts ...HandlerOption) {
 	case err != nil:
 		w.misuse = err
 	default:
-		w.handlers[kind], w.versions[kind] = h, version
+		w.handlers[kind], w.versions[kind], w.checkable[kind] = h, version, checkable
 	}
 }
 
@@ -150,6 +155,8 @@ func (w *Worker) handle(kind string, h handler, opts ...HandlerOption) {
 // schedule is invalid, if a handler has not returned 10 s after its context was canceled
 // ([ErrStillRunning]), or if the cluster rejects the worker permanently, for example with
 // [registry.ErrPermissionDenied]. Only one call of Run may be active at a time.
+//
+// Under `holdfast job check`, Run only replays the jobs of that command: see [Checkable].
 func (w *Worker) Run(ctx context.Context) error {
 	err := w.run(ctx)
 	if err != nil {
@@ -163,6 +170,9 @@ func (w *Worker) run(ctx context.Context) error {
 		return err
 	}
 	defer w.stop()
+	if endpoint := rehearsal.FromEnvironment(); endpoint != nil && w.checking == nil {
+		return w.serveCheck(ctx, endpoint)
+	}
 	// Per-call options, such as a request ID, must not leak into the worker's calls.
 	ctx = registry.WithOptions(ctx, ownCalls)
 	// Attempts in flight may write until the drain is over.

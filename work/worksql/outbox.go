@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -84,7 +85,7 @@ func (w *rowWriter) WriteJob(ctx context.Context, job registry.ProcessRegistrati
 	if err != nil {
 		return err
 	}
-	return explain(w.exec(ctx, `INSERT INTO holdfast_outbox (job_id, kind, payload, options) VALUES ($1, $2, $3, $4)`, job.ID, kind, string(input), string(options.JSON())))
+	return w.insert(ctx, `INSERT INTO holdfast_outbox (job_id, kind, payload, options) VALUES ($1, $2, $3, $4)`, job.ID, kind, string(input), string(options.JSON()))
 }
 
 func (w *rowWriter) WriteSignal(ctx context.Context, id, name string, value registry.JSON) error {
@@ -92,7 +93,14 @@ func (w *rowWriter) WriteSignal(ctx context.Context, id, name string, value regi
 	if err := cmp.Or(w.missing, err, checkText("id", id), checkText("name", name)); err != nil {
 		return err
 	}
-	return explain(w.exec(ctx, `INSERT INTO holdfast_outbox (job_id, signal, payload) VALUES ($1, $2, $3)`, id, name, string(value)))
+	return w.insert(ctx, `INSERT INTO holdfast_outbox (job_id, signal, payload) VALUES ($1, $2, $3)`, id, name, string(value))
+}
+
+func (w *rowWriter) insert(ctx context.Context, statement string, args ...any) error {
+	if os.Getenv(rules.CheckVariable) != "" {
+		return rules.RejectedByCheck("a write to the outbox")
+	}
+	return explain(w.exec(ctx, statement, args...))
 }
 
 // checkText rejects what would abort a transaction on PostgreSQL.

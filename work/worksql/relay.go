@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/outbox"
@@ -40,6 +41,10 @@ func Relay(ctx context.Context, db *sql.DB, cluster registry.Outboxes, options R
 	}
 	if options.StepGrace < 0 {
 		return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "StepGrace"}, "StepGrace is negative")
+	}
+	if os.Getenv(rules.CheckVariable) != "" { // a worker under check must leave the database alone
+		<-ctx.Done()
+		return nil
 	}
 	return outbox.Run(ctx, outbox.Config{
 		Cluster: cluster, DB: db, Name: options.Name, Description: cmp.Or(options.Description, "a database of an application"),

@@ -2,7 +2,6 @@ package worktest
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,8 +12,8 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rehearsal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
-	"github.com/holdfast-registry/holdfast/internal/core/userinput"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -70,23 +69,15 @@ func (r Report) Err() error {
 // spawned, and a new one is reported like a new step. [work.Run.HandlerVersion] is that of the recorded job.
 func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...work.WorkerOption) Report {
 	t.Helper()
-	var h journal.History
-	history, err := userinput.Decode(history)
-	if err == nil {
-		err = json.Unmarshal(history, &h)
-	}
-	if err == nil && h.Record.ID == "" {
-		err = errors.New("it has no record")
-	}
+	h, err := rehearsal.ParseExport(history)
 	if err != nil {
-		t.Fatalf("the history is not the output of `holdfast job history ID --output json`: %v", err)
+		t.Fatal(err)
 	}
 	var report Report
 	synctest.Test(t, func(t *testing.T) {
-		r, err := newRehearsal(t.Context(), &h)
-		if err != nil {
-			t.Fatalf("loading the history of job %q: %v", h.Record.ID, err)
-		}
+		r := &dryRun{Registry: rehearsal.New(h, memory.New(), nil), job: h.Record}
+		r.report.code = rules.FailureCode(&h.Record)
+		r.report.canceled = rehearsal.Reopened(h.Record).Runs.Cancellation != nil
 		var handlers sync.WaitGroup
 		quiet := work.WithLogger(slog.New(slog.DiscardHandler))
 		w := work.NewWorker(r, slices.Concat(options(t.Output(), &handlers), []work.WorkerOption{quiet}, opts)...)
@@ -94,7 +85,7 @@ func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...wo
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
 		defer stop()
 		r.stop = stop
-		err = w.Run(ctx)
+		err := w.Run(ctx)
 		handlers.Wait()
 		synctest.Wait()
 		report = r.report
@@ -105,107 +96,30 @@ func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...wo
 	return report
 }
 
-// rehearsal is a registry that holds a copy of one job, and shows the records of its children.
-type rehearsal struct {
-	*memory.Registry
-	job      registry.ProcessRecord
-	children []registry.ProcessRecord
-	stop     func()
+// dryRun is the registry of one recorded job, and collects what the worker reports of it.
+type dryRun struct {
+	*rehearsal.Registry
+	job  registry.ProcessRecord
+	stop func()
 
 	mu       sync.Mutex
 	returned bool
 	report   Report
 }
 
-var _ journal.DryRun = (*rehearsal)(nil)
+var _ journal.DryRun = (*dryRun)(nil)
 
-func newRehearsal(ctx context.Context, h *journal.History) (*rehearsal, error) {
-	hasLargeResult := func(child registry.ProcessRecord) bool { return child.LargeResult != nil }
-	hasLargeStep := func(e registry.ProcessEvent) bool { return e.Large != nil && e.Semantics.Terminal == nil }
-	if h.Record.LargeInput != nil || slices.ContainsFunc(h.Events, hasLargeStep) || slices.ContainsFunc(h.Children, hasLargeResult) {
-		return nil, errors.New("it only refers to the job's large values: record a job whose inputs and results are under 1 MiB")
-	}
-	// Timers and backoffs count from the times of their events, so the clock follows the history.
-	began, baseMs := time.Now(), h.Record.CreatedAtMs
-	if len(h.Events) > 0 {
-		baseMs = min(baseMs, h.Events[0].OccurredAtMs)
-	}
-	r := &rehearsal{job: h.Record, children: h.Children, Registry: memory.New(memory.WithClock(func() uint64 { return baseMs + uint64(time.Since(began).Milliseconds()) }))}
-	r.report.code, r.report.canceled = rules.FailureCode(&h.Record), r.cleansUp()
-	_, err := work.Submit(ctx, r.Registry, h.Record.Identity.Kind, nil, work.ID(h.Record.ID))
-	for _, event := range h.Events {
-		if err != nil || journal.Parse(&event) == nil {
-			continue
-		}
-		request := registry.ProcessEventAppendRequest{EventType: event.EventType, Payload: event.Payload}
-		baseMs = event.OccurredAtMs
-		if event.ReplayKey != "" {
-			request.Replay = &registry.Replay{Key: event.ReplayKey}
-		}
-		_, err = r.AppendEvent(ctx, h.Record.ID, request, nil)
-	}
-	baseMs = max(baseMs, h.Record.UpdatedAtMs)
-	return r, err
-}
-
-// ClaimNext gives the handler the recorded job's input, policy and past, as its next attempt.
-func (r *rehearsal) ClaimNext(ctx context.Context, request registry.ClaimNextRequest) ([]registry.ClaimedProcess, error) {
+// ClaimNext notes the version that the worker declares.
+func (r *dryRun) ClaimNext(ctx context.Context, request registry.ClaimNextRequest) ([]registry.ClaimedProcess, error) {
 	r.mu.Lock()
 	r.report.recordedVersion = r.job.Runs.HandlerVersion
 	r.report.declaredVersion = rules.VersionFor(request.HandlerVersions, r.job.Identity.Kind)
 	r.mu.Unlock()
-	claims, err := r.Registry.ClaimNext(ctx, request)
-	for i := range claims {
-		claims[i].Record, claims[i].Attempt = r.asRecorded(claims[i].Record), r.job.Runs.Attempts+1
-	}
-	return claims, err
-}
-
-// RecordFirstStarted returns the record that the handler sees.
-func (r *rehearsal) RecordFirstStarted(ctx context.Context, id string, started registry.ProcessStarted, fence *registry.Fence) (registry.ProcessRecord, error) {
-	record, err := r.Registry.RecordFirstStarted(ctx, id, started, fence)
-	return r.asRecorded(record), err
-}
-
-// GetProcess also finds the children. They are not registered, so that no worker can claim them.
-func (r *rehearsal) GetProcess(ctx context.Context, id string) (registry.ProcessRecord, error) {
-	if i := slices.IndexFunc(r.children, func(child registry.ProcessRecord) bool { return child.ID == id }); i >= 0 {
-		return r.children[i], nil
-	}
-	record, err := r.Registry.GetProcess(ctx, id)
-	if r.cleansUp() {
-		record.Runs.Cancellation = r.job.Runs.Cancellation
-	}
-	return record, err
-}
-
-// ListProcesses serves the list of children that a worker reads.
-func (r *rehearsal) ListProcesses(ctx context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
-	if filter.CausedBy == r.job.ID && filter.Status == registry.StatusAny {
-		return registry.Page[registry.ProcessRecord]{Items: r.children}, nil
-	}
-	return r.Registry.ListProcesses(ctx, filter, page)
-}
-
-// cleansUp reports whether a worker would replay the job with a canceled context.
-func (r *rehearsal) cleansUp() bool {
-	return r.job.Runs.Cancellation != nil && r.job.Policy.CleanupMs > 0 && r.job.FirstStarted != nil
-}
-
-func (r *rehearsal) asRecorded(record registry.ProcessRecord) registry.ProcessRecord {
-	job := &r.job
-	record.Input, record.Policy, record.LimitKeys, record.Provenance = job.Input, job.Policy, job.LimitKeys, job.Provenance
-	record.CreatedAtMs, record.Runs, record.PastLives, record.Parent = job.CreatedAtMs, job.Runs, job.PastLives, job.Parent
-	if r.cleansUp() {
-		record.FirstStarted = job.FirstStarted
-	} else {
-		record.Runs.Cancellation = nil // the handler would not be called
-	}
-	return record
+	return r.Registry.ClaimNext(ctx, request)
 }
 
 // WouldRun implements [journal.DryRun].
-func (r *rehearsal) WouldRun(name string, early bool) bool {
+func (r *dryRun) WouldRun(name string, early bool) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	// Zero values can keep a loop going forever, so the list has a limit.
@@ -220,7 +134,7 @@ func (r *rehearsal) WouldRun(name string, early bool) bool {
 }
 
 // Returned implements [journal.DryRun].
-func (r *rehearsal) Returned(unused []string, code string, err error) {
+func (r *dryRun) Returned(unused []string, code string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.report.Repeated = slices.Compact(slices.Sorted(slices.Values(r.report.Repeated)))

@@ -237,10 +237,18 @@ func (r *Replay) hasReached(e *Entry) bool {
 	return r.reached[e.Path]
 }
 
-// Unreached returns the entries of earlier attempts that the handler has not reached so far.
-func (r *Replay) Unreached() (entries []*Entry) {
+// ReachedAll reports whether the handler has reached every entry of earlier attempts.
+func (r *Replay) ReachedAll() bool {
 	for r.next < len(r.found) && r.hasReached(r.found[r.next]) {
 		r.next++
+	}
+	return r.next == len(r.found)
+}
+
+// Unreached returns the entries of earlier attempts that the handler has not reached so far.
+func (r *Replay) Unreached() (entries []*Entry) {
+	if r.ReachedAll() {
+		return nil
 	}
 	for _, e := range r.found[r.next:] {
 		if !r.hasReached(e) {

@@ -179,7 +179,7 @@ var rules = []rule{
 		name:        "work is made of the client and the registry's words",
 		reason:      "what its workers do, users can do with the same calls, and they link no server with it",
 		from:        exactly("/work"),
-		banned:      oursBut(append(words, "/client", "/internal/core/jobs", "/internal/core/journal", "/internal/core/lru", "/internal/core/probe", "/internal/core/retry", "/internal/core/cron")...),
+		banned:      oursBut(append(words, "/client", "/internal/core/jobs", "/internal/core/journal", "/internal/core/lru", "/internal/core/probe", "/internal/core/rehearsal", "/internal/core/retry", "/internal/core/cron")...),
 		exampleFrom: "/work", example: "/decide",
 	},
 	{
@@ -192,7 +192,7 @@ var rules = []rule{
 	{
 		name:        "work needs go-cron only",
 		reason:      "every module that it needs becomes one of its users'",
-		from:        exactly("/work", "/internal/core/jobs", "/internal/core/journal", "/internal/core/lru", "/internal/core/probe", "/internal/core/retry", "/internal/core/cron"),
+		from:        exactly("/work", "/internal/core/jobs", "/internal/core/journal", "/internal/core/lru", "/internal/core/probe", "/internal/core/rehearsal", "/internal/core/retry", "/internal/core/cron"),
 		banned:      foreignBut("github.com/netresearch/go-cron"),
 		exampleFrom: "/work", example: "github.com/spf13/cobra",
 	},
