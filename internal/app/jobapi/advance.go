@@ -187,5 +187,5 @@ func (a *attempt) write(ctx context.Context, writes []journal.Write) error {
 }
 
 func (d *advance) callOf(ctx context.Context, e *journal.Entry) (*pb.JobCall, error) {
-	return d.Service.callOf(ctx, &d.job, e, func() (*journal.Journal, error) { return d.replay.Journal, nil })
+	return callOf(ctx, d.node, &d.job, e, func() (*journal.Journal, error) { return d.replay.Journal, nil })
 }

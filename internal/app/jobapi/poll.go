@@ -7,6 +7,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -172,15 +173,7 @@ func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*p
 	if a.stop().SkipsHandler(job, lease.Owner) {
 		return nil, a.complete(ctx, a.stoppedOutput(false))
 	}
-	input, largeInput := inputOf(job)
-	keyID, epoch := rules.KeyScope(job)
-	out := &pb.JobAttempt{
-		Lease: a.lease, Kind: job.Identity.Kind, Input: orNull(input), LargeInput: largeInput, Attempt: claim.Attempt, Labels: labelsOf(job),
-		Epoch: epoch, CancelReason: a.stop().Reason(), HandlerVersion: job.Runs.HandlerVersion, Strict: rules.Strict(job),
-		TimeoutMs: job.Policy.AttemptMs, CleanupMs: job.Policy.CleanupMs, SingleAttempt: job.Policy.MaxFailures == 1,
-		// A poll whose response is lost must not use up the only start.
-		ConfirmStart: job.FirstStarted == nil,
-	}
+	out := attemptOf(job, a.lease, claim.Attempt)
 	if job.Budget != nil || job.Parent != nil { // the record of a claim omits the budgets
 		current, err := a.node.GetProcess(ctx, job.ID)
 		if err != nil {
@@ -188,13 +181,27 @@ func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*p
 		}
 		out.Budgeted = len(current.Budgets) > 0
 	}
+	return out, nil
+}
+
+// attemptOf returns what an attempt takes from the job's record.
+func attemptOf(job *registry.ProcessRecord, lease *pb.JobLease, number uint64) *pb.JobAttempt {
+	input, largeInput := inputOf(job)
+	keyID, epoch := rules.KeyScope(job)
+	out := &pb.JobAttempt{
+		Lease: lease, Kind: job.Identity.Kind, Input: orNull(input), LargeInput: largeInput, Attempt: number, Labels: labelsOf(job),
+		Epoch: epoch, CancelReason: jobs.StopOf(job).Reason(), HandlerVersion: job.Runs.HandlerVersion, Strict: rules.Strict(job),
+		TimeoutMs: job.Policy.AttemptMs, CleanupMs: job.Policy.CleanupMs, SingleAttempt: job.Policy.MaxFailures == 1,
+		// A poll whose response is lost must not use up the only start.
+		ConfirmStart: job.FirstStarted == nil,
+	}
 	if keyID != job.ID {
 		out.KeyId = keyID
 	}
 	if late := job.Runs.LateCall; late != nil && late.Path != "" {
 		out.LateCall = &pb.JobLateCall{Path: late.Path, AtMs: late.AtMs}
 	}
-	return out, nil
+	return out
 }
 
 func (s *Service) addJournal(ctx context.Context, attempt *pb.JobAttempt, job *registry.ProcessRecord, room *budget) error {

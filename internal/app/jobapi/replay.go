@@ -71,7 +71,7 @@ func (s *Service) journalPage(ctx context.Context, log eventLog, after uint64, r
 	for ; after < log.LastSequence(); after++ {
 		s.journals.parsed.Inc()
 		entry := journal.Parse(log.Event(after + 1))
-		part, err := s.partOf(ctx, job, entry, whole)
+		part, err := partOf(ctx, s.node, job, entry, whole)
 		if err != nil {
 			return nil, err
 		}
@@ -86,9 +86,14 @@ func (s *Service) journalPage(ctx context.Context, log eventLog, after uint64, r
 	return page, nil
 }
 
+// childReader finds the children, whose records have their results.
+type childReader interface {
+	GetProcess(ctx context.Context, id string) (registry.ProcessRecord, error)
+}
+
 // partOf returns what one entry adds to a page.
-func (s *Service) partOf(ctx context.Context, job *registry.ProcessRecord, e *journal.Entry, whole func() (*journal.Journal, error)) (*pb.ReadJournalResponse, error) {
-	call, err := s.callOf(ctx, job, e, whole)
+func partOf(ctx context.Context, children childReader, job *registry.ProcessRecord, e *journal.Entry, whole func() (*journal.Journal, error)) (*pb.ReadJournalResponse, error) {
+	call, err := callOf(ctx, children, job, e, whole)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +129,7 @@ var callTypes = map[journal.Kind]struct {
 
 // callOf returns the call of an entry, or nil if a worker needs none. whole is called only for the
 // outcome of a wait.
-func (s *Service) callOf(ctx context.Context, job *registry.ProcessRecord, e *journal.Entry, whole func() (*journal.Journal, error)) (*pb.JobCall, error) {
+func callOf(ctx context.Context, children childReader, job *registry.ProcessRecord, e *journal.Entry, whole func() (*journal.Journal, error)) (*pb.JobCall, error) {
 	// The outcome of a group of a Go worker follows from those of its members.
 	if e == nil || e.Path == "" || e.Kind == journal.KindJoined && e.Path.IsGroup() {
 		return nil, nil
@@ -161,7 +166,7 @@ func (s *Service) callOf(ctx context.Context, job *registry.ProcessRecord, e *jo
 	case journal.KindReceived, journal.KindAnswered, journal.KindJoined:
 		j, err := whole()
 		if err == nil {
-			call.Value, call.LargeValue, err = s.valueOf(ctx, job, j, e)
+			call.Value, call.LargeValue, err = valueOf(ctx, children, job, j, e)
 		}
 		known = call.Value != nil || call.LargeValue != nil
 		if err != nil {
@@ -197,7 +202,7 @@ func ownValue(job *registry.ProcessRecord, e *journal.Entry) (registry.JSON, *pb
 }
 
 // valueOf returns the signal, answer or result that an outcome refers to, or nothing if it is missing.
-func (s *Service) valueOf(ctx context.Context, job *registry.ProcessRecord, j *journal.Journal, outcome *journal.Entry) (value registry.JSON, large *pb.StoredValue, err error) {
+func valueOf(ctx context.Context, children childReader, job *registry.ProcessRecord, j *journal.Journal, outcome *journal.Entry) (value registry.JSON, large *pb.StoredValue, err error) {
 	switch spawn, taken := j.StartOfWait(outcome.Path), j.Taken(outcome); {
 	case taken != nil:
 		value = orNull(taken.Sent())
@@ -205,7 +210,7 @@ func (s *Service) valueOf(ctx context.Context, job *registry.ProcessRecord, j *j
 	case spawn.Detached:
 		value, large = ownValue(job, outcome)
 	default:
-		child, err := s.node.GetProcess(ctx, spawn.Child)
+		child, err := children.GetProcess(ctx, spawn.Child)
 		if err == nil && child.Status.State == registry.StateCompleted && journal.CheckChild(job.ID, &child) == nil {
 			value, large = resultOf(&child)
 		} else if !errors.Is(err, registry.ErrNotFound) && !errors.Is(err, registry.ErrPermissionDenied) {

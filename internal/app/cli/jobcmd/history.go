@@ -34,19 +34,17 @@ A step shows the usage that each of its runs was charged. "released" is a run wi
 A run that a crash cut off has no entry, so only "{job} get" counts its charge.
 
 With --output json it prints {"record": ..., "events": [...], "children": [...]} with every event
-in full, and the records of any spawned children. worktest.Replay runs new code against such a
+in full, and the records of any spawned children. A replay test runs new code against such a
 file. The file contains all inputs and results, so check it for secrets before you commit it.`,
 		Example: `  holdfast {job} history order-17
   holdfast {job} history order-17 --output json > testdata/order.json`,
 		Args: n.OneID(),
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-			history, err := readHistory(ctx, s, args[0])
-			if err == nil && g.term.Format == ui.FormatJSON {
-				history.Children, err = spawnedChildren(ctx, s, &history)
-				if err == nil {
-					err = restoreResults(ctx, s, &history)
-				}
+			if g.term.Format == ui.FormatJSON {
+				history, err := exportHistory(ctx, s, args[0])
+				return g.term.EmitResult(history, err, nil)
 			}
+			history, err := readHistory(ctx, s, args[0])
 			return g.term.EmitResult(history, err, func(t *ui.Table) {
 				historyRows(t, &history)
 				if slices.ContainsFunc(history.Events, func(e registry.ProcessEvent) bool { return e.Large != nil }) {
@@ -55,6 +53,18 @@ file. The file contains all inputs and results, so check it for secrets before y
 			})
 		}),
 	}
+}
+
+// exportHistory returns all that a replay needs, except for large values.
+func exportHistory(ctx context.Context, s remote.Server, id string) (*journal.History, error) {
+	history, err := readHistory(ctx, s, id)
+	if err == nil {
+		history.Children, err = spawnedChildren(ctx, s, &history)
+	}
+	if err == nil {
+		err = restoreResults(ctx, s, &history)
+	}
+	return &history, err
 }
 
 // maxHistoryReads bounds how often readHistory catches up with a job that keeps changing.

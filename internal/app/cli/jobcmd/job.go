@@ -25,14 +25,14 @@ func Job(term *ui.Terminal, conn *remote.Connector) *cobra.Command {
 	g := &group{term, conn, jobtext.Printer{Term: term}}
 	return cmdline.Noun("job", "Submit, signal, inspect, cancel and repair jobs",
 		`A job is a process that was submitted through the job API or created by a cron schedule.
-Except for submit, signal, questions, answer, logs, value and budget, these commands are shared
+Except for submit, signal, questions, answer, logs, value, budget and check, these commands are shared
 with "holdfast process" and do not distinguish jobs from other processes: lists and filters match both.`,
 		`  holdfast job submit resize '{"file":"a.png"}' --wait
   holdfast job list --stuck
   holdfast job history order-17
   holdfast job logs -f order-17
   holdfast job continue order-17`,
-		append(Shared(g.term, g.conn, cmdline.JobSubject), submitcmd.Submit(g.term, g.conn), g.jobSignal(), g.jobQuestions(), g.jobAnswer(), g.jobLogs(), g.jobValue(), g.jobBudget())...)
+		append(Shared(g.term, g.conn, cmdline.JobSubject), submitcmd.Submit(g.term, g.conn), g.jobSignal(), g.jobQuestions(), g.jobAnswer(), g.jobLogs(), g.jobValue(), g.jobBudget(), g.jobCheck())...)
 }
 
 // Shared returns the subcommands that "job" and "process" have in common.
