@@ -28,24 +28,24 @@ export class Holdfast extends Client {
   /** Defines a kind of job. Omit the handler in an application that only submits or spawns it. */
   job<In, Input, Out, Result>(
     kind: string,
-    options: JobOptions & { input: Schema<In, Input>; result: Schema<Out, Result>; version?: number },
+    options: JobOptions & { input: Schema<In, Input>; result: Schema<Out, Result>; version?: number; checkable?: boolean },
     handler?: Handler<Input, NoInfer<Out | Result>>,
   ): JobDefinition<In, Result>;
   job<In, Input, Out>(
     kind: string,
-    options: JobOptions & { input: Schema<In, Input>; result?: undefined; version?: number },
+    options: JobOptions & { input: Schema<In, Input>; result?: undefined; version?: number; checkable?: boolean },
     handler?: Handler<Input, Out>,
   ): JobDefinition<In, Stored<Out>>;
   job<Input, Out, Result>(
     kind: string,
-    options: JobOptions & { input?: undefined; result: Schema<Out, Result>; version?: number },
+    options: JobOptions & { input?: undefined; result: Schema<Out, Result>; version?: number; checkable?: boolean },
     handler?: Handler<Input, NoInfer<Out | Result>>,
   ): JobDefinition<Input, Result>;
   job<Input, Out>(kind: string, handler?: Handler<Input, Out>): JobDefinition<Input, Stored<Out>>;
   job<Input, Out>(kind: string, options: Defaults, handler?: Handler<Input, Out>): JobDefinition<Input, Stored<Out>>;
   job<Input, Out>(
     kind: string,
-    options: Defaults & { version?: number },
+    options: Defaults & { version?: number; checkable?: boolean },
     handler: Handler<Input, Out>,
   ): JobDefinition<Input, Stored<Out>>;
   job(
@@ -56,11 +56,12 @@ export class Holdfast extends Client {
     const [options, handler] = typeof second === "function" ? [{}, second] : [second ?? {}, third];
     if (handler) {
       if (this.#handlers.has(kind)) throw new TypeError(`job kind "${kind}" already has a handler`);
-      const { input, result, version } = options;
+      const { input, result, version, checkable = false } = options;
+      if (typeof checkable !== "boolean") throw new TypeError("checkable must be true or false");
       if (version !== undefined && !(Number.isInteger(version) && version >= 1 && version <= maxHandlerVersion)) {
         throw new RangeError(`version must be an integer from 1 to ${maxHandlerVersion}, got ${version}`);
       }
-      this.#handlers.set(kind, { handler, input, result, version });
+      this.#handlers.set(kind, { handler, input, result, version, checkable });
     }
     const what = `the input of a "${kind}" job`;
     const checked = (input: unknown) => encodeInput(this.logger, kind, input, options.input);
@@ -101,13 +102,28 @@ export class Holdfast extends Client {
    * shutdown. It waits for a cluster that is unavailable, and rejects if the cluster rejects the worker.
    */
   async work(options: WorkerOptions = {}): Promise<void> {
-    await new Worker(
-      this.transport,
-      this.logger,
-      this.hooks,
-      new Map(this.#handlers),
-      [...this.#schedules],
-      options,
-    ).run();
+    const { transport, logger } = this;
+    const handlers = new Map(this.#handlers);
+    if (!transport.connection.checking) {
+      await new Worker(transport, logger, this.hooks, handlers, [...this.#schedules], options).run();
+      return;
+    }
+    const listed = Array.from(handlers, ([kind, { version, checkable }]) => ({ kind, version, checkable }));
+    await transport.call("BeginCheck", { handlers: listed });
+    // Hooks would report attempts that have not happened.
+    await new Worker(transport, logger, [], handlers, [], options).run();
+  }
+
+  /** @internal Runs a worker for the `holdfast job check` at a URL, until that has its report. */
+  async workInCheck<T>(url: string, report: Promise<T>): Promise<T> {
+    const restore = this.connectToCheck(url);
+    const shutdown = new AbortController();
+    const worker = this.work({ drainTimeoutMs: 0, signal: shutdown.signal });
+    try {
+      return await Promise.race([report, worker.then(() => report)]);
+    } finally {
+      shutdown.abort();
+      await worker.finally(restore);
+    }
   }
 }

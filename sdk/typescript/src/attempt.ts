@@ -81,6 +81,8 @@ export class Attempt implements AttemptState {
   toldOfCancel = false;
   /** Two calls of one function have overlapped. */
   concurrent = false;
+  /** A deploy check has stopped the handler at its last recorded call. */
+  checked = false;
   /** Set once no further call may proceed, to the outcome that replaces the handler's. */
   #halt: wire.Outcome | undefined;
   #haltedAt = -Infinity;
@@ -157,6 +159,20 @@ export class Attempt implements AttemptState {
     // A queue passes it on to the next task, which may belong to its owner again.
     if (context && !context.leaked) contexts.enterWith({ ...context, leaked: true });
     return { ...this.root, foreign: true };
+  }
+
+  /** The worker is under `holdfast job check`, or in a replay test. See docs/internals/deploy-check.md. */
+  get checking(): boolean {
+    return this.host.transport.connection.checking === true;
+  }
+
+  /** Stops a handler that has made all recorded calls, because the job may never have run what follows. */
+  #stopIfChecked(): boolean {
+    if (!this.job.stop_at_last_call || this.halted || this.journal.unreached.size > 0) return false;
+    if (this.root.frame.order.behind || !this.delivery.empty) return false;
+    this.checked = true;
+    this.#pause();
+    return true;
   }
 
   get halted(): boolean {
@@ -542,7 +558,7 @@ export class Attempt implements AttemptState {
     this.#state = state;
     this.#endedWith = error;
     this.transfers.abort();
-    if (state === "suspended") {
+    if (state === "suspended" || (state === "ended" && this.checking)) {
       // The signals stay as they are: an abort would stop the branches that are still running.
       this.#pause();
     } else {
@@ -615,7 +631,10 @@ export class Attempt implements AttemptState {
     const settle = async () => {
       try {
         if (!despiteHalt) this.proceed();
-        const value = await body();
+        const last = () => {
+          if (frame.calls === 1 && this.#stopIfChecked()) throw new Parked();
+        };
+        const value = await (this.checking ? body().finally(last) : body());
         frame.calls--;
         return value;
       } catch (error) {
@@ -709,6 +728,7 @@ export class Attempt implements AttemptState {
       this.changed();
       return;
     }
+    if (this.exchange.waiting) this.#stopIfChecked();
     if (this.permits.open.size > 0) this.#releaseParked();
     this.#recordReleases();
     this.exchange.send(this.#hasLingered());

@@ -1,7 +1,7 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Amounts, checkAmounts } from "./amounts.js";
-import { type ConnectionOptions, type Logger, resolveConnection } from "./connection.js";
+import { checkConnection, checkUrl, type ConnectionOptions, type Logger, resolveConnection } from "./connection.js";
 import { HoldfastError, JobFailedError } from "./errors.js";
 import type { Hooks } from "./hooks.js";
 import { type Job, jobOf, newJobId } from "./job.js";
@@ -69,6 +69,19 @@ export class Client {
   /** @internal */
   protected get transport(): Transport {
     return (this.#transport ??= new Transport(resolveConnection(this.#options, this.logger), this.logger));
+  }
+
+  /** @internal A deploy check or a replay test is running. */
+  get checking(): boolean {
+    return checkUrl() !== undefined || this.#transport?.connection.checking === true;
+  }
+
+  /** @internal Sends all calls to `holdfast job check`, until the returned function is called. */
+  protected connectToCheck(url: string): () => void {
+    if (this.checking) throw new TypeError("the application is already in a replay test: await that first");
+    const previous = this.#transport;
+    this.#transport = new Transport(checkConnection(url), this.logger);
+    return () => (this.#transport = previous);
   }
 
   #encode(what: string, value: unknown, maxBytes?: number): Encoded {

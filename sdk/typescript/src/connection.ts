@@ -27,11 +27,27 @@ export interface ConnectionOptions {
 }
 
 /** Resolved options. They are plain data, so that the worker thread can get a copy. */
-export type Connection = Omit<ConnectionOptions, "env"> & { nodes: string[]; retryForMs: number };
+export type Connection = Omit<ConnectionOptions, "env"> & {
+  nodes: string[];
+  retryForMs: number;
+  /** It leads to `holdfast job check` instead of a cluster. */
+  checking?: boolean;
+};
+
+/** Returns the URL of the `holdfast job check` that has started this process. No option overrides it. */
+export function checkUrl(): string | undefined {
+  return process.env.HOLDFAST_CHECK || undefined;
+}
+
+export function checkConnection(url: string): Connection {
+  return { nodes: [url], retryForMs: 10_000, checking: true };
+}
 
 const devNodes = "http://127.0.0.1:8400,http://127.0.0.1:8401,http://127.0.0.1:8402";
 
 export function resolveConnection(options: ConnectionOptions, logger: Logger): Connection {
+  const check = checkUrl();
+  if (check) return checkConnection(check);
   const env = (name: string) => (options.env ?? process.env)[`HOLDFAST_${name}`]?.trim() || undefined;
   const files = options.tls ?? { ca: env("TLS_CA"), cert: env("TLS_CERT"), key: env("TLS_KEY") };
   const tls = (files.ca ?? files.cert ?? files.key) === undefined ? options.tls : files;

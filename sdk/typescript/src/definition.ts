@@ -14,6 +14,11 @@ export interface DefinitionOptions extends JobOptions {
    * that does not make the recorded calls stops, instead of taking another path. See `Run.handlerVersion`.
    */
   version?: number;
+  /**
+   * Lets `holdfast job check` replay the kind's unfinished jobs. No step's function runs in a check. The code outside
+   * of steps does, with real inputs, and so may `finally` blocks. Set it only if that code changes nothing.
+   */
+  checkable?: boolean;
 }
 
 /** A kind of job, with the type that it is submitted with and the type in which its result is read. */

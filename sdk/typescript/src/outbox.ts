@@ -88,6 +88,10 @@ export class Outbox {
   }
 
   async #insert(id: string, kind: string | null, signal: string | null, payload: Encoded, options: string) {
+    if (this.#client.checking) {
+      const message = "a write to the outbox is not allowed during a deploy check or replay test";
+      throw new HoldfastError("PermissionDenied", message, { definite: true });
+    }
     if (isPool(this.#db)) {
       throw new TypeError("a pool would commit the row by itself: pass the client that has begun the transaction");
     }

@@ -72,7 +72,8 @@ interface RunSpec extends StepSpec {
 
 /** @internal Runs a step until it has an outcome. Spec 9.3. */
 export async function runStep(attempt: Attempt, context: Context, spec: StepSpec): Promise<wire.Call> {
-  const { path, ticket, sql } = spec;
+  const { path, ticket } = spec;
+  const sql = attempt.checking ? undefined : spec.sql;
   const { journal, rules } = attempt;
   const needs = journal.outcome(path) ? undefined : needsOf(spec);
   let interrupted = false;
@@ -89,6 +90,13 @@ export async function runStep(attempt: Attempt, context: Context, spec: StepSpec
     }
     const known = outcome();
     if (known) return known;
+    if (attempt.checking) {
+      // In place of the function, there is a wait that the check never resolves.
+      await clearance(attempt, context, ticket);
+      const waiting = resumes ? { ...context, signal: attempt.cleanupSignal } : context;
+      await attempt.exchange.wait({ wait: { path }, context: waiting });
+      continue;
+    }
     // The function may never start: the node itself records the failure of a step whose permit it denies.
     if (mayHaveCommitted() && (needs || context.signal.aborted)) {
       await inFlight(attempt, context, spec, (frame) => recover(attempt, context, frame, spec, needs));

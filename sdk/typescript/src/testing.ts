@@ -6,6 +6,7 @@ import { join } from "node:path";
 import type { Holdfast } from "./app.js";
 import { CrashTest, type KillOptions } from "./kills.js";
 import { realProcess } from "./realm.js";
+import { runReplay } from "./replay-test.js";
 import { type AdvanceOptions, SkippingClock, type TimeSpan } from "./skipping.js";
 import type { WorkerOptions } from "./worker.js";
 
@@ -38,6 +39,19 @@ export interface TestCluster {
   now(): Promise<Date>;
   /** Stops the workers and the nodes, and deletes their data. */
   stop(): Promise<void>;
+}
+
+/**
+ * Runs the application's handler against a recorded job, and rejects unless it fits. `history` is the output of
+ * `holdfast job history ID --output json`. No step's function runs, and no cluster is needed, only the binary.
+ * Meanwhile, the application's own calls to a cluster fail.
+ */
+export async function replay(
+  app: Holdfast,
+  history: string | Uint8Array,
+  options: Pick<TestClusterOptions, "binary"> = {},
+): Promise<void> {
+  await runReplay(options.binary ?? (process.env.HOLDFAST_BIN || "holdfast"), app, history);
 }
 
 const maxPortTries = 5;

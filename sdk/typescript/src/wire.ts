@@ -175,6 +175,8 @@ export interface Attempt extends JournalPage {
   timeout_ms?: number;
   cleanup_ms?: number;
   single_attempt?: boolean;
+  /** Only `holdfast job check` sends it. */
+  stop_at_last_call?: boolean;
 }
 
 export interface Offer {

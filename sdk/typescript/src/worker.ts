@@ -78,6 +78,7 @@ export interface Registration {
   input?: Schema;
   result?: Schema;
   version?: number;
+  checkable?: boolean;
 }
 
 const minLeaseTtlMs = 200;
@@ -297,10 +298,23 @@ export class Worker {
     const resumed = this.#latest.get(job.lease.job_id) !== key;
     if (!resumed) this.#latest.delete(job.lease.job_id);
     if (attempt.suspended) this.#afterSuspension(attempt, resumed);
+    if (attempt.checking) await this.#endReplay(attempt);
     this.#attempts.delete(key);
     this.#slots.free(key);
     this.#post({ type: "free", key });
     this.#stopIfDrained();
+  }
+
+  /** Reports to `holdfast job check`, which has seen the rest in the attempt's requests. */
+  async #endReplay({ job, journal, checked, unwinding }: Attempt): Promise<void> {
+    const report = { job_id: job.lease.job_id, unreached: [...journal.unreached], stopped: checked };
+    // As after a suspension, so that the handler releases what the next job needs.
+    if (job.strict) unwinding.start();
+    try {
+      await this.#transport.call("EndReplay", report);
+    } catch (error) {
+      this.#logger.warn("failed to report to the check", { job: report.job_id, error: describe(error) });
+    }
   }
 
   #afterSuspension(attempt: Attempt, resumed: boolean): void {

@@ -7,6 +7,7 @@ from typing import Any, Literal, Protocol, overload
 
 from typing_extensions import Unpack
 
+from ._amounts import valid_flag
 from ._annotations import annotation_of, signature_of
 from ._client import Client
 from ._kinds import Handler
@@ -50,7 +51,12 @@ class Holdfast(Client):
         return []
 
     def job(
-        self, kind: str, *, version: int | None = None, **defaults: Unpack[JobOptions]
+        self,
+        kind: str,
+        *,
+        version: int | None = None,
+        checkable: bool = False,
+        **defaults: Unpack[JobOptions],
     ) -> _Decorator:
         """Registers the decorated function as the handler of a kind, and returns its definition.
 
@@ -61,11 +67,16 @@ class Holdfast(Client):
         A `version`, from 1, makes the jobs that this handler starts strict: a replay that leaves
         the recorded path is stopped, and no worker with a lower version gets them. Raise it when
         you add, remove or reorder calls, and branch on `run.handler_version`.
+
+        `checkable` lets `holdfast job check` replay the kind's unfinished jobs. No step's function
+        runs in a check. The code outside of steps does, with real inputs, and so do `finally`
+        blocks and middleware. Set it only if that code changes nothing.
         """
         if not isinstance(kind, str):
             raise TypeError('the decorator needs a kind, as in @app.job("order")')
         if version is not None and (type(version) is not int or not 1 <= version <= _MAX_VERSION):
             raise ValueError(f"version must be between 1 and {_MAX_VERSION}, got {version!r}")
+        valid_flag("checkable", checkable)
         check_options(defaults, JobOptions)
         budget_fields(defaults)  # so that an invalid one fails on import
 
@@ -83,7 +94,7 @@ class Holdfast(Client):
             writer_for(types[1])
             definition = JobDefinition(kind, *types, defaults)
             object.__setattr__(definition, "_strict", version is not None)  # it is frozen
-            self._handlers[kind] = Handler(definition, handler, version)
+            self._handlers[kind] = Handler(definition, handler, version, checkable)
             return definition
 
         return register

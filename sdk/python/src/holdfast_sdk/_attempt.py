@@ -96,6 +96,8 @@ class Attempt(AttemptState):
         """The status with which the node has ended the attempt."""
         self.overlapped = False
         self.progress_reports = 0
+        self.checked = False
+        """A deploy check has stopped the handler at its last recorded call."""
         self._drainer: asyncio.Task[None] | None = None
         self._endless: set[str] = set()
         """The steps that a restart has waited for in vain. They do not delay the next one."""

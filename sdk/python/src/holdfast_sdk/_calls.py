@@ -7,7 +7,7 @@ from typing import Any
 
 from typing_extensions import Self
 
-from . import _dropped, _transactions
+from . import _check, _dropped, _transactions
 from ._attempt import Attempt
 from ._errors import InterruptedStepError, StepError, text_of
 from ._foreign_calls import identify
@@ -154,6 +154,8 @@ class Call(CallState):
         self.attempt.suspension.note_activity()
         if frame.quiet and not frame.calls:
             frame.quiet.set()
+        if not frame.calls and (kind is None or issubclass(kind, StepError)):
+            _check.stop_if_complete(self.attempt, self.where)
 
     def drop_outcome(self) -> None:
         if self.running:
@@ -218,7 +220,18 @@ class Call(CallState):
         await self._admit_wait()
         await attempt.proceed(self.where)
         await _transactions.check_call(attempt, self.where, self.origin)
+        _check.stop_if_complete(attempt, self.where)
         await attempt.advancer.wait(Waiter(self.where, waits, types, fail_fast, prompt=prompt))
+
+    async def wait_in_check(self, path: str, cleans_up: bool) -> None:
+        """Takes the place of a step's function. The check never resolves this wait."""
+        where = self.where
+        if cleans_up:  # the cancellation must not record an interruption that hides its calls
+            where = where._replace(cleanup=where.cleanup or where.frame)
+        await self._admit_wait()
+        self.attempt.check(where)
+        _check.stop_if_complete(self.attempt, where)
+        await self.attempt.advancer.wait(Waiter(where, [{"path": path}]))
 
     async def _admit_wait(self) -> None:
         """Returns when the node may resolve a wait.

@@ -27,7 +27,7 @@ from ._questions import OpenQuestion, open_question_of, question_filter
 from ._registry import Listing, Registry
 from ._round_trip import CHANGED, check_foreign, log_once
 from ._schedules import Schedules, SyncSchedules
-from ._transport import MAX_BATCH_BYTES, Transport, backoffs
+from ._transport import CHECK_VARIABLE, MAX_BATCH_BYTES, Transport, backoffs
 from ._values import (
     Duration,
     Large,
@@ -95,6 +95,8 @@ class Client:
         """
 
         def connect() -> Transport:
+            if check := os.environ.get(CHECK_VARIABLE):
+                return Transport.for_check(check)
             secret = (token, token_file)
             if secret == (None, None):
                 secret = (_env("TOKEN"), _env("TOKEN_FILE"))

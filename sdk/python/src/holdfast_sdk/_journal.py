@@ -119,6 +119,9 @@ class Journal:
         """Returns the inherited calls that a replay should make, and this one has not made yet."""
         return [path for path in self._unreached if self._replayed(path)]
 
+    def reached_all(self) -> bool:
+        return not any(map(self._replayed, self._unreached))
+
     def replayable(self) -> set[str]:
         """Returns the calls that a replay from the top should make."""
         return set(filter(self._replayed, self.calls))

@@ -15,6 +15,7 @@ class Handler(NamedTuple):
     definition: JobDefinition[Any, Any]
     function: Callable[..., Any]
     version: int | None
+    checkable: bool = False
 
 
 @dataclass

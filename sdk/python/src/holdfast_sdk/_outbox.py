@@ -4,7 +4,7 @@ import math
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from . import _io, _sql
+from . import _check, _io, _sql
 from ._client import Client, Submission, encode_message
 from ._errors import AnyTimeoutError, ClusterError
 from ._job_rules import check_depth, check_entry_value, check_id, check_name, valid_options
@@ -26,6 +26,7 @@ ORDER BY state, seq DESC LIMIT 1"""
 
 
 def submit(client: Client, transaction: Executor, submission: Submission[Any]) -> str:
+    _check.reject("a write to the outbox")
     with client._submitting([submission]) as [(spec, _, operation)]:
         try:
             row = {
@@ -43,6 +44,7 @@ def submit(client: Client, transaction: Executor, submission: Submission[Any]) -
 
 
 def signal(transaction: Executor, job_id: str, name: str, value: object) -> None:
+    _check.reject("a write to the outbox")
     check_id(job_id)
     check_name("the signal's name", name)
     payload = dumps(encode_message(value))

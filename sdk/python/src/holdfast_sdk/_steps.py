@@ -97,7 +97,7 @@ async def step(
         elif attempt.traced:
             call.marks |= step_details(attempt.recording, options, args)
         body = _Body(function, args, success, shape_for(returns))
-        if backend:
+        if backend and not attempt.transport.checking:
             await _complete_sql(call, StepRow(attempt, path, backend), body, options, needs)
         else:
             await call.begin()
@@ -181,6 +181,9 @@ async def _complete(call: Call, path: str, body: _Body, options: StepOptions, ne
         if not cleans_up and not await _prepare(call, path, body.row is not None):
             return
         await _transactions.check_call(attempt, where, path)
+        if attempt.transport.checking:
+            await call.wait_in_check(path, cleans_up)
+            continue
         # The node would record a denied permit as the step's failure.
         if needs and body.row and await _recover(call, body.row):
             continue

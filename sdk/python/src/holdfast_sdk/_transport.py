@@ -25,6 +25,9 @@ MAX_BATCH_BYTES = 1_800_000
 
 TRANSIENT = ("Unavailable", "NotLeader", "NoLeader", "Overloaded", "OutcomeUnknown")
 
+CHECK_VARIABLE = "HOLDFAST_CHECK"
+"""Has the URL of the `holdfast job check` that has started this process."""
+
 PART_BYTES = 1 << 18
 _REQUEST_SECONDS = 5
 _REJECTION_SECONDS = 0.25
@@ -89,6 +92,14 @@ class Transport:
         # With these, a cluster whose data was rolled back can tell that it has lost writes.
         self._revisions: dict[int, int] = {}
         self._fencing_token = 0
+        self.checking = False
+        """It leads to `holdfast job check` instead of a cluster."""
+
+    @classmethod
+    def for_check(cls, url: str) -> "Transport":
+        transport = cls(url, Credentials(), cluster="")
+        transport.checking = True
+        return transport
 
     async def call(self, method: str, request: Message, timeout: float) -> Message:
         """Repeats a request after transient errors, for `timeout` seconds besides its wait."""

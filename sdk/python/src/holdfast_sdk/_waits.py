@@ -201,14 +201,14 @@ async def join(
                 raise
         last = max((journal.calls[path] for path in paths), key=lambda entry: entry["sequence"])
         data = await call.turn(last, paths)
-    for each in futures:
-        each._note_delivery()
-    return [
-        error_of(attempt, path)
-        if journal.failed(path)
-        else call.value_of(path, data[path], each._returns)
-        for path, each in zip(paths, futures, strict=True)
-    ]
+        for each in futures:
+            each._note_delivery()
+        return [
+            error_of(attempt, path)
+            if journal.failed(path)
+            else call.value_of(path, data[path], each._returns)
+            for path, each in zip(paths, futures, strict=True)
+        ]
 
 
 async def _await_members(call: Call, members: dict[str, Future[Any]], settle: bool) -> list[str]:

@@ -10,7 +10,7 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
-from . import _event_loop, _io, _signals, _thread_pool
+from . import _check, _event_loop, _io, _signals, _thread_pool
 from ._amounts import valid_flag
 from ._app import Holdfast
 from ._attempt import Attempt, is_async
@@ -161,6 +161,8 @@ class Worker:
             if handler.version
         ]
         self._transport = self._app._transport
+        if self._transport.checking:
+            await _check.begin(self._transport, self._app._handlers)
         self._leases = Leases(self._transport, worker, versions, self._ttl)
         self._journals = JournalCache(self._transport, self._ttl)
         self._extensions = Extensions(self._concurrency)
@@ -306,6 +308,8 @@ class Worker:
                 await self._finish(attempt, outcome, operation)
                 if lost and operation.outcome == "released":
                     operation.outcome = "lost"
+        if self._transport.checking:
+            await _check.end(attempt)
 
     def _make_way(self, attempt: Attempt, outcome: Message) -> None:
         """Lets the next job start as soon as a handler has succeeded."""
@@ -337,7 +341,7 @@ class Worker:
             await attempt.advancer.confirm_start()
             if attempt.released or lease.cancel_reason is not None or not lease.trusted():
                 return RELEASE
-        definition, handler, _ = attempt.kind.handler
+        definition, handler, *_ = attempt.kind.handler
         run_class = Run if _wraps_async(handler) else SyncRun
 
         def arguments() -> tuple[Any, ...]:
@@ -380,7 +384,7 @@ class Worker:
         """Runs on the I/O thread, because schedules become inactive unless they are repeated."""
         request = {"worker_id": worker_id, "schedules": list(self._app._schedules)}
         declared = False
-        while request["schedules"]:
+        while request["schedules"] and not self._transport.checking:
             try:
                 response = await self._transport.call("ScheduleJobs", request, _SCHEDULE_SECONDS)
                 for warning in [] if declared else response["warnings"]:

@@ -20,7 +20,7 @@ from typing import Any
 
 from typing_extensions import Self
 
-from . import _io
+from . import _io, _replay_test
 from ._app import Holdfast
 from ._credentials import Credentials
 from ._kills import CrashTest
@@ -29,7 +29,7 @@ from ._transport import Transport
 from ._values import Duration
 from ._worker import Worker
 
-__all__ = ["Cluster", "find_binary", "run_with_kills"]
+__all__ = ["Cluster", "find_binary", "replay", "run_with_kills"]
 
 _START_TRIES = 3
 # The lease of a killed worker expires within this time.
@@ -48,6 +48,15 @@ def find_binary() -> Path:
     raise FileNotFoundError(
         "no holdfast binary: set HOLDFAST_BIN, install the holdfast-server wheel, or add it to PATH"
     )
+
+
+def replay(app: Holdfast, history: str | bytes) -> None:
+    """Runs the app's handler against a recorded job, and raises AssertionError unless it fits.
+
+    `history` is the output of `holdfast job history ID --output json`. No step's function runs, and
+    no cluster is needed, only the binary. Meanwhile, the app's own calls to a cluster fail.
+    """
+    _replay_test.run(find_binary(), _environment(), app, history)
 
 
 class Cluster:
