@@ -11,7 +11,11 @@ import (
 // This file has the calls of the Go worker that 0.3.0 lacks. testdata/released_worker.go replaces it.
 
 func handleStrictly(w *work.Worker, kind string, fn func(context.Context, *work.Run, handler) (choices, error)) {
-	work.HandleWith(w, kind, fn, work.HandlerVersion(1))
+	work.HandleWith(w, kind, fn, work.HandlerVersion(1), work.Checkable())
+}
+
+func handleLeniently(w *work.Worker, kind string, fn func(context.Context, *work.Run, handler) (choices, error)) {
+	work.HandleWith(w, kind, fn, work.Checkable())
 }
 
 func handlerVersion(run *work.Run) int { return run.HandlerVersion() }

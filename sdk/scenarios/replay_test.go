@@ -19,6 +19,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/app/deploycheck"
 )
 
 // replayMode selects the workers of the replay test.
@@ -38,6 +40,7 @@ var (
 	replayWith     = flag.String("replay.with", "", "a construct that every handler has, such as \"race cancel\"")
 	replayUntil    = flag.String("replay.until", "", "stop at the first violation that contains this text")
 	replayModeName = flag.String("replay.mode", string(modeToday), "today, no-delays, mixed or release")
+	replayCheck    = flag.Bool("replay.check", false, "also run the deploy check again and again, and print its findings")
 	replayDetails  = flag.Int("replay.details", 1, "how many jobs to print for each kind of violation")
 )
 
@@ -114,6 +117,9 @@ func (r *replays) run() {
 			})
 		}
 	})
+	if *replayCheck {
+		jobs.Go(func() { r.checkUntil(submitted, commands[0]) })
+	}
 	r.disturb(commands, reports, submitted)
 	deadline := time.AfterFunc(longestRecovery, func() { r.overdue.Store(true) })
 	defer deadline.Stop()
@@ -123,6 +129,30 @@ func (r *replays) run() {
 		fmt.Fprintf(&table, "\n%7d  %s", r.counts[key], key)
 	}
 	r.t.Logf("%d handlers with seed %d in mode %s:%s", *replayHandlers, r.seed, r.mode, &table)
+}
+
+// checkUntil runs the deploy check with the unchanged worker, while the jobs are in all their states.
+func (r *replays) checkUntil(submitted <-chan struct{}, command workerCommand) {
+	args := append([]string{"--kind", lenientKind, "--kind", strictKind, "--"}, command.args...)
+	settings := []string{"SCENARIO_REPORTS=" + os.DevNull, "SCENARIO_LEASE_MS=30000", "SCENARIO_DRAIN_MS=1", fmt.Sprint("HOLDFAST_REPLAY_TIMEOUT_MS=", replayTimeoutMs)}
+	for left := 3; left > 0; {
+		report, _ := r.runCheck(r.t, args, settings)
+		for verdict, jobs := range report.Counts {
+			for range jobs {
+				r.count("deploy check: %s", verdict)
+			}
+		}
+		for _, f := range report.Findings {
+			if f.Verdict != deploycheck.Partial || !strings.Contains(f.Message, "inside") {
+				r.t.Logf("deploy check: %+v", f)
+			}
+		}
+		select {
+		case <-submitted:
+			left--
+		default:
+		}
+	}
 }
 
 // plans generates the handlers that the flags select.

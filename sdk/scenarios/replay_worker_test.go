@@ -48,7 +48,7 @@ func serveReplays() error {
 		r := &handlerRun{handler: h, run: run, id: rand.Text()[:6], reports: reports}
 		return r.handle(ctx)
 	}
-	work.Handle(w, lenientKind, handle)
+	handleLeniently(w, lenientKind, handle)
 	handleStrictly(w, strictKind, handle)
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()

@@ -19,14 +19,16 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
 // This file is the Go worker. README.md specifies its programs.
 
 type program struct {
-	Ops     []op `json:"ops"`
-	Cleanup []op `json:"cleanup,omitempty"`
+	Ops      []op `json:"ops"`
+	Cleanup  []op `json:"cleanup,omitempty"`
+	Deployed []op `json:"deployed,omitempty"`
 }
 
 type op struct {
@@ -69,6 +71,19 @@ type response struct {
 
 func milliseconds(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 
+// cluster is the worker's client.
+var cluster *client.Client
+
+func handlerOptions() (options []work.HandlerOption) {
+	if os.Getenv("SCENARIO_VERSION") != "" {
+		options = append(options, work.HandlerVersion(1))
+	}
+	if os.Getenv("SCENARIO_CHECKABLE") != "" {
+		options = append(options, work.Checkable())
+	}
+	return options
+}
+
 func serve() error {
 	c, err := client.Dial(nil)
 	if err != nil {
@@ -81,14 +96,28 @@ func serve() error {
 	}
 	kind := os.Getenv("SCENARIO_KIND")
 	w := work.NewWorker(c, work.WithLeaseTTL(setting("SCENARIO_LEASE_MS")), work.WithDrainTimeout(setting("SCENARIO_DRAIN_MS")))
-	work.Handle(w, kind, func(ctx context.Context, run *work.Run, p program) ([]any, error) {
+	cluster = c
+	work.HandleWith(w, kind, func(ctx context.Context, run *work.Run, p program) ([]any, error) {
+		if p.Deployed != nil && os.Getenv("SCENARIO_DEPLOYED") != "" {
+			p.Ops = p.Deployed
+		}
 		values, err := interpret(ctx, run, p.Ops)
 		if _, canceled := run.CancelRequested(); canceled && err != nil && !errors.Is(err, work.ErrWaiting) {
 			_, cleanupErr := interpret(context.WithoutCancel(ctx), run, p.Cleanup)
 			err = cmp.Or(cleanupErr, err)
 		}
 		return values, err
-	})
+	}, handlerOptions()...)
+	if os.Getenv("SCENARIO_SUBMIT") != "" {
+		direct, err := client.Dial([]string{os.Getenv("SCENARIO_ADDRS")})
+		if err != nil {
+			return err
+		}
+		defer direct.Close()
+		if _, err := work.Submit(context.Background(), direct, kind, nil); !errors.Is(err, registry.ErrPermissionDenied) {
+			return fmt.Errorf("the submit at startup was not rejected: %v", err)
+		}
+	}
 	if cron := os.Getenv("SCENARIO_CRON"); cron != "" {
 		work.Schedule(w, kind, cron, kind, program{Ops: []op{}})
 	}
@@ -159,6 +188,11 @@ func (o op) run(ctx context.Context, run *work.Run) (any, error) {
 		return nil, err
 	case "echo":
 		return o.Value, nil
+	case "exit":
+		os.Exit(3)
+	case "submit":
+		_, err := work.Submit(ctx, cluster, o.Kind, nil)
+		return nil, err
 	case "block", "dawdle":
 		time.Sleep(milliseconds(o.Ms))
 		return nil, nil

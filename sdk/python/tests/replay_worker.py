@@ -394,8 +394,8 @@ async def handle(run: Run, handler: Node) -> Choices:
 
 if __name__ == "__main__":
     app = Holdfast()
-    app.job("lenient")(handle)
-    (app.job("strict") if RELEASE else app.job("strict", version=1))(handle)
+    (app.job("lenient") if RELEASE else app.job("lenient", checkable=True))(handle)
+    (app.job("strict") if RELEASE else app.job("strict", version=1, checkable=True))(handle)
     Worker(
         app,
         concurrency=1000,

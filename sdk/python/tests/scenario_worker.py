@@ -1,6 +1,7 @@
 """The Python worker of the cross-language suite: see sdk/scenarios/README.md."""
 
 import asyncio
+import contextlib
 import os
 import time
 from typing import Any
@@ -9,6 +10,7 @@ import aiohttp
 
 from holdfast_sdk import (
     Backoff,
+    ClusterError,
     Holdfast,
     PauseKey,
     PermanentError,
@@ -26,10 +28,15 @@ KIND = os.environ["SCENARIO_KIND"]
 app = Holdfast()
 
 
-@app.job(KIND)
+@app.job(
+    KIND,
+    version=1 if "SCENARIO_VERSION" in os.environ else None,
+    checkable="SCENARIO_CHECKABLE" in os.environ,
+)
 async def scenario(run: Run, program: dict[str, Any]) -> list[Any]:
+    deployed = program.get("deployed") if "SCENARIO_DEPLOYED" in os.environ else None
     try:
-        return await run_ops(run, program.get("ops"))
+        return await run_ops(run, deployed or program.get("ops"))
     finally:
         if run.cancel_reason is not None:
             with run.cleanup():
@@ -95,6 +102,10 @@ async def run_op(run: Run, op: Op) -> Any:
             run.stream("out").write(name)
         case "echo":
             return op.get("value")
+        case "exit":
+            os._exit(3)
+        case "submit":
+            await app.submit(op["kind"], None)
         case "block":
             time.sleep(seconds)  # noqa: ASYNC251 - blocking the loop is the point
         case "dawdle":
@@ -155,6 +166,10 @@ def error_of(fields: Op) -> Exception:
 if __name__ == "__main__":
     if cron := os.environ.get("SCENARIO_CRON"):
         app.schedule(KIND, cron, scenario, {"ops": []})
+    if "SCENARIO_SUBMIT" in os.environ:
+        with contextlib.suppress(ClusterError):
+            Holdfast(os.environ["SCENARIO_NODES"]).sync.submit(KIND, None)
+            raise SystemExit("the submit at startup was not rejected")
     Worker(
         app,
         lease_ttl=int(os.environ.get("SCENARIO_LEASE_MS", "30000")) / 1000,

@@ -15,6 +15,10 @@ func main() {
 	}
 }
 
+func handleLeniently(w *work.Worker, kind string, fn func(context.Context, *work.Run, handler) (choices, error)) {
+	work.Handle(w, kind, fn)
+}
+
 func handleStrictly(w *work.Worker, kind string, fn func(context.Context, *work.Run, handler) (choices, error)) {
 	work.Handle(w, kind, fn)
 }

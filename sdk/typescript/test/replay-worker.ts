@@ -351,8 +351,8 @@ async function handle(run: Run, handler: Handler): Promise<Choices> {
 }
 
 const app = new Holdfast();
-app.job("lenient", handle);
-app.job("strict", release ? {} : { version: 1 }, handle);
+app.job("lenient", release ? {} : { checkable: true }, handle);
+app.job("strict", release ? {} : { version: 1, checkable: true }, handle);
 await app.work({
   concurrency: 1000,
   leaseTtlMs: Number(process.env.SCENARIO_LEASE_MS),

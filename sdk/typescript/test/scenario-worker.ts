@@ -1,4 +1,5 @@
 // Interprets the programs of sdk/scenarios/README.md.
+import { rejects } from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 import { type Amounts, Holdfast, PauseKey, PermanentError, RetryableError, type Run } from "holdfast-sdk";
 import { type Step, StepError } from "holdfast-sdk";
@@ -26,6 +27,8 @@ type Op = { catch?: boolean } & (
   | { op: "version"; name: string; latest?: number }
   | { op: "write" | "long"; name: string }
   | { op: "progress" | "echo"; value?: unknown }
+  | { op: "exit" }
+  | { op: "submit"; kind: string }
   | { op: "block" | "dawdle"; ms?: number }
   | { op: "fail"; code: string; final?: boolean }
   | { op: "swallow" | "continue"; ops?: Op[] }
@@ -115,6 +118,10 @@ async function perform(run: Run, op: Op): Promise<unknown> {
       return run.stream("out").write(op.name);
     case "echo":
       return op.value;
+    case "exit":
+      return process.exit(3);
+    case "submit":
+      return app.submit(op.kind);
     case "block":
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, op.ms ?? 0);
       return null;
@@ -128,15 +135,21 @@ async function perform(run: Run, op: Op): Promise<unknown> {
 }
 
 const app = new Holdfast();
-const scenario = app.job(kind, async (run, program: { ops?: Op[]; cleanup?: Op[] }) => {
+const options = { version: process.env.SCENARIO_VERSION ? 1 : undefined, checkable: !!process.env.SCENARIO_CHECKABLE };
+const scenario = app.job(kind, options, async (run, program: { ops?: Op[]; cleanup?: Op[]; deployed?: Op[] }) => {
+  const deployed = process.env.SCENARIO_DEPLOYED ? program.deployed : undefined;
   try {
-    return await interpret(run, program.ops);
+    return await interpret(run, deployed ?? program.ops);
   } catch (error) {
     if (run.cancelReason !== undefined) await run.cleanup(() => interpret(run, program.cleanup));
     throw error;
   }
 });
 if (cron) scenario.schedule(kind, cron, { ops: [] });
+if (process.env.SCENARIO_SUBMIT) {
+  const direct = new Holdfast({ nodes: [process.env.SCENARIO_NODES ?? ""] });
+  await rejects(direct.submit(kind), { code: "PermissionDenied" });
+}
 
 const milliseconds = (text?: string) => (text ? Number(text) : undefined);
 await app.work({
