@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator
 from typing import Annotated, Any
 
-from fastapi import Body, Depends, FastAPI, HTTPException, Request
+from fastapi import Body, Depends, FastAPI, HTTPException, Path, Request
 from fastapi.responses import JSONResponse
 from fastapi.sse import EventSourceResponse
 from store import Ticket, app, db, sessions
@@ -66,7 +66,11 @@ async def list_approvals() -> list[dict[str, Any]]:
 
 
 @api.put("/tickets/{ticket}/approvals/{number}", status_code=204)
-async def decide(job: TicketJob, number: int, approved: Annotated[bool, Body(embed=True)]) -> None:
+async def decide(
+    job: TicketJob,
+    number: Annotated[int, Path(gt=0, lt=2**64)],
+    approved: Annotated[bool, Body(embed=True)],
+) -> None:
     await app.answer(job, approved, number=number)
 
 
