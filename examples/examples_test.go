@@ -124,8 +124,8 @@ func TestACarelessPaymentIsFound(t *testing.T) {
 
 // TestEveryExampleIsTried keeps the list of stories complete.
 func TestEveryExampleIsTried(t *testing.T) {
-	tried := map[string]bool{"email": true, "embedded": true, "guides": true, "payment": true} // by tests of their own
-	tried["python"], tried["typescript"] = true, true                                          // by sdk/check
+	tried := map[string]bool{"email": true, "embedded": true, "guides": true, "payment": true, "tutorial": true} // by tests of their own
+	tried["python"], tried["typescript"] = true, true                                                            // by sdk/check
 	for _, s := range stories {
 		tried[s.example] = true
 	}

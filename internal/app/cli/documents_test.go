@@ -68,6 +68,8 @@ func TestDocs_ShellBlocksRun(t *testing.T) {
 		}
 		documents = append(documents, found...)
 	}
+	// The tutorial's blocks need its files and SDKs, so examples/tutorial/follow.py runs them.
+	documents = slices.DeleteFunc(documents, func(name string) bool { return filepath.Base(name) == "tutorial.md" })
 	ran := 0
 	for _, document := range documents {
 		text, err := os.ReadFile(document)

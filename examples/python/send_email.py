@@ -1,0 +1,34 @@
+"""The README's first program: it runs a worker, submits a job and prints the result.
+
+Start `holdfast dev`, and run `python send_email.py`.
+"""
+
+import asyncio
+
+from holdfast_sdk import Holdfast, Run, Worker
+
+
+def send(key: str, to: str) -> str:
+    """Stands in for a mail provider that ignores a repeated request with the same key."""
+    return f"r-{to}"
+
+
+# region first
+app = Holdfast()  # uses HOLDFAST_HTTP, or the addresses of `dev`
+
+
+@app.job("greet", version=1)
+async def greet(run: Run, to: str) -> str:
+    # A step's result is checkpointed: a retry of the job does not run it again.
+    return await run.step("send", lambda: send(run.idempotency_key, to), returns=str)
+
+
+async def main() -> None:
+    worker = asyncio.create_task(Worker(app).serve())
+    job = await app.submit(greet, "ann@example.com", id="greet-1")
+    print(await app.result(job))
+    worker.cancel()
+
+
+asyncio.run(main())
+# endregion

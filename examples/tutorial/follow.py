@@ -1,0 +1,134 @@
+"""Follows docs/tutorial.md in one language, as a reader would, from an empty directory.
+
+A code block whose first line names a file is saved. A shell block that is marked "run" is run,
+unless its first line names another language. A plain block after it lists lines that it must
+print, in that order, where "…" stands for any text. Only the ports differ from the page.
+"""
+
+import argparse
+import contextlib
+import os
+import random
+import re
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+PAGE = Path(__file__).resolve().parents[2] / "docs/tutorial.md"
+FENCES = {"python": "python", "typescript": "ts", "go": "go"}
+BLOCK = re.compile(
+    r"^<!-- (?P<mark>[^\n]*) -->\n```(?P<fence>\w+)\n(?P<code>.*?)^```$"
+    r"(?:\n\n```\n(?P<output>.*?)^```$)?",
+    re.MULTILINE | re.DOTALL,
+)
+RUN = re.compile(r"run(?:: exit code (\d+))?")
+SEPARATOR = "==== next block ====\n"
+NODES = 3
+LIMIT_SECONDS = 480
+
+
+@dataclass(frozen=True)
+class Action:
+    script: str
+    output: str = ""
+
+
+def actions(page: str, language: str) -> Iterator[Action]:
+    blocks = list(BLOCK.finditer(page))
+    if len(blocks) != len(re.findall(r"(?m)^```\w", page)):
+        sys.exit("every code block of the tutorial needs a comment on the line above it")
+    for block in blocks:
+        code = block["code"]
+        title = code.partition("\n")[0].lstrip("#/ ")
+        if block["fence"] == FENCES[language]:
+            yield Action(f"cat > {title} <<'END_OF_FILE'\n{code}END_OF_FILE\n")
+        elif run := RUN.fullmatch(block["mark"]):
+            if title.lower() in FENCES and title.lower() != language:
+                continue
+            if run[1]:
+                code = f"set +e\n{code}test $? = {run[1]} || exit 1\nset -e\n"
+            yield Action(code, block["output"] or "")
+
+
+def free_ports(count: int) -> range:
+    """Returns consecutive ports below the range that systems use for outgoing connections."""
+    for _ in range(100):
+        first = random.randrange(15000, 32000)
+        with contextlib.suppress(OSError), contextlib.ExitStack() as sockets:
+            for port in range(first, first + count):
+                sockets.enter_context(socket.socket()).bind(("127.0.0.1", port))
+            return range(first, first + count)
+    raise OSError("cannot bind a port on 127.0.0.1")
+
+
+def run_shell(script: str, source: Path) -> tuple[bool, str]:
+    """Returns whether the script has succeeded, and what it has printed."""
+    ports = free_ports(2 * NODES)
+    dev = f"holdfast dev --base-port {ports[0]} --http-port {ports[NODES]}"
+    environment = {k: v for k, v in os.environ.items() if not k.startswith("HOLDFAST_")}
+    environment |= {
+        "HOLDFAST_ADDRS": ",".join(f"127.0.0.1:{port}" for port in ports[:NODES]),
+        "HOLDFAST_HTTP": ",".join(f"http://127.0.0.1:{port}" for port in ports[NODES:]),
+        "PIP_COMPILE": "false",  # most of the installed modules are never imported
+        "from": str(source),
+    }
+    with tempfile.TemporaryDirectory() as directory, tempfile.TemporaryFile("a+b") as output:
+        shell = subprocess.Popen(
+            ["sh", "-ec", script.replace("holdfast dev", dev)],
+            cwd=directory,
+            env=environment | {"TMPDIR": directory},
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+        try:
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                shell.wait(LIMIT_SECONDS)
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(shell.pid, signal.SIGKILL)  # whatever a failed block has left running
+        output.seek(0)
+        return shell.wait() == 0, output.read().decode(errors="replace")
+
+
+def missing_line(printed: str, expected: str) -> str | None:
+    """Returns the first expected line that does not follow the earlier ones."""
+    lines = (" ".join(line.split()) for line in printed.splitlines())
+    for wanted in filter(None, expected.splitlines()):
+        pattern = ".*".join(map(re.escape, " ".join(wanted.split()).split("…")))
+        if not any(re.fullmatch(pattern, line) for line in lines):
+            return wanted
+    return None
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("language", choices=FENCES)
+    parser.add_argument("source", type=Path, help="the release artifacts, or for Go the clone")
+    parser.add_argument("--verbose", action="store_true", help="show the commands' output")
+    arguments = parser.parse_args()
+    # The shell has a session of its own, so this script must live to stop it.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+
+    steps = list(actions(PAGE.read_text(encoding="utf-8"), arguments.language))
+    script = "".join(f"echo '{SEPARATOR.strip()}'\n{step.script}" for step in steps)
+    succeeded, output = run_shell(script, arguments.source.resolve())
+    printed = output.split(SEPARATOR)[1:]
+    if arguments.verbose:
+        print(output)
+    if not succeeded:
+        sys.exit(f"{output}\nThis block has failed or timed out:\n{steps[len(printed) - 1].script}")
+    for step, text in zip(steps, printed, strict=True):
+        if line := missing_line(text, step.output):
+            sys.exit(f"{step.script}\ndid not print {line!r} in its place:\n{text}")
+    print(f"followed {len(steps)} blocks of the tutorial in {arguments.language}")
+
+
+if __name__ == "__main__":
+    main()
