@@ -1,7 +1,7 @@
 // The layers of src/, from the top down, for dependency-cruiser. README.md describes them.
 const layers = {
   application:
-    "index|listing|repair|limits|schedules|registry|record|testing|replay-test|kills|killinjector|killpoints|otel|app|client|outbox|worker|hooks|hung|suspension|shutdown|chaos",
+    "index|listing|repair|limits|schedules|registry|record|testing|skipping|replay-test|kills|killinjector|killpoints|otel|app|client|outbox|worker|hooks|hung|suspension|shutdown|chaos",
   calls: "run|definition|step|sqlstep|admission|future|group|map|prompt|calls",
   attempt: "attempt",
   parts: "replay|restarts|stay|delivery|cancellation|continuation|stream|transfers|warnings|listeners|yielding",

@@ -5,7 +5,7 @@ from collections import Counter
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from support import eventually, proxy
+from support import error, eventually, proxy
 
 from holdfast_sdk import (
     Backoff,
@@ -129,6 +129,17 @@ def test_a_job_is_resumed_once(lossy, failed, effects, repair, options, first_ru
     assert Counter(effects) == {"first": first_runs, "second": 2}
     with pytest.raises(ClusterError, match="InvalidArgument"):
         lossy.continue_job(failed)
+
+
+def test_continue_job_waits_while_the_job_is_busy(app, cluster, failed):
+    rejections = [error(409, "Busy")] * 2
+
+    def intercept(method, _):
+        return rejections.pop() if method == "ContinueProcess" and rejections else None
+
+    with proxy(cluster.urls[0], intercept=intercept) as url:
+        Holdfast(url).sync.continue_job(failed)
+    assert (rejections, app.sync.result(failed, timeout=10)) == ([], {"n": 2**63})
 
 
 def test_retry_copies_a_failed_job_once(app, lossy, kind, failed):

@@ -152,6 +152,9 @@ function nodeError(text: string): HoldfastError | undefined {
   if (/\.budget: unknown field$/.test(detail.message ?? "")) {
     return new HoldfastError("Unsupported", "a budget needs storage format 4: upgrade the cluster", { definite: true });
   }
+  if (/^limit\.\w+: unknown field$/.test(detail.message ?? "")) {
+    return new HoldfastError("Unsupported", "the node is too old for this limit: upgrade it", { definite: true });
+  }
   const error = new HoldfastError(detail.code, detail.message ?? "", { definite: detail.definite });
   error.retryAfterMs = detail.retry_after_ms ?? 0;
   error.field = detail.field;

@@ -129,6 +129,17 @@ for (const [name, repair, rerun] of [
   });
 }
 
+test("continueJob waits while the job is busy", async (t) => {
+  const { f, id } = await failed(t);
+  let tries = 0;
+  const url = await proxy(t, node(), async ({ method, forward }) => {
+    if (method !== "ContinueProcess" || ++tries > 2) return forward();
+    return Response.json({ code: "Busy", message: "from the proxy", definite: true }, { status: 409 });
+  });
+  await new Holdfast({ nodes: [url], env: {} }).continueJob(id);
+  assert.deepEqual([tries, await f.app.result(id)], [3, input]);
+});
+
 test("retry copies a failed job once", async (t) => {
   const { f, id } = await failed(t);
   const app = await lossy(t);

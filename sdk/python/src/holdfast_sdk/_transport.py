@@ -35,6 +35,7 @@ _HISTORIES = 8
 _TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_EARLY, HTTPStatus.TOO_MANY_REQUESTS)
 # A node of 0.3.0 has no error code of its own for this.
 _UNKNOWN_BUDGET = re.compile(r"\.(wait_for_)?budget: unknown field$")
+_UNKNOWN_LIMIT = re.compile(r"^limit\.\w+: unknown field$")
 # What a call can handle in its response. Unlike a field, the header is harmless to a node of 0.3.0.
 _ACCEPTED = {
     "PollJobs": "derived-keys, cached-journals",
@@ -238,6 +239,8 @@ def _error_of(response: Message) -> ClusterError:
     code, message = response["code"], response["message"]
     if code == "InvalidArgument" and _UNKNOWN_BUDGET.search(message):
         return ClusterError("Unsupported", "the node is too old for budgets: upgrade the cluster")
+    if code == "InvalidArgument" and _UNKNOWN_LIMIT.search(message):
+        return ClusterError("Unsupported", "the node is too old for this limit: upgrade it")
     error = ClusterError(code, message, response["definite"])
     error._merged_into = response.get("merged_into", "")
     return error
