@@ -34,6 +34,8 @@ func TestMain(m *testing.M) {
 	switch {
 	case os.Getenv("SCENARIO_KIND") != "":
 		err = serve()
+	case os.Getenv("SCENARIO_EMBEDDED") != "":
+		err = serveEmbedded(os.Getenv("SCENARIO_EMBEDDED"))
 	case os.Getenv("SCENARIO_REPORTS") != "":
 		err = serveReplays()
 	default:

@@ -158,8 +158,8 @@ func (s *session) afterEnd(cause error, output string) (again bool) {
 	}
 	for id, r := range s.inFlight {
 		switch kind := r.Record.Identity.Kind; {
-		case restarts && !r.alone: // another job may be the cause, even one that is over
-			s.suspects = append(s.suspects, r.recording)
+		case restarts && (!r.alone || s.progressed): // another job may be the cause, even one that is over
+			s.suspects = slices.Insert(s.suspects, 0, r.recording)
 		case cause == errOverdue:
 			s.conclude(id, kind, Hangs, fmt.Sprintf("the replay did not end within %v: the handler blocks outside of a step", s.timeoutOf(r.recording).Round(time.Millisecond)))
 		default:

@@ -109,6 +109,9 @@ func (r *recording) judge(seen *rehearsal.Observation) (Verdict, string) {
 	if r.canceled() { // a canceled handler may go straight to its cleanup
 		required = slices.DeleteFunc(slices.Clone(missed), func(e *journal.Entry) bool { return !e.Cleanup })
 	}
+	if !rules.Strict(&r.Record) { // and a lenient one is canceled from the start
+		missed = required
+	}
 	added := slices.DeleteFunc(slices.Clone(seen.Pending), func(path journal.Path) bool { return r.knows(path) || slices.Contains(open, path) })
 	const advice = "it was renamed or added, so restore the name, or branch on the handler's version"
 	switch {

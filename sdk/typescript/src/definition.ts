@@ -16,7 +16,7 @@ export interface DefinitionOptions extends JobOptions {
   version?: number;
   /**
    * Lets `holdfast job check` replay the kind's unfinished jobs. No step's function runs in a check. The code outside
-   * of steps does, with real inputs, and so may `finally` blocks. Set it only if that code changes nothing.
+   * of steps does, with real inputs, and so do `catch` and `finally`. Set it only if that code changes nothing.
    */
   checkable?: boolean;
 }

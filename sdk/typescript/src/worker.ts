@@ -181,7 +181,7 @@ export class Worker {
     });
     this.#thread.on("error", (error) => (this.#failure ??= error));
     const strict = [...this.#kinds.values()].some((kind) => kind.version !== undefined);
-    if (strict) prepareUnwinding();
+    if (strict || this.#transport.connection.checking) prepareUnwinding();
     const stopTracking = strict ? trackTimers(() => contexts.getStore()?.frame.timers) : undefined;
     await new Promise((resolve) => this.#thread.once("exit", resolve));
 
@@ -308,8 +308,8 @@ export class Worker {
   /** Reports to `holdfast job check`, which has seen the rest in the attempt's requests. */
   async #endReplay({ job, journal, checked, unwinding }: Attempt): Promise<void> {
     const report = { job_id: job.lease.job_id, unreached: [...journal.unreached], stopped: checked };
-    // As after a suspension, so that the handler releases what the next job needs.
-    if (job.strict) unwinding.start();
+    // The handler may hold what the next job needs, such as the slot of a limiter around a step.
+    if (job.strict || job.stop_at_last_call) unwinding.start();
     try {
       await this.#transport.call("EndReplay", report);
     } catch (error) {
