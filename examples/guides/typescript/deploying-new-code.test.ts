@@ -1,0 +1,46 @@
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { test } from "node:test";
+import { Holdfast } from "holdfast-sdk";
+import { replay } from "holdfast-sdk/testing";
+import { work } from "./support.js";
+import { suspended } from "./waiting.js";
+
+// This file runs in sdk/typescript/build/guides.
+process.chdir("../../../../examples/guides");
+
+const app = new Holdfast();
+const effects: string[] = [];
+
+function checkFraud(item: string): void {
+  effects.push(`check ${item}`);
+}
+
+function charge(item: string): string {
+  effects.push(`charge ${item}`);
+  return "receipt-1";
+}
+
+// region order
+const order = app.job("order", { version: 2, checkable: true }, async (run, item: string) => {
+  if (run.handlerVersion >= 2) await run.step("check fraud", () => checkFraud(item));
+  await run.step("charge", () => charge(item));
+  return run.waitFor<string>("shipped");
+});
+// endregion
+
+work(app);
+
+// region replay
+test("old orders still replay", async () => {
+  await replay(app, await readFile("testdata/order.json"));
+});
+// endregion
+
+test("new orders take the new path", async () => {
+  const job = await order.submit("book");
+  await suspended(app, job.id);
+  await app.signal(job.id, "shipped", "today");
+  assert.equal(await order.result(job.id), "today");
+  assert.deepEqual(effects, ["check book", "charge book"]);
+});
