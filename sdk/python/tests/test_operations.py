@@ -101,6 +101,8 @@ def test_jobs_filters_finished_jobs(app, kind, failed):
     assert ids(app.sync.jobs(id_prefix=kind, finished_since=now - HOUR, roots=True)) == [failed.id]
     assert ids(app.sync.jobs(kind=kind, state="any", submitted_until=now - HOUR)) == []
     assert ids(app.sync.jobs(kind=kind, state="any", labels={"team": "b"})) == []
+    assert ids(app.sync.jobs(kind=kind, state="any", handler_version=0)) == [failed.id]
+    assert ids(app.sync.jobs(kind=kind, state="any", handler_version=1)) == []
 
 
 @pytest.mark.parametrize(
@@ -110,6 +112,7 @@ def test_jobs_filters_finished_jobs(app, kind, failed):
         ({"status": "failed"}, "no argument 'status'"),
         ({"state": "queued"}, "state must be one of"),
         ({"limit": -1}, "limit must be"),
+        ({"handler_version": True}, "handler_version must be"),
         ({"submitted_since": datetime(2026, 1, 1)}, "with a time zone"),
     ],
 )

@@ -22,6 +22,8 @@ export interface JobFilter {
   causedBy?: string;
   /** The ID of the worker that holds the lease. */
   worker?: string;
+  /** 0 selects the jobs that a handler without a version has begun, and no new ones. */
+  handlerVersion?: number;
   /** Omits children, except detached ones. */
   roots?: boolean;
   /** Only jobs that are failing, or that no worker has picked up for an hour. */
@@ -61,6 +63,7 @@ const plainFields = {
   idPrefix: "id_prefix",
   causedBy: "caused_by",
   worker: "owner",
+  handlerVersion: "handler_version",
   roots: "roots",
   stuck: "stuck",
 } as const;
@@ -110,7 +113,11 @@ function check(wanted: JobFilter): void {
       throw new RangeError(`${name} must be one of ${known.join(", ")}, got ${inspect(value)}`);
     }
   }
-  const { limit = 0 } = wanted;
+  const { limit = 0, handlerVersion = 0 } = wanted;
+  // JSON would turn NaN into null, which matches all.
+  if (!Number.isInteger(handlerVersion) || handlerVersion < 0) {
+    throw new RangeError(`handlerVersion must be 0 or a handler's version, got ${inspect(handlerVersion)}`);
+  }
   if (!Number.isInteger(limit) || limit < 0) {
     throw new RangeError(`limit must be a number of jobs, got ${inspect(limit)}`);
   }

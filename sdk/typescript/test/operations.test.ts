@@ -99,6 +99,8 @@ test("jobs filters finished jobs", async (t) => {
   assert.deepEqual(await ids(app, { idPrefix: kind, finishedSince: earlier, roots: true }), [id]);
   assert.deepEqual(await ids(app, { kind, state: "any", submittedUntil: earlier }), []);
   assert.deepEqual(await ids(app, { kind, state: "any", labels: { team: "b" } }), []);
+  assert.deepEqual(await ids(app, { kind, state: "any", handlerVersion: 0 }), [id]);
+  assert.deepEqual(await ids(app, { kind, state: "any", handlerVersion: 1 }), []);
 });
 
 test("jobs rejects a bad filter", async (t) => {
@@ -108,6 +110,7 @@ test("jobs rejects a bad filter", async (t) => {
     [{ status: "failed" }, /no option "status"/],
     [{ state: "queued" }, /state must be one of/],
     [{ limit: -1 }, /limit must be/],
+    [{ handlerVersion: NaN }, /handlerVersion must be/],
     [{ labels: { team: undefined } }, /must not be undefined/],
     [{ submittedSince: new Date(NaN) }, /valid Date/],
   ];

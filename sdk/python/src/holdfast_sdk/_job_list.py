@@ -44,6 +44,8 @@ class JobFilter(TypedDict, total=False):
     """The ID of the parent, or of the job that was retried."""
     worker: str | None
     """The ID of the worker that holds the lease."""
+    handler_version: int | None
+    """0 selects the jobs that a handler without a version has begun, and no new ones."""
     roots: bool | None
     """Omits children, except detached ones."""
     stuck: bool | None
@@ -116,6 +118,9 @@ def _check(wanted: Mapping[str, Any]) -> None:
     limit = wanted.get("limit")
     if limit is not None and (type(limit) is not int or limit < 0):
         raise ValueError(f"limit must be a number of jobs, not {limit!r}")
+    version = wanted.get("handler_version")
+    if version is not None and (type(version) is not int or version < 0):
+        raise ValueError(f"handler_version must be 0 or a handler's version, not {version!r}")
 
 
 def _registry_filter(wanted: Mapping[str, Any]) -> Message:
@@ -127,6 +132,8 @@ def _registry_filter(wanted: Mapping[str, Any]) -> Message:
         fields["status"] = given["state"]
     if "kind" in given:
         fields["kind"] = definition_of(given["kind"]).kind
+    if "handler_version" in given:
+        fields["handler_version"] = given["handler_version"]
     if "labels" in given:
         fields["labels"] = dict(given["labels"])
     return fields
