@@ -114,6 +114,9 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 			list.WithHung++
 		}
 		bytes += len(w.Name) + len(w.Host) + len(w.Version) + textBytes(w.Kinds)
+		for _, declared := range w.HandlerVersions {
+			bytes += textBytes([]string{declared.Kind})
+		}
 		list.Total++
 		if list.Total <= uint64(limit) && bytes <= maxWorkerBytes {
 			list.Workers = append(list.Workers, w)
@@ -126,39 +129,12 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 		// Locks and externally owned processes need no worker.
 		list.Unserved = slices.DeleteFunc(list.Unserved, func(c registry.WorkCount) bool { return c.Ready+c.Waiting == 0 })
 	}
+	offered := offersOf(live)
 	if list.Complete {
-		list.Unmatched = n.unmatched(live, func(kind string) bool { return wanted(kind) && (servesAll || served[kind]) })
+		list.Unmatched = n.unmatched(offered, wanted)
 	}
+	list.HandlerVersions = n.versionCounts(offered, wanted, list.Complete)
 	return list, nil
-}
-
-// unmatched counts the ready jobs of the wanted kinds for which no live worker qualifies.
-func (n *Node) unmatched(live map[workerID][]poller, wanted func(kind string) bool) (counts []registry.WorkCount) {
-	byKind := make(map[string][]*poller)
-	var ofAllKinds []*poller
-	for _, pollers := range live {
-		for i := range pollers {
-			p := &pollers[i]
-			if len(p.kinds) == 0 {
-				ofAllKinds = append(ofAllKinds, p)
-			}
-			for _, kind := range p.kinds {
-				byKind[kind] = append(byKind[kind], p)
-			}
-		}
-	}
-	n.replica.machine.Read(func(v fsm.View) {
-		for _, queued := range v.WorkCounts(registry.MaxWorkCounts, wanted) {
-			count := v.Unmatched(queued.Kind, func(version uint32, derivedKeys bool) bool {
-				qualifies := func(p *poller) bool { return p.mayQualify(queued.Kind, version, derivedKeys) }
-				return slices.ContainsFunc(byKind[queued.Kind], qualifies) || slices.ContainsFunc(ofAllKinds, qualifies)
-			})
-			if count.Ready > 0 {
-				counts = append(counts, count)
-			}
-		}
-	})
-	return counts
 }
 
 func compareWorkers(a, b workerID) int {
@@ -167,7 +143,7 @@ func compareWorkers(a, b workerID) int {
 
 // describeWorker merges what is known of a worker, leaving out the kinds that caller may not use.
 func describeWorker(id workerID, pollers []poller, running map[string]int, caller *registry.Caller, nowMs uint64) registry.Worker {
-	w := registry.Worker{Name: id.name, PID: id.pid}
+	w := registry.Worker{Name: id.name, PID: id.pid, HandlerVersions: declaredVersions(pollers, caller)}
 	// The default ID is "hostname:pid", which is all that tells the host of an older worker.
 	if host, ok := strings.CutSuffix(id.name, ":"+strconv.FormatUint(uint64(id.pid), 10)); ok && id.pid > 0 {
 		w.Host = host

@@ -189,36 +189,3 @@ func TestWorkerTable_IsBounded(t *testing.T) {
 		})
 	}
 }
-
-func TestListWorkers_ReportsOutdatedWorkers(t *testing.T) {
-	t.Parallel()
-	s, ctx := newWorkerScene(t, 1, "email"), t.Context()
-	claim := func(name string, version uint32) (claims []registry.ClaimedProcess) {
-		request := workerClaim(name, "email")
-		request.HandlerVersions = []registry.HandlerVersion{{Kind: "email", Version: version}}
-		s.eventually("the cluster has format 4", func() bool {
-			var err error
-			claims, err = s.n.ClaimNext(ctx, request)
-			return err == nil
-		})
-		return claims
-	}
-	reported := func() bool {
-		status, err := s.n.ClusterStatus(ctx)
-		s.check(nil, err)
-		return slices.ContainsFunc(status.Findings, func(f registry.Finding) bool {
-			return strings.Contains(f.Text, `"email" is too old for some of its jobs (1 ready)`)
-		})
-	}
-	lease := claim("new", 2)[0].Lease
-	s.check(nil, s.n.CompleteProcessLease(ctx, registry.ProcessLeaseCompletion{ProcessID: lease.ProcessID, LeaseToken: lease.LeaseToken}))
-	s.passWindow()
-	claim("rolled back", 1)
-	if !reported() {
-		t.Error("a job that no worker can take is not reported")
-	}
-	s.check(nil, s.n.ReportWorker(ctx, registry.WorkerReport{Owner: workerClaim("busy").Owner, Kinds: []string{"email"}}))
-	if reported() {
-		t.Error("the job is reported although a worker's version is unknown")
-	}
-}

@@ -157,11 +157,11 @@ func (v View) Select(b *Bulk, most int) (items []BulkItem, next BulkCursor) {
 	return items, next
 }
 
-// Recovered reports whether a pending process was selected for being stuck or for its failure code,
-// and is still running without that problem.
+// Recovered reports whether a pending process was selected for being stuck, for its failure code or for
+// its handler version, and is still running without that problem.
 func (v View) Recovered(b *Bulk, item BulkItem) bool {
 	p, ok := v.state.processes.Get(item.ProcessID)
-	problem := registry.ProcessListFilter{Stuck: b.Spec.Filter.Stuck, Code: b.Spec.Filter.Code}
+	problem := registry.ProcessListFilter{Stuck: b.Spec.Filter.Stuck, Code: b.Spec.Filter.Code, HandlerVersion: b.Spec.Filter.HandlerVersion}
 	return ok && p.succeeds(item.Life) && !p.ended() && !newMatcher(problem, 0).matches(v.state, p)
 }
 

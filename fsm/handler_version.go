@@ -92,8 +92,17 @@ func (p *process) takesVersion() bool {
 		return false
 	}
 	// A continue before format 4 has left no other sign of the earlier handler.
-	_, steps := p.ofType(rules.EventStep, 0)
-	return steps == 0
+	return !p.hasSteps()
+}
+
+// hasSteps is also correct for a row that has been replaced, whose index may have later events.
+func (p *process) hasSteps() bool {
+	if p.index == nil {
+		_, steps := p.ofType(rules.EventStep, 0)
+		return steps > 0
+	}
+	steps := p.index.behind(rules.EventStep, 0)
+	return len(steps) > 0 && int(steps[0]) <= len(p.events)
 }
 
 // inheritsVersion reports whether the process continues the work of a handler in an earlier generation.

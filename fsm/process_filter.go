@@ -46,6 +46,7 @@ func (m *matcher) matches(s *state, p *process) bool {
 		m.Owner != "" && (!s.live(p.lease) || m.Owner != p.lease.Owner.OwnerID),
 		m.CausedBy != "" && m.CausedBy != p.causeID(),
 		m.Roots && !p.root(),
+		m.HandlerVersion != nil && (*m.HandlerVersion != p.handlerVersion() || !p.hasVersion()),
 		m.Code != "" && m.Code != p.failureCode(),
 		m.Stuck && !s.stuck(p, 1, m.nowMs):
 		return false

@@ -48,6 +48,7 @@ var (
 		{Status: registry.StatusFailed}, {Status: registry.StatusCancelled}, {Status: registry.StatusAbandoned}, {Definition: registry.JSON(`1`)}, {Status: registry.StatusAny, Definition: registry.JSON(`null`)},
 		{IDPrefix: "a"}, {Owner: "w1"}, {Status: registry.StatusAny, CausedBy: "z"}, {Stuck: true},
 		{Code: "a"}, {EndedSinceMs: 1}, {Status: registry.StatusAny, Code: "c"},
+		{HandlerVersion: new(uint32(0))}, {Status: registry.StatusAny, HandlerVersion: new(uint32(1))},
 		{Kind: "mail"}, {Status: registry.StatusAny, Labels: []registry.Label{{Key: "team", Value: "a"}}},
 	}
 	yes, no = true, false

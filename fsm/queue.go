@@ -29,6 +29,8 @@ type queue struct {
 	holders tree[holding]
 	// suspects counts the suspects that each worker is running.
 	suspects map[holder]int
+	// versions counts the jobs that can still be replayed, by kind and handler version.
+	versions tree[versionCount]
 }
 
 // ofKind are the processes of a kind that have not ended.
@@ -41,6 +43,7 @@ func newQueue() queue {
 	return queue{
 		kinds: newOrderedMap[string, *ofKind](), exhausted: newStringSet(), holders: newHolders(), suspects: make(map[holder]int),
 		awaited: make(map[string]stringSet), wokenBy: make(map[string]int), timers: newTimeline(), clockTimers: newTimeline(),
+		versions: newVersionCounts(),
 	}
 }
 
@@ -99,6 +102,7 @@ func (q *queue) move(old, p *process) {
 	q.live += one(p != nil && p.leased()) - one(old != nil && old.leased())
 	q.moveHolder(old, p)
 	q.moveSuspect(old, p)
+	q.moveVersion(old, p)
 	before, after := old.placeInQueue(), p.placeInQueue()
 	if before == after {
 		return

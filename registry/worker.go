@@ -57,10 +57,30 @@ type WorkerList struct {
 	// worker has asked for, for the first [MaxWorkCounts] such kinds. It is empty unless Complete.
 	Unserved []WorkCount `json:"unserved,omitempty"`
 	// Unmatched is like Unserved for the kinds that have workers. It counts, in Ready, the processes that
-	// need a higher handler version than any of them has, or a newer client library.
+	// need a newer client library than any worker with their handler version has.
 	Unmatched []WorkCount `json:"unmatched,omitempty"`
 	// WithHung counts the workers that have hung handlers, including those that did not fit.
 	WithHung uint64 `json:"with_hung,omitempty"`
+	// HandlerVersions has the versions in use, sorted by kind and version, for the kinds of which a job
+	// or a worker has a version above 0. It ends after the kind with which it reaches [MaxWorkCounts].
+	HandlerVersions []HandlerVersionCount `json:"handler_versions,omitempty"`
+}
+
+// HandlerVersionCount counts the jobs and workers that have one handler version of a kind. The jobs are
+// those that [ProcessListFilter.HandlerVersion] selects.
+type HandlerVersionCount struct {
+	Kind       string `json:"kind"`
+	Version    uint32 `json:"version"`
+	Unfinished uint64 `json:"unfinished"`
+	// Unsuccessful counts the retained jobs that have failed, or were canceled or abandoned. They keep
+	// their version if they are continued.
+	Unsuccessful uint64 `json:"unsuccessful"`
+	// Workers counts the workers that give this version to new jobs. It omits those from which the leader
+	// has seen no claim.
+	Workers uint64 `json:"workers"`
+	// NeedsNewerWorker means that there are unfinished jobs, and that the kind has workers, all with lower
+	// versions. It is false unless [WorkerList.Complete].
+	NeedsNewerWorker bool `json:"needs_newer_worker,omitempty"`
 }
 
 // Worker describes a worker. Workers in one OS process that share an owner ID count as one.
@@ -89,4 +109,6 @@ type Worker struct {
 	// a free slot polls without a pause, so this grows as soon as one exits. It is nil if the leader has
 	// seen no claim, or runs 0.3.0.
 	LastPollMs *uint64 `json:"last_poll_ms,omitempty"`
+	// HandlerVersions has the versions that its latest claims declared, sorted.
+	HandlerVersions []HandlerVersion `json:"handler_versions,omitempty"`
 }

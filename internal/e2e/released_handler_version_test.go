@@ -70,6 +70,9 @@ func TestHandlerVersionsWaitForTheUpgradeOfAReleasedNode(t *testing.T) {
 	paralleltest.Await(t)
 	c, _ := startSingleNode(t, released)
 	submitJob(t, c, "report", "plain")
+	if _, err := c.ListProcesses(t.Context(), registry.ProcessListFilter{HandlerVersion: new(uint32(0))}, registry.PageRequest{}); registry.CodeOf(err) != registry.CodeUnsupported {
+		t.Errorf("a filter by handler version: %v", err)
+	}
 
 	log := make(logLines, 100)
 	runWorker(t, c, func(w *work.Worker) { work.HandleWith(w, "report", echo, work.HandlerVersion(1)) }, work.WithLogger(slog.New(slog.NewTextHandler(log, nil))))

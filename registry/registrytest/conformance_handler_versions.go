@@ -93,6 +93,18 @@ var handlerVersionChecks = []Check{
 		},
 	},
 	{
+		Name: "a filter selects the jobs of a handler version",
+		Why:  "spec 3.20: a job that no handler has begun does not match version 0",
+		check: func(s *scene) {
+			second, none := s.begunBy("a", 2), s.begunBy("b", 0)
+			s.work("fresh", registry.Rerunnable)
+			s.listed(registry.ProcessListFilter{HandlerVersion: new(uint32(0))}, none)
+			s.listed(registry.ProcessListFilter{HandlerVersion: new(uint32(1))})
+			s.complete(second, failed("down"))
+			s.listed(registry.ProcessListFilter{HandlerVersion: new(uint32(2)), Status: registry.StatusFailed}, second)
+		},
+	},
+	{
 		Name: "the registry derives a child's keys from its parent's",
 		Why:  "spec 9.13: no caller chooses them, only a restart changes them, and a claim must announce that it uses them",
 		check: func(s *scene) {

@@ -2815,9 +2815,11 @@ type ProcessListFilter struct {
 	Code string `protobuf:"bytes,14,opt,name=code,proto3" json:"code,omitempty"`
 	// Omits the processes that another one caused, except detached children and copies made by a
 	// retry.
-	Roots         bool `protobuf:"varint,15,opt,name=roots,proto3" json:"roots,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Roots bool `protobuf:"varint,15,opt,name=roots,proto3" json:"roots,omitempty"`
+	// If set, it must equal runs.handler_version. A job that no handler has begun does not match 0.
+	HandlerVersion *uint32 `protobuf:"varint,16,opt,name=handler_version,json=handlerVersion,proto3,oneof" json:"handler_version,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ProcessListFilter) Reset() {
@@ -2953,6 +2955,13 @@ func (x *ProcessListFilter) GetRoots() bool {
 		return x.Roots
 	}
 	return false
+}
+
+func (x *ProcessListFilter) GetHandlerVersion() uint32 {
+	if x != nil && x.HandlerVersion != nil {
+		return *x.HandlerVersion
+	}
+	return 0
 }
 
 // ProcessSessionDeleteReport is the result of deleting a session's state. Both lists are sorted and
@@ -4377,7 +4386,7 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"keptEvents\x12\x14\n" +
 	"\x05epoch\x18\v \x01(\x04R\x05epoch\x12!\n" +
 	"\fintact_trace\x18\f \x01(\x04R\vintactTrace\x12\x15\n" +
-	"\x06as_new\x18\r \x01(\bR\x05asNew\"\xa1\x04\n" +
+	"\x06as_new\x18\r \x01(\bR\x05asNew\"\xe3\x04\n" +
 	"\x11ProcessListFilter\x12#\n" +
 	"\n" +
 	"definition\x18\x01 \x01(\fH\x00R\n" +
@@ -4396,10 +4405,12 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x0eended_until_ms\x18\f \x01(\x04R\fendedUntilMs\x12\x14\n" +
 	"\x05stuck\x18\r \x01(\bR\x05stuck\x12\x12\n" +
 	"\x04code\x18\x0e \x01(\tR\x04code\x12\x14\n" +
-	"\x05roots\x18\x0f \x01(\bR\x05rootsB\r\n" +
+	"\x05roots\x18\x0f \x01(\bR\x05roots\x12,\n" +
+	"\x0fhandler_version\x18\x10 \x01(\rH\x02R\x0ehandlerVersion\x88\x01\x01B\r\n" +
 	"\v_definitionB\n" +
 	"\n" +
-	"\b_waiting\"\x81\x02\n" +
+	"\b_waitingB\x12\n" +
+	"\x10_handler_version\"\x81\x02\n" +
 	"\x1aProcessSessionDeleteReport\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\tR\tsessionId\x120\n" +

@@ -43,9 +43,11 @@ type Worker struct {
 	// How many of its handlers have not returned, although their attempts are over.
 	Hung uint64 `protobuf:"varint,10,opt,name=hung,proto3" json:"hung,omitempty"`
 	// The time since it last had a claim in flight, and 0 during one.
-	LastPollMs    *uint64 `protobuf:"varint,11,opt,name=last_poll_ms,json=lastPollMs,proto3,oneof" json:"last_poll_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LastPollMs *uint64 `protobuf:"varint,11,opt,name=last_poll_ms,json=lastPollMs,proto3,oneof" json:"last_poll_ms,omitempty"`
+	// The versions that its latest claims declared.
+	HandlerVersions []*HandlerVersion `protobuf:"bytes,12,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Worker) Reset() {
@@ -155,6 +157,103 @@ func (x *Worker) GetLastPollMs() uint64 {
 	return 0
 }
 
+func (x *Worker) GetHandlerVersions() []*HandlerVersion {
+	if x != nil {
+		return x.HandlerVersions
+	}
+	return nil
+}
+
+// HandlerVersionCount counts the jobs and workers that have one handler version of a kind.
+type HandlerVersionCount struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Kind    string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Version uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// A job that no handler has begun does not count for version 0.
+	Unfinished uint64 `protobuf:"varint,3,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
+	// The retained jobs that have failed, or were canceled or abandoned.
+	Unsuccessful uint64 `protobuf:"varint,4,opt,name=unsuccessful,proto3" json:"unsuccessful,omitempty"`
+	// The workers that give this version to new jobs.
+	Workers uint64 `protobuf:"varint,5,opt,name=workers,proto3" json:"workers,omitempty"`
+	// Set if there are unfinished jobs, and the kind has workers, all with lower versions. False unless
+	// the list is complete.
+	NeedsNewerWorker bool `protobuf:"varint,6,opt,name=needs_newer_worker,json=needsNewerWorker,proto3" json:"needs_newer_worker,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *HandlerVersionCount) Reset() {
+	*x = HandlerVersionCount{}
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandlerVersionCount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandlerVersionCount) ProtoMessage() {}
+
+func (x *HandlerVersionCount) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandlerVersionCount.ProtoReflect.Descriptor instead.
+func (*HandlerVersionCount) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *HandlerVersionCount) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *HandlerVersionCount) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *HandlerVersionCount) GetUnfinished() uint64 {
+	if x != nil {
+		return x.Unfinished
+	}
+	return 0
+}
+
+func (x *HandlerVersionCount) GetUnsuccessful() uint64 {
+	if x != nil {
+		return x.Unsuccessful
+	}
+	return 0
+}
+
+func (x *HandlerVersionCount) GetWorkers() uint64 {
+	if x != nil {
+		return x.Workers
+	}
+	return 0
+}
+
+func (x *HandlerVersionCount) GetNeedsNewerWorker() bool {
+	if x != nil {
+		return x.NeedsNewerWorker
+	}
+	return false
+}
+
 // ListWorkersRequest holds the arguments of ListWorkers.
 type ListWorkersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -169,7 +268,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[1]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -181,7 +280,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[1]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -194,7 +293,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{1}
+	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *ListWorkersRequest) GetKind() string {
@@ -229,18 +328,20 @@ type ListWorkersResponse struct {
 	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
 	// The kinds with ready or waiting processes that no worker has asked for. Empty unless complete.
 	Unserved []*WorkCount `protobuf:"bytes,4,rep,name=unserved,proto3" json:"unserved,omitempty"`
-	// Like unserved for the kinds that have workers. It counts the ready processes that need a higher
-	// handler version than any of them has, or a newer client library.
+	// Like unserved for the kinds that have workers. It counts the ready processes that need a newer
+	// client library than any worker with their handler version has.
 	Unmatched []*WorkCount `protobuf:"bytes,5,rep,name=unmatched,proto3" json:"unmatched,omitempty"`
 	// The number of workers with hung handlers, including those that did not fit.
-	WithHung      uint64 `protobuf:"varint,6,opt,name=with_hung,json=withHung,proto3" json:"with_hung,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	WithHung uint64 `protobuf:"varint,6,opt,name=with_hung,json=withHung,proto3" json:"with_hung,omitempty"`
+	// The versions in use, for the kinds of which a job or a worker has a version above 0.
+	HandlerVersions []*HandlerVersionCount `protobuf:"bytes,7,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[2]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -252,7 +353,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[2]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -265,7 +366,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{2}
+	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*Worker {
@@ -310,6 +411,13 @@ func (x *ListWorkersResponse) GetWithHung() uint64 {
 	return 0
 }
 
+func (x *ListWorkersResponse) GetHandlerVersions() []*HandlerVersionCount {
+	if x != nil {
+		return x.HandlerVersions
+	}
+	return nil
+}
+
 // ReportWorkerRequest holds the arguments of ReportWorker.
 type ReportWorkerRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -329,7 +437,7 @@ type ReportWorkerRequest struct {
 
 func (x *ReportWorkerRequest) Reset() {
 	*x = ReportWorkerRequest{}
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[3]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -341,7 +449,7 @@ func (x *ReportWorkerRequest) String() string {
 func (*ReportWorkerRequest) ProtoMessage() {}
 
 func (x *ReportWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[3]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -354,7 +462,7 @@ func (x *ReportWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ReportWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{3}
+	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReportWorkerRequest) GetOwner() *LeaseOwnerIdentity {
@@ -408,7 +516,7 @@ type ReportWorkerResponse struct {
 
 func (x *ReportWorkerResponse) Reset() {
 	*x = ReportWorkerResponse{}
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[4]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -420,7 +528,7 @@ func (x *ReportWorkerResponse) String() string {
 func (*ReportWorkerResponse) ProtoMessage() {}
 
 func (x *ReportWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[4]
+	mi := &file_holdfast_v1_registry_workers_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -433,14 +541,14 @@ func (x *ReportWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportWorkerResponse.ProtoReflect.Descriptor instead.
 func (*ReportWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{4}
+	return file_holdfast_v1_registry_workers_proto_rawDescGZIP(), []int{5}
 }
 
 var File_holdfast_v1_registry_workers_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\n" +
-	"\"holdfast/v1/registry_workers.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"\xcc\x02\n" +
+	"\"holdfast/v1/registry_workers.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"\x94\x03\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
@@ -454,21 +562,32 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\x04hung\x18\n" +
 	" \x01(\x04R\x04hung\x12%\n" +
 	"\flast_poll_ms\x18\v \x01(\x04H\x01R\n" +
-	"lastPollMs\x88\x01\x01B\x12\n" +
+	"lastPollMs\x88\x01\x01\x12F\n" +
+	"\x10handler_versions\x18\f \x03(\v2\x1b.holdfast.v1.HandlerVersionR\x0fhandlerVersionsB\x12\n" +
 	"\x10_last_contact_msB\x0f\n" +
-	"\r_last_poll_ms\"u\n" +
+	"\r_last_poll_ms\"\xcf\x01\n" +
+	"\x13HandlerVersionCount\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1e\n" +
+	"\n" +
+	"unfinished\x18\x03 \x01(\x04R\n" +
+	"unfinished\x12\"\n" +
+	"\funsuccessful\x18\x04 \x01(\x04R\funsuccessful\x12\x18\n" +
+	"\aworkers\x18\x05 \x01(\x04R\aworkers\x12,\n" +
+	"\x12needs_newer_worker\x18\x06 \x01(\bR\x10needsNewerWorker\"u\n" +
 	"\x12ListWorkersRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x125\n" +
 	"\n" +
-	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\xfd\x01\n" +
+	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\xca\x02\n" +
 	"\x13ListWorkersResponse\x12-\n" +
 	"\aworkers\x18\x01 \x03(\v2\x13.holdfast.v1.WorkerR\aworkers\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12\x1a\n" +
 	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x122\n" +
 	"\bunserved\x18\x04 \x03(\v2\x16.holdfast.v1.WorkCountR\bunserved\x124\n" +
 	"\tunmatched\x18\x05 \x03(\v2\x16.holdfast.v1.WorkCountR\tunmatched\x12\x1b\n" +
-	"\twith_hung\x18\x06 \x01(\x04R\bwithHung\"\xba\x01\n" +
+	"\twith_hung\x18\x06 \x01(\x04R\bwithHung\x12K\n" +
+	"\x10handler_versions\x18\a \x03(\v2 .holdfast.v1.HandlerVersionCountR\x0fhandlerVersions\"\xba\x01\n" +
 	"\x13ReportWorkerRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
@@ -490,28 +609,32 @@ func file_holdfast_v1_registry_workers_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_registry_workers_proto_rawDescData
 }
 
-var file_holdfast_v1_registry_workers_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_holdfast_v1_registry_workers_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_holdfast_v1_registry_workers_proto_goTypes = []any{
 	(*Worker)(nil),               // 0: holdfast.v1.Worker
-	(*ListWorkersRequest)(nil),   // 1: holdfast.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),  // 2: holdfast.v1.ListWorkersResponse
-	(*ReportWorkerRequest)(nil),  // 3: holdfast.v1.ReportWorkerRequest
-	(*ReportWorkerResponse)(nil), // 4: holdfast.v1.ReportWorkerResponse
-	(ReadLevel)(0),               // 5: holdfast.v1.ReadLevel
-	(*WorkCount)(nil),            // 6: holdfast.v1.WorkCount
-	(*LeaseOwnerIdentity)(nil),   // 7: holdfast.v1.LeaseOwnerIdentity
+	(*HandlerVersionCount)(nil),  // 1: holdfast.v1.HandlerVersionCount
+	(*ListWorkersRequest)(nil),   // 2: holdfast.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),  // 3: holdfast.v1.ListWorkersResponse
+	(*ReportWorkerRequest)(nil),  // 4: holdfast.v1.ReportWorkerRequest
+	(*ReportWorkerResponse)(nil), // 5: holdfast.v1.ReportWorkerResponse
+	(*HandlerVersion)(nil),       // 6: holdfast.v1.HandlerVersion
+	(ReadLevel)(0),               // 7: holdfast.v1.ReadLevel
+	(*WorkCount)(nil),            // 8: holdfast.v1.WorkCount
+	(*LeaseOwnerIdentity)(nil),   // 9: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_registry_workers_proto_depIdxs = []int32{
-	5, // 0: holdfast.v1.ListWorkersRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	0, // 1: holdfast.v1.ListWorkersResponse.workers:type_name -> holdfast.v1.Worker
-	6, // 2: holdfast.v1.ListWorkersResponse.unserved:type_name -> holdfast.v1.WorkCount
-	6, // 3: holdfast.v1.ListWorkersResponse.unmatched:type_name -> holdfast.v1.WorkCount
-	7, // 4: holdfast.v1.ReportWorkerRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	6, // 0: holdfast.v1.Worker.handler_versions:type_name -> holdfast.v1.HandlerVersion
+	7, // 1: holdfast.v1.ListWorkersRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	0, // 2: holdfast.v1.ListWorkersResponse.workers:type_name -> holdfast.v1.Worker
+	8, // 3: holdfast.v1.ListWorkersResponse.unserved:type_name -> holdfast.v1.WorkCount
+	8, // 4: holdfast.v1.ListWorkersResponse.unmatched:type_name -> holdfast.v1.WorkCount
+	1, // 5: holdfast.v1.ListWorkersResponse.handler_versions:type_name -> holdfast.v1.HandlerVersionCount
+	9, // 6: holdfast.v1.ReportWorkerRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_workers_proto_init() }
@@ -529,7 +652,7 @@ func file_holdfast_v1_registry_workers_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_registry_workers_proto_rawDesc), len(file_holdfast_v1_registry_workers_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1266,6 +1266,43 @@ func (d *decoder) handlerVersion(m *pb.HandlerVersion) registry.HandlerVersion {
 	}
 }
 
+func HandlerVersionCountToPB(in registry.HandlerVersionCount) *pb.HandlerVersionCount {
+	return handlerVersionCountToPB(&in)
+}
+
+func HandlerVersionCountFromPB(m *pb.HandlerVersionCount) (registry.HandlerVersionCount, error) {
+	return decode(m, "handlerVersionCount", (*decoder).handlerVersionCount)
+}
+
+func handlerVersionCountToPB(in *registry.HandlerVersionCount) *pb.HandlerVersionCount {
+	out := new(pb.HandlerVersionCount)
+	fillHandlerVersionCount(out, in)
+	return out
+}
+
+func fillHandlerVersionCount(out *pb.HandlerVersionCount, in *registry.HandlerVersionCount) {
+	out.Kind = in.Kind
+	out.Version = in.Version
+	out.Unfinished = in.Unfinished
+	out.Unsuccessful = in.Unsuccessful
+	out.Workers = in.Workers
+	out.NeedsNewerWorker = in.NeedsNewerWorker
+}
+
+func (d *decoder) handlerVersionCount(m *pb.HandlerVersionCount) registry.HandlerVersionCount {
+	if m == nil {
+		return registry.HandlerVersionCount{}
+	}
+	return registry.HandlerVersionCount{
+		Kind:             m.Kind,
+		Version:          m.Version,
+		Unfinished:       m.Unfinished,
+		Unsuccessful:     m.Unsuccessful,
+		Workers:          m.Workers,
+		NeedsNewerWorker: m.NeedsNewerWorker,
+	}
+}
+
 func KindActivityToPB(in registry.KindActivity) *pb.KindActivity { return kindActivityToPB(&in) }
 
 func KindActivityFromPB(m *pb.KindActivity) (registry.KindActivity, error) {
@@ -3036,6 +3073,7 @@ func fillProcessListFilter(out *pb.ProcessListFilter, in *registry.ProcessListFi
 	out.Stuck = in.Stuck
 	out.Code = in.Code
 	out.Roots = in.Roots
+	out.HandlerVersion = in.HandlerVersion
 }
 
 func (d *decoder) processListFilter(m *pb.ProcessListFilter) registry.ProcessListFilter {
@@ -3058,6 +3096,7 @@ func (d *decoder) processListFilter(m *pb.ProcessListFilter) registry.ProcessLis
 		Stuck:             m.Stuck,
 		Code:              m.Code,
 		Roots:             m.Roots,
+		HandlerVersion:    m.HandlerVersion,
 	}
 }
 
@@ -4452,6 +4491,7 @@ func fillWorker(out *pb.Worker, in *registry.Worker) {
 	out.LastContactMs = in.LastContactMs
 	out.Hung = in.Hung
 	out.LastPollMs = in.LastPollMs
+	out.HandlerVersions = rows(in.HandlerVersions, fillHandlerVersion)
 }
 
 func (d *decoder) worker(m *pb.Worker) registry.Worker {
@@ -4459,17 +4499,18 @@ func (d *decoder) worker(m *pb.Worker) registry.Worker {
 		return registry.Worker{}
 	}
 	return registry.Worker{
-		Name:          m.Name,
-		Host:          m.Host,
-		Version:       m.Version,
-		Slots:         m.Slots,
-		PID:           m.Pid,
-		Kinds:         m.Kinds,
-		AllKinds:      m.AllKinds,
-		Running:       m.Running,
-		LastContactMs: m.LastContactMs,
-		Hung:          m.Hung,
-		LastPollMs:    m.LastPollMs,
+		Name:            m.Name,
+		Host:            m.Host,
+		Version:         m.Version,
+		Slots:           m.Slots,
+		PID:             m.Pid,
+		Kinds:           m.Kinds,
+		AllKinds:        m.AllKinds,
+		Running:         m.Running,
+		LastContactMs:   m.LastContactMs,
+		Hung:            m.Hung,
+		LastPollMs:      m.LastPollMs,
+		HandlerVersions: list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersion),
 	}
 }
 
@@ -6305,6 +6346,7 @@ func ListWorkersResponse(answer registry.WorkerList) *pb.ListWorkersResponse {
 	out.Unserved = rows(answer.Unserved, fillWorkCount)
 	out.Unmatched = rows(answer.Unmatched, fillWorkCount)
 	out.WithHung = answer.WithHung
+	out.HandlerVersions = rows(answer.HandlerVersions, fillHandlerVersionCount)
 	return out
 }
 
@@ -6316,6 +6358,7 @@ func ListWorkersResult(m *pb.ListWorkersResponse) (answer registry.WorkerList, e
 	answer.Unserved = list(d, m.Unserved, "unserved", (*decoder).workCount)
 	answer.Unmatched = list(d, m.Unmatched, "unmatched", (*decoder).workCount)
 	answer.WithHung = m.WithHung
+	answer.HandlerVersions = list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersionCount)
 	return answer, d.failure()
 }
 

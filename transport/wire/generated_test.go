@@ -43,6 +43,7 @@ var trips = []trip{
 	newTrip(FindingToPB, FindingFromPB),
 	newTrip(FinishToPB, FinishFromPB),
 	newTrip(HandlerVersionToPB, HandlerVersionFromPB),
+	newTrip(HandlerVersionCountToPB, HandlerVersionCountFromPB),
 	newTrip(KindActivityToPB, KindActivityFromPB),
 	newTrip(KindListToPB, KindListFromPB),
 	newTrip(LabelToPB, LabelFromPB),

@@ -28,11 +28,29 @@ func (c *Checker) Unserved(kinds []registry.WorkCount) {
 	}
 }
 
-// Unmatched is like [Checker.Unserved] for the jobs that need a newer worker than their kind has.
+// Unmatched is like [Checker.Unserved] for the jobs that need a newer client library.
 func (c *Checker) Unmatched(kinds []registry.WorkCount) {
 	for _, k := range kinds[:min(len(kinds), maxUnservedFindings)] {
-		c.add(registry.SeverityNotice, "workers", "", fmt.Sprintf("every worker of the kind %q is too old for some of its jobs (%d ready)", rules.CutText(k.Kind, maxKindBytes), k.Ready),
+		c.add(registry.SeverityNotice, "workers", "", fmt.Sprintf("no worker of the kind %q has the client library for some of its jobs (%d ready)", rules.CutText(k.Kind, maxKindBytes), k.Ready),
 			"start a worker with the current client library and the highest handler version that the kind has had")
+	}
+}
+
+// HandlerVersions reports the unfinished jobs whose handler version is above that of every worker. It
+// gives a command instead of their IDs, which a monitor may not see.
+func (c *Checker) HandlerVersions(counts []registry.HandlerVersionCount) {
+	counts = slices.DeleteFunc(slices.Clone(counts), func(v registry.HandlerVersionCount) bool { return !v.NeedsNewerWorker })
+	for _, v := range counts[:min(len(counts), maxUnservedFindings)] {
+		list := fmt.Sprint("holdfast job list --handler-version ", v.Version)
+		if len(v.Kind) <= maxKindBytes {
+			list += " --kind " + rules.ShellWord(v.Kind)
+		}
+		c.add(registry.SeverityNotice, "workers", "",
+			fmt.Sprintf("no worker is new enough for the jobs of the kind %q with handler version %d (%d unfinished)", rules.CutText(v.Kind, maxKindBytes), v.Version, v.Unfinished),
+			"start a worker with that version or a higher one; list the jobs with: "+list)
+	}
+	if more := len(counts) - maxUnservedFindings; more > 0 {
+		c.add(registry.SeverityNotice, "workers", "", fmt.Sprintf("more handler versions have jobs and no worker that is new enough: at least %d", more), "list them: holdfast worker list")
 	}
 }
 

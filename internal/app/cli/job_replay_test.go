@@ -34,7 +34,27 @@ func TestJobRelease_Lenient(t *testing.T) {
 		t.Errorf("the advice is out of date:\n%s", output)
 	}
 	d.ctx = context.WithValue(t.Context(), workerListKey{}, registry.WorkerList{Complete: true, Unmatched: []registry.WorkCount{{Kind: "order", Ready: 1}}})
-	d.sees("job get p", "need a higher handler version")
+	d.sees("job get p", "need a newer client library")
+
+	d.sees("job list --handler-version 2", "p order queued")
+	if output := d.sees("job list --handler-version 0"); strings.Contains(output, "order") {
+		t.Errorf("version 0 is taken for no filter:\n%s", output)
+	}
+	for _, version := range []string{"", "-1", "1001"} {
+		if got := d.runWith("", "job", "cancel", "--kind", "order", "--handler-version", version); got.code != 2 {
+			t.Errorf("--handler-version %q: %+v", version, got)
+		}
+	}
+	d.ctx = context.WithValue(t.Context(), workerListKey{}, registry.WorkerList{
+		Workers:  []registry.Worker{{Name: "w", Kinds: []string{"email", "order"}, HandlerVersions: []registry.HandlerVersion{{Kind: "order", Version: 1}}}},
+		Total:    1,
+		Complete: true,
+		HandlerVersions: []registry.HandlerVersionCount{
+			{Kind: "order", Version: 1, Unsuccessful: 3, Workers: 1}, {Kind: "order", Version: 2, Unfinished: 1, NeedsNewerWorker: true},
+		},
+	})
+	d.sees("job get p", "none is new enough")
+	d.sees("worker list", "email, order (v1)", "order 1 0 3 1", "order 2 1 0 0", "job list --kind order --handler-version 2")
 }
 
 func TestJobHistory_TraceOnlyInJSON(t *testing.T) {

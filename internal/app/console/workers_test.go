@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -36,19 +37,21 @@ func TestWorkersAndCutLists(t *testing.T) {
 	}
 	stub("ListWorkers", registry.WorkerList{Workers: []registry.Worker{}, Complete: true, Unmatched: []registry.WorkCount{{Kind: "order", Ready: 1}}})
 	b.open("workers")
-	b.see("order: no worker has the handler version or client library for 1 queued job")
+	b.see("order: no worker has the client library for 1 queued job")
 
 	// The times are since the last contact and since the last poll.
 	times := func(name string, running, contactMs, pollMs uint64) registry.Worker {
 		return registry.Worker{Name: name, Slots: 2, Running: running, LastContactMs: &contactMs, LastPollMs: &pollMs}
 	}
-	stub("ListWorkers", registry.WorkerList{Complete: true, Workers: []registry.Worker{
+	stranded := []registry.HandlerVersionCount{{Kind: "order", Version: 2, Unfinished: 1, Unsuccessful: 3, NeedsNewerWorker: true}}
+	stub("ListWorkers", registry.WorkerList{Complete: true, HandlerVersions: stranded, Workers: []registry.Worker{
 		times("polling", 0, 20_000, 0), times("full", 2, 9000, 600_000), times("draining", 1, 2000, 9000),
 		times("exited", 0, 4000, 4000), times("killed", 1, 4000, 4000), times("killed when full", 2, 40_000, 600_000),
 		{Name: "of an older leader", LastContactMs: new(uint64(50_000))}, {Name: "before the election", Running: 1},
 	}})
 	b.open("workers")
 	b.cells(".workers td.state", "Idle,Busy,Busy,Disconnected,Disconnected,Disconnected,Idle,Unknown")
+	b.see("order: no worker is new enough for 1 job of version 2")
 
 	counts := make([]registry.WorkCount, registry.MaxWorkCounts)
 	for i := range counts {
@@ -59,4 +62,26 @@ func TestWorkersAndCutLists(t *testing.T) {
 	b.see("Only the first 1,000 kinds")
 	b.open("workers")
 	b.accessible()
+}
+
+func TestWorkers_HandlerVersions(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, 1)
+	b := openBrowser(t, s.front.URL)
+	defer b.fine()
+	begin := func(id string, versions ...registry.HandlerVersion) {
+		s.submit(t, "order", id)
+		nodetest.Eventually(t, "the cluster has format 4", func() error {
+			_, err := s.ClaimNext(t.Context(), registry.ClaimNextRequest{Owner: worker, TTLMs: 600_000, Limit: 1, Kinds: []string{"order"}, Start: true, HandlerVersions: versions})
+			return err
+		})
+	}
+	begin("unversioned")
+	begin("versioned", registry.HandlerVersion{Kind: "order", Version: 2})
+	s.submit(t, "order", "fresh")
+	b.open("workers")
+	b.see("order (v2)")
+	b.cells(".versions td", "0,1,0,0,2,1,0,1")
+	b.open("processes?kind=order&version=0")
+	b.see("1 job matches", "unversioned")
 }

@@ -14,6 +14,9 @@ func ValidateFilter(f registry.ProcessListFilter) error {
 	if f.Status != 0 && !f.Status.Known() {
 		return invalid("filter.status", "status filter %q is not known", f.Status)
 	}
+	if f.HandlerVersion != nil && *f.HandlerVersion > MaxHandlerVersion {
+		return invalid("filter.handler_version", "filter.handler_version is %d: give 0 to %d", *f.HandlerVersion, MaxHandlerVersion)
+	}
 	if err := cmp.Or(ValidateString("filter.kind", f.Kind), validateLabels("filter.labels", f.Labels),
 		validateStrings(text{"filter.id_prefix", f.IDPrefix}, text{"filter.owner", f.Owner}, text{"filter.caused_by", f.CausedBy}, text{"filter.code", f.Code})); err != nil {
 		return err

@@ -70,6 +70,9 @@ func DescribeBulk(spec registry.BulkSpec) string {
 	for _, label := range f.Labels {
 		add(true, "label %s=%s", label.Key, label.Value)
 	}
+	if f.HandlerVersion != nil {
+		add(true, "handler version %d", *f.HandlerVersion)
+	}
 	add(f.Stuck, "stuck")
 	add(f.Roots, "roots only")
 	add(f.Waiting != nil && *f.Waiting, "with a wait")

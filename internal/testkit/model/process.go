@@ -178,6 +178,9 @@ func (s *State) matches(f registry.ProcessListFilter, p *Process) bool {
 	if f.Code != "" && f.Code != code {
 		return false
 	}
+	if version := f.HandlerVersion; version != nil && (*version != p.Runs.HandlerVersion || *version == 0 && !p.hasItsVersion()) {
+		return false
+	}
 	if !strings.HasPrefix(p.Registration.ID, f.IDPrefix) || f.Owner != "" && !(s.live(p.Lease) && p.Lease.Owner.OwnerID == f.Owner) ||
 		f.CausedBy != "" && p.cause() != f.CausedBy || f.Roots && !p.isListedAsRoot() {
 		return false

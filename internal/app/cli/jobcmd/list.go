@@ -43,6 +43,7 @@ that is safe to open in a spreadsheet). Both print as they read, and have no tim
   holdfast {job} list --status any --limit 20
   holdfast {job} list --status failed --output json
   holdfast {job} list --kind email --label team=mail
+  holdfast {job} list --kind order --handler-version 1
   holdfast {job} list --owner worker-1
   holdfast {job} list --status failed --ended-within 1h
   holdfast {job} list --status failed --code no_such_customer

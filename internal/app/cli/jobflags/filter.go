@@ -1,7 +1,9 @@
 package jobflags
 
 import (
+	"fmt"
 	"reflect"
+	"strconv"
 	"strings"
 	"time"
 
@@ -9,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -32,6 +35,7 @@ func (f *Filter) Bind(flags *pflag.FlagSet, n cmdline.Subject) {
 	flags.StringVar(&f.Base.CausedBy, "caused-by", "", n.Expand("filter by the `id` of the parent {job}"))
 	flags.BoolVar(&f.Base.Roots, "roots", false, n.Expand("omit the children of other {jobs}, except detached ones"))
 	flags.StringVar(&f.Base.Code, "code", "", "filter by error `code`: of the final failure or, if unfinished, of the attempt or step that is being retried")
+	flags.Var(versionFlag{&f.Base.HandlerVersion}, "handler-version", n.Expand("filter by handler `version`; 0 selects the {jobs} that a handler without a version has begun"))
 	flags.DurationVar(&f.registered, "registered-within", 0, "filter by registration within the last `duration`, for example 24h")
 	flags.DurationVar(&f.ended, "ended-within", 0, "filter by finish time within the last `duration`; selects only finished ones")
 }
@@ -87,4 +91,25 @@ func (f *Filter) Read() registry.ProcessListFilter {
 		filter.Labels = append(filter.Labels, registry.Label{Key: strings.TrimSpace(key), Value: strings.TrimSpace(value)})
 	}
 	return filter
+}
+
+// versionFlag is a handler version, which is nil unless it is given, because 0 is a version too.
+type versionFlag struct{ version **uint32 }
+
+func (f versionFlag) Type() string { return "uint32" }
+
+func (f versionFlag) String() string {
+	if *f.version == nil {
+		return ""
+	}
+	return fmt.Sprint(**f.version)
+}
+
+func (f versionFlag) Set(text string) error {
+	version, err := strconv.ParseUint(text, 0, 32)
+	if err != nil || version > rules.MaxHandlerVersion {
+		return fmt.Errorf("give a number from 0 to %d", rules.MaxHandlerVersion)
+	}
+	*f.version = new(uint32(version))
+	return nil
 }

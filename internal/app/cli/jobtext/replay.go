@@ -2,6 +2,7 @@ package jobtext
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -18,8 +19,15 @@ func handlerVersionRow(t *ui.Table, r *registry.ProcessRecord) {
 	}
 }
 
-// needsNewerWorker reports whether some workers of a job's kind may be too old for it.
-func needsNewerWorker(r *registry.ProcessRecord) bool {
+// needsNewerWorker reports whether all workers have a lower handler version than an unfinished job.
+func needsNewerWorker(r *registry.ProcessRecord, ofItsKind []registry.HandlerVersionCount) bool {
+	return slices.ContainsFunc(ofItsKind, func(c registry.HandlerVersionCount) bool {
+		return c.Version == r.Runs.HandlerVersion && c.NeedsNewerWorker
+	})
+}
+
+// mayNeedNewerLibrary reports whether the client library of some workers may be too old for a job.
+func mayNeedNewerLibrary(r *registry.ProcessRecord) bool {
 	return r.Runs.HandlerVersion > 0 || r.Parent != nil && r.Parent.KeyID != ""
 }
 

@@ -98,8 +98,10 @@ func LiveRows(ctx context.Context, t *ui.Table, s remote.Server, r registry.Proc
 	switch list, err := ListWorkers(ctx, s, registry.WorkerQuery{Kind: r.Identity.Kind, Limit: 1}); {
 	case len(list.Unserved) > 0:
 		t.Row("worker", NoWorkerText)
-	case len(list.Unmatched) > 0 && r.View.Phase == registry.PhaseQueued && needsNewerWorker(&r):
-		t.Row("worker", "some queued jobs of this kind need a higher handler version or a newer client library than any worker has")
+	case needsNewerWorker(&r, list.HandlerVersions):
+		t.Row("worker", "none is new enough for this job's handler version")
+	case len(list.Unmatched) > 0 && r.View.Phase == registry.PhaseQueued && mayNeedNewerLibrary(&r):
+		t.Row("worker", "some queued jobs of this kind need a newer client library than any worker has")
 	case err == nil && list.Total == 0 && !list.Complete:
 		t.Row("worker", "none is known for this kind yet; the leader may not have heard from all workers")
 	}

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -33,7 +32,7 @@ func (g *group) workerList() *cobra.Command {
 	var query registry.WorkerQuery
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the connected workers",
+		Short: "List the connected workers, and the handler versions in use",
 		Long: `Lists the workers that are waiting for a job, are running one, or have called in the last 90
 seconds, followed by the kinds of jobs that none of them has asked for.
 
@@ -41,7 +40,16 @@ SLOTS shows the jobs that a worker is running, and how many it can run at once. 
 version 0.2.0 or older, and most HTTP workers, report neither their capacity nor their version,
 and may be silent for a minute while they wait for a job. A hung handler has not returned although
 its attempt is over. Restart a worker that has some: it gives only a limited number of their slots
-to other jobs.`,
+to other jobs.
+
+A second table counts the jobs and workers of each handler version, for the kinds that have versions:
+
+  UNFINISHED    jobs that still need the code for this version
+  UNSUCCESSFUL  failed, canceled or abandoned jobs, which need it if they are continued
+  WORKERS       workers that give this version to new jobs
+
+These kinds no longer need the code for any other version. A job has no version until a handler
+begins it. "job list --kind KIND --handler-version N" lists the jobs.`,
 		Example: "  holdfast worker list\n  holdfast worker list --kind email --output json",
 		Args:    cobra.NoArgs,
 		RunE: g.conn.Calls(func(ctx context.Context, s remote.Server, _ []string) error {
@@ -52,17 +60,20 @@ to other jobs.`,
 			if list.Workers == nil {
 				list.Workers = []registry.Worker{}
 			}
-			return g.term.Emit(list, func(t *ui.Table) { workerRows(t, &list) })
+			return g.term.Emit(list, func(t *ui.Table) {
+				workerRows(t, &list)
+				g.versionRows(t, list.HandlerVersions)
+			})
 		}),
 	}
-	cmd.Flags().StringVar(&query.Kind, "kind", "", "only workers that accept this `kind` of job")
+	cmd.Flags().StringVar(&query.Kind, "kind", "", "only the workers and handler versions of this `kind` of job")
 	return cmd
 }
 
 func workerRows(t *ui.Table, list *registry.WorkerList) {
 	t.Header(int(list.Total), "no workers are known", "NAME", "HOST", "VERSION", "SLOTS", "LAST CONTACT", "KINDS")
 	for _, w := range list.Workers {
-		slots, contact, kinds := "?", "-", strings.Join(w.Kinds, ", ")
+		slots, contact := "?", "-"
 		if w.Slots > 0 {
 			slots = ui.Number(w.Slots)
 		}
@@ -72,10 +83,7 @@ func workerRows(t *ui.Table, list *registry.WorkerList) {
 		if w.LastContactMs != nil {
 			contact = ui.Since(0, *w.LastContactMs) + " ago"
 		}
-		if w.AllKinds {
-			kinds = "(all)"
-		}
-		t.Row(w.Name, cmp.Or(w.Host, "-"), cmp.Or(w.Version, "-"), ui.Number(w.Running)+"/"+slots, contact, kinds)
+		t.Row(w.Name, cmp.Or(w.Host, "-"), cmp.Or(w.Version, "-"), ui.Number(w.Running)+"/"+slots, contact, kindsOf(&w))
 	}
 	if uint64(len(list.Workers)) < list.Total {
 		t.Line(fmt.Sprintf("showing %d of %d workers: narrow the list with --kind", len(list.Workers), list.Total))
@@ -85,6 +93,6 @@ func workerRows(t *ui.Table, list *registry.WorkerList) {
 	}
 	jobtext.UnservedLines(t, list.Unserved)
 	for _, c := range list.Unmatched {
-		t.Line(ui.OneLine(ui.Shorten(c.Kind, ui.MaxNameBytes)) + ": no worker has the handler version or client library for " + ui.Count(int(c.Ready), "queued job"))
+		t.Line(ui.OneLine(ui.Shorten(c.Kind, ui.MaxNameBytes)) + ": no worker has the client library for " + ui.Count(int(c.Ready), "queued job"))
 	}
 }

@@ -15,7 +15,7 @@ const moments = { registered: 'Submission time', ended: 'Finish time' }
 const texts = { kind: 'kind', id: 'id_prefix', owner: 'owner', cause: 'caused_by', code: 'code' }
 
 // These filters look for particular processes, which may well be children.
-const wantsRoots = (params) => !['id', 'owner', 'cause', 'look'].some((name) => params.get(name))
+const wantsRoots = (params) => !['id', 'owner', 'cause', 'version', 'look'].some((name) => params.get(name))
 
 // A bulk operation can select roots only from format 3 on, and a list shows what one would select.
 let hasRoots = false
@@ -34,6 +34,7 @@ export function queryOf(params) {
   const filter = { status: oneOf(params, 'status', statuses, look || moment === 'ended' || params.get('id') || params.get('cause') ? 'any' : 'running') }
   for (const [name, member] of Object.entries(texts)) if (params.get(name)) filter[member] = params.get(name)
   if (oneOf(params, 'roots', { 0: 'all', 1: 'roots only' }, '0') === '1') filter.roots = true
+  if (params.get('version')) filter.handler_version = versionOf(params)
   if (params.get('label')) filter.labels = labelOf(params.get('label'))
   const since = Math.max(instant(params, 'since'), lastBegins(params))
   if (since) filter[`${moment}_since_ms`] = since
@@ -56,6 +57,13 @@ function oneOf(params, name, choices, usual) {
   return Object.hasOwn(choices, value) ? value : unreadable(params, name, `one of: ${Object.keys(choices).join(', ')}`)
 }
 
+const highestVersion = 1000
+
+function versionOf(params) {
+  const text = params.get('version')
+  return /^\d+$/.test(text) && Number(text) <= highestVersion ? Number(text) : unreadable(params, 'version', `a number from 0 to ${highestVersion}`)
+}
+
 // instant is 0 for no bound, and so at least 1 for a bound.
 function instant(params, name) {
   if (!params.get(name)) return 0
@@ -72,7 +80,7 @@ function lastBegins(params) {
 // in the reader's zone.
 const local = (ms) => ms ? new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19).replace(/:00$/, '') : ''
 
-const rare = ['id', 'owner', 'cause', 'time', 'since', 'until']
+const rare = ['id', 'owner', 'cause', 'version', 'time', 'since', 'until']
 
 export function queryForm(query, params, kinds) {
   const text = (name, placeholder, more) => h('input', { name, placeholder, value: toField(params.get(name) ?? ''), autocomplete: 'off', spellcheck: 'false', autocapitalize: 'off', ...more })
@@ -99,6 +107,7 @@ export function queryForm(query, params, kinds) {
       field('ID prefix', text('id', 'any')),
       field('Worker', text('owner', 'any')),
       field('Caused by', text('cause', 'job ID')),
+      field('Handler version', text('version', 'any', { inputmode: 'numeric' })),
       field('Time range applies to', choice('time', moments, params.get('time') || 'registered')),
       field(`From (${zone(instant(params, 'since') || now())})`, time('since')),
       field(`Until (${zone(instant(params, 'until') || now())})`, time('until')))),

@@ -1,4 +1,4 @@
-// The workers that the leader knows, and the kinds that none of them has asked for.
+// The workers that the leader knows, the kinds that none of them has asked for, and the handler versions in use.
 
 import { optional, read, readKept } from './api.js'
 import { h, narrow, table } from './dom.js'
@@ -24,8 +24,9 @@ export async function unserved(kind = '') {
 
 export const load = (params) => read('ListWorkers', { kind: params.get('kind') ?? '', limit: mostWorkers })
 
-export function show({ workers, total, complete, unserved: kinds = [], unmatched = [] }, params) {
+export function show({ workers, total, complete, unserved: kinds = [], unmatched = [], handler_versions: versions = [] }, params) {
   const kind = params.get('kind')
+  const stranded = versions.filter((counts) => counts.needs_newer_worker)
   return [
     h('section', { class: 'lead short' }, h('h1', {}, kind ? `Workers: ${short(kind)}` : 'Workers'),
       !complete && h('p', {}, 'The list may be incomplete: a new leader needs 90 seconds to hear from all workers, and longer for older ones that are busy.')),
@@ -33,13 +34,43 @@ export function show({ workers, total, complete, unserved: kinds = [], unmatched
       h('ul', { class: 'around' }, kinds.map(({ kind, ready, waiting }) => h('li', { 'data-key': kind, 'data-row': true },
         h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), ': ', h('em', {}, noWorker), `. ${number(ready)} queued, ${number(waiting)} waiting.`)))),
       kinds.length === mostKinds && h('p', { class: 'more' }, `Only the first ${number(mostKinds)} are shown.`)),
-    unmatched.length > 0 && h('section', { 'data-key': 'unmatched' }, h('h2', {}, 'Jobs that need a newer worker'),
-      h('ul', { class: 'around' }, unmatched.map(({ kind, ready }) => h('li', { 'data-key': kind, 'data-row': true },
-        h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), `: no worker has the handler version or client library for ${count(ready, 'queued job')}.`))))),
+    stranded.length + unmatched.length > 0 && h('section', { 'data-key': 'unmatched' }, h('h2', {}, 'Jobs that need a newer worker'),
+      h('ul', { class: 'around' },
+        stranded.map((counts) => h('li', { 'data-key': `${counts.version} ${counts.kind}`, 'data-row': true },
+          h('p', {}, h('a', { href: versionAddress(counts) }, short(counts.kind)), `: no worker is new enough for ${count(counts.unfinished, 'job')} of version ${counts.version}.`))),
+        unmatched.map(({ kind, ready }) => h('li', { 'data-key': `library ${kind}`, 'data-row': true },
+          h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), `: no worker has the client library for ${count(ready, 'queued job')}.`))))),
     workers?.length > 0 ? h('section', { 'data-key': 'workers' }, h('h2', {}, tally(workers)),
       table({ class: 'list workers', 'aria-label': 'Workers' }, columns, workers.map(row))) : h('p', { class: 'empty' }, 'No workers are known.'),
     total > workers?.length && h('p', { class: 'more' }, `Showing ${number(workers.length)} of ${count(total, 'worker')}. Choose a kind, or run `, h('code', {}, 'holdfast worker list'), '.'),
+    versions.length > 0 && h('section', { 'data-key': 'versions' }, h('h2', {}, 'Handler versions'),
+      h('div', { class: 'numbers versions', role: 'region', 'aria-label': 'Table of handler versions', tabindex: 0 },
+        table({ 'aria-label': 'Handler versions' }, versionColumns, versions.map(versionRow))),
+      h('p', { class: 'more' }, 'These kinds no longer need the code for any other version. An unsuccessful job needs its version only if it is continued.'),
+      versions.length >= mostKinds && h('p', { class: 'more' }, 'Only the first kinds are shown. Choose a kind.')),
   ]
+}
+
+const versionColumns = [['Kind'], ['Version'], ['Unfinished'], ['Unsuccessful'], ['Workers']]
+
+const versionAddress = ({ kind, version }) => `processes?kind=${encodeURIComponent(kind)}&version=${version}`
+
+function versionRow(counts) {
+  const { kind, version, unfinished, unsuccessful, workers, needs_newer_worker: stranded } = counts
+  const jobs = (n, status) => n > 0 ? h('a', { href: `${versionAddress(counts)}&status=${status}` }, number(n)) : '0'
+  return h('tr', { 'data-key': `${version} ${kind}`, 'data-row': true },
+    h('th', { scope: 'row' }, h('a', { href: `workers?kind=${encodeURIComponent(kind)}`, title: visible(kind) }, short(kind, narrow.matches ? 12 : 34))),
+    h('td', {}, String(version)),
+    h('td', {}, jobs(unfinished, 'running')),
+    // No status selects just the unsuccessful jobs. This order shows the finished ones first.
+    h('td', {}, jobs(unsuccessful, 'any&order=ended')),
+    h('td', { class: stranded && 'alarm' }, number(workers)))
+}
+
+// declared is what follows a kind in a worker's row, such as " (v2)".
+function declared({ handler_versions: all = [] }, kind) {
+  const versions = all.filter((handler) => handler.kind === kind).map(({ version }) => `v${version}`)
+  return versions.length > 0 && ` (${versions.join(', ')})`
 }
 
 const columns = [['Name', 'id'], ['State', 'state'], ['Kinds', 'told'], ['Slots in use', 'slots'], ['Host', 'host'], ['Client version', 'version'], ['Last contact', 'when']]
@@ -77,7 +108,7 @@ function row(worker) {
     h('th', { scope: 'row', class: 'id' }, h('a', { href: `processes?owner=${encodeURIComponent(name)}`, title: visible(name) }, short(name, narrow.matches ? 28 : 34))),
     h('td', { class: 'state' },
       h('svg', { class: `mark ${marks[state] ?? ''}`, viewBox: '0 0 16 16', 'aria-hidden': 'true' }, gone ? h('path', { d: 'M3.5 8h9' }) : h('circle', { cx: 8, cy: 8, r: 4.5 })), state),
-    h('td', { class: 'told' }, all ? 'all' : kinds.flatMap((kind, i) => [i > 0 && ', ', h('a', { href: `workers?kind=${encodeURIComponent(kind)}` }, short(kind))]),
+    h('td', { class: 'told' }, all ? 'all' : kinds.flatMap((kind, i) => [i > 0 && ', ', h('a', { href: `workers?kind=${encodeURIComponent(kind)}` }, short(kind)), declared(worker, kind)]),
       hung > 0 && h('p', { class: 'alarm' }, `${count(hung, 'hung handler')}: read its log, and restart it`)),
     h('td', { class: 'slots' }, gone ? running > 0 && `holds ${number(running)}` : used),
     h('td', { class: 'host' }, host ? short(host) : 'unknown'),
