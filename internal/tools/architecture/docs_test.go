@@ -137,6 +137,7 @@ func testsOf(sources map[string]string) map[string]bool {
 }
 
 func missingTests(document string, tests map[string]bool) []string {
+	document = goBlock.ReplaceAllString(document, "") // code that declares a test does not cite one
 	var missing []string
 	named := 0
 	for _, match := range testName.FindAllStringSubmatch(document, -1) {
