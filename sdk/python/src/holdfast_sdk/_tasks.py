@@ -5,6 +5,7 @@ that sends the request whose reply the job waits for.
 """
 
 import asyncio
+import inspect
 import sys
 import threading
 from collections.abc import Iterable, Iterator
@@ -27,6 +28,7 @@ _JOINS = {
     "asyncio.taskgroups": ("__aexit__", "_aexit"),
     "anyio._backends._asyncio": ("__aexit__",),
 }
+_SHIELD_CALLBACK = "shield.<locals>._outer_done_callback"
 
 
 class Tasks:
@@ -93,7 +95,16 @@ class Tasks:
         if any(self.branches.timeouts_around(task)):
             return False
         module = frame.f_globals.get("__name__")
-        return module in ("asyncio.locks", "asyncio.queues") or self._is_join(frame, proof=True)
+        if module in ("asyncio.locks", "asyncio.queues") or self._follows_tasks(awaited):
+            return True
+        if not self._is_join(frame, proof=False) or frame.f_locals.get("timeout") is not None:
+            return False
+        return all(map(self._follows_tasks, frame.f_locals.get("fs", ())))
+
+    def _follows_tasks(self, future: "asyncio.Future[Any]") -> bool:
+        """Looks through `gather` and `shield`, which the OpenAI Agents SDK puts around tasks."""
+        inner = getattr(future, "_children", None) or _shielded_by(future)
+        return all(map(self._follows_tasks, inner)) if inner else self._tracks([future])
 
     def busy_step(self) -> str | None:
         """Returns a step whose function is doing something besides waiting, if there is one."""
@@ -120,6 +131,8 @@ class Tasks:
             return True
         if gathered := getattr(awaited, "_children", None):
             return self._tracks(gathered)
+        if not proof and (shielded := _shielded_by(awaited)):
+            return self._tracks(shielded)
         return self._is_join(innermost_frame(task), proof)
 
     def _is_join(self, join: FrameType | None, proof: bool) -> bool:
@@ -145,6 +158,14 @@ class Tasks:
         for _ in range(_SETTLE_ITERATIONS):
             if self._frames:
                 await asyncio.sleep(0)
+
+
+def _shielded_by(future: "asyncio.Future[Any]") -> "list[asyncio.Future[Any]]":
+    """Only the closure of a shield's callback has its task. Without that, its caller is busy."""
+    callbacks = (callback for callback, _ in getattr(future, "_callbacks", None) or ())
+    shields = (each for each in callbacks if getattr(each, "__qualname__", "") == _SHIELD_CALLBACK)
+    variables = (inspect.getclosurevars(each).nonlocals for each in shields)
+    return [each["inner"] for each in variables if "inner" in each]
 
 
 class _TaskFactory:
