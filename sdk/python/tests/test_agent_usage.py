@@ -111,7 +111,7 @@ def test_the_estimate_has_the_input_and_max_tokens(app, kind, result, prompt, es
 
 @pytest.mark.parametrize("headers", [{"retry-after": "1"}, None])
 def test_a_429_pauses_the_first_key_and_costs_nothing(app, kind, start, headers, monkeypatch):
-    monkeypatch.setattr(pydantic_ai, "_DEFAULT_PAUSE_SECONDS", 0.4)
+    monkeypatch.setattr(pydantic_ai, "DEFAULT_PAUSE_SECONDS", 0.4)
     times = []
 
     def respond(messages, info):

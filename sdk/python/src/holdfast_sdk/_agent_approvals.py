@@ -7,7 +7,7 @@ record wins: a question that was asked is obeyed, and a call that has run is not
 import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, NoReturn
+from typing import Any
 
 from pydantic_ai import DeferredToolRequests, DeferredToolResults, RunContext, ToolDenied
 from pydantic_ai.capabilities import AbstractCapability, CapabilityOrdering
@@ -15,16 +15,13 @@ from pydantic_ai.exceptions import ApprovalRequired, SkipToolExecution
 from pydantic_ai.messages import ToolCallPart
 from pydantic_ai.toolsets import ToolsetTool, WrapperToolset
 
-from . import _steps
 from ._agent_replay import ToolCall
+from ._agent_steps import EXPIRED, abort_without_timeout, ask_approval, why_not_shown
 from ._agent_tasks import run_on
-from ._attempt import attempt_of
-from ._errors import StepError, text_of, truncate
+from ._errors import text_of, truncate
 from ._frames import Position, position
-from ._prompts import MAX_TITLE_BYTES, Prompt, encode_payload
+from ._prompts import MAX_TITLE_BYTES
 from ._values import Duration
-
-_EXPIRED = "The tool call was not approved in time."
 
 
 class Approvals(AbstractCapability[Any]):
@@ -72,26 +69,15 @@ class Approvals(AbstractCapability[Any]):
             return True
         # These are recorded. The validated arguments have defaults, which may differ in a replay.
         arguments = part.args_as_dict()
-        try:
-            encode_payload(arguments)
-        except ValueError as error:  # the model has chosen them, so it gets the error
-            return ToolDenied(f"The tool call cannot be shown to a person for approval: {error}.")
+        if problem := why_not_shown(arguments):
+            return ToolDenied(problem)
         return await self._ask(call, _title_of(part.tool_name, metadata), arguments)
 
     async def _ask(self, call: ToolCall, title: str, payload: object) -> bool | ToolDenied:
         if self._timeout is None:
-            _abort(call)
-        where, name = call.where, call.question_name
-        prompt = Prompt(title=title, payload=payload, validate=True)
-        try:
-            approved: bool = await _steps.ask(
-                attempt_of(where.frame), where, name, bool, lambda _: None, self._timeout, prompt
-            )
-        except StepError as error:
-            if error.code != "no_answer":
-                raise
-            return ToolDenied(_EXPIRED)
-        return approved
+            abort_without_timeout(call.where, call.question_name)
+        answer = await ask_approval(call.where, call.question_name, self._timeout, title, payload)
+        return ToolDenied(EXPIRED) if answer is None else answer
 
     async def guard(self, running: ToolCall, step: str, approved: bool) -> None:
         """Precedes the step of a tool, and raises unless its question, if any, has the answer true.
@@ -107,14 +93,14 @@ class Approvals(AbstractCapability[Any]):
                 raise ApprovalRequired  # so that it is asked in its recorded place
             await self._ask(call, "", None)
         if question.get("value") is not True:
-            raise SkipToolExecution(ToolDenied(_EXPIRED) if "error" in question else ToolDenied())
+            raise SkipToolExecution(ToolDenied(EXPIRED) if "error" in question else ToolDenied())
 
     async def check_unanswered(self, where: Position, requests: DeferredToolRequests) -> None:
         """Keeps a run from ending with a request that has become a question before."""
         for part in requests.approvals:
             call = ToolCall(where, self.agent_name, part.tool_call_id)
             if call.question is not None and not call.asked:
-                _abort(call)
+                abort_without_timeout(call.where, call.question_name)
 
 
 @dataclass
@@ -139,12 +125,3 @@ def _title_of(tool: str, metadata: Mapping[str, Any]) -> str:
     """The metadata is not in the payload, because a replay may compute another."""
     notes = ", ".join(f"{name}: {text_of(value)}" for name, value in metadata.items())
     return truncate(f"{tool} ({notes})" if notes else tool, MAX_TITLE_BYTES)
-
-
-def _abort(call: ToolCall) -> NoReturn:
-    attempt_of(call.where.frame).abort(
-        call.where,
-        "step_changed",
-        f"the job has asked {call.question_name!r} for the approval of a tool call, but the agent"
-        " has no approval_timeout: keep that option for jobs in flight",
-    )

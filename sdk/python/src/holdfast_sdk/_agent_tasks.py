@@ -1,4 +1,4 @@
-"""Runs the step of a Pydantic AI agent on the agent's event loop, and lets its threads finish."""
+"""Runs the step of an agent on the agent's event loop, and lets its threads finish."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine
@@ -13,6 +13,8 @@ T = TypeVar("T")
 # renames one, a cancellation no longer waits for the tool.
 _EXECUTOR_CALL = "pydantic_ai._utils.run_in_executor"
 _ANYIO_CALL = "anyio._backends._asyncio.run_sync_in_worker_thread"
+# The same for the OpenAI Agents SDK.
+_OPENAI_CALLS = ["agents.tool._on_invoke_tool_impl", "asyncio.threads.to_thread"]
 
 
 async def run_on(
@@ -97,6 +99,7 @@ def _awaited_thread(task: "asyncio.Task[Any]") -> "asyncio.Future[Any] | None":
     while frame := getattr(coroutine, "cr_frame", None):
         calls.append(f"{frame.f_globals.get('__name__')}.{frame.f_code.co_name}")
         coroutine = coroutine.cr_await
-    if _EXECUTOR_CALL in calls and calls[-1] in (_EXECUTOR_CALL, _ANYIO_CALL):
+    in_pydantic_ai = _EXECUTOR_CALL in calls and calls[-1] in (_EXECUTOR_CALL, _ANYIO_CALL)
+    if in_pydantic_ai or calls[-2:] == _OPENAI_CALLS:
         return getattr(task, "_fut_waiter", None)
     return None

@@ -14,11 +14,10 @@ from pydantic_ai.messages import (
 )
 from pydantic_ai.models import ModelRequestParameters
 
+from ._agent_steps import BYTES_PER_TOKEN, FILE_TOKENS, estimate_for, token_units
+
 MONEY = "microdollars"
 
-_BYTES_PER_TOKEN = 4
-_FILE_TOKENS = 1500
-_DEFAULT_OUTPUT_TOKENS = 1024
 # The fields of a message's parts that the model reads.
 _TEXT_FIELDS = ("content", "tool_name", "args")
 
@@ -26,14 +25,14 @@ _TEXT_FIELDS = ("content", "tool_name", "args")
 def estimate_of(
     messages: Sequence[ModelMessage], offer: ModelRequestParameters, max_tokens: int | None
 ) -> dict[str, int]:
-    return _units(_input_tokens(messages, offer), int(max_tokens or _DEFAULT_OUTPUT_TOKENS))
+    return estimate_for(_input_bytes(messages, offer), max_tokens)
 
 
 def usage_in(response: Any) -> dict[str, int]:
     """Takes the JSON of a response. If the provider has sent no counts, the estimate stands."""
     usage = response.get("usage") or {}
     input, output = (max(0, int(usage.get(f"{side}_tokens") or 0)) for side in ("input", "output"))
-    return _units(input, output) if input or output else {}
+    return token_units(input, output)
 
 
 def cost_in(response: Any) -> dict[str, int]:
@@ -49,11 +48,7 @@ def cost_in(response: Any) -> dict[str, int]:
         return {}
 
 
-def _units(input: int, output: int) -> dict[str, int]:
-    return {"tokens": input + output, "input_tokens": input, "output_tokens": output}
-
-
-def _input_tokens(messages: Sequence[ModelMessage], offer: ModelRequestParameters) -> int:
+def _input_bytes(messages: Sequence[ModelMessage], offer: ModelRequestParameters) -> int:
     tools = [
         (tool.name, tool.description, tool.parameters_json_schema)
         for tool in offer.tool_defs.values()
@@ -61,7 +56,7 @@ def _input_tokens(messages: Sequence[ModelMessage], offer: ModelRequestParameter
     schema = offer.output_object.json_schema if offer.output_object else None
     parts = [*(offer.instruction_parts or ()), *(p for each in messages for p in each.parts)]
     texts = [getattr(part, name, None) for part in parts for name in _TEXT_FIELDS]
-    return -(-_size([tools, schema, texts]) // _BYTES_PER_TOKEN)
+    return _size([tools, schema, texts])
 
 
 def _size(value: object) -> int:
@@ -72,7 +67,7 @@ def _size(value: object) -> int:
         case str():
             return len(value.encode(errors="replace"))
         case BinaryContent() | FileUrl():
-            return _FILE_TOKENS * _BYTES_PER_TOKEN
+            return FILE_TOKENS * BYTES_PER_TOKEN
         case Mapping():
             return _size(list(value.items()))
         case list() | tuple():

@@ -194,6 +194,12 @@ def is_final(error: BaseException) -> bool:
     return bool(failure.get("final") or failure["causes"])
 
 
+def decides_retry(error: BaseException) -> bool:
+    """Reports whether an error or one of its causes is one of those that `failure_of` obeys."""
+    ours = PermanentError | RetryableError | Snooze | StepError
+    return any(isinstance(link, ours) for link in _chain(error, set()))
+
+
 def stems_from_timeout(error: BaseException) -> bool:
     """Looks into exception groups, and at the errors in whose place others were raised."""
     links = (each for link in _chain(error, set()) for each in (link, link.__context__))

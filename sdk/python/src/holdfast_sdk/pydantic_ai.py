@@ -6,7 +6,6 @@ It needs the extra `pydantic-ai`, and Python 3.11 or later.
 import asyncio
 import inspect
 import json
-import math
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from typing import Any, ClassVar
 
@@ -54,17 +53,25 @@ from pydantic_ai.models import Model, ModelRequestParameters
 from pydantic_ai.tools import AgentDepsT
 from pydantic_ai.toolsets import AbstractToolset
 
-from . import _steps
 from ._agent_approvals import Approvals, GuardedToolset
 from ._agent_replay import (
     Request,
     ToolCall,
     agent_position,
-    check_renamed,
     count_tool_calls,
     has_approvals,
     response_in,
     step_name,
+    tools_called_in,
+)
+from ._agent_steps import (
+    DEFAULT_PAUSE_SECONDS,
+    LONGEST_RETRY_AFTER_SECONDS,
+    REJECTIONS,
+    agent_step,
+    check_settings,
+    needs_estimate,
+    report_usage,
 )
 from ._agent_tasks import run_on, sparing_threads
 from ._agent_usage import MONEY, cost_in, estimate_of, usage_in
@@ -74,13 +81,9 @@ from ._frames import Position, position
 from ._meter import Needs, needs_of
 from ._options import StepOptions
 from ._run import Run
-from ._values import Duration, Message, seconds
+from ._values import Duration
 
 __all__ = ["HoldfastDurability"]
-
-_LONGEST_RETRY_AFTER_SECONDS = 3600
-_DEFAULT_PAUSE_SECONDS = 5
-_REJECTIONS = (400, 413, 422)
 
 # The classes of model errors that can be rebuilt from a model's name and a message.
 _CATEGORIES = {
@@ -130,11 +133,8 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         tool's name and arguments. The model is told if the answer is false, or if there is none in
         that time. Without one, the run ends with `DeferredToolRequests`, as it does outside a job.
         """
-        if approval_timeout is not None and not 0 < seconds(approval_timeout) < math.inf:
-            raise ValueError(f"approval_timeout must be positive and finite: {approval_timeout}")
+        check_settings(approval_timeout, model_steps, tool_steps)
         self._approval_timeout = approval_timeout
-        for options in filter(None, (model_steps, tool_steps)):
-            needs_of(options)  # so that invalid ones fail on import
         self._has_own_handler = event_stream_handler is not None
         if stream is not None:
             event_stream_handler = _streaming(stream, event_stream_handler)
@@ -269,13 +269,15 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
                 await self.approvals.guard(call, name, context.tool_call_approved)
                 numbered = step_name(where, name, context)
                 # The function does not need the tool's arguments, but the step may record them.
-                return await _step(where, numbered, function, cache_key[1:2], options, call.hints)
+                return await agent_step(
+                    where, numbered, function, cache_key[1:2], options, call.hints
+                )
             if not isinstance(operation_id, ModelRequestId):
                 numbered = step_name(where, name, context)
-                return await _step(where, numbered, function, (), options, {})
+                return await agent_step(where, numbered, function, (), options, {})
             offer = _find(ModelRequestParameters, cache_key)
             request = Request(where, name, context, offer, self.always_streams)
-            if _needs_estimate(where, options, request):
+            if needs_estimate(where, options, request.path):
                 options["estimate"] = {**_estimate(cache_key), **needs_of(options).estimate}
             result = await _request(where, function, options, request)
             count_tool_calls(where, self.approvals.agent_name, result)
@@ -320,13 +322,6 @@ def _title_of(operation: DurableOperationId, cache_key: tuple[object, ...]) -> s
     return ""  # that of a later version of Pydantic AI
 
 
-def _needs_estimate(where: Position, options: StepOptions, request: Request) -> bool:
-    """An estimate costs a commit, so a request has one only if something can depend on it."""
-    attempt = attempt_of(where.frame)
-    limited = needs_of(options) or attempt.lease.job.get("budgeted")
-    return bool(limited) and not attempt.journal.done(request.path)
-
-
 def _estimate(cache_key: tuple[object, ...]) -> dict[str, int]:
     context: RunContext[Any] = _find(RunContext, cache_key)
     defaults = getattr(context.model, "settings", None)
@@ -335,38 +330,20 @@ def _estimate(cache_key: tuple[object, ...]) -> dict[str, int]:
     return estimate_of(_find(list, cache_key), offer, settings.get("max_tokens"))
 
 
-def _report(usage: Mapping[str, int]) -> None:
-    inside = position.get()
-    if inside and inside.frame.meter and attempt_of(inside.frame).traced:
-        inside.frame.meter.report(usage)
-
-
-async def _step(
-    where: Position,
-    name: str,
-    function: _Function,
-    args: tuple[object, ...],
-    options: StepOptions,
-    hints: Message,
-) -> Any:
-    await check_renamed(where, name, hints)
-    return await _steps.step(attempt_of(where.frame), where, name, function, args, options, hints)
-
-
 async def _request(
     where: Position, function: _Function, options: StepOptions, request: Request
 ) -> Any:
     async def send() -> Any:
         result = await function()
-        _report(usage_in(response_in(result)))
+        report_usage(usage_in(response_in(result)))
         if MONEY in needs_of(options).estimate:
-            _report(cost_in(response_in(result)))
-        request.note_response(result)
+            report_usage(cost_in(response_in(result)))
+        request.note_response(tools_called_in(result))
         return result
 
     request.check_prompt()
-    result = await _step(where, request.name, send, (), options, request.hints)
-    request.check_tools(result)
+    result = await agent_step(where, request.name, send, (), options, request.hints)
+    request.check_tools(tools_called_in(result))
     return result
 
 
@@ -381,14 +358,14 @@ async def _run_body(body: _Function, is_request: bool) -> object:
         needs = inside.frame.meter.needs if inside.frame.meter and is_request else Needs()
         errors = _errors_in(error)
         if all(400 <= _status_of(each) < 500 for each in errors):  # no provider has processed it
-            _report(dict.fromkeys(needs.estimate, 0))
+            report_usage(dict.fromkeys(needs.estimate, 0))
         if _is_final(error):
             raise PermanentError(code, message) from error
         if needs.limit_keys and all(map(_is_rate_limit, errors)):
             key, pause = needs.limit_keys[0], min(map(_pause_for, errors))
             raise PauseKey(key, pause, message, code if message else "rate_limited") from error
         if message:
-            after = model_error_retry_after(error, maximum=_LONGEST_RETRY_AFTER_SECONDS)
+            after = model_error_retry_after(error, maximum=LONGEST_RETRY_AFTER_SECONDS)
             raise RetryableError(code, message, after) from error
         raise
 
@@ -409,8 +386,8 @@ def _is_rate_limit(error: Exception) -> bool:
 
 
 def _pause_for(error: Exception) -> float:
-    after = model_error_retry_after(error, maximum=_LONGEST_RETRY_AFTER_SECONDS)
-    return _DEFAULT_PAUSE_SECONDS if after is None else after
+    after = model_error_retry_after(error, maximum=LONGEST_RETRY_AFTER_SECONDS)
+    return DEFAULT_PAUSE_SECONDS if after is None else after
 
 
 def _is_final(error: Exception) -> bool:
@@ -420,7 +397,7 @@ def _is_final(error: Exception) -> bool:
     if isinstance(error, ModelRequestRejectedError):
         return not isinstance(error, ModelAuthenticationError | ModelNotFoundError)
     if type(error) is ModelHTTPError:  # its model has given it no category
-        return error.status_code in _REJECTIONS
+        return error.status_code in REJECTIONS
     return is_non_retryable(error)
 
 

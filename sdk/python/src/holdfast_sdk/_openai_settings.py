@@ -1,0 +1,31 @@
+"""What the parts of the integration with the OpenAI Agents SDK share."""
+
+from dataclasses import dataclass
+from typing import NoReturn
+
+from ._errors import PermanentError
+from ._frames import Position, position
+from ._options import StepOptions
+from ._values import Duration
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The options of `HoldfastRunner`."""
+
+    name: str
+    model_steps: StepOptions
+    tool_steps: StepOptions
+    stream: str | None
+    approval_timeout: Duration | None
+
+
+def reject(what: str, advice: str) -> NoReturn:
+    raise PermanentError("invalid_step", f"{what} cannot be made durable: {advice}")
+
+
+def current_position() -> Position:
+    where = position.get()
+    if where is None:
+        reject("a copy of an agent outside of its job", "run the original agent")
+    return where

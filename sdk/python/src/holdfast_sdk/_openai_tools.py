@@ -1,0 +1,163 @@
+"""Makes each call of a function tool of the OpenAI Agents SDK a step, after its approval."""
+
+import copy
+import json
+from typing import Any
+
+import agents
+from agents import FunctionTool
+from agents.tool import (
+    get_function_tool_origin,
+    invoke_function_tool,
+    maybe_invoke_function_tool_failure_error_function,
+    set_function_tool_failure_error_function,
+)
+from agents.tool_context import ToolContext
+from agents.util._approvals import evaluate_function_tool_approval
+
+from ._agent_records import APPROVE, names_in, path_in, with_tool_call
+from ._agent_steps import EXPIRED, abort_without_timeout, agent_step, ask_approval, why_not_shown
+from ._agent_tasks import sparing_threads
+from ._attempt import attempt_of
+from ._errors import PermanentError, decides_retry, text_of, truncate
+from ._frames import Position
+from ._openai_settings import Settings, current_position, reject
+from ._prompts import MAX_TITLE_BYTES
+
+_DENIED = "The tool call was denied."
+
+# The provider runs these within a model request.
+_HOSTED = (
+    agents.CodeInterpreterTool,
+    agents.FileSearchTool,
+    agents.ImageGenerationTool,
+    agents.WebSearchTool,
+)
+
+
+def durable_tool(tool: agents.Tool, settings: Settings) -> agents.Tool:
+    """Returns a copy of a function tool, and a hosted tool itself."""
+    if isinstance(tool, _HOSTED):
+        return tool
+    if isinstance(tool, agents.HostedMCPTool):
+        if tool.tool_config.get("require_approval") != "never":
+            reject("a hosted MCP tool with approvals", "call its server from a function tool")
+        return tool
+    if not isinstance(tool, FunctionTool):
+        reject(f"a {type(tool).__name__}", "replace it with a function tool")
+    origin = get_function_tool_origin(tool)
+    if origin and origin.type == agents.ToolOriginType.AGENT_AS_TOOL:
+        advice = "write a function tool that passes the agent to HoldfastRunner.run"
+        reject(f"the agent in the tool {tool.name!r}", advice)
+
+    durable = copy.copy(tool)
+    durable.on_invoke_tool = _Calls(tool, settings).call
+    # These apply inside the step. Around it, they would turn a suspension into text for the model.
+    durable.needs_approval = False
+    durable.timeout_seconds = None
+    durable._output_type_adapter = None
+    return set_function_tool_failure_error_function(durable, None)
+
+
+class _Calls:
+    def __init__(self, tool: FunctionTool, settings: Settings) -> None:
+        self._tool, self._settings = tool, settings
+
+    async def call(self, context: ToolContext[Any], arguments: str) -> Any:
+        where, agent = current_position(), self._settings.name
+        names, call_id = names_in(where), context.tool_call_id
+        # Every call takes both names, so their numbers do not depend on which calls need approval.
+        question = names.take(with_tool_call(agent + APPROVE, call_id))
+        step = names.take(with_tool_call(f"{agent}__function.call_tool", call_id))
+        if await self._needs_approval(where, question, step, context):
+            denial = await self._ask(where, question, arguments)
+            if denial is not None:
+                return self._error_output(denial)
+
+        async def function(_: object) -> Any:
+            frame = current_position().frame
+            return await sparing_threads(frame, lambda: self._invoke(context, arguments))
+
+        options = self._settings.tool_steps.copy()
+        options.setdefault("title", self._tool.name)
+        # The function does not need the arguments, but the step may record them.
+        return await agent_step(where, step, function, (_parse(arguments),), options, {})
+
+    async def _needs_approval(
+        self, where: Position, question: str, step: str, context: ToolContext[Any]
+    ) -> bool:
+        """The record wins over the tool's policy, which a deploy may have changed."""
+        replay = attempt_of(where.frame).replay
+        if not replay.is_new(where.frame, path_in(where, question)):
+            if self._settings.approval_timeout is None:
+                abort_without_timeout(where, question)
+            return True
+        if not replay.is_new(where.frame, path_in(where, step)):
+            return False
+        try:
+            policy = await evaluate_function_tool_approval(
+                self._tool, context, context.tool_arguments, context.tool_call_id
+            )
+        except agents.ModelBehaviorError:  # invalid arguments, which the step will report
+            return False
+        return policy.outcome != "invoke"
+
+    async def _ask(self, where: Position, question: str, arguments: str) -> str | None:
+        """Returns the text for the model, unless the call is approved."""
+        timeout, payload = self._settings.approval_timeout, _parse(arguments)
+        if timeout is None:
+            reject(f"the approval of {self._tool.name!r}", "pass approval_timeout to the runner")
+        if problem := why_not_shown(payload):
+            return problem
+        title = truncate(self._tool.qualified_name, MAX_TITLE_BYTES)
+        answer = await ask_approval(where, question, timeout, title, payload)
+        if answer is None:
+            return EXPIRED
+        return None if answer else _DENIED
+
+    async def _invoke(self, context: ToolContext[Any], arguments: str) -> Any:
+        tool = copy.copy(self._tool)
+        set_function_tool_failure_error_function(tool, self._describe)
+        try:
+            output = await invoke_function_tool(
+                function_tool=tool, context=context, arguments=arguments
+            )
+            return self._as_sent(context, output)
+        except agents.ToolTimeoutError:
+            raise
+        except agents.AgentsException as error:  # a retry would get the same arguments
+            raise PermanentError(type(error).__name__, text_of(error)) from error
+
+    async def _describe(self, context: agents.RunContextWrapper[Any], error: Exception) -> str:
+        """Returns the tool's own text for an error, or raises an error that is for the step."""
+        if decides_retry(error):
+            raise error
+        text = await maybe_invoke_function_tool_failure_error_function(
+            function_tool=self._tool, context=context, error=error
+        )
+        if text is None:
+            raise error
+        return self._error_output(text)
+
+    def _error_output(self, text: str) -> str:
+        return text if self._tool.output_json_schema is None else json.dumps({"error": text})
+
+    def _as_sent(self, context: ToolContext[Any], output: object) -> Any:
+        """Returns what the model gets, which unlike the tool's own value survives a replay."""
+        if isinstance(output, str):
+            return output
+        assert context.tool_call is not None
+        sent: Any = agents.ItemHelpers.tool_call_output_item(
+            context.tool_call, output, output_json_schema=self._tool.output_json_schema
+        )["output"]
+        if isinstance(sent, str):
+            return sent
+        # The types of a tool's text, images and files lack the prefix.
+        return [{**part, "type": part["type"].removeprefix("input_")} for part in sent]
+
+
+def _parse(arguments: str) -> object:
+    try:
+        return json.loads(arguments)
+    except (ValueError, RecursionError):
+        return arguments
