@@ -1,5 +1,6 @@
 // The layers of src/, from the top down, for dependency-cruiser. README.md describes them.
 const layers = {
+  integrations: "ai|ai-[a-z]+",
   application:
     "index|listing|repair|limits|schedules|registry|record|testing|skipping|replay-test|kills|killinjector|killpoints|otel|app|client|outbox|worker|hooks|hung|suspension|shutdown|chaos",
   calls: "run|definition|step|sqlstep|admission|future|group|map|prompt|calls",
@@ -28,6 +29,8 @@ export default {
     { name: "cycle", from: {}, to: { circular: true } },
     { name: "module-has-no-layer", from: { path: "^src/", pathNot: files(patterns) }, to: {} },
     { name: "unresolved", from: {}, to: { couldNotResolve: true } },
+    // The SDK has to load without this optional package, which needs Node 22.
+    { name: "loads-ai", from: { pathNot: files([layers.integrations]) }, to: { path: "node_modules/ai/" } },
     ...layerRules,
   ].map((rule) => ({ ...rule, severity: "error" })),
   options: { doNotFollow: "node_modules", tsPreCompilationDeps: true }, // type-only imports count

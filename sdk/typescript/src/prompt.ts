@@ -88,6 +88,16 @@ export function checkPayload(attempt: Attempt, path: string, payload: unknown): 
   );
 }
 
+/** @internal Says why a value cannot be the payload of a question, or returns undefined. */
+export function payloadFault(payload: unknown): string | undefined {
+  try {
+    encodeField("payload", payload, maxPayloadBytes);
+    return undefined;
+  } catch (error) {
+    return describe(error);
+  }
+}
+
 function orInvalid<T>(attempt: Attempt, path: string, encode: () => T): T {
   try {
     return encode();

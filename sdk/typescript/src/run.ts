@@ -59,6 +59,11 @@ export class Run<NextInput = unknown> {
     this.handlerVersion = job.handler_version ?? 0;
   }
 
+  /** @internal For the integrations, which look into the journal. */
+  get internals(): Attempt {
+    return this.#attempt;
+  }
+
   /** Is aborted by a lost lease and the drain timeout, and outside of `cleanup` by a cancellation. */
   get signal(): AbortSignal {
     return this.#attempt.context.signal;

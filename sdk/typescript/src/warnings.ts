@@ -7,7 +7,14 @@ import type { Unhandled } from "./rejections.js";
 import type { Change } from "./roundtrip.js";
 import type { AttemptState } from "./state.js";
 
-type Code = "step_dropped" | "step_hung" | "value_changed" | "usage_dropped" | "pause_denied" | "signal_dropped";
+type Code =
+  | "step_dropped"
+  | "step_hung"
+  | "value_changed"
+  | "usage_dropped"
+  | "pause_denied"
+  | "signal_dropped"
+  | "agent_changed";
 
 /** A loop must not fill the journal. */
 const maxPlacesPerCode = 5;

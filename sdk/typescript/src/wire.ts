@@ -177,6 +177,7 @@ export interface Attempt extends JournalPage {
   single_attempt?: boolean;
   /** Only `holdfast job check` sends it. */
   stop_at_last_call?: boolean;
+  budgeted?: boolean;
 }
 
 export interface Offer {

@@ -1,0 +1,112 @@
+// What the model and the tools of one call of the AI SDK share. Jobs in flight depend on the names of their steps.
+import { createHash } from "node:crypto";
+import type { Attempt } from "./attempt.js";
+import { type Frame, handled, Parked } from "./context.js";
+import { PermanentError } from "./errors.js";
+import { describe } from "./failure.js";
+import { childPath } from "./path.js";
+import type { Run } from "./run.js";
+import type { StepOptions } from "./step.js";
+
+export interface DurableOptions {
+  /**
+   * The retries, timeout and limits of each model request. It reports the units `tokens`, `input_tokens` and
+   * `output_tokens`, and estimates them if it has limit keys or the job has a budget, except those in its own
+   * `estimate`. A 429 pauses its first limit key.
+   */
+  modelSteps?: Omit<StepOptions, "arguments">;
+  /** The same for each tool call. With `recordArguments`, the console shows the tool's input. */
+  toolSteps?: Omit<StepOptions, "arguments"> & { recordArguments?: boolean };
+  /** An output stream of the job, which gets the model's text as it arrives. */
+  stream?: string;
+  /**
+   * Is required for a tool call that needs approval, which becomes a question. The model is told if the answer is
+   * false, or if there is none in this time.
+   */
+  approvalTimeoutMs?: number;
+  /** Begins the names of the steps. The default is the `id` of the agent, or else `agent`. */
+  name?: string;
+}
+
+/** A replay has new frames, and so counts from 1. */
+const uses = new WeakMap<Frame, Map<string, number>>();
+
+/** @internal */
+export function reject(what: string, advice: string): never {
+  throw new PermanentError("invalid_step", `${what} cannot be made durable: ${advice}`);
+}
+
+/** @internal */
+export class AgentCall {
+  readonly run: Run<never>;
+  readonly options: DurableOptions;
+  readonly attempt: Attempt;
+  readonly #stopped = new AbortController();
+
+  constructor(run: Run<never>, options: DurableOptions) {
+    this.run = run;
+    this.options = options;
+    this.attempt = run.internals;
+  }
+
+  /** Is aborted by `stop`. */
+  get signal(): AbortSignal {
+    return this.#stopped.signal;
+  }
+
+  /** Ends the call. The AI SDK would turn the error of a tool into text for the model, even that of a suspension. */
+  stop(error: unknown): void {
+    this.#stopped.abort(error);
+  }
+
+  /** Runs the AI SDK's loop, whose outcome counts only if nothing has stopped it. */
+  guard<T>(loop: () => PromiseLike<T>): Promise<T> {
+    const guarded = async () => {
+      try {
+        return await loop();
+      } finally {
+        this.signal.throwIfAborted();
+      }
+    };
+    return handled(guarded());
+  }
+
+  /** Returns a name that is the same in every replay. Parallel tool calls differ in their recorded IDs. */
+  nextName(role: string, toolCallId = ""): string {
+    const { frame, scope } = this.attempt.context;
+    // The model chooses the ID, and some models reuse it.
+    const id = /^[!-~]{0,64}$/.test(toolCallId) ? toolCallId : digestOf(toolCallId);
+    const name = `${this.options.name ?? "agent"}__${role} ${id}`.trimEnd();
+    const counts = uses.get(frame) ?? new Map<string, number>();
+    const path = childPath(scope, name);
+    const number = (counts.get(path) ?? 0) + 1;
+    uses.set(frame, counts.set(path, number));
+    return `${name} #${number}`;
+  }
+
+  /** Reports whether an earlier run has made the call of this name. */
+  hasCalled(name: string): boolean {
+    const { context, journal } = this.attempt;
+    const path = childPath(context.scope, name);
+    return journal.get(path) !== undefined || context.frame.order.eventsOf(path).called !== undefined;
+  }
+
+  /** Stops a strict job whose replay is not the recorded conversation, and warns any other. */
+  async diverge(message: string): Promise<void> {
+    const { cancellation, context, rules, warnings } = this.attempt;
+    // The retry of a step need not repeat its failed run, and a cleanup is never blocked.
+    const retried = context.frame.parent !== undefined && rules.trace.historyOf(context.frame.path).lastRetried >= 0;
+    if (!rules.strict || retried || cancellation.requested !== undefined) {
+      warnings.add("agent_changed", message);
+      return;
+    }
+    this.attempt.fault({ code: "replay_diverged", message: describe(message) });
+    // Like any call of an attempt that is over, this does not return.
+    await this.attempt.call(context, () => Promise.reject(new Parked()));
+  }
+}
+
+/** @internal */
+export function digestOf(text: string): string {
+  return createHash("sha256").update(text).digest("hex").slice(0, 32);
+}

@@ -1,0 +1,162 @@
+// Makes each tool call of the AI SDK a step, after its approval.
+import type { generateText, Tool, ToolApprovalStatus, ToolExecutionOptions, ToolSet } from "ai";
+import { type AgentCall, reject } from "./ai-call.js";
+import { pack, unpack } from "./ai-values.js";
+import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
+import { describe, errorTree } from "./failure.js";
+import { payloadFault } from "./prompt.js";
+import type { Step } from "./step.js";
+
+type Settings = Pick<Parameters<typeof generateText<ToolSet>>[0], "tools" | "toolApproval">;
+type Policy = Exclude<NonNullable<Settings["toolApproval"]>, (options: never) => unknown>[string];
+type Options = ToolExecutionOptions<unknown>;
+type Execute = (input: unknown, options: Options) => unknown;
+
+/** The result of a tool's step. The model is told of an error. */
+type Outcome = { output: unknown } | { error: string };
+
+const maxTitleLength = 256;
+
+const steps = new WeakMap<object, Step>();
+
+/** Returns the step of a tool call, with its idempotency key. It takes the second argument of `execute`. */
+export function stepOf(options: { toolCallId: string }): Step {
+  const step = steps.get(options);
+  if (!step) throw new PermanentError("invalid_step", "stepOf needs the very options that a durable tool call got");
+  return step;
+}
+
+/**
+ * @internal The AI SDK ends its loop at a call that needs approval. So this lets the call pass, and asks before its
+ * step, while the other calls of that response run.
+ */
+export class DurableTools {
+  readonly #call: AgentCall;
+  /** The calls of the latest response that need approval, with the policy's reason. */
+  readonly #unapproved = new Map<string, string | undefined>();
+
+  constructor(call: AgentCall) {
+    this.#call = call;
+  }
+
+  beginTurn(): void {
+    this.#unapproved.clear();
+  }
+
+  settingsFor({ tools, toolApproval }: Settings): Settings {
+    if (!tools) return {};
+    // A tool without `execute` is left to the caller or the provider, and so is its approval.
+    const isLocal = (name: string) => tools[name]?.execute !== undefined;
+    const durable = mapValues(tools, (tool, name) => (isLocal(name) ? this.#durable(name, tool) : tool));
+    if (typeof toolApproval === "function") {
+      const decide: typeof toolApproval = async (options) => {
+        const { toolName, toolCallId } = options.toolCall;
+        const status = await toolApproval(options);
+        return isLocal(toolName) ? this.#defer(toolCallId, status) : status;
+      };
+      return { tools: durable, toolApproval: decide };
+    }
+    const policies = mapValues<Policy, Policy>(toolApproval ?? {}, (policy, name) => {
+      if (!policy || !isLocal(name)) return policy;
+      return async (input, options) =>
+        this.#defer(options.toolCallId, typeof policy === "function" ? await policy(input, options) : policy);
+    });
+    return { tools: durable, toolApproval: policies };
+  }
+
+  #defer(toolCallId: string, status: ToolApprovalStatus): ToolApprovalStatus {
+    const { type, reason } = typeof status === "object" ? status : { type: status, reason: undefined };
+    if (type !== "user-approval") return status;
+    this.#unapproved.set(toolCallId, reason);
+    return undefined;
+  }
+
+  #durable(name: string, tool: Tool): Tool {
+    // eslint-disable-next-line @typescript-eslint/no-deprecated -- the AI SDK still obeys it
+    const policy = tool.needsApproval;
+    const needsApproval: typeof policy = async (input, options) => {
+      if (typeof policy === "function" ? await policy.call(tool, input, options) : policy)
+        this.#defer(options.toolCallId, "user-approval");
+      return false;
+    };
+    const original = (tool.execute as Execute).bind(tool);
+    const execute: Execute = async (input, options) => {
+      const outcome = await this.#settle(name, original, input, options).catch((error: unknown) => {
+        this.#call.stop(error);
+        throw error;
+      });
+      // eslint-disable-next-line @typescript-eslint/only-throw-error -- the model gets a string unchanged
+      if ("error" in outcome) throw outcome.error;
+      return unpack(outcome.output);
+    };
+    // eslint-disable-next-line @typescript-eslint/no-deprecated
+    return { ...tool, needsApproval, execute };
+  }
+
+  async #settle(name: string, execute: Execute, input: unknown, options: Options): Promise<Outcome> {
+    const call = this.#call;
+    const { toolCallId } = options;
+    // Every call takes both names, so their numbers do not depend on which calls need approval.
+    const question = call.nextName("approve", toolCallId);
+    const step = call.nextName("function.call_tool", toolCallId);
+    // The record wins over the policy, which a deploy may have changed.
+    if (call.hasCalled(question) || (this.#unapproved.has(toolCallId) && !call.hasCalled(step))) {
+      const reason = this.#unapproved.get(toolCallId);
+      const denial = await this.#ask(question, reason ? `${name} (${reason})` : name, input);
+      if (denial !== undefined) return { error: denial };
+    }
+    const { recordArguments, ...toolSteps } = call.options.toolSteps ?? {};
+    const stepOptions = { title: name, ...toolSteps, arguments: recordArguments ? input : undefined };
+    const outcome: unknown = await call.run.step(step, (each) => invoke(each, execute, input, options), stepOptions);
+    return outcome as Outcome;
+  }
+
+  /** Returns the text for the model, unless the call is approved. */
+  async #ask(question: string, title: string, input: unknown): Promise<string | undefined> {
+    const call = this.#call;
+    const withinMs = call.options.approvalTimeoutMs;
+    if (withinMs === undefined) {
+      if (!call.hasCalled(question)) reject(`the approval of "${title}"`, "pass approvalTimeoutMs to durable");
+      throw new RetryableError("step_changed", `the job has asked "${question}": keep approvalTimeoutMs for it`);
+    }
+    // The model has chosen the input, so it gets the error.
+    const fault = payloadFault(input);
+    if (fault) return `The tool call cannot be shown to a person for approval: ${fault}.`;
+    try {
+      const prompt = { title: title.slice(0, maxTitleLength), payload: input, validate: true };
+      const approved = await call.run.ask(question, { ...prompt, schema: Boolean, withinMs });
+      return approved ? undefined : "The tool call was denied.";
+    } catch (error) {
+      if (error instanceof StepError && error.code === "no_answer") return "The tool call was not approved in time.";
+      throw error;
+    }
+  }
+}
+
+async function invoke(step: Step, execute: Execute, input: unknown, given: Options): Promise<Outcome> {
+  const options = { ...given, abortSignal: step.signal };
+  steps.set(options, step);
+  let output: unknown;
+  try {
+    output = await execute(input, options);
+    // The last value of a generator is its output, and the others are preliminary.
+    if (isAsyncIterable(output)) for await (const latest of output) output = latest;
+  } catch (error) {
+    if (step.signal.aborted || errorTree(error).some(isForTheStep)) throw error;
+    return { error: error instanceof Error ? `${error.name}: ${describe(error.message)}` : describe(error) };
+  }
+  return { output: pack(output) };
+}
+
+function isForTheStep(error: unknown): boolean {
+  if (error instanceof Error && error.name === "AttemptEnded") return true;
+  return [PermanentError, RetryableError, Snooze, StepError].some((type) => error instanceof type);
+}
+
+function isAsyncIterable(value: unknown): value is AsyncIterable<unknown> {
+  return typeof value === "object" && value !== null && Symbol.asyncIterator in value;
+}
+
+function mapValues<T, U>(record: Record<string, T>, change: (value: T, key: string) => U): Record<string, U> {
+  return Object.fromEntries(Object.entries(record).map(([key, value]) => [key, change(value, key)]));
+}

@@ -1,0 +1,42 @@
+// Stores the dates, URLs and bytes in a model's response or a tool's output, which JSON alone would change.
+
+const tag = "$holdfast";
+
+type Tagged = ["date" | "url" | "bytes", string] | ["object", [string, unknown][]];
+
+/** @internal Leaves other classes, and cycles, for the step to check. */
+export function pack(value: unknown, outer: readonly object[] = []): unknown {
+  // A model can end its text with half of a surrogate pair, which a node would reject.
+  if (typeof value === "string") return Buffer.from(value).toString();
+  if (value instanceof Date && !Number.isNaN(value.getTime())) return { [tag]: ["date", value.toISOString()] };
+  if (value instanceof URL) return { [tag]: ["url", value.href] };
+  if (value instanceof Uint8Array) return { [tag]: ["bytes", Buffer.from(value).toString("base64")] };
+  if (!(Array.isArray(value) || isPlain(value)) || outer.includes(value)) return value;
+  const inner = [...outer, value];
+  if (Array.isArray(value)) return value.map((item) => pack(item, inner));
+  const entries = Object.entries(value).map(([key, field]) => [key, pack(field, inner)] as const);
+  return tag in value ? { [tag]: ["object", entries] } : Object.fromEntries(entries);
+}
+
+/** @internal */
+export function unpack(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(unpack);
+  if (!isPlain(value)) return value;
+  const [type, content] = (value[tag] ?? ["object", Object.entries(value)]) as Tagged;
+  switch (type) {
+    case "date":
+      return new Date(content);
+    case "url":
+      return new URL(content);
+    case "bytes":
+      return Buffer.from(content, "base64");
+    case "object":
+      return Object.fromEntries(content.map(([key, field]) => [key, unpack(field)]));
+  }
+}
+
+function isPlain(value: unknown): value is Record<string, unknown> {
+  if (typeof value !== "object" || value === null) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype === Object.prototype || prototype === null;
+}

@@ -1,0 +1,99 @@
+// Makes the model requests and tool calls of the Vercel AI SDK durable steps. It needs version 7 of the package `ai`,
+// and so Node 22. No other entry point imports this module.
+import { generateText, type LanguageModel, type Output, ToolLoopAgent, type ToolSet } from "ai";
+import { needsOf } from "./admission.js";
+import { AgentCall, type DurableOptions, reject } from "./ai-call.js";
+import { durableModel } from "./ai-model.js";
+import { DurableTools } from "./ai-tools.js";
+import type { Run } from "./run.js";
+
+export type { DurableOptions } from "./ai-call.js";
+export { stepOf } from "./ai-tools.js";
+
+type Settings = Parameters<typeof generateText<ToolSet>>[0];
+type AnyAgent = ToolLoopAgent<never, ToolSet>;
+
+/**
+ * The AI SDK's calls, for one job. They throw a StepError if a step has failed for good, and a PermanentError with the
+ * code `invalid_step` for an option whose effects a replay would repeat.
+ */
+export interface Durable {
+  generateText: typeof generateText;
+  /** Returns a copy of the agent. To stream its text, use the option `stream`. */
+  agent<CallOptions, Tools extends ToolSet, Context extends Record<string, unknown>, Out extends Output.Output>(
+    agent: ToolLoopAgent<CallOptions, Tools, Context, Out>,
+  ): Pick<ToolLoopAgent<CallOptions, Tools, Context, Out>, "generate">;
+}
+
+/**
+ * Returns calls whose model requests and tool calls are steps of the job. The steps are numbered, so concurrent calls
+ * each need a `name` or a `run.scope`.
+ */
+export function durable(run: Run<never>, options: DurableOptions = {}): Durable {
+  const { approvalTimeoutMs, modelSteps = {}, toolSteps = {} } = options;
+  if (approvalTimeoutMs !== undefined && !(approvalTimeoutMs > 0 && approvalTimeoutMs < Infinity))
+    throw new RangeError(`approvalTimeoutMs must be positive and finite, got ${approvalTimeoutMs}`);
+  needsOf(modelSteps);
+  needsOf(toolSteps);
+
+  const generate = (settings: Settings) => {
+    const call = new AgentCall(run, options);
+    return call.guard(() => generateText(durableSettings(call, settings)));
+  };
+  const agent = ({ id, settings }: AnyAgent) => ({
+    generate: (parameters: Parameters<AnyAgent["generate"]>[0]) => {
+      const call = new AgentCall(run, { ...options, name: options.name ?? id });
+      // It sees the final settings, also those that the agent's own function has replaced.
+      const prepareCall: typeof settings.prepareCall = async (given) => {
+        const prepared: unknown = (await settings.prepareCall?.(given)) ?? given;
+        return durableSettings(call, prepared as Settings) as never;
+      };
+      const copy = new ToolLoopAgent<never, ToolSet>({ ...settings, prepareCall });
+      return call.guard(() => {
+        checkSettings(call, parameters);
+        return copy.generate({ ...parameters, abortSignal: call.signal });
+      });
+    },
+  });
+  // The copies have the types of the originals.
+  return { generateText: generate, agent } as unknown as Durable;
+}
+
+const timeoutAdvice = "set timeoutMs in modelSteps or toolSteps, or cancel the job";
+const repairAdvice = "leave it out, and the model is told of an invalid call";
+
+/** The options that act outside of steps, in a way that a replay would repeat or change. */
+const unsupported = {
+  timeout: timeoutAdvice,
+  repairToolCall: repairAdvice,
+  experimental_repairToolCall: repairAdvice,
+  experimental_steering: "wait for a signal between two calls",
+  experimental_toolCallers: "let the model call its tools directly",
+};
+
+function checkSettings(call: AgentCall, settings: { abortSignal?: AbortSignal }): void {
+  for (const [option, advice] of Object.entries(unsupported)) {
+    if (Reflect.get(settings, option) !== undefined) reject(`the option ${option}`, advice);
+  }
+  if (settings.abortSignal && settings.abortSignal !== call.run.signal) reject("an abortSignal", timeoutAdvice);
+}
+
+function durableSettings(call: AgentCall, settings: Settings): Settings {
+  checkSettings(call, settings);
+  const { prepareStep } = settings;
+  const tools = new DurableTools(call);
+  const wrap = (model: LanguageModel) => durableModel(call, model, settings.prompt ?? settings.messages);
+  return {
+    ...settings,
+    ...tools.settingsFor(settings),
+    model: wrap(settings.model),
+    // The step retries, under its limits.
+    maxRetries: 0,
+    abortSignal: call.signal,
+    prepareStep: async (step) => {
+      tools.beginTurn();
+      const changes = await prepareStep?.(step);
+      return changes?.model ? { ...changes, model: wrap(changes.model) } : changes;
+    },
+  };
+}
