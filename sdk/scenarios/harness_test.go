@@ -114,6 +114,12 @@ func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		http.Error(out, err.Error(), http.StatusBadRequest)
 		return
 	}
+	out.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(out).Encode(w.perform(r.Context(), e))
+}
+
+// perform counts an effect, and returns its response.
+func (w *world) perform(ctx context.Context, e effect) response {
 	reply := succeed(e.Name)
 	if found, ok := w.jobs.Load(e.Job); ok {
 		j := found.(*job)
@@ -122,11 +128,10 @@ func (w *world) ServeHTTP(out http.ResponseWriter, r *http.Request) {
 		n := len(j.effects[e.Name])
 		j.mu.Unlock()
 		if script := j.scripts[e.Name]; script != nil {
-			reply = script(r.Context(), n)
+			reply = script(ctx, n)
 		}
 	}
-	out.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(out).Encode(reply)
+	return reply
 }
 
 func succeed(value any) response {
@@ -218,12 +223,20 @@ func (j *job) made(name string) []effect {
 	return slices.Clone(j.effects[name])
 }
 
+// unmet is the error of a poll. It reads the job's history only if it is printed.
+type unmet struct {
+	job  *job
+	text string
+}
+
+func (u unmet) Error() string { return u.text + "; " + u.job.describe() }
+
 // awaitEffect waits for the nth effect of a name.
 func (j *job) awaitEffect(name string, n int) effect {
 	j.t.Helper()
 	nodetest.Eventually(j.t, "the effect "+name, func() error {
 		if made := len(j.made(name)); made < n {
-			return fmt.Errorf("it was made %d times, want %d; %s", made, n, j.describe())
+			return unmet{j, fmt.Sprintf("it was made %d times, want %d", made, n)}
 		}
 		return nil
 	})
@@ -235,7 +248,7 @@ func (j *job) await(what string, met func(*registry.ProcessRecord) bool) (record
 	j.t.Helper()
 	nodetest.Eventually(j.t, what, func() (err error) {
 		if record, err = j.client.GetProcess(registry.WithLargeValues(j.t.Context()), j.id); err == nil && !met(&record) {
-			err = fmt.Errorf("%s", j.describe())
+			err = unmet{j, "it has not happened"}
 		}
 		return err
 	})
