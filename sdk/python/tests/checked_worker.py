@@ -1,4 +1,4 @@
-"""The worker of test_deploy_check.py. DEPLOY_DIRECTORY has its database, and the marks of its code."""
+"""The worker of test_deploy_check.py. DEPLOY_DIRECTORY has its database and its marks."""
 
 import contextlib
 import importlib.util

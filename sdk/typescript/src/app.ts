@@ -28,7 +28,12 @@ export class Holdfast extends Client {
   /** Defines a kind of job. Omit the handler in an application that only submits or spawns it. */
   job<In, Input, Out, Result>(
     kind: string,
-    options: JobOptions & { input: Schema<In, Input>; result: Schema<Out, Result>; version?: number; checkable?: boolean },
+    options: JobOptions & {
+      input: Schema<In, Input>;
+      result: Schema<Out, Result>;
+      version?: number;
+      checkable?: boolean;
+    },
     handler?: Handler<Input, NoInfer<Out | Result>>,
   ): JobDefinition<In, Result>;
   job<In, Input, Out>(

@@ -11,10 +11,15 @@ export function define(app: Holdfast, mark: (what: string) => void, deployed: bo
   };
   const handlers: Record<string, (run: Run) => Promise<unknown>> = {
     async mapped(run) {
-      await run.map("items", [0, 1, 2, 3], async (number) => {
-        await run.step("work", effect);
-        if (number > 0) await run.waitFor("go");
-      }, { limit: 2 });
+      await run.map(
+        "items",
+        [0, 1, 2, 3],
+        async (number) => {
+          await run.step("work", effect);
+          if (number > 0) await run.waitFor("go");
+        },
+        { limit: 2 },
+      );
     },
     async outbox(run) {
       const query = () => {
@@ -36,7 +41,9 @@ export function define(app: Holdfast, mark: (what: string) => void, deployed: bo
       throw new Snooze(3_600_000);
     },
   };
-  return Object.entries(handlers).map(([kind, handler]) => app.job(kind, { version: 1, checkable: true }, handler).kind);
+  return Object.entries(handlers).map(
+    ([kind, handler]) => app.job(kind, { version: 1, checkable: true }, handler).kind,
+  );
 }
 
 if (process.env.HOLDFAST_CHECK) {

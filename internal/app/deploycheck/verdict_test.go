@@ -1,0 +1,47 @@
+package deploycheck
+
+import (
+	"os"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rehearsal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// sdk/scenarios has the verdicts that a real worker can easily be brought to.
+func TestJudge(t *testing.T) {
+	text, err := os.ReadFile("../../../examples/guides/testdata/order.json") // the step "charge", and the open wait "shipped"
+	if err != nil {
+		t.Fatal(err)
+	}
+	failing := func(code string, unreached ...journal.Path) rehearsal.Observation {
+		return rehearsal.Observation{Failure: &rehearsal.Failure{Code: code}, Unreached: unreached}
+	}
+	for name, c := range map[string]struct {
+		lastFailure string
+		seen        rehearsal.Observation
+		want        Verdict
+	}{
+		"a replay that was cut short":            {"", rehearsal.Observation{}, Unchecked},
+		"the job's last error":                   {"bug", failing("bug"), OK},
+		"that error before a recorded call":      {"bug", failing("bug", "shipped"), Fails},
+		"another error":                          {"bug", failing("other"), Fails},
+		"a job that already fails for its types": {"step_changed", failing("step_changed"), Fails},
+		"a value that cannot be read":            {"", failing("value_lost"), Unchecked},
+		"an open wait before the last call":      {"", rehearsal.Observation{Stopped: true, Pending: []journal.Path{"work.select 1"}, Unreached: []journal.Path{"shipped"}}, Partial},
+	} {
+		t.Run(name, func(t *testing.T) {
+			history, err := rehearsal.ParseExport(text)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if c.lastFailure != "" {
+				history.Record.Status = registry.ProcessStatus{State: registry.StateFailed, AwaitOutput: new(journal.Failed(c.lastFailure, ""))}
+			}
+			if got, reason := newRecording(history).judge(&c.seen); got != c.want {
+				t.Errorf("got %s (%s), want %s", got, reason, c.want)
+			}
+		})
+	}
+}
