@@ -119,11 +119,11 @@ func TestDeployCheck_WorkerThatIgnoresIt(t *testing.T) {
 	t.Parallel()
 	w := newWorldOf(t, 1)
 	j := w.submit(t, "real", ops(step("a")), nil)
-	revision := w.revision(t)
 	command := []string{"env", "HOLDFAST_CHECK=", "HOLDFAST_ADDRS=" + w.cluster.Addrs()[0], os.Args[0]}
 	settings := []string{"SCENARIO_KIND=real", "SCENARIO_URL=" + w.url, "SCENARIO_LEASE_MS=30000"}
 	report, code := w.runCheck(t, append([]string{"--kind=real", "--start-timeout=2s", "--"}, command...), settings)
-	if findingOf(report, "").Verdict != deploycheck.Unchecked || code != 9 || w.revision(t) != revision {
+	record := j.await("the job can be read", func(*registry.ProcessRecord) bool { return true })
+	if findingOf(report, "").Verdict != deploycheck.Unchecked || code != 9 || record.Runs.Attempts > 0 {
 		t.Errorf("got %+v and the exit code %d; %s", report, code, j.describe())
 	}
 	j.had(map[string]int{})

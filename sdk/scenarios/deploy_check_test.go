@@ -124,6 +124,7 @@ func checkShapes(t *testing.T, w *world, language, kind string, settings ...stri
 		}
 	}
 	old.kill()
+	w.submit(t, "unhandled", ops(), nil) // it is committed after what the killed worker has sent
 	effects, revision := countEffects(jobs), w.revision(t)
 
 	report, code := w.checkDeploy(t, language, kind, append(settings, "SCENARIO_CHECKABLE=1", "SCENARIO_CRON=@every 1s", "SCENARIO_SUBMIT=1"))

@@ -34,7 +34,7 @@ app = Holdfast()
     checkable="SCENARIO_CHECKABLE" in os.environ,
 )
 async def scenario(run: Run, program: dict[str, Any]) -> list[Any]:
-    deployed = program.get("deployed") if "SCENARIO_DEPLOYED" in os.environ else None
+    deployed = program.get("deployed") if os.environ.get("SCENARIO_DEPLOYED") else None
     try:
         return await run_ops(run, deployed or program.get("ops"))
     finally:
