@@ -1,6 +1,7 @@
 """What is special to the OpenAI Agents SDK. sdk/scenarios has what all frameworks share."""
 
 import asyncio
+import json
 import threading
 from datetime import timedelta
 
@@ -9,8 +10,10 @@ import pytest
 pytest.importorskip("agents")
 
 import agents
+import httpx2
 from agents import Agent, GuardrailFunctionOutput, ModelResponse, RunConfig, Usage, function_tool
 from agents.testing import assistant_message, function_call
+from openai import AsyncOpenAI
 from pydantic import BaseModel
 from support import eventually, history
 
@@ -170,6 +173,34 @@ def test_a_cluster_skips_the_time_until_an_approval_expires(monkeypatch, effects
         with cluster.worker(app):
             output = app.sync.result(app.sync.submit(job, None), timeout=50)
     assert (output, effects) == ("The tool call was not approved in time.", [])
+
+
+@pytest.mark.parametrize("stream", [None, "out"])
+def test_the_items_of_the_responses_api_return_to_it_unchanged(twice, effects, stream):
+    reasoning = {"type": "reasoning", "id": "r", "summary": [], "encrypted_content": "secret"}
+    call = {"type": "function_call", "call_id": "c", "name": "pay", "arguments": "{}"}
+    outputs, inputs = [[reasoning, call], [assistant_message("Done.").model_dump()]], []
+    usage = {"input_tokens": 7, "output_tokens": 3, "total_tokens": 10}
+
+    def respond(request):
+        inputs.append(json.loads(request.content)["input"])
+        response = {"id": "id", "status": "completed", "output": outputs.pop(0), "usage": usage}
+        if stream is None:
+            return httpx2.Response(200, json=response)
+        event = json.dumps({"type": "response.completed", "response": response})
+        headers = {"content-type": "text/event-stream"}
+        return httpx2.Response(200, text=f"data: {event}\n\n", headers=headers)
+
+    async def converse(run):
+        async with httpx2.AsyncClient(transport=httpx2.MockTransport(respond)) as http:
+            client = AsyncOpenAI(base_url="http://127.0.0.1/v1", api_key="mock", http_client=http)
+            config = RunConfig(model_provider=agents.OpenAIProvider(openai_client=client))
+            agent = Agent("a", tools=[noting(effects, "pay")])
+            result = await HoldfastRunner(stream=stream).run(agent, "Hello", run_config=config)
+        return result.final_output, result.context_wrapper.usage.total_tokens
+
+    assert twice(converse) == ("Done.", 20)
+    assert inputs[1][1:3] == [reasoning, call]
 
 
 class Receipt(BaseModel):
