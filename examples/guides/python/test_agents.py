@@ -3,6 +3,7 @@
 import os
 import uuid
 from collections.abc import Iterator
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import TypedDict
 
@@ -133,6 +134,11 @@ async def write_draft(topic: str) -> str:
 
 
 # region langgraph
+@dataclass
+class Context:
+    run: Run
+
+
 class Article(TypedDict):
     topic: str
     text: str
@@ -140,20 +146,20 @@ class Article(TypedDict):
     approved: bool
 
 
-async def draft(state: Article, runtime: Runtime[Run]) -> dict[str, object]:
+async def draft(state: Article, runtime: Runtime[Context]) -> dict[str, object]:
     round = state["round"] + 1
-    text = await runtime.context.step(f"draft {round}", write_draft, state["topic"])
+    text = await runtime.context.run.step(f"draft {round}", write_draft, state["topic"])
     return {"text": text, "round": round}
 
 
-async def review(state: Article, runtime: Runtime[Run]) -> dict[str, object]:
-    approved = await runtime.context.ask(
+async def review(state: Article, runtime: Runtime[Context]) -> dict[str, object]:
+    approved = await runtime.context.run.ask(
         f"review {state['round']}", bool, payload=state["text"], timeout=timedelta(days=3)
     )
     return {"approved": approved}
 
 
-builder = StateGraph(Article, context_schema=Run)
+builder = StateGraph(Article, context_schema=Context)
 builder.add_sequence([draft, review])
 builder.add_edge(START, "draft")
 builder.add_conditional_edges("review", lambda state: END if state["approved"] else "draft")
@@ -163,7 +169,7 @@ graph = builder.compile()  # without a checkpointer
 @app.job("article", version=1)
 async def article(run: Run, topic: str) -> str:
     start = Article(topic=topic, text="", round=0, approved=False)
-    state = await graph.ainvoke(start, context=run)
+    state = await graph.ainvoke(start, context=Context(run))
     return str(state["text"])
 
 
