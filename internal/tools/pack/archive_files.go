@@ -120,7 +120,29 @@ func zipBelow(prefix string, b *build, files []file) ([]byte, error) {
 			return nil, err
 		}
 	}
-	err := w.Close()
+	if err := w.Close(); err != nil {
+		return nil, err
+	}
+	return withoutDataDescriptors(out.Bytes())
+}
+
+// withoutDataDescriptors moves the size and checksum of each file in a zip archive to its header.
+// [zip.Writer.CreateHeader] puts them after the data, and PyPI rejects a wheel that has them there.
+func withoutDataDescriptors(archive []byte) ([]byte, error) {
+	const hasDataDescriptor = 0x8
+	r, err := zip.NewReader(bytes.NewReader(archive), int64(len(archive)))
+	if err != nil {
+		return nil, err
+	}
+	var out bytes.Buffer
+	w := zip.NewWriter(&out)
+	for _, f := range r.File {
+		f.Flags &^= hasDataDescriptor
+		if err := w.Copy(f); err != nil {
+			return nil, err
+		}
+	}
+	err = w.Close()
 	return out.Bytes(), err
 }
 

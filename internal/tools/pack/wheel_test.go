@@ -66,6 +66,9 @@ func TestTheWheelsOfAllSystems(t *testing.T) {
 				if executable := f.Mode()&0o111 != 0; executable != (f.Name == binary) {
 					t.Errorf("%s has the mode %s", f.Name, f.Mode())
 				}
+				if f.Flags&0x8 != 0 {
+					t.Errorf("%s has a data descriptor, which PyPI rejects", f.Name)
+				}
 			}
 			for name, want := range map[string]string{
 				binary:                                 "code",
