@@ -116,13 +116,13 @@ func (r *recording) judge(seen *rehearsal.Observation) (Verdict, string) {
 	const advice = "it was renamed or added, so restore the name, or branch on the handler's version"
 	switch {
 	case len(added) > 0 && len(required) > 0:
-		return Repeats, fmt.Sprintf("%s would run, while the recorded %s was not reached: %s", list(added), list(pathsOf(required)), advice)
+		return Repeats, fmt.Sprintf("%s would run before the handler reaches the recorded %s: %s", list(added), list(pathsOf(required)), advice)
 	case len(added) > 0 && r.Record.Status.State == registry.StateCompleted && !seen.Returned:
 		return Repeats, fmt.Sprintf("%s would run, although the job has completed without it: %s", list(added), advice)
 	case len(open) > 0:
 		return Partial, fmt.Sprintf("the calls inside the unfinished step %s were not checked, because its function would have to run", list(open))
 	case seen.Stopped && len(required) > 0 && required[len(required)-1].Path == r.calls[len(r.calls)-1].Path:
-		return Partial, fmt.Sprintf("the recorded %s was not checked, because the handler first waits for a call that has not finished", list(pathsOf(required)))
+		return Partial, fmt.Sprintf("the handler waits for a call that has not finished, before it reaches the recorded %s", list(pathsOf(required)))
 	case len(missed) > 0:
 		return Unused, fmt.Sprintf("the handler does not ask for the recorded %s", list(pathsOf(missed)))
 	}

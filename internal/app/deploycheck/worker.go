@@ -73,10 +73,7 @@ func ValidateCommand(command []string) error {
 	if slices.Contains(launchers, name) && !passesVariable {
 		return fmt.Errorf("%s would not pass %s on, so the worker would run real jobs: run the check where the worker runs", name, rules.CheckVariable)
 	}
-	path, err := exec.LookPath(command[0])
-	if err != nil {
-		return err
-	}
+	path, _ := exec.LookPath(command[0]) // starting it reports the error
 	info, err := buildinfo.ReadFile(path)
 	if err != nil { // it is not a Go binary
 		return nil

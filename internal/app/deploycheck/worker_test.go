@@ -7,13 +7,12 @@ import (
 )
 
 func TestValidateCommand(t *testing.T) {
-	for want, command := range map[string][]string{
-		"would not pass HOLDFAST_CHECK on": {"/usr/bin/docker", "run", "worker"},
-		"no-such-worker":                   {"no-such-worker"},
-	} {
-		if err := ValidateCommand(command); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: got %v, want an error with %q", command, err, want)
-		}
+	err := ValidateCommand([]string{"/usr/bin/docker", "run", "worker"})
+	if err == nil || !strings.Contains(err.Error(), "would not pass HOLDFAST_CHECK on") {
+		t.Errorf("a launcher that drops the environment gives %v", err)
+	}
+	if err := ValidateCommand([]string{"sudo", "--preserve-env=HOLDFAST_CHECK", "worker"}); err != nil {
+		t.Errorf("a launcher that passes the variable on is rejected: %v", err)
 	}
 	if err := ValidateCommand(os.Args[:1]); err != nil {
 		t.Errorf("a binary of this module is rejected: %v", err)

@@ -31,6 +31,12 @@ export function define(app: Holdfast, mark: (what: string) => void, deployed: bo
       await run.step("work", effect);
       await run.waitFor("go");
     },
+    async sql(run) {
+      const options = { backoff: { firstMs: 3_600_000 } };
+      const database = () => Promise.reject(new Error(effect()));
+      if (deployed) await run.sqlStep("failing", database, effect, options);
+      else await run.step("failing", database, options);
+    },
     async retyped(run) {
       await run.step("last", effect, { schema: deployed ? z.string().max(1) : z.string() });
       throw new Snooze(3_600_000);

@@ -129,7 +129,7 @@ func (f *checkFlags) addFiles() error {
 	for _, file := range f.files {
 		text, err := userinput.ReadFile(file, maxHistoryBytes)
 		if err != nil {
-			return cmdline.BadFlag("history", err)
+			return fmt.Errorf("read the history: %w", err)
 		}
 		history, err := rehearsal.ParseExport(text)
 		if err != nil {
