@@ -17,7 +17,7 @@ from openai import AsyncOpenAI
 from pydantic import BaseModel
 from support import eventually, history
 
-from holdfast_sdk import Holdfast, JobFailedError, PermanentError, StepError
+from holdfast_sdk import Backoff, Holdfast, JobFailedError, PermanentError, StepError
 from holdfast_sdk.openai_agents import HoldfastRunner
 from holdfast_sdk.testing import Cluster
 
@@ -203,6 +203,35 @@ def test_the_items_of_the_responses_api_return_to_it_unchanged(twice, effects, s
     assert inputs[1][1:3] == [reasoning, call]
 
 
+@pytest.mark.parametrize("stream", [None, "out"])
+def test_a_broken_response_with_the_status_200_is_retried(twice, stream):
+    requests = []
+    usage = {"prompt_tokens": 7, "completion_tokens": 3, "total_tokens": 10}
+
+    def respond(request):
+        requests.append(request)
+        whole = len(requests) > 1
+        message = {"role": "assistant", "content": "whole \ud83d" if whole else "partial"}
+        choice = {"index": 0, "message": message, "delta": message}
+        body = {"id": "id", "choices": [choice] if whole or stream else []}
+        if whole:
+            choice["finish_reason"], body["usage"] = "stop", usage
+        text = f"data: {json.dumps(body)}\n\n" if stream else json.dumps(body)
+        content_type = "text/event-stream" if stream else "application/json"
+        return httpx2.Response(200, text=text, headers={"content-type": content_type})
+
+    async def converse(run):
+        steps = {"attempts": 2, "backoff": Backoff(0.01)}
+        async with httpx2.AsyncClient(transport=httpx2.MockTransport(respond)) as http:
+            client = AsyncOpenAI(base_url="http://127.0.0.1/v1", api_key="mock", http_client=http)
+            agent = Agent("a", model=agents.OpenAIChatCompletionsModel("mock", client))
+            result = await HoldfastRunner(stream=stream, model_steps=steps).run(agent, "Hello")
+        return result.final_output
+
+    assert twice(converse) == "whole ?"
+    assert len(requests) == 2
+
+
 class Receipt(BaseModel):
     cents: int
 
@@ -329,6 +358,7 @@ def test_what_cannot_be_durable_is_rejected_before_it_runs(twice, effects):
         "hosted MCP tool": (agent.clone(tools=[agents.HostedMCPTool(hosted)]), {}),
         "LocalShellTool": (agent.clone(tools=[agents.LocalShellTool(effects.append)]), {}),
         "agent in the tool": (agent.clone(tools=[agent.as_tool("ask", "Asks.")]), {}),
+        "output_type": (agent.clone(output_type=int, tool_use_behavior="stop_on_first_tool"), {}),
         "timeout": (agent.clone(model_settings=agents.ModelSettings(timeout=5)), {}),
     }
 

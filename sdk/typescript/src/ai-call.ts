@@ -1,9 +1,11 @@
 // What the model and the tools of one call of the AI SDK share. Jobs in flight depend on the names of their steps.
 import { createHash } from "node:crypto";
+import { once } from "node:events";
+import { NoObjectGeneratedError, ToolChoiceViolationError } from "ai";
 import type { Attempt } from "./attempt.js";
-import { type Frame, handled, Parked } from "./context.js";
+import { type Frame, handled, Parked, sharedController } from "./context.js";
 import { PermanentError } from "./errors.js";
-import { describe } from "./failure.js";
+import { describe, errorTree } from "./failure.js";
 import { childPath } from "./path.js";
 import type { Run } from "./run.js";
 import type { StepOptions } from "./step.js";
@@ -41,7 +43,7 @@ export class AgentCall {
   readonly run: Run<never>;
   readonly options: DurableOptions;
   readonly attempt: Attempt;
-  readonly #stopped = new AbortController();
+  readonly #stopped = sharedController();
 
   constructor(run: Run<never>, options: DurableOptions) {
     this.run = run;
@@ -59,11 +61,22 @@ export class AgentCall {
     this.#stopped.abort(error);
   }
 
+  /** The loop waits for all tools, so the failure of one has to end the wait of another for its approval. */
+  async unlessStopped<T>(wait: Promise<T>): Promise<T> {
+    const stopped = this.signal.aborted ? Promise.resolve() : once(this.signal, "abort");
+    await Promise.race([wait, stopped]);
+    this.signal.throwIfAborted();
+    return wait;
+  }
+
   /** Runs the AI SDK's loop, whose outcome counts only if nothing has stopped it. */
   guard<T>(loop: () => PromiseLike<T>): Promise<T> {
     const guarded = async () => {
       try {
         return await loop();
+      } catch (error) {
+        if (NoObjectGeneratedError.isInstance(error) || ToolChoiceViolationError.isInstance(error)) makeFinal(error);
+        throw error;
       } finally {
         this.signal.throwIfAborted();
       }
@@ -104,6 +117,12 @@ export class AgentCall {
     // Like any call of an attempt that is over, this does not return.
     await this.attempt.call(context, () => Promise.reject(new Parked()));
   }
+}
+
+/** A replay would get the same response. As the last cause, it leaves the error as the handler expects it. */
+function makeFinal(error: Error): void {
+  const last = errorTree(error).findLast((each) => each instanceof Error && each.cause === undefined);
+  if (last instanceof Error) last.cause = new PermanentError(error.name, error.message);
 }
 
 /** @internal */

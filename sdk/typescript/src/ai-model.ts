@@ -42,7 +42,7 @@ export function durableModel(call: AgentCall, model: LanguageModel, prompt: Prom
     model,
     middleware: {
       specificationVersion: "v4",
-      wrapGenerate: ({ model, params }) => record(call, model, params, digestOf(latestUserText(prompt))),
+      wrapGenerate: ({ model, params }) => record(call, model, params, digestOf(latestUserContent(prompt))),
     },
   });
   if ((durable.specificationVersion as string) !== "v4") reject("this version of the package ai", "install version 7");
@@ -167,10 +167,12 @@ function unknownToolsIn({ content }: Response, { tools = [] }: Request): string[
   return called.filter((name) => !tools.some((tool) => tool.name === name));
 }
 
-function latestUserText(prompt: Prompt): string {
+function latestUserContent(prompt: Prompt): string {
   const content = typeof prompt === "string" ? prompt : prompt?.findLast(({ role }) => role === "user")?.content;
   if (typeof content !== "object") return content ?? "";
-  return content.map((part) => (part.type === "text" ? part.text : "")).join("");
+  return content
+    .map((part) => (part.type === "text" ? part.text : JSON.stringify(pack("data" in part ? part.data : part))))
+    .join("");
 }
 
 function units(input = 0, output = 0): Amounts {

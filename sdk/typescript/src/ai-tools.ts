@@ -1,7 +1,7 @@
 // Makes each tool call of the AI SDK a step, after its approval.
 import type { generateText, Tool, ToolApprovalStatus, ToolExecutionOptions, ToolSet } from "ai";
 import { type AgentCall, reject } from "./ai-call.js";
-import { pack, unpack } from "./ai-values.js";
+import { jsonOf, pack, unpack } from "./ai-values.js";
 import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
 import { describe, errorTree } from "./failure.js";
 import { payloadFault } from "./prompt.js";
@@ -16,6 +16,7 @@ type Execute = (input: unknown, options: Options) => unknown;
 type Outcome = { output: unknown } | { error: string };
 
 const maxTitleLength = 256;
+const denied = "The tool call was denied.";
 
 const steps = new WeakMap<object, Step>();
 
@@ -28,12 +29,12 @@ export function stepOf(options: { toolCallId: string }): Step {
 
 /**
  * @internal The AI SDK ends its loop at a call that needs approval. So this lets the call pass, and asks before its
- * step, while the other calls of that response run.
+ * step, while the other calls of that response run. A denial is a step too, because a replay may decide otherwise.
  */
 export class DurableTools {
   readonly #call: AgentCall;
-  /** The calls of the latest response that need approval, with the policy's reason. */
-  readonly #unapproved = new Map<string, string | undefined>();
+  /** The calls of the latest response that the policy has not approved, by `keyOf`. */
+  readonly #unapproved = new Map<string, { type: "user-approval" | "denied"; reason: string | undefined }>();
 
   constructor(call: AgentCall) {
     this.#call = call;
@@ -52,22 +53,24 @@ export class DurableTools {
       const decide: typeof toolApproval = async (options) => {
         const { toolName, toolCallId } = options.toolCall;
         const status = await toolApproval(options);
-        return isLocal(toolName) ? this.#defer(toolCallId, status) : status;
+        return isLocal(toolName) ? this.#defer(toolName, toolCallId, status) : status;
       };
       return { tools: durable, toolApproval: decide };
     }
     const policies = mapValues<Policy, Policy>(toolApproval ?? {}, (policy, name) => {
       if (!policy || !isLocal(name)) return policy;
       return async (input, options) =>
-        this.#defer(options.toolCallId, typeof policy === "function" ? await policy(input, options) : policy);
+        this.#defer(name, options.toolCallId, typeof policy === "function" ? await policy(input, options) : policy);
     });
     return { tools: durable, toolApproval: policies };
   }
 
-  #defer(toolCallId: string, status: ToolApprovalStatus): ToolApprovalStatus {
+  #defer(name: string, toolCallId: string, status: ToolApprovalStatus): ToolApprovalStatus {
     const { type, reason } = typeof status === "object" ? status : { type: status, reason: undefined };
-    if (type !== "user-approval") return status;
-    this.#unapproved.set(toolCallId, reason);
+    if (type !== "user-approval" && type !== "denied") return status;
+    const key = keyOf(name, toolCallId);
+    // If a model reuses an ID, the strictest verdict applies.
+    if (this.#unapproved.get(key)?.type !== "denied") this.#unapproved.set(key, { type, reason });
     return undefined;
   }
 
@@ -76,7 +79,7 @@ export class DurableTools {
     const policy = tool.needsApproval;
     const needsApproval: typeof policy = async (input, options) => {
       if (typeof policy === "function" ? await policy.call(tool, input, options) : policy)
-        this.#defer(options.toolCallId, "user-approval");
+        this.#defer(name, options.toolCallId, "user-approval");
       return false;
     };
     const original = (tool.execute as Execute).bind(tool);
@@ -96,13 +99,19 @@ export class DurableTools {
   async #settle(name: string, execute: Execute, input: unknown, options: Options): Promise<Outcome> {
     const call = this.#call;
     const { toolCallId } = options;
-    // Every call takes both names, so their numbers do not depend on which calls need approval.
+    // Every call takes all names, so their numbers do not depend on the policy.
+    const refusal = call.nextName("deny", toolCallId);
     const question = call.nextName("approve", toolCallId);
     const step = call.nextName("function.call_tool", toolCallId);
-    // The record wins over the policy, which a deploy may have changed.
-    if (call.hasCalled(question) || (this.#unapproved.has(toolCallId) && !call.hasCalled(step))) {
-      const reason = this.#unapproved.get(toolCallId);
-      const denial = await this.#ask(question, reason ? `${name} (${reason})` : name, input);
+    // The record wins over the policy, whose verdict may have changed.
+    const recorded = [refusal, question, step].some((each) => call.hasCalled(each));
+    const { type, reason } = (recorded ? undefined : this.#unapproved.get(keyOf(name, toolCallId))) ?? {};
+    if (type === "denied" || call.hasCalled(refusal)) {
+      const error = reason ? `${denied} ${reason}` : denied;
+      return call.run.step(refusal, () => ({ error }), { title: `${name}: denied` });
+    }
+    if (type === "user-approval" || call.hasCalled(question)) {
+      const denial = await call.unlessStopped(this.#ask(question, reason ? `${name} (${reason})` : name, input));
       if (denial !== undefined) return { error: denial };
     }
     const { recordArguments, ...toolSteps } = call.options.toolSteps ?? {};
@@ -125,7 +134,7 @@ export class DurableTools {
     try {
       const prompt = { title: title.slice(0, maxTitleLength), payload: input, validate: true };
       const approved = await call.run.ask(question, { ...prompt, schema: Boolean, withinMs });
-      return approved ? undefined : "The tool call was denied.";
+      return approved ? undefined : denied;
     } catch (error) {
       if (error instanceof StepError && error.code === "no_answer") return "The tool call was not approved in time.";
       throw error;
@@ -143,9 +152,19 @@ async function invoke(step: Step, execute: Execute, input: unknown, given: Optio
     if (isAsyncIterable(output)) for await (const latest of output) output = latest;
   } catch (error) {
     if (step.signal.aborted || errorTree(error).some(isForTheStep)) throw error;
-    return { error: error instanceof Error ? `${error.name}: ${describe(error.message)}` : describe(error) };
+    return { error: describe(textOf(error)) };
   }
   return { output: pack(output) };
+}
+
+/** Returns what the AI SDK would tell the model. */
+function textOf(error: unknown): unknown {
+  if (error instanceof Error) return error.toString();
+  return typeof error === "string" ? error : (jsonOf(error) ?? error);
+}
+
+function keyOf(name: string, toolCallId: string): string {
+  return JSON.stringify([name, toolCallId]);
 }
 
 function isForTheStep(error: unknown): boolean {

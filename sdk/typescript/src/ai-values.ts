@@ -2,16 +2,24 @@
 
 const tag = "$holdfast";
 
-type Tagged = ["date" | "url" | "bytes", string] | ["object", [string, unknown][]];
+type Tagged = ["date" | "url" | "bytes" | "buffer", string] | ["object", [string, unknown][]];
 
-/** @internal Leaves other classes, and cycles, for the step to check. */
+/** @internal Anything else becomes the JSON that a model would get. A cycle is left for the step to reject. */
 export function pack(value: unknown, outer: readonly object[] = []): unknown {
   // A model can end its text with half of a surrogate pair, which a node would reject.
   if (typeof value === "string") return Buffer.from(value).toString();
   if (value instanceof Date && !Number.isNaN(value.getTime())) return { [tag]: ["date", value.toISOString()] };
   if (value instanceof URL) return { [tag]: ["url", value.href] };
-  if (value instanceof Uint8Array) return { [tag]: ["bytes", Buffer.from(value).toString("base64")] };
-  if (!(Array.isArray(value) || isPlain(value)) || outer.includes(value)) return value;
+  if (value instanceof Uint8Array)
+    return { [tag]: [Buffer.isBuffer(value) ? "buffer" : "bytes", Buffer.from(value).toString("base64")] };
+  if (value === undefined || typeof value === "function") return undefined;
+  if (!Array.isArray(value) && !isPlain(value)) {
+    const text = jsonOf(value);
+    if (text === undefined) return value;
+    const json: unknown = JSON.parse(text);
+    return typeof value === "object" && value !== null ? pack(json) : json;
+  }
+  if (outer.includes(value)) return value;
   const inner = [...outer, value];
   if (Array.isArray(value)) return value.map((item) => pack(item, inner));
   const entries = Object.entries(value).map(([key, field]) => [key, pack(field, inner)] as const);
@@ -29,9 +37,20 @@ export function unpack(value: unknown): unknown {
     case "url":
       return new URL(content);
     case "bytes":
+      return new Uint8Array(Buffer.from(content, "base64"));
+    case "buffer":
       return Buffer.from(content, "base64");
     case "object":
       return Object.fromEntries(content.map(([key, field]) => [key, unpack(field)]));
+  }
+}
+
+/** @internal Returns undefined for a value that JSON cannot hold. */
+export function jsonOf(value: unknown): string | undefined {
+  try {
+    return JSON.stringify(value);
+  } catch {
+    return undefined;
   }
 }
 

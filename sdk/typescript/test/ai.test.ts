@@ -1,7 +1,7 @@
 // What is special to the Vercel AI SDK. sdk/scenarios has what all frameworks share.
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isStepCount, simulateReadableStream, tool, ToolLoopAgent } from "ai";
+import { isStepCount, Output, simulateReadableStream, tool, ToolLoopAgent } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
 import { PermanentError, type Run } from "holdfast-sdk";
 import { durable, stepOf } from "holdfast-sdk/ai";
@@ -24,7 +24,7 @@ function calling(...tools: string[]): MockLanguageModelV4 {
   return new MockLanguageModelV4({
     doGenerate: ({ prompt }) => {
       const parts = prompt.flatMap((message) => (message.role === "tool" ? message.content : []));
-      const results = parts.map((part) => ("output" in part && "value" in part.output ? part.output.value : "denied"));
+      const results = parts.map((part) => ("output" in part && "value" in part.output ? part.output.value : null));
       const toolName = tools[results.length];
       const part: Response["content"][number] = toolName
         ? { type: "tool-call", toolCallId: "same", toolName, input: "{}" }
@@ -132,7 +132,7 @@ test("each kind of approval policy leads to a question", async (t) => {
     return results.map(({ text }) => text);
   });
   const expired = '["The tool call was not approved in time."]';
-  assert.deepEqual(texts, [expired, expired, expired, '["denied"]']);
+  assert.deepEqual(texts, [expired, expired, expired, '["The tool call was denied."]']);
 });
 
 for (const version of [undefined, 1]) {
@@ -162,6 +162,54 @@ test("the failure of a tool is thrown even if the loop ends with that call", asy
     return result.then(() => "swallowed", codeOf);
   });
   assert.equal(code, "declined");
+});
+
+test("the record wins over a policy that decides otherwise in a replay", async (t) => {
+  let paid = 0;
+  const tools = { pay: tool({ inputSchema, execute: () => ++paid }) };
+  const text = await twice(new Fixture(t, [node()]), async (run) => {
+    const verdicts = run.attempt === 1 ? (["approved", "denied"] as const) : (["denied", "approved"] as const);
+    let calls = 0;
+    const toolApproval = () => verdicts[calls++];
+    return (await durable(run).generateText({ ...loop, model: calling("pay", "pay"), tools, toolApproval })).text;
+  });
+  assert.deepEqual([text, paid], ['[1,"The tool call was denied."]', 1]);
+});
+
+test("the failure of a tool ends the wait of another for its approval", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const names = ["pay", "broken"];
+  const content = names.map((name) => ({ type: "tool-call", toolCallId: name, toolName: name, input: "{}" }) as const);
+  const model = new MockLanguageModelV4({ doGenerate: { ...finish, content, warnings: [] } });
+  const tools = {
+    pay: tool({ inputSchema, execute: () => "paid" }),
+    broken: tool({ inputSchema, execute: () => Promise.reject<string>(new PermanentError("declined")) }),
+  };
+  const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+    const ai = durable(run, { approvalTimeoutMs: 3_600_000 });
+    await ai.generateText({ ...loop, model, tools, toolApproval: { pay: "user-approval" } });
+  });
+  f.work();
+  await assert.rejects(job.result((await job.submit(null)).id), { code: "declined" });
+});
+
+test("an answer that does not match its schema fails the job without a retry", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const output = Output.object({ schema: z.object({ cents: z.number() }) });
+  const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+    await durable(run).generateText({ prompt: "Hello", model: calling(), output });
+  });
+  f.work();
+  await assert.rejects(job.result((await job.submit(null)).id), { code: "AI_NoObjectGeneratedError" });
+});
+
+test("an output that JSON changes reaches the model as it does without a step", async (t) => {
+  const output = { mean: NaN, error: new Error("lost"), map: new Map(), bytes: new Uint8Array([1]), f: () => 1 };
+  const tools = { odd: tool({ inputSchema, execute: () => output }) };
+  const text = await twice(new Fixture(t, [node()]), async (run) => {
+    return (await durable(run).generateText({ ...loop, model: calling("odd"), tools })).text;
+  });
+  assert.equal(text, JSON.stringify([output]));
 });
 
 test("a job without a version is warned of a changed prompt", async (t) => {

@@ -3,6 +3,7 @@
 import dataclasses
 import email.utils
 import json
+import re
 import time
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import suppress
@@ -29,13 +30,15 @@ from ._agent_steps import (
 from ._attempt import attempt_of
 from ._errors import PauseKey, PermanentError, RetryableError, text_of
 from ._meter import Needs, needs_of
-from ._openai_settings import Settings, current_position, reject
+from ._openai_settings import Settings, current_position, reject, storable
 from ._run import Run
 from ._values import Message
 
 _Input = str | list[TResponseInputItem]
 
 _USAGE = TypeAdapter(Usage)
+# Only its message shows that a response has exceeded max_tokens, as a paid retry would too.
+_TRUNCATED = re.compile(r"finish_reason='length'|response\.incomplete")
 _FILE_TYPES = ("input_image", "input_file", "input_audio")
 
 
@@ -95,13 +98,13 @@ class DurableModel(Model):
 
         async def send() -> Any:
             try:
-                response = await self._request(args, extras)
+                response = await self._request(model_settings, args, extras)
             except Exception as error:
                 if failure := _failure_for(error, needs_of(options)):
                     raise failure from error
                 raise
             report_usage(token_units(response.usage.input_tokens, response.usage.output_tokens))
-            record = _record_of(response)
+            record = storable(_record_of(response))
             request.note_response(_tools_called_in(record))
             return record
 
@@ -110,7 +113,9 @@ class DurableModel(Model):
         request.check_tools(_tools_called_in(record))
         return _response_in(record)
 
-    async def _request(self, args: tuple[Any, ...], extras: Mapping[str, Any]) -> ModelResponse:
+    async def _request(
+        self, settings: ModelSettings, args: tuple[Any, ...], extras: Mapping[str, Any]
+    ) -> ModelResponse:
         if self._settings.stream is None:
             return await self._model.get_response(*args, **extras)
         out = Run(attempt_of(current_position().frame)).stream(self._settings.stream)
@@ -124,6 +129,12 @@ class DurableModel(Model):
                 response = event.response
         if response is None:
             raise RetryableError("incomplete_response", "the model's stream has ended early")
+        # For most providers, the framework takes a stream that was cut off for a whole one.
+        is_chat = isinstance(self._model, agents.OpenAIChatCompletionsModel)
+        if is_chat and settings.include_usage and response.usage is None:
+            advice = "if the provider never sends it, set include_usage=False in ModelSettings"
+            message = f"the model's stream has ended before its usage: {advice}"
+            raise RetryableError("incomplete_response", message)
         counts = response.usage.model_dump() if response.usage else {}
         usage = _USAGE.validate_python({**counts, "requests": 1})
         # Some providers leave the items out of the last event.
@@ -183,7 +194,9 @@ def _size(value: object) -> int:
 def _failure_for(error: Exception, needs: Needs) -> Exception | None:
     """Returns the error that tells the step how to retry, or None for the default."""
     code, message = type(error).__name__, text_of(error)
-    if isinstance(error, agents.AgentsException):  # as for a reply that exceeds max_tokens
+    if isinstance(error, agents.ModelBehaviorError) and not _TRUNCATED.search(message):
+        return RetryableError(code, message)  # as for a provider's error in a 200 response
+    if isinstance(error, agents.AgentsException):
         return PermanentError(code, message)
     status = getattr(error, "status_code", None)
     if not isinstance(status, int):

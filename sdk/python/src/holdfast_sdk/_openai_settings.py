@@ -1,7 +1,8 @@
 """What the parts of the integration with the OpenAI Agents SDK share."""
 
+import json
 from dataclasses import dataclass
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from ._errors import PermanentError
 from ._frames import Position, position
@@ -29,3 +30,8 @@ def current_position() -> Position:
     if where is None:
         reject("a copy of an agent outside of its job", "run the original agent")
     return where
+
+
+def storable(value: object) -> Any:
+    """A text can end with half of a surrogate pair, which a node would reject."""
+    return json.loads(json.dumps(value, ensure_ascii=False).encode(errors="replace"))

@@ -21,7 +21,7 @@ from ._agent_tasks import sparing_threads
 from ._attempt import attempt_of
 from ._errors import PermanentError, decides_retry, text_of, truncate
 from ._frames import Position
-from ._openai_settings import Settings, current_position, reject
+from ._openai_settings import Settings, current_position, reject, storable
 from ._prompts import MAX_TITLE_BYTES
 
 _DENIED = "The tool call was denied."
@@ -122,7 +122,7 @@ class _Calls:
             output = await invoke_function_tool(
                 function_tool=tool, context=context, arguments=arguments
             )
-            return self._as_sent(context, output)
+            return storable(self._as_sent(context, output))
         except agents.ToolTimeoutError:
             raise
         except agents.AgentsException as error:  # a retry would get the same arguments

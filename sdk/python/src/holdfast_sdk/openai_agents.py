@@ -139,6 +139,10 @@ class _Copies:
             return self._agents[id(agent)]
         if agent.mcp_servers:
             reject(f"the MCP server of agent {agent.name!r}", "call it from a function tool")
+        stops = agent.tool_use_behavior != "run_llm_again" and not callable(agent.tool_use_behavior)
+        if stops and agent.output_type not in (None, str):
+            advice = "a tool's output is recorded as text, so return JSON and parse it afterwards"
+            reject(f"the output_type of agent {agent.name!r}, which stops at a tool,", advice)
         durable = copy.copy(agent)
         setattr(durable, _ORIGINAL, agent)
         self._agents[id(agent)] = durable  # before its handoffs, which may lead back to it
