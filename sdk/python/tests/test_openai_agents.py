@@ -314,6 +314,35 @@ def test_guardrails_decide_once(twice, effects):
     assert effects == ["input", "tool", "output"]
 
 
+def test_an_output_guardrail_of_a_tool_sees_its_own_value(cluster, twice):
+    @agents.tool_output_guardrail
+    def private(data):
+        if isinstance(data.output, dict):
+            return agents.ToolGuardrailFunctionOutput.reject_content("redacted")
+        return agents.ToolGuardrailFunctionOutput.allow()
+
+    @function_tool(tool_output_guardrails=[private])
+    async def customer() -> dict[str, str]:
+        return {"card": "secret"}
+
+    async def converse(run):
+        return run.job_id, await output_of(Agent("a", model=Model("customer"), tools=[customer]))
+
+    job_id, output = twice(converse)
+    assert output == "redacted"
+    assert "secret" not in str(history(cluster.addrs[0], job_id))
+
+
+def test_the_model_is_told_that_an_inner_agent_has_too_many_turns(twice, effects):
+    @function_tool
+    async def delegate() -> str:
+        inner = Agent("inner", model=Model("pay", "pay"), tools=[noting(effects, "pay")])
+        return await output_of(inner, max_turns=1)
+
+    outer = Agent("outer", model=Model("delegate"), tools=[delegate])
+    assert twice(lambda run: output_of(outer)) == "An error occurred while running the tool."
+
+
 def test_too_many_turns_fail_the_job_without_a_retry(app, kind, result, effects):
     agent = Agent("a", model=Model("pay", "pay"), tools=[noting(effects, "pay")])
 
@@ -351,7 +380,13 @@ def test_what_cannot_be_durable_is_rejected_before_it_runs(twice, effects):
     model = Model("pay")
     agent = Agent("a", model=model)
     hosted = {"type": "mcp", "server_label": "shop", "require_approval": "always"}
+
+    class Growing(Agent):
+        async def get_all_tools(self, run_context):
+            return [noting(effects, "pay")]
+
     cases = {
+        "added during the run": (Growing("a", model=model), {}),
         "session": (agent, {"session": object()}),
         "conversation_id": (agent, {"conversation_id": "c"}),
         "MCP server": (agent.clone(mcp_servers=[object()]), {}),

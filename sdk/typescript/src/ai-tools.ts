@@ -1,5 +1,12 @@
 // Makes each tool call of the AI SDK a step, after its approval.
-import type { generateText, Tool, ToolApprovalStatus, ToolExecutionOptions, ToolSet } from "ai";
+import {
+  AISDKError,
+  type generateText,
+  type Tool,
+  type ToolApprovalStatus,
+  type ToolExecutionOptions,
+  type ToolSet,
+} from "ai";
 import { type AgentCall, reject } from "./ai-call.js";
 import { jsonOf, pack, unpack } from "./ai-values.js";
 import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
@@ -151,7 +158,9 @@ async function invoke(step: Step, execute: Execute, input: unknown, given: Optio
     // The last value of a generator is its output, and the others are preliminary.
     if (isAsyncIterable(output)) for await (const latest of output) output = latest;
   } catch (error) {
-    if (step.signal.aborted || errorTree(error).some(isForTheStep)) throw error;
+    // The error of an inner call may have a cause that is only meant for a handler.
+    const errors = AISDKError.isInstance(error) ? [] : errorTree(error);
+    if (step.signal.aborted || errors.some(isForTheStep)) throw error;
     return { error: describe(textOf(error)) };
   }
   return { output: pack(output) };

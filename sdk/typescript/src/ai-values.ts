@@ -13,7 +13,7 @@ export function pack(value: unknown, outer: readonly object[] = []): unknown {
   if (value instanceof Uint8Array)
     return { [tag]: [Buffer.isBuffer(value) ? "buffer" : "bytes", Buffer.from(value).toString("base64")] };
   if (value === undefined || typeof value === "function") return undefined;
-  if (!Array.isArray(value) && !isPlain(value)) {
+  if (!Array.isArray(value) && !hasFields(value)) {
     const text = jsonOf(value);
     if (text === undefined) return value;
     const json: unknown = JSON.parse(text);
@@ -29,7 +29,7 @@ export function pack(value: unknown, outer: readonly object[] = []): unknown {
 /** @internal */
 export function unpack(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(unpack);
-  if (!isPlain(value)) return value;
+  if (!hasFields(value)) return value;
   const [type, content] = (value[tag] ?? ["object", Object.entries(value)]) as Tagged;
   switch (type) {
     case "date":
@@ -54,8 +54,7 @@ export function jsonOf(value: unknown): string | undefined {
   }
 }
 
-function isPlain(value: unknown): value is Record<string, unknown> {
-  if (typeof value !== "object" || value === null) return false;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return prototype === Object.prototype || prototype === null;
+/** JSON takes the own fields of an object without `toJSON`, whatever its class. */
+function hasFields(value: unknown): value is Record<string, unknown> {
+  return typeof value === "object" && value !== null && typeof Reflect.get(value, "toJSON") !== "function";
 }

@@ -45,7 +45,7 @@ test("tools run once, and their outputs and errors are the same in a replay", as
   const keys: string[] = [];
   const rich = { at: new Date(5), url: new URL("data:,x"), bytes: Buffer.from([255]), odd: { $holdfast: ["date", 1] } };
   const tools = {
-    rich: tool({ inputSchema, execute: () => rich }),
+    rich: tool({ inputSchema, execute: () => Object.assign(new EventTarget(), rich) }),
     broken: tool({
       inputSchema,
       execute: (_input, options): string => {

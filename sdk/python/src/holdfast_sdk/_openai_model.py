@@ -31,6 +31,7 @@ from ._attempt import attempt_of
 from ._errors import PauseKey, PermanentError, RetryableError, text_of
 from ._meter import Needs, needs_of
 from ._openai_settings import Settings, current_position, reject, storable
+from ._openai_tools import check_durable
 from ._run import Run
 from ._values import Message
 
@@ -79,6 +80,8 @@ class DurableModel(Model):
         tracing: agents.ModelTracing,
         **extras: Any,
     ) -> ModelResponse:
+        for tool in tools:
+            check_durable(tool)
         if model_settings.timeout is not None:
             reject("the timeout in ModelSettings", 'pass model_steps={"timeout": ...}')
         if self._settings.stream is not None and model_settings.include_usage is None:

@@ -4,6 +4,8 @@ import json
 from dataclasses import dataclass
 from typing import Any, NoReturn
 
+from pydantic_core import to_jsonable_python
+
 from ._errors import PermanentError
 from ._frames import Position, position
 from ._options import StepOptions
@@ -35,3 +37,8 @@ def current_position() -> Position:
 def storable(value: object) -> Any:
     """A text can end with half of a surrogate pair, which a node would reject."""
     return json.loads(json.dumps(value, ensure_ascii=False).encode(errors="replace"))
+
+
+def verdict_fields(verdict: object) -> Any:
+    """Returns the JSON from which the output of a guardrail is rebuilt."""
+    return to_jsonable_python(vars(verdict), fallback=str, bytes_mode="base64")

@@ -3,6 +3,7 @@
 import copy
 import json
 from typing import Any
+from weakref import WeakKeyDictionary
 
 import agents
 from agents import FunctionTool
@@ -21,8 +22,9 @@ from ._agent_tasks import sparing_threads
 from ._attempt import attempt_of
 from ._errors import PermanentError, decides_retry, text_of, truncate
 from ._frames import Position
-from ._openai_settings import Settings, current_position, reject, storable
+from ._openai_settings import Settings, current_position, reject, storable, verdict_fields
 from ._prompts import MAX_TITLE_BYTES
+from ._values import Message
 
 _DENIED = "The tool call was denied."
 
@@ -51,7 +53,12 @@ def durable_tool(tool: agents.Tool, settings: Settings) -> agents.Tool:
         reject(f"the agent in the tool {tool.name!r}", advice)
 
     durable = copy.copy(tool)
-    durable.on_invoke_tool = _Calls(tool, settings).call
+    calls = _Calls(tool, settings)
+    durable.on_invoke_tool = calls.call
+    durable.tool_output_guardrails = [
+        agents.ToolOutputGuardrail(calls.next_verdict, guardrail.get_name())
+        for guardrail in tool.tool_output_guardrails or ()
+    ]
     # These apply inside the step. Around it, they would turn a suspension into text for the model.
     durable.needs_approval = False
     durable.timeout_seconds = None
@@ -59,9 +66,28 @@ def durable_tool(tool: agents.Tool, settings: Settings) -> agents.Tool:
     return set_function_tool_failure_error_function(durable, None)
 
 
+def check_durable(tool: agents.Tool) -> None:
+    """Rejects a tool that a hook or a subclass has added to the copy of an agent."""
+    invoker = getattr(tool, "on_invoke_tool", None)
+    is_copy = isinstance(getattr(invoker, "__self__", None), _Calls)
+    if not is_copy and not isinstance(tool, (*_HOSTED, agents.HostedMCPTool)):
+        advice = "list it in the agent's tools, and use is_enabled"
+        reject(f"the tool {tool.name!r}, which was added during the run,", advice)
+
+
 class _Calls:
     def __init__(self, tool: FunctionTool, settings: Settings) -> None:
         self._tool, self._settings = tool, settings
+        self._verdicts: WeakKeyDictionary[ToolContext[Any], list[Message]] = WeakKeyDictionary()
+
+    def next_verdict(
+        self, data: agents.ToolOutputGuardrailData
+    ) -> agents.ToolGuardrailFunctionOutput:
+        """Stands in for each output guardrail, whose verdict the tool's step has recorded."""
+        verdicts = self._verdicts.get(data.context)
+        if not verdicts:  # the call was denied
+            return agents.ToolGuardrailFunctionOutput.allow()
+        return agents.ToolGuardrailFunctionOutput(**verdicts.pop(0))
 
     async def call(self, context: ToolContext[Any], arguments: str) -> Any:
         where, agent = current_position(), self._settings.name
@@ -81,7 +107,9 @@ class _Calls:
         options = self._settings.tool_steps.copy()
         options.setdefault("title", self._tool.name)
         # The function does not need the arguments, but the step may record them.
-        return await agent_step(where, step, function, (_parse(arguments),), options, {})
+        record = await agent_step(where, step, function, (_parse(arguments),), options, {})
+        self._verdicts[context] = record["verdicts"]
+        return record["output"]
 
     async def _needs_approval(
         self, where: Position, question: str, step: str, context: ToolContext[Any]
@@ -122,15 +150,28 @@ class _Calls:
             output = await invoke_function_tool(
                 function_tool=tool, context=context, arguments=arguments
             )
-            return storable(self._as_sent(context, output))
+            return storable(await self._record_of(context, output))
         except agents.ToolTimeoutError:
             raise
         except agents.AgentsException as error:  # a retry would get the same arguments
             raise PermanentError(type(error).__name__, text_of(error)) from error
 
+    async def _record_of(self, context: ToolContext[Any], output: object) -> Message:
+        """Guardrails need the tool's own value, and what they reject must not be stored."""
+        assert isinstance(context.agent, agents.Agent)
+        data = agents.ToolOutputGuardrailData(context, context.agent, output)
+        verdicts = []
+        for guardrail in self._tool.tool_output_guardrails or ():
+            verdict = await guardrail.run(data)
+            verdicts.append(verdict_fields(verdict))
+            if verdict.behavior["type"] != "allow":
+                return {"output": "", "verdicts": verdicts}
+        return {"output": self._as_sent(context, output), "verdicts": verdicts}
+
     async def _describe(self, context: agents.RunContextWrapper[Any], error: Exception) -> str:
         """Returns the tool's own text for an error, or raises an error that is for the step."""
-        if decides_retry(error):
+        # The error of an inner agent has a cause that is only meant for a handler.
+        if decides_retry(error) and not isinstance(error, agents.AgentsException):
             raise error
         text = await maybe_invoke_function_tool_failure_error_function(
             function_tool=self._tool, context=context, error=error

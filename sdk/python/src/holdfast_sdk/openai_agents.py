@@ -12,7 +12,6 @@ from typing import Any, TypeVar
 import agents
 from agents import Agent, Handoff, Model, RunConfig, RunResult, TResponseInputItem
 from agents.run_config import RunOptions
-from pydantic_core import to_jsonable_python
 from typing_extensions import Unpack
 
 from ._agent_records import names_in, with_tool_call
@@ -20,7 +19,7 @@ from ._agent_steps import agent_step, check_settings
 from ._errors import PermanentError, StepError
 from ._frames import Position, position
 from ._openai_model import DurableModel, DurableProvider
-from ._openai_settings import Settings, current_position, reject
+from ._openai_settings import Settings, current_position, reject, verdict_fields
 from ._openai_tools import durable_tool
 from ._options import StepOptions
 from ._values import Duration
@@ -162,7 +161,6 @@ class _Copies:
         durable = durable_tool(tool, self._settings)
         if isinstance(durable, agents.FunctionTool):
             durable.tool_input_guardrails = self._guardrails(durable.tool_input_guardrails)
-            durable.tool_output_guardrails = self._guardrails(durable.tool_output_guardrails)
         return durable
 
     def _handoff(self, target: Agent[Any] | Handoff[Any, Any]) -> Agent[Any] | Handoff[Any, Any]:
@@ -182,7 +180,7 @@ class _Copies:
 
 def _durable_guardrail(guardrail: Any, agent_name: str) -> Any:
     """A guardrail often asks a model, whose verdict a replay must not change."""
-    of_tool = isinstance(guardrail, agents.ToolInputGuardrail | agents.ToolOutputGuardrail)
+    of_tool = isinstance(guardrail, agents.ToolInputGuardrail)
     verdict_type = agents.ToolGuardrailFunctionOutput if of_tool else agents.GuardrailFunctionOutput
     title = guardrail.get_name()
 
@@ -191,7 +189,7 @@ def _durable_guardrail(guardrail: Any, agent_name: str) -> Any:
             verdict = guardrail.guardrail_function(*args)
             if inspect.isawaitable(verdict):
                 verdict = await verdict
-            return to_jsonable_python(vars(verdict), fallback=str, bytes_mode="base64")
+            return verdict_fields(verdict)
 
         where = current_position()
         call_id = args[0].context.tool_call_id if of_tool else None
