@@ -10,7 +10,8 @@ import (
 )
 
 // SkipTime proposes a skip, in a cluster for tests. Whether it happened shows on the clock.
-func (r *Registry) SkipTime(ctx context.Context, skip fsm.SkipTime) error {
+// As a method, it would become part of every registry that embeds this one.
+func SkipTime(ctx context.Context, r *Registry, skip fsm.SkipTime) error {
 	nowMs := r.clock.NowMs()
 	r.heard.outlast(nowMs, min(nowMs+skip.MaxMs, cmp.Or(skip.UntilMs, math.MaxUint64)))
 	return r.write(unstamped(ctx), nil, &skip)

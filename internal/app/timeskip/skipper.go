@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/cluster"
+	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -158,5 +159,5 @@ func (s *Skipper) skip(ctx context.Context, at situation, totalMs uint64, force 
 	untilMs := min(cmp.Or(at.NextMs, at.nextRunMs), cmp.Or(at.nextRunMs, at.NextMs))
 	skip := fsm.SkipTime{MaxMs: totalMs - min(totalMs, at.skippedMs), UntilMs: untilMs, Revision: at.revision, Force: force}
 	// A skip that outlived its caller could come after that caller's next write.
-	return s.node.SkipTime(context.WithoutCancel(ctx), skip)
+	return decide.SkipTime(context.WithoutCancel(ctx), s.node.Registry, skip)
 }
