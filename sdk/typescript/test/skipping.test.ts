@@ -28,7 +28,7 @@ test("advance fires timers and schedules in order, also inside a step and in a l
     events.push("day 2");
   });
   let ticks = 0;
-  app.job("tick", () => void ticks++).schedule("twice-daily", "@every 12h", null);
+  app.job("tick", () => ++ticks).schedule("twice-daily", "@every 12h", null);
   cluster.work(app);
   const began = await cluster.now();
   await strict.submit(null);
