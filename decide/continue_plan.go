@@ -261,8 +261,8 @@ func neverStarted(life *fsm.Life) bool {
 }
 
 // rivalOf examines a process and the copies that `job retry` has made of it. It returns another of
-// them that is running or has completed, since the work would be duplicated. A careful plan returns
-// any other copy, because only an operator can tell which one had side effects.
+// them that is running, has completed or is planned, since the work would be duplicated. A careful plan
+// returns any other copy, because only an operator can tell which one had side effects.
 func (p *plan) rivalOf(life *fsm.Life) (id string) {
 	originalID := life.ID
 	if cause := life.Provenance.CausedBy; cause != nil && cause.ProcessID != "" && strings.HasPrefix(life.ID, cause.ProcessID+rules.RetryMark) {
@@ -270,7 +270,7 @@ func (p *plan) rivalOf(life *fsm.Life) (id string) {
 	}
 	rival := func(other *registry.ProcessRecord) bool {
 		state := other.Status.State
-		return other.ID != life.ID && other.Identity.Kind == life.Identity.Kind && (!state.Terminal() || state == registry.StateCompleted || p.careful)
+		return other.ID != life.ID && other.Identity.Kind == life.Identity.Kind && (!state.Terminal() || state == registry.StateCompleted || p.planned[other.ID] || p.careful)
 	}
 	original := p.look(originalID)
 	if original == nil && p.careful { // copies are deleted after it, and one of those may have completed

@@ -28,6 +28,9 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 	if f.Field == fieldBudget {
 		return textOfBudget(e.Code, f)
 	}
+	if f.Field == fieldRetry {
+		return textOfRetry(f)
+	}
 	switch e.Code {
 	case registry.CodeUnsupported:
 		return rules.LargeValueUnsupported(f.ProcessID).Message

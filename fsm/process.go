@@ -37,6 +37,9 @@ func (c *RegisterProcess) apply(s *state, command Command) Result {
 		}
 		return result
 	}
+	if refusal := s.checkCopy(&c.Registration); refusal != nil {
+		return Result{Refusal: refusal}
+	}
 	if refusal := s.checkShares(&c.Registration, command); refusal != nil {
 		return Result{Refusal: refusal}
 	}

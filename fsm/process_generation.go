@@ -197,13 +197,16 @@ func (s *state) outdated(next NextLife) bool {
 // stillActive reports whether some work of a finished process may still be running.
 func (s *state) stillActive(p *process) bool { return p.leased() || s.cancelsChildren(p) }
 
-// mayBegin reports whether every process is listed once, is still as the leader saw it, and can have
-// its unique key.
+// mayBegin reports whether every process is listed once, is still as the leader saw it, can have
+// its unique key, and has not been retried since.
 func (s *state) mayBegin(lives []NextLife) bool {
 	named, taken := make(map[string]bool, len(lives)), make(map[keyName]bool)
 	for _, next := range lives {
 		p, ok := s.processes.Get(next.ProcessID)
 		if !ok || s.outdated(next) || !p.ended() || p.succeeded() || s.stillActive(p) || named[p.id] || s.uniqueRival(p) != nil {
+			return false
+		}
+		if s.hasRetryRival(p) {
 			return false
 		}
 		if next.NeedsParent && p.attached() {

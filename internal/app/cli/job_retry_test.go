@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -93,5 +94,51 @@ func TestJobRetry_IsIdempotent(t *testing.T) {
 	end("pruned", failure)
 	if fresh := retry("pruned"); fresh.ID == old.ID || fresh.Status.State != registry.StateRunning {
 		t.Errorf("a retry shows the success of an earlier process of the same id: %+v", fresh)
+	}
+}
+
+const retryFailure = `{"type":"failure","class":"execution","code":"c","message":"m"}`
+
+func TestJobRetry_ShowsTheContinuedOriginal(t *testing.T) {
+	d := newDesk(t)
+	d.register("p")
+	d.must("process", "complete", "p", "--result", retryFailure)
+	d.must("process", "retry", "p", "--output", "json")
+	d.must("process", "complete", "p-retry-1", "--result", retryFailure)
+	d.must("process", "continue", "p", "--output", "json")
+	wantOriginal := func(id string) {
+		t.Helper()
+		if got := decode[registry.ProcessRecord](t, d.must("process", "retry", id, "--output", "json")); got.ID != "p" {
+			t.Errorf("the retry of %s is %s", id, got.ID)
+		}
+	}
+	wantOriginal("p-retry-1")
+	d.must("process", "complete", "p", "--result", `{"type":"success","value":1}`)
+	wantOriginal("p-retry-1")
+	wantOriginal("p")
+	for _, id := range []string{"p", "p-retry-1"} {
+		if got := decode[registry.ProcessRecord](t, d.must("process", "retry", id, "--again", "--output", "json")); got.Status.State != registry.StateRunning {
+			t.Errorf("--again shows %+v", got)
+		}
+	}
+}
+
+// continuingDesk continues the process "p" just before each registration.
+type continuingDesk struct{ *desk }
+
+func (d continuingDesk) RegisterProcess(ctx context.Context, r registry.ProcessRegistration) (registry.ProcessRecord, error) {
+	if _, err := d.ContinueProcess(ctx, "p", registry.Continuation{}); err != nil {
+		return registry.ProcessRecord{}, err
+	}
+	return d.desk.RegisterProcess(ctx, r)
+}
+
+func TestJobRetry_IsOvertakenByAContinue(t *testing.T) {
+	d := newDesk(t)
+	d.register("p")
+	d.must("process", "complete", "p", "--result", retryFailure)
+	d.server = continuingDesk{d}
+	if got := decode[registry.ProcessRecord](t, d.must("process", "retry", "p", "--output", "json")); got.ID != "p" {
+		t.Errorf("%s runs beside the continued process", got.ID)
 	}
 }

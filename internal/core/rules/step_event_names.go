@@ -61,3 +61,11 @@ func ParentPath(path string) string { return path[:max(0, strings.LastIndexByte(
 // RetryMark separates the ID of an unsuccessful process from the number of the copy that `job
 // retry` made of it. The console depends on it too.
 const RetryMark = "-retry-"
+
+// IsNumberedCopy reports whether id is that of a copy which `job retry` makes without `--again`: the
+// original's ID, [RetryMark], a number, and optionally a dash and any text.
+func IsNumberedCopy(id, originalID string) bool {
+	suffix, ok := strings.CutPrefix(id, originalID+RetryMark)
+	number, _, _ := strings.Cut(suffix, "-")
+	return ok && originalID != "" && number != "" && strings.Trim(number, "0123456789") == ""
+}

@@ -151,8 +151,32 @@ def test_retry_copies_a_failed_job_once(app, lossy, kind, failed):
     assert lossy.result(copy, timeout=10) == {"n": 2**63}
     repeat = asyncio.run(app.retry(failed))
     assert (repeat.id, repeat.duplicate) == (copy.id, True)
-    others = [lossy.retry(failed, again=True), lossy.retry(copy)]
+    others = [lossy.retry(failed, again=True), lossy.retry(copy, again=True)]
     assert {*ids(app.sync.jobs(kind=kind, state="any"))} == {*ids([failed, copy, *others])}
+
+
+def test_retry_returns_the_continued_original(app, cluster, kind):
+    job = app.sync.submit(kind, None)
+    app.sync.cancel(job)
+    copy = app.sync.retry(job)
+    app.sync.cancel(copy)
+    registrations = []
+
+    def overtake(method, _):
+        if method == "RegisterProcess":
+            registrations.append(app.sync.continue_job(job))
+
+    with proxy(cluster.urls[0], intercept=overtake) as url:
+        # The node rejects the first copy. The second needs no node, as before storage format 4.
+        results = [Holdfast(url).sync.retry(copy) for _ in range(2)]
+    assert [(each.id, each.duplicate) for each in results] == [(job.id, True)] * 2
+    assert len(registrations) == 1
+
+
+def test_retry_does_not_copy_a_completed_job(app, failed):
+    app.sync.result(app.sync.continue_job(failed), timeout=10)
+    stale = app.sync.retry(failed)
+    assert (stale.id, stale.state, stale.duplicate) == (failed.id, "completed", True)
 
 
 def test_retry_keeps_a_large_input_and_a_delay_which_a_second_retry_ends(app, kind):

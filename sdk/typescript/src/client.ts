@@ -347,8 +347,8 @@ export class Client {
 
   /**
    * Makes a waiting job ready now, or returns a copy of a finished one, which runs every step again under a new ID.
-   * If an unsuccessful job has a copy that is running or has completed, that is returned as a `duplicate`, unless
-   * `again` is set. A completed job is copied by every call.
+   * That includes at-most-once work. If the work has completed, or is running in a copy or in the continued original,
+   * that job is returned as a `duplicate`, unless `again` is set.
    */
   async retry(id: string, { again = false, signal }: CallOptions & { again?: boolean } = {}): Promise<Job> {
     return new Repair(this.transport, id, signal).retry(again);

@@ -75,7 +75,10 @@ export class Repair {
     const job = await this.#read(this.#id);
     // Another caller has just continued it.
     if (job.status.state === "running") return jobOfRecord(job);
-    if (job.status.state === "completed") return this.#copy(job, job.id, `${job.id}-${randomSuffix()}`);
+    if (job.status.state === "completed") {
+      // The caller may have seen only a failure or a backoff.
+      return again ? this.#copy(job, job.id, `${job.id}-${randomSuffix()}`) : duplicateOf(job);
+    }
     const original = originalOf(job);
     if (again) return this.#copy(job, original, original + retryMark + randomSuffix());
     if (job.parent && !job.parent.detached) {
@@ -87,29 +90,46 @@ export class Repair {
 
   /** Concurrent callers derive the same ID, and so create one copy. */
   async #retryOnce(job: ProcessRecord, original: string): Promise<Job> {
-    const life = await this.#lifeOf(original);
+    const found = await this.#survey(job, original);
+    if ("rival" in found) return duplicateOf(found.rival);
+    const id = `${original}${retryMark}${found.nextNumber}`;
+    try {
+      const copy = await this.#copy(job, original, id);
+      // An earlier retry under this ID was merged into that job.
+      if (copy.duplicate && unsuccessful(copy)) return await this.#copy(job, original, `${id}-${randomSuffix()}`);
+      return copy;
+    } catch (error) {
+      if (!hasCode(error, "AlreadyExists")) throw error;
+      // The node rejects a numbered copy if another caller's repair has come first.
+      const now = await this.#survey(job, original);
+      if (!("rival" in now)) throw error;
+      return duplicateOf(now.rival);
+    }
+  }
+
+  /** Returns the job in which the work is running or has completed, or else the number of the next copy. */
+  async #survey(job: ProcessRecord, original: string): Promise<{ rival: ProcessRecord } | { nextNumber: number }> {
+    const first = await this.#find(original);
+    if (first?.identity.kind === job.identity.kind && !unsuccessful(first.status)) return { rival: first };
     const prefix = original + retryMark;
     const filter = { status: "any", caused_by: original, id_prefix: prefix };
     const copies = listed<ProcessRecord>(this.#transport, "ListProcesses", { filter }, "records", this.#signal);
     let highest = 0;
     for await (const copy of copies) {
       // An older copy belongs to an earlier generation, or to a deleted job with the same ID.
-      if (copy.life > life && !unsuccessful(copy.status)) return { ...jobOfRecord(copy), duplicate: true };
+      if (copy.life > (first?.life ?? 0) && !unsuccessful(copy.status)) return { rival: copy };
       const number = copy.id.slice(prefix.length);
       if (/^\d{1,9}$/.test(number)) highest = Math.max(highest, Number(number));
     }
-    const copy = await this.#copy(job, original, `${prefix}${highest + 1}`);
-    // An earlier retry under this ID was merged into that job.
-    if (copy.duplicate && unsuccessful(copy)) return this.#copy(job, original, prefix + randomSuffix());
-    return copy;
+    return { nextNumber: highest + 1 };
   }
 
-  async #lifeOf(id: string): Promise<number> {
+  async #find(id: string): Promise<ProcessRecord | undefined> {
     try {
-      return (await this.#read(id)).life;
+      return await this.#read(id);
     } catch (error) {
       if (!hasCode(error, "NotFound")) throw error;
-      return 0;
+      return undefined;
     }
   }
 
@@ -148,6 +168,10 @@ export class Repair {
 function originalOf({ id, provenance }: ProcessRecord): string {
   const cause = provenance.caused_by?.process_id;
   return cause && id.startsWith(cause + retryMark) ? cause : id;
+}
+
+function duplicateOf(record: ProcessRecord): Job {
+  return { ...jobOfRecord(record), duplicate: true };
 }
 
 function unsuccessful({ state }: Pick<Job, "state">): boolean {

@@ -151,9 +151,36 @@ test("retry copies a failed job once", async (t) => {
   assert.deepEqual(await app.result(copy.id), input);
   const repeat = await app.retry(id);
   assert.deepEqual([repeat.id, repeat.duplicate], [copy.id, true]);
-  const others = [await app.retry(id, { again: true }), await app.retry(copy.id)];
+  const others = [await app.retry(id, { again: true }), await app.retry(copy.id, { again: true })];
   const expected = [id, copy.id, ...others.map((job) => job.id)].sort();
   assert.deepEqual(await ids(app, { kind: f.kind, state: "any" }), expected);
+});
+
+test("retry returns the continued original", async (t) => {
+  const { app, kind } = new Fixture(t, [node()]);
+  const { id } = await app.submit(kind, null);
+  await app.cancel(id);
+  const copy = await app.retry(id);
+  await app.cancel(copy.id);
+  let registrations = 0;
+  const url = await proxy(t, node(), async ({ method, forward }) => {
+    if (method === "RegisterProcess" && ++registrations === 1) await app.continueJob(id);
+    return forward();
+  });
+  const overtaken = new Holdfast({ nodes: [url], env: {} });
+  // The node rejects the first copy. The second needs no node, as before storage format 4.
+  for (const job of [await overtaken.retry(copy.id), await overtaken.retry(copy.id)]) {
+    assert.deepEqual([job.id, job.duplicate], [id, true]);
+  }
+  assert.equal(registrations, 1);
+});
+
+test("retry does not copy a completed job", async (t) => {
+  const { f, id } = await failed(t);
+  await f.app.continueJob(id);
+  await f.app.result(id);
+  const stale = await f.app.retry(id);
+  assert.deepEqual([stale.id, stale.state, stale.duplicate], [id, "completed", true]);
 });
 
 test("retry keeps a large input and a delay, which a second retry ends", async (t) => {

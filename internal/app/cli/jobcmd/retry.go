@@ -32,11 +32,11 @@ prints the copy. It has the policy and limit keys of the original, and what is l
 It joins the back of a serial queue, is not created while another {job} has its unique key,
 and is not debounced. It gets a new budget, as small as the original's own or shared ones.
 
-Retrying an unsuccessful {job} is idempotent: while the copy is running, and after it has
-succeeded, repeating the command prints that copy. --again starts another one. A successful
-{job} is copied every time.
+Retrying an unsuccessful {job} is idempotent: if its work is running or has succeeded, in a copy
+or because it was continued, the command prints that {job}. --again starts another copy. A
+{job} that has succeeded without a repair is copied every time.
 
-The copy runs every step again, including at-most-once steps. To avoid repeating side effects,
+The copy runs every step again, even at-most-once work. To avoid repeating side effects,
 use "{job} continue", which keeps the ID and the step results. A spawned child that did not
 succeed is copied only with --again, because its parent would never read the copy.`,
 		Example: "  holdfast {job} retry mail-1\n  holdfast {job} retry mail-1 --output json",
@@ -51,6 +51,9 @@ succeed is copied only with --again, because its parent would never read the cop
 		if record, err = s.GetProcess(ctx, args[0]); err != nil {
 			return err
 		}
+		if !record.Status.State.Terminal() { // another caller has just continued it
+			return g.printer.Record(record, nil)
+		}
 		if record.Parent != nil && !record.Parent.Detached && unsuccessful(&record) && !another {
 			return registry.Errorf(registry.CodeInvalidArgument, registry.Fields{ProcessID: record.ID, Field: "--again"},
 				"the parent of `%s` would never read a copy, and might repeat its work: run %s %s continue %s, or add --again to start a copy anyway",
@@ -60,9 +63,12 @@ succeed is copied only with --again, because its parent would never read the cop
 		if err != nil {
 			return err
 		}
-		if earlier != nil {
-			g.term.Remark(fmt.Sprintf("%s was already retried as this %s; use --again to start another copy", record.ID, n.Name))
+		printEarlier := func(earlier *registry.ProcessRecord) error {
+			g.term.Remark(fmt.Sprintf("%s was already retried or continued as this %s; use --again to start another copy", record.ID, n.Name))
 			return g.printer.Record(*earlier, nil)
+		}
+		if earlier != nil {
+			return printEarlier(earlier)
 		}
 		if preview, err := s.PreviewContinue(ctx, record.ID, registry.Continuation{}); err == nil {
 			g.term.Remark(fmt.Sprintf("this copy reruns every step under a new ID; %s %s continue %s would keep the ID and %s", g.term.Program, n.Name, rules.ShellOperand(record.ID), previewText(preview)))
@@ -81,6 +87,11 @@ succeed is copied only with --again, because its parent would never read the cop
 			// An earlier retry under this ID was merged into a process that has failed since.
 			next.ID += "-" + strings.ToLower(rand.Text()[:6])
 			copied, err = s.RegisterProcess(ctx, next)
+		}
+		if registry.CodeOf(err) == registry.CodeAlreadyExists { // another caller's repair may have come first
+			if _, earlier, _ := nextRetry(ctx, s, record, another); earlier != nil {
+				return printEarlier(earlier)
+			}
 		}
 		return g.printer.Registered(next.ID, copied, err)
 	})
@@ -137,8 +148,8 @@ func endWait(ctx context.Context, s remote.Server, id string) (registry.ProcessR
 	return s.GetProcess(ctx, id)
 }
 
-// nextRetry returns the registration for a copy of a finished process, or an earlier retry that
-// makes a new one unnecessary. Concurrent callers derive the same ID and so create only one copy.
+// nextRetry returns the registration for a copy of a finished process, or the earlier retry or
+// continued process that makes a new one unnecessary. Concurrent callers derive the same ID and so create only one copy.
 func nextRetry(ctx context.Context, s remote.Server, ended registry.ProcessRecord, another bool) (next registry.ProcessRegistration, earlier *registry.ProcessRecord, err error) {
 	next = ended.ProcessRegistration
 	next.Parent = nil   // the copy is a root
@@ -148,6 +159,9 @@ func nextRetry(ctx context.Context, s remote.Server, ended registry.ProcessRecor
 	next.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: ended.ID}
 	random := strings.ToLower(rand.Text()[:6])
 	if ended.Status.State == registry.StateCompleted {
+		if wasRepaired(&ended) && !another { // the caller may have seen only its failure
+			return next, &ended, nil
+		}
 		next.ID += "-" + random
 		return next, nil, nil
 	}
@@ -156,18 +170,16 @@ func nextRetry(ctx context.Context, s remote.Server, ended registry.ProcessRecor
 		next.Provenance.CausedBy = cause
 	}
 	first := next.Provenance.CausedBy.ProcessID
-	next.ID = first + rules.RetryMark + random
+	next.ID = first + rules.RetryMark + "r" + random // the letter tells it from the number of a retry
 	if another {
 		return next, nil, nil
 	}
-	// Retries of an earlier, pruned process with the same ID may still exist.
-	life := ended.Life
-	if first != ended.ID {
-		record, err := s.GetProcess(ctx, first)
-		if err != nil && !errors.Is(err, registry.ErrNotFound) {
-			return next, nil, err
-		}
-		life = record.Life
+	original, err := s.GetProcess(ctx, first)
+	if err != nil && !errors.Is(err, registry.ErrNotFound) {
+		return next, nil, err
+	}
+	if err == nil && original.Identity.Kind == ended.Identity.Kind && runningOrCompleted(original.Status.State) {
+		return next, &original, nil
 	}
 	retries := registry.ProcessListFilter{Status: registry.StatusAny, CausedBy: first, IDPrefix: first + rules.RetryMark}
 	count := uint64(0)
@@ -175,7 +187,8 @@ func nextRetry(ctx context.Context, s remote.Server, ended registry.ProcessRecor
 		if err != nil {
 			return next, nil, err
 		}
-		if state := record.Status.State; record.Life > life && (state == registry.StateRunning || state == registry.StateCompleted) {
+		// Retries of an earlier, pruned process with the same ID may still exist.
+		if record.Life > original.Life && runningOrCompleted(record.Status.State) {
 			return next, &record, nil
 		}
 		// Earlier retries may have been pruned, so continue from the highest number.
@@ -184,4 +197,13 @@ func nextRetry(ctx context.Context, s remote.Server, ended registry.ProcessRecor
 	}
 	next.ID = first + rules.RetryMark + ui.Number(count+1)
 	return next, nil, nil
+}
+
+// wasRepaired reports whether a process was continued or restarted after it had finished without success.
+func wasRepaired(r *registry.ProcessRecord) bool {
+	return slices.ContainsFunc(r.PastLives, func(past registry.PastLife) bool { return !runningOrCompleted(past.State) })
+}
+
+func runningOrCompleted(state registry.ProcessState) bool {
+	return state == registry.StateRunning || state == registry.StateCompleted
 }

@@ -82,7 +82,7 @@ function again(record) {
     text: 'Creates a copy with the same input and a new ID, which runs every step again. The original is unchanged.' +
       (record.budget ? ' The copy gets a new budget of the initial size.' : '') +
       (record.budgets?.some((budget) => budget.process_id !== record.id) ? ' The budgets of its ancestors do not limit the copy.' : '') +
-      (due ? ` The copy keeps the delay, and is ready ${within(due, now())}.` : '') + (succeeded ? '' : ' If an earlier retry is running or has succeeded, it is shown instead.'),
+      (due ? ` The copy keeps the delay, and is ready ${within(due, now())}.` : '') + (succeeded ? '' : ' If its work is already running or has succeeded, that is shown instead.'),
     button: `Retry ${noun(record)}`,
     fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another copy, regardless of earlier retries'))],
     async act({ reason, another }, key) {
@@ -123,12 +123,15 @@ async function nextRetry(record, unique) {
   const cause = record.provenance?.caused_by
   const first = cause?.type === 'process' && record.id.startsWith(cause.process_id + mark) ? cause.process_id : record.id
   const caused_by = causeOf(first)
-  if (unique) return { id: first + mark + unique, caused_by }
+  if (unique) return { id: `${first}${mark}r${unique}`, caused_by } // the letter tells it from the number of a retry
+  const original = await call('GetProcess', { process_id: first }).catch((error) => {
+    if (error.code !== 'NotFound') throw error
+  })
   const records = await retriesOf(first, first + mark)
   const numbers = records.map(({ id }) => id.slice((first + mark).length)).filter((end) => /^\d{1,9}$/.test(end)).map(Number)
   return {
     id: first + mark + (Math.max(0, ...numbers) + 1), caused_by,
-    earlier: records.find(({ status }) => ['running', 'completed'].includes(status.state)),
+    earlier: [original, ...records].find((other) => other?.identity.kind === record.identity.kind && ['running', 'completed'].includes(other.status.state)),
   }
 }
 

@@ -390,9 +390,9 @@ class Client:
     async def retry(self, job: Job[Out] | str, *, again: bool = False) -> Job[Out]:
         """Makes a waiting job ready now, or returns a copy of a finished one, under a new ID.
 
-        The copy runs every step again. If an unsuccessful job has a copy that is running or has
-        completed, that is returned as a `duplicate`, unless `again` is set. A completed job is
-        copied by every call.
+        The copy runs every step again, even at-most-once work. If the work has completed, or is
+        running in a copy or in the continued original, that job is returned as a `duplicate`,
+        unless `again` is set.
         """
         record, duplicate = await _job_repair.retry(self._registry(), _id_of(job), again)
         return job_of(job_message(record) | {"duplicate": duplicate}, _result_type_of(job))

@@ -47,7 +47,7 @@ async def continue_job(registry: Registry, job_id: str, how: Message) -> Message
 
 
 async def retry(registry: Registry, job_id: str, again: bool) -> tuple[Message, bool]:
-    """Also reports whether the record is that of another job, which made a copy unnecessary."""
+    """Also reports whether the record is that of a job which made a copy unnecessary."""
     valid_flag("again", again)
     try:
         return await registry.write("UpdateProcess", process_id=job_id, not_before={}), False
@@ -58,6 +58,8 @@ async def retry(registry: Registry, job_id: str, again: bool) -> tuple[Message, 
     if job["status"]["state"] == "running":  # another caller has just continued it
         return job, False
     if job["status"]["state"] == "completed":
+        if not again:  # the caller may have seen only a failure or a backoff
+            return job, True
         return await _copy(registry, job, job_id, f"{job_id}-{_random()}")
     original = _original_of(job)
     if again:
@@ -70,30 +72,51 @@ async def retry(registry: Registry, job_id: str, again: bool) -> tuple[Message, 
 
 async def _retry_once(registry: Registry, job: Message, original: str) -> tuple[Message, bool]:
     """Concurrent callers derive the same ID, and so create one copy."""
-    life = await _life_of(registry, original)
+    rival, number = await _survey(registry, job, original)
+    if rival:
+        return rival, True
+    copy_id = f"{original}{_RETRY_MARK}{number}"
+    try:
+        copy, merged = await _copy(registry, job, original, copy_id)
+        if merged and _unsuccessful(copy):  # an earlier retry under this ID was merged into it
+            return await _copy(registry, job, original, f"{copy_id}-{_random()}")
+    except ClusterError as error:
+        if error.code != "AlreadyExists":
+            raise
+        # The node rejects a numbered copy if another caller's repair has come first.
+        rival, _ = await _survey(registry, job, original)
+        if not rival:
+            raise
+        return rival, True
+    return copy, merged
+
+
+async def _survey(registry: Registry, job: Message, original: str) -> tuple[Message | None, int]:
+    """Returns the job in which the work is running or has completed, or else the next number."""
+    first = await _find(registry, original)
+    if first and first["identity"]["kind"] == job["identity"]["kind"] and not _unsuccessful(first):
+        return first, 0
+    life = first["life"] if first else 0
     prefix, highest = original + _RETRY_MARK, 0
     request = {"filter": {"status": "any", "caused_by": original, "id_prefix": prefix}}
     copies = Listing[Message](registry, "ListProcesses", request, lambda page: page["records"])
     async for copy in copies.stream():
         # An older copy belongs to an earlier generation, or to a deleted job with the same ID.
         if copy["life"] > life and not _unsuccessful(copy):
-            return copy, True
+            return copy, 0
         number = copy["id"].removeprefix(prefix)
         if number.isdecimal() and len(number) < 10:
             highest = max(highest, int(number))
-    copy, merged = await _copy(registry, job, original, f"{prefix}{highest + 1}")
-    if merged and _unsuccessful(copy):  # an earlier retry under this ID was merged into that job
-        return await _copy(registry, job, original, prefix + _random())
-    return copy, merged
+    return None, highest + 1
 
 
-async def _life_of(registry: Registry, job_id: str) -> int:
+async def _find(registry: Registry, job_id: str) -> Message | None:
     try:
-        return int((await registry.read("GetProcess", process_id=job_id))["life"])
+        return await registry.read("GetProcess", process_id=job_id)
     except ClusterError as error:
         if error.code != "NotFound":
             raise
-        return 0
+        return None
 
 
 async def _copy(registry: Registry, job: Message, cause: str, copy_id: str) -> tuple[Message, bool]:
