@@ -8,6 +8,7 @@ import pytest
 import sqlalchemy
 
 from holdfast_sdk import Backoff, ClusterError, JobFailedError, Worker
+from holdfast_sdk._transport import Transport
 from holdfast_sdk.sqlalchemy import Database
 from holdfast_sdk.testing import Cluster
 
@@ -205,3 +206,23 @@ def test_a_task_that_waits_for_an_event_does_not_delay_a_skip(cluster, app, monk
         attempts = app.sync.result(app.sync.submit(nap, None), timeout=50)
     assert steps == ["prepare", "wake"]
     assert attempts == 3  # the first, one for the late call, and one after the skip
+
+
+def test_a_job_is_suspended_again_when_one_of_its_timers_has_fired(cluster, app, monkeypatch):
+    send = Transport.send
+
+    async def without_rechecks(self, method, *args, **kwargs):
+        response = await send(self, method, *args, **kwargs)
+        for status in response["statuses"] if method == "AdvanceJobs" else ():
+            status["recheck_ms"] = 3_600_000
+        return response
+
+    monkeypatch.setattr(Transport, "send", without_rechecks)
+
+    @app.job("reminders", version=1)
+    async def reminders(run, _):
+        await run.all([run.timer(f"day {n}", n * DAY) for n in (1, 2, 3)])
+        return "sent"
+
+    with cluster.worker(app):
+        assert app.sync.result(app.sync.submit(reminders, None), timeout=20) == "sent"

@@ -425,6 +425,9 @@ class Advancer:
         self._merge_permits(status)
         resolved = {call["path"] for call in status["resolved"]}
         for waiter in self.waiters:
+            # The node suspends no job that has news, even if it ends only a part of `run.all`.
+            if any(wait["path"] in resolved for wait in waiter.waits):
+                self._asked_to_suspend = False
             failed = waiter.fail_fast and any(journal.failed(w["path"]) for w in waiter.waits)
             waiter.waits = [
                 w for w in waiter.waits if w["path"] not in resolved and not journal.done(w["path"])
