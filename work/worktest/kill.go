@@ -38,7 +38,8 @@ const (
 //	})
 //
 // Each kill point is a subtest, such as "after step charge of order-1 was stored". A write that
-// recurs, such as progress, is a kill point only the first time. Suspensions and retries are not
+// recurs in one generation, such as progress, is a kill point only the first time. After a continue
+// or a restart, the job is called "generation 2 of order-1". Suspensions and retries are not
 // kill points, because the handler restarts after them in every run. Children that are spawned
 // together are one write, and the child "pay" of the job order-1 is called "order-1>pay".
 //

@@ -17,10 +17,11 @@ import (
 // describe names a write. It returns "" for writes that reveal nothing and do not occur in every
 // run: lease, schedule and stream writes, uploads, no-ops, and suspensions and retries, after which the handler
 // restarts anyway.
-func describe(c fsm.Command, records decide.Records) string {
+func (r *trial) describe(c fsm.Command, records decide.Records) string {
+	job := func(id string) string { return r.generationOf(id, records) }
 	switch body := c.Body.(type) {
 	case *fsm.Batch:
-		return describe(body.Commands()[0], records)
+		return r.describe(body.Commands()[0], records)
 	case *fsm.ClaimNextLease, *fsm.ClaimProcessLease, *fsm.ReclaimProcessLease, *fsm.RenewProcessLease, *fsm.CompleteProcessLease, *fsm.ReleaseForRetry, *fsm.Park, *fsm.ChangeSchedule,
 		*fsm.WriteStreams, *fsm.BeginUpload:
 		return ""
@@ -29,9 +30,9 @@ func describe(c fsm.Command, records decide.Records) string {
 			return ""
 		}
 	case *fsm.AcquirePermits:
-		return fmt.Sprintf("the permit of step %q of %s", journal.Path(body.Requests[0].Path), body.ProcessID)
+		return fmt.Sprintf("the permit of step %q of %s", journal.Path(body.Requests[0].Path), job(body.ProcessID))
 	case *fsm.FinishProcesses:
-		return "the result of " + body.Ends[0].Complete.ProcessID
+		return "the result of " + job(body.Ends[0].Complete.ProcessID)
 	case *fsm.RegisterProcess:
 		if records.Process(body.Registration.ID) != nil {
 			return ""
@@ -40,21 +41,37 @@ func describe(c fsm.Command, records decide.Records) string {
 	case *fsm.SignalOrRegister:
 		return "job or signal " + body.Register.Registration.ID
 	case *fsm.ContinueAsNew:
-		return "the next generation of " + body.ProcessID
+		return "the next generation of " + job(body.ProcessID)
 	case *fsm.RecordFirstStarted:
 		if record := records.Process(body.ProcessID); record != nil && record.FirstStarted != nil {
 			return ""
 		}
-		return "the start of " + body.ProcessID
+		return "the start of " + job(body.ProcessID)
 	case *fsm.AppendEvent:
-		return describeEvent(body)
+		return describeEvent(body, job(body.ProcessID))
 	case *fsm.CompleteProcess:
-		return "the result of " + body.ProcessID
+		return "the result of " + job(body.ProcessID)
 	}
 	return strings.TrimPrefix(fmt.Sprintf("%T", c.Body), "*fsm.")
 }
 
-func describeEvent(event *fsm.AppendEvent) string {
+// generationOf names the current generation of a job. Each has its own kill points, because it may run
+// other code in a step.
+func (r *trial) generationOf(id string, records decide.Records) string {
+	record := records.Process(id)
+	if record == nil {
+		return id
+	}
+	if !slices.Contains(r.lives[id], record.Life) {
+		r.lives[id] = append(r.lives[id], record.Life)
+	}
+	if number := len(r.lives[id]); number > 1 {
+		return fmt.Sprintf("generation %d of %s", number, id)
+	}
+	return id
+}
+
+func describeEvent(event *fsm.AppendEvent, job string) string {
 	stored := registry.ProcessEvent{EventType: event.EventType, Payload: event.Payload}
 	if event.Replay != nil {
 		stored.ReplayKey = event.Replay.Key
@@ -62,13 +79,13 @@ func describeEvent(event *fsm.AppendEvent) string {
 	entry := journal.Parse(&stored)
 	switch {
 	case event.EventType == work.EventProgress:
-		return "progress of " + event.ProcessID
+		return "progress of " + job
 	case entry != nil && (entry.Kind == journal.KindTrace || entry.Kind == journal.KindReleased): // their number depends on the scheduler
 		return ""
 	case entry == nil:
-		return "event " + event.EventType + " of " + event.ProcessID
+		return "event " + event.EventType + " of " + job
 	case event.EventType == work.EventSignal:
-		return "signal " + entry.Name + " to " + event.ProcessID
+		return "signal " + entry.Name + " to " + job
 	}
 	what, name := string(entry.Kind), cmp.Or(entry.Path.String(), entry.Signal, entry.Name)
 	if entry.Kind == journal.KindCounted || entry.Kind == journal.KindResult {
@@ -78,7 +95,7 @@ func describeEvent(event *fsm.AppendEvent) string {
 	if n := max(entry.N, entry.Ordinal); n > 1 {
 		name += fmt.Sprint("#", n)
 	}
-	return what + " " + name + " of " + event.ProcessID
+	return what + " " + name + " of " + job
 }
 
 // madeUp matches the values that differ between runs: generated job IDs and question numbers.
@@ -88,17 +105,17 @@ var madeUp = regexp.MustCompile(`(\S+)-[A-Z2-7]{26}\b|(work\.asked) [0-9]+`)
 func (r *trial) nameOf(c fsm.Command, records decide.Records) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.stable(describe(c, records), records)
+	return r.stable(r.describe(c, records), records)
 }
 
 // stable replaces the generated values in a text. A spawned child is called by its parent and name.
 func (r *trial) stable(text string, records decide.Records) string {
 	return madeUp.ReplaceAllStringFunc(text, func(found string) string {
-		if child := records.Process(found); child != nil && child.Parent != nil {
-			return r.stable(child.Provenance.CausedBy.ProcessID, records) + ">" + child.Parent.Name
-		}
 		groups := madeUp.FindStringSubmatch(found)
 		name := groups[1] + groups[2]
+		if child := records.Process(found); child != nil && child.Parent != nil {
+			name = r.stable(child.Provenance.CausedBy.ProcessID, records) + ">" + child.Parent.Name
+		}
 		number := slices.Index(r.madeUp[name], found)
 		if number < 0 {
 			number = len(r.madeUp[name])

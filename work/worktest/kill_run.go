@@ -31,6 +31,8 @@ type trial struct {
 	started, killed bool
 	// madeUp holds the generated values seen so far, keyed by their constant prefix.
 	madeUp map[string][]string
+	// lives holds the generations of each job that the worker has written to.
+	lives map[string][]uint64
 	// moments lists the kill points before and after each write.
 	moments []string
 }
@@ -38,7 +40,7 @@ type trial struct {
 // try runs a test once, in a testing/synctest bubble.
 func try(t *testing.T, killAt string, test func(*testing.T, work.Registry, Start), opts []work.WorkerOption) *trial {
 	t.Helper()
-	r := &trial{killAt: killAt, opts: opts, madeUp: make(map[string][]string)}
+	r := &trial{killAt: killAt, opts: opts, madeUp: make(map[string][]string), lives: make(map[string][]uint64)}
 	synctest.Test(t, func(t *testing.T) {
 		var end context.CancelFunc
 		r.ctx, end = context.WithCancel(context.Background())

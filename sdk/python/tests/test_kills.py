@@ -3,7 +3,7 @@ from datetime import timedelta
 
 import pytest
 
-from holdfast_sdk import Holdfast, Run, StepError
+from holdfast_sdk import Holdfast, JobFailedError, PermanentError, Run, StepError
 from holdfast_sdk.testing import run_with_kills
 
 
@@ -79,6 +79,47 @@ def test_a_kill_interrupts_an_at_most_once_step(app):
 
     run_with_kills(app, scenario)
     assert outcomes == {("sent", 1), ("unknown", 0), ("unknown", 1)}
+
+
+@pytest.mark.parametrize("how", ["continue_as_new", "restart"])
+def test_a_later_generation_has_its_own_kill_points(app, how):
+    payments, restarted = [], []
+
+    @app.job("order", version=1)
+    async def order(run: Run, continued: bool):
+        due = continued or restarted
+        await run.step("pay", lambda: payments.append(250) if due else None)
+        if due:
+            return
+        if how == "restart":
+            raise PermanentError("not_due")
+        run.continue_as_new(True)
+
+    def scenario(_):
+        payments.clear()
+        restarted.clear()
+        job = app.sync.submit(order, False)
+        if how == "restart":
+            with pytest.raises(JobFailedError):
+                app.sync.result(job, timeout=20)
+            restarted.append(True)
+            app.sync.restart(job)
+        app.sync.result(job, timeout=20)
+        assert payments == [250]
+
+    with pytest.raises(AssertionError, match="killed before step pay of generation 2 of order was"):
+        run_with_kills(app, scenario)
+
+
+def test_a_run_does_not_see_the_limits_of_an_earlier_one(app):
+    order = app.job("order")(lambda run, _: None)
+
+    def scenario(_):
+        assert not list(app.sync.limits.list())
+        app.sync.result(app.sync.submit(order, None), timeout=20)
+        app.sync.limits.pause("bank")
+
+    run_with_kills(app, scenario)
 
 
 @pytest.mark.parametrize(("only", "message"), [(None, "no writes"), ("typo", "did not reach")])

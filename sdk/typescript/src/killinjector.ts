@@ -38,7 +38,10 @@ export class KillInjector {
   readonly #inFlight = new Set<Promise<unknown>>();
   readonly #leases = new Map<string, wire.Lease>();
   readonly #names = new Map<string, string>();
-  readonly #roots = new Map<string, number>();
+  readonly #namesakes = new Map<string, number>();
+  readonly #lives = new Map<string, number[]>();
+  /** The name of the generation that each lease is for. */
+  readonly #generations = new Map<string, string>();
 
   /** `stop` is called when the next worker can take over. */
   constructor(node: Transport, target: string | undefined, stop: () => void) {
@@ -94,7 +97,7 @@ export class KillInjector {
 
   #pass(when: string, { lease }: Part, writes: string[]): void {
     for (const write of writes) {
-      const point = `${when} ${write} of ${this.#names.get(lease.job_id) ?? ""} was stored`;
+      const point = `${when} ${write} of ${this.#generations.get(keyOf(lease)) ?? ""} was stored`;
       this.points.add(point);
       if (point === this.#target) this.death ??= this.#die();
     }
@@ -108,7 +111,7 @@ export class KillInjector {
       const { attempts = [] } = parse(reply.body.toString()) as { attempts?: wire.Attempt[] };
       for (const { lease } of attempts) {
         this.#leases.set(lease.job_id, lease);
-        await this.#name(lease.job_id);
+        this.#generations.set(keyOf(lease), await this.#nameGeneration(lease.job_id));
       }
       return reply;
     }
@@ -127,19 +130,29 @@ export class KillInjector {
     return { status: response.status, body: Buffer.from(await response.arrayBuffer()) };
   }
 
+  /** Each generation has its own kill points, because it may run other code in a step. */
+  async #nameGeneration(id: string): Promise<string> {
+    const name = await this.#name(id);
+    const { life } = await this.#read(id);
+    const lives = this.#lives.get(id) ?? [];
+    if (!lives.includes(life)) lives.push(life);
+    this.#lives.set(id, lives);
+    const number = lives.indexOf(life) + 1;
+    return number === 1 ? name : `generation ${number} of ${name}`;
+  }
+
   /** IDs may differ between runs, so a job goes by its kind, or by its parent and name. */
   async #name(id: string): Promise<string> {
     const known = this.#names.get(id);
     if (known !== undefined) return known;
     const { parent, provenance, identity } = await this.#read(id);
     let name = identity.kind;
-    if (parent) {
-      name = `${await this.#name(provenance.caused_by?.process_id ?? "")}>${parent.name ?? ""}`;
-    } else {
-      const number = (this.#roots.get(name) ?? 0) + 1;
-      this.#roots.set(name, number);
-      if (number > 1) name += `#${number}`;
-    }
+    if (parent) name = `${await this.#name(provenance.caused_by?.process_id ?? "")}>${parent.name ?? ""}`;
+    // Another poll may have named it meanwhile.
+    if (this.#names.has(id)) return this.#name(id);
+    const number = (this.#namesakes.get(name) ?? 0) + 1;
+    this.#namesakes.set(name, number);
+    if (number > 1) name += `#${number}`;
     this.#names.set(id, name);
     return name;
   }
@@ -173,6 +186,10 @@ export class KillInjector {
   #read(id: string): Promise<ProcessRecord> {
     return this.#node.call("GetProcess", { process_id: id });
   }
+}
+
+function keyOf(lease: wire.Lease): string {
+  return `${lease.fencing_token} ${lease.job_id}`;
 }
 
 function ok(message: object): Reply {

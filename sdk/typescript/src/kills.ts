@@ -79,7 +79,7 @@ export class CrashTest<C extends Cluster> {
       over.abort();
       await workers;
     }
-    if (!(await deleteJobs(node))) {
+    if (!(await empty(node))) {
       this.#cluster = undefined;
       await cluster.stop();
     }
@@ -114,9 +114,11 @@ export class CrashTest<C extends Cluster> {
   }
 }
 
-/** Frees their IDs and keys for the next run. Returns false if unfinished ones remain. */
-async function deleteJobs(node: Transport): Promise<boolean> {
+/** Deletes the finished jobs. Returns false if anything remains that the next run could see. */
+async function empty(node: Transport): Promise<boolean> {
   await node.call("PruneProcesses", { cutoff_epoch_ms: Number.MAX_SAFE_INTEGER });
   const { records } = await node.call<{ records: unknown[] }>("ListProcesses", { filter: { status: "any" } });
-  return records.length === 0;
+  const { limits } = await node.call<{ limits: unknown[] }>("ListLimits", {});
+  const { schedules } = await node.call<{ schedules: unknown[] }>("ListSchedules", {});
+  return records.length + limits.length + schedules.length === 0;
 }

@@ -31,7 +31,10 @@ class KillInjector(Transport):
         self._in_flight: set[asyncio.Task[Message]] = set()
         self._leases: dict[str, Message] = {}
         self._names: dict[str, str] = {}
-        self._roots = Counter[str]()
+        self._namesakes = Counter[str]()
+        self._lives: dict[str, list[int]] = {}
+        self._generations: dict[str, str] = {}
+        """The name of the generation that each lease token is for."""
 
     async def send(self, method: str, body: bytes, timeout: float) -> Message:
         if method == "ScheduleJobs":  # its jobs would depend on the time of day
@@ -62,7 +65,7 @@ class KillInjector(Transport):
         return [self._of(each, what) for each in attempts for what in writes_in(method, each)]
 
     def _of(self, attempt: Message, what: str) -> str:
-        return f"{what} of {self._names[attempt['lease']['job_id']]}"
+        return f"{what} of {self._generations[attempt['lease']['token']]}"
 
     def _pass(self, when: str, writes: list[str]) -> None:
         for write in writes:
@@ -79,24 +82,35 @@ class KillInjector(Transport):
             for attempt in response["attempts"]:
                 lease = attempt["lease"]
                 self._leases[lease["job_id"]] = lease
-                await self._name(lease["job_id"])
+                self._generations[lease["token"]] = await self._name_generation(lease["job_id"])
         elif method == "AdvanceJobs":
             for attempt, status in zip(request["attempts"], response["statuses"], strict=True):
                 self._pass("after", [self._of(attempt, what) for what in outcomes_in(status)])
         return response
 
+    async def _name_generation(self, job_id: str) -> str:
+        """Each generation has its own kill points, because it may run other code in a step."""
+        name = await self._name(job_id)
+        life = (await self._call("GetProcess", process_id=job_id))["life"]
+        lives = self._lives.setdefault(job_id, [])
+        if life not in lives:
+            lives.append(life)
+        number = lives.index(life) + 1
+        return name if number == 1 else f"generation {number} of {name}"
+
     async def _name(self, job_id: str) -> str:
         """IDs may differ between runs, so a job goes by its kind, or by its parent and name."""
-        if job_id not in self._names:
-            job = await self._call("GetProcess", process_id=job_id)
-            if "parent" in job:
-                parent = await self._name(job["provenance"]["caused_by"]["process_id"])
-                name = f"{parent}>{job['parent']['name']}"
-            else:
-                kind = job["identity"]["kind"]
-                self._roots[kind] += 1
-                name = kind if self._roots[kind] == 1 else f"{kind}#{self._roots[kind]}"
-            self._names.setdefault(job_id, name)
+        if job_id in self._names:
+            return self._names[job_id]
+        job = await self._call("GetProcess", process_id=job_id)
+        name: str = job["identity"]["kind"]
+        if "parent" in job:
+            parent = await self._name(job["provenance"]["caused_by"]["process_id"])
+            name = f"{parent}>{job['parent']['name']}"
+        if job_id not in self._names:  # another poll may have named it meanwhile
+            self._namesakes[name] += 1
+            number = self._namesakes[name]
+            self._names[job_id] = name if number == 1 else f"{name}#{number}"
         return self._names[job_id]
 
     async def _die(self) -> None:

@@ -77,7 +77,7 @@ class CrashTest(Generic[C]):
                 outcome = self._scenario(cluster)
                 if inspect.isawaitable(outcome):
                     asyncio.run(_await(outcome))
-            if not _io.block_on(_delete_jobs(self._app._transport)):
+            if not _io.block_on(_empty(self._app._transport)):
                 self._cluster = None
                 self._resources.close()
         return first
@@ -128,8 +128,10 @@ async def _await(outcome: Awaitable[object]) -> None:
     await outcome
 
 
-async def _delete_jobs(transport: Transport) -> bool:
-    """Frees their IDs and keys for the next run. Returns false if unfinished ones remain."""
+async def _empty(transport: Transport) -> bool:
+    """Deletes the finished jobs. Returns false if anything remains that the next run could see."""
     await transport.call("PruneProcesses", {"cutoff_epoch_ms": _FAR_FUTURE_MS}, CALL_SECONDS)
-    left = await transport.call("ListProcesses", {"filter": {"status": "any"}}, CALL_SECONDS)
-    return not left["records"]
+    jobs = await transport.call("ListProcesses", {"filter": {"status": "any"}}, CALL_SECONDS)
+    limits = await transport.call("ListLimits", {}, CALL_SECONDS)
+    schedules = await transport.call("ListSchedules", {}, CALL_SECONDS)
+    return not (jobs["records"] or limits["limits"] or schedules["schedules"])
