@@ -46,6 +46,8 @@ func checkedJobs(kind, limit string) map[string]checkedJob {
 	children := func(inputs ...program) op { return op{Op: "children", Name: "child", Kind: kind, Inputs: inputs} }
 	large := scripts{"a": returns(`"` + strings.Repeat("x", 1<<20+1000) + `"`)}
 	never := scripts{"slow": neverReturns}
+	retried := op{Op: "step", Name: "b", BackoffMs: 3_600_000}
+	down := scripts{"b": failsFirst(1, "down", false)}
 	fail := op{Op: "fail", Code: "bug", Final: new(false)}
 	cleanup := []work.Option{work.CleanupTimeout(time.Hour)}
 	cancel := func(j *job) {
@@ -54,9 +56,13 @@ func checkedJobs(kind, limit string) map[string]checkedJob {
 		j.awaitEffect("slow", 1)
 	}
 	return map[string]checkedJob{
-		"removed":   {program: deploying(abc, a, c, wait), strict: deploycheck.Diverges, lenient: deploycheck.Unused, names: `"b"`},
-		"renamed":   {program: deploying(abc, a, step("b2"), c, wait), strict: deploycheck.Diverges, lenient: deploycheck.Repeats, names: `"b2"`},
-		"reordered": {program: deploying(abc, b, a, c, wait), strict: deploycheck.Diverges, names: `"a"`},
+		"removed":                {program: deploying(abc, a, c, wait), strict: deploycheck.Diverges, lenient: deploycheck.Partial, names: `"b"`},
+		"renamed":                {program: deploying(abc, a, step("b2"), c, wait), strict: deploycheck.Diverges, lenient: deploycheck.Repeats, names: `"b2"`},
+		"reordered":              {program: deploying(abc, b, a, c, wait), strict: deploycheck.Diverges, names: `"a"`},
+		"an early return":        {program: deploying(abc, a), strict: deploycheck.Diverges, lenient: deploycheck.Unused, names: `"b"`},
+		"renamed after the wait": {program: deploying([]op{a, wait}, wait, step("a2")), strict: deploycheck.Diverges, lenient: deploycheck.Partial, names: `"a"`},
+		"renamed after a backoff": {program: deploying([]op{a, retried}, retried, step("a2")), scripts: down,
+			strict: deploycheck.Diverges, lenient: deploycheck.Partial, names: `"a"`},
 		"the last step renamed": {program: deploying([]op{a, step("slow")}, step("a2"), step("slow")), scripts: never, reach: running("slow"),
 			strict: deploycheck.Diverges, lenient: deploycheck.Repeats, names: `"a2"`},
 		"renamed in a branch": {program: deploying([]op{parallel([]op{a}, []op{b}), wait}, parallel([]op{step("a2")}, []op{b}), wait),
@@ -78,7 +84,7 @@ func checkedJobs(kind, limit string) map[string]checkedJob {
 		"permits":                  {program: ops(limited(limit, a), atMostOnce(b), limited(limit, step("slow"))), scripts: never, reach: running("slow")},
 		"a large value":            {program: ops(a, b, wait), scripts: large},
 		"a caught failure":         {program: ops(caught(a), b, wait), scripts: scripts{"a": failsFirst(1, "declined", true)}},
-		"a backoff":                {program: ops(a, op{Op: "step", Name: "b", BackoffMs: 3_600_000}), scripts: scripts{"b": failsFirst(1, "down", false)}},
+		"a backoff":                {program: ops(a, retried), scripts: down},
 		"continued as new":         {program: ops(a, op{Op: "continue", Ops: []op{b, wait}}), reach: then("b")},
 		"a cleanup":                {program: program{Ops: []op{a, wait}, Cleanup: []op{step("undo"), step("slow")}}, scripts: never, options: cleanup, reach: cancel},
 		"a failing handler": {program: ops(a, fail), options: []work.Option{work.Backoff(time.Hour, 0)}, reach: func(j *job) {

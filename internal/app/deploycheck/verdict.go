@@ -121,8 +121,10 @@ func (r *recording) judge(seen *rehearsal.Observation) (Verdict, string) {
 		return Repeats, fmt.Sprintf("%s would run, although the job has completed without it: %s", list(added), advice)
 	case len(open) > 0:
 		return Partial, fmt.Sprintf("the calls inside the unfinished step %s were not checked, because its function would have to run", list(open))
-	case seen.Stopped && len(required) > 0 && required[len(required)-1].Path == r.calls[len(r.calls)-1].Path:
-		return Partial, fmt.Sprintf("the handler waits for a call that has not finished, before it reaches the recorded %s", list(pathsOf(required)))
+	case seen.Stopped && len(required) > 0:
+		// The code after the wait has not run, so a removed step looks like one that is repeated there.
+		const risk = "the code after that wait was not checked, and may repeat it under another name"
+		return Partial, fmt.Sprintf("the handler waits for a call that has not finished, before it reaches the recorded %s: %s", list(pathsOf(required)), risk)
 	case len(missed) > 0:
 		return Unused, fmt.Sprintf("the handler does not ask for the recorded %s", list(pathsOf(missed)))
 	}

@@ -30,6 +30,8 @@ func TestJudge(t *testing.T) {
 		"a job that already fails for its types": {"step_changed", failing("step_changed"), Fails},
 		"a value that cannot be read":            {"", failing("value_lost"), Unchecked},
 		"an open wait before the last call":      {"", rehearsal.Observation{Stopped: true, Pending: []journal.Path{"work.select 1"}, Unreached: []journal.Path{"shipped"}}, Partial},
+		"an open wait before an earlier call":    {"", rehearsal.Observation{Stopped: true, Pending: []journal.Path{"shipped"}, Unreached: []journal.Path{"charge"}}, Partial},
+		"a return without a call":                {"", rehearsal.Observation{Returned: true, Unreached: []journal.Path{"charge"}}, Unused},
 	} {
 		t.Run(name, func(t *testing.T) {
 			history, err := rehearsal.ParseExport(text)

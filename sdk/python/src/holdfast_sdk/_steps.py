@@ -311,7 +311,8 @@ async def _prepare(call: Call, path: str, sql: bool) -> bool:
     if where.frame.calls > 1:  # it may be the reaction to a cancellation that is on its way
         await attempt.tasks.settle()
     await _proceed(call, path)
-    if attempt.journal.calls.get(path, {}).get("retries"):
+    # A check would take this wait for the end of the replay, before a missing call has expired.
+    if attempt.journal.calls.get(path, {}).get("retries") and not attempt.transport.checking:
         await advancer.wait(Waiter(where, [{"path": path}]))
         if attempt.journal.done(path):
             return False
