@@ -41,7 +41,7 @@ type Report struct {
 
 // Err returns an error that names every problem, or nil if the handler fits the journal. An error of
 // the handler is a problem, unless the recorded job's last failure had the same code, or the job was
-// cleaning up after a cancel request.
+// cleaning up after a cancel request. A divergence is always a problem.
 func (r Report) Err() error {
 	var problems []error
 	if r.declaredVersion < r.recordedVersion {
@@ -53,7 +53,9 @@ func (r Report) Err() error {
 	for _, step := range r.Unused {
 		problems = append(problems, fmt.Errorf("the handler does not ask for the recorded step %q", step))
 	}
-	if r.Returned != nil && !errors.Is(r.Returned, work.ErrWaiting) && r.returnedCode != r.code && !r.canceled {
+	// A job is often exported because it has diverged, which must not excuse the same code.
+	expected := (r.returnedCode == r.code || r.canceled) && r.returnedCode != rules.FailureReplayDiverged
+	if r.Returned != nil && !errors.Is(r.Returned, work.ErrWaiting) && !expected {
 		problems = append(problems, fmt.Errorf("the handler fails: %w", r.Returned))
 	}
 	return errors.Join(problems...)
