@@ -82,7 +82,7 @@ def test_replay_accepts_unchanged_code_and_restores_the_connection(histories, ap
 @pytest.mark.parametrize(
     ("kind", "version", "names", "problem"),
     [
-        ("replayed-strict", 1, "ba", "diverges: .*'a'"),
+        ("replayed-strict", 1, "ba", "diverges: the replay called 'b', but .*'a'"),
         ("replayed-strict", None, "ab", "too_old"),
         ("replayed-lenient", None, "ac", 'repeats: "c" would run'),
         ("replayed-lenient", None, "abc", 'repeats: "c" would run'),

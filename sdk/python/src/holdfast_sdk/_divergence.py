@@ -38,8 +38,11 @@ class Divergence:
                 self.diverge(frame.order[position], "returned")
                 return
 
-    def expire(self, frame: Frame, before: int) -> None:
-        """Ends the wait for the first missing event, on behalf of what is due at a position."""
+    def expire(self, frame: Frame, before: int, path: str = "") -> None:
+        """Ends the wait for the first missing event, on behalf of what is due at a position.
+
+        `path` is that of the call that is waiting, if it is known.
+        """
         attempt, missing = self._attempt, frame.order.missing()
         assert missing is not None
         if attempt.cancel_withheld:
@@ -50,7 +53,7 @@ class Divergence:
             return
         self._restarts.before_expiry()
         if not attempt.halted and not self._replay.waive(frame, missing, before):
-            self.diverge(frame.order[missing], "waited")
+            self.diverge(frame.order[missing], f"called {path!r}" if path else "waited")
 
     def diverge(self, missing: Event, did: str) -> None:
         attempt = self._attempt

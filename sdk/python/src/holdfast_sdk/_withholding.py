@@ -58,7 +58,7 @@ class Withholding:
             limit = self._limit(call, missing)
             if now() >= limit:
                 return self._await_give_up(call)
-            if until := self._await_missing(frame, place):
+            if until := self._await_missing(frame, place, call.path):
                 call.withheld_since = call.withheld_since or now()
                 call.withheld_for = missing
                 return min(until, limit)
@@ -81,14 +81,14 @@ class Withholding:
         frame.early_since = frame.early_since or now()
         return frame.early_since + self._attempt.delays.early + order.lead_ms(missing) / 1000
 
-    def _await_missing(self, frame: Frame, before: int) -> float | None:
+    def _await_missing(self, frame: Frame, before: int, path: str = "") -> float | None:
         """Returns when the first missing event expires, or deals with that and returns None."""
         self._restarts.after_strike(frame)
         expires = self.expiry_of(frame)
         if now() < expires:
             return expires
         if not self._attempt.halted:
-            self._divergence.expire(frame, before)
+            self._divergence.expire(frame, before, path)
         return None
 
     def expiry_of(self, frame: Frame) -> float:
