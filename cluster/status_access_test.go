@@ -27,3 +27,16 @@ func TestClusterStatus_HidesStoreErrorsFromTeams(t *testing.T) {
 		}
 	}
 }
+
+func TestListWorkers_SaysWhetherTheKindIsAllowed(t *testing.T) {
+	t.Parallel()
+	n := newTestCluster(t, 1, nil).leader()
+	caller := &registry.Caller{Role: registry.RoleApp, Kinds: []string{"email"}, KindPrefixes: []string{"shop."}}
+	ctx := registry.WithOptions(t.Context(), registry.CallOptions{Caller: caller})
+	for kind, want := range map[string]bool{"email": true, "shop.order": true, "order": false} {
+		list, err := n.ListWorkers(ctx, registry.WorkerQuery{Kind: kind})
+		if err != nil || list.KindAllowed == nil || *list.KindAllowed != want {
+			t.Errorf("%s: got %+v and %v, want %t", kind, list, err, want)
+		}
+	}
+}

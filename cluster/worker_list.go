@@ -98,6 +98,9 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 	}
 
 	caller := registry.OptionsFrom(ctx).Caller
+	if caller != nil && query.Kind != "" {
+		list.KindAllowed = new(caller.MayUse(query.Kind))
+	}
 	wanted := func(kind string) bool { return caller.MayUse(kind) && (query.Kind == "" || kind == query.Kind) }
 	served, servesAll, bytes := make(map[string]bool), false, 0
 	limit := min(maxWorkers, cmp.Or(query.Limit, maxWorkers))

@@ -64,6 +64,9 @@ type WorkerList struct {
 	// HandlerVersions has the versions in use, sorted by kind and version, for the kinds of which a job
 	// or a worker has a version above 0. It ends after the kind with which it reaches [MaxWorkCounts].
 	HandlerVersions []HandlerVersionCount `json:"handler_versions,omitempty"`
+	// KindAllowed says whether the caller may use [WorkerQuery.Kind]. If not, this and other lists omit
+	// the kind. It is nil without a kind, without authentication, and if the leader runs 0.3.0.
+	KindAllowed *bool `json:"kind_allowed,omitempty"`
 }
 
 // HandlerVersionCount counts the jobs and workers that have one handler version of a kind. The jobs are

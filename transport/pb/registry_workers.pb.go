@@ -335,8 +335,11 @@ type ListWorkersResponse struct {
 	WithHung uint64 `protobuf:"varint,6,opt,name=with_hung,json=withHung,proto3" json:"with_hung,omitempty"`
 	// The versions in use, for the kinds of which a job or a worker has a version above 0.
 	HandlerVersions []*HandlerVersionCount `protobuf:"bytes,7,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Whether the caller may use the kind of the request. If not, this and other lists omit the kind.
+	// Unset without a kind, without authentication, and in 0.3.0.
+	KindAllowed   *bool `protobuf:"varint,8,opt,name=kind_allowed,json=kindAllowed,proto3,oneof" json:"kind_allowed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListWorkersResponse) Reset() {
@@ -416,6 +419,13 @@ func (x *ListWorkersResponse) GetHandlerVersions() []*HandlerVersionCount {
 		return x.HandlerVersions
 	}
 	return nil
+}
+
+func (x *ListWorkersResponse) GetKindAllowed() bool {
+	if x != nil && x.KindAllowed != nil {
+		return *x.KindAllowed
+	}
+	return false
 }
 
 // ReportWorkerRequest holds the arguments of ReportWorker.
@@ -579,7 +589,7 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x125\n" +
 	"\n" +
-	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\xca\x02\n" +
+	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\x83\x03\n" +
 	"\x13ListWorkersResponse\x12-\n" +
 	"\aworkers\x18\x01 \x03(\v2\x13.holdfast.v1.WorkerR\aworkers\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12\x1a\n" +
@@ -587,7 +597,9 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\bunserved\x18\x04 \x03(\v2\x16.holdfast.v1.WorkCountR\bunserved\x124\n" +
 	"\tunmatched\x18\x05 \x03(\v2\x16.holdfast.v1.WorkCountR\tunmatched\x12\x1b\n" +
 	"\twith_hung\x18\x06 \x01(\x04R\bwithHung\x12K\n" +
-	"\x10handler_versions\x18\a \x03(\v2 .holdfast.v1.HandlerVersionCountR\x0fhandlerVersions\"\xba\x01\n" +
+	"\x10handler_versions\x18\a \x03(\v2 .holdfast.v1.HandlerVersionCountR\x0fhandlerVersions\x12&\n" +
+	"\fkind_allowed\x18\b \x01(\bH\x00R\vkindAllowed\x88\x01\x01B\x0f\n" +
+	"\r_kind_allowed\"\xba\x01\n" +
 	"\x13ReportWorkerRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
@@ -646,6 +658,7 @@ func file_holdfast_v1_registry_workers_proto_init() {
 	file_holdfast_v1_lease_proto_init()
 	file_holdfast_v1_work_proto_init()
 	file_holdfast_v1_registry_workers_proto_msgTypes[0].OneofWrappers = []any{}
+	file_holdfast_v1_registry_workers_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -6347,6 +6347,7 @@ func ListWorkersResponse(answer registry.WorkerList) *pb.ListWorkersResponse {
 	out.Unmatched = rows(answer.Unmatched, fillWorkCount)
 	out.WithHung = answer.WithHung
 	out.HandlerVersions = rows(answer.HandlerVersions, fillHandlerVersionCount)
+	out.KindAllowed = answer.KindAllowed
 	return out
 }
 
@@ -6359,6 +6360,7 @@ func ListWorkersResult(m *pb.ListWorkersResponse) (answer registry.WorkerList, e
 	answer.Unmatched = list(d, m.Unmatched, "unmatched", (*decoder).workCount)
 	answer.WithHung = m.WithHung
 	answer.HandlerVersions = list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersionCount)
+	answer.KindAllowed = m.KindAllowed
 	return answer, d.failure()
 }
 

@@ -29,6 +29,8 @@ type Options struct {
 	// Kinds has those of Jobs, and any others that the worker must handle.
 	Kinds []string
 	Jobs  []Job
+	// Unlisted has the reason for each kind whose jobs may be missing from Jobs.
+	Unlisted map[string]string
 	// Exported means that the histories are files. Such a job is replayed to its end, even if it has finished.
 	Exported bool
 	// ReadValue is nil for exported jobs.
@@ -96,6 +98,9 @@ type checker struct {
 func Run(ctx context.Context, o Options) (*Report, error) {
 	c := &checker{Options: o, changed: make(chan struct{})}
 	c.report = Report{Jobs: len(o.Jobs), Counts: make(map[Verdict]int), Findings: []Finding{}}
+	for kind, reason := range o.Unlisted {
+		c.addFinding(Finding{Kind: kind, Verdict: Unchecked, Message: reason})
+	}
 	var loading sync.WaitGroup
 	loadCtx, stopLoading := context.WithCancel(ctx)
 	var once sync.Once

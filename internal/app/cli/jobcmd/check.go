@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/cmdline"
+	"github.com/holdfast-registry/holdfast/internal/app/cli/jobtext"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/app/deploycheck"
@@ -74,7 +75,7 @@ something could not be checked. There is no time limit unless --timeout is given
 	flags.DurationVar(&f.StartTimeout, "start-timeout", time.Minute, "how long the worker may take to start")
 	flags.DurationVar(&f.JobTimeout, "job-timeout", 30*time.Second, "how long a replay may take, besides three times as long as the job's handler ran")
 	flags.IntVar(&f.MaxFindings, "max-findings", 20, "stop after this many problems and unchecked jobs; 0 for no limit")
-	flags.BoolVar(&f.allowPartial, "allow-partial", false, "exit with 0 even if calls inside or after an unfinished step could not be checked")
+	flags.BoolVar(&f.allowPartial, "allow-partial", false, "exit with 0 even if calls inside or after an unfinished step or wait could not be checked")
 	flags.BoolVar(&f.showOutput, "show-output", false, "copy the worker's output to stderr")
 	// The SDKs' replay tests run their worker in the process of the test.
 	flags.BoolVar(&f.attach, "attach", false, "start no worker: print the endpoint's URL first, and serve until stdin is closed")
@@ -146,7 +147,9 @@ func (f *checkFlags) addFiles() error {
 // addUnfinished lists the jobs. Their histories are read when the worker is ready for them.
 func (f *checkFlags) addUnfinished(ctx context.Context, s remote.Server) error {
 	f.Kinds, f.ReadValue = slices.Compact(slices.Sorted(slices.Values(f.Kinds))), s.ReadValue
+	f.Unlisted = make(map[string]string)
 	for _, kind := range f.Kinds {
+		before := len(f.Jobs)
 		for record, err := range remote.EachRecord(ctx, s, registry.ProcessListFilter{Kind: kind}, math.MaxInt) {
 			if err != nil {
 				return err
@@ -155,8 +158,41 @@ func (f *checkFlags) addUnfinished(ctx context.Context, s remote.Server) error {
 			read := func(ctx context.Context) (*journal.History, error) { return exportUnlessDeleted(ctx, s, id) }
 			f.Jobs = append(f.Jobs, deploycheck.Job{ID: id, Kind: kind, Read: read})
 		}
+		if len(f.Jobs) > before {
+			continue
+		}
+		reason, err := whyHidden(ctx, s, kind)
+		if err != nil {
+			return fmt.Errorf("ask whether the token may use the kind `%s`: %w", kind, err)
+		}
+		if reason != "" {
+			f.Unlisted[kind] = reason
+		}
 	}
 	return nil
+}
+
+// whyHidden returns "" if an empty list means that a kind has no jobs. A list silently omits the kinds
+// that the caller may not use.
+func whyHidden(ctx context.Context, s remote.Server, kind string) (string, error) {
+	list, err := jobtext.ListWorkers(ctx, s, registry.WorkerQuery{Kind: kind, Limit: 1})
+	switch {
+	case err != nil && registry.CodeOf(err) != registry.CodeUnsupported:
+		return "", err
+	case list.KindAllowed != nil && *list.KindAllowed:
+		return "", nil
+	case list.KindAllowed != nil:
+		return jobtext.KindDeniedText, nil
+	}
+	// An older node does not say. It denies this call to every token that is restricted to kinds.
+	_, err = s.ListLimits(ctx, registry.PageRequest{Size: 1})
+	switch {
+	case err == nil || registry.CodeOf(err) == registry.CodeUnsupported:
+		return "", nil
+	case registry.CodeOf(err) == registry.CodePermissionDenied:
+		return "no jobs are listed, and this cluster is too old to say whether the token may use the kind: use an observer's token for all kinds", nil
+	}
+	return "", err
 }
 
 func exportUnlessDeleted(ctx context.Context, s remote.Server, id string) (*journal.History, error) {
@@ -180,6 +216,9 @@ func (g *group) runCheck(ctx context.Context, f *checkFlags) error {
 	stop := g.term.Every(5*time.Second, g.term.Progress("checked %d of %d jobs", &done, len(f.Jobs)))
 	report, err := deploycheck.Run(ctx, f.Options)
 	stop()
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("the check has no result: --timeout expired or the command was interrupted (%w)", err)
+	}
 	if err := g.term.EmitResult(report, err, func(t *ui.Table) { reportRows(t, report) }); err != nil {
 		return err
 	}

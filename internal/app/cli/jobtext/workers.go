@@ -11,6 +11,7 @@ import (
 
 const (
 	NoWorkerText   = "no worker has asked for this kind"
+	KindDeniedText = "the token may not use this kind, so its jobs and workers are hidden: use a token that covers it"
 	IncompleteText = "the list may be incomplete: a new leader needs 90s to hear from all workers, and longer for older ones that are busy"
 )
 

@@ -71,6 +71,10 @@ begins it. "job list --kind KIND --handler-version N" lists the jobs.`,
 }
 
 func workerRows(t *ui.Table, list *registry.WorkerList) {
+	if list.KindAllowed != nil && !*list.KindAllowed {
+		t.Line(jobtext.KindDeniedText)
+		return
+	}
 	t.Header(int(list.Total), "no workers are known", "NAME", "HOST", "VERSION", "SLOTS", "LAST CONTACT", "KINDS")
 	for _, w := range list.Workers {
 		slots, contact := "?", "-"
