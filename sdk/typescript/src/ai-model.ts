@@ -157,7 +157,7 @@ async function streamInto(out: Stream, model: Model, request: Request): Promise<
         collected.content.push(part);
     }
   }
-  if (!finish || finish.finishReason.unified === "error")
+  if (!finish || finish.finishReason.unified === "error" || finish.finishReason.raw === "error")
     throw new RetryableError("incomplete_response", "the model's stream has ended early");
   return { ...collected, ...finish };
 }

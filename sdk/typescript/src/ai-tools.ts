@@ -114,7 +114,7 @@ export class DurableTools {
     const recorded = [refusal, question, step].some((each) => call.hasCalled(each));
     const { type, reason } = (recorded ? undefined : this.#unapproved.get(keyOf(name, toolCallId))) ?? {};
     if (type === "denied" || call.hasCalled(refusal)) {
-      const error = reason ? `${denied} ${reason}` : denied;
+      const error = reason ? describe(`${denied} ${reason}`) : denied;
       return call.run.step(refusal, () => ({ error }), { title: `${name}: denied` });
     }
     if (type === "user-approval" || call.hasCalled(question)) {

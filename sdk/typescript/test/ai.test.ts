@@ -98,6 +98,23 @@ test("a streamed response keeps its reasoning, files and metadata", async (t) =>
   assert.equal(model.doStreamCalls.length, 1);
 });
 
+test("a stream that the provider ends with an error is retried", async (t) => {
+  const streams = ["error", "stop"].map((raw) => ({
+    stream: simulateReadableStream({
+      chunks: [
+        { type: "text-delta", id: "0", delta: raw },
+        { type: "finish", usage, finishReason: { unified: "other", raw } },
+      ],
+    }),
+  }));
+  const model = new MockLanguageModelV4({ doStream: () => Promise.resolve(streams.shift() as never) });
+  const text = await twice(new Fixture(t, [node()]), async (run) => {
+    const result = await durable(run, { stream: "out" }).generateText({ ...loop, model });
+    return result.text;
+  });
+  assert.equal(text, "stop");
+});
+
 test("an agent is durable with the models of prepareCall and prepareStep", async (t) => {
   const [unused, first, second] = [calling(), calling("pay"), calling()];
   const agent = new ToolLoopAgent({
