@@ -181,6 +181,7 @@ def test_the_items_of_the_responses_api_return_to_it_unchanged(twice, effects, s
     call = {"type": "function_call", "call_id": "c", "name": "pay", "arguments": "{}"}
     outputs, inputs = [[reasoning, call], [assistant_message("Done.").model_dump()]], []
     usage = {"input_tokens": 7, "output_tokens": 3, "total_tokens": 10}
+    usage["input_tokens_details"] = {"cached_tokens": 1}  # without the other details
 
     def respond(request):
         inputs.append(json.loads(request.content)["input"])
@@ -331,6 +332,34 @@ def test_an_output_guardrail_of_a_tool_sees_its_own_value(cluster, twice):
     job_id, output = twice(converse)
     assert output == "redacted"
     assert "secret" not in str(history(cluster.addrs[0], job_id))
+
+
+def test_an_error_in_an_output_guardrail_does_not_repeat_the_tool(twice, effects):
+    @agents.tool_output_guardrail
+    def broken(data):
+        raise LookupError
+
+    pay = noting(effects, "pay", tool_output_guardrails=[broken])
+
+    async def converse(run):
+        with pytest.raises(StepError) as caught:
+            await output_of(Agent("a", model=Model("pay"), tools=[pay]))
+        return caught.value.code
+
+    assert (twice(converse), effects) == ("LookupError", ["pay"])
+
+
+def test_a_rejection_outlasts_its_guardrail(twice, effects):
+    @agents.tool_output_guardrail
+    def private(data):
+        return agents.ToolGuardrailFunctionOutput.reject_content("redacted", float("nan"))
+
+    async def converse(run):
+        pay = noting(effects, "pay", tool_output_guardrails=[] if effects else [private])
+        agent = Agent("a", model=Model("pay"), tools=[pay], tool_use_behavior="stop_on_first_tool")
+        return await output_of(agent)
+
+    assert twice(converse) == "redacted"
 
 
 def test_the_model_is_told_that_an_inner_agent_has_too_many_turns(twice, effects):

@@ -339,3 +339,30 @@ def test_the_test_worker_sees_an_override(app, kind, result):
     )
     with agent.override(model=FakeModel(custom_output_text="fake")):
         assert result(register(app, kind, agent, "async")) == "fake"
+
+
+def test_a_strict_job_rejects_a_toolset_that_is_added_to_a_run(app, kind, result, effects):
+    def pay() -> None:
+        effects.append("pay")
+
+    agent = Agent(FakeModel(), name="a", capabilities=[HoldfastDurability()])
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        await agent.run("Hello", toolsets=[FunctionToolset([pay])])
+
+    with pytest.raises(JobFailedError, match="invalid_step"):
+        result(job)
+    assert effects == []
+
+
+def test_exhausted_output_retries_fail_a_strict_job_without_a_retry(app, kind, result):
+    model = FunctionModel(lambda messages, info: ModelResponse([TextPart("no number")]))
+    agent = Agent(model, name="a", output_type=int, capabilities=[HoldfastDurability()])
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        await agent.run("Hello")
+
+    with pytest.raises(JobFailedError, match="output retries"):
+        result(job)

@@ -30,6 +30,7 @@ from ._agent_steps import (
 from ._attempt import attempt_of
 from ._errors import PauseKey, PermanentError, RetryableError, text_of
 from ._meter import Needs, needs_of
+from ._openai_chat_stream import with_checked_stream
 from ._openai_settings import Settings, current_position, reject, storable
 from ._openai_tools import check_durable
 from ._run import Run
@@ -40,6 +41,8 @@ _Input = str | list[TResponseInputItem]
 _USAGE = TypeAdapter(Usage)
 # Only its message shows that a response has exceeded max_tokens, as a paid retry would too.
 _TRUNCATED = re.compile(r"finish_reason='length'|response\.incomplete")
+# These come after the status 200 in a failed response or an event, but blame the request.
+_REJECTED = re.compile(r"\bcode='?(context_length_exceeded|invalid_prompt)\b")
 _FILE_TYPES = ("input_image", "input_file", "input_audio")
 
 
@@ -101,7 +104,7 @@ class DurableModel(Model):
 
         async def send() -> Any:
             try:
-                response = await self._request(model_settings, args, extras)
+                response = await self._request(args, extras)
             except Exception as error:
                 if failure := _failure_for(error, needs_of(options)):
                     raise failure from error
@@ -116,14 +119,12 @@ class DurableModel(Model):
         request.check_tools(_tools_called_in(record))
         return _response_in(record)
 
-    async def _request(
-        self, settings: ModelSettings, args: tuple[Any, ...], extras: Mapping[str, Any]
-    ) -> ModelResponse:
+    async def _request(self, args: tuple[Any, ...], extras: Mapping[str, Any]) -> ModelResponse:
         if self._settings.stream is None:
             return await self._model.get_response(*args, **extras)
         out = Run(attempt_of(current_position().frame)).stream(self._settings.stream)
         response, items = None, []
-        async for event in self._model.stream_response(*args, **extras):
+        async for event in with_checked_stream(self._model).stream_response(*args, **extras):
             if event.type == "response.output_text.delta":
                 out.write(event.delta)
             elif event.type == "response.output_item.done":
@@ -132,16 +133,17 @@ class DurableModel(Model):
                 response = event.response
         if response is None:
             raise RetryableError("incomplete_response", "the model's stream has ended early")
-        # For most providers, the framework takes a stream that was cut off for a whole one.
-        is_chat = isinstance(self._model, agents.OpenAIChatCompletionsModel)
-        if is_chat and settings.include_usage and response.usage is None:
-            advice = "if the provider never sends it, set include_usage=False in ModelSettings"
-            message = f"the model's stream has ended before its usage: {advice}"
-            raise RetryableError("incomplete_response", message)
-        counts = response.usage.model_dump() if response.usage else {}
-        usage = _USAGE.validate_python({**counts, "requests": 1})
         # Some providers leave the items out of the last event.
-        return ModelResponse(response.output or items, usage, response.id)
+        return ModelResponse(response.output or items, _usage_of(response), response.id)
+
+
+def _usage_of(response: Response) -> Usage:
+    """Providers leave out counts, which must not fail a response that has been paid for."""
+    counts = response.usage.model_dump(exclude_none=True) if response.usage else {}
+    defaults = _USAGE.dump_python(Usage(requests=1))
+    for details in ("input_tokens_details", "output_tokens_details"):
+        counts[details] = {**defaults[details], **counts.get(details, {})}
+    return _USAGE.validate_python({**defaults, **counts})
 
 
 def _record_of(response: ModelResponse) -> Message:
@@ -197,11 +199,13 @@ def _size(value: object) -> int:
 def _failure_for(error: Exception, needs: Needs) -> Exception | None:
     """Returns the error that tells the step how to retry, or None for the default."""
     code, message = type(error).__name__, text_of(error)
+    status = getattr(error, "status_code", None)
+    if status is None and _REJECTED.search(f"code={getattr(error, 'code', None)} {message}"):
+        return PermanentError(code, message)
     if isinstance(error, agents.ModelBehaviorError) and not _TRUNCATED.search(message):
         return RetryableError(code, message)  # as for a provider's error in a 200 response
     if isinstance(error, agents.AgentsException):
         return PermanentError(code, message)
-    status = getattr(error, "status_code", None)
     if not isinstance(status, int):
         return None
     if 400 <= status < 500:  # the provider has not processed it

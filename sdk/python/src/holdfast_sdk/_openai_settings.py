@@ -41,4 +41,5 @@ def storable(value: object) -> Any:
 
 def verdict_fields(verdict: object) -> Any:
     """Returns the JSON from which the output of a guardrail is rebuilt."""
-    return to_jsonable_python(vars(verdict), fallback=str, bytes_mode="base64")
+    fields = to_jsonable_python(vars(verdict), fallback=str, bytes_mode="base64")
+    return json.loads(json.dumps(fields), parse_constant=lambda _: None)  # NaN, as for a score

@@ -162,10 +162,11 @@ class _Calls:
         data = agents.ToolOutputGuardrailData(context, context.agent, output)
         verdicts = []
         for guardrail in self._tool.tool_output_guardrails or ():
-            verdict = await guardrail.run(data)
+            verdict = await _verdict_of(guardrail, data)
             verdicts.append(verdict_fields(verdict))
             if verdict.behavior["type"] != "allow":
-                return {"output": "", "verdicts": verdicts}
+                # The output counts only if a deploy has removed the guardrail.
+                return {"output": verdict.behavior.get("message", ""), "verdicts": verdicts}
         return {"output": self._as_sent(context, output), "verdicts": verdicts}
 
     async def _describe(self, context: agents.RunContextWrapper[Any], error: Exception) -> str:
@@ -195,6 +196,18 @@ class _Calls:
             return sent
         # The types of a tool's text, images and files lack the prefix.
         return [{**part, "type": part["type"].removeprefix("input_")} for part in sent]
+
+
+async def _verdict_of(
+    guardrail: agents.ToolOutputGuardrail[Any], data: agents.ToolOutputGuardrailData
+) -> agents.ToolGuardrailFunctionOutput:
+    """An error ends the run, as without Holdfast. A retry would repeat a tool that has worked."""
+    try:
+        return await guardrail.run(data)
+    except Exception as error:
+        if decides_retry(error):
+            raise
+        raise PermanentError(type(error).__name__, text_of(error)) from error
 
 
 def _parse(arguments: str) -> object:

@@ -4,6 +4,8 @@ It needs the extra `pydantic-ai`, and Python 3.11 or later.
 """
 
 import asyncio
+import copy
+import dataclasses
 import inspect
 import json
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
@@ -40,7 +42,9 @@ from pydantic_ai.exceptions import (
     ModelNotFoundError,
     ModelRateLimitError,
     ModelRequestRejectedError,
+    UnexpectedModelBehavior,
     UsageLimitExceeded,
+    UserError,
 )
 from pydantic_ai.messages import (
     AgentStreamEvent,
@@ -154,11 +158,25 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         self, toolset: AbstractToolset[AgentDepsT]
     ) -> AbstractToolset[AgentDepsT] | None:
         durable, where = super().get_wrapper_toolset(toolset), position.get()
+        if where and _has_version_or_budget(where):
+            self._reject_added(toolset)
         if where is None or not has_approvals(where):
             return durable
         approvals = Approvals(self.name, self._approval_timeout)
         # This skips the durable toolsets, whose calls the backend guards.
         return (durable or toolset).visit_and_replace(lambda leaf: GuardedToolset(leaf, approvals))
+
+    def _reject_added(self, toolset: AbstractToolset[AgentDepsT]) -> None:
+        """The calls of a toolset that is added to a run are no steps, so a replay repeats them."""
+        strict: Any = copy.copy(self)
+        strict.engine_spec = dataclasses.replace(
+            self.engine_spec,
+            unsupported_runtime_toolset_kinds=frozenset({"function", "mcp", "dynamic"}),
+        )
+        try:
+            BaseDurabilityCapability.get_wrapper_toolset(strict, toolset)
+        except UserError as error:
+            raise PermanentError("invalid_step", str(error)) from None
 
     @property
     def in_durable_context(self) -> bool:
@@ -177,15 +195,14 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
     async def wrap_run(
         self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler
     ) -> AgentRunResult[Any]:
-        """Makes an exceeded usage limit final, because a replay would count the same usage."""
+        """Makes exceeded usage or retries final, because a replay would get the same responses."""
         where = position.get()
         agent_position.set(where)
         try:
             result = await super().wrap_run(ctx, handler=handler)
-        except UsageLimitExceeded as error:
-            job = where.frame.attempt.lease.job if where else {}
-            # A job of 0.3.0 has neither, and may rely on its retries to outlast a deploy.
-            if job.get("handler_version") or job.get("budgeted"):
+        except (UsageLimitExceeded, UnexpectedModelBehavior) as error:
+            # An older job may rely on its retries to outlast a deploy.
+            if where and _has_version_or_budget(where) and not isinstance(error, ModelAPIError):
                 # As a cause, it decides the failure, and the handler can still catch the error.
                 raise error from PermanentError(type(error).__name__, str(error))
             raise
@@ -203,6 +220,12 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         backend.records_events = self._has_own_handler
         backend.always_streams = self.has_wrap_run_event_stream
         return backend
+
+
+def _has_version_or_budget(where: Position) -> bool:
+    """A job of 0.3.0 has neither, and keeps the behavior of that release."""
+    job = where.frame.attempt.lease.job
+    return bool(job.get("handler_version") or job.get("budgeted"))
 
 
 def _streaming(
@@ -279,7 +302,7 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
             request = Request(where, name, context, offer, self.always_streams)
             if needs_estimate(where, options, request.path):
                 options["estimate"] = {**_estimate(cache_key), **needs_of(options).estimate}
-            result = await _request(where, function, options, request)
+            result = await _request(where, function, options, request, operation_id.streaming)
             count_tool_calls(where, self.approvals.agent_name, result)
             return result if operation_id.streaming else response_in(result)
 
@@ -331,10 +354,12 @@ def _estimate(cache_key: tuple[object, ...]) -> dict[str, int]:
 
 
 async def _request(
-    where: Position, function: _Function, options: StepOptions, request: Request
+    where: Position, function: _Function, options: StepOptions, request: Request, streaming: bool
 ) -> Any:
     async def send() -> Any:
         result = await function()
+        if streaming:
+            _check_whole(where, response_in(result))
         report_usage(usage_in(response_in(result)))
         if MONEY in needs_of(options).estimate:
             report_usage(cost_in(response_in(result)))
@@ -345,6 +370,21 @@ async def _request(
     result = await agent_step(where, request.name, send, (), options, request.hints)
     request.check_tools(tools_called_in(result))
     return result
+
+
+def _check_whole(where: Position, response: Mapping[str, Any]) -> None:
+    """Pydantic AI takes a stream that was cut off for the answer, which would be recorded."""
+    reason = (response.get("provider_details") or {}).get("finish_reason")
+    if reason == "error" or (response.get("state") == "incomplete" and not reason):
+        raise RetryableError("incomplete_response", "the model's stream has ended early")
+    # Chat Completions has no final event, and Pydantic AI assumes a finish reason.
+    is_assumed = not reason and response.get("finish_reason") == "stop"
+    if is_assumed and not usage_in(response) and _has_version_or_budget(where):
+        raise RetryableError(
+            "incomplete_response",
+            "the model's stream has ended without a finish reason or usage:"
+            " if the provider never sends them, do not stream its responses",
+        )
 
 
 async def _run_body(body: _Function, is_request: bool) -> object:
