@@ -170,7 +170,9 @@ func TestContinueAsNew_FailsWhileSomethingIsOpen(t *testing.T) {
 	} {
 		t.Run(message, func(t *testing.T) {
 			play(t, handler, func(s *scenario) {
-				s.signal("message", "a")
+				if message == "has taken a signal since" || message == "use work.OnSignal" { // the others may have failed already
+					s.signal("message", "a")
+				}
 				s.fails(work.FailureInvalidStep, message)
 			})
 		})

@@ -167,6 +167,17 @@ func testNeedsALook(t *testing.T, s *site, b *browser) {
 	b.await("no action takes other processes than these", `!document.querySelector('.matching button')`)
 	b.click("all failed jobs")
 	b.see("13 jobs match", "All matching")
+
+	// The retry of a failed copy leads to the original, once that has been continued.
+	s.fail(t, "loan-crashed-retry-1", "refused", "the clerk said no")
+	_, err := s.ContinueProcess(t.Context(), "loan-crashed", registry.Continuation{})
+	check(t, err)
+	b.open("process?id=loan-crashed-retry-1")
+	b.click("Retry")
+	b.fill("reason", "try once more")
+	b.click("Retry job")
+	b.await("the original is shown", `location.href.endsWith('id=loan-crashed')`)
+	s.fail(t, "loan-crashed", "refused", "the clerk said no")
 }
 
 func testOrders(t *testing.T, s *site, b *browser) {

@@ -48,6 +48,8 @@ var reached = map[string]string{
 		MaxPastLives=8 MaxPastLeases=8 MaxPastLeaseMessageBytes=256 CutText`,
 	"spec 3.21 fixes how many failing steps and warnings are kept, and A32 the epoch": `
 		MaxFailingSteps=8 MaxWarnings=4 Epoch`,
+	"spec A32 fixes the IDs of the copies that a retry makes": `
+		RetryMark="-retry-" IsNumberedCopy`,
 	"spec A25 fixes the handler version of a job, and 9.3 its idempotency keys": `
 		VersionFormat=4 VersionFor EventStep="work.step" KeyScope IdempotencyKey`,
 	"spec 9 fixes the event type of a signal and the replay key of a note": `
@@ -71,7 +73,7 @@ var reached = map[string]string{
 	"only reads and texts go by these": `
 		CurrentFailure StuckAfterMs=3600000 StatusFailed=3 AwaitedChild BulkRelease=4 BulkAction.Continues DescribeBulk
 		DefaultPageSize=500 MaxPageBytes=1048576 MaxPageExamined=10000 MaxPageSize=5000 WatchPageBytes=262144 WatchPageRows=500
-		StatusAny=6 StateFailed=3 StateAbandoned=5 OrderNewest=1 OrderEnded=2 OrderDuration=3 OrderAttempts=4 RetryMark="-retry-" Unforeseen
+		StatusAny=6 StateFailed=3 StateAbandoned=5 OrderNewest=1 OrderEnded=2 OrderDuration=3 OrderAttempts=4 Unforeseen
 		OutputSuccess=1 DefinitionMatcher SessionScope.ScopeID Errorf RegistrationBytes`,
 	"only the index of open questions goes by these, and no command reads it": `
 		MayAsk RoundOf Round.Open Round.Describe OutcomePath ParentPath ClosedNumber`,
