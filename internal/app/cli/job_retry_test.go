@@ -115,10 +115,10 @@ func TestJobRetry_ShowsTheContinuedOriginal(t *testing.T) {
 	wantOriginal("p-retry-1")
 	d.must("process", "complete", "p", "--result", `{"type":"success","value":1}`)
 	wantOriginal("p-retry-1")
-	wantOriginal("p")
-	for _, id := range []string{"p", "p-retry-1"} {
-		if got := decode[registry.ProcessRecord](t, d.must("process", "retry", id, "--again", "--output", "json")); got.Status.State != registry.StateRunning {
-			t.Errorf("--again shows %+v", got)
+	for _, args := range [][]string{{"p"}, {"p-retry-1", "--again"}} {
+		output := d.must(append([]string{"process", "retry", "--output", "json"}, args...)...)
+		if got := decode[registry.ProcessRecord](t, output); got.Status.State != registry.StateRunning {
+			t.Errorf("retry %s shows %+v, want a new copy", args, got)
 		}
 	}
 }

@@ -67,5 +67,6 @@ const RetryMark = "-retry-"
 func IsNumberedCopy(id, originalID string) bool {
 	suffix, ok := strings.CutPrefix(id, originalID+RetryMark)
 	number, _, _ := strings.Cut(suffix, "-")
-	return ok && originalID != "" && number != "" && strings.Trim(number, "0123456789") == ""
+	// Up to 0.3.0, `--again` chose six random characters, which may all be digits.
+	return ok && originalID != "" && number != "" && len(number) < 6 && strings.Trim(number, "0123456789") == ""
 }

@@ -34,7 +34,7 @@ and is not debounced. It gets a new budget, as small as the original's own or sh
 
 Retrying an unsuccessful {job} is idempotent: if its work is running or has succeeded, in a copy
 or because it was continued, the command prints that {job}. --again starts another copy. A
-{job} that has succeeded without a repair is copied every time.
+successful {job} is copied every time.
 
 The copy runs every step again, even at-most-once work. To avoid repeating side effects,
 use "{job} continue", which keeps the ID and the step results. A spawned child that did not
@@ -159,9 +159,6 @@ func nextRetry(ctx context.Context, s remote.Server, ended registry.ProcessRecor
 	next.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: ended.ID}
 	random := strings.ToLower(rand.Text()[:6])
 	if ended.Status.State == registry.StateCompleted {
-		if wasRepaired(&ended) && !another { // the caller may have seen only its failure
-			return next, &ended, nil
-		}
 		next.ID += "-" + random
 		return next, nil, nil
 	}
@@ -197,11 +194,6 @@ func nextRetry(ctx context.Context, s remote.Server, ended registry.ProcessRecor
 	}
 	next.ID = first + rules.RetryMark + ui.Number(count+1)
 	return next, nil, nil
-}
-
-// wasRepaired reports whether a process was continued or restarted after it had finished without success.
-func wasRepaired(r *registry.ProcessRecord) bool {
-	return slices.ContainsFunc(r.PastLives, func(past registry.PastLife) bool { return !runningOrCompleted(past.State) })
 }
 
 func runningOrCompleted(state registry.ProcessState) bool {
