@@ -11,7 +11,8 @@ import process from "node:process";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { startCluster } from "holdfast-sdk/testing";
+import { Holdfast } from "holdfast-sdk";
+import { replay, startCluster } from "holdfast-sdk/testing";
 import { binary } from "holdfast-server";
 
 const command = resolve("node_modules/.bin/holdfast");
@@ -48,6 +49,10 @@ test("the command names a missing platform package", () => {
   const { status, stderr } = spawnSync(join(alone, "bin/holdfast.cjs"), { encoding: "utf8" });
   assert.equal(status, 1);
   assert.match(stderr, /^holdfast: .* install holdfast_server_\w+\.tgz of the release\n$/);
+});
+
+test("a replay test finds the binary", async () => {
+  await assert.rejects(replay(new Holdfast(), "{}"), /it has no record/);
 });
 
 test("the first program", async (t) => {

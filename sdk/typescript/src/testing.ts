@@ -51,7 +51,7 @@ export async function replay(
   history: string | Uint8Array,
   options: Pick<TestClusterOptions, "binary"> = {},
 ): Promise<void> {
-  await runReplay(options.binary ?? (process.env.HOLDFAST_BIN || "holdfast"), app, history);
+  await runReplay(options.binary ?? findBinary(), app, history);
 }
 
 const maxPortTries = 5;
