@@ -262,8 +262,15 @@ def test_a_step_that_the_handler_has_canceled_does_not_start_again(app, kind):
 
     @app.job(kind)
     async def job(run, _):
+        def cancel_once_started():
+            if starts:
+                uploading.cancel()
+            else:
+                loop.call_later(0.05, cancel_once_started)
+
+        loop = asyncio.get_running_loop()
         uploading = asyncio.create_task(run.step("upload", upload))
-        asyncio.get_running_loop().call_later(0.05, uploading.cancel)
+        loop.call_later(0.05, cancel_once_started)
         try:
             await run.wait_for("go", bool)
         finally:
