@@ -66,6 +66,9 @@ const (
 	defaultCommit = 10 * time.Millisecond
 )
 
+// loneHeartbeat is for a node that will never have peers. It only delays the election at startup.
+const loneHeartbeat = 50 * time.Millisecond
+
 // Defaults of the snapshot settings.
 const (
 	defaultSnapshotEntries  = 65_536
@@ -169,6 +172,10 @@ func (c *Config) fill() error {
 		return errors.New("advertised address is required")
 	case c.Storage == nil || c.Transport == nil || c.Peers == nil:
 		return errors.New("storage, transport and peers are required")
+	}
+	if c.TimeSkipping {
+		setDefault(&c.Timing.Heartbeat, loneHeartbeat)
+		setDefault(&c.Timing.LeaderLease, loneHeartbeat)
 	}
 	c.fillTunables()
 	setDefault(&c.SnapshotVerifyInterval, defaultSnapshotVerify)
