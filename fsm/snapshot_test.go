@@ -94,6 +94,8 @@ func (r *rig) golden(c Command) {
 		body.Word = r.position().Word
 	case *CreateToken:
 		body.Token.ID = tokenID(body.Token.Hash)
+	case *SkipTime: // a leader skips at most 100 years
+		body.MaxMs = dayMs
 	}
 	r.command(c)
 }
