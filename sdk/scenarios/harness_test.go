@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 	case os.Getenv("SCENARIO_REPORTS") != "":
 		err = serveReplays()
 	default:
-		os.Exit(paralleltest.Main(m))
+		os.Exit(runTests(m))
 	}
 	if err != nil {
 		log.Fatal(err)
@@ -78,11 +78,24 @@ type world struct {
 	released map[string]workerCommand
 }
 
+// binaryDir outlasts every test, because parallel tests share the binary in it.
+var binaryDir string
+
+func runTests(m *testing.M) int {
+	var err error
+	binaryDir, err = os.MkdirTemp("", "holdfast-scenarios-")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(binaryDir)
+	return paralleltest.Main(m)
+}
+
 func holdfastBinary(t *testing.T) string {
 	if binary := os.Getenv("HOLDFAST_BIN"); binary != "" {
 		return binary
 	}
-	binary, err := gobuild.Holdfast(t.Context(), t.TempDir())
+	binary, err := gobuild.Holdfast(t.Context(), binaryDir)
 	check(t, err)
 	return binary
 }
