@@ -341,7 +341,9 @@ export class Client {
   }
 
   /** Like `continueJob`, but discards all that the job has recorded. */
-  async restart(id: string, { includeOnce, reason, signal }: RestartOptions = {}): Promise<Job> {
+  async restart(id: string, options: RestartOptions = {}): Promise<Job> {
+    const { includeOnce, reason, signal } = options;
+    checkNames("restart", options, ["includeOnce", "reason"]);
     return new Repair(this.transport, id, signal).continue({ restart: true, include_once: includeOnce, reason });
   }
 
@@ -350,7 +352,11 @@ export class Client {
    * That includes at-most-once work. If the work has completed, or is running in a copy or in the continued original,
    * that job is returned as a `duplicate`, unless `again` is set.
    */
-  async retry(id: string, { again = false, signal }: CallOptions & { again?: boolean } = {}): Promise<Job> {
+  async retry(id: string, options: CallOptions & { again?: boolean } = {}): Promise<Job> {
+    const { again = false, signal } = options;
+    checkNames("retry", options, ["again"]);
+    // The string "false" would repeat work that has completed.
+    if (typeof again !== "boolean") throw new TypeError("again must be true or false");
     return new Repair(this.transport, id, signal).retry(again);
   }
 

@@ -269,3 +269,12 @@ test("a schedule is paused, and triggered once", async (t) => {
   await app.schedules.resume("report");
   assert.equal((await status())?.paused, undefined);
 });
+
+test("a repair rejects an option that it would otherwise ignore", async () => {
+  const app = new Holdfast({ nodes: [node()], env: {} });
+  // Without its step, this restart would run the whole job again.
+  await assert.rejects(app.restart("job", { fromStep: "pay" } as never), /restart has no option "fromStep"/);
+  await assert.rejects(app.continueJob("job", { from: "pay" } as never), /continueJob has no option "from"/);
+  await assert.rejects(app.retry("job", { includeOnce: false } as never), /retry has no option "includeOnce"/);
+  await assert.rejects(app.retry("job", { again: "false" } as never), /again must be true or false/);
+});
