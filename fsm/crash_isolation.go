@@ -43,6 +43,18 @@ func (s *state) keepSuspicion(p *process) {
 	}
 }
 
+// keepLosses is called for a suspension or a delay. The process will wake beside the culprit, so one more
+// loss makes it a suspect again. It remains one if it cannot afford that loss.
+func (p *process) keepLosses() {
+	if !p.leased() || p.ended() {
+		return
+	}
+	p.lostLeases = p.lease.LostBefore
+	if p.runs().Failures+1 != p.common.Policy.MaxFailures {
+		p.lostLeases = min(p.lostLeases, suspectAfter-1)
+	}
+}
+
 // suspect counts the losses of a cleanup anew, because its time runs out while it waits.
 func (p *process) suspect() bool {
 	if p.lostLeases < suspectAfter || p.ended() {

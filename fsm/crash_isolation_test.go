@@ -53,7 +53,31 @@ func TestCrashIsolationGivesAWorkerOneSuspect(t *testing.T) {
 	result := r.entry(r.term, r.term, Command{Body: &ReleaseForRetry{ProcessID: "a", LeaseToken: a.Lease.LeaseToken, NotBefore: registry.Moment{AfterMs: 1}}})
 	want(t, "the end of a suspect's lease wakes a claim", slices.Contains(result.Ready, "mail"), true)
 	r.tick(1)
-	r.wantClaimed("w1", "a c") // an attempt that has ended in any other way clears the job
+	r.wantClaimed("w1", "a c") // a job that can afford another loss is no longer a suspect
+}
+
+func TestCrashIsolation_ProtectsTheLastAttemptOfAJobThatWaits(t *testing.T) {
+	waitTwice := func(attempts uint64) *rig {
+		r := crashTwice(t, "a")
+		r.must(&UpdateProcess{ProcessID: "a", Policy: &registry.ProcessPolicy{MaxFailures: attempts}})
+		soon := registry.Moment{AfterMs: 1}
+		r.must(&Park{ProcessID: "a", LeaseToken: r.wantClaimed("w", "a")[0].Lease.LeaseToken, Parking: registry.Parking{Until: soon}})
+		r.tick(1)
+		r.must(&ReleaseForRetry{ProcessID: "a", LeaseToken: r.wantClaimed("w", "a")[0].Lease.LeaseToken, NotBefore: soon})
+		r.tick(1)
+		return r
+	}
+	isSuspect := func(r *rig) bool {
+		p, _ := r.m.state.processes.Get("a")
+		return p.suspect()
+	}
+	want(t, "a suspect with one attempt left", isSuspect(waitTwice(3)), true)
+
+	r := waitTwice(4)
+	want(t, "a suspect with two attempts left", isSuspect(r), false)
+	r.wantClaimed("crashed", "a")
+	r.tick(1000)
+	want(t, "a suspect after one more loss", isSuspect(r), true)
 }
 
 func TestCrashIsolationIsOptional(t *testing.T) {

@@ -244,10 +244,13 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 	if !p.ended() && !p.lease.Over {
 		p.wake()
 	}
-	if c.Failure != nil {
+	switch {
+	case c.Failure != nil:
 		s.recordFailure(&p, *c.Failure, !c.Uncounted)
-	} else if c.NotBefore == (registry.Moment{}) {
+	case c.NotBefore == (registry.Moment{}):
 		s.keepSuspicion(&p)
+	default:
+		p.keepLosses()
 	}
 	if runs := p.runs(); c.Unstarted && runs.Attempts == 1 && len(runs.PastLeases) == 0 {
 		runs.Attempts, p.lease = 0, nil

@@ -33,6 +33,7 @@ func (c *Park) apply(s *state, _ Command) Result {
 			return Result{Refusal: refusal}
 		}
 	}
+	p.keepLosses()
 	// An attempt that suspends the process has not failed, however long it took.
 	s.endLease(&p, nil)
 	p.lease = nil

@@ -361,7 +361,7 @@ func (v View) TreeActive(id string, soonMs uint64) (active bool) {
 // annotate fills in the fields of a record that depend on other rows.
 func (s *state) annotate(record *registry.ProcessRecord, p *process) {
 	record.HeldBackBy = s.heldBackBy(p)
-	record.Suspect = p.suspect()
+	record.Suspect = p.suspect() && record.Runs.Parked == nil
 	s.annotateKeys(record, p)
 	record.Budgets, record.StepWaits = nil, s.stepWaits(p)
 	for _, id := range p.budgets {

@@ -153,6 +153,8 @@ func (s *State) releaseForRetry(op ReleaseForRetry) Answer {
 		s.failAs(p, *op.Retry.Failure, op.Retry.Uncounted)
 	} else if op.Retry.NotBefore == (registry.Moment{}) {
 		s.releaseUnproven(p)
+	} else {
+		s.releaseToWait(p)
 	}
 	if op.Retry.Unstarted && p.Runs.Attempts == 1 && len(p.Runs.PastLeases) == 0 {
 		p.Runs.Attempts, p.Lease.Over = 0, true
@@ -201,6 +203,7 @@ func (s *State) park(op Park) Answer {
 			s.awaitChildren(p, func(string) bool { return true })
 		}
 	}
+	s.releaseToWait(p)
 	s.endLease(p, registry.RunFailure{})
 	p.Lease = Lease{Fencing: p.Lease.Fencing}
 	s.Revision++

@@ -18,6 +18,17 @@ func (s *State) releaseUnproven(p *Process) {
 	}
 }
 
+// releaseToWait precedes a suspension or a delay.
+func (s *State) releaseToWait(p *Process) {
+	if !s.live(p.Lease) || p.Output != nil {
+		return
+	}
+	p.LostLeases = min(1, p.Lease.LostBefore)
+	if p.Runs.Failures+1 == p.Registration.Policy.MaxFailures {
+		p.LostLeases = p.Lease.LostBefore
+	}
+}
+
 func (p *Process) isSuspect() bool {
 	failedCleanups := 0
 	for _, past := range p.Runs.PastLeases {

@@ -139,7 +139,7 @@ func (op GetProcess) step(s *State) Answer {
 func (s *State) read(p *Process) *registry.ProcessRecord {
 	record := p.recordAnswer().Record
 	record.HeldBackBy, record.SerialWait, record.Merged = s.heldBackBy(p), s.serialWait(p), uint64(len(p.Merged))
-	record.Suspect = p.isSuspect()
+	record.Suspect = p.isSuspect() && p.Runs.Parked == nil
 	if counts := s.descendants(p); counts != (registry.TreeCounts{}) {
 		record.Descendants = &counts
 	}
