@@ -178,7 +178,12 @@ func (q *quotaCheck) hasParentInProgress(r *registry.ProcessRegistration) bool {
 }
 
 func inProgress(record *registry.ProcessRecord) bool {
-	return record != nil && !record.Status.State.Terminal() && (record.FirstStarted != nil || record.Runs.Attempts > 0)
+	if record == nil || record.Status.State.Terminal() {
+		return false
+	}
+	past := record.PastLives
+	continuedAsNew := len(past) > 0 && past[len(past)-1].AsNew
+	return record.FirstStarted != nil || record.Runs.Attempts > 0 || continuedAsNew
 }
 
 func (q *quotaCheck) admitsEvent(event *fsm.AppendEvent, fence *registry.Fence) bool {

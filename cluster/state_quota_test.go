@@ -144,6 +144,12 @@ func TestStateQuota_HeadroomLevelOfEachWrite(t *testing.T) {
 	claim("yielded")
 	must(nil, leader.Park(ctx, claim("suspended"), registry.Parking{EventTypes: []string{"note"}}))
 
+	must(leader.RegisterProcess(ctx, job("continued", "")))
+	claim("continued")
+	c.eventually("the format has continue-as-new", func() bool {
+		return leader.ContinueAsNew(ctx, "continued", registry.JSON("{}"), nil, *new(leases["continued"]).Fence()) == nil
+	})
+
 	event := func(id, eventType string, fence *registry.Fence) fsm.Command {
 		return fsm.Command{Body: &fsm.AppendEvent{ProcessID: id, EventType: eventType}, Fence: fence}
 	}
@@ -171,6 +177,7 @@ func TestStateQuota_HeadroomLevelOfEachWrite(t *testing.T) {
 		"a child of no job":           {fsm.Command{Body: &fsm.RegisterProcess{Registration: job("new", "unknown")}}, 100, rejected},
 		"a signal to a queued job":    {event("queued", "note", nil), 100, rejected},
 		"a signal to a queued child":  {event("queued child", "note", nil), 140, rejected},
+		"a signal to a continued job": {event("continued", "note", nil), 140, rejected},
 		"a repeated registration":     {fsm.Command{Body: &fsm.RegisterProcess{Registration: job("queued", "")}}, 300, 0},
 		"a signal to a running job":   {event("first", "note", nil), 140, rejected},
 		"an event that wakes nothing": {event("suspended", rules.EventStep, nil), 140, rejected},

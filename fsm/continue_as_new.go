@@ -137,6 +137,7 @@ func (c *ContinueAsNew) nextGeneration(s *state, old *process, large *registry.L
 	p := &process{
 		registrationHash: old.registrationHash, createdAtMs: s.ClockMs, updatedAtMs: s.ClockMs, life: s.Revision + 1,
 		beganMs: old.beganMs, outOfTime: old.outOfTime, fencing: old.fencing, requiresHints: old.requiresHints, externalRef: old.externalRef,
+		ranOnce: old.ranOnce,
 	}
 	registration := old.Registration()
 	registration.EventTypes = rules.DeclaredEventTypes(registration.EventTypes)

@@ -83,6 +83,17 @@ func TestContinueAsNew_StopsRetainingOldJobs(t *testing.T) {
 	want(t, "the one after that does", r.m.state.needed(mail, nil), false)
 }
 
+// Otherwise a restart of its parent would repeat the step without asking.
+func TestContinueAsNew_RemembersAtMostOnceSteps(t *testing.T) {
+	r := newLimitRig(t)
+	r.must(work("chat", "chat", registry.Rerunnable))
+	fence := r.must(claim("chat", 60_000, "token")).Lease.Fence()
+	r.done(r.fenced(&AcquirePermits{ProcessID: "chat", Requests: []registry.PermitRequest{{Path: "charge", Run: 1, Once: true}}}, fence))
+	r.done(r.fenced(&ContinueAsNew{ProcessID: "chat", Input: registry.JSON(`2`)}, fence))
+	p, _ := r.m.state.processes.Get("chat")
+	want(t, "an at-most-once step has started", p.ranOnce, true)
+}
+
 func TestContinueAsNew_DropsPermitsAndKeepsBudget(t *testing.T) {
 	r := newLimitRig(t)
 	r.must(limitOf("api", registry.Limit{Running: new(uint64(1))}))
