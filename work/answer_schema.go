@@ -1,7 +1,6 @@
 package work
 
 import (
-	"cmp"
 	"encoding"
 	"encoding/json"
 	"fmt"
@@ -36,6 +35,8 @@ type schemaWriter struct {
 	// enclosing has the types that are being written, and visited counts all.
 	enclosing []reflect.Type
 	visited   int
+	// ambiguous describes fields that encoding/json ignores, if there are any.
+	ambiguous string
 }
 
 func (w *schemaWriter) of(t reflect.Type) string {
@@ -80,33 +81,31 @@ func (w *schemaWriter) of(t reflect.Type) string {
 	return anything
 }
 
-// ofStruct requires the fields that are always encoded, except pointers. It leaves out the fields of embedded
-// structs, for which encoding/json has intricate rules, and says that there may be more.
 func (w *schemaWriter) ofStruct(t reflect.Type) string {
-	var names, properties, required []string
-	var more string
-	for field := range t.Fields() {
-		tag := strings.Split(field.Tag.Get("json"), ",")
-		name := string(jsontext.AppendString(nil, cmp.Or(tag[0], field.Name)))
-		if field.Anonymous && tag[0] == "" {
-			more = `,"additionalProperties":true`
-			continue
-		}
-		if !field.IsExported() || field.Tag.Get("json") == "-" {
-			continue
-		}
-		if slices.Contains(names, name) {
-			return anything // encoding/json picks one of the fields, or none
-		}
-		names = append(names, name)
-		if slices.Contains(tag[1:], "string") {
-			properties = append(properties, name+":"+anything)
-		} else {
-			properties = append(properties, name+":"+w.of(field.Type))
-		}
-		if field.Type.Kind() != reflect.Pointer && !slices.Contains(tag[1:], "omitempty") && !slices.Contains(tag[1:], "omitzero") {
+	fields, ambiguous := jsonFields(t)
+	if len(ambiguous) > 0 {
+		w.ambiguous = fmt.Sprintf("several fields of %v have the JSON name %q", t, ambiguous[0])
+	}
+	var properties, required []string
+	for _, field := range fields {
+		name := string(jsontext.AppendString(nil, field.name))
+		properties = append(properties, name+":"+w.ofField(field))
+		if field.isRequired() {
 			required = append(required, name)
 		}
 	}
-	return fmt.Sprintf(`{"type":"object","properties":{%s},"required":[%s]%s}`, strings.Join(properties, ","), strings.Join(required, ","), more)
+	return fmt.Sprintf(`{"type":"object","properties":{%s},"required":[%s]}`, strings.Join(properties, ","), strings.Join(required, ","))
+}
+
+func (w *schemaWriter) ofField(field jsonField) string {
+	schema := w.of(field.typ)
+	if !slices.Contains(field.options, "string") {
+		return schema
+	}
+	zero := reflect.Zero(field.typ)
+	isQuoted := zero.CanInt() || zero.CanUint() || zero.CanFloat() || zero.Kind() == reflect.Bool || zero.Kind() == reflect.String
+	if isQuoted && schema != anything {
+		return `{"type":"string"}`
+	}
+	return anything
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"reflect"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -106,7 +107,7 @@ func Ask[T any](ctx context.Context, run *Run, name string, within time.Duration
 	if err != nil {
 		return none, err
 	}
-	outcome, answer, err := awaitAnswer[T](ctx, c, first, open)
+	outcome, answer, err := awaitAnswer[T](ctx, c, first, answerCheck{typ: reflect.TypeFor[T](), lenient: true}, open)
 	if err == nil && outcome.Failure() {
 		err = ErrNoAnswer
 	}

@@ -31,9 +31,12 @@ var ErrQuestionClosed = jobs.ErrQuestionClosed
 // [ErrNoAnswer]. If an answer does not decode into T, send is called again with a new number, and the
 // deadline stays.
 //
+// Null does not decode into a bool or a number. In a strict job, nor does an answer that omits a field,
+// unless that is a pointer or has omitempty or omitzero. Any other job gets the zero value, and a warning.
+//
 // The question is also listed by [Questions] and in the console. [QuestionWith] gives it a title and a payload.
 func Question[T any](ctx context.Context, run *Run, name string, within time.Duration, send func(ctx context.Context, number uint64) error) *Future[T] {
-	return question[T](ctx, run, name, within, Prompt{Send: send})
+	return question[T](ctx, run, name, within, Prompt{Send: send}, answerCheck{typ: reflect.TypeFor[T](), lenient: true})
 }
 
 // QuestionWith is [Question] with what a person needs to decide in the console's inbox:
@@ -42,14 +45,16 @@ func Question[T any](ctx context.Context, run *Run, name string, within time.Dur
 //		Title:   "Refund order " + refund.Order + "?",
 //		Payload: map[string]any{"cents": refund.Cents},
 //	}).Await(ctx)
+//
+// In any job, it asks again after an answer that omits a field which its schema requires.
 func QuestionWith[T any](ctx context.Context, run *Run, name string, within time.Duration, prompt Prompt) *Future[T] {
 	if prompt.Send == nil {
 		prompt.Send = func(context.Context, uint64) error { return nil }
 	}
-	return question[T](ctx, run, name, within, prompt)
+	return question[T](ctx, run, name, within, prompt, answerCheck{typ: reflect.TypeFor[T](), schema: prompt.Schema})
 }
 
-func question[T any](ctx context.Context, run *Run, name string, within time.Duration, prompt Prompt) *Future[T] {
+func question[T any](ctx context.Context, run *Run, name string, within time.Duration, prompt Prompt, answers answerCheck) *Future[T] {
 	ctx = unwatched(ctx)
 	f := new(Future[T])
 	stored, invalid := prompt.encode()
@@ -57,7 +62,7 @@ func question[T any](ctx context.Context, run *Run, name string, within time.Dur
 	var current round
 	open := func(ctx context.Context, c *call, previous round) (next round, err error) {
 		next = round{path: f.path, n: previous.n + 1}
-		start, err := c.openRound(ctx, next, stored, reflect.TypeFor[T]())
+		start, err := c.openRound(ctx, next, stored, answers)
 		if err != nil {
 			return next, err
 		}
@@ -75,7 +80,7 @@ func question[T any](ctx context.Context, run *Run, name string, within time.Dur
 	}
 	f.check = func(c *call) progress { return current.check(c) }
 	f.resolve = func(ctx context.Context, c *call) (*journal.Entry, error) {
-		outcome, _, err := awaitAnswer[T](ctx, c, current, open)
+		outcome, _, err := awaitAnswer[T](ctx, c, current, answers, open)
 		return outcome, err
 	}
 	f.result = takenValue[T]
@@ -116,7 +121,7 @@ func (r round) send(ctx context.Context, run *Run, previous round, now time.Time
 }
 
 // awaitAnswer returns the first answer that decodes, or the expiry. open starts the next round.
-func awaitAnswer[T any](ctx context.Context, c *call, r round, open func(context.Context, *call, round) (round, error)) (*journal.Entry, T, error) {
+func awaitAnswer[T any](ctx context.Context, c *call, r round, answers answerCheck, open func(context.Context, *call, round) (round, error)) (*journal.Entry, T, error) {
 	for {
 		var answer, none T
 		p, err := c.awaitClosing(ctx, r)
@@ -128,7 +133,11 @@ func awaitAnswer[T any](ctx context.Context, c *call, r round, open func(context
 			return p.Outcome, none, nil
 		}
 		if _, skipped := c.replay.Closing(r.number); !skipped {
-			if err = c.decode(p.Offer.Answer(), &answer); err == nil {
+			err = c.decode(p.Offer.Answer(), &answer)
+			if err == nil {
+				err = answers.check(c, r.path, p.Offer)
+			}
+			if err == nil {
 				return p.Outcome, answer, nil
 			}
 			err = c.skip(ctx, p.Offer, fmt.Errorf("cannot decode the answer to question %q into %T: %w", r.path, none, err))

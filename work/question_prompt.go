@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -41,14 +40,18 @@ func (p *Prompt) encode() (stored *journal.Prompt, err error) {
 }
 
 // openRound replays or records the entry that opens a round of a question.
-func (c *call) openRound(ctx context.Context, r round, stored *journal.Prompt, answer reflect.Type) (*journal.Entry, error) {
+func (c *call) openRound(ctx context.Context, r round, stored *journal.Prompt, answers answerCheck) (*journal.Entry, error) {
 	if start := c.replay.Round(r.path, r.n); start != nil {
 		return start, nil
 	}
 	if stored.Schema == nil {
-		stored.Schema = schemaOf(answer)
+		stored.Schema = schemaOf(answers.typ)
 	}
-	if err := stored.Check(); err != nil {
+	err := stored.Check()
+	if err == nil && answers.rejects(c) {
+		err = answers.checkType()
+	}
+	if err != nil {
 		return nil, c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", r.path, err)))
 	}
 	if stored.Validated {

@@ -238,3 +238,101 @@ func TestQuestionWith_ADerivedSchemaAcceptsWhatTheTypeEncodes(t *testing.T) {
 		})
 	}
 }
+
+type refund struct {
+	Cents int `json:"cents"`
+}
+
+type approval struct {
+	refund
+	Approved bool
+	Parts    []*refund `json:"parts,omitempty"`
+	Quoted   int       `json:"quoted,string"`
+	Note     string    `json:"note,omitempty"`
+}
+
+func askingWithoutPrompt[T any](ctx context.Context, s script) (any, error) {
+	return work.Question[T](ctx, s.run, "approve", time.Hour, func(context.Context, uint64) error { return nil }).Await(ctx)
+}
+
+func TestQuestion_AsksAgainAfterAnOmission(t *testing.T) {
+	test := func(s *scenario) {
+		for _, answer := range []string{
+			`null`,
+			`{"aproved":true,"cents":5,"quoted":"1"}`,
+			`{"approved":null,"cents":5,"quoted":"1"}`,
+			`{"approved":true,"quoted":"1"}`,
+			`{"approved":true,"cents":5,"quoted":null}`,
+			`{"approved":true,"cents":5,"quoted":"1","parts":[{}]}`,
+			`{"approved":false,"cents":0,"quoted":"1","parts":[null],"note":null}`,
+		} {
+			check(t, s.answer(s.question().Number, json.RawMessage(answer)))
+		}
+		s.completes("map[Approved:false cents:0 parts:[<nil>] quoted:1]")
+	}
+	play(t, asking[approval](work.Prompt{}), test)
+	playStrict(t, askingWithoutPrompt[approval], test)
+}
+
+func TestQuestion_NullIsNotFalse(t *testing.T) {
+	playBoth(t, askingWithoutPrompt[bool], func(s *scenario) {
+		check(t, s.answer(s.question().Number, nil))
+		check(t, s.answer(s.question().Number, true))
+		s.completes("true")
+	})
+	playBoth(t, askingWithoutPrompt[struct{}], func(s *scenario) {
+		check(t, s.answer(s.question().Number, nil))
+		s.completes("map[]")
+	})
+}
+
+func TestQuestion_ALenientJobIsWarnedOfAnOmission(t *testing.T) {
+	play(t, askingWithoutPrompt[refund], func(s *scenario) {
+		check(t, s.answer(s.question().Number, struct{}{}))
+		s.completes("map[cents:0]")
+		s.warns("answer.cents is missing")
+	})
+}
+
+func TestQuestionWith_ItsOwnSchemaSaysWhatIsOptional(t *testing.T) {
+	play(t, asking[approval](work.Prompt{Schema: registry.JSON(`{"type":"object","required":["cents"]}`)}), func(s *scenario) {
+		check(t, s.answer(s.question().Number, struct{}{}))
+		check(t, s.answer(s.question().Number, refund{5}))
+		s.completes("map[Approved:false cents:5 quoted:0]")
+	})
+}
+
+func TestQuestion_DuplicateJSONNames(t *testing.T) {
+	type manager struct{ Approved bool }
+	type auditor struct{ Approved bool }
+	type ambiguous struct {
+		manager
+		auditor
+	}
+	playBoth(t, asking[ambiguous](work.Prompt{}), func(s *scenario) {
+		s.fails(work.FailureInvalidStep, `have the JSON name "Approved"`)
+	})
+	play(t, askingWithoutPrompt[ambiguous], func(s *scenario) {
+		check(t, s.answer(s.question().Number, manager{true}))
+		s.completes("map[]")
+		s.warns(`have the JSON name "Approved"`)
+	})
+
+	type resolved struct {
+		ambiguous
+		Approved string
+		Tagged   int `json:"Cents"`
+		Cents    bool
+	}
+	play(t, asking[resolved](work.Prompt{Validate: true}), func(s *scenario) {
+		question := s.question()
+		const want = `{"properties":{"Approved":{"type":"string"},"Cents":{"type":"integer"}},"required":["Approved","Cents"],"type":"object"}`
+		var schema any
+		check(t, json.Unmarshal(question.Schema, &schema))
+		if sorted, _ := json.Marshal(schema); string(sorted) != want {
+			t.Errorf("the schema is %s", question.Schema)
+		}
+		check(t, s.answer(question.Number, resolved{Approved: "yes", Tagged: 5}))
+		s.completes("map[Approved:yes Cents:5]")
+	})
+}

@@ -120,7 +120,7 @@ export function formOf(root) {
     const field = fieldOf({ schema: { ...schema, title: undefined }, nullable }, 'Answer', true)
     return field && { shape: schema.type === 'boolean' && !schema.enum ? 'decision' : 'value', fields: [field] }
   }
-  // The Go SDK sets additionalProperties if the list of properties is incomplete.
+  // A schema sets additionalProperties if its list of properties is incomplete.
   if (!isObject(schema.properties) || schema.additionalProperties === true) return undefined
   const names = Object.keys(schema.properties)
   const required = listOf(schema.required)
