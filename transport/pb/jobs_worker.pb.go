@@ -2647,7 +2647,7 @@ type JobWait struct {
 	OfferId string `protobuf:"bytes,3,opt,name=offer_id,json=offerId,proto3" json:"offer_id,omitempty"`
 	// Why the offered value does not decode. It is skipped, with a warning on the job.
 	Rejection string `protobuf:"bytes,4,opt,name=rejection,proto3" json:"rejection,omitempty"`
-	// Children with the same number above 0 wake the job when all have finished, or one has failed.
+	// Children and timers with the same number above 0 wake the job when all have finished, or one has failed.
 	Group uint32 `protobuf:"varint,5,opt,name=group,proto3" json:"group,omitempty"`
 	// A failure does not wake the job before the rest of the group has finished.
 	Settle bool `protobuf:"varint,6,opt,name=settle,proto3" json:"settle,omitempty"`

@@ -156,6 +156,29 @@ func TestContinue_RepeatsAnInterruptedStepUnlessAnotherFollowed(t *testing.T) {
 	a.poll().has(`{"journal": [{"path": "replaced"}]}`)
 }
 
+func TestGroup_WakesForItsLastTimer(t *testing.T) {
+	a := start(t, 1, nil)
+	for id, test := range map[string]struct {
+		waits string
+		days  uint64
+	}{
+		"one-group":  {`{"path": "0", "group": 1}, {"path": "3", "group": 1}, {"path": "1", "group": 1}`, 3},
+		"two-groups": {`{"path": "1", "group": 1}, {"path": "2", "group": 1}, {"path": "3", "group": 2}`, 2},
+		"no-group":   {`{"path": "1"}, {"path": "2", "group": 1}, {"path": "3", "group": 1}`, 1},
+	} {
+		a.submit(id, "")
+		x := a.poll()
+		for days := range 4 {
+			x.advance(`"records": [{"path": "%d", "timer_ms": %d}]`, days, days*day)
+		}
+		x.suspend(`"waits": [%s]`, test.waits)
+		record := a.record(id)
+		if days := (record.Runs.NotBeforeMs - record.CreatedAtMs) / day; days != test.days {
+			t.Errorf("%s: the job wakes after %d days, want %d", id, days, test.days)
+		}
+	}
+}
+
 func TestGroup_OnlyItsEndPreventsASuspension(t *testing.T) {
 	a := start(t, 1, nil)
 	a.submit("parent", "")

@@ -29,8 +29,10 @@ const (
 // suspension collects the pending waits of a request.
 type suspension struct {
 	*advance
-	any      jobs.Condition
-	groups   map[uint32]*registry.ChildWait
+	any    jobs.Condition
+	groups map[uint32]*registry.ChildWait
+	// timers has the time of the last timer of each group. An earlier one is no reason to wake the job.
+	timers   map[uint32]uint64
 	backoffs []progress
 	inPlace  bool
 	// permits counts the steps that wait for one, and permitSoon means that one of them has only just asked.
@@ -47,6 +49,10 @@ func (s *suspension) add(w *pb.JobWait, p progress) {
 	if w.Group > 0 && len(w.Members) == 0 && len(p.Children) > 0 {
 		s.groups[w.Group] = cmp.Or(s.groups[w.Group], &registry.ChildWait{FailFast: !w.Settle})
 		s.groups[w.Group].ProcessIDs = append(s.groups[w.Group].ProcessIDs, p.Children[0].ProcessIDs...)
+		return
+	}
+	if w.Group > 0 && len(w.Members) == 0 && p.timer && !p.inPlace {
+		s.timers[w.Group] = max(s.timers[w.Group], p.UntilMs)
 		return
 	}
 	s.any.Add(p.Condition)
@@ -69,8 +75,11 @@ func (s *suspension) addOver(w *pb.JobWait, result *journal.Entry) {
 // settle suspends the job if the worker asks for that and nothing speaks against it, and otherwise
 // tells the worker when to ask again.
 func (s *suspension) settle(ctx context.Context) error {
+	for _, untilMs := range s.timers {
+		s.any.Add(jobs.Condition{UntilMs: untilMs})
+	}
 	s.status.RecheckMs = cmp.Or(s.status.RecheckMs, s.recheckMs())
-	complete := func(group uint32) bool { return s.groups[group] == nil }
+	complete := func(group uint32) bool { return s.groups[group] == nil && s.timers[group] == 0 }
 	if !s.in.Suspend || s.more || slices.ContainsFunc(s.started, complete) || s.inPlace {
 		return nil
 	}

@@ -24,6 +24,7 @@ type progress struct {
 	writes []*journal.Entry
 	// inPlace keeps the job from being suspended.
 	inPlace bool
+	timer   bool
 	// backoff is the retry of an earlier attempt, whose delay an operator can waive.
 	backoff *journal.Entry
 }
@@ -47,7 +48,7 @@ func recorded(entry *journal.Entry, readyMs uint64) progress {
 
 // wait resolves the waits of a request, and suspends the job if none is over.
 func (d *advance) wait(ctx context.Context) error {
-	pending := &suspension{advance: d, groups: make(map[uint32]*registry.ChildWait), began: time.Now()}
+	pending := &suspension{advance: d, groups: make(map[uint32]*registry.ChildWait), timers: make(map[uint32]uint64), began: time.Now()}
 	var over []progress
 	var notes []journal.Write
 	var permits []*pb.JobWait
@@ -202,6 +203,7 @@ func (d *advance) check(ctx context.Context, path journal.Path) (progress, error
 		nowMs := d.node.NowMs()
 		p := unrecorded(jobs.CheckTimer(path, start.DueMs(), nowMs))
 		p.inPlace = p.Outcome == nil && p.UntilMs <= nowMs+shortTimerMs
+		p.timer = true
 		return p, nil
 	case journal.KindListen:
 		return unrecorded(jobs.CheckSignal(d.replay, path, start.Signal)), nil

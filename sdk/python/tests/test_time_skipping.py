@@ -52,6 +52,18 @@ def test_advance_fires_timers_backoffs_and_schedules_in_order(cluster, app):
         assert 3 * DAY <= cluster.now() - began < 3 * DAY + timedelta(minutes=1)
 
 
+def test_a_group_of_timers_wakes_its_job_once(cluster, app):
+    @app.job("timers", version=1)
+    async def timers(run, _):
+        await run.all([run.timer(f"day {day}", day * DAY) for day in (1, 3, 2)])
+        return run.attempt
+
+    with cluster.worker(app):
+        began = cluster.now()
+        assert app.sync.result(app.sync.submit(timers, None), timeout=20) == 2
+        assert cluster.now() - began >= 3 * DAY
+
+
 def test_frequent_schedules_stay_active_between_their_declarations(cluster, app):
     ticks = []
 

@@ -220,7 +220,7 @@ async def _await_members(call: Call, members: dict[str, Future[Any]], settle: bo
         if failed or not pending:
             return sorted(failed, key=lambda path: journal.calls[path]["sequence"])
         waits = [
-            {"path": path} | ({"group": 1, "settle": settle} if each._kind == "child" else {})
+            {"path": path} | ({"group": 1, "settle": settle} if each._kind != "signal" else {})
             for path, each in pending.items()
         ]
         await call.wait(waits, _signal_types(list(pending.values())), fail_fast=not settle)
