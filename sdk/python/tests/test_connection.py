@@ -1,3 +1,4 @@
+import asyncio
 import json
 import shutil
 import threading
@@ -43,6 +44,36 @@ def test_an_unknown_outcome_is_not_definite(cluster, kind):
     with proxy(cluster.urls[0], lambda *_: "drop") as url, pytest.raises(ClusterError) as failed:
         Holdfast(url, call_timeout=0.1).sync.submit(kind, None)
     assert (failed.value.code, failed.value.definite) == ("Unavailable", False)
+
+
+@pytest.mark.parametrize(
+    "method", ["SubmitJobs", "PollJobs", "AdvanceJobs", "WriteStreams", "FinishJobs"]
+)
+def test_a_retry_waits_as_long_as_the_node_asks(cluster, kind, monkeypatch, method):
+    overloaded = {"code": "Overloaded", "message": "", "definite": True, "retry_after_ms": 1234}
+    in_status = method == "FinishJobs"
+    rejections = [(200, {"statuses": [{"retry": overloaded}]}) if in_status else (503, overloaded)]
+    delays, sleep = [], asyncio.sleep
+
+    def note_delay(delay):
+        delays.append(delay)
+        return sleep(0 if delay == 1.234 else delay)
+
+    def reject_once(called, _):
+        return rejections.pop() if called == method and rejections else None
+
+    monkeypatch.setattr(asyncio, "sleep", note_delay)
+    with proxy(cluster.urls[0], intercept=reject_once) as url:
+        app = Holdfast(url)
+
+        @app.job(kind)
+        async def job(run, _):
+            run.stream("out").write("text")
+            await run.step("step", str)
+
+        with running(app):
+            app.sync.result(app.sync.submit(job, None), timeout=10)
+    assert 1.234 in delays
 
 
 def test_a_shutdown_releases_the_jobs_of_its_abandoned_poll(cluster, app, kind, result):

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from . import _io
 from ._errors import ClusterError, ProxyError, ResourceError, ValueStoreError
 from ._leases import Lease
-from ._transport import MAX_BATCH_BYTES, Refusals, Transport, backoffs
+from ._transport import MAX_BATCH_BYTES, Refusals, Transport, backoffs, delay_after, retry_after_in
 from ._values import Message, dumps
 
 _MAX_ATTEMPTS = 256
@@ -46,7 +46,7 @@ class Batcher:
                 raise response
             _io.log.debug("job %s: %s failed: %s", lease.job_id, self._method, response.message)
             if lease.trusted():
-                await asyncio.sleep(next(delays))
+                await asyncio.sleep(delay_after(response, delays))
             if not lease.persists():
                 return {"state": "lost"}
 
@@ -92,4 +92,6 @@ def _error_in(status: Message) -> ClusterError | None:
     if not retry:
         return None
     kind = _SHORTAGES.get(retry.get("field"), ClusterError)
-    return kind(retry["code"], retry["message"])
+    error = kind(retry["code"], retry["message"])
+    error._retry_after = retry_after_in(retry)
+    return error

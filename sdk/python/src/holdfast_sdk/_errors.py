@@ -23,6 +23,8 @@ class ClusterError(Exception):
 
     _merged_into = ""
     """Of a NotFound: the job into which the outbox has merged the one that was requested."""
+    _retry_after = 0.0
+    """How many seconds the node has asked its caller to wait."""
 
     def __init__(self, code: str, message: str, definite: bool = True) -> None:
         super().__init__(code, message, definite)

@@ -13,7 +13,7 @@ import aiohttp
 from . import _io
 from ._errors import ClusterError
 from ._io import log, now
-from ._transport import Transport, backoffs
+from ._transport import Transport, backoffs, delay_after
 from ._values import Message, dumps, milliseconds
 
 _MAX_HEARTBEAT_LEASES = 1000
@@ -144,8 +144,9 @@ class Leases:
                 if error.code == "InvalidArgument" and "prefetch" in request:  # a node of 0.3.0
                     self.traced = False
                     request["limit"] -= request.pop("prefetch")
+                delay = delay_after(error, delays)
             request = request | {"repeat": True}
-            await asyncio.sleep(next(delays))
+            await asyncio.sleep(delay)
 
     async def _awaits_upgrade(self, request: Message) -> bool:
         """Reports whether a poll is rejected only for its versions, as by a node of 0.3.0."""
@@ -192,6 +193,7 @@ class Leases:
                 await asyncio.sleep(interval)
             except ClusterError as error:
                 self._warn("failed to send a heartbeat", error)
+                # To wait for as long as an overloaded node asks could cost the leases.
                 await asyncio.sleep(next(delays))
 
     async def _heartbeat(self, leases: list[Lease]) -> None:

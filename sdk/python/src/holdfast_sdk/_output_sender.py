@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from . import _io
 from ._errors import ClusterError, ProxyError
 from ._output import Output
-from ._transport import TRANSIENT, Refusals, Transport, backoffs
+from ._transport import TRANSIENT, Refusals, Transport, backoffs, delay_after
 
 _GATHER_SECONDS = 0.05
 _MAX_WRITES = 1000
@@ -84,7 +84,7 @@ class OutputSender:
                 return False
             if isinstance(error, ClusterError) and self._may_pass(error):
                 _io.log.debug("WriteStreams failed: %s", error)
-                await asyncio.sleep(next(delays))
+                await asyncio.sleep(delay_after(error, delays))
                 return False
             for output in outputs:
                 output.warn(str(error))

@@ -31,6 +31,7 @@ CHECK_VARIABLE = "HOLDFAST_CHECK"
 PART_BYTES = 1 << 18
 _REQUEST_SECONDS = 5
 _REJECTION_SECONDS = 0.25
+_LONGEST_RETRY_AFTER_SECONDS = 3600
 _HISTORIES = 8
 _TRY_AGAIN = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_EARLY, HTTPStatus.TOO_MANY_REQUESTS)
 # A node of 0.3.0 has no error code of its own for this.
@@ -57,6 +58,15 @@ def backoffs(longest: float = 1) -> Iterator[float]:
     while True:
         yield delay * random.uniform(0.5, 1)
         delay = min(longest, delay * 2)
+
+
+def delay_after(error: ClusterError, delays: Iterator[float]) -> float:
+    """Returns the next backoff, but at least what the node has asked for."""
+    return max(next(delays), error._retry_after)
+
+
+def retry_after_in(error: Message) -> float:
+    return min(float(error.get("retry_after_ms", 0)) / 1000, _LONGEST_RETRY_AFTER_SECONDS)
 
 
 async def parts(data: bytes) -> AsyncIterator[memoryview]:
@@ -127,7 +137,7 @@ class Transport:
                 )
                 strangers += stranger
                 retry = strangers < len(self._nodes) if stranger else error.code in TRANSIENT
-                delay = next(delays)
+                delay = delay_after(error, delays)
                 if not retry or _io.now() + delay >= deadline:
                     final = type(error)(error.code, error.message, definite)
                     final._merged_into = error._merged_into
@@ -243,6 +253,7 @@ def _error_of(response: Message) -> ClusterError:
         return ClusterError("Unsupported", "the node is too old for this limit: upgrade it")
     error = ClusterError(code, message, response["definite"])
     error._merged_into = response.get("merged_into", "")
+    error._retry_after = retry_after_in(response)
     return error
 
 
