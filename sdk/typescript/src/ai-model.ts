@@ -59,6 +59,9 @@ async function record(call: AgentCall, model: Model, request: Request, prompt: s
 
   const send = async (step: Step): Promise<Recorded> => {
     const response = await requestOnce(call, model, { ...request, abortSignal: step.signal }, options);
+    // Compatible providers report it as an unknown reason.
+    if (response.finishReason.unified === "error" || response.finishReason.raw === "error")
+      throw new RetryableError("incomplete_response", "the model's response has ended in an error");
     const { inputTokens, outputTokens } = response.usage;
     // If the provider has sent no counts, the estimate stands.
     if (inputTokens.total || outputTokens.total) run.reportUsage(units(inputTokens.total, outputTokens.total));
@@ -157,8 +160,7 @@ async function streamInto(out: Stream, model: Model, request: Request): Promise<
         collected.content.push(part);
     }
   }
-  if (!finish || finish.finishReason.unified === "error" || finish.finishReason.raw === "error")
-    throw new RetryableError("incomplete_response", "the model's stream has ended early");
+  if (!finish) throw new RetryableError("incomplete_response", "the model's stream has ended early");
   return { ...collected, ...finish };
 }
 

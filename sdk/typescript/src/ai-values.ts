@@ -1,4 +1,5 @@
 // Stores the dates, URLs and bytes in a model's response or a tool's output, which JSON alone would change.
+import { types } from "node:util";
 
 const tag = "$holdfast";
 
@@ -54,7 +55,8 @@ export function jsonOf(value: unknown): string | undefined {
   }
 }
 
-/** JSON takes the own fields of an object without `toJSON`, whatever its class. */
+/** JSON takes the own fields of an object without `toJSON`, whatever its class, unless it is a boxed primitive. */
 function hasFields(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && typeof Reflect.get(value, "toJSON") !== "function";
+  if (typeof value !== "object" || value === null || types.isBoxedPrimitive(value)) return false;
+  return typeof Reflect.get(value, "toJSON") !== "function";
 }

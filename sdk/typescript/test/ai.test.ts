@@ -115,6 +115,23 @@ test("a stream that the provider ends with an error is retried", async (t) => {
   assert.equal(text, "stop");
 });
 
+test("a plain response that the provider ends with an error is retried", async (t) => {
+  const reasons = [
+    { unified: "other", raw: "error" },
+    { unified: "error", raw: "failed" },
+    finish.finishReason,
+  ] as const;
+  const responses = reasons.map((finishReason): Response => {
+    return { usage, finishReason, content: [{ type: "text", text: finishReason.raw }], warnings: [] };
+  });
+  const model = new MockLanguageModelV4({ doGenerate: responses });
+  const text = await twice(new Fixture(t, [node()]), async (run) => {
+    const ai = durable(run, { modelSteps: { backoff: { firstMs: 1 } } });
+    return (await ai.generateText({ ...loop, model })).text;
+  });
+  assert.equal(text, "stop");
+});
+
 test("an agent is durable with the models of prepareCall and prepareStep", async (t) => {
   const [unused, first, second] = [calling(), calling("pay"), calling()];
   const agent = new ToolLoopAgent({
@@ -221,7 +238,8 @@ test("an answer that does not match its schema fails the job without a retry", a
 });
 
 test("an output that JSON changes reaches the model as it does without a step", async (t) => {
-  const output = { mean: NaN, error: new Error("lost"), map: new Map(), bytes: new Uint8Array([1]), f: () => 1 };
+  const lossy = { mean: NaN, error: new Error("lost"), map: new Map(), bytes: new Uint8Array([1]), f: () => 1 };
+  const output = { ...lossy, boxed: [new Number(3), new String("text"), new Boolean(false)] };
   const tools = { odd: tool({ inputSchema, execute: () => output }) };
   const text = await twice(new Fixture(t, [node()]), async (run) => {
     return (await durable(run).generateText({ ...loop, model: calling("odd"), tools })).text;
