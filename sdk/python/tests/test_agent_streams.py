@@ -1,4 +1,4 @@
-"""Both Python integrations tell a whole stream from a broken one, whatever the provider omits."""
+"""Both Python integrations tell a whole response from a broken one, whatever the provider omits."""
 
 import json
 
@@ -11,8 +11,12 @@ import agents
 import httpx2
 import pydantic_ai
 from openai import AsyncOpenAI
+from pydantic_ai.capabilities import ModelFallback
+from pydantic_ai.exceptions import ModelAPIError
 from pydantic_ai.models.openai import OpenAIChatModel, OpenAIResponsesModel
+from pydantic_ai.models.test import TestModel as FakeModel
 from pydantic_ai.providers.openai import OpenAIProvider
+from support import warnings_of
 
 from holdfast_sdk import Backoff, StepError
 from holdfast_sdk.openai_agents import HoldfastRunner
@@ -20,49 +24,69 @@ from holdfast_sdk.pydantic_ai import HoldfastDurability
 
 agents.set_trace_processors([])
 
-OPTIONS = {"stream": "out", "model_steps": {"attempts": 2, "backoff": Backoff(0.01)}}
+STEPS = {"attempts": 2, "backoff": Backoff(0.01)}
+DONE = "[DONE]"
 USAGE = {"prompt_tokens": 7, "completion_tokens": 3, "total_tokens": 10}
 RESPONSE = {"id": "id", "model": "mock", "created_at": 1, "status": "in_progress", "output": []}
 CREATED = {"type": "response.created", "response": RESPONSE}
 
 
-async def with_openai_agents(client, is_chat):
+async def with_openai_agents(client, is_chat, stream):
     model_type = agents.OpenAIChatCompletionsModel if is_chat else agents.OpenAIResponsesModel
     agent = agents.Agent("a", model=model_type("mock", client))
-    return (await HoldfastRunner(**OPTIONS).run(agent, "Hello")).final_output
+    return (await HoldfastRunner(stream=stream, model_steps=STEPS).run(agent, "Hello")).final_output
 
 
-async def with_pydantic_ai(client, is_chat):
+async def with_pydantic_ai(client, is_chat, stream, *capabilities, models=None):
     model_type = OpenAIChatModel if is_chat else OpenAIResponsesModel
     model = model_type("mock", provider=OpenAIProvider(openai_client=client))
-    agent = pydantic_ai.Agent(model, name="a", capabilities=[HoldfastDurability(**OPTIONS)])
+    durability = HoldfastDurability(stream=stream, model_steps=STEPS, models=models)
+    agent = pydantic_ai.Agent(model, name="a", capabilities=[*capabilities, durability])
     return (await agent.run("Hello")).output
+
+
+def response_with(body):
+    """A list has the events of a stream."""
+    if not isinstance(body, list):
+        headers = {"content-type": "application/json"}
+        return httpx2.Response(200, text=json.dumps(body), headers=headers)
+    text = "".join(f"data: {each if each == DONE else json.dumps(each)}\n\n" for each in body)
+    return httpx2.Response(200, text=text, headers={"content-type": "text/event-stream"})
 
 
 @pytest.fixture
 def outcome(app, kind, result):
-    """Returns the text or the error code, and the number of requests that got these events."""
+    """Returns the text or the error code, and the number of requests. The last body is repeated."""
 
-    def outcome(converse, events):
+    def outcome(converse, *bodies, version=1):
         requests = []
+        stream = "out" if isinstance(bodies[0], list) else None
+        is_chat = not stream or "choices" in bodies[0][0]
 
         def respond(request):
             requests.append(request)
-            text = "".join(f"data: {json.dumps(event)}\n\n" for event in events)
-            return httpx2.Response(200, text=text, headers={"content-type": "text/event-stream"})
+            return response_with(bodies[: len(requests)][-1])
 
-        @app.job(kind, version=1, attempts=1)
+        @app.job(kind, version=version, attempts=1)
         async def job(run, _):
             async with httpx2.AsyncClient(transport=httpx2.MockTransport(respond)) as http:
                 client = AsyncOpenAI(base_url="http://127.0.0.1/v1", api_key="x", http_client=http)
                 try:
-                    return await converse(client, "choices" in events[0])
+                    return await converse(client, is_chat, stream)
                 except StepError as error:
                     return error.code
+                except ModelAPIError as error:
+                    return type(error).__name__
 
-        return result(job), len(requests)
+        return result(job, id=kind), len(requests)
 
     return outcome
+
+
+def completion(text, reason="stop"):
+    choice = {"index": 0, "message": {"role": "assistant", "content": text}}
+    choices = [{**choice, "finish_reason": reason}]
+    return {**chunk(), "object": "chat.completion", "choices": choices}
 
 
 def chunk(text=None, reason=None, **fields):
@@ -75,6 +99,9 @@ DELTA = {"type": "response.output_text.delta", "item_id": "m", "content_index": 
 STREAMS = {
     "no_usage": ([chunk("Hi"), chunk(reason="stop")], WHOLE),
     "no_finish_reason": ([chunk("Hi"), chunk(usage=USAGE)], WHOLE),
+    "only_done": ([chunk("Hi"), DONE], WHOLE),
+    "surrogates": ([chunk("\ud83d"), chunk("\ude00 \ud83d"), DONE], ("\U0001f600 \ufffd", 1)),
+    "usage_in_every_delta": ([chunk("Hi", usage=USAGE)], RETRIED),
     "cut_off": ([chunk("Hi")], RETRIED),
     "error": ([chunk("Hi"), chunk(reason="error", usage=USAGE)], RETRIED),
     "responses_cut_off": ([CREATED, {**DELTA, "output_index": 0, "logprobs": []}], RETRIED),
@@ -87,8 +114,42 @@ def test_only_a_broken_stream_is_retried(outcome, converse, events, expected):
     assert outcome(converse, events) == expected
 
 
-def test_usage_in_every_delta_does_not_end_a_stream(outcome):
-    assert outcome(with_openai_agents, [chunk("Hi", usage=USAGE)]) == RETRIED
+BROKEN = {
+    "error": completion("partial", "error"),
+    "no_choices": {**completion(""), "choices": []},
+    "only_an_error": {"error": {"code": 502, "message": "upstream"}},
+}
+
+
+@pytest.mark.parametrize("converse", [with_openai_agents, with_pydantic_ai])
+@pytest.mark.parametrize("body", BROKEN.values(), ids=BROKEN)
+def test_a_broken_plain_response_is_retried(outcome, converse, body):
+    assert outcome(converse, body, completion("Hi \ud83d"), version=None) == ("Hi \ufffd", 2)
+
+
+def test_a_fallback_takes_over_at_once_after_an_empty_response(outcome):
+    spare = FakeModel(custom_output_text="spare")
+
+    def converse(*args):
+        return with_pydantic_ai(*args, ModelFallback(spare), models={"spare": spare})
+
+    assert outcome(converse, BROKEN["no_choices"], version=None) == ("spare", 1)
+
+
+@pytest.mark.parametrize(("end", "warned"), [([DONE], False), ([], True)])
+def test_a_job_without_a_version_is_warned_of_an_unmarked_end(
+    outcome, cluster, app, kind, end, warned
+):
+    assert outcome(with_pydantic_ai, [chunk("Hi"), *end], version=None) == WHOLE
+    assert ("may be cut off" in str(warnings_of(cluster, app.sync.get(kind)))) == warned
+
+
+def test_any_job_retries_an_unmarked_end_of_a_model_that_has_marked_one(outcome):
+    async def converse(*args):
+        return [await with_pydantic_ai(*args) for _ in range(2)]
+
+    whole, cut = [chunk("Hi"), DONE], [chunk("H", usage=USAGE)]
+    assert outcome(converse, whole, cut, whole, version=None) == (["Hi", "Hi"], 3)
 
 
 @pytest.mark.parametrize("code", ["ModelBehaviorError", "APIError"])

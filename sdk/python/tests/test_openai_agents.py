@@ -229,7 +229,7 @@ def test_a_broken_response_with_the_status_200_is_retried(twice, stream):
             result = await HoldfastRunner(stream=stream, model_steps=steps).run(agent, "Hello")
         return result.final_output
 
-    assert twice(converse) == "whole ?"
+    assert twice(converse) == "whole \ufffd"
     assert len(requests) == 2
 
 

@@ -22,7 +22,7 @@ from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.function import DeltaToolCall, FunctionModel
 from pydantic_ai.models.test import TestModel as FakeModel
 from pydantic_ai.toolsets import DynamicToolset
-from support import cli, eventually, forever, history, running, text_of
+from support import cli, eventually, forever, history, running, text_of, warnings_of
 
 from holdfast_sdk import Backoff, JobFailedError, PermanentError, Snooze
 from holdfast_sdk.pydantic_ai import HoldfastDurability
@@ -354,6 +354,31 @@ def test_a_strict_job_rejects_a_toolset_that_is_added_to_a_run(app, kind, result
     with pytest.raises(JobFailedError, match="invalid_step"):
         result(job)
     assert effects == []
+
+
+def test_any_other_job_is_warned_of_such_a_toolset(cluster, app, kind, start):
+    def pay() -> str:
+        return "paid"
+
+    agent = Agent(FakeModel(), name="a", capabilities=[HoldfastDurability()])
+
+    @app.job(kind)
+    async def job(run, _):
+        return (await agent.run("Hello", toolsets=[FunctionToolset([pay])])).output
+
+    started = start(job)
+    assert "paid" in app.sync.result(started, timeout=20)
+    assert "each replay repeats" in str(warnings_of(cluster, started))
+
+
+def test_half_a_surrogate_pair_in_a_tools_output_is_replaced(app, kind, result):
+    def list_files() -> dict[str, str]:
+        return {"name": "a\udcff", "b\udcff": "key"}
+
+    agent = Agent(FakeModel(), name="a", capabilities=[HoldfastDurability()], tools=[list_files])
+    output = result(register(app, kind, agent, "async"))
+    assert "a\ufffd" in output
+    assert "b\ufffd" in output
 
 
 def test_exhausted_output_retries_fail_a_strict_job_without_a_retry(app, kind, result):

@@ -1,5 +1,6 @@
 """The steps, questions and usage of an agent, whatever its framework."""
 
+import json
 import math
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, NoReturn
@@ -69,6 +70,12 @@ def report_usage(usage: Mapping[str, int]) -> None:
     inside = position.get()
     if inside and inside.frame.meter and attempt_of(inside.frame).traced:
         inside.frame.meter.report(usage)
+
+
+def storable(value: object) -> Any:
+    """Replaces half of a surrogate pair, which a node would reject, and joins two halves."""
+    text = json.dumps(value, ensure_ascii=False)
+    return json.loads(text.encode("utf-16", "surrogatepass").decode("utf-16", "replace"))
 
 
 def why_not_shown(arguments: object) -> str | None:

@@ -25,13 +25,14 @@ from ._agent_steps import (
     estimate_for,
     needs_estimate,
     report_usage,
+    storable,
     token_units,
 )
 from ._attempt import attempt_of
 from ._errors import PauseKey, PermanentError, RetryableError, text_of
 from ._meter import Needs, needs_of
-from ._openai_chat_stream import with_checked_stream
-from ._openai_settings import Settings, current_position, reject, storable
+from ._openai_chat import with_checked_responses
+from ._openai_settings import Settings, current_position, reject
 from ._openai_tools import check_durable
 from ._run import Run
 from ._values import Message
@@ -120,11 +121,12 @@ class DurableModel(Model):
         return _response_in(record)
 
     async def _request(self, args: tuple[Any, ...], extras: Mapping[str, Any]) -> ModelResponse:
+        model = with_checked_responses(self._model)
         if self._settings.stream is None:
-            return await self._model.get_response(*args, **extras)
+            return await model.get_response(*args, **extras)
         out = Run(attempt_of(current_position().frame)).stream(self._settings.stream)
         response, items = None, []
-        async for event in with_checked_stream(self._model).stream_response(*args, **extras):
+        async for event in model.stream_response(*args, **extras):
             if event.type == "response.output_text.delta":
                 out.write(event.delta)
             elif event.type == "response.output_item.done":

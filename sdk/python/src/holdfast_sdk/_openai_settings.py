@@ -34,11 +34,6 @@ def current_position() -> Position:
     return where
 
 
-def storable(value: object) -> Any:
-    """A text can end with half of a surrogate pair, which a node would reject."""
-    return json.loads(json.dumps(value, ensure_ascii=False).encode(errors="replace"))
-
-
 def verdict_fields(verdict: object) -> Any:
     """Returns the JSON from which the output of a guardrail is rebuilt."""
     fields = to_jsonable_python(vars(verdict), fallback=str, bytes_mode="base64")

@@ -17,12 +17,19 @@ from agents.tool_context import ToolContext
 from agents.util._approvals import evaluate_function_tool_approval
 
 from ._agent_records import APPROVE, names_in, path_in, with_tool_call
-from ._agent_steps import EXPIRED, abort_without_timeout, agent_step, ask_approval, why_not_shown
+from ._agent_steps import (
+    EXPIRED,
+    abort_without_timeout,
+    agent_step,
+    ask_approval,
+    storable,
+    why_not_shown,
+)
 from ._agent_tasks import sparing_threads
 from ._attempt import attempt_of
 from ._errors import PermanentError, decides_retry, text_of, truncate
 from ._frames import Position
-from ._openai_settings import Settings, current_position, reject, storable, verdict_fields
+from ._openai_settings import Settings, current_position, reject, verdict_fields
 from ._prompts import MAX_TITLE_BYTES
 from ._values import Message
 

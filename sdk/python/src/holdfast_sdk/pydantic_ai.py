@@ -9,11 +9,17 @@ import dataclasses
 import inspect
 import json
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
 from typing import Any, ClassVar
 
 from pydantic_ai import AgentRunResult, DeferredToolRequests, RunContext, exceptions
 from pydantic_ai.agent import AbstractAgent, EventStreamHandler
-from pydantic_ai.capabilities import AbstractCapability, CombinedCapability, WrapRunHandler
+from pydantic_ai.capabilities import (
+    AbstractCapability,
+    CombinedCapability,
+    ModelFallback,
+    WrapRunHandler,
+)
 from pydantic_ai.durable_exec import (
     JSON_CODEC,
     BaseDurabilityCapability,
@@ -38,7 +44,9 @@ from pydantic_ai.exceptions import (
     FallbackExceptionGroup,
     ModelAPIError,
     ModelAuthenticationError,
+    ModelEmptyResponseError,
     ModelHTTPError,
+    ModelInvalidResponseError,
     ModelNotFoundError,
     ModelRateLimitError,
     ModelRequestRejectedError,
@@ -68,6 +76,7 @@ from ._agent_replay import (
     step_name,
     tools_called_in,
 )
+from ._agent_responses import CheckedModel, check_response, has_version_or_budget
 from ._agent_steps import (
     DEFAULT_PAUSE_SECONDS,
     LONGEST_RETRY_AFTER_SECONDS,
@@ -76,6 +85,7 @@ from ._agent_steps import (
     check_settings,
     needs_estimate,
     report_usage,
+    storable,
 )
 from ._agent_tasks import run_on, sparing_threads
 from ._agent_usage import MONEY, cost_in, estimate_of, usage_in
@@ -158,16 +168,19 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         self, toolset: AbstractToolset[AgentDepsT]
     ) -> AbstractToolset[AgentDepsT] | None:
         durable, where = super().get_wrapper_toolset(toolset), position.get()
-        if where and _has_version_or_budget(where):
-            self._reject_added(toolset)
+        if where:
+            self._check_added(where, toolset)
         if where is None or not has_approvals(where):
             return durable
         approvals = Approvals(self.name, self._approval_timeout)
         # This skips the durable toolsets, whose calls the backend guards.
         return (durable or toolset).visit_and_replace(lambda leaf: GuardedToolset(leaf, approvals))
 
-    def _reject_added(self, toolset: AbstractToolset[AgentDepsT]) -> None:
-        """The calls of a toolset that is added to a run are no steps, so a replay repeats them."""
+    def _check_added(self, where: Position, toolset: AbstractToolset[AgentDepsT]) -> None:
+        """The calls of a toolset that is added to a run are no steps, so a replay repeats them.
+
+        A job of 0.3.0 may need that, as for a tool that fills a list or has steps of its own.
+        """
         strict: Any = copy.copy(self)
         strict.engine_spec = dataclasses.replace(
             self.engine_spec,
@@ -176,7 +189,19 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         try:
             BaseDurabilityCapability.get_wrapper_toolset(strict, toolset)
         except UserError as error:
-            raise PermanentError("invalid_step", str(error)) from None
+            if has_version_or_budget(where):
+                raise PermanentError("invalid_step", str(error)) from None
+            attempt_of(where.frame).warn(
+                "toolset_not_durable",
+                f"each replay repeats the calls of a toolset that was added to a run of the agent"
+                f" {self.name!r}: pass it to Agent, or declare its async tools with durable=False",
+            )
+
+    @asynccontextmanager
+    async def _durable_model_scope(self, *args: Any, **options: Any) -> AsyncIterator[Any]:
+        """Unlike `get_wrapper_model`, this applies only inside the step of a request."""
+        async with super()._durable_model_scope(*args, **options) as (model, context):
+            yield CheckedModel(model) if options.get("serving") else model, context
 
     @property
     def in_durable_context(self) -> bool:
@@ -202,7 +227,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
             result = await super().wrap_run(ctx, handler=handler)
         except (UsageLimitExceeded, UnexpectedModelBehavior) as error:
             # An older job may rely on its retries to outlast a deploy.
-            if where and _has_version_or_budget(where) and not isinstance(error, ModelAPIError):
+            if where and has_version_or_budget(where) and not isinstance(error, ModelAPIError):
                 # As a cause, it decides the failure, and the handler can still catch the error.
                 raise error from PermanentError(type(error).__name__, str(error))
             raise
@@ -220,12 +245,6 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         backend.records_events = self._has_own_handler
         backend.always_streams = self.has_wrap_run_event_stream
         return backend
-
-
-def _has_version_or_budget(where: Position) -> bool:
-    """A job of 0.3.0 has neither, and keeps the behavior of that release."""
-    job = where.frame.attempt.lease.job
-    return bool(job.get("handler_version") or job.get("budgeted"))
 
 
 def _streaming(
@@ -278,12 +297,13 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
         agent_loop = asyncio.get_running_loop()
 
         is_request = isinstance(operation_id, ModelRequestId)
+        context = _find(RunContext, cache_key)
 
         async def function(*_: object) -> Any:
-            return await run_on(agent_loop, lambda: _run_body(body, is_request))
+            return await run_on(agent_loop, lambda: _run_body(body, is_request, context))
 
         async def record() -> object:
-            context, options = _find(RunContext, cache_key), config.copy()
+            options = config.copy()
             options.setdefault("title", _title_of(operation_id, cache_key))
             if isinstance(operation_id, ModelCountTokensId | ModelCancelSuspendedResponseId):
                 options.pop("estimate", None)  # it is that of a request
@@ -358,8 +378,7 @@ async def _request(
 ) -> Any:
     async def send() -> Any:
         result = await function()
-        if streaming:
-            _check_whole(where, response_in(result))
+        check_response(where, response_in(result), streaming)
         report_usage(usage_in(response_in(result)))
         if MONEY in needs_of(options).estimate:
             report_usage(cost_in(response_in(result)))
@@ -372,26 +391,11 @@ async def _request(
     return result
 
 
-def _check_whole(where: Position, response: Mapping[str, Any]) -> None:
-    """Pydantic AI takes a stream that was cut off for the answer, which would be recorded."""
-    reason = (response.get("provider_details") or {}).get("finish_reason")
-    if reason == "error" or (response.get("state") == "incomplete" and not reason):
-        raise RetryableError("incomplete_response", "the model's stream has ended early")
-    # Chat Completions has no final event, and Pydantic AI assumes a finish reason.
-    is_assumed = not reason and response.get("finish_reason") == "stop"
-    if is_assumed and not usage_in(response) and _has_version_or_budget(where):
-        raise RetryableError(
-            "incomplete_response",
-            "the model's stream has ended without a finish reason or usage:"
-            " if the provider never sends them, do not stream its responses",
-        )
-
-
-async def _run_body(body: _Function, is_request: bool) -> object:
+async def _run_body(body: _Function, is_request: bool, context: RunContext[Any]) -> object:
     inside = position.get()
     assert inside is not None
     try:
-        return await sparing_threads(inside.frame, body)
+        return storable(await sparing_threads(inside.frame, body))
     except Exception as error:
         code = type(error).__name__
         message = _describe(error) if isinstance(error, ModelAPIError) else ""
@@ -399,7 +403,7 @@ async def _run_body(body: _Function, is_request: bool) -> object:
         errors = _errors_in(error)
         if all(400 <= _status_of(each) < 500 for each in errors):  # no provider has processed it
             report_usage(dict.fromkeys(needs.estimate, 0))
-        if _is_final(error):
+        if _is_final(error, retry_garbled=is_request and not _falls_back(context)):
             raise PermanentError(code, message) from error
         if needs.limit_keys and all(map(_is_rate_limit, errors)):
             key, pause = needs.limit_keys[0], min(map(_pause_for, errors))
@@ -430,10 +434,20 @@ def _pause_for(error: Exception) -> float:
     return DEFAULT_PAUSE_SECONDS if after is None else after
 
 
-def _is_final(error: Exception) -> bool:
+def _falls_back(context: RunContext[Any]) -> bool:
+    """Another model then takes over at once from one whose response is empty or invalid."""
+    capabilities: list[AbstractCapability[Any]] = []
+    if context.root_capability:
+        context.root_capability.apply(capabilities.append)
+    return any(isinstance(each, ModelFallback) for each in capabilities)
+
+
+def _is_final(error: Exception, retry_garbled: bool) -> bool:
     """Reports whether the request is at fault. Credentials, quotas and models can come back."""
     if isinstance(error, FallbackExceptionGroup):
-        return all(map(_is_final, error.exceptions))
+        return all(_is_final(each, retry_garbled) for each in error.exceptions)
+    if isinstance(error, ModelEmptyResponseError | ModelInvalidResponseError):
+        return not retry_garbled  # gateways report an outage with the status 200
     if isinstance(error, ModelRequestRejectedError):
         return not isinstance(error, ModelAuthenticationError | ModelNotFoundError)
     if type(error) is ModelHTTPError:  # its model has given it no category
