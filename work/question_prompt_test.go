@@ -294,6 +294,24 @@ func TestQuestion_ALenientJobIsWarnedOfAnOmission(t *testing.T) {
 	})
 }
 
+func TestAsk_ReplaysItsSkippedAndIncompleteAnswers(t *testing.T) {
+	send := func(context.Context, uint64) error { return nil }
+	play(t, func(ctx context.Context, s script) (any, error) {
+		amount, err := work.Ask[refund](ctx, s.run, "amount", time.Hour, send)
+		if err != nil {
+			return nil, err
+		}
+		approved, err := work.Ask[bool](ctx, s.run, "approve", time.Hour, send)
+		return []any{amount.Cents, approved}, err
+	}, func(s *scenario) {
+		for _, answer := range []any{struct{}{}, nil, true} {
+			check(t, s.answer(s.question().Number, answer))
+		}
+		s.completes("[0 true]")
+		s.warns("answer.cents is missing")
+	})
+}
+
 func TestQuestionWith_ItsOwnSchemaSaysWhatIsOptional(t *testing.T) {
 	play(t, asking[approval](work.Prompt{Schema: registry.JSON(`{"type":"object","required":["cents"]}`)}), func(s *scenario) {
 		check(t, s.answer(s.question().Number, struct{}{}))
