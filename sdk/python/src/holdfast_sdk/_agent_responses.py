@@ -51,8 +51,10 @@ class CheckedModel(WrapperModel):
 
 
 def _models_that_mark(stream: object) -> set[str]:
-    client = getattr(stream, "_client", None)
-    return set() if client is None else _marking.setdefault(client, set())
+    try:
+        return _marking.setdefault(getattr(stream, "_client", None), set())
+    except TypeError:  # a mock has no client, or one that cannot be a key
+        return set()
 
 
 def _follow(response: Any, stream: object) -> StreamEnd | None:
