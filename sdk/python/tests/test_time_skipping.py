@@ -220,7 +220,7 @@ def test_a_task_that_waits_for_an_event_does_not_delay_a_skip(cluster, app, monk
     assert attempts == 3  # the first, one for the late call, and one after the skip
 
 
-def test_a_job_is_suspended_again_when_one_of_its_timers_has_fired(cluster, app, monkeypatch):
+def test_a_job_is_suspended_again_when_a_part_of_its_group_is_over(cluster, app, monkeypatch):
     send = Transport.send
 
     async def without_rechecks(self, method, *args, **kwargs):
@@ -233,7 +233,8 @@ def test_a_job_is_suspended_again_when_one_of_its_timers_has_fired(cluster, app,
 
     @app.job("reminders", version=1)
     async def reminders(run, _):
-        await run.all([run.timer(f"day {n}", n * DAY) for n in (1, 2, 3)])
+        await app.signal(run.job_id, "go", True)
+        await run.all([run.signal("go", bool), run.timer("day", DAY)])
         return "sent"
 
     with cluster.worker(app):
