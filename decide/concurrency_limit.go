@@ -13,7 +13,13 @@ var _ registry.Limits = (*Registry)(nil)
 
 // SetLimit implements registry.Limits.
 func (r *Registry) SetLimit(ctx context.Context, target registry.LimitTarget, limit registry.Limit) error {
-	return r.changeLimit(ctx, target, rules.ValidateLimit(limit), &fsm.SetLimit{Target: target, Limit: &limit, By: authorOf(ctx)})
+	invalid := rules.ValidateLimit(limit)
+	body := &fsm.SetLimit{
+		Target: target, Limit: &limit, By: authorOf(ctx),
+		KeepRunning: limit.KeepRunning, KeepRate: limit.KeepRate, KeepOtherUnits: limit.KeepOtherUnits,
+	}
+	limit.KeepRunning, limit.KeepRate, limit.KeepOtherUnits = false, false, false
+	return r.changeLimit(ctx, target, invalid, body)
 }
 
 // RemoveLimit implements registry.Limits.

@@ -3,9 +3,12 @@ package decide
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -128,6 +131,9 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	if refusal := p.checkSpawned(life, j, how); refusal != nil {
 		return refusal
 	}
+	if refusal := p.checkOnceElsewhere(life, j); refusal != nil {
+		return refusal
+	}
 	if refusal := p.takeUniqueKey(life); refusal != nil {
 		return refusal
 	}
@@ -139,7 +145,9 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	next := plannedLife{NextLife: fsm.NextLife{ProcessID: life.ID, Revision: life.Revision, Restart: how.Restart}}
 	next.Discards = p.epochs && how.From != "" && how.From != journal.FromEnd
 	next.IfDeadlock = deadlockEnding(p.read, &life.ProcessRegistration)
+	var hasSignals bool
 	p.read(func(v fsm.View) {
+		hasSignals = v.HasSignals(life.ID)
 		next.Serial = missingOverlapKey(v, life)
 		if v.Position().Format >= rules.VersionFormat {
 			next.IntactTrace, next.RerunsOnce = j.IntactTrace, p.how.IncludeOnce
@@ -151,10 +159,57 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 			next.Keep(sequence)
 		}
 	}
+	if hasSignals && (how.Restart || how.From != "") {
+		next.Warning = discardedSignalsWarning(life, j)
+	}
 	if n := len(p.lives); n > 0 {
 		next.eventsSoFar += p.lives[n-1].eventsSoFar
 	}
 	p.lives = append(p.lives, next)
+	return nil
+}
+
+// discardedSignalsWarning names the unread signals that the next generation does not keep, or is empty.
+func discardedSignalsWarning(life *fsm.Life, j *journal.Plan) string {
+	entries := journal.New()
+	for event := range life.Events() {
+		entries.Extend(event)
+	}
+	kept := maps.Collect(j.Events)
+	discarded := slices.DeleteFunc(entries.UnreadSignals(), func(signal *journal.Entry) bool { return kept[signal.Sequence] })
+	if len(discarded) == 0 {
+		return ""
+	}
+	text := fmt.Sprintf("a restart or continue has discarded unread signals: send them again if they still apply: %q", journal.SignalNames(discarded))
+	return rules.CutText(text, maxDetailBytes)
+}
+
+// checkOnceElsewhere rejects a generation that would repeat at-most-once work which is not in the journal
+// of the process: a step of a copy, or a job that it would spawn again.
+func (p *plan) checkOnceElsewhere(life *fsm.Life, j *journal.Plan) *lifeRefusal {
+	if p.how.IncludeOnce {
+		return nil
+	}
+	var copyID string
+	p.read(func(v fsm.View) { copyID = v.NewerCopyRanOnce(life.ID) })
+	if copyID != "" {
+		return &lifeRefusal{reason: refusedOnce, other: copyID}
+	}
+	list := func(_ context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (records registry.Page[registry.ProcessRecord], err error) {
+		p.read(func(v fsm.View) { records, err = v.ListProcesses(filter, page) })
+		return records, err
+	}
+	for _, id := range j.Replaced {
+		var child *registry.ProcessRecord
+		p.read(func(v fsm.View) { child = v.Process(id) })
+		if child == nil {
+			continue
+		}
+		// Only a foreign page token fails.
+		if onceID, _ := jobs.StartedOnceJob(context.Background(), list, child); onceID != "" {
+			return &lifeRefusal{reason: refusedOnce, child: onceID}
+		}
+	}
 	return nil
 }
 

@@ -21,6 +21,7 @@ func addViews(ctx context.Context, v fsm.View, records []registry.ProcessRecord)
 
 func viewOf(v fsm.View, record *registry.ProcessRecord, caller *registry.Caller) *registry.ProcessView {
 	view := jobs.ViewOf(record, v.Lease(record.ID, caller), v.Position().ClockMs)
+	view.RanOnce = v.RanOnce(record.ID)
 	if caller != nil && caller.Role == registry.RoleSession { // it may not read leases
 		view.Holder = ""
 	}

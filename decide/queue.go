@@ -165,7 +165,7 @@ func (r *Registry) UpdateProcess(ctx context.Context, processID string, change r
 	return r.proposeForRecord(ctx, func(records Records) (fsm.Command, error) {
 		body := &fsm.UpdateProcess{
 			ProcessID: processID, Policy: change.Policy, NotBefore: change.NotBefore, LimitKeys: change.LimitKeys,
-			Suspension: change.Suspension, Lenient: change.Lenient,
+			Suspension: change.Suspension, Lenient: change.Lenient, IfPolicy: change.IfPolicy,
 		}
 		if len(change.EventTypes) == 0 {
 			return fsm.Command{Body: body}, nil

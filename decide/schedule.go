@@ -50,11 +50,17 @@ func (r *Registry) DeclareSchedule(ctx context.Context, d registry.ScheduleDecla
 
 // SetSchedule implements registry.Schedules.
 func (r *Registry) SetSchedule(ctx context.Context, spec registry.ScheduleSpec) (record registry.ScheduleRecord, err error) {
+	etag := spec.IfMatch
+	spec.IfMatch = ""
 	if spec, err = r.checkSpec(ctx, spec); err != nil {
 		return record, err
 	}
 	key, text := keyOf(&spec), fsm.TextOf(&spec)
 	if _, err := r.changeSchedule(ctx, key, fmt.Sprint("set ", text), func(s *schedule, _ Records) error {
+		// The state machine applies the command only to the version of the row that is compared here.
+		if etag != "" && etag != etagOf(s.Spec()) {
+			return registry.Errorf(registry.CodeReplayConflict, registry.Fields{Field: "spec.if_match"}, "schedule `%s` has changed since it was read: read it again", key.Name)
+		}
 		whole := keepBudgets(spec, s.Spec())
 		if s.Set == nil || fsm.TextOf(s.Set) != fsm.TextOf(&whole) {
 			s.change(func() { s.Set, s.SetBy = &whole, authorOf(ctx) })
@@ -136,6 +142,7 @@ func (r *Registry) ListSchedules(ctx context.Context, page registry.PageRequest)
 	list, err := readPage(ctx, r, "", page, func(v fsm.View) (registry.Page[registry.ScheduleRecord], error) {
 		list, err := v.ListSchedules(page)
 		for i := range list.Items {
+			list.Items[i].Etag = etagOf(&list.Items[i].Spec)
 			warnOfSubmitted(v, &list.Items[i])
 			r.zones.describe(v, &list.Items[i])
 		}
@@ -146,6 +153,9 @@ func (r *Registry) ListSchedules(ctx context.Context, page registry.PageRequest)
 
 // checkSpec validates a spec and returns its stored form.
 func (r *Registry) checkSpec(ctx context.Context, spec registry.ScheduleSpec) (registry.ScheduleSpec, error) {
+	if spec.IfMatch != "" {
+		return spec, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "spec.if_match"}, "spec.if_match is only for SetSchedule: omit it")
+	}
 	jobs := make([]registry.ScheduledJob, len(spec.Jobs))
 	for i, job := range spec.Jobs {
 		rules.CompleteRegistration(&job.Registration)
@@ -173,6 +183,14 @@ func (r *Registry) checkSpec(ctx context.Context, spec registry.ScheduleSpec) (r
 		spec.Overlap = 0 // which means the same
 	}
 	return spec, nil
+}
+
+// etagOf accepts nil, for a schedule that does not exist.
+func etagOf(spec *registry.ScheduleSpec) string {
+	if spec == nil {
+		return "none"
+	}
+	return fmt.Sprintf("%016x", fsm.TextOf(spec))
 }
 
 func keyOf(spec *registry.ScheduleSpec) registry.ScheduleKey {
@@ -232,6 +250,7 @@ func (r *Registry) schedule(ctx context.Context, key registry.ScheduleKey) (reco
 	err = r.log.Read(registry.WithReadLevel(ctx, registry.Linearizable), func(v fsm.View) {
 		if row := v.Schedule(key); row != nil {
 			record, found = v.ScheduleRecord(row), true
+			record.Etag = etagOf(&record.Spec)
 			warnOfSubmitted(v, &record)
 			r.zones.describe(v, &record)
 		}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"reflect"
 	"slices"
 	"strings"
@@ -82,7 +83,11 @@ func (t *limitTables) row(target registry.LimitTarget) limitRow {
 // prefix. Each cap is inherited separately, so that a client that does not know it cannot hide it.
 // takesTurns is true if any prefix has a limit, so the key is served round-robin.
 func (t *limitTables) inForce(key string) (row limitRow, takesTurns bool) {
-	row = t.row(registry.LimitTarget{Key: key})
+	return t.inherit(t.row(registry.LimitTarget{Key: key}), key)
+}
+
+// inherit completes a row with those of the prefixes of key.
+func (t *limitTables) inherit(row limitRow, key string) (_ limitRow, takesTurns bool) {
 	// The last row up to rest is the longest prefix of rest, or else no prefix is longer than the
 	// beginning that the two have in common.
 	for rest := key; rest != ""; {
@@ -123,6 +128,10 @@ type SetLimit struct {
 	Target registry.LimitTarget `codec:"1"`
 	Limit  *registry.Limit      `codec:"2,omitempty"`
 	By     registry.Author      `codec:"3,omitempty"`
+	// These are the fields of [registry.Limit] that are not stored.
+	KeepRunning    bool `codec:"4,omitempty,format=4"`
+	KeepRate       bool `codec:"5,omitempty,format=4"`
+	KeepOtherUnits bool `codec:"6,omitempty,format=4"`
 }
 
 // PauseLimit replaces the pause of a target. The state machine sets its time. A nil Pause resumes.
@@ -139,9 +148,46 @@ func (c *SetLimit) apply(s *state, _ Command) Result {
 	stored := row.Limit
 	row.Limit, row.SetBy, row.SetAtMs = nil, c.By, 0
 	if c.Limit != nil {
-		row.Limit, row.SetAtMs = withCapsOf(c.Limit, stored), s.ClockMs
+		limit := c.withKept(s.lines.limitOf(c.Target))
+		if count := uint64(len(unitRates(limit))); count > registry.MaxUnits {
+			return Result{Refusal: overLimit(registry.CodeTooLarge, registry.MaxUnits, count, registry.Fields{Field: "limit.unit_rates"})}
+		}
+		row.Limit, row.SetAtMs = withCapsOf(limit, stored), s.ClockMs
 	}
 	return s.putLimit(row)
+}
+
+// withKept completes the command's limit with the parts that it keeps of the one in force.
+func (c *SetLimit) withKept(inForce *registry.Limit) *registry.Limit {
+	limit := *c.Limit
+	if c.KeepRunning {
+		limit.Running = inForce.Running
+	}
+	if c.KeepRate {
+		limit.Starts, limit.PerMs = inForce.Starts, inForce.PerMs
+	}
+	if c.KeepOtherUnits && limit.UnitRates != nil {
+		limit.UnitRates = &registry.UnitRates{Rates: mergeRates(limit.UnitRates.Rates, unitRates(inForce))}
+	}
+	return &limit
+}
+
+// mergeRates prefers a changed rate to the old one of its unit, and drops it if its amount is 0.
+func mergeRates(changed, old []registry.UnitRate) (merged []registry.UnitRate) {
+	all := slices.Concat(changed, old)
+	slices.SortStableFunc(all, func(a, b registry.UnitRate) int { return strings.Compare(a.Unit, b.Unit) })
+	for _, rate := range slices.CompactFunc(all, func(a, b registry.UnitRate) bool { return a.Unit == b.Unit }) {
+		if rate.Amount > 0 {
+			merged = append(merged, rate)
+		}
+	}
+	return merged
+}
+
+// limitOf returns the limit that applies to a key, or to the keys of a prefix. It is never nil.
+func (t *limitTables) limitOf(target registry.LimitTarget) *registry.Limit {
+	row, _ := t.inherit(t.row(target), target.Key)
+	return cmp.Or(row.Limit, new(registry.Limit))
 }
 
 // apply keeps the start time of an operator's pause, and replaces its author and reason.

@@ -28,6 +28,9 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 	if f.Field == fieldBudget {
 		return textOfBudget(e.Code, f)
 	}
+	if f.Field == fieldIfPolicy {
+		return fmt.Sprintf("the policy of process `%s` has changed since it was read: read it again", f.ProcessID)
+	}
 	if f.Field == fieldRetry {
 		return textOfRetry(f)
 	}

@@ -43,7 +43,11 @@ func (c *RegisterProcess) apply(s *state, command Command) Result {
 	if refusal := s.checkShares(&c.Registration, command); refusal != nil {
 		return Result{Refusal: refusal}
 	}
-	return c.create(s)
+	result := c.create(s)
+	if result.Refusal == nil {
+		result.Process = s.passSignalsToCopy(result.Process)
+	}
+	return result
 }
 
 // applyScheduled ignores shares, because the leader would propose a rejected run again and again.

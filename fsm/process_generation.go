@@ -108,6 +108,8 @@ type NextLife struct {
 	IfDeadlock *Ending `codec:"9,omitempty,format=4"`
 	// RerunsOnce lets the at-most-once steps that have no outcome run again.
 	RerunsOnce bool `codec:"10,omitempty,format=4"`
+	// Warning is the first warning of the generation.
+	Warning string `codec:"11,omitempty,format=4"`
 }
 
 // Keep marks the event with the given sequence number to be carried over.
@@ -284,6 +286,9 @@ func (s *state) beginLife(next NextLife, told registry.PastLife) *process {
 	}
 
 	p.bytes += p.memory()
+	if next.Warning != "" {
+		s.applyEffect(p, &StepEffect{Warning: next.Warning})
+	}
 	p.revision = s.changed(p, registry.ChangeRegistered, 0)
 	s.put(old, p)
 	s.streams.beginLife(next)

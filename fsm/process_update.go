@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -161,7 +162,11 @@ type UpdateProcess struct {
 	// Suspension excludes the other changes.
 	Suspension *registry.SuspensionUpdate `codec:"8,omitempty,format=4"`
 	Lenient    bool                       `codec:"9,omitempty,format=4"`
+	IfPolicy   *registry.ProcessPolicy    `codec:"10,omitempty,format=4"`
 }
+
+// fieldIfPolicy marks the rejection of an update whose policy has changed.
+const fieldIfPolicy = "if_policy"
 
 func (*UpdateProcess) Kind() Kind { return KindUpdateProcess }
 
@@ -186,6 +191,9 @@ func (c *UpdateProcess) apply(s *state, command Command) Result {
 		}
 		if p.ended() {
 			return false, alreadyTerminal(p)
+		}
+		if c.IfPolicy != nil && !rules.SamePolicy(c.IfPolicy, new(p.Registration().Policy)) {
+			return false, refuse(registry.CodeReplayConflict, registry.Fields{ProcessID: p.id, Field: fieldIfPolicy}).Refusal
 		}
 		if c.Refusal != nil {
 			refusal := *c.Refusal

@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
+	"iter"
 	"strings"
 
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -10,7 +12,7 @@ import (
 
 // This file keeps a process and the copies that `job retry` makes of it from doing the same work twice.
 // Clients and the leader look for such a rival first, but one may start before their command is applied.
-// See spec A32.
+// It also gives a copy the signals that are part of its input. See spec A32.
 
 // fieldRetry marks the rejection of a copy. Its detail is the ID of the rival.
 const fieldRetry = "retry"
@@ -46,35 +48,98 @@ func (s *state) hasRetryRival(p *process) bool {
 	if s.Format < 4 {
 		return false
 	}
-	originalID := p.id
+	return s.retryRival(p.originalID(), p.common.Identity.Kind) != nil
+}
+
+// originalID is the ID of the process that p is a copy of, or else its own.
+func (p *process) originalID() string {
 	if p.causeID() != "" && p.retryCopy() {
-		originalID = p.causeID()
+		return p.causeID()
 	}
-	return s.retryRival(originalID, p.common.Identity.Kind) != nil
+	return p.id
 }
 
 // retryRival returns the original or a copy of it that has the kind, and is running or has completed.
-func (s *state) retryRival(originalID, kind string) (rival *process) {
-	competes := func(p *process) bool { return p.common.Identity.Kind == kind && !p.unsuccessful() }
-	var firstLife uint64
-	if original, ok := s.processes.Get(originalID); ok {
-		if competes(original) {
-			return original
+func (s *state) retryRival(originalID, kind string) *process {
+	for p := range s.retryFamily(originalID, kind) {
+		if !p.unsuccessful() {
+			return p
 		}
-		firstLife = original.firstLife()
 	}
-	prefix := originalID + rules.RetryMark
-	s.processes.Ascend(prefix, func(id string, p *process) bool {
-		if !strings.HasPrefix(id, prefix) {
-			return false
+	return nil
+}
+
+// retryFamily iterates over the original and its copies, as far as they exist and have the kind.
+func (s *state) retryFamily(originalID, kind string) iter.Seq[*process] {
+	return func(yield func(*process) bool) {
+		var firstLife uint64
+		if original, ok := s.processes.Get(originalID); ok {
+			if original.common.Identity.Kind == kind && !yield(original) {
+				return
+			}
+			firstLife = original.firstLife()
 		}
-		// An older copy belongs to a pruned process with the same ID.
-		if p.causeID() == originalID && p.life >= firstLife && competes(p) {
-			rival = p
+		prefix := originalID + rules.RetryMark
+		s.processes.Ascend(prefix, func(id string, p *process) bool {
+			if !strings.HasPrefix(id, prefix) {
+				return false
+			}
+			// An older copy belongs to a pruned process with the same ID.
+			member := p.causeID() == originalID && p.life >= firstLife && p.common.Identity.Kind == kind
+			return !member || yield(p)
+		})
+	}
+}
+
+// passSignalsToCopy gives a new copy the signals of [SignalOrRegister], which a restart keeps too: they are
+// input, and their senders cannot repeat them. A copy does not name the member of its family that it was
+// made from. The newest with the same input has that member's signals, and any that have arrived since.
+func (s *state) passSignalsToCopy(p *process) *process {
+	if s.Format < 4 || !p.keyed.staysUnique() || p.parent != nil || p.causeID() == "" || !p.retryCopy() || p.ended() {
+		return p
+	}
+	var source *process
+	input := p.Registration().Input.Metadata
+	for other := range s.retryFamily(p.causeID(), p.common.Identity.Kind) {
+		if other.inbox == nil || !other.unsuccessful() || source != nil && other.life < source.life {
+			continue
 		}
-		return rival == nil
-	})
-	return rival
+		if other.mergeName() == p.mergeName() && bytes.Equal(other.Registration().Input.Metadata, input) {
+			source = other
+		}
+	}
+	if source == nil {
+		return p
+	}
+	next := p.withInbox(source.inbox.afterProgress())
+	for e := range source.signalsAndAnswers() {
+		if source.isSubmitted(e) {
+			next.carry(e)
+		}
+	}
+	s.put(p, next)
+	return next
+}
+
+// RanOnce reports whether an at-most-once step has started in a process or in a descendant.
+func (v View) RanOnce(id string) bool {
+	p, ok := v.state.processes.Get(id)
+	return ok && p.ranOnce
+}
+
+// NewerCopyRanOnce returns a member of a process's retry family that has begun since its generation, and for
+// which [View.RanOnce] is true, or "".
+func (v View) NewerCopyRanOnce(id string) string {
+	p, ok := v.state.processes.Get(id)
+	if !ok {
+		return ""
+	}
+	for other := range v.state.retryFamily(p.originalID(), p.common.Identity.Kind) {
+		if other.ranOnce && other.life > p.life {
+			return other.id
+		}
+	}
+	return ""
 }
 
 func textOfRetry(f *registry.Fields) string {

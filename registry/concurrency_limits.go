@@ -83,6 +83,16 @@ type Limit struct {
 	// an empty list means none, and they need storage format 4.
 	UnitRates  *UnitRates `codec:"6,omitempty,format=4" json:"unit_rates,omitempty"`
 	PausableBy *KindList  `codec:"7,omitempty,format=4" json:"pausable_by,omitempty"`
+
+	// KeepRunning and KeepRate make [Limits.SetLimit] ignore Running, or Starts and PerMs, and keep
+	// what applies to the target: its own limit, or else that of its longest prefix. Unlike a read
+	// followed by a write, that cannot undo a concurrent change. They need storage format 4, and are
+	// not stored.
+	KeepRunning bool `codec:"-" json:"keep_running,omitempty"`
+	KeepRate    bool `codec:"-" json:"keep_rate,omitempty"`
+	// KeepOtherUnits does the same for the units that UnitRates does not name. An Amount of 0 then
+	// removes the rate of a unit.
+	KeepOtherUnits bool `codec:"-" json:"keep_other_units,omitempty"`
 }
 
 // LimitRecord is the current state of a limit key or prefix.

@@ -1221,6 +1221,7 @@ func (x ProcessView) encode(e *encoder) {
 		encodeList(e, "waits", x.Waits)
 	}
 	e.optFree("progress", x.Progress)
+	e.optBool("ran_once", x.RanOnce)
 	e.close('}')
 }
 
@@ -1231,6 +1232,7 @@ func readProcessView(in source) (ProcessView, error) {
 		Holder:   o.optText("holder"),
 		Waits:    orDefault(o, "waits", nil, listOf(readOpenWait)),
 		Progress: o.optFree("progress"),
+		RanOnce:  o.optBool("ran_once"),
 	}, o.done()
 }
 

@@ -12,6 +12,8 @@ type ProcessView struct {
 	Waits []OpenWait `form:"waits,omitempty"`
 	// Progress is the latest progress that a job has reported. Lists omit it.
 	Progress JSON `form:"progress,omitempty"`
+	// RanOnce means that an at-most-once step has started in the process or in a descendant, in any generation.
+	RanOnce bool `form:"ran_once,omitempty"`
 }
 
 // Phase tells apart the processes that have [StateRunning].

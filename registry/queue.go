@@ -242,6 +242,9 @@ type ProcessUpdate struct {
 	Suspension *SuspensionUpdate
 	// Lenient sets [ProcessRuns.Lenient]. It needs storage format 4.
 	Lenient bool
+	// IfPolicy makes the update a compare-and-set: it fails with ReplayConflict unless the process has
+	// this policy. It needs storage format 4.
+	IfPolicy *ProcessPolicy
 }
 
 // SuspensionUpdate is what a worker reports about a job that it has suspended. It changes nothing

@@ -83,6 +83,9 @@ type ScheduleSpec struct {
 	Missed *uint64 `codec:"2,omitempty" json:"missed,omitempty"`
 	// Overlap is the overlap policy. 0 means [OverlapStart].
 	Overlap ScheduleOverlap `codec:"3,omitempty" json:"overlap,omitempty"`
+	// IfMatch makes [Schedules.SetSchedule] a compare-and-set: it fails with ReplayConflict unless the
+	// schedule has this [ScheduleRecord.Etag]. "none" matches a schedule that does not exist. It is not stored.
+	IfMatch string `codec:"-" json:"if_match,omitempty"`
 }
 
 // ScheduledJob is a recurring job.
@@ -153,4 +156,6 @@ type ScheduleRecord struct {
 	// Warnings explain why the schedule may not run when its author expects: an expression means
 	// other days in a crontab, or the rules of its time zone are outdated.
 	Warnings []string `json:"warnings,omitempty"`
+	// Etag identifies Spec, for [ScheduleSpec.IfMatch]. It is empty if the node is too old for that.
+	Etag string `json:"etag,omitempty"`
 }

@@ -45,6 +45,7 @@ ON_A_JOB = {
     "ReadJournal": 2,
     "HeartbeatJobs": 2,
     "CancelJob": 1,
+    "RetryJob": 1,
     "WriteStreams": 4,
     "ReadStream": 1,
     "CreateStreamToken": 1,

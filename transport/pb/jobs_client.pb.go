@@ -1289,6 +1289,142 @@ func (*CancelJobResponse) Descriptor() ([]byte, []int) {
 	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{17}
 }
 
+// RetryJobRequest holds the arguments of RetryJob.
+type RetryJobRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	JobId string                 `protobuf:"bytes,1,opt,name=job_id,json=jobId,proto3" json:"job_id,omitempty"` // required
+	// Copies the job even if its work is running or has completed, or its parent would never read the copy.
+	Again bool `protobuf:"varint,2,opt,name=again,proto3" json:"again,omitempty"`
+	// Copies the job even if that repeats an at-most-once job or step.
+	IncludeOnce bool `protobuf:"varint,3,opt,name=include_once,json=includeOnce,proto3" json:"include_once,omitempty"`
+	// Recorded with the copy, or with the job that is made ready.
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Makes the call safe to repeat.
+	RequestId     string `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryJobRequest) Reset() {
+	*x = RetryJobRequest{}
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryJobRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryJobRequest) ProtoMessage() {}
+
+func (x *RetryJobRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryJobRequest.ProtoReflect.Descriptor instead.
+func (*RetryJobRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *RetryJobRequest) GetJobId() string {
+	if x != nil {
+		return x.JobId
+	}
+	return ""
+}
+
+func (x *RetryJobRequest) GetAgain() bool {
+	if x != nil {
+		return x.Again
+	}
+	return false
+}
+
+func (x *RetryJobRequest) GetIncludeOnce() bool {
+	if x != nil {
+		return x.IncludeOnce
+	}
+	return false
+}
+
+func (x *RetryJobRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *RetryJobRequest) GetRequestId() string {
+	if x != nil {
+		return x.RequestId
+	}
+	return ""
+}
+
+// RetryJobResponse is the result of RetryJob.
+type RetryJobResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The copy, the unfinished job, or a duplicate: the job that made a copy unnecessary.
+	Job *Job `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"` // always there
+	// What the copy lacks or repeats, which the caller should show.
+	Warnings      []string `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RetryJobResponse) Reset() {
+	*x = RetryJobResponse{}
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RetryJobResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RetryJobResponse) ProtoMessage() {}
+
+func (x *RetryJobResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RetryJobResponse.ProtoReflect.Descriptor instead.
+func (*RetryJobResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *RetryJobResponse) GetJob() *Job {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *RetryJobResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // SkipTimeRequest holds the arguments of SkipTime.
 type SkipTimeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1304,7 +1440,7 @@ type SkipTimeRequest struct {
 
 func (x *SkipTimeRequest) Reset() {
 	*x = SkipTimeRequest{}
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[18]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1452,7 @@ func (x *SkipTimeRequest) String() string {
 func (*SkipTimeRequest) ProtoMessage() {}
 
 func (x *SkipTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[18]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1465,7 @@ func (x *SkipTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipTimeRequest.ProtoReflect.Descriptor instead.
 func (*SkipTimeRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SkipTimeRequest) GetTotalMs() uint64 {
@@ -1369,7 +1505,7 @@ type SkipTimeResponse struct {
 
 func (x *SkipTimeResponse) Reset() {
 	*x = SkipTimeResponse{}
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[19]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1517,7 @@ func (x *SkipTimeResponse) String() string {
 func (*SkipTimeResponse) ProtoMessage() {}
 
 func (x *SkipTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[19]
+	mi := &file_holdfast_v1_jobs_client_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1530,7 @@ func (x *SkipTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipTimeResponse.ProtoReflect.Descriptor instead.
 func (*SkipTimeResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_jobs_client_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SkipTimeResponse) GetNowMs() uint64 {
@@ -1536,7 +1672,17 @@ const file_holdfast_v1_jobs_client_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x13\n" +
-	"\x11CancelJobResponse\"m\n" +
+	"\x11CancelJobResponse\"\x98\x01\n" +
+	"\x0fRetryJobRequest\x12\x15\n" +
+	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
+	"\x05again\x18\x02 \x01(\bR\x05again\x12!\n" +
+	"\finclude_once\x18\x03 \x01(\bR\vincludeOnce\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x05 \x01(\tR\trequestId\"R\n" +
+	"\x10RetryJobResponse\x12\"\n" +
+	"\x03job\x18\x01 \x01(\v2\x10.holdfast.v1.JobR\x03job\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"m\n" +
 	"\x0fSkipTimeRequest\x12\x1e\n" +
 	"\btotal_ms\x18\x01 \x01(\x04H\x00R\atotalMs\x88\x01\x01\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x17\n" +
@@ -1562,7 +1708,7 @@ func file_holdfast_v1_jobs_client_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_jobs_client_proto_rawDescData
 }
 
-var file_holdfast_v1_jobs_client_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_holdfast_v1_jobs_client_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_holdfast_v1_jobs_client_proto_goTypes = []any{
 	(*JobSpec)(nil),                   // 0: holdfast.v1.JobSpec
 	(*JobError)(nil),                  // 1: holdfast.v1.JobError
@@ -1582,51 +1728,54 @@ var file_holdfast_v1_jobs_client_proto_goTypes = []any{
 	(*AnswerJobResponse)(nil),         // 15: holdfast.v1.AnswerJobResponse
 	(*CancelJobRequest)(nil),          // 16: holdfast.v1.CancelJobRequest
 	(*CancelJobResponse)(nil),         // 17: holdfast.v1.CancelJobResponse
-	(*SkipTimeRequest)(nil),           // 18: holdfast.v1.SkipTimeRequest
-	(*SkipTimeResponse)(nil),          // 19: holdfast.v1.SkipTimeResponse
-	(*Backoff)(nil),                   // 20: holdfast.v1.Backoff
-	(*Moment)(nil),                    // 21: holdfast.v1.Moment
-	(*Label)(nil),                     // 22: holdfast.v1.Label
-	(*UniqueKey)(nil),                 // 23: holdfast.v1.UniqueKey
-	(*DebounceKey)(nil),               // 24: holdfast.v1.DebounceKey
-	(*SerialKey)(nil),                 // 25: holdfast.v1.SerialKey
-	(*LargeValue)(nil),                // 26: holdfast.v1.LargeValue
-	(*Amount)(nil),                    // 27: holdfast.v1.Amount
-	(ProcessState)(0),                 // 28: holdfast.v1.ProcessState
-	(*StoredValue)(nil),               // 29: holdfast.v1.StoredValue
-	(*ProcessView)(nil),               // 30: holdfast.v1.ProcessView
-	(*Usage)(nil),                     // 31: holdfast.v1.Usage
-	(*BudgetStatus)(nil),              // 32: holdfast.v1.BudgetStatus
+	(*RetryJobRequest)(nil),           // 18: holdfast.v1.RetryJobRequest
+	(*RetryJobResponse)(nil),          // 19: holdfast.v1.RetryJobResponse
+	(*SkipTimeRequest)(nil),           // 20: holdfast.v1.SkipTimeRequest
+	(*SkipTimeResponse)(nil),          // 21: holdfast.v1.SkipTimeResponse
+	(*Backoff)(nil),                   // 22: holdfast.v1.Backoff
+	(*Moment)(nil),                    // 23: holdfast.v1.Moment
+	(*Label)(nil),                     // 24: holdfast.v1.Label
+	(*UniqueKey)(nil),                 // 25: holdfast.v1.UniqueKey
+	(*DebounceKey)(nil),               // 26: holdfast.v1.DebounceKey
+	(*SerialKey)(nil),                 // 27: holdfast.v1.SerialKey
+	(*LargeValue)(nil),                // 28: holdfast.v1.LargeValue
+	(*Amount)(nil),                    // 29: holdfast.v1.Amount
+	(ProcessState)(0),                 // 30: holdfast.v1.ProcessState
+	(*StoredValue)(nil),               // 31: holdfast.v1.StoredValue
+	(*ProcessView)(nil),               // 32: holdfast.v1.ProcessView
+	(*Usage)(nil),                     // 33: holdfast.v1.Usage
+	(*BudgetStatus)(nil),              // 34: holdfast.v1.BudgetStatus
 }
 var file_holdfast_v1_jobs_client_proto_depIdxs = []int32{
-	20, // 0: holdfast.v1.JobSpec.backoff:type_name -> holdfast.v1.Backoff
-	21, // 1: holdfast.v1.JobSpec.not_before:type_name -> holdfast.v1.Moment
-	22, // 2: holdfast.v1.JobSpec.labels:type_name -> holdfast.v1.Label
-	23, // 3: holdfast.v1.JobSpec.unique:type_name -> holdfast.v1.UniqueKey
-	24, // 4: holdfast.v1.JobSpec.debounce:type_name -> holdfast.v1.DebounceKey
-	25, // 5: holdfast.v1.JobSpec.serial:type_name -> holdfast.v1.SerialKey
-	26, // 6: holdfast.v1.JobSpec.large_input:type_name -> holdfast.v1.LargeValue
-	27, // 7: holdfast.v1.JobSpec.budget:type_name -> holdfast.v1.Amount
-	28, // 8: holdfast.v1.Job.state:type_name -> holdfast.v1.ProcessState
+	22, // 0: holdfast.v1.JobSpec.backoff:type_name -> holdfast.v1.Backoff
+	23, // 1: holdfast.v1.JobSpec.not_before:type_name -> holdfast.v1.Moment
+	24, // 2: holdfast.v1.JobSpec.labels:type_name -> holdfast.v1.Label
+	25, // 3: holdfast.v1.JobSpec.unique:type_name -> holdfast.v1.UniqueKey
+	26, // 4: holdfast.v1.JobSpec.debounce:type_name -> holdfast.v1.DebounceKey
+	27, // 5: holdfast.v1.JobSpec.serial:type_name -> holdfast.v1.SerialKey
+	28, // 6: holdfast.v1.JobSpec.large_input:type_name -> holdfast.v1.LargeValue
+	29, // 7: holdfast.v1.JobSpec.budget:type_name -> holdfast.v1.Amount
+	30, // 8: holdfast.v1.Job.state:type_name -> holdfast.v1.ProcessState
 	1,  // 9: holdfast.v1.Job.error:type_name -> holdfast.v1.JobError
-	22, // 10: holdfast.v1.Job.labels:type_name -> holdfast.v1.Label
+	24, // 10: holdfast.v1.Job.labels:type_name -> holdfast.v1.Label
 	2,  // 11: holdfast.v1.Job.questions:type_name -> holdfast.v1.JobQuestion
-	29, // 12: holdfast.v1.Job.large_result:type_name -> holdfast.v1.StoredValue
-	29, // 13: holdfast.v1.Job.large_input:type_name -> holdfast.v1.StoredValue
-	30, // 14: holdfast.v1.Job.view:type_name -> holdfast.v1.ProcessView
-	31, // 15: holdfast.v1.Job.usage:type_name -> holdfast.v1.Usage
-	32, // 16: holdfast.v1.Job.budgets:type_name -> holdfast.v1.BudgetStatus
+	31, // 12: holdfast.v1.Job.large_result:type_name -> holdfast.v1.StoredValue
+	31, // 13: holdfast.v1.Job.large_input:type_name -> holdfast.v1.StoredValue
+	32, // 14: holdfast.v1.Job.view:type_name -> holdfast.v1.ProcessView
+	33, // 15: holdfast.v1.Job.usage:type_name -> holdfast.v1.Usage
+	34, // 16: holdfast.v1.Job.budgets:type_name -> holdfast.v1.BudgetStatus
 	0,  // 17: holdfast.v1.SubmitJobsRequest.jobs:type_name -> holdfast.v1.JobSpec
 	3,  // 18: holdfast.v1.SubmitJobsResponse.jobs:type_name -> holdfast.v1.Job
 	3,  // 19: holdfast.v1.GetJobResponse.job:type_name -> holdfast.v1.Job
 	3,  // 20: holdfast.v1.AwaitJobResponse.job:type_name -> holdfast.v1.Job
 	0,  // 21: holdfast.v1.SignalOrSubmitJobRequest.job:type_name -> holdfast.v1.JobSpec
 	3,  // 22: holdfast.v1.SignalOrSubmitJobResponse.job:type_name -> holdfast.v1.Job
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	3,  // 23: holdfast.v1.RetryJobResponse.job:type_name -> holdfast.v1.Job
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_client_proto_init() }
@@ -1642,14 +1791,14 @@ func file_holdfast_v1_jobs_client_proto_init() {
 	file_holdfast_v1_jobs_client_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_client_proto_msgTypes[12].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_client_proto_msgTypes[14].OneofWrappers = []any{}
-	file_holdfast_v1_jobs_client_proto_msgTypes[18].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_client_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_jobs_client_proto_rawDesc), len(file_holdfast_v1_jobs_client_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -26,6 +26,7 @@ const (
 	Jobs_SignalOrSubmitJob_FullMethodName = "/holdfast.v1.Jobs/SignalOrSubmitJob"
 	Jobs_AnswerJob_FullMethodName         = "/holdfast.v1.Jobs/AnswerJob"
 	Jobs_CancelJob_FullMethodName         = "/holdfast.v1.Jobs/CancelJob"
+	Jobs_RetryJob_FullMethodName          = "/holdfast.v1.Jobs/RetryJob"
 	Jobs_PollJobs_FullMethodName          = "/holdfast.v1.Jobs/PollJobs"
 	Jobs_ReadJournal_FullMethodName       = "/holdfast.v1.Jobs/ReadJournal"
 	Jobs_HeartbeatJobs_FullMethodName     = "/holdfast.v1.Jobs/HeartbeatJobs"
@@ -66,6 +67,9 @@ type JobsClient interface {
 	AnswerJob(ctx context.Context, in *AnswerJobRequest, opts ...grpc.CallOption) (*AnswerJobResponse, error)
 	// CancelJob requests the cancellation of a job and its children. Errors: NotFound, Terminal.
 	CancelJob(ctx context.Context, in *CancelJobRequest, opts ...grpc.CallOption) (*CancelJobResponse, error)
+	// RetryJob makes an unfinished job ready, or submits a copy of a finished one, unless its work is running or
+	// has completed. Errors: NotFound, InvalidArgument (the copy needs `again` or `include_once`), QuotaExceeded.
+	RetryJob(ctx context.Context, in *RetryJobRequest, opts ...grpc.CallOption) (*RetryJobResponse, error)
 	// PollJobs leases ready jobs to a worker, with their journals. Errors: HistoryLost.
 	PollJobs(ctx context.Context, in *PollJobsRequest, opts ...grpc.CallOption) (*PollJobsResponse, error)
 	// ReadJournal returns the part of a journal that did not fit into a poll. Errors: NotFound.
@@ -168,6 +172,16 @@ func (c *jobsClient) CancelJob(ctx context.Context, in *CancelJobRequest, opts .
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CancelJobResponse)
 	err := c.cc.Invoke(ctx, Jobs_CancelJob_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *jobsClient) RetryJob(ctx context.Context, in *RetryJobRequest, opts ...grpc.CallOption) (*RetryJobResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RetryJobResponse)
+	err := c.cc.Invoke(ctx, Jobs_RetryJob_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -311,6 +325,9 @@ type JobsServer interface {
 	AnswerJob(context.Context, *AnswerJobRequest) (*AnswerJobResponse, error)
 	// CancelJob requests the cancellation of a job and its children. Errors: NotFound, Terminal.
 	CancelJob(context.Context, *CancelJobRequest) (*CancelJobResponse, error)
+	// RetryJob makes an unfinished job ready, or submits a copy of a finished one, unless its work is running or
+	// has completed. Errors: NotFound, InvalidArgument (the copy needs `again` or `include_once`), QuotaExceeded.
+	RetryJob(context.Context, *RetryJobRequest) (*RetryJobResponse, error)
 	// PollJobs leases ready jobs to a worker, with their journals. Errors: HistoryLost.
 	PollJobs(context.Context, *PollJobsRequest) (*PollJobsResponse, error)
 	// ReadJournal returns the part of a journal that did not fit into a poll. Errors: NotFound.
@@ -369,6 +386,9 @@ func (UnimplementedJobsServer) AnswerJob(context.Context, *AnswerJobRequest) (*A
 }
 func (UnimplementedJobsServer) CancelJob(context.Context, *CancelJobRequest) (*CancelJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelJob not implemented")
+}
+func (UnimplementedJobsServer) RetryJob(context.Context, *RetryJobRequest) (*RetryJobResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RetryJob not implemented")
 }
 func (UnimplementedJobsServer) PollJobs(context.Context, *PollJobsRequest) (*PollJobsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PollJobs not implemented")
@@ -546,6 +566,24 @@ func _Jobs_CancelJob_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(JobsServer).CancelJob(ctx, req.(*CancelJobRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Jobs_RetryJob_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RetryJobRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(JobsServer).RetryJob(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Jobs_RetryJob_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(JobsServer).RetryJob(ctx, req.(*RetryJobRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -782,6 +820,10 @@ var Jobs_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CancelJob",
 			Handler:    _Jobs_CancelJob_Handler,
+		},
+		{
+			MethodName: "RetryJob",
+			Handler:    _Jobs_RetryJob_Handler,
 		},
 		{
 			MethodName: "PollJobs",

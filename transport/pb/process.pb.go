@@ -2497,7 +2497,9 @@ type ProcessView struct {
 	// What it is waiting for, other than a worker.
 	Waits []*OpenWait `protobuf:"bytes,3,rep,name=waits,proto3" json:"waits,omitempty"`
 	// JSON: the latest progress that a job has reported. Only GetProcess sets it.
-	Progress      []byte `protobuf:"bytes,4,opt,name=progress,proto3,oneof" json:"progress,omitempty"`
+	Progress []byte `protobuf:"bytes,4,opt,name=progress,proto3,oneof" json:"progress,omitempty"`
+	// An at-most-once step has started in the process or in a descendant, in any generation.
+	RanOnce       bool `protobuf:"varint,5,opt,name=ran_once,json=ranOnce,proto3" json:"ran_once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2558,6 +2560,13 @@ func (x *ProcessView) GetProgress() []byte {
 		return x.Progress
 	}
 	return nil
+}
+
+func (x *ProcessView) GetRanOnce() bool {
+	if x != nil {
+		return x.RanOnce
+	}
+	return false
 }
 
 // OpenWait is one thing that a process is waiting for.
@@ -4359,12 +4368,13 @@ const file_holdfast_v1_process_proto_rawDesc = "" +
 	"\x04view\x18\x15 \x01(\v2\x18.holdfast.v1.ProcessViewR\x04view\x123\n" +
 	"\abudgets\x18\x16 \x03(\v2\x19.holdfast.v1.BudgetStatusR\abudgets\x124\n" +
 	"\n" +
-	"step_waits\x18\x17 \x03(\v2\x15.holdfast.v1.OpenWaitR\tstepWaits\"\xaa\x01\n" +
+	"step_waits\x18\x17 \x03(\v2\x15.holdfast.v1.OpenWaitR\tstepWaits\"\xc5\x01\n" +
 	"\vProcessView\x12(\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x12.holdfast.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12+\n" +
 	"\x05waits\x18\x03 \x03(\v2\x15.holdfast.v1.OpenWaitR\x05waits\x12\x1f\n" +
-	"\bprogress\x18\x04 \x01(\fH\x00R\bprogress\x88\x01\x01B\v\n" +
+	"\bprogress\x18\x04 \x01(\fH\x00R\bprogress\x88\x01\x01\x12\x19\n" +
+	"\bran_once\x18\x05 \x01(\bR\aranOnceB\v\n" +
 	"\t_progress\"c\n" +
 	"\bOpenWait\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x12\n" +

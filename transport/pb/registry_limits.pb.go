@@ -94,9 +94,16 @@ type Limit struct {
 	// and an empty list means none.
 	UnitRates *UnitRates `protobuf:"bytes,6,opt,name=unit_rates,json=unitRates,proto3" json:"unit_rates,omitempty"`
 	// The kinds whose steps may pause the key with a token that is restricted to kinds.
-	PausableBy    *KindList `protobuf:"bytes,7,opt,name=pausable_by,json=pausableBy,proto3" json:"pausable_by,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	PausableBy *KindList `protobuf:"bytes,7,opt,name=pausable_by,json=pausableBy,proto3" json:"pausable_by,omitempty"`
+	// These make SetLimit ignore `running`, or `starts` and `per_ms`, and keep what applies to the target: its
+	// own limit, or else that of its longest prefix. They need format 4, and reads never have them.
+	KeepRunning bool `protobuf:"varint,8,opt,name=keep_running,json=keepRunning,proto3" json:"keep_running,omitempty"`
+	KeepRate    bool `protobuf:"varint,9,opt,name=keep_rate,json=keepRate,proto3" json:"keep_rate,omitempty"`
+	// Makes SetLimit keep the rates that apply to the units which unit_rates does not name. An amount of 0
+	// then removes the rate of a unit.
+	KeepOtherUnits bool `protobuf:"varint,10,opt,name=keep_other_units,json=keepOtherUnits,proto3" json:"keep_other_units,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Limit) Reset() {
@@ -176,6 +183,27 @@ func (x *Limit) GetPausableBy() *KindList {
 		return x.PausableBy
 	}
 	return nil
+}
+
+func (x *Limit) GetKeepRunning() bool {
+	if x != nil {
+		return x.KeepRunning
+	}
+	return false
+}
+
+func (x *Limit) GetKeepRate() bool {
+	if x != nil {
+		return x.KeepRate
+	}
+	return false
+}
+
+func (x *Limit) GetKeepOtherUnits() bool {
+	if x != nil {
+		return x.KeepOtherUnits
+	}
+	return false
 }
 
 // UnitRates has up to 8 rates, sorted by unit.
@@ -1150,7 +1178,7 @@ const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"!holdfast/v1/registry_limits.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x16holdfast/v1/work.proto\"3\n" +
 	"\vLimitTarget\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x12\n" +
-	"\x04each\x18\x02 \x01(\bR\x04each\"\xa9\x02\n" +
+	"\x04each\x18\x02 \x01(\bR\x04each\"\x93\x03\n" +
 	"\x05Limit\x12\x1d\n" +
 	"\arunning\x18\x01 \x01(\x04H\x00R\arunning\x88\x01\x01\x12\x16\n" +
 	"\x06starts\x18\x02 \x01(\x04R\x06starts\x12\x15\n" +
@@ -1162,7 +1190,11 @@ const file_holdfast_v1_registry_limits_proto_rawDesc = "" +
 	"\n" +
 	"unit_rates\x18\x06 \x01(\v2\x16.holdfast.v1.UnitRatesR\tunitRates\x126\n" +
 	"\vpausable_by\x18\a \x01(\v2\x15.holdfast.v1.KindListR\n" +
-	"pausableByB\n" +
+	"pausableBy\x12!\n" +
+	"\fkeep_running\x18\b \x01(\bR\vkeepRunning\x12\x1b\n" +
+	"\tkeep_rate\x18\t \x01(\bR\bkeepRate\x12(\n" +
+	"\x10keep_other_units\x18\n" +
+	" \x01(\bR\x0ekeepOtherUnitsB\n" +
 	"\n" +
 	"\b_runningB\r\n" +
 	"\v_unfinishedB\b\n" +

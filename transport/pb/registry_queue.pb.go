@@ -675,7 +675,9 @@ type UpdateProcessRequest struct {
 	// Confirms a provisional suspension, or wakes the process. Needs format 4.
 	Suspension *SuspensionUpdate `protobuf:"bytes,7,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	// Makes a strict job lenient. Needs format 4.
-	Lenient       bool `protobuf:"varint,8,opt,name=lenient,proto3" json:"lenient,omitempty"`
+	Lenient bool `protobuf:"varint,8,opt,name=lenient,proto3" json:"lenient,omitempty"`
+	// Makes the call fail with ReplayConflict unless the process has this policy. Needs format 4.
+	IfPolicy      *ProcessPolicy `protobuf:"bytes,9,opt,name=if_policy,json=ifPolicy,proto3" json:"if_policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -764,6 +766,13 @@ func (x *UpdateProcessRequest) GetLenient() bool {
 		return x.Lenient
 	}
 	return false
+}
+
+func (x *UpdateProcessRequest) GetIfPolicy() *ProcessPolicy {
+	if x != nil {
+		return x.IfPolicy
+	}
+	return nil
 }
 
 // LimitKeys wraps the keys of an update, so that an empty list differs from an absent one.
@@ -1454,7 +1463,7 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"completion\x12.\n" +
 	"\aparking\x18\x02 \x01(\v2\x14.holdfast.v1.ParkingR\aparking\x123\n" +
 	"\asession\x18\x03 \x01(\v2\x19.holdfast.v1.SessionStampR\asession\"\x0e\n" +
-	"\fParkResponse\"\xa2\x03\n" +
+	"\fParkResponse\"\xdb\x03\n" +
 	"\x14UpdateProcessRequest\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x01 \x01(\tR\tprocessId\x122\n" +
@@ -1469,7 +1478,8 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
 	"suspension\x18\a \x01(\v2\x1d.holdfast.v1.SuspensionUpdateR\n" +
 	"suspension\x12\x18\n" +
-	"\alenient\x18\b \x01(\bR\alenient\"\x1f\n" +
+	"\alenient\x18\b \x01(\bR\alenient\x127\n" +
+	"\tif_policy\x18\t \x01(\v2\x1a.holdfast.v1.ProcessPolicyR\bifPolicy\"\x1f\n" +
 	"\tLimitKeys\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\tR\x04keys\"K\n" +
 	"\x15UpdateProcessResponse\x122\n" +
@@ -1592,25 +1602,26 @@ var file_holdfast_v1_registry_queue_proto_depIdxs = []int32{
 	32, // 18: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
 	10, // 19: holdfast.v1.UpdateProcessRequest.limit_keys:type_name -> holdfast.v1.LimitKeys
 	33, // 20: holdfast.v1.UpdateProcessRequest.suspension:type_name -> holdfast.v1.SuspensionUpdate
-	26, // 21: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
-	34, // 22: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	35, // 23: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
-	36, // 24: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
-	37, // 25: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
-	38, // 26: holdfast.v1.ProcessEnd.large_result:type_name -> holdfast.v1.LargeValue
-	39, // 27: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
-	14, // 28: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
-	23, // 29: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
-	15, // 30: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
-	37, // 31: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
-	39, // 32: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
-	18, // 33: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
-	19, // 34: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	31, // 21: holdfast.v1.UpdateProcessRequest.if_policy:type_name -> holdfast.v1.ProcessPolicy
+	26, // 22: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
+	34, // 23: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	35, // 24: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
+	36, // 25: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
+	37, // 26: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
+	38, // 27: holdfast.v1.ProcessEnd.large_result:type_name -> holdfast.v1.LargeValue
+	39, // 28: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
+	14, // 29: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
+	23, // 30: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
+	15, // 31: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
+	37, // 32: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
+	39, // 33: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
+	18, // 34: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
+	19, // 35: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_queue_proto_init() }

@@ -188,8 +188,11 @@ type ScheduleSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Jobs  []*ScheduledJob        `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"` // required
 	// How many of the latest missed runs are backfilled; 100 if absent.
-	Missed        *uint64         `protobuf:"varint,2,opt,name=missed,proto3,oneof" json:"missed,omitempty"`
-	Overlap       ScheduleOverlap `protobuf:"varint,3,opt,name=overlap,proto3,enum=holdfast.v1.ScheduleOverlap" json:"overlap,omitempty"`
+	Missed  *uint64         `protobuf:"varint,2,opt,name=missed,proto3,oneof" json:"missed,omitempty"`
+	Overlap ScheduleOverlap `protobuf:"varint,3,opt,name=overlap,proto3,enum=holdfast.v1.ScheduleOverlap" json:"overlap,omitempty"`
+	// Makes SetSchedule fail with ReplayConflict unless the schedule has this etag. "none" matches a schedule
+	// that does not exist. Reads never have it.
+	IfMatch       string `protobuf:"bytes,4,opt,name=if_match,json=ifMatch,proto3" json:"if_match,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -243,6 +246,13 @@ func (x *ScheduleSpec) GetOverlap() ScheduleOverlap {
 		return x.Overlap
 	}
 	return ScheduleOverlap_SCHEDULE_OVERLAP_UNSPECIFIED
+}
+
+func (x *ScheduleSpec) GetIfMatch() string {
+	if x != nil {
+		return x.IfMatch
+	}
+	return ""
 }
 
 // ScheduleRun is a job that a schedule created.
@@ -324,7 +334,9 @@ type ScheduleRecord struct {
 	// The version of the time zone database by which the times are computed; empty for UTC.
 	Tzdata string `protobuf:"bytes,11,opt,name=tzdata,proto3" json:"tzdata,omitempty"`
 	// Why the schedule may not run when its author expects.
-	Warnings      []string `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Identifies the spec, for ScheduleSpec.if_match.
+	Etag          string `protobuf:"bytes,13,opt,name=etag,proto3" json:"etag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -441,6 +453,13 @@ func (x *ScheduleRecord) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *ScheduleRecord) GetEtag() string {
+	if x != nil {
+		return x.Etag
+	}
+	return ""
 }
 
 // DeclareScheduleRequest holds the arguments of DeclareSchedule.
@@ -1155,17 +1174,18 @@ const file_holdfast_v1_registry_schedules_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\"j\n" +
 	"\fScheduledJob\x12\x14\n" +
 	"\x05times\x18\x01 \x01(\tR\x05times\x12D\n" +
-	"\fregistration\x18\x02 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\"\x9d\x01\n" +
+	"\fregistration\x18\x02 \x01(\v2 .holdfast.v1.ProcessRegistrationR\fregistration\"\xb8\x01\n" +
 	"\fScheduleSpec\x12-\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x19.holdfast.v1.ScheduledJobR\x04jobs\x12\x1b\n" +
 	"\x06missed\x18\x02 \x01(\x04H\x00R\x06missed\x88\x01\x01\x126\n" +
-	"\aoverlap\x18\x03 \x01(\x0e2\x1c.holdfast.v1.ScheduleOverlapR\aoverlapB\t\n" +
+	"\aoverlap\x18\x03 \x01(\x0e2\x1c.holdfast.v1.ScheduleOverlapR\aoverlap\x12\x19\n" +
+	"\bif_match\x18\x04 \x01(\tR\aifMatchB\t\n" +
 	"\a_missed\"r\n" +
 	"\vScheduleRun\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x04R\x04atMs\x12\x1d\n" +
 	"\n" +
 	"process_id\x18\x02 \x01(\tR\tprocessId\x12/\n" +
-	"\x05state\x18\x03 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\"\x8b\x03\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x19.holdfast.v1.ProcessStateR\x05state\"\x9f\x03\n" +
 	"\x0eScheduleRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12-\n" +
@@ -1179,7 +1199,8 @@ const file_holdfast_v1_registry_schedules_proto_rawDesc = "" +
 	"\aproblem\x18\n" +
 	" \x01(\tR\aproblem\x12\x16\n" +
 	"\x06tzdata\x18\v \x01(\tR\x06tzdata\x12\x1a\n" +
-	"\bwarnings\x18\f \x03(\tR\bwarnings\"v\n" +
+	"\bwarnings\x18\f \x03(\tR\bwarnings\x12\x12\n" +
+	"\x04etag\x18\r \x01(\tR\x04etag\"v\n" +
 	"\x16DeclareScheduleRequest\x12-\n" +
 	"\x04spec\x18\x01 \x01(\v2\x19.holdfast.v1.ScheduleSpecR\x04spec\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x15\n" +

@@ -1522,6 +1522,9 @@ func fillLimit(out *pb.Limit, in *registry.Limit) {
 	out.Bytes = in.Bytes
 	out.UnitRates = pointer(in.UnitRates, unitRatesToPB)
 	out.PausableBy = pointer(in.PausableBy, kindListToPB)
+	out.KeepRunning = in.KeepRunning
+	out.KeepRate = in.KeepRate
+	out.KeepOtherUnits = in.KeepOtherUnits
 }
 
 func (d *decoder) limit(m *pb.Limit) registry.Limit {
@@ -1529,13 +1532,16 @@ func (d *decoder) limit(m *pb.Limit) registry.Limit {
 		return registry.Limit{}
 	}
 	return registry.Limit{
-		Running:    m.Running,
-		Starts:     m.Starts,
-		PerMs:      m.PerMs,
-		Unfinished: m.Unfinished,
-		Bytes:      m.Bytes,
-		UnitRates:  optional(d, m.UnitRates, "unit_rates", (*decoder).unitRates),
-		PausableBy: optional(d, m.PausableBy, "pausable_by", (*decoder).kindList),
+		Running:        m.Running,
+		Starts:         m.Starts,
+		PerMs:          m.PerMs,
+		Unfinished:     m.Unfinished,
+		Bytes:          m.Bytes,
+		UnitRates:      optional(d, m.UnitRates, "unit_rates", (*decoder).unitRates),
+		PausableBy:     optional(d, m.PausableBy, "pausable_by", (*decoder).kindList),
+		KeepRunning:    m.KeepRunning,
+		KeepRate:       m.KeepRate,
+		KeepOtherUnits: m.KeepOtherUnits,
 	}
 }
 
@@ -3494,6 +3500,7 @@ func fillProcessView(out *pb.ProcessView, in *registry.ProcessView) {
 	out.Holder = in.Holder
 	out.Waits = rows(in.Waits, fillOpenWait)
 	out.Progress = in.Progress
+	out.RanOnce = in.RanOnce
 }
 
 func (d *decoder) processView(m *pb.ProcessView) registry.ProcessView {
@@ -3505,6 +3512,7 @@ func (d *decoder) processView(m *pb.ProcessView) registry.ProcessView {
 		Holder:   m.Holder,
 		Waits:    list(d, m.Waits, "waits", (*decoder).openWait),
 		Progress: m.Progress,
+		RanOnce:  m.RanOnce,
 	}
 }
 
@@ -3785,6 +3793,7 @@ func fillScheduleRecord(out *pb.ScheduleRecord, in *registry.ScheduleRecord) {
 	out.Problem = in.Problem
 	out.Tzdata = in.TZData
 	out.Warnings = in.Warnings
+	out.Etag = in.Etag
 }
 
 func (d *decoder) scheduleRecord(m *pb.ScheduleRecord) registry.ScheduleRecord {
@@ -3804,6 +3813,7 @@ func (d *decoder) scheduleRecord(m *pb.ScheduleRecord) registry.ScheduleRecord {
 		Problem:  m.Problem,
 		TZData:   m.Tzdata,
 		Warnings: m.Warnings,
+		Etag:     m.Etag,
 	}
 }
 
@@ -3852,6 +3862,7 @@ func fillScheduleSpec(out *pb.ScheduleSpec, in *registry.ScheduleSpec) {
 	out.Jobs = rows(in.Jobs, fillScheduledJob)
 	out.Missed = in.Missed
 	out.Overlap = pb.ScheduleOverlap(in.Overlap)
+	out.IfMatch = in.IfMatch
 }
 
 func (d *decoder) scheduleSpec(m *pb.ScheduleSpec) registry.ScheduleSpec {
@@ -3862,6 +3873,7 @@ func (d *decoder) scheduleSpec(m *pb.ScheduleSpec) registry.ScheduleSpec {
 		Jobs:    list(d, m.Jobs, "jobs", (*decoder).scheduledJob),
 		Missed:  m.Missed,
 		Overlap: d.scheduleOverlap(m.Overlap, "overlap"),
+		IfMatch: m.IfMatch,
 	}
 }
 
@@ -5427,6 +5439,7 @@ func UpdateProcessRequest(processID string, change registry.ProcessUpdate) *pb.U
 	out.LimitKeys = pointer(change.LimitKeys, limitKeysToPB)
 	out.Suspension = pointer(change.Suspension, suspensionUpdateToPB)
 	out.Lenient = change.Lenient
+	out.IfPolicy = pointer(change.IfPolicy, processPolicyToPB)
 	return out
 }
 
@@ -5439,6 +5452,7 @@ func UpdateProcessArguments(m *pb.UpdateProcessRequest) (processID string, chang
 	change.LimitKeys = optional(d, m.LimitKeys, "limit_keys", (*decoder).limitKeys)
 	change.Suspension = optional(d, m.Suspension, "suspension", (*decoder).suspensionUpdate)
 	change.Lenient = m.Lenient
+	change.IfPolicy = optional(d, m.IfPolicy, "if_policy", (*decoder).processPolicy)
 	return processID, change, d.failure()
 }
 

@@ -181,6 +181,7 @@ var rowsOfCalls = map[string]row{
 	"SignalJob":         {Roles: apps | sessions | submitters},
 	"AnswerJob":         {Roles: apps | sessions | submitters},
 	"CancelJob":         {Roles: apps | sessions, Repeatable: true},
+	"RetryJob":          {Roles: apps},
 	"PollJobs":          {Roles: apps},
 	"ReadJournal":       {Roles: apps},
 	"HeartbeatJobs":     {Roles: apps, Repeatable: true},

@@ -112,9 +112,13 @@ func TestJobRetry_OnceSteps(t *testing.T) {
 				t.Fatal(err)
 			}
 			got := d.run("job", "retry", "j")
-			if got.code != cmdline.ExitOK || strings.Contains(got.stderr, "runs the at-most-once steps of j again") != c.once {
+			if (got.code != cmdline.ExitOK) != c.once || strings.Contains(got.stderr, "--include-once") != c.once {
 				t.Errorf("%+v", got)
 			}
+			if again := d.run("job", "retry", "j", "--again"); (again.code != cmdline.ExitOK) != c.once {
+				t.Errorf("with --again: %+v", again)
+			}
+			d.shows(t, "job retry j --again --include-once", `caused by j`)
 		})
 	}
 }

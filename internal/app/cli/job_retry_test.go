@@ -2,10 +2,13 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work"
 )
 
 // TestJobCommands_FindAndRetryStuckJobs lists stuck processes, force-releases a lease and retries.
@@ -141,4 +144,108 @@ func TestJobRetry_IsOvertakenByAContinue(t *testing.T) {
 	if got := decode[registry.ProcessRecord](t, d.must("process", "retry", "p", "--output", "json")); got.ID != "p" {
 		t.Errorf("%s runs beside the continued process", got.ID)
 	}
+}
+
+func TestJobRetry_LongNumberIsStillChecked(t *testing.T) {
+	for earlier, next := range map[string]string{"234567": "1", "99999": "0100000", "0100000": "0100001", "4294967296": "4294967297"} {
+		t.Run(earlier, func(t *testing.T) {
+			d := newDesk(t)
+			d.register("p")
+			d.must("process", "complete", "p", "--result", retryFailure)
+			original, err := d.GetProcess(t.Context(), "p")
+			if err != nil {
+				t.Fatal(err)
+			}
+			copied := original.ProcessRegistration
+			copied.ID, copied.EventTypes = "p-retry-"+earlier, nil
+			copied.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: "p"}
+			if _, err := d.RegisterProcess(t.Context(), copied); err != nil {
+				t.Fatal(err)
+			}
+			d.must("process", "complete", copied.ID, "--result", retryFailure)
+			server := d.server
+			d.server = continuingDesk{d}
+			d.shows(t, "process retry p", `id p `)
+			d.server = server
+			d.must("process", "complete", "p", "--result", retryFailure)
+			d.shows(t, "process retry p", `id p-retry-`+next+` `)
+		})
+	}
+}
+
+// failWith fails the job of a lease, and releases it.
+func (d *desk) failWith(lease registry.ProcessLease) {
+	d.t.Helper()
+	d.must("process", "complete", lease.ProcessID, "--result", retryFailure, "--lease-token", lease.LeaseToken, "--fencing-token", fmt.Sprint(lease.FencingToken))
+	d.must("lease", "release", lease.ProcessID, "--lease-token", lease.LeaseToken)
+}
+
+func TestJobRetry_Signals(t *testing.T) {
+	d := newDesk(t)
+	wantMessages := func(id string, want uint64) {
+		t.Helper()
+		if got, err := d.CountEventsThrough(t.Context(), id, "work.signal", registry.MaxEventSequence); got != want || err != nil {
+			t.Errorf("%s has %d signals, want %d: %v", id, got, want, err)
+		}
+	}
+	send := func(id string) {
+		d.run("job", "submit", "chat", "--unique", "ann", "--signal", "message", "--signal-value", "1", "--id", id)
+	}
+	send("j")
+	send("second")
+	d.must("job", "signal", "j", "approve", "true")
+	d.failWith(d.claim("j", "w"))
+	d.shows(t, "job retry j", `unread signals \["approve"\] stay with j`)
+	wantMessages("j-retry-1", 2)
+
+	send("third")
+	d.failWith(d.claim("j-retry-1", "w"))
+	d.shows(t, "job retry j", `id j-retry-2 `)
+	wantMessages("j-retry-2", 3)
+
+	d.failWith(d.claim("j-retry-2", "w"))
+	send("other")
+	d.shows(t, "job retry j-retry-2", `unread signals \["message"\] stay with j-retry-2`)
+
+	d.failWith(d.claim("other", "w"))
+	d.shows(t, "job restart j", `discarded unread signals.*\["approve"\]`)
+	wantMessages("j", 2)
+}
+
+func TestJobRetry_OnceStepOfACopy(t *testing.T) {
+	d := newDesk(t)
+	d.must("job", "submit", "a", "--id", "j")
+	d.failWith(d.claim("j", "w"))
+	d.shows(t, "job retry j", `id j-retry-1 `)
+	lease := d.claim("j-retry-1", "w")
+	if _, err := d.AcquirePermits(t.Context(), "j-retry-1", *lease.Fence(), []registry.PermitRequest{{Path: "wire", Run: 1, Once: true}}); err != nil {
+		t.Fatal(err)
+	}
+	d.failWith(lease)
+	for _, repair := range []string{"retry", "continue", "restart"} {
+		if got := d.run("job", repair, "j"); !strings.Contains(got.stderr, "j-retry-1") || !strings.Contains(got.stderr, "--include-once") {
+			t.Errorf("%s: %+v", repair, got)
+		}
+	}
+	d.shows(t, "job continue j --include-once", `id j `)
+}
+
+func TestJobRetry_OnceChild(t *testing.T) {
+	d := newDesk(t)
+	d.child("", "run", nil)
+	d.child("run", "order", named("order"))
+	d.record("run", journal.Entry{Kind: journal.KindSpawn, Path: "order", Child: "order"})
+	d.child("order", "pay", named("pay"), work.Once())
+	lease := d.claim("pay", "w")
+	if _, err := d.RecordFirstStarted(t.Context(), "pay", registry.ProcessStarted{Owner: lease.Owner, StartedAtMs: 1}, nil); err != nil {
+		t.Fatal(err)
+	}
+	d.must("lease", "release", "pay", "--lease-token", lease.LeaseToken)
+	d.succeed("pay")
+	d.succeed("order")
+	d.failBecause("run", "no")
+	d.shows(t, "job restart run", `.pay. must start at most once.*--include-once`)
+	d.shows(t, "job continue run --from order", `.pay. must start at most once.*--include-once`)
+	d.shows(t, "job restart run --include-once --dry-run", `would start from the beginning`)
+	d.shows(t, "job retry run", `id run-retry-1 .*warning: this copy repeats the at-most-once job pay`)
 }

@@ -2,15 +2,10 @@ package console_test
 
 import (
 	"net/http/httptest"
-	"os"
-	"reflect"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/holdfast-registry/holdfast/internal/app/console"
-	"github.com/holdfast-registry/holdfast/registry"
 )
 
 func TestFilesAreServedUnderAStrictPolicy(t *testing.T) {
@@ -30,32 +25,6 @@ func TestFilesAreServedUnderAStrictPolicy(t *testing.T) {
 		if policy := answer.Header().Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'; script-src 'self'; ") {
 			t.Errorf("%s has the policy %q", path, policy)
 		}
-	}
-}
-
-// TestRunAgainKnowsTheMembersOfARecord: the page sends back all others, and a registration
-// with a member of the record alone is refused.
-func TestRunAgainKnowsTheMembersOfARecord(t *testing.T) {
-	script, err := os.ReadFile("ui/actions.js")
-	if err != nil {
-		t.Fatal(err)
-	}
-	list := regexp.MustCompile(`recordOnly = \[([^]]*)\]`).FindSubmatch(script)
-	if list == nil {
-		t.Fatal("actions.js has no list recordOnly")
-	}
-	var got []string
-	for _, name := range regexp.MustCompile(`\w+`).FindAll(list[1], -1) {
-		got = append(got, string(name))
-	}
-	want := []string{"registration_hash"}
-	for field := range reflect.TypeFor[registry.ProcessRecord]().Fields() {
-		if name, _, _ := strings.Cut(field.Tag.Get("form"), ","); name != "" && name != "-" {
-			want = append(want, name)
-		}
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("recordOnly in actions.js is %v, and a record has %v", got, want)
 	}
 }
 

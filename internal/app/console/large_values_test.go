@@ -68,5 +68,5 @@ func testLargeValues(t *testing.T, s *site, b *browser) {
 	b.click("Retry")
 	b.fill("reason", "once more")
 	b.click("Retry job")
-	b.see("The console cannot copy a large input. Run: holdfast job retry scan")
+	b.see("Caused by\nscan")
 }

@@ -148,6 +148,7 @@ func TestToken_IsLimitedToItsKinds(t *testing.T) {
 	for method, body := range map[string]string{
 		"SubmitJobs": `{"jobs": [{"kind": "secret"}]}`, "GetJob": `{"job_id": "secret"}`, "AwaitJob": `{"job_id": "secret"}`, "ReadJournal": `{"job_id": "secret"}`,
 		"SignalJob": `{"job_id": "secret", "name": "go"}`, "AnswerJob": `{"job_id": "secret"}`, "CancelJob": `{"job_id": "secret"}`,
+		"RetryJob":      `{"job_id": "secret"}`,
 		"PollJobs":      `{"worker": {"id": "w", "kinds": ["secret and idle"]}, "poll_id": "p", "limit": 1, "lease_ms": 1000, "wait_ms": 60000}`,
 		"HeartbeatJobs": `{"worker": {"id": "w", "kinds": ["secret"]}}`,
 		"ScheduleJobs":  `{"worker_id": "w", "schedules": [{"name": "s", "cron": "@daily", "job": {"kind": "secret"}}]}`,

@@ -135,3 +135,12 @@ func (r *Replay) UnreadWarning() *Entry {
 func BeginsEpoch(job *registry.ProcessRecord) bool {
 	return LastContinue(job).AsNew || rules.Epoch(job.Life, job.PastLives) == job.Life
 }
+
+// SignalNames returns the first names of signals, for a message.
+func SignalNames(signals []*Entry) []string {
+	var names []string
+	for _, signal := range signals {
+		names = append(names, signal.Name)
+	}
+	return FirstNames(names)
+}

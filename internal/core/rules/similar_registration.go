@@ -57,7 +57,7 @@ func (v *Variation) Bytes() int {
 func Similar(template, r *registry.ProcessRegistration) bool {
 	return template != nil && template.Input.Kind == registry.InputExternal &&
 		sameIdentity(&template.Identity, &r.Identity) &&
-		samePolicy(&template.Policy, &r.Policy) &&
+		SamePolicy(&template.Policy, &r.Policy) &&
 		similarInput(&template.Input, &r.Input) &&
 		similarParent(template.Parent, r.Parent) &&
 		template.Disposition == r.Disposition &&
@@ -83,7 +83,8 @@ func sameIdentity(a, b *registry.ProcessIdentity) bool {
 	return a.Kind == b.Kind && sameValue(a.Label, b.Label) && bytes.Equal(a.Definition, b.Definition)
 }
 
-func samePolicy(a, b *registry.ProcessPolicy) bool {
+// SamePolicy reports whether two policies are equal.
+func SamePolicy(a, b *registry.ProcessPolicy) bool {
 	return a.Priority == b.Priority && a.MaxFailures == b.MaxFailures && a.Backoff == b.Backoff && a.AttemptMs == b.AttemptMs &&
 		a.TotalMs == b.TotalMs && a.CleanupMs == b.CleanupMs && slices.Equal(a.Labels, b.Labels)
 }

@@ -67,6 +67,9 @@ const RetryMark = "-retry-"
 func IsNumberedCopy(id, originalID string) bool {
 	suffix, ok := strings.CutPrefix(id, originalID+RetryMark)
 	number, _, _ := strings.Cut(suffix, "-")
-	// Up to 0.3.0, `--again` chose six random characters, which may all be digits.
-	return ok && originalID != "" && number != "" && len(number) < 6 && strings.Trim(number, "0123456789") == ""
+	return ok && originalID != "" && number != "" && len(number) != RandomSuffixLength && strings.Trim(number, "0123456789") == ""
 }
+
+// RandomSuffixLength is the length of the random suffix that `--again` chose up to 0.3.0. Since that may
+// consist of digits, the number of a copy never has this length.
+const RandomSuffixLength = 6

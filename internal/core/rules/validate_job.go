@@ -130,7 +130,7 @@ func ValidateUpdate(processID string, c registry.ProcessUpdate) error {
 	}
 	changesRecord := c.Policy != nil || c.NotBefore != nil || len(c.EventTypes) > 0 || c.LimitKeys != nil || c.Lenient
 	switch {
-	case c.Suspension != nil && changesRecord:
+	case c.Suspension != nil && (changesRecord || c.IfPolicy != nil):
 		return invalid("suspension", "suspension applies only under a condition, so it excludes other changes: send them separately")
 	case c.Suspension != nil:
 		return validateSuspension(c.Suspension)
@@ -142,8 +142,11 @@ func ValidateUpdate(processID string, c registry.ProcessUpdate) error {
 			return err
 		}
 	}
-	if c.Policy != nil {
-		if err := ValidatePolicy(*c.Policy); err != nil {
+	for _, policy := range []*registry.ProcessPolicy{c.Policy, c.IfPolicy} {
+		if policy == nil {
+			continue
+		}
+		if err := ValidatePolicy(*policy); err != nil {
 			return err
 		}
 	}

@@ -51,10 +51,10 @@ func ValidateLimit(l registry.Limit) error {
 	case l.PerMs > registry.MaxRateMs:
 		return overLimit("limit.per_ms", registry.MaxRateMs, l.PerMs)
 	}
-	return cmp.Or(validateUnitRates(l.UnitRates), validatePausableBy(l.PausableBy))
+	return cmp.Or(validateUnitRates(l.UnitRates, l.KeepOtherUnits), validatePausableBy(l.PausableBy))
 }
 
-func validateUnitRates(list *registry.UnitRates) error {
+func validateUnitRates(list *registry.UnitRates, mayRemove bool) error {
 	const field = "limit.unit_rates"
 	if list == nil {
 		return nil
@@ -62,6 +62,9 @@ func validateUnitRates(list *registry.UnitRates) error {
 	var amounts []registry.Amount
 	for _, rate := range list.Rates {
 		amounts = append(amounts, registry.Amount{Unit: rate.Unit, Value: rate.Amount})
+		if rate.Amount == 0 && mayRemove {
+			continue
+		}
 		if rate.Amount == 0 || rate.PerMs == 0 {
 			return invalid(field, "%s needs an amount and a window of at least 1 for each unit: pause the key to start nothing", field)
 		}

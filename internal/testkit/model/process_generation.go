@@ -39,6 +39,7 @@ func (op ContinueProcess) step(s *State) Answer {
 			p.ExternalRef, p.Events = old.ExternalRef, keptEvents(old)
 		} else {
 			p.carry(submitted(old.Events))
+			p.Runs.Warnings = s.restartWarnings(old)
 		}
 		if !op.How.Restart && s.HasVersions {
 			p.InheritsVersion, p.Runs.HandlerVersion, p.Runs.Lenient = old.hasItsVersion(), old.Runs.HandlerVersion, old.Runs.Lenient

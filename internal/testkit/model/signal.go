@@ -185,6 +185,21 @@ func submitted(events []Event) []Event {
 	return slices.DeleteFunc(slices.Clone(events), func(e Event) bool { return !e.isSubmitted() })
 }
 
+// restartWarnings names the unread signals that a restart discards. See spec A32.
+func (s *State) restartWarnings(p *Process) []string {
+	var names []string
+	for _, e := range s.unreadSignals(p) {
+		if !e.isSubmitted() {
+			names = append(names, entryOf(e).Name)
+		}
+	}
+	if len(names) == 0 || !s.HasVersions {
+		return nil
+	}
+	slices.Sort(names)
+	return []string{fmt.Sprintf("a restart or continue has discarded unread signals: send them again if they still apply: %q", slices.Compact(names))}
+}
+
 // passSignals gives a job that has just completed its warning and its successor. See spec 15.2. No test
 // reaches the limit on successors that miss their signals.
 func (s *State) passSignals(p *Process) {

@@ -48,6 +48,7 @@ var reached = map[string]string{
 		MaxPastLives=8 MaxPastLeases=8 MaxPastLeaseMessageBytes=256 CutText`,
 	"spec 3.21 fixes how many failing steps and warnings are kept, and A32 the epoch": `
 		MaxFailingSteps=8 MaxWarnings=4 Epoch`,
+	"spec 5.36 fixes the condition of an update": `SamePolicy`,
 	"spec A32 fixes the IDs of the copies that a retry makes": `
 		RetryMark="-retry-" IsNumberedCopy`,
 	"spec A25 fixes the handler version of a job, and 9.3 its idempotency keys": `

@@ -25,7 +25,7 @@ def lossy(cluster):
     seen = set()
 
     def lose_first(_, request, __):
-        if "session" not in json.loads(request) or request in seen:
+        if not {"session", "request_id"} & json.loads(request).keys() or request in seen:
             return None
         seen.add(request)
         return "drop"
@@ -155,22 +155,16 @@ def test_retry_copies_a_failed_job_once(app, lossy, kind, failed):
     assert {*ids(app.sync.jobs(kind=kind, state="any"))} == {*ids([failed, copy, *others])}
 
 
-def test_retry_returns_the_continued_original(app, cluster, kind):
+def test_retry_returns_the_continued_original(app, kind, caplog):
     job = app.sync.submit(kind, None)
+    app.sync.signal(job, "go", True)
     app.sync.cancel(job)
     copy = app.sync.retry(job)
+    assert "unread signals" in caplog.text
     app.sync.cancel(copy)
-    registrations = []
-
-    def overtake(method, _):
-        if method == "RegisterProcess":
-            registrations.append(app.sync.continue_job(job))
-
-    with proxy(cluster.urls[0], intercept=overtake) as url:
-        # The node rejects the first copy. The second needs no node, as before storage format 4.
-        results = [Holdfast(url).sync.retry(copy) for _ in range(2)]
-    assert [(each.id, each.duplicate) for each in results] == [(job.id, True)] * 2
-    assert len(registrations) == 1
+    app.sync.continue_job(job)
+    retried = app.sync.retry(copy, include_once=True, reason="once more")
+    assert (retried.id, retried.duplicate) == (job.id, True)
 
 
 def test_retry_does_not_copy_a_completed_job(app, failed):
@@ -222,6 +216,18 @@ def test_set_changes_only_the_limits_that_it_names(lossy, kind):
     assert [each.key for each in limits.list() if each.key.startswith(kind)] == [f"{kind}/"]
     limits.remove(f"{kind}/", each=True)
     assert limits.get(f"{kind}/", each=True) is None
+
+
+def test_set_keeps_a_concurrent_change(app, cluster, kind):
+    def overtake(method, _):
+        if method == "SetLimit":
+            app.sync.limits.set(kind, rate=(7, HOUR))
+
+    with proxy(cluster.urls[0], intercept=overtake) as url:
+        Holdfast(url).sync.limits.set(kind, concurrency=3)
+    status = app.sync.limits.get(kind)
+    app.sync.limits.remove(kind)
+    assert (status.concurrency, status.rate) == (3, (7, HOUR))
 
 
 def test_a_paused_key_throttles_its_jobs(app, kind):

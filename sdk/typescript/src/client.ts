@@ -14,7 +14,7 @@ import { type CallOptions, jobSpec, type SignalOrSubmitOptions, type SubmitOptio
 import { isOverProxyLimit } from "./proxies.js";
 import { type Question, questionOf } from "./question.js";
 import { checkNames } from "./registry.js";
-import { Repair, type RestartOptions } from "./repair.js";
+import { continueJob, type RestartOptions } from "./repair.js";
 import { changeOf, reportChange } from "./roundtrip.js";
 import { Schedules } from "./schedules.js";
 import { duration, retryDelay } from "./time.js";
@@ -337,27 +337,32 @@ export class Client {
     const { fromStep, includeOnce, reason, signal } = options;
     checkNames("continueJob", options, ["fromStep", "includeOnce", "reason"]);
     if (fromStep === "") throw new TypeError("fromStep must not be empty: omit it to keep all steps");
-    return new Repair(this.transport, id, signal).continue({ from: fromStep, include_once: includeOnce, reason });
+    return continueJob(this.transport, id, { from: fromStep, include_once: includeOnce, reason }, signal);
   }
 
   /** Like `continueJob`, but discards all that the job has recorded. */
   async restart(id: string, options: RestartOptions = {}): Promise<Job> {
     const { includeOnce, reason, signal } = options;
     checkNames("restart", options, ["includeOnce", "reason"]);
-    return new Repair(this.transport, id, signal).continue({ restart: true, include_once: includeOnce, reason });
+    return continueJob(this.transport, id, { restart: true, include_once: includeOnce, reason }, signal);
   }
 
   /**
    * Makes a waiting job ready now, or returns a copy of a finished one, which runs every step again under a new ID.
-   * That includes at-most-once work. If the work has completed, or is running in a copy or in the continued original,
-   * that job is returned as a `duplicate`, unless `again` is set.
+   * It needs `includeOnce` if that repeats an at-most-once job or step. Of the signals, it gets only those of
+   * `signalOrSubmit`, and a warning is logged if others are unread. If the work has completed, or is running in a copy
+   * or in the continued original, that job is returned as a `duplicate`, unless `again` is set.
    */
-  async retry(id: string, options: CallOptions & { again?: boolean } = {}): Promise<Job> {
-    const { again = false, signal } = options;
-    checkNames("retry", options, ["again"]);
+  async retry(id: string, options: RestartOptions & { again?: boolean } = {}): Promise<Job> {
+    const { again = false, includeOnce = false, reason, signal } = options;
+    checkNames("retry", options, ["again", "includeOnce", "reason"]);
     // The string "false" would repeat work that has completed.
     if (typeof again !== "boolean") throw new TypeError("again must be true or false");
-    return new Repair(this.transport, id, signal).retry(again);
+    if (typeof includeOnce !== "boolean") throw new TypeError("includeOnce must be true or false");
+    const request = { job_id: id, again, include_once: includeOnce, reason, request_id: randomUUID() };
+    const response = await this.transport.call<{ job: wire.Job; warnings: string[] }>("RetryJob", request, signal);
+    for (const warning of response.warnings) this.logger.warn(warning, { jobId: id });
+    return jobOf(response.job);
   }
 
   /** Adds each amount to the nearest budget of a job that has its unit, and resumes the steps that wait for it. */

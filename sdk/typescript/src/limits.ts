@@ -75,6 +75,8 @@ interface Limit {
   bytes?: number;
   unit_rates?: { rates: { unit: string; amount: number; per_ms: number }[] };
   pausable_by?: { kinds: string[] };
+  keep_running?: boolean;
+  keep_rate?: boolean;
 }
 
 /** @internal */
@@ -108,17 +110,14 @@ export class Limits {
 
   /**
    * Sets the limits that are given. An omitted one is unchanged, or follows the prefix that has applied to the key so
-   * far. Running jobs are not affected.
+   * far. Running jobs are not affected. Omitting `concurrency` or `rate` needs storage format 4.
    */
   async set(key: string, options: LimitOptions & KeyOptions): Promise<void> {
     checkNames("limits.set", options, limitNames);
     const target = targetOf(key, options);
-    let limit = limitOf(options);
-    // The node replaces both.
-    if (options.concurrency === undefined || options.rate === undefined) {
-      const { running, starts, per_ms } = await this.#inForce(target, options.signal);
-      limit = { running, starts, per_ms, ...limit };
-    }
+    const limit = limitOf(options);
+    if (options.concurrency === undefined) limit.keep_running = true;
+    if (options.rate === undefined) limit.keep_rate = true;
     await writeOnce(this.#transport(), "SetLimit", { target, limit }, options.signal);
   }
 
@@ -166,18 +165,6 @@ export class Limits {
 
   #configured(signal: AbortSignal | undefined): AsyncGenerator<LimitRecord, void, undefined> {
     return listed(this.#transport(), "ListLimits", {}, "limits", signal);
-  }
-
-  /** Returns the target's own limit, or else that of its longest prefix. */
-  async #inForce(target: Target, signal: AbortSignal | undefined): Promise<Limit> {
-    let inherited: Limit = {};
-    for await (const { key, each, limit } of this.#configured(signal)) {
-      if (!limit) continue;
-      if (key === target.key && each === target.each) return limit;
-      // Longer prefixes come later.
-      if (each && target.key.startsWith(key)) inherited = limit;
-    }
-    return inherited;
   }
 }
 

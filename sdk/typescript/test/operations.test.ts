@@ -29,7 +29,7 @@ async function lossy(t: TestContext): Promise<Holdfast> {
   const seen = new Set<string>();
   const url = await proxy(t, node(), async ({ body, response, forward }) => {
     const reply = await forward();
-    if (!body.includes('"session":') || seen.has(body)) return reply;
+    if (!/"(session|request_id)":/.test(body) || seen.has(body)) return reply;
     seen.add(body);
     response.destroy();
     return undefined;
@@ -162,17 +162,9 @@ test("retry returns the continued original", async (t) => {
   await app.cancel(id);
   const copy = await app.retry(id);
   await app.cancel(copy.id);
-  let registrations = 0;
-  const url = await proxy(t, node(), async ({ method, forward }) => {
-    if (method === "RegisterProcess" && ++registrations === 1) await app.continueJob(id);
-    return forward();
-  });
-  const overtaken = new Holdfast({ nodes: [url], env: {} });
-  // The node rejects the first copy. The second needs no node, as before storage format 4.
-  for (const job of [await overtaken.retry(copy.id), await overtaken.retry(copy.id)]) {
-    assert.deepEqual([job.id, job.duplicate], [id, true]);
-  }
-  assert.equal(registrations, 1);
+  await app.continueJob(id);
+  const retried = await app.retry(copy.id, { includeOnce: true, reason: "once more" });
+  assert.deepEqual([retried.id, retried.duplicate], [id, true]);
 });
 
 test("retry does not copy a completed job", async (t) => {
@@ -206,6 +198,19 @@ test("retry rejects a child that its parent would not read", async (t) => {
   const [id = ""] = await ids(f.app, { kind: child.kind, state: "failed" });
   await assert.rejects(f.app.retry(id), /continue the parent/);
   assert.ok((await f.app.retry(id, { again: true })).id.startsWith(`${id}-retry-`));
+});
+
+test("limits.set keeps a concurrent change", async (t) => {
+  const { app, kind } = new Fixture(t, [node()]);
+  const rate = { count: 7, perMs: hourMs };
+  const url = await proxy(t, node(), async ({ method, forward }) => {
+    if (method === "SetLimit") await app.limits.set(kind, { rate });
+    return forward();
+  });
+  await new Holdfast({ nodes: [url], env: {} }).limits.set(kind, { concurrency: 3 });
+  const status = await app.limits.get(kind);
+  await app.limits.remove(kind);
+  assert.deepEqual([status?.concurrency, status?.rate], [3, rate]);
 });
 
 test("limits.set changes only the limits that it names", async (t) => {
@@ -275,6 +280,6 @@ test("a repair rejects an option that it would otherwise ignore", async () => {
   // Without its step, this restart would run the whole job again.
   await assert.rejects(app.restart("job", { fromStep: "pay" } as never), /restart has no option "fromStep"/);
   await assert.rejects(app.continueJob("job", { from: "pay" } as never), /continueJob has no option "from"/);
-  await assert.rejects(app.retry("job", { includeOnce: false } as never), /retry has no option "includeOnce"/);
+  await assert.rejects(app.retry("job", { fromStep: "a" } as never), /retry has no option "fromStep"/);
   await assert.rejects(app.retry("job", { again: "false" } as never), /again must be true or false/);
 });

@@ -13,6 +13,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/jobflags"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -121,7 +122,7 @@ effects. It cannot be made strict again.` + withFilters,
 		if lenient { // ends the strict replay and its backoff
 			return g.printer.Record(s.UpdateProcess(ctx, id, registry.ProcessUpdate{Lenient: true, NotBefore: new(registry.Moment)}))
 		}
-		return g.printer.Record(endWait(ctx, s, id))
+		return g.printer.Record(jobs.EndWait(ctx, s, id))
 	})
 	cmd.Flags().BoolVar(&lenient, "lenient", false, n.Expand("with an ID: let the replay of a strict {job} leave its recorded path"))
 	checkArgs := cmd.Args

@@ -3,6 +3,7 @@ package jobflags
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -78,6 +79,19 @@ func (u *Units[T]) Removes() bool {
 		}
 	}
 	return u.removeAll
+}
+
+// Changes returns the changes for the cluster to apply, sorted by unit, and whether the other units are
+// kept. removal returns the item that stands for the removal of a unit.
+func (u *Units[T]) Changes(removal func(unit string) T) (changes []T, keepsOthers bool) {
+	for _, unit := range slices.Sorted(maps.Keys(u.values)) {
+		if value := u.values[unit]; value != nil {
+			changes = append(changes, *value)
+		} else if !u.removeAll {
+			changes = append(changes, removal(unit))
+		}
+	}
+	return changes, !u.removeAll
 }
 
 // Edit returns a copy of a list with the changes, sorted by unit.

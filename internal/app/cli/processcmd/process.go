@@ -245,26 +245,37 @@ event type that is already declared must have the same definition.
 	cmdline.BindList(cmd.Flags(), &keys.Keys, "limit-keys", nil, "replace the limit `keys` (comma-separated); an empty value removes them all")
 	cmd.MarkFlagsOneRequired(append([]string{"after", "event-type", "limit-keys"}, policy.Names()...)...)
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
-		if policy.Given() {
-			record, err := s.GetProcess(registry.WithReadLevel(ctx, registry.Linearizable), args[0])
-			if err != nil {
-				return err
-			}
-			change.Policy = new(policy.Edit(record.Policy))
-		}
 		if cmd.Flags().Changed("after") {
 			change.NotBefore = &notBefore
 		}
 		if cmd.Flags().Changed("limit-keys") {
 			change.LimitKeys = &keys
 		}
-		record, err := s.UpdateProcess(ctx, args[0], change)
+		record, err := remote.RetryOnConflict(func() (registry.ProcessRecord, error) { return update(ctx, s, args[0], change, &policy) })
 		if err == nil {
 			policy.WarnOfRemoved(g.term)
 		}
 		return g.printer.Record(record, err)
 	})
 	return cmd
+}
+
+// update applies a change with the flags of a policy, unless the policy has changed since it was read.
+func update(ctx context.Context, s remote.Server, id string, change registry.ProcessUpdate, policy *jobflags.Policy) (registry.ProcessRecord, error) {
+	if !policy.Given() {
+		return s.UpdateProcess(ctx, id, change)
+	}
+	record, err := s.GetProcess(registry.WithReadLevel(ctx, registry.Linearizable), id)
+	if err != nil {
+		return record, err
+	}
+	change.Policy, change.IfPolicy = new(policy.Edit(record.Policy)), &record.Policy
+	updated, err := s.UpdateProcess(ctx, id, change)
+	if registry.CodeOf(err) == registry.CodeUnsupported { // the cluster may be too old to compare
+		change.IfPolicy = nil
+		return s.UpdateProcess(ctx, id, change)
+	}
+	return updated, err
 }
 
 func (g *group) processWait() *cobra.Command {

@@ -88,24 +88,35 @@ and those keys are served round-robin. An exact key takes precedence, then the l
 		if strings.HasSuffix(target.Key, "*") || strings.HasSuffix(target.Key, "/") && !flags.Changed("each") {
 			return cmdline.Usagef("--each", "%s looks like a prefix: use --each %s to limit each matching key separately, or give the jobs a common key to limit them together", target.Key, rules.ShellOperand(strings.TrimSuffix(target.Key, "*")))
 		}
-		limits, err := registry.Collect(ctx, s.ListLimits)
-		if err != nil {
-			return err
-		}
-		limit := *cmp.Or(limitInForce(limits, target), new(registry.Limit))
-		if flags.Changed("concurrency") {
-			limit.Running = given.Running
-		}
-		if flags.Changed("rate") {
-			limit.Starts, limit.PerMs = given.Starts, given.PerMs
-		}
-		limit.Unfinished, limit.Bytes = given.Unfinished, given.Bytes // the cluster keeps the omitted ones
+		limit := given
+		limit.KeepRunning, limit.KeepRate = !flags.Changed("concurrency"), !flags.Changed("rate")
 		if err := steps.apply(&limit); err != nil {
 			return err
 		}
-		return g.showLimit(ctx, s, target, s.SetLimit(ctx, target, limit))
+		err := s.SetLimit(ctx, target, limit)
+		if registry.CodeOf(err) == registry.CodeUnsupported {
+			err = setLimitBeforeFormat4(ctx, s, target, limit)
+		}
+		return g.showLimit(ctx, s, target, err)
 	})
 	return cmd
+}
+
+// setLimitBeforeFormat4 reads what the limit keeps and writes it back, which can undo a concurrent change.
+func setLimitBeforeFormat4(ctx context.Context, s remote.Server, target registry.LimitTarget, limit registry.Limit) error {
+	limits, err := registry.Collect(ctx, s.ListLimits)
+	if err != nil {
+		return err
+	}
+	inForce := cmp.Or(limitInForce(limits, target), new(registry.Limit))
+	if limit.KeepRunning {
+		limit.Running = inForce.Running
+	}
+	if limit.KeepRate {
+		limit.Starts, limit.PerMs = inForce.Starts, inForce.PerMs
+	}
+	limit.KeepRunning, limit.KeepRate = false, false
+	return s.SetLimit(ctx, target, limit)
 }
 
 // rateUnits maps the unit names accepted after the slash to durations.

@@ -37,13 +37,11 @@ func parseUnitRate(unit, text string) (registry.UnitRate, error) {
 	return registry.UnitRate{Unit: unit, Amount: amount, PerMs: perMs}, nil
 }
 
-// apply changes the limit that is in force. It leaves nil what was omitted, so that the cluster keeps
-// that, and the key keeps following its prefix.
+// apply leaves nil what was omitted, so that the cluster keeps that, and the key keeps following its prefix.
 func (f *stepFlags) apply(limit *registry.Limit) error {
-	inForce := unitRates(limit)
-	limit.UnitRates, limit.PausableBy = nil, nil
 	if f.unitRates.Given() {
-		limit.UnitRates = &registry.UnitRates{Rates: f.unitRates.Edit(inForce, func(rate registry.UnitRate) string { return rate.Unit })}
+		rates, keepsOthers := f.unitRates.Changes(func(unit string) registry.UnitRate { return registry.UnitRate{Unit: unit} })
+		limit.UnitRates, limit.KeepOtherUnits = &registry.UnitRates{Rates: rates}, keepsOthers
 	}
 	switch {
 	case !f.flags.Changed("pausable-by"):

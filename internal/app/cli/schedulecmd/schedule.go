@@ -242,21 +242,7 @@ that it names: UNIT=none removes one, and none the whole budget.
 		if flags.Changed("cron") && !flags.Changed("times") {
 			change.cronField = "--cron"
 		}
-		present, err := findSchedule(ctx, s, key)
-		if registry.CodeOf(err) == registry.CodeNotFound {
-			if err := change.create(ctx, s, key); err != nil {
-				return err
-			}
-			change.policy.WarnOfRemoved(g.term)
-			return g.showSchedule(findSchedule(ctx, s, key))
-		}
-		if err == nil {
-			err = change.apply(&present.Spec)
-		}
-		if err != nil {
-			return err
-		}
-		record, err := s.SetSchedule(ctx, present.Spec)
+		record, err := remote.RetryOnConflict(func() (registry.ScheduleRecord, error) { return change.write(ctx, s, key) })
 		if err == nil {
 			change.policy.WarnOfRemoved(g.term)
 		}
@@ -278,6 +264,40 @@ type scheduleChange struct {
 	// cronField is the field of usage errors about the expression. Scripts can match on it, so it
 	// is the released flag name unless the caller used the new one.
 	cronField string
+}
+
+// write stores the change, unless the schedule has changed since it was read.
+func (c *scheduleChange) write(ctx context.Context, s remote.Server, key registry.ScheduleKey) (registry.ScheduleRecord, error) {
+	present, err := findSchedule(registry.WithReadLevel(ctx, registry.Linearizable), s, key)
+	if registry.CodeOf(err) == registry.CodeNotFound {
+		if err := c.create(ctx, ifMatch{s, "none"}, key); err != nil {
+			return present, err
+		}
+		return findSchedule(ctx, s, key)
+	}
+	if err == nil {
+		err = c.apply(&present.Spec)
+	}
+	if err != nil {
+		return present, err
+	}
+	return ifMatch{s, present.Etag}.SetSchedule(ctx, present.Spec)
+}
+
+// ifMatch sets a schedule only if it has the etag, unless the leader is too old to compare.
+type ifMatch struct {
+	remote.Server
+	etag string
+}
+
+func (s ifMatch) SetSchedule(ctx context.Context, spec registry.ScheduleSpec) (registry.ScheduleRecord, error) {
+	conditional := spec
+	conditional.IfMatch = s.etag
+	record, err := s.Server.SetSchedule(ctx, conditional)
+	if registry.CodeOf(err) == registry.CodeUnsupported {
+		return s.Server.SetSchedule(ctx, spec)
+	}
+	return record, err
 }
 
 // create creates a schedule whose jobs have the form that package work submits.

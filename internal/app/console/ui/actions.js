@@ -2,7 +2,7 @@
 // the process.
 
 import { call, now } from './api.js'
-import { ask, random } from './ask.js'
+import { ask } from './ask.js'
 import { field, h } from './dom.js'
 import { parse } from './json.js'
 import { processAddress } from './rows.js'
@@ -73,71 +73,31 @@ const release = (id, lease, job) => ask({
   }),
 })
 
+const checkbox = (name, text) => h('label', { class: 'check' }, h('input', { type: 'checkbox', name, value: '1' }), h('span', {}, text))
+
 function again(record) {
   const succeeded = record.status.state === 'completed'
-  const unique = random(3)
   const due = record.runs?.not_before_ms
   return ask({
     title: `Retry ${short(record.id)}?`,
-    text: 'Creates a copy with the same input and a new ID, which runs every step again. The original is unchanged.' +
+    text: 'Creates a copy with the same input and a new ID, which runs every step again. The original is unchanged, and its signals and answers are not copied' +
+      (record.unique && !succeeded ? ', except the signals of signal-or-submit.' : '.') +
       (record.budget ? ' The copy gets a new budget of the initial size.' : '') +
       (record.budgets?.some((budget) => budget.process_id !== record.id) ? ' The budgets of its ancestors do not limit the copy.' : '') +
       (due ? ` The copy keeps the delay, and is ready ${within(due, now())}.` : '') + (succeeded ? '' : ' If its work is already running or has succeeded, that is shown instead.'),
     button: `Retry ${noun(record)}`,
-    fields: succeeded ? [] : [h('label', { class: 'check' }, h('input', { type: 'checkbox', name: 'another', value: '1' }), h('span', {}, 'Start another copy, regardless of earlier retries'))],
-    async act({ reason, another }, key) {
-      // The record has only a placeholder for a large input.
-      if (record.large_input) throw new Error(`The console cannot copy a large input. Run: holdfast job retry ${shellOperand(record.id)}`)
-      if (record.parent && !record.parent.detached && !succeeded && !another) {
-        throw new Error('Its parent would never read a copy, and might repeat its work. Continue the parent instead, or select “Start another copy”.')
-      }
-      const registration = registrationOf(record)
-      const { id, caused_by, earlier } = succeeded ? { id: `${record.id}-${unique}`, caused_by: causeOf(record.id) } : await nextRetry(record, another && unique)
-      if (earlier) return processAddress(earlier.id)
-      Object.assign(registration, { id, provenance: { ...record.provenance, caused_by } }, due && { not_before: { at_ms: due } })
-      if (registration.unique) {
-        // Another process may hold the key. The copy then does not exist, and cannot have the note.
-        const copy = await call('RegisterProcess', { registration })
-        if (copy.id !== id) return processAddress(copy.id)
-      }
-      await call('Batch', { operations: [{ register_process: { registration } }, resumed(id, reason, key)] })
-      return processAddress(id)
+    fields: [
+      !succeeded && checkbox('another', 'Start another copy, regardless of earlier retries (--again)'),
+      checkbox('once', 'Also repeat at-most-once jobs and steps (--include-once)'),
+    ],
+    async act({ reason, another, once }, key) {
+      const request = { job_id: record.id, again: succeeded || Boolean(another), include_once: Boolean(once), reason, request_id: key }
+      const { job } = await call('RetryJob', request).catch((error) => {
+        throw error.code === 'Unsupported' ? new Error(`This is unavailable until all nodes are upgraded. Run: holdfast job retry ${shellOperand(record.id)}`) : error
+      })
+      return processAddress(job.id)
     },
   })
-}
-
-// recordOnly are the members of a record that its registration does not have.
-const recordOnly = [
-  'registration_hash', 'created_at_ms', 'updated_at_ms', 'external_ref', 'first_started', 'abandon_request', 'wait', 'status', 'life', 'revision', 'runs', 'ended_at_ms',
-  'held_back_by', 'descendants', 'serial_wait', 'merged', 'suspect', 'past_lives', 'large_result', 'view', 'budgets', 'step_waits',
-]
-
-const registrationOf = ({ parent, debounce, ...record }) => Object.fromEntries(Object.entries(record).filter(([name]) => !recordOnly.includes(name)))
-
-const causeOf = (id) => ({ type: 'process', process_id: id })
-
-// nextRetry says what the next retry of a process is called that did not succeed, or
-// finds an earlier one that makes it needless: as `holdfast process retry` does.
-async function nextRetry(record, unique) {
-  const mark = '-retry-'
-  const cause = record.provenance?.caused_by
-  const first = cause?.type === 'process' && record.id.startsWith(cause.process_id + mark) ? cause.process_id : record.id
-  const caused_by = causeOf(first)
-  if (unique) return { id: `${first}${mark}r${unique}`, caused_by } // the letter tells it from the number of a retry
-  const original = await call('GetProcess', { process_id: first }).catch((error) => {
-    if (error.code !== 'NotFound') throw error
-  })
-  const records = await retriesOf(first, first + mark)
-  const numbers = records.map(({ id }) => id.slice((first + mark).length)).filter((end) => /^\d{1,9}$/.test(end)).map(Number)
-  return {
-    id: first + mark + (Math.max(0, ...numbers) + 1), caused_by,
-    earlier: [original, ...records].find((other) => other?.identity.kind === record.identity.kind && ['running', 'completed'].includes(other.status.state)),
-  }
-}
-
-async function retriesOf(id, prefix, token = '') {
-  const page = await call('ListProcesses', { filter: { status: 'any', caused_by: id, id_prefix: prefix }, page: { token } })
-  return page.next_page_token ? [...page.records, ...await retriesOf(id, prefix, page.next_page_token)] : page.records
 }
 
 // signals are the types of events that others may send to a process.

@@ -14,7 +14,7 @@ from typing import Any, Generic, NamedTuple, overload
 from typing_extensions import Unpack
 
 from . import _io, _job_repair, _large
-from ._amounts import valid_amounts
+from ._amounts import valid_amounts, valid_flag
 from ._chunks import StreamChunk, StreamToken
 from ._credentials import Credentials, File
 from ._errors import AnyTimeoutError, ClusterError, JobFailedError, ProxyError
@@ -387,15 +387,32 @@ class Client:
         record = await _job_repair.continue_job(self._registry(), _id_of(job), how)
         return job_of(job_message(record), _result_type_of(job))
 
-    async def retry(self, job: Job[Out] | str, *, again: bool = False) -> Job[Out]:
+    async def retry(
+        self,
+        job: Job[Out] | str,
+        *,
+        again: bool = False,
+        include_once: bool = False,
+        reason: str = "",
+    ) -> Job[Out]:
         """Makes a waiting job ready now, or returns a copy of a finished one, under a new ID.
 
-        The copy runs every step again, even at-most-once work. If the work has completed, or is
-        running in a copy or in the continued original, that job is returned as a `duplicate`,
-        unless `again` is set.
+        The copy runs every step again. It needs `include_once` if that repeats an at-most-once job
+        or step. Of the signals, it gets only those of `signal_or_submit`, and a warning is logged
+        if others are unread. If the work has completed, or is running in a copy or in the
+        continued original, that job is returned as a `duplicate`, unless `again` is set.
         """
-        record, duplicate = await _job_repair.retry(self._registry(), _id_of(job), again)
-        return job_of(job_message(record) | {"duplicate": duplicate}, _result_type_of(job))
+        response = await self._call(
+            "RetryJob",
+            job_id=_id_of(job),
+            again=valid_flag("again", again),
+            include_once=valid_flag("include_once", include_once),
+            reason=reason,
+            request_id=secrets.token_hex(16),
+        )
+        for warning in response["warnings"]:
+            _io.log.warning("retry of %s: %s", _id_of(job), warning)
+        return job_of(response["job"], _result_type_of(job))
 
     async def raise_budget(
         self, job: Job[Any] | str, add: Mapping[str, int], *, request_id: str | None = None
@@ -592,8 +609,16 @@ class SyncClient:
     ) -> Job[Out]:
         return _io.block_on(self._client.restart(job, include_once=include_once, reason=reason))
 
-    def retry(self, job: Job[Out] | str, *, again: bool = False) -> Job[Out]:
-        return _io.block_on(self._client.retry(job, again=again))
+    def retry(
+        self,
+        job: Job[Out] | str,
+        *,
+        again: bool = False,
+        include_once: bool = False,
+        reason: str = "",
+    ) -> Job[Out]:
+        retrying = self._client.retry(job, again=again, include_once=include_once, reason=reason)
+        return _io.block_on(retrying)
 
     def raise_budget(
         self, job: Job[Any] | str, add: Mapping[str, int], *, request_id: str | None = None

@@ -80,11 +80,13 @@ class Limits:
         """Sets the limits that are given. Running jobs are not affected.
 
         An omitted limit is unchanged, or follows the prefix that has applied to the key so far.
+        Omitting `concurrency` or `rate` needs storage format 4.
         """
         target, limit = _target(key, each), _limit_fields(limits)
-        if "concurrency" not in limits or "rate" not in limits:  # the node replaces both
-            current = await self._in_force(target)
-            limit = {name: current.get(name) for name in ("running", "starts", "per_ms")} | limit
+        if "concurrency" not in limits:
+            limit["keep_running"] = True
+        if "rate" not in limits:
+            limit["keep_rate"] = True
         limit = {name: value for name, value in limit.items() if value is not None}
         await self._registry().write("SetLimit", target=target, limit=limit)
 
@@ -123,20 +125,6 @@ class Limits:
         if prefix is None:
             return Listing(self._registry(), "ListLimits", {}, _statuses_in("limits"))
         return Listing(self._registry(), "ListLimitKeys", {"prefix": prefix}, _statuses_in("keys"))
-
-    async def _in_force(self, target: Message) -> Message:
-        """Returns the target's own limit, or else that of its longest prefix."""
-        inherited: Message = {}
-        records = Listing[Message](self._registry(), "ListLimits", {}, lambda page: page["limits"])
-        async for record in records.stream():
-            limit: Message | None = record.get("limit")
-            if limit is None:
-                continue
-            if (record["key"], record["each"]) == (target["key"], target["each"]):
-                return limit
-            if record["each"] and target["key"].startswith(record["key"]):
-                inherited = limit  # longer prefixes come later
-        return inherited
 
 
 class SyncLimits:

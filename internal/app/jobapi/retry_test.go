@@ -1,0 +1,28 @@
+package jobapi_test
+
+import "testing"
+
+func TestRetryJob_IsAppliedOnce(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	a.call("SignalJob", `{"job_id": "j", "name": "go"}`)
+	a.twice("RetryJob", `{"job_id": "j", "request_id": "early"}`).has(`{"job": {"id": "j", "duplicate": false}}`)
+	a.call("CancelJob", `{"job_id": "j"}`)
+	a.call("RetryJob", `{"job_id": "j", "request_id": "early"}`).has(`{"job": {"id": "j"}}`)
+
+	const copied = `{"job": {"id": "j-retry-1", "duplicate": false}, "warnings": ["the unread signals [\"go\"] stay with j: send them again if they still apply"]}`
+	a.twice("RetryJob", `{"job_id": "j", "request_id": "r"}`).has(copied)
+	a.call("RetryJob", `{"job_id": "j"}`).has(`{"job": {"id": "j-retry-1", "duplicate": true}}`)
+	a.call("CancelJob", `{"job_id": "j-retry-1"}`)
+	a.call("RetryJob", `{"job_id": "j", "request_id": "r"}`).has(copied)
+}
+
+func TestRetryJob_RepeatsAOnceJobOnlyIfAsked(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", `, "once": true`)
+	x := a.poll()
+	x.advance(`"records": []`)
+	x.finish(`"failure": {"code": "down", "message": "no"}`)
+	a.call("RetryJob", `{"job_id": "j", "again": true}`).has(`{"code": "InvalidArgument"}`)
+	a.call("RetryJob", `{"job_id": "j", "include_once": true}`).has(`{"job": {"id": "j-retry-1"}}`)
+}
