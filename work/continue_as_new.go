@@ -44,6 +44,7 @@ func ContinueAsNew(ctx context.Context, run *Run, input any) error {
 	if err != nil {
 		return Fail(FailureOutput, fmt.Errorf("cannot continue as new: %w", err))
 	}
+	altered := alterationOfInput(input) // which runs the handler's code, and so must not hold the lock
 	ctx = unwatched(ctx)
 	c := run.enter(ctx, namedCall)
 	defer c.leave()
@@ -52,6 +53,9 @@ func ContinueAsNew(ctx context.Context, run *Run, input any) error {
 	}
 	if err := c.load(ctx); err != nil {
 		return err
+	}
+	if err := c.tolerate("the next input", altered); err != nil {
+		return Fail(FailureOutput, fmt.Errorf("cannot continue as new: %w", err))
 	}
 	return &continuation{pass: c.pass, input: text, receipt: c.replay.LastReceipt()}
 }

@@ -3,6 +3,7 @@ package work_test
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -70,6 +71,35 @@ func TestContinueAsNew_SurvivesACrashAtEveryWrite(t *testing.T) {
 			s.signal("message", message)
 		}
 		s.completes("abc")
+	})
+}
+
+// convertedPrice reads euros, and holds cents.
+type convertedPrice int
+
+func (p *convertedPrice) UnmarshalJSON(text []byte) error {
+	err := json.Unmarshal(text, (*int)(p))
+	*p *= 100
+	return err
+}
+
+func TestContinueAsNew_RejectsAnInputThatIsConvertedAgain(t *testing.T) {
+	input := struct{ Price convertedPrice }{500}
+	t.Run("next_input", func(t *testing.T) {
+		play(t, func(ctx context.Context, s script) (any, error) {
+			if s.generation() > 1 {
+				return "continued", nil
+			}
+			return nil, work.ContinueAsNew(ctx, s.run, input)
+		}, func(s *scenario) { s.fails(work.FailureOutput, "input.Price decodes to another value") })
+	})
+	t.Run("child_of_the_same_kind", func(t *testing.T) {
+		playStrict(t, func(ctx context.Context, s script) (any, error) {
+			if s.run.ID() != "job" {
+				return "spawned", nil
+			}
+			return work.Spawn[any](ctx, s.run, "child", s.run.Kind(), &input).Await(ctx)
+		}, func(s *scenario) { s.fails(work.FailureInvalidStep, "input.Price decodes to another value") })
 	})
 }
 

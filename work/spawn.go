@@ -59,8 +59,15 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 	}
 	var child registry.ProcessRegistration
 	var invalid error
+	var altered *alteration
 	if run != nil { // an input's MarshalJSON is the handler's code, so it runs without the lock
 		child, invalid = run.newChild(kind, input, opts)
+		if invalid == nil && kind == run.Kind() {
+			altered = alterationOfInput(input)
+		}
+	}
+	if altered != nil {
+		altered.wrong = false // the input may be meant for the conversion, and 0.3.0 has allowed that
 	}
 	f.create(ctx, run, name, journal.KindSpawn, func(c *call) error {
 		if start := c.replay.Start(f.path); start != nil {
@@ -69,7 +76,8 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 			}
 			return nil
 		}
-		return c.spawn(ctx, &f.future, child, invalid)
+		rejected := c.tolerate(fmt.Sprintf("the input of child %q", f.path), altered)
+		return c.spawn(ctx, &f.future, child, cmp.Or(invalid, rejected))
 	})
 	return f
 }

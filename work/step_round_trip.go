@@ -13,7 +13,8 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file checks that the result of a step decodes to what the function returned. Spec 9.3.
+// This file checks that the result of a step, or an input that a job passes to its own kind, decodes
+// to what was encoded. Spec 9.3.
 
 // alteration is how a value changes on its way through JSON.
 type alteration struct {
@@ -27,24 +28,48 @@ func (c *call) encodeResult(path journal.Path, value any, declared reflect.Type)
 	var altered *alteration
 	c.run.journal.unlocked(func() {
 		if text, err = journal.Marshal(value); err == nil {
-			altered = alterationOf(value, declared, text)
+			altered = alterationOf("result", value, declared, text)
 		}
 	})
+	if altered == nil {
+		return text, err
+	}
+	if err := c.tolerate(fmt.Sprintf("the result of step %q", path), altered); err != nil {
+		return nil, err
+	}
+	return text, nil
+}
+
+// tolerate warns of an alteration, if there is one, or returns an error if that is not enough.
+func (c *call) tolerate(subject string, altered *alteration) error {
 	switch {
 	case altered == nil:
-		return text, err
+		return nil
 	case altered.wrong || rules.Strict(&c.run.process):
-		return nil, errors.New(altered.what)
+		return errors.New(altered.what)
 	}
-	c.run.warn(journal.WarningValueChanged, fmt.Sprintf("the result of step %q changes when it is stored: %s", path, altered.what))
-	return text, nil
+	c.run.warn(journal.WarningValueChanged, fmt.Sprintf("%s changes when it is stored: %s", subject, altered.what))
+	return nil
+}
+
+// alterationOfInput assumes that the handler decodes into the type that input has. If it passes on its
+// own input, an UnmarshalJSON that converts a value would otherwise do so again.
+func alterationOfInput(input any) *alteration {
+	if input == nil {
+		return nil
+	}
+	text, err := journal.Marshal(input)
+	if err != nil {
+		return nil
+	}
+	return alterationOf("input", input, reflect.TypeOf(input), text)
 }
 
 // alterationOf returns nil if value, which was encoded as text, comes back as documented. It also does
 // so if text does not decode at all, which the step reports once the result is safe.
-func alterationOf(value any, declared reflect.Type, text registry.JSON) *alteration {
+func alterationOf(name string, value any, declared reflect.Type, text registry.JSON) *alteration {
 	defer func() { _ = recover() }() // likewise if its UnmarshalJSON panics
-	if at := badTextIn(value, text, "result"); at != "" {
+	if at := badTextIn(value, text, name); at != "" {
 		return &alteration{what: at + " is not valid UTF-8: use []byte for binary data"}
 	}
 	if declared.Kind() == reflect.Interface || !traitsOf(declared).mayAlter {
@@ -64,7 +89,7 @@ func alterationOf(value any, declared reflect.Type, text registry.JSON) *alterat
 	// A conversion that is applied twice keeps changing a number, unlike one that rounds or limits it.
 	_, third, err := roundTrip(declared, again)
 	return &alteration{
-		what:  "result" + at + " decodes to another value: make UnmarshalJSON undo MarshalJSON, and give each field and embedded type a JSON name of its own",
+		what:  name + at + " decodes to another value: make UnmarshalJSON undo MarshalJSON, and give each field and embedded type a JSON name of its own",
 		wrong: c.numberChanged && err == nil && !bytes.Equal(third, again),
 	}
 }

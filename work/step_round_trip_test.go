@@ -127,7 +127,7 @@ func TestRoundTrip_OfResults(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		altered := alterationOf(test.value, reflect.TypeOf(test.value), text)
+		altered := alterationOf("result", test.value, reflect.TypeOf(test.value), text)
 		if (altered != nil) != (test.at != "") || altered != nil && (!strings.HasPrefix(altered.what, test.at) || altered.wrong != test.wrong) {
 			t.Errorf("%#v: got %+v, want a change at %q, wrong: %t", test.value, altered, test.at, test.wrong)
 		}
