@@ -10,6 +10,8 @@ export class Journal {
   readonly inherited: wire.Call[];
   /** The steps and scopes around those paths, whether or not the replay has reached them. */
   readonly enclosing = new Set<string>();
+  /** The generated defaults that this run of the handler has recorded, which may not be stored yet. */
+  readonly defaults = new Map<string, unknown>();
   lastFailure: wire.Call | undefined;
 
   constructor(entries: wire.Call[]) {
