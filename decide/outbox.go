@@ -112,7 +112,7 @@ func (r *Registry) NeededSteps(ctx context.Context, name string, steps []registr
 		for _, step := range steps {
 			if mayBeRead(v, step) {
 				keys = append(keys, step.Key)
-				outcomes[step.Key] = v.Event(step.JobID, journal.ResultKey(journal.Path(step.Path)))
+				outcomes[step.Key] = v.Event(step.JobID, journal.ResultKey(journal.WithoutKeySuffix(step.Path)))
 			}
 		}
 	})

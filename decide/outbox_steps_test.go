@@ -107,6 +107,15 @@ func TestNeededSteps_NameWithASlashIsNoScope(t *testing.T) {
 	}
 }
 
+func TestNeededSteps_KeyWithTheNumberOfAQuestion(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat})
+	f.add("job", "pay", "", nil)
+	step := f.storedStep("job", "ok/send/mail\n4711")
+	f.wantNeeded("without a result", true, step)
+	f.record("job", resultOf("ok/send/mail"))
+	f.wantNeeded("with a result", false, step)
+}
+
 func TestNeededSteps_ChildWithDerivedKeys(t *testing.T) {
 	f := newFamily(t, fsm.RaiseFormat{Format: fsm.NewestFormat})
 	f.add("parent", "order", "", nil)

@@ -32,6 +32,9 @@ type Journal struct {
 	// enclosing has the steps and scopes around the first enclosed steps. Few jobs need it.
 	enclosing map[Path]bool
 	enclosed  int
+	// fingerprint covers the first fingerprinted steps. Only SQL steps need it.
+	fingerprint   uint64
+	fingerprinted int
 }
 
 // numbered is the nth signal, success or round of a name.

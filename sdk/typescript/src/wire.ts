@@ -91,6 +91,8 @@ export interface Call {
   child_kind?: string;
   number?: number;
   send_path?: string;
+  numbers_keys?: boolean;
+  fingerprint?: number;
   /** What a question was asked about. */
   payload?: unknown;
   winner?: string;
@@ -171,6 +173,8 @@ export interface Attempt extends JournalPage {
   handler_version?: number;
   strict?: boolean;
   key_id?: string;
+  cluster_id?: string;
+  fingerprint?: number;
   late_call?: LateCall;
   timeout_ms?: number;
   cleanup_ms?: number;
