@@ -69,6 +69,8 @@ class Journal:
     def __init__(self) -> None:
         self.calls: dict[str, Message] = {}
         self.latest_failure = ""
+        self.fingerprint = 0
+        """Combines those of the signals and answers that waits have taken. Spec 14.4."""
         self.parents: set[str] = set()
         """The steps and scopes that have recorded calls inside."""
         self._unreached: dict[str, None] = {}
@@ -82,6 +84,8 @@ class Journal:
     def merge(self, news: Message) -> None:
         path = news["path"]
         call = self.calls.setdefault(path, {})
+        if "fingerprint" not in call:
+            self.fingerprint ^= news.get("fingerprint", 0)
         call.update(news)
         # Any failure can have the code "interrupted", but only an interruption has no type.
         if "error" in news and "type" not in news:
@@ -95,6 +99,14 @@ class Journal:
     def has(self, scope: str, name: str) -> bool:
         """Reports whether a call is recorded. Its name need not be valid."""
         return _join(scope, _escape(str(name))) in self.calls
+
+    def key_path(self, step: str) -> str:
+        """Adds to a step's path the number of the question that it sends. Spec 9.3."""
+        scope = step
+        while scope := scope.rpartition("/")[0]:
+            if (call := self.calls.get(scope, {})).get("numbers_keys"):
+                return f"{step}\n{call['number']}"
+        return step
 
     def done(self, path: str) -> bool:
         return path in self.calls and bool(self.calls[path]["done"])

@@ -76,7 +76,7 @@ class AttemptState(ABC):
         self.tasks.add(task, frame)
 
     def idempotency_key(self, path: str) -> str:
-        job = self.lease.job
+        job, path = self.lease.job, self.journal.key_path(path)
         return idempotency_key(job.get("key_id") or self.lease.job_id, job["epoch"], path)
 
     def step_in_flight(self) -> bool:
