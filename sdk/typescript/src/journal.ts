@@ -13,6 +13,8 @@ export class Journal {
   /** The generated defaults that this run of the handler has recorded, which may not be stored yet. */
   readonly defaults = new Map<string, unknown>();
   lastFailure: wire.Call | undefined;
+  /** Combines those of the signals and answers that waits have taken. Spec 14.4. */
+  fingerprint = 0n;
 
   constructor(entries: wire.Call[]) {
     for (const entry of entries) this.merge(entry);
@@ -48,7 +50,17 @@ export class Journal {
     return code === "interrupted" && (outcome?.error?.code !== code || outcome.interrupted === true);
   }
 
+  /** Adds to a step's path the number of the question that it sends. Spec 9.3. */
+  keyPath(step: string): string {
+    for (const scope of scopesOf(step)) {
+      const call = this.get(scope);
+      if (call?.numbers_keys) return `${step}\n${call.number}`;
+    }
+    return step;
+  }
+
   merge(news: wire.Call): wire.Call {
+    if (news.fingerprint && !this.get(news.path)?.fingerprint) this.fingerprint ^= BigInt(news.fingerprint);
     // The error of a run that was retried is not part of a later outcome.
     const call = { ...this.#calls.get(news.path), ...news, error: news.error };
     if (news.error && news.type === undefined) call.interrupted = true;
