@@ -39,6 +39,7 @@ var postgresStepCases = map[string]func(postgresJob){
 	"deadlock_of_step_once":       stepOnceMeetsDeadlock,
 	"ignored_error":               stepIgnoresAbort,
 	"immediate_constraints":       stepChecksAllConstraints,
+	"tenant_settings":             stepChangesSettings,
 	"missing_tables":              stepLacksTables,
 }
 
@@ -237,6 +238,25 @@ func stepIgnoresAbort(j postgresJob) {
 
 func stepChecksAllConstraints(j postgresJob) {
 	stepEndsTransaction(sendAndFail("SET CONSTRAINTS ALL IMMEDIATE"), false)(j.stepJob)
+}
+
+// stepChangesSettings leaves a role and a search path that cannot reach the table. A deferred trigger checks
+// that the commit still has them.
+func stepChangesSettings(j postgresJob) {
+	const becomeTenant = `DO $$ BEGIN
+		CREATE TEMPORARY TABLE checked () ON COMMIT DROP;
+		CREATE OR REPLACE FUNCTION is_tenant() RETURNS trigger LANGUAGE plpgsql AS
+			'BEGIN ASSERT current_user = ''pg_monitor'' AND current_setting(''search_path'') = ''tenant''; RETURN NULL; END';
+		CREATE CONSTRAINT TRIGGER is_tenant AFTER INSERT ON checked INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION is_tenant();
+		INSERT INTO checked DEFAULT VALUES;
+		SET LOCAL search_path = tenant;
+		SET LOCAL ROLE pg_monitor;
+	END $$`
+	j.start(j.step(j.debitAnd(func(ctx context.Context, tx anyTx) (any, error) {
+		return "tenant", tx.exec(ctx, becomeTenant)
+	}), work.StepAttempts(1)))
+	j.completes("tenant")
+	j.wrote(1, 1)
 }
 
 func stepLacksTables(j postgresJob) {

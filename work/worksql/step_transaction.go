@@ -62,15 +62,15 @@ func (d *stepDatabase[Tx]) transact(ctx context.Context, run jobs.SQLRun) (*jobs
 		return nil, err
 	}
 	defer tx.rollback()
-	stored, err := lockRow(ctx, tx, run.Row)
+	stored, own, err := lockRow(ctx, tx, run.Row)
 	if stored != nil || err != nil {
 		return stored, err
 	}
 	d.current = handle
 	value, err := run.Body(ctx)
 	if err == nil {
-		err = storeResult(ctx, tx, run.Row, value)
-	} else if endedBeforeError(ctx, tx, run.Row, err) {
+		err = storeResult(ctx, tx, run.Row, own, value)
+	} else if endedBeforeError(ctx, tx, run.Row, own, err) {
 		err = endedByFunction(run.Row)
 	}
 	if err != nil {
@@ -94,7 +94,7 @@ func (d *stepDatabase[Tx]) Find(ctx context.Context, row registry.StoredStep) (*
 		return nil, err
 	}
 	defer tx.rollback()
-	stored, err := lockRow(ctx, tx, row)
+	stored, _, err := lockRow(ctx, tx, row)
 	if errors.Is(err, errNoStepTable) { // waiting does not help, and another search path may have a result
 		return nil, &jobs.Failure{Code: jobs.FailureDatabaseUnavailable, Message: journal.Truncate(err.Error())}
 	}
@@ -103,32 +103,47 @@ func (d *stepDatabase[Tx]) Find(ctx context.Context, row registry.StoredStep) (*
 
 var errNoStepTable = errors.New("the database has no tables for SQL steps: start `holdfast outbox run`, or apply `holdfast outbox schema`")
 
-// lockRow inserts the step's row, and returns nil. If the row exists, it returns its result.
-func lockRow(ctx context.Context, tx stepTx, row registry.StoredStep) (*jobs.StepResult, error) {
+// settings give access to the table on PostgreSQL. A multi-tenant function changes them.
+type settings struct{ role, searchPath string }
+
+const currentSettings = `current_setting('role') AS role, current_setting('search_path') AS search_path`
+
+// swap applies the settings until the transaction ends, and returns the previous ones.
+func (s settings) swap(ctx context.Context, tx stepTx) (previous settings, err error) {
+	const swap = `WITH previous AS MATERIALIZED (SELECT ` + currentSettings + `)
+		SELECT role, search_path, set_config('role', $1, true), set_config('search_path', $2, true) FROM previous`
+	err = tx.queryRow(ctx, swap, s.role, s.searchPath).Scan(&previous.role, &previous.searchPath, new(string), new(string))
+	return previous, err
+}
+
+// lockRow inserts the step's row, and returns nil. If the row exists, it returns its result. It also returns
+// the settings with which it has reached the table.
+func lockRow(ctx context.Context, tx stepTx, row registry.StoredStep) (*jobs.StepResult, settings, error) {
+	var own settings
 	var existed bool
 	var result, hints sql.NullString
 	var err error
 	if tx.dialect() == outbox.Postgres {
-		const begin = `SELECT existed, result, hints FROM holdfast_begin_step($1, $2, $3)`
-		err = tx.queryRow(ctx, begin, row.Key, row.JobID, row.Path).Scan(&existed, &result, &hints)
+		const begin = `SELECT existed, result, hints, ` + currentSettings + ` FROM holdfast_begin_step($1, $2, $3)`
+		err = tx.queryRow(ctx, begin, row.Key, row.JobID, row.Path).Scan(&existed, &result, &hints, &own.role, &own.searchPath)
 	} else if existed, err = insertSQLiteRow(ctx, tx, row); existed {
 		err = tx.queryRow(ctx, `SELECT result, hints FROM holdfast_steps WHERE key = ?`, row.Key).Scan(&result, &hints)
 	}
 	switch {
 	case lacksTables(err):
-		return nil, fmt.Errorf("%w: %w", errNoStepTable, err)
+		return nil, own, fmt.Errorf("%w: %w", errNoStepTable, err)
 	case err != nil:
-		return nil, fmt.Errorf("lock the step's row: %w", err)
+		return nil, own, fmt.Errorf("lock the step's row: %w", err)
 	case !existed:
-		return nil, nil
+		return nil, own, nil
 	case !result.Valid:
-		return nil, endedByFunction(row)
+		return nil, own, endedByFunction(row)
 	}
 	stored := &jobs.StepResult{Value: registry.JSON(result.String)}
 	if hints.Valid {
 		stored.Hints = registry.JSON(hints.String)
 	}
-	return stored, nil
+	return stored, own, nil
 }
 
 // insertSQLiteRow takes the database's write lock, even if the row exists.
@@ -154,10 +169,13 @@ var sqliteAborts = []string{"interrupted", "disk is full", "disk I/O error", "ou
 
 // endedBeforeError reports whether a function that has returned an error had ended its transaction. Its
 // writes after that have been committed, so a retry would repeat them.
-func endedBeforeError(ctx context.Context, tx stepTx, row registry.StoredStep, returned error) bool {
+func endedBeforeError(ctx context.Context, tx stepTx, row registry.StoredStep, own settings, returned error) bool {
 	if tx.dialect() == outbox.Postgres {
 		var owned int
-		err := tx.queryRow(ctx, `SELECT count(*) FROM holdfast_steps WHERE key = $1 AND `+postgresOwnsRow, row.Key).Scan(&owned)
+		_, err := own.swap(ctx, tx)
+		if err == nil {
+			err = tx.queryRow(ctx, `SELECT count(*) FROM holdfast_steps WHERE key = $1 AND `+postgresOwnsRow, row.Key).Scan(&owned)
+		}
 		return err == nil && owned == 0 || outbox.SQLState(returned) == stateInvalidTermination
 	}
 	if errors.Is(returned, context.Canceled) || errors.Is(returned, context.DeadlineExceeded) || mentions(returned, sqliteAborts...) {
@@ -168,16 +186,13 @@ func endedBeforeError(ctx context.Context, tx stepTx, row registry.StoredStep, r
 }
 
 // storeResult writes the result, but only in the transaction that has inserted the row.
-func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, value registry.JSON) error {
-	var err error
-	update := `UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND ` + postgresOwnsRow
-	if tx.dialect() == outbox.SQLite {
-		update = `UPDATE holdfast_steps SET result = ? WHERE key = ?`
-		_, err = tx.exec(ctx, sqliteRelease)
-	}
+func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, own settings, value registry.JSON) error {
 	var updated int64
-	if err == nil {
-		updated, err = tx.exec(ctx, update, string(value), row.Key)
+	var err error
+	if tx.dialect() == outbox.Postgres {
+		updated, err = updatePostgresRow(ctx, tx, row, own, value)
+	} else if _, err = tx.exec(ctx, sqliteRelease); err == nil {
+		updated, err = tx.exec(ctx, `UPDATE holdfast_steps SET result = ? WHERE key = ?`, string(value), row.Key)
 	}
 	switch {
 	case err == nil && updated == 1:
@@ -190,6 +205,24 @@ func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, value 
 		return fmt.Errorf("the step's function has ignored an error that aborted its transaction: return that error, or use a savepoint: %w", err)
 	}
 	return fmt.Errorf("store the step's result: %w", err)
+}
+
+// updatePostgresRow writes with the step's own settings, whatever the function has left behind.
+func updatePostgresRow(ctx context.Context, tx stepTx, row registry.StoredStep, own settings, value registry.JSON) (int64, error) {
+	left, err := own.swap(ctx, tx)
+	if err != nil {
+		return 0, err
+	}
+	updated, err := tx.exec(ctx, `UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND `+postgresOwnsRow, string(value), row.Key)
+	if err != nil || updated == 0 || left == own {
+		return updated, err
+	}
+	// The function's deferred triggers need its settings, and our trigger needs ours.
+	if _, err := tx.exec(ctx, `SET CONSTRAINTS holdfast_step_has_result IMMEDIATE`); err != nil {
+		return 0, err
+	}
+	_, err = left.swap(ctx, tx)
+	return updated, err
 }
 
 func endedByFunction(row registry.StoredStep) error {

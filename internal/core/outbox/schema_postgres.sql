@@ -28,6 +28,14 @@ BEGIN
     IF current_setting('synchronous_commit') = 'off' THEN
         PERFORM set_config('synchronous_commit', 'on', true);
     END IF;
+    -- A statement would otherwise keep the lock after its worker has closed the connection.
+    IF current_setting('client_connection_check_interval', true) = '0' THEN
+        BEGIN
+            PERFORM set_config('client_connection_check_interval', '1s', true);
+        EXCEPTION WHEN invalid_parameter_value THEN
+            NULL; -- The server's operating system does not support it.
+        END;
+    END IF;
     deadline := clock_timestamp() + patience + interval '10s';
     WHILE NOT pg_try_advisory_xact_lock(lock_id) LOOP
         IF clock_timestamp() > deadline THEN

@@ -221,3 +221,25 @@ def test_django_needs_a_transaction_of_its_own_database(app, kind, db):
     assert app.sync.get(job_id).state == "running"
     with pytest.raises(ClusterError, match="NotFound"):
         db.result(undone)
+
+
+@on("sqlite", "sqlite-session")
+def test_a_savepoint_that_would_commit_is_rejected(kind, db):
+    with db.bind.begin() as native, native.begin_nested(), native.begin_nested():
+        with pytest.raises(RuntimeError, match="has sent no BEGIN"):
+            db.database.submit(native, kind, None)
+        with pytest.raises(RuntimeError, match="has sent no BEGIN"):
+            db.database.signal(native, "job", "name")
+    with db.bind.begin() as native:
+        native.execute(sqlalchemy.text("BEGIN"))
+        with native.begin_nested():
+            undone = db.database.submit(native, kind, None)
+        native.rollback()
+    with pytest.raises(ClusterError, match="NotFound"):
+        db.result(undone)
+
+
+def test_the_test_relay_creates_its_sqlite_file(cluster, tmp_path):
+    path = tmp_path / "new.db"
+    with cluster.relay(f"sqlite:{path}"):
+        assert path.stat().st_size > 0

@@ -8,6 +8,7 @@ import threading
 from datetime import datetime
 from zoneinfo import ZoneInfo
 
+import anyio
 import pytest
 import sqlalchemy
 from databases import ALL, on
@@ -35,6 +36,7 @@ from holdfast_sdk import (
     _step_rows,
 )
 from holdfast_sdk._advance import Advancer
+from holdfast_sdk._attempt import Attempt
 from holdfast_sdk._transport import Transport
 
 AT_ONCE = Backoff(first=0.001)
@@ -534,6 +536,72 @@ def test_a_run_that_outlives_its_timeout_does_not_commit(app, kind, db, result):
     with pytest.raises(JobFailedError, match="step_timeout"):
         result(job)
     assert db.booked() == []
+
+
+@on("psycopg", "asyncpg", "django")
+def test_a_timeout_stops_a_running_statement(app, kind, db, result):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        await db.step(
+            run, "sleep", lambda tx: tx.execute("SELECT pg_sleep(600)"), timeout=0.2, attempts=1
+        )
+
+    with pytest.raises(JobFailedError, match="step_timeout"):
+        result(job)
+
+
+@pytest.mark.parametrize(("own", "applied"), [("0", "1min"), ("1h", "1min"), ("50s", "50s")])
+def test_a_shorter_statement_timeout_is_retained(app, kind, open_db, result, own, applied):
+    db = open_db("psycopg", connect_args={"options": f"-c statement_timeout={own}"})
+
+    def show(tx):
+        return tx.execute("SHOW statement_timeout").scalar()
+
+    job = app.job(kind, version=1)(lambda run, _: db.step(run, "show", show, timeout=60))
+    assert result(job) == applied
+
+
+@on("psycopg-session", "asyncpg", "django")
+def test_the_function_may_change_the_role_and_the_search_path(app, kind, db, result):
+    def as_tenant(tx):
+        tx.book(5)
+        tx.execute("SET LOCAL search_path = tenant")
+        tx.execute("SET LOCAL ROLE pg_monitor")
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        await db.step(run, "debit", as_tenant, attempts=1)
+
+    result(job)
+    assert db.booked() == [5]
+
+
+@on("psycopg", "asyncpg")
+def test_anyio_cancels_a_step_only_once(app, kind, db, result, monkeypatch, effects):
+    note_canceled = Attempt.note_canceled
+
+    def count(attempt, call):
+        effects.append("canceled")
+        note_canceled(attempt, call)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        loop = asyncio.get_running_loop()
+
+        def debit(tx):
+            tx.book(5)
+            loop.call_soon_threadsafe(scope.cancel)
+            while not effects:
+                tx.execute("SELECT pg_sleep(0.01)")
+
+        with anyio.CancelScope() as scope:
+            await db.step(run, "debit", debit)
+        return scope.cancelled_caught
+
+    monkeypatch.setattr(Attempt, "note_canceled", count)
+    assert result(job) is True
+    assert db.booked() == []
+    assert len(effects) == 2  # for the function, and for the look
 
 
 def test_the_look_waits_for_a_commit_in_flight(app, kind, db, start):

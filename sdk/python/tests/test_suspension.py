@@ -5,8 +5,10 @@ import contextlib
 import dataclasses
 import itertools
 import json
+import sys
 import threading
 
+import anyio
 import pytest
 from support import error, eventually, forever, pass_time, proxy, running
 
@@ -371,3 +373,31 @@ def test_a_suspension_that_comes_with_a_record_of_a_step_is_undone(app, kind, re
         return value
 
     assert result(job) == 5
+
+
+@contextlib.asynccontextmanager
+async def anyio_timeout(seconds):
+    with anyio.fail_after(seconds):
+        yield
+
+
+@contextlib.asynccontextmanager
+async def wrapped_timeout(seconds):
+    async with contextlib.AsyncExitStack() as stack:
+        await stack.enter_async_context(asyncio.timeout(seconds))
+        yield
+
+
+ASYNCIO_TIMEOUTS = [asyncio.timeout, wrapped_timeout] if sys.version_info >= (3, 11) else []
+
+
+@pytest.mark.parametrize("timeout", [anyio_timeout, *ASYNCIO_TIMEOUTS])
+def test_a_native_timeout_around_a_wait_wakes_the_job(app, kind, result, timeout):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        with contextlib.suppress(TimeoutError):
+            async with timeout(0.3):
+                await run.wait_for("never", int)
+        return await run.step("escalate", lambda: "escalated")
+
+    assert result(job) == "escalated"

@@ -14,7 +14,17 @@ import { isTransient } from "./transport.js";
 import type * as wire from "./wire.js";
 
 const currentXid = "pg_current_xact_id()::text";
-const beginStep = `SELECT existed, result, ${currentXid} AS xid FROM holdfast_begin_step($1, $2, $3)`;
+const currentSettings = "current_setting('role') AS role, current_setting('search_path') AS search_path";
+// All columns are text, because an application may have replaced the driver's type parsers.
+const beginStep = `SELECT existed::text, result, ${currentXid} AS xid, ${currentSettings}
+  FROM holdfast_begin_step($1, $2, $3)`;
+const swapSettings = `WITH previous AS MATERIALIZED (SELECT ${currentSettings})
+  SELECT role, search_path, set_config('role', $1, true) AS new_role, set_config('search_path', $2, true) AS new_path
+  FROM previous`;
+const checkResult = "SET CONSTRAINTS holdfast_step_has_result IMMEDIATE";
+// It retains a shorter timeout of the application.
+const limitStatements = `SELECT set_config('statement_timeout', ms, true) FROM (SELECT $1::text AS ms) AS step
+  WHERE current_setting('statement_timeout')::interval NOT BETWEEN '1ms' AND (ms || 'ms')::interval`;
 // It matches no row in another transaction than the one that began the step.
 const storeResult = `WITH stored AS (
   UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND ${currentXid} = $3 RETURNING 1
@@ -27,16 +37,25 @@ const fenceTimeoutMs = 2000;
 /** It outlasts the wait for a paused worker's lock, and ends that for a database that does not respond. */
 const findTimeoutMs = 60_000;
 const maxTransactions = 20;
+const maxStatementMs = 2 ** 31 - 1;
 /** A serialization failure, a deadlock, and Prisma's code for both. */
 const conflictStates = ["40001", "40P01", "P2034"];
 const inFailedTransaction = "25P02";
 const committedWithoutResult = "2D000";
+
+/** What gives access to the table. A multi-tenant function changes it. */
+interface Settings {
+  readonly role: string;
+  readonly search_path: string;
+}
 
 /** The transaction that holds the lock of a step's row. `xid` is its ID. */
 interface Locked {
   readonly tx: unknown;
   readonly query: Query;
   readonly xid: string;
+  /** Those with which the row was locked. */
+  readonly settings: Settings;
 }
 
 /** No node has responded, or the lease has expired and can still be renewed. The step waits outside of a transaction. */
@@ -62,10 +81,17 @@ export class SqlStep {
   }
 
   /** Returns the stored result, or else commits that of `produce`. After an error, only `find` knows the outcome. */
-  async run(signal: AbortSignal, once: boolean, produce: (tx: unknown) => Promise<Encoded>): Promise<Encoded> {
+  async run(
+    signal: AbortSignal,
+    { once, timeoutMs = 0 }: { once: boolean; timeoutMs: number | undefined },
+    produce: (tx: unknown) => Promise<Encoded>,
+  ): Promise<Encoded> {
     this.uncommitted = false;
     let called = false;
     const write = async (locked: Locked) => {
+      // Only the server can stop a statement of a driver whose connection the SDK cannot close.
+      if (timeoutMs > 0 && timeoutMs <= maxStatementMs)
+        await locked.query(limitStatements, [String(Math.ceil(timeoutMs))]);
       await this.#confirmLease(signal);
       called = true;
       const result = await produce(locked.tx).catch((error: unknown) => this.#rethrow(locked, error));
@@ -128,11 +154,11 @@ export class SqlStep {
     const last: { writing?: true; outcome?: { result?: Encoded; written?: true } | { error: unknown } } = {};
     const body = async (tx: unknown, query: Query) => {
       try {
-        const { result, xid } = await this.#lock(query);
+        const { result, xid, settings } = await this.#lock(query);
         signal.throwIfAborted();
         if (write && !result) {
           last.writing = true;
-          last.outcome = { result: await write({ tx, query, xid }), written: true };
+          last.outcome = { result: await write({ tx, query, xid, settings }), written: true };
           return;
         }
         last.outcome = { result };
@@ -161,8 +187,8 @@ export class SqlStep {
     return this.#invalid("has a database function that did not await its body: return the transaction's promise");
   }
 
-  async #lock(query: Query): Promise<{ result?: Encoded; xid: string }> {
-    type Row = { existed: boolean; result: string | null; xid: string };
+  async #lock(query: Query): Promise<{ result?: Encoded; xid: string; settings: Settings }> {
+    type Row = Settings & { existed: string; result: string | null; xid: string };
     const values = [this.#key, this.#attempt.job.lease.job_id, this.#path];
     const [row] = await select<Row>(query, beginStep, values).catch((error: unknown) =>
       hasState(error, committedWithoutResult) ? this.#leftTransaction() : explainMissingSchema(error),
@@ -171,9 +197,9 @@ export class SqlStep {
     // The commit has only released a savepoint, so the writes can still be rolled back.
     if (row.xid === this.#lastXid) return this.#invalid("runs inside another transaction: give it one of its own");
     this.#lastXid = row.xid;
-    if (!row.existed) return { xid: row.xid };
+    if (row.existed === "false") return { xid: row.xid, settings: row };
     if (row.result === null) return this.#leftTransaction();
-    return { result: new Encoded(row.result), xid: row.xid };
+    return { result: new Encoded(row.result), xid: row.xid, settings: row };
   }
 
   /** A successor may have recorded an outcome, and the relay may have deleted the row since. */
@@ -206,7 +232,7 @@ export class SqlStep {
     throw error;
   }
 
-  async #store({ query, xid }: Locked, result: Encoded): Promise<void> {
+  async #store({ query, xid, settings }: Locked, result: Encoded): Promise<void> {
     // Once committed, a result that the journal rejects would fail every replay. Its entry adds a level.
     const bytes = Buffer.byteLength(result.text);
     const fault =
@@ -214,13 +240,13 @@ export class SqlStep {
         ? `has ${bytes} bytes, over the limit of ${maxResultBytes}: return the key of a row instead`
         : unstorable(result, maxDepth - 1);
     if (fault) this.#attempt.fail("output_refused", `the result of SQL step "${displayPath(this.#path)}" ${fault}`);
-    const stored = await select(query, storeResult, [result.text, this.#key, xid]).catch((cause: unknown) => {
-      if (!hasState(cause, inFailedTransaction)) throw cause;
-      throw new Error("the function returned after a query had failed: rethrow that error, or use a savepoint", {
-        cause,
-      });
-    });
+    const left = await swap(query, settings).catch(explainAborted);
+    const stored = await select(query, storeResult, [result.text, this.#key, xid]).catch(explainAborted);
     if (stored.length === 0) this.#leftTransaction();
+    if (!left || (left.role === settings.role && left.search_path === settings.search_path)) return;
+    // The function's deferred triggers need its settings, and our trigger needs ours.
+    await query(checkResult, []);
+    await swap(query, left);
   }
 
   #leftTransaction(): never {
@@ -230,6 +256,17 @@ export class SqlStep {
   #invalid(problem: string): never {
     return this.#attempt.fail("invalid_step", `SQL step "${displayPath(this.#path)}" ${problem}`);
   }
+}
+
+/** Applies settings until the transaction ends, and returns the previous ones. */
+async function swap(query: Query, { role, search_path }: Settings): Promise<Settings | undefined> {
+  const [previous] = await select<Settings>(query, swapSettings, [role, search_path]);
+  return previous;
+}
+
+function explainAborted(cause: unknown): never {
+  if (!hasState(cause, inFailedTransaction)) throw cause;
+  throw new Error("the function returned after a query had failed: rethrow that error, or use a savepoint", { cause });
 }
 
 async function withDeadline<T>(outer: AbortSignal, ms: number, body: (signal: AbortSignal) => Promise<T>): Promise<T> {

@@ -333,7 +333,8 @@ async function callFunction(
     if (frame.meter) frame.meter.started = true;
     frame.order.lastEventAt = performance.now();
     frame.transactional = sql !== undefined;
-    return { result: await (sql ? contexts.run(context, () => sql.run(signal, once, produce)) : produce()) };
+    const limits = { once, timeoutMs };
+    return { result: await (sql ? contexts.run(context, () => sql.run(signal, limits, produce)) : produce()) };
   } catch (error) {
     if (error instanceof Parked) throw error;
     return { error, timedOut: signal.aborted };

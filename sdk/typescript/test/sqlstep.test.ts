@@ -129,6 +129,24 @@ for (const driver of ["pool", "adapter"]) {
     assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["step_timeout", 0]);
   });
 
+  test(`SQL step, ${driver}: a timeout stops a running statement`, async (t) => {
+    const db = open(t);
+    const handler = (run: Run) =>
+      run.sqlStep("write", db, (tx) => tx.query("SELECT pg_sleep(600)"), { timeoutMs: 200, attempts: 1 });
+    assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["step_timeout", 0]);
+  });
+
+  test(`SQL step, ${driver}: the function may change the role and the search path`, async (t) => {
+    const db = open(t);
+    const asTenant = async (tx: Tx, run: Run) => {
+      await write(tx, run);
+      await tx.query("SET LOCAL search_path = tenant; SET LOCAL ROLE pg_monitor");
+      return "tenant";
+    };
+    const handler = (run: Run) => run.sqlStep("write", db, (tx) => asTenant(tx, run), { attempts: 1 });
+    assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["tenant", 1]);
+  });
+
   const nested = (depth: number): unknown => (depth === 0 ? 0 : [nested(depth - 1)]);
   const endings: Record<string, [(tx: Tx, run: Run) => unknown, code?: string]> = {
     "a step inside": [(_tx, run) => run.step("inner", () => 1).catch(() => 1), "invalid_step"],
@@ -157,6 +175,21 @@ for (const driver of ["pool", "adapter"]) {
     }
   });
 }
+
+test("SQL step: the timeout of an outer step stops a running statement", async (t) => {
+  const pool = poolFor(t, postgres);
+  const handler = (run: Run) => {
+    const inner = () => run.sqlStep("write", pool, (tx) => tx.query("SELECT pg_sleep(600)"));
+    return run.step("outer", inner, { timeoutMs: 300, attempts: 1 });
+  };
+  assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["step_timeout", 0]);
+});
+
+test("SQL step: a pool may have its own type parsers", async (t) => {
+  const pool = poolFor(t, postgres, { types: { getTypeParser: () => (text: string) => text } });
+  const handler = (run: Run) => run.sqlStep("write", pool, (tx) => write(tx, run));
+  assert.deepEqual(await outcome(new Fixture(t, [node()]), handler), ["written", 1]);
+});
 
 test("SQL step: a result that its schema rejects is rolled back", async (t) => {
   const pool = poolFor(t, postgres);

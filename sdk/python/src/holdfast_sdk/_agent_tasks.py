@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 
 from ._attempt import attempt_of
 from ._frames import Frame, Position
+from ._tasks import anyio_shield
 
 T = TypeVar("T")
 
@@ -46,9 +47,10 @@ async def run_on(
     canceled = None
     while not done.done():
         try:
-            await asyncio.wait([done])
+            with anyio_shield(canceled is not None):
+                await asyncio.wait([done])
         except asyncio.CancelledError as error:
-            if not canceled:  # AnyIO repeats it in every iteration of the loop
+            if not canceled:
                 loop.call_soon_threadsafe(cancel)
             canceled = error
     value = task.result()

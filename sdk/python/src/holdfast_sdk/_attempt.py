@@ -38,7 +38,7 @@ from ._signals import broke_pool
 from ._slots import Slots
 from ._state import RELEASE, RESTART, AttemptState
 from ._suspension import Suspension
-from ._tasks import start_untracked
+from ._tasks import anyio_shield, start_untracked
 from ._threads import in_thread
 from ._tracebacks import traceback_of
 from ._transfers import Receipts, Transfers
@@ -268,7 +268,8 @@ class Attempt(AttemptState):
             frame.joined = joined = self.loop.create_future()
             self.tasks.joins.add(joined)
             try:
-                await joined
+                with anyio_shield(canceled is not None):
+                    await joined
             except asyncio.CancelledError as error:
                 canceled = error.with_traceback(None)  # which would be a cycle
                 spared = frame.call and self.restarts.spares(frame.call)
@@ -414,7 +415,7 @@ class Attempt(AttemptState):
         It ignores timeouts for the same reason.
         """
         while self.draining:
-            with suppress(asyncio.CancelledError):
+            with suppress(asyncio.CancelledError), anyio_shield():
                 await self._drained.wait()
 
     def _is_disturbed(self, frame: Frame) -> bool:

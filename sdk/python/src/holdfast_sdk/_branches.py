@@ -9,7 +9,10 @@ from __future__ import annotations
 import asyncio
 import gc
 import inspect
+import math
+import sys
 from collections.abc import Iterable, Iterator
+from contextlib import AsyncExitStack
 from itertools import pairwise
 from types import FrameType, MethodType
 from typing import Any, NamedTuple, TypeAlias
@@ -18,6 +21,9 @@ from weakref import WeakKeyDictionary, WeakSet
 from ._io import now
 
 Task: TypeAlias = "asyncio.Task[Any]"
+
+ANYIO = "anyio._backends._asyncio"
+"""The module that AnyIO imports when it is first used on asyncio."""
 
 _TIMEOUT = getattr(asyncio, "Timeout", None)  # Python 3.10 has none
 
@@ -63,7 +69,7 @@ class Branches:
     def timeouts_around(self, branch: Task | None) -> Iterator[float]:
         """Yields the loop times at which a task, or one that led to it, times out."""
         for task in self._lineage(branch):
-            yield from _timeouts_of(task)
+            yield from timeouts_of(task)
 
     def creators(self, task: Task | None) -> list[Task]:
         return list(self._lineage(task))[1:]
@@ -173,23 +179,47 @@ def waiting_frame(task: Task) -> FrameType | None:
             return frame
 
 
-def _timeouts_of(task: Task) -> Iterator[float]:
-    """Yields the loop times at which `asyncio.timeout` or `wait_for` will interrupt a task.
-
-    asyncio has no API for that. An open `async with` is on the stack of its coroutine, which only
-    the garbage collector can list.
-    """
+def timeouts_of(task: Task) -> Iterator[float]:
+    """Yields the loop times at which asyncio or AnyIO will time a task out. Neither has an API."""
+    yield from _anyio_deadlines(task)
     coroutine: Any = task.get_coro()
     coroutine = getattr(coroutine, "_coroutine", coroutine)  # that of a `Guarded`
     while frame := getattr(coroutine, "cr_frame", None):
         in_wait_for = frame.f_code.co_name == "wait_for"  # it has its own timer before Python 3.12
         if in_wait_for and (timer := frame.f_locals.get("timeout_handle")):
             yield timer.when()
-        for value in gc.get_referents(coroutine):
-            manager: Any = value.__self__ if type(value) is MethodType else value
+        for manager in _context_managers(coroutine):
             if type(manager) is _TIMEOUT and getattr(manager, "_timeout_handler", None):
                 yield manager.when()
         coroutine = coroutine.cr_await
+
+
+def _context_managers(coroutine: object) -> Iterator[Any]:
+    """Yields a coroutine's open context managers, among other values, and those that they wrap.
+
+    An open `async with` is on the stack of its coroutine, which only the garbage collector lists.
+    """
+    values, seen = gc.get_referents(coroutine), set()
+    while values:
+        value = values.pop()
+        manager: Any = value.__self__ if type(value) is MethodType else value
+        if id(manager) in seen:
+            continue
+        seen.add(id(manager))
+        yield manager
+        if type(manager) is AsyncExitStack:
+            values += (callback for _, callback in getattr(manager, "_exit_callbacks", ()))
+        elif type(manager).__name__ == "_AsyncGeneratorContextManager":
+            values += gc.get_referents(getattr(manager, "gen", None))
+
+
+def _anyio_deadlines(task: Task) -> Iterator[float]:
+    states = getattr(sys.modules.get(ANYIO), "_task_states", {})
+    scope = getattr(states.get(task), "cancel_scope", None)
+    while scope is not None:
+        if scope.deadline < math.inf and not scope.cancel_called:
+            yield scope.deadline
+        scope = None if scope.shield else getattr(scope, "_parent_scope", None)
 
 
 def _callbacks_of(task: Task) -> set[str]:

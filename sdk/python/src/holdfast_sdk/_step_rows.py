@@ -2,8 +2,10 @@
 
 import asyncio
 import functools
+import math
 from collections.abc import Callable
 from contextlib import suppress
+from typing import NamedTuple
 
 from . import _sql
 from ._attempt import Attempt
@@ -17,15 +19,27 @@ from ._sql import Backend, MisuseError, NoTablesError, Transaction
 from ._tasks import start_untracked
 from ._threads import in_thread
 from ._transport import TRANSIENT, backoffs
-from ._values import Message, dumps, loads
+from ._values import Duration, Message, dumps, loads, seconds
 
 _MAX_TRANSACTIONS = 20
 # It outlasts the 30 seconds for which a paused worker can hold the lock.
 _LOOK_SECONDS = 45.0
 _CHECK_SECONDS = 0.1
 _FENCE_SECONDS = 2
+_MAX_STATEMENT_MS = 2**31 - 1
 
-_BEGIN = "SELECT existed, result, hints FROM holdfast_begin_step(:key, :job_id, :path)"
+_SETTINGS = "current_setting('role') AS role, current_setting('search_path') AS search_path"
+_BEGIN = (
+    f"SELECT existed, result, hints, {_SETTINGS} FROM holdfast_begin_step(:key, :job_id, :path)"
+)
+_SWAP_SETTINGS = f"""WITH previous AS MATERIALIZED (SELECT {_SETTINGS})
+SELECT role, search_path, set_config('role', :role, true),
+set_config('search_path', :search_path, true) FROM previous"""
+_CHECK_RESULT = "SET CONSTRAINTS holdfast_step_has_result IMMEDIATE"
+# It retains a shorter timeout of the application.
+_LIMIT_STATEMENTS = """SELECT set_config('statement_timeout', :ms, true) WHERE
+CAST(current_setting('statement_timeout') AS interval)
+NOT BETWEEN '1ms' AND CAST(:ms || 'ms' AS interval)"""
 _INSERT = """INSERT INTO holdfast_steps (key, job_id, path) VALUES (:key, :job_id, :path)
 ON CONFLICT DO NOTHING"""
 _SELECT = "SELECT true, result, hints FROM holdfast_steps WHERE key = :key"
@@ -35,11 +49,32 @@ _SAME_TRANSACTION = " AND xmin = CAST(pg_current_xact_id() AS xid)"
 _SAVEPOINT = "SAVEPOINT holdfast_step"
 
 
+class _Settings(NamedTuple):
+    """What gives access to the table on PostgreSQL. A multi-tenant function changes it."""
+
+    role: str
+    search_path: str
+
+    def swap(self, transaction: Transaction) -> "_Settings":
+        """Applies them until the transaction ends, and returns the previous ones."""
+        [(role, search_path, *_)] = transaction.execute(_SWAP_SETTINGS, self._asdict())
+        return _Settings(role, search_path)
+
+
+class _Lock(NamedTuple):
+    stored: Message | None
+    settings: _Settings | None
+    """Those with which the row was locked. SQLite has none."""
+
+
 class StepRow:
     """The row of one step. A result is given as the fields of its JobRecord."""
 
-    def __init__(self, attempt: Attempt, path: str, backend: Backend) -> None:
+    def __init__(
+        self, attempt: Attempt, path: str, backend: Backend, timeout: Duration | None
+    ) -> None:
         self._attempt, self._path, self._backend = attempt, path, backend
+        self._timeout = timeout
         self._key = attempt.idempotency_key(path)
 
     def wrap(
@@ -71,11 +106,13 @@ class StepRow:
             called = False
             try:
                 with self._backend.begin() as transaction:
-                    if stored := self._lock(transaction):
+                    stored, settings = self._lock(transaction)
+                    if stored:
                         return stored
+                    self._limit_statements(transaction)
                     if self._confirm_lease(where):
                         called = True
-                        return self._call_and_commit(where, transaction, call)
+                        return self._call_and_commit(where, transaction, settings, call)
             except Exception as error:
                 if isinstance(error, MisuseError) or _sql.is_early_commit(error):
                     self._attempt.abort(where, "invalid_step", f"step {self._path!r}: {error}")
@@ -91,16 +128,28 @@ class StepRow:
             while not self._confirm_lease(where):
                 pass
 
+    def _limit_statements(self, transaction: Transaction) -> None:
+        """Only the server can stop a statement for which a thread is waiting."""
+        if self._timeout is None or transaction.is_sqlite:
+            return
+        ms = seconds(self._timeout) * 1000
+        if 0 < ms <= _MAX_STATEMENT_MS:
+            transaction.execute(_LIMIT_STATEMENTS, {"ms": str(math.ceil(ms))})
+
     def _call_and_commit(
-        self, where: Position, transaction: Transaction, call: Callable[[Transaction], Message]
+        self,
+        where: Position,
+        transaction: Transaction,
+        settings: _Settings | None,
+        call: Callable[[Transaction], Message],
     ) -> Message:
         try:
             fields = call(transaction)
         except Exception as error:
-            if not _sql.is_from_sqlite(error) and self._was_rolled_back(transaction):
+            if not _sql.is_from_sqlite(error) and self._was_rolled_back(transaction, settings):
                 raise _sql.ended_by_function() from error
             raise
-        self._store(transaction, fields)
+        self._store(transaction, settings, fields)
         self._check_awaited(where)
         try:
             transaction.commit()
@@ -109,24 +158,30 @@ class StepRow:
             raise RuntimeError(f"a hook has failed after the commit: {error}") from error
         return fields
 
-    def _was_rolled_back(self, transaction: Transaction) -> bool:
+    def _was_rolled_back(self, transaction: Transaction, settings: _Settings | None) -> bool:
         """After a ROLLBACK statement, some drivers commit each write. A retry would repeat it."""
         with suppress(Exception):  # the transaction is aborted, or its connection is lost
-            return transaction.is_active and not transaction.execute(_SELECT, {"key": self._key})
+            if not transaction.is_active:
+                return False
+            if settings:
+                settings.swap(transaction)
+            return not transaction.execute(_SELECT, {"key": self._key})
         return False
 
-    def _lock(self, transaction: Transaction) -> Message | None:
+    def _lock(self, transaction: Transaction) -> _Lock:
         """Locks the row until the transaction ends, and returns the result that it has."""
         row = {"key": self._key, "job_id": self._attempt.lease.job_id, "path": self._path}
+        settings = None
         if not transaction.is_sqlite:
-            [(existed, result, hints)] = _sql.execute(transaction.execute, _BEGIN, row)
+            [(existed, result, hints, *current)] = _sql.execute(transaction.execute, _BEGIN, row)
+            settings = _Settings(*current)
         elif _sql.execute(transaction.execute, _INSERT, row):
             transaction.execute(_SAVEPOINT, {})
-            return None
+            return _Lock(None, None)
         else:
             [(existed, result, hints)] = transaction.execute(_SELECT, {"key": self._key})
         if not existed:
-            return None
+            return _Lock(None, settings)
         if result is None:
             raise MisuseError(
                 "its function has committed without a result: check what it has written, and then"
@@ -135,7 +190,7 @@ class StepRow:
         fields = {"result": loads(result.encode())}
         if hints and self._attempt.traced:
             fields["hints"] = loads(hints.encode())
-        return fields
+        return _Lock(fields, settings)
 
     def _confirm_lease(self, where: Position) -> bool:
         """Returns False if the cluster is unavailable, and raises if the run must not proceed.
@@ -178,19 +233,24 @@ class StepRow:
             self._attempt.abort(where, "output_refused", message)
         return fields
 
-    def _store(self, transaction: Transaction, fields: Message) -> None:
-        statement = _STORE
-        if transaction.is_sqlite:
+    def _store(self, transaction: Transaction, settings: _Settings | None, fields: Message) -> None:
+        statement, left = _STORE, None
+        if settings is None:
             try:
                 transaction.execute(f"RELEASE {_SAVEPOINT}", {})
             except Exception as error:
                 raise _sql.ended_by_function() from error
         else:
             statement += _SAME_TRANSACTION
+            left = settings.swap(transaction)
         hints = dumps(fields["hints"]).decode() if "hints" in fields else None
         row = {"key": self._key, "result": dumps(fields["result"]).decode(), "hints": hints}
         if not transaction.execute(statement, row):
             raise _sql.ended_by_function()
+        # The function's deferred triggers and hooks need its settings, and our trigger needs ours.
+        if left and left != settings:
+            transaction.execute(_CHECK_RESULT, {})
+            left.swap(transaction)
 
     async def look(self, where: Position) -> Message | None:
         """Waits for any run that may still commit, and returns the stored result if there is one.
@@ -238,4 +298,4 @@ class StepRow:
 
     def _read(self) -> Message | None:
         with self._backend.begin() as transaction:
-            return self._lock(transaction)
+            return self._lock(transaction).stored

@@ -25,6 +25,7 @@ from ._sql import Backend
 from ._state import RELEASE
 from ._step_rows import StepRow
 from ._suspension import Waiter
+from ._tasks import anyio_shield
 from ._values import (
     Duration,
     Message,
@@ -98,7 +99,8 @@ async def step(
             call.marks |= step_details(attempt.recording, options, args)
         body = _Body(function, args, success, shape_for(returns))
         if backend and not attempt.transport.checking:
-            await _complete_sql(call, StepRow(attempt, path, backend), body, options, needs)
+            row = StepRow(attempt, path, backend, options.get("timeout"))
+            await _complete_sql(call, row, body, options, needs)
         else:
             await call.begin()
             await _complete(call, path, body, options, needs)
@@ -129,7 +131,7 @@ async def _settle_interruption(call: Call, row: StepRow) -> None:
     while not call.recordable:
         if attempt.halted:
             return
-        with suppress(asyncio.CancelledError):  # the caller is about to raise one
+        with suppress(asyncio.CancelledError), anyio_shield():  # the caller is about to raise one
             await attempt.advancer.flush()
             if attempt.halted or attempt.released or not attempt.lease.trusted():
                 return
@@ -219,7 +221,8 @@ async def _acquire(call: Call, meter: Meter) -> asyncio.CancelledError | None:
     while not meter.granted and not attempt.journal.done(path):
         attempt.check(position())
         try:
-            await attempt.advancer.wait(Waiter(position(), [{"path": path}], meter=meter))
+            with anyio_shield(canceled is not None):
+                await attempt.advancer.wait(Waiter(position(), [{"path": path}], meter=meter))
         except asyncio.CancelledError as error:
             if attempt.cancel_reason is None or not _may_clean_up(call, path):
                 raise

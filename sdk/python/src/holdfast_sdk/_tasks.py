@@ -9,11 +9,11 @@ import inspect
 import sys
 import threading
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from types import FrameType
 from typing import Any
 
-from ._branches import Branches, innermost_frame, waiting_frame
+from ._branches import ANYIO, Branches, innermost_frame, timeouts_of, waiting_frame
 from ._exits import Guarded
 from ._frames import Frame, position
 from ._unread import task_class
@@ -26,7 +26,7 @@ _SETTLE_ITERATIONS = 10
 _JOINS = {
     "asyncio.tasks": ("_wait", "wait_for"),
     "asyncio.taskgroups": ("__aexit__", "_aexit"),
-    "anyio._backends._asyncio": ("__aexit__",),
+    ANYIO: ("__aexit__",),
 }
 _SHIELD_CALLBACK = "shield.<locals>._outer_done_callback"
 
@@ -76,7 +76,10 @@ class Tasks:
 
     def proven_idle(self) -> bool:
         """Unlike `seem_idle`, it allows for timeouts, and for what the handler has not started."""
-        return self._all_idle(proof=True) and not self._has_new_threads()
+        if not self._all_idle(proof=True) or self._has_new_threads():
+            return False
+        tasks = (task for task, frame in self._frames.items() if not frame.finished)
+        return not any(any(timeouts_of(task)) for task in tasks)
 
     def all_blocked(self) -> bool:
         """Reports whether each task is idle, or waits for an event, lock or queue with no timeout.
@@ -204,6 +207,18 @@ if sys.version_info >= (3, 12):
     _eager_factory: Any = asyncio.create_eager_task_factory(
         lambda coro, *, loop, **options: _TaskFactory(None)(loop, coro, **options)
     )
+
+
+def anyio_shield(condition: bool = True) -> AbstractContextManager[object]:
+    """Surrounds an await with which a task that has been canceled finishes its work.
+
+    asyncio cancels a task once, but AnyIO does so again at every await in a canceled scope. A loop
+    that retries the await would spin. The cancellations of asyncio still pass.
+    """
+    if not condition or ANYIO not in sys.modules:
+        return nullcontext()
+    scope: AbstractContextManager[object] = sys.modules["anyio"].CancelScope(shield=True)
+    return scope
 
 
 def start_untracked(coroutine: Any) -> "asyncio.Task[Any]":

@@ -238,6 +238,20 @@ def _autocommit_error() -> MisuseError:
     return MisuseError("the connection is in AUTOCOMMIT mode: use one that has transactions")
 
 
+_SAVEPOINT_COMMITS = "holdfast.savepoint_commits"
+
+
+@event.listens_for(Engine, "savepoint")
+def _note_savepoint(connection: Connection, _: object) -> None:
+    """SQLite commits on the release of a savepoint that no BEGIN has preceded.
+
+    Python's driver sends BEGIN only before a write, and afterwards nothing tells the two apart.
+    """
+    if connection.dialect.name == "sqlite" and not connection.in_nested_transaction():
+        driver = connection.connection.driver_connection
+        connection.info[_SAVEPOINT_COMMITS] = not getattr(driver, "in_transaction", True)
+
+
 def _writer(transaction: Connection | Session | scoped_session[Session]) -> _Executor:
     if isinstance(transaction, Session | scoped_session):
         transaction = transaction.connection()
@@ -250,6 +264,12 @@ def _writer(transaction: Connection | Session | scoped_session[Session]) -> _Exe
     driver = writer.driver
     if writer.is_sqlite and driver.isolation_level is None and not driver.in_transaction:
         raise _autocommit_error()
+    if transaction.in_nested_transaction() and transaction.info.get(_SAVEPOINT_COMMITS):
+        raise MisuseError(
+            "SQLite's driver has sent no BEGIN, so this savepoint would commit even if its"
+            ' transaction is rolled back: execute text("BEGIN") before begin_nested(), or make this'
+            " call outside of it"
+        )
     return writer
 
 

@@ -7,6 +7,7 @@ import importlib
 import importlib.util
 import os
 import random
+import re
 import shutil
 import socket
 import subprocess
@@ -185,8 +186,12 @@ class Cluster:
         """Runs `holdfast outbox run` for the block, which begins when the tables exist.
 
         `url` is postgres://… or sqlite:FILE. It must be that of a test database, because the relay
-        adopts it even if it belongs to another cluster.
+        adopts it even if it belongs to another cluster. A missing SQLite file is created.
         """
+        # The relay itself takes a missing file for a typo. Three slashes would be ambiguous.
+        if file := re.fullmatch(r"sqlite:(?!//|:)([^?]+)", url):
+            with contextlib.suppress(FileExistsError):
+                Path(file[1]).touch(exist_ok=False)
         name = f"test-{hashlib.sha256(url.encode()).hexdigest()[:16]}"
         flags = ["--adopt", f"--name={name}", f"--addrs={','.join(self.addrs)}"]
         with contextlib.ExitStack() as resources:
