@@ -5,7 +5,7 @@ import { difference } from "./difference.js";
 import { describe } from "./failure.js";
 import { Encoded, maxDepth, parse, stringify, unstorable } from "./json.js";
 import { changeOf } from "./roundtrip.js";
-import { isSchema, jsonSchemaOf, type Schema, withoutPatterns } from "./schema.js";
+import { checkedJsonSchemaOf, isSchema, jsonSchemaOf, type Schema } from "./schema.js";
 import type { Step } from "./step.js";
 import type * as wire from "./wire.js";
 
@@ -132,8 +132,7 @@ function encodeTitle(title: unknown): string {
 /** A schema that only draws a form is not worth failing a job for. */
 function deriveSchema(schema: Schema | undefined, validated: boolean): Encoded | undefined {
   try {
-    const derived = jsonSchemaOf(schema);
-    return encodeSchema(validated ? withoutPatterns(derived) : derived);
+    return encodeSchema(validated ? checkedJsonSchemaOf(schema) : jsonSchemaOf(schema));
   } catch (cause) {
     if (!validated) return undefined;
     throw new TypeError("validate needs the option jsonSchema, because none can be derived", { cause });

@@ -60,24 +60,53 @@ export function jsonSchemaOf(schema: Schema | undefined): object {
 // value. `not` and `if` are missing because a looser schema in them can make the whole stricter.
 const nestingKeywords = ["items", "prefixItems", "contains", "additionalProperties", "propertyNames", "allOf", "anyOf"];
 const namingKeywords = ["properties", "$defs", "definitions"];
+const typeKeywords = ["type", "enum", "const", "anyOf", "allOf", "$ref"];
+
+/** @internal Returns the JSON Schema for a node's check of answers, which must accept what `validate` does. */
+export function checkedJsonSchemaOf(schema: Schema | undefined): unknown {
+  const loose = loosened(jsonSchemaOf(schema)) as Record<string, unknown>;
+  const mayRejectNull = typeKeywords.some((keyword) => keyword in loose);
+  if (!schema || !mayRejectNull || !acceptsOnlyAsAbsent(schema)) return loose;
+  // References start at the root.
+  const { $schema, $defs, definitions, ...keywords } = loose;
+  return { $schema, $defs, definitions, anyOf: [keywords, { type: "null" }] };
+}
+
+/** Reports whether `validate` may accept null only because it stands for undefined. */
+function acceptsOnlyAsAbsent(schema: Schema): boolean {
+  const [absent, empty] = [undefined, null].map((value) => verdictOn(schema, value));
+  return absent !== "rejected" && empty !== "accepted";
+}
+
+function verdictOn(schema: Schema, value: unknown): "accepted" | "rejected" | "unknown" {
+  try {
+    const result = schema["~standard"].validate(value);
+    if (!("then" in result)) return result.issues ? "rejected" : "accepted";
+    result.catch(() => undefined);
+    return "unknown";
+  } catch {
+    return "rejected";
+  }
+}
 
 /**
- * @internal Returns a JSON Schema that leaves patterns to the validator. A node uses RE2, which has no lookahead,
- * and does not get a pattern's flags, so it would reject the schema or valid answers.
+ * Leaves patterns and fractional multiples to the validator. A node uses RE2, which has no lookahead, does not get a
+ * pattern's flags, and divides without a tolerance, so it would reject the schema or valid answers.
  */
-export function withoutPatterns(jsonSchema: unknown): unknown {
-  if (Array.isArray(jsonSchema)) return jsonSchema.map(withoutPatterns);
+function loosened(jsonSchema: unknown): unknown {
+  if (Array.isArray(jsonSchema)) return jsonSchema.map(loosened);
   if (typeof jsonSchema !== "object" || jsonSchema === null) return jsonSchema;
   const { oneOf, patternProperties, ...keywords } = jsonSchema as Record<string, unknown>;
   delete keywords.pattern;
+  if (!Number.isInteger(keywords.multipleOf)) delete keywords.multipleOf;
   // It would now apply to the fields that have matched a pattern.
   if (patternProperties) delete keywords.additionalProperties;
   // Without their patterns, several alternatives may match.
   if (oneOf) keywords.anyOf ??= oneOf;
   for (const [keyword, value] of Object.entries(keywords)) {
-    if (nestingKeywords.includes(keyword)) keywords[keyword] = withoutPatterns(value);
+    if (nestingKeywords.includes(keyword)) keywords[keyword] = loosened(value);
     if (namingKeywords.includes(keyword)) {
-      const named = Object.entries(value ?? {}).map(([name, inner]) => [name, withoutPatterns(inner)]);
+      const named = Object.entries(value ?? {}).map(([name, inner]) => [name, loosened(inner)]);
       keywords[keyword] = Object.fromEntries(named);
     }
   }

@@ -133,6 +133,15 @@ void describe("a question", { concurrency: true }, () => {
   const yes = z.string().regex(/^yes$/i);
   const shared = z.hostname().meta({ id: "host" });
   const patterns: Record<string, [schema: Schema, valid: unknown, invalid: unknown]> = {
+    "a fractional multiple": [z.number().multipleOf(0.1), 0.1 + 0.2, "0.3"],
+    "an optional answer": [
+      z
+        .array(shared)
+        .optional()
+        .transform((hosts) => hosts ?? null),
+      null,
+      [1],
+    ],
     "a flag": [yes, "YES", 1],
     "a lookahead": [z.array(shared).nullable(), ["example.com"], [1]],
     "a field named pattern": [z.strictObject({ pattern: yes }), { pattern: "YES" }, { pattern: 1 }],
@@ -140,7 +149,7 @@ void describe("a question", { concurrency: true }, () => {
     "the keys of a record": [z.record(yes, z.tuple([yes])), { YES: ["YES"] }, { YES: [1] }],
     "the keys of a loose record": [z.looseRecord(z.hostname(), z.number()), { "example.com": 1 }, 1],
   };
-  test("is validated without the patterns of a derived schema", async (t) => {
+  test("is validated no more strictly than by the schema that its own is derived from", async (t) => {
     const f = new Fixture(t, [node()]);
     const jobs = await startEach(f, patterns, (run, [schema]) => run.ask("text", { schema, validate: true, withinMs }));
     for (const { id, what, row } of jobs) {
