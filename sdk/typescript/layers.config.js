@@ -3,7 +3,7 @@ const layers = {
   integrations: "ai|ai-[a-z]+",
   application:
     "index|listing|repair|limits|schedules|registry|record|testing|skipping|replay-test|kills|killinjector|killpoints|otel|app|client|outbox|worker|hooks|hung|suspension|shutdown|chaos",
-  calls: "run|definition|step|sqlstep|admission|future|group|map|prompt|calls",
+  calls: "run|definition|step|sqlstep|admission|future|group|map|prompt|calls|defaults|usage",
   attempt: "attempt",
   parts: "replay|restarts|stay|delivery|cancellation|continuation|stream|transfers|warnings|listeners|yielding",
   state: "state",
@@ -11,9 +11,10 @@ const layers = {
     "context|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots|quiet|log",
   records: "order|trace|journal|reactions|timers|delays|path",
   thread: "thread/[a-z]+|thread-source\\.d|channel",
-  requests: "options|validation|database|values|roundtrip|transport|pool|connection|certificates|positions|proxies",
+  requests:
+    "options|validation|database|values|roundtrip|conversions|transport|pool|connection|certificates|positions|proxies",
   values:
-    "failure|traceback|details|errors|amounts|job|question|wire|transcript|schema|difference|losses|json|time|realm",
+    "failure|traceback|details|errors|amounts|job|question|wire|transcript|schema|difference|losses|places|json|time|realm",
 };
 
 const files = (patterns) => `^src/(${patterns.join("|")})\\.ts$`;

@@ -17,6 +17,7 @@ import { changeOf, changeThrough } from "./roundtrip.js";
 import type { Schema } from "./schema.js";
 import type { SqlStep } from "./sqlstep.js";
 import { duration, maxTimerMs } from "./time.js";
+import { reportUsage, type Usage } from "./usage.js";
 import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
@@ -26,6 +27,8 @@ export interface Step {
   readonly signal: AbortSignal;
   /** A UUID that is the same in every run of this step. Send it to other services, so that they recognize a repeat. */
   readonly idempotencyKey: string;
+  /** Like `Run.reportUsage`, but bound to this run of the step, so it also works in the task of a queue or limiter. */
+  readonly reportUsage: (usage: Usage) => void;
 }
 
 export interface StepOptions {
@@ -312,7 +315,11 @@ async function callFunction(
   const signal = timeout?.signal ?? outer.signal;
   const first = timeout && timeout.trigger.at < (outer.timeout?.at ?? Infinity) ? timeout.trigger : outer.timeout;
   const context = { frame, scope: path, signal, cleanup: outer.cleanup, timeout: first };
-  const step = { signal, idempotencyKey: attempt.keyOf(path) };
+  const step: Step = {
+    signal,
+    idempotencyKey: attempt.keyOf(path),
+    reportUsage: (usage) => reportUsage(attempt, usage, frame),
+  };
   const produce = async (...tx: [unknown?]) => {
     const returned = contexts.run(context, fn, step, ...tx);
     // Handlers written for 0.3.0 rely on this wait neither repeating the function nor timing out.
