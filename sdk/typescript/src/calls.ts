@@ -1,6 +1,7 @@
 // What steps, waits and version markers have in common.
 import type { Attempt } from "./attempt.js";
 import { type Context, Parked } from "./context.js";
+import { withRecordedDefaults } from "./defaults.js";
 import { StepError } from "./errors.js";
 import { describe } from "./failure.js";
 import { copyOf } from "./json.js";
@@ -198,15 +199,18 @@ export async function valueOf<T>(
   if (call.error) throw stepError(attempt, call.path, call.error);
   if (large) attempt.transfers.delivered(call);
   // The handler may change the value, and a step that is retried gets those of its inner calls again.
-  const value = large ? await large : copyOf(call.value);
+  const stored = large ? await large : call.value;
+  if (!schema) return await validate(schema, large ? stored : copyOf(stored));
+  let decoded: T;
   try {
-    return await validate(schema, value);
+    decoded = await validate(schema, copyOf(stored));
   } catch (error) {
     return attempt.fail(
       "step_changed",
       `the recorded value of "${call.path}" does not match its schema: ${describe(error)}`,
     );
   }
+  return (await withRecordedDefaults(attempt, call.path, schema, stored, decoded)) as T;
 }
 
 export function stepError(attempt: Attempt, path: string, error: wire.JobError | undefined): StepError {

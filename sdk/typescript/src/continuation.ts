@@ -1,7 +1,10 @@
 // Continue-as-new: when a handler should start a new generation, and whether it may. Spec 15.3.
 import { type Context, Parked } from "./context.js";
-import { stringify } from "./json.js";
+import { type Conversion, conversionsOf, convertedTwice, passedOn } from "./conversions.js";
+import { type Encoded, parse, stringify } from "./json.js";
 import { displayPath, scopesOf } from "./path.js";
+import type { Change } from "./roundtrip.js";
+import { type Schema, validate } from "./schema.js";
 import type { AttemptState } from "./state.js";
 import type * as wire from "./wire.js";
 
@@ -17,6 +20,8 @@ export class Continuation {
   #end: ((input: unknown) => void) | undefined;
   /** How many calls the handler had made when it asked to continue. */
   #callsMade: number | undefined;
+  /** What the input's schema has converted for the handler. */
+  conversions: readonly Conversion[] = [];
 
   constructor(attempt: AttemptState) {
     this.#attempt = attempt;
@@ -67,6 +72,16 @@ export class Continuation {
       this.#attempt.fail("unsupported", "continueAsNew needs storage format 4: upgrade the cluster");
     this.#callsMade = frame.callsMade;
     this.#end(input);
+  }
+
+  /**
+   * Rejects a next input whose schema changes its own output. Nothing shows whether the handler has computed such a
+   * field from its own input, which is already converted.
+   */
+  async changeOf(schema: Schema, { text }: Encoded): Promise<Change | undefined> {
+    const conversions = await conversionsOf(schema, parse(text), await validate(schema, parse(text)));
+    const place = conversions.find(({ repeats }) => repeats)?.place ?? passedOn(this.conversions, text);
+    return place && { kind: "wrong", message: convertedTwice(place) };
   }
 
   /** Checks the handler again after its input has been validated, and returns the `unreached` for the node. */

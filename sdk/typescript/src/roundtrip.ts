@@ -2,14 +2,15 @@
 // describes. What JSON cannot hold at all is rejected earlier, by `stringify`.
 import { types } from "node:util";
 import type { Logger } from "./connection.js";
-import { type Encoded, parse, stringify } from "./json.js";
+import { type Encoded, parse } from "./json.js";
 import { isInstance, lossOf } from "./losses.js";
+import { subjectAt, textOf } from "./places.js";
 import { type Schema, validate } from "./schema.js";
 
 /** A difference between a value and what its reader gets. */
 export interface Change {
-  /** `wrong` is never right. A program may not need what is `lost`, and may not mind an `unstable` schema. */
-  readonly kind: "wrong" | "lost" | "unstable";
+  /** `wrong` is never right. A program may not need what is `lost`. */
+  readonly kind: "wrong" | "lost";
   /** It follows the name of the value in a sentence. */
   readonly message: string;
 }
@@ -39,19 +40,13 @@ export function changeOf(value: unknown): Change | undefined {
 export async function changeThrough(schema: Schema, value: unknown, encoded: Encoded): Promise<Change | undefined> {
   const decoded = await validate(schema, parse(encoded.text));
   const suspects = suspectsOf(value, decoded);
+  if (suspects.length === 0) return undefined;
   const text = textOf(decoded);
-  if (suspects.length > 0) {
-    const direct = await outputOf(schema, value);
-    const again = text === undefined ? none : await outputOf(schema, parse(text));
-    const confirmed = suspects.filter((suspect) => isConfirmed(suspect, decoded, direct, again));
-    const worst = confirmed.find(({ how }) => how === "coerced") ?? confirmed[0];
-    if (worst) return changeFor(worst);
-  }
-  // Most schemas only put the keys into another order.
-  if (text?.length === encoded.text.length) return undefined;
-  if (text === textOf(await validate(schema, parse(encoded.text)))) return undefined;
-  const message = "is different each time that its schema reads it: set random and time-based defaults yourself";
-  return { kind: "unstable", message };
+  const direct = await outputOf(schema, value);
+  const again = text === undefined ? none : await outputOf(schema, parse(text));
+  const confirmed = suspects.filter((suspect) => isConfirmed(suspect, decoded, direct, again));
+  const worst = confirmed.find(({ how }) => how === "coerced") ?? confirmed[0];
+  return worst && changeFor(worst);
 }
 
 /** Acts on the change of a value outside of a job: it throws if the value is wrong, and otherwise warns once. */
@@ -146,8 +141,7 @@ function nameOf(value: object): string {
 }
 
 function changeFor({ how, path, problem }: Suspect): Change {
-  const where = path.length > 0 ? `has a field "${path.join(".")}" that ` : "";
-  return { kind: how === "coerced" ? "wrong" : "lost", message: where + problem };
+  return { kind: how === "coerced" ? "wrong" : "lost", message: subjectAt(path) + problem };
 }
 
 function outputOf(schema: Schema, value: unknown): Promise<unknown> {
@@ -158,13 +152,4 @@ function partOf(value: unknown, path: readonly string[]): unknown {
   let part = value;
   for (const key of path) part = typeof part === "object" && part !== null ? Reflect.get(part, key) : none;
   return part;
-}
-
-/** The output of a schema need not have a JSON form. */
-function textOf(value: unknown): string | undefined {
-  try {
-    return stringify(value);
-  } catch {
-    return undefined;
-  }
 }

@@ -7,6 +7,8 @@ import { type FromThread, lost, perTurn, type Reply, type ThreadConfig, type ToT
 import { chaosReporter } from "./chaos.js";
 import type { Logger } from "./connection.js";
 import { contexts } from "./context.js";
+import { conversionsOf } from "./conversions.js";
+import { withRecordedDefaults } from "./defaults.js";
 import { type Delays, delaysOf } from "./delays.js";
 import { HoldfastError, PermanentError } from "./errors.js";
 import { describe } from "./failure.js";
@@ -332,15 +334,13 @@ export class Worker {
     const stored = large_input ? await attempt.transfers.download("the input", large_input) : copyOf(attempt.job.input);
     attempt.enter(attempt.root.frame);
     const { handler, input, result } = this.#handlers.get(kind) as Registration;
-    // As in Go, the attempt fails and is retried: in a rolling deploy, a newer worker may accept the input.
-    const decoded = await validate(input, stored).catch((error: unknown) => {
-      throw new TypeError(`the input does not match its schema: ${describe(error)}`);
-    });
+    const decoded = await (input ? decodeInput(attempt, input, stored) : stored);
     const { continuation } = attempt;
     const value = await continuation.run(() => handler(run, decoded as never));
     const [what, schema] = continuation.requested ? ["the next input", input] : ["the handler's result", result];
     const { encoded, change } = await encodeResult(what, value, schema);
-    const refusal = attempt.warnings.check(what, change);
+    const twice = continuation.requested && input ? await continuation.changeOf(input, encoded) : undefined;
+    const refusal = attempt.warnings.check(what, twice ?? change);
     if (refusal) throw new PermanentError("output_refused", refusal);
     return encoded;
   }
@@ -364,6 +364,15 @@ export class Worker {
   #stopIfDrained(): void {
     if (!this.#polling && this.#attempts.size === 0) void this.#thread.terminate();
   }
+}
+
+async function decodeInput(attempt: Attempt, schema: Schema, stored: unknown): Promise<unknown> {
+  // As in Go, the attempt fails and is retried: in a rolling deploy, a newer worker may accept the input.
+  const decoded = await validate(schema, copyOf(stored)).catch((error: unknown) => {
+    throw new TypeError(`the input does not match its schema: ${describe(error)}`);
+  });
+  attempt.continuation.conversions = await conversionsOf(schema, stored, decoded);
+  return withRecordedDefaults(attempt, "", schema, stored, decoded);
 }
 
 async function encodeResult(what: string, value: unknown, schema: Schema | undefined) {

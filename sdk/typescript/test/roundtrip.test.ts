@@ -5,7 +5,7 @@ import { describe, test } from "node:test";
 import { runInNewContext } from "node:vm";
 import type { Run } from "holdfast-sdk";
 import { z } from "zod";
-import { Fixture, replayed, sharedNode, warningsOf } from "./helpers.js";
+import { eventually, Fixture, replayed, sharedNode, suspended, warningsOf } from "./helpers.js";
 
 const node = sharedNode();
 
@@ -163,14 +163,47 @@ void describe("the round trip of a value", { concurrency: true }, () => {
     assert.equal((await warningsOf(node(), id)).filter((warning) => warning.includes('"area"')).length, 2);
   });
 
-  test("a schema with a random default gets a warning", async (t) => {
-    const f = new Fixture(t, [node()]);
-    const schema = z.object({ id: z.string().default(() => randomUUID()) });
-    const job = f.app.job(f.kind, { version: 1, input: schema }, (run) => run.step("s", () => ({}), { schema }));
-    f.work();
-    const { id } = await job.submit({});
-    assert.match(f.warnings.join(), /^the input .* is different each time/);
-    await job.result(id);
-    assert.match((await warningsOf(node(), id)).join(), /^value_changed: the result of step "s"/);
-  });
+  for (const version of [undefined, 1]) {
+    test(`generated defaults are the same in a ${version ? "strict" : "lenient"} replay`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      let days = 0;
+      const item = z.object({ id: z.string().default(() => randomUUID()) }).readonly();
+      const schema = z
+        .object({ items: z.array(item), day: z.date().default(() => new Date(days * 86_400_000)) })
+        .transform((fields) => ({ ...fields, key: `key ${fields.items[0]?.id ?? ""}` }));
+      const sent = { items: [{}, { id: "given" }] };
+      const seen: unknown[][] = [];
+      const job = f.app.job(f.kind, { version, input: schema }, async (run, input) => {
+        const values = [input, await run.step("step", () => sent, { schema }), await run.waitFor("signal", { schema })];
+        values.push(await run.ask("question", { schema, withinMs: 60_000, send: answer }));
+        seen.push(values);
+        await run.waitFor("replay");
+
+        function answer({ number }: { number: number }) {
+          return f.app.answer(run.id, sent, { number });
+        }
+      });
+      const { id } = await job.submit(sent);
+      await f.app.signal(id, "signal", sent);
+      f.work();
+      await eventually(() => seen.length > 0);
+      await suspended(f.node, id);
+      days++;
+      await f.app.signal(id, "replay");
+      await job.result(id);
+      assert.ok(seen.length > 1);
+      assert.deepEqual([seen.at(-1), f.warnings], [seen[0], []]);
+    });
+
+    test(`a default that cannot be recorded ${version ? "fails a strict job" : "is a warning"}`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const input = z.object({ link: z.custom<URL>().default(() => new URL(`urn:${randomUUID()}`)) });
+      const job = f.app.job(f.kind, { version, input }, () => "done");
+      f.work();
+      const { id, error } = await f.app.wait((await job.submit({})).id);
+      const report = error ? `${error.code}: ${error.message}` : (await warningsOf(node(), id)).join();
+      assert.match(report, version ? /^output_refused: / : /^value_changed: /);
+      assert.match(report, /the input has a field "link" that is different each time/);
+    });
+  }
 });
