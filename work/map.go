@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -21,7 +22,8 @@ import (
 //	})
 //
 // Items start in their order, and all of them run even if some fail. Unlike with a semaphore or an errgroup,
-// a replay thus makes the same calls whatever its timing. The error is that of the first item that has one.
+// a replay thus makes the same calls whatever its timing. The error is that of the first item that has one, but a
+// [StepError] only if no item has another error, and that of [Fail] only if none has one that is retried.
 func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit int, fn func(ctx context.Context, item T) (R, error)) ([]R, error) {
 	if err := cmp.Or(present(ctx, "run", run), rules.ValidatePresent("fn", fn)); err != nil {
 		return nil, err
@@ -30,21 +32,18 @@ func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit 
 		return nil, Fail(FailureInvalidStep, fmt.Errorf("map %q has the limit %d: give at least 1", name, limit))
 	}
 	results, errs := make([]R, len(items)), make([]error, len(items))
-	// finished has the errors of the items whose slots have not been taken over.
-	finished := make(chan error, min(limit, len(items)))
-	slots := cap(finished)
 	outer := Scope(ctx, name)
+	slots := run.openSlots(outer, limit)
+	defer slots.close()
 	var running sync.WaitGroup
 	for i, item := range items {
-		// An item that waits keeps its slot, or the next one would look like a late call.
-		for i >= cap(finished) && slots > 0 && errors.Is(<-finished, ErrWaiting) {
-			slots--
-		}
-		if slots == 0 {
+		inner := scopeOf(Scope(outer, strconv.Itoa(i)))
+		if inner.item = slots.acquire(); inner.item == nil {
 			break
 		}
-		ctx := Scope(outer, strconv.Itoa(i))
+		ctx := context.WithValue(outer, scopeKey{}, inner)
 		if errs[i] = run.mayProceedIn(ctx); errs[i] != nil {
+			slots.release(inner.item, errs[i])
 			break
 		}
 		running.Go(func() {
@@ -53,29 +52,42 @@ func Map[T, R any](ctx context.Context, run *Run, name string, items []T, limit 
 				if panicked := recover(); panicked != nil {
 					errs[i] = panicError(panicked)
 				}
-				finished <- errs[i]
+				slots.release(inner.item, errs[i])
 			}()
 			results[i], errs[i] = fn(ctx, item)
 			probeError(errs[i])
 		})
 	}
 	running.Wait()
-	first := cmp.Or(errs...)
-	if first == nil {
+	all := errors.Join(errs...)
+	if all == nil {
 		return results, nil
 	}
 	// The handler must not react to a failure before all items have run.
-	all := errors.Join(errs...)
 	if errors.Is(all, ErrWaiting) {
 		return results, ErrWaiting
 	}
 	if stop := run.mayProceedIn(outer); stop != nil {
 		return results, stop
 	}
+	first := slices.MinFunc(errs, func(a, b error) int { return cmp.Compare(errorRank(a), errorRank(b)) })
 	if len(stepErrorPaths(first)) == 0 {
 		return results, first
 	}
 	return results, &mapError{first, stepErrorPaths(all)}
+}
+
+// errorRank orders the errors of items, so that a handler which handles a final one misses none that is retried.
+func errorRank(err error) int {
+	switch {
+	case err == nil:
+		return 3
+	case len(stepErrorPaths(err)) > 0:
+		return 2
+	case errors.Is(err, errFinal):
+		return 1
+	}
+	return 0
 }
 
 // mapError is the first error. It has the failed steps of all items, so that one continue runs them all again.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -108,5 +109,62 @@ func TestMap_StepThatIgnoresSkippedItemsIsNotRecorded(t *testing.T) {
 				s.Errorf("the step is recorded with %s", entry.Value)
 			}
 		}
+	})
+}
+
+func TestMap_ItemsThatFailedOutsideStepsCatchUpWithinTheLimit(t *testing.T) {
+	for _, limit := range []int{1, 2} {
+		t.Run(fmt.Sprint(limit), func(t *testing.T) {
+			var running, most atomic.Int64
+			playStrict(t, func(ctx context.Context, s script) (any, error) {
+				sent, err := work.Map(ctx, s.run, "m", []int{0, 1, 2, 3, 4, 5}, limit, func(ctx context.Context, n int) (int, error) {
+					if s.run.Attempt() == 1 && n >= 1 && n <= 3 {
+						return 0, errors.New("cannot parse")
+					}
+					_, err := work.Do(ctx, s.run, "send", func(context.Context) (any, error) {
+						if now := running.Add(1); now > int64(limit) {
+							most.Store(now)
+						}
+						defer running.Add(-1)
+						s.note(fmt.Sprint(n))
+						time.Sleep(time.Second)
+						return nil, nil
+					})
+					if err != nil || n == 0 || n > 3 {
+						return n, err
+					}
+					return n, s.nap(ctx)
+				})
+				return sent, err
+			}, func(s *scenario) {
+				s.completes("[0 1 2 3 4 5]")
+				slices.Sort(s.effects)
+				s.did("0 1 2 3 4 5")
+				if most.Load() > 0 {
+					s.Errorf("%d items ran at once", most.Load())
+				}
+			})
+		})
+	}
+}
+
+func TestMap_StepErrorDoesNotHideAnotherError(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		_, err := work.Map(ctx, s.run, "m", []string{"declined", "ship"}, 2, func(ctx context.Context, item string) (any, error) {
+			if item == "declined" {
+				return nil, s.do(ctx, item, s.down())
+			}
+			if s.run.Attempt() == 1 {
+				return nil, errors.New("try again")
+			}
+			return nil, s.do(ctx, item, nil)
+		})
+		if codeOf(err) == "down" {
+			return "handled", nil
+		}
+		return nil, err
+	}, func(s *scenario) {
+		s.completes("handled")
+		s.did("declined ship")
 	})
 }

@@ -124,6 +124,9 @@ func (c *call) announce(ctx context.Context, path journal.Path) error {
 	c.run.worker.removed.forget(c.run.Kind(), path)
 	order := c.orderOf(c.step)
 	known := order.Knows(path)
+	for item := range c.item.chain {
+		item.position = order.PositionOf(path)
+	}
 	if !known && !c.replay.Has(path) {
 		if err := c.holdCall(ctx, path); err != nil {
 			return err
@@ -162,7 +165,18 @@ func (c *call) holdCall(ctx context.Context, path journal.Path) error {
 		return err
 	}
 	t := &turn{Place: journal.Place{Position: c.step.order.End()}, path: path, kind: callTurn, rank: math.MaxUint64}
-	return c.inTurn(ctx, t, nil)
+	for item := range c.item.chain {
+		item.setHeld(true)
+	}
+	defer c.item.resume()
+	if err := c.inTurn(ctx, t, nil); err != nil {
+		return err
+	}
+	// Later items may have started beyond the limit of a Map meanwhile.
+	if err := c.block(ctx, &wait{ready: c.item.hasSlot, queued: true}); err != errInterrupted {
+		return err
+	}
+	return nil
 }
 
 // gapAround returns the innermost function with a missing event, among the caller and those around it.
@@ -224,6 +238,9 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 		// This run may have made the call later, and a replay must not take it for that much slower.
 		event.AtMs = calledMs + uint64(time.Since(c.began).Milliseconds()) + 1
 	}
+	if t.wasReceived() {
+		c.noteReaction(t)
+	}
 	c.note(c.step, event)
 	return c.stopAfterLastCall()
 }
@@ -259,6 +276,9 @@ func (c *call) inTurn(ctx context.Context, t *turn, first func() error) error {
 		if gap != nil && !t.withheld {
 			t.withheld = true
 			t.creator = creatorOfGoroutine()
+		}
+		if gap != nil {
+			owner.wakeStalledMaps()
 		}
 		if s.turns[0] != t {
 			t.queued = true

@@ -494,3 +494,38 @@ func TestReplayOrder_EarlyLoserStillWaitsForItsCancellation(t *testing.T) {
 		s.did("removed after first")
 	})
 }
+
+func TestReplayOrder_BusyBranchIsNotOvertaken(t *testing.T) {
+	type branch = func(context.Context) error
+	for name, runAll := range map[string]func(context.Context, script, []branch) error{
+		"goroutines": func(ctx context.Context, _ script, branches []branch) error { return group(ctx, branches...) },
+		"map": func(ctx context.Context, s script, branches []branch) error {
+			_, err := work.Map(ctx, s.run, "m", branches, len(branches), func(ctx context.Context, b branch) (any, error) { return nil, b(ctx) })
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			playBoth(t, func(ctx context.Context, s script) (any, error) {
+				began, finished := time.Now(), make(chan string, 4)
+				fetch := func(name string, took, computes time.Duration) branch {
+					return func(ctx context.Context) error {
+						err := s.take(ctx, name, took)
+						time.Sleep(computes)
+						finished <- name
+						return err
+					}
+				}
+				// The second overtakes the first in every run, and the others must not.
+				err := runAll(ctx, s, []branch{
+					fetch("a", time.Second, 300*time.Millisecond), fetch("b", 1100*time.Millisecond, 0),
+					fetch("c", 10*time.Second, 0), fetch("d", 20*time.Second, 0),
+				})
+				if err != nil {
+					return nil, err
+				}
+				// On the fake clock, this shows that the replay has not waited for idle branches.
+				return fmt.Sprint(<-finished+<-finished+<-finished+<-finished, " ", time.Since(began) < time.Second), s.nap(ctx)
+			}, func(s *scenario) { s.completes("bacd true") })
+		})
+	}
+}

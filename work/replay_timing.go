@@ -11,9 +11,9 @@ import (
 // they did in the first run. Spec 9.12.
 
 const (
-	// Go cannot see when a goroutine has reacted to an outcome. Two outcomes in a row are therefore as
+	// Go is not told when a goroutine has reacted to an outcome. Two outcomes in a row are therefore as
 	// far apart as they were, up to reactionTime, or rankDelay after a failure. reactionBudget bounds the
-	// former in a function with many outcomes.
+	// former in a function with many outcomes, together with the search for goroutines that need longer.
 	reactionTime   = 5 * time.Millisecond
 	reactionBudget = time.Second
 	// breakJitter bounds the random delay of a recorded outcome under `holdfast break`.
@@ -41,6 +41,9 @@ func (c *call) pace(ctx context.Context, t *turn, replayed bool) error {
 		pause = max(0, pause) + rand.N(breakJitter)
 	}
 	c.pause(context.Background(), pause)
+	if t.wasReceived() {
+		c.awaitReactions(t)
+	}
 	if t.wasGivenUp() && ctx.Done() != nil {
 		return c.awaitGivingUp(ctx, t)
 	}

@@ -22,6 +22,8 @@ type call struct {
 	// step is the function that made the call, and scope is where its name is resolved.
 	step  *stepRun
 	scope journal.Path
+	// item is nil outside a Map.
+	item *mapItem
 	// named is false for the deprecated calls, whose errors do not end the attempt.
 	named bool
 	// misuse is a fault in the handler's code that the call will report.
@@ -80,7 +82,10 @@ type stepRun struct {
 	meter *meter
 	// tookMs is how long the function ran.
 	tookMs uint64
+	// maps has its calls of Map that have not returned.
+	maps []*mapSlots
 	ordering
+	reactions
 }
 
 type interruption struct {
@@ -103,6 +108,13 @@ func (r *Run) enter(ctx context.Context, named bool) *call {
 	}
 	c := &call{pass: s.step.pass, step: s.step, scope: s.path, named: named, fresh: j.reads + 1}
 	c.place()
+	if s.item != nil && s.item.slots.step == c.step {
+		c.item = s.item
+	}
+	for item := range c.item.chain {
+		item.calls++
+	}
+	c.endReactions()
 	c.pass.named = c.pass.named || named
 	c.began, c.wasLive, c.cleanup = time.Now(), ctx.Err() == nil, r.cancelDelivered()
 	c.overlapped = c.step.calls > 0
@@ -148,6 +160,9 @@ func (c *call) leave() {
 	c.leaveRace()
 	c.unwindForRestart()
 	c.over = true
+	for item := range c.item.chain {
+		item.calls--
+	}
 	s := c.step
 	s.calls--
 	if s.calls > 0 || s.parent == nil || s.returned {
@@ -423,7 +438,7 @@ func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint6
 		c.run.reclaimSlot() // another branch may have lent it since prepareStart
 		c.run.reportToChaos(probe.StepBegan, name, int(index))
 		defer c.run.reportToChaos(probe.StepReturned, name, int(index))
-		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{s, s.path})) })
+		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{step: s, path: s.path})) })
 	})
 }
 

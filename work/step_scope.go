@@ -11,6 +11,8 @@ import (
 type scope struct {
 	step *stepRun
 	path journal.Path
+	// item is the innermost item of a Map in that function, or nil.
+	item *mapItem
 }
 
 type scopeKey struct{}

@@ -45,8 +45,9 @@ type Worker struct {
 	uploads   unusedUploads
 	journals  journalCache
 
-	delays  replayDelays
-	removed *removedCalls
+	delays     replayDelays
+	removed    *removedCalls
+	goroutines goroutineCensus
 	// suspended has the provisional suspensions that are not confirmed yet, by the job's ID.
 	suspended sync.Map
 	// runningOn has the handlers of suspended jobs that have not returned, by the job's ID.

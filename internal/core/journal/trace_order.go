@@ -46,6 +46,14 @@ func (o *Order) CalledEarlier(path Path) (atMs uint64, earlier bool) {
 	return called.AtMs, true
 }
 
+// PositionOf returns the position of a call, or End if no earlier run has recorded it.
+func (o *Order) PositionOf(path Path) int {
+	if called, position := o.find(Called, path); called != nil {
+		return min(position, o.end)
+	}
+	return o.end
+}
+
 // Early returns the event of a call that was made while an earlier outcome was missing, or nil, and its position.
 func (o *Order) Early(path Path) (called *Event, position int) {
 	if !o.early[path] {
