@@ -2,9 +2,11 @@
 
 import asyncio
 import contextvars
+import itertools
 import json
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support import both_modes, cli, eventually, first, pass_time, proxy, running, text_of
@@ -418,7 +420,9 @@ def test_map_runs_every_item_in_its_scope_within_the_limit(app, kind, replay_onc
     async def invert(number: int) -> float:
         running_now.add(number)
         most.append(len(running_now))
-        await asyncio.sleep(0.03 if number == 0 else 0.005)
+        while len(most) < 2:  # the first two overlap, however slowly they start
+            await asyncio.sleep(0.005)
+        await asyncio.sleep(0.005)
         running_now.remove(number)
         return 1 / (number % 3)
 
@@ -453,3 +457,117 @@ def test_a_sync_map_has_a_thread_for_each_item(app, kind, result):
 def test_an_invalid_version_is_rejected(app, version):
     with pytest.raises(ValueError, match="between 1 and 1000"):
         app.job("kind", version=version)
+
+
+@pytest.mark.parametrize("limit", [1, 2])
+def test_items_that_failed_outside_steps_catch_up_within_the_limit(
+    app, kind, replay_once, result, effects, limit
+):
+    running, crowds = set(), []
+
+    async def send(n):
+        effects.append(n)
+        running.add(n)
+        await asyncio.sleep(0.01)
+        crowds.append(len(running))
+        running.remove(n)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        async def item(n):
+            if run.attempt == 1 and n in (1, 2, 3):
+                raise REPLAY
+            await run.step("send", send, n)
+            if n in (1, 2, 3):
+                await replay_once(run)
+            return n
+
+        return await run.map("m", range(6), item, limit=limit)
+
+    assert result(job) == sorted(effects) == list(range(6))
+    assert max(crowds) <= limit
+
+
+def test_a_step_error_does_not_hide_the_error_of_another_item(app, kind, result, step, effects):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        async def item(name):
+            if name == "declined":
+                await run.step(name, lambda: 1 / 0, attempts=1)
+            if run.attempt == 1:
+                raise REPLAY
+            await step(run, name)
+
+        try:
+            await run.map("m", ["declined", "ship"], item, limit=2)
+        except StepError:
+            return "handled"
+
+    assert (result(job), effects) == ("handled", ["ship"])
+
+
+@pytest.mark.parametrize("branches", ["tasks", "joined tasks", "map threads", "pool threads"])
+def test_a_busy_branch_is_not_overtaken(app, kind, result, branches):
+    orders = []
+    appended = threading.Event()
+
+    def fetch(name):
+        if name == "b":  # the first run leaves "a" much more time than it needs
+            appended.wait(20)
+            time.sleep(0.4)
+
+    def append(name):
+        orders[-1].append(name)
+        appended.set()
+
+    async def with_tasks(run, _):
+        async def branch(name):
+            call = run.step(name, fetch, name)
+            await (call if branches == "tasks" else asyncio.gather(call))
+            await asyncio.sleep(0.05 if name == "a" else 0)
+            append(name)
+
+        orders.append([])
+        await asyncio.gather(*map(branch, "ab"))
+        await run.step("end", int)
+        if run.attempt == 1:
+            raise REPLAY
+
+    def with_threads(run, _):
+        def branch(name):
+            run.step(name, fetch, name)
+            time.sleep(0.05 if name == "a" else 0)
+            append(name)
+
+        orders.append([])
+        if branches == "map threads":
+            run.map("m", "ab", branch, limit=2)
+        else:
+            with ThreadPoolExecutor(2) as pool:
+                list(pool.map(branch, "ab"))
+        run.step("end", int)
+        if run.attempt == 1:
+            raise REPLAY
+
+    result(app.job(kind, version=1)(with_tasks if "tasks" in branches else with_threads))
+    assert orders == [["a", "b"]] * 2
+
+
+def test_as_completed_starts_coroutines_in_their_order(app, kind, replay_once, result, caplog):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        numbers = itertools.count()
+
+        async def price(item):
+            number = next(numbers)
+            return [item, number, await run.step(f"price {number}", int, item)]
+
+        prices = [await each for each in asyncio.as_completed([price(n) for n in range(20)])]
+        assert "unordered_start" not in caplog.text
+        await replay_once(run)
+        for each in asyncio.as_completed({asyncio.sleep(0), asyncio.sleep(0)}):
+            await each
+        return sorted(prices)
+
+    assert result(job) == [[n, n, n] for n in range(20)]
+    assert "unordered_start" in caplog.text

@@ -14,6 +14,7 @@ from ._foreign_calls import identify
 from ._frames import CallState, Frame, Position
 from ._io import now
 from ._journal import child_path, is_interruption
+from ._map_slots import items_around
 from ._suspension import Waiter
 from ._trace import EventType, name_of
 from ._values import Large, Message, decode
@@ -76,6 +77,9 @@ def admit(attempt: Attempt, where: Position, path: str) -> bool:
     frame = where.frame
     if attempt.kind.absent:
         attempt.kind.absent.discard(name_of(path))
+    for item in items_around(where.item if frame.order.replays else None):
+        called = frame.order.earlier("called", path)
+        item.position = frame.order.end if called is None else called
     if frame.order.knows(path):
         attempt.restarts.check_overtaking(frame, path)
         attempt.tasks.branches.note_recorded_call()
@@ -92,7 +96,7 @@ def hold(
     attempt: Attempt, where: Position, on_open: Callable[[], None] | None = None
 ) -> "asyncio.Future[None]":
     """Returns a future that is done when a strict replay lets new calls start at a position."""
-    return attempt.ordering.gate(lambda: attempt.withholding.held_until(where), on_open)
+    return attempt.ordering.gate(lambda: attempt.withholding.held_until(where), on_open, where.item)
 
 
 def cleanup_mark(attempt: Attempt) -> Message:
@@ -137,6 +141,9 @@ class Call(CallState):
             raise RuntimeError("a Run can be used only on the event loop of its worker")
         announce(attempt, self.where, self.path)
         frame.calls += 1
+        for item in items_around(self.where.item):
+            item.calls += 1
+        attempt.ordering.reactions.note_call(self)
         attempt.overlapped |= frame.calls > 1
         return self
 
@@ -148,6 +155,8 @@ class Call(CallState):
             self._give_up()
             await self.attempt.await_drain()
         frame.calls -= 1
+        for item in items_around(self.where.item):
+            item.calls -= 1
         self.drop_outcome()
         if self.budget:
             self.attempt.withholding.spend_budget(self)
@@ -286,6 +295,7 @@ class Call(CallState):
             frame.delivered_at = now()
             given_up = replay.give_up_of(self) is not None
             attempt.restarts.note_delivery(self, given_up)
+            attempt.ordering.reactions.note_outcome(self)
         if attempt.journal.interrupted(self.path):
             # It may also be that of another function, which this one will never give up itself.
             given_up |= self.path in frame.abandoned or (

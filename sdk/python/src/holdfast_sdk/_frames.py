@@ -14,6 +14,7 @@ from ._branches import Audience
 from ._errors import drop_tracebacks
 from ._io import now
 from ._leases import Lease
+from ._map_slots import MapItem, MapSlots
 from ._meter import Meter
 from ._shapes import Shape
 from ._trace import Event, EventType, Order
@@ -29,6 +30,7 @@ class Owner(Protocol):
     def add_task(self, task: asyncio.Task[Any], frame: Frame) -> None: ...
     def stop(self) -> None: ...
     def fail(self, code: str, message: str) -> None: ...
+    def warn(self, code: str, message: str, place: str = "") -> None: ...
 
 
 @dataclass(eq=False)
@@ -63,6 +65,8 @@ class Frame:
     """The number of its current wait for each child or group, if that is not the first."""
     held: list[asyncio.Future[None]] = field(default_factory=list)
     """These are done when the futures that a strict replay has held are started."""
+    maps: list[MapSlots] = field(default_factory=list)
+    """Its maps that have not returned."""
     started: set[str] = field(default_factory=set)
     """The paths of the steps whose functions it has started."""
     sources: dict[str, str] = field(default_factory=dict)
@@ -179,8 +183,8 @@ class Position(NamedTuple):
     """The frame in which the innermost cleanup block was opened."""
     foreign: bool = False
     """The caller has the context of another job, so its own steps and scopes are unknown."""
-    in_map: bool = False
-    """It is in an item of a map, which the replay of a canceled job may skip."""
+    item: MapItem | None = None
+    """The innermost item of a map in the frame, which the replay of a canceled job may skip."""
 
 
 class CallState:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import bisect
+import functools
 import math
 from collections.abc import Callable, Collection, Iterator
 from typing import Any, NamedTuple
@@ -15,6 +16,8 @@ from typing import Any, NamedTuple
 from ._frames import CallState
 from ._io import now
 from ._journal import is_interruption
+from ._map_slots import MapItem, full_map, hold_items, resume_items
+from ._reactions import Reactions
 from ._state import AttemptState
 from ._tasks import start_untracked
 from ._values import Message
@@ -36,11 +39,13 @@ class _Gate(NamedTuple):
     closed_until: Callable[[], float | None]
     on_open: Callable[[], None] | None
     opened: asyncio.Future[None]
+    item: MapItem | None
 
 
 class Ordering:
     def __init__(self, attempt: AttemptState) -> None:
         self._attempt = attempt
+        self.reactions = Reactions(attempt)
         self._turns: list[_Turn] = []
         self._gates: list[_Gate] = []
         self._dispatcher: asyncio.Task[None] | None = None
@@ -113,13 +118,20 @@ class Ordering:
         await self.wait(turn.come)
 
     def gate(
-        self, closed_until: Callable[[], float | None], on_open: Callable[[], None] | None = None
+        self,
+        closed_until: Callable[[], float | None],
+        on_open: Callable[[], None] | None = None,
+        item: MapItem | None = None,
     ) -> asyncio.Future[None]:
-        """Returns a future that is done when `closed_until` returns None."""
-        gate = _Gate(closed_until, on_open, self._attempt.loop.create_future())
+        """Returns a future that is done when `closed_until` returns None, and `item` has a slot."""
+        gate = _Gate(closed_until, on_open, self._attempt.loop.create_future(), item)
+        hold_items(item)
+        self._add_gate(gate)
+        return gate.opened
+
+    def _add_gate(self, gate: _Gate) -> None:
         self._gates.append(gate)
         self.wake()
-        return gate.opened
 
     async def wait(self, future: asyncio.Future[None]) -> None:
         self.wake()
@@ -181,7 +193,9 @@ class Ordering:
             return turn.not_before
         if "error" in turn.entry and self._premature(turn):
             return now() + _FAILURE_CHECK_SECONDS
-        return None
+        if self._attempt.obstacle(turn.call.where) or not turn.call.where.frame.order.replays:
+            return None
+        return self.reactions.delayed_until(turn.call)
 
     def _premature(self, turn: _Turn) -> bool:
         """Reports whether a branch may be about to cause or get an earlier failure."""
@@ -202,11 +216,17 @@ class Ordering:
         until, gates, self._gates = math.inf, self._gates, []
         for gate in gates:
             if gate.opened.done():
+                resume_items(gate.item)
                 continue
             if closed := gate.closed_until():
                 until = min(until, closed)
                 self._gates.append(gate)
                 continue
+            if slots := full_map(gate.item):
+                # The replay is over, so this gate must not keep the job from being suspended.
+                slots.on_release.append(functools.partial(self._add_gate, gate))
+                continue
+            resume_items(gate.item)
             gate.opened.set_result(None)
             if gate.on_open:
                 gate.on_open()

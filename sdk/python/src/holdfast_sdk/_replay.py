@@ -110,7 +110,7 @@ class Replay:
         """
         trace, frame = self.trace, call.where.frame
         branches = self._attempt.strict and (call.dawdled or trace.last_overlapped)
-        skippable = frame.caller is not None or call.where.in_map
+        skippable = frame.caller is not None or call.where.item is not None
         hidden = sql and skippable and call.where.scope not in self._attempt.journal.parents
         if not branches and not hidden and trace.last_gave_up < trace.stored:
             return 0

@@ -314,7 +314,8 @@ class Run(BaseRun[NextInput]):
         """Awaits `function(item)` for each item, `limit` at a time, and returns their results.
 
         Item i runs in the scope NAME/i, so the items must be the same in every replay. All of them
-        run even if one fails, and the error of the lowest index is then raised.
+        run even if one fails. The error of the lowest index is then raised, but a `StepError` only
+        if no item has another error, and a permanent error only if none has one that is retried.
         """
         return await map_items(self._attempt, self._where, name, list(items), function, limit)
 

@@ -13,9 +13,10 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from types import FrameType
 from typing import Any
 
+from ._as_completed import start_in_order
 from ._branches import ANYIO, Branches, innermost_frame, timeouts_of, waiting_frame
 from ._exits import Guarded
-from ._frames import Frame, position
+from ._frames import Frame, Position, position
 from ._unread import task_class
 
 # An outcome takes about two iterations of the event loop to pass each gather or task group.
@@ -73,6 +74,9 @@ class Tasks:
 
     def seem_idle(self) -> bool:
         return self._all_idle(proof=False)
+
+    def seems_idle(self, task: "asyncio.Task[Any]") -> bool:
+        return self._idle(task, proof=False)
 
     def proven_idle(self) -> bool:
         """Unlike `seem_idle`, it allows for timeouts, and for what the handler has not started."""
@@ -178,6 +182,19 @@ class _TaskFactory:
     def __call__(self, loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> Any:
         context = options.get("context")
         where = position.get() if context is None else context.get(position)
+        if where is None:
+            return self._create(loop, coro, None, options)
+        return start_in_order(
+            coro, where.frame, lambda each: self._create(loop, each, where, options)
+        )
+
+    def _create(
+        self,
+        loop: asyncio.AbstractEventLoop,
+        coro: Any,
+        where: Position | None,
+        options: dict[str, Any],
+    ) -> Any:
         if where:
             # A task that starts eagerly would get its first outcome before its siblings exist.
             options.pop("eager_start", None)

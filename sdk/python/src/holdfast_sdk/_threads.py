@@ -6,7 +6,8 @@ import contextvars
 import queue
 import threading
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from . import _thread_pool
 from ._tasks import Tasks
@@ -20,6 +21,19 @@ _Inbox = queue.SimpleQueue[_thread_pool.Work | None]
 _inbox: contextvars.ContextVar[_Inbox | None] = contextvars.ContextVar("inbox", default=None)
 # By thread, the task that waits for the function which it is running.
 _waiting: dict[int, "asyncio.Task[Any] | None"] = {}
+
+
+class _Relay(NamedTuple):
+    """The thread for which a task makes a call."""
+
+    thread: int
+    owner: int | None
+    """The `id` of the task that waits for the thread, unless the handler has started it."""
+
+
+_relays: "WeakKeyDictionary[asyncio.Task[Any], _Relay]" = WeakKeyDictionary()
+# By thread, the task of its latest call.
+_latest_relays: "WeakValueDictionary[int, asyncio.Task[Any]]" = WeakValueDictionary()
 
 
 class _Work:
@@ -72,6 +86,16 @@ def thread_of(task: "asyncio.Task[Any]") -> int | None:
     return next((thread for thread, each in _waiting.copy().items() if each is task), None)
 
 
+def caller_of(task: "asyncio.Task[Any]") -> int | None:
+    """Returns the thread for which a task has made a call, unless that has moved on since."""
+    if (relay := _relays.get(task)) is None:
+        return None
+    latest = _latest_relays.get(relay.thread, task)
+    in_call = latest is not task and not latest.done()
+    returned = relay.owner is not None and relay.owner != id(_waiting.get(relay.thread))
+    return None if in_call or returned else relay.thread
+
+
 async def in_new_thread(function: Callable[..., T], *args: object) -> T:
     """Like `in_thread`, even if a thread is blocked in the current call."""
     _inbox.set(None)
@@ -81,7 +105,8 @@ async def in_new_thread(function: Callable[..., T], *args: object) -> T:
 def on_loop(loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Awaitable[T]]) -> T:
     """Makes a call on the event loop, and runs its sync steps in this thread until it returns."""
     inbox: _Inbox = queue.SimpleQueue()
-    owner = _waiting.get(threading.get_ident())
+    thread = threading.get_ident()
+    owner = _waiting.get(thread)
     outcome: list[Any] = [None, asyncio.CancelledError("the worker has stopped")]
 
     async def relay() -> None:
@@ -94,7 +119,9 @@ def on_loop(loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Aw
             outcome[1] = error
 
     def start() -> None:
-        loop.create_task(relay()).add_done_callback(lambda _: inbox.put(None))
+        task = _latest_relays[thread] = loop.create_task(relay())
+        _relays[task] = _Relay(thread, id(owner) if owner else None)
+        task.add_done_callback(lambda _: inbox.put(None))
 
     loop.call_soon_threadsafe(start)
     while work := inbox.get():

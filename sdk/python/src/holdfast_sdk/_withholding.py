@@ -84,6 +84,10 @@ class Withholding:
     def _await_missing(self, frame: Frame, before: int, path: str = "") -> float | None:
         """Returns when the first missing event expires, or deals with that and returns None."""
         self._restarts.after_strike(frame)
+        missing = frame.order.missing()
+        if missing is not None and self._replay.strictly(frame, missing):
+            for slots in frame.maps:
+                slots.unblock(missing, frame.order[missing].path)
         expires = self.expiry_of(frame)
         if now() < expires:
             return expires
