@@ -9,7 +9,7 @@ const layers = {
   state: "state",
   blocks:
     "context|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots|quiet|log",
-  records: "order|trace|journal|reactions|timers|delays|path",
+  records: "order|map-slots|trace|journal|reactions|timers|delays|path",
   thread: "thread/[a-z]+|thread-source\\.d|channel",
   requests:
     "options|validation|database|values|roundtrip|conversions|transport|pool|connection|certificates|positions|proxies",

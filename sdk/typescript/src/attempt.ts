@@ -8,6 +8,7 @@ import { describe, type Ending, endingOf, failureOf, isFinal } from "./failure.j
 import { Journal } from "./journal.js";
 import { encode, type Encoded } from "./json.js";
 import { type Late, Linger, unnamedCall } from "./linger.js";
+import { itemsAround } from "./map-slots.js";
 import { Listeners } from "./listeners.js";
 import type { Observation } from "./observation.js";
 import { Order, type Rules } from "./order.js";
@@ -626,7 +627,9 @@ export class Attempt implements AttemptState {
   }
 
   /** Runs a call of the handler. If `body` is parked, the promise settles only if the attempt unwinds. */
-  call<T>({ frame }: Context, body: () => Promise<T>, despiteHalt = false): Promise<T> {
+  call<T>({ frame, item }: Context, body: () => Promise<T>, despiteHalt = false): Promise<T> {
+    const items = itemsAround(item);
+    for (const each of items) each.calls++;
     frame.calls++;
     const settle = async () => {
       try {
@@ -651,6 +654,7 @@ export class Attempt implements AttemptState {
         for (let step: Frame | undefined = frame; step && (this.halted || step.abandoned); step = step.parent)
           step.parked = true;
       } finally {
+        for (const each of items) each.calls--;
         this.changed();
       }
       return this.unwinding.park();

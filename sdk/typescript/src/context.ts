@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { setMaxListeners } from "node:events";
+import type { MapItem } from "./map-slots.js";
 import type { Order } from "./order.js";
 import type { Meter } from "./permits.js";
 import { Timers } from "./timers.js";
@@ -117,6 +118,8 @@ export interface Context {
   readonly scope: string;
   readonly signal: AbortSignal;
   readonly cleanup: boolean;
+  /** The innermost item of a map in the frame. */
+  readonly item?: MapItem;
   /** The timeout of a step that is the first to abort the signal. */
   readonly timeout?: { readonly at: number; readonly fire?: () => void };
   /** The caller runs in another job's async context, or in none, and so has lost its scope. */

@@ -1,6 +1,7 @@
 import type { Cancellation } from "./cancellation.js";
 import { type Context, type Frame, Parked } from "./context.js";
-import { dueAt, type Order, positionOf, type Ticket } from "./order.js";
+import { itemsAround, type MapItem, type MapSlots } from "./map-slots.js";
+import { dueAt, longReplayMs, type Order, positionOf, type Ticket } from "./order.js";
 import { Patience } from "./patience.js";
 import { Race } from "./race.js";
 import type { Reaction } from "./reactions.js";
@@ -28,6 +29,13 @@ interface Outcome extends Blocked {
 interface Held extends Blocked {
   readonly order: Order;
   readonly wait: Ticket | undefined;
+}
+
+/** When a function got an outcome, in this run and by the clock of the trace. */
+interface Receipt {
+  readonly order: Order;
+  readonly at: number;
+  readonly recordedMs: number;
 }
 
 /** A paced outcome comes a little after it is due, because timers are not exact. */
@@ -68,6 +76,11 @@ export class Delivery {
   #wakeAt = Infinity;
   /** The calls whose outcomes were delivered late, because they had been withheld. */
   readonly #late: Ticket[] = [];
+  /** The items that may still be busy with their latest outcome, or with that before their start. */
+  readonly #reacting = new Map<MapItem, Receipt>();
+  readonly #receipts = new WeakMap<Order, Receipt>();
+  /** The maps that have not returned. */
+  readonly maps = new Set<MapSlots>();
 
   constructor(attempt: AttemptState, cancellation: Cancellation, policy: Policy) {
     this.#attempt = attempt;
@@ -223,7 +236,34 @@ export class Delivery {
     if (this.#release(now)) return true;
     for (const outcome of this.#queue) outcome.stalled ||= !outcome.loading;
     // No event expires while the worker itself delays the outcome that may lead to it.
-    return !next && this.#expire(now);
+    return !next && (this.#unblockMap() || this.#expire(now));
+  }
+
+  #unblockMap(): boolean {
+    if (this.#attempt.halted) return false;
+    return [...this.maps].some((slots) => slots.unblock());
+  }
+
+  /** An item begins to run code outside calls. */
+  noteReaction(item: MapItem, order: Order): void {
+    if (!order.missing) return;
+    this.#reacting.set(item, this.#receipts.get(order) ?? { order, at: order.beganAt, recordedMs: 0 });
+  }
+
+  /**
+   * Returns until when an outcome waits for busy items, which may be about to change what they share with its
+   * caller. They get as long as they had in the first run, but no call takes longer than it did.
+   */
+  #reactionsUntil(ticket: Ticket): number {
+    const { order, ended } = ticket;
+    if (ended?.type !== "received" || this.#attempt.halted) return 0;
+    let until = 0;
+    for (const [item, receipt] of this.#reacting) {
+      if (item.calls > 0 || !item.slots.running.has(item)) this.#reacting.delete(item);
+      else if (receipt.order === order)
+        until = Math.max(until, receipt.at + Math.min(ended.at_ms - receipt.recordedMs, longReplayMs));
+    }
+    return Math.min(until, dueAt(ticket), this.#attempt.rules.deadline);
   }
 
   #deliver(outcome: Outcome, now: number): void {
@@ -231,6 +271,9 @@ export class Delivery {
     const { reactions } = this.#attempt;
     if (withheldTooLong(outcome, now - timerSlackMs)) this.#late.push(ticket);
     if (call.ready_ms !== undefined && !this.#attempt.halted) this.#raceOf(ticket).leave(ticket, call.ready_ms, now);
+    const { order, ended } = ticket;
+    if (ended?.type === "received") this.#receipts.set(order, { order, at: now, recordedMs: ended.at_ms });
+    for (const item of itemsAround(context.item)) this.noteReaction(item, order);
     this.#policy.received(context, ticket, call, now);
     reactions.begin(ticket.reaction);
     outcome.resolve();
@@ -253,6 +296,7 @@ export class Delivery {
     if (races && this.#attempt.exchange.asking) return false;
     // A cancel request ends every pause.
     if (loading || this.#cancellation.requested !== undefined) return !loading;
+    if (!this.#passed(this.#reactionsUntil(ticket), now)) return false;
     // The pace of one outcome must not make a later one overdue.
     return notBefore <= now || this.#passed(Math.min(notBefore, this.#firstDue()), now);
   }

@@ -3,6 +3,7 @@ import type { Cancellation } from "./cancellation.js";
 import { type Context, type Frame, handled, Parked } from "./context.js";
 import type { Delivery, Waiter } from "./delivery.js";
 import { describe, isFinal } from "./failure.js";
+import { itemsAround } from "./map-slots.js";
 import { type Order, replayShare, type Rules, type Ticket } from "./order.js";
 import { displayPath, nameOf } from "./path.js";
 import type { Restarts } from "./restarts.js";
@@ -84,6 +85,8 @@ export class Replay {
     const { journal } = this.#attempt;
     const { called, gave_up } = order.eventsOf(path);
     const isNew = !called && !gave_up;
+    const items = itemsAround(context.item);
+    for (const item of items) item.position = called?.position ?? Infinity;
     if (order.missing) {
       // The entries of an older worker have no events.
       if (isNew && !journal.get(path) && !context.signal.aborted) this.#restarts.leaves(order);
@@ -94,7 +97,11 @@ export class Replay {
     // Calls that are held start in the order in which they were made.
     if (isNew && (order.holder || this.#cancellation.pending || this.#delivery.firstHeld !== undefined)) {
       context.frame.hasHeld = true;
-      const start = () => {
+      for (const item of items) item.slots.hold(item);
+      const start = async () => {
+        // Later items may have started beyond the limit of a map meanwhile.
+        for (const item of items) await item.slots.resume(item);
+        if (items.length > 0 && this.#attempt.halted) throw new Parked();
         this.#streams.advance();
         this.#called(context, order, path, overlapped);
       };

@@ -391,7 +391,8 @@ export class Run<NextInput = unknown> {
   /**
    * Runs a function for each item, at most `limit` at once, and returns the results in the order of the items.
    * Item `i` has the scope `name/i`. Every item runs even if another has failed, unless the job is canceled, and
-   * then the first item's error is thrown. Unlike a limiter's, the order of its calls is the same in every replay.
+   * then the first item's error is thrown: a `StepError` only if no item has another error, and a permanent error
+   * only if none has one that is retried. Unlike a limiter's, the order of its calls is the same in every replay.
    */
   map<Item, Result>(
     name: string,

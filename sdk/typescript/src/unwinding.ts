@@ -8,7 +8,7 @@ import { own } from "./rejections.js";
 import { afterMicrotasks } from "./time.js";
 
 /** What the pending calls of an attempt throw when it unwinds. Nothing that the handler does then is recorded. */
-class AttemptEnded extends Error {
+export class AttemptEnded extends Error {
   override name = "AttemptEnded";
 }
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { PermanentError, RetryableError, type Run, type StepError } from "holdfast-sdk";
+import { PermanentError, RetryableError, type Run, StepError } from "holdfast-sdk";
 import { codeOf, deferred, eventually, Fixture, proxy, recordOf, replayed, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
@@ -78,6 +78,42 @@ for (const version of [undefined, 1]) {
         return winner;
       });
       assert.deepEqual(seen, ["fast", "fast"]);
+    });
+
+    test("does not overtake an item of a map that is busy after its step", async (t) => {
+      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+        const finished: string[] = [];
+        const pushed = deferred();
+        const item = async (name: string) => {
+          await run.step("fetch", () => (name === "a" ? null : pushed.promise.then(() => sleep(400, null))));
+          if (name === "a") await sleep(50);
+          finished.push(name);
+          pushed.resolve();
+        };
+        await run.map("m", ["a", "b"], item, { limit: 2 });
+        return finished.join("");
+      });
+      assert.deepEqual(seen, ["ab", "ab"]);
+    });
+
+    test("retries an item of a map although an earlier one has a step error", async (t) => {
+      const f = new Fixture(t, [node()]);
+      const caught: unknown[] = [];
+      const job = f.app.job(f.kind, { version }, async (run) => {
+        const item = async (name: string) => {
+          if (name === "declined") await run.step(name, () => Promise.reject(new PermanentError(name)));
+          if (run.attempt === 1) throw new RetryableError("busy", "busy", { afterMs: 1 });
+          await run.sleep("pack", 400);
+          await run.step(name, () => void caught.push(name));
+        };
+        await run.map("m", ["declined", "ship"], item, { limit: 2 }).catch((error: unknown) => {
+          if (!(error instanceof StepError)) throw error;
+          caught.push(error.code);
+        });
+      });
+      f.work();
+      await job.result((await job.submit(null)).id);
+      assert.deepEqual(caught, ["ship", "declined"]);
     });
 
     test("lets a native timeout fire again", async (t) => {
@@ -362,3 +398,32 @@ void describe("replay", { concurrency: true }, () => {
     assert.deepEqual([seen, sent.filter((body) => unknown.test(body))], [[1, 1], []]);
   });
 });
+
+for (const limit of [1, 2]) {
+  test(`items that have failed outside steps catch up within a limit of ${limit}`, async (t) => {
+    const f = new Fixture(t, [node()]);
+    const items = [0, 1, 2, 3, 4, 5];
+    const sent: number[] = [];
+    let running = 0;
+    const send = async (n: number) => {
+      sent.push(n);
+      const crowd = ++running;
+      await sleep(10);
+      running--;
+      return crowd <= limit;
+    };
+    const job = f.app.job(f.kind, { version: 1 }, (run) => {
+      const item = async (n: number) => {
+        const fails = n >= 1 && n <= 3;
+        if (fails && run.attempt === 1) throw new RetryableError("parse", "parse", { afterMs: 1 });
+        const withinLimit = await run.step("send", () => send(n));
+        if (fails) await run.sleep("replay", 300);
+        return withinLimit;
+      };
+      return run.map("m", items, item, { limit });
+    });
+    f.work();
+    assert.deepEqual(await job.result((await job.submit(null)).id), Array(6).fill(true));
+    assert.deepEqual(sent.sort(), items);
+  });
+}
