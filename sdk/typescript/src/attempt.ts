@@ -601,7 +601,7 @@ export class Attempt implements AttemptState {
   /** Returns the idempotency key of a step. */
   keyOf(path: string): string {
     const { lease, key_id, epoch } = this.job;
-    return idempotencyKey(key_id || lease.job_id, epoch, path);
+    return idempotencyKey(key_id || lease.job_id, epoch, this.journal.keyPath(path));
   }
 
   failureOf(error: unknown): wire.Failure {
