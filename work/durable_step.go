@@ -347,6 +347,7 @@ func (c *call) runObserved(ctx context.Context, m *meter, fn func(context.Contex
 func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
 	path := journal.Path(m.Path)
 	s := &stepRun{frame: c.replay.Enter(c.step.frame, path), path: path, source: m.Path, meter: m}
+	s.keySuffix = c.replay.KeySuffix(&c.run.process, path)
 	after := m.after
 	if m.Run == 0 {
 		after = c.replay.LastFailure()

@@ -64,6 +64,8 @@ type stepRun struct {
 	// path is empty for the handler, and for a deprecated Step that cannot be a scope.
 	path    journal.Path
 	counted bool
+	// keySuffix follows a path in the function's idempotency keys.
+	keySuffix journal.Path
 	// transactional marks the function of a SQL step.
 	transactional bool
 	// source identifies its text, and streams are those that it has written to.

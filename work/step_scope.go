@@ -57,5 +57,5 @@ func IdempotencyKey(ctx context.Context) string {
 		panic("work.IdempotencyKey needs the context that work.Do passes to the innermost step's function")
 	}
 	id, epoch := rules.KeyScope(&s.step.pass.run.process)
-	return journal.IdempotencyKey(id, epoch, s.path)
+	return journal.IdempotencyKey(id, epoch, s.path+s.step.keySuffix)
 }
