@@ -106,9 +106,9 @@ def test_a_strict_job_replays_a_deadline_between_steps(
     @app.job(kind, version=1)
     async def job(run, _):
         try:
-            async with asyncio.timeout(0.15):
+            async with asyncio.timeout(0.8):  # a step that ends just then is a close race
                 await step(run, "one", 0.08)
-                await asyncio.sleep(0.1)
+                await asyncio.sleep(0.75)
                 await run.spawn("confirm", confirm, None)
         except TimeoutError:
             await step(run, "refund")
