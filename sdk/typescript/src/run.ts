@@ -1,16 +1,15 @@
-import { type Amounts, splitUsage } from "./amounts.js";
 import type { Attempt } from "./attempt.js";
 import { checkFrame, checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
 import { type Context, contexts, handled, LazyPromise, Parked } from "./context.js";
+import { convertedTwice, passedOn } from "./conversions.js";
 import type { Database } from "./database.js";
 import type { JobDefinition } from "./definition.js";
-import { PermanentError } from "./errors.js";
 import { awaitNews, Future, type WriteStart } from "./future.js";
 import { join, select } from "./group.js";
 import { maxLargeBytes, type Stored } from "./json.js";
 import { mapItems } from "./map.js";
 import { budgetSpec, jobSpec, type SpawnOptions, withDefaults } from "./options.js";
-import { childPath, displayPath, endPath } from "./path.js";
+import { childPath, endPath } from "./path.js";
 import { type AskOptions, checkPayload, checkSchema, nextPromptOf, promptOf } from "./prompt.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { booleanSchema, type Schema, validate } from "./schema.js";
@@ -18,6 +17,7 @@ import { SqlStep } from "./sqlstep.js";
 import { runStep, type Step, type StepOptions, type StepSpec } from "./step.js";
 import type { Stream } from "./stream.js";
 import { duration } from "./time.js";
+import { reportUsage } from "./usage.js";
 import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
@@ -153,30 +153,11 @@ export class Run<NextInput = unknown> {
    * step's estimate. It is charged when the run ends, even if that fails. A fraction is rounded up, and null or
    * undefined is not reported. After counting the valid units, it throws a `PermanentError` for any other, because a
    * retry would repeat a call that has been paid for. It also throws one outside of a step.
+   *
+   * It finds its step through the async context, which a queue or limiter may drop. Prefer `Step.reportUsage`.
    */
   reportUsage(usage: Readonly<Record<string, number | null | undefined>>): void {
-    const { amounts, faults } = splitUsage(usage);
-    faults.push(...this.#countUsage(amounts));
-    if (faults.length > 0) throw new PermanentError("invalid_step", faults.join("; "));
-  }
-
-  /** Returns the mistakes of the caller. */
-  #countUsage(amounts: Amounts): string[] {
-    const attempt = this.#attempt;
-    const { frame, foreign } = attempt.context;
-    // A queue can run the task of a step in any context, and an error would make that step repeat its work.
-    const strayed = foreign ? attempt.steps.size > 0 || attempt.halted : frame.meter && frame.returned;
-    if (!frame.meter && !strayed) return ["reportUsage was called outside of a step: call it in the step's function"];
-    if (Object.keys(amounts).length === 0) return [];
-    if (strayed) {
-      const where = foreign ? "in another async context" : `after step "${displayPath(frame.path)}" had returned`;
-      attempt.warnings.add("usage_dropped", `usage was reported ${where}: report it in the step's own function`);
-    } else if (attempt.job.traced) {
-      return frame.meter?.report(amounts) ?? [];
-    } else {
-      attempt.host.kind.warnOnce("usage is not counted: it needs storage format 4");
-    }
-    return [];
+    reportUsage(this.#attempt, usage);
   }
 
   /** Waits for a duration. The job is suspended meanwhile, unless the duration is short. */
@@ -234,6 +215,8 @@ export class Run<NextInput = unknown> {
       const encoded = attempt.encode(what, input, maxLargeBytes);
       if (defaults?.input) attempt.warnings.checkLater(what, changeThrough(defaults.input, input, encoded));
       else attempt.accept(what, changeOf(input));
+      const converted = kind === this.kind ? passedOn(attempt.continuation.conversions, encoded.text) : undefined;
+      if (converted) attempt.accept(what, { kind: "lost", message: convertedTwice(converted) });
       const upload = Upload.of(encoded);
       const spec = jobSpec(kind, upload ?? encoded, { ...withDefaults(defaults, options), labels });
       const submission = attempt.host.observeChild({ kind, labels });

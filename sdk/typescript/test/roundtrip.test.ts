@@ -206,4 +206,25 @@ void describe("the round trip of a value", { concurrency: true }, () => {
       assert.match(report, /the input has a field "link" that is different each time/);
     });
   }
+
+  test("a handler cannot pass on an input that its schema would convert again", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const prices = z.array(z.number().transform((euros) => 100 * euros));
+    const input = z.object({ how: z.string().trim().toLowerCase(), prices });
+    const job = f.app.job(f.kind, { version: 1, input }, async (run, own): Promise<unknown> => {
+      const next = { ...own, how: " Done" };
+      if (own.how === "continue") return run.continueAsNew(next);
+      if (own.how === "compute") return run.continueAsNew({ ...next, prices: own.prices.map((cents) => cents + 1) });
+      if (own.how === "spawn") return run.spawn("child", f.kind, { ...next, prices: own.prices.slice(1) });
+      if (own.how === "spawn another") return run.spawn("child", f.kind, { ...next, prices: [7] });
+      if (own.how === "normalize") return run.continueAsNew({ ...next, prices: [] });
+      return own.prices;
+    });
+    f.work();
+    const resultOf = async (how: string) => job.result((await job.submit({ how, prices: [5, 6] })).id);
+    const message = /field "prices.0" that would be converted twice/;
+    for (const how of ["continue", "compute", "spawn"])
+      await assert.rejects(resultOf(how), { code: "output_refused", message }, how);
+    assert.deepEqual([await resultOf("spawn another"), await resultOf("Normalize")], [[700], []]);
+  });
 });

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { AsyncResource } from "node:async_hooks";
 import { test } from "node:test";
 import { type Amounts, PauseKey } from "holdfast-sdk";
 import { call, codeOf, Fixture, sharedNode } from "./helpers.js";
@@ -34,6 +35,20 @@ test("a report counts its valid units, and never repeats the step", async (t) =>
   assert.equal(calls, reports.length);
   const fitting = Object.fromEntries(Object.entries(nine).slice(0, 7));
   assert.deepEqual((await f.app.get(id)).usage, { tokens: calls, estimated: calls, cost: 13, ...fitting });
+});
+
+test("a report from another async context counts if it is bound, and else cannot evade a budget", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const queue = AsyncResource.bind((task: () => void) => task());
+  const estimate = { tokens: 1 };
+  const job = f.app.job(f.kind, async (run) => {
+    await run.step("bound", ({ reportUsage }) => queue(() => reportUsage({ tokens: 50 })), { estimate });
+    return run.step("unbound", () => queue(() => run.reportUsage({ tokens: 50 })), { estimate }).catch(codeOf);
+  });
+  f.work();
+  const { id } = await job.submit(null, { budget: { tokens: 100 } });
+  assert.deepEqual([await job.result(id), (await f.app.get(id)).usage], ["invalid_step", { tokens: 51 }]);
+  assert.equal(await job.result((await job.submit(null)).id), null);
 });
 
 test("PauseKey without a valid delay pauses its key for 5 s", async (t) => {
