@@ -9,6 +9,7 @@ from typing_extensions import Self
 
 from . import _check, _dropped, _transactions
 from ._attempt import Attempt
+from ._defaults import with_recorded_defaults
 from ._errors import InterruptedStepError, StepError, text_of
 from ._foreign_calls import identify
 from ._frames import CallState, Frame, Position
@@ -331,11 +332,15 @@ class Call(CallState):
         return large
 
     def value_of(self, path: str, data: Any, annotation: Any) -> Any:
+        hint = self.attempt.journal.hints(path).get("python")
         try:
-            return decode(data, annotation, self.attempt.journal.hints(path).get("python"))
+            value = decode(data, annotation, hint)
         except Exception as error:
             message = f"the recorded value of {path!r} does not fit its type, so correct the type"
             self.attempt.abort(self.where, "step_changed", f"{message}: {text_of(error)}")
+        value = with_recorded_defaults(self.attempt, path, value, data, annotation, hint)
+        self.attempt.check_halted(self.where)
+        return value
 
 
 def error_of(attempt: Attempt, path: str) -> StepError:

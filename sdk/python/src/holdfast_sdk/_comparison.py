@@ -133,7 +133,7 @@ class Comparison:
         else:
             self.revalidated.append(f"{place.name} {classes}: check its validators")
         hint["as" if flipped else "prefer"] = name
-        self.required |= flipped or not _is_equal(original, decoded)
+        self.required |= flipped or not is_equal(original, decoded)
         return member
 
     def _skip_validators(self, original: Any, decoded: Any, place: Place, hint: Hint) -> Any:
@@ -176,7 +176,7 @@ class Comparison:
         return hint
 
     def _is_kept(self, original: object, decoded: object) -> bool:
-        return (id(original), id(decoded)) in self.twins or _is_equal(original, decoded)
+        return (id(original), id(decoded)) in self.twins or is_equal(original, decoded)
 
     def _compare_parts(self, original: Any, decoded: Any, place: Place, hint: Hint) -> None:
         source = inside(decoded, place.source, hint)
@@ -247,7 +247,7 @@ def _is_conversion(original: object, decoded: object, shape: Shape) -> bool:
 
     Otherwise its member of a union cannot read it, for example without an excluded field.
     """
-    if isinstance(original, Enum) and _is_equal(original.value, decoded):
+    if isinstance(original, Enum) and is_equal(original.value, decoded):
         return True  # by use_enum_values
     return not shape.declares(original) or (shape.converts and not shape.declares(decoded))
 
@@ -310,18 +310,18 @@ def _is_same_instant(*values: object) -> bool:
 def _is_alike(original: Any, decoded: Any) -> bool:
     """Reports whether two values are equal, except perhaps in their parts."""
     if class_of(original) is not class_of(decoded):
-        return _is_equal(original, decoded)
+        return is_equal(original, decoded)
     if isinstance(original, list | tuple | set | frozenset):
         return len(original) == len(decoded)
     if isinstance(original, datetime):  # == ignores the offset, and fails when clocks go back
         return bool(original.isoformat() == decoded.isoformat())
     before, after = parts_of(original), parts_of(decoded)
     if before is None or after is None:
-        return _is_equal(original, decoded)
+        return is_equal(original, decoded)
     return before.keys() == after.keys()
 
 
-def _is_equal(original: Any, decoded: Any) -> bool:
+def is_equal(original: Any, decoded: Any) -> bool:
     """Two objects of a class that cannot compare them, such as locks, count as equal."""
     cls: Any = type(original)
     same_class = cls is type(decoded)

@@ -1,5 +1,6 @@
 """Continue-as-new: when a handler should start a new generation, and whether it may. Spec 15.3."""
 
+import functools
 import itertools
 from typing import Any, NoReturn
 
@@ -7,6 +8,7 @@ from ._errors import members_of
 from ._frames import Frame, Position
 from ._journal import add_parents
 from ._options import check_input
+from ._round_trip import CHANGED, Conversion, conversions_in, passed_on
 from ._state import AttemptState
 from ._values import Message, decode, dumps, encode, field_for
 
@@ -42,6 +44,8 @@ class Continuation:
         self._sizes: dict[str, int] = {}
         self._receipt: str | None = None
         """The latest receipt when the handler chose the input that is about to be stored."""
+        self.input: Any = None
+        """The JSON of the handler's input."""
 
     def caught_up(self) -> bool:
         recent = itertools.islice(reversed(self._journal.calls), _RECENT_CALLS)
@@ -84,7 +88,25 @@ class Continuation:
         data = encode(input, definition.input_type, large=True)
         decode(data, definition.input_type)  # or no attempt of the next generation could start
         check_input(definition, input, field_for("input", data), self._attempt.warn)
+        # Nothing shows whether the handler has computed such a field from its own, converted input.
+        if conversions := conversions_in(data, definition.input_type):
+            raise ValueError(str(conversions[0]))
         return data
+
+    @functools.cached_property
+    def _conversions(self) -> list[Conversion]:
+        return conversions_in(self.input, self._attempt.kind.handler.definition.input_type)
+
+    def check_child(self, where: Position, spec: Message) -> None:
+        """Fails a strict job, or warns, if a child of the job's kind gets a converted input."""
+        attempt, data = self._attempt, spec.get("large_input") or spec["input"]
+        if spec["kind"] != attempt.lease.job["kind"]:
+            return
+        if conversion := passed_on(self._conversions, data):
+            message = f"the input of {spec['kind']!r} changes: {conversion}"
+            if attempt.strict:
+                attempt.abort(where, "output_refused", message)
+            attempt.warn(CHANGED, message)
 
     def check_calls(self, root: Frame) -> None:
         """Applies to a handler that has ended with a request."""

@@ -57,6 +57,8 @@ class Frame:
     id_waits: int = 0
     """How many of its `child_id` calls, which are not recorded, have not returned."""
     calls_made: int = 0
+    defaults: dict[str, Any] = field(default_factory=dict)
+    """In the handler's frame: its records of generated defaults, which may not be stored yet."""
     given_up: dict[str, Message] = field(default_factory=dict)
     """The interruptions to record if the function carries on."""
     abandoned: set[str] = field(default_factory=set)

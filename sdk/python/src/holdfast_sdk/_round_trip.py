@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from ._comparison import Comparison, Place
@@ -104,6 +105,61 @@ def _keeps_changing(decoded: object, data: Any, annotation: Any) -> bool:
             source = Source(again, shape_for(annotation))
             second.compare(decoded, _decode(again, annotation), Place(source))
     return bool(second.altered or second.revalidated)
+
+
+class Conversion(NamedTuple):
+    """A part of some JSON that a validator has changed, and would change again."""
+
+    field: str
+    """The keys that lead to it. It is the same for all items of a list."""
+    input: Any
+    output: Any
+
+    def __str__(self) -> str:
+        subject = f"its field {self.field!r}" if self.field else "it"
+        return f"{subject} would be converted twice: move that from the validator into the handler"
+
+
+def conversions_in(data: Any, annotation: Any) -> list[Conversion]:
+    """Unlike `check`, it also finds those of plain data, which may be a validator's result too."""
+
+    def recoded(source: Any) -> Any:
+        return plain(encode(_decode(source, annotation), annotation, large=True))
+
+    if shape_for(annotation).has_validators:
+        with contextlib.suppress(Exception):  # if the type rejects its result, a reader says so
+            once = recoded(data)
+            leaves = _leaves_of(plain(data), once, recoded(data), recoded(once))
+            return [
+                Conversion(field, input, output)
+                for field, (input, output, repeated, twice) in leaves
+                if input != output == repeated != twice
+            ]
+    return []
+
+
+def passed_on(conversions: list[Conversion], data: Any) -> Conversion | None:
+    """Returns a conversion whose output a new input has in the same field."""
+    outputs = {(each.field, dumps(each.output)): each for each in conversions}
+    for each in conversions:
+        outputs.pop((each.field, dumps(each.input)), None)
+    leaves = _leaves_of(plain(data)) if outputs else ()
+    found = (outputs.get((field, dumps(leaf))) for field, (leaf,) in leaves)
+    return next(filter(None, found), None)
+
+
+def _leaves_of(*versions: Any, field: str = "") -> Iterator[tuple[str, tuple[Any, ...]]]:
+    """Yields the places without parts that all versions of some JSON have."""
+    if all(isinstance(each, dict) for each in versions):
+        for key in versions[0]:
+            if all(key in each for each in versions):
+                inner = f"{field}.{key}" if field else key
+                yield from _leaves_of(*(each[key] for each in versions), field=inner)
+    elif all(isinstance(each, list) for each in versions):
+        for items in zip(*versions, strict=False):
+            yield from _leaves_of(*items, field=field)
+    else:
+        yield field, versions
 
 
 def check_foreign(value: object, data: Any, annotation: Any = Any) -> str:

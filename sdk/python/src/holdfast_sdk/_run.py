@@ -371,6 +371,7 @@ class Run(BaseRun[NextInput]):
         spec = job_spec(definition, input, options)
         if not attempt.journal.has(where.scope, name):  # an older worker may have spawned it
             check_input(definition, input, spec, attempt.warn)
+            attempt.continuation.check_child(where, spec)
             if not attempt.traced and spec.keys() & {"budget", "wait_for_budget"}:
                 message = f"child {name!r} has a budget, which needs storage format 4"
                 attempt.abort(where, "unsupported", f"{message}: upgrade the cluster")

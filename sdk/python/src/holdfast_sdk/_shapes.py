@@ -26,6 +26,7 @@ _TRANSPARENT = {
     "json-or-python": "json_schema",
     "lax-or-strict": "lax_schema",
 }
+_CONSTANT_FACTORIES = (None, list, dict, set, frozenset, tuple)
 _RECORDS = ("model", "dataclass")
 _SEQUENCES = ("list", "set", "frozenset", "deque", "generator")
 _MAPPINGS = ("dict", "ordered-dict", "counter", "frozendict")
@@ -66,6 +67,8 @@ class Shape:
         """The members that have a validator of the program's."""
         self.serializes = False
         """A serializer of the program's gets the value."""
+        self._generates = False
+        """It has a default_factory that may have another result each time."""
         self._choices = [choice for each in self._schemas for choice in self._unwrap(each)]
 
     def _unwrap(self, schema: Schema) -> list[Schema]:
@@ -73,6 +76,7 @@ class Shape:
         kind = schema["type"]
         self._definitions.update({each["ref"]: each for each in schema.get("definitions", ())})
         self.serializes |= _is_programs(schema.get("serialization", {}).get("function"))
+        self._generates |= schema.get("default_factory") not in _CONSTANT_FACTORIES
         if kind == "definition-ref":
             return self._unwrap(self._definitions[schema["schema_ref"]])
         if kind in _TRANSPARENT:
@@ -90,22 +94,34 @@ class Shape:
             self._converted += self._members[first:]
         return choices
 
+    def _with_inner(self) -> set[Shape]:
+        found, pending = set(), [self]
+        while pending:
+            shape = pending.pop()
+            if shape not in found:
+                found.add(shape)
+                pending += (part.shape for part in shape._parts.values())
+        return found
+
     @functools.cached_property
     def kinds(self) -> set[str]:
         """The types of the members here and inside, and whether there are unions or serializers."""
-        kinds, seen, pending = set(), set(), [self]
-        while pending:
-            shape = pending.pop()
-            if shape in seen:
-                continue
-            seen.add(shape)
+        kinds = set()
+        for shape in self._with_inner():
             kinds |= {member["type"] for member in shape._members}
             if len(shape._members) > 1:
                 kinds.add("union")
             if shape.serializes:
                 kinds.add("serializer")
-            pending += (part.shape for part in shape._parts.values())
         return kinds
+
+    @functools.cached_property
+    def has_factories(self) -> bool:
+        return any(shape._generates for shape in self._with_inner())
+
+    @functools.cached_property
+    def has_validators(self) -> bool:
+        return any(shape.converts for shape in self._with_inner())
 
     @functools.cached_property
     def has_sets(self) -> bool:

@@ -15,6 +15,7 @@ from ._amounts import valid_flag
 from ._app import Holdfast
 from ._attempt import Attempt, is_async
 from ._batch import Batcher
+from ._defaults import with_recorded_defaults
 from ._delays import Delays
 from ._details import Recording
 from ._errors import ClusterError, ProxyError, text_of, truncate
@@ -346,9 +347,12 @@ class Worker:
 
         def arguments() -> tuple[Any, ...]:
             try:
-                return run_class(attempt), decode(input, definition.input_type)
+                value = decode(input, definition.input_type)
             except ValueError as error:  # it is retried, because a deploy can fix the type
                 raise ValueError(f"cannot decode the input: {error}") from None
+            value = with_recorded_defaults(attempt, "", value, input, definition.input_type)
+            attempt.continuation.input = input
+            return run_class(attempt), value
 
         return await attempt.run(handler, arguments, definition.result_type)
 

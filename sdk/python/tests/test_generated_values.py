@@ -1,0 +1,112 @@
+"""Decoding may generate or convert a value, and must not do so anew for the same job."""
+
+import dataclasses
+from datetime import date, datetime, timedelta
+from typing import Annotated, Any
+from uuid import UUID, uuid4
+from zoneinfo import ZoneInfo
+
+import pytest
+from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, SecretStr
+from support import warnings_of
+
+from holdfast_sdk import JobFailedError, Run
+
+
+@dataclasses.dataclass(frozen=True)
+class Line:
+    id: UUID = dataclasses.field(default_factory=uuid4)
+
+
+class Token(BaseModel):
+    secret: SecretStr = Field(default_factory=lambda: SecretStr(uuid4().hex))
+
+
+class Prices(BaseModel):
+    how: Annotated[str, AfterValidator(str.lower)]
+    cents: list[Annotated[int, AfterValidator(lambda euros: 100 * euros)]]
+
+
+@pytest.mark.parametrize("version", [None, 1])
+def test_generated_defaults_are_the_same_in_a_replay(
+    app, cluster, kind, start, replay_once, version
+):
+    seen = []
+
+    class Order(BaseModel, frozen=True):
+        lines: dict[str, list[Line]]
+        ref: str = Field(default_factory=lambda: uuid4().hex, alias="Ref")
+        at: datetime = Field(default_factory=lambda: datetime.now(ZoneInfo("Europe/Berlin")))
+        day: date = Field(default_factory=lambda: date(2030, 1, 1) + timedelta(len(seen)))
+        _key: str = PrivateAttr()
+
+        def model_post_init(self, _):
+            self._key = f"key {self.ref}"
+
+    sent = {"lines": {"a": [{}, {"id": str(uuid4())}]}}
+
+    @app.job(kind, version=version)
+    async def job(run: Run, order: Order) -> None:
+        async def answer(number):
+            await app.answer(run.job_id, sent, number=number)
+
+        await run.step("send", app.signal, run.job_id, "signal", sent, returns=Any)
+        orders = [
+            order,
+            await run.step("step", lambda: sent, returns=Order),
+            await run.wait_for("signal", Order),
+            await run.ask("question", Order, timeout=60, send=answer),
+        ]
+        seen.append([(each, each.at.tzinfo, each.model_fields_set) for each in orders])
+        await replay_once(run)
+
+    submitted = start(kind, sent)
+    app.sync.result(submitted, timeout=20)
+    assert len(seen) > 1
+    assert seen[-1] == seen[0]
+    assert warnings_of(cluster, submitted) == []
+
+
+@pytest.mark.parametrize("version", [None, 1])
+@pytest.mark.parametrize("source", ["input", "step"])
+def test_a_default_that_cannot_be_recorded_is_reported(app, cluster, kind, start, version, source):
+    @app.job(kind, version=version)
+    async def job(run: Run, _: Token | None) -> None:
+        if source == "step":
+            await run.step("token", dict, returns=Token)
+
+    submitted = start(kind, {} if source == "input" else None)
+    problem = "the field 'secret' of the .* is different each time"
+    if version:
+        with pytest.raises(JobFailedError, match=problem) as failed:
+            app.sync.result(submitted, timeout=20)
+        assert failed.value.code == "output_refused"
+    else:
+        app.sync.result(submitted, timeout=20)
+        [warning] = warnings_of(cluster, submitted)
+        assert "is different each time" in warning
+
+
+def test_a_handler_cannot_pass_on_an_input_that_would_be_converted_again(app, kind, start):
+    @app.job(kind, version=1, attempts=1)
+    async def job(run: Run, own: Prices) -> Any:
+        following = own.model_dump() | {"how": "Done"}
+        match own.how:
+            case "continue":
+                run.continue_as_new(following)
+            case "normalize":
+                run.continue_as_new(following | {"cents": []})
+            case "spawn":
+                return await run.spawn("child", kind, following | {"cents": own.cents[1:]})
+            case "spawn another":
+                return await run.spawn("child", kind, following | {"cents": [7]})
+        return own.cents
+
+    def result_of(how):
+        return app.sync.result(app.sync.submit(kind, {"how": how, "cents": [5, 6]}), timeout=20)
+
+    start(kind, {"how": "done", "cents": []})
+    for how in "continue", "spawn":
+        with pytest.raises(JobFailedError, match="'cents' would be converted twice"):
+            result_of(how)
+    assert [result_of("spawn another"), result_of("Normalize")] == [[700], []]
