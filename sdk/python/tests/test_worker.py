@@ -7,6 +7,7 @@ import threading
 import time
 from pathlib import Path
 
+import anyio
 import pytest
 from support import forever, proxy, running, warnings_of
 
@@ -66,6 +67,21 @@ def test_concurrency_is_a_limit_that_is_reached(app, kind, start):
     jobs = app.sync.submit_many(Submission(job, None) for _ in range(11))
     jobs.append(start(job, worker={"concurrency": 4}))
     assert {app.sync.result(each, timeout=10) for each in jobs} == {4}
+
+
+def test_a_cancel_scope_of_anyio_lets_serve_drain(app, kind):
+    async def main():
+        @app.job(kind)
+        async def job(run, _):
+            scope.cancel()
+            return await asyncio.sleep(0.05, "finished")
+
+        submitted = await app.submit(job, None)
+        with anyio.CancelScope() as scope:
+            await Worker(app).serve()
+        return await app.result(submitted, timeout=0)
+
+    assert asyncio.run(main()) == "finished"
 
 
 def test_canceling_serve_drains_and_keeps_the_task_factory(app, kind):

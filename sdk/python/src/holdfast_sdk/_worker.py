@@ -34,7 +34,7 @@ from ._run import Run
 from ._slots import Slots
 from ._state import RELEASE
 from ._sync_run import SyncRun
-from ._tasks import track_tasks
+from ._tasks import anyio_shield, track_tasks
 from ._transfers import Receipts
 from ._transport import TRANSIENT
 from ._values import Duration, Message, decode, seconds
@@ -178,7 +178,8 @@ class Worker:
             await asyncio.shield(serving)
         except asyncio.CancelledError:
             self.stop()
-            await serving
+            with anyio_shield():
+                await serving
             raise
 
     async def _serve(self, worker: Message) -> None:
