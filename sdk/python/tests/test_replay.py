@@ -416,12 +416,14 @@ def test_a_trace_that_exceeds_a_request_is_stored_whole(
 
 def test_map_runs_every_item_in_its_scope_within_the_limit(app, kind, replay_once, result):
     running_now, most, errors = set(), [], []
+    overlapped = asyncio.Event()
 
     async def invert(number: int) -> float:
         running_now.add(number)
         most.append(len(running_now))
-        while len(most) < 2:  # the first two overlap, however slowly they start
-            await asyncio.sleep(0.005)
+        if len(most) == 2:
+            overlapped.set()
+        await overlapped.wait()
         await asyncio.sleep(0.005)
         running_now.remove(number)
         return 1 / (number % 3)
