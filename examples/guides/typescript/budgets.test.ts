@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { Holdfast, type Run, type Step, StepError } from "holdfast-sdk";
+import { Holdfast, type Run, type RunningStep, StepError } from "holdfast-sdk";
 import { work } from "./support.js";
 
 const app = new Holdfast();
@@ -10,7 +10,7 @@ const complete = (prompt: string) => Promise.resolve({ text: `about ${prompt}`, 
 
 // region step
 function draft(run: Run, name: string, prompt: string): Promise<string> {
-  const callModel = async (step: Step) => {
+  const callModel = async (step: RunningStep) => {
     const reply = await complete(prompt);
     step.reportUsage({ tokens: reply.tokens });
     return reply.text;

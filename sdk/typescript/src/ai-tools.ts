@@ -12,7 +12,7 @@ import { jsonOf, pack, unpack } from "./ai-values.js";
 import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
 import { describe, errorTree } from "./failure.js";
 import { payloadFault } from "./prompt.js";
-import type { Step } from "./step.js";
+import type { RunningStep } from "./step.js";
 
 type Settings = Pick<Parameters<typeof generateText<ToolSet>>[0], "tools" | "toolApproval">;
 type Policy = Exclude<NonNullable<Settings["toolApproval"]>, (options: never) => unknown>[string];
@@ -25,10 +25,10 @@ type Outcome = { output: unknown } | { error: string };
 const maxTitleLength = 256;
 const denied = "The tool call was denied.";
 
-const steps = new WeakMap<object, Step>();
+const steps = new WeakMap<object, RunningStep>();
 
 /** Returns the step of a tool call, with its idempotency key. It takes the second argument of `execute`. */
-export function stepOf(options: { toolCallId: string }): Step {
+export function stepOf(options: { toolCallId: string }): RunningStep {
   const step = steps.get(options);
   if (!step) throw new PermanentError("invalid_step", "stepOf needs the very options that a durable tool call got");
   return step;
@@ -149,7 +149,7 @@ export class DurableTools {
   }
 }
 
-async function invoke(step: Step, execute: Execute, input: unknown, given: Options): Promise<Outcome> {
+async function invoke(step: RunningStep, execute: Execute, input: unknown, given: Options): Promise<Outcome> {
   const options = { ...given, abortSignal: step.signal };
   steps.set(options, step);
   let output: unknown;

@@ -14,7 +14,7 @@ import { type AskOptions, checkPayload, checkSchema, nextPromptOf, promptOf } fr
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { booleanSchema, type Schema, validate } from "./schema.js";
 import { SqlStep } from "./sqlstep.js";
-import { runStep, type Step, type StepOptions, type StepSpec } from "./step.js";
+import { runStep, type RunningStep, type StepOptions, type StepSpec } from "./step.js";
 import type { Stream } from "./stream.js";
 import { duration } from "./time.js";
 import { reportUsage } from "./usage.js";
@@ -90,9 +90,17 @@ export class Run<NextInput = unknown> {
    * is retried, and after the last attempt the step throws a StepError. A step runs at least once, so pass
    * its idempotency key to other services. With a `schema`, a result that does not match is a failed run.
    */
-  step<T>(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema: Schema<unknown, T> }): Promise<T>;
-  step<T>(name: string, fn: (step: Step) => T | PromiseLike<T>, options?: StepOptions): Promise<Stored<T>>;
-  step(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
+  step<T>(
+    name: string,
+    fn: (step: RunningStep) => unknown,
+    options: StepOptions & { schema: Schema<unknown, T> },
+  ): Promise<T>;
+  step<T>(name: string, fn: (step: RunningStep) => T | PromiseLike<T>, options?: StepOptions): Promise<Stored<T>>;
+  step(
+    name: string,
+    fn: (step: RunningStep) => unknown,
+    options: StepOptions & { schema?: Schema } = {},
+  ): Promise<unknown> {
     return this.#step(name, fn, options, () => ({ fn, sql: undefined }));
   }
 
@@ -104,19 +112,19 @@ export class Run<NextInput = unknown> {
   sqlStep<Tx, T>(
     name: string,
     db: Database<Tx>,
-    fn: (tx: Tx, step: Step) => unknown,
+    fn: (tx: Tx, step: RunningStep) => unknown,
     options: StepOptions & { schema: Schema<unknown, T> },
   ): Promise<T>;
   sqlStep<Tx, T>(
     name: string,
     db: Database<Tx>,
-    fn: (tx: Tx, step: Step) => T | PromiseLike<T>,
+    fn: (tx: Tx, step: RunningStep) => T | PromiseLike<T>,
     options?: StepOptions,
   ): Promise<Stored<T>>;
   sqlStep(
     name: string,
     db: Database<unknown>,
-    fn: (tx: unknown, step: Step) => unknown,
+    fn: (tx: unknown, step: RunningStep) => unknown,
     options: StepOptions & { schema?: Schema } = {},
   ): Promise<unknown> {
     return this.#step(name, fn, options, (path) => ({
@@ -282,7 +290,7 @@ export class Run<NextInput = unknown> {
   /** The short form of a question that has only the option `send`. */
   ask<T = unknown>(
     name: string,
-    send: (question: Step & { readonly number: number }) => unknown,
+    send: (question: RunningStep & { readonly number: number }) => unknown,
     options: { withinMs: number; schema?: Schema<unknown, T> },
   ): Promise<T>;
   ask(name: string, ...args: [Asking] | [AskOptions["send"], Asking]): Promise<unknown> {
@@ -306,7 +314,7 @@ export class Run<NextInput = unknown> {
       let outcome = outcomeOf(attempt, context, path);
       while (!outcome) {
         const { number = 0, send_path = "" } = attempt.journal.get(path) ?? (await start());
-        const fn = async (step: Step) => {
+        const fn = async (step: RunningStep) => {
           await send?.({ ...step, number });
         };
         const sent = await runStep(attempt, context, { path: send_path, ticket, fn, withinMs: within });

@@ -21,12 +21,16 @@ import { reportUsage, type Usage } from "./usage.js";
 import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
-/** What the function of a step receives. */
+/** The part of a `RunningStep` that most functions need, and that a test can easily supply. */
 export interface Step {
   /** Is aborted by the step's timeout, a cancellation, a lost lease and the drain timeout. */
   readonly signal: AbortSignal;
   /** A UUID that is the same in every run of this step. Send it to other services, so that they recognize a repeat. */
   readonly idempotencyKey: string;
+}
+
+/** What the function of a step receives. */
+export interface RunningStep extends Step {
   /** Like `Run.reportUsage`, but bound to this run of the step, so it also works in the task of a queue or limiter. */
   readonly reportUsage: (usage: Usage) => void;
 }
@@ -59,7 +63,7 @@ export interface StepSpec extends StepOptions {
   /** The call of the step, or of the question that it sends. */
   ticket: Ticket;
   /** Only the function of a SQL step gets `tx`. */
-  fn: (step: Step, tx?: unknown) => unknown;
+  fn: (step: RunningStep, tx?: unknown) => unknown;
   sql?: SqlStep;
   /** It has the stack of the step's call. */
   site?: Error;
@@ -315,7 +319,7 @@ async function callFunction(
   const signal = timeout?.signal ?? outer.signal;
   const first = timeout && timeout.trigger.at < (outer.timeout?.at ?? Infinity) ? timeout.trigger : outer.timeout;
   const context = { frame, scope: path, signal, cleanup: outer.cleanup, timeout: first };
-  const step: Step = {
+  const step: RunningStep = {
     signal,
     idempotencyKey: attempt.keyOf(path),
     reportUsage: (usage) => reportUsage(attempt, usage, frame),
