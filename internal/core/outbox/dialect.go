@@ -55,8 +55,9 @@ var macros = map[string]struct{ postgres, sqlite string }{
 	"unicode":  {"current_setting('server_encoding') = 'UTF8'", "true"},
 	"time":     {"timestamptz", "text"},
 	"now":      {"clock_timestamp()", "strftime('%Y-%m-%d %H:%M:%f', 'now')"},
-	"bytes":    {"octet_length(%s)", "length(CAST(%s AS blob))"},
 	"json":     {"json_typeof(%s::json)", "json_type(%s)"},
+	// bytes is for the constraints, which an application's SQLite evaluates. That may predate octet_length.
+	"bytes": {"octet_length(%s)", "length(CAST(%s AS blob))"},
 	// ago is the time a number of milliseconds ago, and age the milliseconds since a time.
 	"ago": {"now() - %s::bigint * interval '1 ms'", "strftime('%Y-%m-%d %H:%M:%f', julianday('now') - %s / 864e5)"},
 	"age": {"(extract(epoch FROM clock_timestamp() - %s) * 1000)::bigint", "CAST((julianday('now') - julianday(%s)) * 864e5 AS integer)"},

@@ -5,12 +5,13 @@ CREATE TABLE IF NOT EXISTS holdfast_outbox (
     job_id     text NOT NULL DEFAULT ({uuid}),
     kind       text,
     signal     text,
-    payload    text NOT NULL DEFAULT 'null',
     options    text NOT NULL DEFAULT '{}',
     created_at {time} NOT NULL DEFAULT ({now}),
     -- Tells apart rows that got the same seq, as after a restore.
     nonce      bigint NOT NULL DEFAULT ({random}),
     delayed    boolean NOT NULL DEFAULT false,
+    -- Comes last, because SQLite reads through a value to reach the columns after it.
+    payload    text NOT NULL DEFAULT 'null',
     CONSTRAINT either_kind_or_signal CHECK ((kind IS NULL) <> (signal IS NULL)),
     CONSTRAINT job_id_has_1_to_512_bytes CHECK ({bytes job_id} BETWEEN 1 AND 512),
     CONSTRAINT kind_has_1_to_4096_bytes CHECK ({bytes kind} BETWEEN 1 AND 4096),
@@ -27,7 +28,6 @@ CREATE TABLE IF NOT EXISTS holdfast_outbox_rejected (
     job_id        text NOT NULL,
     kind          text,
     signal        text,
-    payload       text NOT NULL,
     options       text NOT NULL,
     created_at    {time} NOT NULL,
     nonce         bigint NOT NULL,
@@ -36,6 +36,7 @@ CREATE TABLE IF NOT EXISTS holdfast_outbox_rejected (
     error_message text NOT NULL,
     -- A later submit with this job ID was accepted.
     superseded    boolean NOT NULL DEFAULT false,
+    payload       text NOT NULL,
     PRIMARY KEY (seq, nonce)
 );
 CREATE INDEX IF NOT EXISTS holdfast_outbox_rejected_job_id ON holdfast_outbox_rejected (job_id);

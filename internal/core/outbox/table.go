@@ -15,18 +15,22 @@ import (
 
 // This file has the relay's statements on holdfast_outbox and holdfast_outbox_rejected.
 
+// Both databases know the octet_length of a value without reading the value.
 var (
-	columns      = `seq, nonce, job_id, kind, signal, options, {bytes payload}`
-	smallPayload = fmt.Sprintf(`CASE WHEN {bytes payload} <= %d THEN payload END`, registry.MaxJSONBytes)
-	rowSize      = fmt.Sprintf(`%d + {bytes job_id} + coalesce({bytes kind}, {bytes signal}) + {bytes options} +
-		CASE WHEN {bytes payload} <= %d THEN {bytes payload} ELSE %[2]d END`, rowOverhead, registry.MaxJSONBytes)
+	columns      = `seq, nonce, job_id, kind, signal, options, octet_length(payload)`
+	smallPayload = fmt.Sprintf(`CASE WHEN octet_length(payload) <= %d THEN payload END`, registry.MaxJSONBytes)
+	rowSize      = fmt.Sprintf(`%d + octet_length(job_id) + coalesce(octet_length(kind), octet_length(signal)) + octet_length(options) +
+		CASE WHEN octet_length(payload) <= %d THEN octet_length(payload) ELSE %[2]d END`, rowOverhead, registry.MaxJSONBytes)
 
 	// newRows returns the first $1 rows, up to the first that exceeds batchBytes. It has no cursor, because a
-	// transaction may commit after rows with a higher seq.
-	newRows = fmt.Sprintf(`SELECT %s, %s FROM (
-			SELECT *, sum(size) OVER (ORDER BY seq) - size AS preceding_bytes FROM (
-				SELECT *, %s AS size FROM holdfast_outbox WHERE NOT delayed ORDER BY seq LIMIT $1) AS first
-		) AS summed WHERE preceding_bytes < %d ORDER BY seq`, columns, smallPayload, rowSize, batchBytes)
+	// transaction may commit after rows with a higher seq. Only sizes pass through the window, since SQLite
+	// would copy every payload there.
+	newRows = fmt.Sprintf(`SELECT %s, %s FROM holdfast_outbox WHERE NOT delayed AND seq <= (
+			SELECT max(seq) FROM (
+				SELECT seq, sum(size) OVER (ORDER BY seq) - size AS preceding_bytes FROM (
+					SELECT seq, %s AS size FROM holdfast_outbox WHERE NOT delayed ORDER BY seq LIMIT $1) AS first
+			) AS summed WHERE preceding_bytes < %d
+		) ORDER BY seq`, columns, smallPayload, rowSize, batchBytes)
 	delayedRows = fmt.Sprintf(`SELECT %s, NULL FROM holdfast_outbox WHERE delayed AND seq > $1 ORDER BY seq LIMIT %d`, columns, registry.MaxOutboxRows)
 	listedRows  = fmt.Sprintf(`SELECT %s, %s FROM holdfast_outbox WHERE %s`, columns, smallPayload, listed)
 )
