@@ -39,8 +39,8 @@ func validateOutboxTTL(field string, ttlMs uint64) error {
 	return nil
 }
 
-// maxPredecessors is the number of keys that order a row: its job, serial, unique and debounce key.
-const maxPredecessors = 4
+// MaxPredecessors is the number of keys that order a row: its job, serial, unique and debounce key.
+const MaxPredecessors = 4
 
 // ValidateOutboxDelivery checks all but the submits and signals, which are rejected one by one.
 func ValidateOutboxDelivery(d registry.OutboxDelivery) error {
@@ -51,9 +51,9 @@ func ValidateOutboxDelivery(d registry.OutboxDelivery) error {
 		if err := ValidateID("delivery.rows.id", row.ID); err != nil {
 			return err
 		}
-		if len(row.After) > maxPredecessors || slices.ContainsFunc(row.After, func(earlier uint64) bool { return earlier >= uint64(i) }) {
+		if len(row.After) > MaxPredecessors || slices.ContainsFunc(row.After, func(earlier uint64) bool { return earlier >= uint64(i) }) {
 			field := fmt.Sprintf("delivery.rows[%d].after", i)
-			return invalid(field, "%s must have at most %d indexes of earlier rows", field, maxPredecessors)
+			return invalid(field, "%s must have at most %d indexes of earlier rows", field, MaxPredecessors)
 		}
 	}
 	return cmp.Or(ValidateOutboxName("delivery.name", d.Name), validateOutboxTTL("delivery.ttl_ms", d.TTLMs),

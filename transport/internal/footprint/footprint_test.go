@@ -85,9 +85,13 @@ func TestOf_Rejections(t *testing.T) {
 	}
 }
 
-// TestListLimits fails if a request gets a list of messages that has neither a limit nor an exception.
+// TestListLimits fails if a request gets a list that has neither a limit nor an exception.
 func TestListLimits(t *testing.T) {
-	unlimited := []protoreflect.FullName{"holdfast.v1.WatchEventsRequest.add", "holdfast.v1.WatchEventsRequest.credit"}
+	unlimited := []protoreflect.FullName{
+		"holdfast.v1.FormClusterRequest.leave_out", "holdfast.v1.JobFailure.causes", "holdfast.v1.JobFinish.unreached",
+		"holdfast.v1.JobWait.members", "holdfast.v1.TransferHandleGrantsRequest.process_ids",
+		"holdfast.v1.WatchEventsRequest.add", "holdfast.v1.WatchEventsRequest.credit", "holdfast.v1.WatchEventsRequest.remove",
+	}
 	known := make(map[protoreflect.FullName]*shape)
 	for _, call := range wire.Calls {
 		newShape(call.Request.Descriptor(), known)
@@ -96,8 +100,14 @@ func TestListLimits(t *testing.T) {
 		if len(s.lists) > maxLists {
 			t.Errorf("%s has %d lists: raise maxLists", name, len(s.lists))
 		}
-		for _, list := range s.lists {
-			if _, limited := listLimits[list.FullName()]; limited == slices.Contains(unlimited, list.FullName()) {
+		message, err := protoregistry.GlobalFiles.FindDescriptorByName(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		fields := message.(protoreflect.MessageDescriptor).Fields()
+		for i := range fields.Len() {
+			list := fields.Get(i)
+			if _, limited := listLimits[list.FullName()]; list.IsList() && limited == slices.Contains(unlimited, list.FullName()) {
 				t.Errorf("%s needs one row in listLimits", list.FullName())
 			}
 		}
