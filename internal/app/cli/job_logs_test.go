@@ -78,6 +78,9 @@ func TestJobLogs(t *testing.T) {
 	if got := text("j", "--stream", "answer"); got != (outcome{cmdline.ExitOK, "right\x1b", ""}) {
 		t.Errorf("afterwards: %+v", got)
 	}
+	if got := text("j", "--stream", "answer", "--all-attempts"); got != (outcome{cmdline.ExitOK, "wrong\nright\x1b", ""}) {
+		t.Errorf("with all attempts: %+v", got)
+	}
 	for args, want := range map[string]outcome{
 		"j":                                 {cmdline.ExitError, "", "answer and debug"},
 		"j --stream answr":                  {cmdline.ExitOK, "", "answer and debug"},

@@ -22,13 +22,14 @@ import (
 
 func (g *group) jobLogs() *cobra.Command {
 	var query registry.StreamQuery
-	var follow bool
+	var follow, allAttempts bool
 	cmd := &cobra.Command{
 		Use:   "logs ID",
 		Short: "Print or follow an output stream of a job",
 		Long: `Prints the text that a job's handler has written to an output stream, without the text of steps
-that were retried. --stream is needed only if the job has several streams. A stream retains its
-latest 1 MiB, until the nodes' --stream-retention has passed after the job has finished.
+that were retried, unless --all-attempts is given. --stream is needed only if the job has several
+streams. A stream retains its latest 1 MiB, until the nodes' --stream-retention has passed after
+the job has finished.
 
 With --follow it prints text as it arrives, until the job finishes, and survives node failures and
 leader changes. A notice on stderr says when a retry makes earlier text obsolete. The exit code then
@@ -41,6 +42,7 @@ On a terminal, control characters are escaped. With --output json it prints each
 		Args:    cmdline.JobSubject.OneID(),
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "print new text until the job finishes")
+	cmd.Flags().BoolVar(&allAttempts, "all-attempts", false, "also print the text of attempts that were retried, as for the stream log")
 	cmd.Flags().StringVar(&query.Stream, "stream", "", "`name` of the stream (default the job's only one)")
 	cmd.Flags().StringVar(&query.Cursor, "after", "", "only text after this `cursor`, from --output json")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -49,7 +51,7 @@ On a terminal, control characters are escaped. With --output json it prints each
 		}
 		return g.conn.Waits(func(ctx context.Context, s remote.Server, _ remote.Streams, args []string) error {
 			query.ProcessID = args[0]
-			err := g.showLogs(ctx, s, query, follow)
+			err := g.showLogs(ctx, s, query, follow, allAttempts)
 			if err != nil && follow && ctx.Err() != nil {
 				return fmt.Errorf("job `%s` has not finished: --timeout expired or the wait was interrupted (%w)", args[0], ctx.Err())
 			}
@@ -59,8 +61,9 @@ On a terminal, control characters are escaped. With --output json it prints each
 	return cmd
 }
 
-func (g *group) showLogs(ctx context.Context, s remote.Server, query registry.StreamQuery, follow bool) (err error) {
-	out := g.newStreamPrinter(follow)
+func (g *group) showLogs(ctx context.Context, s remote.Server, query registry.StreamQuery, follow, allAttempts bool) (err error) {
+	out := g.newStreamPrinter(follow || allAttempts)
+	out.allAttempts = allAttempts
 	if query.Stream == "" {
 		if query.Stream, err = onlyStream(ctx, s, query.ProcessID, follow); err != nil {
 			return err
@@ -141,6 +144,8 @@ func readStream(ctx context.Context, s remote.Server, query registry.StreamQuery
 type streamPrinter struct {
 	term     *ui.Terminal
 	terminal bool
+	// allAttempts means that a retry makes no text obsolete.
+	allAttempts bool
 	// transcript holds the text until the end. It is nil if text is printed as it arrives.
 	transcript *work.Transcript
 	// printed has the sources whose text is in the output, and has not been called obsolete.
@@ -170,6 +175,7 @@ func (p *streamPrinter) add(chunk registry.StreamChunk) error {
 		switch {
 		case chunk.Gap:
 			p.term.Notice("earlier text was dropped, because of the stream's size limit or retention, or a restart or `continue --from`")
+		case p.allAttempts:
 		case strings.HasPrefix(chunk.Source, "/"):
 			p.term.Notice("the handler is running again: the text that follows replaces what it wrote after its last step")
 		default:
