@@ -62,6 +62,9 @@ type OutboxLease struct {
 	FencingToken uint64
 	// Receipts are those of the last delivery, which the database may not have recorded.
 	Receipts []OutboxReceipt
+	// TimeSkipping means that the cluster skips time. Each skip waits for two deliveries with an empty
+	// backlog, so the relay should measure that often.
+	TimeSkipping bool
 }
 
 // OutboxDelivery is one request of the relay that holds the lease.

@@ -125,7 +125,9 @@ type OutboxLease struct {
 	ClusterId    string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	FencingToken uint64                 `protobuf:"varint,2,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"`
 	// Those of the last delivery, which the database may not have recorded.
-	Receipts      []*OutboxReceipt `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
+	Receipts []*OutboxReceipt `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"`
+	// The cluster skips time. Each skip waits for two deliveries with an empty backlog, so measure that often.
+	TimeSkipping  bool `protobuf:"varint,4,opt,name=time_skipping,json=timeSkipping,proto3" json:"time_skipping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -179,6 +181,13 @@ func (x *OutboxLease) GetReceipts() []*OutboxReceipt {
 		return x.Receipts
 	}
 	return nil
+}
+
+func (x *OutboxLease) GetTimeSkipping() bool {
+	if x != nil {
+		return x.TimeSkipping
+	}
+	return false
 }
 
 // OutboxDelivery is one request of the relay that holds the lease.
@@ -1146,12 +1155,13 @@ const file_holdfast_v1_registry_outbox_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMs\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x06 \x01(\tR\tclusterId\x12\x14\n" +
-	"\x05adopt\x18\a \x01(\bR\x05adopt\"\x89\x01\n" +
+	"\x05adopt\x18\a \x01(\bR\x05adopt\"\xae\x01\n" +
 	"\vOutboxLease\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
 	"\rfencing_token\x18\x02 \x01(\x04R\ffencingToken\x126\n" +
-	"\breceipts\x18\x03 \x03(\v2\x1a.holdfast.v1.OutboxReceiptR\breceipts\"\xde\x01\n" +
+	"\breceipts\x18\x03 \x03(\v2\x1a.holdfast.v1.OutboxReceiptR\breceipts\x12#\n" +
+	"\rtime_skipping\x18\x04 \x01(\bR\ftimeSkipping\"\xde\x01\n" +
 	"\x0eOutboxDelivery\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\rfencing_token\x18\x02 \x01(\x04R\ffencingToken\x12\x1a\n" +

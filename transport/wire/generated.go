@@ -2237,6 +2237,7 @@ func fillOutboxLease(out *pb.OutboxLease, in *registry.OutboxLease) {
 	out.ClusterId = in.ClusterID
 	out.FencingToken = in.FencingToken
 	out.Receipts = rows(in.Receipts, fillOutboxReceipt)
+	out.TimeSkipping = in.TimeSkipping
 }
 
 func (d *decoder) outboxLease(m *pb.OutboxLease) registry.OutboxLease {
@@ -2247,6 +2248,7 @@ func (d *decoder) outboxLease(m *pb.OutboxLease) registry.OutboxLease {
 		ClusterID:    m.ClusterId,
 		FencingToken: m.FencingToken,
 		Receipts:     list(d, m.Receipts, "receipts", (*decoder).outboxReceipt),
+		TimeSkipping: m.TimeSkipping,
 	}
 }
 

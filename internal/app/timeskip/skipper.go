@@ -3,6 +3,7 @@ package timeskip
 import (
 	"cmp"
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -52,16 +53,19 @@ func (s *Skipper) Until(ctx context.Context, totalMs uint64, force bool, wait ti
 			"a cluster can skip at most 100 years")
 	}
 	deadline, began := time.Now().Add(wait), s.node.SkippedMs()
-	if err := s.awaitRelays(ctx); err != nil {
-		return Progress{}, err
-	}
+	patience, cancel := context.WithDeadline(ctx, deadline.Add(relayGrace))
+	defer cancel()
 	for {
 		at, err := s.look(ctx, "")
-		if err != nil {
-			return Progress{}, err
+		if err == nil && at.allowsSkip(force) {
+			at, err = s.afterRelays(ctx, patience, at, "")
 		}
-		canSkip := at.idle() || force && !at.Settling
+		canSkip := at.allowsSkip(force)
 		switch {
+		case errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil:
+			return Progress{}, nil
+		case err != nil:
+			return Progress{}, err
 		case canSkip && at.skippedMs >= totalMs && !at.overdue():
 			return Progress{Done: true}, nil
 		case canSkip:
@@ -90,15 +94,15 @@ func (s *Skipper) UntilFinished(ctx context.Context, jobID string) {
 	case <-ctx.Done():
 		return
 	}
-	for delivered := false; ctx.Err() == nil; {
+	for ctx.Err() == nil {
 		at, err := s.look(ctx, jobID)
-		canSkip := err == nil && at.idle() && at.NextMs > 0 && at.NextMs <= at.nowMs+maxTotalMs-at.skippedMs
+		if err == nil && !at.finished && at.awaitsTimer() {
+			at, err = s.afterRelays(ctx, ctx, at, jobID)
+		}
 		switch {
 		case at.finished:
 			return
-		case canSkip && !delivered:
-			delivered = s.awaitRelays(ctx) == nil
-		case !canSkip || s.skip(ctx, at, maxTotalMs, false) != nil:
+		case err != nil || !at.awaitsTimer() || s.skip(ctx, at, maxTotalMs, false) != nil:
 			retry.Sleep(ctx, lookInterval)
 		}
 	}
@@ -118,6 +122,13 @@ type situation struct {
 }
 
 func (at *situation) idle() bool { return at.Busy == "" && !at.Settling && !at.changed }
+
+func (at *situation) allowsSkip(force bool) bool { return at.idle() || force && !at.Settling }
+
+// awaitsTimer reports whether nothing happens before a timer that is within reach.
+func (at *situation) awaitsTimer() bool {
+	return at.idle() && at.NextMs > 0 && at.NextMs <= at.nowMs+maxTotalMs-at.skippedMs
+}
 
 // overdue reports whether a timer is waiting for an entry to fire it.
 func (at *situation) overdue() bool { return at.NextMs > 0 && at.NextMs <= at.nowMs }

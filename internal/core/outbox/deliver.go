@@ -40,7 +40,7 @@ func (d *deliverer) run(ctx context.Context) error {
 		if err := d.retryDelayed(ctx); err != nil {
 			return err
 		}
-		idle := func() time.Duration { return d.backlog.idleFor(time.Now(), renewInterval-time.Since(d.measured)) }
+		idle := func() time.Duration { return d.backlog.idleFor(time.Now(), d.reportInterval-time.Since(d.measured)) }
 		if d.backlog.count >= maxDelayed {
 			if !retry.Sleep(ctx, idle()) {
 				return ctx.Err()

@@ -23,8 +23,10 @@ const (
 	leaseTTL = 5 * time.Second
 	// renewInterval is also how often a standby tries to acquire the lease.
 	renewInterval = time.Second
-	firstBackoff  = 100 * time.Millisecond
-	maxBackoff    = 2 * time.Second
+	// skippingInterval replaces it for the holder on a cluster that skips time, where every skip waits for reports.
+	skippingInterval = 10 * time.Millisecond
+	firstBackoff     = 100 * time.Millisecond
+	maxBackoff       = 2 * time.Second
 	// logInterval spaces the log lines about an error that persists.
 	logInterval = time.Minute
 )
@@ -41,7 +43,9 @@ type relay struct {
 	// last is the last delivery without its rows, and recorded is whether the database has its receipts.
 	last     registry.OutboxDelivery
 	recorded bool
-	measured time.Time
+	// measured is when the last report was made, and reportInterval how long after that the next is due.
+	measured       time.Time
+	reportInterval time.Duration
 	// sweepProblem is why the last cleanup of SQL steps failed.
 	sweepProblem atomic.Pointer[string]
 }
@@ -134,6 +138,10 @@ func (r *relay) acquire(ctx context.Context) error {
 	}
 	r.last = registry.OutboxDelivery{Name: r.Name, FencingToken: lease.FencingToken}
 	r.recorded, r.measured = false, time.Time{}
+	r.reportInterval = renewInterval
+	if lease.TimeSkipping {
+		r.reportInterval = skippingInterval
+	}
 	if err := r.database.bind(ctx, bound, lease.ClusterID, r.Name, lease.FencingToken); err != nil {
 		return err
 	}
@@ -212,7 +220,7 @@ func (r *relay) deliver(ctx context.Context, rows []registry.OutboxRow) ([]regis
 
 // report renews the lease with a new measurement, if that is due.
 func (r *relay) report(ctx context.Context, delayed uint64, problem string) error {
-	if time.Since(r.measured) < renewInterval {
+	if time.Since(r.measured) < r.reportInterval {
 		return nil
 	}
 	backlog, err := r.database.measure(ctx, r.last.FencingToken)

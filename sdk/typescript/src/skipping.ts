@@ -13,7 +13,7 @@ export type TimeSpan = number | { weeks?: number; days?: number; hours?: number;
 export interface AdvanceOptions {
   /** With false, time is skipped although jobs are ready or running. The default is true. */
   wait?: boolean;
-  /** How long jobs may keep the clock from moving, in real time. The default is 45 seconds, and the limit 60. */
+  /** How long the whole call may take, in real time. The default is 45 seconds. */
   timeoutMs?: number;
 }
 
@@ -39,19 +39,16 @@ export class SkippingClock {
 
   async advance(by: TimeSpan, { wait = true, timeoutMs = 45_000 }: AdvanceOptions = {}): Promise<void> {
     const ms = millisecondsOf(by);
-    if (!(timeoutMs > 0 && timeoutMs <= maxWaitMs)) {
-      throw new RangeError(`timeoutMs must be more than 0 and at most ${maxWaitMs}, got ${timeoutMs}`);
-    }
+    if (!(timeoutMs > 0)) throw new RangeError(`timeoutMs must be more than 0, got ${timeoutMs}`);
+    const deadline = performance.now() + timeoutMs;
     await Promise.all(this.#declarations);
-    const { skipped_ms } = await this.#skip({});
-    const request = { total_ms: skipped_ms + ms, force: !wait, wait_ms: Math.ceil(timeoutMs) };
-    for (;;) {
-      const { done, blocked_by } = await this.#skip(request, timeoutMs);
-      if (done) return;
-      if (blocked_by) {
-        const advice = "start a worker for it, or pass { wait: false }";
-        throw new Error(`cannot advance, because job ${blocked_by} is still ready or running: ${advice}`);
-      }
+    const totalMs = (await this.#skip({})).skipped_ms + ms;
+    for (let leftMs = timeoutMs; ; ) {
+      const waitMs = Math.ceil(Math.min(leftMs, maxWaitMs));
+      const progress = await this.#skip({ total_ms: totalMs, force: !wait, wait_ms: waitMs }, waitMs);
+      if (progress.done) return;
+      leftMs = deadline - performance.now();
+      if (leftMs <= 0) throw timedOut(progress, totalMs);
     }
   }
 
@@ -66,6 +63,16 @@ export class SkippingClock {
   #skip(request: object, waitMs = 0): Promise<Progress> {
     return this.#transport.call("SkipTime", request, undefined, waitMs);
   }
+}
+
+function timedOut({ blocked_by, skipped_ms }: Progress, totalMs: number): Error {
+  if (blocked_by) {
+    const advice = "start a worker for it, or pass { wait: false }";
+    return new Error(`cannot advance, because job ${blocked_by} is still ready or running: ${advice}`);
+  }
+  const restMs = Math.max(0, totalMs - skipped_ms);
+  const reason = "each timer waits for the jobs and relays: raise timeoutMs, or look for a job that keeps waking";
+  return new Error(`advance timed out with ${restMs} ms left to skip, because ${reason}`);
 }
 
 function millisecondsOf(span: TimeSpan): number {

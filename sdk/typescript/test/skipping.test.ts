@@ -63,3 +63,14 @@ test("a job without a worker holds the clock, unless told otherwise", async (t) 
   await assert.rejects(cluster.advance({ day: 1 } as never), /unknown unit "day"/);
   await assert.rejects(cluster.advance(-1), RangeError);
 });
+
+test("the timeout of advance covers all its timers", async (t) => {
+  const { cluster, app } = await setUp(t);
+  const job = app.job("tick", { version: 1 }, async (run) => {
+    for (let day = 0; ; day++) await run.sleep(`day ${day}`, dayMs);
+  });
+  cluster.work(app);
+  await job.submit(null);
+  await cluster.advance({ hours: 1 });
+  await assert.rejects(cluster.advance({ days: 30_000 }, { timeoutMs: 200 }), /left to skip/);
+});

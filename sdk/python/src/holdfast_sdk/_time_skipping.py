@@ -3,6 +3,7 @@
 from datetime import datetime, timedelta, timezone
 
 from ._errors import AnyTimeoutError
+from ._io import now
 from ._transport import Transport
 from ._values import Duration, Message, milliseconds, seconds
 
@@ -23,16 +24,27 @@ class SkippingClock:
     async def advance(self, by: timedelta, wait: bool, timeout: Duration) -> None:
         if by < timedelta(0):
             raise ValueError(f"time cannot go back, got {by}")
-        if not 0 < seconds(timeout) <= _MAX_WAIT_SECONDS:
-            raise ValueError(f"timeout must be more than 0 and at most 60 s, got {timeout}")
+        left = seconds(timeout)
+        if not left > 0:
+            raise ValueError(f"timeout must be more than 0, got {timeout}")
+        deadline = now() + left
         total = (await self._skip({}))["skipped_ms"] + milliseconds(by)
-        request = {"total_ms": total, "force": not wait, "wait_ms": milliseconds(timeout)}
-        while not (progress := await self._skip(request))["done"]:
-            if job_id := progress["blocked_by"]:
-                raise AnyTimeoutError(
-                    f"cannot advance, because job {job_id} is still ready or running: "
-                    "start a worker for it, or pass wait=False"
-                )
+        while left > 0:
+            wait_ms = milliseconds(min(left, _MAX_WAIT_SECONDS))
+            progress = await self._skip({"total_ms": total, "force": not wait, "wait_ms": wait_ms})
+            if progress["done"]:
+                return
+            left = deadline - now()
+        if job_id := progress["blocked_by"]:
+            raise AnyTimeoutError(
+                f"cannot advance, because job {job_id} is still ready or running: "
+                "start a worker for it, or pass wait=False"
+            )
+        rest = timedelta(milliseconds=max(0, total - progress["skipped_ms"]))
+        raise AnyTimeoutError(
+            f"advance timed out with {rest} left to skip, because each timer waits for the jobs "
+            "and relays: raise timeout, or look for a job that keeps waking"
+        )
 
     async def declare(self, schedules: list[Message]) -> None:
         """Does what a starting worker is about to do, so that an `advance` cannot come first."""
