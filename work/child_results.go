@@ -176,7 +176,7 @@ func (c *childCache) forgetFailures() {
 
 func (c *call) childProgress(id string) progress {
 	if child, ok := c.run.journal.children.finished[id]; ok {
-		return progress{WaitState: jobs.WaitState{ReadyMs: child.EndedAtMs}, done: true, failed: child.Failed()}
+		return progress{WaitState: jobs.WaitState{Readiness: journal.Readiness{ReadyMs: child.EndedAtMs}}, done: true, failed: child.Failed()}
 	}
 	return progressOf(jobs.WaitState{Condition: jobs.ChildCondition(id)})
 }

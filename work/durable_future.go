@@ -102,7 +102,7 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 		return none, err
 	}
 	if !replayed || c.racing != nil {
-		c.readyMs = c.replay.ReadyMs(outcome)
+		c.readyMs = c.replay.Readiness(outcome).ReadyMs
 	}
 	if !f.impliedSuccess() {
 		if stop := c.receive(ctx, path, outcome, f.firstFailure(c, outcome), replayed); stop != nil {
@@ -238,7 +238,7 @@ func (f *future) progress(c *call) progress {
 	if outcome := f.recorded(c); outcome != nil {
 		p := progress{done: true, failed: outcome.Failure() || len(outcome.Causes) > 0}
 		if !f.awaited {
-			p.ReadyMs = c.replay.ReadyMs(outcome)
+			p.Readiness = f.readiness(c, outcome)
 		}
 		return p
 	}
@@ -250,6 +250,19 @@ func (f *future) progress(c *call) progress {
 		p.done, p.actionable = false, false
 	}
 	return p
+}
+
+// readiness returns since when the future had been ready for its recorded outcome.
+func (f *future) readiness(c *call, outcome *journal.Entry) journal.Readiness {
+	recorded := c.replay.Readiness(outcome)
+	if outcome.Kind != journal.KindJoined || f.child != nil {
+		return recorded
+	}
+	// A group records only the time, because a continue changes sequences.
+	if members := f.check(c); members.ReadyMs == recorded.ReadyMs {
+		return members.Readiness
+	}
+	return recorded
 }
 
 // ownDeadline reports whether ctx has a deadline that it did not inherit from outer.

@@ -218,15 +218,18 @@ func (g *group) refresh(ctx context.Context, c *call, check func(*call) progress
 
 // checkAll is done when all members are, or in a group that fails fast, when one has failed.
 func (g *group) checkAll(c *call) progress {
-	all, firstFailureMs := progress{done: true}, ^uint64(0)
+	all := progress{done: true}
+	var firstFailure journal.Readiness
 	children, timersMs := registry.ChildWait{FailFast: g.failFast}, uint64(0)
 	for _, m := range g.members {
 		p := m.progress(c)
 		switch {
 		case p.done:
-			all.ReadyMs = max(all.ReadyMs, p.ReadyMs)
-			if p.failed {
-				all.failed, firstFailureMs = true, min(firstFailureMs, p.ReadyMs)
+			if all.Before(p.Readiness) {
+				all.Readiness = p.Readiness
+			}
+			if p.failed && (!all.failed || p.Before(firstFailure)) {
+				all.failed, firstFailure = true, p.Readiness
 			}
 			all.actionable = all.actionable || m.child == nil && m.recorded(c) == nil && !m.empty && m.err == nil
 			all.Signals = append(all.Signals, p.Signals...) // another wait may take the signal first
@@ -241,7 +244,7 @@ func (g *group) checkAll(c *call) progress {
 		all.done, all.actionable = false, all.actionable || p.actionable
 	}
 	if all.failed && g.failFast {
-		return progress{WaitState: jobs.WaitState{ReadyMs: firstFailureMs}, done: true, failed: true}
+		return progress{WaitState: jobs.WaitState{Readiness: firstFailure}, done: true, failed: true}
 	}
 	all.Add(jobs.Condition{UntilMs: timersMs})
 	if len(children.ProcessIDs) > 0 {
@@ -359,7 +362,7 @@ func (g *group) passed(c *call) {
 func (g *group) first(c *call) (winner *future) {
 	var best progress
 	for _, m := range g.members {
-		if p := m.progress(c); p.done && !c.resolving[m.path] && (winner == nil || p.ReadyMs < best.ReadyMs) {
+		if p := m.progress(c); p.done && !c.resolving[m.path] && (winner == nil || p.Before(best.Readiness)) {
 			winner, best = m, p
 		}
 	}

@@ -142,6 +142,36 @@ func TestSelect_EarliestFutureWins(t *testing.T) {
 	}
 }
 
+// The scenario's clock stands still between the signals, as within one delivery of an outbox.
+func TestSelect_SignalsOfOneMillisecondKeepTheirOrder(t *testing.T) {
+	const sent = "xyyxyxx"
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		if err := s.listen(ctx, "go"); err != nil {
+			return nil, err
+		}
+		var taken string
+		for i := range sent {
+			ctx := work.Scope(ctx, fmt.Sprint(i))
+			x, y := work.OnSignal[any](ctx, s.run, "x"), work.OnSignal[any](ctx, s.run, "y")
+			first, err := work.Select(ctx, x, y)
+			if err != nil {
+				return nil, err
+			}
+			taken += map[work.Awaitable]string{x: "x", y: "y"}[first]
+		}
+		both := work.Join(ctx, work.OnSignal[any](ctx, s.run, "a"), work.OnSignal[any](ctx, s.run, "b"))
+		first, err := work.Select(ctx, work.OnSignal[any](ctx, s.run, "c"), both)
+		return fmt.Sprint(taken, " ", first == both), err
+	}, func(s *scenario) {
+		s.suspends()
+		for _, name := range sent + "abc" {
+			s.signal(string(name), nil)
+		}
+		s.signal("go", nil)
+		s.completes(sent + " true")
+	})
+}
+
 func TestSelect_UndecodableAnswerDoesNotWin(t *testing.T) {
 	playTree(t, func(ctx context.Context, s script) (any, error) {
 		question := work.Question[bool](ctx, s.run, "ok?", 30*time.Second, func(ctx context.Context, number uint64) error {

@@ -470,6 +470,8 @@ type JobCall struct {
 	LargeValue *StoredValue `protobuf:"bytes,13,opt,name=large_value,json=largeValue,proto3" json:"large_value,omitempty"`
 	// When the outcome of a timer, signal wait, question or child was ready, on the cluster's clock.
 	ReadyMs *uint64 `protobuf:"varint,14,opt,name=ready_ms,json=readyMs,proto3,oneof" json:"ready_ms,omitempty"`
+	// The sequence of the signal or answer. It orders outcomes with the same ready_ms: those without it come last.
+	ReadySequence *uint64 `protobuf:"varint,19,opt,name=ready_sequence,json=readySequence,proto3,oneof" json:"ready_sequence,omitempty"`
 	// JSON: the hints that were recorded with the result of a step. Present only beside a value.
 	Hints []byte `protobuf:"bytes,15,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
 	// JSON: the payload that a question was asked with. A handler that now passes another one must fail the
@@ -603,6 +605,13 @@ func (x *JobCall) GetLargeValue() *StoredValue {
 func (x *JobCall) GetReadyMs() uint64 {
 	if x != nil && x.ReadyMs != nil {
 		return *x.ReadyMs
+	}
+	return 0
+}
+
+func (x *JobCall) GetReadySequence() uint64 {
+	if x != nil && x.ReadySequence != nil {
+		return *x.ReadySequence
 	}
 	return 0
 }
@@ -3445,7 +3454,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rfencing_token\x18\x03 \x01(\x04R\ffencingToken\x12\x1c\n" +
-	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\x9e\x05\n" +
+	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xdd\x05\n" +
 	"\aJobCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x18.holdfast.v1.JobCallTypeH\x00R\x04type\x88\x01\x01\x12\x1a\n" +
@@ -3463,10 +3472,11 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06winner\x18\f \x01(\tH\aR\x06winner\x88\x01\x01\x129\n" +
 	"\vlarge_value\x18\r \x01(\v2\x18.holdfast.v1.StoredValueR\n" +
 	"largeValue\x12\x1e\n" +
-	"\bready_ms\x18\x0e \x01(\x04H\bR\areadyMs\x88\x01\x01\x12\x19\n" +
-	"\x05hints\x18\x0f \x01(\fH\tR\x05hints\x88\x01\x01\x12\x1d\n" +
-	"\apayload\x18\x10 \x01(\fH\n" +
-	"R\apayload\x88\x01\x01B\a\n" +
+	"\bready_ms\x18\x0e \x01(\x04H\bR\areadyMs\x88\x01\x01\x12*\n" +
+	"\x0eready_sequence\x18\x13 \x01(\x04H\tR\rreadySequence\x88\x01\x01\x12\x19\n" +
+	"\x05hints\x18\x0f \x01(\fH\n" +
+	"R\x05hints\x88\x01\x01\x12\x1d\n" +
+	"\apayload\x18\x10 \x01(\fH\vR\apayload\x88\x01\x01B\a\n" +
 	"\x05_typeB\b\n" +
 	"\x06_valueB\n" +
 	"\n" +
@@ -3477,7 +3487,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
 	"_send_pathB\t\n" +
 	"\a_winnerB\v\n" +
-	"\t_ready_msB\b\n" +
+	"\t_ready_msB\x11\n" +
+	"\x0f_ready_sequenceB\b\n" +
 	"\x06_hintsB\n" +
 	"\n" +
 	"\b_payload\"\xd6\x01\n" +

@@ -73,7 +73,7 @@ func (d *advance) acquire(ctx context.Context, waits []*pb.JobWait, pending *sus
 			pending.addPermit(status)
 			continue
 		case d.replay.Outcome(path) != nil: // the response with the denial was lost
-			over = append(over, recorded(d.replay.Outcome(path), 0))
+			over = append(over, recorded(d.replay.Outcome(path), journal.Readiness{}))
 		case status.Stale:
 			d.status.Stale = append(d.status.Stale, requests[i].Path)
 		default:

@@ -178,7 +178,11 @@ func callOf(ctx context.Context, children childReader, job *registry.ProcessReco
 		if err != nil {
 			return nil, err
 		}
-		call.ReadyMs = new(j.ReadyMs(e))
+		ready := j.Readiness(e)
+		call.ReadyMs = &ready.ReadyMs
+		if ready.ReadySequence > 0 {
+			call.ReadySequence = &ready.ReadySequence
+		}
 	}
 	if !known { // it must not be taken for a call that has not run
 		call.Type, call.Done = pb.JobCallType_JOB_CALL_TYPE_OTHER.Enum(), true

@@ -58,7 +58,7 @@ func (s *suspension) add(w *pb.JobWait, p progress) {
 	s.any.Add(p.Condition)
 	s.inPlace = s.inPlace || p.inPlace
 	if p.backoff != nil {
-		s.backoffs = append(s.backoffs, recorded(p.backoff, 0))
+		s.backoffs = append(s.backoffs, recorded(p.backoff, journal.Readiness{}))
 	}
 }
 

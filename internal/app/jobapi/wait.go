@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -42,8 +43,8 @@ func unrecorded(state jobs.WaitState) progress {
 }
 
 // recorded is the progress of a wait that ends with an entry of the journal.
-func recorded(entry *journal.Entry, readyMs uint64) progress {
-	return progress{WaitState: jobs.WaitState{Outcome: entry, ReadyMs: readyMs}}
+func recorded(entry *journal.Entry, ready journal.Readiness) progress {
+	return progress{WaitState: jobs.WaitState{Outcome: entry, Readiness: ready}}
 }
 
 // wait resolves the waits of a request, and suspends the job if none is over.
@@ -52,7 +53,7 @@ func (d *advance) wait(ctx context.Context) error {
 	var over []progress
 	var notes []journal.Write
 	var permits []*pb.JobWait
-	firstOfferMs := ^uint64(0)
+	firstOffer := journal.Readiness{ReadyMs: math.MaxUint64}
 	seen := make(map[string]bool)
 	for _, w := range d.in.Waits {
 		if seen[w.Path] {
@@ -70,7 +71,9 @@ func (d *advance) wait(ctx context.Context) error {
 		case p.Offer != nil:
 			d.addOffer(w, member, p.Offer)
 			pending.more = true
-			firstOfferMs = min(firstOfferMs, p.ReadyMs)
+			if p.Before(firstOffer) {
+				firstOffer = p.Readiness
+			}
 		case p.Outcome != nil:
 			over = append(over, p)
 			pending.addOver(w, p.Outcome)
@@ -93,7 +96,7 @@ func (d *advance) wait(ctx context.Context) error {
 	}
 	// A wait that became ready after an offered signal must not win a race against it. The worker's
 	// verdict follows at once, with all its waits.
-	over = slices.DeleteFunc(over, func(p progress) bool { return len(p.writes) > 0 && p.ReadyMs > firstOfferMs })
+	over = slices.DeleteFunc(over, func(p progress) bool { return len(p.writes) > 0 && firstOffer.Before(p.Readiness) })
 	if err := d.resolve(ctx, notes, over); err != nil {
 		return err
 	}
@@ -130,7 +133,7 @@ func (d *advance) decide(ctx context.Context, w *pb.JobWait, notes *[]journal.Wr
 		*notes = append(*notes, journal.Write{Entry: jobs.Skipped(p.Offer, w.Rejection)})
 		if p.Offer.Kind == journal.KindClosing {
 			prompt, err := promptOf(path, w.Prompt)
-			return d.nextRound(path, p.ReadyMs, prompt), member, err
+			return d.nextRound(path, p.Readiness, prompt), member, err
 		}
 	}
 }
@@ -150,7 +153,7 @@ func (d *advance) addOffer(w *pb.JobWait, member journal.Path, offer *journal.En
 
 // resolve stores the outcomes in the order in which they became ready, and adds them to the status.
 func (d *advance) resolve(ctx context.Context, writes []journal.Write, over []progress) error {
-	slices.SortStableFunc(over, func(a, b progress) int { return cmp.Compare(a.ReadyMs, b.ReadyMs) })
+	slices.SortStableFunc(over, func(a, b progress) int { return a.Compare(b.Readiness) })
 	result, written := make([]*journal.Entry, 0, len(over)), make(map[journal.Path]bool)
 	for _, p := range over {
 		for _, entry := range p.writes {
@@ -190,7 +193,7 @@ func (d *advance) resolve(ctx context.Context, writes []journal.Write, over []pr
 // check returns the progress of a single wait.
 func (d *advance) check(ctx context.Context, path journal.Path) (progress, error) {
 	if outcome := d.replay.Outcome(path); outcome != nil {
-		return recorded(outcome, d.replay.ReadyMs(outcome)), nil
+		return recorded(outcome, d.replay.Readiness(outcome)), nil
 	}
 	if round := d.replay.LastRound(path); round != nil {
 		return d.checkQuestion(round), nil
@@ -218,25 +221,25 @@ func (d *advance) checkChild(ctx context.Context, path journal.Path, spawn *jour
 	if child == nil {
 		return unrecorded(jobs.WaitState{Condition: jobs.ChildCondition(spawn.Child)}), err
 	}
-	return unrecorded(jobs.WaitState{Outcome: child.Outcome(path, spawn), ReadyMs: child.EndedAtMs}), nil
+	return unrecorded(jobs.WaitState{Outcome: child.Outcome(path, spawn), Readiness: journal.Readiness{ReadyMs: child.EndedAtMs}}), nil
 }
 
 func (d *advance) checkQuestion(round *journal.Entry) progress {
 	sent := d.replay.Outcome(sendPath(round))
 	if sent == nil || sent.Failure() { // the worker has missed the start of this round
-		return recorded(round, 0)
+		return recorded(round, journal.Readiness{})
 	}
 	state := jobs.CheckQuestion(d.replay.Journal, round.Path, round.Number(), sent.Number(), d.node.NowMs())
 	if _, skipped := d.replay.Closing(round.Number()); skipped && state.Offer != nil {
-		return d.nextRound(round.Path, state.ReadyMs, nil)
+		return d.nextRound(round.Path, state.Readiness, nil)
 	}
 	return unrecorded(state)
 }
 
 // nextRound asks a question again after an answer that does not decode.
-func (d *advance) nextRound(path journal.Path, readyMs uint64, prompt *journal.Prompt) progress {
+func (d *advance) nextRound(path journal.Path, ready journal.Readiness, prompt *journal.Prompt) progress {
 	round := jobs.NewRound(path, d.replay.LastRound(path).N+1, prompt)
-	return unrecorded(jobs.WaitState{Outcome: round, ReadyMs: readyMs})
+	return unrecorded(jobs.WaitState{Outcome: round, Readiness: ready})
 }
 
 func (d *advance) checkBackoff(retry *journal.Entry) progress {
@@ -244,7 +247,7 @@ func (d *advance) checkBackoff(retry *journal.Entry) progress {
 	nowMs := d.node.NowMs()
 	plan := backoffs.Plan(retry, d.stop(), nowMs)
 	if nowMs >= retry.DueMs() && !plan.NeedsClaim {
-		return recorded(retry, 0)
+		return recorded(retry, journal.Readiness{})
 	}
 	p := progress{inPlace: plan.InWorker}
 	p.UntilMs = retry.DueMs()
@@ -270,7 +273,7 @@ func (d *advance) checkSelect(ctx context.Context, path journal.Path, members []
 		}
 		pending.Add(p.Condition)
 		pending.inPlace = pending.inPlace || p.inPlace
-		if p.Outcome != nil && (winner == "" || p.ReadyMs < first.ReadyMs) {
+		if p.Outcome != nil && (winner == "" || p.Before(first.Readiness)) {
 			first, winner = p, member
 		}
 	}

@@ -26,9 +26,9 @@ type WaitState struct {
 	// Condition is what the wait needs, while Outcome is nil. A signal wait or an unclosed question also has
 	// it beside an Outcome, because another wait may take the signal, and an answer may be stored but unread.
 	Condition
-	// Outcome is the entry that ends the wait, which has been ready since ReadyMs.
+	// Outcome is the entry that ends the wait, and Readiness since when that has been ready.
 	Outcome *journal.Entry
-	ReadyMs uint64
+	journal.Readiness
 	// Offer is the signal or answer that Outcome takes. Only the worker can tell whether it decodes, and
 	// records [Skipped] instead if it does not.
 	Offer *journal.Entry
@@ -42,7 +42,7 @@ func CheckTimer(path journal.Path, dueMs, nowMs uint64) WaitState {
 	if nowMs < dueMs {
 		return WaitState{Condition: Condition{UntilMs: dueMs}}
 	}
-	return WaitState{Outcome: &journal.Entry{Kind: journal.KindFired, Path: path}, ReadyMs: dueMs}
+	return WaitState{Outcome: &journal.Entry{Kind: journal.KindFired, Path: path}, Readiness: journal.Readiness{ReadyMs: dueMs}}
 }
 
 // CheckSignal returns the state of a wait for a signal.
@@ -52,7 +52,7 @@ func CheckSignal(replay *journal.Replay, path journal.Path, name string) WaitSta
 		return WaitState{Condition: condition}
 	}
 	received := &journal.Entry{Kind: journal.KindReceived, Path: path, Signal: name, Ordinal: signal.Ordinal}
-	return WaitState{Condition: condition, Outcome: received, ReadyMs: signal.AtMs, Offer: signal}
+	return WaitState{Condition: condition, Outcome: received, Readiness: signal.Arrival(), Offer: signal}
 }
 
 // CheckQuestion returns the state of the round of a question that has been sent with a number. It
@@ -64,10 +64,10 @@ func CheckQuestion(j *journal.Journal, path journal.Path, number, deadlineMs, no
 	case closing == nil && nowMs < deadlineMs:
 		return WaitState{Condition: condition}
 	case closing != nil && closing.Answer() != nil:
-		return WaitState{Outcome: &journal.Entry{Kind: journal.KindAnswered, Path: path, Question: number}, ReadyMs: closing.AtMs, Offer: closing}
+		return WaitState{Outcome: &journal.Entry{Kind: journal.KindAnswered, Path: path, Question: number}, Readiness: closing.Arrival(), Offer: closing}
 	}
 	expired := &journal.Entry{Kind: journal.KindExpired, Path: path, Error: &journal.Error{Code: FailureNoAnswer, Message: ErrNoAnswer.Error()}}
-	state := WaitState{Outcome: expired, ReadyMs: deadlineMs}
+	state := WaitState{Outcome: expired, Readiness: journal.Readiness{ReadyMs: deadlineMs}}
 	if closing == nil {
 		state.Condition, state.Closing = condition, journal.Closing(number, nil, number)
 	}

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 
@@ -49,15 +50,35 @@ func (j *Journal) LastRound(path Path) (last *Entry) {
 	return last
 }
 
-// ReadyMs returns since when the wait with this outcome had been ready. Spec 9.10.
-func (j *Journal) ReadyMs(outcome *Entry) uint64 {
+// Readiness is when a wait became ready. Spec 9.10.
+type Readiness struct {
+	ReadyMs uint64
+	// ReadySequence is that of the signal or answer that made it ready, or 0. Those that one command
+	// stores have the same time.
+	ReadySequence uint64
+}
+
+// Compare orders waits by their readiness. Within a millisecond, signals and answers come first.
+func (r Readiness) Compare(other Readiness) int {
+	const last = math.MaxUint64
+	return cmp.Or(cmp.Compare(r.ReadyMs, other.ReadyMs), cmp.Compare(cmp.Or(r.ReadySequence, last), cmp.Or(other.ReadySequence, last)))
+}
+
+// Before reports whether r is earlier than other.
+func (r Readiness) Before(other Readiness) bool { return r.Compare(other) < 0 }
+
+// Arrival returns the readiness of a wait that takes this signal or answer.
+func (e *Entry) Arrival() Readiness { return Readiness{ReadyMs: e.AtMs, ReadySequence: e.Sequence} }
+
+// Readiness returns since when the wait with this outcome had been ready.
+func (j *Journal) Readiness(outcome *Entry) Readiness {
 	if start := j.Start(outcome.Path); start != nil && outcome.Kind == KindFired {
-		return start.DueMs()
+		return Readiness{ReadyMs: start.DueMs()}
 	}
 	if taken := j.Taken(outcome); taken != nil {
-		return taken.AtMs
+		return taken.Arrival()
 	}
-	return cmp.Or(outcome.EndedMs, outcome.AtMs)
+	return Readiness{ReadyMs: cmp.Or(outcome.EndedMs, outcome.AtMs)}
 }
 
 // OpenQuestion is a question that can be answered.

@@ -1,6 +1,7 @@
 """A cluster that skips time. Spec A3."""
 
 import asyncio
+import itertools
 import threading
 from datetime import timedelta
 
@@ -167,6 +168,52 @@ def test_a_deadline_does_not_overtake_a_signal_in_the_outbox(cluster, app, tmp_p
         with engine.begin() as connection:
             Database(app, engine).signal(connection, job.id, "paid", "in time")
         assert app.sync.result(job) == "in time"
+
+
+@pytest.mark.parametrize("advances", [True, False])
+def test_a_deadline_does_not_overtake_a_signal_that_a_job_puts_in_the_outbox(
+    cluster, app, tmp_path, advances
+):
+    path = tmp_path / "app.db"
+    path.touch()
+    engine = sqlalchemy.create_engine(f"sqlite:///{path}", poolclass=sqlalchemy.NullPool)
+
+    def pay():
+        with engine.begin() as connection:
+            Database(app, engine).signal(connection, "listener", "paid", "in time")
+
+    @app.job("pay", version=1)
+    def payer(run, _):
+        for n in range(10):
+            run.sleep(f"sleep {n}", 2 * DAY)
+            run.step(f"pay {n}", pay)
+
+    @app.job("listen", version=1)
+    async def listen(run, _) -> str:
+        for n in range(10):
+            with run.scope(str(n)):
+                await run.wait_for("paid", str, timeout=2.5 * DAY)
+        return "all in time"
+
+    with cluster.relay(f"sqlite:{path}"), cluster.worker(app):
+        job = app.sync.submit(listen, None, id="listener")
+        app.sync.submit(payer, None)
+        if advances:
+            cluster.advance(days=30)
+        assert app.sync.result(job) == "all in time"
+
+
+def test_the_timeout_of_advance_covers_all_its_timers(cluster, app):
+    @app.job("tick", version=1)
+    async def tick(run, _):
+        for day in itertools.count():
+            await run.sleep(f"day {day}", DAY)
+
+    with cluster.worker(app):
+        app.sync.submit(tick, None)
+        cluster.advance(hours=1)
+        with pytest.raises(TimeoutError, match="left to skip"):
+            cluster.advance(days=30_000, timeout=0.2)
 
 
 def test_advance_async_lets_a_worker_on_the_same_loop_run(cluster, app):
