@@ -1,5 +1,6 @@
 """Submits and signals in the application's transaction, through a real relay. Spec 14.1 to 14.3."""
 
+import asyncio
 import contextlib
 import json
 from datetime import datetime, timedelta, timezone
@@ -45,6 +46,31 @@ def test_only_committed_rows_take_effect(cluster, app, kind, db):
         assert db.result(job_id, Order) == Order(note=f"{note}!")
     with pytest.raises(ClusterError, match="NotFound"):
         db.result(undone)
+
+
+@on(*ALL[:1])
+def test_the_signals_of_one_delivery_keep_their_order(cluster, app, kind, db):
+    sent = "xyyxyxx"
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        taken = ""
+        for n in range(len(sent)):
+            with run.scope(str(n)):
+                taken += await (await run.select(run.signal("x", str), run.signal("y", str)))
+        a, b = run.signal("a", str), run.signal("b", str)
+        await run.select(b, run.timer("never", 3600))
+        racers = [asyncio.ensure_future(b), asyncio.ensure_future(a)]
+        winner = await next(asyncio.as_completed(racers))
+        await asyncio.gather(*racers)
+        return [taken, winner]
+
+    job_id = app.sync.submit(job, None).id
+    rows = ", ".join(f"""(:id, '{name}', '"{name}"')""" for name in sent + "ab")
+    insert = f"INSERT INTO holdfast_outbox (job_id, signal, payload) VALUES {rows}"
+    db.server.rows(insert, id=job_id)
+    with cluster.worker(app):
+        assert app.sync.result(job_id, timeout=20) == [sent, "a"]
 
 
 def test_the_largest_values_are_delivered(cluster, app, kind, db):

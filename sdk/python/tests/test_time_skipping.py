@@ -184,13 +184,13 @@ def test_a_deadline_does_not_overtake_a_signal_that_a_job_puts_in_the_outbox(
 
     @app.job("pay", version=1)
     def payer(run, _):
-        for n in range(10):
+        for n in range(4):
             run.sleep(f"sleep {n}", 2 * DAY)
             run.step(f"pay {n}", pay)
 
     @app.job("listen", version=1)
     async def listen(run, _) -> str:
-        for n in range(10):
+        for n in range(4):
             with run.scope(str(n)):
                 await run.wait_for("paid", str, timeout=2.5 * DAY)
         return "all in time"

@@ -43,6 +43,22 @@ function nested(depth: number): unknown {
   return depth === 0 ? 0 : [nested(depth - 1)];
 }
 
+test("outbox: the signals of one delivery keep their order in a select and in a native race", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+    const [a, b, c] = [run.onSignal<string>("a"), run.onSignal<string>("b"), run.onSignal<string>("c")];
+    const selected = await run.select({ c, b });
+    return [selected.value, await Promise.race([b, a])];
+  });
+  const { id } = await job.submit(null);
+  await inTransaction(poolFor(t, postgres), async (tx) => {
+    for (const name of ["a", "b", "c"]) await f.app.outbox(tx).signal(id, name, name);
+  });
+  relay(t);
+  f.work();
+  assert.deepEqual(await job.result(id), ["b", "a"]);
+});
+
 test("outbox: a committed job and its signal take effect, and those that are rolled back do not", async (t) => {
   const f = new Fixture(t, [node()]);
   const pool = poolFor(t, postgres);
