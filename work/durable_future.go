@@ -97,12 +97,13 @@ func (f *Future[T]) Await(ctx context.Context) (T, error) {
 		f.interrupted = f.child != nil && f.err != nil && f.path == path && ctx.Err() != nil
 		return none, err
 	}
+	ready := f.readiness(c, outcome) // before the members of a group count as awaited
 	value, err := f.valueOf(ctx, c, outcome)
 	if err != nil && err == c.stop {
 		return none, err
 	}
 	if !replayed || c.racing != nil {
-		c.readyMs = c.replay.Readiness(outcome).ReadyMs
+		c.ready = ready
 	}
 	if !f.impliedSuccess() {
 		if stop := c.receive(ctx, path, outcome, f.firstFailure(c, outcome), replayed); stop != nil {

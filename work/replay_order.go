@@ -50,8 +50,9 @@ type turn struct {
 	journal.Place
 	path journal.Path
 	kind turnKind
-	// rank orders the turns at the end of the trace.
+	// rank orders the turns at the end of the trace, and tie those of waits that were ready at one time.
 	rank uint64
+	tie  journal.Readiness
 	wake chan struct{}
 	// withheld is set once it has waited for a missing event. began is when its call did.
 	withheld bool
@@ -197,7 +198,7 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 	if order.Delivered(path) {
 		return nil
 	}
-	t := &turn{path: path, rank: cmp.Or(c.readyMs, outcome.Sequence), began: c.began}
+	t := &turn{path: path, rank: cmp.Or(c.ready.ReadyMs, outcome.Sequence), tie: c.ready, began: c.began}
 	if replayed {
 		t.Place = order.PlaceOf(path, outcome)
 	} else {
@@ -377,7 +378,7 @@ func (p *pass) sleepUnlocked(ctx context.Context, wake, changed <-chan struct{},
 func (o *ordering) enqueue(t *turn) {
 	t.wake = make(chan struct{}, 1)
 	at, _ := slices.BinarySearchFunc(o.turns, t, func(other, t *turn) int {
-		return cmp.Or(cmp.Compare(other.Position, t.Position), cmp.Compare(other.rank, t.rank), -1)
+		return cmp.Or(cmp.Compare(other.Position, t.Position), cmp.Compare(other.rank, t.rank), other.tie.Compare(t.tie), -1)
 	})
 	o.turns = slices.Insert(o.turns, at, t)
 }

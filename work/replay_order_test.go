@@ -282,6 +282,27 @@ func TestReplayOrder_WaitsRaceByTheTimeOfReadiness(t *testing.T) {
 	})
 }
 
+func TestReplayOrder_SignalsOfOneMillisecondRaceInTheirOrder(t *testing.T) {
+	playBoth(t, func(ctx context.Context, s script) (any, error) {
+		second, first := work.OnSignal[any](ctx, s.run, "second"), work.OnSignal[any](ctx, s.run, "first")
+		if err := s.listen(ctx, "go"); err != nil {
+			return nil, err
+		}
+		winner, wait := race(func() { _, _ = second.Await(ctx) }, func() {
+			time.Sleep(time.Millisecond)
+			_, _ = first.Await(ctx)
+		})
+		wait()
+		return winner, nil
+	}, func(s *scenario) {
+		s.suspends()
+		for _, name := range []string{"first", "second", "go"} {
+			s.signal(name, nil)
+		}
+		s.completes("1")
+	})
+}
+
 func TestSelect_MemberThatWonBeforeGoesByItsTime(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		late, early := work.OnSignal[any](ctx, s.run, "late"), work.OnSignal[any](ctx, s.run, "early")

@@ -50,7 +50,7 @@ func (f *future) yieldToEarlier(ctx context.Context, c *call) error {
 		return nil
 	}
 	// Times are greater than sequences, so the outcomes of steps come first.
-	t := &turn{Place: journal.Place{Position: c.step.order.End()}, path: f.path, rank: ready.ReadyMs}
+	t := &turn{Place: journal.Place{Position: c.step.order.End()}, path: f.path, tie: ready.Readiness, rank: ready.ReadyMs}
 	c.leaveRace()
 	c.step.enqueue(t)
 	c.racing = t

@@ -48,9 +48,9 @@ type call struct {
 	overlapsBefore int
 	// mustStore is how many events of the trace have to be stored before the call's step runs.
 	mustStore int
-	// racing is the turn of a wait that is ready, and readyMs when one that got its outcome in this call was.
-	racing  *turn
-	readyMs uint64
+	// racing is the turn of a wait that is ready, and ready when one that got its outcome in this call was.
+	racing *turn
+	ready  journal.Readiness
 }
 
 // stepRun is one run of a step's function, or of the handler.

@@ -118,7 +118,7 @@ export class Delivery {
       };
       loading?.then(loaded, loaded);
       insert(this.#queue, outcome);
-      if (call.ready_ms !== undefined) this.#raceOf(ticket).enter(ticket, call.ready_ms);
+      if (call.ready_ms !== undefined) this.#raceOf(ticket).enter(ticket, call);
       this.schedule();
     });
   }
@@ -270,7 +270,7 @@ export class Delivery {
     const { context, ticket, call } = outcome;
     const { reactions } = this.#attempt;
     if (withheldTooLong(outcome, now - timerSlackMs)) this.#late.push(ticket);
-    if (call.ready_ms !== undefined && !this.#attempt.halted) this.#raceOf(ticket).leave(ticket, call.ready_ms, now);
+    if (call.ready_ms !== undefined && !this.#attempt.halted) this.#raceOf(ticket).leave(ticket, call, now);
     const { order, ended } = ticket;
     if (ended?.type === "received") this.#receipts.set(order, { order, at: now, recordedMs: ended.at_ms });
     for (const item of itemsAround(context.item)) this.noteReaction(item, order);
@@ -282,7 +282,7 @@ export class Delivery {
   #withholds({ ticket, call }: Outcome, now: number): boolean {
     const limit = this.#policy.isPunctual(ticket) ? dueAt(ticket) : Infinity;
     if (this.#cancellation.precedes(ticket)) return true;
-    if (call.ready_ms !== undefined && this.#raceOf(ticket).yields(ticket, call.ready_ms)) return true;
+    if (call.ready_ms !== undefined && this.#raceOf(ticket).yields(ticket, call)) return true;
     return !this.#passed(Math.min(ticket.order.withheldUntil(ticket, now), limit), now);
   }
 

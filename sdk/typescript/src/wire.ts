@@ -99,6 +99,8 @@ export interface Call {
   large_value?: StoredValue;
   /** When the outcome of a wait was ready. */
   ready_ms?: number;
+  /** Orders the signals and answers of one millisecond. */
+  ready_sequence?: number;
   /** The SDK's own mark for an interruption. A child can fail with the same code. */
   interrupted?: boolean;
   /** The SDK's own copy of a large result that it has just recorded, until the handler gets it. */

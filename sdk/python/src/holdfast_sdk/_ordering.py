@@ -42,6 +42,11 @@ class _Gate(NamedTuple):
     item: MapItem | None
 
 
+def _readiness(entry: Message) -> tuple[float, float]:
+    """Orders the outcomes of waits by when they were ready. Spec 9.10."""
+    return entry.get("ready_ms", math.inf), entry.get("ready_sequence", math.inf)
+
+
 class Ordering:
     def __init__(self, attempt: AttemptState) -> None:
         self._attempt = attempt
@@ -181,9 +186,8 @@ class Ordering:
 
     def _has_earlier_rival(self, turn: _Turn) -> bool:
         rivals = (each.entry for each in self._turns if not each.come.done())
-        return any(
-            each.get("ready_ms", math.inf) < turn.entry.get("ready_ms", 0) for each in rivals
-        )
+        ready = _readiness(turn.entry)
+        return "ready_ms" in turn.entry and any(_readiness(each) < ready for each in rivals)
 
     def _delayed_until(self, turn: _Turn) -> float | None:
         self.stalled = not all(each.done() for each in turn.downloads)

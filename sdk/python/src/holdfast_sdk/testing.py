@@ -127,7 +127,7 @@ class Cluster:
         """Skips time, such as `days=3`. Timers, deadlines, backoffs and schedules fire in order.
 
         Before each of them, and at the end, it waits until no job is ready or running, unless
-        `wait` is false. It raises TimeoutError if that takes more than `timeout` in real time.
+        `wait` is false. It raises TimeoutError if the whole call exceeds `timeout` in real time.
         """
         _io.block_on(self._clock().advance(by + timedelta(**units), wait, timeout))
 
