@@ -94,9 +94,9 @@ func (d *advance) wait(ctx context.Context) error {
 		}
 		over = append(over, denied...)
 	}
-	// A wait that became ready after an offered signal must not win a race against it. The worker's
-	// verdict follows at once, with all its waits.
-	over = slices.DeleteFunc(over, func(p progress) bool { return len(p.writes) > 0 && firstOffer.Before(p.Readiness) })
+	// A wait that became ready after an offered signal must not win a race against it, even if a select
+	// has recorded its outcome. The worker's verdict follows at once, with all its waits.
+	over = slices.DeleteFunc(over, func(p progress) bool { return firstOffer.Before(p.Readiness) })
 	if err := d.resolve(ctx, notes, over); err != nil {
 		return err
 	}
