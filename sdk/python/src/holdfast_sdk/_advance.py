@@ -423,20 +423,27 @@ class Advancer:
         if batch and "interrupted" in batch[0].record:
             self._handle_overtaken(batch)
         self._merge_permits(status)
+        offers = status["offers"]
         resolved = {call["path"] for call in status["resolved"]}
+
+        def is_over(path: str) -> bool:
+            if path in resolved:
+                return True
+            # An offered signal may have been ready before a recorded outcome, which has to wait.
+            return journal.done(path) and not (offers and "ready_ms" in journal.calls[path])
+
         for waiter in self.waiters:
             # The node suspends no job that has news, even if it ends only a part of `run.all`.
             if any(wait["path"] in resolved for wait in waiter.waits):
                 self._asked_to_suspend = False
             failed = waiter.fail_fast and any(journal.failed(w["path"]) for w in waiter.waits)
-            waiter.waits = [
-                w for w in waiter.waits if w["path"] not in resolved and not journal.done(w["path"])
-            ]
+            waiter.waits = [wait for wait in waiter.waits if not is_over(wait["path"])]
             granted = waiter.meter and waiter.meter.granted
             if (failed or granted or not waiter.waits) and not waiter.over.done():
                 waiter.over.set_result(None)
-        for offer in status["offers"]:
+        for offer in offers:
             self._judge(offer)
+            self._recheck_at = 0
 
     def _judge(self, offer: Message) -> None:
         member = offer["member"] or offer["path"]
@@ -449,5 +456,4 @@ class Advancer:
                     verdict["rejection"] = truncate(f"cannot decode the value: {text_of(error)}")
                     if waiter.prompt is not None:
                         verdict["prompt"] = waiter.prompt
-                self._recheck_at = 0
                 return
