@@ -53,12 +53,15 @@ CREATE TABLE IF NOT EXISTS holdfast_outbox_state (
 
 -- The results of SQL steps, by idempotency key. The relay deletes them some time after settled_at.
 CREATE TABLE IF NOT EXISTS holdfast_steps (
-    key        text PRIMARY KEY,
-    job_id     text NOT NULL,
-    path       text NOT NULL,
-    result     text,
-    hints      text,
-    created_at {time} NOT NULL DEFAULT ({now}),
-    settled_at {time}
+    key         text PRIMARY KEY,
+    job_id      text NOT NULL,
+    path        text NOT NULL,
+    result      text,
+    hints       text,
+    -- A restored cluster takes the result only if the job has had the same input, signals and answers.
+    cluster_id  text,
+    fingerprint text,
+    created_at  {time} NOT NULL DEFAULT ({now}),
+    settled_at  {time}
 );
 CREATE INDEX IF NOT EXISTS holdfast_steps_settled_at ON holdfast_steps (settled_at, key);
