@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -29,7 +30,28 @@ const (
 // rowOf identifies the row of the SQL step at path.
 func (r *Run) rowOf(path journal.Path) registry.StoredStep {
 	id, epoch := rules.KeyScope(&r.process)
+	path += r.journal.entries.KeySuffix(&r.process, path)
 	return registry.StoredStep{Key: journal.IdempotencyKey(id, epoch, path), JobID: r.ID(), Path: string(path)}
+}
+
+// fingerprint identifies the job's input, and the signals and answers that it has taken.
+func (r *Run) fingerprint() string {
+	return strconv.FormatUint(journal.Fingerprint("", journal.Input(r.process.Input))^r.journal.entries.Fingerprint(), 10)
+}
+
+// checkHistory returns an error that must end the attempt if a result may belong to a message that a restore has
+// lost. Within one cluster it cannot: there, a fingerprint differs only by what other branches have taken since.
+func (r *Run) checkHistory(ctx context.Context, row registry.StoredStep, fingerprint string, result *jobs.StepResult) error {
+	if result == nil || result.ClusterID == "" || result.Fingerprint == fingerprint {
+		return nil
+	}
+	_, clusterID, err := r.checkFence(r.whileLeased(ctx))
+	if err != nil || clusterID == result.ClusterID {
+		return err
+	}
+	return Code(FailureStepChanged, fmt.Errorf("step %q was committed before the cluster was restored, when the job had another input, signal or answer: "+
+		"in the row of holdfast_steps with the key %s, set cluster_id to NULL to accept its result, or delete the row to run the step again",
+		journal.WithoutKeySuffix(row.Path), row.Key))
 }
 
 // storeCallFirst makes a SQL step store the trace before it runs, if the journal would not show it
@@ -44,10 +66,12 @@ func (c *call) storeCallFirst() {
 // inTransaction wraps the function of a SQL step. The value of the wrapper is a *jobs.StepResult.
 func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), o stepOptions) func(context.Context) (any, error) {
 	patience := firstConfirmPatience
-	body := func(ctx context.Context) (registry.JSON, error) {
+	row, fingerprint := c.run.rowOf(s.path), c.run.fingerprint()
+	body := func(ctx context.Context) (*jobs.StepResult, error) {
 		limited, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
-		if err := c.confirmLease(limited, s); err == context.DeadlineExceeded && ctx.Err() == nil {
+		clusterID, err := c.confirmLease(limited, s)
+		if err == context.DeadlineExceeded && ctx.Err() == nil {
 			return nil, errUnconfirmed
 		} else if err != nil {
 			return nil, err
@@ -56,19 +80,23 @@ func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), 
 		if err != nil {
 			return nil, err
 		}
-		return c.encodeForCommit(s, value, o)
+		text, err := c.encodeForCommit(s, value, o)
+		return &jobs.StepResult{Value: text, ClusterID: clusterID, Fingerprint: fingerprint}, err
 	}
-	run := jobs.SQLRun{Row: c.run.rowOf(s.path), Isolation: o.Isolation, Once: s.meter.Once, Body: body}
+	run := jobs.SQLRun{Row: row, Isolation: o.Isolation, Once: s.meter.Once, Body: body}
 	return func(ctx context.Context) (any, error) {
 		result, err := o.Database.Run(ctx, run)
 		for err == errUnconfirmed {
 			patience *= 2
-			if err = c.confirmLease(ctx, s); err == nil {
+			if _, err = c.confirmLease(ctx, s); err == nil {
 				result, err = o.Database.Run(ctx, run)
 			}
 		}
 		if _, endsAttempt := err.(*jobs.Failure); endsAttempt {
 			return nil, c.endFromStep(s, handlerError(err))
+		}
+		if err := c.run.checkHistory(ctx, row, fingerprint, result); err != nil {
+			return nil, c.endFromStep(s, err)
 		}
 		return result, err
 	}
@@ -86,28 +114,20 @@ func (c *call) endFromStep(s *stepRun, reason error) error {
 	return c.end(reason)
 }
 
-// confirmLease returns nil, the error of ctx, or one that has ended the attempt.
+// confirmLease returns the cluster's ID, the error of ctx, or one that has ended the attempt.
 //
 // A successor is granted its lease before it asks for the row's lock. So if the caller has that lock,
 // either the successor waits for its transaction, or this check fails. The row alone cannot hold off a
 // stale worker, because the relay deletes it.
-func (c *call) confirmLease(ctx context.Context, s *stepRun) error {
+func (c *call) confirmLease(ctx context.Context, s *stepRun) (string, error) {
 	r := c.run
-	fences, ok := r.registry.(registry.Fences)
-	if !ok {
-		return c.endFromStep(s, Code(FailureUnsupported, errors.New("a SQL step needs a registry that implements registry.Fences")))
-	}
-	var status registry.FenceStatus
-	err := retryWhileTrusted(registry.WithOptions(ctx, ownCalls), r.lease, func(ctx context.Context) (err error) {
-		status, err = fences.CheckFence(ctx, r.ID(), r.granted.FencingToken)
-		return err
-	})
+	status, clusterID, err := r.checkFence(ctx)
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
 		<-ctx.Done() // gRPC may notice the deadline first
 	}
 	switch {
 	case ctx.Err() != nil:
-		return ctx.Err()
+		return "", ctx.Err()
 	case err != nil:
 		err = fmt.Errorf("confirm the lease for step %q: %w", s.path, err)
 	case !status.Live:
@@ -116,9 +136,23 @@ func (c *call) confirmLease(ctx context.Context, s *stepRun) error {
 		err = r.abortReason()
 	}
 	if err != nil {
-		return c.endFromStep(s, err)
+		return "", c.endFromStep(s, err)
 	}
-	return nil
+	return clusterID, nil
+}
+
+func (r *Run) checkFence(ctx context.Context) (status registry.FenceStatus, clusterID string, err error) {
+	fences, ok := r.registry.(registry.Fences)
+	if !ok {
+		return status, "", Code(FailureUnsupported, errors.New("a SQL step needs a registry that implements registry.Fences"))
+	}
+	options := ownCalls
+	options.Answer = new(registry.AnswerInfo)
+	err = retryWhileTrusted(registry.WithOptions(ctx, options), r.lease, func(ctx context.Context) (err error) {
+		status, err = fences.CheckFence(ctx, r.ID(), r.granted.FencingToken)
+		return err
+	})
+	return status, options.Answer.ClusterID, err
 }
 
 // encodeForCommit returns an error if the transaction must not commit.
@@ -174,15 +208,24 @@ func (c *call) holdIfCommitted(ctx context.Context, path journal.Path, o stepOpt
 
 // findResult returns the result of a SQL step or nil, even if ctx is done. An error ends the attempt.
 func (c *call) findResult(ctx context.Context, database jobs.StepDatabase, path journal.Path) (result *jobs.StepResult, err error) {
-	c.run.journal.unlocked(func() { result, err = c.run.retryFind(ctx, database, path) })
-	return result, c.workerError(err)
+	row, fingerprint := c.run.rowOf(path), c.run.fingerprint()
+	c.run.journal.unlocked(func() {
+		result, err = c.run.retryFind(ctx, database, row)
+		if err == nil {
+			err = c.run.checkHistory(ctx, row, fingerprint, result)
+		}
+	})
+	if err != nil {
+		return nil, c.workerError(err)
+	}
+	return result, nil
 }
 
-func (r *Run) retryFind(ctx context.Context, database jobs.StepDatabase, path journal.Path) (*jobs.StepResult, error) {
+func (r *Run) retryFind(ctx context.Context, database jobs.StepDatabase, row registry.StoredStep) (*jobs.StepResult, error) {
 	ctx, began := r.whileLeased(ctx), time.Now()
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
 		try, cancel := context.WithTimeout(ctx, findTimeout)
-		result, err := database.Find(try, r.rowOf(path))
+		result, err := database.Find(try, row)
 		cancel()
 		if _, endsAttempt := err.(*jobs.Failure); err == nil || endsAttempt {
 			return result, handlerError(err)
@@ -191,7 +234,7 @@ func (r *Run) retryFind(ctx context.Context, database jobs.StepDatabase, path jo
 			return nil, reason
 		}
 		if time.Since(began) >= findPatience || !retry.Sleep(ctx, pause) {
-			return nil, Code(jobs.FailureDatabaseUnavailable, fmt.Errorf("cannot find out whether step %q has committed: %w", path, err))
+			return nil, Code(jobs.FailureDatabaseUnavailable, fmt.Errorf("cannot find out whether step %q has committed: %w", journal.WithoutKeySuffix(row.Path), err))
 		}
 	}
 }

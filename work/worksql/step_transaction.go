@@ -41,7 +41,7 @@ var _ jobs.StepDatabase = (*stepDatabase[*sql.Tx])(nil)
 // Run implements [jobs.StepDatabase].
 func (d *stepDatabase[Tx]) Run(ctx context.Context, run jobs.SQLRun) (*jobs.StepResult, error) {
 	body, repeatable := run.Body, true
-	run.Body = func(ctx context.Context) (registry.JSON, error) {
+	run.Body = func(ctx context.Context) (*jobs.StepResult, error) {
 		repeatable = !run.Once
 		return body(ctx)
 	}
@@ -67,9 +67,9 @@ func (d *stepDatabase[Tx]) transact(ctx context.Context, run jobs.SQLRun) (*jobs
 		return stored, err
 	}
 	d.current = handle
-	value, err := run.Body(ctx)
+	result, err := run.Body(ctx)
 	if err == nil {
-		err = storeResult(ctx, tx, run.Row, own, value)
+		err = storeResult(ctx, tx, run.Row, own, result)
 	} else if endedBeforeError(ctx, tx, run.Row, own, err) {
 		err = endedByFunction(run.Row)
 	}
@@ -83,7 +83,7 @@ func (d *stepDatabase[Tx]) transact(ctx context.Context, run jobs.SQLRun) (*jobs
 	if err := tx.commit(ctx); err != nil {
 		return nil, fmt.Errorf("%w: %w", jobs.ErrCommitFailed, err)
 	}
-	return &jobs.StepResult{Value: value}, nil
+	return result, nil
 }
 
 // Find implements [jobs.StepDatabase].
@@ -143,6 +143,10 @@ func lockRow(ctx context.Context, tx stepTx, row registry.StoredStep) (*jobs.Ste
 	if hints.Valid {
 		stored.Hints = registry.JSON(hints.String)
 	}
+	const origin = `SELECT coalesce(cluster_id, ''), coalesce(fingerprint, '') FROM holdfast_steps WHERE key = $1`
+	if err := tx.queryRow(ctx, origin, row.Key).Scan(&stored.ClusterID, &stored.Fingerprint); err != nil {
+		return nil, own, fmt.Errorf("read the step's row: %w", err)
+	}
 	return stored, own, nil
 }
 
@@ -186,13 +190,14 @@ func endedBeforeError(ctx context.Context, tx stepTx, row registry.StoredStep, o
 }
 
 // storeResult writes the result, but only in the transaction that has inserted the row.
-func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, own settings, value registry.JSON) error {
+func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, own settings, result *jobs.StepResult) error {
 	var updated int64
 	var err error
 	if tx.dialect() == outbox.Postgres {
-		updated, err = updatePostgresRow(ctx, tx, row, own, value)
+		updated, err = updatePostgresRow(ctx, tx, row, own, result)
 	} else if _, err = tx.exec(ctx, sqliteRelease); err == nil {
-		updated, err = tx.exec(ctx, `UPDATE holdfast_steps SET result = ? WHERE key = ?`, string(value), row.Key)
+		const update = `UPDATE holdfast_steps SET result = ?, cluster_id = ?, fingerprint = ? WHERE key = ?`
+		updated, err = tx.exec(ctx, update, string(result.Value), result.ClusterID, result.Fingerprint, row.Key)
 	}
 	switch {
 	case err == nil && updated == 1:
@@ -208,12 +213,13 @@ func storeResult(ctx context.Context, tx stepTx, row registry.StoredStep, own se
 }
 
 // updatePostgresRow writes with the step's own settings, whatever the function has left behind.
-func updatePostgresRow(ctx context.Context, tx stepTx, row registry.StoredStep, own settings, value registry.JSON) (int64, error) {
+func updatePostgresRow(ctx context.Context, tx stepTx, row registry.StoredStep, own settings, result *jobs.StepResult) (int64, error) {
 	left, err := own.swap(ctx, tx)
 	if err != nil {
 		return 0, err
 	}
-	updated, err := tx.exec(ctx, `UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND `+postgresOwnsRow, string(value), row.Key)
+	const update = `UPDATE holdfast_steps SET result = $1, cluster_id = $2, fingerprint = $3 WHERE key = $4 AND ` + postgresOwnsRow
+	updated, err := tx.exec(ctx, update, string(result.Value), result.ClusterID, result.Fingerprint, row.Key)
 	if err != nil || updated == 0 || left == own {
 		return updated, err
 	}
@@ -227,7 +233,7 @@ func updatePostgresRow(ctx context.Context, tx stepTx, row registry.StoredStep, 
 
 func endedByFunction(row registry.StoredStep) error {
 	return jobs.Fatal(work.FailureInvalidStep, "the function of step %q has ended its transaction, and may have written without a result: "+
-		"leave the commit and the rollback to the step, and name the constraints in SET CONSTRAINTS", journal.Path(row.Path))
+		"leave the commit and the rollback to the step, and name the constraints in SET CONSTRAINTS", journal.WithoutKeySuffix(row.Path))
 }
 
 // PostgreSQL's error codes.

@@ -38,11 +38,16 @@ type SQLRun struct {
 	// Once forbids a second call of Body, even after a serialization failure.
 	Once bool
 	// Body confirms the lease, calls the step's function, and encodes its result.
-	Body func(ctx context.Context) (registry.JSON, error)
+	Body func(ctx context.Context) (*StepResult, error)
 }
 
 // StepResult is the content of a step's row.
-type StepResult struct{ Value, Hints registry.JSON }
+type StepResult struct {
+	Value, Hints registry.JSON
+	// ClusterID is the cluster in which the step ran, and Fingerprint what its job had received by then.
+	// Both may be empty.
+	ClusterID, Fingerprint string
+}
 
 // SQLOptions is embedded in the options of a step. Database is nil unless it is a SQL step.
 type SQLOptions struct {
