@@ -33,7 +33,7 @@ func (r *Registry) FinishProcesses(ctx context.Context, ends []registry.ProcessE
 	result, err := r.propose(ctx, func(records Records) (fsm.Command, error) {
 		for i := range body.Ends {
 			complete := &body.Ends[i].Complete
-			complete.Unread = unreadAtEnd(records, complete.ProcessID, &complete.Ending)
+			complete.Unread = unreadAtEnd(records, complete.ProcessID, &complete.Ending, &ends[i].Fence)
 		}
 		return fsm.Command{Body: body}, nil
 	})

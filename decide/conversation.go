@@ -30,11 +30,8 @@ func (r *Registry) ContinueAsNew(ctx context.Context, processID string, input re
 		}
 		entries, unread := readJournal(machine, processID)
 		body := &fsm.ContinueAsNew{ProcessID: processID, Input: input, Large: largeInput, Unread: unread}
-		for _, signal := range entries.UnreadSignals() {
+		for _, signal := range entries.UnreadSignals(entries.UndeliveredUnder(fence.FencingToken)) {
 			unread.Events.Add(signal.Sequence)
-		}
-		if open := entries.OpenQuestions(); len(open) > 0 {
-			body.OpenQuestion = cmp.Or(rules.CutText(open[0].Name, maxDetailBytes), "?")
 		}
 		return fsm.Command{Body: body, Fence: &fence, Call: processID + " " + fence.LeaseToken}, nil
 	})
@@ -58,7 +55,7 @@ func readJournal(machine *fsm.Machine, id string) (entries *journal.Journal, unr
 
 // unreadAtEnd returns the signals that a job leaves unread if it ends as given, or nil if that does not
 // matter or it has none so far.
-func unreadAtEnd(records Records, id string, end *fsm.Ending) *fsm.UnreadSignals {
+func unreadAtEnd(records Records, id string, end *fsm.Ending, fence *registry.Fence) *fsm.UnreadSignals {
 	if batch, ok := records.(*batchRecords); ok {
 		records = batch.Records
 	}
@@ -72,8 +69,12 @@ func unreadAtEnd(records Records, id string, end *fsm.Ending) *fsm.UnreadSignals
 		return nil
 	}
 	entries, unread := readJournal(machine, id)
+	var undelivered journal.SignalSet
+	if fence != nil {
+		undelivered = entries.UndeliveredUnder(fence.FencingToken)
+	}
 	listened := entries.Listened()
-	for _, signal := range entries.UnreadSignals() {
+	for _, signal := range entries.UnreadSignals(undelivered) {
 		if signal.Submitted || listened[signal.Name] {
 			unread.Events.Add(signal.Sequence)
 		}

@@ -156,7 +156,7 @@ func (r *Registry) CompleteProcess(ctx context.Context, processID string, output
 		return registry.ProcessRecord{}, err
 	}
 	return r.proposeForRecord(ctx, func(records Records) (fsm.Command, error) {
-		body := &fsm.CompleteProcess{ProcessID: processID, Ending: end, Unread: unreadAtEnd(records, processID, &end)}
+		body := &fsm.CompleteProcess{ProcessID: processID, Ending: end, Unread: unreadAtEnd(records, processID, &end, fence)}
 		return fsm.Command{Body: body, Fence: fence}, nil
 	})
 }

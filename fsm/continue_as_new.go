@@ -10,11 +10,8 @@ import (
 // This file replaces a running job with a new generation. The generations that follow each other in
 // this way are one run of the job, which its origin identifies. See spec 15.1 and ADR 0046.
 
-// The fields of the errors.
-const (
-	fieldOpenChild    = "open_child"
-	fieldOpenQuestion = "open_question"
-)
+// fieldOpenChild is the field of the error for an unfinished child.
+const fieldOpenChild = "open_child"
 
 // origin returns the generation with which the job was registered, or last continued by an operator.
 func (p *process) origin() uint64 {
@@ -58,8 +55,6 @@ type ContinueAsNew struct {
 	// Large has the receipt of the value for which Input is a placeholder.
 	Large  *registry.LargeValue `codec:"3,omitempty"`
 	Unread *UnreadSignals       `codec:"4,omitempty"`
-	// OpenQuestion is the name of a question that the leader has found open, and rejects the command.
-	OpenQuestion string `codec:"5,omitempty"`
 }
 
 func (*ContinueAsNew) Kind() Kind            { return KindContinueAsNew }
@@ -98,20 +93,15 @@ func (c *ContinueAsNew) refusal(s *state, p *process, command Command) *registry
 	if refusal := checkFence(command, p, true); refusal != nil {
 		return refusal
 	}
-	open := func(field, name string) *registry.Error {
-		return refuse(registry.CodeInvalidArgument, registry.Fields{ProcessID: p.id, Field: field, Detail: name}).Refusal
-	}
 	switch {
 	case p.ended():
 		return alreadyTerminal(p)
 	case p.stopRequested():
 		return refuseStopping(p)
-	case c.OpenQuestion != "":
-		return open(fieldOpenQuestion, c.OpenQuestion)
 	}
 	for stage := range stageFinished {
 		if child := s.firstChild(p.firstLife(), stage); child != nil {
-			return open(fieldOpenChild, child.id)
+			return refuse(registry.CodeInvalidArgument, registry.Fields{ProcessID: p.id, Field: fieldOpenChild, Detail: child.id}).Refusal
 		}
 	}
 	return nil

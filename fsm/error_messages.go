@@ -88,9 +88,6 @@ func (s *state) textOf(c Command, e *registry.Error) string {
 		if f.Field == fieldOpenChild {
 			return fmt.Sprintf("job `%s` has the unfinished child `%s`: wait for the child first, or detach it", f.ProcessID, f.Detail)
 		}
-		if f.Field == fieldOpenQuestion {
-			return fmt.Sprintf("job `%s` has the open question %q, whose answer would be lost: wait for the question first", f.ProcessID, f.Detail)
-		}
 		if f.Field == fieldUntilStarted {
 			return fmt.Sprintf("job `%s` holds the unique key only until it starts, so it takes no signals for that key: use another key", f.ProcessID)
 		}

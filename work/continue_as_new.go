@@ -31,10 +31,10 @@ func (*continuation) Unwrap() error { return ErrContinueAsNew }
 //
 // It keeps its ID, options, keys, budget, streams and unread signals, and callers keep waiting for its
 // result. Its steps get new idempotency keys, and it takes the [HandlerVersion] of its next attempt. A
-// job that has been canceled does not continue.
+// job that has been canceled does not continue. Its open questions are withdrawn.
 //
 // The job fails with [FailureInvalidStep] if the call is inside a step, if another goroutine is still in
-// a step or wait, if an attached child or a question is open, or if [WaitFor] has taken a signal. It
+// a step or wait, if an attached child is unfinished, or if [WaitFor] has taken a signal. It
 // needs a cluster with storage format 4.
 func ContinueAsNew(ctx context.Context, run *Run, input any) error {
 	if err := present(ctx, "run", run); err != nil {

@@ -184,13 +184,6 @@ func TestContinueAsNew_FailsWhileSomethingIsOpen(t *testing.T) {
 			work.Spawn[any](ctx, s.run, "child", "unserved", nil)
 			return s.next(ctx)
 		},
-		`open question "ok"`: func(ctx context.Context, s script) (any, error) {
-			question := work.Question[bool](ctx, s.run, "ok", time.Hour, func(context.Context, uint64) error { return nil })
-			if _, err := work.Select(ctx, question, work.Timer(ctx, s.run, "soon", time.Minute)); err != nil {
-				return nil, err
-			}
-			return s.next(ctx)
-		},
 		"use work.OnSignal": func(ctx context.Context, s script) (any, error) {
 			if _, err := work.WaitFor[string](ctx, s.run, "message"); err != nil {
 				return nil, err
@@ -207,6 +200,31 @@ func TestContinueAsNew_FailsWhileSomethingIsOpen(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestContinueAsNew_WithdrawsAnOpenQuestion(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		if s.generation() > 0 {
+			return "done", s.listen(ctx, "end")
+		}
+		question := work.QuestionWith[bool](ctx, s.run, "ok", time.Hour, work.Prompt{})
+		if _, err := work.Select(ctx, question, work.OnSignal[any](ctx, s.run, "skip")); err != nil {
+			return nil, err
+		}
+		return s.next(ctx)
+	}, func(s *scenario) {
+		number := s.question().Number
+		s.signal("skip", nil)
+		s.suspends()
+		if open := s.questions(); len(open) > 0 {
+			t.Errorf("the open questions are %+v", open)
+		}
+		if err := work.Answer(s.Context(), s.r, "job", number, true); !errors.Is(err, work.ErrQuestionClosed) {
+			t.Errorf("a late answer got %v", err)
+		}
+		s.signal("end", nil)
+		s.completes("done")
+	})
 }
 
 func TestContinueAsNew_DeletesTheChildrenOfOldGenerations(t *testing.T) {

@@ -148,6 +148,7 @@ func (c *call) runCounted(ctx context.Context, name string, next journal.Counted
 	}
 	entry, abort := c.replay.FinishCounted(s.frame, text)
 	finished, entry.After, entry.TookMs = true, after, s.tookMs
+	entry.Deliveries = s.signals.report(c.replay.Journal)
 	if err = c.record(ctx, entry); err != nil {
 		abort()
 	}

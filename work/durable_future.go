@@ -35,6 +35,8 @@ type future struct {
 	// child is the start of a spawned child. empty marks a group that has nothing to wait for.
 	child *journal.Entry
 	empty bool
+	// signalWaits has the path of a wait for a signal, or those of the members of a Join.
+	signalWaits []journal.Path
 
 	// The journal's lock guards the rest. err is that of the start, or of an earlier Await.
 	err error
@@ -282,6 +284,10 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 	c := run.enter(ctx, namedCall)
 	defer c.leave()
 	f.run, f.path = run, c.scope.Child(name)
+	if kind == journal.KindListen {
+		f.signalWaits = []journal.Path{f.path}
+		c.step.signals.created(f.path)
+	}
 	if kind == journal.KindSpawn {
 		defer func() { c.noteDropped(ctx, name, f.err) }()
 	}
@@ -373,7 +379,10 @@ func OnSignal[T any](ctx context.Context, run *Run, name string) *Future[T] {
 		}
 		return p.Outcome, err
 	}
-	f.result = takenValue[T]
+	f.result = func(ctx context.Context, c *call, outcome *journal.Entry) (T, error) {
+		c.deliver(f.path)
+		return takenValue[T](ctx, c, outcome)
+	}
 	return f.create(ctx, run, name, journal.KindListen, func(c *call) error {
 		return c.recordStart(ctx, &journal.Entry{Kind: journal.KindListen, Path: f.path, Signal: name})
 	})

@@ -423,7 +423,7 @@ func (c *call) concludeRun(ctx context.Context, s *stepRun, entry *journal.Entry
 		c.failedStep = "" // the function did not carry on
 		return entry, nil
 	}
-	entry.Used = c.replay.Leave(s.frame)
+	entry.Used, entry.Deliveries = c.replay.Leave(s.frame), s.signals.report(c.replay.Journal)
 	if entry.Failure() {
 		return entry, c.recordInterruptions(ctx, s, failingPermanently)
 	}

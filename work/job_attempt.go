@@ -296,6 +296,9 @@ func (r *Run) handlerResult(output *registry.ProcessAwaitOutput, err error) resu
 	if err != nil || r.parked() {
 		return r.resultOf(err)
 	}
+	if err := r.recordUndelivered(); err != nil {
+		return r.resultOf(err)
+	}
 	if input := r.nextInput(); input != nil {
 		return result{outcome: OutcomeContinued, nextInput: input}
 	}

@@ -40,7 +40,8 @@ func Settle[T any](ctx context.Context, futures ...*Future[T]) *Future[[]T] {
 
 // Select waits until one of the futures has succeeded or failed, and returns it. Its Await then
 // returns at once. The others remain pending: no signal is consumed, and no child is canceled. But a
-// [Join] takes its signals as they come, so select the same Join again instead of creating new waits.
+// [Join] takes its signals as they come, so select the same Join again instead of creating new waits. Those
+// that the handler never gets count as unread when the job completes or continues as new.
 //
 // The winner is recorded, so a replay gets the same one, and so does another Select of the same
 // futures in the same scope. If several are ready, one that has been awaited wins, and otherwise the
@@ -58,6 +59,9 @@ func Select(ctx context.Context, futures ...Awaitable) (Awaitable, error) {
 	f.resolve = g.resolveAny
 	f.result = func(_ context.Context, c *call, outcome *journal.Entry) (Awaitable, error) {
 		if i := slices.IndexFunc(g.members, func(m *future) bool { return m.path == outcome.Winner }); i >= 0 {
+			if winner := g.members[i]; !winner.progress(c).failed {
+				c.deliver(winner.signalWaits...) // the handler may only need to know which has won
+			}
 			return futures[i], nil
 		}
 		return nil, c.missing(f.path, "winner")
@@ -82,6 +86,11 @@ func join[T any](ctx context.Context, kind journal.Group, futures []*Future[T]) 
 	}
 	g := f.group(ctx, kind, members)
 	g.failFast = kind == journal.GroupAll
+	for _, member := range futures {
+		if member != nil {
+			f.signalWaits = append(f.signalWaits, member.signalWaits...)
+		}
+	}
 	if f.empty {
 		for _, member := range futures {
 			f.emptyValue = append(f.emptyValue, member.emptyValue)

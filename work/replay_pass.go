@@ -332,7 +332,8 @@ func (r *Run) reportUnused() {
 	}
 	report(journal.UnreachedWarning, j.pass.unusedSteps())
 	if replay := j.pass.replay; replay != nil {
-		if warning := replay.UnreadWarning(); warning != nil {
+		undelivered := j.pass.root.signals.report(replay.Journal).Undelivered
+		if warning := replay.UnreadWarning(undelivered); warning != nil {
 			r.recordWarning("", warning.Error.Message)
 		}
 	}

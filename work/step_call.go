@@ -84,6 +84,8 @@ type stepRun struct {
 	meter *meter
 	// tookMs is how long the function ran.
 	tookMs uint64
+	// signals says which signals it has got.
+	signals signalWaits
 	// maps has its calls of Map that have not returned.
 	maps []*mapSlots
 	ordering

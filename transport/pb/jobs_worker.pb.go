@@ -2254,8 +2254,13 @@ type JobRecord struct {
 	Prompt *JobPrompt `protobuf:"bytes,21,opt,name=prompt,proto3" json:"prompt,omitempty"`
 	// For the result or failure of a step: its display name, and a short record of its arguments. The node cuts
 	// them to 256 bytes and 1 KiB, and no replay depends on them. They need format 4.
-	Title         string `protobuf:"bytes,22,opt,name=title,proto3" json:"title,omitempty"`
-	Arguments     string `protobuf:"bytes,23,opt,name=arguments,proto3" json:"arguments,omitempty"`
+	Title     string `protobuf:"bytes,22,opt,name=title,proto3" json:"title,omitempty"`
+	Arguments string `protobuf:"bytes,23,opt,name=arguments,proto3" json:"arguments,omitempty"`
+	// For the result or failure of a step: the paths of the signal waits that this run of its function has
+	// started, and whose signals it has not got. Those that have taken none are ignored. It needs format 4.
+	Undelivered []string `protobuf:"bytes,24,rep,name=undelivered,proto3" json:"undelivered,omitempty"`
+	// Likewise: the waits of the functions around it whose signals it has got.
+	Delivered     []string `protobuf:"bytes,25,rep,name=delivered,proto3" json:"delivered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2482,6 +2487,20 @@ func (x *JobRecord) GetArguments() string {
 		return x.Arguments
 	}
 	return ""
+}
+
+func (x *JobRecord) GetUndelivered() []string {
+	if x != nil {
+		return x.Undelivered
+	}
+	return nil
+}
+
+func (x *JobRecord) GetDelivered() []string {
+	if x != nil {
+		return x.Delivered
+	}
+	return nil
 }
 
 type isJobRecord_What interface {
@@ -2981,6 +3000,9 @@ type JobFinish struct {
 	Outcome isJobFinish_Outcome `protobuf_oneof:"outcome"`
 	// With a result or a next input: recorded paths that the handler did not reach.
 	Unreached []string `protobuf:"bytes,5,rep,name=unreached,proto3" json:"unreached,omitempty"`
+	// With a result or a next input: as in JobRecord, for the handler. These signals count as unread, unless a
+	// step has got them. It needs format 4.
+	Undelivered []string `protobuf:"bytes,11,rep,name=undelivered,proto3" json:"undelivered,omitempty"`
 	// The handler knows that the job is canceled. If it does not, a job that cleans up gets another attempt.
 	CleaningUp    bool `protobuf:"varint,6,opt,name=cleaning_up,json=cleaningUp,proto3" json:"cleaning_up,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3097,6 +3119,13 @@ func (x *JobFinish) GetUnstarted() bool {
 func (x *JobFinish) GetUnreached() []string {
 	if x != nil {
 		return x.Unreached
+	}
+	return nil
+}
+
+func (x *JobFinish) GetUndelivered() []string {
+	if x != nil {
+		return x.Undelivered
 	}
 	return nil
 }
@@ -3639,7 +3668,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\tvalidated\x18\x04 \x01(\bR\tvalidatedB\n" +
 	"\n" +
 	"\b_payloadB\t\n" +
-	"\a_schema\"\x98\a\n" +
+	"\a_schema\"\xd8\a\n" +
 	"\tJobRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x18\n" +
@@ -3666,7 +3695,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"settlement\x12.\n" +
 	"\x06prompt\x18\x15 \x01(\v2\x16.holdfast.v1.JobPromptR\x06prompt\x12\x14\n" +
 	"\x05title\x18\x16 \x01(\tR\x05title\x12\x1c\n" +
-	"\targuments\x18\x17 \x01(\tR\targumentsB\x06\n" +
+	"\targuments\x18\x17 \x01(\tR\targuments\x12 \n" +
+	"\vundelivered\x18\x18 \x03(\tR\vundelivered\x12\x1c\n" +
+	"\tdelivered\x18\x19 \x03(\tR\tdeliveredB\x06\n" +
 	"\x04whatB\b\n" +
 	"\x06_hints\"g\n" +
 	"\bJobOffer\x12\x12\n" +
@@ -3700,7 +3731,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x12AdvanceJobsRequest\x123\n" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAdvanceR\battempts\"P\n" +
 	"\x13AdvanceJobsResponse\x129\n" +
-	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\xb1\x03\n" +
+	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\xd3\x03\n" +
 	"\tJobFinish\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x18\n" +
 	"\x06result\x18\x02 \x01(\fH\x00R\x06result\x123\n" +
@@ -3712,7 +3743,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x10large_next_input\x18\t \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\x0elargeNextInput\x12\x1e\n" +
 	"\tunstarted\x18\n" +
 	" \x01(\bH\x00R\tunstarted\x12\x1c\n" +
-	"\tunreached\x18\x05 \x03(\tR\tunreached\x12\x1f\n" +
+	"\tunreached\x18\x05 \x03(\tR\tunreached\x12 \n" +
+	"\vundelivered\x18\v \x03(\tR\vundelivered\x12\x1f\n" +
 	"\vcleaning_up\x18\x06 \x01(\bR\n" +
 	"cleaningUpB\t\n" +
 	"\aoutcome\"G\n" +

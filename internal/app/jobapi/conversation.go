@@ -49,6 +49,9 @@ func (a *attempt) continueAsNew(ctx context.Context, finish *pb.JobFinish) error
 	if err := a.checkReachedReceipt(ctx, finish.Unreached, (*journal.Journal).LastReceipt); err != nil {
 		return err
 	}
+	if err := a.recordUndelivered(ctx, finish.Undelivered); err != nil {
+		return err
+	}
 	input := registry.JSON(finish.GetNextInput())
 	var large *registry.LargeValue
 	if finish.GetLargeNextInput() != nil {
@@ -108,6 +111,23 @@ func (a *attempt) checkReachedReceipt(ctx context.Context, unreached []string, f
 	return nil
 }
 
+// recordUndelivered tells the leader which waits have taken a signal that the handler has not got.
+func (a *attempt) recordUndelivered(ctx context.Context, waits []string) error {
+	if len(waits) == 0 {
+		return nil
+	}
+	parsed, err := a.openJournal(ctx)
+	if err != nil {
+		return err
+	}
+	signals := parsed.TakenBy(pathsOf(waits))
+	parsed.Unlock()
+	if signals == nil {
+		return nil
+	}
+	return a.write(ctx, []journal.Write{{Entry: journal.UndeliveredNote(signals, a.lease.FencingToken)}})
+}
+
 // warnOfUnreadSignals ignores errors, since a warning is no reason to lose a result.
 func (a *attempt) warnOfUnreadSignals(ctx context.Context) {
 	if signals, _ := a.node.CountEventsThrough(ctx, a.job.ID, rules.EventSignal, registry.MaxEventSequence); signals == 0 {
@@ -117,7 +137,7 @@ func (a *attempt) warnOfUnreadSignals(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	warning := journal.NewReplay(parsed.Journal, 0, false).UnreadWarning()
+	warning := journal.NewReplay(parsed.Journal, 0, false).UnreadWarning(parsed.UndeliveredUnder(a.lease.FencingToken))
 	parsed.Unlock()
 	if warning != nil {
 		_ = a.write(ctx, []journal.Write{{Entry: warning}})

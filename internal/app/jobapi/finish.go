@@ -66,6 +66,9 @@ func (a *attempt) succeed(ctx context.Context, finish *pb.JobFinish) error {
 		warning := journal.Warning("", fmt.Sprintf("%s: %q", journal.UnreachedWarning, journal.FirstNames(names)))
 		_ = a.write(ctx, []journal.Write{{Entry: warning}}) // no reason to lose the result
 	}
+	if err := a.recordUndelivered(ctx, finish.Undelivered); err != nil {
+		return err
+	}
 	a.warnOfUnreadSignals(ctx)
 	var err error
 	if finish.GetLargeResult() != nil {

@@ -18,8 +18,13 @@ import (
 
 // needsJournal is false for the records whose replay key alone makes a repeat harmless.
 func needsJournal(r *pb.JobRecord) bool {
+	if reportsDeliveries(r) {
+		return true
+	}
 	return r.GetResult() == nil && r.GetLargeResult() == nil && r.GetProgress() == nil && r.GetRelease() == nil
 }
+
+func reportsDeliveries(r *pb.JobRecord) bool { return len(r.Undelivered)+len(r.Delivered) > 0 }
 
 // record stores the records of a request. An invalid one fails the job, but only after the others have
 // been stored, because their effects have happened.
@@ -53,6 +58,10 @@ func (d *advance) record(ctx context.Context) error {
 			unspawned = append(unspawned, r.Path)
 		case err == nil && (r.Path == "" || !slices.ContainsFunc(unspawned, encloses)):
 			w.Entry.Cleanup = r.Cleanup && w.Entry.HasEffect()
+			if reportsDeliveries(r) {
+				w.Entry.Undelivered = d.replay.TakenBy(pathsOf(r.Undelivered))
+				w.Entry.Delivered = d.replay.TakenBy(pathsOf(r.Delivered))
+			}
 			entries[i], writes = w.Entry, append(writes, w)
 		}
 		if w.Child != nil {

@@ -117,6 +117,7 @@ type Entry struct {
 	// FencingToken keeps a trace or a release from being taken for a repeat of an earlier attempt's.
 	FencingToken uint64 `json:"fencing_token,omitempty"`
 	Settlement
+	Deliveries
 	// Prompt is in a round of a question. A replay reads only its payload, and nothing of Details.
 	Prompt  *Prompt  `json:"prompt,omitempty"`
 	Details *Details `json:"details,omitempty"`

@@ -29,6 +29,8 @@ type Journal struct {
 	children     int
 	// traced has the entries with a part of the trace.
 	traced []*Entry
+	// reports has the entries with [Deliveries].
+	reports []*Entry
 	// enclosing has the steps and scopes around the first enclosed steps. Few jobs need it.
 	enclosing map[Path]bool
 	enclosed  int
@@ -71,6 +73,9 @@ func (j *Journal) Add(e *Entry) {
 		if e.opensQuestion() && j.closings[e.Number()] == nil {
 			j.asked = append(j.asked, e)
 		}
+	}
+	if e.reportsDeliveries() {
+		j.reports = append(j.reports, e)
 	}
 	if len(e.Trace) > 0 {
 		j.traced = append(j.traced, e)

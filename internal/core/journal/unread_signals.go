@@ -82,11 +82,13 @@ func EndsEarly(receipt *Entry) error {
 		"let a step decide when to return or to continue as new", receipt.Path.String())
 }
 
-// UnreadSignals returns the signals that no wait has taken or skipped, by name and then in order.
-func (j *Journal) UnreadSignals() (unread []*Entry) {
+// UnreadSignals returns the signals that no wait has taken or skipped, and the undelivered ones, by name
+// and then in order. byHandler has those that the handler itself reports as undelivered.
+func (j *Journal) UnreadSignals(byHandler SignalSet) (unread []*Entry) {
+	undelivered := j.undelivered(byHandler)
 	for _, name := range slices.Sorted(maps.Keys(j.signals)) {
-		for _, signal := range j.signals[name][min(j.takenThrough[name], uint64(len(j.signals[name]))):] {
-			if !j.taken[numbered{name, signal.Ordinal}] {
+		for _, signal := range j.signals[name] {
+			if id := (numbered{name, signal.Ordinal}); !j.taken[id] || undelivered[id] {
 				unread = append(unread, signal)
 			}
 		}
@@ -118,10 +120,12 @@ func (r *Replay) TookWithoutRecord() bool {
 
 // UnreadWarning returns the warning for a handler that is about to complete its job, or nil. It leaves
 // out the signals that a successor may get.
-func (r *Replay) UnreadWarning() *Entry {
+func (r *Replay) UnreadWarning(byHandler SignalSet) *Entry {
 	var names []string
-	for _, signal := range r.UnreadSignals() {
-		if !signal.Submitted && !r.consumed[numbered{signal.Name, signal.Ordinal}] {
+	for _, signal := range r.UnreadSignals(byHandler) {
+		id := numbered{signal.Name, signal.Ordinal}
+		readWithoutRecord := r.consumed[id] && !r.taken[id]
+		if !signal.Submitted && !readWithoutRecord {
 			names = append(names, signal.Name)
 		}
 	}
