@@ -8,7 +8,7 @@ const layers = {
   parts: "replay|restarts|stay|delivery|cancellation|continuation|stream|transfers|warnings|listeners|yielding",
   state: "state",
   blocks:
-    "context|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots|quiet|log",
+    "context|undelivered|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots|quiet|log",
   records: "order|map-slots|trace|journal|reactions|timers|delays|path",
   thread: "thread/[a-z]+|thread-source\\.d|channel",
   requests:

@@ -110,19 +110,6 @@ async def with_a_child(run):
     run.spawn("child", f"{run.kind}-unhandled", None)
 
 
-async def with_a_question(run):
-    if run.attempt == 1:
-        sent = asyncio.Event()
-
-        async def send(_):
-            sent.set()
-
-        task = asyncio.create_task(run.ask("question", bool, send, timeout=60))
-        await sent.wait()
-        assert not task.done()
-        raise Snooze(0)
-
-
 async def before_a_signal(run):
     try:
         run.continue_as_new(Chat())
@@ -140,7 +127,6 @@ async def with_a_bad_input(run):
         (inside_a_step, "invalid_step", "inside step 'step'"),
         (beside_a_step, "invalid_step", "still in progress"),
         (with_a_child, "invalid_step", "child"),
-        (with_a_question, "invalid_step", "question"),
         (before_a_signal, "invalid_step", "has taken a signal"),
         (with_a_bad_input, "output_refused", "greater than 0"),
     ],

@@ -1,4 +1,5 @@
 import asyncio
+import contextlib
 import threading
 
 import pytest
@@ -127,4 +128,73 @@ def test_a_signal_that_is_taken_while_the_handler_returns_is_reported(cluster, k
             submitted = app.sync.submit(job, None)
             app.sync.result(submitted, timeout=20)
     (warning,) = warnings_of(cluster, submitted)
-    assert "'message' has taken a signal" in warning
+    assert 'without reading all of its signals: ["message"]' in warning
+
+
+@pytest.mark.parametrize("timeout", [None, 600])
+@pytest.mark.parametrize("end", ["return", "replay", "continue", "step"])
+def test_the_signal_of_a_canceled_wait_is_passed_on(cluster, kind, replay_once, end, timeout):
+    taken, canceled = threading.Event(), threading.Event()
+    heard = []
+
+    def delay_receipt(method, request, _):
+        if b"offer_id" in request:
+            taken.set()
+            canceled.wait(20)
+
+    async def cancel_listener(run):
+        async def listen():
+            heard.append(await run.wait_for("message", str, timeout=timeout))
+
+        listener = asyncio.create_task(listen())
+        await asyncio.to_thread(taken.wait, 20)
+        listener.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await listener
+        canceled.set()
+
+    with proxy(cluster.urls[0], delay_receipt) as url:
+        app = Holdfast(url)
+
+        @app.job(kind, version=1)
+        async def job(run, continued):
+            if continued or run.job_id != kind:
+                heard.append(("next", await run.wait_for("message", str)))
+                return
+            if end == "step":
+                await run.step("listen", cancel_listener, run)
+            else:
+                await cancel_listener(run)
+            if end in ("replay", "step"):
+                await replay_once(run)
+            if end != "return":
+                run.continue_as_new(True)
+
+        with running(app):
+            first = app.sync.signal_or_submit(job, "key", False, "message", "hello", id=kind)
+            app.sync.result(kind, timeout=20)
+            if end == "return":
+                app.sync.result(app.sync.get(kind).successor, timeout=20)
+    assert heard == [("next", "hello")]
+    assert not [warning for warning in warnings_of(cluster, first) if "message" in warning]
+
+
+@pytest.mark.parametrize("how", ["unseen", "polled", "callback"])
+def test_a_loser_passes_its_signal_on_unless_it_was_seen(app, kind, result, replay_once, how):
+    @app.job(kind, version=1)
+    async def job(run, continued):
+        if continued:
+            await run.step("send", app.signal, run.job_id, "message", "later")
+            return await run.wait_for("message", str | None)
+        loser = asyncio.ensure_future(run.wait_for("message", str | None))
+        winner = asyncio.create_task(run.step("win", lambda: None))
+        await asyncio.wait([loser, winner], return_when=asyncio.FIRST_COMPLETED)
+        if how == "callback":
+            loser.add_done_callback(lambda _: None)
+        await run.step("send", app.signal, run.job_id, "message", None)
+        await replay_once(run)
+        if how == "polled":
+            assert loser.done()
+        return run.continue_as_new(True)
+
+    assert result(job) == (None if how == "unseen" else "later")

@@ -28,6 +28,7 @@ import { unwatchTimers, watchTimers } from "./timer-watch.js";
 import { Trace } from "./trace.js";
 import { tracebackOf } from "./traceback.js";
 import { Transfers } from "./transfers.js";
+import { undeliveredTo } from "./undelivered.js";
 import { Unwinding } from "./unwinding.js";
 import { Item, Upload } from "./values.js";
 import { Warnings } from "./warnings.js";
@@ -372,6 +373,8 @@ export class Attempt implements AttemptState {
       const [field, what] = outcome.continues ? ["next_input", "the next input"] : ["result", "the handler's result"];
       if (upload && !(await this.#store(what, [upload]))) return this.#finish(this.#halt ?? release);
       fields = { [upload ? `large_${field}` : field]: upload ?? outcome.result, unreached: outcome.unreached };
+      const undelivered = undeliveredTo(this.root.frame, this.journal);
+      if (undelivered.length > 0 && this.job.traced) fields = { ...fields, undelivered };
     }
     const { held } = this;
     const reply = await this.#request("FinishJobs", held ? fields : release);

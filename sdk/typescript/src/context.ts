@@ -21,6 +21,9 @@ export class Frame {
   readonly unsent: { path: string; interrupted: object }[] = [];
   /** For each child that it has given up waiting for: the number of its next wait. */
   readonly waits = new Map<string, number>();
+  /** The paths of the waits for signals that it has started, and of all waits whose signals it has got. */
+  readonly signalWaits = new Set<string>();
+  readonly delivered = new Set<string>();
   /** How many of its calls are pending. */
   calls = 0;
   /** The progress reports among them that nothing waits for. */

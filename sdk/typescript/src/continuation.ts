@@ -6,7 +6,7 @@ import { displayPath, scopesOf } from "./path.js";
 import type { Change } from "./roundtrip.js";
 import { type Schema, validate } from "./schema.js";
 import type { AttemptState } from "./state.js";
-import type * as wire from "./wire.js";
+import { isReceipt } from "./undelivered.js";
 
 const longCalls = 1000;
 const longBytes = 2 << 20;
@@ -97,8 +97,4 @@ export class Continuation {
   #reject(problem: string): never {
     return this.#attempt.fail("invalid_step", `cannot continue as new: ${problem}`);
   }
-}
-
-function isReceipt({ type, done, error }: wire.Call): boolean {
-  return type === "signal" && done && !error;
 }

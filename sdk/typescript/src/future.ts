@@ -5,6 +5,7 @@ import { type Context, handled, Parked } from "./context.js";
 import type { Waiting } from "./exchange.js";
 import { childPath, scopesOf } from "./path.js";
 import { type Schema, validate } from "./schema.js";
+import { noteDelivery } from "./undelivered.js";
 import type { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
@@ -52,6 +53,7 @@ export class Future<T> implements PromiseLike<T> {
       const fresh = !attempt.journal.get(path) && !outcomeOf(attempt, context, path);
       start(path, fresh ? (fields, upload) => this.#write(site, fields, upload) : undefined);
       this.path = path;
+      if (type === "signal") context.frame.signalWaits.add(path);
       if (site.moved) [this.movedTo = ""] = scopesOf(path);
     } catch (error) {
       if (!(error instanceof Parked)) throw error;
@@ -162,6 +164,7 @@ async function resolve<T>(attempt: Attempt, context: Context, future: Future<T>)
   const outcome = await wait.outcome();
   try {
     const value = await deliver(attempt, context, ticket, outcome, future.schema);
+    noteDelivery(context.frame, [future]);
     attempt.listeners.took(context.frame, future.path, ticket);
     return value;
   } finally {

@@ -5,6 +5,7 @@ import type { Context } from "./context.js";
 import { StepError, withCauses } from "./errors.js";
 import { awaitOutcome, Future, Wait } from "./future.js";
 import { groupPath } from "./path.js";
+import { noteDelivery } from "./undelivered.js";
 import type * as wire from "./wire.js";
 
 type Futures = readonly Future<unknown>[];
@@ -43,6 +44,7 @@ export async function select(attempt: Attempt, context: Context, futures: Future
   const won = { ...(await winner.outcome()), sequence: outcome.sequence };
   try {
     const value = await deliver(attempt, context, ticket, won, winner.future.schema);
+    noteDelivery(context.frame, [winner.future]);
     attempt.listeners.took(context.frame, winner.path, ticket);
     return [index, value];
   } finally {
@@ -87,6 +89,7 @@ export async function join(
   if (!failure || failure.interrupted) for (const wait of waits) wait.end(knownOutcome(attempt, context, wait.path));
   if (failure) throw errorOf(attempt, failure, others);
 
+  noteDelivery(context.frame, futures);
   const values = calls.map((call, i) => valueOf(attempt, call, large[i], futures[i]?.schema));
   return Promise.all(group.settle ? values.map(settled) : values);
 }

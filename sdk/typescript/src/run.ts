@@ -334,8 +334,8 @@ export class Run<NextInput = unknown> {
    * keys, budget, streams and unread signals, and callers keep waiting for its result. Return or await the promise,
    * which settles only like a call of a suspended job. In a canceled job, it throws the reason of `run.signal`.
    *
-   * The job fails with `invalid_step` if the call is inside a step, or if another call, a question or an attached
-   * child is open. Annotate the run as `Run<Input>` to have `input` checked.
+   * The job fails with `invalid_step` if the call is inside a step, or if another call or an attached child is
+   * open. Annotate the run as `Run<Input>` to have `input` checked.
    */
   continueAsNew(input: NextInput): Promise<never> {
     const attempt = this.#attempt;

@@ -18,6 +18,7 @@ import type { Schema } from "./schema.js";
 import type { SqlStep } from "./sqlstep.js";
 import { duration, maxTimerMs } from "./time.js";
 import { reportUsage, type Usage } from "./usage.js";
+import { deliveriesOf } from "./undelivered.js";
 import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
@@ -221,8 +222,9 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   const cleanup = replay.isCleanup(ticket.order, ticket.path);
   await endRun(attempt, context, frame, "error" in run ? attempt.failureOf(run.error) : undefined);
 
+  const deliveries = attempt.job.traced ? deliveriesOf(frame) : {};
   if ("result" in run) {
-    await recordResult(attempt, frame, spec, run.result, { after, took_ms, cleanup, ...details });
+    await recordResult(attempt, frame, spec, run.result, { after, took_ms, cleanup, ...details, ...deliveries });
     return { outcome: "completed" };
   }
   // No later run could find out how an at-most-once step has ended.
@@ -241,6 +243,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     took_ms,
     cleanup,
     ...details,
+    ...deliveries,
     failure: { failure: attempt.withTraceback(failure, run.error, spec.site), retries, attempts, backoff },
     settlement: settle(attempt, frame, run.error),
   });

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Hooks, RetryableError, type Run, Snooze, Transcript } from "holdfast-sdk";
+import { type Future, type Hooks, RetryableError, type Run, Snooze, Transcript } from "holdfast-sdk";
 import { z } from "zod";
-import { deferred, Fixture, proxy, sharedNode } from "./helpers.js";
+import { Fixture, proxy, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
 const text = { schema: z.string() };
@@ -64,21 +64,50 @@ test("a job continues with a large input, even if the call is not awaited", asyn
   assert.equal(await job.result((await job.submit("")).id), 2 << 20);
 });
 
+/** Takes the first message in a group that fails, so that it is never delivered. */
+async function failGroup(run: Run, message: Future<string>): Promise<void> {
+  const child = run.spawn("child", `${run.kind}-unhandled`, null, { timeoutMs: 1 });
+  await assert.rejects(run.all([message, child]));
+}
+
+const leftovers: Record<string, [next: string, leave: (run: Run) => Promise<unknown>]> = {
+  "that a failed group has taken carries over": ["a", (run) => failGroup(run, run.onSignal("message"))],
+  "that a failed group in a step has taken carries over": [
+    "a",
+    (run) => run.step("step", () => failGroup(run, run.onSignal("message"))),
+  ],
+  "that a step has read does not carry over": [
+    "b",
+    async (run) => {
+      const message = run.onSignal<string>("message");
+      await failGroup(run, message);
+      await run.step("read", async () => await message);
+    },
+  ],
+};
+
+for (const [name, [next, leave]] of Object.entries(leftovers)) {
+  test(`a signal ${name}`, async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, { version: 1 }, async (run, continued: boolean) => {
+      if (continued) return run.waitFor("message");
+      await leave(run);
+      await run.waitFor("again");
+      return run.continueAsNew(true);
+    });
+    const { id } = await job.submit(false);
+    for (const message of "ab") await f.app.signal(id, "message", message);
+    f.work();
+    await suspended(node(), id);
+    await f.app.signal(id, "again", null);
+    assert.equal(await job.result(id), next);
+  });
+}
+
 const mistakes: Record<string, [code: string, message: RegExp, make: (run: Run) => unknown]> = {
   "inside a step": ["invalid_step", /inside step "step"/, (run) => run.step("step", () => run.continueAsNew(1))],
   "beside a step": ["invalid_step", /still in progress/, (run) => void run.step("step", () => null)],
   "with a child": ["invalid_step", /child/, (run) => void run.spawn("child", `${run.kind}-unhandled`)],
-  "with a question": [
-    "invalid_step",
-    /question/,
-    async (run) => {
-      if (run.attempt > 1) return;
-      const sent = deferred();
-      void run.ask("question", () => sent.resolve(), { withinMs: 60_000 });
-      await sent.promise;
-      throw new Snooze(1);
-    },
-  ],
   "before a wait": [
     "invalid_step",
     /since the call/,

@@ -149,12 +149,16 @@ class Attempt(AttemptState):
             finally:
                 self.root.drop_outcome()
             await self.await_drain()
+            undelivered: list[str] = []
             if self.root.succeeded:
                 await self.tasks.settle_leftovers()
                 await self._report_unread_signals()
+                undelivered = self.unread.undelivered(self.root)
+            if undelivered and self.traced:
+                outcome = outcome | {"undelivered": undelivered}
             self._warnings.closed = True
             await self.advancer.flush()
-            self.continuation.check_signals()
+            self.continuation.check_signals(undelivered)
             if self._verdict is RESTART and self.transfers.retain:
                 await self.transfers.finish_downloads()
             if not self.lease.trusted():
@@ -168,8 +172,8 @@ class Attempt(AttemptState):
 
     async def _report_unread_signals(self) -> None:
         await self.advancer.flush()  # a wait may have taken one before its interruption is stored
-        for path in [] if self.halted else self.unread.paths():
-            message = f"{path!r} has taken a signal that the handler never read"
+        for path in [] if self.halted else self.unread.doubtful():
+            message = f"{path!r} has taken a signal whose value the handler never read"
             advice = "read its task's result outside of steps, or race with run.select"
             if self.unread.is_certain(path):
                 self.continuation.note_unread(f"{message}: {advice}")

@@ -84,7 +84,7 @@ class Branches:
         informed = set()
         for task in self._lineage(winner):
             informed.add(task)
-            if not task.done():
+            if not _is_done(task):
                 break
         return [task for task, creator in pairwise(self._lineage(branch)) if creator in informed]
 
@@ -137,12 +137,22 @@ class Branches:
         That is all that shows of a timeout which does not cancel, as with `shield` or `wait`.
         """
         for task, callbacks in audience.callbacks.items():
-            if task.done() or callbacks <= _callbacks_of(task):
+            if _is_done(task) or callbacks <= _callbacks_of(task):
                 continue
             origin = self._origins.get(task)
             if origin and self._followed_at.get(origin.creator, 0) < audience.at:
                 return True
         return False
+
+
+def is_watched(task: Task) -> bool:
+    """Reports whether anything but the SDK waits for a task."""
+    return bool(_callbacks_of(task) - {dict.pop.__qualname__, Branches._note_end.__qualname__})
+
+
+def _is_done(task: Task) -> bool:
+    """The task of a wait would take a call of its own method for a look by the handler."""
+    return asyncio.Task.done(task) if isinstance(task, asyncio.Task) else task.done()
 
 
 def _errors_of(group: object) -> list[BaseException]:

@@ -2,11 +2,12 @@
 
 import functools
 import itertools
+from collections.abc import Collection
 from typing import Any, NoReturn
 
 from ._errors import members_of
 from ._frames import Frame, Position
-from ._journal import add_parents
+from ._journal import add_parents, is_receipt
 from ._options import check_input
 from ._round_trip import CHANGED, Conversion, conversions_in, passed_on
 from ._state import AttemptState
@@ -119,26 +120,27 @@ class Continuation:
         self._receipt = request.receipt
         return request.outcome
 
-    def check_signals(self) -> None:
-        """Follows the last record, whose response may show that a canceled wait took a signal."""
+    def check_signals(self, undelivered: Collection[str]) -> None:
+        """Rejects a signal that the handler has got too late to put it into the input."""
         if self._receipt is None or self._attempt.halted:
             return
-        if (receipt := self._latest_receipt()) != self._receipt:
+        receipt = self._latest_receipt(set(undelivered) - {self._receipt})
+        if receipt != self._receipt:
             self._reject(f"{receipt!r} has taken a signal since the call, which would be lost")
 
     def note_unread(self, problem: str) -> None:
-        """A new generation would have neither an unread signal nor the warning about it."""
+        """A new generation would have neither a doubtful signal nor the warning about it."""
         if self._receipt is not None and not self._attempt.halted:
             self._reject(problem)
 
     def _reject(self, problem: str) -> None:
         self._attempt.fail("invalid_step", f"cannot continue as new: {problem}")
 
-    def _latest_receipt(self) -> str:
+    def _latest_receipt(self, ignored: Collection[str] = ()) -> str:
         """Returns the path of the latest wait that has taken a signal, if any. Thread-safe."""
         receipts = (
             (call["sequence"], path)
             for path, call in self._journal.calls.copy().items()
-            if call.get("type") == "signal" and call["done"] and "error" not in call
+            if is_receipt(call) and path not in ignored
         )
         return max(receipts, default=(0, ""))[1]

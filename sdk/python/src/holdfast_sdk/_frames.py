@@ -52,6 +52,10 @@ class Frame:
     """Replaces the canceling of `task`, and sets `told` if it interrupts the function."""
     names: dict[str, bool] = field(default_factory=dict)
     """The paths that the function has used, and whether each is that of a scope."""
+    signal_waits: set[str] = field(default_factory=set)
+    """The paths of the waits for signals that it has started."""
+    delivered: set[str] = field(default_factory=set)
+    """The paths of the waits, whether its own or not, whose signals it may have seen."""
     calls: int = 0
     """How many of its calls have not returned."""
     id_waits: int = 0

@@ -65,6 +65,11 @@ def is_interruption(call: Message) -> bool:
     return "interruption" in call
 
 
+def is_receipt(call: Message) -> bool:
+    """Reports whether a call is a wait that has taken a signal."""
+    return call.get("type") == "signal" and call["done"] and "error" not in call
+
+
 class Journal:
     def __init__(self) -> None:
         self.calls: dict[str, Message] = {}

@@ -189,8 +189,8 @@ class BaseRun(Generic[NextInput]):
         waiting for its result. It raises an exception that `except Exception` does not catch, and
         that has to leave the handler. Annotate the run as `Run[Input]` to have `input` checked.
 
-        The job fails with "invalid_step" if the call is inside a step, or if another call, a
-        question or an attached child is open. A canceled job gets asyncio.CancelledError instead.
+        The job fails with "invalid_step" if the call is inside a step, or if another call or an
+        attached child is open. A canceled job gets asyncio.CancelledError instead.
         """
         self._attempt.continuation.request(self._where, input)
 
@@ -277,7 +277,7 @@ class Run(BaseRun[NextInput]):
         signal = self.signal(name, returns)
         if timeout is not None:
             timer = self.timer(f"{name} timeout", timeout)
-            if await self.select(signal, timer) is timer:
+            if await _waits.first_ready(self._attempt, self._where, (signal, timer)) is timer:
                 raise SignalTimeoutError("signal_timeout", f"no signal {name!r} arrived in time")
         return await signal
 

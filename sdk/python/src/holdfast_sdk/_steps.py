@@ -249,6 +249,8 @@ async def _run_once(
     attempt.slots.take(attempt)  # another branch may have lent it
     canceled = await _run(attempt, where, frame, body.function, body.args, options.get("timeout"))
     record["took_ms"] = max(1, frame.elapsed_ms())
+    if attempt.traced:
+        record |= attempt.unread.step_fields(frame)
     if frame.error is None and not frame.told:
         await _transactions.check_return(attempt, where, frame)
         # A thread that could not be interrupted has had its effect, so its result is recorded.

@@ -27,6 +27,8 @@ class Future(Generic[T_co]):
         announce(attempt, where, path)
         self._attempt, self._where, self._kind, self._returns = attempt, where, kind, returns
         self._path = path
+        if kind == "signal":
+            where.frame.signal_waits.add(path)
         self._unstarted: Message | None = start
         self._held: asyncio.Future[None] | None = None
         self._selected = False
@@ -69,9 +71,9 @@ class Future(Generic[T_co]):
                 _observe_spawn(attempt, start["spawn"]["job"])
         attempt.advancer.record({"path": path, **start})
 
-    def _note_delivery(self) -> None:
+    def _note_delivery(self, where: Position) -> None:
         if self._kind == "signal":
-            self._attempt.unread.note_delivery(self._path)
+            self._attempt.unread.note_delivery(where.frame, self._path)
 
     def __await__(self) -> Generator[Any, None, T_co]:
         return self._wait().__await__()
@@ -92,7 +94,7 @@ class Future(Generic[T_co]):
             while not attempt.journal.done(path):
                 await call.wait([{"path": path}], _signal_types([self]))
             value: T_co = await call.outcome(self._returns)
-        self._note_delivery()
+        self._note_delivery(where)
         return value
 
     def _wait_path(self, frame: Frame, settle: bool = False) -> str:
@@ -116,9 +118,6 @@ def _next_wait(attempt: Attempt, frame: Frame, path: str, skip_recorded: bool = 
 
 async def _await_starts(call: Call, futures: Sequence[Future[Any]]) -> None:
     """Precedes each wait, and waits for the futures that a strict replay has held."""
-    for future in futures:
-        if future._kind == "signal":
-            call.attempt.unread.note_wait(future._path)
     try:
         for future in futures:
             if future._unstarted is not None:
@@ -159,6 +158,15 @@ def _paths_of(attempt: Attempt, where: Position, futures: Sequence[object]) -> l
 
 
 async def select(attempt: Attempt, where: Position, futures: Sequence[Future[Any]]) -> Future[Any]:
+    winner = await first_ready(attempt, where, futures)
+    winner._note_delivery(where)  # a handler may only need to know which has won
+    return winner
+
+
+async def first_ready(
+    attempt: Attempt, where: Position, futures: Sequence[Future[Any]]
+) -> Future[Any]:
+    """Like `select`, for a caller that hides the winner from the handler."""
     if not futures:
         raise ValueError("select needs at least one future")
     origin = _paths_of(attempt, where, futures)[0]
@@ -172,7 +180,6 @@ async def select(attempt: Attempt, where: Position, futures: Sequence[Future[Any
         await call.outcome()
     winner = members[attempt.journal.calls[path]["winner"]]
     winner._selected = attempt.traced
-    winner._note_delivery()  # a handler may only need to know which has won
     return winner
 
 
@@ -202,7 +209,7 @@ async def join(
         last = max((journal.calls[path] for path in paths), key=lambda entry: entry["sequence"])
         data = await call.turn(last, paths)
         for each in futures:
-            each._note_delivery()
+            each._note_delivery(where)
         return [
             error_of(attempt, path)
             if journal.failed(path)
