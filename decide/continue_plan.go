@@ -176,7 +176,7 @@ func discardedSignalsWarning(life *fsm.Life, j *journal.Plan) string {
 		entries.Extend(event)
 	}
 	kept := maps.Collect(j.Events)
-	discarded := slices.DeleteFunc(entries.UnreadSignals(), func(signal *journal.Entry) bool { return kept[signal.Sequence] })
+	discarded := slices.DeleteFunc(entries.UnreadSignals(nil), func(signal *journal.Entry) bool { return kept[signal.Sequence] })
 	if len(discarded) == 0 {
 		return ""
 	}

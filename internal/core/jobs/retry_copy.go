@@ -190,7 +190,7 @@ func unreadSignals(ctx context.Context, r registry.Events, job *registry.Process
 		}
 		entries.Extend(&event)
 	}
-	return entries.UnreadSignals(), nil
+	return entries.UnreadSignals(nil), nil
 }
 
 func unreadWarning(job *registry.ProcessRecord, unread []*journal.Entry) []string {
