@@ -180,27 +180,26 @@ def test_a_deadline_does_not_overtake_a_signal_that_a_job_puts_in_the_outbox(
 
     def pay():
         with engine.begin() as connection:
+            # A backlog keeps the relay busy until the job has finished.
+            insert = "INSERT INTO holdfast_outbox (job_id, signal) VALUES (?, 'ignored')"
+            connection.exec_driver_sql(insert, [("unknown",)] * 500)
             Database(app, engine).signal(connection, "listener", "paid", "in time")
 
     @app.job("pay", version=1)
     def payer(run, _):
-        for n in range(4):
-            run.sleep(f"sleep {n}", 2 * DAY)
-            run.step(f"pay {n}", pay)
+        run.sleep("until it is due", DAY)
+        run.step("pay", pay)
 
     @app.job("listen", version=1)
     async def listen(run, _) -> str:
-        for n in range(4):
-            with run.scope(str(n)):
-                await run.wait_for("paid", str, timeout=2.5 * DAY)
-        return "all in time"
+        return await run.wait_for("paid", str, timeout=3 * DAY)
 
     with cluster.relay(f"sqlite:{path}"), cluster.worker(app):
         job = app.sync.submit(listen, None, id="listener")
         app.sync.submit(payer, None)
         if advances:
-            cluster.advance(days=30)
-        assert app.sync.result(job) == "all in time"
+            cluster.advance(days=5)
+        assert app.sync.result(job) == "in time"
 
 
 def test_the_timeout_of_advance_covers_all_its_timers(cluster, app):

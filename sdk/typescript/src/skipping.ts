@@ -43,7 +43,7 @@ export class SkippingClock {
     const deadline = performance.now() + timeoutMs;
     await Promise.all(this.#declarations);
     const totalMs = (await this.#skip({})).skipped_ms + ms;
-    for (let leftMs = timeoutMs; ; ) {
+    for (let leftMs = timeoutMs; ;) {
       const waitMs = Math.ceil(Math.min(leftMs, maxWaitMs));
       const progress = await this.#skip({ total_ms: totalMs, force: !wait, wait_ms: waitMs }, waitMs);
       if (progress.done) return;
