@@ -476,7 +476,11 @@ type JobCall struct {
 	Hints []byte `protobuf:"bytes,15,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
 	// JSON: the payload that a question was asked with. A handler that now passes another one must fail the
 	// attempt as "step_changed", because the answer is not about that.
-	Payload       []byte `protobuf:"bytes,16,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
+	Payload []byte `protobuf:"bytes,16,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
+	// The idempotency keys of the steps inside this question include its current number.
+	NumbersKeys *bool `protobuf:"varint,17,opt,name=numbers_keys,json=numbersKeys,proto3,oneof" json:"numbers_keys,omitempty"`
+	// Identifies the signal or answer that a wait has taken, for the rows of SQL steps.
+	Fingerprint   *uint64 `protobuf:"varint,18,opt,name=fingerprint,proto3,oneof" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -628,6 +632,20 @@ func (x *JobCall) GetPayload() []byte {
 		return x.Payload
 	}
 	return nil
+}
+
+func (x *JobCall) GetNumbersKeys() bool {
+	if x != nil && x.NumbersKeys != nil {
+		return *x.NumbersKeys
+	}
+	return false
+}
+
+func (x *JobCall) GetFingerprint() uint64 {
+	if x != nil && x.Fingerprint != nil {
+		return *x.Fingerprint
+	}
+	return 0
 }
 
 // JobTraceEvent is something that the handler or the function of a step has done. A replay follows
@@ -829,7 +847,10 @@ type JobAttempt struct {
 	// Pages that were read under this ID are still valid, so only what follows them has to be read.
 	JournalId *string `protobuf:"bytes,22,opt,name=journal_id,json=journalId,proto3,oneof" json:"journal_id,omitempty"`
 	// The cluster skips time, but not while a job is suspended provisionally, so the worker should confirm early.
-	TimeSkipping  bool `protobuf:"varint,23,opt,name=time_skipping,json=timeSkipping,proto3" json:"time_skipping,omitempty"`
+	TimeSkipping bool `protobuf:"varint,23,opt,name=time_skipping,json=timeSkipping,proto3" json:"time_skipping,omitempty"`
+	// For the rows of SQL steps: the cluster's ID, which a restore changes, and the fingerprint of the input.
+	ClusterId     string `protobuf:"bytes,24,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Fingerprint   uint64 `protobuf:"varint,25,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1023,6 +1044,20 @@ func (x *JobAttempt) GetTimeSkipping() bool {
 		return x.TimeSkipping
 	}
 	return false
+}
+
+func (x *JobAttempt) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *JobAttempt) GetFingerprint() uint64 {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return 0
 }
 
 // PollJobsRequest holds the arguments of PollJobs.
@@ -3483,7 +3518,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rfencing_token\x18\x03 \x01(\x04R\ffencingToken\x12\x1c\n" +
-	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xdd\x05\n" +
+	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xcd\x06\n" +
 	"\aJobCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x18.holdfast.v1.JobCallTypeH\x00R\x04type\x88\x01\x01\x12\x1a\n" +
@@ -3505,7 +3540,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x0eready_sequence\x18\x13 \x01(\x04H\tR\rreadySequence\x88\x01\x01\x12\x19\n" +
 	"\x05hints\x18\x0f \x01(\fH\n" +
 	"R\x05hints\x88\x01\x01\x12\x1d\n" +
-	"\apayload\x18\x10 \x01(\fH\vR\apayload\x88\x01\x01B\a\n" +
+	"\apayload\x18\x10 \x01(\fH\vR\apayload\x88\x01\x01\x12&\n" +
+	"\fnumbers_keys\x18\x11 \x01(\bH\fR\vnumbersKeys\x88\x01\x01\x12%\n" +
+	"\vfingerprint\x18\x12 \x01(\x04H\rR\vfingerprint\x88\x01\x01B\a\n" +
 	"\x05_typeB\b\n" +
 	"\x06_valueB\n" +
 	"\n" +
@@ -3520,7 +3557,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x0f_ready_sequenceB\b\n" +
 	"\x06_hintsB\n" +
 	"\n" +
-	"\b_payload\"\xd6\x01\n" +
+	"\b_payloadB\x0f\n" +
+	"\r_numbers_keysB\x0e\n" +
+	"\f_fingerprint\"\xd6\x01\n" +
 	"\rJobTraceEvent\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.holdfast.v1.JobTraceEventTypeR\x04type\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +
@@ -3533,7 +3572,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bdeadline\x18\a \x01(\bR\bdeadline\"6\n" +
 	"\vJobLateCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xf9\x06\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xba\a\n" +
 	"\n" +
 	"JobAttempt\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x12\n" +
@@ -3563,7 +3602,10 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bbudgeted\x18\x15 \x01(\bR\bbudgeted\x12\"\n" +
 	"\n" +
 	"journal_id\x18\x16 \x01(\tH\x02R\tjournalId\x88\x01\x01\x12#\n" +
-	"\rtime_skipping\x18\x17 \x01(\bR\ftimeSkippingB\x10\n" +
+	"\rtime_skipping\x18\x17 \x01(\bR\ftimeSkipping\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x18 \x01(\tR\tclusterId\x12 \n" +
+	"\vfingerprint\x18\x19 \x01(\x04R\vfingerprintB\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
 	"\x0e_journal_afterB\r\n" +
 	"\v_journal_id\"\xd8\x01\n" +

@@ -8,6 +8,7 @@ import (
 	"github.com/holdfast-registry/holdfast/decide"
 	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
@@ -35,8 +36,8 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 		return nil, err
 	}
 	// The format may have been raised while the claim waited.
-	format, err := s.format(ctx)
-	if err != nil {
+	var position fsm.Position
+	if err := s.node.Read(ctx, func(v fsm.View) { position = v.Position() }); err != nil {
 		return nil, err
 	}
 	attempts, errs := make([]*pb.JobAttempt, len(claims)), make([]error, len(claims))
@@ -51,7 +52,8 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 		}
 		// Other errors mean that the job was finished or deleted meanwhile.
 		if attempt != nil && errs[i] == nil {
-			attempt.Traced = format >= rules.VersionFormat
+			attempt.Traced = position.Format >= rules.VersionFormat
+			attempt.ClusterId = position.ClusterID
 			attempt.TimeSkipping = s.skipper != nil
 			out.Attempts = append(out.Attempts, attempt)
 		}
@@ -194,6 +196,7 @@ func attemptOf(job *registry.ProcessRecord, lease *pb.JobLease, number uint64) *
 		TimeoutMs: job.Policy.AttemptMs, CleanupMs: job.Policy.CleanupMs, SingleAttempt: job.Policy.MaxFailures == 1,
 		// A poll whose response is lost must not use up the only start.
 		ConfirmStart: job.FirstStarted == nil,
+		Fingerprint:  journal.Fingerprint("", journal.Input(job.Input)),
 	}
 	if keyID != job.ID {
 		out.KeyId = keyID

@@ -155,6 +155,9 @@ func callOf(ctx context.Context, children childReader, job *registry.ProcessReco
 		if e.Prompt != nil {
 			call.Payload = e.Prompt.Payload
 		}
+		if e.N == 1 && journal.NumbersKeys(job, e) {
+			call.NumbersKeys = new(true)
+		}
 	case journal.KindSelected:
 		call.Winner = new(string(e.Winner))
 	case journal.KindResult, journal.KindCounted, journal.KindVersion:
@@ -182,6 +185,9 @@ func callOf(ctx context.Context, children childReader, job *registry.ProcessReco
 		call.ReadyMs = &ready.ReadyMs
 		if ready.ReadySequence > 0 {
 			call.ReadySequence = &ready.ReadySequence
+			if taken := j.Taken(e); taken != nil {
+				call.Fingerprint = new(journal.Fingerprint(e.Path, taken.Sent()))
+			}
 		}
 	}
 	if !known { // it must not be taken for a call that has not run
