@@ -43,7 +43,10 @@ NOT BETWEEN '1ms' AND CAST(:ms || 'ms' AS interval)"""
 _INSERT = """INSERT INTO holdfast_steps (key, job_id, path) VALUES (:key, :job_id, :path)
 ON CONFLICT DO NOTHING"""
 _SELECT = "SELECT true, result, hints FROM holdfast_steps WHERE key = :key"
-_STORE = "UPDATE holdfast_steps SET result = :result, hints = :hints WHERE key = :key"
+_ORIGIN = "SELECT cluster_id, fingerprint FROM holdfast_steps WHERE key = :key"
+_STORE = """UPDATE holdfast_steps
+SET result = :result, hints = :hints, cluster_id = :cluster_id, fingerprint = :fingerprint
+WHERE key = :key"""
 # These notice a COMMIT or ROLLBACK statement that the library has not seen.
 _SAME_TRANSACTION = " AND xmin = CAST(pg_current_xact_id() AS xid)"
 _SAVEPOINT = "SAVEPOINT holdfast_step"
@@ -67,6 +70,14 @@ class _Lock(NamedTuple):
     """Those with which the row was locked. SQLite has none."""
 
 
+class _LostHistoryError(MisuseError):
+    """The row's result may belong to a message that a restore of the cluster has lost."""
+
+
+def _code_of(error: Exception) -> str:
+    return "step_changed" if isinstance(error, _LostHistoryError) else "invalid_step"
+
+
 class StepRow:
     """The row of one step. A result is given as the fields of its JobRecord."""
 
@@ -75,7 +86,10 @@ class StepRow:
     ) -> None:
         self._attempt, self._path, self._backend = attempt, path, backend
         self._timeout = timeout
-        self._key = attempt.idempotency_key(path)
+        self._key, self._key_path = attempt.idempotency_key(path), attempt.journal.key_path(path)
+        job = attempt.lease.job
+        self._cluster_id: str = job.get("cluster_id", "")
+        self._fingerprint = str(job.get("fingerprint", 0) ^ attempt.journal.fingerprint)
 
     def wrap(
         self, function: Callable[..., object], shape: Shape, encode: Callable[[object], Message]
@@ -115,7 +129,7 @@ class StepRow:
                         return self._call_and_commit(where, transaction, settings, call)
             except Exception as error:
                 if isinstance(error, MisuseError) or _sql.is_early_commit(error):
-                    self._attempt.abort(where, "invalid_step", f"step {self._path!r}: {error}")
+                    self._attempt.abort(where, _code_of(error), f"step {self._path!r}: {error}")
                 conflicts += 1
                 # A rollback does not undo what an at-most-once function has done elsewhere.
                 spent = conflicts == _MAX_TRANSACTIONS or (called and where.frame.runs_once)
@@ -170,7 +184,7 @@ class StepRow:
 
     def _lock(self, transaction: Transaction) -> _Lock:
         """Locks the row until the transaction ends, and returns the result that it has."""
-        row = {"key": self._key, "job_id": self._attempt.lease.job_id, "path": self._path}
+        row = {"key": self._key, "job_id": self._attempt.lease.job_id, "path": self._key_path}
         settings = None
         if not transaction.is_sqlite:
             [(existed, result, hints, *current)] = _sql.execute(transaction.execute, _BEGIN, row)
@@ -187,10 +201,22 @@ class StepRow:
                 "its function has committed without a result: check what it has written, and then"
                 f" delete the row with the key {self._key} from holdfast_steps"
             )
+        self._check_history(transaction)
         fields = {"result": loads(result.encode())}
         if hints and self._attempt.traced:
             fields["hints"] = loads(hints.encode())
         return _Lock(fields, settings)
+
+    def _check_history(self, transaction: Transaction) -> None:
+        """Within one cluster, a fingerprint differs only by what other branches have taken."""
+        [(cluster_id, fingerprint)] = transaction.execute(_ORIGIN, {"key": self._key})
+        restored = cluster_id and self._cluster_id and cluster_id != self._cluster_id
+        if restored and fingerprint != self._fingerprint:
+            raise _LostHistoryError(
+                "it was committed before the cluster was restored, when the job had another input,"
+                f" signal or answer: in the row of holdfast_steps with the key {self._key}, set"
+                " cluster_id to NULL to accept its result, or delete the row to run the step again"
+            )
 
     def _confirm_lease(self, where: Position) -> bool:
         """Returns False if the cluster is unavailable, and raises if the run must not proceed.
@@ -245,6 +271,7 @@ class StepRow:
             left = settings.swap(transaction)
         hints = dumps(fields["hints"]).decode() if "hints" in fields else None
         row = {"key": self._key, "result": dumps(fields["result"]).decode(), "hints": hints}
+        row |= {"cluster_id": self._cluster_id, "fingerprint": self._fingerprint}
         if not transaction.execute(statement, row):
             raise _sql.ended_by_function()
         # The function's deferred triggers and hooks need its settings, and our trigger needs ours.
@@ -274,7 +301,7 @@ class StepRow:
             timed_out = looking.cancel()
         outcome = None if timed_out else looking.result()
         if isinstance(outcome, MisuseError):
-            attempt.abort(where, "invalid_step", f"step {self._path!r}: {outcome}")
+            attempt.abort(where, _code_of(outcome), f"step {self._path!r}: {outcome}")
         if timed_out or isinstance(outcome, Exception):
             reason = text_of(problems[-1]) if problems else "the database has not responded"
             message = f"cannot tell whether step {self._path!r} has committed: {reason}"
