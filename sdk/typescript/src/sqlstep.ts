@@ -25,9 +25,11 @@ const checkResult = "SET CONSTRAINTS holdfast_step_has_result IMMEDIATE";
 // It retains a shorter timeout of the application.
 const limitStatements = `SELECT set_config('statement_timeout', ms, true) FROM (SELECT $1::text AS ms) AS step
   WHERE current_setting('statement_timeout')::interval NOT BETWEEN '1ms' AND (ms || 'ms')::interval`;
+const readOrigin = "SELECT cluster_id, fingerprint FROM holdfast_steps WHERE key = $1";
 // It matches no row in another transaction than the one that began the step.
 const storeResult = `WITH stored AS (
-  UPDATE holdfast_steps SET result = $1 WHERE key = $2 AND ${currentXid} = $3 RETURNING 1
+  UPDATE holdfast_steps SET result = $1, cluster_id = $2, fingerprint = $3
+  WHERE key = $4 AND ${currentXid} = $5 RETURNING 1
 ) SELECT * FROM stored`;
 
 /** It leaves room for the rest of an entry in the journal, which must not depend on the value store. */
@@ -67,6 +69,7 @@ export class SqlStep {
   readonly #db: Database<unknown>;
   readonly #path: string;
   readonly #key: string;
+  readonly #fingerprint: string;
   #lastXid: string | undefined;
   /** No run has committed, and none that has started still can. Only then may the step fail or be interrupted. */
   uncommitted = false;
@@ -76,6 +79,7 @@ export class SqlStep {
     this.#db = db;
     this.#path = path;
     this.#key = attempt.keyOf(path);
+    this.#fingerprint = String(BigInt(attempt.job.fingerprint ?? 0) ^ attempt.journal.fingerprint);
     if (typeof db !== "function" && !isPool(db))
       this.#invalid("needs a Pool of pg, or a function that runs a transaction");
   }
@@ -189,7 +193,7 @@ export class SqlStep {
 
   async #lock(query: Query): Promise<{ result?: Encoded; xid: string; settings: Settings }> {
     type Row = Settings & { existed: string; result: string | null; xid: string };
-    const values = [this.#key, this.#attempt.job.lease.job_id, this.#path];
+    const values = [this.#key, this.#attempt.job.lease.job_id, this.#attempt.journal.keyPath(this.#path)];
     const [row] = await select<Row>(query, beginStep, values).catch((error: unknown) =>
       hasState(error, committedWithoutResult) ? this.#leftTransaction() : explainMissingSchema(error),
     );
@@ -199,7 +203,24 @@ export class SqlStep {
     this.#lastXid = row.xid;
     if (row.existed === "false") return { xid: row.xid, settings: row };
     if (row.result === null) return this.#leftTransaction();
+    await this.#checkHistory(query);
     return { result: new Encoded(row.result), xid: row.xid, settings: row };
+  }
+
+  /** Within one cluster, a fingerprint differs only by what other branches have taken since. */
+  async #checkHistory(query: Query): Promise<void> {
+    const [row] = await select<{ cluster_id: string | null; fingerprint: string | null }>(query, readOrigin, [
+      this.#key,
+    ]);
+    const { cluster_id } = this.#attempt.job;
+    if (!row?.cluster_id || !cluster_id || row.cluster_id === cluster_id) return;
+    if (row.fingerprint === this.#fingerprint) return;
+    this.#attempt.fail(
+      "step_changed",
+      `SQL step "${displayPath(this.#path)}" was committed before the cluster was restored, when the job had another ` +
+        `input, signal or answer: in the row of holdfast_steps with the key ${this.#key}, set cluster_id to NULL to ` +
+        "accept its result, or delete the row to run the step again",
+    );
   }
 
   /** A successor may have recorded an outcome, and the relay may have deleted the row since. */
@@ -241,7 +262,8 @@ export class SqlStep {
         : unstorable(result, maxDepth - 1);
     if (fault) this.#attempt.fail("output_refused", `the result of SQL step "${displayPath(this.#path)}" ${fault}`);
     const left = await swap(query, settings).catch(explainAborted);
-    const stored = await select(query, storeResult, [result.text, this.#key, xid]).catch(explainAborted);
+    const values = [result.text, this.#attempt.job.cluster_id ?? "", this.#fingerprint, this.#key, xid];
+    const stored = await select(query, storeResult, values).catch(explainAborted);
     if (stored.length === 0) this.#leftTransaction();
     if (!left || (left.role === settings.role && left.search_path === settings.search_path)) return;
     // The function's deferred triggers need its settings, and our trigger needs ours.

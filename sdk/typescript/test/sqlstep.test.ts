@@ -296,6 +296,66 @@ for (const [name, options] of Object.entries(crashes)) {
   });
 }
 
+test("SQL step: after a restore, it does not return the result of a lost message", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const pool = poolFor(t, postgres);
+  const copyRow = `INSERT INTO holdfast_steps (key, job_id, path, result, cluster_id, fingerprint)
+    SELECT $1, $2, path, result, cluster_id || $3, fingerprint FROM holdfast_steps WHERE job_id = $4
+    ON CONFLICT DO NOTHING`;
+  const lost = { id: "", suffix: "" };
+  const job = f.app.job(f.kind, { version: 1, attempts: 1 }, async (run) => {
+    const message = await run.waitFor("message");
+    const db: Database<Tx> = (body) =>
+      inTransaction(pool, (tx) =>
+        body(tx, async (text, values) => {
+          if (text.includes("holdfast_begin_step"))
+            await postgres.admin.query(copyRow, [values[0], run.id, lost.suffix, lost.id]);
+          return tx.query(text, values);
+        }),
+      );
+    return run.sqlStep("book", db, () => message);
+  });
+  f.work();
+  const send = async (message: string, input = "") => {
+    const { id } = await job.submit(input);
+    await f.app.signal(id, "message", message);
+    return f.app.wait(id);
+  };
+  lost.id = (await send("a")).id;
+  // Without a restore, only another branch can have changed the fingerprint.
+  assert.equal((await send("b")).result, "a");
+  lost.suffix = " before the restore";
+  assert.equal((await send("a")).result, "a");
+  assert.equal((await send("b")).error?.code, "step_changed");
+  assert.equal((await send("a", "another input")).error?.code, "step_changed");
+});
+
+test("SQL step: inside a question, its key has the number unless 0.3.0 could ask that", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const pool = poolFor(t, postgres);
+  const numbers: number[] = [];
+  const keys: string[] = [];
+  const job = f.app.job(f.kind, async (run, title: string) => {
+    const send = async ({ number }: { number: number }) => {
+      numbers.push(number);
+      keys.push(await run.sqlStep("mail", pool, (_tx, step) => step.idempotencyKey));
+      await f.app.answer(run.id, true, { number });
+    };
+    return run.ask("ok", { title, send, withinMs: 60_000 });
+  });
+  f.work();
+  const rows: unknown[] = [];
+  for (const title of ["", "Pay?"]) {
+    const { id } = await job.submit(title);
+    await f.app.result(id);
+    rows.push((await postgres.admin.query("SELECT key, path FROM holdfast_steps WHERE job_id = $1", [id])).rows[0]);
+  }
+  assert.deepEqual(rows, [
+    { key: keys[0], path: "ok/send/mail" },
+    { key: keys[1], path: `ok/send/mail\n${numbers[1]}` },
+  ]);
+});
+
 type Enclose = (run: Run, steps: () => Promise<void>) => Promise<unknown>;
 const inMap: Enclose = (run, steps) =>
   run.map("items", [() => run.waitFor("never"), () => run.step("outer", steps)], (item) => item(), { limit: 2 });
