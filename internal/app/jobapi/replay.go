@@ -185,9 +185,9 @@ func callOf(ctx context.Context, children childReader, job *registry.ProcessReco
 		call.ReadyMs = &ready.ReadyMs
 		if ready.ReadySequence > 0 {
 			call.ReadySequence = &ready.ReadySequence
-			if taken := j.Taken(e); taken != nil {
-				call.Fingerprint = new(journal.Fingerprint(e.Path, taken.Sent()))
-			}
+		}
+		if taken := j.Taken(e); taken != nil {
+			call.Fingerprint = new(journal.Fingerprint(e.Path, taken.Sent()))
 		}
 	}
 	if !known { // it must not be taken for a call that has not run
