@@ -25,6 +25,8 @@ case $line in
 "go build -o "*/jepsen*) cp "$0" "$3" ;;
 "go list -tags=slow ./...") printf 'clockless\nother\n' ;;
 "go list -tags=slow ./fsm/"*) echo clockless ;;
+"go list -tags=slow -f "*) printf 'same [a.go]\ndiffers [a.go slow_test.go]\n' ;;
+"go list -f "*) printf 'same [a.go]\ndiffers [a.go]\n' ;;
 "npm install --prefix "*) mkdir -p "$3/node_modules/.bin" && cp "$0" "$3/node_modules/.bin/buf" ;;
 "go test "*)
 	echo "strict=$HOLDFAST_TEST_STRICT"
@@ -83,6 +85,7 @@ func TestRun(t *testing.T) {
 		"given interpreter":         {env: []string{"OLDEST_PYTHON=/mine"}, prints: "versions: mine python node node", ends: passed},
 		"interpreter is refused":    {env: []string{"FAIL=micromamba * nodejs=24", "EXITS=1 1 1 1"}, fails: true},
 		"axe-core is refused":       {env: []string{"FAIL=npm ci *", "EXITS=1 1 1 1"}, fails: true},
+		"fails to vet without slow": {env: []string{"FAIL=go vet differs", "EXITS=1"}, fails: true},
 		"benchmarks fail to vet":    {env: []string{"FAIL=go vet -C bench *", "EXITS=1"}, fails: true},
 		"no micromamba":             {absent: "micromamba", fails: true, prints: "missing: micromamba, or python=3.10"},
 		"not strict":                {absent: "micromamba", env: []string{"HOLDFAST_TEST_STRICT="}, prints: "strict=\n", ends: passed},
