@@ -121,7 +121,9 @@ func TestRun_KnowsTheTestsThatTheRaceDetectorReduces(t *testing.T) {
 	command := exec.Command("git", "grep", "-cE", `testing\.Short\(|^//go:build.*!race`, "--", "*.go", ":!jepsen/simtest")
 	command.Dir = "../../.."
 	output, err := command.Output()
-	must(t, err)
+	if err != nil {
+		prereqtest.Missing(t, "git grep finds nothing in this checkout: "+err.Error())
+	}
 	if want := "work/property_test.go:1\n"; string(output) != want {
 		t.Errorf("these files depend on -short or on the tag race:\n%swant:\n%s", output, want)
 	}
