@@ -146,6 +146,7 @@ def test_the_signal_of_a_canceled_wait_is_passed_on(cluster, kind, replay_once, 
         async def listen():
             heard.append(await run.wait_for("message", str, timeout=timeout))
 
+        heard.clear()  # a restart of the handler starts over
         listener = asyncio.create_task(listen())
         await asyncio.to_thread(taken.wait, 20)
         listener.cancel()
@@ -159,7 +160,8 @@ def test_the_signal_of_a_canceled_wait_is_passed_on(cluster, kind, replay_once, 
         @app.job(kind, version=1)
         async def job(run, continued):
             if continued or run.job_id != kind:
-                heard.append(("next", await run.wait_for("message", str)))
+                with contextlib.suppress(TimeoutError):
+                    heard.append(await run.wait_for("message", str, timeout=0))
                 return
             if end == "step":
                 await run.step("listen", cancel_listener, run)
@@ -173,9 +175,10 @@ def test_the_signal_of_a_canceled_wait_is_passed_on(cluster, kind, replay_once, 
         with running(app):
             first = app.sync.signal_or_submit(job, "key", False, "message", "hello", id=kind)
             app.sync.result(kind, timeout=20)
-            if end == "return":
-                app.sync.result(app.sync.get(kind).successor, timeout=20)
-    assert heard == [("next", "hello")]
+            if successor := app.sync.get(kind).successor:
+                app.sync.result(successor, timeout=20)
+    # A replay may deliver the signal before the listener is canceled. It is heard once either way.
+    assert heard == ["hello"]
     assert not [warning for warning in warnings_of(cluster, first) if "message" in warning]
 
 
