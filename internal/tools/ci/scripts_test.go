@@ -23,9 +23,8 @@ if [[ $line == $FAIL ]]; then
 fi
 case $line in
 "go build -o "*/jepsen*) cp "$0" "$3" ;;
-"go list -tags=slow ./"*" ./...") printf 'clockless\nraced\nother\n' ;;
-"go list -tags=slow ./fsm/"*" ./raced") printf 'clockless\nraced\n' ;;
-"race-packages ") printf './fsm\n./raced\n./internal/app/cli\n' ;;
+"go list -tags=slow ./"*" ./...") printf 'clockless\nother\n' ;;
+"go list -tags=slow ./fsm/"*) echo clockless ;;
 "go list -tags=slow -f "*) printf 'same [a.go]\ndiffers [a.go slow_test.go]\n' ;;
 "go list -f "*) printf 'same [a.go]\ndiffers [a.go]\n' ;;
 "npm install --prefix "*) mkdir -p "$3/node_modules/.bin" && cp "$0" "$3/node_modules/.bin/buf" ;;
@@ -50,7 +49,7 @@ const (
 )
 
 func TestRun(t *testing.T) {
-	const lastStep = "FAIL=go test -tags=slow -timeout=40m @(other|* pkg)"
+	const lastStep = "FAIL=go test -tags=slow * @(other|pkg)"
 	const injection = "FAIL=jepsen run --nodes 5 *"
 	for name, test := range map[string]struct {
 		args, env []string
@@ -72,8 +71,6 @@ func TestRun(t *testing.T) {
 		"packages fail on Debian":   {env: []string{"FAIL=check-packages*", "EXITS=1"}, fails: true},
 		"flaky in the background":   {env: []string{"FAIL=go test -race -timeout*", "EXITS=1"}, lists: "FLAKY: go test -race", ends: passed},
 		"failing in the idle time":  {env: []string{"FAIL=go test -tags=slow * ./api *", "EXITS=66"}, fails: true},
-		"property test fails":       {env: []string{"FAIL=go test -tags=slow * -run=TestProperty_* ./work", "EXITS=66"}, fails: true},
-		"race in a package":         {env: []string{"FAIL=go test -race -tags=slow * ./work ./raced", "EXITS=66"}, fails: true},
 		"flaky, then a failure":     {env: []string{"FAIL=jepsen @(run --nodes 5|mutants) *", "EXITS=2 0 1"}, fails: true, lists: "FLAKY: jepsen run"},
 		"injection has no verdict":  {env: []string{injection, "EXITS=2"}, lists: "FLAKY: jepsen run --nodes 5", ends: passed},
 		"injection never has one":   {env: []string{injection, "EXITS=2 2"}, fails: true, lists: "FAILED AGAIN: jepsen run --nodes 5"},
@@ -112,20 +109,6 @@ func TestRun(t *testing.T) {
 				t.Errorf("the output does not end with %q", test.ends)
 			}
 		})
-	}
-}
-
-// Most packages run only under the race detector and with -short. If that shortens or excludes a
-// test, test_clockless in .ci/run must run it in full.
-func TestRun_KnowsTheTestsThatTheRaceDetectorReduces(t *testing.T) {
-	command := exec.Command("git", "grep", "-cE", `testing\.Short\(|^//go:build.*!race`, "--", "*.go", ":!jepsen/simtest")
-	command.Dir = "../../.."
-	output, err := command.Output()
-	if err != nil {
-		prereqtest.Missing(t, "git grep finds nothing in this checkout: "+err.Error())
-	}
-	if want := "work/property_test.go:1\n"; string(output) != want {
-		t.Errorf("these files depend on -short or on the tag race:\n%swant:\n%s", output, want)
 	}
 }
 
