@@ -36,9 +36,10 @@ def test_a_sql_step_does_not_return_the_result_of_a_lost_message(cluster, app, k
         assert app.sync.result(send(7), timeout=20) == 5
         suffix = " before the restore"
         assert app.sync.result(send(5), timeout=20) == 5
-        for other in send(7), send(5, "another input"):
+        # One at a time, because COPY_ROW would block the loop on which a step holds the lock.
+        for amount, input in (7, None), (5, "another input"):
             with pytest.raises(JobFailedError, match="before the cluster was restored") as failed:
-                app.sync.result(other, timeout=20)
+                app.sync.result(send(amount, input), timeout=20)
             assert failed.value.code == "step_changed"
     assert db.booked() == [5]
 
