@@ -76,10 +76,9 @@ func (r *Registry) PreviewBulk(ctx context.Context, spec registry.BulkSpec) (pre
 	}
 	row := fsm.Bulk{Spec: spec}
 	err = r.log.Read(ctx, func(v fsm.View) { row.Revision, row.BeganAtMs = v.Position().Revision, v.Position().ClockMs })
-	plan := r.newPlan(ctx, r.readOn(ctx, &err), rules.ContinuationOf(spec))
-	plan.careful = true
+	plan := r.newBulkPlan(ctx, r.readOn(ctx, &err), &row)
 	row.BeganAtMs = max(row.BeganAtMs, plan.nowMs) // StartBulk would advance the clock
-	causes, refused, goOn := make(map[string]uint64), make(map[string]uint64), uint64(0)
+	causes, reasons, goOn := make(map[string]uint64), make(map[string]string), uint64(0)
 	for err == nil && !row.Cursor.Listed {
 		var items []fsm.BulkItem
 		plan.read(func(v fsm.View) { items, row.Cursor = v.Select(&row, maxStepProcesses) })
@@ -102,13 +101,21 @@ func (r *Registry) PreviewBulk(ctx context.Context, spec registry.BulkSpec) (pre
 			case refusal.reason == refusedBusy:
 				preview.Busy++
 			default:
-				refused[refusal.reason]++
+				reasons[life.ID] = refusal.reason
 				continue
 			}
 			if dueMs := life.Runs.NotBeforeMs; dueMs > 0 && life.Runs.Parked == nil {
 				preview.Delayed++
 				preview.FirstDueMs, preview.LastDueMs = min(cmp.Or(preview.FirstDueMs, dueMs), dueMs), max(preview.LastDueMs, dueMs)
 			}
+		}
+	}
+	refused := make(map[string]uint64)
+	for id, reason := range reasons {
+		if plan.planned[id] { // with its parent, which came later
+			goOn++
+		} else {
+			refused[reason]++
 		}
 	}
 	preview.Children, preview.Causes, preview.Refused = uint64(len(plan.planned))-goOn, mostFrequent(causes), mostFrequent(refused)

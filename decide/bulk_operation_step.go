@@ -123,12 +123,18 @@ func eachPending(machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, add fu
 	}
 }
 
+// newBulkPlan serves the operation and its preview, so that the two agree.
+func (r *Registry) newBulkPlan(ctx context.Context, read func(func(fsm.View)), row *fsm.Bulk) *plan {
+	plan := r.newPlan(ctx, read, rules.ContinuationOf(row.Spec))
+	plan.leavesOut = func(child *fsm.Life) bool { return child.Origin > row.Revision }
+	plan.careful, plan.childrenOf = true, row.Spec.Filter.CausedBy
+	return plan
+}
+
 // planLives fills a step with new generations and skipped processes. It returns how many selected
 // processes are continued.
 func (r *Registry) planLives(ctx context.Context, machine *fsm.Machine, row *fsm.Bulk, step *fsm.StepBulk, most int) (changed int) {
-	plan := r.newPlan(ctx, machine.Read, rules.ContinuationOf(row.Spec))
-	plan.leavesOut = func(child *fsm.Life) bool { return child.Origin > row.Revision }
-	plan.careful, plan.childrenOf = true, row.Spec.Filter.CausedBy
+	plan := r.newBulkPlan(ctx, machine.Read, row)
 	full := func() bool { return plan.full() || len(plan.lives) >= most || len(step.Refuse) == maxStepProcesses }
 	var busy bool
 	add := func(item fsm.BulkItem) bool {

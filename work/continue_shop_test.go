@@ -200,12 +200,18 @@ func (s *shop) rejects(name string, how registry.Continuation, advice string) {
 // bulk continues the jobs that match, and checks how many it changed and why it skipped the others.
 func (s *shop) bulk(filter registry.ProcessListFilter, want string) {
 	s.Helper()
-	bulk, err := s.StartBulk(s.Context(), registry.BulkSpec{Action: registry.BulkContinue, Filter: filter})
+	spec := registry.BulkSpec{Action: registry.BulkContinue, Filter: filter}
+	preview, err := s.PreviewBulk(s.Context(), spec)
+	s.must(err)
+	bulk, err := s.StartBulk(s.Context(), spec)
 	s.must(err)
 	bulk, err = s.GetBulk(s.Context(), bulk.ID)
 	s.must(err)
 	if fmt.Sprint(bulk.Done+bulk.Children, bulk.Refused) != want {
 		s.Fatalf("the bulk operation did %v %v, want %s", bulk.Done+bulk.Children, bulk.Refused, want)
+	}
+	if !slices.Equal(preview.Refused, bulk.Refused) {
+		s.Errorf("the preview rejects %v, and the operation %v", preview.Refused, bulk.Refused)
 	}
 }
 
