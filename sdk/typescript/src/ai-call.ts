@@ -1,9 +1,8 @@
 // What the model and the tools of one call of the AI SDK share. Jobs in flight depend on the names of their steps.
 import { createHash } from "node:crypto";
-import { once } from "node:events";
 import { NoObjectGeneratedError, ToolChoiceViolationError } from "ai";
 import type { Attempt } from "./attempt.js";
-import { type Frame, handled, Parked, sharedController } from "./context.js";
+import { contexts, type Frame, handled, Parked, sharedController } from "./context.js";
 import { PermanentError } from "./errors.js";
 import { describe, errorTree } from "./failure.js";
 import { childPath } from "./path.js";
@@ -43,6 +42,8 @@ export class AgentCall {
   readonly run: Run<never>;
   readonly options: DurableOptions;
   readonly attempt: Attempt;
+  /** The tool calls of the latest response, with their input as the model has written it. */
+  toolCalls: readonly { toolName: string; toolCallId: string; input: string }[] = [];
   readonly #stopped = sharedController();
 
   constructor(run: Run<never>, options: DurableOptions) {
@@ -61,12 +62,27 @@ export class AgentCall {
     this.#stopped.abort(error);
   }
 
-  /** The loop waits for all tools, so the failure of one has to end the wait of another for its approval. */
-  async unlessStopped<T>(wait: Promise<T>): Promise<T> {
-    const stopped = this.signal.aborted ? Promise.resolve() : once(this.signal, "abort");
-    await Promise.race([wait, stopped]);
+  /** The loop waits for all tools, so the failure of one has to interrupt the wait of another for its approval. */
+  async unlessStopped<T>(wait: () => Promise<T>): Promise<T> {
     this.signal.throwIfAborted();
-    return wait;
+    const { context } = this.attempt;
+    const outer = context.signal;
+    const controller = sharedController();
+    const follow = () => controller.abort(outer.reason);
+    const interrupt = () => controller.abort(new DOMException("another tool call has failed", "AbortError"));
+    if (outer.aborted) follow();
+    outer.addEventListener("abort", follow);
+    this.signal.addEventListener("abort", interrupt);
+    try {
+      return await contexts.run({ ...context, signal: controller.signal }, wait);
+    } finally {
+      outer.removeEventListener("abort", follow);
+      this.signal.removeEventListener("abort", interrupt);
+      // The question must leave the inbox even while other tools are running. After a timeout, a retry resumes it.
+      if (this.signal.aborted && !outer.aborted && !this.attempt.halted)
+        this.attempt.recordInterruptions(context.frame);
+      this.signal.throwIfAborted();
+    }
   }
 
   /** Runs the AI SDK's loop, whose outcome counts only if nothing has stopped it. */

@@ -82,6 +82,7 @@ async function record(call: AgentCall, model: Model, request: Request, prompt: s
     const advice = "if it was renamed, keep the old name for jobs in flight, or it runs again under a new key";
     await call.diverge(`the recorded response of "${name}" calls the tool "${tool}", which the agent lacks: ${advice}`);
   }
+  call.toolCalls = response.content.filter((part) => part.type === "tool-call");
   return response;
 }
 

@@ -12,6 +12,7 @@ import { jsonOf, pack, unpack } from "./ai-values.js";
 import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
 import { describe, errorTree } from "./failure.js";
 import { payloadFault } from "./prompt.js";
+import { changeOf } from "./roundtrip.js";
 import type { RunningStep } from "./step.js";
 
 type Settings = Pick<Parameters<typeof generateText<ToolSet>>[0], "tools" | "toolApproval">;
@@ -89,9 +90,8 @@ export class DurableTools {
         this.#defer(name, options.toolCallId, "user-approval");
       return false;
     };
-    const original = (tool.execute as Execute).bind(tool);
     const execute: Execute = async (input, options) => {
-      const outcome = await this.#settle(name, original, input, options).catch((error: unknown) => {
+      const outcome = await this.#settle(name, tool, input, options).catch((error: unknown) => {
         this.#call.stop(error);
         throw error;
       });
@@ -103,7 +103,7 @@ export class DurableTools {
     return { ...tool, needsApproval, execute };
   }
 
-  async #settle(name: string, execute: Execute, input: unknown, options: Options): Promise<Outcome> {
+  async #settle(name: string, tool: Tool, input: unknown, options: Options): Promise<Outcome> {
     const call = this.#call;
     const { toolCallId } = options;
     // Every call takes all names, so their numbers do not depend on the policy.
@@ -118,17 +118,47 @@ export class DurableTools {
       return call.run.step(refusal, () => ({ error }), { title: `${name}: denied` });
     }
     if (type === "user-approval" || call.hasCalled(question)) {
-      const denial = await call.unlessStopped(this.#ask(question, reason ? `${name} (${reason})` : name, input));
+      const title = reason ? `${name} (${reason})` : name;
+      const denial = await call.unlessStopped(() => this.#ask(question, title, this.#payload(name, toolCallId, input)));
       if (denial !== undefined) return { error: denial };
     }
     const { recordArguments, ...toolSteps } = call.options.toolSteps ?? {};
     const stepOptions = { title: name, ...toolSteps, arguments: recordArguments ? input : undefined };
-    const outcome: unknown = await call.run.step(step, (each) => invoke(each, execute, input, options), stepOptions);
+    const execute = async (running: RunningStep) => {
+      const outcome = await invoke(running, (tool.execute as Execute).bind(tool), input, options);
+      return "error" in outcome ? outcome : { output: this.#packOutput(name, tool, outcome.output) };
+    };
+    const outcome: unknown = await call.run.step(step, execute, stepOptions);
     return outcome as Outcome;
   }
 
+  /** The step's own check sees only the packed value, which has already lost what JSON cannot hold. */
+  #packOutput(name: string, tool: Tool, output: unknown): unknown {
+    const { attempt } = this.#call;
+    const change = changeOf(output, { keepsBytes: true });
+    if (change) {
+      const message = `the output of tool "${name}" ${change.message}`;
+      // Without that function, the model gets the same JSON as it does outside of a job.
+      if (tool.toModelOutput) attempt.fail("output_refused", `${message}; its toModelOutput gets the stored value`);
+      attempt.warnings.add("value_changed", message);
+    }
+    return pack(output);
+  }
+
+  /**
+   * Returns what a person sees of an input. If its schema has made something of it that JSON cannot show, that is
+   * what the model has written, or undefined if the ID does not tell which call this is.
+   */
+  #payload(name: string, toolCallId: string, input: unknown): unknown {
+    if (!payloadFault(input) && !changeOf(input)) return input ?? null;
+    const [only, ...others] = this.#call.toolCalls.filter(
+      (each) => each.toolName === name && each.toolCallId === toolCallId,
+    );
+    return only && others.length === 0 ? JSON.parse(only.input.trim() || "{}") : undefined;
+  }
+
   /** Returns the text for the model, unless the call is approved. */
-  async #ask(question: string, title: string, input: unknown): Promise<string | undefined> {
+  async #ask(question: string, title: string, payload: unknown): Promise<string | undefined> {
     const call = this.#call;
     const withinMs = call.options.approvalTimeoutMs;
     if (withinMs === undefined) {
@@ -136,10 +166,10 @@ export class DurableTools {
       throw new RetryableError("step_changed", `the job has asked "${question}": keep approvalTimeoutMs for it`);
     }
     // The model has chosen the input, so it gets the error.
-    const fault = payloadFault(input);
+    const fault = payload === undefined ? "it needs an ID of its own" : payloadFault(payload);
     if (fault) return `The tool call cannot be shown to a person for approval: ${fault}.`;
     try {
-      const prompt = { title: title.slice(0, maxTitleLength), payload: input, validate: true };
+      const prompt = { title: title.slice(0, maxTitleLength), payload, validate: true };
       const approved = await call.run.ask(question, { ...prompt, schema: Boolean, withinMs });
       return approved ? undefined : denied;
     } catch (error) {
@@ -163,7 +193,7 @@ async function invoke(step: RunningStep, execute: Execute, input: unknown, given
     if (step.signal.aborted || errors.some(isForTheStep)) throw error;
     return { error: describe(textOf(error)) };
   }
-  return { output: pack(output) };
+  return { output };
 }
 
 /** Returns what the AI SDK would tell the model. */

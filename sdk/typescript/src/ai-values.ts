@@ -7,8 +7,7 @@ type Tagged = ["date" | "url" | "bytes" | "buffer", string] | ["object", [string
 
 /** @internal Anything else becomes the JSON that a model would get. A cycle is left for the step to reject. */
 export function pack(value: unknown, outer: readonly object[] = []): unknown {
-  // A model can end its text with half of a surrogate pair, which a node would reject.
-  if (typeof value === "string") return Buffer.from(value).toString();
+  if (typeof value === "string") return wellFormed(value);
   if (value instanceof Date && !Number.isNaN(value.getTime())) return { [tag]: ["date", value.toISOString()] };
   if (value instanceof URL) return { [tag]: ["url", value.href] };
   if (value instanceof Uint8Array)
@@ -23,7 +22,7 @@ export function pack(value: unknown, outer: readonly object[] = []): unknown {
   if (outer.includes(value)) return value;
   const inner = [...outer, value];
   if (Array.isArray(value)) return value.map((item) => pack(item, inner));
-  const entries = Object.entries(value).map(([key, field]) => [key, pack(field, inner)] as const);
+  const entries = Object.entries(value).map(([key, field]) => [wellFormed(key), pack(field, inner)] as const);
   return tag in value ? { [tag]: ["object", entries] } : Object.fromEntries(entries);
 }
 
@@ -53,6 +52,11 @@ export function jsonOf(value: unknown): string | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** A model can end its text with half of a surrogate pair, which a node would reject. */
+function wellFormed(text: string): string {
+  return Buffer.from(text).toString();
 }
 
 /** JSON takes the own fields of an object without `toJSON`, whatever its class, unless it is a boxed primitive. */

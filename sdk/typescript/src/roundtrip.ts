@@ -30,9 +30,9 @@ const none = Symbol();
 const maxWarningsPerLogger = 100;
 const warned = new WeakMap<Logger, Set<string>>();
 
-/** Returns the first thing that a value loses. */
-export function changeOf(value: unknown): Change | undefined {
-  const [suspect] = suspectsOf(value, none);
+/** Returns the first thing that a value loses. With `keepsBytes`, the caller stores a Uint8Array in its own way. */
+export function changeOf(value: unknown, { keepsBytes = false } = {}): Change | undefined {
+  const [suspect] = suspectsOf(value, none, keepsBytes);
   return suspect && changeFor(suspect);
 }
 
@@ -76,7 +76,7 @@ function isConfirmed({ how, path }: Suspect, decoded: unknown, direct: unknown, 
   }
 }
 
-function suspectsOf(root: unknown, decodedRoot: unknown): Suspect[] {
+function suspectsOf(root: unknown, decodedRoot: unknown, keepsBytes = false): Suspect[] {
   const suspects: Suspect[] = [];
   const path: string[] = [];
   const suspect = (how: Suspect["how"], problem: string) => suspects.push({ how, path: [...path], problem });
@@ -90,6 +90,7 @@ function suspectsOf(root: unknown, decodedRoot: unknown): Suspect[] {
       if (value !== undefined) suspect("lossy", `is ${nulled}, and becomes null: use valid data, or null`);
     }
     if (typeof value !== "object" || value === null || types.isDate(value) || Buffer.isBuffer(value)) return;
+    if (keepsBytes && value instanceof Uint8Array) return;
     if (isInstance(decoded) && Reflect.getPrototypeOf(decoded) === Reflect.getPrototypeOf(value)) {
       if (textOf(decoded) === textOf(value)) return;
       suspect("revived", `is ${nameOf(value)} that its schema changes again: use the schema's input, not its output`);
@@ -129,6 +130,7 @@ function suspectsOf(root: unknown, decodedRoot: unknown): Suspect[] {
 /** Names a value that is stored as null. */
 function nameIfNulled(value: unknown): string | undefined {
   if (value === undefined) return "undefined";
+  if (typeof value === "number" && !Number.isFinite(value)) return String(value);
   if (typeof value === "function" || typeof value === "symbol") return `a ${typeof value}`;
   return typeof value === "object" && types.isDate(value) && Number.isNaN(value.getTime())
     ? "an invalid Date"

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isStepCount, Output, simulateReadableStream, tool, ToolLoopAgent } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
-import { PermanentError, type Run } from "holdfast-sdk";
+import { PermanentError, type Question, type Run } from "holdfast-sdk";
 import { durable, stepOf } from "holdfast-sdk/ai";
 import { z } from "zod";
 import { codeOf, eventually, Fixture, replayed, sharedNode, suspended, warningsOf } from "./helpers.js";
@@ -32,6 +32,20 @@ function calling(...tools: string[]): MockLanguageModelV4 {
       return Promise.resolve({ ...finish, content: [part], warnings: [] });
     },
   });
+}
+
+/** Makes all calls in its first response. The ID of each is the name of its tool. */
+function callingAtOnce(...calls: [toolName: string, input?: object][]): MockLanguageModelV4 {
+  const content = calls.map(([toolName, input = {}]) => {
+    return { type: "tool-call", toolCallId: toolName, toolName, input: JSON.stringify(input) } as const;
+  });
+  return new MockLanguageModelV4({ doGenerate: { ...finish, content, warnings: [] } });
+}
+
+async function questionsOf(f: Fixture, jobId: string): Promise<Question[]> {
+  const questions = [];
+  for await (const question of f.app.questions({ jobId })) questions.push(question);
+  return questions;
 }
 
 /** Returns what a handler returns, after checking that a replay returns the same. */
@@ -210,21 +224,96 @@ test("the record wins over a policy that decides otherwise in a replay", async (
   assert.deepEqual([text, paid], ['[1,"The tool call was denied."]', 1]);
 });
 
-test("the failure of a tool ends the wait of another for its approval", async (t) => {
+for (const version of [undefined, 1]) {
+  test(`the failure of a tool closes the question of another, with version ${String(version)}`, async (t) => {
+    const f = new Fixture(t, [node()]);
+    const model = callingAtOnce(["pay"], ["broken"], ["mail"]);
+    const codes = new Set<unknown>();
+    let [failed, mails] = [false, 0];
+    const job = f.app.job(f.kind, { version }, async (run: Run<boolean>, continued: boolean) => {
+      if (continued) return "continued";
+      const broken = async (): Promise<string> => {
+        await eventually(async () => (await questionsOf(f, run.id)).length === 1);
+        failed = true;
+        throw new PermanentError("declined");
+      };
+      const mail = async () => {
+        await eventually(async () => failed && (await questionsOf(f, run.id)).length === 0);
+        return ++mails;
+      };
+      const tools = {
+        pay: tool({ inputSchema, execute: () => "paid" }),
+        broken: tool({ inputSchema, execute: broken }),
+        mail: tool({ inputSchema, execute: mail }),
+      };
+      const ai = durable(run, { approvalTimeoutMs: 3_600_000 });
+      const result = ai.generateText({ ...loop, model, tools, toolApproval: { pay: "user-approval" } });
+      codes.add(await result.catch(codeOf));
+      await run.waitFor("next");
+      return run.continueAsNew(true);
+    });
+    f.work();
+    const { id } = await job.submit(false);
+    await suspended(f.node, id);
+    assert.deepEqual(await questionsOf(f, id), []);
+    await f.app.signal(id, "next");
+    assert.equal(await job.result(id), "continued");
+    assert.deepEqual([[...codes], mails], [["declined"], 1]);
+  });
+}
+
+test("a continue reopens the question that the failure of a tool has closed", async (t) => {
   const f = new Fixture(t, [node()]);
-  const names = ["pay", "broken"];
-  const content = names.map((name) => ({ type: "tool-call", toolCallId: name, toolName: name, input: "{}" }) as const);
-  const model = new MockLanguageModelV4({ doGenerate: { ...finish, content, warnings: [] } });
+  const model = callingAtOnce(["pay"], ["broken"], ["mail"]);
+  let [down, mails] = [true, 0];
   const tools = {
     pay: tool({ inputSchema, execute: () => "paid" }),
-    broken: tool({ inputSchema, execute: () => Promise.reject<string>(new PermanentError("declined")) }),
+    broken: tool({
+      inputSchema,
+      execute: () => (down ? Promise.reject<string>(new PermanentError("declined")) : "up"),
+    }),
+    mail: tool({ inputSchema, execute: () => ++mails }),
   };
   const job = f.app.job(f.kind, { version: 1 }, async (run) => {
     const ai = durable(run, { approvalTimeoutMs: 3_600_000 });
-    await ai.generateText({ ...loop, model, tools, toolApproval: { pay: "user-approval" } });
+    const result = await ai.generateText({ prompt: "Hello", model, tools, toolApproval: { pay: "user-approval" } });
+    return result.toolResults.map(({ output }) => output);
   });
   f.work();
-  await assert.rejects(job.result((await job.submit(null)).id), { code: "declined" });
+  const { id } = await job.submit(null);
+  await assert.rejects(job.result(id), { code: "declined" });
+  down = false;
+  await f.app.continueJob(id);
+  await suspended(f.node, id);
+  for (const question of await questionsOf(f, id)) await f.app.answer(question, true);
+  assert.deepEqual(await job.result(id), ["paid", "up", 1]);
+});
+
+test("a question shows the model's input if JSON cannot show the validated one", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const taking = (convert: (text: string) => unknown) =>
+    tool({ inputSchema: z.object({ v: z.string().transform(convert) }), execute: ({ v }) => typeof v });
+  const tools = {
+    number: taking(Number),
+    pattern: taking((v) => new RegExp(v)),
+    set: taking((v) => new Set(v)),
+    twin: taking((v) => new RegExp(v)),
+  };
+  const input = { v: "1" };
+  const model = callingAtOnce(["number", input], ["pattern", input], ["set", input], ["twin", input], ["twin", input]);
+  const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+    const ai = durable(run, { approvalTimeoutMs: 3_600_000 });
+    const result = await ai.generateText({ prompt: "Hello", model, tools, toolApproval: () => "user-approval" });
+    return result.toolResults.map(({ output }) => output);
+  });
+  f.work();
+  const { id } = await job.submit(null);
+  await suspended(f.node, id);
+  const questions = await questionsOf(f, id);
+  const shown = Object.fromEntries(questions.map(({ title, payload }) => [title, payload]));
+  assert.deepEqual(shown, { number: { v: 1 }, pattern: input, set: input });
+  for (const question of questions) await f.app.answer(question, true);
+  assert.deepEqual(await job.result(id), ["number", "object", "object"]);
 });
 
 test("an answer that does not match its schema fails the job without a retry", async (t) => {
@@ -241,10 +330,39 @@ test("an output that JSON changes reaches the model as it does without a step", 
   const lossy = { mean: NaN, error: new Error("lost"), map: new Map(), bytes: new Uint8Array([1]), f: () => 1 };
   const output = { ...lossy, boxed: [new Number(3), new String("text"), new Boolean(false)] };
   const tools = { odd: tool({ inputSchema, execute: () => output }) };
-  const text = await twice(new Fixture(t, [node()]), async (run) => {
+  const f = new Fixture(t, [node()]);
+  let id = "";
+  const text = await twice(f, async (run) => {
+    id = run.id;
     return (await durable(run).generateText({ ...loop, model: calling("odd"), tools })).text;
   });
   assert.equal(text, JSON.stringify([output]));
+  assert.match((await warningsOf(f.node, id)).join(), /value_changed: the output of tool "odd" .*NaN/);
+});
+
+test("toModelOutput never gets an output that has lost data", async (t) => {
+  class Money {
+    readonly #cents = 500;
+    get cents(): number {
+      return this.#cents;
+    }
+  }
+  const kept = { bytes: new Uint8Array([1]), at: new Date(5), url: new URL("data:,x"), "half \ud83d": 1 };
+  const outputs: object[] = [kept, { ids: new Set([1]) }, { stock: new Map([[1, 2]]) }, new Money(), { mean: NaN }];
+  const f = new Fixture(t, [node()]);
+  const job = f.app.job(f.kind, async (run, index: number) => {
+    const look = tool({
+      inputSchema,
+      execute: () => outputs[index] ?? {},
+      toModelOutput: ({ output }) => ({ type: "text", value: Object.keys(output).join() }),
+    });
+    return (await durable(run).generateText({ ...loop, model: calling("look"), tools: { look } })).text;
+  });
+  f.work();
+  const resultOf = async (index: number) => job.result((await job.submit(index)).id);
+  assert.equal(await resultOf(0), '["bytes,at,url,half \ufffd"]');
+  for (let index = 1; index < outputs.length; index++)
+    await assert.rejects(resultOf(index), { code: "output_refused", message: /the output of tool "look"/ });
 });
 
 test("a job without a version is warned of a changed prompt", async (t) => {
