@@ -62,16 +62,28 @@ func countedStep[T any](ctx context.Context, c *call, name string, fn func(conte
 	if c.step.parent == nil {
 		c.passedName(c.scope, func() bool { return next.Result != nil || next.StandIn != nil })
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return value, c.end(Fail(FailureInvalidStep, err))
+	}
+	// If Do has made this call before a rollback, the calls after it wait for its events in the trace.
+	path := journal.Path("").Child(name)
+	traced := c.step.parent == nil && next.Index == 0 && c.run.journal.trace.HasCalls("") && c.orderOf(c.step).Knows(path)
+	if traced {
+		if err := c.announce(ctx, path); err != nil {
+			return value, err
+		}
+	}
+	switch {
 	case next.StandIn != nil:
 		return value, &standIn{name, next.StandIn.Chain}
 	case next.Result != nil:
-		if value, err = decodeResult[T](c, next.Result); err == nil {
-			err = c.stopAfterLastCall()
+		if value, err = decodeResult[T](c, next.Result); err != nil {
+			return value, err
 		}
-		return value, err
+		if traced {
+			return value, c.receive(ctx, path, next.Result, nil, true)
+		}
+		return value, c.stopAfterLastCall()
 	}
 	if err := c.prepareCounted(ctx, name, next); err == errDryRun {
 		return value, nil

@@ -156,6 +156,10 @@ func (c *call) claim(ctx context.Context, owner, path journal.Path, kind journal
 	if owner != c.step.path { // the step that sends a question is no call of the function
 		return outcome, nil
 	}
+	if outcome != nil && outcome.Kind == journal.KindCounted && !c.orderOf(c.step).Knows(path) {
+		delete(c.expected, string(path))
+		return outcome, nil // a deprecated Step has made the call, and left it out of the trace
+	}
 	if err = c.announce(ctx, path); err == errWithheld {
 		err = c.interruptionError(ctx, &journal.Entry{Path: path})
 	}

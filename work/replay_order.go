@@ -204,6 +204,9 @@ func (c *call) receive(ctx context.Context, path journal.Path, outcome, failure 
 	} else {
 		t.Place = order.PlaceOf(path, nil)
 	}
+	if outcome.Kind == journal.KindCounted && t.Event == nil { // a deprecated Step has no place in the trace
+		return c.stopAfterLastCall()
+	}
 	c.leaveRace()
 	ordered := false
 	if order.Replays() && c.stop == nil {

@@ -229,6 +229,9 @@ func (r *Replay) hasReached(e *Entry) bool {
 	if c := r.counters[e.Name]; e.place == keyCounted && c != nil && c.passed >= e.N {
 		return true
 	}
+	if e.Kind == KindRetry && r.names[e.Path] == usedAsCounted { // a rollback has replaced Do with Step
+		return true
+	}
 	for scope := e.Path.Parent(); scope != ""; scope = scope.Parent() {
 		if r.settled[scope] {
 			return true
