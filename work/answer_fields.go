@@ -80,7 +80,9 @@ func isInvalidInTag(r rune) bool {
 }
 
 // isRequired reports whether the field is always encoded, and is no pointer.
-func (f jsonField) isRequired() bool {
+func (f jsonField) isRequired() bool { return f.isAlwaysEncoded() && f.typ.Kind() != reflect.Pointer }
+
+func (f jsonField) isAlwaysEncoded() bool {
 	omitted := slices.Contains(f.options, "omitempty") || slices.Contains(f.options, "omitzero")
-	return !omitted && !f.behindPointer && f.typ.Kind() != reflect.Pointer
+	return !omitted && !f.behindPointer
 }

@@ -99,6 +99,7 @@ func (c *call) waitInCheck(ctx context.Context, name string, path journal.Path) 
 	ctx, observed := context.WithoutCancel(ctx), &c.run.worker.checking.observed
 	if path == "" {
 		path = path.Child(name)
+		observed.InCountedStep = observed.InCountedStep || !journal.Internal(name)
 	}
 	observed.Pending = append(observed.Pending, path)
 	if order := c.orderOf(c.step); c.named && order.Replays() {

@@ -394,7 +394,7 @@ func takenValue[T any](_ context.Context, c *call, outcome *journal.Entry) (none
 	if taken == nil {
 		return none, c.missing(outcome.Path, "signal or answer")
 	}
-	return decodeResult[T](c, &journal.Entry{Name: outcome.Name, Sequence: outcome.Sequence, Value: taken.Sent()})
+	return decodeReceived[T](c, outcome.Path, &journal.Entry{Name: outcome.Name, Sequence: outcome.Sequence, Value: taken.Sent()})
 }
 
 // awaitSignal blocks until the wait is offered a signal that decodes. The caller marks that as taken.

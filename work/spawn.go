@@ -55,7 +55,7 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 			var none T
 			return none, err
 		}
-		return decodeResult[T](c, &journal.Entry{Name: f.child.Path.String(), Sequence: f.child.Sequence, Value: value})
+		return decodeReceived[T](c, f.child.Path, &journal.Entry{Name: f.child.Path.String(), Sequence: f.child.Sequence, Value: value})
 	}
 	var child registry.ProcessRegistration
 	var invalid error
@@ -69,11 +69,14 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 	if altered != nil {
 		altered.wrong = false // the input may be meant for the conversion, and 0.3.0 has allowed that
 	}
+	f.verify = func(c *call) error {
+		if start := c.replay.Start(f.path); start != nil && start.JobKind != kind {
+			return c.end(Code(FailureStepChanged, fmt.Errorf("child %q is recorded with the kind %q, not %q: give the new child a new name", f.path, start.JobKind, kind)))
+		}
+		return nil
+	}
 	f.create(ctx, run, name, journal.KindSpawn, func(c *call) error {
-		if start := c.replay.Start(f.path); start != nil {
-			if start.JobKind != kind {
-				return c.end(Code(FailureStepChanged, fmt.Errorf("child %q is recorded with the kind %q, not %q: give the new child a new name", f.path, start.JobKind, kind)))
-			}
+		if c.replay.Start(f.path) != nil {
 			return nil
 		}
 		rejected := c.tolerate(fmt.Sprintf("the input of child %q", f.path), altered)

@@ -2,6 +2,7 @@ package work
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -12,18 +13,41 @@ import (
 )
 
 // decodeResult decodes the recorded result of a step.
-func decodeResult[T any](c *call, entry *journal.Entry) (value T, err error) {
+func decodeResult[T any](c *call, entry *journal.Entry) (none T, err error) {
 	text, err := c.valueOf(entry)
 	if err != nil {
+		return none, err
+	}
+	value, err := decodeRecorded[T](c, entry, text)
+	if err != nil || entry.Sequence > c.run.journal.inherited || !traitsOf(reflect.TypeFor[T]()).holdsStruct {
 		return value, err
 	}
+	var renamed *renaming
+	c.run.journal.unlocked(func() {
+		if hasUnknownFields[T](text) {
+			renamed = renamingIn(reflect.TypeFor[T](), text, jsonField.isAlwaysEncoded)
+		}
+	})
+	if err := c.checkRenaming(cmp.Or(entry.Name, entry.Path.String()), renamed); err != nil {
+		return none, err
+	}
+	return value, nil
+}
+
+// decodeReceived decodes a signal, an answer or the result of a child, which the call at path has got.
+func decodeReceived[T any](c *call, path journal.Path, entry *journal.Entry) (T, error) {
+	value, err := decodeRecorded[T](c, entry, entry.Value)
+	if err == nil {
+		c.run.suspectRenaming(fmt.Sprintf("the value of %q", path), reflect.TypeFor[T](), entry.Value)
+	}
+	return value, err
+}
+
+func decodeRecorded[T any](c *call, entry *journal.Entry, text registry.JSON) (value T, err error) {
 	inherited, reshaped := entry.Sequence <= c.run.keptEvents(), false
 	c.run.journal.unlocked(func() {
-		if err = c.decode(text, &value); err == nil && inherited {
-			strict := json.NewDecoder(bytes.NewReader(text))
-			strict.DisallowUnknownFields()
-			reshaped = strict.Decode(new(T)) != nil
-		}
+		err = c.decode(text, &value)
+		reshaped = err == nil && inherited && hasUnknownFields[T](text)
 	})
 	if reshaped {
 		c.run.journal.reshaped = append(c.run.journal.reshaped, entry.Name)
@@ -61,7 +85,7 @@ func decodeExactly(text registry.JSON, value any) error {
 }
 
 // traits describe a type, and all types inside it.
-type traits struct{ holdsInterface, mayAlter bool }
+type traits struct{ holdsInterface, holdsStruct, mayAlter bool }
 
 // knownTraits caches the results of traitsOf.
 var knownTraits sync.Map
@@ -71,7 +95,9 @@ func traitsOf(t reflect.Type) traits {
 		return known.(traits)
 	}
 	isInterface := func(t reflect.Type) bool { return t.Kind() == reflect.Interface }
+	isStruct := func(t reflect.Type) bool { return t.Kind() == reflect.Struct }
 	found := traits{
+		holdsStruct:    reaches(t, isStruct, make(map[reflect.Type]bool)),
 		holdsInterface: reaches(t, isInterface, make(map[reflect.Type]bool)),
 		mayAlter:       reaches(t, mayAlter, make(map[reflect.Type]bool)),
 	}

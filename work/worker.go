@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -122,6 +123,9 @@ func decodingInput[In, Out any](fn func(ctx context.Context, run *Run, in In) (O
 		if err := json.Unmarshal(text, &in); err != nil {
 			return nil, fmt.Errorf("cannot decode input into %T: %w", in, err)
 		}
+		run.journal.mu.Lock()
+		run.suspectRenaming("the input", reflect.TypeFor[In](), text)
+		run.journal.mu.Unlock()
 		return fn(ctx, run, in)
 	}
 }

@@ -33,6 +33,8 @@ type Report struct {
 
 	// code is that of the recorded job's last failure, and returnedCode that of Returned.
 	code, returnedCode string
+	// renamed describes a value with a field that seems to have been renamed.
+	renamed string
 	// canceled means that the recorded job was asked to clean up.
 	canceled bool
 	// recordedVersion is the handler version of the job, and declaredVersion that of the handler.
@@ -41,7 +43,8 @@ type Report struct {
 
 // Err returns an error that names every problem, or nil if the handler fits the journal. An error of
 // the handler is a problem, unless the recorded job's last failure had the same code, or the job was
-// cleaning up after a cancel request. A divergence is always a problem.
+// cleaning up after a cancel request. A divergence, [work.FailureStepChanged] and [work.FailureInvalidStep]
+// are always problems, and so is a value with a field that seems to have been renamed.
 func (r Report) Err() error {
 	var problems []error
 	if r.declaredVersion < r.recordedVersion {
@@ -53,8 +56,12 @@ func (r Report) Err() error {
 	for _, step := range r.Unused {
 		problems = append(problems, fmt.Errorf("the handler does not ask for the recorded step %q", step))
 	}
-	// A job is often exported because it has diverged, which must not excuse the same code.
-	expected := (r.returnedCode == r.code || r.canceled) && r.returnedCode != rules.FailureReplayDiverged
+	if r.renamed != "" {
+		problems = append(problems, errors.New(r.renamed))
+	}
+	// A job is often exported because it does not fit the code, which must not excuse the same code.
+	misfit := slices.Contains([]string{rules.FailureReplayDiverged, rules.FailureStepChanged, rules.FailureInvalidStep}, r.returnedCode)
+	expected := (r.returnedCode == r.code || r.canceled) && !misfit
 	if r.Returned != nil && !errors.Is(r.Returned, work.ErrWaiting) && !expected {
 		problems = append(problems, fmt.Errorf("the handler fails: %w", r.Returned))
 	}
@@ -133,6 +140,13 @@ func (r *dryRun) WouldRun(name string, early bool) bool {
 		r.report.Next = append(r.report.Next, name)
 	}
 	return false
+}
+
+// Renamed implements [journal.DryRun].
+func (r *dryRun) Renamed(message string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.report.renamed = message
 }
 
 // Returned implements [journal.DryRun].

@@ -113,12 +113,15 @@ func (r *recording) judge(seen *rehearsal.Observation) (Verdict, string) {
 		missed = required
 	}
 	added := slices.DeleteFunc(slices.Clone(seen.Pending), func(path journal.Path) bool { return r.knows(path) || slices.Contains(open, path) })
+	mayBeInside := seen.InCountedStep && !slices.ContainsFunc(required, func(e *journal.Entry) bool { return !isCountedWait(e.Path) })
 	const advice = "it was renamed or added, so restore the name, or branch on the handler's version"
 	switch {
-	case len(added) > 0 && len(required) > 0:
+	case len(added) > 0 && len(required) > 0 && !mayBeInside:
 		return Repeats, fmt.Sprintf("%s would run before the handler reaches the recorded %s: %s", list(added), list(pathsOf(required)), advice)
 	case len(added) > 0 && r.Record.Status.State == registry.StateCompleted && !seen.Returned:
 		return Repeats, fmt.Sprintf("%s would run, although the job has completed without it: %s", list(added), advice)
+	case seen.Renamed != "":
+		return Partial, seen.Renamed
 	case len(open) > 0:
 		return Partial, fmt.Sprintf("the calls inside the unfinished step %s were not checked, because its function would have to run", list(open))
 	case seen.Stopped && len(required) > 0:
@@ -165,7 +168,13 @@ func (r *recording) knows(path journal.Path) bool {
 }
 
 func (r *recording) isInternal(path journal.Path) bool {
-	return strings.HasPrefix(path.Name(), "work.") || r.index.Round(path.Parent(), 1) != nil
+	return strings.HasPrefix(path.Name(), "work.") && !isCountedWait(path) || r.index.Round(path.Parent(), 1) != nil
+}
+
+// isCountedWait reports whether a path is that of a deprecated Sleep or Ask, for which no other entry stands.
+func isCountedWait(path journal.Path) bool {
+	name := path.String()
+	return name == journal.SleepStep || strings.HasPrefix(name, rules.QuestionStep)
 }
 
 // unfinishedSteps returns the pending steps that have recorded calls inside.

@@ -7,6 +7,8 @@ type DryRun interface {
 	// entries are still unreached. If it returns true the call yields a zero value; otherwise the
 	// job is suspended there.
 	WouldRun(name string, early bool) (proceed bool)
+	// Renamed reports a value with a field that seems to have been renamed.
+	Renamed(message string)
 	// Returned reports the end of the handler, with the recorded steps that it did not reach, and
 	// its error with the failure code.
 	Returned(unused []string, code string, err error)

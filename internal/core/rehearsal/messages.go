@@ -44,11 +44,15 @@ type Observation struct {
 	Unreached []journal.Path `json:"unreached"`
 	// Stopped means that it had nothing left to replay, or could only wait.
 	Stopped bool `json:"stopped"`
+	// Renamed describes a value with a field that seems to have been renamed, if it has got one.
+	Renamed string `json:"renamed"`
 
 	// An SDK omits the other fields, because the endpoint has seen them in AdvanceJobs and FinishJobs.
 
 	// Pending has its calls without an outcome, which a real attempt would run, start or await.
 	Pending []journal.Path `json:"pending"`
+	// InCountedStep means that one of those is a deprecated Step. The journal does not say which calls are inside it.
+	InCountedStep bool `json:"in_counted_step"`
 	// Returned means that it has succeeded, or continued as new.
 	Returned bool     `json:"returned"`
 	Failure  *Failure `json:"failure"`
