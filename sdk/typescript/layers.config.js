@@ -12,7 +12,7 @@ const layers = {
   records: "order|map-slots|trace|journal|reactions|timers|delays|path",
   thread: "thread/[a-z]+|thread-source\\.d|channel",
   requests:
-    "options|validation|database|values|roundtrip|conversions|transport|pool|connection|certificates|positions|proxies",
+    "options|validation|database|values|roundtrip|renames|conversions|transport|pool|connection|certificates|positions|proxies",
   values:
     "failure|traceback|details|errors|amounts|job|question|wire|transcript|schema|difference|losses|places|json|time|realm",
 };

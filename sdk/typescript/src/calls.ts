@@ -8,6 +8,7 @@ import { copyOf } from "./json.js";
 import type { Order, Ticket } from "./order.js";
 import { childPath, nameFault, scopesOf } from "./path.js";
 import { own } from "./rejections.js";
+import { findRenamed } from "./renames.js";
 import { timedOut } from "./replay.js";
 import { type Schema, validate } from "./schema.js";
 import type { Upload } from "./values.js";
@@ -210,7 +211,20 @@ export async function valueOf<T>(
       `the recorded value of "${call.path}" does not match its schema: ${describe(error)}`,
     );
   }
+  if (attempt.checking) await suspectRenaming(attempt, `the recorded value of "${call.path}"`, schema, stored, decoded);
   return (await withRecordedDefaults(attempt, call.path, schema, stored, decoded)) as T;
+}
+
+/** Only a deploy check does this, because a value may always have had other fields than its schema. */
+export async function suspectRenaming(
+  attempt: Attempt,
+  subject: string,
+  schema: Schema,
+  stored: unknown,
+  decoded: unknown,
+): Promise<void> {
+  const found = await findRenamed(schema, stored, decoded);
+  if (found) attempt.journal.renamed = `${subject} ${found}`;
 }
 
 export function stepError(attempt: Attempt, path: string, error: wire.JobError | undefined): StepError {

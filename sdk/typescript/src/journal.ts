@@ -6,6 +6,8 @@ export class Journal {
   readonly #calls = new Map<string, wire.Call>();
   /** The paths of earlier attempts that a replay is expected to reach, and has not reached yet. */
   readonly unreached = new Set<string>();
+  /** For a deploy check: a value whose field seems to have been renamed. */
+  renamed: string | undefined;
   /** The outcomes of those paths, in the order of the journal. */
   readonly inherited: wire.Call[];
   /** The steps and scopes around those paths, whether or not the replay has reached them. */

@@ -2,6 +2,7 @@ import { hostname } from "node:os";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Worker as Thread } from "node:worker_threads";
 import { Attempt } from "./attempt.js";
+import { suspectRenaming } from "./calls.js";
 import { defaultCertificates, watchCertificates } from "./certificates.js";
 import { type FromThread, lost, perTurn, type Reply, type ThreadConfig, type ToThread } from "./channel.js";
 import { chaosReporter } from "./chaos.js";
@@ -309,7 +310,12 @@ export class Worker {
 
   /** Reports to `holdfast job check`, which has seen the rest in the attempt's requests. */
   async #endReplay({ job, journal, checked, unwinding }: Attempt): Promise<void> {
-    const report = { job_id: job.lease.job_id, unreached: [...journal.unreached], stopped: checked };
+    const report = {
+      job_id: job.lease.job_id,
+      unreached: [...journal.unreached],
+      stopped: checked,
+      renamed: journal.renamed,
+    };
     // The handler may hold what the next job needs, such as the slot of a limiter around a step.
     if (job.strict || job.stop_at_last_call) unwinding.start();
     try {
@@ -371,6 +377,7 @@ async function decodeInput(attempt: Attempt, schema: Schema, stored: unknown): P
   const decoded = await validate(schema, copyOf(stored)).catch((error: unknown) => {
     throw new TypeError(`the input does not match its schema: ${describe(error)}`);
   });
+  if (attempt.checking) await suspectRenaming(attempt, "the input", schema, stored, decoded);
   attempt.continuation.conversions = await conversionsOf(schema, stored, decoded);
   return withRecordedDefaults(attempt, "", schema, stored, decoded);
 }

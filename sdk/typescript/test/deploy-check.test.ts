@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { Holdfast, type Run } from "holdfast-sdk";
 import { replay } from "holdfast-sdk/testing";
+import { z } from "zod";
 import { define } from "./checked-worker.js";
 import { binary, eventually, Fixture, sharedNode } from "./helpers.js";
 
@@ -73,4 +74,29 @@ test("a replay test rejects with the verdict, and runs no step", async (t) => {
   await assert.rejects(replay(new Holdfast(), histories.strict), /at least one job kind/);
   await assert.rejects(replay(app, "{}"), /not the output of/);
   await assert.rejects(replay(app, histories.strict, { binary: "/no/such/holdfast" }), /HOLDFAST_BIN/);
+});
+
+test("a replay test finds a renamed field that has a default", async (t) => {
+  const paid = { id: "p", cents: 500 };
+  function declare(app: Holdfast, input: z.ZodType, schema: z.ZodType): Holdfast {
+    app.job("refund", { version: 1, input }, async (run) => {
+      await run.step("charge", () => ({ lines: [paid] }), { schema: z.object({ lines: z.array(schema) }) });
+    });
+    return app;
+  }
+  const old = z.object({ id: z.string(), cents: z.number() });
+  const fixture = new Fixture(t, [node()]);
+  const app = declare(fixture.app, old, old);
+  const stop = fixture.work();
+  await app.result((await app.submit("refund", paid, { id: "refund" })).id);
+  await stop();
+  const history = holdfast("history", "refund").stdout;
+  const changed = (input: z.ZodType, schema: z.ZodType) => replay(declare(new Holdfast(), input, schema), history);
+
+  const renamed = z.object({ id: z.string(), amount: z.number().default(0) });
+  await assert.rejects(changed(old, renamed), /partial: .*"charge" has the field "cents".*"amount"/);
+  await assert.rejects(changed(renamed, old), /partial: the input has the field "cents"/);
+  await changed(old.extend({ tip: z.number().default(0) }), old.omit({ cents: true }));
+  const migrated = old.transform(({ id, cents }) => ({ id, amount: cents }));
+  await changed(migrated, migrated);
 });

@@ -16,9 +16,11 @@ from ._frames import CallState, Frame, Position
 from ._io import now
 from ._journal import child_path, is_interruption
 from ._map_slots import items_around
+from ._renames import LOOSE, find_renamed
+from ._round_trip import CHANGED
 from ._suspension import Waiter
 from ._trace import EventType, name_of
-from ._values import Large, Message, decode
+from ._values import Large, Message, decode, plain, shape_for
 
 
 def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple[Position, str]:
@@ -338,9 +340,28 @@ class Call(CallState):
         except Exception as error:
             message = f"the recorded value of {path!r} does not fit its type, so correct the type"
             self.attempt.abort(self.where, "step_changed", f"{message}: {text_of(error)}")
+        self._check_renaming(path, value, data, annotation)
         value = with_recorded_defaults(self.attempt, path, value, data, annotation, hint)
         self.attempt.check_halted(self.where)
         return value
+
+    def _check_renaming(self, path: str, value: object, data: Any, annotation: Any) -> None:
+        attempt, journal, shape = self.attempt, self.attempt.journal, shape_for(annotation)
+        subject = f"the recorded value of {path!r}"
+        if not shape.has_defaults:  # then a value that lacks a field does not decode
+            return
+        _check.suspect_renaming(attempt, subject, value, data, annotation)
+        # Only what a step's own type has written proves that the type has changed.
+        is_step = journal.calls[path].get("type") == "step"
+        if not is_step or not attempt.traced or LOOSE in journal.hints(path):
+            return
+        if found := find_renamed(value, plain(data), shape, complete=True):
+            advice = "keep the old name as an alias, or declare both fields for the jobs in flight"
+            message = f"{subject} {found}: {advice}"
+            if attempt.strict:
+                attempt.abort(self.where, "step_changed", message)
+            journal.renamed = message
+            attempt.warn(CHANGED, message, path)
 
 
 def error_of(attempt: Attempt, path: str) -> StepError:

@@ -7,13 +7,16 @@ the verdict. See docs/internals/deploy-check.md.
 import asyncio
 import os
 from collections.abc import Mapping
+from typing import Any
 
 from . import _io
 from ._attempt import Attempt, attempt_of
 from ._errors import ClusterError
 from ._frames import Position, position
 from ._kinds import Handler
+from ._renames import find_renamed
 from ._transport import CHECK_VARIABLE, Transport
+from ._values import plain, shape_for
 
 _CALL_SECONDS = 10
 
@@ -40,11 +43,23 @@ def stop_if_complete(attempt: Attempt, where: Position) -> None:
         attempt.tell(where, attempt.root)
 
 
+def suspect_renaming(
+    attempt: Attempt, subject: str, value: object, data: Any, annotation: Any
+) -> None:
+    """Notes a field that seems renamed. Only a check does: the sender may always have done that."""
+    if not attempt.transport.checking:
+        return
+    if found := find_renamed(value, plain(data), shape_for(annotation), complete=False):
+        advice = "if it was renamed, keep the old name as an alias; if not, declare both fields"
+        attempt.journal.renamed = f"{subject} {found}: {advice}"
+
+
 async def end(attempt: Attempt) -> None:
     report = {
         "job_id": attempt.lease.job_id,
         "unreached": attempt.journal.unreached(),
         "stopped": attempt.checked,
+        "renamed": attempt.journal.renamed,
     }
     try:
         await _io.call(attempt.transport.call("EndReplay", report, _CALL_SECONDS))

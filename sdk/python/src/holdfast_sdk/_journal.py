@@ -78,6 +78,8 @@ class Journal:
         """Combines those of the signals and answers that waits have taken. Spec 14.4."""
         self.parents: set[str] = set()
         """The steps and scopes that have recorded calls inside."""
+        self.renamed = ""
+        """For a deploy check: a value whose field seems to have been renamed."""
         self._unreached: dict[str, None] = {}
 
     def inherit(self, calls: list[Message]) -> None:

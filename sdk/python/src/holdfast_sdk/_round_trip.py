@@ -9,6 +9,7 @@ from ._comparison import Comparison, Place
 from ._hints import Source, pack
 from ._io import log
 from ._parts import SCALARS, is_record, objects_in
+from ._renames import LOOSE, is_loose
 from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps, encode, plain, shape_for
 
 CHANGED = "value_changed"
@@ -55,7 +56,8 @@ def check(value: object, data: Any, annotation: Any, hinted: bool = False) -> Ve
     except Exception:
         return _SAME  # its reader reports that, and a deploy can then correct the type
     try:
-        hint = found.compare(value, decoded, Place(Source(plain(data), shape)))
+        stored = plain(data)
+        hint = found.compare(value, decoded, Place(Source(stored, shape)))
     except Exception as error:
         return Verdict(f"it cannot be compared with its JSON: {error!r}")
     if found.sets:
@@ -73,6 +75,8 @@ def check(value: object, data: Any, annotation: Any, hinted: bool = False) -> Ve
         return Verdict(problems[0], lossy=True, hints=hints)
     if hint and hinted and not hints:
         return Verdict("there is no room for its unset fields and time zones: split the step")
+    if hinted and is_loose(decoded, stored, shape):
+        hints = {**(hints or {}), LOOSE: True}
     return Verdict(hints=hints)
 
 

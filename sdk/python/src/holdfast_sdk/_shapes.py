@@ -67,6 +67,7 @@ class Shape:
         """The members that have a validator of the program's."""
         self.serializes = False
         """A serializer of the program's gets the value."""
+        self._has_default = False
         self._generates = False
         """It has a default_factory that may have another result each time."""
         self._choices = [choice for each in self._schemas for choice in self._unwrap(each)]
@@ -76,6 +77,7 @@ class Shape:
         kind = schema["type"]
         self._definitions.update({each["ref"]: each for each in schema.get("definitions", ())})
         self.serializes |= _is_programs(schema.get("serialization", {}).get("function"))
+        self._has_default |= kind == "default"
         self._generates |= schema.get("default_factory") not in _CONSTANT_FACTORIES
         if kind == "definition-ref":
             return self._unwrap(self._definitions[schema["schema_ref"]])
@@ -114,6 +116,10 @@ class Shape:
             if shape.serializes:
                 kinds.add("serializer")
         return kinds
+
+    @functools.cached_property
+    def has_defaults(self) -> bool:
+        return any(shape._has_default for shape in self._with_inner())
 
     @functools.cached_property
     def has_factories(self) -> bool:

@@ -351,6 +351,7 @@ class Worker:
                 value = decode(input, definition.input_type)
             except ValueError as error:  # it is retried, because a deploy can fix the type
                 raise ValueError(f"cannot decode the input: {error}") from None
+            _check.suspect_renaming(attempt, "the input", value, input, definition.input_type)
             value = with_recorded_defaults(attempt, "", value, input, definition.input_type)
             attempt.continuation.input = input
             return run_class(attempt), value
