@@ -1,6 +1,7 @@
 package jobapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -46,6 +47,11 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 		leases[i] = one.Lease
 		if len(one.Records) > rules.MaxRecords || max(len(one.Waits), len(one.OnSuspend)) > rules.MaxWaits {
 			return nil, errorAt("attempts", i, invalid("records", "an attempt can send %d records and %d waits at a time", rules.MaxRecords, rules.MaxWaits))
+		}
+		for _, r := range one.Records {
+			if err := cmp.Or(checkWaits("undelivered", r.Undelivered), checkWaits("delivered", r.Delivered)); err != nil {
+				return nil, errorAt("attempts", i, err)
+			}
 		}
 		if err := checkTrace(one.Trace); err != nil {
 			return nil, errorAt("attempts", i, err)
@@ -188,4 +194,12 @@ func (a *attempt) write(ctx context.Context, writes []journal.Write) error {
 
 func (d *advance) callOf(ctx context.Context, e *journal.Entry) (*pb.JobCall, error) {
 	return callOf(ctx, d.node, &d.job, e, func() (*journal.Journal, error) { return d.replay.Journal, nil })
+}
+
+// checkWaits limits a list with the paths of waits.
+func checkWaits(field string, paths []string) error {
+	if len(paths) > rules.MaxWaits {
+		return invalid(field, "%s has %d entries, more than the %d allowed", field, len(paths), rules.MaxWaits)
+	}
+	return nil
 }
