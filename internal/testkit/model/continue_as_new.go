@@ -26,7 +26,7 @@ func (op ContinueAsNew) step(s *State) Answer {
 			return old.refuseTerminal()
 		case old.isStopping():
 			return refuse(registry.CodeBusy, op.ProcessID)
-		case openQuestions(s.decidedLog(old)) > 0, s.hasUnfinishedChild(old):
+		case s.hasUnfinishedChild(old):
 			return refuse(registry.CodeInvalidArgument, op.ProcessID)
 		}
 		large, ok := s.adopt(op.ProcessID, op.LargeInput)
