@@ -63,8 +63,14 @@ func unreadAtEnd(records Records, id string, end *fsm.Ending, fence *registry.Fe
 	if !ok || end.Terminal.State != registry.StateCompleted {
 		return nil
 	}
-	var hasSignals bool
-	machine.Read(func(v fsm.View) { hasSignals = v.HasSignals(id) })
+	var hasSignals, beganAsNew bool
+	machine.Read(func(v fsm.View) {
+		hasSignals = v.HasSignals(id)
+		if hasSignals {
+			life := v.Life(id)
+			beganAsNew = life.Origin != life.Life
+		}
+	})
 	if !hasSignals {
 		return nil
 	}
@@ -80,6 +86,8 @@ func unreadAtEnd(records Records, id string, end *fsm.Ending, fence *registry.Fe
 		}
 		unread.Awaited = unread.Awaited || signal.Submitted && listened[signal.Name]
 	}
+	// A successor with the same signals would most likely act and miss them in the same way.
+	unread.Awaited = unread.Awaited && !beganAsNew && !entries.HasActed()
 	return unread
 }
 

@@ -123,6 +123,16 @@ func TestSignalOrSubmit_AHandlerThatReadsNothingGetsNoEndlessChain(t *testing.T)
 			work.OnSignal[string](ctx, s.run, "message")
 			return nil, nil
 		}, 101},
+		"gives up its wait and runs a step": {func(ctx context.Context, s script) (any, error) {
+			work.OnSignal[string](ctx, s.run, "message")
+			return work.Do(ctx, s.run, "remind", s.slow("reminder", time.Second))
+		}, 2},
+		"takes too few signals and runs a step": {func(ctx context.Context, s script) (any, error) {
+			if err := s.joinUntilIdle(ctx, s.waitsFor(ctx, 3)); err != nil {
+				return nil, err
+			}
+			return work.Do(ctx, s.run, "remind", s.slow("reminder", time.Second))
+		}, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			play(t, test.handler, func(s *scenario) {

@@ -12,8 +12,9 @@ import (
 // After a restore from a backup, a job repeats its paths and thus its idempotency keys, but may get
 // other signals, answers and question numbers. This file has what tells the two histories apart.
 
-// Fingerprint identifies the signal or answer that the wait at a path has taken, or the job's input if
-// the path is empty. It has 53 bits, which JavaScript reads exactly. Spec 14.4.
+// Fingerprint identifies the signal or answer that the wait at a path has taken, the generated
+// defaults at that path, or the job's input if the path is empty. It has 53 bits, which JavaScript reads
+// exactly. Spec 14.4.
 func Fingerprint(path Path, value registry.JSON) uint64 {
 	hash := sha256.New()
 	hash.Write([]byte(path + "\n"))
@@ -21,12 +22,19 @@ func Fingerprint(path Path, value registry.JSON) uint64 {
 	return binary.BigEndian.Uint64(hash.Sum(nil)) >> 11
 }
 
-// Fingerprint combines those of all signals and answers that waits have taken. It uses XOR, because
-// concurrent branches take them in any order.
+// HasDefaults reports whether the entry is an SDK's record of generated defaults. Spec 9.1.
+func (e *Entry) HasDefaults() bool {
+	return e.Kind == KindResult && strings.HasPrefix(string(e.Path), "holdfast.defaults/work.")
+}
+
+// Fingerprint combines those of all generated defaults, and of all signals and answers that waits have
+// taken. It uses XOR, because concurrent branches take them in any order.
 func (j *Journal) Fingerprint() uint64 {
 	for _, e := range j.steps[j.fingerprinted:] {
 		if taken := j.Taken(e); taken != nil {
 			j.fingerprint ^= Fingerprint(e.Path, taken.Sent())
+		} else if e.HasDefaults() {
+			j.fingerprint ^= Fingerprint(e.Path, e.Value)
 		}
 	}
 	j.fingerprinted = len(j.steps)

@@ -108,6 +108,16 @@ func (j *Journal) Listened() map[string]bool {
 	return names
 }
 
+// HasActed reports whether the job has run a step or spawned a child.
+func (j *Journal) HasActed() bool {
+	return slices.ContainsFunc(j.steps, func(e *Entry) bool {
+		if e.Kind == KindInterrupted {
+			return j.StartOfWait(e.Path) == nil && !e.Path.IsGroup()
+		}
+		return e.HasEffect() && !e.HasDefaults()
+	})
+}
+
 // TookWithoutRecord reports whether the deprecated wait has consumed a signal.
 func (r *Replay) TookWithoutRecord() bool {
 	for id := range r.consumed {

@@ -208,6 +208,7 @@ func (s *State) passSignals(p *Process) {
 		return hasEntry(log, func(x entry) bool { return x.Kind == "listen" && x.Signal == entryOf(e).Name })
 	}
 	awaited := slices.ContainsFunc(unread, func(e Event) bool { return e.isSubmitted() && e.Sequence <= uint64(len(log)) && listened(e) })
+	acted := p.Origin != 0 || hasEntry(log, func(x entry) bool { return x.Kind == "result" || x.Kind == "spawn" })
 	readNone := len(submitted(unread)) == len(submitted(p.Events))
 	var passed []Event
 	var warns bool
@@ -215,7 +216,7 @@ func (s *State) passSignals(p *Process) {
 		switch {
 		case !e.isSubmitted():
 			warns = warns || e.Sequence > uint64(len(log)) || listened(e)
-		case readNone && !awaited && e.Sequence <= uint64(p.InitialSignals):
+		case readNone && (acted || !awaited) && e.Sequence <= uint64(p.InitialSignals):
 			warns = true
 		default:
 			passed = append(passed, e)
