@@ -31,6 +31,9 @@ type Journal struct {
 	traced []*Entry
 	// reports has the entries with [Deliveries].
 	reports []*Entry
+	// unreported counts the steps before the last outcome that precedes the trace. Its worker, such as
+	// one of 0.3.0, reported no [Deliveries].
+	unreported int
 	// enclosing has the steps and scopes around the first enclosed steps. Few jobs need it.
 	enclosing map[Path]bool
 	enclosed  int
@@ -67,6 +70,9 @@ func (j *Journal) Add(e *Entry) {
 		j.rounds[numbered{string(e.Path), e.N}] = e
 	case keyRetry:
 		j.retries[e.Path] = e
+	}
+	if len(j.traced)+len(e.Trace) == 0 && e.endsStep() {
+		j.unreported = len(j.steps)
 	}
 	if e.place != "" && e.place != keyNote {
 		j.steps = append(j.steps, e)

@@ -77,7 +77,18 @@ func (j *Journal) undelivered(byHandler SignalSet) map[numbered]bool {
 			delete(ids, id)
 		}
 	}
+	// A step that could not report may have got any signal that was taken before it ended.
+	for _, e := range j.steps[:j.unreported] {
+		if e.Kind == KindReceived {
+			delete(ids, numbered{e.Signal, e.Ordinal})
+		}
+	}
 	return ids
+}
+
+// endsStep reports whether the entry is the result or failure of a step's function.
+func (e *Entry) endsStep() bool {
+	return e.HasEffect() && e.Kind != KindRetry && e.Kind != KindSpawn
 }
 
 // reportsDeliveries is false for a retry, whose function runs again.
