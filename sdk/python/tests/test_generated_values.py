@@ -1,6 +1,7 @@
 """Decoding may generate or convert a value, and must not do so anew for the same job."""
 
 import dataclasses
+import functools
 from datetime import date, datetime, timedelta
 from typing import Annotated, Any
 from uuid import UUID, uuid4
@@ -41,7 +42,7 @@ def test_generated_defaults_are_the_same_in_a_replay(
         _key: str = PrivateAttr()
 
         def model_post_init(self, _):
-            self._key = f"key {self.ref}"
+            self._key = f"<é\u2028 {self.ref}"
 
     sent = {"lines": {"a": [{}, {"id": str(uuid4())}]}}
 
@@ -58,6 +59,8 @@ def test_generated_defaults_are_the_same_in_a_replay(
             await run.ask("question", Order, timeout=60, send=answer),
         ]
         seen.append([(each, each.at.tzinfo, each.model_fields_set) for each in orders])
+        await run.step("stored", lambda: None)
+        seen[-1].append(run._attempt.journal.fingerprint)  # SQL steps compare it after a restore
         await replay_once(run)
 
     submitted = start(kind, sent)
@@ -65,6 +68,42 @@ def test_generated_defaults_are_the_same_in_a_replay(
     assert len(seen) > 1
     assert seen[-1] == seen[0]
     assert warnings_of(cluster, submitted) == []
+
+
+class Index:
+    def __init__(self, lines):
+        self.by_id = {line.id: line for line in lines}
+
+
+@pytest.mark.parametrize("index", ["dict", "object", "closure", "cached"])
+def test_an_index_of_generated_ids_fits_its_value_in_a_replay(
+    app, cluster, kind, start, replay_once, index
+):
+    class Cart(BaseModel):
+        lines: list[Line]
+        _index: Any = PrivateAttr(None)
+
+        @functools.cached_property
+        def cached(self):
+            return Index(self.lines).by_id
+
+        def model_post_init(self, _):
+            by_id = self.cached if index == "cached" else Index(self.lines).by_id
+            indexes = {"dict": by_id, "object": Index(self.lines), "closure": lambda: by_id}
+            self._index = indexes.get(index)
+
+        def ids(self):
+            found = self._index() if index == "closure" else self._index or self.cached
+            return list(getattr(found, "by_id", found))
+
+    @app.job(kind, attempts=1)
+    async def job(run: Run, cart: Cart) -> bool:
+        await replay_once(run)
+        return cart.ids() == [line.id for line in cart.lines]
+
+    submitted = start(kind, {"lines": [{}, {}]})
+    assert app.sync.result(submitted, timeout=20) is True
+    assert bool(warnings_of(cluster, submitted)) == (index != "cached")
 
 
 @pytest.mark.parametrize("version", [None, 1])

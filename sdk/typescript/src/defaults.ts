@@ -1,15 +1,22 @@
 // Records what a schema generates, such as a random or time-based default, so that replays get it too. Spec 9.1.
 import { createHash } from "node:crypto";
-import { types } from "node:util";
+import { isDeepStrictEqual, types } from "node:util";
 import type { Attempt } from "./attempt.js";
 import { handled } from "./context.js";
 import { copyOf, Encoded, parse, stringify, unstorable } from "./json.js";
+import { isInstance } from "./losses.js";
 import { displayPath } from "./path.js";
 import { hasParts, leavesOf, partAt, type Place, subjectAt, textOf, withParts } from "./places.js";
 import { type Schema, validate } from "./schema.js";
 
 /** A generated part of a value, as it is recorded. */
 type Pin = readonly [place: Place, value: unknown, type?: "date"];
+
+interface Differences {
+  generated: Place[];
+  /** The place of an object that may hold a copy of a generated part, where it cannot be replaced. */
+  hidden?: Place | undefined;
+}
 
 const maxRecordBytes = 1000 << 10;
 /** Smaller numbers are no Unix times. */
@@ -18,6 +25,7 @@ const minTimestamp = 1e9;
 /**
  * Returns `decoded`, the schema's output for `stored`, with the generated parts that the job saw first.
  * `path` is that of the call that has the value, or empty for the input.
+ * A transform may have derived one part from another, so it restores either all parts or none.
  */
 export async function withRecordedDefaults(
   attempt: Attempt,
@@ -26,28 +34,31 @@ export async function withRecordedDefaults(
   stored: unknown,
   decoded: unknown,
 ): Promise<unknown> {
-  const generated = await generatedIn(schema, stored, decoded);
+  const { generated, hidden } = await generatedIn(schema, stored, decoded);
   const { pins, nextPath } = recordedFor(attempt, path);
   const known = new Set(pins.map(([place]) => JSON.stringify(place)));
   const news = generated.filter((place) => !known.has(JSON.stringify(place)));
-  const unrecorded = news.length > 0 ? record(attempt, nextPath, news, decoded) : undefined;
-  const parts = pins.map(([place, value, type]) => [place, type ? new Date(value as string) : copyOf(value)] as const);
-  // A deploy may have given a field another type.
-  const fitting = parts.filter(([place, part]) => isSameType(part, partAt(decoded, place)));
+  if (pins.length + news.length === 0) return decoded;
+  const unrecorded = hidden ?? (news.length > 0 ? record(attempt, nextPath, news, decoded) : undefined);
   if (unrecorded) {
     const problem = "is different each time that its schema reads it, and cannot be recorded: compute it in a step";
     const what = path ? `the value of "${displayPath(path)}"` : "the input";
     attempt.accept(what, { kind: "lost", message: subjectAt(unrecorded) + problem });
+    return decoded;
   }
+  const parts = pins.map(([place, value, type]) => [place, type ? new Date(value as string) : copyOf(value)] as const);
+  // A deploy may have given a field another type.
+  const fitting = parts.filter(([place, part]) => isSameType(part, partAt(decoded, place)));
   return withParts(decoded, fitting);
 }
 
 /** Constants are left out. They are common, each record costs a write, and one may be a secret. */
-async function generatedIn(schema: Schema, stored: unknown, decoded: unknown): Promise<Place[]> {
-  if (isUnchanged(stored, decoded)) return [];
+async function generatedIn(schema: Schema, stored: unknown, decoded: unknown): Promise<Differences> {
+  if (isUnchanged(stored, decoded)) return { generated: [] };
   const again = await validate(schema, copyOf(stored)).catch(() => decoded);
   const places: Place[] = [];
   const seen = new Set<object>();
+  let hidden: Place | undefined;
   let given: Set<unknown> | undefined;
   // A transform may only have moved a time to another place.
   function isGiven(time: unknown): boolean {
@@ -55,6 +66,7 @@ async function generatedIn(schema: Schema, stored: unknown, decoded: unknown): P
     return given.has(instantOf(time));
   }
   function visit(place: Place, first: unknown, second: unknown): void {
+    if (mayHideDifference(first, second)) hidden ??= place;
     if (hasParts(first) && hasParts(second) && !isFlatList(first, second)) {
       if (seen.has(first)) return;
       seen.add(first);
@@ -66,7 +78,16 @@ async function generatedIn(schema: Schema, stored: unknown, decoded: unknown): P
     }
   }
   visit([], decoded, again);
-  return places;
+  return { generated: places, hidden };
+}
+
+/** Closures and private fields cannot be inspected, and no place leads to a key or into a collection. */
+function mayHideDifference(first: unknown, second: unknown): boolean {
+  if (first === second) return false;
+  if (typeof first === "function") return true;
+  if (!hasParts(first) || !hasParts(second) || isFlatList(first, second)) return false;
+  if (types.isMap(first) || types.isSet(first) || types.isTypedArray(first)) return !isDeepStrictEqual(first, second);
+  return isInstance(first) || !isDeepStrictEqual(Object.keys(first), Object.keys(second));
 }
 
 function isUnchanged(stored: unknown, decoded: unknown): boolean {
@@ -110,23 +131,22 @@ function recordedFor({ journal }: Attempt, path: string): { pins: Pin[]; nextPat
   }
 }
 
-/** Returns a place that the next replay would see differently, if there is one. */
+/** Records all places, or else returns one that cannot be recorded. */
 function record(attempt: Attempt, path: string, places: Place[], decoded: unknown): Place | undefined {
   const pins: Pin[] = [];
-  let unrecorded: Place | undefined;
   for (const place of places) {
     const part = partAt(decoded, place);
     if (types.isDate(part) && part.toJSON()) pins.push([place, part, "date"]);
     else if (isScalar(part) || isFlatList(part)) pins.push([place, part]);
-    else unrecorded ??= place;
+    else return place;
   }
   const result = new Encoded(stringify(pins));
   if (!attempt.job.traced || Buffer.byteLength(result.text) > maxRecordBytes || unstorable(result)) return places[0];
-  if (pins.length > 0 && attempt.recording && !attempt.checking) {
+  if (attempt.recording && !attempt.checking) {
     const value = parse(result.text);
     attempt.journal.defaults.set(path, value);
     // No step starts before it is stored. The node does not echo the value, which a restart needs.
     void handled(attempt.exchange.record({ path, result }).then((call) => (call.value ??= value)));
   }
-  return unrecorded;
+  return undefined;
 }

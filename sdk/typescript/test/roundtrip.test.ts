@@ -207,6 +207,31 @@ void describe("the round trip of a value", { concurrency: true }, () => {
     });
   }
 
+  const indexes: Record<string, (ids: string[]) => unknown> = {
+    object: (ids) => Object.fromEntries(ids.map((id) => [id, 1])),
+    Map: (ids) => new Map(ids.map((id) => [id, 1])),
+    closure: (ids) => () => ids,
+  };
+  for (const [name, indexOf] of Object.entries(indexes)) {
+    test(`an index of generated IDs fits its value in a replay: ${name}`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const input = z
+        .array(z.object({ id: z.string().default(() => randomUUID()) }))
+        .transform((lines) => ({ lines, index: indexOf(lines.map(({ id }) => id)) }));
+      const read = (index: unknown) => (typeof index === "function" ? (index as () => unknown)() : index);
+      const job = f.app.job(f.kind, { input, attempts: 1 }, async (run, { lines, index }) => {
+        await run.waitFor("replay");
+        assert.deepEqual(read(index), read(indexOf(lines.map(({ id }) => id))));
+      });
+      const { id } = await job.submit([{}, {}]);
+      f.work();
+      await suspended(f.node, id);
+      await f.app.signal(id, "replay");
+      await job.result(id);
+      assert.match((await warningsOf(node(), id)).join(), /^value_changed: .*"index/);
+    });
+  }
+
   test("a handler cannot pass on an input that its schema would convert again", async (t) => {
     const f = new Fixture(t, [node()]);
     const prices = z.array(z.number().transform((euros) => 100 * euros));

@@ -1,6 +1,7 @@
 """Records what decoding generates, as by a default_factory, so that replays get it. Spec 9.1."""
 
 import contextlib
+import functools
 import hashlib
 import itertools
 import re
@@ -18,6 +19,9 @@ from ._values import Message, decode, dumps, encode, plain, shape_for
 _Place = tuple[str | int, ...]
 """The keys that lead to a part of a value."""
 
+_HIDDEN = object()
+"""Stands for an object that cannot be compared, and may hold a copy of a generated part."""
+
 _MAX_RECORD_BYTES = 1000 << 10
 _MIN_TIMESTAMP = 1e9
 _ISO_DATE = re.compile(r"\d{4}-\d\d-\d\d")
@@ -29,20 +33,29 @@ def with_recorded_defaults(
     """Returns `value`, which `data` has decoded to, with the generated parts that it had first.
 
     `path` is that of the call that has the value, or empty for the input. It may fail the attempt.
+    Validators may have derived one part from another, so it restores either all parts or none.
     """
     shape = shape_for(annotation)
     if not shape.has_factories and not shape.has_validators:
         return value
     pins, next_path = _recorded_for(attempt, path)
-    news = {}
+    news: dict[_Place, Any] = {}
+    hidden: list[_Place] = []
     with contextlib.suppress(Exception):  # a validator or an __eq__ may raise anything
         again = decode(data, annotation, hint)
         if shape.has_factories or value != again:
-            generated = _generated_in(value, again, plain(data), shape, (), set())
-            news = {place: part for place, part in generated if place not in pins}
-    if news and (unrecorded := _record(attempt, next_path, news)) is not None:
-        _report(attempt, path, unrecorded)
-    return _restore(value, pins)
+            for place, part in _generated_in(value, again, plain(data), shape, (), set()):
+                if part is _HIDDEN:
+                    hidden.append(place)
+                elif place not in pins:
+                    news[place] = part
+    if not pins and not news:
+        return value
+    unrecorded = hidden[0] if hidden else _record(attempt, next_path, news)
+    if unrecorded is None:
+        return _restore(value, pins)
+    _report(attempt, path, unrecorded)
+    return value
 
 
 def _generated_in(
@@ -56,6 +69,8 @@ def _generated_in(
         # The clock need not have advanced between the two.
         if _differ(first, second) or (data is ABSENT and _is_time(first)):
             yield place, first
+        elif _may_hide_a_difference(first, second):
+            yield place, _HIDDEN
         return
     if is_record(first):  # a validator may have linked its parts back to it
         seen.add(id(first))
@@ -80,6 +95,15 @@ def _differ(first: Any, second: Any) -> bool:
     return not is_equal(first, second)
 
 
+def _may_hide_a_difference(first: Any, second: Any) -> bool:
+    cls: Any = type(first)
+    if first is second or cls.__eq__ is not object.__eq__:
+        return False
+    if callable(first) or hasattr(cls, "__slots__"):
+        return True
+    return getattr(first, "__dict__", None) != getattr(second, "__dict__", None)
+
+
 def _is_time(value: object) -> bool:
     if isinstance(value, str):
         return _ISO_DATE.match(value) is not None
@@ -102,17 +126,23 @@ def _recorded_for(attempt: Attempt, path: str) -> tuple[dict[_Place, Any], str]:
 
 
 def _record(attempt: Attempt, path: str, parts: dict[_Place, Any]) -> _Place | None:
-    """Returns a place that the next replay would see differently, if there is one."""
-    stored = {place: _json_of(part) for place, part in parts.items()}
-    pins = [[list(place), data] for place, data in stored.items() if data is not ABSENT]
+    """Records all parts, or else returns the place of one that cannot be recorded."""
+    if not parts:
+        return None
+    pins = []
+    for place, part in parts.items():
+        data = _json_of(part)
+        if data is ABSENT:
+            return place
+        pins.append([list(place), data])
     if not attempt.traced or len(dumps(pins)) > _MAX_RECORD_BYTES:
         return next(iter(parts))
-    if pins and not attempt.halted and not attempt.transport.checking:
+    if not attempt.halted and not attempt.transport.checking:
         attempt.root.defaults[path] = pins
         attempt.advancer.record(
             {"path": path, "result": pins}
         )  # no step starts before it is stored
-    return next((place for place, data in stored.items() if data is ABSENT), None)
+    return None
 
 
 def _json_of(part: Any) -> Any:
@@ -147,6 +177,9 @@ def _restore(value: Any, pins: dict[_Place, Any]) -> Any:
     private = getattr(value, "__pydantic_private__", None) or {}
     for name in private:
         private[name] = parts.pop(name)
+    for name in list(getattr(value, "__dict__", ())):
+        if isinstance(getattr(type(value), name, None), functools.cached_property):
+            del vars(value)[name]  # a validator has computed it from the parts that are replaced
     return rebuild(value, parts)
 
 
