@@ -479,7 +479,7 @@ type JobCall struct {
 	Payload []byte `protobuf:"bytes,16,opt,name=payload,proto3,oneof" json:"payload,omitempty"`
 	// The idempotency keys of the steps inside this question include its current number.
 	NumbersKeys *bool `protobuf:"varint,17,opt,name=numbers_keys,json=numbersKeys,proto3,oneof" json:"numbers_keys,omitempty"`
-	// Identifies the signal or answer that a wait has taken, for the rows of SQL steps.
+	// Identifies generated defaults, or the signal or answer that a wait has taken, for the rows of SQL steps.
 	Fingerprint   *uint64 `protobuf:"varint,18,opt,name=fingerprint,proto3,oneof" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

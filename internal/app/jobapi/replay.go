@@ -166,6 +166,9 @@ func callOf(ctx context.Context, children childReader, job *registry.ProcessReco
 			call.Value, call.LargeValue = ownValue(job, e)
 			call.Hints = e.Hints
 		}
+		if e.HasDefaults() {
+			call.Fingerprint = new(journal.Fingerprint(e.Path, e.Value))
+		}
 	case journal.KindReceived, journal.KindAnswered, journal.KindJoined:
 		j, err := whole()
 		if err == nil {

@@ -69,7 +69,7 @@ export class SqlStep {
   readonly #db: Database<unknown>;
   readonly #path: string;
   readonly #key: string;
-  readonly #fingerprint: string;
+  #fingerprint = "";
   #lastXid: string | undefined;
   /** No run has committed, and none that has started still can. Only then may the step fail or be interrupted. */
   uncommitted = false;
@@ -79,7 +79,6 @@ export class SqlStep {
     this.#db = db;
     this.#path = path;
     this.#key = attempt.keyOf(path);
-    this.#fingerprint = String(BigInt(attempt.job.fingerprint ?? 0) ^ attempt.journal.fingerprint);
     if (typeof db !== "function" && !isPool(db))
       this.#invalid("needs a Pool of pg, or a function that runs a transaction");
   }
@@ -193,7 +192,10 @@ export class SqlStep {
 
   async #lock(query: Query): Promise<{ result?: Encoded; xid: string; settings: Settings }> {
     type Row = Settings & { existed: string; result: string | null; xid: string };
-    const values = [this.#key, this.#attempt.job.lease.job_id, this.#attempt.journal.keyPath(this.#path)];
+    const { job, journal } = this.#attempt;
+    // When the step was called, the job's generated defaults may not have been stored yet.
+    this.#fingerprint = String(BigInt(job.fingerprint ?? 0) ^ journal.fingerprint);
+    const values = [this.#key, job.lease.job_id, journal.keyPath(this.#path)];
     const [row] = await select<Row>(query, beginStep, values).catch((error: unknown) =>
       hasState(error, committedWithoutResult) ? this.#leftTransaction() : explainMissingSchema(error),
     );
@@ -218,8 +220,8 @@ export class SqlStep {
     this.#attempt.fail(
       "step_changed",
       `SQL step "${displayPath(this.#path)}" was committed before the cluster was restored, when the job had another ` +
-        `input, signal or answer: in the row of holdfast_steps with the key ${this.#key}, set cluster_id to NULL to ` +
-        "accept its result, or delete the row to run the step again",
+        `input, signal, answer or generated default: in the row of holdfast_steps with the key ${this.#key}, ` +
+        "set cluster_id to NULL to accept its result, or delete the row to run the step again",
     );
   }
 

@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { test, type TestContext } from "node:test";
 import { type Database, type JobOptions, PermanentError, type Run, type StepOptions } from "holdfast-sdk";
@@ -303,8 +304,9 @@ test("SQL step: after a restore, it does not return the result of a lost message
     SELECT $1, $2, path, result, cluster_id || $3, fingerprint FROM holdfast_steps WHERE job_id = $4
     ON CONFLICT DO NOTHING`;
   const lost = { id: "", suffix: "" };
+  const generate = (message: string) => (message === "generate" ? randomUUID() : message);
   const job = f.app.job(f.kind, { version: 1, attempts: 1 }, async (run) => {
-    const message = await run.waitFor("message");
+    const message = await run.waitFor("message", { schema: z.string().transform(generate) });
     const db: Database<Tx> = (body) =>
       inTransaction(pool, (tx) =>
         body(tx, async (text, values) => {
@@ -328,6 +330,9 @@ test("SQL step: after a restore, it does not return the result of a lost message
   assert.equal((await send("a")).result, "a");
   assert.equal((await send("b")).error?.code, "step_changed");
   assert.equal((await send("a", "another input")).error?.code, "step_changed");
+  lost.id = "";
+  lost.id = (await send("generate")).id;
+  assert.equal((await send("generate")).error?.code, "step_changed");
 });
 
 test("SQL step: inside a question, its key has the number unless 0.3.0 could ask that", async (t) => {

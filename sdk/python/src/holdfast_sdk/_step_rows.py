@@ -89,7 +89,7 @@ class StepRow:
         self._key, self._key_path = attempt.idempotency_key(path), attempt.journal.key_path(path)
         job = attempt.lease.job
         self._cluster_id: str = job.get("cluster_id", "")
-        self._fingerprint = str(job.get("fingerprint", 0) ^ attempt.journal.fingerprint)
+        self._fingerprint = ""
 
     def wrap(
         self, function: Callable[..., object], shape: Shape, encode: Callable[[object], Message]
@@ -184,6 +184,9 @@ class StepRow:
 
     def _lock(self, transaction: Transaction) -> _Lock:
         """Locks the row until the transaction ends, and returns the result that it has."""
+        # When the step was called, the job's generated defaults may not have been stored yet.
+        of_input = self._attempt.lease.job.get("fingerprint", 0)
+        self._fingerprint = str(of_input ^ self._attempt.journal.fingerprint)
         row = {"key": self._key, "job_id": self._attempt.lease.job_id, "path": self._key_path}
         settings = None
         if not transaction.is_sqlite:
@@ -214,8 +217,9 @@ class StepRow:
         if restored and fingerprint != self._fingerprint:
             raise _LostHistoryError(
                 "it was committed before the cluster was restored, when the job had another input,"
-                f" signal or answer: in the row of holdfast_steps with the key {self._key}, set"
-                " cluster_id to NULL to accept its result, or delete the row to run the step again"
+                " signal, answer or generated default: in the row of holdfast_steps with the key"
+                f" {self._key}, set cluster_id to NULL to accept its result, or delete the row to"
+                " run the step again"
             )
 
     def _confirm_lease(self, where: Position) -> bool:
