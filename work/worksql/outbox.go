@@ -114,7 +114,7 @@ func checkText(field, text string) error {
 // explain says what to do about a missing table.
 func explain(err error) error {
 	if lacksTables(err) {
-		return fmt.Errorf("%w: start `holdfast outbox run`, which creates the tables, or apply `holdfast outbox schema`", err)
+		return fmt.Errorf("%w: start `holdfast outbox run`, which creates the tables, or apply `holdfast outbox schema`, or in PostgreSQL add their schema to search_path", err)
 	}
 	return err
 }

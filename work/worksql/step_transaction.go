@@ -101,7 +101,7 @@ func (d *stepDatabase[Tx]) Find(ctx context.Context, row registry.StoredStep) (*
 	return stored, err
 }
 
-var errNoStepTable = errors.New("the database has no tables for SQL steps: start `holdfast outbox run`, or apply `holdfast outbox schema`")
+var errNoStepTable = errors.New("the database has no tables for SQL steps: start `holdfast outbox run`, or apply `holdfast outbox schema`, or in PostgreSQL add their schema to search_path")
 
 // settings give access to the table on PostgreSQL. A multi-tenant function changes them.
 type settings struct{ role, searchPath string }

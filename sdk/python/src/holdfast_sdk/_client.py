@@ -226,7 +226,8 @@ class Client:
         """Yields the jobs that match, by default the unfinished ones, each with its `view`.
 
         It fetches pages as needed. They are not one snapshot, but without an `order`, a job that
-        matches throughout appears exactly once.
+        matches throughout appears exactly once. Their `input` and `progress` are None and their
+        `questions` empty, because only `get` fetches those.
         """
         return self._jobs(wanted).stream()
 

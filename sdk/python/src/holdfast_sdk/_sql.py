@@ -26,7 +26,7 @@ class NoTablesError(RuntimeError):
     def __init__(self) -> None:
         super().__init__(
             "the database lacks Holdfast's tables: start `holdfast outbox run`, or apply the DDL"
-            " from `holdfast outbox schema`"
+            " from `holdfast outbox schema`, or in PostgreSQL add their schema to search_path"
         )
 
 
