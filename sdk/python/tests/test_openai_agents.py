@@ -15,7 +15,7 @@ from agents import Agent, GuardrailFunctionOutput, ModelResponse, RunConfig, Usa
 from agents.testing import assistant_message, function_call
 from openai import AsyncOpenAI
 from pydantic import BaseModel
-from support import eventually, history
+from support import eventually, history, warnings_of
 
 from holdfast_sdk import Backoff, Holdfast, JobFailedError, PermanentError, StepError
 from holdfast_sdk.openai_agents import HoldfastRunner
@@ -437,3 +437,73 @@ def test_what_cannot_be_durable_is_rejected_before_it_runs(twice, effects):
 
     twice(converse)
     assert effects == []
+
+
+class ParallelModel(Model):
+    """Calls all its tools in one response."""
+
+    async def get_response(self, system_instructions, input, *args, **options):
+        if len(input) > 1:
+            return await super().get_response(system_instructions, input)
+        calls = [function_call(name, "{}", call_id=name) for name in self.tools]
+        return ModelResponse(calls, Usage(requests=1, input_tokens=7, output_tokens=3), None)
+
+
+def test_a_replay_has_the_usage_that_parallel_tools_add(twice):
+    async def delegate(context: agents.RunContextWrapper) -> str:
+        result = await runner.run(Agent("inner", model=Model()), "Hello")
+        context.usage.add(result.context_wrapper.usage)
+        return "done"
+
+    tools = [function_tool(delegate, name_override=name) for name in "bc"]
+    agent = Agent("a", model=ParallelModel("b", "c"), tools=tools)
+
+    async def usage(run):
+        return (await runner.run(agent, "Hello")).context_wrapper.usage
+
+    assert twice(usage) == asyncio.run(usage(None))
+
+
+def test_a_failed_tool_leaves_no_parallel_call_behind(cluster, app, kind, start, monkeypatch):
+    drain = "agents.run_internal.tool_execution._FUNCTION_TOOL_CANCELLED_DRAIN_SECONDS"
+    monkeypatch.setattr(drain, 0)  # any tool is then too slow for the framework
+    began = threading.Event()
+
+    @function_tool
+    def mail(context: agents.RunContextWrapper) -> str:
+        frame = context.context._where.frame
+        began.set()
+        eventually(lambda: frame.interrupted)
+        return "mailed"
+
+    @function_tool
+    async def fail() -> str:
+        await asyncio.to_thread(began.wait)
+        raise PermanentError("no")
+
+    tools = [mail, fail, noting([], "pay", needs_approval=True)]
+    agent = Agent("a", model=ParallelModel("pay", "mail", "fail"), tools=tools)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        with pytest.raises(StepError):
+            await output_of(agent, context=run)
+        return run._where.frame.calls
+
+    started = start(job)
+    assert app.sync.result(started, timeout=20) == 0
+    assert "mailed" in str(history(cluster.addrs[0], started.id))
+
+
+@pytest.mark.parametrize("callback", [None, lambda _: None], ids=["plain", "callback"])
+def test_a_replay_warns_of_on_handoff(cluster, app, kind, start, replay_once, callback):
+    target = agents.handoff(Agent("b", model=Model()), on_handoff=callback)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        await output_of(Agent("a", model=Model("transfer_to_b"), handoffs=[target]))
+        await replay_once(run)
+
+    started = start(job)
+    app.sync.result(started, timeout=20)
+    assert ("on_handoff" in str(warnings_of(cluster, started))) == bool(callback)

@@ -7,7 +7,8 @@ import pytest
 
 pytest.importorskip("pydantic_ai")
 
-from pydantic_ai import Agent, FunctionToolset, RunContext
+from pydantic import BaseModel, Field
+from pydantic_ai import Agent, BinaryContent, FunctionToolset, ModelRetry, RunContext, ToolReturn
 from pydantic_ai.durable_exec.conformance import DurableEngineSuite, EngineRun
 from pydantic_ai.exceptions import (
     ModelAuthenticationError,
@@ -16,6 +17,7 @@ from pydantic_ai.exceptions import (
     ModelNotFoundError,
     ModelQuotaExceededError,
     ModelRateLimitError,
+    UnexpectedModelBehavior,
 )
 from pydantic_ai.messages import ModelResponse, TextPart, ToolCallPart
 from pydantic_ai.models.fallback import FallbackModel
@@ -24,7 +26,7 @@ from pydantic_ai.models.test import TestModel as FakeModel
 from pydantic_ai.toolsets import DynamicToolset
 from support import cli, eventually, forever, history, running, text_of, warnings_of
 
-from holdfast_sdk import Backoff, JobFailedError, PermanentError, Snooze
+from holdfast_sdk import Backoff, JobFailedError, PermanentError, Snooze, StepError
 from holdfast_sdk.pydantic_ai import HoldfastDurability
 
 
@@ -391,3 +393,107 @@ def test_exhausted_output_retries_fail_a_strict_job_without_a_retry(app, kind, r
 
     with pytest.raises(JobFailedError, match="output retries"):
         result(job)
+
+
+@pytest.mark.parametrize("durable", [True, False])
+def test_a_replay_has_the_usage_of_parallel_delegates(app, kind, result, replay_once, durable):
+    def delegate_to(name):
+        capabilities = [HoldfastDurability()] if durable else []
+        inner = Agent(FakeModel(), name=name, capabilities=capabilities)
+
+        async def delegate(context: RunContext) -> str:
+            output = (await inner.run("Hello", usage=context.usage)).output
+            if failures:
+                raise failures.pop()
+            return output
+
+        delegate.__name__ = name
+        return delegate
+
+    failures, seen = [], []
+    durability = HoldfastDurability(tool_steps={"backoff": Backoff(0.001)})
+    tools = [delegate_to("b"), delegate_to("c")]
+    agent = Agent(FakeModel(), name="a", capabilities=[durability], tools=tools)
+    expected = asyncio.run(agent.run("Hello")).usage
+    failures.append(OSError("a retry must not count twice"))
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        seen.append((await agent.run("Hello")).usage)
+        await replay_once(run)
+
+    result(job)
+    assert expected.requests == 4
+    assert seen == [expected, expected]
+
+
+@pytest.mark.parametrize("error", [PermanentError("no"), ModelRetry("no")], ids=["step", "retries"])
+def test_the_failure_of_a_parallel_tool_waits_for_a_sync_tool(
+    cluster, app, kind, start, replay_once, effects, error
+):
+    began = threading.Event()
+
+    def mail(context: RunContext) -> str:
+        frame = context.deps._where.frame
+        began.set()
+        eventually(lambda: frame.interrupted)
+        effects.append("mail")
+        return "mailed"
+
+    async def fail() -> None:
+        await asyncio.to_thread(began.wait)
+        raise error
+
+    durability = HoldfastDurability()
+    agent = Agent(FakeModel(), name="a", capabilities=[durability], tools=[mail, fail], retries=0)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        with pytest.raises((StepError, UnexpectedModelBehavior)):
+            await agent.run("Hello", deps=run)
+        await replay_once(run)
+
+    started = start(job)
+    app.sync.result(started, timeout=20)
+    assert "mailed" in str(history(cluster.addrs[0], started.id))
+    assert effects == ["mail"]
+
+
+def test_the_model_gets_the_same_result_as_outside_of_a_job(app, kind, result):
+    class Row(BaseModel):
+        user_id: int = Field(alias="userId")
+
+    agent = Agent(FakeModel(), name="a", capabilities=[HoldfastDurability()])
+
+    @agent.tool_plain
+    async def plain():
+        return [Row(userId=1), {"data": b"hello"}, BinaryContent(b"\xff", media_type="image/png")]
+
+    @agent.tool_plain
+    async def wrapped():
+        return ToolReturn(Row(userId=2))
+
+    async def sent(run, _):
+        parts = (await agent.run("Hello")).all_messages()[2].parts
+        return [[part.model_response_str(), len(part.files)] for part in parts]
+
+    assert result(app.job(kind, version=1)(sent)) == asyncio.run(sent(None, None))
+
+
+@pytest.mark.parametrize("has_step", [False, True])
+def test_a_replay_warns_of_an_output_function_without_steps(
+    cluster, app, kind, start, replay_once, has_step
+):
+    async def book(context: RunContext, seat: str) -> str:
+        return await context.deps.step("book", lambda: seat) if has_step else seat
+
+    agent = Agent(FakeModel(), name="a", capabilities=[HoldfastDurability()], output_type=book)
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        await agent.run("Hello", deps=run)
+        await replay_once(run)
+
+    started = start(job)
+    app.sync.result(started, timeout=20)
+    assert ("output function" in str(warnings_of(cluster, started))) != has_step

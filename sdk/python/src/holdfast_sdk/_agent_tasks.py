@@ -1,7 +1,10 @@
 """Runs the step of an agent on the agent's event loop, and lets its threads finish."""
 
 import asyncio
+import sys
+import weakref
 from collections.abc import Awaitable, Callable, Coroutine
+from contextvars import ContextVar
 from typing import Any, TypeVar
 
 from ._attempt import attempt_of
@@ -16,6 +19,16 @@ _EXECUTOR_CALL = "pydantic_ai._utils.run_in_executor"
 _ANYIO_CALL = "anyio._backends._asyncio.run_sync_in_worker_thread"
 # The same for the OpenAI Agents SDK.
 _OPENAI_CALLS = ["agents.tool._on_invoke_tool_impl", "asyncio.threads.to_thread"]
+
+_run_task: ContextVar["weakref.ref[asyncio.Task[Any]] | None"] = ContextVar(
+    "holdfast_run_task", default=None
+)
+
+
+def note_run_task() -> None:
+    """Precedes the run of an agent, in the task that a timeout around it would cancel."""
+    task = asyncio.current_task()
+    _run_task.set(weakref.ref(task) if task else None)
 
 
 async def run_on(
@@ -60,7 +73,7 @@ async def run_on(
 
 
 async def sparing_threads(frame: Frame, body: Callable[[], Awaitable[T]]) -> T:
-    """Runs the body of a step. If the job has to stop, that waits while a `def` tool is running.
+    """Runs the body of a step. Its cancellation waits while a `def` tool is running.
 
     Canceling the task leaves the thread behind, with an effect that is never recorded. A timeout
     still does so: with the tool's result, the agent would carry on past its deadline. But if
@@ -69,24 +82,39 @@ async def sparing_threads(frame: Frame, body: Callable[[], Awaitable[T]]) -> T:
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
     attempt, over = attempt_of(frame), False
+    latest_failure, run_task = attempt.journal.latest_failure, _run_task.get()
 
-    def cancel() -> None:
+    def follows_failure() -> bool:
+        """Tells the framework's reaction to an error, as in a parallel tool, from a timeout."""
+        if not (frame.joined and frame.joined.cancelled()):  # it is the step's own timeout
+            return False
+        if attempt.journal.latest_failure != latest_failure:
+            return True
+        # An error outside of steps, like that of a hook, leaves no record.
+        if sys.version_info >= (3, 11) and run_task and (running := run_task()):
+            return not running.cancelling() and not running.done()
+        return False
+
+    def cancel(after_failure: bool) -> None:
         if over:
             return
-        stopping = attempt.interrupter(Position(attempt.root))
+        stopping = after_failure or attempt.interrupter(Position(attempt.root))
         has_permit = frame.meter is not None and frame.meter.granted
         if (stopping or has_permit) and (thread := _awaited_thread(task)):
             frame.told |= not stopping
-            thread.add_done_callback(lambda _: cancel())  # it runs after the task's next turn
+            # The callback runs after the task's next turn.
+            thread.add_done_callback(lambda _: cancel(after_failure))
         else:
             frame.told = True
             task.cancel()
 
     def cancel_from_worker() -> None:
-        if not over:
-            loop.call_soon_threadsafe(cancel)
+        if loop is attempt.loop:
+            cancel(follows_failure())
+        elif not over:
+            loop.call_soon_threadsafe(cancel, follows_failure())
 
-    frame.canceler = cancel if loop is attempt.loop else cancel_from_worker
+    frame.canceler = cancel_from_worker
     try:
         if frame.interrupted:
             raise asyncio.CancelledError

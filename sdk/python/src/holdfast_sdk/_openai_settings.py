@@ -1,7 +1,8 @@
 """What the parts of the integration with the OpenAI Agents SDK share."""
 
+import asyncio
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
 from pydantic_core import to_jsonable_python
@@ -21,6 +22,8 @@ class Settings:
     tool_steps: StepOptions
     stream: str | None
     approval_timeout: Duration | None
+    tool_tasks: set[asyncio.Task[Any]] = field(default_factory=set, init=False)
+    """The tasks of the tool calls in flight. Each run has a copy of the settings."""
 
 
 def reject(what: str, advice: str) -> NoReturn:

@@ -1,5 +1,6 @@
 """Makes each call of a function tool of the OpenAI Agents SDK a step, after its approval."""
 
+import asyncio
 import copy
 import json
 from typing import Any
@@ -15,6 +16,7 @@ from agents.tool import (
 )
 from agents.tool_context import ToolContext
 from agents.util._approvals import evaluate_function_tool_approval
+from pydantic import TypeAdapter
 
 from ._agent_records import APPROVE, names_in, path_in, with_tool_call
 from ._agent_steps import (
@@ -34,6 +36,7 @@ from ._prompts import MAX_TITLE_BYTES
 from ._values import Message
 
 _DENIED = "The tool call was denied."
+_USAGE = TypeAdapter(agents.Usage)
 
 # The provider runs these within a model request.
 _HOSTED = (
@@ -98,6 +101,9 @@ class _Calls:
 
     async def call(self, context: ToolContext[Any], arguments: str) -> Any:
         where, agent = current_position(), self._settings.name
+        if task := asyncio.current_task():
+            self._settings.tool_tasks.add(task)
+            task.add_done_callback(self._settings.tool_tasks.discard)
         names, call_id = names_in(where), context.tool_call_id
         # Every call takes both names, so their numbers do not depend on which calls need approval.
         question = names.take(with_tool_call(agent + APPROVE, call_id))
@@ -107,15 +113,27 @@ class _Calls:
             if denial is not None:
                 return self._error_output(denial)
 
+        shared = context.usage
+
         async def function(_: object) -> Any:
             frame = current_position().frame
-            return await sparing_threads(frame, lambda: self._invoke(context, arguments))
+            # Parallel calls share the run's usage, so the step could not tell what it has added.
+            context.usage = own = copy.deepcopy(shared)
+            before = _USAGE.dump_python(own, mode="json")
+            try:
+                record = await sparing_threads(frame, lambda: self._invoke(context, arguments))
+            finally:
+                context.usage = shared
+            after = _USAGE.dump_python(own, mode="json")
+            return record if after == before else {**record, "usage": _added(before, after)}
 
         options = self._settings.tool_steps.copy()
         options.setdefault("title", self._tool.name)
         # The function does not need the arguments, but the step may record them.
         record = await agent_step(where, step, function, (_parse(arguments),), options, {})
         self._verdicts[context] = record["verdicts"]
+        if "usage" in record:
+            shared.add(_USAGE.validate_python(record["usage"]))
         return record["output"]
 
     async def _needs_approval(
@@ -215,6 +233,18 @@ async def _verdict_of(
         if decides_retry(error):
             raise
         raise PermanentError(type(error).__name__, text_of(error)) from error
+
+
+def _added(before: Any, after: Any) -> Any:
+    """Subtracts the JSON of a usage from a later one."""
+    match before, after:
+        case dict(), dict():
+            return {name: _added(before.get(name), value) for name, value in after.items()}
+        case list(), list():
+            return after[len(before) :]
+        case int(), int():
+            return after - before
+    return after
 
 
 def _parse(arguments: str) -> object:

@@ -7,6 +7,7 @@ import asyncio
 import copy
 import dataclasses
 import inspect
+from contextlib import nullcontext
 from typing import Any, TypeVar
 
 import agents
@@ -15,7 +16,8 @@ from agents.run_config import RunOptions
 from typing_extensions import Unpack
 
 from ._agent_records import names_in, with_tool_call
-from ._agent_steps import agent_step, check_settings
+from ._agent_steps import agent_step, check_settings, warning_of_repeats
+from ._agent_tasks import note_run_task
 from ._errors import PermanentError, StepError
 from ._frames import Position, position
 from ._openai_model import DurableModel, DurableProvider
@@ -88,7 +90,7 @@ class HoldfastRunner:
         copies = _Copies(settings, input)
         options["run_config"] = copies.config(config)
         try:
-            return await agents.Runner.run(copies.agent(agent), input, **options)
+            return await _run(copies.agent(agent), input, options, settings)
         except agents.AgentsException as error:
             if isinstance(cause := error.__cause__, StepError | PermanentError):
                 raise cause from None  # the runner has wrapped the failure of a tool
@@ -99,6 +101,22 @@ class HoldfastRunner:
         finally:
             if not isinstance(given, RunConfig) and "model_provider" not in (given or {}):
                 await config.model_provider.aclose()
+
+
+async def _run(
+    agent: Agent[_Context],
+    input: str | list[TResponseInputItem],
+    options: RunOptions[_Context],
+    settings: Settings,
+) -> RunResult:
+    note_run_task()
+    try:
+        return await agents.Runner.run(agent, input, **options)
+    except Exception:
+        # The framework cancels the other calls, but leaves a slow one behind, like a `def` tool.
+        if settings.tool_tasks:
+            await asyncio.wait(settings.tool_tasks)
+        raise
 
 
 def _check_run(where: Position, input: object, options: RunOptions[Any], config: RunConfig) -> None:
@@ -168,7 +186,9 @@ class _Copies:
             return self.agent(target)
 
         async def invoke(context: agents.RunContextWrapper[Any], arguments: str) -> Agent[Any]:
-            return self.agent(await target.on_invoke_handoff(context, arguments))
+            callback = f"the on_handoff of {target.tool_name!r}"
+            with warning_of_repeats(callback) if _has_callback(target) else nullcontext():
+                return self.agent(await target.on_invoke_handoff(context, arguments))
 
         durable = copy.copy(target)
         durable.on_invoke_handoff = invoke
@@ -176,6 +196,14 @@ class _Copies:
 
     def _guardrails(self, guardrails: list[Any] | None) -> list[Any]:
         return [_durable_guardrail(each, self._settings.name) for each in guardrails or ()]
+
+
+def _has_callback(target: Handoff[Any, Any]) -> bool:
+    """`agents.handoff` keeps `on_handoff` only in a closure. Any other function is the user's."""
+    match getattr(target.on_invoke_handoff, "args", None):
+        case [function] if inspect.isfunction(function):
+            return inspect.getclosurevars(function).nonlocals.get("on_handoff", True) is not None
+    return True
 
 
 def _durable_guardrail(guardrail: Any, agent_name: str) -> Any:

@@ -6,6 +6,7 @@ It needs the extra `pydantic-ai`, and Python 3.11 or later.
 import asyncio
 import copy
 import dataclasses
+import functools
 import inspect
 import json
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
@@ -18,10 +19,10 @@ from pydantic_ai.capabilities import (
     AbstractCapability,
     CombinedCapability,
     ModelFallback,
+    WrapOutputProcessHandler,
     WrapRunHandler,
 )
 from pydantic_ai.durable_exec import (
-    JSON_CODEC,
     BaseDurabilityCapability,
     CapabilityOperationId,
     DurabilityEngineSpec,
@@ -62,6 +63,7 @@ from pydantic_ai.messages import (
     TextPartDelta,
 )
 from pydantic_ai.models import Model, ModelRequestParameters
+from pydantic_ai.output import OutputContext
 from pydantic_ai.tools import AgentDepsT
 from pydantic_ai.toolsets import AbstractToolset
 
@@ -77,6 +79,7 @@ from ._agent_replay import (
     tools_called_in,
 )
 from ._agent_responses import CheckedModel, check_response, has_version_or_budget
+from ._agent_results import ResultCodec, ToolUsage, with_own_usage
 from ._agent_steps import (
     DEFAULT_PAUSE_SECONDS,
     LONGEST_RETRY_AFTER_SECONDS,
@@ -86,8 +89,9 @@ from ._agent_steps import (
     needs_estimate,
     report_usage,
     storable,
+    warning_of_repeats,
 )
-from ._agent_tasks import run_on, sparing_threads
+from ._agent_tasks import note_run_task, run_on, sparing_threads
 from ._agent_usage import MONEY, cost_in, estimate_of, usage_in
 from ._attempt import attempt_of
 from ._errors import PauseKey, PermanentError, RetryableError, StepError
@@ -120,7 +124,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         engine_name="Holdfast",
         durable_unit_noun="step",
         durable_container_noun="job",
-        codec=JSON_CODEC,
+        codec=ResultCodec(),
         serialization_failure=lambda error: PermanentError("output_refused", str(error)),
     )
 
@@ -169,6 +173,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
     ) -> AbstractToolset[AgentDepsT] | None:
         durable, where = super().get_wrapper_toolset(toolset), position.get()
         if where:
+            note_run_task()  # unlike `wrap_run`, this hook runs in the caller's task
             self._check_added(where, toolset)
         if where is None or not has_approvals(where):
             return durable
@@ -203,6 +208,9 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         async with super()._durable_model_scope(*args, **options) as (model, context):
             yield CheckedModel(model) if options.get("serving") else model, context
 
+    def _durable_run_context(self, ctx: RunContext[AgentDepsT]) -> RunContext[AgentDepsT]:
+        return super()._durable_run_context(with_own_usage(ctx))
+
     @property
     def in_durable_context(self) -> bool:
         return position.get() is not None
@@ -236,6 +244,19 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
             loop = where.frame.attempt.loop
             await run_on(loop, lambda: approvals.check_unanswered(where, requests))
         return result
+
+    async def wrap_output_process(
+        self,
+        ctx: RunContext[AgentDepsT],
+        *,
+        output_context: OutputContext,
+        output: Any,
+        handler: WrapOutputProcessHandler,
+    ) -> Any:
+        if not output_context.has_function or ctx.partial_output:
+            return await handler(output)
+        with warning_of_repeats(f"the output function of the agent {self.name!r}"):
+            return await handler(output)
 
     def get_durable_operation_backend(self) -> JournalCallableOperationBackend[StepOptions]:
         backend = _Backend(
@@ -298,6 +319,10 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
 
         is_request = isinstance(operation_id, ModelRequestId)
         context = _find(RunContext, cache_key)
+        usage = None
+        if isinstance(operation_id, ToolsetCallToolId | ToolsetValidateToolArgumentsId):
+            usage = ToolUsage(context.usage)
+            body = functools.partial(usage.measure, body)
 
         async def function(*_: object) -> Any:
             return await run_on(agent_loop, lambda: _run_body(body, is_request, context))
@@ -327,12 +352,15 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
             return result if operation_id.streaming else response_in(result)
 
         try:
-            return await run_on(where.frame.attempt.loop, record)
+            result = await run_on(where.frame.attempt.loop, record)
         except StepError as failure:
             # Hooks and ModelFallback expect the model's error, in a replay too.
             if model_error := _rebuild(failure):
                 raise model_error from failure
             raise
+        if usage:
+            usage.add_recorded(result)
+        return result
 
 
 def _find(wanted: type, cache_key: tuple[object, ...]) -> Any:
