@@ -178,3 +178,56 @@ func TestCancellation_IgnoredByAStepDoesNotCompleteTheJob(t *testing.T) {
 		s.isCanceled()
 	}, work.CleanupTimeout(time.Hour))
 }
+
+func TestCleanup_SurvivesOrShowsAnError(t *testing.T) {
+	outage := errors.New("tenant is unavailable")
+	for name, c := range map[string]struct {
+		// early and late run outside of steps, before the first one and in the cleanup.
+		early, late      func(context.Context, script) error
+		effects, warning string
+	}{
+		"no error":        {effects: "book release"},
+		"early error":     {early: func(context.Context, script) error { return outage }, effects: "book release"},
+		"early snooze":    {early: func(context.Context, script) error { return work.Snooze(time.Second) }, effects: "book release"},
+		"early panic":     {early: func(context.Context, script) error { panic(outage) }, effects: "book release"},
+		"late panic":      {late: func(context.Context, script) error { panic(outage) }, effects: "book release"},
+		"permanent error": {early: func(context.Context, script) error { return work.Fail("gone", nil) }, effects: "book", warning: "incomplete: gone"},
+		"late error":      {late: func(context.Context, script) error { return outage }, effects: "book", warning: outage.Error()},
+		"reused name":     {late: func(ctx context.Context, s script) error { return s.listen(ctx, "paid") }, effects: "book", warning: "invalid_step"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			playBoth(t, func(ctx context.Context, s script) (any, error) {
+				if c.early != nil && s.deployed.Load() {
+					return nil, c.early(ctx, s)
+				}
+				if err := s.do(ctx, "book", nil); err != nil {
+					return nil, err
+				}
+				err := s.listen(ctx, "paid")
+				if _, canceled := s.run.CancelRequested(); !canceled {
+					return nil, err
+				}
+				ctx = context.WithoutCancel(ctx)
+				if c.late != nil && s.deployed.Load() {
+					return nil, errors.Join(err, c.late(ctx, s))
+				}
+				return nil, errors.Join(err, s.do(ctx, "release", nil))
+			}, func(s *scenario) {
+				s.suspends()
+				time.Sleep(time.Minute) // until the suspension is no longer provisional
+				s.deployed.Store(true)
+				s.cancel()
+				time.Sleep(3 * time.Second)
+				s.deployed.Store(false)
+				s.isCanceled()
+				s.did(c.effects)
+				if c.warning != "" {
+					s.warns(c.warning)
+					s.logs("cleanup_failed", 1)
+				} else if warnings := s.record().Runs.Warnings; len(warnings) > 0 {
+					s.Errorf("the job has the warnings %q", warnings)
+				}
+			}, work.CleanupTimeout(time.Hour))
+		})
+	}
+}

@@ -102,9 +102,9 @@ func callStack(function any) string {
 	return text.String()
 }
 
-// recordTraceback tries once, since the failure matters more. The attempt is over, so its copy of the journal
+// recordLastNote tries once, since the failure matters more. The attempt is over, so its copy of the journal
 // does not need the note.
-func (r *Run) recordTraceback(note *journal.Entry) {
+func (r *Run) recordLastNote(note *journal.Entry) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.lease.Context()), min(releaseTimeout, r.lease.TrustLeft()/2))
 	defer cancel()
 	request, err := note.Request()
@@ -112,6 +112,6 @@ func (r *Run) recordTraceback(note *journal.Entry) {
 		_, err = r.lease.Append(ctx, request)
 	}
 	if err != nil {
-		r.worker.logger.Debug("failed to record traceback", "job", r.process.ID, "error", err)
+		r.worker.logger.Debug("failed to record note", "job", r.process.ID, "note", note.Kind, "error", err)
 	}
 }

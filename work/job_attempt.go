@@ -76,6 +76,7 @@ type Run struct {
 	provisional *provisional
 	// aborted is set if the attempt ended for a reason that was not the handler's, such as a failed write.
 	aborted bool
+	cleanup cleanupEnd
 	// unstorable is the error of a step whose result can never be stored.
 	unstorable error
 	// hangTimer is set once the attempt is over for the cluster.

@@ -44,6 +44,7 @@ func endWith(end jobs.End, err error) result {
 // resultOf returns the result of an attempt whose handler has returned err, or whose job is suspended.
 func (r *Run) resultOf(err error) result {
 	if end, ok := r.interruptedResult(err); ok {
+		r.warnOfFailedCleanup(end.Output)
 		return end
 	}
 	if lost := r.lease.Err(); lost != nil {
@@ -51,12 +52,13 @@ func (r *Run) resultOf(err error) result {
 	}
 	failure := failureOf(err)
 	failure.Final = failure.Final && !failure.Snooze // an error that wraps both postpones the job
+	failure.Snooze = r.stopRequests().Snoozes(failure)
 	r.worker.addTraceback(failure, err, nil)
 	r.journal.mu.Lock()
 	end := jobs.AfterFailure(&r.process, cmp.Or(r.journal.entries, journal.New()), failure)
 	r.journal.mu.Unlock()
 	if note := end.TracebackNote(&r.process, failure); note != nil {
-		r.recordTraceback(note)
+		r.recordLastNote(note)
 	}
 	return endWith(end, err)
 }
@@ -65,7 +67,8 @@ func (r *Run) resultOf(err error) result {
 func (r *Run) interruptedResult(err error) (result, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	cleanupUnfinished := r.parking != nil || r.yielded.Load() || r.draining || r.lease.Err() != nil || r.aborted && !errors.Is(err, errFinal)
+	retries := r.cleanup.retries || r.aborted && !errors.Is(err, errFinal)
+	cleanupUnfinished := retries || r.parking != nil || r.yielded.Load() || r.draining || r.lease.Err() != nil
 	output := r.requested.Output(&r.process, cleanupUnfinished, nowMs())
 	switch {
 	case r.ended:

@@ -258,7 +258,8 @@ func (c *call) checkComplete(s *stepRun, final bool) error {
 		return nil
 	}
 	required := missing.Strict && !missing.Skippable && c.strict()
-	if required && c.run.stopRequested() && s.parent == nil {
+	retried := !final && c.run.cleansUp() && !jobs.AtMostOnce(&c.run.process)
+	if required && c.run.stopRequested() && s.parent == nil && !retried {
 		c.endPrelude()
 		return c.restartIn(c.mode) // the handler has yet to clean up
 	}

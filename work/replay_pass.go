@@ -169,6 +169,7 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	if p.stop == nil && p.replay != nil {
 		p.checkReturn(ctx, err)
 	}
+	p.noteCleanupEnd(err)
 	p.unwindForRestart()
 	p.returned = true
 	p.releaseLines()
@@ -233,8 +234,7 @@ func (p *pass) unlinkLease() {
 // interruptions that the result depends on.
 func (p *pass) checkReturn(ctx context.Context, err error) {
 	c := &call{pass: p, step: &p.root, named: true}
-	final := err == nil || errors.Is(err, errFinal) || len(p.replay.Causes(stepErrorPaths(err))) > 0
-	if c.checkComplete(&p.root, final) != nil {
+	if c.checkComplete(&p.root, p.isFinal(err)) != nil {
 		return
 	}
 	if err != nil {
@@ -257,6 +257,11 @@ func (p *pass) checkReturn(ctx context.Context, err error) {
 		p.warnOfFailedStep()
 		_ = c.recordInterruptions(ctx, &p.root, proceeding) // likewise
 	}
+}
+
+// isFinal reports whether what the handler has returned rules out a retry.
+func (p *pass) isFinal(err error) bool {
+	return err == nil || errors.Is(err, errFinal) || p.replay != nil && len(p.replay.Causes(stepErrorPaths(err))) > 0
 }
 
 // warnOnce logs a problem of the handler's code once per worker and job kind.

@@ -102,6 +102,7 @@ func (a *attempt) fail(ctx context.Context, failure *jobs.Failure, cleanedUp boo
 	if output := a.stoppedOutput(!cleanedUp || mismatch && !failure.Final); output != nil {
 		return a.complete(ctx, output)
 	}
+	failure.Snooze = a.stop().Snoozes(failure)
 	end, err := a.endAfter(ctx, failure)
 	if err != nil {
 		return err

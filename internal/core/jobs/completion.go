@@ -59,6 +59,10 @@ func (s Stop) Output(job *registry.ProcessRecord, unfinished bool, nowMs uint64)
 	return &registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: journal.Truncate(*s.Cancel)}
 }
 
+// Snoozes reports whether a failure postpones the job. Nothing can postpone a cleanup, so there a snooze
+// is a failure, whose backoff keeps the job from spinning.
+func (s Stop) Snoozes(f *Failure) bool { return f.Snooze && s.Cancel == nil }
+
 // Abandoned returns the output of a job that is given up without a result.
 func Abandoned(job *registry.ProcessRecord, writer registry.AbandonWriter, nowMs uint64) *registry.ProcessAwaitOutput {
 	evidence := &registry.AbandonEvidence{Writer: writer, EpochMs: nowMs}

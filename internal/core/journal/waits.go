@@ -26,9 +26,10 @@ func (j *Journal) LastSignalMs() uint64 { return j.lastSignalMs }
 
 // The codes of warnings about a handler's code, which are the same in all languages.
 const (
-	WarningValueChanged = "value_changed"
-	WarningStepDropped  = "step_dropped"
-	WarningStepHung     = "step_hung"
+	WarningValueChanged  = "value_changed"
+	WarningStepDropped   = "step_dropped"
+	WarningStepHung      = "step_hung"
+	WarningCleanupFailed = "cleanup_failed"
 )
 
 // Warning returns the note that shows a problem on the job.

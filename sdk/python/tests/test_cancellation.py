@@ -4,7 +4,7 @@ import asyncio
 import threading
 
 import pytest
-from support import both_modes, cli, eventually, forever, pass_time, proxy, running
+from support import both_modes, cli, eventually, forever, pass_time, proxy, running, warnings_of
 
 from holdfast_sdk import Holdfast, JobFailedError, Snooze, SyncRun
 from holdfast_sdk._journal import idempotency_key
@@ -355,3 +355,35 @@ def test_a_canceled_map_enters_the_items_that_were_in_flight(app, kind, start, s
     assert suspended.wait(10)
     cancel(app, submitted)
     assert sorted(effects) == ["release 1", "release 2"]
+
+
+@both_modes
+@pytest.mark.parametrize(
+    ("fault", "warning"), [("early", None), ("late", "no tenant"), ("name", "invalid_step")]
+)
+def test_a_cleanup_survives_or_shows_an_error(app, cluster, kind, start, version, fault, warning):
+    effects, outages, suspended = [], [OSError("no tenant")], threading.Event()
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        if fault == "early" and suspended.is_set() and outages:
+            raise outages.pop()
+        await run.step("reserve", effects.append, "reserve")
+        try:
+            await run.wait_for("paid", bool)
+        finally:
+            suspended.set()
+            if run.cancel_reason is not None:
+                with run.cleanup():
+                    if fault == "late":
+                        raise outages.pop()
+                    if fault == "name":
+                        await run.wait_for("paid", bool)
+                    await run.step("release", effects.append, "release")
+
+    submitted = start(job, cleanup_timeout=60)
+    assert suspended.wait(10)
+    cancel(app, submitted)
+    assert effects == (["reserve"] if warning else ["reserve", "release"])
+    shown = warnings_of(cluster, submitted)
+    assert [warning in text for text in shown] == ([True] if warning else [])

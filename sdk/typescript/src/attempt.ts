@@ -4,7 +4,7 @@ import { type Context, contexts, Frame, handled, Parked, sharedController } from
 import { Continuation } from "./continuation.js";
 import { Delivery } from "./delivery.js";
 import { Exchange, joinStatuses, maxRecordsPerRequest, type Request, splitAdvance } from "./exchange.js";
-import { describe, type Ending, endingOf, failureOf, isFinal } from "./failure.js";
+import { describe, type Ending, endingOf, failureOf, isCancellation, isFinal } from "./failure.js";
 import { Journal } from "./journal.js";
 import { encode, type Encoded } from "./json.js";
 import { type Late, Linger, unnamedCall } from "./linger.js";
@@ -39,6 +39,12 @@ const release: wire.Outcome = { release: true };
 const maxUnreached = 20;
 const maxBlockedMs = 60_000;
 const blockedShare = 2 / 5;
+
+/** The error with which the handler has ended. */
+interface Thrown {
+  error: unknown;
+  failure: wire.Failure;
+}
 
 /**
  * One attempt at a job. It decides when to suspend the job, and how the attempt ends. If the handler has to
@@ -101,6 +107,7 @@ export class Attempt implements AttemptState {
   #stepsGivenUp = false;
   /** The handler has ended without a cancellation, which it would receive in another attempt. */
   #missedCancel = false;
+  #thrown: Thrown | undefined;
 
   #tickScheduled = false;
   /** What the handler did during or after a suspension. */
@@ -270,6 +277,7 @@ export class Attempt implements AttemptState {
         const canceled = this.toldOfCancel || ("failure" in returned && this.cancellation.reason !== undefined);
         const cleansUp = canceled && !this.halted;
         if (cleansUp) await this.awaitBranches(frame);
+        if (this.#thrown && this.#cleansUp && !this.halted) this.#checkCleanup(this.#thrown);
         frame.end("result" in returned && !this.unwinding.started);
         this.delivery.schedule();
         // A suspension during the cleanup came after the return, which thus is no late call.
@@ -330,7 +338,27 @@ export class Attempt implements AttemptState {
       if (this.unwinding.started || !this.replay.returned(frame, failure)) return release;
       if (!failure.snooze && !signal.aborted) this.warn("job attempt failed", { code: failure.code, error });
       if (failure.causes?.length) this.recordInterruptions(frame);
+      this.#thrown = { failure, error };
       return { failure: this.withTraceback(failure, error) };
+    }
+  }
+
+  get #cleansUp(): boolean {
+    return Boolean(this.job.cleanup_ms) && this.cancellation.reason !== undefined;
+  }
+
+  /** Decides what the error of a canceled handler means for its cleanup. Spec 9.15. */
+  #checkCleanup({ failure, error }: Thrown): void {
+    const unreached = [...this.journal.unreached].slice(0, maxUnreached);
+    if (isCancellation(error)) {
+      const message = `the handler stopped before its recorded steps ${JSON.stringify(unreached)}`;
+      if (unreached.length > 0) this.warnings.cleanupFailed({ code: "interrupted", message });
+    } else if (unreached.length > 0 && !isFinal(failure)) {
+      this.#missedCancel = true;
+      this.warn("job attempt failed", { code: failure.code, error });
+    } else {
+      // A handler that has caught up may have cleaned up, and report that with an error of its own.
+      this.warnings.cleanupFailed(failure);
     }
   }
 
@@ -396,8 +424,11 @@ export class Attempt implements AttemptState {
       this.warn("lease lost; the outcome of the attempt may not have been stored");
       return { outcome: "lost" };
     }
-    if ("failure" in outcome)
-      return this.cancellation.requested === undefined ? endingOf(outcome.failure) : { outcome: "cancelled" };
+    if ("failure" in outcome) {
+      const retriesCleanup = this.#cleanupUnfinished && this.job.cleanup_ms;
+      if (this.cancellation.requested === undefined) return endingOf(outcome.failure);
+      return retriesCleanup ? endingOf(outcome.failure, false) : { outcome: "cancelled" };
+    }
     if (!reply.error) return { outcome: outcome.continues ? "continued" : "completed" };
     this.warn("the node ended the job attempt", { ...reply.error });
     return this.#endedByNode(reply.error);
@@ -408,9 +439,14 @@ export class Attempt implements AttemptState {
     return error ? { outcome: "failed", error } : { outcome: "released" };
   }
 
+  get #cleanupUnfinished(): boolean {
+    const fault = this.#halt && "failure" in this.#halt ? this.#halt.failure : undefined;
+    return this.#missedCancel || this.#yielded || fault?.final === false;
+  }
+
   #request(method: Method, fields: object): Promise<Reply> {
     const { reason, requested } = this.cancellation;
-    const missed = this.#missedCancel || this.#yielded;
+    const missed = this.#cleanupUnfinished;
     const cleaning_up = method === "FinishJobs" ? requested !== undefined && !missed : reason !== undefined;
     return this.host.request(method, { lease: this.job.lease, cleaning_up, ...fields });
   }
@@ -577,6 +613,7 @@ export class Attempt implements AttemptState {
   fault(failure: wire.Failure): void {
     const first = !this.#halt;
     if (first) this.warn("job attempt failed", { code: failure.code, error: failure.message });
+    if (first && this.#cleansUp && failure.final) this.warnings.cleanupFailed(failure);
     this.halt({ failure });
     if (first) this.expectStop(`the failure ${failure.code}`);
   }

@@ -55,6 +55,19 @@ export function isFinal({ final, causes }: wire.Failure): boolean {
   return final === true || (causes !== undefined && causes.length > 0);
 }
 
+/** Reports whether an error has no other origin than the cancellation of a job or of its children. */
+export function isCancellation(thrown: unknown): boolean {
+  try {
+    return errorTree(thrown).every((error) => {
+      if (error instanceof StepError) return error.code === "interrupted" || error.code === "cancelled";
+      if (!isError(error)) return false;
+      return error.name === "AbortError" || error.cause !== undefined || innerErrors(error).length > 0;
+    });
+  } catch {
+    return false; // as in failureOf
+  }
+}
+
 /** How an attempt, or a run of a step, has ended. */
 export interface Ending {
   /**

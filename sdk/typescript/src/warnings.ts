@@ -10,6 +10,7 @@ import type { AttemptState } from "./state.js";
 type Code =
   | "step_dropped"
   | "step_hung"
+  | "cleanup_failed"
   | "value_changed"
   | "usage_dropped"
   | "pause_denied"
@@ -67,6 +68,11 @@ export class Warnings {
       job: job.lease.job_id,
       step: displayPath(path),
     });
+  }
+
+  /** A canceled job stores no failure, so nothing else shows why its cleanup has ended. */
+  cleanupFailed({ code, message }: { code: string; message: string }): void {
+    this.add("cleanup_failed", `the cleanup may be incomplete: ${code}: ${message}`);
   }
 
   /** Warns of the failures in branches that the handler has never awaited. */

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import type { Run } from "holdfast-sdk";
-import { deferred, eventually, Fixture, recordOf, sharedNode } from "./helpers.js";
+import { deferred, eventually, Fixture, recordOf, sharedNode, warningsOf } from "./helpers.js";
 
 const node = sharedNode();
 
@@ -84,4 +84,40 @@ for (const [version, limit] of [
     const { state } = await f.app.wait(id, { signal: t.signal });
     assert.deepEqual([state, undone.sort()], ["cancelled", started.sort()]);
   });
+}
+
+for (const [fault, warning] of [
+  ["early", /^$/],
+  ["late", /^cleanup_failed: .*no tenant$/],
+  ["name", /^cleanup_failed: .*invalid_step/],
+] as const) {
+  for (const version of [undefined, 1]) {
+    test(`Cleanup_SurvivesOrShowsAnError: ${fault}, with version ${version ?? 0}`, { timeout: 60_000 }, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const effects: string[] = [];
+      let outages = 0;
+      const job = f.app.job(f.kind, { version, cleanupTimeoutMs: 60_000 }, async (run) => {
+        if (fault === "early" && outages-- > 0) throw new Error("no tenant");
+        await run.step("reserve", () => effects.push("reserve"));
+        try {
+          await run.waitFor("paid");
+        } finally {
+          if (run.cancelReason !== undefined)
+            await run.cleanup(async () => {
+              if (fault === "late") throw new Error("no tenant");
+              if (fault === "name") await run.waitFor("paid");
+              await run.step("release", () => effects.push("release"));
+            });
+        }
+      });
+      f.work();
+      const { id } = await job.submit(null);
+      await eventually(async () => (await recordOf(node(), id)).includes('"parked":{'));
+      outages = 1;
+      await f.app.cancel(id);
+      const { state } = await f.app.wait(id, { signal: t.signal });
+      assert.deepEqual([state, effects], ["cancelled", fault === "early" ? ["reserve", "release"] : ["reserve"]]);
+      assert.match((await warningsOf(node(), id)).join(), warning);
+    });
+  }
 }

@@ -16,7 +16,7 @@ from ._continuation import Continuation, ContinueAsNew, request_in
 from ._delays import Delays
 from ._details import Recording
 from ._divergence import Divergence
-from ._errors import StepError, drop_tracebacks, failure_of, is_final, pause_in
+from ._errors import StepError, drop_tracebacks, failure_of, is_cancellation, is_final, pause_in
 from ._exits import pass_to_host
 from ._frames import CallState, Frame, Position, position
 from ._hung import warn_unless_stopped
@@ -49,6 +49,7 @@ from ._withholding import Withholding
 from ._yielding import Yielding
 
 _MAX_UNREACHED = 100
+_MAX_NAMED = 5
 _DRAIN_CHECK_SECONDS = 0.02
 
 
@@ -194,6 +195,7 @@ class Attempt(AttemptState):
             self.stop()  # the event loop is shutting down
         self.output.lines.release()
         await self.lease.report("handler_returned")
+        await self._check_cleanup(root)
         if self._verdict is not None or self.released:
             return self._verdict or RELEASE
         if root.error is None:  # a handler that fails may not have reached the end of its replay
@@ -212,6 +214,29 @@ class Attempt(AttemptState):
             return {}
         unreached = self.journal.unreached()[:_MAX_UNREACHED]
         return field_for("result", result) | {"unreached": unreached}
+
+    async def _check_cleanup(self, root: Frame) -> None:
+        """Shows why a cleanup has ended early, since a canceled job stores no failure."""
+        if not self.lease.job.get("cleanup_ms") or not self.cancellation.known_to_handler:
+            return
+        if self._verdict is not None or self.released:
+            failure = (self._verdict or RELEASE).get("failure")
+            if failure is None:
+                return
+            if not failure.get("final"):
+                self.cancellation.unfinished = True
+                return
+        elif root.error is None:
+            return
+        elif not is_cancellation(root.error):
+            failure = await self.failure_in(root, root.error)
+        elif unreached := self.journal.unreached()[:_MAX_NAMED]:
+            message = f"the handler stopped before its recorded steps {unreached}"
+            failure = {"code": "interrupted", "message": message}
+        else:
+            return
+        problem = f"{failure['code']}: {failure['message']}"
+        self.warn("cleanup_failed", f"the cleanup may be incomplete: {problem}")
 
     def _encode_result(self, value: object, returns: Any) -> Any:
         data = encode(value, returns, large=True)
@@ -371,7 +396,7 @@ class Attempt(AttemptState):
     async def _conclude(self, frame: Frame) -> None:
         self.suspension.note_return(frame.path)
         if not frame.caller and frame.error is not None and not is_final(frame.error):
-            self.cancellation.note_failure()
+            self.cancellation.note_failure(frame.error)
         frame.told |= self.draining and self._is_disturbed(frame)
         self._divergence.conclude(frame)
         # Its outcome must not be recorded without its children.

@@ -7,6 +7,7 @@ import math
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from ._errors import is_cancellation
 from ._frames import CallState, Frame
 from ._io import now
 from ._ordering import Ordering
@@ -35,7 +36,9 @@ class Cancellation:
         self._withholding, self._ordering, self._suspension = withholding, ordering, suspension
         self._noticed = self._from_start = False
         self._missed = False
-        """The handler has failed before it received it, so its retry has to clean up."""
+        """The handler has failed before it had caught up, so its retry has to clean up."""
+        self.unfinished = False
+        """The attempt has failed for a reason that is not the handler's, and may pass."""
         self._deadline: float | None = None
         self._canceling: asyncio.Task[None] | None = None
         self._task_canceled = False
@@ -47,7 +50,7 @@ class Cancellation:
     @property
     def known_to_handler(self) -> bool:
         told = self._root.told or (self._from_start and not self._missed)
-        return self._attempt.cancel_requested and told
+        return self._attempt.cancel_requested and told and not self.unfinished
 
     def spares(self, step: Frame) -> bool:
         """Reports whether a step must not be interrupted, because it is already cleaning up."""
@@ -171,9 +174,12 @@ class Cancellation:
             self._blocked_on = self._awaited()
         attempt.stop_obstructed()
 
-    def note_failure(self) -> None:
+    def note_failure(self, error: BaseException) -> None:
         """Applies to an error of the handler that is retried."""
-        self._missed = self._attempt.cancel_withheld
+        attempt = self._attempt
+        self._missed = attempt.cancel_withheld
+        if self._from_start and not is_cancellation(error):
+            self._missed |= bool(attempt.journal.unreached())
 
     async def finish_cleanups(self, frame: Frame) -> None:
         """Waits for the other branches of a canceled gather, which raises after the first."""

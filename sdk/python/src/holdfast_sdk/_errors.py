@@ -169,6 +169,16 @@ def failure_of(error: BaseException) -> Message:
     return failure | {"code": truncate(text_of(code)), "message": truncate(text_of(message))}
 
 
+def is_cancellation(error: BaseException) -> bool:
+    """Reports whether an error says only that a job or its children were canceled."""
+    if isinstance(error, StepError):
+        return getattr(error, "code", None) in ("interrupted", "cancelled")
+    members = getattr(error, "exceptions", None)  # Python 3.10 has no BaseExceptionGroup
+    if isinstance(members, tuple):
+        return all(map(is_cancellation, members))
+    return isinstance(error, asyncio.CancelledError)
+
+
 def _retry_after(error: BaseException, attribute: str) -> Message:
     """Returns the field for an error's own delay. Without a valid one, the backoff applies."""
     try:
