@@ -292,7 +292,7 @@ func awaitEnd(ctx context.Context, r registry.Registry, id string) (output regis
 		}
 	}
 	err = poll(ctx, func() (end bool, err error) {
-		record, err := getJob(ctx, r, id)
+		record, err := getJob(jobs.Awaiting(ctx, id), r, id)
 		if err == nil && record.Status.State.Terminal() {
 			output, large, end = *record.Status.AwaitOutput, largeResultOf(&record), true
 		}

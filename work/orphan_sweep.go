@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -42,6 +43,7 @@ func (s *sweeper) run(ctx context.Context) {
 			}
 			s.worker.logger.Warn(message, "error", err)
 		}
+		jobs.PauseSweeps(ctx)
 		interval := s.worker.sweepInterval
 		if !retry.Sleep(ctx, interval/2+rand.N(interval)) {
 			return

@@ -54,8 +54,8 @@ const (
 //
 // The worker must make the same writes in every run, so its concurrency is 1 unless opts override
 // that. Give jobs fixed or generated IDs, and wait for every job that the test starts. A run is
-// limited to 200 writes and one day of fake time. The killed attempt counts as failed, and its job
-// is retried after 30 seconds.
+// limited to 200 writes and one day of fake time, not counting the timers that [work.Await] skips.
+// The killed attempt counts as failed, and its job is retried after 30 seconds.
 func RunWithKills(t *testing.T, test func(t *testing.T, r work.Registry, start Start), opts ...work.WorkerOption) {
 	t.Helper()
 	whole := try(t, "", test, opts)

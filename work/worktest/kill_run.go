@@ -20,6 +20,7 @@ import (
 type trial struct {
 	t        *testing.T
 	registry *memory.Registry
+	skipping *skippingLog
 	opts     []work.WorkerOption
 	// killAt is the kill point, or "" for a run without a kill.
 	killAt string
@@ -35,6 +36,9 @@ type trial struct {
 	lives map[string][]uint64
 	// moments lists the kill points before and after each write.
 	moments []string
+	// lastCall is when the test last called the registry, and waited how much of maxTime it has used.
+	lastCall time.Time
+	waited   time.Duration
 }
 
 // try runs a test once, in a testing/synctest bubble.
@@ -44,15 +48,16 @@ func try(t *testing.T, killAt string, test func(*testing.T, work.Registry, Start
 	synctest.Test(t, func(t *testing.T) {
 		var end context.CancelFunc
 		r.ctx, end = context.WithCancel(context.Background())
-		r.t, r.registry = t, memory.New()
+		r.t = t
+		r.registry, r.skipping = newRegistry()
 		defer func() {
 			synctest.Wait() // what the worker does at this instant belongs to the test
 			end()
 			r.goroutines.Wait()
 			synctest.Wait() // until the attempts of handlers have ended, too
 		}()
-		began := time.Now()
-		test(t, r.through(func(log decide.Log) decide.Log { return outsider{log, r, began} }), r.start)
+		r.lastCall = time.Now()
+		test(t, r.through(func(log decide.Log) decide.Log { return outsider{log, r} }), r.start)
 	})
 	return r
 }
@@ -81,7 +86,7 @@ func (r *trial) startWorker(setup func(*work.Worker, work.Registry)) {
 	w := work.NewWorker(view, slices.Concat(options(l, &r.goroutines), []work.WorkerOption{work.WithConcurrency(1), work.WithMiddleware(l.endContext)}, r.opts)...)
 	setup(w, view)
 	r.goroutines.Go(func() {
-		if err := w.Run(r.ctx); err != nil && l.ctx.Err() == nil {
+		if err := w.Run(r.skipping.workerContext(r.ctx)); err != nil && l.ctx.Err() == nil {
 			r.t.Error(err)
 		}
 	})
@@ -122,7 +127,6 @@ func (r *trial) running() []registry.ProcessRecord {
 type outsider struct {
 	decide.Log
 	trial *trial
-	began time.Time
 }
 
 // Read implements [decide.Log].
@@ -141,13 +145,23 @@ func (o outsider) Propose(ctx context.Context, decision decide.Decision) (fsm.Re
 // every run has the same order. It also fails a test that would wait forever.
 func (o outsider) wait() {
 	time.Sleep(time.Nanosecond)
-	if time.Since(o.began) > maxTime {
+	if o.trial.countCall() > maxTime {
 		var jobs []string
 		for _, record := range o.trial.running() {
 			jobs = append(jobs, record.ID)
 		}
-		o.trial.t.Fatalf("the test is still waiting after %v of fake time; unfinished jobs: %s", maxTime, strings.Join(jobs, ", "))
+		o.trial.t.Fatalf("the test is still waiting after %v of fake time that was not skipped; unfinished jobs: %s", maxTime, strings.Join(jobs, ", "))
 	}
+}
+
+// countCall returns how long the test has waited. A long pause between its calls was skipped, and
+// counts only a little, so that an endless series of timers still reaches the limit.
+func (r *trial) countCall() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.waited += min(time.Since(r.lastCall), time.Minute)
+	r.lastCall = time.Now()
+	return r.waited
 }
 
 // addMoments adds the kill points around a write. Writes with the same name, such as progress,

@@ -14,27 +14,27 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
 // Run calls test with an in-memory registry and a running worker, whose handlers setup registers.
 // Both run in a [testing/synctest] bubble, where the clock advances only when every goroutine is
-// blocked, and then jumps. A time.Sleep(time.Hour) or an hour of backoff thus passes almost
-// instantly, and a day takes a few seconds. Handlers must not block on the network.
+// blocked, and then jumps. A [work.Timer] of a month thus passes almost instantly. While a job runs,
+// is delayed, backs off or has a timeout, or a schedule exists, the clock stops at every second, and
+// a day takes a few seconds. Handlers must not block on the network.
 //
 // The worker is stopped when test returns. A test that awaits a job which never finishes runs until
 // `go test -timeout` stops it.
 func Run(t *testing.T, setup func(w *work.Worker), test func(t *testing.T, r work.Registry), opts ...work.WorkerOption) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := memory.New()
+		r, skipping := newRegistry()
 		var handlers sync.WaitGroup
 		w := work.NewWorker(r, append(options(t.Output(), &handlers), opts...)...)
 		setup(w)
 		ctx, stop := context.WithCancel(t.Context())
 		ended := make(chan error)
-		go func() { ended <- w.Run(ctx) }()
+		go func() { ended <- w.Run(skipping.workerContext(ctx)) }()
 		defer func() {
 			stop()
 			if err := <-ended; err != nil {

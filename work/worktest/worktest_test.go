@@ -34,3 +34,23 @@ func TestSimulatedTime_SkipsAnHour(t *testing.T) {
 		t.Errorf("it took %v", took)
 	}
 }
+
+func TestSimulatedTime_SkipsAMonthInACrashTest(t *testing.T) {
+	const month = 30 * 24 * time.Hour
+	worktest.RunWithKills(t, func(t *testing.T, r work.Registry, start worktest.Start) {
+		start(func(w *work.Worker, _ work.Registry) {
+			work.HandleWith(w, "trial", func(ctx context.Context, run *work.Run, _ int) (any, error) {
+				return work.Timer(ctx, run, "trial", month).Await(ctx)
+			}, work.HandlerVersion(1))
+		})
+		submitted := time.Now()
+		job, err := work.Submit(t.Context(), r, "trial", 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = work.Await[any](t.Context(), r, job.ID)
+		if took := time.Since(submitted); err != nil || took < month || took > month+time.Minute {
+			t.Errorf("%v after %v", err, took)
+		}
+	})
+}

@@ -1,0 +1,109 @@
+package worktest
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/decide"
+	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/registry/memory"
+)
+
+// skippingLog blocks the polls of workers and of [work.Await] while nothing can happen. The fake clock
+// jumps only to the next timer of any goroutine, so they would make it stop at every second.
+type skippingLog struct {
+	decide.Log
+
+	mu sync.Mutex
+	// written is closed by the next write.
+	written chan struct{}
+}
+
+// newRegistry returns an empty registry that skips time.
+func newRegistry() (*memory.Registry, *skippingLog) {
+	r, l := memory.New(), &skippingLog{written: make(chan struct{})}
+	r.Registry = decide.Through(r.Registry, func(log decide.Log) decide.Log {
+		l.Log = log
+		return l
+	})
+	return r, l
+}
+
+// workerContext returns the context for one worker, which does not sweep an idle state twice.
+func (l *skippingLog) workerContext(ctx context.Context) context.Context {
+	var swept uint64
+	return jobs.WithSweepPause(ctx, func(ctx context.Context) {
+		latest := swept
+		l.skipWhile(ctx, func(v fsm.View) bool {
+			latest = v.Position().Revision
+			return latest == swept
+		})
+		swept = latest
+	})
+}
+
+// Propose implements [decide.Log].
+func (l *skippingLog) Propose(ctx context.Context, decision decide.Decision) (fsm.Result, error) {
+	result, err := l.Log.Propose(ctx, decision)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	close(l.written)
+	l.written = make(chan struct{})
+	return result, err
+}
+
+// AwaitReady implements [decide.Log].
+func (l *skippingLog) AwaitReady(ctx context.Context, kinds []string, waitMs uint64, done func(fsm.View) bool) error {
+	l.skipWhile(ctx, func(v fsm.View) bool { return !done(v) })
+	return l.Log.AwaitReady(ctx, kinds, waitMs, done)
+}
+
+// Read implements [decide.Log].
+func (l *skippingLog) Read(ctx context.Context, read func(fsm.View)) error {
+	if id := jobs.Awaited(ctx); id != "" {
+		l.skipWhile(ctx, func(v fsm.View) bool {
+			// Without a timer, the polls continue, so that RunWithKills can report a job that is stuck.
+			hasTimer, _ := v.NeedsTime()
+			job := v.Process(id)
+			return hasTimer && job != nil && !job.Status.State.Terminal()
+		})
+	}
+	return l.Log.Read(ctx, read)
+}
+
+// skipWhile blocks while the registry is idle and the caller still waits.
+func (l *skippingLog) skipWhile(ctx context.Context, waits func(fsm.View) bool) {
+	for ctx.Err() == nil {
+		l.mu.Lock()
+		written := l.written
+		l.mu.Unlock()
+		var idle time.Duration
+		err := l.Log.Read(ctx, func(v fsm.View) {
+			if waits(v) {
+				idle = idleTime(v)
+			}
+		})
+		if err != nil || idle <= time.Second {
+			return
+		}
+		select {
+		case <-written:
+			time.Sleep(time.Nanosecond) // the writer comes first, as it would before a poll
+		case <-time.After(idle - time.Second):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// idleTime returns how long the state stays as it is without a write. That is 0 while anything
+// depends on lease time, which advances only in small steps.
+func idleTime(v fsm.View) time.Duration {
+	if !v.NeedsClockOnly() || v.Outlook().Busy != "" || len(v.Schedules("")) > 0 || len(v.RunningBulks()) > 0 {
+		return 0
+	}
+	const longestMs = 24 * 3600 * 1000 // without a timer, dueMs would overflow a Duration
+	_, dueMs := v.NeedsTime()
+	return time.Duration(min(dueMs, longestMs)) * time.Millisecond
+}
