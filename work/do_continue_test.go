@@ -79,6 +79,23 @@ func TestContinue_AfterARefundNeedsFrom(t *testing.T) {
 	}
 }
 
+func TestContinue_AfterARefundThatTimedOutNeedsFrom(t *testing.T) {
+	play(t, func(ctx context.Context, s script) (any, error) {
+		err := errors.Join(s.do(ctx, "charge", nil), s.do(ctx, "ship", s.down()))
+		if err == nil {
+			return nil, nil
+		}
+		_, refundErr := work.Do(ctx, s.run, "refund", s.slow("refund", time.Hour), work.StepTimeout(time.Second), work.StepAttempts(1))
+		return nil, errors.Join(err, refundErr)
+	}, func(s *scenario) {
+		s.fails("down", "")
+		s.isRejected("--from ship", `["refund"]`)
+		check(s.T, s.resume(registry.Continuation{From: "charge"}))
+		s.completes("<nil>")
+		s.did("charge ship refund charge ship")
+	})
+}
+
 func TestContinue_WithoutAKnownCauseNeedsFrom(t *testing.T) {
 	play(t, func(ctx context.Context, s script) (any, error) {
 		if s.do(ctx, "card", errDeclined) != nil {

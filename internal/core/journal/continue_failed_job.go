@@ -84,7 +84,7 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 		if _, core := rules.CoreEventType(event.EventType); core || event.Semantics.Terminal != nil || event.EventType == rules.EventProgress {
 			continue
 		}
-		e := Parse(event)
+		e := ParseShared(event)
 		if e == nil {
 			e = new(Entry)
 		}
@@ -192,10 +192,12 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 		_ = json.Unmarshal(output.Raw, &recorded) // other outputs have no causes
 	}
 	var first *plannedEvent
+	var all []*plannedEvent
 	incomplete := truncated(recorded.Causes)
 	for causes := recorded.Causes; len(causes) > 0; causes = causes[1:] {
 		if cause := outcomes[causes[0]]; cause != nil && cause.Entry.Failure() && !cause.discarded {
 			cause.discarded, causes = true, append(causes, cause.Entry.Causes...)
+			all = append(all, cause)
 			incomplete = incomplete || truncated(cause.Entry.Causes)
 			if first == nil || cause.Sequence < first.Sequence {
 				first = cause
@@ -204,7 +206,11 @@ func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 	}
 	p.discardOverBudget(outcomes)
 	if check && first != nil {
-		if later := p.startedAfter(first, outcomes); len(later) > 0 {
+		later := p.startedAfter(first, outcomes)
+		if len(later) == 0 {
+			later = p.doubtfulCauses(all, outcomes)
+		}
+		if len(later) > 0 {
 			p.Unsafe = &Unsafe{Failure: first.label(), CauseKnown: true, Later: later}
 		}
 	}

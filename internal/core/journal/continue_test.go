@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"testing"
@@ -148,5 +149,51 @@ func TestContinue_FindsTheIntactTrace(t *testing.T) {
 				t.Errorf("it is intact up to event %d, want %d", p.IntactTrace, test.want)
 			}
 		})
+	}
+}
+
+func TestContinue_WithSeveralCauses(t *testing.T) {
+	timeout := &Error{Code: "step_timeout"}
+	failure := func(path, after Path, err *Error) Entry {
+		return Entry{Kind: KindFailure, Path: path, After: after, Error: err}
+	}
+	retry := func(after Path) Entry {
+		return Entry{Kind: KindRetry, Path: "b", N: 1, After: after, Error: timeout}
+	}
+	a := failure("a", "", down)
+	for name, c := range map[string]struct {
+		entries  []Entry
+		rejected bool
+	}{
+		"the later one timed out":     {[]Entry{chargeStep, a, failure("b", "a", timeout)}, true},
+		"its first run timed out":     {[]Entry{chargeStep, a, retry("a"), failure("b", "a", down)}, true},
+		"a deadline interrupted it":   {[]Entry{chargeStep, a, {Kind: KindInterrupted, Path: "b", After: "a", Error: down, Deadline: true}}, true},
+		"it is in the same item":      {[]Entry{chargeStep, failure("m/0/a", "", down), failure("m/0/b", "m/0/a", timeout)}, true},
+		"it is in a later map":        {[]Entry{chargeStep, a, failure("m/0/b", "a", timeout)}, true},
+		"it is in another item":       {[]Entry{chargeStep, failure("m/0/a", "", timeout), failure("m/1/a", "m/0/a", timeout)}, false},
+		"it returned an error":        {[]Entry{chargeStep, a, failure("b", "a", down)}, false},
+		"there was nothing to undo":   {[]Entry{a, failure("b", "a", timeout)}, false},
+		"they ran in parallel":        {[]Entry{chargeStep, a, failure("b", "", timeout)}, false},
+		"only its retry began later":  {[]Entry{chargeStep, retry(""), a, failure("b", "a", timeout)}, false},
+		"it encloses the earlier one": {[]Entry{chargeStep, failure("b/a", "", down), failure("b", "b/a", timeout)}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var causes []Path
+			for _, entry := range c.entries {
+				if entry.Failure() {
+					causes = append(causes, entry.Path)
+				}
+			}
+			if unsafe := planOf(t, failedOf(causes...), registry.Continuation{}, c.entries...).Unsafe; (unsafe != nil) != c.rejected {
+				t.Errorf("the continue is unsafe because of %+v", unsafe)
+			}
+		})
+	}
+}
+
+func TestContinue_DoesNotCopyValues(t *testing.T) {
+	event := planOf(t, failedOf(), registry.Continuation{}, chargeStep).events[0]
+	if at := bytes.Index(event.Payload, null); &event.Entry.Value[0] != &event.Payload[at] {
+		t.Error("the plan holds a copy of the value")
 	}
 }

@@ -284,6 +284,20 @@ func Parse(event *registry.ProcessEvent) *Entry {
 	return e
 }
 
+// ParseShared is like Parse, but the entry's value shares the memory of the event, so that a parsed
+// journal does not hold every value a second time. Neither may be modified afterwards.
+func ParseShared(event *registry.ProcessEvent) *Entry {
+	e := Parse(event)
+	if e == nil || len(e.Value) == 0 {
+		return e
+	}
+	if at := bytes.Index(event.Payload, e.Value); at >= 0 {
+		end := at + len(e.Value)
+		e.Value = event.Payload[at:end:end]
+	}
+	return e
+}
+
 // IsNote reports whether an event is an entry that belongs to no call.
 func IsNote(event *registry.ProcessEvent) bool { return strings.HasPrefix(event.ReplayKey, keyNote) }
 
