@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -245,4 +246,97 @@ func TestContinue_LeavesAForgedChildAlone(t *testing.T) {
 	if stranger.Status.State != registry.StateFailed {
 		t.Errorf("the other job is %s", stranger.Status.State)
 	}
+}
+
+func (f family) spawn(parent, name, id string, link registry.ParentLink) {
+	link.Name = name
+	f.record(parent, journal.Entry{Kind: journal.KindSpawn, Path: journal.Path(name), Child: id, Detached: link.Detached})
+	f.add(id, "card", parent, &link)
+}
+
+func (f family) succeed(id string) {
+	f.must(f.CompleteProcess(f.Context(), id, registry.ProcessAwaitOutput{Kind: registry.OutputSuccess, Value: registry.JSON("1")}, nil))
+}
+
+func (f family) restart(id string) {
+	f.must(f.ContinueProcess(f.Context(), id, registry.Continuation{Restart: true}))
+}
+
+func TestContinue_AChildOfAParentThatStartedOver(t *testing.T) {
+	restart := func(f family) { f.restart("order") }
+	completeWith := func(name string) func(family) {
+		return func(f family) {
+			f.restart("order")
+			f.spawn("order", name, "new", registry.ParentLink{})
+			f.succeed("new")
+			f.succeed("order")
+		}
+	}
+	for name, c := range map[string]struct {
+		link     registry.ParentLink
+		repair   func(family)
+		rejected bool
+	}{
+		"it may spawn it again":    {repair: restart, rejected: true},
+		"it has spawned it again":  {repair: completeWith("ship"), rejected: true},
+		"the child is detached":    {link: registry.ParentLink{Detached: true}, repair: restart, rejected: true},
+		"it has a copy":            {repair: func(f family) { f.add("order-retry-1", "order", "order", nil) }, rejected: true},
+		"it has completed without": {repair: completeWith("other")},
+		"the child is a cleanup":   {link: registry.ParentLink{Cleanup: true}, repair: restart},
+		"it has not been repaired": {repair: func(family) {}},
+		"it has kept the spawn": {repair: func(f family) {
+			f.must(f.ContinueProcess(f.Context(), "order", registry.Continuation{From: "later"}))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFamily(t, fsm.RaiseFormat{Format: 3})
+			f.add("order", "order", "", nil)
+			f.spawn("order", "ship", "child", c.link)
+			f.spawn("child", "pack", "grandchild", registry.ParentLink{})
+			f.record("order", journal.Entry{Kind: journal.KindResult, Path: "later", Value: registry.JSON("1")})
+			for _, id := range []string{"grandchild", "child", "order"} {
+				f.fail(id)
+			}
+			c.repair(f)
+			for _, id := range []string{"child", "grandchild"} {
+				for _, how := range []registry.Continuation{{}, {Restart: true}} {
+					if _, err := f.PreviewContinue(t.Context(), id, how); errors.Is(err, registry.ErrInvalidArgument) != c.rejected {
+						t.Errorf("%s with %+v: %v", id, how, err)
+					}
+				}
+			}
+			f.must(f.ContinueProcess(t.Context(), "child", registry.Continuation{From: journal.FromEnd}))
+		})
+	}
+}
+
+func TestRestart_WarnsOfARepairedChild(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: 4})
+	f.add("order", "order", "", nil)
+	f.spawn("order", "ship", "child", registry.ParentLink{})
+	f.fail("child")
+	f.fail("order")
+	f.restart("child")
+	f.succeed("child")
+	record, err := f.ContinueProcess(t.Context(), "order", registry.Continuation{Restart: true})
+	if err != nil || len(record.Runs.Warnings) != 1 {
+		t.Errorf("the warnings are %v: %v", record.Runs.Warnings, err)
+	}
+}
+
+func TestContinue_WaitsWhileOthersPlan(t *testing.T) {
+	f := newFamily(t, fsm.RaiseFormat{Format: 3})
+	f.add("order", "order", "", nil)
+	f.fail("order")
+	for range maxRepairs {
+		f.must(f.admitRepair(t.Context()))
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	if _, err := f.ContinueProcess(ctx, "order", registry.Continuation{}); err == nil {
+		t.Error("the call did not wait")
+	}
+	<-f.repairs
+	f.restart("order")
+	f.must(f.admitRepair(t.Context()))
 }

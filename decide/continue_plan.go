@@ -93,6 +93,9 @@ func (p *plan) add(life *fsm.Life) (*journal.Plan, *lifeRefusal) {
 	if refusal := p.checkParent(life); refusal != nil {
 		return nil, refusal
 	}
+	if refusal := p.checkSuperseded(life); refusal != nil {
+		return nil, refusal
+	}
 	p.resumed = false
 	if p.known == nil || p.known.id != life.ID || p.known.revision != life.Revision {
 		p.known = &knownJournal{life.ID, life.Revision, p.journal(life, p.how)}
@@ -145,12 +148,13 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	next := plannedLife{NextLife: fsm.NextLife{ProcessID: life.ID, Revision: life.Revision, Restart: how.Restart}}
 	next.Discards = p.epochs && how.From != "" && how.From != journal.FromEnd
 	next.IfDeadlock = deadlockEnding(p.read, &life.ProcessRegistration)
-	var hasSignals bool
+	var hasSignals, canWarn bool
 	p.read(func(v fsm.View) {
 		hasSignals = v.HasSignals(life.ID)
 		next.Serial = missingOverlapKey(v, life)
 		if v.Position().Format >= rules.VersionFormat {
 			next.IntactTrace, next.RerunsOnce = j.IntactTrace, p.how.IncludeOnce
+			canWarn = true
 		}
 	})
 	for sequence, kept := range j.Events {
@@ -161,6 +165,9 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 	}
 	if hasSignals && (how.Restart || how.From != "") {
 		next.Warning = discardedSignalsWarning(life, j)
+	}
+	if canWarn && next.Warning == "" {
+		next.Warning = p.repairedChildWarning(life, j)
 	}
 	if n := len(p.lives); n > 0 {
 		next.eventsSoFar += p.lives[n-1].eventsSoFar
@@ -173,7 +180,9 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 func discardedSignalsWarning(life *fsm.Life, j *journal.Plan) string {
 	entries := journal.New()
 	for event := range life.Events() {
-		entries.Extend(event)
+		if entry := journal.ParseShared(event); entry != nil {
+			entries.Add(entry)
+		}
 	}
 	kept := maps.Collect(j.Events)
 	discarded := slices.DeleteFunc(entries.UnreadSignals(nil), func(signal *journal.Entry) bool { return kept[signal.Sequence] })
@@ -285,6 +294,7 @@ const (
 	refusedParent    = "parent_finished"
 	refusedRecovered = "recovered"
 	refusedDuplicate = "duplicate"
+	refusedReplaced  = "replaced"
 )
 
 func (p *plan) check(life *fsm.Life) *lifeRefusal {
@@ -375,6 +385,7 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 		refusedBusy:       "has a live lease or children that are being canceled, so some of its work may still be running. Try again when that has stopped",
 		refusedParent:     "is a child of `" + r.other + "`, which was deleted or is being canceled, so it would be canceled at once. Continue that parent when it has finished, or submit the work again",
 		refusedRetried:    "would duplicate the work of `" + r.other + "`, which is running or has completed. To proceed anyway, first cancel that process, or prune it if it has completed",
+		refusedReplaced:   "would duplicate work, because `" + r.other + "` has started over and spawns its children again. Repair only that process. If the work is still needed, continue this one with --from " + journal.FromEnd,
 		refusedDuplicate:  "would run beside `" + r.other + "`, which has the same unique key. Let that process finish first, or cancel it",
 		refusedNoStep:     fmt.Sprintf("has no recorded step with that name. A nested step needs its full path, and a step without an outcome runs again anyway. Recorded steps: %q", r.steps),
 		refusedFormat:     "has steps whose idempotency keys can change only in storage format 3 or later: finish the upgrade (see `cluster status`), or continue without --from",
@@ -413,6 +424,6 @@ func unsafeText(u *journal.Unsafe) string {
 		return fmt.Sprintf("kept running after a step failed or was interrupted, and no step is known to have failed the job. If it undid earlier steps, use --from with the first of those. "+
 			"Otherwise use --from %s to keep that failure and every result, or %s to run these steps again: %q", journal.FromEnd, from, append([]string{u.Failure}, u.Later...))
 	}
-	return fmt.Sprintf("ran more steps after the step that caused it to fail. If they undid earlier steps, use --from with the first step that was undone. "+
+	return fmt.Sprintf("ran more steps after the step that caused it to fail. If they undid earlier steps, use --from with the first step that was undone, in the order of `job history`. "+
 		"Otherwise use %s to run the failed step and the later ones again, or --from %s to run only the failed step. The later steps are %q", from, journal.FromEnd, u.Later)
 }

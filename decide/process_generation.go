@@ -17,6 +17,11 @@ func (r *Registry) ContinueProcess(ctx context.Context, processID string, how re
 	if err := cmp.Or(rules.ValidateID("process_id", processID), rules.ValidateContinuation(how)); err != nil {
 		return registry.ProcessRecord{}, err
 	}
+	leave, err := r.admitRepair(ctx)
+	if err != nil {
+		return registry.ProcessRecord{}, err
+	}
+	defer leave()
 	// Children that do not fit into the parent's command are continued first, without the request
 	// ID.
 	wentAhead := make(map[string]bool)
@@ -65,6 +70,20 @@ func (r *Registry) ContinueProcess(ctx context.Context, processID string, how re
 	}
 }
 
+// maxRepairs is how many calls may continue a process, or preview that, at the same time. A plan takes
+// memory for every event of a journal, and a request of a few bytes can ask for one.
+const maxRepairs = 4
+
+// admitRepair waits until a call may plan a continue.
+func (r *Registry) admitRepair(ctx context.Context) (leave func(), _ error) {
+	select {
+	case r.repairs <- struct{}{}:
+		return func() { <-r.repairs }, nil
+	case <-ctx.Done():
+		return nil, registry.Errorf(registry.CodeNoLeader, registry.Fields{}, "the call was canceled before it began: nothing was changed: %v", ctx.Err())
+	}
+}
+
 // machineOf returns the state machine that backs the records of a decision.
 func machineOf(records Records) (*fsm.Machine, error) {
 	if machine, ok := records.(*fsm.Machine); ok {
@@ -78,6 +97,11 @@ func (r *Registry) PreviewContinue(ctx context.Context, processID string, how re
 	if err := cmp.Or(rules.ValidateID("process_id", processID), rules.ValidateContinuation(how)); err != nil {
 		return preview, err
 	}
+	leave, err := r.admitRepair(ctx)
+	if err != nil {
+		return preview, err
+	}
+	defer leave()
 	var root *fsm.Life
 	if err := r.read(ctx, processID, func(v fsm.View) { root = v.Life(processID) }); err != nil {
 		return preview, err

@@ -48,6 +48,8 @@ type Registry struct {
 	entropy io.Reader
 	schemas *schemaCache
 	heard   *heard
+	// repairs holds a token for each call that plans a continue.
+	repairs chan struct{}
 	// clock is nil if the log does not run schedules.
 	clock Clock
 	zones *timeZones
@@ -71,7 +73,10 @@ var (
 // be safe for concurrent use and never fail.
 func NewRegistry(log Log, tier registry.DurabilityTier, entropy io.Reader) *Registry {
 	clock, _ := log.(Clock)
-	return &Registry{log: log, clock: clock, zones: zonesOf(log), tier: tier, entropy: entropy, schemas: newSchemaCache(), heard: new(heard)}
+	return &Registry{
+		log: log, clock: clock, zones: zonesOf(log), tier: tier, entropy: entropy, schemas: newSchemaCache(), heard: new(heard),
+		repairs: make(chan struct{}, maxRepairs),
+	}
 }
 
 // Through returns a copy of r that uses the log returned by wrap.
