@@ -59,6 +59,9 @@ func EnumWords(enum protoreflect.EnumDescriptor) []string {
 
 // EnumNumber returns the enum value with a JSON name.
 func EnumNumber(enum protoreflect.EnumDescriptor, word string) (protoreflect.EnumNumber, bool) {
+	if word == "unspecified" { // responses have it, and a client may write back what it has read
+		return 0, true
+	}
 	for i := 1; i < enum.Values().Len(); i++ {
 		if value := enum.Values().Get(i); enumWord(value) == word {
 			return value.Number(), true
