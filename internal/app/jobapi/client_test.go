@@ -14,6 +14,7 @@ import (
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/app/node"
 	"github.com/holdfast-registry/holdfast/internal/core/certs"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 	"github.com/holdfast-registry/holdfast/work"
@@ -118,6 +119,14 @@ func TestScheduleJobs_DeclaresSchedules(t *testing.T) {
 	a.call("ScheduleJobs", `{"worker_id": "w", "schedules": [`+schedule+`, {"name": "tick", "cron": "@daily", "job": {"kind": "job"}}]}`, "@hourly").has(`{"field": "schedules[1].name"}`)
 }
 
+func TestSetSchedule_AcceptsAListedSchedule(t *testing.T) {
+	a := start(t, 1, nil)
+	a.call("ScheduleJobs", `{"worker_id": "w", "schedules": [{"name": "s", "cron": "@yearly", "job": {"kind": "job"}}]}`)
+	spec := a.call("ListSchedules", `{}`).at("schedules", 0, "spec")
+	spec.has(`{"overlap": "unspecified"}`)
+	a.call("SetSchedule", `{"spec": %s}`, spec).has(`{"code": null}`)
+}
+
 func TestToken_IsLimitedToItsKinds(t *testing.T) {
 	authority, err := certs.NewAuthority()
 	check(t, err)
@@ -182,5 +191,30 @@ func TestToken_IsLimitedToItsKinds(t *testing.T) {
 	working.Wait()
 	if counts, err := operator.WorkCounts(t.Context()); err != nil || len(counts) != 1 || counts[0].Ready != 1 {
 		t.Errorf("the unfinished jobs are %+v, %v", counts, err)
+	}
+
+	// A worker with wider rights runs an at-most-once child that the token cannot see.
+	narrow := a.token
+	a.token, _, err = operator.CreateToken(t.Context(), registry.TokenRequest{Name: "all", Role: registry.RoleApp, TTLMs: 3_600_000})
+	check(t, err)
+	a.submit("order", `, "attempts": 1`)
+	x = a.poll()
+	x.advance(`"records": [{"path": "pay", "spawn": {"job": {"kind": "payment", "once": true}}}]`)
+	polled := a.call("PollJobs", `{"worker": {"id": "w", "kinds": ["payment"]}, "poll_id": "payment", "limit": 1, "lease_ms": 600000, "wait_ms": 30000, "repeat": true}`)
+	attempt{a, polled.at("attempts", 0)}.advance(`"records": []`)
+	x.finish(`"failure": {"code": "down", "message": "no"}`)
+	a.token = narrow
+	a.call("RetryJob", `{"job_id": "order"}`).has(`{"code": "InvalidArgument", "field": "include_once", "process_id": "order"}`)
+
+	_, err = work.Submit(t.Context(), operator, "secret", 1, work.ID("order-retry-1"))
+	check(t, err)
+	a.call("RetryJob", `{"job_id": "order", "include_once": true}`).has(`{"job": {"id": "order-retry-2"}}`)
+
+	cli := jobs.Retry{Registry: asToken, Lenient: true, Again: true}
+	cli.Register = func(ctx context.Context, job registry.ProcessRegistration, _ []string) (registry.ProcessRecord, error) {
+		return asToken.RegisterProcess(ctx, job)
+	}
+	if retried, err := cli.Do(t.Context(), "order"); err != nil || len(retried.Warnings) != 1 {
+		t.Errorf("the CLI's warnings are %q: %v", retried.Warnings, err)
 	}
 }

@@ -47,15 +47,17 @@ const (
 	eventBytes        = 256
 )
 
-func (l eventLog) short() bool {
+func (l eventLog) short() bool { return !l.exceeds(shortJournalBytes) }
+
+func (l eventLog) exceeds(bytes int) bool {
 	size := 0
 	for event := range l.Events() {
 		size += len(event.Payload) + eventBytes
-		if size > shortJournalBytes {
-			return false
+		if size > bytes {
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 // has reports whether an event meets a condition.

@@ -1,7 +1,6 @@
 package jobapi
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -150,7 +149,7 @@ func (c *journalCache) update(ctx context.Context, job *registry.ProcessRecord, 
 }
 
 func (j *journalIndex) add(event *registry.ProcessEvent) {
-	entry := j.Extend(event)
+	entry := journal.ParseShared(event)
 	j.end, j.last = event.Sequence, event
 	if event.EventType == rules.EventStep && !journal.IsNote(event) {
 		j.lastProgress = event.Sequence
@@ -158,11 +157,8 @@ func (j *journalIndex) add(event *registry.ProcessEvent) {
 	if entry == nil {
 		return
 	}
+	j.Add(entry)
 	// The value shares the state's memory. It still counts, because it outlives a job that is deleted.
-	if at := bytes.Index(event.Payload, entry.Value); at >= 0 && len(entry.Value) > 0 {
-		end := at + len(entry.Value)
-		entry.Value = event.Payload[at:end:end]
-	}
 	const stringHeaderBytes = 16
 	copied := len(event.Payload) - len(entry.Value) + stringHeaderBytes*(len(entry.Trace)+len(entry.Causes))
 	j.bytes += entryBytes + len(event.Payload) + 2*len(event.ReplayKey) + copied

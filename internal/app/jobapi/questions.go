@@ -9,11 +9,12 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Only maxLongReads clients at a time read the questions in a journal of more than longJournal events.
+// Only maxLongReads clients at a time read a journal of more than longJournal events or longJournalBytes.
 // Parsing it can take tens of megabytes, and any token that may see the job can ask for that with a few bytes.
 const (
-	maxLongReads = 4
-	longJournal  = 500
+	maxLongReads     = 4
+	longJournal      = 500
+	longJournalBytes = 1 << 20
 )
 
 // openQuestions returns a locked journal that has at least the questions and answers of a job. The caller
@@ -27,8 +28,14 @@ func (s *Service) openQuestions(ctx context.Context, job *registry.ProcessRecord
 	if !s.journals.has(job.ID) && !log.has(concernsQuestion) {
 		return newParsedJournal(job.Life), release, nil
 	}
+	return s.openForClient(ctx, job, log)
+}
+
+// openForClient is like openQuestions, but returns all entries.
+func (s *Service) openForClient(ctx context.Context, job *registry.ProcessRecord, log eventLog) (j *parsedJournal, release func(), err error) {
+	release = func() {}
 	leave := func() {}
-	if log.LastSequence() > longJournal {
+	if log.LastSequence() > longJournal || log.exceeds(longJournalBytes) {
 		select {
 		case s.longReads <- struct{}{}:
 			leave = func() { <-s.longReads }

@@ -36,7 +36,7 @@ func (s *Service) RetryJob(ctx context.Context, in *pb.RetryJobRequest) (*pb.Ret
 	}
 	noted := &notedRetry{Node: s.node, key: key, reason: in.Reason}
 	retry := jobs.Retry{
-		Registry: noted, Register: noted.register, CopyInput: s.copyInput,
+		Registry: noted, Register: noted.register, CopyInput: s.copyInput, UnreadSignals: s.unreadSignals,
 		Again: in.Again, IncludeOnce: in.IncludeOnce, Suffix: hex.EncodeToString(sum[:4]),
 	}
 	retried, err := retry.Do(ctx, in.JobId)
@@ -54,6 +54,19 @@ func (s *Service) copyInput(ctx context.Context, job *registry.ProcessRecord) (r
 		err = registry.Errorf(registry.CodeLifeEnded, registry.Fields{ProcessID: job.ID}, "job `%s` was replaced while its input was read: try again", job.ID)
 	}
 	return input, err
+}
+
+func (s *Service) unreadSignals(ctx context.Context, job *registry.ProcessRecord) ([]*journal.Entry, error) {
+	log, err := readLog(ctx, s.node, job)
+	if err != nil {
+		return nil, err
+	}
+	j, release, err := s.openForClient(ctx, job, log)
+	defer release()
+	if err != nil {
+		return nil, err
+	}
+	return j.UnreadSignals(nil), nil
 }
 
 // earlierResponse returns nil unless the request has been applied before. The job that it has started may
@@ -92,6 +105,13 @@ type retryNote struct {
 type notedRetry struct {
 	*cluster.Node
 	key, reason string
+}
+
+// ListProcesses includes the kinds that the caller may not use, because a copy repeats their work too.
+func (n *notedRetry) ListProcesses(ctx context.Context, filter registry.ProcessListFilter, page registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+	options := registry.OptionsFrom(ctx)
+	options.Caller = nil
+	return n.Node.ListProcesses(registry.WithOptions(ctx, options), filter, page)
 }
 
 func (n *notedRetry) UpdateProcess(ctx context.Context, id string, change registry.ProcessUpdate) (registry.ProcessRecord, error) {

@@ -26,3 +26,11 @@ func TestRetryJob_RepeatsAOnceJobOnlyIfAsked(t *testing.T) {
 	a.call("RetryJob", `{"job_id": "j", "again": true}`).has(`{"code": "InvalidArgument"}`)
 	a.call("RetryJob", `{"job_id": "j", "include_once": true}`).has(`{"job": {"id": "j-retry-1"}}`)
 }
+
+func TestRetryJob_SkipsAnIDThatIsTaken(t *testing.T) {
+	a := start(t, 1, nil)
+	a.submit("j", "")
+	a.submit("j-retry-1", "")
+	a.call("CancelJob", `{"job_id": "j"}`)
+	a.twice("RetryJob", `{"job_id": "j"}`).has(`{"job": {"id": "j-retry-2", "duplicate": true}}`)
+}

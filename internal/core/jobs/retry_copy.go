@@ -32,6 +32,8 @@ type Retry struct {
 	Register func(ctx context.Context, job registry.ProcessRegistration, warnings []string) (registry.ProcessRecord, error)
 	// CopyInput stores the large input of a job again, because a value belongs to one job.
 	CopyInput func(ctx context.Context, job *registry.ProcessRecord) (registry.LargeValue, error)
+	// UnreadSignals is optional. It replaces the reading of a job's events, for a caller that has them.
+	UnreadSignals func(ctx context.Context, job *registry.ProcessRecord) ([]*journal.Entry, error)
 	// Again copies a job even if its work is running or has completed, or its parent would not read the copy.
 	Again bool
 	// IncludeOnce copies a job even if that repeats at-most-once work.
@@ -100,6 +102,9 @@ func (r Retry) copyUnsuccessful(ctx context.Context, job *registry.ProcessRecord
 	if rival := family.rival(); rival != nil {
 		return Retried{Job: *rival, Needless: true}, nil
 	}
+	if err := r.skipTakenNumbers(ctx, job, &family); err != nil {
+		return Retried{}, err
+	}
 	retried, err := r.copy(ctx, job, family.originalID, prefix+family.nextNumber(), family.Members)
 	if err == nil && retried.Job.ID != retried.CopyID && !runningOrCompleted(retried.Job) {
 		// An earlier retry under this ID was merged into a job that has failed since.
@@ -114,13 +119,36 @@ func (r Retry) copyUnsuccessful(ctx context.Context, job *registry.ProcessRecord
 	return retried, err
 }
 
+// maxTakenNumbers bounds the search for a free ID.
+const maxTakenNumbers = 20
+
+// skipTakenNumbers skips the IDs of copies that unrelated jobs have. It stops at a copy that another caller
+// has just registered, so that concurrent callers still agree on the ID.
+func (r Retry) skipTakenNumbers(ctx context.Context, job *registry.ProcessRecord, family *Family) error {
+	for range maxTakenNumbers {
+		holder, err := r.Registry.GetProcess(ctx, family.originalID+rules.RetryMark+family.nextNumber())
+		switch cause := holder.Provenance.CausedBy; {
+		case errors.Is(err, registry.ErrNotFound):
+			return nil
+		case errors.Is(err, registry.ErrPermissionDenied): // it has another kind
+		case err != nil:
+			return err
+		case holder.Identity.Kind == job.Identity.Kind && cause != nil && cause.ProcessID == family.originalID:
+			return nil
+		}
+		family.highest++
+	}
+	return registry.Errorf(registry.CodeAlreadyExists, registry.Fields{ProcessID: job.ID, Field: "again"},
+		"other jobs have the next %d IDs for a copy of `%s`: use --again to start one with a random ID", maxTakenNumbers, job.ID)
+}
+
 // copy registers a copy of job. earlier are the jobs whose work it repeats.
 func (r Retry) copy(ctx context.Context, job *registry.ProcessRecord, causeID, id string, earlier []registry.ProcessRecord) (Retried, error) {
 	warnings, err := r.checkOnce(ctx, earlier)
 	if err != nil {
 		return Retried{}, err
 	}
-	unread, err := unreadSignals(ctx, r.Registry, job)
+	unread, err := r.unreadSignals(ctx, job)
 	if err != nil {
 		return Retried{}, err
 	}
@@ -166,25 +194,58 @@ func (r Retry) checkOnce(ctx context.Context, earlier []registry.ProcessRecord) 
 		}
 	}
 	for _, job := range earlier {
-		switch id, err := StartedOnceJob(ctx, r.Registry.ListProcesses, &job); {
+		var seen uint64
+		switch id, err := StartedOnceJob(ctx, countingAttached(r.Registry.ListProcesses, &seen), &job); {
 		case err != nil:
 			return nil, err
 		case id != "" && r.Lenient:
 			return []string{fmt.Sprintf("this copy repeats the at-most-once job %s, which may have taken effect", id)}, nil
 		case id != "":
+			if _, err := r.Registry.GetProcess(ctx, id); err != nil { // the caller must not learn its ID
+				return nil, reject("an at-most-once job below", job.ID)
+			}
 			return nil, reject("the at-most-once job", id)
+		case r.Lenient && seen < countDescendants(&job): // the CLI lists only what its token may use
+			warnings = []string{fmt.Sprintf("the token does not show all jobs below %s: this copy repeats them even if they are at-most-once", job.ID)}
 		}
 	}
-	return nil, nil
+	return warnings, nil
 }
 
-func unreadSignals(ctx context.Context, r registry.Events, job *registry.ProcessRecord) ([]*journal.Entry, error) {
-	count, err := r.CountEventsThrough(ctx, job.ID, rules.EventSignal, registry.MaxEventSequence)
+// countingAttached adds the number of attached children that list returns to count.
+func countingAttached(list ListProcesses, count *uint64) ListProcesses {
+	return func(ctx context.Context, filter registry.ProcessListFilter, request registry.PageRequest) (registry.Page[registry.ProcessRecord], error) {
+		page, err := list(ctx, filter, request)
+		for _, child := range page.Items {
+			if child.Parent != nil && !child.Parent.Detached {
+				*count++
+			}
+		}
+		return page, err
+	}
+}
+
+func countDescendants(job *registry.ProcessRecord) uint64 {
+	if d := job.Descendants; d != nil {
+		return d.Running + d.Completed + d.Failed + d.Cancelled + d.Abandoned
+	}
+	return 0
+}
+
+func (r Retry) unreadSignals(ctx context.Context, job *registry.ProcessRecord) ([]*journal.Entry, error) {
+	count, err := r.Registry.CountEventsThrough(ctx, job.ID, rules.EventSignal, registry.MaxEventSequence)
 	if count == 0 || err != nil {
 		return nil, err
 	}
+	if r.UnreadSignals != nil {
+		unread, err := r.UnreadSignals(ctx, job)
+		if errors.Is(err, registry.ErrLifeEnded) { // another caller has just continued it
+			return nil, nil
+		}
+		return unread, err
+	}
 	entries := journal.New()
-	for event, err := range Events(ctx, r, job.ID, 0) {
+	for event, err := range Events(ctx, r.Registry, job.ID, 0) {
 		if err != nil {
 			return nil, err
 		}
