@@ -31,7 +31,7 @@ type future struct {
 	check   func(c *call) progress
 	resolve func(ctx context.Context, c *call) (*journal.Entry, error)
 	// verify, if it is set, rejects a replay whose arguments differ from the recorded ones.
-	verify func(c *call) error
+	verify func(c *call, outcome *journal.Entry) error
 	// child is the start of a spawned child. empty marks a group that has nothing to wait for.
 	child *journal.Entry
 	empty bool
@@ -300,7 +300,7 @@ func (f *Future[T]) create(ctx context.Context, run *Run, name string, kind jour
 		f.child = started
 	}
 	if err == nil && f.verify != nil {
-		err = f.verify(c)
+		err = f.verify(c, outcome)
 	}
 	if err == nil && outcome == nil && (started == nil || kind == journal.KindSpawn) {
 		err = f.adopt(c, start(c))

@@ -84,7 +84,7 @@ func question[T any](ctx context.Context, run *Run, name string, within time.Dur
 		return outcome, err
 	}
 	f.result = takenValue[T]
-	f.verify = func(c *call) error { return c.checkPayload(f.path, stored.Payload) }
+	f.verify = func(c *call, _ *journal.Entry) error { return c.checkPayload(f.path, stored.Payload) }
 	return f.create(ctx, run, name, journal.KindQuestion, func(c *call) (err error) {
 		if err := cmp.Or(rules.ValidatePresent("send", prompt.Send), invalid); err != nil {
 			return c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", name, err)))

@@ -69,7 +69,10 @@ func Spawn[T any](ctx context.Context, run *Run, name, kind string, input any, o
 	if altered != nil {
 		altered.wrong = false // the input may be meant for the conversion, and 0.3.0 has allowed that
 	}
-	f.verify = func(c *call) error {
+	f.verify = func(c *call, outcome *journal.Entry) error {
+		if outcome != nil && !rules.Strict(&run.process) {
+			return nil // 0.3.0 has let a job use the result of a child whose kind was renamed since
+		}
 		if start := c.replay.Start(f.path); start != nil && start.JobKind != kind {
 			return c.end(Code(FailureStepChanged, fmt.Errorf("child %q is recorded with the kind %q, not %q: give the new child a new name", f.path, start.JobKind, kind)))
 		}
