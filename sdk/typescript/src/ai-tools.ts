@@ -126,7 +126,13 @@ export class DurableTools {
     const stepOptions = { title: name, ...toolSteps, arguments: recordArguments ? input : undefined };
     const execute = async (running: RunningStep) => {
       const outcome = await invoke(running, (tool.execute as Execute).bind(tool), input, options);
-      return "error" in outcome ? outcome : { output: this.#packOutput(name, tool, outcome.output) };
+      if ("error" in outcome) return outcome;
+      // The tool may have caught the abort, or may have finished its work, which must then not be repeated.
+      if (running.signal.aborted && call.attempt.recording) {
+        const message = `tool "${name}" returned after its abortSignal was aborted, and that output is final`;
+        call.attempt.warnings.add("abort_ignored", `${message}: throw instead if its work is not done`);
+      }
+      return { output: this.#packOutput(name, tool, outcome.output) };
     };
     const outcome: unknown = await call.run.step(step, execute, stepOptions);
     return outcome as Outcome;

@@ -15,6 +15,7 @@ type Code =
   | "usage_dropped"
   | "pause_denied"
   | "signal_dropped"
+  | "abort_ignored"
   | "agent_changed";
 
 /** A loop must not fill the journal. */

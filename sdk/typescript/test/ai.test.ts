@@ -1,5 +1,6 @@
 // What is special to the Vercel AI SDK. sdk/scenarios has what all frameworks share.
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
 import { isStepCount, Output, simulateReadableStream, tool, ToolLoopAgent } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
@@ -363,6 +364,26 @@ test("toModelOutput never gets an output that has lost data", async (t) => {
   assert.equal(await resultOf(0), '["bytes,at,url,half \ufffd"]');
   for (let index = 1; index < outputs.length; index++)
     await assert.rejects(resultOf(index), { code: "output_refused", message: /the output of tool "look"/ });
+});
+
+test("a tool that returns after its abort is not repeated, and the job is warned", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const slow = tool({
+    inputSchema,
+    execute: async (_input, options) => {
+      const { signal } = stepOf(options);
+      if (!signal.aborted) await once(signal, "abort");
+      return "aborted";
+    },
+  });
+  const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+    const ai = durable(run, { toolSteps: { timeoutMs: 1 } });
+    return (await ai.generateText({ ...loop, model: calling("slow"), tools: { slow } })).text;
+  });
+  f.work();
+  const { id } = await job.submit(null);
+  assert.equal(await job.result(id), '["aborted"]');
+  assert.match((await warningsOf(f.node, id)).join(), /abort_ignored: tool "slow"/);
 });
 
 test("a job without a version is warned of a changed prompt", async (t) => {
