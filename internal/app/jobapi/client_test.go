@@ -64,6 +64,16 @@ func TestJobs_InvalidRequestChangesNothing(t *testing.T) {
 	a.get("first").has(`{"code": "NotFound"}`)
 	a.call("SubmitJobs", `{"jobs": [{"kind": "a"}, {"kind": "b"}], "wait_ms": 1}`).has(`{"field": "wait_ms"}`)
 	a.call("AwaitJob", `{"job_id": "first", "wait_ms": 60001}`).has(`{"field": "wait_ms"}`)
+	waits := `""` + strings.Repeat(`, ""`, 25_000)
+	for method, attempt := range map[string]string{
+		"AdvanceJobs": `{"records": [{"path": "a", "result": 1, "undelivered": [%s]}]}`,
+		"FinishJobs":  `{"result": 1, "undelivered": [%s]}`,
+	} {
+		r := a.call(method, `{"attempts": [`+attempt+`]}`, waits).has(`{"code": "InvalidArgument"}`)
+		if !strings.Contains(r.String(), "undelivered has 25001 entries") {
+			t.Errorf("%s accepts too many waits: %s", method, r)
+		}
+	}
 }
 
 func TestSubmitJobs_AwaitsASingleJob(t *testing.T) {

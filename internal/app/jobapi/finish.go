@@ -23,6 +23,9 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 		if finish.GetResult() == nil && finish.GetLargeResult() == nil && finish.GetFailure() == nil && !releases(finish) && !continues(finish) {
 			return nil, errorAt("attempts", i, invalid("result", "give a result, a next input, a failure, release or unstarted"))
 		}
+		if err := checkWaits("undelivered", finish.Undelivered); err != nil {
+			return nil, errorAt("attempts", i, err)
+		}
 	}
 	statuses, err := s.eachAttempt(ctx, "attempts", rules.MaxAttempts, leases, func(a *attempt, i int) error {
 		switch finish := in.Attempts[i]; {
