@@ -6,6 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from django.utils import timezone
 
 from holdfast_sdk import Backoff, JobFailedError, SyncRun
 
@@ -24,6 +25,18 @@ def test_steps_run_in_the_thread_of_the_handler_with_its_scope(app, kind, result
         return len({key for _, key in outcomes})
 
     assert result(job, attempts=1) == 2
+
+
+def test_the_time_zone_of_django_reaches_other_threads(app, kind, result):
+    @app.job(kind)
+    def job(run: SyncRun, _):
+        def zone_of(_item):
+            return run.step("zone", timezone.get_current_timezone_name)
+
+        with timezone.override("Asia/Tokyo"):
+            return run.map("zones", [1], zone_of, limit=1)
+
+    assert result(job, attempts=1) == ["Asia/Tokyo"]
 
 
 def test_a_suspension_passes_except_exception(app, kind, start):

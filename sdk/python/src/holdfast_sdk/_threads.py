@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import contextvars
 import queue
+import sys
 import threading
 from collections.abc import Awaitable, Callable
 from typing import Any, NamedTuple, TypeVar
@@ -36,6 +37,15 @@ _relays: "WeakKeyDictionary[asyncio.Task[Any], _Relay]" = WeakKeyDictionary()
 _latest_relays: "WeakValueDictionary[int, asyncio.Task[Any]]" = WeakValueDictionary()
 
 
+def _adopt_asgiref_locals() -> None:
+    """Django keeps its time zone and language in these, which hide from any thread but their own.
+
+    asgiref has no public way to hand them over, except by running the function itself.
+    """
+    if restore := getattr(sys.modules.get("asgiref.sync"), "_restore_context", None):
+        restore(contextvars.copy_context())
+
+
 class _Work:
     """One call of a function, for the current task."""
 
@@ -53,6 +63,7 @@ class _Work:
         thread = threading.get_ident()
         outer, _waiting[thread] = _waiting.get(thread), self._task
         try:
+            self._context.run(_adopt_asgiref_locals)
             self.value = self._context.run(self._function, *self._args)
         except BaseException as error:
             self.error = error
@@ -111,6 +122,7 @@ def on_loop(loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Aw
 
     async def relay() -> None:
         _inbox.set(inbox)
+        _adopt_asgiref_locals()
         tasks.branches.note_relay(owner)
         try:
             with tasks.parked(owner, loop.create_future()):
