@@ -43,6 +43,7 @@ func (f family) addSerial(id, kind, parent string, link *registry.ParentLink, se
 	r := job(id, `{}`, registry.EventSemanticsSpec{})
 	r.Serial = serial
 	r.EventTypes[0].Name, r.Disposition, r.Identity.Kind, r.Parent = rules.EventStep, registry.Rerunnable, kind, link
+	r.EventTypes = append(r.EventTypes, registry.ProcessEventType{Name: rules.EventProgress, PayloadSchema: registry.JSON(`{}`)})
 	if parent != "" {
 		r.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: parent}
 	}

@@ -59,8 +59,8 @@ func discardedSince(life *fsm.Life, revision uint64) bool {
 
 // replaces reports whether a job has spawned another child under the name of this one, or still may.
 func (p *plan) replaces(job, child *fsm.Life) bool {
-	hasSteps := slices.ContainsFunc(job.EventTypes, func(t registry.ProcessEventType) bool { return t.Name == rules.EventStep })
-	if !hasSteps {
+	// Only a job has this event type. What another process does with its children is unknown.
+	if !slices.ContainsFunc(job.EventTypes, func(t registry.ProcessEventType) bool { return t.Name == rules.EventProgress }) {
 		return false
 	}
 	spawned := p.factsOf(job).spawned
