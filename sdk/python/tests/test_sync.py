@@ -6,7 +6,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from django.utils import timezone
+from asgiref.local import Local
 
 from holdfast_sdk import Backoff, JobFailedError, SyncRun
 
@@ -27,14 +27,13 @@ def test_steps_run_in_the_thread_of_the_handler_with_its_scope(app, kind, result
     assert result(job, attempts=1) == 2
 
 
-def test_the_time_zone_of_django_reaches_other_threads(app, kind, result):
+def test_the_locals_of_django_reach_other_threads(app, kind, result):
+    active = Local()  # as for its time zone and language
+
     @app.job(kind)
     def job(run: SyncRun, _):
-        def zone_of(_item):
-            return run.step("zone", timezone.get_current_timezone_name)
-
-        with timezone.override("Asia/Tokyo"):
-            return run.map("zones", [1], zone_of, limit=1)
+        active.zone = "Asia/Tokyo"
+        return run.map("zones", [1], lambda _: run.step("zone", lambda: active.zone), limit=1)
 
     assert result(job, attempts=1) == ["Asia/Tokyo"]
 
