@@ -60,6 +60,7 @@ var conversationChecks = []Check{
 			lease := s.leaseJob(id)
 			s.receive(id, 1)
 			s.receive(id, 2)
+			s.append(id, event("work.step", `{"kind":"question","value":7}`, "work.question:1:approve")) // which is withdrawn
 			s.done(s.continueAsNew(lease))
 
 			next := s.get(id)
@@ -75,7 +76,7 @@ var conversationChecks = []Check{
 		},
 	},
 	{
-		Name: "a stale fence, an open question and a cancel request prevent continue-as-new",
+		Name: "a stale fence and a cancel request prevent continue-as-new",
 		Why:  "spec 5.54, 15.1, 15.2: a cancel request wins, and a job that is being canceled takes no signal",
 		check: func(s *scene) {
 			id := s.signalChat("a", `1`)
@@ -83,8 +84,6 @@ var conversationChecks = []Check{
 			s.release(stale)
 			lease := s.leaseJob(id)
 			s.refused(registry.CodeFenced, s.continueAsNew(stale))
-			s.append(id, event("work.step", `{"kind":"question","value":7}`, "work.question:1:approve"))
-			s.refused(registry.CodeInvalidArgument, s.continueAsNew(lease))
 			s.append(id, registry.CancelRequest(id, nil))
 			s.refused(registry.CodeBusy, s.continueAsNew(lease))
 			s.refused(registry.CodeBusy, failure(s.trySignal("b", `2`)))

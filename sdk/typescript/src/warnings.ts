@@ -45,7 +45,7 @@ export class Warnings {
   check(what: string, change: Change | undefined): string | undefined {
     if (!change) return undefined;
     const message = `${what} ${change.message}`;
-    if (change.kind === "wrong" || (change.kind === "lost" && this.#attempt.rules.strict)) return message;
+    if (change.kind === "wrong" || this.#attempt.rules.strict) return message;
     this.add("value_changed", message);
     return undefined;
   }
