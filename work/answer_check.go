@@ -48,13 +48,13 @@ func (a answerCheck) check(c *call, path journal.Path, offer *journal.Entry) err
 	if answer == nil {
 		switch parseSchema(derived)["type"] {
 		case "boolean", "integer", "number":
-			return errors.New("the answer is null")
+			err = errors.New("the answer is null")
 		}
 	}
 	if a.schema == nil {
 		a.schema = derived
 	}
-	if missing := omission("answer", parseSchema(a.schema), answer); missing != "" {
+	if missing := omission("answer", parseSchema(a.schema), answer); missing != "" && err == nil {
 		err = fmt.Errorf("%s is missing or null: send it, or make it optional with a pointer or omitempty", missing)
 	}
 	if a.rejects(c) {

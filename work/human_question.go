@@ -31,7 +31,7 @@ var ErrQuestionClosed = jobs.ErrQuestionClosed
 // [ErrNoAnswer]. If an answer does not decode into T, send is called again with a new number, and the
 // deadline stays.
 //
-// Null does not decode into a bool or a number. In a strict job, nor does an answer that omits a field,
+// In a strict job, null does not decode into a bool or a number, and nor does an answer that omits a field,
 // unless that is a pointer or has omitempty or omitzero. Any other job gets the zero value, and a warning.
 //
 // The question is also listed by [Questions] and in the console. [QuestionWith] gives it a title and a payload.

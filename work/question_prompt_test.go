@@ -275,7 +275,12 @@ func TestQuestion_AsksAgainAfterAnOmission(t *testing.T) {
 }
 
 func TestQuestion_NullIsNotFalse(t *testing.T) {
-	playBoth(t, askingWithoutPrompt[bool], func(s *scenario) {
+	play(t, askingWithoutPrompt[bool], func(s *scenario) {
+		check(t, s.answer(s.question().Number, nil))
+		s.completes("false")
+		s.warns("the answer is null")
+	})
+	playStrict(t, askingWithoutPrompt[bool], func(s *scenario) {
 		check(t, s.answer(s.question().Number, nil))
 		check(t, s.answer(s.question().Number, true))
 		s.completes("true")
@@ -304,7 +309,7 @@ func TestAsk_ReplaysItsSkippedAndIncompleteAnswers(t *testing.T) {
 		approved, err := work.Ask[bool](ctx, s.run, "approve", time.Hour, send)
 		return []any{amount.Cents, approved}, err
 	}, func(s *scenario) {
-		for _, answer := range []any{struct{}{}, nil, true} {
+		for _, answer := range []any{struct{}{}, "yes", true} {
 			check(t, s.answer(s.question().Number, answer))
 		}
 		s.completes("[0 true]")

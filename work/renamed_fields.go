@@ -56,7 +56,7 @@ func (r *Run) suspectRenaming(subject string, t reflect.Type, text registry.JSON
 func (r *Run) reportRenaming(message string) {
 	if check := r.worker.checking; check != nil {
 		check.observed.Renamed = message
-	} else if r.worker.dryRun != nil {
+	} else if r.worker.dryRun != nil && rules.Strict(&r.process) { // a replay test that passed in 0.3.0 must still pass
 		r.worker.dryRun.Renamed(message)
 	}
 }

@@ -44,7 +44,7 @@ type Report struct {
 // Err returns an error that names every problem, or nil if the handler fits the journal. An error of
 // the handler is a problem, unless the recorded job's last failure had the same code, or the job was
 // cleaning up after a cancel request. A divergence, [work.FailureStepChanged] and [work.FailureInvalidStep]
-// are always problems, and so is a value with a field that seems to have been renamed.
+// are always problems, and so is, in a strict job, a value with a field that seems to have been renamed.
 func (r Report) Err() error {
 	var problems []error
 	if r.declaredVersion < r.recordedVersion {
