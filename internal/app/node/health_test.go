@@ -126,9 +126,11 @@ func TestAStartedNodeIsReadyOnceItHasCaughtUp(t *testing.T) {
 	follower := (leader + 1) % 3
 	id := c.Peers[follower].ID
 	c.Stop(follower)
-	if _, err := c.Nodes[leader].RegisterProcess(t.Context(), registration("missed")); err != nil {
-		t.Fatal(err)
-	}
+	// With one node stopped, a stall of either other one costs an election.
+	nodetest.Eventually(t, "a write that the node misses", func() error {
+		_, err := c.Nodes[c.AwaitLeader()].RegisterProcess(t.Context(), registration("missed"))
+		return err
+	})
 	held = true
 	c.StartNode(follower, dirs[id])
 	// It has been offered what it missed, and knows a leader.
