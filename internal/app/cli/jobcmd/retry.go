@@ -34,7 +34,7 @@ keeps the ID and the step results. A {job} that has started an at-most-once step
 with --include-once, and an at-most-once {job} with a warning. A spawned child that did not
 succeed is copied only with --again, because its parent would never read the copy.
 
-The copy gets the signals that were sent with "job submit --signal", and no others.`,
+The copy gets the signals of signal-or-submit, and no others.`,
 		Example: "  holdfast {job} retry mail-1\n  holdfast {job} retry mail-1 --output json",
 		Args:    n.OneID(),
 	}
