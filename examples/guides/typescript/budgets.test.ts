@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { Holdfast, type Run, type RunningStep, StepError } from "holdfast-sdk";
+import { Holdfast, type Run, type Step, StepError } from "holdfast-sdk";
 import { work } from "./support.js";
 
 const app = new Holdfast();
@@ -10,9 +10,9 @@ const complete = (prompt: string) => Promise.resolve({ text: `about ${prompt}`, 
 
 // region step
 function draft(run: Run, name: string, prompt: string): Promise<string> {
-  const callModel = async (step: RunningStep) => {
+  const callModel = async (step: Step) => {
     const reply = await complete(prompt);
-    step.reportUsage({ tokens: reply.tokens });
+    run.reportUsage({ tokens: reply.tokens }, step);
     return reply.text;
   };
   return run.step(name, callModel, { estimate: { tokens: 4000 } });

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Holdfast, PauseKey, type RunningStep } from "holdfast-sdk";
+import { Holdfast, PauseKey, type Step } from "holdfast-sdk";
 import { work } from "./support.js";
 
 const app = new Holdfast();
@@ -15,10 +15,10 @@ const summarize = app.job("summarize", (_run, text: string) => text.slice(0, 6))
 
 const write = app.job("write", { version: 1 }, (run, prompt: string) => {
   // region step
-  const draft = async (step: RunningStep) => {
+  const draft = async (step: Step) => {
     const reply = await complete(prompt);
     if (reply.status === 429) throw new PauseKey("openai", reply.retryAfterMs);
-    step.reportUsage({ tokens: reply.tokens });
+    run.reportUsage({ tokens: reply.tokens }, step);
     return reply.text;
   };
   return run.step("draft", draft, { limitKeys: ["openai"], estimate: { tokens: 4000 } });

@@ -6,7 +6,7 @@ import { pack, unpack } from "./ai-values.js";
 import type { Amounts } from "./amounts.js";
 import { defaultPauseMs, PauseKey, PermanentError, RetryableError } from "./errors.js";
 import { errorTree } from "./failure.js";
-import type { RunningStep, StepOptions } from "./step.js";
+import type { Step, StepOptions } from "./step.js";
 import type { Stream } from "./stream.js";
 
 type Model = ReturnType<typeof wrapLanguageModel>;
@@ -57,7 +57,7 @@ async function record(call: AgentCall, model: Model, request: Request, prompt: s
   // An estimate costs a commit, so a request has one only if something can depend on it.
   if (needsOf(options) || attempt.job.budgeted) options.estimate = { ...estimateOf(request), ...options.estimate };
 
-  const send = async (step: RunningStep): Promise<Recorded> => {
+  const send = async (step: Step): Promise<Recorded> => {
     const response = await requestOnce(call, model, { ...request, abortSignal: step.signal }, options);
     // Compatible providers report it as an unknown reason.
     if (response.finishReason.unified === "error" || response.finishReason.raw === "error")

@@ -13,7 +13,7 @@ import { PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
 import { describe, errorTree } from "./failure.js";
 import { payloadFault } from "./prompt.js";
 import { changeOf } from "./roundtrip.js";
-import type { RunningStep } from "./step.js";
+import type { Step } from "./step.js";
 
 type Settings = Pick<Parameters<typeof generateText<ToolSet>>[0], "tools" | "toolApproval">;
 type Policy = Exclude<NonNullable<Settings["toolApproval"]>, (options: never) => unknown>[string];
@@ -26,10 +26,10 @@ type Outcome = { output: unknown } | { error: string };
 const maxTitleLength = 256;
 const denied = "The tool call was denied.";
 
-const steps = new WeakMap<object, RunningStep>();
+const steps = new WeakMap<object, Step>();
 
 /** Returns the step of a tool call, with its idempotency key. It takes the second argument of `execute`. */
-export function stepOf(options: { toolCallId: string }): RunningStep {
+export function stepOf(options: { toolCallId: string }): Step {
   const step = steps.get(options);
   if (!step) throw new PermanentError("invalid_step", "stepOf needs the very options that a durable tool call got");
   return step;
@@ -124,7 +124,7 @@ export class DurableTools {
     }
     const { recordArguments, ...toolSteps } = call.options.toolSteps ?? {};
     const stepOptions = { title: name, ...toolSteps, arguments: recordArguments ? input : undefined };
-    const execute = async (running: RunningStep) => {
+    const execute = async (running: Step) => {
       const outcome = await invoke(running, (tool.execute as Execute).bind(tool), input, options);
       if ("error" in outcome) return outcome;
       // The tool may have caught the abort, or may have finished its work, which must then not be repeated.
@@ -185,7 +185,7 @@ export class DurableTools {
   }
 }
 
-async function invoke(step: RunningStep, execute: Execute, input: unknown, given: Options): Promise<Outcome> {
+async function invoke(step: Step, execute: Execute, input: unknown, given: Options): Promise<Outcome> {
   const options = { ...given, abortSignal: step.signal };
   steps.set(options, step);
   let output: unknown;

@@ -38,7 +38,7 @@ export { quietInReplay } from "./quiet.js";
 export type { Run } from "./run.js";
 export type { ScheduleStatus } from "./schedules.js";
 export type { Schema } from "./schema.js";
-export type { RunningStep, Step, StepOptions } from "./step.js";
+export type { Step, StepOptions } from "./step.js";
 export type { Stream } from "./stream.js";
 export { type StreamChunk, Transcript } from "./transcript.js";
 export type { WorkerOptions } from "./worker.js";

@@ -6,7 +6,7 @@ import { describe } from "./failure.js";
 import { Encoded, maxDepth, parse, stringify, unstorable } from "./json.js";
 import { changeOf } from "./roundtrip.js";
 import { checkedJsonSchemaOf, isSchema, jsonSchemaOf, type Schema } from "./schema.js";
-import type { RunningStep } from "./step.js";
+import type { Step } from "./step.js";
 import type * as wire from "./wire.js";
 
 export interface AskOptions {
@@ -27,7 +27,7 @@ export interface AskOptions {
   /** Makes the cluster reject an answer that does not match the JSON Schema. */
   validate?: boolean;
   /** Runs as a step, and passes on the `number` that `Holdfast.answer` takes, for example in a mail. */
-  send?: (question: RunningStep & { readonly number: number }) => unknown;
+  send?: (question: Step & { readonly number: number }) => unknown;
 }
 
 const maxTitleBytes = 1 << 10;

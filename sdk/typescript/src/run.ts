@@ -14,7 +14,7 @@ import { type AskOptions, checkPayload, checkSchema, nextPromptOf, promptOf } fr
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { booleanSchema, type Schema, validate } from "./schema.js";
 import { SqlStep } from "./sqlstep.js";
-import { runStep, type RunningStep, type StepOptions, type StepSpec } from "./step.js";
+import { runStep, type Step, type StepOptions, type StepSpec } from "./step.js";
 import type { Stream } from "./stream.js";
 import { duration } from "./time.js";
 import { reportUsage } from "./usage.js";
@@ -90,17 +90,9 @@ export class Run<NextInput = unknown> {
    * is retried, and after the last attempt the step throws a StepError. A step runs at least once, so pass
    * its idempotency key to other services. With a `schema`, a result that does not match is a failed run.
    */
-  step<T>(
-    name: string,
-    fn: (step: RunningStep) => unknown,
-    options: StepOptions & { schema: Schema<unknown, T> },
-  ): Promise<T>;
-  step<T>(name: string, fn: (step: RunningStep) => T | PromiseLike<T>, options?: StepOptions): Promise<Stored<T>>;
-  step(
-    name: string,
-    fn: (step: RunningStep) => unknown,
-    options: StepOptions & { schema?: Schema } = {},
-  ): Promise<unknown> {
+  step<T>(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema: Schema<unknown, T> }): Promise<T>;
+  step<T>(name: string, fn: (step: Step) => T | PromiseLike<T>, options?: StepOptions): Promise<Stored<T>>;
+  step(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
     return this.#step(name, fn, options, () => ({ fn, sql: undefined }));
   }
 
@@ -112,19 +104,19 @@ export class Run<NextInput = unknown> {
   sqlStep<Tx, T>(
     name: string,
     db: Database<Tx>,
-    fn: (tx: Tx, step: RunningStep) => unknown,
+    fn: (tx: Tx, step: Step) => unknown,
     options: StepOptions & { schema: Schema<unknown, T> },
   ): Promise<T>;
   sqlStep<Tx, T>(
     name: string,
     db: Database<Tx>,
-    fn: (tx: Tx, step: RunningStep) => T | PromiseLike<T>,
+    fn: (tx: Tx, step: Step) => T | PromiseLike<T>,
     options?: StepOptions,
   ): Promise<Stored<T>>;
   sqlStep(
     name: string,
     db: Database<unknown>,
-    fn: (tx: unknown, step: RunningStep) => unknown,
+    fn: (tx: unknown, step: Step) => unknown,
     options: StepOptions & { schema?: Schema } = {},
   ): Promise<unknown> {
     return this.#step(name, fn, options, (path) => ({
@@ -162,10 +154,11 @@ export class Run<NextInput = unknown> {
    * undefined is not reported. After counting the valid units, it throws a `PermanentError` for any other, because a
    * retry would repeat a call that has been paid for. It also throws one outside of a step.
    *
-   * It finds its step through the async context, which a queue or limiter may drop. Prefer `Step.reportUsage`.
+   * Pass the argument of the step's function as `step`. Otherwise it finds the step through the async context, which a
+   * queue or limiter may drop.
    */
-  reportUsage(usage: Readonly<Record<string, number | null | undefined>>): void {
-    reportUsage(this.#attempt, usage);
+  reportUsage(usage: Readonly<Record<string, number | null | undefined>>, step?: Step): void {
+    reportUsage(this.#attempt, usage, step);
   }
 
   /** Waits for a duration. The job is suspended meanwhile, unless the duration is short. */
@@ -290,7 +283,7 @@ export class Run<NextInput = unknown> {
   /** The short form of a question that has only the option `send`. */
   ask<T = unknown>(
     name: string,
-    send: (question: RunningStep & { readonly number: number }) => unknown,
+    send: (question: Step & { readonly number: number }) => unknown,
     options: { withinMs: number; schema?: Schema<unknown, T> },
   ): Promise<T>;
   ask(name: string, ...args: [Asking] | [AskOptions["send"], Asking]): Promise<unknown> {
@@ -314,8 +307,8 @@ export class Run<NextInput = unknown> {
       let outcome = outcomeOf(attempt, context, path);
       while (!outcome) {
         const { number = 0, send_path = "" } = attempt.journal.get(path) ?? (await start());
-        const fn = async (step: RunningStep) => {
-          await send?.({ ...step, number });
+        const fn = async (step: Step) => {
+          await send?.(Object.assign(step, { number }));
         };
         const sent = await runStep(attempt, context, { path: send_path, ticket, fn, withinMs: within });
         if (sent.error) {

@@ -17,23 +17,17 @@ import { changeOf, changeThrough } from "./roundtrip.js";
 import type { Schema } from "./schema.js";
 import type { SqlStep } from "./sqlstep.js";
 import { duration, maxTimerMs } from "./time.js";
-import { reportUsage, type Usage } from "./usage.js";
 import { deliveriesOf } from "./undelivered.js";
+import { stepFrames } from "./usage.js";
 import { Upload } from "./values.js";
 import type * as wire from "./wire.js";
 
-/** The part of a `RunningStep` that most functions need, and that a test can easily supply. */
+/** What the function of a step receives. */
 export interface Step {
   /** Is aborted by the step's timeout, a cancellation, a lost lease and the drain timeout. */
   readonly signal: AbortSignal;
   /** A UUID that is the same in every run of this step. Send it to other services, so that they recognize a repeat. */
   readonly idempotencyKey: string;
-}
-
-/** What the function of a step receives. */
-export interface RunningStep extends Step {
-  /** Like `Run.reportUsage`, but bound to this run of the step, so it also works in the task of a queue or limiter. */
-  readonly reportUsage: (usage: Usage) => void;
 }
 
 export interface StepOptions {
@@ -64,7 +58,7 @@ export interface StepSpec extends StepOptions {
   /** The call of the step, or of the question that it sends. */
   ticket: Ticket;
   /** Only the function of a SQL step gets `tx`. */
-  fn: (step: RunningStep, tx?: unknown) => unknown;
+  fn: (step: Step, tx?: unknown) => unknown;
   sql?: SqlStep;
   /** It has the stack of the step's call. */
   site?: Error;
@@ -322,11 +316,8 @@ async function callFunction(
   const signal = timeout?.signal ?? outer.signal;
   const first = timeout && timeout.trigger.at < (outer.timeout?.at ?? Infinity) ? timeout.trigger : outer.timeout;
   const context = { frame, scope: path, signal, cleanup: outer.cleanup, timeout: first };
-  const step: RunningStep = {
-    signal,
-    idempotencyKey: attempt.keyOf(path),
-    reportUsage: (usage) => reportUsage(attempt, usage, frame),
-  };
+  const step: Step = { signal, idempotencyKey: attempt.keyOf(path) };
+  stepFrames.set(step, frame);
   const produce = async (...tx: [unknown?]) => {
     const returned = contexts.run(context, fn, step, ...tx);
     // Handlers written for 0.3.0 rely on this wait neither repeating the function nor timing out.

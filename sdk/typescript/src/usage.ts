@@ -5,10 +5,15 @@ import type { Frame } from "./context.js";
 import { PermanentError } from "./errors.js";
 import { displayPath } from "./path.js";
 
-export type Usage = Readonly<Record<string, number | null | undefined>>;
+type Usage = Readonly<Record<string, number | null | undefined>>;
 
-/** @internal Without the frame of a step's run, it takes that of the async context. */
-export function reportUsage(attempt: Attempt, usage: Usage, bound?: Frame): void {
+/** @internal The frames of the runs whose functions have received these arguments. */
+export const stepFrames = new WeakMap<object, Frame>();
+
+/** @internal Without a step, it takes that of the async context. */
+export function reportUsage(attempt: Attempt, usage: Usage, step?: object): void {
+  const bound = step && stepFrames.get(step);
+  if (step && !bound) throw new PermanentError("invalid_step", "reportUsage needs the very argument that the step got");
   const { amounts, faults } = splitUsage(usage);
   faults.push(...count(attempt, amounts, bound));
   if (faults.length > 0) throw new PermanentError("invalid_step", faults.join("; "));
@@ -23,7 +28,7 @@ function count(attempt: Attempt, amounts: Amounts, bound: Frame | undefined): st
   if (Object.keys(amounts).length === 0) return [];
   if (strayed) {
     const where = foreign ? "in another async context" : `after step "${displayPath(frame.path)}" had returned`;
-    const message = `usage was reported ${where}: call reportUsage on the step's argument, before its function returns`;
+    const message = `usage was reported ${where}: pass the step's argument to reportUsage, before its function returns`;
     attempt.warnings.add("usage_dropped", message);
     // An error costs the step its result, which is worth it only if a budget would otherwise be overspent.
     const maybeQueued = !bound && !attempt.halted && [...attempt.steps].some((step) => step.working);

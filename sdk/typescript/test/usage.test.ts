@@ -42,7 +42,7 @@ test("a report from another async context counts if it is bound, and else cannot
   const queue = AsyncResource.bind((task: () => void) => task());
   const estimate = { tokens: 1 };
   const job = f.app.job(f.kind, async (run) => {
-    await run.step("bound", ({ reportUsage }) => queue(() => reportUsage({ tokens: 50 })), { estimate });
+    await run.step("bound", (step) => queue(() => run.reportUsage({ tokens: 50 }, step)), { estimate });
     return run.step("unbound", () => queue(() => run.reportUsage({ tokens: 50 })), { estimate }).catch(codeOf);
   });
   f.work();
