@@ -191,7 +191,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "key_per_attempt", Breaks: "a step's idempotency key depends on the attempt",
-			Edits: []variant.Edit{{File: "work/step_scope.go", Old: `(id, epoch, s.path)`, New: `(id, epoch+s.step.pass.run.attempt, s.path)`}},
+			Edits: []variant.Edit{{File: "work/step_scope.go", Old: `(id, epoch, s.path+`, New: `(id, epoch+s.step.pass.run.attempt, s.path+`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.KeysAreStable}},
 		},
 		{

@@ -18,6 +18,6 @@ func ofBank() []Mutant {
 		mutant("receipts_ignored", "a relay ignores the receipts of its predecessor",
 			"internal/core/outbox/relay.go", `range lease.Receipts {`, `range lease.Receipts[:0] {`),
 		mutant("sql_result_unread", "a SQL step does not find the result of an earlier commit",
-			"work/worksql/step_transaction.go", `stored, err := lockRow(ctx, tx, run.Row)`, `run.Row.Key += fmt.Sprint(rand.Int()); stored, err := lockRow(ctx, tx, run.Row)`),
+			"work/worksql/step_transaction.go", `stored, own, err := lockRow(ctx, tx, run.Row)`, `run.Row.Key += fmt.Sprint(rand.Int()); stored, own, err := lockRow(ctx, tx, run.Row)`),
 	}
 }

@@ -51,7 +51,7 @@ func replayRules() []Mutant {
 			with("race", "waits for its timeout"),
 		rule("not_provisional", "a suspension has no fallback wake", suspend, "preferred.Parking(read, p.named)", "preferred.Parking(read, false)", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall").
 			with("request", "never sent"),
-		rule("map_unbounded", "Map ignores its limit", "work/map.go", "min(limit, len(items))", "len(items)", "TestMap_RunsEveryItemWithinItsLimit").
+		rule("map_unbounded", "Map ignores its limit", "work/map.go", "openSlots(outer, limit)", "openSlots(outer, len(items))", "TestMap_RunsEveryItemWithinItsLimit").
 			with("map", "exceeds its limit"),
 	}
 }

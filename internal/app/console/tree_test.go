@@ -63,7 +63,7 @@ func TestATreeIsShown(t *testing.T) {
 	b.click("Retry")
 	b.fill("reason", "once more")
 	b.click("Retry job")
-	b.see("Its parent would never read a copy")
+	b.see("would never read a copy")
 	b.await("another copy is asked for", `document.querySelector('[name=another]').checked = true`)
 	b.click("Retry job")
 	b.see("Caused by\na")
