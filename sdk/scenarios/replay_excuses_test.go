@@ -118,6 +118,9 @@ func (h *history) margin(n *node, first, changed choice) string {
 		}
 		return excuseClose // between the timer and either the last step or the handler's own delays
 	}
+	if first.value == "timeout" && h.outlasted(n, first) {
+		return ""
+	}
 	loser := losersOf(n, first.value)[changed.value]
 	margin := excuseClose
 	for _, call := range callsOf(loser) {
@@ -138,6 +141,18 @@ func (h *history) margin(n *node, first, changed choice) string {
 		}
 	}
 	return margin
+}
+
+// outlasted reports whether a timeout has clearly won against a single step, which Python and TypeScript record.
+func (h *history) outlasted(n *node, c choice) bool {
+	if h.language == "go" || len(n.Ops) != 1 || n.Ops[0].Op != "step" || !h.struck(n.Ops[0], c) {
+		return false
+	}
+	// A canceled job does not wait for a timer, and any run may be the one that stores the receipt.
+	return !h.any(ofType("cancel")) && !h.before(c.acted, func(o observation) bool {
+		opened := h.last(len(h.seen), inRun(o.Run, "open", n.Name))
+		return outcomeFor(n.Ops[0].Name)(o) && o.since(h.seen[opened]) < milliseconds(n.Ms)+closeFinish
+	})
 }
 
 // cut reports whether a call was certainly given up while a choice was made.

@@ -663,7 +663,7 @@ type JobTraceEvent struct {
 	Overlapped bool `protobuf:"varint,5,opt,name=overlapped,proto3" json:"overlapped,omitempty"`
 	// The call was made in the async context of another job, so its path lacks the scopes.
 	Foreign bool `protobuf:"varint,6,opt,name=foreign,proto3" json:"foreign,omitempty"`
-	// A timeout made the function give up.
+	// A timeout made the function give up, or may have won against the outcome that it has received.
 	Deadline      bool `protobuf:"varint,7,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

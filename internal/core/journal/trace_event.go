@@ -34,7 +34,7 @@ type Event struct {
 	AtMs uint64
 	// Overlapped means that the function had another call in progress.
 	Overlapped bool
-	// Foreign marks a call in another job's async context, and Deadline a GaveUp after a timeout.
+	// Foreign marks a call in another job's async context, and Deadline a GaveUp or Received after a timeout.
 	Foreign, Deadline bool
 }
 

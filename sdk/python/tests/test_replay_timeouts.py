@@ -97,6 +97,78 @@ def test_a_timeout_fires_again_although_both_paths_make_the_same_calls(
     assert result(job) == "late"
 
 
+async def under_a_shield(task):
+    with contextlib.suppress(asyncio.TimeoutError):
+        await asyncio.wait_for(asyncio.shield(task), 0.3)
+
+
+async def in_a_wait(task):
+    await asyncio.wait([task], timeout=0.3)
+
+
+async def against_a_sleep(task):
+    timer = asyncio.create_task(asyncio.sleep(0.3))
+    await asyncio.wait([task, timer], return_when=asyncio.FIRST_COMPLETED)
+
+
+@both_modes
+@pytest.mark.parametrize("limit", [under_a_shield, in_a_wait, against_a_sleep])
+@pytest.mark.parametrize("earlier_step", [False, True])
+def test_a_timeout_fires_again_although_its_loser_has_finished_before_the_next_call(
+    app, kind, replay_once, result, step, version, limit, earlier_step
+):
+    in_time = []
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        decided = asyncio.Event()
+
+        async def charge():
+            await decided.wait()
+            await asyncio.sleep(0.05)
+
+        async def pay():
+            if earlier_step:
+                await step(run, "reserve", 0.1)
+            await run.step("card", charge)
+
+        task = asyncio.create_task(pay())
+        await limit(task)
+        in_time.append(task.done())
+        decided.set()
+        await task
+        await replay_once(run)
+
+    result(job)
+    assert in_time == [False, False]
+
+
+def test_a_replay_does_not_wait_for_a_task_that_was_busy_between_two_waits(
+    app, kind, replay_once, result
+):
+    ticked = []
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        busy, tick = asyncio.Event(), asyncio.create_task(asyncio.sleep(1))
+
+        async def slow():
+            await busy.wait()
+            await tick
+
+        quick = asyncio.create_task(run.step("quick", lambda: None))
+        pending = asyncio.create_task(run.step("slow", slow))
+        await asyncio.wait([quick, pending], return_when=asyncio.FIRST_COMPLETED)
+        busy.set()
+        await (pending if run.attempt == 1 else asyncio.wait([pending]))
+        ticked.append(tick.done())
+        tick.cancel()
+        await replay_once(run)
+
+    result(job)
+    assert ticked == [True, False]
+
+
 @needs_311
 def test_a_strict_job_replays_a_deadline_between_steps(
     app, kind, replay_once, result, step, effects

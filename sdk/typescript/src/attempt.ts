@@ -122,7 +122,7 @@ export class Attempt implements AttemptState {
     const rules = rulesFor(job, host, trace, this.beganAt);
     this.rules = rules;
     this.journal = new Journal(previous?.journal.calls ?? job.journal);
-    const frame = new Frame(undefined, "", new Order(rules, "", undefined, performance.now()), rules.strict);
+    const frame = new Frame(undefined, "", new Order(rules, "", undefined, performance.now()), this.reactions);
     this.root = { frame, scope: "", signal: this.#interrupt.signal, cleanup: false };
     this.progressReports = previous?.progressReports ?? 0;
     this.#linger = new Linger(host.lingerMs, () => this.changed());
@@ -271,7 +271,7 @@ export class Attempt implements AttemptState {
     if (this.#proceeds()) {
       const { frame } = this.root;
       // Without calls that have overlapped, no outcome is withheld.
-      if (this.rules.trace.overlapped) watchTimers(frame, ({ order }) => this.restarts.timerStarts(order));
+      if (this.rules.trace.overlapped) watchTimers(frame, ({ order }, ms) => this.restarts.timerStarts(order, ms));
       void this.#outcomeOf(handler).then(async (returned) => {
         outcome = returned;
         const canceled = this.toldOfCancel || ("failure" in returned && this.cancellation.reason !== undefined);

@@ -3,6 +3,7 @@ import { setMaxListeners } from "node:events";
 import type { MapItem } from "./map-slots.js";
 import type { Order } from "./order.js";
 import type { Meter } from "./permits.js";
+import type { Reactions } from "./reactions.js";
 import { Timers } from "./timers.js";
 import type * as wire from "./wire.js";
 
@@ -12,8 +13,7 @@ export class Frame {
   readonly root: Frame;
   readonly path: string;
   readonly order: Order;
-  /** Its native timers, if its job is strict. */
-  readonly timers: Timers | undefined;
+  readonly timers: Timers;
   /** The paths that it has used. A step that runs again has a new frame, in which they are free again. */
   readonly names = new Map<string, wire.CallType | "scope">();
   /** The calls that it has given up, and the records of those that have not been sent. */
@@ -64,12 +64,12 @@ export class Frame {
   /** Likewise: takes a line of the application's logger during a replay, and reports whether it has. */
   holdLine: ((emit: () => unknown) => boolean) | undefined;
 
-  constructor(parent: Frame | undefined, path: string, order: Order, strict: boolean) {
+  constructor(parent: Frame | undefined, path: string, order: Order, reactions: Reactions) {
     this.parent = parent;
     this.root = parent?.root ?? this;
     this.path = path;
     this.order = order;
-    this.timers = strict ? new Timers() : undefined;
+    this.timers = new Timers(reactions);
   }
 
   /** Its function has returned. */

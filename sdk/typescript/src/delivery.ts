@@ -1,7 +1,7 @@
 import type { Cancellation } from "./cancellation.js";
 import { type Context, type Frame, Parked } from "./context.js";
 import { itemsAround, type MapItem, type MapSlots } from "./map-slots.js";
-import { dueAt, longReplayMs, type Order, positionOf, type Ticket } from "./order.js";
+import { dueAt, longReplayMs, type Order, outlastedTimers, positionOf, type Ticket, tookMs } from "./order.js";
 import { Patience } from "./patience.js";
 import { Race } from "./race.js";
 import type { Reaction } from "./reactions.js";
@@ -163,6 +163,14 @@ export class Delivery {
       .filter((ticket) => ticket.order === order && isOverdue(ticket, now));
   }
 
+  /** Returns the position of the first outcome that came after a native timer in the first run, or Infinity. */
+  firstAfterTimer(order: Order, start: Reaction, ms: number): number {
+    const isAfter = ({ ticket }: Outcome) =>
+      ticket.order === order && ticket.reaction === start && outlastedTimers(ticket) && ms <= tookMs(ticket);
+    const first = this.#queue.findLast(isAfter);
+    return first ? positionOf(first.ticket) : Infinity;
+  }
+
   /** Reports whether a function waits for the download of a value that it has received before. */
   isLoading(order: Order): boolean {
     return this.#queue.some(
@@ -266,6 +274,17 @@ export class Delivery {
     return Math.min(until, dueAt(ticket), this.#attempt.rules.deadline);
   }
 
+  /** Returns until when an outcome waits for a native timer that has fired before it, and may have won a race. */
+  #rivalsUntil({ frame }: Context, ticket: Ticket, now: number): number {
+    if (!outlastedTimers(ticket) || this.#attempt.halted) return 0;
+    const rival = frame.timers.rivalsIn(ticket.reaction)?.pendingWithin(tookMs(ticket));
+    if (!rival) return 0;
+    const { deadline, delays } = this.#attempt.rules;
+    // A timer that is refreshed may never fire.
+    const latest = Math.min(dueAt(ticket) + delays.timeoutMs, deadline);
+    return Math.min(Math.max(rival.firesAt, now + timerSlackMs), latest);
+  }
+
   #deliver(outcome: Outcome, now: number): void {
     const { context, ticket, call } = outcome;
     const { reactions } = this.#attempt;
@@ -286,7 +305,7 @@ export class Delivery {
     return !this.#passed(Math.min(ticket.order.withheldUntil(ticket, now), limit), now);
   }
 
-  #isReady({ ticket, call, loading, notBefore }: Outcome, now: number): boolean {
+  #isReady({ context, ticket, call, loading, notBefore }: Outcome, now: number): boolean {
     const { rules } = this.#attempt;
     const ordered = rules.strict || (ticket.called !== undefined && !ticket.early && !rules.canceled);
     if (!ordered && !this.#policy.isPunctual(ticket) && !this.#passed(this.#patience.until(call, now), now))
@@ -297,6 +316,7 @@ export class Delivery {
     // A cancel request ends every pause.
     if (loading || this.#cancellation.requested !== undefined) return !loading;
     if (!this.#passed(this.#reactionsUntil(ticket), now)) return false;
+    if (!this.#passed(this.#rivalsUntil(context, ticket, now), now)) return false;
     // The pace of one outcome must not make a later one overdue.
     return notBefore <= now || this.#passed(Math.min(notBefore, this.#firstDue()), now);
   }

@@ -304,7 +304,17 @@ export function positionOf({ ended }: Ticket): number {
   return ended?.position ?? Number.MAX_SAFE_INTEGER;
 }
 
-/** When a call has taken as long as it did in the run that got its outcome. */
-export function dueAt({ openedAt, called, ended }: Ticket): number {
-  return openedAt + (called && ended ? Math.max(0, ended.at_ms - called.at_ms) : 0);
+/** How long a call took in the run that got its outcome. */
+export function tookMs({ called, ended }: Ticket): number {
+  return called && ended ? Math.max(0, ended.at_ms - called.at_ms) : 0;
+}
+
+/** When a call has taken that long. */
+export function dueAt(ticket: Ticket): number {
+  return ticket.openedAt + tookMs(ticket);
+}
+
+/** Reports whether native timers that began with a call had ended when that run got its outcome. */
+export function outlastedTimers({ ended }: Ticket): boolean {
+  return ended?.type === "received" && ended.deadline === true;
 }

@@ -159,8 +159,11 @@ export class Replay {
     if (ended?.type === "gave_up" && ended.deadline && order.stands(ended)) timeout?.fire?.();
     const gaveUp = (signal.aborted || call.interrupted) && !order.eventsOf(path).received;
     const flags = { overlapped: ticket.overlapped || undefined };
+    const timersMs = context.frame.timers.rivalsIn(ticket.reaction)?.endedWithin(now - ticket.openedAt);
     if (gaveUp) order.happen("gave_up", path, now, { ...flags, deadline: timedOut(signal) || undefined });
-    else if (ended?.type !== "gave_up") order.receive(ticket, now, flags);
+    else if (ended?.type === "gave_up") return;
+    else if (timersMs === undefined) order.receive(ticket, now, flags);
+    else order.receive(ticket, ticket.openedAt + timersMs, { ...flags, deadline: true });
   }
 
   /** Takes note of a function's return, and reports whether it counts. Otherwise the attempt has halted. */

@@ -29,7 +29,7 @@ export class Restarts {
   readonly #delivery: Delivery;
   readonly #mode: Mode;
   /** The native timer to which the handler is reacting. */
-  #timer: { order: Order; start: Reaction } | undefined;
+  #timer: { order: Order; start: Reaction; ms: number } | undefined;
   /** Is set when the handler has to restart. */
   next: Mode | undefined;
 
@@ -64,11 +64,11 @@ export class Restarts {
   }
 
   /** A function has started a native timer. Returns what to call when that fires. */
-  timerStarts(order: Order): () => void {
+  timerStarts(order: Order, ms: number): () => void {
     const start = this.#attempt.reactions.current;
     return () => {
       if (!start.hasCalled || !order.missing) return;
-      this.#timer = { order, start };
+      this.#timer = { order, start, ms };
       afterMicrotasks(() => this.reaches(Infinity));
     };
   }
@@ -79,10 +79,11 @@ export class Restarts {
    */
   reaches(position: number): void {
     if (!this.#timer) return;
-    const { order, start } = this.#timer;
+    const { order, start, ms } = this.#timer;
     this.#timer = undefined;
+    const before = Math.min(position, this.#delivery.firstAfterTimer(order, start, ms));
     const overdue = this.#delivery.overdue(order);
-    this.#strike(overdue.filter((ticket) => positionOf(ticket) < position && ticket.reaction.continues(start)));
+    this.#strike(overdue.filter((ticket) => positionOf(ticket) < before && ticket.reaction.continues(start)));
   }
 
   /** A function repeats a recorded call while an event is missing. */

@@ -147,7 +147,7 @@ async function inFlight(
   body: (frame: Frame) => Promise<void>,
 ): Promise<void> {
   const { rules, steps } = attempt;
-  const frame = new Frame(context.frame, path, new Order(rules, path, ticket, performance.now()), rules.strict);
+  const frame = new Frame(context.frame, path, new Order(rules, path, ticket, performance.now()), attempt.reactions);
   frame.cleanup = context.cleanup;
   steps.add(frame);
   try {

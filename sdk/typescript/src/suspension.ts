@@ -118,7 +118,7 @@ export class Suspensions {
     const { lease, time_skipping } = attempt;
     const { job_id: job, fencing_token } = lease;
     const frames = [root.frame, ...steps];
-    const pendingTimers = () => frames.flatMap((frame) => frame.timers?.pending ?? []);
+    const pendingTimers = () => frames.flatMap((frame) => frame.timers.pending);
     const timeouts = pendingTimers().filter(isTimeout);
     const patient = wokenInVain || frames.some((frame) => frame.parent);
     const confirmAt = performance.now() + (time_skipping ? 0 : this.#delays.confirmMs);

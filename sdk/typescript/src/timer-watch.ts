@@ -1,9 +1,10 @@
 // Tells a replay when the native timers of its handler start and fire.
 import { createHook, executionAsyncResource } from "node:async_hooks";
 import { contexts, type Frame } from "./context.js";
+import { durationOf } from "./timers.js";
 
 /** Is called when a function starts a native timer, and returns what to call just before that fires. */
-type Watcher = (frame: Frame) => () => void;
+type Watcher = (frame: Frame, ms: number) => () => void;
 
 /** By the frames of the handlers. */
 const watchers = new Map<Frame, Watcher>();
@@ -13,7 +14,7 @@ const hook = createHook({
   init(_id, type, _trigger, timer) {
     const frame = type === "Timeout" ? contexts.getStore()?.frame : undefined;
     const watcher = frame && watchers.get(frame.root);
-    if (frame && watcher) onFiring.set(timer, watcher(frame));
+    if (frame && watcher) onFiring.set(timer, watcher(frame, durationOf(timer as NodeJS.Timeout)));
   },
   before() {
     const timer = executionAsyncResource();

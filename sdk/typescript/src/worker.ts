@@ -185,11 +185,11 @@ export class Worker {
     this.#thread.on("error", (error) => (this.#failure ??= error));
     const strict = [...this.#kinds.values()].some((kind) => kind.version !== undefined);
     if (strict || this.#transport.connection.checking) prepareUnwinding();
-    const stopTracking = strict ? trackTimers(() => contexts.getStore()?.frame.timers) : undefined;
+    const stopTracking = trackTimers(() => contexts.getStore()?.frame.timers);
     await new Promise((resolve) => this.#thread.once("exit", resolve));
 
     this.#stopped = true;
-    stopTracking?.();
+    stopTracking();
     this.#suspensions.stop();
     clearTimeout(this.#timer);
     stopWatching();

@@ -5,7 +5,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Run } from "holdfast-sdk";
 import type { TraceEvent } from "../src/wire.js";
-import { deferred, eventually, Fixture, proxy, replayed, sharedNode, suspended } from "./helpers.js";
+import { block, deferred, eventually, Fixture, proxy, replayed, sharedNode, suspended } from "./helpers.js";
 
 const node = sharedNode();
 const nothing = () => null;
@@ -76,6 +76,66 @@ for (const version of [undefined, 1]) {
         ]);
       });
       assert.equal(runs, 2);
+    });
+
+    const timeouts = {
+      "a timer": () => sleep(100),
+      "AbortSignal.timeout": () => once(AbortSignal.timeout(100), "abort"),
+    };
+    for (const [name, timeout] of Object.entries(timeouts)) {
+      test(`fires again although its loser has finished before the next call: ${name}`, async (t) => {
+        let runs = 0;
+        const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+          runs++;
+          const timedOut = timeout().then(() => "wallet");
+          const card = run.step("card", () => timedOut.then(() => sleep(20, "card")));
+          const paid = await Promise.race([card, timedOut]);
+          await card;
+          return paid;
+        });
+        assert.deepEqual([seen, runs], [["wallet", "wallet"], 2]);
+      });
+    }
+
+    test("does not win in a replay if the outcome has overtaken it on a busy event loop", async (t) => {
+      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+        const hint = sleep(1);
+        const timedOut = sleep(1000, "wallet");
+        const fast = run.step("fast", () => hint.then(nothing));
+        const card = run.step("card", () => hint.then(() => "card"));
+        // If both outcomes arrive in one response, no timer fires between them.
+        const blocked = fast.then(() => block(run.attempt === 1 ? 1100 : 0));
+        const [paid] = await Promise.all([Promise.race([card, timedOut]), blocked]);
+        return paid;
+      });
+      assert.equal(seen[1], seen[0]);
+    });
+
+    test("does not restart the handler for an outcome that waits behind its loser", async (t) => {
+      let runs = 0;
+      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+        runs++;
+        const timedOut = sleep(1000, "wallet");
+        const card = run.step("card", () => timedOut.then(() => sleep(20, "card")));
+        const other = async () => {
+          await run.step("stock", () => sleep(700));
+          await run.step("ship", () => card.then(nothing));
+        };
+        const [paid] = await Promise.all([Promise.race([card, timedOut]), other()]);
+        return paid;
+      });
+      assert.deepEqual([seen, runs], [["wallet", "wallet"], 2]);
+    });
+
+    test("is not awaited if it has lost, and was left running", async (t) => {
+      const fired: number[] = [];
+      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+        const timedOut = sleep(1500).then(() => fired.push(run.attempt));
+        await Promise.race([run.step("card", nothing), timedOut]);
+        await run.step("ship", () => timedOut);
+        return fired.includes(run.attempt);
+      });
+      assert.deepEqual(seen, [true, false]);
     });
   });
 }

@@ -1,7 +1,7 @@
 """Which task has started which, and who waits for it.
 
 asyncio does not say that a timeout has fired, or what it was meant for. These are the signs of one.
-They only ever decide whether a handler restarts or is suspended, and never choose its path.
+They only ever decide whether a handler restarts, waits or is suspended, and never choose its path.
 """
 
 from __future__ import annotations
@@ -27,6 +27,8 @@ ANYIO = "anyio._backends._asyncio"
 ANYIO_THREAD_CALL = f"{ANYIO}.run_sync_in_worker_thread"
 
 _TIMEOUT = getattr(asyncio, "Timeout", None)  # Python 3.10 has none
+# With these callbacks, a task waits for another one that its timeout does not cancel.
+_WATCHES = ("_wait.<locals>._on_completion", "shield.<locals>._inner_done_callback")
 
 
 class _Origin(NamedTuple):
@@ -40,6 +42,22 @@ class Audience(NamedTuple):
     at: float
     callbacks: dict[Task, set[str]]
     """The names of the callbacks of its task, and of those that led to it."""
+
+
+class Watch(NamedTuple):
+    """One `asyncio.wait` or `asyncio.shield` for a task."""
+
+    task: Task
+    callback: object
+
+    @property
+    def ended(self) -> bool:
+        return self not in _watches_of(self.task)
+
+    @property
+    def given_up(self) -> bool:
+        """The task is still running, and no other wait has taken the place of this one."""
+        return not _is_done(self.task) and not _watches_of(self.task)
 
 
 class Branches:
@@ -111,6 +129,12 @@ class Branches:
         """Notes that the current task, and so those that led to it, proceeded in the first run."""
         if self._doubted:
             self._doubted.difference_update(self._lineage(asyncio.current_task()))
+
+    def watches(self, branch: Task | None) -> list[Watch]:
+        """Returns the waits for a task, and for those that led to it."""
+        if branch is None or branch not in self._origins:
+            return []
+        return [watch for task in self._lineage(branch) for watch in _watches_of(task)]
 
     # Timeouts of the replay.
 
@@ -240,6 +264,13 @@ def _anyio_deadlines(task: Task) -> Iterator[float]:
         if scope.deadline < math.inf and not scope.cancel_called:
             yield scope.deadline
         scope = None if scope.shield else getattr(scope, "_parent_scope", None)
+
+
+def _watches_of(task: Task) -> list[Watch]:
+    callbacks = (callback for callback, _ in getattr(task, "_callbacks", None) or ())
+    return [
+        Watch(task, each) for each in callbacks if getattr(each, "__qualname__", "") in _WATCHES
+    ]
 
 
 def _callbacks_of(task: Task) -> set[str]:

@@ -151,6 +151,7 @@ class Call(CallState):
         for item in items_around(self.where.item):
             item.calls += 1
         attempt.ordering.reactions.note_call(self)
+        self.watches = attempt.tasks.branches.watches(self.task)
         attempt.overlapped |= frame.calls > 1
         return self
 
@@ -311,7 +312,8 @@ class Call(CallState):
             frame.abandoned.add(self.path)
         # A `received` would keep later replays from waiting for the caller to give the call up.
         type: EventType = "gave_up" if given_up else "received"
-        replay.note(frame, type, self.path, self.overlapped)
+        outlasted = not given_up and any(watch.given_up for watch in self.watches)
+        replay.note(frame, type, self.path, self.overlapped, deadline=outlasted)
         replay.watch_for_pause(frame)
         # The function may be over before another task has a turn.
         attempt.cancellation.review()

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol
 
 from ._blocks import contextmanager
-from ._branches import Audience
+from ._branches import Audience, Watch
 from ._errors import drop_tracebacks
 from ._io import now
 from ._leases import Lease
@@ -209,6 +209,8 @@ class CallState:
         """The position of the missing event that it has last waited for."""
         self.audience: Audience | None = None
         """Who was waiting for its recorded outcome when that was queued."""
+        self.watches: list[Watch] = []
+        """The waits for its branch when it began, which a timeout can end without canceling it."""
         self.budget: float | None = None
         """How long the instant mode waits for the handler to give it up again."""
         self.due_since: float | None = None
@@ -229,6 +231,13 @@ class CallState:
     def took(self) -> float:
         """The seconds that it took in the run that has received its outcome."""
         return self.where.frame.order.took_ms(self.path) / 1000
+
+    @property
+    def outlasted_watch(self) -> bool:
+        """In that run, a task had stopped waiting for its branch by then."""
+        order = self.where.frame.order
+        received = order.earlier("received", self.path)
+        return received is not None and order[received].deadline
 
 
 position: ContextVar[Position | None] = ContextVar("holdfast_position", default=None)

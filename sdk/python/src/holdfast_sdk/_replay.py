@@ -44,13 +44,14 @@ class Replay:
         path: str = "",
         overlapped: bool = False,
         foreign: bool = False,
+        deadline: bool = False,
     ) -> None:
         if not self._attempt.traced or frame.returned:
             return
         if frame.unnoted:
             self._attempt.after_strike(frame)
             self.note_give_ups(frame)
-        self._happen(frame, frame.event(type, path, overlapped, foreign))
+        self._happen(frame, frame.event(type, path, overlapped, foreign, deadline))
 
     def note_give_ups(self, frame: Frame) -> None:
         """Records what the function has given up, now that it carries on instead of failing."""

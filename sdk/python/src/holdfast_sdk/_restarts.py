@@ -96,6 +96,8 @@ class Restarts:
         attempt, order = self._attempt, call.where.frame.order
         if not self._possible or not call.audience or order.earlier("received", call.path) is None:
             return False
+        if call.outlasted_watch:
+            return False  # the timeout has won in the first run too
         if self._strikes >= _MAX_STRIKES and call.withheld_since is None:
             return False  # it is only a sign, and withholding is not the cause
         late = now() - call.began > call.took + _SLACK_SECONDS
