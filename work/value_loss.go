@@ -1,6 +1,7 @@
 package work
 
 import (
+	"bytes"
 	"log/slog"
 	"reflect"
 	"slices"
@@ -110,15 +111,33 @@ func lossInStruct(v reflect.Value, form *jsonForm) (found *change) {
 	return found
 }
 
-// hiddenIn finds a field that embedding hides. Only a round trip shows that, because reflection cannot
-// tell a struct's own MarshalJSON from a promoted one.
+// hiddenIn finds a field that embedding hides.
 func hiddenIn(v reflect.Value) *change {
 	defer func() { _ = recover() }() // the reader reports a panic of UnmarshalJSON
+	if marshalsItself(v.Type()) && !encodesOnlyEmbedded(v) {
+		return nil // it may have no UnmarshalJSON, so a round trip would prove nothing
+	}
 	found := comparison{untyped: true, visited: make(map[pointer]bool)}.inspect(v)
 	if found == nil || !found.certain {
 		return nil
 	}
 	return found
+}
+
+// encodesOnlyEmbedded reports whether a struct has the JSON of an embedded field, whatever its other
+// exported fields are. Reflection cannot tell a struct's own MarshalJSON from a promoted one.
+func encodesOnlyEmbedded(v reflect.Value) bool {
+	probe := reflect.New(v.Type()).Elem()
+	probe.Set(v)
+	whole, hasSiblings := jsonOf(probe), false
+	for field, part := range probe.Fields() {
+		isEncoder := field.Anonymous && bytes.Equal(jsonOf(part), whole)
+		if !isEncoder && part.CanSet() {
+			hasSiblings = hasSiblings || !part.IsZero()
+			part.SetZero()
+		}
+	}
+	return hasSiblings && bytes.Equal(jsonOf(probe), whole)
 }
 
 // jsonForm is what a type says about the loss of data.

@@ -40,6 +40,35 @@ type (
 	metadata struct{ values map[any]any }
 )
 
+// These types embed a MarshalJSON, but have their own, and no UnmarshalJSON.
+type (
+	numberedTime struct {
+		time.Time
+		Number int
+	}
+	nullTime struct {
+		time.Time
+		Valid bool
+	}
+	formattedTime struct {
+		time.Time
+		layout string
+	}
+)
+
+func (n numberedTime) MarshalJSON() ([]byte, error) {
+	return json.Marshal(n.Time.AddDate(0, 0, n.Number))
+}
+
+func (n nullTime) MarshalJSON() ([]byte, error) {
+	if !n.Valid {
+		return []byte("null"), nil
+	}
+	return n.Time.MarshalJSON()
+}
+
+func (f formattedTime) MarshalJSON() ([]byte, error) { return json.Marshal(f.Format(f.layout)) }
+
 // sample reads a float from a string, which may be NaN.
 type sample float64
 
@@ -96,6 +125,9 @@ func TestLossOf(t *testing.T) {
 		{value: struct{ time.Time }{time.Now()}},
 		{value: map[string]any{"a": []any{nil, time.Now(), big.NewInt(5), cents(5), sql.NullInt64{}, struct{}{}, []byte("a")}}},
 		{value: metadata{map[any]any{1: 2}}},
+		{value: numberedTime{time.Now(), 1}},
+		{value: nullTime{time.Now(), true}},
+		{value: formattedTime{time.Now(), time.RFC3339}},
 		{value: invoice{money{5}}, at: "input.Total.cents"},
 		{value: struct{ invoice }{invoice{money{5}}}, at: "input.Total.cents"},
 		{value: struct{ big.Int }{*big.NewInt(5)}, at: "input.Int"},
