@@ -18,6 +18,7 @@ from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, SecretStr, c
 from support import proxy, running, warnings_of
 
 from holdfast_sdk import Holdfast, JobFailedError, RetryableError, Run
+from holdfast_sdk._defaults import _reorder
 from holdfast_sdk._leaves import compare, digests_of, group_by_field
 from holdfast_sdk._values import shape_for
 
@@ -232,6 +233,13 @@ def test_a_harmless_deploy_changes_no_digest(before, after, sent):
     old, new = digests(before), digests(after)
     assert len(old.keys() & new.keys()) > 1
     assert all(old[name] & new[name] for name in old.keys() & new.keys())
+
+
+@pytest.mark.parametrize(("before", "after"), [(Sms, NewSms), (NewSms, Sms)])
+def test_a_recorded_order_survives_a_change_of_the_fields_of_its_items(before, after):
+    recorded = [before(number=number).model_dump() for number in (2, 3, 1)]
+    items = _reorder([after(number=number) for number in (1, 2, 3)], recorded)
+    assert [item.number for item in items] == [2, 3, 1]
 
 
 def test_ordinary_types_pass_a_strict_replay(app, cluster, kind, start, replay_once):

@@ -186,12 +186,27 @@ def _read_like(current: Any, data: Any) -> Any:
 
 def _reorder(items: list[Any], data: list[Any]) -> list[Any]:
     """Puts items in the order of their recorded JSON. It raises an error if they are others."""
-    pools: dict[str, list[Any]] = {}
-    for item, its_data in zip(items, plain(encode(items, list)), strict=True):
-        pools.setdefault(json.dumps(its_data, sort_keys=True), []).append(item)
     if len(data) != len(items):
         raise ValueError("the list has another length")
-    return [pools[json.dumps(each, sort_keys=True)].pop(0) for each in plain(data)]
+    current, recorded = plain(encode(items, list)), plain(data)
+    keys = _keys_in(current) & _keys_in(recorded)  # a deploy may have added or removed fields
+    pools: dict[str, list[Any]] = {}
+    for item, its_data in zip(items, current, strict=True):
+        pools.setdefault(_text_with(keys, its_data), []).append(item)
+    return [pools[_text_with(keys, each)].pop(0) for each in recorded]
+
+
+def _keys_in(data: Any) -> set[str]:
+    if isinstance(data, dict):
+        return set(data) | _keys_in(list(data.values()))
+    return set().union(*map(_keys_in, data)) if isinstance(data, list) else set()
+
+
+def _text_with(keys: set[str], data: Any) -> str:
+    def narrow(fields: dict[str, Any]) -> dict[str, Any]:
+        return {key: fields[key] for key in fields.keys() & keys}
+
+    return json.dumps(json.loads(json.dumps(data), object_hook=narrow), sort_keys=True)
 
 
 def _restore(value: Any, pins: dict[Place, Any]) -> Any:
