@@ -111,8 +111,13 @@ async def against_a_sleep(task):
     await asyncio.wait([task, timer], return_when=asyncio.FIRST_COMPLETED)
 
 
+async def as_completed(task):
+    with contextlib.suppress(asyncio.TimeoutError):
+        await next(iter(asyncio.as_completed([task], timeout=0.3)))
+
+
 @both_modes
-@pytest.mark.parametrize("limit", [under_a_shield, in_a_wait, against_a_sleep])
+@pytest.mark.parametrize("limit", [under_a_shield, in_a_wait, against_a_sleep, as_completed])
 @pytest.mark.parametrize("earlier_step", [False, True])
 def test_a_timeout_fires_again_although_its_loser_has_finished_before_the_next_call(
     app, kind, replay_once, result, step, version, limit, earlier_step
@@ -141,6 +146,61 @@ def test_a_timeout_fires_again_although_its_loser_has_finished_before_the_next_c
 
     result(job)
     assert in_time == [False, False]
+
+
+@both_modes
+def test_waiting_for_a_timeout_does_not_use_up_that_of_another_branch(
+    app, kind, replay_once, result, step, version
+):
+    runs = []
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        runs.append(run.attempt)
+        saving = asyncio.Event()
+
+        async def fetch():
+            task = asyncio.create_task(run.step("fetch", saving.wait))
+            await asyncio.wait([task], timeout=2)
+            return await task
+
+        async def save(fetched):
+            async def write():
+                saving.set()
+                await fetched
+
+            await step(run, "prepare", 2.1)
+            await asyncio.wait_for(run.step("save", write), 1.5)
+
+        fetched = asyncio.create_task(fetch())
+        await save(fetched)
+        await replay_once(run)
+
+    result(job, attempts=1)
+    assert runs == [1, 2]
+
+
+def test_a_replay_does_not_wait_for_an_event_that_only_a_step_sets(app, kind, replay_once, result):
+    ticks = []
+
+    @app.job(kind, version=1)
+    async def job(run, _):
+        loop, ready, tick = asyncio.get_running_loop(), asyncio.Event(), asyncio.Event()
+        loop.call_later(1, tick.set)
+
+        async def serve():
+            ready.set()
+            await tick.wait()
+            await asyncio.sleep(0.1)
+
+        _, (server, probe) = await first(run.step("serve", serve), ready.wait())
+        probe.cancel()
+        await server
+        ticks.append(tick.is_set())
+        await replay_once(run)
+
+    result(job)
+    assert ticks == [True, False]
 
 
 def test_a_replay_does_not_wait_for_a_task_that_was_busy_between_two_waits(

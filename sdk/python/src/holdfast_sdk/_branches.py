@@ -13,7 +13,7 @@ import math
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import AsyncExitStack
-from itertools import pairwise
+from itertools import islice, pairwise
 from types import FrameType, MethodType
 from typing import Any, NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary, WeakSet
@@ -28,7 +28,13 @@ ANYIO_THREAD_CALL = f"{ANYIO}.run_sync_in_worker_thread"
 
 _TIMEOUT = getattr(asyncio, "Timeout", None)  # Python 3.10 has none
 # With these callbacks, a task waits for another one that its timeout does not cancel.
-_WATCHES = ("_wait.<locals>._on_completion", "shield.<locals>._inner_done_callback")
+_WAIT_CALLBACK = "_wait.<locals>._on_completion"
+_WATCHES = (
+    _WAIT_CALLBACK,
+    "shield.<locals>._inner_done_callback",
+    "as_completed.<locals>._on_completion",
+    "_AsCompletedIterator._handle_completion",  # from Python 3.13 on
+)
 
 
 class _Origin(NamedTuple):
@@ -45,10 +51,15 @@ class Audience(NamedTuple):
 
 
 class Watch(NamedTuple):
-    """One `asyncio.wait` or `asyncio.shield` for a task."""
+    """One `asyncio.wait`, `as_completed` or `shield` for a task."""
 
     task: Task
     callback: object
+
+    @property
+    def may_have_rivals(self) -> bool:
+        """Not only a timeout or cancellation can end it, but also another task."""
+        return getattr(self.callback, "__qualname__", "") == _WAIT_CALLBACK
 
     @property
     def ended(self) -> bool:
@@ -57,7 +68,7 @@ class Watch(NamedTuple):
     @property
     def given_up(self) -> bool:
         """The task is still running, and no other wait has taken the place of this one."""
-        return not _is_done(self.task) and not _watches_of(self.task)
+        return not _is_done(self.task) and not any(_watches_of(self.task))
 
 
 class Branches:
@@ -131,10 +142,10 @@ class Branches:
             self._doubted.difference_update(self._lineage(asyncio.current_task()))
 
     def watches(self, branch: Task | None) -> list[Watch]:
-        """Returns the waits for a task, and for those that led to it."""
+        """Returns the first wait for a task, and then those for the tasks that led to it."""
         if branch is None or branch not in self._origins:
             return []
-        return [watch for task in self._lineage(branch) for watch in _watches_of(task)]
+        return [watch for task in self._lineage(branch) for watch in islice(_watches_of(task), 1)]
 
     # Timeouts of the replay.
 
@@ -266,11 +277,10 @@ def _anyio_deadlines(task: Task) -> Iterator[float]:
         scope = None if scope.shield else getattr(scope, "_parent_scope", None)
 
 
-def _watches_of(task: Task) -> list[Watch]:
-    callbacks = (callback for callback, _ in getattr(task, "_callbacks", None) or ())
-    return [
-        Watch(task, each) for each in callbacks if getattr(each, "__qualname__", "") in _WATCHES
-    ]
+def _watches_of(task: Task) -> Iterator[Watch]:
+    for callback, _ in getattr(task, "_callbacks", None) or ():
+        if getattr(callback, "__qualname__", "") in _WATCHES:
+            yield Watch(task, callback)
 
 
 def _callbacks_of(task: Task) -> set[str]:

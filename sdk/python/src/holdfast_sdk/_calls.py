@@ -152,6 +152,7 @@ class Call(CallState):
             item.calls += 1
         attempt.ordering.reactions.note_call(self)
         self.watches = attempt.tasks.branches.watches(self.task)
+        attempt.ordering.lost_races.note_call(self)
         attempt.overlapped |= frame.calls > 1
         return self
 
@@ -299,11 +300,13 @@ class Call(CallState):
     def _note_outcome(self) -> None:
         attempt, replay, frame = self.attempt, self.attempt.replay, self.where.frame
         given_up = False
+        outlasted = any(watch.given_up for watch in self.watches)
         if frame.order.replays:
             frame.delivered_at = now()
             given_up = replay.give_up_of(self) is not None
             attempt.restarts.note_delivery(self, given_up)
             attempt.ordering.reactions.note_outcome(self)
+            attempt.ordering.lost_races.note_outcome(self)
         if attempt.journal.interrupted(self.path):
             # It may also be that of another function, which this one will never give up itself.
             given_up |= self.path in frame.abandoned or (
@@ -312,8 +315,7 @@ class Call(CallState):
             frame.abandoned.add(self.path)
         # A `received` would keep later replays from waiting for the caller to give the call up.
         type: EventType = "gave_up" if given_up else "received"
-        outlasted = not given_up and any(watch.given_up for watch in self.watches)
-        replay.note(frame, type, self.path, self.overlapped, deadline=outlasted)
+        replay.note(frame, type, self.path, self.overlapped, deadline=outlasted and not given_up)
         replay.watch_for_pause(frame)
         # The function may be over before another task has a turn.
         attempt.cancellation.review()

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from ._frames import CallState
 from ._io import now
 from ._journal import is_interruption
+from ._lost_races import LostRaces
 from ._map_slots import MapItem, full_map, hold_items, resume_items
 from ._reactions import Reactions
 from ._state import AttemptState
@@ -51,6 +52,8 @@ class Ordering:
     def __init__(self, attempt: AttemptState) -> None:
         self._attempt = attempt
         self.reactions = Reactions(attempt)
+        self.lost_races: LostRaces
+        """`Restarts` makes one for each run of the handler."""
         self._turns: list[_Turn] = []
         self._gates: list[_Gate] = []
         self._dispatcher: asyncio.Task[None] | None = None
@@ -199,7 +202,16 @@ class Ordering:
             return now() + _FAILURE_CHECK_SECONDS
         if self._attempt.obstacle(turn.call.where) or not turn.call.where.frame.order.replays:
             return None
-        return self.reactions.delayed_until(turn.call)
+        return self.reactions.delayed_until(turn.call) or self._await_timeout(turn.call)
+
+    def _await_timeout(self, first: CallState) -> float | None:
+        """The outcomes behind it count as withheld, so a timeout that strikes one paces the run."""
+        until = self.lost_races.delayed_until(first)
+        if until and first.outlasted_watch:
+            for call in self.calls():
+                if call is not first and call.was_done:
+                    call.withheld_since = call.withheld_since or now()
+        return until
 
     def _premature(self, turn: _Turn) -> bool:
         """Reports whether a branch may be about to cause or get an earlier failure."""

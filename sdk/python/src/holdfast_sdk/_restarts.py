@@ -9,6 +9,7 @@ from typing import Any
 from ._errors import stems_from_timeout
 from ._frames import CallState, Frame
 from ._io import log, now
+from ._lost_races import LostRaces
 from ._ordering import Ordering
 from ._replay import Replay
 from ._state import AttemptState
@@ -53,6 +54,8 @@ class Restarts:
         self.begin_run()
 
     def begin_run(self) -> None:
+        hurried = self.hurries_all and not self._attempt.strict
+        self._ordering.lost_races = LostRaces(self._attempt, hurried)
         self._instant = False
         """An outcome with a `gave_up` has been delivered."""
         self._overheld: list[CallState] = []
@@ -96,7 +99,7 @@ class Restarts:
         attempt, order = self._attempt, call.where.frame.order
         if not self._possible or not call.audience or order.earlier("received", call.path) is None:
             return False
-        if call.outlasted_watch:
+        if call.outlasted_watch and not self._is_overheld(call):
             return False  # the timeout has won in the first run too
         if self._strikes >= _MAX_STRIKES and call.withheld_since is None:
             return False  # it is only a sign, and withholding is not the cause

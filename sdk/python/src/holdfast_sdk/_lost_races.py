@@ -1,0 +1,77 @@
+"""Makes a timeout that cancels nothing win again, although its loser has an outcome. Spec 9.12.
+
+That outcome waits for the timeout. Meanwhile the function is paced, or the other branches would run
+ahead, and then use up their own timeouts waiting behind it.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+
+from ._branches import Watch
+from ._frames import CallState, Frame
+from ._io import now
+from ._state import AttemptState
+
+_SHORTEST_POLL_SECONDS = 0.001
+
+
+class LostRaces:
+    def __init__(self, attempt: AttemptState, hurried: bool) -> None:
+        self._attempt = attempt
+        self._hurried = hurried
+        """Waiting has made other timeouts fire again and again, and a lenient job must not stop."""
+        self._losers: dict[Frame, list[CallState]] = {}
+        """The calls whose timeouts may not have fired yet."""
+        self._saved: defaultdict[Watch, float] = defaultdict(float)
+        """How much faster than in the first run the calls under a watch have been."""
+
+    def note_call(self, call: CallState) -> None:
+        if call.watches and call.outlasted_watch and not self._hurried:
+            self._losers.setdefault(call.where.frame, []).append(call)
+
+    def note_outcome(self, call: CallState) -> None:
+        for watch in call.watches:
+            self._saved[watch] += max(0, call.began + call.took - now())
+        call.watches = []
+
+    def delayed_until(self, call: CallState) -> float | None:
+        """Applies to an outcome whose turn has come, and returns when to look again."""
+        losers = self._losers.get(call.where.frame, [])
+        while losers and now() >= self._timeout_due(losers[-1]):
+            losers.pop()
+        if not losers:
+            return None
+        until = max(self._timeout_due(call), self._paced_until(call, losers[-1]))
+        if now() >= until:
+            return None
+        # The winner may have been woken by the function of a step, which does not run again.
+        has_rivals = all(watch.may_have_rivals for watch in losers[-1].watches)
+        if has_rivals and not self._attempt.tasks.may_wake():
+            return None
+        return min(until, now() + max(_SHORTEST_POLL_SECONDS, (now() - call.began) / 4))
+
+    def _timeout_due(self, call: CallState) -> float:
+        """Returns until when an outcome waits for its timeout, or 0."""
+        watches, at = call.watches, _received_at(call)
+        if not watches or at is None or not call.outlasted_watch:
+            return 0
+        if watches[0].ended or any(watch.given_up for watch in watches):
+            return 0
+        # The timeout may also cover earlier calls. If those were concurrent, their sum is too much.
+        saved = max(self._saved[watch] for watch in watches)
+        longest = min(call.took + saved, at)
+        return min(call.began + longest, self._attempt.deadline_for(call.where.frame.began))
+
+    def _paced_until(self, call: CallState, loser: CallState) -> float:
+        """An outcome comes as long before that of a loser as it did, but is never slower."""
+        at, loser_at = _received_at(call), _received_at(loser)
+        if at is None or loser_at is None:
+            return 0
+        return min(loser.began + loser.took - (loser_at - at), call.began + call.took)
+
+
+def _received_at(call: CallState) -> float | None:
+    order = call.where.frame.order
+    received = order.earlier("received", call.path)
+    return None if received is None else order[received].at_ms / 1000
