@@ -9,7 +9,7 @@ const layers = {
   state: "state",
   blocks:
     "context|undelivered|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots|quiet|log",
-  records: "order|map-slots|trace|journal|reactions|timers|delays|path",
+  records: "order|map-slots|trace|journal|reactions|rivals|timers|delays|path",
   thread: "thread/[a-z]+|thread-source\\.d|channel",
   requests:
     "options|validation|database|values|roundtrip|renames|conversions|transport|pool|connection|certificates|positions|proxies",

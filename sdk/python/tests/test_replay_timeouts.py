@@ -6,7 +6,7 @@ import dataclasses
 import time
 
 import pytest
-from support import both_modes, eventually, first, forever, needs_311, pass_time
+from support import both_modes, eventually, first, forever, needs_311, pass_time, warnings_of
 
 from holdfast_sdk import StepError
 from holdfast_sdk._delays import Delays
@@ -178,6 +178,27 @@ def test_waiting_for_a_timeout_does_not_use_up_that_of_another_branch(
 
     result(job, attempts=1)
     assert runs == [1, 2]
+
+
+@both_modes
+def test_a_timeout_for_which_the_attempt_has_no_time_is_not_skipped_silently(
+    app, cluster, kind, start, replay_once, step, version
+):
+    @app.job(kind, version=version, attempt_timeout=5)
+    async def job(run, _):
+        if run.attempt > 1:
+            await asyncio.sleep(3)
+        task = asyncio.create_task(step(run, "card", 2.1))
+        await asyncio.wait([task], timeout=2)
+        await task
+        await replay_once(run)
+
+    started = start(job, None)
+    if version:
+        report = eventually(lambda: app.sync.get(started).error_message)
+    else:
+        report = eventually(lambda: warnings_of(cluster, started))[0]
+    assert "no time for the native timeout around 'card'" in report
 
 
 def test_a_replay_does_not_wait_for_an_event_that_only_a_step_sets(app, kind, replay_once, result):

@@ -4,6 +4,7 @@ import type { MapItem } from "./map-slots.js";
 import type { Order } from "./order.js";
 import type { Meter } from "./permits.js";
 import type { Reactions } from "./reactions.js";
+import { Rivals } from "./rivals.js";
 import { Timers } from "./timers.js";
 import type * as wire from "./wire.js";
 
@@ -13,7 +14,8 @@ export class Frame {
   readonly root: Frame;
   readonly path: string;
   readonly order: Order;
-  readonly timers: Timers;
+  readonly timers = new Timers();
+  readonly rivals: Rivals;
   /** The paths that it has used. A step that runs again has a new frame, in which they are free again. */
   readonly names = new Map<string, wire.CallType | "scope">();
   /** The calls that it has given up, and the records of those that have not been sent. */
@@ -69,7 +71,7 @@ export class Frame {
     this.root = parent?.root ?? this;
     this.path = path;
     this.order = order;
-    this.timers = new Timers(reactions);
+    this.rivals = new Rivals(order, reactions);
   }
 
   /** Its function has returned. */

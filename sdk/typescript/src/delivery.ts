@@ -1,10 +1,11 @@
 import type { Cancellation } from "./cancellation.js";
 import { type Context, type Frame, Parked } from "./context.js";
 import { itemsAround, type MapItem, type MapSlots } from "./map-slots.js";
-import { dueAt, longReplayMs, type Order, outlastedTimers, positionOf, type Ticket, tookMs } from "./order.js";
+import { dueAt, longReplayMs, type Order, lostToTimer, positionOf, type Ticket, tookMs } from "./order.js";
 import { Patience } from "./patience.js";
 import { Race } from "./race.js";
 import type { Reaction } from "./reactions.js";
+import type { Rival } from "./rivals.js";
 import type { AttemptState } from "./state.js";
 import { afterMicrotasks, maxTimerMs } from "./time.js";
 import type * as wire from "./wire.js";
@@ -55,6 +56,7 @@ interface Policy {
   restarting(): boolean;
   received(context: Context, ticket: Ticket, call: wire.Call, now: number): void;
   expired(order: Order, waiter: Waiter, now: number): void;
+  skipsTimer(ticket: Ticket): void;
 }
 
 /**
@@ -79,6 +81,8 @@ export class Delivery {
   /** The items that may still be busy with their latest outcome, or with that before their start. */
   readonly #reacting = new Map<MapItem, Receipt>();
   readonly #receipts = new WeakMap<Order, Receipt>();
+  /** The outcomes that may still be waiting for a native timer. */
+  readonly #losers = new WeakMap<Order, Outcome[]>();
   /** The maps that have not returned. */
   readonly maps = new Set<MapSlots>();
 
@@ -118,9 +122,17 @@ export class Delivery {
       };
       loading?.then(loaded, loaded);
       insert(this.#queue, outcome);
+      if (lostToTimer(ticket)) this.#addLoser(outcome);
       if (call.ready_ms !== undefined) this.#raceOf(ticket).enter(ticket, call);
       this.schedule();
     });
+  }
+
+  #addLoser(outcome: Outcome): void {
+    const { order } = outcome.ticket;
+    const losers = this.#losers.get(order) ?? [];
+    this.#losers.set(order, losers);
+    losers.push(outcome);
   }
 
   #raceOf({ reaction }: Ticket): Race {
@@ -156,9 +168,11 @@ export class Delivery {
   }
 
   /** Returns the calls of a function that have taken longer than in the first run, although they have outcomes. */
-  overdue(order: Order): Ticket[] {
+  overdue(order: Order, before = Infinity): Ticket[] {
     const now = performance.now();
+    const first = this.#queue.findLastIndex(({ ticket }) => positionOf(ticket) >= before) + 1;
     return this.#queue
+      .slice(first)
       .map((outcome) => outcome.ticket)
       .filter((ticket) => ticket.order === order && isOverdue(ticket, now));
   }
@@ -166,7 +180,7 @@ export class Delivery {
   /** Returns the position of the first outcome that came after a native timer in the first run, or Infinity. */
   firstAfterTimer(order: Order, start: Reaction, ms: number): number {
     const isAfter = ({ ticket }: Outcome) =>
-      ticket.order === order && ticket.reaction === start && outlastedTimers(ticket) && ms <= tookMs(ticket);
+      ticket.order === order && ticket.reaction === start && lostToTimer(ticket) && ms <= tookMs(ticket);
     const first = this.#queue.findLast(isAfter);
     return first ? positionOf(first.ticket) : Infinity;
   }
@@ -274,15 +288,31 @@ export class Delivery {
     return Math.min(until, dueAt(ticket), this.#attempt.rules.deadline);
   }
 
-  /** Returns until when an outcome waits for a native timer that has fired before it, and may have won a race. */
-  #rivalsUntil({ frame }: Context, ticket: Ticket, now: number): number {
-    if (!outlastedTimers(ticket) || this.#attempt.halted) return 0;
-    const rival = frame.timers.rivalsIn(ticket.reaction)?.pendingWithin(tookMs(ticket));
-    if (!rival) return 0;
-    const { deadline, delays } = this.#attempt.rules;
+  /** Returns the native timer that an outcome waits for, because it may have won in the first run. */
+  #rivalOf({ context, ticket }: Outcome, now: number): Rival | undefined {
     // A timer that is refreshed may never fire.
-    const latest = Math.min(dueAt(ticket) + delays.timeoutMs, deadline);
-    return Math.min(Math.max(rival.firesAt, now + timerSlackMs), latest);
+    if (now > dueAt(ticket) + this.#attempt.rules.delays.timeoutMs) return undefined;
+    return lostToTimer(ticket) ? context.frame.rivals.pendingWithin(ticket, tookMs(ticket)) : undefined;
+  }
+
+  /** Returns until when an outcome waits for its rival, or for that of a later one. */
+  #rivalsUntil(outcome: Outcome, now: number): number {
+    const losers = this.#losers.get(outcome.ticket.order);
+    if (!losers || this.#attempt.halted) return 0;
+    const { rules } = this.#attempt;
+    const { ticket } = outcome;
+    const lenientLimit = rules.strict ? Infinity : ticket.order.beganAt + longReplayMs;
+    const limit = Math.min(rules.deadline, lenientLimit, this.#cancellation.deadline);
+    const rival = this.#rivalOf(outcome, now);
+    if (rival && rival.firesAt <= limit) return Math.max(rival.firesAt, now + timerSlackMs);
+    // Nothing may block a cleanup.
+    if (rival && !this.#cancellation.pending && !rules.canceled) this.#policy.skipsTimer(ticket);
+    for (let loser = losers.at(-1); loser; loser = losers.at(-1)) {
+      const awaited = this.#rivalOf(loser, now);
+      if (awaited && awaited.firesAt <= limit) return Math.min(awaited.firesAt, dueBefore(ticket, loser.ticket));
+      losers.pop();
+    }
+    return 0;
   }
 
   #deliver(outcome: Outcome, now: number): void {
@@ -305,7 +335,8 @@ export class Delivery {
     return !this.#passed(Math.min(ticket.order.withheldUntil(ticket, now), limit), now);
   }
 
-  #isReady({ context, ticket, call, loading, notBefore }: Outcome, now: number): boolean {
+  #isReady(outcome: Outcome, now: number): boolean {
+    const { ticket, call, loading, notBefore } = outcome;
     const { rules } = this.#attempt;
     const ordered = rules.strict || (ticket.called !== undefined && !ticket.early && !rules.canceled);
     if (!ordered && !this.#policy.isPunctual(ticket) && !this.#passed(this.#patience.until(call, now), now))
@@ -313,10 +344,10 @@ export class Delivery {
     // A wait that races this one may have been ready before it.
     const races = ticket.known && ticket.live && ticket.overlapped && call.ready_ms !== undefined;
     if (races && this.#attempt.exchange.asking) return false;
-    // A cancel request ends every pause.
+    if (!this.#passed(this.#rivalsUntil(outcome, now), now)) return false;
+    // A cancel request ends every other pause.
     if (loading || this.#cancellation.requested !== undefined) return !loading;
     if (!this.#passed(this.#reactionsUntil(ticket), now)) return false;
-    if (!this.#passed(this.#rivalsUntil(context, ticket, now), now)) return false;
     // The pace of one outcome must not make a later one overdue.
     return notBefore <= now || this.#passed(Math.min(notBefore, this.#firstDue()), now);
   }
@@ -400,6 +431,15 @@ function insert(queue: Outcome[], outcome: Outcome): void {
 
 function compare(a: Outcome, b: Outcome): number {
   return positionOf(a.ticket) - positionOf(b.ticket) || a.call.sequence - b.call.sequence;
+}
+
+/**
+ * An outcome comes as long before that of a loser as it did, but is never slower. Otherwise its branch would run
+ * ahead, and then use up its own timeouts waiting behind the loser.
+ */
+function dueBefore(ticket: Ticket, loser: Ticket): number {
+  if (ticket.ended?.type !== "received" || !loser.ended) return 0;
+  return Math.min(dueAt(loser) - (loser.ended.at_ms - ticket.ended.at_ms), dueAt(ticket));
 }
 
 function isOverdue(ticket: Ticket, now: number): boolean {

@@ -68,6 +68,7 @@ export class Order {
   readonly #lastRetried: number;
   readonly #happened = new Set<Event>();
   readonly #inProgress = new Set<Ticket>();
+  readonly #firstByPath = new Map<string, Ticket>();
   /** Indexes in `#earlier`: no event is missing before the first, and no `received` before the second. */
   #next = 0;
   #nextReceived = 0;
@@ -179,6 +180,7 @@ export class Order {
     // If there are several, they have overlapped each other already.
     if (this.#inProgress.size === 1) for (const other of this.#inProgress) other.overlapped = true;
     this.#inProgress.add(ticket);
+    if (!this.#firstByPath.has(ticket.path)) this.#firstByPath.set(ticket.path, ticket);
     return ticket;
   }
 
@@ -191,6 +193,12 @@ export class Order {
 
   close(ticket: Ticket): void {
     this.#inProgress.delete(ticket);
+    if (this.firstLike(ticket) === ticket) this.#firstByPath.delete(ticket.path);
+  }
+
+  /** Returns the earliest wait in progress for the same outcome. A handler may await a future twice. */
+  firstLike(ticket: Ticket): Ticket {
+    return this.#firstByPath.get(ticket.path) ?? ticket;
   }
 
   get busy(): boolean {
@@ -314,7 +322,7 @@ export function dueAt(ticket: Ticket): number {
   return ticket.openedAt + tookMs(ticket);
 }
 
-/** Reports whether native timers that began with a call had ended when that run got its outcome. */
-export function outlastedTimers({ ended }: Ticket): boolean {
+/** Reports whether a native timer may have won against a call in that run. */
+export function lostToTimer({ ended }: Ticket): boolean {
   return ended?.type === "received" && ended.deadline === true;
 }

@@ -139,7 +139,7 @@ export class Replay {
   storesStart({ order, path }: Ticket): boolean {
     const { strict, trace } = this.#attempt.rules;
     if (!strict || (order.eventsOf(path).called?.position ?? -1) < trace.stored) return false;
-    return trace.overlapped || trace.hasUnstoredGaveUp || this.#undecided.has(path);
+    return trace.overlapped || trace.hasUnstoredLoss || this.#undecided.has(path);
   }
 
   /** Reports whether a call began after the handler had received a cancellation. */
@@ -153,17 +153,18 @@ export class Replay {
   received(context: Context, ticket: Ticket, call: wire.Call, now: number): void {
     const { order, path, ended } = ticket;
     const { signal, timeout } = context;
+    const first = order.firstLike(ticket);
     order.close(ticket);
     if (this.#attempt.halted) return;
     // The timeout of a step is the worker's own timer, so a replay does not have to wait for it.
     if (ended?.type === "gave_up" && ended.deadline && order.stands(ended)) timeout?.fire?.();
     const gaveUp = (signal.aborted || call.interrupted) && !order.eventsOf(path).received;
     const flags = { overlapped: ticket.overlapped || undefined };
-    const timersMs = context.frame.timers.rivalsIn(ticket.reaction)?.endedWithin(now - ticket.openedAt);
+    const lostAt = context.frame.rivals.lostAt(first, now);
     if (gaveUp) order.happen("gave_up", path, now, { ...flags, deadline: timedOut(signal) || undefined });
     else if (ended?.type === "gave_up") return;
-    else if (timersMs === undefined) order.receive(ticket, now, flags);
-    else order.receive(ticket, ticket.openedAt + timersMs, { ...flags, deadline: true });
+    else if (lostAt === undefined) order.receive(ticket, now, flags);
+    else order.receive(first, lostAt, { ...flags, deadline: true });
   }
 
   /** Takes note of a function's return, and reports whether it counts. Otherwise the attempt has halted. */

@@ -4,7 +4,7 @@
 import type { Cancellation } from "./cancellation.js";
 import type { Delivery } from "./delivery.js";
 import { describe } from "./failure.js";
-import { dueAt, longReplayMs, type Order, positionOf, type Ticket } from "./order.js";
+import { dueAt, longReplayMs, type Order, type Ticket } from "./order.js";
 import { displayPath } from "./path.js";
 import type { Reaction } from "./reactions.js";
 import type { AttemptState } from "./state.js";
@@ -82,8 +82,8 @@ export class Restarts {
     const { order, start, ms } = this.#timer;
     this.#timer = undefined;
     const before = Math.min(position, this.#delivery.firstAfterTimer(order, start, ms));
-    const overdue = this.#delivery.overdue(order);
-    this.#strike(overdue.filter((ticket) => positionOf(ticket) < before && ticket.reaction.continues(start)));
+    const overdue = this.#delivery.overdue(order, before);
+    this.#strike(overdue.filter((ticket) => ticket.reaction.continues(start)));
   }
 
   /** A function repeats a recorded call while an event is missing. */

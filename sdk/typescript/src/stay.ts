@@ -30,7 +30,9 @@ export class Stay {
   private constructor(attempt: AttemptState) {
     this.#attempt = attempt;
     const isHandler = () => contexts.getStore()?.frame === attempt.root.frame;
-    this.#stopTracking = trackTimers(() => (isHandler() ? this.#timers : undefined));
+    this.#stopTracking = trackTimers((timer) => {
+      if (isHandler()) this.#timers.add(timer);
+    });
   }
 
   /** Is called when the job could be suspended. If it has to stay, this arranges to look again. */

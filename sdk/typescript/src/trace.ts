@@ -28,7 +28,7 @@ export class Trace {
   readonly #histories = new Map<string, History>();
   /** The `called` events by their names. It is built when a call has lost its scope. */
   #callsByName: Map<string, Event[]> | undefined;
-  #lastGaveUp = -1;
+  #lastLoss = -1;
   /** How many of the events the cluster has. */
   stored: number;
   /** The position at which the handler has received a cancellation. */
@@ -45,8 +45,9 @@ export class Trace {
     return this.#events.length;
   }
 
-  get hasUnstoredGaveUp(): boolean {
-    return this.#lastGaveUp >= this.stored;
+  /** A call was given up, or may have lost to a timer, and the cluster does not know that yet. */
+  get hasUnstoredLoss(): boolean {
+    return this.#lastLoss >= this.stored;
   }
 
   hasEvents(step: string): boolean {
@@ -74,7 +75,7 @@ export class Trace {
     this.#events.push(event);
 
     if (type === "retried") history.lastRetried = event.position;
-    if (type === "gave_up") this.#lastGaveUp = event.position;
+    if (type === "gave_up" || deadline) this.#lastLoss = event.position;
     if (type === "canceled") this.canceled = event.position;
     if (overlapped) history.lastOverlapped = event.position;
     this.overlapped ||= overlapped === true;

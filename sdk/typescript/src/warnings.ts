@@ -10,6 +10,7 @@ import type { AttemptState } from "./state.js";
 type Code =
   | "step_dropped"
   | "step_hung"
+  | "replay_timeout"
   | "cleanup_failed"
   | "value_changed"
   | "usage_dropped"
@@ -60,6 +61,18 @@ export class Warnings {
     if (!frame.succeeded || this.#attempt.unwinding.isCause) return;
     const message = `"${displayPath(path)}" ${what} after ${subjectOf(frame)} had returned`;
     this.add("step_dropped", `${message}: await it, unless its branch has lost a race and is not needed`, path);
+  }
+
+  /** A replay has no time to wait for a native timer that may have won against a call. That stops a strict job. */
+  skipsTimer(path: string): void {
+    const problem = `the replay has no time for the native timer that began with "${displayPath(path)}"`;
+    const advice = "use the call's timeoutMs instead, or move the timer into a step";
+    if (this.#attempt.rules.strict) {
+      const message = describe(`${problem}: ${advice}, and run \`holdfast job release --lenient\` for this job`);
+      this.#attempt.fault({ code: "replay_diverged", message });
+    } else {
+      this.add("replay_timeout", `${problem}, and may take another path: ${advice}`);
+    }
   }
 
   /** Logs the errors that a function has thrown together with a snooze, which stores none. */

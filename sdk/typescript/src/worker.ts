@@ -185,7 +185,11 @@ export class Worker {
     this.#thread.on("error", (error) => (this.#failure ??= error));
     const strict = [...this.#kinds.values()].some((kind) => kind.version !== undefined);
     if (strict || this.#transport.connection.checking) prepareUnwinding();
-    const stopTracking = trackTimers(() => contexts.getStore()?.frame.timers);
+    const stopTracking = trackTimers((timer) => {
+      const frame = contexts.getStore()?.frame;
+      frame?.timers.add(timer);
+      frame?.rivals.add(timer);
+    });
     await new Promise((resolve) => this.#thread.once("exit", resolve));
 
     this.#stopped = true;

@@ -1,11 +1,11 @@
 // Timeouts in a replay: native ones, those of steps, and that of the attempt.
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { describe, test } from "node:test";
+import { describe, test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Run } from "holdfast-sdk";
 import type { TraceEvent } from "../src/wire.js";
-import { block, deferred, eventually, Fixture, proxy, replayed, sharedNode, suspended } from "./helpers.js";
+import { block, deferred, eventually, Fixture, proxy, replayed, sharedNode, suspended, warningsOf } from "./helpers.js";
 
 const node = sharedNode();
 const nothing = () => null;
@@ -41,6 +41,25 @@ function payBesideSlowBranch(shape: "direct" | "after a step" | "acted on later"
     await Promise.all([run.step("receipt", nothing), pending]);
     return paid;
   };
+}
+
+/** Returns a proxy that adds the events which a worker sends to a list. */
+function recordTrace(t: TestContext, events: TraceEvent[]): Promise<string> {
+  return proxy(t, node(), ({ method, body, forward }) => {
+    const { attempts = [] } =
+      method === "AdvanceJobs" ? (JSON.parse(body) as { attempts?: { trace?: TraceEvent[] }[] }) : {};
+    events.push(...attempts.flatMap(({ trace = [] }) => trace));
+    return forward();
+  });
+}
+
+/** Races a step against a timeout that wins, and makes no call until the step has finished. */
+async function loseToTimeout(run: Run, timeout: Promise<unknown>): Promise<string> {
+  const timedOut = timeout.then(() => "wallet");
+  const card = run.step("card", () => timedOut.then(() => sleep(20, "card")));
+  const paid = await Promise.race([card, timedOut]);
+  await card;
+  return paid;
 }
 
 for (const version of [undefined, 1]) {
@@ -87,50 +106,102 @@ for (const version of [undefined, 1]) {
         let runs = 0;
         const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
           runs++;
-          const timedOut = timeout().then(() => "wallet");
-          const card = run.step("card", () => timedOut.then(() => sleep(20, "card")));
-          const paid = await Promise.race([card, timedOut]);
-          await card;
-          return paid;
+          return loseToTimeout(run, timeout());
         });
         assert.deepEqual([seen, runs], [["wallet", "wallet"], 2]);
       });
     }
 
-    test("does not win in a replay if the outcome has overtaken it on a busy event loop", async (t) => {
-      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
-        const hint = sleep(1);
-        const timedOut = sleep(1000, "wallet");
-        const fast = run.step("fast", () => hint.then(nothing));
-        const card = run.step("card", () => hint.then(() => "card"));
-        // If both outcomes arrive in one response, no timer fires between them.
-        const blocked = fast.then(() => block(run.attempt === 1 ? 1100 : 0));
-        const [paid] = await Promise.all([Promise.race([card, timedOut]), blocked]);
-        return paid;
-      });
-      assert.equal(seen[1], seen[0]);
-    });
-
-    test("does not restart the handler for an outcome that waits behind its loser", async (t) => {
+    test("does not make the timeout of another branch fire while its loser waits", async (t) => {
       let runs = 0;
       const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
         runs++;
-        const timedOut = sleep(1000, "wallet");
-        const card = run.step("card", () => timedOut.then(() => sleep(20, "card")));
-        const other = async () => {
-          await run.step("stock", () => sleep(700));
-          await run.step("ship", () => card.then(nothing));
+        const shipping = deferred();
+        const timedOut = sleep(2000, "wallet");
+        const card = run.step("card", () => shipping.promise);
+        const ship = async () => {
+          await run.step("label", () => sleep(1900));
+          const shipped = run.step("ship", async () => {
+            await timedOut;
+            shipping.resolve();
+            await card;
+            return "sent";
+          });
+          return Promise.race([shipped, sleep(1500, "late")]);
         };
-        const [paid] = await Promise.all([Promise.race([card, timedOut]), other()]);
-        return paid;
+        return Promise.all([Promise.race([card, timedOut]), ship()]);
       });
-      assert.deepEqual([seen, runs], [["wallet", "wallet"], 2]);
+      assert.deepEqual([seen[1], runs], [["wallet", "sent"], 2]);
     });
+
+    test("fires again if the handler awaits the future that has lost once more", async (t) => {
+      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+        const released = deferred();
+        const busy = run.step("busy", () => released.promise);
+        const timer = run.timer("timer", 500);
+        const winner = await Promise.race([timer, sleep(50, "timeout")]);
+        await timer;
+        released.resolve();
+        await busy;
+        return winner;
+      });
+      assert.deepEqual(seen, ["timeout", "timeout"]);
+    });
+
+    test("fires again in the cleanup of a canceled job", async (t) => {
+      const f = new Fixture(t, [node()]);
+      const undone: string[] = [];
+      const job = f.app.job(f.kind, { version, cleanupTimeoutMs: hourMs }, async (run) => {
+        const paid = await loseToTimeout(run, sleep(300));
+        try {
+          await run.waitFor("never");
+        } finally {
+          await run.cleanup(() => run.step("undo", () => undone.push(paid)));
+        }
+      });
+      f.work();
+      const { id } = await job.submit(null);
+      await suspended(f.node, id);
+      await f.app.cancel(id);
+      await assert.rejects(job.result(id));
+      assert.deepEqual(undone, ["wallet"]);
+    });
+
+    test("is not skipped silently if the attempt has no time for it", async (t) => {
+      const f = new Fixture(t, [node()]);
+      const job = f.app.job(f.kind, { version, attemptTimeoutMs: 5000 }, async (run) => {
+        if (run.attempt > 1) await sleep(2100);
+        await loseToTimeout(run, sleep(2000));
+        await run.waitFor("replay");
+      });
+      f.work();
+      const { id } = await job.submit(null);
+      await suspended(f.node, id);
+      await f.app.signal(id, "replay");
+      const report = async () => (version ? (await f.app.get(id)).error?.message : (await warningsOf(f.node, id))[0]);
+      await eventually(async () => (await report()) !== undefined);
+      assert.match((await report()) ?? "", /no time for the native timer that began with "card"/);
+    });
+
+    for (const use of ["is cleared by the step", "only logs"]) {
+      test(`is not awaited if it ${use}`, async (t) => {
+        const fired: number[] = [];
+        await replayed(new Fixture(t, [node()]), version, async (run) => {
+          const timer = setTimeout(() => fired.push(run.attempt), 1000);
+          await run.step("card", async () => {
+            if (use !== "only logs") clearTimeout(timer);
+            await sleep(1100);
+          });
+          clearTimeout(timer);
+        });
+        assert.ok(!fired.includes(2));
+      });
+    }
 
     test("is not awaited if it has lost, and was left running", async (t) => {
       const fired: number[] = [];
       const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
-        const timedOut = sleep(1500).then(() => fired.push(run.attempt));
+        const timedOut = sleep(3000).then(() => fired.push(run.attempt));
         await Promise.race([run.step("card", nothing), timedOut]);
         await run.step("ship", () => timedOut);
         return fired.includes(run.attempt);
@@ -139,6 +210,21 @@ for (const version of [undefined, 1]) {
     });
   });
 }
+
+// This blocks the event loop, and so runs alone.
+test("a timeout that an outcome has overtaken on a busy event loop loses again", async (t) => {
+  const seen = await replayed(new Fixture(t, [node()]), 1, async (run) => {
+    const hint = sleep(1);
+    const timedOut = sleep(1000, "wallet");
+    const fast = run.step("fast", () => hint.then(nothing));
+    const card = run.step("card", () => hint.then(() => "card"));
+    // If both outcomes arrive in one response, no timer fires between them.
+    const blocked = fast.then(() => block(run.attempt === 1 ? 1100 : 0));
+    const [paid] = await Promise.all([Promise.race([card, timedOut]), blocked]);
+    return paid;
+  });
+  assert.equal(seen[1], seen[0]);
+});
 
 void describe("timeouts", { concurrency: true }, () => {
   test("a lenient job that restarts does not sit out a long step again", async (t) => {
@@ -158,15 +244,29 @@ void describe("timeouts", { concurrency: true }, () => {
     assert.deepEqual(seen, ["card", "card"]);
   });
 
+  test("a timeout wins again if it began before a call that was shorter", async (t) => {
+    const seen = await replayed(new Fixture(t, [node()]), 1, (run) => {
+      const timeout = sleep(300);
+      block(run.attempt === 1 ? 100 : 0);
+      return loseToTimeout(run, timeout);
+    });
+    assert.deepEqual(seen, ["wallet", "wallet"]);
+  });
+
+  test("a strict job stores that a timeout has won before its next step starts", async (t) => {
+    const events: TraceEvent[] = [];
+    const f = new Fixture(t, [await recordTrace(t, events)]);
+    const job = f.app.job(f.kind, { version: 1 }, async (run) => {
+      await loseToTimeout(run, sleep(100));
+      return run.step("refund", () => events.some(({ path, deadline }) => path === "card" && deadline));
+    });
+    f.work();
+    assert.equal(await job.result((await job.submit(null)).id), true);
+  });
+
   test("the trace has the duration of a call, also if a later run gets its outcome", async (t) => {
     const events: TraceEvent[] = [];
-    const watching = await proxy(t, node(), ({ method, body, forward }) => {
-      const { attempts = [] } =
-        method === "AdvanceJobs" ? (JSON.parse(body) as { attempts?: { trace?: TraceEvent[] }[] }) : {};
-      events.push(...attempts.flatMap(({ trace = [] }) => trace));
-      return forward();
-    });
-    const f = new Fixture(t, [watching]);
+    const f = new Fixture(t, [await recordTrace(t, events)]);
     const job = f.app.job(f.kind, async (run) => {
       if (run.attempt > 1) await sleep(200);
       const calledAt = performance.now();

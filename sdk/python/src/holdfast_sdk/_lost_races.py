@@ -14,6 +14,8 @@ from ._io import now
 from ._state import AttemptState
 
 _SHORTEST_POLL_SECONDS = 0.001
+# In the first run, the timeout may have begun this long before the call.
+_HEAD_START_SECONDS = 0.1
 
 
 class LostRaces:
@@ -49,7 +51,21 @@ class LostRaces:
         has_rivals = all(watch.may_have_rivals for watch in losers[-1].watches)
         if has_rivals and not self._attempt.tasks.may_wake():
             return None
-        return min(until, now() + max(_SHORTEST_POLL_SECONDS, (now() - call.began) / 4))
+        deadline = self._attempt.deadline_for(self._attempt.began)
+        if now() >= deadline:
+            self._give_up(losers.pop())
+            return None
+        return min(until, deadline, now() + max(_SHORTEST_POLL_SECONDS, (now() - call.began) / 4))
+
+    def _give_up(self, loser: CallState) -> None:
+        attempt = self._attempt
+        problem = f"the replay has no time for the native timeout around {loser.path!r}"
+        advice = "use the call's own timeout instead"
+        if attempt.strict and not attempt.cancel_requested:  # nothing may block a cleanup
+            remedy = "run `holdfast job release --lenient` for this job"
+            attempt.fail("replay_diverged", f"{problem}: {advice}, and {remedy}")
+        else:
+            attempt.warn("replay_timeout", f"{problem}, and may take another path: {advice}")
 
     def _timeout_due(self, call: CallState) -> float:
         """Returns until when an outcome waits for its timeout, or 0."""
@@ -60,8 +76,7 @@ class LostRaces:
             return 0
         # The timeout may also cover earlier calls. If those were concurrent, their sum is too much.
         saved = max(self._saved[watch] for watch in watches)
-        longest = min(call.took + saved, at)
-        return min(call.began + longest, self._attempt.deadline_for(call.where.frame.began))
+        return call.began + min(call.took + saved, at) + _HEAD_START_SECONDS
 
     def _paced_until(self, call: CallState, loser: CallState) -> float:
         """An outcome comes as long before that of a loser as it did, but is never slower."""
