@@ -106,9 +106,9 @@ async def in_a_wait(task):
     await asyncio.wait([task], timeout=0.3)
 
 
-async def against_a_sleep(task):
-    timer = asyncio.create_task(asyncio.sleep(0.3))
-    await asyncio.wait([task, timer], return_when=asyncio.FIRST_COMPLETED)
+async def twice(task):
+    for _ in range(2):
+        await asyncio.wait([task], timeout=0.15)
 
 
 async def as_completed(task):
@@ -117,7 +117,7 @@ async def as_completed(task):
 
 
 @both_modes
-@pytest.mark.parametrize("limit", [under_a_shield, in_a_wait, against_a_sleep, as_completed])
+@pytest.mark.parametrize("limit", [under_a_shield, in_a_wait, twice, as_completed])
 @pytest.mark.parametrize("earlier_step", [False, True])
 def test_a_timeout_fires_again_although_its_loser_has_finished_before_the_next_call(
     app, kind, replay_once, result, step, version, limit, earlier_step
@@ -201,53 +201,26 @@ def test_a_timeout_for_which_the_attempt_has_no_time_is_not_skipped_silently(
     assert "no time for the native timeout around 'card'" in report
 
 
-def test_a_replay_does_not_wait_for_an_event_that_only_a_step_sets(app, kind, replay_once, result):
-    ticks = []
+def test_a_wait_that_a_step_has_ended_does_not_time_out(app, kind, replay_once, result):
+    stalled = []
 
     @app.job(kind, version=1)
     async def job(run, _):
-        loop, ready, tick = asyncio.get_running_loop(), asyncio.Event(), asyncio.Event()
-        loop.call_later(1, tick.set)
+        first_byte = asyncio.Event()
 
-        async def serve():
-            ready.set()
-            await tick.wait()
-            await asyncio.sleep(0.1)
+        async def download():
+            first_byte.set()
+            await asyncio.sleep(2.2)
 
-        _, (server, probe) = await first(run.step("serve", serve), ready.wait())
-        probe.cancel()
-        await server
-        ticks.append(tick.is_set())
+        tasks = [asyncio.create_task(c) for c in (run.step("get", download), first_byte.wait())]
+        done, _ = await asyncio.wait(tasks, timeout=2, return_when=asyncio.FIRST_COMPLETED)
+        stalled.append(not done)
+        tasks[1].cancel()
+        await tasks[0]
         await replay_once(run)
 
     result(job)
-    assert ticks == [True, False]
-
-
-def test_a_replay_does_not_wait_for_a_task_that_was_busy_between_two_waits(
-    app, kind, replay_once, result
-):
-    ticked = []
-
-    @app.job(kind, version=1)
-    async def job(run, _):
-        busy, tick = asyncio.Event(), asyncio.create_task(asyncio.sleep(1))
-
-        async def slow():
-            await busy.wait()
-            await tick
-
-        quick = asyncio.create_task(run.step("quick", lambda: None))
-        pending = asyncio.create_task(run.step("slow", slow))
-        await asyncio.wait([quick, pending], return_when=asyncio.FIRST_COMPLETED)
-        busy.set()
-        await (pending if run.attempt == 1 else asyncio.wait([pending]))
-        ticked.append(tick.done())
-        tick.cancel()
-        await replay_once(run)
-
-    result(job)
-    assert ticked == [True, False]
+    assert stalled == [False, False]
 
 
 @needs_311

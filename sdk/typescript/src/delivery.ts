@@ -289,7 +289,9 @@ export class Delivery {
   }
 
   /** Returns the native timer that an outcome waits for, because it may have won in the first run. */
-  #rivalOf({ context, ticket }: Outcome, now: number): Rival | undefined {
+  #rivalOf({ context, ticket: own }: Outcome, now: number): Rival | undefined {
+    // A loop may race one future against a new timer in each round.
+    const ticket = own.order.firstLike(own);
     // A timer that is refreshed may never fire.
     if (now > dueAt(ticket) + this.#attempt.rules.delays.timeoutMs) return undefined;
     return lostToTimer(ticket) ? context.frame.rivals.pendingWithin(ticket, tookMs(ticket)) : undefined;

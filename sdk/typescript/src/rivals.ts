@@ -7,33 +7,50 @@ import { durationOf, isPending, isTimeout, type Timer } from "./timers.js";
 /** The trace has whole milliseconds for both ends of a call. */
 const roundingMs = 2;
 
+/** Node reports a timer again when it is refreshed, and it must not get one wrapper after another. */
+const callbacks = new WeakMap<Timer, (...args: unknown[]) => void>();
+
 export interface Rival {
   readonly ms: number;
   readonly firesAt: number;
   readonly timer: WeakRef<Timer>;
+  fired: boolean;
 }
 
 /** The timeouts that a function has started in one reaction. */
 class Batch {
-  /** Once they are sorted, the shortest is last. */
-  readonly #pending: Rival[] = [];
-  #sorted = true;
+  readonly #rivals: Rival[] = [];
+  /** Once they are sorted, the indexes at which the searches resume. */
+  #cursors: { pending: number; unfired: number } | undefined;
   /** The duration of the latest that may have won a race. */
   winnerMs: number | undefined;
 
-  add(timer: Timer): void {
+  add(timer: Timer): Rival {
     const ms = durationOf(timer);
-    this.#pending.push({ ms, firesAt: performance.now() + ms, timer: new WeakRef(timer) });
-    this.#sorted = false;
+    const rival = { ms, firesAt: performance.now() + ms, timer: new WeakRef(timer), fired: false };
+    this.#rivals.push(rival);
+    this.#cursors = undefined;
+    return rival;
   }
 
-  pendingWithin(ms: number): Rival | undefined {
-    if (!this.#sorted) this.#pending.sort((a, b) => b.ms - a.ms);
-    this.#sorted = true;
-    for (let rival = this.#pending.at(-1); rival && rival.ms <= ms; rival = this.#pending.at(-1)) {
+  get shortestPending(): Rival | undefined {
+    return this.#shortest("pending", (rival) => {
       const timer = rival.timer.deref();
-      if (timer && isPending(timer)) return rival;
-      this.#pending.pop();
+      return timer !== undefined && isPending(timer);
+    });
+  }
+
+  /** It may have been cleared. One that is as long as the winner cannot be told from that. */
+  get shortestUnfired(): Rival | undefined {
+    return this.#shortest("unfired", ({ fired, ms }) => !fired && ms !== this.winnerMs);
+  }
+
+  #shortest(cursor: "pending" | "unfired", matches: (rival: Rival) => boolean): Rival | undefined {
+    if (!this.#cursors) this.#rivals.sort((a, b) => a.ms - b.ms);
+    const cursors = (this.#cursors ??= { pending: 0, unfired: 0 });
+    for (; cursors[cursor] < this.#rivals.length; cursors[cursor]++) {
+      const rival = this.#rivals[cursors[cursor]];
+      if (rival && matches(rival)) return rival;
     }
     return undefined;
   }
@@ -53,14 +70,16 @@ export class Rivals {
   add(timer: Timer): void {
     // No hook shows what a timer does without slowing down every promise, so this wraps its private callback.
     if (typeof timer._onTimeout !== "function" || !isTimeout(timer)) return;
-    const callback = timer._onTimeout.bind(timer);
+    const callback = callbacks.get(timer) ?? timer._onTimeout.bind(timer);
+    callbacks.set(timer, callback);
     const reaction = this.#reactions.current;
     const batch = this.#batches.get(reaction) ?? new Batch();
     this.#batches.set(reaction, batch);
-    batch.add(timer);
-    const ms = durationOf(timer);
+    const rival = batch.add(timer);
+    const { ms } = rival;
     // A timer that only logs, or that is cleared, decides no race, and a replay must not wait for it.
     timer._onTimeout = (...args: unknown[]) => {
+      rival.fired = true;
       const races = reaction.hasCalled && this.#order.busy && ms !== batch.winnerMs;
       const stop = races ? promiseHooks.onSettled(() => (batch.winnerMs = ms)) : undefined;
       try {
@@ -73,19 +92,21 @@ export class Rivals {
 
   /** Returns the next rival of a call to fire, if that is no longer than `ms`. */
   pendingWithin({ reaction }: Ticket, ms: number): Rival | undefined {
-    return this.#batches.get(reaction)?.pendingWithin(ms);
+    const rival = this.#batches.get(reaction)?.shortestPending;
+    return rival && rival.ms <= ms ? rival : undefined;
   }
 
   /**
-   * If a rival may have won against a call, this returns when the call has ended for the trace. That is after
-   * the rival, even if it began first, and before those that are pending, even if a busy event loop has delayed them.
+   * If a rival may have won against a call, this returns when the call has ended for the trace: after that rival,
+   * and before those that have not fired. A replay must not wait for one that a busy event loop has delayed, or
+   * that the function of a step has cleared.
    */
   lostAt(ticket: Ticket, now: number): number | undefined {
     const batch = this.#batches.get(ticket.reaction);
     if (batch?.winnerMs === undefined) return undefined;
-    const elapsedMs = now - ticket.openedAt;
-    const delayed = batch.pendingWithin(elapsedMs + roundingMs);
-    const tookMs = delayed ? delayed.ms - roundingMs : elapsedMs;
+    const unfiredMs = batch.shortestUnfired?.ms ?? Infinity;
+    if (unfiredMs < batch.winnerMs) return undefined;
+    const tookMs = Math.min(now - ticket.openedAt, unfiredMs - roundingMs);
     return ticket.openedAt + Math.max(tookMs, batch.winnerMs + roundingMs);
   }
 }

@@ -148,6 +148,38 @@ for (const version of [undefined, 1]) {
       assert.deepEqual(seen, ["timeout", "timeout"]);
     });
 
+    test("is not awaited again and again by a loop that polls a future", async (t) => {
+      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+        const released = deferred();
+        const busy = run.step("busy", () => released.promise);
+        const done = run.timer("timer", 500);
+        while ((await Promise.race([done, sleep(50, "timeout")])) === "timeout");
+        released.resolve();
+        await busy;
+        return "done";
+      });
+      assert.deepEqual(seen, ["done", "done"]);
+    });
+
+    for (const pauseMs of [10, 1200]) {
+      test(`does not win if the step has cleared it, beside a pause of ${pauseMs} ms`, async (t) => {
+        const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+          const stalled = deferred();
+          const pause = sleep(pauseMs);
+          const firstByte = setTimeout(stalled.resolve, 1000);
+          const download = run.step("download", () => {
+            clearTimeout(firstByte);
+            return sleep(1300, "done");
+          });
+          const [winner] = await Promise.all([Promise.race([download, stalled.promise.then(() => "stalled")]), pause]);
+          clearTimeout(firstByte);
+          await download;
+          return winner;
+        });
+        assert.equal(seen[1], seen[0]);
+      });
+    }
+
     test("fires again in the cleanup of a canceled job", async (t) => {
       const f = new Fixture(t, [node()]);
       const undone: string[] = [];
@@ -251,6 +283,28 @@ void describe("timeouts", { concurrency: true }, () => {
       return loseToTimeout(run, timeout);
     });
     assert.deepEqual(seen, ["wallet", "wallet"]);
+  });
+
+  test("a timer that is refreshed after it has fired keeps its stack depth", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const job = f.app.job(f.kind, async () => {
+      const depths = new Set<number | undefined>();
+      let fired = deferred();
+      const timer = setTimeout(() => {
+        depths.add(new Error().stack?.split("\n").length);
+        fired.resolve();
+      }, 1);
+      for (let round = 0; round < 3; round++) {
+        await fired.promise;
+        await sleep(1);
+        fired = deferred();
+        timer.refresh();
+      }
+      clearTimeout(timer);
+      return depths.size;
+    });
+    f.work();
+    assert.equal(await job.result((await job.submit(null)).id), 1);
   });
 
   test("a strict job stores that a timeout has won before its next step starts", async (t) => {

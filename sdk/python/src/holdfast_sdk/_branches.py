@@ -27,8 +27,9 @@ ANYIO = "anyio._backends._asyncio"
 ANYIO_THREAD_CALL = f"{ANYIO}.run_sync_in_worker_thread"
 
 _TIMEOUT = getattr(asyncio, "Timeout", None)  # Python 3.10 has none
-# With these callbacks, a task waits for another one that its timeout does not cancel.
 _WAIT_CALLBACK = "_wait.<locals>._on_completion"
+_RACE_VARIABLES = ("return_when", "counter")
+# With these callbacks, a task waits for another one that its timeout does not cancel.
 _WATCHES = (
     _WAIT_CALLBACK,
     "shield.<locals>._inner_done_callback",
@@ -55,20 +56,18 @@ class Watch(NamedTuple):
 
     task: Task
     callback: object
+    contenders: int | None
+    """How many tasks were unfinished at first, if the first to finish ends the wait."""
 
     @property
-    def may_have_rivals(self) -> bool:
-        """Not only a timeout or cancellation can end it, but also another task."""
-        return getattr(self.callback, "__qualname__", "") == _WAIT_CALLBACK
+    def has_winner(self) -> bool:
+        """Another task has ended the wait, and not a timeout."""
+        return self.contenders != _contenders_of(self.callback)
 
     @property
-    def ended(self) -> bool:
-        return self not in _watches_of(self.task)
-
-    @property
-    def given_up(self) -> bool:
+    def timed_out(self) -> bool:
         """The task is still running, and no other wait has taken the place of this one."""
-        return not _is_done(self.task) and not any(_watches_of(self.task))
+        return not (self.has_winner or _is_done(self.task) or any(_watches_of(self.task)))
 
 
 class Branches:
@@ -280,7 +279,16 @@ def _anyio_deadlines(task: Task) -> Iterator[float]:
 def _watches_of(task: Task) -> Iterator[Watch]:
     for callback, _ in getattr(task, "_callbacks", None) or ():
         if getattr(callback, "__qualname__", "") in _WATCHES:
-            yield Watch(task, callback)
+            yield Watch(task, callback, _contenders_of(callback))
+
+
+def _contenders_of(callback: Any) -> int | None:
+    if callback.__qualname__ != _WAIT_CALLBACK:
+        return None
+    cells = zip(callback.__code__.co_freevars, callback.__closure__, strict=True)
+    variables = {name: cell.cell_contents for name, cell in cells if name in _RACE_VARIABLES}
+    is_race = variables.get("return_when") == asyncio.FIRST_COMPLETED
+    return variables.get("counter") if is_race else None
 
 
 def _callbacks_of(task: Task) -> set[str]:

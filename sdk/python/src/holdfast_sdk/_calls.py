@@ -300,7 +300,7 @@ class Call(CallState):
     def _note_outcome(self) -> None:
         attempt, replay, frame = self.attempt, self.attempt.replay, self.where.frame
         given_up = False
-        outlasted = any(watch.given_up for watch in self.watches)
+        outlasted = any(watch.timed_out for watch in self.watches)
         if frame.order.replays:
             frame.delivered_at = now()
             given_up = replay.give_up_of(self) is not None

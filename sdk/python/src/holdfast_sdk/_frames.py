@@ -234,7 +234,7 @@ class CallState:
 
     @property
     def outlasted_watch(self) -> bool:
-        """In that run, a task had stopped waiting for its branch by then."""
+        """In that run, a wait for its branch had timed out by then."""
         order = self.where.frame.order
         received = order.earlier("received", self.path)
         return received is not None and order[received].deadline

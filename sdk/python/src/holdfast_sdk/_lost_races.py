@@ -47,10 +47,6 @@ class LostRaces:
         until = max(self._timeout_due(call), self._paced_until(call, losers[-1]))
         if now() >= until:
             return None
-        # The winner may have been woken by the function of a step, which does not run again.
-        has_rivals = all(watch.may_have_rivals for watch in losers[-1].watches)
-        if has_rivals and not self._attempt.tasks.may_wake():
-            return None
         deadline = self._attempt.deadline_for(self._attempt.began)
         if now() >= deadline:
             self._give_up(losers.pop())
@@ -72,7 +68,7 @@ class LostRaces:
         watches, at = call.watches, _received_at(call)
         if not watches or at is None or not call.outlasted_watch:
             return 0
-        if watches[0].ended or any(watch.given_up for watch in watches):
+        if any(each.timed_out for each in watches) or all(each.has_winner for each in watches):
             return 0
         # The timeout may also cover earlier calls. If those were concurrent, their sum is too much.
         saved = max(self._saved[watch] for watch in watches)

@@ -106,11 +106,6 @@ class Tasks:
         blocked = all(self._idle(task, proof=True) or self._blocked(task) for task in tasks)
         return blocked and not self._has_new_threads()
 
-    def may_wake(self) -> bool:
-        """Reports whether a timer or I/O may let a task proceed before it gets an outcome."""
-        tasks = (task for task, frame in self._frames.items() if not frame.finished)
-        return not self.all_blocked() or any(any(timeouts_of(task)) for task in tasks)
-
     def _blocked(self, task: "asyncio.Task[Any]") -> bool:
         awaited, frame = getattr(task, "_fut_waiter", None), waiting_frame(task)
         if awaited is None or awaited.done() or frame is None:
