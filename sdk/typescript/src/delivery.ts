@@ -311,7 +311,7 @@ export class Delivery {
     if (rival && !this.#cancellation.pending && !rules.canceled) this.#policy.skipsTimer(ticket);
     for (let loser = losers.at(-1); loser; loser = losers.at(-1)) {
       const awaited = this.#rivalOf(loser, now);
-      if (awaited && awaited.firesAt <= limit) return Math.min(awaited.firesAt, dueBefore(ticket, loser.ticket));
+      if (awaited && awaited.firesAt <= limit) return Math.min(awaited.firesAt, dueBefore(outcome, loser.ticket));
       losers.pop();
     }
     return 0;
@@ -439,9 +439,11 @@ function compare(a: Outcome, b: Outcome): number {
  * An outcome comes as long before that of a loser as it did, but is never slower. Otherwise its branch would run
  * ahead, and then use up its own timeouts waiting behind the loser.
  */
-function dueBefore(ticket: Ticket, loser: Ticket): number {
+function dueBefore({ context, ticket }: Outcome, loser: Ticket): number {
   if (ticket.ended?.type !== "received" || !loser.ended) return 0;
-  return Math.min(dueAt(loser) - (loser.ended.at_ms - ticket.ended.at_ms), dueAt(ticket));
+  // On a busy event loop, it may have won against a timer that was due before it.
+  const rivalAt = context.frame.rivals.pendingWithin(ticket, Infinity)?.firesAt ?? Infinity;
+  return Math.min(dueAt(loser) - (loser.ended.at_ms - ticket.ended.at_ms), dueAt(ticket), rivalAt - 2 * timerSlackMs);
 }
 
 function isOverdue(ticket: Ticket, now: number): boolean {

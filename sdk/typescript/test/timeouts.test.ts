@@ -243,20 +243,23 @@ for (const version of [undefined, 1]) {
   });
 }
 
-// This blocks the event loop, and so runs alone.
-test("a timeout that an outcome has overtaken on a busy event loop loses again", async (t) => {
-  const seen = await replayed(new Fixture(t, [node()]), 1, async (run) => {
-    const hint = sleep(1);
-    const timedOut = sleep(1000, "wallet");
-    const fast = run.step("fast", () => hint.then(nothing));
-    const card = run.step("card", () => hint.then(() => "card"));
-    // If both outcomes arrive in one response, no timer fires between them.
-    const blocked = fast.then(() => block(run.attempt === 1 ? 1100 : 0));
-    const [paid] = await Promise.all([Promise.race([card, timedOut]), blocked]);
-    return paid;
+// These block the event loop, and so run alone.
+for (const beside of ["an earlier timer", "a step that outlasts it"]) {
+  test(`a timeout that an outcome has overtaken on a busy event loop loses again, beside ${beside}`, async (t) => {
+    const seen = await replayed(new Fixture(t, [node()]), 1, async (run) => {
+      const hint = beside === "an earlier timer" ? sleep(1) : Promise.resolve();
+      const timedOut = sleep(1000, "wallet");
+      const fast = run.step("fast", () => hint.then(nothing));
+      const card = run.step("card", () => hint.then(() => "card"));
+      const slow = run.step("slow", () => (beside === "an earlier timer" ? null : timedOut));
+      // If both outcomes arrive in one response, no timer fires between them.
+      const blocked = fast.then(() => block(run.attempt === 1 ? 1100 : 0));
+      const [paid] = await Promise.all([Promise.race([card, timedOut]), blocked, slow]);
+      return paid;
+    });
+    assert.equal(seen[1], seen[0]);
   });
-  assert.equal(seen[1], seen[0]);
-});
+}
 
 void describe("timeouts", { concurrency: true }, () => {
   test("a lenient job that restarts does not sit out a long step again", async (t) => {
