@@ -5,7 +5,8 @@ const layers = {
     "index|listing|repair|limits|schedules|registry|record|testing|skipping|replay-test|kills|killinjector|killpoints|otel|app|client|outbox|worker|hooks|hung|suspension|shutdown|chaos",
   calls: "run|definition|step|sqlstep|admission|future|group|map|prompt|calls|defaults|usage",
   attempt: "attempt",
-  parts: "replay|restarts|stay|delivery|cancellation|continuation|stream|transfers|warnings|listeners|yielding",
+  parts:
+    "replay|restarts|stay|delivery|lost-races|cancellation|continuation|stream|transfers|warnings|listeners|yielding",
   state: "state",
   blocks:
     "context|undelivered|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots|quiet|log",

@@ -1,13 +1,13 @@
 import type { Cancellation } from "./cancellation.js";
 import { type Context, type Frame, Parked } from "./context.js";
+import { LostRaces } from "./lost-races.js";
 import { itemsAround, type MapItem, type MapSlots } from "./map-slots.js";
 import { dueAt, longReplayMs, type Order, lostToTimer, positionOf, type Ticket, tookMs } from "./order.js";
 import { Patience } from "./patience.js";
 import { Race } from "./race.js";
 import type { Reaction } from "./reactions.js";
-import type { Rival } from "./rivals.js";
 import type { AttemptState } from "./state.js";
-import { afterMicrotasks, maxTimerMs } from "./time.js";
+import { afterMicrotasks, maxTimerMs, timerSlackMs } from "./time.js";
 import type * as wire from "./wire.js";
 
 interface Blocked {
@@ -39,8 +39,6 @@ interface Receipt {
   readonly recordedMs: number;
 }
 
-/** A paced outcome comes a little after it is due, because timers are not exact. */
-const timerSlackMs = 5;
 const longQueue = 100;
 
 /** The first thing that waits for the missing event of a function. */
@@ -68,6 +66,7 @@ export class Delivery {
   readonly #cancellation: Cancellation;
   readonly #policy: Policy;
   readonly #patience: Patience;
+  readonly #lostRaces: LostRaces;
   /** The earliest outcome is last. */
   readonly #queue: Outcome[] = [];
   #held: Held[] = [];
@@ -81,8 +80,6 @@ export class Delivery {
   /** The items that may still be busy with their latest outcome, or with that before their start. */
   readonly #reacting = new Map<MapItem, Receipt>();
   readonly #receipts = new WeakMap<Order, Receipt>();
-  /** The outcomes that may still be waiting for a native timer. */
-  readonly #losers = new WeakMap<Order, Outcome[]>();
   /** The maps that have not returned. */
   readonly maps = new Set<MapSlots>();
 
@@ -91,6 +88,7 @@ export class Delivery {
     this.#cancellation = cancellation;
     this.#policy = policy;
     this.#patience = new Patience(attempt.journal, attempt.host.delays);
+    this.#lostRaces = new LostRaces(attempt, cancellation, (ticket) => policy.skipsTimer(ticket));
   }
 
   get empty(): boolean {
@@ -122,17 +120,10 @@ export class Delivery {
       };
       loading?.then(loaded, loaded);
       insert(this.#queue, outcome);
-      if (lostToTimer(ticket)) this.#addLoser(outcome);
+      this.#lostRaces.add(outcome);
       if (call.ready_ms !== undefined) this.#raceOf(ticket).enter(ticket, call);
       this.schedule();
     });
-  }
-
-  #addLoser(outcome: Outcome): void {
-    const { order } = outcome.ticket;
-    const losers = this.#losers.get(order) ?? [];
-    this.#losers.set(order, losers);
-    losers.push(outcome);
   }
 
   #raceOf({ reaction }: Ticket): Race {
@@ -288,35 +279,6 @@ export class Delivery {
     return Math.min(until, dueAt(ticket), this.#attempt.rules.deadline);
   }
 
-  /** Returns the native timer that an outcome waits for, because it may have won in the first run. */
-  #rivalOf({ context, ticket: own }: Outcome, now: number): Rival | undefined {
-    // A loop may race one future against a new timer in each round.
-    const ticket = own.order.firstLike(own);
-    // A timer that is refreshed may never fire.
-    if (now > dueAt(ticket) + this.#attempt.rules.delays.timeoutMs) return undefined;
-    return lostToTimer(ticket) ? context.frame.rivals.pendingWithin(ticket, tookMs(ticket)) : undefined;
-  }
-
-  /** Returns until when an outcome waits for its rival, or for that of a later one. */
-  #rivalsUntil(outcome: Outcome, now: number): number {
-    const losers = this.#losers.get(outcome.ticket.order);
-    if (!losers || this.#attempt.halted) return 0;
-    const { rules } = this.#attempt;
-    const { ticket } = outcome;
-    const lenientLimit = rules.strict ? Infinity : ticket.order.beganAt + longReplayMs;
-    const limit = Math.min(rules.deadline, lenientLimit, this.#cancellation.deadline);
-    const rival = this.#rivalOf(outcome, now);
-    if (rival && rival.firesAt <= limit) return Math.max(rival.firesAt, now + timerSlackMs);
-    // Nothing may block a cleanup.
-    if (rival && !this.#cancellation.pending && !rules.canceled) this.#policy.skipsTimer(ticket);
-    for (let loser = losers.at(-1); loser; loser = losers.at(-1)) {
-      const awaited = this.#rivalOf(loser, now);
-      if (awaited && awaited.firesAt <= limit) return Math.min(awaited.firesAt, dueBefore(outcome, loser.ticket));
-      losers.pop();
-    }
-    return 0;
-  }
-
   #deliver(outcome: Outcome, now: number): void {
     const { context, ticket, call } = outcome;
     const { reactions } = this.#attempt;
@@ -346,7 +308,7 @@ export class Delivery {
     // A wait that races this one may have been ready before it.
     const races = ticket.known && ticket.live && ticket.overlapped && call.ready_ms !== undefined;
     if (races && this.#attempt.exchange.asking) return false;
-    if (!this.#passed(this.#rivalsUntil(outcome, now), now)) return false;
+    if (!this.#passed(this.#lostRaces.delayedUntil(outcome, now), now)) return false;
     // A cancel request ends every other pause.
     if (loading || this.#cancellation.requested !== undefined) return !loading;
     if (!this.#passed(this.#reactionsUntil(ticket), now)) return false;
@@ -433,17 +395,6 @@ function insert(queue: Outcome[], outcome: Outcome): void {
 
 function compare(a: Outcome, b: Outcome): number {
   return positionOf(a.ticket) - positionOf(b.ticket) || a.call.sequence - b.call.sequence;
-}
-
-/**
- * An outcome comes as long before that of a loser as it did, but is never slower. Otherwise its branch would run
- * ahead, and then use up its own timeouts waiting behind the loser.
- */
-function dueBefore({ context, ticket }: Outcome, loser: Ticket): number {
-  if (ticket.ended?.type !== "received" || !loser.ended) return 0;
-  // On a busy event loop, it may have won against a timer that was due before it.
-  const rivalAt = context.frame.rivals.pendingWithin(ticket, Infinity)?.firesAt ?? Infinity;
-  return Math.min(dueAt(loser) - (loser.ended.at_ms - ticket.ended.at_ms), dueAt(ticket), rivalAt - 2 * timerSlackMs);
 }
 
 function isOverdue(ticket: Ticket, now: number): boolean {

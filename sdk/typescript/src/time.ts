@@ -3,6 +3,9 @@ import { uptime } from "node:os";
 /** The longest delay that setTimeout accepts. It treats a longer one as 1 ms. */
 export const maxTimerMs = 2 ** 31 - 1;
 
+/** How long after its time a timer may fire, even on an idle event loop. */
+export const timerSlackMs = 5;
+
 /**
  * Returns milliseconds on a clock that all threads share, and that keeps running while the machine is
  * suspended. On Linux, hrtime stops during a suspend, and uptime is the only boot clock that Node exposes.
