@@ -71,9 +71,10 @@ func TestResponseMetadata_ReadReportsRevisionItSaw(t *testing.T) {
 		var info registry.AnswerInfo
 		var seen uint64
 		var write sync.WaitGroup
+		// One of the leader's own writes may wait for the read first, and then holds up that of the test.
+		before := leader.raft.AppliedIndex()
 		err := leader.Read(registry.WithAnswerInfo(t.Context(), &info), func(v fsm.View) {
 			seen = v.Position().Revision
-			before := leader.raft.AppliedIndex()
 			write.Go(func() { mustRegister(t, leader, fmt.Sprint("p", i)) })
 			// Raft counts an entry before the state machine gets it.
 			c.eventually("the write is on its way to the state machine", func() bool { return leader.raft.AppliedIndex() > before })
