@@ -148,7 +148,7 @@ func (h *history) outlasted(n *node, c choice) bool {
 	if h.language == "go" || len(n.Ops) != 1 || n.Ops[0].Op != "step" || !h.struck(n.Ops[0], c) {
 		return false
 	}
-	// A canceled job does not wait for a timer, and any run may be the one that stores the receipt.
+	// A canceled job may have no time for a timer, and any run may be the one that stores the receipt.
 	return !h.any(ofType("cancel")) && !h.before(c.acted, func(o observation) bool {
 		opened := h.last(len(h.seen), inRun(o.Run, "open", n.Name))
 		return outcomeFor(n.Ops[0].Name)(o) && o.since(h.seen[opened]) < milliseconds(n.Ms)+closeFinish

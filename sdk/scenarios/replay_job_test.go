@@ -24,8 +24,7 @@ const (
 	longestRecovery = 2 * time.Minute
 	// A strict job that has stopped this often is made lenient, as an operator would.
 	mostStops = 2
-	// The backoff after a stop grows with every kill before it, so the test ends it after this time. It also
-	// releases suspects then: two kills in a row make dozens of them, and a worker runs one at a time.
+	// The backoff after a stop grows with every kill before it, so the test ends it after this time.
 	longestBackoff = 5 * time.Second
 	// Tests of up to this many handlers do not wait for fallback wakes.
 	mostImpatientHandlers = 300
@@ -143,7 +142,7 @@ func (j *watchedJob) run() error {
 		case len(stops) >= mostStops && !j.record.Runs.Lenient:
 			j.note("lenient", "")
 			j.update(registry.ProcessUpdate{Lenient: true, NotBefore: new(registry.Moment)})
-		case (len(stops) > 0 || j.record.Suspect) && j.record.Runs.Parked == nil && j.silence() > longestBackoff:
+		case (len(stops) > 0 || j.queuesAsSuspect()) && j.record.Runs.Parked == nil && j.silence() > longestBackoff:
 			j.update(registry.ProcessUpdate{NotBefore: new(registry.Moment)})
 		case j.record.Runs.Parked != nil && j.silence() > 2*time.Second:
 			j.wake()
@@ -235,4 +234,10 @@ func (j *watchedJob) describeJournal() string {
 		text += fmt.Sprintf("%s %.1500s\n", event.ReplayKey, strings.ReplaceAll(string(event.Payload), `"`, ""))
 	}
 	return text
+}
+
+// queuesAsSuspect reports whether the test has to release a job. In a large run, two kills in a row make
+// dozens of suspects, and a worker runs one at a time. In a small one, they must finish without help.
+func (j *watchedJob) queuesAsSuspect() bool {
+	return j.record.Suspect && *replayHandlers > quickHandlers
 }
