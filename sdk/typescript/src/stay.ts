@@ -1,9 +1,8 @@
 // A branch that polls wakes its job again and again, and each replay starts a slower native branch anew.
 // That branch may be invisible to the worker, so ever rarer attempts stay ever longer. Spec 9.14.
-import { contexts } from "./context.js";
 import type { AttemptState } from "./state.js";
 import { maxTimerMs } from "./time.js";
-import { endsWithin, Timers, trackTimers } from "./timers.js";
+import { endsWithin } from "./timers.js";
 
 /** Jobs that wait only a few times never stay. */
 const firstAttempt = 16;
@@ -16,8 +15,6 @@ const longShare = 2 / 5;
 /** Delays the suspension of attempts 16, 32, 64 and so on. All workers agree on that number. */
 export class Stay {
   readonly #attempt: AttemptState;
-  readonly #timers = new Timers();
-  readonly #stopTracking: () => void;
   /** It is fixed when the job could first be suspended, so that a poll does not extend it. */
   #period: { from: number; until: number } | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -29,10 +26,6 @@ export class Stay {
 
   private constructor(attempt: AttemptState) {
     this.#attempt = attempt;
-    const isHandler = () => contexts.getStore()?.frame === attempt.root.frame;
-    this.#stopTracking = trackTimers((timer) => {
-      if (isHandler()) this.#timers.add(timer);
-    });
   }
 
   /** Is called when the job could be suspended. If it has to stay, this arranges to look again. */
@@ -59,13 +52,12 @@ export class Stay {
 
   /** Returns how long to stay for a branch of which there is a sign, or 0. */
   #branchMs(): number {
-    const { job, host } = this.#attempt;
+    const { job, host, root } = this.#attempt;
     const ms = branchFactor * job.attempt * host.delays.lingerMs;
-    return host.disturbed || this.#timers.pending.some((timer) => endsWithin(timer, ms)) ? ms : 0;
+    return host.disturbed || root.frame.timers.pending.some((timer) => endsWithin(timer, ms)) ? ms : 0;
   }
 
   stop(): void {
-    this.#stopTracking();
     clearTimeout(this.#timer);
   }
 }
