@@ -11,9 +11,9 @@ from collections import defaultdict
 from ._branches import Watch
 from ._frames import CallState, Frame
 from ._io import now
+from ._reactions import next_poll
 from ._state import AttemptState
 
-_SHORTEST_POLL_SECONDS = 0.001
 # In the first run, the timeout may have begun this long before the call.
 _HEAD_START_SECONDS = 0.1
 
@@ -51,7 +51,7 @@ class LostRaces:
         if now() >= deadline:
             self._give_up(losers.pop())
             return None
-        return min(until, deadline, now() + max(_SHORTEST_POLL_SECONDS, (now() - call.began) / 4))
+        return min(until, deadline, next_poll(call.began))
 
     def _give_up(self, loser: CallState) -> None:
         attempt = self._attempt

@@ -72,7 +72,7 @@ class Reactions:
                 self._attempt.deadline_for(frame.began),
             )
             if reaction.frame is frame and now() < until:
-                return min(until, now() + max(_SHORTEST_POLL_SECONDS, (now() - reaction.began) / 4))
+                return min(until, next_poll(reaction.began))
         return None
 
     def _is_busy(self, task: Task, reaction: _Reaction) -> bool:
@@ -81,6 +81,11 @@ class Reactions:
         if task.done() or (reaction.awaited is not None and reaction.awaited is _awaited_by(task)):
             return False
         return not self._attempt.tasks.seems_idle(task) and _is_working(waiting_frame(task))
+
+
+def next_poll(since: float) -> float:
+    """Returns when to look again at something that has no event. Long waits poll less often."""
+    return now() + max(_SHORTEST_POLL_SECONDS, (now() - since) / 4)
 
 
 def _awaited_by(task: Task) -> asyncio.Future[Any] | None:
