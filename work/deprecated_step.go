@@ -90,7 +90,7 @@ func countedStep[T any](ctx context.Context, c *call, name string, fn func(conte
 	} else if err != nil {
 		return value, err
 	}
-	err = c.runCounted(ctx, name, next, func(ctx context.Context) (_ any, err error) {
+	err = c.observeCounted(ctx, name, next, func(ctx context.Context) (_ any, err error) {
 		value, err = fn(ctx)
 		return value, err
 	})
@@ -115,15 +115,19 @@ func (c *call) prepareCounted(ctx context.Context, name string, next journal.Cou
 	return err
 }
 
-func (c *call) runCounted(ctx context.Context, name string, next journal.Counted, fn func(context.Context) (any, error)) (returned error) {
+func (c *call) observeCounted(ctx context.Context, name string, next journal.Counted, fn func(context.Context) (any, error)) error {
 	c.pin()
 	defer c.unpin()
-	if c.run.hooks != nil && !journal.Internal(name) {
-		var ends runEnds
-		ctx, ends = c.run.beginHooks(ctx, new(name))
-		returned = errUnwound
-		defer func() { ends.call(stepOutcome(nil, returned)) }()
+	if journal.Internal(name) {
+		return c.runCounted(ctx, name, next, fn)
 	}
+	_, err := c.observeStep(ctx, name, func(ctx context.Context) (*journal.Entry, error) {
+		return nil, c.runCounted(ctx, name, next, fn)
+	})
+	return err
+}
+
+func (c *call) runCounted(ctx context.Context, name string, next journal.Counted, fn func(context.Context) (any, error)) error {
 	s := &stepRun{frame: c.replay.EnterCounted(c.step.frame, name, next), path: next.Scope, counted: true, source: journal.CountedSource(name, next.Index+1)}
 	after := c.replay.LastFailure()
 	var text registry.JSON

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -437,6 +438,6 @@ func (c *call) skip(ctx context.Context, offer *journal.Entry, why error) error 
 	if !c.named && c.replay.MovedPast(offer) {
 		return why
 	}
-	c.run.worker.logger.Warn("skipping a signal or answer that does not decode", "job", c.run.process.ID, "error", why)
+	c.run.logAfterUnlock(slog.LevelWarn, "skipping a signal or answer that does not decode", "error", why)
 	return c.record(ctx, jobs.Skipped(offer, why.Error()))
 }

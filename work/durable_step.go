@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"reflect"
 	"time"
 
@@ -263,7 +264,7 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 			return entry, nil
 		}
 		if entry.Error != nil {
-			c.run.worker.logger.Warn("step failed; will retry", "job", c.run.process.ID, "step", path.String(), "attempts", entry.Attempts,
+			c.run.logAfterUnlock(slog.LevelWarn, "step failed; will retry", "step", path.String(), "attempts", entry.Attempts,
 				"backoff", time.Duration(entry.DelayMs)*time.Millisecond, "code", entry.Error.Code, "error", entry.Error.Message)
 		}
 	}
@@ -286,7 +287,9 @@ func (c *call) runAndRecord(ctx context.Context, m *meter, fn func(context.Conte
 	c.pin()
 	defer c.unpin()
 	defer c.run.releaseUsed(ctx, m)
-	entry, err := c.runObserved(ctx, m, fn, o)
+	entry, err := c.observeStep(ctx, journal.Path(m.Path).String(), func(ctx context.Context) (*journal.Entry, error) {
+		return c.runOnce(ctx, m, fn, o)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -336,17 +339,6 @@ func (c *call) warnOfMissingVersion(path journal.Path) {
 	}
 }
 
-// runObserved is runOnce between the calls of the worker's hooks.
-func (c *call) runObserved(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (entry *journal.Entry, err error) {
-	if c.run.hooks != nil {
-		var ends runEnds
-		ctx, ends = c.run.beginHooks(ctx, new(journal.Path(m.Path).String()))
-		err = errUnwound
-		defer func() { ends.call(stepOutcome(entry, err)) }()
-	}
-	return c.runOnce(ctx, m, fn, o)
-}
-
 // runOnce runs a step's function once, and returns the entry to record. Spec 9.3 has the table.
 func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
 	path := journal.Path(m.Path)
@@ -365,7 +357,8 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 	var failure *jobs.Failure
 	final := false
 	if err != nil {
-		c.run.logIgnored(err)
+		returned := err
+		c.run.journal.mu.afterUnlock(func() { c.run.logIgnored(returned) })
 		failure = failureOf(err)
 		final = failure.Permanent(c.replay.Journal)
 	}

@@ -84,6 +84,29 @@ func labelMap(labels []registry.Label) map[string]string {
 	return m
 }
 
+// observeSpawn calls the Submit hooks for a child. It returns an error if other goroutines have
+// stopped the pass or spawned the last child meanwhile.
+func (c *call) observeSpawn(ctx context.Context, path journal.Path, child *registry.ProcessRegistration) error {
+	if hooksOf(ctx) == nil {
+		return nil
+	}
+	var ends submitEnds
+	c.run.journal.unlocked(func() { _, ends = beginSubmit(ctx, child) })
+	err := c.stopError()
+	if err == nil {
+		err = c.checkChild(path, nil)
+	}
+	if err != nil {
+		c.run.journal.mu.afterUnlock(func() { ends.call(Job{}, err) })
+		return err
+	}
+	if c.submitEnds == nil {
+		c.submitEnds = make(map[string]submitEnds)
+	}
+	c.submitEnds[child.ID] = ends
+	return nil
+}
+
 // endSpawns tells the hooks that children were registered, or with an error that they never will be.
 func (p *pass) endSpawns(children []journal.Write, err error) {
 	for _, w := range children {
@@ -97,7 +120,7 @@ func (p *pass) endSpawns(children []journal.Write, err error) {
 			job = jobOf(registry.ProcessRecord{ProcessRegistration: *w.Child, CreatedAtMs: w.Entry.AtMs})
 			job.State = registry.StateRunning
 		}
-		ends.call(job, err)
+		p.run.journal.mu.afterUnlock(func() { ends.call(job, err) })
 	}
 }
 
@@ -126,6 +149,24 @@ func (ends runEnds) call(outcome Outcome, code string, err error) {
 	for _, end := range slices.Backward(ends) {
 		end(outcome, code, err)
 	}
+}
+
+// observeStep makes one run of a step's function between the calls of the Step hooks.
+func (c *call) observeStep(ctx context.Context, name string, run func(context.Context) (*journal.Entry, error)) (entry *journal.Entry, err error) {
+	if c.run.hooks == nil {
+		return run(ctx)
+	}
+	var ends runEnds
+	c.run.journal.unlocked(func() { ctx, ends = c.run.beginHooks(ctx, new(name)) })
+	err = errUnwound
+	defer func() {
+		outcome, code, cause := stepOutcome(entry, err)
+		c.run.journal.mu.afterUnlock(func() { ends.call(outcome, code, cause) })
+	}()
+	if c.returned { // while the hooks ran
+		return nil, c.stopError()
+	}
+	return run(ctx)
 }
 
 // stepOutcome describes a run of a step's function that has led to an entry, or else to an error.

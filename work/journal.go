@@ -2,7 +2,6 @@ package work
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -16,7 +15,7 @@ import (
 type runJournal struct {
 	// mu guards this struct and every pass, step and call of the attempt. A call holds it except
 	// during I/O, sleeps and step functions, so the methods below expect it to be held.
-	mu sync.Mutex
+	mu journalLock
 	// pass is the current run of the handler.
 	pass *pass
 
@@ -60,8 +59,8 @@ type runJournal struct {
 
 // unlocked runs f without the lock.
 func (j *runJournal) unlocked(f func()) {
+	defer j.mu.Lock() // first, because Unlock may call a hook that panics
 	j.mu.Unlock()
-	defer j.mu.Lock()
 	f()
 }
 

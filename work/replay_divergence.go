@@ -2,6 +2,7 @@ package work
 
 import (
 	"fmt"
+	"log/slog"
 	"math"
 	"os"
 	"slices"
@@ -212,7 +213,7 @@ func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
 	paths := owner.order.Waive(t.Position)
 	c.waived = append(c.waived, paths...)
 	message := fmt.Sprintf("the replay stopped waiting for the recorded call %q, and may take another path than the first run", gap.Path)
-	c.run.worker.logger.Warn("replay timed out waiting for a recorded call", "job", c.run.process.ID, "step", gap.Path.String())
+	c.run.logAfterUnlock(slog.LevelWarn, "replay timed out waiting for a recorded call", "step", gap.Path.String())
 	if err := c.run.storeTrace(c.step.ctx, c.run.journal.trace.Len()); err != nil {
 		return c.end(err)
 	}

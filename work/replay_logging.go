@@ -78,7 +78,7 @@ func (h quietHandler) hold(ctx context.Context, record slog.Record) bool {
 // releaseLines logs the held lines, because the pass will reach no further recorded call.
 func (p *pass) releaseLines() {
 	for _, line := range p.heldLines {
-		line.emit()
+		p.run.journal.mu.afterUnlock(line.emit)
 	}
 	p.heldLines = nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -197,8 +198,8 @@ func (p *pass) finish(ctx context.Context, err error) (*pass, error) {
 	case restarts:
 		next = &pass{noStandIns: p.noStandIns, replaying: replaying{mode: again.mode}}
 	case diverges:
-		run.worker.logger.Warn("replay diverged after a recorded failure of work.Step; restarting the handler without stand-in errors, "+
-			"which can give a call in a loop another call's result: use work.Do", "job", run.process.ID, "step", diverged.step)
+		run.logAfterUnlock(slog.LevelWarn, "replay diverged after a recorded failure of work.Step; restarting the handler without stand-in errors, "+
+			"which can give a call in a loop another call's result: use work.Do", "step", diverged.step)
 		next = &pass{noStandIns: true, replaying: replaying{mode: p.mode}}
 	case stop == ErrWaiting:
 		if next = p.forLateCalls(); next == nil {
@@ -267,11 +268,11 @@ func (p *pass) isFinal(err error) bool {
 	return err == nil || errors.Is(err, errFinal) || p.replay != nil && len(p.replay.Causes(stepErrorPaths(err))) > 0
 }
 
-// warnOnce logs a problem of the handler's code once per worker and job kind.
+// warnOnce logs a problem of the handler's code once per worker and job kind. It expects the journal's lock.
 func (r *Run) warnOnce(message, step string) {
 	kind := r.process.Identity.Kind
 	if _, warned := r.worker.warned.LoadOrStore([2]string{message, kind}, true); !warned {
-		r.worker.logger.Warn(message, "job", r.process.ID, "kind", kind, "step", step)
+		r.logAfterUnlock(slog.LevelWarn, message, "kind", kind, "step", step)
 	}
 }
 
@@ -286,7 +287,7 @@ func (r *Run) warn(code, message string) {
 	}
 	j.warnings[code]++
 	if j.warnings[code] <= maxWarnings {
-		r.worker.logger.Warn(message, "job", r.process.ID, "code", code)
+		r.logAfterUnlock(slog.LevelWarn, message, "code", code)
 		r.recordWarning(code, message)
 	}
 }
@@ -294,7 +295,7 @@ func (r *Run) warn(code, message string) {
 // recordWarning ignores errors, since a warning is no reason to lose a result.
 func (r *Run) recordWarning(code, message string) {
 	if err := r.record(r.lease.Context(), journal.Warning(code, message)); err != nil {
-		r.worker.logger.Debug("failed to record job warning", "job", r.process.ID, "error", err)
+		r.logAfterUnlock(slog.LevelDebug, "failed to record job warning", "error", err)
 	}
 }
 
@@ -335,7 +336,7 @@ func (r *Run) reportUnused() {
 		if len(names) == 0 {
 			return
 		}
-		r.worker.logger.Warn(message, "job", r.process.ID, "steps", names)
+		r.logAfterUnlock(slog.LevelWarn, message, "steps", names)
 		r.recordWarning("", fmt.Sprintf("%s: %q", message, names))
 	}
 	report(journal.UnreachedWarning, j.pass.unusedSteps())

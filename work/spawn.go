@@ -170,14 +170,11 @@ func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegis
 	if err != nil {
 		return err
 	}
-	if invalid = cmp.Or(invalid, c.replay.CheckWidth(len(c.pending))); invalid != nil {
-		return c.end(Fail(FailureInvalidStep, fmt.Errorf("child %q: %w", f.path, invalid)))
+	if err := c.checkChild(f.path, invalid); err != nil {
+		return err
 	}
-	if _, ends := beginSubmit(ctx, &child); ends != nil {
-		if c.submitEnds == nil {
-			c.submitEnds = make(map[string]submitEnds)
-		}
-		c.submitEnds[child.ID] = ends
+	if err := c.observeSpawn(ctx, f.path, &child); err != nil {
+		return err
 	}
 	f.child = journal.Spawn(f.path, &child, c.replay.LastFailure(), c.run.stopRequested())
 	f.child.Cleanup = c.cleanup
@@ -194,6 +191,14 @@ func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegis
 		})
 	} else {
 		p.timer.Reset(spawnDelay)
+	}
+	return nil
+}
+
+// checkChild fails the job if a child is invalid, or one too many.
+func (c *call) checkChild(path journal.Path, invalid error) error {
+	if invalid = cmp.Or(invalid, c.replay.CheckWidth(len(c.pending))); invalid != nil {
+		return c.end(Fail(FailureInvalidStep, fmt.Errorf("child %q: %w", path, invalid)))
 	}
 	return nil
 }

@@ -75,7 +75,7 @@ func (c *call) awaitUnwinding(ctx context.Context, w *wait) {
 		}
 	})
 	if !c.handlerWaited && unwound.Err() == nil { // another goroutine or a timeout has ended the wait
-		c.provisional.wake(returnKey, time.Since(c.root.began))
+		c.wake(returnKey)
 	}
 	c.handlerWaited = c.handlerWaited || !w.inBranch
 }
@@ -83,7 +83,7 @@ func (c *call) awaitUnwinding(ctx context.Context, w *wait) {
 // returnedWhileSuspended is called when a handler that runs on has returned.
 func (p *pass) returnedWhileSuspended(ctx context.Context, err error) {
 	if !p.handlerWaited && ctx.Err() == nil && !errors.Is(err, ErrWaiting) && !errors.Is(err, context.DeadlineExceeded) {
-		p.provisional.wake(returnKey, time.Since(p.root.began))
+		p.wake(returnKey)
 	}
 }
 
@@ -100,7 +100,7 @@ func (p *pass) noteLate(key string) {
 	if p.provisional != nil {
 		// The handler's own goroutine can only be reacting to ErrWaiting.
 		if !p.awaited[key] && !(p.handlerWaited && inspectStack().handler) {
-			p.provisional.wake(key, time.Since(p.root.began))
+			p.wake(key)
 		}
 		return
 	}

@@ -2,6 +2,7 @@ package work
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -114,8 +115,9 @@ func (s *provisional) endLocked() (open bool) {
 	return true
 }
 
-// wake reports a late call, which was made at a time after the handler began.
-func (s *provisional) wake(key string, at time.Duration) {
+// wake reports a late call.
+func (p *pass) wake(key string) {
+	s, at := p.provisional, time.Since(p.root.began)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	key = rules.CutText(journal.Truncate(key), journal.MaxPathBytes)
@@ -129,7 +131,7 @@ func (s *provisional) wake(key string, at time.Duration) {
 	}
 	s.late = &registry.LateCall{Path: key, AtMs: uint64(at.Milliseconds())}
 	s.endLocked()
-	s.worker.logger.Warn("handler was still running when its job was suspended; move slow code into a step", "job", s.jobID, "step", key)
+	p.run.logAfterUnlock(slog.LevelWarn, "handler was still running when its job was suspended; move slow code into a step", "step", key)
 	if s.parked {
 		go s.update(s.late)
 	}

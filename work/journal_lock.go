@@ -1,0 +1,37 @@
+package work
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+)
+
+// journalLock is a mutex whose holder must not call the application's logger or hooks. They may use
+// the run, or wait for a goroutine that does, and either would deadlock.
+type journalLock struct {
+	mu       sync.Mutex
+	deferred []func()
+}
+
+func (l *journalLock) Lock() { l.mu.Lock() }
+
+// Unlock releases the lock, and then makes the calls that its holder has deferred.
+func (l *journalLock) Unlock() {
+	deferred := l.deferred
+	l.deferred = nil
+	l.mu.Unlock()
+	for _, f := range deferred {
+		f()
+	}
+}
+
+// afterUnlock defers f until the caller, which holds the lock, next releases it.
+func (l *journalLock) afterUnlock(f func()) {
+	l.deferred = append(l.deferred, f)
+}
+
+// logAfterUnlock logs a line about the job, for a caller that holds the journal's lock.
+func (r *Run) logAfterUnlock(level slog.Level, message string, args ...any) {
+	args = append([]any{"job", r.process.ID}, args...)
+	r.journal.mu.afterUnlock(func() { r.worker.logger.Log(context.Background(), level, message, args...) })
+}
