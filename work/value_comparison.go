@@ -284,10 +284,15 @@ func lossOfUnexported(v reflect.Value, field reflect.StructField, embedded bool)
 func unexportedLoss(before, after reflect.Value) (found *change) {
 	hasStored := len(formOf(before.Type()).stored) > 0
 	for field, was := range before.Fields() {
-		if field.Tag.Get("json") == "-" || hasStored && (field.IsExported() || field.Anonymous) {
-			continue
+		is := after.Field(field.Index[0])
+		var loss *change
+		switch {
+		case field.Tag.Get("json") == "-":
+		case !hasStored || !field.IsExported() && !field.Anonymous:
+			loss = ifGone(lossOfUnexported(before, field, false), was, is)
+		case field.Anonymous && skipsMarshaler(was):
+			loss = unexportedLoss(was, is)
 		}
-		loss := ifGone(lossOfUnexported(before, field, false), was, after.Field(field.Index[0]))
 		found = worse(found, loss, func() string { return "." + field.Name })
 	}
 	return found

@@ -114,7 +114,7 @@ func lossInStruct(v reflect.Value, form *jsonForm) (found *change) {
 // hiddenIn finds a field that embedding hides.
 func hiddenIn(v reflect.Value) *change {
 	defer func() { _ = recover() }() // the reader reports a panic of UnmarshalJSON
-	if marshalsItself(v.Type()) && !encodesOnlyEmbedded(v) {
+	if marshalsItself(v.Type()) && !skipsMarshaler(v) && !encodesOnlyEmbedded(v) {
 		return nil // it may have no UnmarshalJSON, so a round trip would prove nothing
 	}
 	found := comparison{untyped: true, visited: make(map[pointer]bool)}.inspect(v)

@@ -38,6 +38,11 @@ type (
 	invoice  struct{ Total money }
 	optional struct{ value *int }
 	metadata struct{ values map[any]any }
+	// namedAmount has the JSON of its name if it is encoded by value, and otherwise that of its number.
+	namedAmount struct {
+		big.Int
+		Name string
+	}
 )
 
 // These types embed a MarshalJSON, but have their own, and no UnmarshalJSON.
@@ -92,6 +97,7 @@ func TestLoss_InResultOfStep(t *testing.T) {
 		"result[…].cents":       stepReturning(map[string]money{"a": {5}}),
 		"result[…].abs":         stepReturning(map[string]any{"a": *big.NewInt(5)}),
 		"result[0].Total.cents": stepReturning([]any{invoice{money{5}}}),
+		"result[0].Int.abs":     stepReturning([]any{namedAmount{*big.NewInt(5), "fee"}}),
 		"result.value":          stepReturning(optional{new(7)}),
 	} {
 		wantOutcome(t, finishedJob(t, true, handler), FailureOutput, "")
@@ -120,6 +126,7 @@ func TestLossOf(t *testing.T) {
 		{value: &invoice{money{5}}},
 		{value: []invoice{{money{5}}}},
 		{value: invoice{}},
+		{value: namedAmount{Name: "fee"}},
 		{value: namedBuyer{buyer{"1", "b"}, "secret", 1}},
 		{value: struct{ *invoice }{}},
 		{value: struct{ time.Time }{time.Now()}},
@@ -131,6 +138,8 @@ func TestLossOf(t *testing.T) {
 		{value: invoice{money{5}}, at: "input.Total.cents"},
 		{value: struct{ invoice }{invoice{money{5}}}, at: "input.Total.cents"},
 		{value: struct{ big.Int }{*big.NewInt(5)}, at: "input.Int"},
+		{value: namedAmount{*big.NewInt(5), "fee"}, at: "input.Int.abs"},
+		{value: namedAmount{Int: *big.NewInt(5)}, at: "input.Int.abs"},
 		{value: &map[string]money{"a": {5}}, at: "input[…].cents"},
 		{value: []any{day(time.Now())}, at: "input[0].wall"},
 		{value: optional{new(7)}, at: "input.value"},
