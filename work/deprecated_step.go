@@ -121,7 +121,7 @@ func (c *call) observeCounted(ctx context.Context, name string, next journal.Cou
 	if journal.Internal(name) {
 		return c.runCounted(ctx, name, next, fn)
 	}
-	_, err := c.observeStep(ctx, name, func(ctx context.Context) (*journal.Entry, error) {
+	_, err := c.observeStep(ctx, name, func() (*journal.Entry, error) {
 		return nil, c.runCounted(ctx, name, next, fn)
 	})
 	return err

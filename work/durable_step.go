@@ -287,7 +287,7 @@ func (c *call) runAndRecord(ctx context.Context, m *meter, fn func(context.Conte
 	c.pin()
 	defer c.unpin()
 	defer c.run.releaseUsed(ctx, m)
-	entry, err := c.observeStep(ctx, journal.Path(m.Path).String(), func(ctx context.Context) (*journal.Entry, error) {
+	entry, err := c.observeStep(ctx, journal.Path(m.Path).String(), func() (*journal.Entry, error) {
 		return c.runOnce(ctx, m, fn, o)
 	})
 	if err != nil {
@@ -445,7 +445,7 @@ func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Con
 		defer stop()
 		defer c.watchTimeout(s, timeout)()
 	}
-	exited := true
+	exited := false
 	defer func() {
 		if exited { // by runtime.Goexit, so the caller never learns the outcome
 			c.end(errGoexit)
@@ -457,6 +457,7 @@ func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Con
 				err = panicError(panicked)
 			}
 		}()
+		exited = true
 		value, err = fn(ctx)
 		probeError(err)
 	})

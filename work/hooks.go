@@ -84,19 +84,12 @@ func labelMap(labels []registry.Label) map[string]string {
 	return m
 }
 
-// observeSpawn calls the Submit hooks for a child. It returns an error if other goroutines have
-// stopped the pass or spawned the last child meanwhile.
-func (c *call) observeSpawn(ctx context.Context, path journal.Path, child *registry.ProcessRegistration) error {
-	if hooksOf(ctx) == nil {
-		return nil
-	}
+// beginSpawn calls the Submit hooks for a child, and then repeats the checks before its start, because
+// anything may have happened meanwhile.
+func (c *call) beginSpawn(ctx context.Context, path journal.Path, child *registry.ProcessRegistration) error {
 	var ends submitEnds
 	c.run.journal.unlocked(func() { _, ends = beginSubmit(ctx, child) })
-	err := c.stopError()
-	if err == nil {
-		err = c.checkChild(path, nil)
-	}
-	if err != nil {
+	if err := c.prepareSpawn(ctx, path, child, nil); err != nil {
 		c.run.journal.mu.afterUnlock(func() { ends.call(Job{}, err) })
 		return err
 	}
@@ -151,22 +144,34 @@ func (ends runEnds) call(outcome Outcome, code string, err error) {
 	}
 }
 
-// observeStep makes one run of a step's function between the calls of the Step hooks.
-func (c *call) observeStep(ctx context.Context, name string, run func(context.Context) (*journal.Entry, error)) (entry *journal.Entry, err error) {
+// observedStep is a run of a step's function that has hooks.
+type observedStep struct {
+	name string
+	// ctx is that of the step's caller, which is still live when the hooks learn the outcome.
+	ctx  context.Context
+	ends runEnds
+}
+
+// observeStep makes one run of a step's function, and then tells the Step hooks its outcome.
+func (c *call) observeStep(ctx context.Context, name string, run func() (*journal.Entry, error)) (entry *journal.Entry, err error) {
 	if c.run.hooks == nil {
-		return run(ctx)
+		return run()
 	}
-	var ends runEnds
-	c.run.journal.unlocked(func() { ctx, ends = c.run.beginHooks(ctx, new(name)) })
-	err = errUnwound
+	step := &observedStep{name: name, ctx: ctx}
+	c.observed, err = step, errUnwound
 	defer func() {
 		outcome, code, cause := stepOutcome(entry, err)
-		c.run.journal.mu.afterUnlock(func() { ends.call(outcome, code, cause) })
+		c.run.journal.mu.afterUnlock(func() { step.ends.call(outcome, code, cause) })
 	}()
-	if c.returned { // while the hooks ran
-		return nil, c.stopError()
-	}
-	return run(ctx)
+	return run()
+}
+
+// begin calls the Step hooks, and adds their values to the function's context. The step already counts
+// as running then, because the journal's lock must be free, and other calls may end the pass meanwhile.
+func (s *observedStep) begin(ctx context.Context, r *Run) context.Context {
+	var values context.Context
+	values, s.ends = r.beginHooks(s.ctx, &s.name)
+	return withValuesOf(ctx, values)
 }
 
 // stepOutcome describes a run of a step's function that has led to an entry, or else to an error.

@@ -256,16 +256,20 @@ func (j *runJournal) stored(entry *journal.Entry, sequence, atMs uint64) {
 
 // whileLeased returns a context that has the values of ctx, but is canceled only with the lease.
 func (r *Run) whileLeased(ctx context.Context) context.Context {
-	return registry.WithOptions(leasedContext{r.lease.Context(), context.WithoutCancel(ctx)}, ownCalls)
+	return registry.WithOptions(withValuesOf(r.lease.Context(), ctx), ownCalls)
 }
 
-// leasedContext costs a write much less than a context that follows the lease's with context.AfterFunc.
-type leasedContext struct {
+// withValuesOf costs much less than making values follow the cancellation of ctx with context.AfterFunc.
+func withValuesOf(ctx, values context.Context) context.Context {
+	return mergedContext{ctx, context.WithoutCancel(values)}
+}
+
+type mergedContext struct {
 	context.Context
 	values context.Context
 }
 
-func (c leasedContext) Value(key any) any {
+func (c mergedContext) Value(key any) any {
 	if value := c.values.Value(key); value != nil {
 		return value
 	}

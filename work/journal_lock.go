@@ -3,6 +3,7 @@ package work
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 )
 
@@ -20,14 +21,21 @@ func (l *journalLock) Unlock() {
 	deferred := l.deferred
 	l.deferred = nil
 	l.mu.Unlock()
-	for _, f := range deferred {
-		f()
+	for _, f := range slices.Backward(deferred) {
+		defer f() // so that one which panics does not drop the others
 	}
 }
 
 // afterUnlock defers f until the caller, which holds the lock, next releases it.
 func (l *journalLock) afterUnlock(f func()) {
 	l.deferred = append(l.deferred, f)
+}
+
+// flushDeferred makes the deferred calls now, so that they do not use up the timeout of a step.
+func (j *runJournal) flushDeferred() {
+	if len(j.mu.deferred) > 0 {
+		j.unlocked(func() {})
+	}
 }
 
 // logAfterUnlock logs a line about the job, for a caller that holds the journal's lock.

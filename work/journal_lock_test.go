@@ -3,16 +3,18 @@ package work_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// awaitWithCallbacks runs a job until it completes. It uses the real clock, which a deadlock does not stop.
+// awaitWithCallbacks runs a job until it completes. A deadlock stops a fake clock, so tests for one use the real clock.
 func (s *scenario) awaitWithCallbacks(handler scenarioHandler, log io.Writer, hooks work.Hooks) {
 	s.Helper()
 	s.r = memory.New()
@@ -97,46 +99,49 @@ func TestHooks_MayUseTheRun(t *testing.T) {
 	}
 }
 
-func TestHooks_CallIsDroppedIfTheHandlerReturnsMeanwhile(t *testing.T) {
-	for name, call := range map[string]func(context.Context, script){
-		"step":  func(ctx context.Context, s script) { _ = s.do(ctx, "late", nil) },
-		"spawn": func(ctx context.Context, s script) { work.Spawn[any](ctx, s.run, "late", "child", nil) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := &scenario{T: t}
-			entered, finished, dropped := make(chan struct{}), make(chan struct{}), make(chan struct{})
-			stall := func() {
-				close(entered)
-				<-finished
-			}
-			hooks := work.Hooks{
-				Submit: func(ctx context.Context, _ string, _ map[string]string) (context.Context, func(work.Job, error)) {
-					stall()
-					return ctx, func(_ work.Job, err error) { s.noteFailure(err) }
-				},
-				Step: func(ctx context.Context, _ *work.Run, _ string) (context.Context, func(work.Outcome, string, error)) {
-					stall()
-					return ctx, func(_ work.Outcome, _ string, err error) { s.noteFailure(err) }
-				},
-			}
-			s.awaitWithCallbacks(func(ctx context.Context, s script) (any, error) {
-				go func() {
-					defer close(dropped)
-					call(ctx, s)
-				}()
-				<-entered
-				return nil, nil
-			}, s, hooks)
-			close(finished)
-			<-dropped
-			s.did("failed")
-			s.logs("call was dropped", 1)
-		})
+func TestHooks_ChildIsNotStartedIfItsContextEndsMeanwhile(t *testing.T) {
+	s := &scenario{T: t}
+	var interrupt context.CancelFunc
+	hooks := work.Hooks{
+		Submit: func(ctx context.Context, _ string, _ map[string]string) (context.Context, func(work.Job, error)) {
+			interrupt()
+			return ctx, func(_ work.Job, err error) { s.note(fmt.Sprint("started: ", err == nil)) }
+		},
 	}
+	s.awaitWithCallbacks(func(ctx context.Context, s script) (any, error) {
+		ctx, interrupt = context.WithCancel(ctx)
+		defer interrupt()
+		work.Spawn[any](ctx, s.run, "late", "child", nil, work.Detached())
+		return nil, nil
+	}, s, hooks)
+	s.did("started: false")
+	s.logs("was not started, because its context is done", 1)
 }
 
-func (s *scenario) noteFailure(err error) {
-	if err != nil {
-		s.note("failed")
-	}
+type keyedError struct{ step context.Context }
+
+func (e keyedError) Error() string { return "request " + work.IdempotencyKey(e.step) + " failed" }
+
+func TestIdempotencyKey_MayBeReadByTheErrorOfItsStep(t *testing.T) {
+	s := &scenario{T: t}
+	s.awaitWithCallbacks(func(ctx context.Context, s script) (any, error) {
+		return work.Do(ctx, s.run, "flaky", func(ctx context.Context) (any, error) {
+			if s.note("flaky") == 1 {
+				return nil, keyedError{ctx}
+			}
+			return nil, nil
+		}, work.StepBackoff(time.Millisecond, time.Millisecond))
+	}, s, work.Hooks{})
+	s.did("flaky flaky")
+}
+
+func TestLogger_DoesNotUseUpTheTimeoutOfAStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &scenario{T: t}
+		slow := writerFunc(func([]byte) { time.Sleep(2 * time.Second) })
+		s.awaitWithCallbacks(func(ctx context.Context, s script) (any, error) {
+			inTime := func(ctx context.Context) (any, error) { return nil, ctx.Err() }
+			return work.Do(ctx, s.run, "quick", inTime, work.StepTimeout(time.Second), work.StepAttempts(1))
+		}, slow, work.Hooks{})
+	})
 }

@@ -43,11 +43,11 @@ func (c *call) noteLeftSteps() {
 	}
 	atMs := uint64(time.Since(s.began).Milliseconds())
 	s.cancelable = slices.DeleteFunc(s.cancelable, func(step cancelableStep) bool {
-		left := !step.call.over && step.ctx.Err() != nil
+		left := !step.call.over.Load() && step.ctx.Err() != nil
 		if left {
 			c.run.journal.trace.Record(journal.Event{Type: journal.Left, Step: s.path, Path: step.path, AtMs: atMs})
 		}
-		return left || step.call.over
+		return left || step.call.over.Load()
 	})
 }
 

@@ -161,22 +161,16 @@ func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegis
 		err = c.skipInDryRun(ctx, f.path.String(), f.path)
 	}
 	if err == nil {
-		err = c.prepareStart(ctx, f.path.String())
+		err = c.prepareSpawn(ctx, f.path, &child, invalid)
 	}
-	// Such a child is often not awaited, so nothing else would show the interruption.
-	if link := child.Parent; err == errInterrupted && link != nil && (link.Detached || link.Compensating) {
-		c.run.warn(journal.WarningStepDropped, fmt.Sprintf("child %q was not started, because its context is done: in a cleanup, use context.WithoutCancel", f.path))
+	after := c.replay.LastFailure()
+	if err == nil && hooksOf(ctx) != nil {
+		err = c.beginSpawn(ctx, f.path, &child)
 	}
 	if err != nil {
 		return err
 	}
-	if err := c.checkChild(f.path, invalid); err != nil {
-		return err
-	}
-	if err := c.observeSpawn(ctx, f.path, &child); err != nil {
-		return err
-	}
-	f.child = journal.Spawn(f.path, &child, c.replay.LastFailure(), c.run.stopRequested())
+	f.child = journal.Spawn(f.path, &child, after, c.run.stopRequested())
 	f.child.Cleanup = c.cleanup
 	c.pending = append(c.pending, journal.Write{Entry: f.child, Child: &child})
 	c.pendingBytes += len(child.Input.Metadata)
@@ -195,8 +189,16 @@ func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegis
 	return nil
 }
 
-// checkChild fails the job if a child is invalid, or one too many.
-func (c *call) checkChild(path journal.Path, invalid error) error {
+// prepareSpawn returns an error if a child must not start.
+func (c *call) prepareSpawn(ctx context.Context, path journal.Path, child *registry.ProcessRegistration, invalid error) error {
+	err := c.prepareStart(ctx, path.String())
+	// Such a child is often not awaited, so nothing else would show the interruption.
+	if link := child.Parent; err == errInterrupted && link != nil && (link.Detached || link.Compensating) {
+		c.run.warn(journal.WarningStepDropped, fmt.Sprintf("child %q was not started, because its context is done: in a cleanup, use context.WithoutCancel", path))
+	}
+	if err != nil {
+		return err
+	}
 	if invalid = cmp.Or(invalid, c.replay.CheckWidth(len(c.pending))); invalid != nil {
 		return c.end(Fail(FailureInvalidStep, fmt.Errorf("child %q: %w", path, invalid)))
 	}

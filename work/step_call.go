@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
@@ -30,14 +31,16 @@ type call struct {
 	misuse error
 	// fresh is the number of the first read of the journal that starts after the call did.
 	fresh uint64
-	// over is set when the call has returned.
-	over bool
+	// over is set when the call has returned. [IdempotencyKey] reads it without the lock.
+	over atomic.Bool
 	// probing is set while a group advances a member, which must not block.
 	probing bool
 	// written is the last entry that the call has stored, and writtenValue was its value, so that a large
 	// one need not be downloaded.
 	written      *journal.Entry
 	writtenValue registry.JSON
+	// observed is nil unless the call runs a step's function for which there are hooks.
+	observed *observedStep
 
 	began time.Time
 	// wasLive means that the caller's context was not done then, and cleanup that the handler had received
@@ -59,6 +62,8 @@ type stepRun struct {
 	parent *stepRun
 	depth  int
 	frame  *journal.Frame
+	// call is the one that runs the function, or nil for the handler.
+	call *call
 	// ctx is the context that the function was given.
 	ctx context.Context
 	// path is empty for the handler, and for a deprecated Step that cannot be a scope.
@@ -163,7 +168,7 @@ func (c *call) place() {
 func (c *call) leave() {
 	c.leaveRace()
 	c.unwindForRestart()
-	c.over = true
+	c.over.Store(true)
 	for item := range c.item.chain {
 		item.calls--
 	}
@@ -277,6 +282,7 @@ func (c *call) prepare(ctx context.Context, step string) error {
 // prepareStart is prepare for a call that does not depend on the children that were spawned before it.
 func (c *call) prepareStart(ctx context.Context, step string) error {
 	c.goLive()
+	c.run.journal.flushDeferred()
 	if j := &c.run.journal; c.named && j.stale() {
 		if err := c.read(ctx, j.reads+1); err != nil {
 			return err
@@ -428,6 +434,7 @@ func (c *call) delayFailure(ctx context.Context, entry *journal.Entry) {
 // runStep calls a step's function. name and index identify it for `holdfast break`.
 func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint64, fn func(context.Context)) {
 	s.pass, s.parent, s.depth, s.ctx = c.pass, c.step, c.step.depth+1, ctx
+	s.call = c
 	c.running[s] = true
 	s.began = time.Now()
 	defer func() {
@@ -440,6 +447,9 @@ func (c *call) runStep(ctx context.Context, s *stepRun, name string, index uint6
 	}()
 	c.run.journal.unlocked(func() {
 		c.run.reclaimSlot() // another branch may have lent it since prepareStart
+		if c.observed != nil {
+			ctx = c.observed.begin(ctx, c.run)
+		}
 		c.run.reportToChaos(probe.StepBegan, name, int(index))
 		defer c.run.reportToChaos(probe.StepReturned, name, int(index))
 		markStep(func() { fn(context.WithValue(ctx, scopeKey{}, scope{step: s, path: s.path})) })

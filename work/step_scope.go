@@ -68,10 +68,14 @@ func IdempotencyKey(ctx context.Context) string {
 // checkKeyIsCurrent reports the use of a finished step's key, with which a service would drop the request of a
 // later step. It does not panic, because the caller may be a goroutine that nothing recovers.
 func (s *stepRun) checkKeyIsCurrent() {
+	// The lock may be held for an Error or UnmarshalJSON method that is the caller, or waits for it.
+	if !s.call.over.Load() {
+		return
+	}
 	p := s.pass
 	p.run.journal.mu.Lock()
 	defer p.run.journal.mu.Unlock()
-	if !s.returned || p.stop != nil || p.replay.Outcome(s.path) == nil {
+	if p.stop != nil || p.replay.Outcome(s.path) == nil {
 		return
 	}
 	message := fmt.Sprintf("the idempotency key of step %q was read after the step had finished: "+
