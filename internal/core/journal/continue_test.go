@@ -114,6 +114,13 @@ func TestContinueWithTraceNotes(t *testing.T) {
 			t.Errorf("it keeps %v, and shows %q and %q", kept, p.Kept(), p.Discarded())
 		}
 	})
+	t.Run("the lost race of a kept step outlasts a gap", func(t *testing.T) {
+		book := Entry{Kind: KindFailure, Path: "book", Error: down}
+		p := planOf(t, failedOf("book"), registry.Continuation{}, chargeStep, book, traceNote("r! charge"), traceNote("r! book"), traceNote("c ship"))
+		if kept := keptSequences(p); !slices.Equal(kept, []uint64{1, 3}) {
+			t.Errorf("it keeps %v", kept)
+		}
+	})
 	t.Run("they do not handle a child's failure", func(t *testing.T) {
 		awaited := Entry{Kind: KindCounted, Name: "work.await c", N: 1, Value: registry.JSON(`{"type":"cancelled","message":""}`)}
 		if p := planOf(t, failedOf(), registry.Continuation{}, awaited, traceNote("c ship")); !slices.Equal(p.FailedChildren, []string{"c"}) {

@@ -25,10 +25,12 @@ func (p *Plan) keepTrace(previous registry.PastLife) {
 		}
 		p.IntactTrace = uint64(i + 1)
 	}
-	// The notes after the last kept call only tell how the job has ended.
+	// The notes after the last kept call only tell how the job has ended, unless they decide its race.
+	outcomes := p.outcomes()
+	decides := func(event Event) bool { return event.lostToTimeout() && finished(outcomes, event.Path) }
 	for i := len(p.events) - 1; i >= gap; i-- {
 		if event := &p.events[i]; event.Entry.Kind == KindTrace {
-			event.discarded = true
+			event.discarded = event.discarded || !slices.ContainsFunc(event.Entry.events(), decides)
 		} else if !event.discarded && event.Entry.named() {
 			break
 		}

@@ -38,6 +38,9 @@ type Event struct {
 	Foreign, Deadline bool
 }
 
+// lostToTimeout reports whether a timeout that cancels nothing may have won against an outcome.
+func (e Event) lostToTimeout() bool { return e.Type == Received && e.Deadline }
+
 // The marks in the stored form of an event. stepMark begins an item that names the step of the
 // events after it.
 const (
@@ -170,6 +173,15 @@ func (e *Entry) Takes(events []Event) bool {
 // Attach stores events with an entry that [Entry.Carries] them, or that is nil. It returns the notes
 // for those that do not fit, which must be written first. fencingToken is that of the attempt.
 func Attach(events []Event, carrier *Entry, fencingToken uint64) (notes []Write) {
+	// A continue may discard the carrier, and keep the outcome that has lost to a timeout.
+	decided := len(events)
+	for decided > 0 && !events[decided-1].lostToTimeout() {
+		decided--
+	}
+	if decided > 0 && carrier != nil {
+		notes = Attach(events[:decided], nil, fencingToken)
+		events = events[decided:]
+	}
 	for len(events) > 0 {
 		n := 0
 		for bytes := 0; n < len(events) && bytes < maxTraceBytes; n++ {

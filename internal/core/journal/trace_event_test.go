@@ -68,6 +68,14 @@ func TestAttach_StoresEveryEventInOrder(t *testing.T) {
 	}
 }
 
+func TestAttach_KeepsALostRaceOutOfAnEntryThatAContinueMayDiscard(t *testing.T) {
+	wallet := &Entry{Kind: KindSpawn, Path: "wallet"}
+	notes := Attach([]Event{{Type: Received, Path: "card", Deadline: true}, {Type: Called, Path: "wallet"}}, wallet, 1)
+	if len(notes) != 1 || !slices.Equal(notes[0].Entry.Trace, []string{"r! card"}) || !slices.Equal(wallet.Trace, []string{"c"}) {
+		t.Errorf("got the notes %+v, and the entry has %q", notes, wallet.Trace)
+	}
+}
+
 func TestEvents_AfterAGapAreOnlyThoseOfRetainedEntries(t *testing.T) {
 	kept := &Entry{Kind: KindResult, Path: "a", Value: registry.JSON("1"), Trace: []string{"c", "c b", "r b", "x", "r"}}
 	again := &Entry{Kind: KindResult, Path: "b", Value: registry.JSON("2"), Trace: []string{"c"}}
