@@ -153,7 +153,7 @@ export class Attempt implements AttemptState {
       restarting: () => this.restarts.next !== undefined,
       received: (...outcome) => this.replay.received(...outcome),
       expired: (...expiry) => this.replay.expired(...expiry),
-      skipsTimer: (ticket) => this.warnings.skipsTimer(ticket.path),
+      skipsTimer: (ticket) => this.warnings.skipsTimer(ticket.path, this.cancellation.requested !== undefined),
     });
     this.restarts = new Restarts(this, this.cancellation, this.delivery, previous?.restarts.next);
     this.replay = new Replay(this, this.cancellation, this.delivery, this.restarts, this.streams);

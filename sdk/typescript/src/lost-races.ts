@@ -42,8 +42,7 @@ export class LostRaces {
     const limit = Math.min(rules.deadline, lenientLimit, this.#cancellation.deadline);
     const rival = this.#rivalOf(outcome, now);
     if (rival && rival.firesAt <= limit) return Math.max(rival.firesAt, now + timerSlackMs);
-    // Nothing may block a cleanup.
-    if (rival && this.#cancellation.requested === undefined) this.#onSkip(ticket);
+    if (rival) this.#onSkip(ticket);
     for (let loser = losers.at(-1); loser; loser = losers.at(-1)) {
       const awaited = this.#rivalOf(loser, now);
       if (awaited && awaited.firesAt <= limit) return Math.min(awaited.firesAt, dueBefore(outcome, loser.ticket));

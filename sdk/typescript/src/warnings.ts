@@ -63,11 +63,14 @@ export class Warnings {
     this.add("step_dropped", `${message}: await it, unless its branch has lost a race and is not needed`, path);
   }
 
-  /** A replay has no time to wait for a native timer that may have won against a call. That stops a strict job. */
-  skipsTimer(path: string): void {
+  /**
+   * A replay has no time to wait for a native timer that may have won against a call. That stops a strict job,
+   * unless it is canceled, because nothing may block a cleanup.
+   */
+  skipsTimer(path: string, canceled: boolean): void {
     const problem = `the replay has no time for the native timer that began with "${displayPath(path)}"`;
     const advice = "use the call's timeoutMs instead, or move the timer into a step";
-    if (this.#attempt.rules.strict) {
+    if (this.#attempt.rules.strict && !canceled) {
       const message = describe(`${problem}: ${advice}, and run \`holdfast job release --lenient\` for this job`);
       this.#attempt.fault({ code: "replay_diverged", message });
     } else {

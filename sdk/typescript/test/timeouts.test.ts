@@ -199,6 +199,20 @@ for (const version of [undefined, 1]) {
       assert.deepEqual(undone, ["wallet"]);
     });
 
+    test("is not skipped silently if a cleanup has no time for it", async (t) => {
+      const f = new Fixture(t, [node()]);
+      const job = f.app.job(f.kind, { version, cleanupTimeoutMs: 4000 }, async (run) => {
+        await loseToTimeout(run, sleep(1500));
+        await run.waitFor("never");
+      });
+      f.work();
+      const { id } = await job.submit(null);
+      await suspended(f.node, id);
+      await f.app.cancel(id);
+      await assert.rejects(job.result(id));
+      assert.match((await warningsOf(f.node, id)).join(), /no time for the native timer that began with "card"/);
+    });
+
     test("is not skipped silently if the attempt has no time for it", async (t) => {
       const f = new Fixture(t, [node()]);
       const job = f.app.job(f.kind, { version, attemptTimeoutMs: 5000 }, async (run) => {
