@@ -3,12 +3,13 @@
 import asyncio
 import contextlib
 import dataclasses
+import threading
 import time
 
 import pytest
 from support import both_modes, eventually, first, forever, needs_311, pass_time, warnings_of
 
-from holdfast_sdk import StepError
+from holdfast_sdk import PermanentError, StepError
 from holdfast_sdk._delays import Delays
 from holdfast_sdk._trace import Event, Order, Trace
 
@@ -199,6 +200,98 @@ def test_a_timeout_for_which_the_attempt_has_no_time_is_not_skipped_silently(
     else:
         report = eventually(lambda: warnings_of(cluster, started))[0]
     assert "no time for the native timeout around 'card'" in report
+
+
+async def lose_to_timeout(call, seconds):
+    """Returns how an order is paid, once the call that has timed out has finished too."""
+    task = asyncio.ensure_future(call)
+    await asyncio.wait([task], timeout=seconds)
+    paid = "card" if task.done() else "wallet"
+    await task
+    return paid
+
+
+@both_modes
+def test_a_timeout_fires_again_although_the_code_before_its_loser_is_faster(
+    app, kind, replay_once, result, step, version
+):
+    paid = []
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        async def pay():
+            if run.attempt == 1:
+                await asyncio.sleep(0.5)
+            await step(run, "card", 1.2)
+
+        paid.append(await lose_to_timeout(pay(), 1.5))
+        await replay_once(run)
+
+    result(job)
+    assert paid == ["wallet", "wallet"]
+
+
+@both_modes
+def test_a_timeout_that_has_become_longer_is_not_skipped_silently(
+    app, cluster, kind, start, replay_once, step, version
+):
+    @app.job(kind, version=version)
+    async def job(run, _):
+        await lose_to_timeout(step(run, "card", 0.3), 0.1 if run.attempt == 1 else 60)
+        await replay_once(run)
+
+    started = start(job)
+    app.sync.result(started, timeout=20)
+    assert "native timeout around 'card'" in warnings_of(cluster, started)[0]
+
+
+@both_modes
+def test_a_timeout_fires_again_after_a_continue(app, kind, start, step, version):
+    paid = []
+
+    def decline():
+        if len(paid) == 1:
+            raise PermanentError("declined", "the wallet is empty")
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        paid.append(await lose_to_timeout(step(run, "card", 0.5), 0.2))
+        await run.step("record", decline)
+
+    started = start(job)
+    eventually(lambda: app.sync.get(started).state == "failed")
+    app.sync.continue_job(started)
+    app.sync.result(started, timeout=20)
+    assert paid == ["wallet", "wallet"]
+
+
+@both_modes
+@pytest.mark.parametrize("has_time", [True, False])
+def test_the_cleanup_of_a_canceled_job_repeats_a_timeout_or_warns(
+    app, cluster, kind, start, step, version, has_time
+):
+    undone, suspended = [], threading.Event()
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        paid = await lose_to_timeout(step(run, "card", 2.2), 2)
+        try:
+            await run.wait_for("never", bool)
+        finally:
+            suspended.set()
+            if run.cancel_reason is not None:
+                with run.cleanup():
+                    await run.step("undo", undone.append, paid)
+
+    started = start(job, cleanup_timeout=60 if has_time else 4)
+    assert suspended.wait(20)
+    app.sync.cancel(started)
+    eventually(lambda: app.sync.get(started).state == "cancelled")
+    warnings = warnings_of(cluster, started)
+    if has_time:
+        assert (undone, warnings) == (["wallet"], [])
+    else:
+        assert any("native timeout around 'card'" in each for each in warnings)
 
 
 def test_a_wait_that_a_step_has_ended_does_not_time_out(app, kind, replay_once, result):

@@ -39,7 +39,6 @@ class Cancellation:
         """The handler has failed before it had caught up, so its retry has to clean up."""
         self.unfinished = False
         """The attempt has failed for a reason that is not the handler's, and may pass."""
-        self._deadline: float | None = None
         self._canceling: asyncio.Task[None] | None = None
         self._task_canceled = False
         self._postponed = False
@@ -112,11 +111,8 @@ class Cancellation:
         behind = (
             f for f in attempt.frames() if (p := replay.missing(f)) is not None and p < before
         )
-        if self._deadline is None:  # the cleanup needs most of its time
-            share = attempt.lease.job.get("cleanup_ms", 0) / 4000
-            self._deadline = now() + (share or attempt.delays.expiry)
         frame = next(behind, None)  # a wide job cannot afford to look at each
-        return min(self._withholding.expiry_of(frame), self._deadline) if frame else 0
+        return min(self._withholding.expiry_of(frame), attempt.catch_up_deadline) if frame else 0
 
     def precedes_until(self, call: CallState) -> float | None:
         """Withholds an outcome that the first run got after the cancellation."""

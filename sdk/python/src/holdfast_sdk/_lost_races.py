@@ -14,8 +14,8 @@ from ._io import now
 from ._reactions import next_poll
 from ._state import AttemptState
 
-# In the first run, the timeout may have begun this long before the call.
-_HEAD_START_SECONDS = 0.1
+# How much sooner than its calls a timeout may have begun, once one has not fired again.
+_SHORT_HEAD_START_SECONDS = 0.1
 
 
 class LostRaces:
@@ -27,9 +27,11 @@ class LostRaces:
         """The calls whose timeouts may not have fired yet."""
         self._saved: defaultdict[Watch, float] = defaultdict(float)
         """How much faster than in the first run the calls under a watch have been."""
+        self._head_start = attempt.replay_timeout
+        """How long the code between a timeout's start and its calls may have taken in that run."""
 
     def note_call(self, call: CallState) -> None:
-        if call.watches and call.outlasted_watch and not self._hurried:
+        if call.watches and call.outlasted_watch:
             self._losers.setdefault(call.where.frame, []).append(call)
 
     def note_outcome(self, call: CallState) -> None:
@@ -39,40 +41,63 @@ class LostRaces:
 
     def delayed_until(self, call: CallState) -> float | None:
         """Applies to an outcome whose turn has come, and returns when to look again."""
+        until, deadline = self._due(call), self._deadline(call)
+        if now() < min(until, deadline):
+            return min(until, deadline, next_poll(call.began))
+        if self._is_pending(call):
+            self._skip(call, out_of_time=now() < until)
+        return None
+
+    def _due(self, call: CallState) -> float:
         losers = self._losers.get(call.where.frame, [])
         while losers and now() >= self._timeout_due(losers[-1]):
             losers.pop()
-        if not losers:
-            return None
-        until = max(self._timeout_due(call), self._paced_until(call, losers[-1]))
-        if now() >= until:
-            return None
-        deadline = self._attempt.deadline_for(self._attempt.began)
-        if now() >= deadline:
-            self._give_up(losers.pop())
-            return None
-        return min(until, deadline, next_poll(call.began))
+        paced = self._paced_until(call, losers[-1]) if losers else 0
+        return 0 if self._hurried else max(paced, self._timeout_due(call))
 
-    def _give_up(self, loser: CallState) -> None:
+    def _deadline(self, call: CallState) -> float:
         attempt = self._attempt
+        deadline = attempt.deadline_for(attempt.began)
+        if attempt.cancel_reaches(call.where):
+            return min(deadline, attempt.catch_up_deadline)
+        return deadline
+
+    def _skip(self, loser: CallState, out_of_time: bool) -> None:
+        """Reports an outcome that is delivered although its timeout has not fired."""
+        attempt = self._attempt
+        self._head_start = _SHORT_HEAD_START_SECONDS
         problem = f"the replay has no time for the native timeout around {loser.path!r}"
         advice = "use the call's own timeout instead"
-        if attempt.strict and not attempt.cancel_requested:  # nothing may block a cleanup
+        # Nothing may block a cleanup, and a wait that has had its time may not have been a timeout.
+        if attempt.strict and out_of_time and not attempt.cancel_requested:
             remedy = "run `holdfast job release --lenient` for this job"
             attempt.fail("replay_diverged", f"{problem}: {advice}, and {remedy}")
         else:
             attempt.warn("replay_timeout", f"{problem}, and may take another path: {advice}")
 
+    def _is_pending(self, call: CallState) -> bool:
+        """Reports whether the timeout that has won against a call has yet to fire again."""
+        if not call.watches or not call.outlasted_watch or self._follows_cancellation(call):
+            return False
+        fired = any(each.timed_out for each in call.watches)
+        return not fired and not all(each.has_winner for each in call.watches)
+
+    def _follows_cancellation(self, call: CallState) -> bool:
+        """The job's cancellation ends a wait just as a timeout does."""
+        attempt = self._attempt
+        canceled = attempt.root.order.earlier("canceled")
+        if canceled is None or not attempt.cancel_reaches(call.where):
+            return False
+        return call.where.frame.order.place(call.path) > canceled
+
     def _timeout_due(self, call: CallState) -> float:
         """Returns until when an outcome waits for its timeout, or 0."""
-        watches, at = call.watches, _received_at(call)
-        if not watches or at is None or not call.outlasted_watch:
-            return 0
-        if any(each.timed_out for each in watches) or all(each.has_winner for each in watches):
+        if not self._is_pending(call) or (at := _received_at(call)) is None:
             return 0
         # The timeout may also cover earlier calls. If those were concurrent, their sum is too much.
-        saved = max(self._saved[watch] for watch in watches)
-        return call.began + min(call.took + saved, at) + _HEAD_START_SECONDS
+        saved = max(self._saved[watch] for watch in call.watches)
+        longest = min(call.took + saved + self._head_start, at + _SHORT_HEAD_START_SECONDS)
+        return call.began + longest
 
     def _paced_until(self, call: CallState, loser: CallState) -> float:
         """An outcome comes as long before that of a loser as it did, but is never slower."""

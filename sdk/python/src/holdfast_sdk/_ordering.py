@@ -200,8 +200,12 @@ class Ordering:
             return turn.not_before
         if "error" in turn.entry and self._premature(turn):
             return now() + _FAILURE_CHECK_SECONDS
-        if self._attempt.obstacle(turn.call.where) or not turn.call.where.frame.order.replays:
+        where = turn.call.where
+        if self._attempt.halted or not where.frame.order.replays:
             return None
+        if self._attempt.obstacle(where):
+            # What a cleanup has to undo may depend on the winner.
+            return self._await_timeout(turn.call) if self._attempt.cancel_reaches(where) else None
         return self.reactions.delayed_until(turn.call) or self._await_timeout(turn.call)
 
     def _await_timeout(self, first: CallState) -> float | None:

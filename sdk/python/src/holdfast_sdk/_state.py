@@ -1,6 +1,7 @@
 """What the parts of an attempt share: its lease, its frames, and whether it has to stop."""
 
 import asyncio
+import functools
 import math
 import threading
 from abc import ABC, abstractmethod
@@ -138,6 +139,12 @@ class AttemptState(ABC):
     def cancel_withheld(self) -> bool:
         """A strict replay has yet to reach the point at which the handler receives the request."""
         return self.cancel_requested and self.strict and not self.cancel_received
+
+    @functools.cached_property
+    def catch_up_deadline(self) -> float:
+        """When a canceled job stops waiting for its replay. Its cleanup needs most of its time."""
+        share: float = self.lease.job.get("cleanup_ms", 0) / 4000
+        return now() + (share or self.delays.expiry)
 
     @property
     def cancel_reason(self) -> str | None:
