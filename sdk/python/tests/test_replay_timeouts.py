@@ -245,6 +245,23 @@ def test_a_timeout_that_has_become_longer_is_not_skipped_silently(
     assert "native timeout around 'card'" in warnings_of(cluster, started)[0]
 
 
+def test_a_heartbeat_loop_that_is_faster_in_a_replay_gets_no_warning(
+    app, cluster, kind, start, replay_once, step
+):
+    @app.job(kind, version=1)
+    async def job(run, _):
+        task = asyncio.create_task(step(run, "export", 0.3))
+        while not task.done():
+            await asyncio.wait([task], timeout=0.1)
+            if run.attempt == 1:
+                await asyncio.sleep(1)  # a ping, during which the step ends
+        await replay_once(run)
+
+    started = start(job)
+    app.sync.result(started, timeout=20)
+    assert warnings_of(cluster, started) == []
+
+
 @both_modes
 def test_a_timeout_fires_again_after_a_continue(app, kind, start, step, version):
     paid = []

@@ -65,6 +65,10 @@ class Watch(NamedTuple):
         return self.contenders != _contenders_of(self.callback)
 
     @property
+    def waiting(self) -> bool:
+        return any(each.callback is self.callback for each in _watches_of(self.task))
+
+    @property
     def timed_out(self) -> bool:
         """The task is still running, and no other wait has taken the place of this one."""
         return not (self.has_winner or _is_done(self.task) or any(_watches_of(self.task)))

@@ -301,6 +301,8 @@ class Call(CallState):
         attempt, replay, frame = self.attempt, self.attempt.replay, self.where.frame
         given_up = False
         outlasted = any(watch.timed_out for watch in self.watches)
+        if outlasted and attempt.cancellation.may_have_interrupted(self.where):
+            outlasted = False  # that ends a wait just as a timeout does
         if frame.order.replays:
             frame.delivered_at = now()
             given_up = replay.give_up_of(self) is not None

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from ._blocks import contextmanager
 from ._errors import is_cancellation
-from ._frames import CallState, Frame
+from ._frames import CallState, Frame, Position
 from ._io import now
 from ._ordering import Ordering
 from ._replay import Replay
@@ -50,6 +50,10 @@ class Cancellation:
     def known_to_handler(self) -> bool:
         told = self._root.told or (self._from_start and not self._missed)
         return self._attempt.cancel_requested and told and not self.unfinished
+
+    def may_have_interrupted(self, where: Position) -> bool:
+        """Reports whether it may have raised CancelledError in the code at a position."""
+        return (self._task_canceled or self._postponed) and self._attempt.cancel_reaches(where)
 
     def spares(self, step: Frame) -> bool:
         """Reports whether a step must not be interrupted, because it is already cleaning up."""

@@ -14,7 +14,7 @@ from ._io import now
 from ._reactions import next_poll
 from ._state import AttemptState
 
-# How much sooner than its calls a timeout may have begun, once one has not fired again.
+# How much sooner than its calls a timeout may have begun, if a longer wait is probably in vain.
 _SHORT_HEAD_START_SECONDS = 0.1
 
 
@@ -22,7 +22,7 @@ class LostRaces:
     def __init__(self, attempt: AttemptState, hurried: bool) -> None:
         self._attempt = attempt
         self._hurried = hurried
-        """Waiting has made other timeouts fire again and again, and a lenient job must not stop."""
+        """Waiting has made other timeouts fire again and again, and this job must not stop."""
         self._losers: dict[Frame, list[CallState]] = {}
         """The calls whose timeouts may not have fired yet."""
         self._saved: defaultdict[Watch, float] = defaultdict(float)
@@ -44,8 +44,9 @@ class LostRaces:
         until, deadline = self._due(call), self._deadline(call)
         if now() < min(until, deadline):
             return min(until, deadline, next_poll(call.began))
-        if self._is_pending(call):
-            self._skip(call, out_of_time=now() < until)
+        out_of_time = now() < until
+        if self._is_pending(call) and (out_of_time or _in_first_wait(call)):
+            self._skip(call, out_of_time)
         return None
 
     def _due(self, call: CallState) -> float:
@@ -77,18 +78,10 @@ class LostRaces:
 
     def _is_pending(self, call: CallState) -> bool:
         """Reports whether the timeout that has won against a call has yet to fire again."""
-        if not call.watches or not call.outlasted_watch or self._follows_cancellation(call):
+        if not call.watches or not call.outlasted_watch:
             return False
         fired = any(each.timed_out for each in call.watches)
         return not fired and not all(each.has_winner for each in call.watches)
-
-    def _follows_cancellation(self, call: CallState) -> bool:
-        """The job's cancellation ends a wait just as a timeout does."""
-        attempt = self._attempt
-        canceled = attempt.root.order.earlier("canceled")
-        if canceled is None or not attempt.cancel_reaches(call.where):
-            return False
-        return call.where.frame.order.place(call.path) > canceled
 
     def _timeout_due(self, call: CallState) -> float:
         """Returns until when an outcome waits for its timeout, or 0."""
@@ -96,8 +89,8 @@ class LostRaces:
             return 0
         # The timeout may also cover earlier calls. If those were concurrent, their sum is too much.
         saved = max(self._saved[watch] for watch in call.watches)
-        longest = min(call.took + saved + self._head_start, at + _SHORT_HEAD_START_SECONDS)
-        return call.began + longest
+        head_start = self._head_start if _in_first_wait(call) else _SHORT_HEAD_START_SECONDS
+        return call.began + min(call.took + saved + head_start, at + _SHORT_HEAD_START_SECONDS)
 
     def _paced_until(self, call: CallState, loser: CallState) -> float:
         """An outcome comes as long before that of a loser as it did, but is never slower."""
@@ -105,6 +98,11 @@ class LostRaces:
         if at is None or loser_at is None:
             return 0
         return min(loser.began + loser.took - (loser_at - at), call.began + call.took)
+
+
+def _in_first_wait(call: CallState) -> bool:
+    """Otherwise a timeout has fired, and a loop waits again, perhaps sooner than it did."""
+    return all(each.waiting for each in call.watches)
 
 
 def _received_at(call: CallState) -> float | None:

@@ -55,6 +55,7 @@ class Restarts:
 
     def begin_run(self) -> None:
         hurried = self.hurries_all and not self._attempt.strict
+        hurried |= self._attempt.cancel_requested and self._strikes > 1  # it has to clean up
         self._ordering.lost_races = LostRaces(self._attempt, hurried)
         self._instant = False
         """An outcome with a `gave_up` has been delivered."""
