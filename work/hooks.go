@@ -30,7 +30,7 @@ type Hooks struct {
 	// Step is called for each run of a step's function, so not for a replayed step. name is as in
 	// [StepError.Step]. The outcome is the step's own: [OutcomeRetried] if the function will run again,
 	// [OutcomeWaiting] if it has snoozed or the job is suspended, and [OutcomeCancelled] if the caller's
-	// context has interrupted it.
+	// context has interrupted it. The hook's time counts toward the step's timeout.
 	Step func(ctx context.Context, run *Run, name string) (context.Context, func(outcome Outcome, code string, err error))
 }
 
