@@ -322,6 +322,7 @@ func wasAnswered(ctx context.Context, machine *fsm.Machine) (answered bool) {
 // lookAt loads a schedule with everything that the scheduling rules need.
 func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *schedule {
 	s := &schedule{nowMs: r.clock.NowMs(), lastEnded: true, lastTaken: true}
+	keyHeld := false
 	machine.Read(func(v fsm.View) {
 		s.Key, s.term = key, v.Position().TakeoverTerm
 		s.format, s.zones = v.Position().Format, r.zones
@@ -338,7 +339,7 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 		}
 		// A job that was continued or copied counts as the previous job too.
 		if serial := overlapKey(&s.Schedule, s.format); serial != nil && v.HasSerialQueue(serial.Key) {
-			s.lastEnded = false
+			s.lastEnded, keyHeld = false, true
 		}
 		s.stalled, s.submitted = isStalled(v, s.Spec()), lastSubmitted(v, key)
 	})
@@ -348,6 +349,7 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 	}
 	var declarations []declaration
 	s.workers, declarations = r.heard.of(key, s.term, s.nowMs)
+	s.lastEndedMs = max(s.lastEndedMs, r.heard.keyLastHeld(key, keyHeld, s.nowMs))
 	machine.Read(func(v fsm.View) { s.countValid(v, declarations) })
 	return s
 }

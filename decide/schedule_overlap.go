@@ -38,6 +38,19 @@ func serialKeyOf(schedule registry.ScheduleKey) string {
 	return key
 }
 
+// keyLastHeld notes whether a job holds the overlap key of a schedule now, and returns when one last did
+// in this term. The row knows only the end of the schedule's latest job.
+func (h *heard) keyLastHeld(key registry.ScheduleKey, held bool, nowMs uint64) uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	known := h.schedules[key]
+	if held {
+		known.keyHeldMs = nowMs
+		h.schedules[key] = known
+	}
+	return known.keyHeldMs
+}
+
 // scheduleKey matches the serial keys that have one of the two forms of serialKeyOf.
 var scheduleKey = regexp.MustCompile(`^` + rules.ScheduleKeyPrefix + `(?:[^/]+/|[0-9a-f]{64}$)`)
 

@@ -116,6 +116,28 @@ func TestContinuedJobsOfAScheduleDoNotOverlap(t *testing.T) {
 	}
 }
 
+func TestARunThatHasWaitedForAnOlderJobIsNotMissed(t *testing.T) {
+	spec := *specOf("*/10 * * * *")
+	spec.Overlap, spec.Missed = registry.OverlapWait, new(uint64)
+	r := newOverlapRig(t, spec)
+	var failed []string
+	for i := range 2 {
+		r.minutes(10, spec)
+		failed = append(failed, r.claimAll()...)
+		r.end(failed[i], registry.OutputFailure)
+	}
+	r.must(r.ContinueProcess(t.Context(), failed[0], registry.Continuation{}))
+	r.claimAll()
+	if jobs := r.minutes(15, spec); jobs != 0 {
+		t.Fatalf("%d jobs were created beside the continued one", jobs)
+	}
+	r.end(failed[0], registry.OutputSuccess)
+	r.run()
+	if jobs := r.newJobs(); len(jobs) != 1 {
+		t.Errorf("%d jobs were created afterwards, want the one that has waited", len(jobs))
+	}
+}
+
 func TestEachScheduleHasAnOverlapKeyOfItsOwn(t *testing.T) {
 	long, seen := strings.Repeat("ü", registry.MaxIDBytes/4), map[string]bool{}
 	for _, key := range []registry.ScheduleKey{{Name: "a/b", Kind: "c"}, {Name: "b", Kind: "c/a"}, {Name: long + "1", Kind: "k"}, {Name: long + "2", Kind: "k"}} {
