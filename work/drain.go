@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
 )
 
 // ErrStillRunning is returned by [Worker.Run] when handlers have not returned after their contexts
@@ -69,25 +71,48 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 	if await(done, w.stopTimeout) {
 		return nil
 	}
-	var running []string
+	// The others are waiting for the cluster, before or after their handlers.
+	running := w.jobsOf((*Run).inHandler)
 	for _, run := range w.activeRuns() {
-		w.mu.Lock()
-		lease := run.lease
-		w.mu.Unlock()
-		if lease != nil { // otherwise the attempt is waiting for the cluster, and has called no handler
-			running = append(running, run.granted.ProcessID)
+		if lease := w.leaseOf(run); lease != nil {
 			lease.Close()
 		}
 	}
 	cancelWrites()
+	if len(running) == 0 && !await(done, releaseTimeout) {
+		running = w.jobsOf(func(run *Run) bool { return w.leaseOf(run) != nil }) // a hook has not returned
+	}
+	if len(running) == 0 {
+		return nil
+	}
 	w.mu.Lock()
 	w.drained.Running = running
 	w.mu.Unlock()
-	if len(running) == 0 {
-		await(done, releaseTimeout)
-		return nil
-	}
 	return fmt.Errorf("%w: %s", ErrStillRunning, strings.Join(sorted(running), ", "))
+}
+
+// jobsOf returns the IDs of the jobs whose attempts are in flight and match.
+func (w *Worker) jobsOf(matches func(*Run) bool) (ids []string) {
+	for _, run := range w.activeRuns() {
+		if matches(run) {
+			ids = append(ids, run.granted.ProcessID)
+		}
+	}
+	return ids
+}
+
+// leaseOf returns nil until the cluster has confirmed the claim.
+func (w *Worker) leaseOf(run *Run) *client.Lease {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return run.lease
+}
+
+// inHandler reports whether the attempt is waiting for its handler to return.
+func (r *Run) inHandler() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.over != nil && !hasHappened(r.over)
 }
 
 func (w *Worker) activeRuns() []*Run {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/holdfast-registry/holdfast/client"
@@ -156,6 +157,93 @@ func (u unanswered) RenewProcessLease(ctx context.Context, _ registry.ProcessLea
 	u.called()
 	<-ctx.Done()
 	return registry.ProcessLease{}, ctx.Err()
+}
+
+// outage makes one call of the worker wait until its context ends, as a client does without a quorum.
+type outage struct {
+	*workbench
+	call   string
+	called func()
+}
+
+func (o outage) wait(ctx context.Context, call string) error {
+	if call != o.call {
+		return nil
+	}
+	o.called()
+	<-ctx.Done()
+	return failure(registry.CodeNoLeader)
+}
+
+func (o outage) RecordFirstStarted(ctx context.Context, id string, started registry.ProcessStarted, fence *registry.Fence) (registry.ProcessRecord, error) {
+	if err := o.wait(ctx, "RecordFirstStarted"); err != nil {
+		return registry.ProcessRecord{}, err
+	}
+	return o.workbench.RecordFirstStarted(ctx, id, started, fence)
+}
+
+func (o outage) GetProcess(ctx context.Context, id string) (registry.ProcessRecord, error) {
+	if err := o.wait(ctx, "GetProcess"); err != nil {
+		return registry.ProcessRecord{}, err
+	}
+	return o.workbench.GetProcess(ctx, id)
+}
+
+func (o outage) Batch(ctx context.Context, operations []registry.Operation) ([]registry.OperationAnswer, error) {
+	if err := o.wait(ctx, "Batch"); err != nil {
+		return nil, err
+	}
+	return o.workbench.Batch(ctx, operations)
+}
+
+func TestDrain_AttemptThatWaitsForTheClusterIsNoRunningHandler(t *testing.T) {
+	for _, call := range []string{"RecordFirstStarted", "GetProcess", "Batch"} {
+		t.Run(call, func(t *testing.T) {
+			b := newWorkbench(t)
+			b.register("p", registry.Rerunnable)
+			ctx, cancel := context.WithCancel(t.Context())
+			w := b.workerOver(outage{b, call, cancel}, map[string]handler{"email": answer(nil, nil)},
+				WithDrainTimeout(0), func(o *workerOptions) { o.stopTimeout = 20 * time.Millisecond })
+			if err := w.Run(ctx); err != nil {
+				t.Error(err)
+			}
+			if got := w.Drained(); len(got.Running) > 0 {
+				t.Errorf("drained: %+v", got)
+			}
+			b.mustEnd("p", registry.StateRunning, "")
+		})
+	}
+}
+
+func TestDrain_ReportsAnAttemptWhoseObserverDoesNotReturn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newWorkbench(t)
+		b.register("p", registry.Rerunnable)
+		ctx, cancel := context.WithCancel(t.Context())
+		finish := make(chan struct{})
+		defer close(finish)
+		w := b.worker(map[string]handler{"email": answer(nil, nil)}, WithObserver(func(Settled) {
+			cancel()
+			<-finish
+		}))
+		if err := w.Run(ctx); !errors.Is(err, ErrStillRunning) {
+			t.Errorf("it ended with %v", err)
+		}
+	})
+}
+
+func TestWorker_DoesNotStartAHandlerWhoseLeaseWasLostInAnOutage(t *testing.T) {
+	b := newWorkbench(t)
+	b.register("p", registry.Rerunnable)
+	expire := func() { b.boot.pass(ttl) }
+	w := b.workerOver(outage{b, "GetProcess", expire}, map[string]handler{"email": func(context.Context, *Run) (any, error) {
+		t.Error("the handler runs")
+		return nil, nil
+	}})
+	b.start(w)
+	if first := b.await(1)[0]; first.Outcome != OutcomeLost {
+		t.Errorf("the attempt ended as %+v", first)
+	}
 }
 
 // TestDrain_ReleasesALateClaim: it was claimed, and is not

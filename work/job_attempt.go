@@ -282,7 +282,7 @@ func (w *Worker) prepare(ctx, writeCtx context.Context, run *Run) *result {
 		if end := w.recordStart(writeCtx, run); end != nil {
 			return end
 		}
-		if err := w.checkRequests(writeCtx, run); err != nil {
+		if err := w.checkRequests(run.whileLeased(writeCtx), run); err != nil {
 			w.logger.Debug("failed to check for cancel and abandon requests", "job", run.process.ID, "error", err)
 		}
 	}
@@ -315,7 +315,7 @@ var errNotStarted = errors.New("interrupted before the handler started")
 func (r *Run) skipsHandler() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.ended || r.draining || r.requested.SkipsHandler(&r.process, r.granted.Owner)
+	return r.ended || r.draining || r.lease.Err() != nil || r.requested.SkipsHandler(&r.process, r.granted.Owner)
 }
 
 // recordStart records the start of the attempt. It returns a result if the handler must not run.
@@ -363,7 +363,7 @@ var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler c
 func (w *Worker) runPasses(run *Run, output *registry.ProcessAwaitOutput, err *error) {
 	if granted := run.slots.enter(&run.slot); granted != nil {
 		run.awaitSlot(granted)
-		if run.skipsHandler() || run.lease.Err() != nil {
+		if run.skipsHandler() {
 			*err = errNotStarted
 			return
 		}
