@@ -169,6 +169,31 @@ def test_a_thread_that_hangs_does_not_prevent_a_shutdown(app, kind, monkeypatch)
     end.set()
 
 
+@pytest.mark.parametrize("unavailable", ["ReadJournal", "FinishJobs"])
+def test_a_shutdown_in_an_outage_blames_no_handler(cluster, kind, unavailable, monkeypatch, caplog):
+    monkeypatch.setattr(_worker, "_STOP_SECONDS", 0.05)
+    reached = threading.Event()
+
+    def intercept(method, _):
+        if method != unavailable:
+            return None
+        reached.set()
+        return 503, {"code": "NoLeader", "message": "no leader"}
+
+    with proxy(cluster.urls[0], intercept=intercept) as url:
+        app = Holdfast(url)
+
+        @app.job(kind)
+        async def job(run, _):
+            await run.step("long", lambda: "x" * 5000)
+            await run.sleep("suspend", 1)
+
+        submitted = app.sync.submit(job, None)
+        with running(app):
+            assert reached.wait(10)
+    assert f"job {submitted.id}: the cluster has not responded" in caplog.text
+
+
 def test_an_at_most_once_job(app, kind, result):
     assert result(app.job(kind)(lambda run, _: run.step("s", lambda: 1)), once=True) == 1
 

@@ -90,6 +90,11 @@ class AttemptState(ABC):
         return [self.root, *(frame for frame in self._running.copy() if frame.caller)]
 
     @property
+    def in_handler(self) -> bool:
+        """The handler, or the function of one of its steps, has been called and not returned."""
+        return bool(self._running)
+
+    @property
     def halted(self) -> bool:
         return self._verdict is not None
 

@@ -286,8 +286,18 @@ class Worker:
                 attempt.stop()
         if self._attempts:
             await asyncio.wait(self._attempts, timeout=_STOP_SECONDS)
-        if stuck := sorted(a.lease.job_id for t, a in self._attempts.items() if not t.done()):
-            raise TimeoutError(f"handlers have not returned: {', '.join(stuck)}")
+        stuck = []
+        for task, attempt in self._attempts.items():
+            job_id = attempt.lease.job_id
+            if task.done():
+                continue
+            if attempt.in_handler:
+                stuck.append(job_id)
+            else:
+                log.warning("job %s: the cluster has not responded; its lease will expire", job_id)
+                task.cancel()
+        if stuck:
+            raise TimeoutError(f"handlers have not returned: {', '.join(sorted(stuck))}")
 
     async def _work(self, attempt: Attempt) -> None:
         lease = attempt.lease
