@@ -322,13 +322,13 @@ func wasAnswered(ctx context.Context, machine *fsm.Machine) (answered bool) {
 // lookAt loads a schedule with everything that the scheduling rules need.
 func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *schedule {
 	s := &schedule{nowMs: r.clock.NowMs(), lastEnded: true, lastTaken: true}
-	keyHeld := false
 	machine.Read(func(v fsm.View) {
 		s.Key, s.term = key, v.Position().TakeoverTerm
 		s.format, s.zones = v.Position().Format, r.zones
 		if row := v.Schedule(key); row != nil {
 			s.Schedule = *row
 		}
+		s.before = s.Schedule
 		if s.Last != nil {
 			if last := v.Process(s.Last.ProcessID); last != nil {
 				s.lastEnded, s.lastEndedMs = last.Status.State.Terminal(), last.EndedAtMs
@@ -337,19 +337,14 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 				s.lastTaken = s.lastEnded && !timedOut || last.Runs.Attempts > 0 || last.FirstStarted != nil
 			}
 		}
-		// A job that was continued or copied counts as the previous job too.
-		if serial := overlapKey(&s.Schedule, s.format); serial != nil && v.HasSerialQueue(serial.Key) {
-			s.lastEnded, keyHeld = false, true
-		}
+		s.noteOlderJobs(v)
 		s.stalled, s.submitted = isStalled(v, s.Spec()), lastSubmitted(v, key)
 	})
-	s.before = s.Schedule
 	if s.Declared != nil {
 		s.declared = fsm.TextOf(s.Declared)
 	}
 	var declarations []declaration
 	s.workers, declarations = r.heard.of(key, s.term, s.nowMs)
-	s.lastEndedMs = max(s.lastEndedMs, r.heard.keyLastHeld(key, keyHeld, s.nowMs))
 	machine.Read(func(v fsm.View) { s.countValid(v, declarations) })
 	return s
 }
@@ -371,6 +366,7 @@ func (s *schedule) command(records Records) (fsm.Command, error) {
 		}
 		body.Jobs = append(body.Jobs, *register)
 		body.Row.Last = &registry.ScheduleRun{AtMs: job.atMs, ProcessID: registration.ID}
+		body.Row.AwaitedID = ""
 	}
 	return fsm.Command{Body: body}, nil
 }

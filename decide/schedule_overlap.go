@@ -17,6 +17,28 @@ import (
 // firstKeysFormat is the first storage format with serial keys.
 const firstKeysFormat = 3
 
+// firstAwaitedFormat is the first format that stores [fsm.Schedule.AwaitedID].
+const firstAwaitedFormat = 4
+
+// noteOlderJobs counts a job that was continued or copied as the previous job too. The row remembers
+// it, because its end decides whether the run that has waited is on time.
+func (s *schedule) noteOlderJobs(v fsm.View) {
+	serial := overlapKey(&s.Schedule, s.format)
+	if serial == nil {
+		return
+	}
+	if id := v.LastInSerialQueue(serial.Key); id != "" {
+		s.lastEnded = false
+		isLast := s.Last != nil && s.Last.ProcessID == id
+		if s.waits() && !isLast && s.format >= firstAwaitedFormat {
+			s.AwaitedID = id
+		}
+	}
+	if awaited := v.Process(s.AwaitedID); awaited != nil {
+		s.lastEndedMs = max(s.lastEndedMs, awaited.EndedAtMs)
+	}
+}
+
 // overlapKey returns the serial key for the jobs of a schedule that have none, or nil if they may
 // overlap. The key also holds for a job that is continued or copied later.
 func overlapKey(row *fsm.Schedule, format uint32) *registry.SerialKey {
@@ -36,19 +58,6 @@ func serialKeyOf(schedule registry.ScheduleKey) string {
 		key = fmt.Sprintf("%s%x", rules.ScheduleKeyPrefix, sha256.Sum256([]byte(key)))
 	}
 	return key
-}
-
-// keyLastHeld notes whether a job holds the overlap key of a schedule now, and returns when one last did
-// in this term. The row knows only the end of the schedule's latest job.
-func (h *heard) keyLastHeld(key registry.ScheduleKey, held bool, nowMs uint64) uint64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	known := h.schedules[key]
-	if held {
-		known.keyHeldMs = nowMs
-		h.schedules[key] = known
-	}
-	return known.keyHeldMs
 }
 
 // scheduleKey matches the serial keys that have one of the two forms of serialKeyOf.

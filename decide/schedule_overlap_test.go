@@ -117,24 +117,32 @@ func TestContinuedJobsOfAScheduleDoNotOverlap(t *testing.T) {
 }
 
 func TestARunThatHasWaitedForAnOlderJobIsNotMissed(t *testing.T) {
-	spec := *specOf("*/10 * * * *")
-	spec.Overlap, spec.Missed = registry.OverlapWait, new(uint64)
-	r := newOverlapRig(t, spec)
-	var failed []string
-	for i := range 2 {
-		r.minutes(10, spec)
-		failed = append(failed, r.claimAll()...)
-		r.end(failed[i], registry.OutputFailure)
-	}
-	r.must(r.ContinueProcess(t.Context(), failed[0], registry.Continuation{}))
-	r.claimAll()
-	if jobs := r.minutes(15, spec); jobs != 0 {
-		t.Fatalf("%d jobs were created beside the continued one", jobs)
-	}
-	r.end(failed[0], registry.OutputSuccess)
-	r.run()
-	if jobs := r.newJobs(); len(jobs) != 1 {
-		t.Errorf("%d jobs were created afterwards, want the one that has waited", len(jobs))
+	for name, newLeader := range map[string]bool{"under one leader": false, "under a new leader": true} {
+		t.Run(name, func(t *testing.T) {
+			spec := *specOf("*/10 * * * *")
+			spec.Overlap, spec.Missed = registry.OverlapWait, new(uint64)
+			r := newOverlapRig(t, spec)
+			var failed []string
+			for i := range 2 {
+				r.minutes(10, spec)
+				failed = append(failed, r.claimAll()...)
+				r.end(failed[i], registry.OutputFailure)
+			}
+			r.must(r.ContinueProcess(t.Context(), failed[0], registry.Continuation{}))
+			r.claimAll()
+			if jobs := r.minutes(15, spec); jobs != 0 {
+				t.Fatalf("%d jobs were created beside the continued one", jobs)
+			}
+			r.end(failed[0], registry.OutputSuccess)
+			if newLeader {
+				r.newLeader()
+				r.declare(spec)
+			}
+			r.run()
+			if jobs := r.newJobs(); len(jobs) != 1 {
+				t.Errorf("%d jobs were created afterwards, want the one that has waited", len(jobs))
+			}
+		})
 	}
 }
 

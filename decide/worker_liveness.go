@@ -23,8 +23,6 @@ type heardSchedule struct {
 	declarations []declaration
 	// reckoned is true once the leader has checked the schedule's next run.
 	reckoned bool
-	// keyHeldMs is when the leader last saw an unfinished job with the schedule's overlap key.
-	keyHeldMs uint64
 }
 
 // span holds the times of the first and latest polls, and until when the workers count as live.
