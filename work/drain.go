@@ -9,13 +9,15 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/holdfast-registry/holdfast/client"
 )
 
 // ErrStillRunning is returned by [Worker.Run] when handlers have not returned after their contexts
 // were canceled. Their leases are left to expire.
 var ErrStillRunning = errors.New("handlers have not returned")
+
+// unblockTimeout is how long a handler that was waiting for the cluster has to return, once a drain
+// has aborted its write.
+const unblockTimeout = time.Second
 
 // Drained lists the IDs of the jobs that a graceful shutdown interrupted. Each list is sorted.
 type Drained struct {
@@ -71,18 +73,19 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 	if await(done, w.stopTimeout) {
 		return nil
 	}
-	// The others are waiting for the cluster, before or after their handlers.
-	running := w.jobsOf((*Run).inHandler)
+	w.closeLeases()
+	cancelWrites()
+	if await(done, min(w.stopTimeout, unblockTimeout)) {
+		return nil
+	}
+	var running []string
 	for _, run := range w.activeRuns() {
-		if lease := w.leaseOf(run); lease != nil {
-			lease.Close()
+		if run.inApplication() {
+			running = append(running, run.granted.ProcessID)
 		}
 	}
-	cancelWrites()
-	if len(running) == 0 && !await(done, releaseTimeout) {
-		running = w.jobsOf(func(run *Run) bool { return w.leaseOf(run) != nil }) // a hook has not returned
-	}
-	if len(running) == 0 {
+	if len(running) == 0 { // the attempts are releasing their leases
+		await(done, releaseTimeout)
 		return nil
 	}
 	w.mu.Lock()
@@ -91,28 +94,23 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 	return fmt.Errorf("%w: %s", ErrStillRunning, strings.Join(sorted(running), ", "))
 }
 
-// jobsOf returns the IDs of the jobs whose attempts are in flight and match.
-func (w *Worker) jobsOf(matches func(*Run) bool) (ids []string) {
+func (w *Worker) closeLeases() {
 	for _, run := range w.activeRuns() {
-		if matches(run) {
-			ids = append(ids, run.granted.ProcessID)
+		w.mu.Lock()
+		lease := run.lease
+		w.mu.Unlock()
+		if lease != nil { // otherwise the cluster has not confirmed the claim
+			lease.Close()
 		}
 	}
-	return ids
 }
 
-// leaseOf returns nil until the cluster has confirmed the claim.
-func (w *Worker) leaseOf(run *Run) *client.Lease {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return run.lease
-}
-
-// inHandler reports whether the attempt is waiting for its handler to return.
-func (r *Run) inHandler() bool {
+// inApplication reports whether the attempt is waiting for its handler, or for a hook or observer
+// that gets its outcome.
+func (r *Run) inApplication() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.over != nil && !hasHappened(r.over)
+	return r.over != nil && !hasHappened(r.over) || r.reporting.Load()
 }
 
 func (w *Worker) activeRuns() []*Run {

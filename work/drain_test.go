@@ -196,21 +196,36 @@ func (o outage) Batch(ctx context.Context, operations []registry.Operation) ([]r
 	return o.workbench.Batch(ctx, operations)
 }
 
+// AppendEvent stores nothing.
+func (o outage) AppendEvent(ctx context.Context, _ string, _ registry.ProcessEventAppendRequest, _ *registry.Fence) (registry.ProcessEventAppendResult, error) {
+	return registry.ProcessEventAppendResult{}, o.wait(ctx, "AppendEvent")
+}
+
+// CompleteProcessLease overruns its deadline, and so the drain's wait for it.
+func (o outage) CompleteProcessLease(ctx context.Context, _ registry.ProcessLeaseCompletion) error {
+	<-ctx.Done()
+	time.Sleep(2 * unblockTimeout)
+	return failure(registry.CodeNoLeader)
+}
+
 func TestDrain_AttemptThatWaitsForTheClusterIsNoRunningHandler(t *testing.T) {
-	for _, call := range []string{"RecordFirstStarted", "GetProcess", "Batch"} {
+	reportsProgress := func(_ context.Context, run *Run) (any, error) { return nil, run.Progress(1) }
+	for _, call := range []string{"RecordFirstStarted", "GetProcess", "AppendEvent", "Batch"} {
 		t.Run(call, func(t *testing.T) {
-			b := newWorkbench(t)
-			b.register("p", registry.Rerunnable)
-			ctx, cancel := context.WithCancel(t.Context())
-			w := b.workerOver(outage{b, call, cancel}, map[string]handler{"email": answer(nil, nil)},
-				WithDrainTimeout(0), func(o *workerOptions) { o.stopTimeout = 20 * time.Millisecond })
-			if err := w.Run(ctx); err != nil {
-				t.Error(err)
-			}
-			if got := w.Drained(); len(got.Running) > 0 {
-				t.Errorf("drained: %+v", got)
-			}
-			b.mustEnd("p", registry.StateRunning, "")
+			synctest.Test(t, func(t *testing.T) {
+				b := newWorkbench(t)
+				b.register("p", registry.Rerunnable)
+				ctx, cancel := context.WithCancel(t.Context())
+				w := b.workerOver(outage{b, call, cancel}, map[string]handler{"email": reportsProgress}, WithDrainTimeout(0))
+				if err := w.Run(ctx); err != nil {
+					t.Error(err)
+				}
+				if got := w.Drained(); len(got.Running) > 0 {
+					t.Errorf("drained: %+v", got)
+				}
+				b.await(1)
+				b.mustEnd("p", registry.StateRunning, "")
+			})
 		})
 	}
 }
@@ -233,13 +248,37 @@ func TestDrain_ReportsAnAttemptWhoseObserverDoesNotReturn(t *testing.T) {
 }
 
 func TestWorker_DoesNotStartAHandlerWhoseLeaseWasLostInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newWorkbench(t)
+		b.register("p", registry.Rerunnable)
+		expire := func() { b.boot.pass(ttl) }
+		w := b.workerOver(outage{b, "GetProcess", expire}, map[string]handler{"email": func(context.Context, *Run) (any, error) {
+			t.Error("the handler runs")
+			return nil, nil
+		}})
+		b.start(w)
+		if first := b.await(1)[0]; first.Outcome != OutcomeLost {
+			t.Errorf("the attempt ended as %+v", first)
+		}
+	})
+}
+
+func TestWorker_DoesNotStartAHandlerWhoseLeaseWasLostBehindAnEarlierOne(t *testing.T) {
 	b := newWorkbench(t)
 	b.register("p", registry.Rerunnable)
-	expire := func() { b.boot.pass(ttl) }
-	w := b.workerOver(outage{b, "GetProcess", expire}, map[string]handler{"email": func(context.Context, *Run) (any, error) {
-		t.Error("the handler runs")
+	w := b.worker(map[string]handler{"email": func(_ context.Context, run *Run) (any, error) {
+		if err := run.Lease().Err(); err != nil {
+			t.Errorf("the handler runs, although: %v", err)
+		}
 		return nil, nil
 	}})
+	returned := make(chan struct{})
+	unwindSlowly := func(error) {
+		w.runningOn.Delete("p")
+		b.boot.pass(ttl)
+		close(returned)
+	}
+	w.runningOn.Store("p", suspendedHandler{&provisional{unwind: unwindSlowly}, returned})
 	b.start(w)
 	if first := b.await(1)[0]; first.Outcome != OutcomeLost {
 		t.Errorf("the attempt ended as %+v", first)

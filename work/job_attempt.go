@@ -57,6 +57,8 @@ type Run struct {
 	// loadsInput is set during the download of the input, transferred after any upload or download, and
 	// yielded once the attempt is giving up its slot.
 	loadsInput, transferred, yielded atomic.Bool
+	// reporting is set when the hooks and the observer get the outcome.
+	reporting atomic.Bool
 	// These are the sizes of the values that it is writing, and of the large ones that it has read.
 	unstoredBytes, downloadedBytes atomic.Int64
 
@@ -363,10 +365,11 @@ var errGoexit = &codedError{code: FailurePanic, cause: errors.New("the handler c
 func (w *Worker) runPasses(run *Run, output *registry.ProcessAwaitOutput, err *error) {
 	if granted := run.slots.enter(&run.slot); granted != nil {
 		run.awaitSlot(granted)
-		if run.skipsHandler() {
-			*err = errNotStarted
-			return
-		}
+	}
+	// The wait for a slot, or for an earlier handler, may have outlasted the lease.
+	if run.skipsHandler() {
+		*err = errNotStarted
+		return
 	}
 	if w.chaosURL != "" {
 		defer run.reportHandlerToChaos()()

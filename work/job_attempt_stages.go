@@ -122,6 +122,7 @@ func (a *attempt) conclude() {
 	defer w.forgetRun(run)
 	run.followSuspension(a.ctx, end.outcome)
 	w.recordDrained(run, end.outcome)
+	run.reporting.Store(true)
 	a.hookEnds.call(end.outcome, end.failureCode(), end.err)
 	w.report(run.report(end.outcome, w.clock()), end.err)
 }
