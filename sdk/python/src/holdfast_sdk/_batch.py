@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from . import _io
 from ._errors import ClusterError, ProxyError, ResourceError, ValueStoreError
@@ -26,6 +26,15 @@ class Batcher:
         self._timeout = min(10, max(2, lease_ttl / 3))
         self._queue: deque[_Part] = deque()
         self._senders: set[asyncio.Task[None]] = set()
+        self._closed = False
+
+    def close(self) -> None:
+        """Ends the requests in flight, and all later ones, as if their leases were lost."""
+        self._closed = True
+        _give_up(self._queue)
+        self._queue.clear()
+        for sender in self._senders:
+            sender.cancel()
 
     async def send(self, lease: Lease, request: Message, yields: Callable[[bool], bool]) -> Message:
         """Returns the attempt's status, or "lost" if there is none while the lease is trusted.
@@ -35,7 +44,7 @@ class Batcher:
         """
         body, delays = dumps({"lease": lease.message, **request}), backoffs()
         refusals = Refusals(lease.ttl)
-        while True:
+        while not self._closed:
             response = await self._enqueue(body)
             if not isinstance(response, ClusterError):
                 return response
@@ -48,7 +57,8 @@ class Batcher:
             if lease.trusted():
                 await asyncio.sleep(delay_after(response, delays))
             if not lease.persists():
-                return {"state": "lost"}
+                break
+        return {"state": "lost"}
 
     def _enqueue(self, body: bytes) -> "asyncio.Future[Message | ClusterError]":
         future = asyncio.get_running_loop().create_future()
@@ -58,6 +68,7 @@ class Batcher:
         return future
 
     async def _drain(self) -> None:
+        batch: list[_Part] = []
         try:
             while self._queue:
                 batch = [self._queue.popleft()]
@@ -67,6 +78,8 @@ class Batcher:
                     room -= len(batch[-1][0])
                 await self._send(batch)
         finally:
+            if self._closed:
+                _give_up(batch)
             # A done callback would run too late for a part that is queued in between.
             self._senders -= {asyncio.current_task()}
 
@@ -85,6 +98,12 @@ class Batcher:
         for (_, future), status in zip(batch, statuses, strict=True):
             if not future.done():
                 future.set_result(status)
+
+
+def _give_up(parts: Iterable[_Part]) -> None:
+    for _, future in parts:
+        if not future.done():
+            future.set_result({"state": "lost"})
 
 
 def _error_in(status: Message) -> ClusterError | None:

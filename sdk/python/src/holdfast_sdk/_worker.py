@@ -43,6 +43,7 @@ _SCHEDULE_SECONDS = 10
 # With the default drain timeout, this stays below the 30 s grace period of most supervisors.
 _STOP_SECONDS = 10.0
 _RELEASE_SECONDS = 2
+_UNBLOCK_SECONDS = 1
 
 
 class Worker:
@@ -286,16 +287,21 @@ class Worker:
                 attempt.stop()
         if self._attempts:
             await asyncio.wait(self._attempts, timeout=_STOP_SECONDS)
+        if self._attempts:
+            await self._give_up()
+
+    async def _give_up(self) -> None:
+        """Ends the attempts that wait for the cluster. Raises TimeoutError if any others remain."""
+        self._advances.close()
+        self._finishes.close()
+        await asyncio.wait(self._attempts, timeout=_UNBLOCK_SECONDS)
         stuck = []
         for task, attempt in self._attempts.items():
             job_id = attempt.lease.job_id
-            if task.done():
-                continue
-            if attempt.in_handler:
+            if attempt.in_handler and not task.done():
                 stuck.append(job_id)
-            else:
+            elif task.cancel():
                 log.warning("job %s: the cluster has not responded; its lease will expire", job_id)
-                task.cancel()
         if stuck:
             raise TimeoutError(f"handlers have not returned: {', '.join(sorted(stuck))}")
 
