@@ -328,7 +328,6 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 		if row := v.Schedule(key); row != nil {
 			s.Schedule = *row
 		}
-		s.before = s.Schedule
 		if s.Last != nil {
 			if last := v.Process(s.Last.ProcessID); last != nil {
 				s.lastEnded, s.lastEndedMs = last.Status.State.Terminal(), last.EndedAtMs
@@ -337,9 +336,14 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 				s.lastTaken = s.lastEnded && !timedOut || last.Runs.Attempts > 0 || last.FirstStarted != nil
 			}
 		}
-		s.noteOlderJobs(v)
+		// A job that was continued or copied counts as the previous job too.
+		if serial := overlapKey(&s.Schedule, s.format); serial != nil && v.HasSerialQueue(serial.Key) {
+			s.lastEnded = false
+		}
 		s.stalled, s.submitted = isStalled(v, s.Spec()), lastSubmitted(v, key)
 	})
+	s.before = s.Schedule
+	s.noteWait()
 	if s.Declared != nil {
 		s.declared = fsm.TextOf(s.Declared)
 	}
@@ -366,7 +370,7 @@ func (s *schedule) command(records Records) (fsm.Command, error) {
 		}
 		body.Jobs = append(body.Jobs, *register)
 		body.Row.Last = &registry.ScheduleRun{AtMs: job.atMs, ProcessID: registration.ID}
-		body.Row.AwaitedID = ""
+		body.Row.WaitedUntilMs = 0
 	}
 	return fsm.Command{Body: body}, nil
 }

@@ -3,6 +3,7 @@ package decide
 import (
 	"crypto/sha256"
 	"fmt"
+	"math"
 	"net/url"
 	"regexp"
 	"slices"
@@ -17,25 +18,26 @@ import (
 // firstKeysFormat is the first storage format with serial keys.
 const firstKeysFormat = 3
 
-// firstAwaitedFormat is the first format that stores [fsm.Schedule.AwaitedID].
-const firstAwaitedFormat = 4
+const (
+	// firstWaitsFormat is the first format that stores [fsm.Schedule.WaitedUntilMs].
+	firstWaitsFormat = 4
+	// stillWaiting is its value while a run waits.
+	stillWaiting = math.MaxUint64
+)
 
-// noteOlderJobs counts a job that was continued or copied as the previous job too. The row remembers
-// it, because its end decides whether the run that has waited is on time.
-func (s *schedule) noteOlderJobs(v fsm.View) {
-	serial := overlapKey(&s.Schedule, s.format)
-	if serial == nil {
-		return
+// noteWait records in the row when a due run begins and ends its wait for the previous job. That
+// job cannot tell later: it may be a continued or copied one, or be deleted.
+func (s *schedule) noteWait() {
+	switch {
+	case s.format < firstWaitsFormat || s.Spec() == nil || !s.waits():
+		s.WaitedUntilMs = 0
+	case !s.lastEnded && s.NextMs > 0 && s.NextMs <= s.nowMs:
+		s.WaitedUntilMs = stillWaiting
+	case s.WaitedUntilMs == stillWaiting:
+		s.WaitedUntilMs = s.nowMs
 	}
-	if id := v.LastInSerialQueue(serial.Key); id != "" {
-		s.lastEnded = false
-		isLast := s.Last != nil && s.Last.ProcessID == id
-		if s.waits() && !isLast && s.format >= firstAwaitedFormat {
-			s.AwaitedID = id
-		}
-	}
-	if awaited := v.Process(s.AwaitedID); awaited != nil {
-		s.lastEndedMs = max(s.lastEndedMs, awaited.EndedAtMs)
+	if s.lastEnded {
+		s.lastEndedMs = max(s.lastEndedMs, s.WaitedUntilMs)
 	}
 }
 

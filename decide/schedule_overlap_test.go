@@ -117,10 +117,39 @@ func TestContinuedJobsOfAScheduleDoNotOverlap(t *testing.T) {
 }
 
 func TestARunThatHasWaitedForAnOlderJobIsNotMissed(t *testing.T) {
-	for name, newLeader := range map[string]bool{"under one leader": false, "under a new leader": true} {
-		t.Run(name, func(t *testing.T) {
-			spec := *specOf("*/10 * * * *")
-			spec.Overlap, spec.Missed = registry.OverlapWait, new(uint64)
+	spec := *specOf("*/10 * * * *")
+	spec.Overlap, spec.Missed = registry.OverlapWait, new(uint64)
+	for _, c := range []struct {
+		name string
+		// around surrounds the end of the older job.
+		around func(r *scheduleRig, end func())
+		jobs   int
+	}{
+		{"under one leader", func(_ *scheduleRig, end func()) { end() }, 1},
+		{"under a new leader", func(r *scheduleRig, end func()) {
+			end()
+			r.newLeader()
+		}, 1},
+		{"if the job is pruned at once", func(r *scheduleRig, end func()) {
+			end()
+			r.pass(time.Millisecond)
+			r.prune()
+		}, 1},
+		{"if it ends late in a pause", func(r *scheduleRig, end func()) {
+			r.pause()
+			r.pass(2 * time.Minute)
+			end()
+			r.resume()
+		}, 1},
+		{"unless it ends early in a pause", func(r *scheduleRig, end func()) {
+			r.pause()
+			end()
+			r.run()
+			r.pass(2 * time.Minute)
+			r.resume()
+		}, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
 			r := newOverlapRig(t, spec)
 			var failed []string
 			for i := range 2 {
@@ -133,14 +162,11 @@ func TestARunThatHasWaitedForAnOlderJobIsNotMissed(t *testing.T) {
 			if jobs := r.minutes(15, spec); jobs != 0 {
 				t.Fatalf("%d jobs were created beside the continued one", jobs)
 			}
-			r.end(failed[0], registry.OutputSuccess)
-			if newLeader {
-				r.newLeader()
-				r.declare(spec)
-			}
+			c.around(r, func() { r.end(failed[0], registry.OutputSuccess) })
+			r.declare(spec)
 			r.run()
-			if jobs := r.newJobs(); len(jobs) != 1 {
-				t.Errorf("%d jobs were created afterwards, want the one that has waited", len(jobs))
+			if jobs := r.newJobs(); len(jobs) != c.jobs {
+				t.Errorf("%d jobs were created afterwards, want %d", len(jobs), c.jobs)
 			}
 		})
 	}

@@ -103,5 +103,6 @@ func (h *heard) due(row *fsm.Schedule, term, nowMs uint64) bool {
 	defer h.mu.Unlock()
 	rests := row.Paused != nil || row.Dropped && row.Set == nil
 	justDropped := row.Set == nil && !row.Dropped && w.dropped(row.TTLMs, nowMs)
-	return !h.schedules[row.Key].reckoned || justDropped || !rests && row.NextMs > 0 && row.NextMs <= nowMs
+	waits := row.WaitedUntilMs == stillWaiting
+	return !h.schedules[row.Key].reckoned || justDropped || waits || !rests && row.NextMs > 0 && row.NextMs <= nowMs
 }

@@ -151,18 +151,11 @@ func (s *state) closesCycle(p *process) bool {
 }
 
 // HasSerialQueue reports whether the last process in the queue of a serial key is unfinished.
-func (v View) HasSerialQueue(key string) bool { return v.LastInSerialQueue(key) != "" }
-
-// LastInSerialQueue returns the ID of the last process in the queue of a serial key, or "" unless that
-// is unfinished.
-func (v View) LastInSerialQueue(key string) string {
+func (v View) HasSerialQueue(key string) bool {
 	last, ok := v.state.keyed.newestBefore(serialName(key), never)
 	if !ok {
-		return ""
+		return false
 	}
 	p, ok := v.state.processes.Get(last.id)
-	if !ok || p.origin() != last.life || p.ended() {
-		return ""
-	}
-	return last.id
+	return ok && p.origin() == last.life && !p.ended()
 }

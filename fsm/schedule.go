@@ -42,8 +42,9 @@ type Schedule struct {
 	DeclaredWith string `codec:"15,omitempty,format=3"`
 	// Zones has the rules by which NextMs and Gaps were computed, for the time zones of the spec.
 	Zones []ZoneRules `codec:"16,omitempty,format=3"`
-	// AwaitedID is the job other than Last, such as a continued one, that the next run has had to wait for.
-	AwaitedID string `codec:"17,omitempty,format=4"`
+	// WaitedUntilMs is when the run at NextMs stopped waiting for the previous job. It is the largest
+	// uint64 while the run waits, and 0 if it never did.
+	WaitedUntilMs uint64 `codec:"17,omitempty,format=4"`
 }
 
 // Gap covers the runs in (FromMs, ToMs]. They fell in a pause, or got their jobs while earlier runs
