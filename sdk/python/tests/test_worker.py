@@ -9,7 +9,7 @@ from pathlib import Path
 
 import anyio
 import pytest
-from support import forever, proxy, running, warnings_of
+from support import eventually, forever, proxy, running, warnings_of
 
 from holdfast_sdk import ClusterError, Holdfast, Submission, Worker, _worker
 
@@ -172,6 +172,7 @@ def test_a_thread_that_hangs_does_not_prevent_a_shutdown(app, kind, monkeypatch)
 @pytest.mark.parametrize("hanging", ["AdvanceJobs", "ReadJournal", "FinishJobs"])
 def test_a_shutdown_in_an_outage_blames_no_handler(cluster, kind, hanging, monkeypatch, caplog):
     monkeypatch.setattr(_worker, "_STOP_SECONDS", 0.05)
+    monkeypatch.setattr(_worker, "_UNBLOCK_SECONDS", 3)
     reached, end = threading.Event(), threading.Event()
 
     def intercept(method, _):
@@ -196,6 +197,22 @@ def test_a_shutdown_in_an_outage_blames_no_handler(cluster, kind, hanging, monke
         finally:
             end.set()
     assert f"job {submitted.id}: " in caplog.text
+
+
+def test_an_at_most_once_job_that_outlasts_a_shutdown_still_ends(app, kind, monkeypatch):
+    monkeypatch.setattr(_worker, "_STOP_SECONDS", 0.05)
+    monkeypatch.setattr(_worker, "_UNBLOCK_SECONDS", 0.05)
+    worker, end = Worker(app, drain_timeout=0), threading.Event()
+    job = app.job(kind)(lambda run, _: run.step("hang", lambda: worker.stop() or end.wait()))
+
+    async def serve():
+        submitted = await app.submit(job, None, once=True)
+        with pytest.raises(TimeoutError, match=submitted.id):
+            await worker.serve()
+        end.set()
+        await asyncio.to_thread(eventually, lambda: app.sync.get(submitted).state == "abandoned")
+
+    asyncio.run(serve())
 
 
 def test_an_at_most_once_job(app, kind, result):

@@ -1,8 +1,9 @@
 """Shares AdvanceJobs or FinishJobs requests between attempts."""
 
 import asyncio
+import itertools
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 
 from . import _io
 from ._errors import ClusterError, ProxyError, ResourceError, ValueStoreError
@@ -25,16 +26,18 @@ class Batcher:
         self._transport, self._method = transport, method
         self._timeout = min(10, max(2, lease_ttl / 3))
         self._queue: deque[_Part] = deque()
-        self._senders: set[asyncio.Task[None]] = set()
-        self._closed = False
+        self._senders: dict[asyncio.Task[None], list[_Part]] = {}
+        """The tasks that send, each with its batch."""
 
-    def close(self) -> None:
-        """Ends the requests in flight, and all later ones, as if their leases were lost."""
-        self._closed = True
-        _give_up(self._queue)
-        self._queue.clear()
+    def abort(self) -> None:
+        """Ends the requests in flight as if their leases were lost. Later ones are still sent."""
+        for _, future in itertools.chain(self._queue, *self._senders.values()):
+            if not future.done():
+                future.set_result({"state": "lost"})
         for sender in self._senders:
             sender.cancel()
+        self._queue.clear()
+        self._senders.clear()
 
     async def send(self, lease: Lease, request: Message, yields: Callable[[bool], bool]) -> Message:
         """Returns the attempt's status, or "lost" if there is none while the lease is trusted.
@@ -44,7 +47,7 @@ class Batcher:
         """
         body, delays = dumps({"lease": lease.message, **request}), backoffs()
         refusals = Refusals(lease.ttl)
-        while not self._closed:
+        while True:
             response = await self._enqueue(body)
             if not isinstance(response, ClusterError):
                 return response
@@ -57,31 +60,29 @@ class Batcher:
             if lease.trusted():
                 await asyncio.sleep(delay_after(response, delays))
             if not lease.persists():
-                break
-        return {"state": "lost"}
+                return {"state": "lost"}
 
     def _enqueue(self, body: bytes) -> "asyncio.Future[Message | ClusterError]":
         future = asyncio.get_running_loop().create_future()
         self._queue.append((body, future))
         if not self._senders or (len(self._queue) == 1 and len(self._senders) < _MAX_IN_FLIGHT):
-            self._senders.add(asyncio.create_task(self._drain()))
+            batch: list[_Part] = []
+            self._senders[asyncio.create_task(self._drain(batch))] = batch
         return future
 
-    async def _drain(self) -> None:
-        batch: list[_Part] = []
+    async def _drain(self, batch: list[_Part]) -> None:
         try:
             while self._queue:
-                batch = [self._queue.popleft()]
+                batch[:] = [self._queue.popleft()]
                 room = MAX_BATCH_BYTES - len(batch[0][0])
                 while self._queue and len(batch) < _MAX_ATTEMPTS and len(self._queue[0][0]) < room:
                     batch.append(self._queue.popleft())
                     room -= len(batch[-1][0])
                 await self._send(batch)
         finally:
-            if self._closed:
-                _give_up(batch)
             # A done callback would run too late for a part that is queued in between.
-            self._senders -= {asyncio.current_task()}
+            if sender := asyncio.current_task():
+                self._senders.pop(sender, None)
 
     async def _send(self, batch: list[_Part]) -> None:
         body = b'{"attempts":[%b]}' % b",".join(part for part, _ in batch)
@@ -98,12 +99,6 @@ class Batcher:
         for (_, future), status in zip(batch, statuses, strict=True):
             if not future.done():
                 future.set_result(status)
-
-
-def _give_up(parts: Iterable[_Part]) -> None:
-    for _, future in parts:
-        if not future.done():
-            future.set_result({"state": "lost"})
 
 
 def _error_in(status: Message) -> ClusterError | None:

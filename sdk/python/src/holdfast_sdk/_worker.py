@@ -292,9 +292,9 @@ class Worker:
 
     async def _give_up(self) -> None:
         """Ends the attempts that wait for the cluster. Raises TimeoutError if any others remain."""
-        self._advances.close()
-        self._finishes.close()
+        self._advances.abort()  # a handler's thread may be waiting for one
         await asyncio.wait(self._attempts, timeout=_UNBLOCK_SECONDS)
+        self._finishes.abort()
         stuck = []
         for task, attempt in self._attempts.items():
             job_id = attempt.lease.job_id
