@@ -364,10 +364,8 @@ export class Worker {
       this.#post({ type: "hurry" });
       for (const attempt of this.#attempts.values()) attempt.halt(undefined, "the worker is shutting down");
       this.#timer = setTimeout(() => {
-        for (const [key, attempt] of this.#attempts) {
-          const cause = this.#replies.has(key) ? "the cluster has not responded to an attempt" : "handler did not stop";
-          attempt.warn(`${cause}; leaving its lease to expire`);
-        }
+        for (const attempt of this.#attempts.values())
+          attempt.warn("handler did not stop, or the cluster did not respond; leaving the lease to expire");
         void this.#thread.terminate();
       }, stopTimeoutMs);
     }, this.#drainTimeoutMs);

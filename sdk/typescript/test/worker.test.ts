@@ -112,26 +112,6 @@ test("a shutdown stores the steps that finish, and releases the job", async (t) 
   assert.deepEqual([result, failures], [[1, 2], 0]);
 });
 
-test("a shutdown in an outage blames no handler", async (t) => {
-  const reached = deferred();
-  const hanging = await proxy(t, node(), async ({ method, forward }) => {
-    if (method !== "FinishJobs") return forward();
-    reached.resolve();
-    return undefined;
-  });
-  const f = new Fixture(t, [hanging]);
-  await f.app.job(f.kind, () => "done").submit(null);
-  const stop = f.work();
-  await reached.promise;
-  t.mock.timers.enable({ apis: ["setTimeout"] });
-  const stopped = stop();
-  t.mock.timers.tick(1); // the drain timeout
-  t.mock.timers.tick(10_000);
-  t.mock.timers.reset();
-  await stopped;
-  assert.equal(f.warnings[0], "the cluster has not responded to an attempt; leaving its lease to expire");
-});
-
 test("a shutdown releases the jobs of the poll that it abandons", async (t) => {
   const leased = deferred();
   const swallowing = await proxy(t, node(), async ({ method, body, forward }) => {
