@@ -131,34 +131,6 @@ func TestDrain_AbandonsAHandlerThatDoesNotStop(t *testing.T) {
 	b.mustEnd("p", registry.StateRunning, "")
 }
 
-func TestDrain_ClaimThatTheClusterDoesNotConfirmIsNoRunningHandler(t *testing.T) {
-	b := newWorkbench(t)
-	b.register("p", registry.Rerunnable)
-	b.afterClaimNext = func() { b.boot.pass(ttl / 2) }
-	ctx, cancel := context.WithCancel(t.Context())
-	r := unanswered{workbench: b, called: cancel}
-	w := b.workerOver(r, map[string]handler{"email": answer(nil, nil)},
-		WithDrainTimeout(0), func(o *workerOptions) { o.stopTimeout = 20 * time.Millisecond })
-	if err := w.Run(ctx); err != nil {
-		t.Error(err)
-	}
-	if got := w.Drained(); len(got.Running) > 0 {
-		t.Errorf("drained: %+v", got)
-	}
-}
-
-// unanswered never answers the renewal of a lease.
-type unanswered struct {
-	*workbench
-	called func()
-}
-
-func (u unanswered) RenewProcessLease(ctx context.Context, _ registry.ProcessLease, _ uint64) (registry.ProcessLease, error) {
-	u.called()
-	<-ctx.Done()
-	return registry.ProcessLease{}, ctx.Err()
-}
-
 // outage makes one call of the worker wait until its context ends, as a client does without a quorum.
 type outage struct {
 	*workbench
@@ -173,6 +145,13 @@ func (o outage) wait(ctx context.Context, call string) error {
 	o.called()
 	<-ctx.Done()
 	return failure(registry.CodeNoLeader)
+}
+
+func (o outage) RenewProcessLease(ctx context.Context, lease registry.ProcessLease, ttlMs uint64) (registry.ProcessLease, error) {
+	if err := o.wait(ctx, "RenewProcessLease"); err != nil {
+		return registry.ProcessLease{}, err
+	}
+	return o.workbench.RenewProcessLease(ctx, lease, ttlMs)
 }
 
 func (o outage) RecordFirstStarted(ctx context.Context, id string, started registry.ProcessStarted, fence *registry.Fence) (registry.ProcessRecord, error) {
@@ -201,7 +180,7 @@ func (o outage) AppendEvent(ctx context.Context, _ string, _ registry.ProcessEve
 	return registry.ProcessEventAppendResult{}, o.wait(ctx, "AppendEvent")
 }
 
-// CompleteProcessLease overruns its deadline, and so the drain's wait for it.
+// CompleteProcessLease overruns its deadline, and so the drain's wait for it. It needs a fake clock.
 func (o outage) CompleteProcessLease(ctx context.Context, _ registry.ProcessLeaseCompletion) error {
 	<-ctx.Done()
 	time.Sleep(2 * unblockTimeout)
@@ -210,11 +189,12 @@ func (o outage) CompleteProcessLease(ctx context.Context, _ registry.ProcessLeas
 
 func TestDrain_AttemptThatWaitsForTheClusterIsNoRunningHandler(t *testing.T) {
 	reportsProgress := func(_ context.Context, run *Run) (any, error) { return nil, run.Progress(1) }
-	for _, call := range []string{"RecordFirstStarted", "GetProcess", "AppendEvent", "Batch"} {
+	for _, call := range []string{"RenewProcessLease", "RecordFirstStarted", "GetProcess", "AppendEvent", "Batch"} {
 		t.Run(call, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newWorkbench(t)
 				b.register("p", registry.Rerunnable)
+				b.afterClaimNext = func() { b.boot.pass(ttl / 2) } // so that a renewal has to confirm the claim
 				ctx, cancel := context.WithCancel(t.Context())
 				w := b.workerOver(outage{b, call, cancel}, map[string]handler{"email": reportsProgress}, WithDrainTimeout(0))
 				if err := w.Run(ctx); err != nil {
