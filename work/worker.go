@@ -152,7 +152,7 @@ func (w *Worker) handle(kind string, h handler, opts ...HandlerOption) {
 // [Worker.Drained] lists both.
 //
 // Run returns nil after a graceful shutdown. It logs and returns an error if an option, handler or
-// schedule is invalid, if a handler has not returned about 10 s after its context was canceled
+// schedule is invalid, if a handler has not returned 11 s after its context was canceled
 // ([ErrStillRunning]), or if the cluster rejects the worker permanently, for example with
 // [registry.ErrPermissionDenied]. Only one call of Run may be active at a time.
 //

@@ -134,7 +134,7 @@ class Worker:
         """Runs jobs on the current event loop until `stop` or a cancellation, and then drains.
 
         Raises ClusterError if the cluster rejects the worker's credentials, kinds or schedules on
-        startup, and TimeoutError if handlers still run 10 s after the drain has interrupted them.
+        startup, and TimeoutError if handlers still run 11 s after the drain has interrupted them.
         """
         if self._loop:
             raise RuntimeError("the worker has already been started")
