@@ -88,7 +88,8 @@ export class Delivery {
     this.#cancellation = cancellation;
     this.#policy = policy;
     this.#patience = new Patience(attempt.journal, attempt.host.delays);
-    this.#lostRaces = new LostRaces(attempt, cancellation, (ticket) => policy.skipsTimer(ticket));
+    const onSkip = (ticket: Ticket) => policy.skipsTimer(ticket);
+    this.#lostRaces = new LostRaces(attempt, cancellation, onSkip, () => this.schedule());
   }
 
   get empty(): boolean {

@@ -15,14 +15,16 @@ export class LostRaces {
   readonly #attempt: AttemptState;
   readonly #cancellation: Cancellation;
   readonly #onSkip: (ticket: Ticket) => void;
+  readonly #wake: () => void;
   /** The outcomes that may still be waiting for a native timer. */
   readonly #losers = new WeakMap<Order, Outcome[]>();
 
-  /** `onSkip` is called for an outcome whose timer the replay has no time for. */
-  constructor(attempt: AttemptState, cancellation: Cancellation, onSkip: (ticket: Ticket) => void) {
+  /** `onSkip` is called for an outcome whose timer the replay has no time for, and `wake` when a timer has fired. */
+  constructor(attempt: AttemptState, cancellation: Cancellation, onSkip: (ticket: Ticket) => void, wake: () => void) {
     this.#attempt = attempt;
     this.#cancellation = cancellation;
     this.#onSkip = onSkip;
+    this.#wake = wake;
   }
 
   add({ context, ticket }: Outcome): void {
@@ -56,7 +58,10 @@ export class LostRaces {
     const ticket = own.order.firstLike(own);
     // A timer that is refreshed may never fire.
     if (now > dueAt(ticket) + this.#attempt.rules.delays.timeoutMs) return undefined;
-    return lostToTimer(ticket) ? context.frame.rivals.pendingWithin(ticket, tookMs(ticket)) : undefined;
+    const rival = lostToTimer(ticket) ? context.frame.rivals.pendingWithin(ticket, tookMs(ticket)) : undefined;
+    // After the event loop was blocked, a longer timeout would fire before a timer of our own.
+    if (rival) rival.onFired = this.#wake;
+    return rival;
   }
 }
 

@@ -2,6 +2,7 @@
 import { promiseHooks } from "node:v8";
 import type { Order, Ticket } from "./order.js";
 import type { Reaction, Reactions } from "./reactions.js";
+import { afterMicrotasks } from "./time.js";
 import { durationOf, isPending, isTimeout, type Timer } from "./timers.js";
 
 /** The trace has whole milliseconds for both ends of a call. */
@@ -15,6 +16,8 @@ export interface Rival {
   readonly firesAt: number;
   readonly timer: WeakRef<Timer>;
   fired: boolean;
+  /** Is called once the handler has reacted to the timer, and before any other timer fires. */
+  onFired?: () => void;
 }
 
 /** The timeouts that a function has started in one reaction. */
@@ -27,7 +30,7 @@ class Batch {
 
   add(timer: Timer): Rival {
     const ms = durationOf(timer);
-    const rival = { ms, firesAt: performance.now() + ms, timer: new WeakRef(timer), fired: false };
+    const rival: Rival = { ms, firesAt: performance.now() + ms, timer: new WeakRef(timer), fired: false };
     this.#rivals.push(rival);
     this.#cursors = undefined;
     return rival;
@@ -86,6 +89,7 @@ export class Rivals {
         callback(...args);
       } finally {
         (stop as (() => void) | undefined)?.();
+        if (rival.onFired) afterMicrotasks(rival.onFired);
       }
     };
   }

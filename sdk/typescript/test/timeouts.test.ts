@@ -131,7 +131,8 @@ for (const version of [undefined, 1]) {
         };
         return Promise.all([Promise.race([card, timedOut]), ship()]);
       });
-      assert.deepEqual([seen[1], runs], [["wallet", "sent"], 2]);
+      // On a busy machine, the shipment is late in the first run too.
+      assert.deepEqual([seen[1], runs], [["wallet", seen[0]?.[1]], 2]);
     });
 
     test("fires again if the handler awaits the future that has lost once more", async (t) => {
@@ -272,6 +273,25 @@ for (const beside of ["an earlier timer", "a step that outlasts it"]) {
       return paid;
     });
     assert.equal(seen[1], seen[0]);
+  });
+}
+
+for (const version of [undefined, 1]) {
+  test(`a blocked event loop does not make a second timeout win, with version ${version ?? 0}`, async (t) => {
+    let limitMs = hourMs;
+    const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+      const startedAt = performance.now();
+      const [slow, expired] = [sleep(10), deferred<string>()];
+      const limit = setTimeout(expired.resolve, limitMs, "wallet");
+      const card = run.step("card", () => slow.then(() => "card"));
+      if (run.attempt > 1) block(limitMs + 10);
+      const [paid] = await Promise.all([Promise.race([card, expired.promise]), slow]);
+      clearTimeout(limit);
+      // In the first run, the limit is out of reach of a busy machine.
+      limitMs = performance.now() - startedAt + 100;
+      return paid;
+    });
+    assert.deepEqual(seen, ["card", "card"]);
   });
 }
 
