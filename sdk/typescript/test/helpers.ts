@@ -257,6 +257,8 @@ export async function proxy(
     };
     serve().catch(() => response.destroy());
   });
+  // Closing an idle connection would fail the request that a client has just sent on it.
+  server.keepAliveTimeout = 0;
   await once(server.listen(0, "127.0.0.1"), "listening");
   t.after(() => {
     server.close().closeAllConnections();

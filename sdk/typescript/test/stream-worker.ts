@@ -1,7 +1,7 @@
 // A handler for stream.test.ts, which also runs this file as a worker that gets stuck, and kills it.
 import { Holdfast, type Run } from "holdfast-sdk";
 
-export async function interrupted(run: Run, pause: (at: string) => Promise<unknown>): Promise<void> {
+export async function interrupted(run: Run, worker: string, pause: (at: string) => Promise<unknown>): Promise<void> {
   const out = run.stream("out");
   await out.write("intro ");
   await run.step("done", () => out.write("done "));
@@ -9,7 +9,7 @@ export async function interrupted(run: Run, pause: (at: string) => Promise<unkno
   await Promise.all(
     ["left", "right"].map((name) =>
       run.step(name, async () => {
-        await out.write(`${name}${run.attempt} `);
+        await out.write(`${name}-${worker} `);
         await pause(name);
       }),
     ),
@@ -20,6 +20,6 @@ export async function interrupted(run: Run, pause: (at: string) => Promise<unkno
 const { STUCK_KIND: kind } = process.env;
 if (kind) {
   const app = new Holdfast();
-  app.job(kind, (run) => interrupted(run, () => new Promise(() => undefined)));
+  app.job(kind, (run) => interrupted(run, "old", () => new Promise(() => undefined)));
   await app.work({ leaseTtlMs: 1500 });
 }

@@ -5,7 +5,7 @@ import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { type Holdfast, RetryableError, type StreamChunk, Transcript } from "holdfast-sdk";
+import { type Holdfast, RetryableError, type Run, type StreamChunk, Transcript } from "holdfast-sdk";
 import { deferred, eventually, Fixture, proxy, serve, sharedNode, suspended } from "./helpers.js";
 import { interrupted } from "./stream-worker.js";
 
@@ -162,15 +162,16 @@ test("a step that a deploy has removed does not silence the handler", async (t) 
 
 test("the text of a killed worker is replaced", async (t) => {
   const f = new Fixture(t, [node()]);
-  const job = f.app.job(f.kind, { backoff: { firstMs: 1 } }, (run) => interrupted(run, () => Promise.resolve()));
+  const handler = (run: Run) => interrupted(run, "new", () => Promise.resolve());
+  const job = f.app.job(f.kind, { backoff: { firstMs: 1 } }, handler);
   const script = fileURLToPath(new URL("stream-worker.js", import.meta.url));
   const worker = spawn(process.execPath, [script], { env: { HOLDFAST_HTTP: node(), STUCK_KIND: f.kind } });
   t.after(() => worker.kill("SIGKILL"));
   const { id } = await job.submit(null);
-  await read(f.app, id, { until: "right1" });
+  await read(f.app, id, { until: "right-old" });
   worker.kill("SIGKILL");
   f.work();
-  assert.equal((await read(f.app, id)).text, "intro done between left2 right2 end");
+  assert.equal((await read(f.app, id)).text, "intro done between left-new right-new end");
 });
 
 test("a superseded worker adds no text", async (t) => {

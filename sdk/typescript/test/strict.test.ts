@@ -289,7 +289,9 @@ void describe("strict", { concurrency: true }, () => {
     const f = new Fixture(t, [node()]);
     let rounds = 0;
     const job = f.app.job(f.kind, { version: 1 }, async (run) => {
-      for (;;) await run.sleep(`tick ${rounds}`, 3_600_000).catch(() => rounds++);
+      // The calls wake the job, so on a busy machine its next attempt begins before this one has ended.
+      const count = () => run.attempt === 1 && rounds++;
+      for (let i = 0; ; i++) await run.sleep(`tick ${i}`, 3_600_000).catch(count);
     });
     f.work();
     await job.submit(null);

@@ -15,14 +15,16 @@ const node = sharedNode();
 
 test("a blocked event loop loses no lease, not even one from a poll in flight", async (t) => {
   const f = new Fixture(t, [node()]);
+  // The first poll also loads fetch, which can take a second on a busy machine.
+  const leaseTtlMs = 6000;
   const job = f.app.job(f.kind, async (run, blocks: boolean) => {
     if (blocks) {
       await f.app.submit(f.kind, false, { id: `${run.id}-next`, notBefore: { afterMs: 300 } });
-      block(2000);
+      block(leaseTtlMs + 1000);
     }
     return run.step("after", () => run.attempt);
   });
-  f.work({ leaseTtlMs: 1000 });
+  f.work({ leaseTtlMs });
   const { id } = await job.submit(true);
   assert.deepEqual([await job.result(id), await job.result(`${id}-next`), f.warnings], [1, 1, []]);
 });
