@@ -212,6 +212,53 @@ async def lose_to_timeout(call, seconds):
 
 
 @both_modes
+def test_a_blocked_loop_does_not_make_a_second_timeout_win(
+    app, cluster, kind, start, replay_once, version
+):
+    durations, paid = [], []
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        began, slow = time.monotonic(), asyncio.Event()
+        # Only the blocked run has a timeout that a busy machine could reach.
+        blocked = len(durations) == 1
+        timeout = durations[0] + 0.2 if blocked else 3600
+
+        async def pay():
+            card = asyncio.create_task(run.step("card", slow.wait))
+            asyncio.get_running_loop().call_soon(time.sleep, timeout if blocked else 0)
+            await asyncio.wait([card], timeout=0.05)
+            slow.set()
+            await card
+
+        try:
+            method = await lose_to_timeout(pay(), timeout)
+        finally:
+            durations.append(time.monotonic() - began)
+        await run.step("receipt", lambda: None)
+        paid.append(method)
+        await replay_once(run)
+
+    started = start(job)
+    app.sync.result(started, timeout=20)
+    assert (paid, warnings_of(cluster, started)) == (["card", "card"], [])
+
+
+def test_nested_timeouts_that_both_fire_get_a_warning(app, cluster, kind, start):
+    @app.job(kind)
+    async def job(run, _):
+        expired = asyncio.Event()
+        payment = asyncio.create_task(lose_to_timeout(run.step("card", expired.wait), 0.01))
+        await asyncio.wait([payment], timeout=0.1)
+        expired.set()
+        await payment
+
+    started = start(job)
+    app.sync.result(started, timeout=20)
+    assert "several native timeouts have fired around 'card'" in warnings_of(cluster, started)[0]
+
+
+@both_modes
 def test_a_timeout_fires_again_although_the_code_before_its_loser_is_faster(
     app, kind, replay_once, result, step, version
 ):

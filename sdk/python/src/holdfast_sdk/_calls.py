@@ -300,9 +300,11 @@ class Call(CallState):
     def _note_outcome(self) -> None:
         attempt, replay, frame = self.attempt, self.attempt.replay, self.where.frame
         given_up = False
-        outlasted = any(watch.timed_out for watch in self.watches)
-        if outlasted and attempt.cancellation.may_have_interrupted(self.where):
-            outlasted = False  # that ends a wait just as a timeout does
+        timeouts = sum(watch.timed_out for watch in self.watches)
+        if timeouts and attempt.cancellation.may_have_interrupted(self.where):
+            timeouts = 0  # that ends a wait just as a timeout does
+        if timeouts > 1:
+            attempt.ordering.lost_races.note_nested_timeouts(self)
         if frame.order.replays:
             frame.delivered_at = now()
             given_up = replay.give_up_of(self) is not None
@@ -317,7 +319,8 @@ class Call(CallState):
             frame.abandoned.add(self.path)
         # A `received` would keep later replays from waiting for the caller to give the call up.
         type: EventType = "gave_up" if given_up else "received"
-        replay.note(frame, type, self.path, self.overlapped, deadline=outlasted and not given_up)
+        outlasted = timeouts > 0 and not given_up
+        replay.note(frame, type, self.path, self.overlapped, deadline=outlasted)
         replay.watch_for_pause(frame)
         # The function may be over before another task has a turn.
         attempt.cancellation.review()

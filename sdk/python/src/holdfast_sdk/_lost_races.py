@@ -39,6 +39,13 @@ class LostRaces:
             self._saved[watch] += max(0, call.began + call.took - now())
         call.watches = []
 
+    def note_nested_timeouts(self, call: CallState) -> None:
+        """Warns in the run that records the outcome, because the trace has one flag for all."""
+        if _received_at(call) is None:
+            problem = f"several native timeouts have fired around {call.path!r}"
+            advice = "a replay may repeat only the first, so use the call's own timeout instead"
+            self._attempt.warn("nested_timeouts", f"{problem}: {advice}", call.path)
+
     def delayed_until(self, call: CallState) -> float | None:
         """Applies to an outcome whose turn has come, and returns when to look again."""
         until, deadline = self._due(call), self._deadline(call)

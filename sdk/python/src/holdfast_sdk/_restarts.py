@@ -100,8 +100,10 @@ class Restarts:
         attempt, order = self._attempt, call.where.frame.order
         if not self._possible or not call.audience or order.earlier("received", call.path) is None:
             return False
-        if call.outlasted_watch and not self._is_overheld(call):
-            return False  # the timeout has won in the first run too
+        # One timeout has won in the first run too. A blocked event loop makes a second one fire.
+        ended = sum(not watch.waiting for watch in call.watches)
+        if call.outlasted_watch and ended < 2 and not self._is_overheld(call):
+            return False
         if self._strikes >= _MAX_STRIKES and call.withheld_since is None:
             return False  # it is only a sign, and withholding is not the cause
         late = now() - call.began > call.took + _SLACK_SECONDS
