@@ -110,6 +110,12 @@ func (s *schedule) isOnTime(ms uint64) bool {
 	return ms+onTimeMs >= now
 }
 
+// hasJustWaited reports whether the run at NextMs is on time however old it is, because it was
+// only waiting for the previous job to finish.
+func (s *schedule) hasJustWaited() bool {
+	return s.Spec() != nil && s.waits() && s.isOnTime(s.lastEndedMs)
+}
+
 // wantedTimes returns the open runs that get a job, oldest first: the latest Missed runs, and all
 // that are on time.
 func (s *schedule) wantedTimes(table timetable) []uint64 {
@@ -121,9 +127,8 @@ func (s *schedule) wantedTimes(table timetable) []uint64 {
 	for len(wanted) > limit && !s.isOnTime(wanted[0]) {
 		wanted = wanted[1:]
 	}
-	// NextMs counts even if this leader's time zone data does not produce it. Nor is it missed if
-	// it was only waiting for the previous job to finish.
-	if (s.isOnTime(s.NextMs) || s.waits() && s.isOnTime(s.lastEndedMs)) && !slices.Contains(wanted, s.NextMs) {
+	// NextMs counts even if this leader's time zone data does not produce it.
+	if (s.isOnTime(s.NextMs) || s.hasJustWaited()) && !slices.Contains(wanted, s.NextMs) {
 		wanted = slices.Insert(wanted, 0, s.NextMs)
 	}
 	return wanted

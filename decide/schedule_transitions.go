@@ -188,7 +188,11 @@ func (s *schedule) passSubmitted() {
 // change calls apply, which changes the spec or pauses the schedule. On-time jobs are created
 // first, from the old spec. Missed runs are replaced by the new spec's runs over the same period.
 func (s *schedule) change(apply func()) {
-	s.settleOnTime()
+	if s.hasJustWaited() {
+		s.settleInOrder()
+	} else {
+		s.settleOnTime()
+	}
 	from := s.nowMs
 	if s.NextMs > 0 {
 		from = min(from, s.NextMs-1)

@@ -93,6 +93,8 @@ func TestTheRulesOfSchedules(t *testing.T) {
 		{name: "another text has the missed times", now: "05:30:00", by: "declare", change: redeclare("30 * * * *"), next: "03:30:00"},
 		{name: "another text has no time that has passed", now: "02:45:00", by: "declare", change: redeclare("30 * * * *"), next: "03:30:00"},
 		{name: "a pause comes after the job that is due", now: "03:00:05", by: "declare", change: pause, jobs: "03:00:00", next: "04:00:00"},
+		{name: "another text comes after the job that has waited", now: "05:30:00", by: "declare", last: "05:29:59", missed: none, overlap: registry.OverlapWait, change: redeclare("0 9 * * *"), jobs: "03:00:00", next: "09:00:00"},
+		{name: "and so does a pause", now: "05:30:00", by: "declare", last: "05:29:59", missed: none, overlap: registry.OverlapWait, change: pause, jobs: "03:00:00", next: "06:00:00"},
 		{name: "nothing is made in a pause", now: "05:30:00", by: "declare", change: func(s *schedule) { pause(s); s.run() }, next: "03:00:00"},
 		{name: "a resumed schedule goes on from the clock", now: "02:10:00", by: "declare", change: func(s *schedule) { pause(s); s.nowMs += 3 * 3_600_000; s.resume(); s.run() }, next: "06:00:00"},
 		{name: "and makes up times before the pause", now: "04:10:00", by: "declare", change: func(s *schedule) { pause(s); s.nowMs += 3 * 3_600_000; s.resume(); s.run() }, jobs: "03:00:00 04:00:00", next: "08:00:00"},
