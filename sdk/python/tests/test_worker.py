@@ -203,7 +203,13 @@ def test_an_at_most_once_job_that_outlasts_a_shutdown_still_ends(app, kind, monk
     monkeypatch.setattr(_worker, "_STOP_SECONDS", 0.05)
     monkeypatch.setattr(_worker, "_UNBLOCK_SECONDS", 0.05)
     worker, end = Worker(app, drain_timeout=0), threading.Event()
-    job = app.job(kind)(lambda run, _: run.step("hang", lambda: worker.stop() or end.wait()))
+
+    def hang(run):
+        worker.stop()
+        end.wait()
+        run.stream("log").write("late")
+
+    job = app.job(kind)(lambda run, _: run.step("hang", hang, run))
 
     async def serve():
         submitted = await app.submit(job, None, once=True)
@@ -213,6 +219,50 @@ def test_an_at_most_once_job_that_outlasts_a_shutdown_still_ends(app, kind, monk
         await asyncio.to_thread(eventually, lambda: app.sync.get(submitted).state == "abandoned")
 
     asyncio.run(serve())
+
+
+def test_a_shutdown_keeps_trying_to_end_an_at_most_once_job(cluster, kind, monkeypatch):
+    monkeypatch.setattr(_worker, "_RELEASE_SECONDS", 0)
+    outage = [(503, {"code": "NoLeader", "message": "no leader"})] * 3
+
+    def intercept(method, _):
+        return outage.pop() if method == "FinishJobs" and outage else None
+
+    with proxy(cluster.urls[0], intercept=intercept) as url:
+        app = Holdfast(url)
+        worker = Worker(app, drain_timeout=0)
+
+        @app.job(kind, once=True)
+        async def job(run, _):
+            worker.stop()
+            await forever()
+
+        submitted = app.sync.submit(job, None)
+        asyncio.run(worker.serve())
+        assert app.sync.get(submitted).state == "abandoned"
+
+
+def test_a_handler_that_returns_at_the_last_moment_stores_its_end(cluster, kind, monkeypatch):
+    monkeypatch.setattr(_worker, "_STOP_SECONDS", 0)
+    monkeypatch.setattr(_worker, "_RELEASE_SECONDS", 60)
+    monkeypatch.setattr(_worker, "_UNBLOCK_SECONDS", 1)
+
+    def delay(method, _):
+        if method == "FinishJobs":
+            time.sleep(1.5)  # the request is in flight when the drain looks for stuck handlers
+
+    with proxy(cluster.urls[0], intercept=delay) as url:
+        app = Holdfast(url)
+        worker = Worker(app, drain_timeout=0)
+
+        @app.job(kind, once=True)
+        async def job(run, _):
+            worker.stop()
+            await forever()
+
+        submitted = app.sync.submit(job, None)
+        asyncio.run(worker.serve())
+        assert app.sync.get(submitted).state == "abandoned"
 
 
 def test_an_at_most_once_job(app, kind, result):

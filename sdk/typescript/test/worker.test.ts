@@ -114,6 +114,25 @@ test("a shutdown stores the steps that finish, and releases the job", async (t) 
   assert.deepEqual([result, failures], [[1, 2], 0]);
 });
 
+test("a shutdown keeps trying to end an at-most-once job", async (t) => {
+  let failures = 3;
+  const electing = await proxy(t, node(), async ({ method, forward }) =>
+    method === "FinishJobs" && failures-- > 0 ? new Response("down", { status: 503 }) : forward(),
+  );
+  const f = new Fixture(t, [electing]);
+  const started = deferred();
+  const job = f.app.job(f.kind, async (run) => {
+    started.resolve();
+    await once(run.signal, "abort");
+    run.signal.throwIfAborted();
+  });
+  const stop = f.work();
+  const { id } = await job.submit(null, { once: true });
+  await started.promise;
+  await stop();
+  assert.equal((await f.app.get(id)).state, "abandoned");
+});
+
 test("a shutdown releases the jobs of the poll that it abandons", async (t) => {
   const leased = deferred();
   const swallowing = await proxy(t, node(), async ({ method, body, forward }) => {

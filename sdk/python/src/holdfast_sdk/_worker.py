@@ -200,12 +200,16 @@ class Worker:
                 await self._drain()
                 await releasing
             finally:
-                for service in services:
-                    service.cancel()
+                keeper.cancel()
+                watchdog.cancel()
+                # A handler that returns late still waits for its text to be sent.
+                late = asyncio.gather(*self._attempts, return_exceptions=True)
+                late.add_done_callback(lambda _: sender.cancel())
+                late.add_done_callback(lambda _: _thread_pool.end_idle())
                 await self._leftovers.close()
                 _thread_pool.end_idle()
         for service in services:
-            if not service.cancelled():
+            if service.done() and not service.cancelled():
                 service.result()
 
     def _stop_on_error(self, service: "asyncio.Future[None]") -> None:
@@ -282,7 +286,9 @@ class Worker:
         if self._attempts:
             await asyncio.wait(self._attempts, timeout=self._drain_timeout)
         for attempt in self._attempts.values():
-            attempt.lease.retry_until = _io.now() + _RELEASE_SECONDS
+            # No other worker would end an at-most-once job after its lease has expired.
+            if not attempt.lease.job["confirm_start"]:
+                attempt.lease.retry_until = _io.now() + _RELEASE_SECONDS
             if not attempt.root.finished:
                 attempt.stop()
         if self._attempts:
@@ -294,16 +300,19 @@ class Worker:
         """Ends the attempts that wait for the cluster. Raises TimeoutError if any others remain."""
         self._advances.abort()  # a handler's thread may be waiting for one
         await asyncio.wait(self._attempts, timeout=_UNBLOCK_SECONDS)
-        self._finishes.abort()
+        ending = {task for task, attempt in self._attempts.items() if not attempt.in_handler}
+        if ending:  # a handler may have returned just now
+            await asyncio.wait(ending, timeout=_RELEASE_SECONDS)
         stuck = []
         for task, attempt in self._attempts.items():
             job_id = attempt.lease.job_id
-            if attempt.in_handler and not task.done():
+            if task not in ending and not task.done():
                 stuck.append(job_id)
             elif task.cancel():
                 log.warning("job %s: the cluster has not responded; its lease will expire", job_id)
         if stuck:
             raise TimeoutError(f"handlers have not returned: {', '.join(sorted(stuck))}")
+        self._finishes.abort()
 
     async def _work(self, attempt: Attempt) -> None:
         lease = attempt.lease

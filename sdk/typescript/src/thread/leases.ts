@@ -8,6 +8,7 @@ export interface HeldLease {
   readonly key: number;
   readonly lease: wire.Lease;
   readonly trust: Trust;
+  readonly atMostOnce: boolean;
   renewedAt: number;
   /** A request for the attempt is in flight. */
   requesting: boolean;
@@ -30,8 +31,8 @@ export class Leases {
     setInterval(() => this.#check(), Math.min(link.config.leaseMs / 20, 100));
   }
 
-  add(lease: wire.Lease, sentAt: number): HeldLease {
-    const held = { key: this.#nextKey++, lease, trust: new Trust(), renewedAt: sentAt, requesting: false };
+  add({ lease, confirm_start: atMostOnce }: wire.Attempt, sentAt: number): HeldLease {
+    const held = { key: this.#nextKey++, lease, trust: new Trust(), atMostOnce, renewedAt: sentAt, requesting: false };
     held.trust.extend(sentAt, this.#link.config.leaseMs);
     this.#link.transport.positions.granted(lease.fencing_token);
     this.#held.set(held.key, held);

@@ -14,7 +14,7 @@ export class Link implements Logger {
   readonly post = perTurn<FromThread>((messages) => parentPort?.postMessage(messages));
   /** Leaves time to try another node before a lease expires. */
   readonly timeoutMs = Math.min(Math.ceil(this.config.leaseMs / 4), requestTimeoutMs);
-  /** The drain timeout has passed, so a request gets only one try on each node. */
+  /** The drain timeout has passed, so a request for a rerunnable job gets only one try on each node. */
   hurried = false;
   /** How many handlers are hung. */
   hung = 0;

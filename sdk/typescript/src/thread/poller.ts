@@ -103,7 +103,7 @@ export class Poller {
       const { attempts, sentAt } = await this.#poll(plan);
       this.#reserved = 0;
       for (const job of attempts) link.traced = job.traced === true;
-      const leased = attempts.map((job) => ({ held: this.#leases.add(job.lease, sentAt), job }));
+      const leased = attempts.map((job) => ({ held: this.#leases.add(job, sentAt), job }));
       this.#start(this.#prefetcher.polled(plan, leased));
       this.#changed();
     }

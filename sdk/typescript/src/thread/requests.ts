@@ -56,7 +56,9 @@ export class Requests {
         return reply;
       }
       const { hurried, config } = this.#link;
-      if (!held?.trust.valid || (hurried && part.tries + 1 >= config.connection.nodes.length)) return lost;
+      if (!held?.trust.valid) return lost;
+      // No other worker would end an at-most-once job after its lease has expired.
+      if (hurried && !held.atMostOnce && part.tries + 1 >= config.connection.nodes.length) return lost;
       const needsStore = part.lacks === "value_store";
       if (needsStore || part.lacks === "state")
         this.#link.post({ type: "blocked", key, waitedMs: performance.now() - beganAt, needsStore });
