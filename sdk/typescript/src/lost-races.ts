@@ -19,7 +19,7 @@ export class LostRaces {
   /** The outcomes that may still be waiting for a native timer. */
   readonly #losers = new WeakMap<Order, Outcome[]>();
 
-  /** `onSkip` is called for an outcome whose timer the replay has no time for, and `wake` when a timer has fired. */
+  /** `onSkip` is called for an outcome whose timer the replay has no time for, and `wake` when one must not wait. */
   constructor(attempt: AttemptState, cancellation: Cancellation, onSkip: (ticket: Ticket) => void, wake: () => void) {
     this.#attempt = attempt;
     this.#cancellation = cancellation;
@@ -59,9 +59,17 @@ export class LostRaces {
     // A timer that is refreshed may never fire.
     if (now > dueAt(ticket) + this.#attempt.rules.delays.timeoutMs) return undefined;
     const rival = lostToTimer(ticket) ? context.frame.rivals.pendingWithin(ticket, tookMs(ticket)) : undefined;
-    // After the event loop was blocked, a longer timeout would fire before a timer of our own.
-    if (rival) rival.onFired = this.#wake;
+    if (rival) rival.onFired = () => this.#precedeNextRival(context, ticket);
     return rival;
+  }
+
+  /**
+   * After the event loop was blocked, a longer timeout would fire before a timer of our own. Otherwise there is no
+   * hurry, and the winner may need a few more ticks.
+   */
+  #precedeNextRival({ frame }: Context, ticket: Ticket): void {
+    const next = frame.rivals.pendingWithin(ticket, Infinity);
+    if (next && next.firesAt <= performance.now() + timerSlackMs) this.#wake();
   }
 }
 

@@ -295,6 +295,16 @@ for (const version of [undefined, 1]) {
   });
 }
 
+test("a timeout that needs some ticks to win its race wins again", async (t) => {
+  const seen = await replayed(new Fixture(t, [node()]), 1, (run) => {
+    const timeout = sleep(10).then(async () => {
+      for (let i = 0; i < 5; i++) await new Promise((resolve) => process.nextTick(resolve));
+    });
+    return loseToTimeout(run, timeout);
+  });
+  assert.deepEqual(seen, ["wallet", "wallet"]);
+});
+
 void describe("timeouts", { concurrency: true }, () => {
   test("a lenient job that restarts does not sit out a long step again", async (t) => {
     const aged = await proxy(t, node(), async ({ method, forward }) => {
