@@ -169,7 +169,7 @@ def test_a_thread_that_hangs_does_not_prevent_a_shutdown(app, kind, monkeypatch)
     end.set()
 
 
-@pytest.mark.parametrize("hanging", ["AdvanceJobs", "ReadJournal", "FinishJobs"])
+@pytest.mark.parametrize("hanging", ["AdvanceJobs", "ReadJournal", "WriteStreams", "FinishJobs"])
 def test_a_shutdown_in_an_outage_blames_no_handler(cluster, kind, hanging, monkeypatch, caplog):
     monkeypatch.setattr(_worker, "_STOP_SECONDS", 0.05)
     monkeypatch.setattr(_worker, "_UNBLOCK_SECONDS", 3)
@@ -187,6 +187,7 @@ def test_a_shutdown_in_an_outage_blames_no_handler(cluster, kind, hanging, monke
 
         @app.job(kind, version=1)
         def job(run, _):
+            run.stream("log").write("text")
             run.step("long", lambda: "x" * 5000)
             run.sleep("suspend", 1)
 

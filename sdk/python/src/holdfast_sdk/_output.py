@@ -233,13 +233,23 @@ class Output:
     async def flush(self) -> None:
         """Returns when the text so far is stored, or has been dropped."""
         with self._lock:
-            if self._written_bytes == self._settled_bytes:
+            if self._written_bytes == self._settled_bytes or self.abandoned:
                 return
             flushed: concurrent.futures.Future[None] = concurrent.futures.Future()
             flushed.set_running_or_notify_cancel()
             self._flushes.append((self._written_bytes, flushed))
         self._sender.hurry()
         await asyncio.wrap_future(flushed)
+
+    def abort(self) -> None:
+        """Gives up the text and the lease if anything waits for the cluster to store that text."""
+        with self._lock:
+            if self._has_room() and not self._flushes:
+                return
+            self.abandoned = True
+            while self._flushes:
+                self._flushes.popleft()[1].set_result(None)
+        self._attempt.lease.lose()
 
     def warn(self, reason: str) -> None:
         if not self._warned and not self._attempt.lease.releasing:

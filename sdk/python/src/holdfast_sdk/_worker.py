@@ -298,7 +298,10 @@ class Worker:
 
     async def _give_up(self) -> None:
         """Ends the attempts that wait for the cluster. Raises TimeoutError if any others remain."""
-        self._advances.abort()  # a handler's thread may be waiting for one
+        # A handler's thread may be waiting for either.
+        self._advances.abort()
+        for attempt in self._attempts.values():
+            attempt.output.abort()
         await asyncio.wait(self._attempts, timeout=_UNBLOCK_SECONDS)
         ending = {task for task, attempt in self._attempts.items() if not attempt.in_handler}
         if ending:  # a handler may have returned just now
