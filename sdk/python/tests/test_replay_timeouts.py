@@ -211,17 +211,29 @@ async def lose_to_timeout(call, seconds):
     return paid
 
 
+async def polling(call, _):
+    """Like `lose_to_timeout`, but its timeouts decide nothing."""
+    task = asyncio.ensure_future(call)
+    while not task.done():
+        await asyncio.wait([task], timeout=0.03)
+    return "card"
+
+
 @both_modes
-def test_a_blocked_loop_does_not_make_a_second_timeout_win(
-    app, cluster, kind, start, replay_once, version
+@pytest.mark.parametrize(
+    ("outer", "blocked_runs", "runs"),
+    [(lose_to_timeout, 1, 3), (lose_to_timeout, 4, 5), (polling, 1, 2)],
+)
+def test_a_blocked_loop_does_not_silently_make_a_second_timeout_win(
+    app, cluster, kind, start, replay_once, version, outer, blocked_runs, runs
 ):
     durations, paid = [], []
 
     @app.job(kind, version=version)
     async def job(run, _):
         began, slow = time.monotonic(), asyncio.Event()
-        # Only the blocked run has a timeout that a busy machine could reach.
-        blocked = len(durations) == 1
+        # Only a blocked run has a timeout that a busy machine could reach.
+        blocked = 1 <= len(durations) <= blocked_runs
         timeout = durations[0] + 0.2 if blocked else 3600
 
         async def pay():
@@ -232,7 +244,7 @@ def test_a_blocked_loop_does_not_make_a_second_timeout_win(
             await card
 
         try:
-            method = await lose_to_timeout(pay(), timeout)
+            method = await outer(pay(), timeout)
         finally:
             durations.append(time.monotonic() - began)
         await run.step("receipt", lambda: None)
@@ -240,8 +252,10 @@ def test_a_blocked_loop_does_not_make_a_second_timeout_win(
         await replay_once(run)
 
     started = start(job)
-    app.sync.result(started, timeout=20)
-    assert (paid, warnings_of(cluster, started)) == (["card", "card"], [])
+    app.sync.result(started, timeout=40)
+    warned = any("several native timeouts" in each for each in warnings_of(cluster, started))
+    assert (len(durations), warned) == (runs, blocked_runs > 3)
+    assert warned or paid == ["card", "card"]
 
 
 def test_nested_timeouts_that_both_fire_get_a_warning(app, cluster, kind, start):
@@ -255,7 +269,7 @@ def test_nested_timeouts_that_both_fire_get_a_warning(app, cluster, kind, start)
 
     started = start(job)
     app.sync.result(started, timeout=20)
-    assert "several native timeouts have fired around 'card'" in warnings_of(cluster, started)[0]
+    assert "timeouts seem to have fired around 'card'" in warnings_of(cluster, started)[0]
 
 
 @both_modes

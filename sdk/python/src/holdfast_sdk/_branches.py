@@ -170,18 +170,19 @@ class Branches:
     def audience(self, branch: Task | None) -> Audience:
         return Audience(now(), {task: _callbacks_of(task) for task in self._lineage(branch)})
 
-    def deserted(self, audience: Audience) -> bool:
-        """Reports whether a task has stopped waiting for a branch, and the record does not say why.
+    def desertions(self, audience: Audience) -> int:
+        """Counts the tasks that have stopped waiting for a branch, if the record does not say why.
 
         That is all that shows of a timeout which does not cancel, as with `shield` or `wait`.
         """
+        count = 0
         for task, callbacks in audience.callbacks.items():
             if _is_done(task) or callbacks <= _callbacks_of(task):
                 continue
             origin = self._origins.get(task)
             if origin and self._followed_at.get(origin.creator, 0) < audience.at:
-                return True
-        return False
+                count += 1
+        return count
 
 
 def is_watched(task: Task) -> bool:

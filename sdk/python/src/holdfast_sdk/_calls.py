@@ -303,14 +303,14 @@ class Call(CallState):
         timeouts = sum(watch.timed_out for watch in self.watches)
         if timeouts and attempt.cancellation.may_have_interrupted(self.where):
             timeouts = 0  # that ends a wait just as a timeout does
-        if timeouts > 1:
-            attempt.ordering.lost_races.note_nested_timeouts(self)
         if frame.order.replays:
             frame.delivered_at = now()
             given_up = replay.give_up_of(self) is not None
             attempt.restarts.note_delivery(self, given_up)
             attempt.ordering.reactions.note_outcome(self)
             attempt.ordering.lost_races.note_outcome(self)
+        if timeouts > 1:
+            attempt.ordering.lost_races.note_nested_timeouts(self)
         if attempt.journal.interrupted(self.path):
             # It may also be that of another function, which this one will never give up itself.
             given_up |= self.path in frame.abandoned or (

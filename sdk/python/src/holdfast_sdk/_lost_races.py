@@ -40,10 +40,10 @@ class LostRaces:
         call.watches = []
 
     def note_nested_timeouts(self, call: CallState) -> None:
-        """Warns in the run that records the outcome, because the trace has one flag for all."""
-        if _received_at(call) is None:
-            problem = f"several native timeouts have fired around {call.path!r}"
-            advice = "a replay may repeat only the first, so use the call's own timeout instead"
+        """Warns, unless the handler restarts, because the trace has one flag for all of them."""
+        if not self._attempt.halted:
+            problem = f"several native timeouts seem to have fired around {call.path!r}"
+            advice = "a replay may take another path, so use the call's own timeout instead"
             self._attempt.warn("nested_timeouts", f"{problem}: {advice}", call.path)
 
     def delayed_until(self, call: CallState) -> float | None:

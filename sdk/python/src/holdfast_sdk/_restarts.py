@@ -100,16 +100,15 @@ class Restarts:
         attempt, order = self._attempt, call.where.frame.order
         if not self._possible or not call.audience or order.earlier("received", call.path) is None:
             return False
-        # One timeout has won in the first run too. A blocked event loop makes a second one fire.
-        ended = sum(not watch.waiting for watch in call.watches)
-        if call.outlasted_watch and ended < 2 and not self._is_overheld(call):
-            return False
         if self._strikes >= _MAX_STRIKES and call.withheld_since is None:
             return False  # it is only a sign, and withholding is not the cause
         late = now() - call.began > call.took + _SLACK_SECONDS
         if not late and not any(each.task is call.task for each in self._overheld):
             return False
-        return attempt.tasks.branches.deserted(call.audience) and not attempt.obstacle(call.where)
+        # One timeout may have won in the first run too. A blocked event loop makes a second fire.
+        expected = 1 if call.outlasted_watch and not self._is_overheld(call) else 0
+        desertions = attempt.tasks.branches.desertions(call.audience)
+        return desertions > expected and not attempt.obstacle(call.where)
 
     def _undelivered(self, frame: Frame, before: int) -> list[CallState]:
         calls = (call for call in self._ordering.calls() if call.where.frame is frame)
