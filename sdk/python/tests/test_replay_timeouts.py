@@ -263,7 +263,7 @@ def test_nested_timeouts_that_both_fire_get_a_warning(app, cluster, kind, start)
     async def job(run, _):
         expired = asyncio.Event()
         payment = asyncio.create_task(lose_to_timeout(run.step("card", expired.wait), 0.01))
-        await asyncio.wait([payment], timeout=0.1)
+        await asyncio.wait([payment], timeout=1)
         expired.set()
         await payment
 

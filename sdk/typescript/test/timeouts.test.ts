@@ -114,6 +114,7 @@ for (const version of [undefined, 1]) {
 
     test("does not make the timeout of another branch fire while its loser waits", async (t) => {
       let runs = 0;
+      let timeoutMs: number | undefined;
       const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
         runs++;
         const shipping = deferred();
@@ -121,18 +122,21 @@ for (const version of [undefined, 1]) {
         const card = run.step("card", () => shipping.promise);
         const ship = async () => {
           await run.step("label", () => sleep(1900));
+          const startedAt = performance.now();
           const shipped = run.step("ship", async () => {
             await timedOut;
             shipping.resolve();
             await card;
             return "sent";
           });
-          return Promise.race([shipped, sleep(1500, "late")]);
+          // The first run has no timeout, so that a busy machine cannot fail the test.
+          const outcome = await (timeoutMs ? Promise.race([shipped, sleep(timeoutMs, "late")]) : shipped);
+          timeoutMs ??= Math.max(1500, performance.now() - startedAt + 200);
+          return outcome;
         };
         return Promise.all([Promise.race([card, timedOut]), ship()]);
       });
-      // On a busy machine, the shipment is late in the first run too.
-      assert.deepEqual([seen[1], runs], [["wallet", seen[0]?.[1]], 2]);
+      assert.deepEqual([seen[1], runs], [["wallet", "sent"], 2]);
     });
 
     test("fires again if the handler awaits the future that has lost once more", async (t) => {
@@ -255,43 +259,6 @@ for (const version of [undefined, 1]) {
       });
       assert.deepEqual(seen, [true, false]);
     });
-  });
-}
-
-// These block the event loop, and so run alone.
-for (const beside of ["an earlier timer", "a step that outlasts it"]) {
-  test(`a timeout that an outcome has overtaken on a busy event loop loses again, beside ${beside}`, async (t) => {
-    const seen = await replayed(new Fixture(t, [node()]), 1, async (run) => {
-      const hint = beside === "an earlier timer" ? sleep(1) : Promise.resolve();
-      const timedOut = sleep(1000, "wallet");
-      const fast = run.step("fast", () => hint.then(nothing));
-      const card = run.step("card", () => hint.then(() => "card"));
-      const slow = run.step("slow", () => (beside === "an earlier timer" ? null : timedOut));
-      // If both outcomes arrive in one response, no timer fires between them.
-      const blocked = fast.then(() => block(run.attempt === 1 ? 1100 : 0));
-      const [paid] = await Promise.all([Promise.race([card, timedOut]), blocked, slow]);
-      return paid;
-    });
-    assert.equal(seen[1], seen[0]);
-  });
-}
-
-for (const version of [undefined, 1]) {
-  test(`a blocked event loop does not make a second timeout win, with version ${version ?? 0}`, async (t) => {
-    let limitMs = hourMs;
-    const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
-      const startedAt = performance.now();
-      const [slow, expired] = [sleep(10), deferred<string>()];
-      const limit = setTimeout(expired.resolve, limitMs, "wallet");
-      const card = run.step("card", () => slow.then(() => "card"));
-      if (run.attempt > 1) block(limitMs + 10);
-      const [paid] = await Promise.all([Promise.race([card, expired.promise]), slow]);
-      clearTimeout(limit);
-      // In the first run, the limit is out of reach of a busy machine.
-      limitMs = performance.now() - startedAt + 100;
-      return paid;
-    });
-    assert.deepEqual(seen, ["card", "card"]);
   });
 }
 

@@ -15,16 +15,17 @@ const node = sharedNode();
 
 test("a blocked event loop loses no lease, not even one from a poll in flight", async (t) => {
   const f = new Fixture(t, [node()]);
-  // The first poll also loads fetch, which can take a second on a busy machine.
-  const leaseTtlMs = 6000;
   const job = f.app.job(f.kind, async (run, blocks: boolean) => {
     if (blocks) {
       await f.app.submit(f.kind, false, { id: `${run.id}-next`, notBefore: { afterMs: 300 } });
-      block(leaseTtlMs + 1000);
+      block(2000);
     }
     return run.step("after", () => run.attempt);
   });
-  f.work({ leaseTtlMs });
+  f.work({ leaseTtlMs: 1000 });
+  // The worker's first poll also loads fetch, which can use up such a short lease on a busy machine.
+  await job.result((await job.submit(false)).id);
+  f.warnings.length = 0;
   const { id } = await job.submit(true);
   assert.deepEqual([await job.result(id), await job.result(`${id}-next`), f.warnings], [1, 1, []]);
 });
