@@ -271,8 +271,7 @@ export class Attempt implements AttemptState {
     await this.host.report("handler_began");
     if (this.#proceeds()) {
       const { frame } = this.root;
-      // Without calls that have overlapped, no outcome is withheld for another.
-      if (this.rules.trace.overlapped) watchTimers(frame, ({ order }, ms) => this.restarts.timerStarts(order, ms));
+      if (this.rules.trace.mayWithhold) watchTimers(frame, ({ order }, ms) => this.restarts.timerStarts(order, ms));
       void this.#outcomeOf(handler).then(async (returned) => {
         outcome = returned;
         const canceled = this.toldOfCancel || ("failure" in returned && this.cancellation.reason !== undefined);

@@ -33,6 +33,8 @@ export class Trace {
   stored: number;
   /** The position at which the handler has received a cancellation. */
   canceled: number | undefined;
+  /** A replay may withhold an outcome: for a call that has overlapped it, or for a timer that has won against it. */
+  mayWithhold = false;
   overlapped = false;
   hasForeignCalls = false;
 
@@ -79,6 +81,7 @@ export class Trace {
     if (type === "canceled") this.canceled = event.position;
     if (overlapped) history.lastOverlapped = event.position;
     this.overlapped ||= overlapped === true;
+    this.mayWithhold ||= overlapped === true || (type === "received" && deadline === true);
     this.hasForeignCalls ||= foreign === true;
     if (this.#callsByName) index(this.#callsByName, event);
   }

@@ -43,3 +43,28 @@ for (const version of [undefined, 1]) {
     assert.deepEqual(seen, ["card", "card"]);
   });
 }
+
+for (const version of [undefined, 1]) {
+  test(`a second timeout that overtakes the first restarts the replay, with version ${version ?? 0}`, async (t) => {
+    let runs = 0;
+    let limitMs = hourMs;
+    const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+      const startedAt = performance.now();
+      const blocked = ++runs === 2;
+      // Node fires all due timers of one duration together, so an older one pulls the limit forward.
+      const older = setTimeout(nothing, limitMs);
+      if (blocked) block(limitMs);
+      const [slow, expired] = [sleep(10), deferred<string>()];
+      const limit = setTimeout(expired.resolve, blocked ? limitMs : hourMs, "wallet");
+      const card = run.step("card", () => slow.then(() => "card"));
+      if (blocked) block(limitMs + 10);
+      const [paid] = await Promise.all([Promise.race([card, expired.promise]), slow]);
+      await card;
+      clearTimeout(older);
+      clearTimeout(limit);
+      limitMs = Math.ceil(performance.now() - startedAt) + 100;
+      return paid;
+    });
+    assert.deepEqual([seen, runs], [["card", "card"], 3]);
+  });
+}
