@@ -27,6 +27,8 @@ class LostRaces:
         """The calls whose timeouts may not have fired yet."""
         self._saved: defaultdict[Watch, float] = defaultdict(float)
         """How much faster than in the first run the calls under a watch have been."""
+        self._overdue: CallState | None = None
+        """The latest call whose timeout has got a last chance to fire."""
         self._head_start = attempt.replay_timeout
         """How long the code between a timeout's start and its calls may have taken in that run."""
 
@@ -53,6 +55,10 @@ class LostRaces:
             return min(until, deadline, next_poll(call.began))
         out_of_time = now() < until
         if self._is_pending(call) and (out_of_time or _in_first_wait(call)):
+            # After the event loop was blocked, the timer may be due and not have had its turn.
+            if self._overdue is not call:
+                self._overdue = call
+                return next_poll(now())
             self._skip(call, out_of_time)
         return None
 
