@@ -378,7 +378,7 @@ func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (
 		entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: committed.Value, Hints: committed.Hints}
 	case err == nil:
 		entry = &journal.Entry{Kind: journal.KindResult, Path: path}
-		if entry.Value, err = c.encodeResult(path, value, o.result); err != nil {
+		if entry.Value, err = c.encodeResult(s, value, o.result); err != nil {
 			return nil, c.end(c.run.unstorableResult(path.String(), err))
 		}
 	default:

@@ -17,14 +17,14 @@ import (
 // alteration is how a value changes on its way through JSON.
 type alteration struct {
 	what string
-	// wrong means that no handler can want it. Otherwise the handler may not use what is lost.
+	// wrong means that it fails even a job without a version. Otherwise the handler may not use what is lost.
 	wrong bool
 	// doubtful means that the type may intend it, so that even a strict job gets only a warning.
 	doubtful bool
 }
 
 // encodeResult returns an error if a result must not be stored, and warns if it loses something.
-func (c *call) encodeResult(path journal.Path, value any, declared reflect.Type) (text registry.JSON, err error) {
+func (c *call) encodeResult(s *stepRun, value any, declared reflect.Type) (text registry.JSON, err error) {
 	var altered *alteration
 	c.run.journal.unlocked(func() {
 		if text, err = journal.Marshal(value); err == nil {
@@ -34,7 +34,10 @@ func (c *call) encodeResult(path journal.Path, value any, declared reflect.Type)
 	if altered == nil {
 		return text, err
 	}
-	if err := c.tolerate(fmt.Sprintf("the result of step %q", path), altered); err != nil {
+	if !s.transactional {
+		altered.wrong = false // 0.3.0 has accepted such a result, but had no SQL steps
+	}
+	if err := c.tolerate(fmt.Sprintf("the result of step %q", s.path), altered); err != nil {
 		return nil, err
 	}
 	return text, nil

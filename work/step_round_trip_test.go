@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
+	"math"
 	"math/big"
 	"net"
 	"net/netip"
@@ -275,9 +276,29 @@ func TestRoundTrip_ThatLosesAFieldFailsOnlyAStrictJob(t *testing.T) {
 	wantOutcome(t, finishedJob(t, false, lossy), "", `step "make" changes when it is stored: result.Text`)
 }
 
-func TestRoundTrip_ThatGivesAWrongValueFailsEveryJob(t *testing.T) {
-	wantOutcome(t, finishedJob(t, false, stepReturning(cents(500))), FailureOutput, "")
+func TestRoundTrip_ThatChangesANumberFailsOnlyAStrictJob(t *testing.T) {
+	wantOutcome(t, finishedJob(t, true, stepReturning(cents(500))), FailureOutput, "")
 	wantOutcome(t, finishedJob(t, true, stepReturning[any](cents(500))), "", "")
+
+	var seen []cents
+	job := finishedJob(t, false, func(ctx context.Context, run *Run, _ any) (any, error) {
+		price, err := Do(ctx, run, "price", func(context.Context) (cents, error) { return 5, nil })
+		if err != nil {
+			return nil, err
+		}
+		seen = append(seen, price)
+		return Timer(ctx, run, "nap", 25*time.Second).Await(ctx)
+	})
+	wantOutcome(t, job, "", `step "price" changes when it is stored`)
+	if want := []cents{500, 500}; !slices.Equal(seen, want) {
+		t.Errorf("the first run and the replay got %v, want %v", seen, want)
+	}
+}
+
+func TestRoundTrip_OfAValueWithoutJSONFailsEveryJob(t *testing.T) {
+	for _, strict := range []bool{false, true} {
+		wantOutcome(t, finishedJob(t, strict, stepReturning(math.NaN())), FailureOutput, "")
+	}
 }
 
 func TestRoundTrip_ThatMayBeIntendedIsOnlyAWarning(t *testing.T) {

@@ -162,7 +162,7 @@ func (c *call) encodeForCommit(s *stepRun, value any, o stepOptions) (registry.J
 	if s.stopped { // the function has ignored the error of an inner call
 		return nil, c.stopError()
 	}
-	text, err := c.encodeResult(s.path, value, o.result)
+	text, err := c.encodeResult(s, value, o.result)
 	if err == nil {
 		entry := &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: text, After: c.replay.LastFailure(), Cleanup: c.cleanup}
 		entry.Settlement = s.meter.settlement()
