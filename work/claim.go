@@ -21,7 +21,7 @@ func (w *Worker) claimUntilDone(ctx, writeCtx context.Context, working *sync.Wai
 	defer cancel()
 	// Other registries, such as that of package worktest, may intercept single calls.
 	c, isClient := w.registry.(*client.Client)
-	slots := &slotTable{concurrency: min(w.concurrency, maxSlots), maxHung: *cmp.Or(w.maxHung, &w.concurrency), clock: newStopwatch(), ctx: ctx}
+	slots := &slotTable{concurrency: min(w.concurrency, maxSlots), maxHung: w.hungLimit(), clock: newStopwatch(), ctx: ctx}
 	// With one slot, programs can rely on the order of the queue, which released jobs would disturb.
 	slots.prefetches = isClient && !w.noPrefetch && w.concurrency > 1 && w.leaseTTL >= 10*maxPrefetchWait
 	slots.changed.L = &slots.mu

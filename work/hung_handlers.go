@@ -12,6 +12,17 @@ import (
 // This file handles handlers that ignore their contexts. Go cannot end a goroutine, so the worker
 // reports them, and replaces a limited number of their slots. Spec 7.2.
 
+// hungLimit returns how many hung handlers may give up their slots.
+func (w *Worker) hungLimit() int {
+	switch {
+	case w.maxHung != nil:
+		return *w.maxHung
+	case w.concurrency == 1: // applications use a single slot as a lock
+		return 0
+	}
+	return w.concurrency
+}
+
 // noteOver starts the time that a handler has to return, because its lease is lost or its job has
 // finished. The caller holds the lock.
 func (r *Run) noteOver() {

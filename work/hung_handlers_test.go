@@ -12,7 +12,7 @@ import (
 	"github.com/holdfast-registry/holdfast/registry/memory"
 )
 
-// hangingWorker has one slot, and a handler that ignores its context until release is closed.
+// hangingWorker has one slot by default, and a handler that ignores its context until release is closed.
 type hangingWorker struct {
 	*Worker
 	t       *testing.T
@@ -21,7 +21,7 @@ type hangingWorker struct {
 }
 
 func startHangingWorker(t *testing.T, opts ...WorkerOption) *hangingWorker {
-	opts = append(opts, WithConcurrency(1), WithLeaseTTL(3*time.Second), WithLogger(testLogger(t)))
+	opts = append([]WorkerOption{WithConcurrency(1), WithLeaseTTL(3 * time.Second), WithLogger(testLogger(t))}, opts...)
 	w := &hangingWorker{Worker: NewWorker(memory.New(), opts...), t: t, began: make(chan string, 10), release: make(chan struct{})}
 	Handle(w.Worker, "hang", func(ctx context.Context, run *Run, _ any) (any, error) {
 		return Do(ctx, run, "fetch", func(context.Context) (any, error) {
@@ -61,12 +61,14 @@ func (w *hangingWorker) after(d time.Duration, began, hung int) {
 
 func TestHungHandlers_GiveUpALimitedNumberOfSlots(t *testing.T) {
 	for name, test := range map[string]struct {
-		opts  []WorkerOption
-		began int
+		opts         []WorkerOption
+		slots, began int
 	}{
-		"default": {nil, 2},
-		"none":    {[]WorkerOption{WithMaxHung(0)}, 1},
-		"three":   {[]WorkerOption{WithMaxHung(3)}, 4},
+		"default with one slot":  {nil, 1, 1},
+		"default with two slots": {[]WorkerOption{WithConcurrency(2)}, 2, 4},
+		"none":                   {[]WorkerOption{WithMaxHung(0)}, 1, 1},
+		"one":                    {[]WorkerOption{WithMaxHung(1)}, 1, 2},
+		"three":                  {[]WorkerOption{WithMaxHung(3)}, 1, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -74,7 +76,7 @@ func TestHungHandlers_GiveUpALimitedNumberOfSlots(t *testing.T) {
 				for i := range 5 {
 					w.submit(fmt.Sprint(i), AttemptTimeout(time.Second))
 				}
-				w.after(10*time.Second, 1, 0)
+				w.after(10*time.Second, test.slots, 0)
 				w.after(10*time.Minute, test.began, test.began)
 				close(w.release)
 				w.after(time.Minute, 5, 0)
@@ -85,7 +87,7 @@ func TestHungHandlers_GiveUpALimitedNumberOfSlots(t *testing.T) {
 
 func TestHungHandler_OfAFinishedJobGivesUpItsSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := startHangingWorker(t)
+		w := startHangingWorker(t, WithMaxHung(1))
 		defer close(w.release)
 		w.submit("first")
 		w.submit("second")

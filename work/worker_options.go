@@ -69,14 +69,14 @@ func WithWorkerID(id string) WorkerOption { return func(o *workerOptions) { o.id
 // WithConcurrency sets the maximum number of handlers that run at once. It must be at least 1. The
 // default is [DefaultConcurrency]. A handler that is hung, or blocked by a full cluster or an unavailable
 // value store, may give its slot to another job; use [WithMaxHung] with 0 for a strict limit. With a
-// concurrency of 1, a blocked job keeps its slot unless WithMaxHung allows otherwise.
+// concurrency of 1, such a handler keeps its slot unless WithMaxHung allows otherwise.
 func WithConcurrency(n int) WorkerOption { return func(o *workerOptions) { o.concurrency = n } }
 
 // WithMaxHung sets how many hung handlers may give their slots to other jobs. A handler is hung if it has
 // not returned 10 s after its lease was lost, for example by [AttemptTimeout], or another client finished
-// its job. Further ones keep their slots. The default is the concurrency. With 0, the concurrency is never
-// exceeded: a handler that is blocked by a full cluster or an unavailable value store keeps its slot too,
-// even from the jobs that would free room.
+// its job. Further ones keep their slots. The default is the concurrency, or 0 for a concurrency of 1.
+// With 0, the concurrency is never exceeded: a handler that is blocked by a full cluster or an unavailable
+// value store keeps its slot too, even from the jobs that would free room.
 func WithMaxHung(n int) WorkerOption { return func(o *workerOptions) { o.maxHung = &n } }
 
 // WithoutPrefetch makes the worker hold no more jobs than its concurrency. By default, a worker with
