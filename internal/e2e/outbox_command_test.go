@@ -137,7 +137,7 @@ func TestOutboxRun_AsTheManualSays(t *testing.T) {
 
 	_, err = admin.Exec(requeue)
 	noError(t, err)
-	stop = relay("--outbox", "shop").start("outbox", "run", "--name", "shop", "--from", postgres.Pooled(url)+"&search_path=shop")
+	stop = relay("--outbox", "shop").start("outbox", "run", "--name", "shop", "--from", postgres.Pooled(t, url)+"&search_path=shop")
 	awaitStatus(3, 0)
 	stop()
 	wantText(operator.must("job", "get", "b"), "mail")

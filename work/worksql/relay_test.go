@@ -270,11 +270,13 @@ func TestRelay_RejectsAMixUp(t *testing.T) {
 	other.job(id)
 }
 
-func TestRelay_ListensOrPolls(t *testing.T) {
+// relayLocks are the locks that a relay holds while it listens for notifications.
+const relayLocks = `pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock'`
+
+func TestRelay_Listens(t *testing.T) {
 	t.Parallel()
 	s := postgresShop(t)
 	s.runEcho()
-	const locks = `pg_locks WHERE locktype = 'advisory' AND mode = 'ExclusiveLock'`
 	listener, err := pgx.Connect(s.Context(), s.url)
 	s.must(err)
 	defer listener.Close(s.Context())
@@ -282,7 +284,7 @@ func TestRelay_ListensOrPolls(t *testing.T) {
 	s.must(err)
 
 	stop := s.startRelay()
-	s.awaitCount(locks, 1)
+	s.awaitCount(relayLocks, 1)
 	s.expectResult(s.submit("echo", "notified"), "notified")
 	patient, cancel := context.WithTimeout(s.Context(), nodetest.Patience)
 	defer cancel()
@@ -291,16 +293,22 @@ func TestRelay_ListensOrPolls(t *testing.T) {
 
 	s.server.Kill()
 	s.server.Restart()
-	s.awaitCount(locks, 1)
+	s.awaitCount(relayLocks, 1)
 	s.expectResult(s.submit("echo", "restarted"), "restarted")
 	stop()
-	s.awaitCount(locks, 0)
+	s.awaitCount(relayLocks, 0)
+}
 
-	s.relay(s.server.Open(s.server.Pooled(s.url)+"&default_query_exec_mode=cache_describe"), s.cluster, worksql.RelayOptions{})
+func TestRelay_PollsThroughPgBouncer(t *testing.T) {
+	t.Parallel()
+	s := postgresShop(t)
+	pooled := s.server.Pooled(t, s.url) + "&default_query_exec_mode=cache_describe"
+	s.runEcho()
+	s.relay(s.server.Open(pooled), s.cluster, worksql.RelayOptions{})
 	for _, input := range []string{"pooled", "again"} {
 		s.expectResult(s.submit("echo", input), input)
 	}
-	s.awaitCount(locks, 0)
+	s.awaitCount(relayLocks, 0)
 }
 
 func TestRelay_DeletesStepRowsThatNoJobNeeds(t *testing.T) {

@@ -78,7 +78,7 @@ func TestDo_Postgres(t *testing.T) {
 		})
 	}
 	t.Run("pgbouncer", func(t *testing.T) {
-		pooled := server.Pooled(url) + "&default_query_exec_mode=exec"
+		pooled := server.Pooled(t, url) + "&default_query_exec_mode=exec"
 		for driver, open := range postgresSteppers {
 			for _, name := range []string{"error_rolls_back", "crash_after_commit", "crash_then_canceled_context"} {
 				t.Run(driver+"/"+name, func(t *testing.T) { stepCases[name](newStepJob(t, db, open(t, pooled))) })

@@ -64,8 +64,8 @@ func TestPostgres_Production(t *testing.T) {
 		url := server.Database("")
 		t.Run(name, func(t *testing.T) { test(newSite(t, url)) })
 	}
-	url := server.Pooled(server.Database(""))
-	t.Run("PgBouncer", func(t *testing.T) { testPgBouncer(newSite(t, url)) })
+	url := server.Database("")
+	t.Run("PgBouncer", func(t *testing.T) { testPgBouncer(newSite(t, server.Pooled(t, url))) })
 }
 
 func testPublication(s *site) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -17,7 +18,7 @@ import (
 func pasted(t *testing.T, advice string) []string {
 	t.Helper()
 	_, command, _ := strings.Cut(advice, ": holdfast ")
-	shell := exec.Command("bash", "-c", `printf '%s\0' `+command)
+	shell := exec.Command(prereqtest.Binary(t, "bash"), "-c", `printf '%s\0' `+command)
 	shell.Dir = t.TempDir()
 	output, err := shell.CombinedOutput()
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"testing"
 
 	"github.com/chromedp/chromedp"
 
@@ -22,8 +23,13 @@ void axe.run({ resultTypes: ['violations'], ...%s }).then(({ violations }) => vi
 	.then((findings) => { window.axeFindings = findings })`
 
 // accessible fails the test for each serious or critical finding of axe-core in the page as it is
-// now, in dark and in light. It leaves the page light. Without axe-core it skips the rest of the test.
+// now, in dark and in light. It leaves the page light. Without axe-core it skips only this check.
 func (b *browser) accessible() {
+	b.t.Helper()
+	b.t.Run("accessible", func(t *testing.T) { b.in(t).checkBothSchemes() })
+}
+
+func (b *browser) checkBothSchemes() {
 	b.t.Helper()
 	script, err := os.ReadFile(cmp.Or(os.Getenv("HOLDFAST_TEST_AXE"), "node_modules/axe-core/axe.min.js"))
 	if err != nil {

@@ -428,7 +428,7 @@ func TestLogIn(t *testing.T) {
 	b.await("the journal needs a token too", "window.journalStatus === 401")
 	b.press("guessed" + kb.Enter)
 	b.see("Invalid token")
-	t.Run("accessible", func(t *testing.T) { b.in(t).accessible() })
+	b.accessible()
 	b.picture()
 	b.press(secret + kb.Enter)
 	b.see("Nothing needs attention.")

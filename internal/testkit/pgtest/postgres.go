@@ -17,6 +17,8 @@ import (
 	"time"
 
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 // Postgres is a PostgreSQL server whose superuser, test, needs no password. Tests use [Server].
@@ -38,14 +40,11 @@ const (
 
 // Find returns the path of the binary postgres.
 func Find() (string, error) {
-	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
-	if path, err := exec.LookPath("postgres"); err == nil {
-		found = append(found, path)
-	}
-	if len(found) == 0 {
+	path, err := prereqtest.Find("postgres")
+	if err != nil {
 		return "", errors.New("PostgreSQL is not installed: put postgres in PATH")
 	}
-	return filepath.EvalSymlinks(found[len(found)-1])
+	return filepath.EvalSymlinks(path)
 }
 
 // Create initializes a server that will listen on addr. Each setting has the form name=value. The

@@ -1,11 +1,16 @@
 // Package prereqtest handles tests that need something from the machine, such as a binary, root or
 // the git history. Without it they are skipped, unless HOLDFAST_TEST_STRICT is set, as it is in CI.
+//
+// Always pass the t of the running subtest. Skipping its parent from there fails both, so a helper
+// that may skip takes t as an argument instead of storing it.
 package prereqtest
 
 import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
 	"testing"
 )
 
@@ -18,12 +23,30 @@ func Missing(t testing.TB, reason any) {
 	t.Skip(reason)
 }
 
-// Binary returns the path of a binary, under the first of its names that is in PATH. If there is
+// debianDirs are the patterns of the directories outside a user's PATH in which Debian installs servers.
+var debianDirs = []string{"/usr/lib/postgresql/*/bin", "/usr/sbin"}
+
+// Find returns the path of a binary that is in PATH, or else where Debian installs it. If
+// HOLDFAST_TEST_ONLY_PATH is not empty, it searches only PATH, so that a shorter PATH hides the binary.
+func Find(name string) (string, error) {
+	path, err := exec.LookPath(name)
+	if err == nil || os.Getenv("HOLDFAST_TEST_ONLY_PATH") != "" {
+		return path, err
+	}
+	for _, dir := range debianDirs {
+		if found, _ := filepath.Glob(filepath.Join(dir, name)); len(found) > 0 {
+			return slices.Max(found), nil // the newest version
+		}
+	}
+	return "", err
+}
+
+// Binary returns the path of a binary, under the first of its names that [Find] finds. If there is
 // none, it calls [Missing].
 func Binary(t testing.TB, names ...string) string {
 	t.Helper()
 	for _, name := range names {
-		if path, err := exec.LookPath(name); err == nil {
+		if path, err := Find(name); err == nil {
 			return path
 		}
 	}
