@@ -30,7 +30,7 @@ NPM_NAMES_HELD ?=
 RELEASE_ENV ?= CGO_ENABLED=0 GOFLAGS=-buildvcs=auto
 
 .DEFAULT_GOAL := help
-.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm sdk-python sdk-typescript site check-sdks image ci clean
+.PHONY: help build test race vet staticcheck lint generate manifest check-generated check-workflows fuzz-short jepsen-short bench bench-compare programs release publish-github publish-pypi publish-npm sdk-python sdk-typescript site check-sdks image ci ci-full clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## /{printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -163,8 +163,11 @@ site: ## build the manual as a searchable site into site/, and fail on a broken 
 check-sdks: ## lint and test the SDKs, their packages and the OpenAPI document
 	sdk/check
 
-ci: ## run the CI checks
+ci: ## run the gate that every change must pass
 	.ci/run
+
+ci-full: ## run every check, as for a release
+	.ci/run full
 
 clean: ## remove build output
 	rm -rf bin dist site

@@ -79,7 +79,7 @@ func TestBadFlagsAreRefusedBeforeTheRun(t *testing.T) {
 }
 
 func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
-	script, err := os.ReadFile("../.ci/run")
+	script, err := os.ReadFile("../.ci/full.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestEachSituationIsRequiredByCIAndInTheDocs(t *testing.T) {
 	}
 	for _, s := range coverage.All() {
 		if !slices.Contains(required, s.Name) {
-			t.Errorf("no run of .ci/run or sdk/check requires %s", s.Name)
+			t.Errorf("no run of .ci/full.sh or sdk/check requires %s", s.Name)
 		}
 		if !strings.Contains(string(docs), "\n| `"+s.Name+"` |") {
 			t.Errorf("docs/internals/fault-injection.md lacks %s", s.Name)

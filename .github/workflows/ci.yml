@@ -1,23 +1,31 @@
-# Runs .ci/run. Keep logic out of this file: only GitHub can run it.
+# Runs the gate for each change, and every check at night and for a release.
+# Keep logic out of this file: only GitHub can run it.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 3 * * *"
   workflow_call:
+    inputs:
+      full:
+        description: Run every check instead of the gate
+        type: boolean
+        default: false
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     # .ci/run needs root on Debian, and its tests create namespaces and FUSE mounts.
     container:
       image: golang:1.26-bookworm
@@ -35,4 +43,4 @@ jobs:
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
-      - run: make ci
+      - run: make ${{ (inputs.full || github.event_name == 'schedule') && 'ci-full' || 'ci' }}

@@ -15,6 +15,8 @@ env:
 jobs:
   ci:
     uses: ./.github/workflows/ci.yml
+    with:
+      full: true
 
   build:
     runs-on: ubuntu-24.04

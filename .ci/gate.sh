@@ -1,0 +1,56 @@
+# The steps of `.ci/run`, which must take at most 25 minutes on two cores with empty caches. Most of
+# that is compiling, so the compilers and linters use the time in which the SDKs' tests wait.
+
+# The packages with the most goroutines and locks. The full run has all of .ci/race-packages.
+concurrent=(./work ./work/integration ./client/... ./cluster/... ./transport ./transport/pipeline ./internal/app/jobapi)
+
+# compile_tests FLAG... PACKAGE... fills the build cache, and runs nothing.
+compile_tests() { go list -test -export "$@" >/dev/null; }
+
+lint_and_compile() {
+	lint
+	compile_tests -race "${concurrent[@]}"
+	compile_tests ./...
+}
+
+retry go mod download -modfile=tools/go.mod
+
+# Most later steps need these packages, and concurrent go commands would each compile them.
+go build -o /dev/null ./cmd/holdfast >"$fresh/build.log" 2>&1 &
+build=$!
+
+install_packages
+install_actionlint
+install_buf
+
+check_format
+check_workflows
+
+step "build"
+collect "$build" "$fresh/build.log"
+
+in_idle_time lint_and_compile >"$fresh/lint.log" 2>&1 &
+lint=$!
+
+step "SDKs"
+sdk/check python typescript python-lint python-agents python-replay typescript-lint api scenarios
+
+step "linters, which ran in the idle time"
+collect "$lint" "$fresh/lint.log"
+
+step "generated code, API lists and stored data"
+.ci/test -tags=slow ./internal/tools/openapi
+
+step "tests that need PostgreSQL, which the last step hides"
+.ci/test ./internal/app/archive ./work/worksql/...
+
+step "the most concurrent packages under the race detector"
+.ci/test -race "${concurrent[@]}"
+
+step "fault injection"
+go build -o "$fresh/jepsen" ./jepsen
+inject --workload jobs --time 15s --nemesis kill,pause,partition
+
+# This is the README's command, on a machine that has only Go.
+step "go test ./..., without the optional programs"
+.ci/hide all .ci/test ./... | tee "$fresh/last.log"
