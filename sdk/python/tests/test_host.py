@@ -14,7 +14,7 @@ import weakref
 import pytest
 from support import eventually, forever, needs_311
 
-from holdfast_sdk import Backoff, _io, _thread_pool
+from holdfast_sdk import Backoff, Holdfast, _io, _thread_pool
 
 PRELUDE = """
 import asyncio, os, signal, sys, threading, time
@@ -22,8 +22,8 @@ from holdfast_sdk import Holdfast, Worker
 
 app, kind = Holdfast(), sys.argv[1]
 
-def run_one(handler, serve=lambda worker: worker.run()):
-    worker = Worker(app)
+def run_one(handler, serve=lambda worker: worker.run(), **options):
+    worker = Worker(app, **options)
     job = app.sync.submit(app.job(kind)(handler), None, attempts=1)
 
     def report():
@@ -238,9 +238,40 @@ def test_django_connections_are_reused_but_not_after_the_server_has_closed_them(
                 await run.step(str(i), function, attempts=1)
             return [len(used) for used in opened.values()]
 
-        run_one(handler)
+        run_one(handler, reuse_threads=True)
     """
     assert program(code) == "[3, 2]"
+
+
+@pytest.mark.parametrize("place", ["handler", "step", "map"])
+@pytest.mark.parametrize("options", [{}, {"reuse_threads": True}], ids=["default", "reuse"])
+def test_a_job_sees_no_thread_local_of_an_earlier_one(cluster, app, kind, place, options):
+    local = threading.local()
+
+    def first_tenant(tenant):
+        return vars(local).setdefault("tenant", tenant)
+
+    async def in_step(run, tenant):
+        return await run.step("read", first_tenant, tenant)
+
+    handlers = {
+        "handler": lambda run, tenant: first_tenant(tenant),
+        "step": in_step,
+        "map": lambda run, tenant: run.map("read", [tenant], first_tenant, limit=1)[0],
+    }
+    job = app.job(kind)(handlers[place])
+    with cluster.worker(app, **options):
+        seen = [app.sync.result(app.sync.submit(job, tenant), timeout=20) for tenant in "abc"]
+    assert (seen != ["a", "b", "c"]) == bool(options)
+
+
+def test_a_worker_does_not_take_the_threads_that_another_reuses(cluster, app, kind):
+    other = Holdfast()
+    reusing = other.job(f"{kind}-other")(lambda run, _: threading.get_ident())
+    job = app.job(kind)(lambda run, _: threading.get_ident())
+    with cluster.worker(other, reuse_threads=True), cluster.worker(app):
+        idle_thread = app.sync.result(app.sync.submit(reusing, None), timeout=20)
+        assert app.sync.result(app.sync.submit(job, None), timeout=20) != idle_thread
 
 
 def test_a_thread_is_reused_unless_its_function_has_failed(app, kind, result):
@@ -256,7 +287,7 @@ def test_a_thread_is_reused_unless_its_function_has_failed(app, kind, result):
         await run.step("first", use, False)
         await run.step("second", lambda: use(len(seen) == 1), backoff=Backoff(0.001))
 
-    result(job)
+    result(job, worker={"reuse_threads": True})
     assert seen == [0, 0, 2]
 
 
@@ -272,7 +303,7 @@ def test_a_reused_thread_has_no_event_loop(app, kind, result):
         for name in "ab":
             await run.step(name, use_loop, attempts=1)
 
-    result(job)
+    result(job, worker={"reuse_threads": True})
 
 
 def test_idle_threads_end(cluster, app, kind, monkeypatch):
@@ -291,7 +322,7 @@ def test_idle_threads_end(cluster, app, kind, monkeypatch):
     async def job(run, _):
         await run.map("meet", range(4), lambda i: run.step("meet", meet, i), limit=4)
 
-    with cluster.worker(app):
+    with cluster.worker(app, reuse_threads=True):
         app.sync.result(app.sync.submit(job, None), timeout=20)
         eventually(lambda: alive() <= 1)
     eventually(lambda: alive() == 0)
@@ -354,7 +385,10 @@ async def suspension(run, buffer):
         suspension,
     ],
 )
-def test_memory_is_freed_without_the_garbage_collector(app, kind, start, body, monkeypatch):
+@pytest.mark.parametrize("reuse_threads", [False, True])
+def test_memory_is_freed_without_the_garbage_collector(
+    app, kind, start, body, reuse_threads, monkeypatch
+):
     monkeypatch.setattr(_io.log, "disabled", True)  # pytest keeps the tracebacks of log records
     freed = threading.Event()
 
@@ -370,7 +404,7 @@ def test_memory_is_freed_without_the_garbage_collector(app, kind, start, body, m
     job = app.job(kind)(async_handler if is_async else lambda run, _: body(run, allocate()))
     gc.disable()
     try:
-        start(job, attempts=1)
+        start(job, attempts=1, worker={"reuse_threads": reuse_threads})
         assert freed.wait(20)
     finally:
         gc.enable()

@@ -69,7 +69,7 @@ def hung_count(cluster, worker_id):
 def test_a_hung_handler_gives_up_its_slot(cluster, app, kind, caplog, function):
     blocker = Blocker()
     register(app, kind, getattr(blocker, function))
-    with running(app, concurrency=1, id=kind), blocker:
+    with running(app, concurrency=1, max_hung=1, id=kind), blocker:
         job = hang(cluster, app, kind, blocker)
         assert app.sync.result(app.sync.submit(kind, None), timeout=20) == "free"
         assert f"job {job.id}: step 'fetch' hangs" in caplog.text
@@ -88,15 +88,20 @@ def test_a_hung_handler_that_blocks_the_loop_is_shown(cluster, app, kind, caplog
         assert "in blocks_loop" in caplog.text
 
 
-def test_hung_handlers_beyond_the_limit_keep_their_slots(cluster, app, kind, caplog):
+@pytest.mark.parametrize(
+    ("concurrency", "max_hung", "most_handlers"), [(1, None, 1), (1, 1, 2), (2, None, 4)]
+)
+def test_hung_handlers_beyond_the_limit_keep_their_slots(
+    cluster, app, kind, caplog, concurrency, max_hung, most_handlers
+):
     blocker = Blocker()
     register(app, kind, blocker.in_thread)
-    with running(app, concurrency=1, max_hung=1, id=kind), blocker:
-        hang(cluster, app, kind, blocker)
-        hang(cluster, app, kind, blocker)
-        eventually(lambda: "takes no jobs, because 2 handlers hang" in caplog.text)
+    with running(app, concurrency=concurrency, max_hung=max_hung, id=kind), blocker:
+        for _ in range(most_handlers):
+            hang(cluster, app, kind, blocker)
+        eventually(lambda: f"takes no jobs, because {most_handlers} handlers hang" in caplog.text)
         waiting = app.sync.submit(kind, None)
-        eventually(lambda: hung_count(cluster, kind) == 2)
+        eventually(lambda: hung_count(cluster, kind) == most_handlers)
         assert app.sync.get(waiting).attempts == 0
         blocker.end()
         assert app.sync.result(waiting, timeout=20) == "free"

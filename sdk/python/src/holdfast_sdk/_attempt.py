@@ -83,11 +83,13 @@ class Attempt(AttemptState):
         slots: Slots,
         receipts: Receipts,
         recording: Recording,
+        reuse_threads: bool,
         worker_stopping: Callable[[], bool],
     ) -> None:
         super().__init__(lease, kind, delays, worker_stopping)
         self.transport, self.middleware, self.slots = transport, middleware, slots
         self.recording = recording
+        self.reuse_threads = reuse_threads
         # A part gets the parts that it uses, so this is also the order of their layers.
         self.output = Output(self, sender)
         self.transfers = Transfers(self, self.output, transport, receipts)
@@ -373,7 +375,9 @@ class Attempt(AttemptState):
             if is_async(function):
                 value = function(*args)
             else:
-                value = await in_thread(lambda: self._drain(where, function, function(*args)))
+                value = await in_thread(
+                    lambda: self._drain(where, function, function(*args)), reuse=self.reuse_threads
+                )
             if inspect.isawaitable(value):
                 frame.task = asyncio.current_task()
                 self.replay.watch_for_pause(frame)

@@ -317,7 +317,9 @@ class StepRow:
         bridge, delays = self._backend.bridge, backoffs()
         while True:
             try:
-                return await (bridge.enter(self._read) if bridge else in_thread(self._read))
+                if bridge:
+                    return await bridge.enter(self._read)
+                return await in_thread(self._read, reuse=self._attempt.reuse_threads)
             except Exception as error:
                 problems.append(error)
                 if isinstance(error, MisuseError | NoTablesError):

@@ -87,7 +87,8 @@ class SyncRun(BaseRun[NextInput]):
         self, name: str, items: Iterable[T], function: Callable[[T], R], *, limit: int
     ) -> list[R]:
         """Like `Run.map`, with a thread for each item."""
-        listed, threaded = list(items), functools.partial(in_new_thread, function)
+        listed = list(items)
+        threaded = functools.partial(in_new_thread, function, reuse=self._attempt.reuse_threads)
         return self._block(lambda: self._run.map(name, listed, threaded, limit=limit))
 
     def should_continue_as_new(self, name: str) -> bool:

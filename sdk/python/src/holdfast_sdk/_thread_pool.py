@@ -1,4 +1,8 @@
-"""Reuses the threads of sync functions, because libraries keep a connection for each thread."""
+"""Gives each sync function a thread, and closes the thread's Django connections when it ends.
+
+Reuse saves the connections that libraries keep for each thread. It is optional, because a job then
+sees the thread-locals of an earlier one.
+"""
 
 import asyncio
 import os
@@ -34,13 +38,16 @@ class _Pool:
         self._lock = threading.Lock()
         self._idle: list[_Inbox] = []
 
-    def start(self, work: Work) -> None:
+    def start(self, work: Work, reuse: bool) -> None:
         with self._lock:
-            inbox = self._idle.pop() if self._idle else None
+            inbox = self._idle.pop() if reuse and self._idle else None
         if inbox is None:
             inbox = queue.SimpleQueue()
             # Unlike those of an executor, a daemon thread that hangs does not prevent a shutdown.
-            threading.Thread(target=self._serve, args=[inbox], name=_NAME, daemon=True).start()
+            thread = threading.Thread(
+                target=self._serve, args=[inbox, reuse], name=_NAME, daemon=True
+            )
+            thread.start()
         inbox.put(work)
 
     def end_idle(self) -> None:
@@ -49,12 +56,12 @@ class _Pool:
         for inbox in idle:
             inbox.put(None)
 
-    def _serve(self, inbox: _Inbox) -> None:
-        while self._run_next(inbox):
+    def _serve(self, inbox: _Inbox, reuse: bool) -> None:
+        while self._run_next(inbox, reuse):
             pass
         _with_django(_close_connections)
 
-    def _run_next(self, inbox: _Inbox) -> bool:
+    def _run_next(self, inbox: _Inbox, reuse: bool) -> bool:
         """Returns whether the thread can take more work."""
         work = self._await_work(inbox)
         if work is None:
@@ -64,7 +71,7 @@ class _Pool:
         if self is not _pool:  # the function has forked, and this is the child
             sys.exit()
         # A failure may leave half of a write in a thread-local, for the next job to commit.
-        reusable = succeeded and _reset_thread()
+        reusable = reuse and succeeded and _reset_thread()
         if reusable:  # before the report, so that the next step finds this thread
             with self._lock:
                 self._idle.append(inbox)
@@ -137,8 +144,8 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_after_fork)
 
 
-def start(work: Work) -> None:
-    _pool.start(work)
+def start(work: Work, reuse: bool) -> None:
+    _pool.start(work, reuse)
 
 
 def end_idle() -> None:

@@ -78,13 +78,13 @@ class _Work:
             self.done.get_loop().call_soon_threadsafe(self.done.set_result, None)
 
 
-async def in_thread(function: Callable[..., T], *args: object) -> T:
+async def in_thread(function: Callable[..., T], *args: object, reuse: bool) -> T:
     work = _Work(function, args)
     if inbox := _inbox.get():
         _inbox.set(None)
         inbox.put(work)
     else:
-        _thread_pool.start(work)
+        _thread_pool.start(work, reuse)
     await asyncio.shield(work.done)
     if work.error is not None:
         raise work.error
@@ -107,10 +107,10 @@ def caller_of(task: "asyncio.Task[Any]") -> int | None:
     return None if in_call or returned else relay.thread
 
 
-async def in_new_thread(function: Callable[..., T], *args: object) -> T:
+async def in_new_thread(function: Callable[..., T], *args: object, reuse: bool) -> T:
     """Like `in_thread`, even if a thread is blocked in the current call."""
     _inbox.set(None)
-    return await in_thread(function, *args)
+    return await in_thread(function, *args, reuse=reuse)
 
 
 def on_loop(loop: asyncio.AbstractEventLoop, tasks: Tasks, call: Callable[[], Awaitable[T]]) -> T:

@@ -62,6 +62,7 @@ class Worker:
         prefetch: bool = False,
         tracebacks: bool = True,
         record_arguments: bool = False,
+        reuse_threads: bool = False,
     ) -> None:
         """Configures the worker.
 
@@ -71,9 +72,9 @@ class Worker:
         default "hostname:pid", and `version` are shown by `holdfast worker list`.
 
         A handler is hung if it has not returned 10 s after its attempt was over. Up to `max_hung`
-        of them, by default `concurrency`, give up their slots. A handler that is blocked by a full
-        cluster or an unavailable value store lends its slot, unless `max_hung` is 0, or is not set
-        and `concurrency` is 1.
+        of them give up their slots. The default is `concurrency`, or 0 if that is 1. A handler that
+        is blocked by a full cluster or an unavailable value store lends its slot, unless `max_hung`
+        is 0.
 
         With `prefetch`, a worker that has a backlog of short jobs leases about 20 ms of work ahead,
         and starts the next job while a result is being stored. If it dies, up to 400 more jobs
@@ -81,6 +82,9 @@ class Worker:
 
         Whoever may read a job can read the `tracebacks` of its failures, which have source lines
         but no local variables. `record_arguments` is the default of that option of a step.
+
+        A sync handler gets a new thread, and so does a sync step of an async handler. With
+        `reuse_threads`, later jobs get these threads, with their connections and thread-locals.
         """
         if concurrency < 1:
             raise ValueError(f"concurrency must be at least 1, got {concurrency}")
@@ -97,12 +101,13 @@ class Worker:
         self._recording = Recording(
             valid_flag("tracebacks", tracebacks), valid_flag("record_arguments", record_arguments)
         )
+        self._reuse_threads = valid_flag("reuse_threads", reuse_threads)
         self._attempts: dict[asyncio.Task[None], Attempt] = {}
-        limit = concurrency if max_hung is None else max_hung
-        self._hung = HungHandlers(concurrency, limit, self._note_hung)
-        # Programs use a single slot as a lock.
-        exclusive = concurrency == 1 if max_hung is None else max_hung == 0
-        self._slots = Slots(concurrency, self._hung, self._wake, exclusive=exclusive)
+        if max_hung is None:
+            # Programs use a single slot as a lock.
+            max_hung = 0 if concurrency == 1 else concurrency
+        self._hung = HungHandlers(concurrency, max_hung, self._note_hung)
+        self._slots = Slots(concurrency, self._hung, self._wake, exclusive=max_hung == 0)
         self._receipts = Receipts()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping = False
@@ -256,6 +261,7 @@ class Worker:
                 self._slots,
                 self._receipts,
                 self._recording,
+                self._reuse_threads,
                 lambda: self._stopping,
             )
             self._slots.request(attempt)
