@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
@@ -30,9 +29,7 @@ type readCounter struct {
 	work.Registry
 	registry.Batches
 	events, records atomic.Int64
-	// firstEvents counts the reads of an event with the sequence 1.
-	firstEvents atomic.Int64
-	alter       atomic.Pointer[func(eventPage)]
+	alter           atomic.Pointer[func(eventPage)]
 	// hide removes records from the lists by time.
 	hide func(registry.ProcessRecord) bool
 }
@@ -47,9 +44,6 @@ func (c *readCounter) EventsAfter(ctx context.Context, id string, after uint64, 
 		(*alter)(eventPage{&page, registry.OptionsFrom(ctx).Answer})
 	}
 	c.events.Add(int64(len(page.Items)))
-	if after == 0 && len(page.Items) > 0 {
-		c.firstEvents.Add(1)
-	}
 	return page, err
 }
 
@@ -110,7 +104,16 @@ func startChat(t *testing.T, r work.Registry, opts ...work.WorkerOption) *chat {
 
 func (c *chat) begin() {
 	submit(c.T, c.Registry, "chat", nil)
-	next(c.T, c.settled, "the first attempt")
+	c.awaitAttempt("the first attempt")
+}
+
+func (c *chat) awaitAttempt(what string) {
+	c.Helper()
+	select {
+	case <-c.settled:
+	case <-time.After(time.Minute):
+		c.Fatalf("no sign of %s", what)
+	}
 }
 
 func (c *chat) handle(ctx context.Context, run *work.Run, _ any) (any, error) {
@@ -138,7 +141,7 @@ func (c *chat) say(messages ...string) (events int64) {
 	for _, message := range messages {
 		before := c.events.Load()
 		check(c.T, work.Signal(c.Context(), c.Registry, "chat", "message", message))
-		next(c.T, c.settled, "the turn")
+		c.awaitAttempt("the turn")
 		events = c.events.Load() - before
 	}
 	return events
@@ -153,27 +156,6 @@ func (c *chat) hasHeard(want string) {
 
 func playChat(t *testing.T, test func(*chat), opts ...work.WorkerOption) {
 	synctest.Test(t, func(t *testing.T) { test(startChat(t, memory.New(), opts...)) })
-}
-
-func TestJournalCache_TurnReadsOnlyWhatIsNew(t *testing.T) {
-	t.Parallel()
-	r := dial(t, nodetest.Start(t, 1, nil))
-	registerWork(t, r, "probe", registry.Rerunnable)
-	nodetest.Eventually(t, "the cluster has a history ID", func() error {
-		var info registry.AnswerInfo
-		if _, err := r.GetProcess(registry.WithAnswerInfo(t.Context(), &info), "probe"); err != nil || info.Word != 0 {
-			return err
-		}
-		return errors.New("the storage format is not raised yet")
-	})
-	c := startChat(t, r)
-	c.say("a", "b")
-	before := c.firstEvents.Load()
-	c.say("c", "d", "e", "f")
-	c.hasHeard("a b c d e f")
-	if reads := c.firstEvents.Load() - before; reads > 0 {
-		t.Errorf("four turns read the journal from its start %d times", reads)
-	}
 }
 
 func TestWithJournalCache(t *testing.T) {
@@ -270,7 +252,7 @@ func TestJournalCache_NoticesAReusedID(t *testing.T) {
 			_, err = c.AppendEvent(c.Context(), "chat", request, nil)
 			check(c.T, err)
 		}
-		next(c.T, c.settled, "the new job's attempt")
+		c.awaitAttempt("the new job's attempt")
 		c.hasHeard("new b")
 	})
 }

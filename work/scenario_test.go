@@ -18,6 +18,13 @@ import (
 	"github.com/holdfast-registry/holdfast/work/worktest"
 )
 
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // scenario is one job, "job", with its effects on the outside world and its worker's log.
 type scenario struct {
 	*testing.T

@@ -22,18 +22,18 @@ const module = "github.com/holdfast-registry/holdfast/"
 // fastTests maps an edited package to the packages whose tests run against its mutants.
 var fastTests = map[string][]string{
 	"fsm":       {"fsm", "decide", "internal/testkit/model", "registry/memory"},
-	"decide":    {"decide", "registry/memory", "work"},
+	"decide":    {"decide", "registry/memory", "work", "work/integration"},
 	"cluster":   {"cluster"},
 	"transport": {"transport"},
-	"client":    {"client", "work"},
-	"work":      {"work"},
+	"client":    {"client", "client/integration", "work", "work/integration"},
+	"work":      {"work", "work/integration"},
 
 	"cluster/internal/raftfix": {"cluster", "cluster/internal/raftfix"},
 
-	"internal/core/jobs":    {"internal/core/jobs", "work"},
-	"internal/core/journal": {"internal/core/journal", "work"},
-	"internal/core/outbox":  {"internal/core/outbox", "work/worksql"},
-	"work/worksql":          {"work/worksql"},
+	"internal/core/jobs":    {"internal/core/jobs", "work", "work/integration"},
+	"internal/core/journal": {"internal/core/journal", "work", "work/integration"},
+	"internal/core/outbox":  {"internal/core/outbox", "work/worksql", "work/worksql/integration"},
+	"work/worksql":          {"work/worksql", "work/worksql/integration"},
 }
 
 // Test runs the Go tests in and near the edited package against the mutant. It returns those that

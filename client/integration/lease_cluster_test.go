@@ -1,4 +1,6 @@
-package client_test
+// These tests of package client need a real node. They have a directory of their own, because
+// `go mod tidy` in a user's module loads the tests of every package that it imports.
+package integration_test
 
 import (
 	"bufio"

@@ -1,4 +1,6 @@
-package work_test
+// These tests of package work need a real node. They have a directory of their own, because
+// `go mod tidy` in a user's module loads the tests of every package that it imports.
+package integration_test
 
 import (
 	"context"
@@ -53,6 +55,13 @@ func check(t *testing.T, err error) {
 	}
 }
 
+// submit submits a job whose ID is its kind, unless an option sets another.
+func submit(t *testing.T, r work.Registry, kind string, input any, opts ...work.Option) {
+	t.Helper()
+	_, err := work.Submit(t.Context(), r, kind, input, append([]work.Option{work.ID(kind)}, opts...)...)
+	check(t, err)
+}
+
 // registerWork submits a job of the kind "email".
 func registerWork(t *testing.T, c *client.Client, id string, disposition registry.RecoveryDisposition, opts ...work.Option) {
 	t.Helper()
@@ -65,7 +74,7 @@ func registerWork(t *testing.T, c *client.Client, id string, disposition registr
 }
 
 // startWorker runs a worker until stop is called, or the test ends.
-func startWorker(t *testing.T, c *client.Client, handler func(context.Context, *work.Run, any) (any, error), opts ...work.WorkerOption) (w *work.Worker, stop func()) {
+func startWorker(t *testing.T, c work.Registry, handler func(context.Context, *work.Run, any) (any, error), opts ...work.WorkerOption) (w *work.Worker, stop func()) {
 	t.Helper()
 	w = work.NewWorker(c, append([]work.WorkerOption{work.WithDrainTimeout(0), work.WithLogger(slog.New(slog.DiscardHandler))}, opts...)...)
 	work.Handle(w, "email", handler)

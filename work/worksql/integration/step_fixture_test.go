@@ -1,6 +1,8 @@
 //go:build unix
 
-package worksql_test
+// These tests of package worksql need a real node. They have a directory of their own, because
+// `go mod tidy` in a user's module loads the tests of every package that it imports.
+package integration_test
 
 import (
 	"context"

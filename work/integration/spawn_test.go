@@ -1,6 +1,6 @@
 //go:build slow
 
-package work_test
+package integration_test
 
 import (
 	"context"
