@@ -1,0 +1,66 @@
+// run.py preloads this into Node.js, where it selects the tests of a released file. Node.js 20 has no flag that
+// skips a test by its name, so it replaces `test` of node:test.
+import { appendFileSync, readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { basename, join } from "node:path";
+
+interface Plan {
+  root: string;
+  log: string;
+  excluded: string[];
+  tests: string;
+}
+
+type Test = (name: string, ...rest: unknown[]) => Promise<void>;
+
+const plan = JSON.parse(process.env.RELEASED_PLAN ?? "") as Plan;
+const script = process.argv[1] ?? "";
+const file = `${process.env.RELEASED_DIRECTORY ?? ""}/${basename(script, ".js")}.ts`;
+const testCall = /(?<![.\w])test\(/g;
+
+/** Whether compiled code, which has no imports of types, names a file of the package that is not an entry point. */
+function usesPrivateModule(code: string): boolean {
+  const paths = code.match(/(?<=\.\.\/)(dist|src)\/[\w/.-]+/g) ?? [];
+  return paths.some((path) => !isEntryPoint(path));
+}
+
+function isEntryPoint(path: string): boolean {
+  const manifest = readFileSync(join(plan.root, "sdk/typescript/package.json"), "utf8");
+  const { exports } = JSON.parse(manifest) as { exports: Record<string, Record<string, string>> };
+  return Object.values(exports).some((conditions) => Object.values(conditions).includes(`./${path}`));
+}
+
+function verdictOf(test: string, code: string): string {
+  if (usesPrivateModule(code)) return "private";
+  if (plan.excluded.includes(test)) return "excluded";
+  return new RegExp(plan.tests).test(test) ? "run" : "filtered";
+}
+
+function record(test: string, verdict: string): void {
+  appendFileSync(plan.log, `${JSON.stringify({ test, verdict })}\n`);
+}
+
+function selectTests(): void {
+  const code = readFileSync(script, "utf8");
+  // In esbuild's output, a top-level statement begins with a letter in the first column.
+  const sharedCode = code.split(/^(?=\w)/m).filter((statement) => !statement.match(testCall));
+  if (sharedCode.some(usesPrivateModule)) {
+    // Such a file may not even load, so its tests are counted in its text.
+    code.match(testCall)?.forEach(() => {
+      record(file, "private");
+    });
+    process.exit();
+  }
+
+  const runner = createRequire(script)("node:test") as { test: Test };
+  const original = runner.test;
+  runner.test = (name, ...rest) => {
+    const test = `${file}::${name}`;
+    const verdict = verdictOf(test, String(rest.at(-1)));
+    record(test, verdict);
+    return verdict === "run" ? original(name, ...rest) : original(name, { skip: verdict });
+  };
+}
+
+// The test runner itself and the workers that tests start inherit the preload too.
+if (process.env.NODE_TEST_CONTEXT && script.endsWith(".test.js")) selectTests();
