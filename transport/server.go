@@ -153,6 +153,7 @@ func NewServer(config ServerConfig) *Server {
 		calls.pages = newPageLimiter(cpu)
 		inner = append(inner, calls.pages.wait)
 	}
+	inner = append(inner, hideTracebacks)
 	if config.Observe != nil {
 		inner = append(inner, config.Observe)
 	}
@@ -192,7 +193,7 @@ func NewServer(config ServerConfig) *Server {
 	for i := range streams[1:] {
 		streams[1+i] = exceptPipeline(streams[1+i])
 	}
-	streams = append(streams, calls.receivingStream, calls.chargeWatches)
+	streams = append(streams, calls.receivingStream, calls.chargeWatches, hideStreamTracebacks)
 	unary := append(outer, inner...)
 	options = append(options, grpc.ChainUnaryInterceptor(unary...), grpc.ChainStreamInterceptor(streams...))
 	if config.Trace != nil {
@@ -227,7 +228,7 @@ func NewServer(config ServerConfig) *Server {
 }
 
 // calls holds the state of the interceptors that all methods share. They run in the order status,
-// recover, expected, known, chargeResponse, wait, forward, answer.
+// recover, expected, known, chargeResponse, wait, hideTracebacks, forward, answer.
 type calls struct {
 	audit   *auditLog
 	backend Backend
