@@ -116,6 +116,9 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 		if w.Hung > 0 {
 			list.WithHung++
 		}
+		if slices.ContainsFunc(live[id], func(p poller) bool { return p.handlers != nil && !p.handlers.derivesKeys }) {
+			list.Outdated++
+		}
 		bytes += len(w.Name) + len(w.Host) + len(w.Version) + textBytes(w.Kinds)
 		for _, declared := range w.HandlerVersions {
 			bytes += textBytes([]string{declared.Kind})

@@ -67,6 +67,8 @@ type WorkerList struct {
 	// KindAllowed says whether the caller may use [WorkerQuery.Kind]. If not, this and other lists omit
 	// the kind. It is nil without a kind, without authentication, and if the leader runs 0.3.0.
 	KindAllowed *bool `json:"kind_allowed,omitempty"`
+	// Outdated counts the workers that claim without [ClaimNextRequest.DerivesKeys], as those of 0.3.0 do.
+	Outdated uint64 `json:"outdated,omitempty"`
 }
 
 // HandlerVersionCount counts the jobs and workers that have one handler version of a kind. The jobs are

@@ -337,7 +337,9 @@ type ListWorkersResponse struct {
 	HandlerVersions []*HandlerVersionCount `protobuf:"bytes,7,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
 	// Whether the caller may use the kind of the request. If not, this and other lists omit the kind.
 	// Unset without a kind, without authentication, and in 0.3.0.
-	KindAllowed   *bool `protobuf:"varint,8,opt,name=kind_allowed,json=kindAllowed,proto3,oneof" json:"kind_allowed,omitempty"`
+	KindAllowed *bool `protobuf:"varint,8,opt,name=kind_allowed,json=kindAllowed,proto3,oneof" json:"kind_allowed,omitempty"`
+	// The number of workers that claim without derives_keys, as those of 0.3.0 and older do.
+	Outdated      uint64 `protobuf:"varint,9,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -426,6 +428,13 @@ func (x *ListWorkersResponse) GetKindAllowed() bool {
 		return *x.KindAllowed
 	}
 	return false
+}
+
+func (x *ListWorkersResponse) GetOutdated() uint64 {
+	if x != nil {
+		return x.Outdated
+	}
+	return 0
 }
 
 // ReportWorkerRequest holds the arguments of ReportWorker.
@@ -589,7 +598,7 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x125\n" +
 	"\n" +
-	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\x83\x03\n" +
+	"read_level\x18d \x01(\x0e2\x16.holdfast.v1.ReadLevelR\treadLevel\"\x9f\x03\n" +
 	"\x13ListWorkersResponse\x12-\n" +
 	"\aworkers\x18\x01 \x03(\v2\x13.holdfast.v1.WorkerR\aworkers\x12\x14\n" +
 	"\x05total\x18\x02 \x01(\x04R\x05total\x12\x1a\n" +
@@ -598,7 +607,8 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\tunmatched\x18\x05 \x03(\v2\x16.holdfast.v1.WorkCountR\tunmatched\x12\x1b\n" +
 	"\twith_hung\x18\x06 \x01(\x04R\bwithHung\x12K\n" +
 	"\x10handler_versions\x18\a \x03(\v2 .holdfast.v1.HandlerVersionCountR\x0fhandlerVersions\x12&\n" +
-	"\fkind_allowed\x18\b \x01(\bH\x00R\vkindAllowed\x88\x01\x01B\x0f\n" +
+	"\fkind_allowed\x18\b \x01(\bH\x00R\vkindAllowed\x88\x01\x01\x12\x1a\n" +
+	"\boutdated\x18\t \x01(\x04R\boutdatedB\x0f\n" +
 	"\r_kind_allowed\"\xba\x01\n" +
 	"\x13ReportWorkerRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x14\n" +

@@ -6364,6 +6364,7 @@ func ListWorkersResponse(answer registry.WorkerList) *pb.ListWorkersResponse {
 	out.WithHung = answer.WithHung
 	out.HandlerVersions = rows(answer.HandlerVersions, fillHandlerVersionCount)
 	out.KindAllowed = answer.KindAllowed
+	out.Outdated = answer.Outdated
 	return out
 }
 
@@ -6377,6 +6378,7 @@ func ListWorkersResult(m *pb.ListWorkersResponse) (answer registry.WorkerList, e
 	answer.WithHung = m.WithHung
 	answer.HandlerVersions = list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersionCount)
 	answer.KindAllowed = m.KindAllowed
+	answer.Outdated = m.Outdated
 	return answer, d.failure()
 }
 

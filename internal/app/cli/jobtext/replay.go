@@ -1,10 +1,13 @@
 package jobtext
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -26,9 +29,40 @@ func needsNewerWorker(r *registry.ProcessRecord, ofItsKind []registry.HandlerVer
 	})
 }
 
-// mayNeedNewerLibrary reports whether the client library of some workers may be too old for a job.
-func mayNeedNewerLibrary(r *registry.ProcessRecord) bool {
-	return r.Runs.HandlerVersion > 0 || r.Parent != nil && r.Parent.KeyID != ""
+// whyWithheld says why older workers do not get a job, or returns "". Spec A.2.5.
+func whyWithheld(ctx context.Context, s remote.Server, r *registry.ProcessRecord) string {
+	const advice = "from workers of 0.3.0 and older, because %s: run a worker of 0.4.0 or later"
+	switch {
+	case r.Runs.HandlerVersion > 0:
+		return fmt.Sprintf(advice+" with at least that version", "it has a handler version")
+	case r.Parent != nil && r.Parent.KeyID != "":
+		return fmt.Sprintf(advice, "it descends from a job with a handler version")
+	case len(r.Budgets) > 0:
+		return fmt.Sprintf(advice, "it has a budget")
+	case len(r.StepWaits) > 0:
+		return fmt.Sprintf(advice, "a step waits for a limit")
+	}
+	large := r.LargeInput != nil
+	for event, err := range registry.Each(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+		return s.EventsAfter(ctx, r.ID, 0, page)
+	}) {
+		switch entry := journal.Parse(&event); {
+		case err != nil:
+			return "cannot read events: " + err.Error()
+		case entry == nil:
+		case entry.Submitted:
+			return fmt.Sprintf(advice, "it has had a signal-or-submit")
+		case entry.Run > 0:
+			return fmt.Sprintf(advice, "a step has limit keys, an estimate or the option once")
+		case journal.EffectOf(&event).RequiresHints:
+			return fmt.Sprintf(advice, fmt.Sprintf("the result of step %q cannot be restored without its type hints", entry.Name))
+		}
+		large = large || event.Large != nil
+	}
+	if large {
+		return "from workers of 0.2.0 and older, because it has a large value: run a worker of 0.3.0 or later"
+	}
+	return ""
 }
 
 // replayAdvice says what to do about a job whose replay has failed, or returns "".
