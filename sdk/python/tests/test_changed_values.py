@@ -4,15 +4,19 @@ import json
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Generator, Iterable, Iterator
 from dataclasses import dataclass
+from typing import Annotated, Any
 
 import pytest
-from pydantic import BaseModel, field_validator
-from support import both_modes, eventually, proxy, running, warnings_of
+from pydantic import BaseModel, PlainSerializer, SecretStr, field_validator
+from support import both_modes, eventually, history, proxy, running, warnings_of
 
 from holdfast_sdk import Backoff, Holdfast, JobDefinition, JobFailedError, _hints, _run
 from holdfast_sdk._round_trip import log_once
+
+NAN = float("nan")
 
 
 @dataclass
@@ -79,21 +83,157 @@ def test_hints_find_their_keys_in_the_replay(app, kind, result, replay_once, eff
     assert effects == [repr(value)] * 2
 
 
-def test_a_cluster_without_hints_refuses_what_it_cannot_correct(cluster, kind, effects):
+@both_modes
+def test_a_cluster_without_hints_reports_what_it_cannot_correct(
+    cluster, kind, effects, caplog, version
+):
     requests = []
     with proxy(cluster.urls[0], intercept=lambda _, request: requests.append(request)) as url:
         app = Holdfast(url)
 
-        @app.job(kind)
+        @app.job(kind, version=version)
         async def job(run, _):
             run._attempt.traced = False
             effects.append(await run.step("unset", lambda: Price(cents=0), returns=Price))
-            await run.step("review", review)
+            decision, _, _ = await run.step("review", review)
+            return type(decision).__name__
 
-        with running(app), pytest.raises(JobFailedError, match=r"output_refused.*Rejected"):
-            app.sync.result(app.sync.submit(job, None), timeout=20)
+        with running(app):
+            submitted = app.sync.submit(job, None)
+            if version:
+                with pytest.raises(JobFailedError, match=r"output_refused.*Rejected"):
+                    app.sync.result(submitted, timeout=20)
+            else:
+                assert app.sync.result(submitted, timeout=20) == "Approved"
+                assert "value_changed: the result of 'review' changes" in caplog.text
     assert [price.cents for price in effects] == [0]
     assert b'"hints"' not in b"".join(requests)
+
+
+@pytest.mark.parametrize(
+    ("version", "decision", "required"),
+    [(None, Approved("ann"), False), (None, Rejected("ann"), True), (1, Approved("ann"), True)],
+    ids=["set", "set and union", "strict"],
+)
+def test_the_order_of_a_set_is_an_optional_hint_without_a_version(
+    app, cluster, kind, start, replay_once, effects, version, decision, required
+):
+    # Only the hint gives a set of numbers its stored order.
+    descending = PlainSerializer(lambda numbers: sorted(numbers, reverse=True))
+    returns = tuple[Approved | Rejected, Annotated[set[int], descending], set[str]]
+
+    @app.job(kind, version=version)
+    async def job(run, _):
+        value = decision, {1, 2, 3}, set("abc")
+        _, numbers, _ = await run.step("review", lambda: value, returns=returns)
+        effects.append(list(numbers))
+        await replay_once(run)
+
+    submitted = start(job)
+    app.sync.result(submitted, timeout=20)
+    assert effects == [[3, 2, 1]] * 2
+    [hints] = [each["hints"] for each in history(cluster.addrs[0], submitted.id) if "hints" in each]
+    assert hints.get("required", False) == required
+
+
+# Each has a type, a function that returns the value, and what 0.3.0 decoded from its JSON.
+wrong_values = pytest.mark.parametrize(
+    ("annotation", "make", "decoded"),
+    [
+        pytest.param(Any, lambda: {1: "a", "1": "b"}, {"1": "b"}, id="keys"),
+        pytest.param(
+            tuple[Approved | Rejected, dict[int | str, int]],
+            lambda: (Rejected("ann"), {1: 1, "1": 2}),
+            (Approved("ann"), {"1": 2}),
+            id="keys beside a union",
+        ),
+        pytest.param(
+            Annotated[int, PlainSerializer(lambda cents: cents // 100)],
+            lambda: 120_000,
+            1200,
+            id="serializer",
+        ),
+        pytest.param(Any, lambda: {"rows": deque([1, NAN])}, {"rows": [1, None]}, id="nan"),
+        pytest.param(
+            deque[SecretStr],
+            lambda: deque([SecretStr("key")]),
+            deque([SecretStr("**********")]),
+            id="secret",
+        ),
+    ],
+)
+
+
+@both_modes
+@wrong_values
+def test_a_wrong_step_result_fails_only_a_job_with_a_version(
+    app, cluster, kind, start, replay_once, effects, version, annotation, make, decoded
+):
+    @app.job(kind, version=version)
+    async def job(run, _):
+        effects.append(await run.step("read", make, returns=annotation))
+        await replay_once(run)
+
+    submitted = start(job)
+    if version:
+        with pytest.raises(JobFailedError, match="output_refused"):
+            app.sync.result(submitted, timeout=20)
+    else:
+        app.sync.result(submitted, timeout=20)
+        assert effects == [decoded] * 2
+        assert "changes" in warnings_of(cluster, submitted)[0]
+
+
+@wrong_values
+def test_a_wrong_input_or_result_is_a_warning_without_a_version(
+    app, cluster, kind, start, caplog, annotation, make, decoded
+):
+    @app.job(f"{kind}-child")
+    async def child(run, input: annotation) -> annotation:
+        assert input == decoded
+        return make()
+
+    @app.job(kind)
+    async def parent(run, _):
+        return await run.spawn("child", child, make(), attempts=1) == decoded
+
+    spawning = start(parent)
+    assert app.sync.result(spawning, timeout=20) is True
+    assert "changes" in warnings_of(cluster, spawning)[0]
+
+    log_once.cache_clear()
+    submitted = app.sync.submit(child, make(), attempts=1)
+    assert any(each.startswith("value_changed") for each in caplog.messages)
+    assert app.sync.result(submitted, timeout=20) == decoded
+    assert "changes" in warnings_of(cluster, submitted)[0]
+
+
+def test_nan_in_a_deque_is_a_warning_in_progress_signals_and_schedules(
+    app, cluster, kind, start, caplog
+):
+    @app.job(kind)
+    async def job(run, _):
+        run.progress(deque([NAN]))
+        return await run.wait_for("samples", list[float | None])
+
+    submitted = start(job)
+    log_once.cache_clear()
+    app.sync.signal(submitted, "samples", deque([NAN]))
+    assert any(each.startswith("value_changed") for each in caplog.messages)
+    assert app.sync.result(submitted, timeout=20) == [None]
+    assert "nan" in warnings_of(cluster, submitted)[0]
+    app.schedule("nightly", "0 3 * * *", job, deque([NAN]))
+    with pytest.raises(ValueError, match="nan"):  # 0.3.0 rejected the second one too
+        app.sync.signal(submitted, "samples", [deque([NAN]), NAN])
+
+
+def test_continue_as_new_refuses_a_wrong_input_without_a_version(app, kind, result):
+    @app.job(kind)
+    async def job(run, decision: Approved | Rejected):
+        run.continue_as_new(Rejected("ann"))
+
+    with pytest.raises(JobFailedError, match=r"output_refused.*Rejected"):
+        result(job, Approved("ann"))
 
 
 @both_modes
@@ -116,13 +256,22 @@ def test_lost_fields_fail_a_strict_job_and_warn_another(app, cluster, kind, star
         assert "CardPayment" in warning
 
 
-def test_a_handler_result_of_an_ambiguous_union_fails_every_job(app, kind, result):
-    @app.job(kind)
+@both_modes
+def test_an_ambiguous_handler_result_fails_only_a_job_with_a_version(
+    app, cluster, kind, start, version
+):
+    @app.job(kind, version=version)
     async def job(run, _) -> Approved | Rejected:
         return Rejected("ann")
 
-    with pytest.raises(JobFailedError, match=r"output_refused.*Rejected"):
-        result(job)
+    submitted = start(job)
+    if version:
+        with pytest.raises(JobFailedError, match=r"output_refused.*Rejected"):
+            app.sync.result(submitted, timeout=20)
+    else:
+        assert app.sync.result(submitted.id, timeout=20) == {"by": "ann"}
+        [warning] = warnings_of(cluster, submitted)
+        assert "Rejected" in warning
 
 
 def test_a_handler_result_that_a_validator_changes_gets_a_warning(app, cluster, kind, start):
@@ -149,24 +298,30 @@ def test_a_result_that_does_not_decode_is_kept_for_the_next_deploy(app, kind, re
     assert effects == ["charged"]
 
 
-def test_an_input_that_would_be_wrong_is_rejected(app, kind, result):
-    @app.job(f"{kind}-child")
+@pytest.mark.parametrize(("parent_version", "child_version"), [(None, 1), (1, None)])
+def test_a_wrong_input_is_rejected_if_either_side_has_a_version(
+    app, kind, result, parent_version, child_version
+):
+    @app.job(f"{kind}-child", version=child_version)
     async def child(run, price: Price):
         return price.cents
 
-    @app.job(kind)
+    @app.job(kind, version=parent_version)
     async def parent(run, _):
         with pytest.raises(ValueError, match=r"Price\.cents"):
             run.spawn("instance", child, Price(cents=5))
+        with pytest.raises(ValueError, match="nan"):
+            run.spawn("nan", child, {"cents": 5, "samples": deque([NAN])})
         return await run.spawn("fields", child, {"cents": 5})
 
-    with pytest.raises(ValueError, match=r"Price\.cents"):
-        app.sync.submit(child, Price(cents=5))
-    assert result(parent) == 500
+    if child_version:
+        with pytest.raises(ValueError, match=r"Price\.cents"):
+            app.sync.submit(child, Price(cents=5))
+    assert result(parent, attempts=1) == 500
 
 
 def test_a_recorded_spawn_is_not_checked_again(app, kind, result, replay_once, monkeypatch):
-    @app.job(f"{kind}-child")
+    @app.job(f"{kind}-child", version=1)
     async def child(run, decision: Approved | Rejected):
         pass
 
@@ -328,13 +483,20 @@ def test_a_generator_handler_makes_its_steps(app, kind, result):
     assert result(job, attempts=1) == [1]
 
 
-def test_nan_in_an_iterator_is_refused(app, kind, result):
-    @app.job(kind)
+@both_modes
+def test_nan_in_an_iterator_fails_only_a_job_with_a_version(app, cluster, kind, start, version):
+    @app.job(kind, version=version)
     async def job(run, _):
-        await run.step("read", lambda: iter([float("nan")]))
+        return await run.step("read", lambda: iter([1, NAN, 2]))
 
-    with pytest.raises(JobFailedError, match=r"output_refused.*nan"):
-        result(job)
+    submitted = start(job)
+    if version:
+        with pytest.raises(JobFailedError, match=r"output_refused.*nan"):
+            app.sync.result(submitted, timeout=20)
+    else:
+        assert app.sync.result(submitted, timeout=20) == [1, None, 2]
+        [warning] = warnings_of(cluster, submitted)
+        assert "nan" in warning
 
 
 @pytest.mark.skipif(sys.version_info < (3, 14), reason="needs deferred annotations")

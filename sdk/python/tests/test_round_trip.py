@@ -705,6 +705,16 @@ def test_a_set_iterates_in_its_stored_order(annotation, data, find):
     assert list(find(decode(data, annotation))) == USERS
 
 
+def test_an_immutable_dict_may_hold_sets_and_iterators():
+    class Frozen(dict):
+        def clear(self):
+            raise TypeError("it is immutable")
+
+    decoded = decode({"a": USERS}, Annotated[dict[str, set[str]], AfterValidator(Frozen)])
+    assert (type(decoded), list(decoded["a"])) == (Frozen, USERS)
+    assert encode(drain(Frozen(a=iter([1])), shape_for(Any), lambda: None)) == {"a": [1]}
+
+
 def test_a_set_that_is_not_stored_as_a_list_is_sorted():
     annotation = Annotated[set[str], BeforeValidator(lambda text: text.split())]
     assert list(decode(" ".join(USERS), annotation)) == sorted(USERS)

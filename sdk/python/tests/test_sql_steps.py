@@ -366,6 +366,16 @@ def test_a_result_that_cannot_be_stored_is_not_committed(app, kind, db, result, 
     assert db.booked() == [1]
 
 
+def test_a_wrong_result_is_not_committed_even_without_a_version(app, kind, db, result):
+    @app.job(kind)
+    def job(run, _):
+        db.step(run, "debit", lambda tx: tx.book(1) and {1: "a", "1": "b"})
+
+    with pytest.raises(JobFailedError, match=r"output_refused.*two keys"):
+        result(job)
+    assert db.booked() == []
+
+
 def test_autocommit_is_rejected(app, kind, open_db, result):
     db = open_db("psycopg", isolation_level="AUTOCOMMIT")
     with pytest.raises(JobFailedError, match=r"invalid_step.*AUTOCOMMIT"):

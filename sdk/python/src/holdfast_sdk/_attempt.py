@@ -42,7 +42,7 @@ from ._output_sender import OutputSender
 from ._parts import SCALARS
 from ._replay import Replay
 from ._restarts import Restarts
-from ._round_trip import CHANGED, check
+from ._round_trip import check
 from ._signals import broke_pool
 from ._slots import Slots
 from ._state import RELEASE, RESTART, AttemptState
@@ -53,7 +53,7 @@ from ._tracebacks import traceback_of
 from ._transfers import Receipts, Transfers
 from ._transport import Transport
 from ._unread import UnreadSignals
-from ._values import Message, encode, field_for, shape_for
+from ._values import CHANGED, Message, encode, field_for, shape_for
 from ._withholding import Withholding
 from ._yielding import Yielding
 
@@ -258,10 +258,10 @@ class Attempt(AttemptState):
         self.warn("cleanup_failed", f"the cleanup may be incomplete: {problem}")
 
     def _encode_result(self, value: object, returns: Any) -> Any:
-        data = encode(value, returns, large=True)
+        data = encode(value, returns, large=True, warn=None if self.versioned else self.warn)
         verdict = check(value, data, returns)
         # What a validator would change is right for a reader that does not use this type.
-        if verdict.ambiguous or (self.strict and verdict.refused(strict=True)):
+        if (self.versioned and verdict.ambiguous) or (self.strict and verdict.refused(strict=True)):
             raise ValueError(verdict.problem)
         if verdict.problem:
             self.warn(CHANGED, f"the handler's result changes: {verdict.problem}")

@@ -17,10 +17,9 @@ from ._io import now
 from ._journal import child_path, is_interruption
 from ._map_slots import items_around
 from ._renames import COMPLETE, find_renamed
-from ._round_trip import CHANGED
 from ._suspension import Waiter
 from ._trace import EventType, name_of
-from ._values import Large, Message, decode, plain, shape_for
+from ._values import CHANGED, Large, Message, decode, plain, shape_for
 
 
 def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple[Position, str]:

@@ -25,10 +25,11 @@ from ._middleware import Middleware, Operation, surround
 from ._options import In, JobDefinition, JobOptions, Out, check_input, definition_of, job_spec
 from ._questions import OpenQuestion, open_question_of, question_filter
 from ._registry import Listing, Registry
-from ._round_trip import CHANGED, check_foreign, log_once
+from ._round_trip import check_foreign, log_once
 from ._schedules import Schedules, SyncSchedules
 from ._transport import CHECK_VARIABLE, MAX_BATCH_BYTES, Transport, backoffs
 from ._values import (
+    CHANGED,
     Duration,
     Large,
     Message,
@@ -660,7 +661,7 @@ def _addressee(
 
 
 def encode_message(value: object) -> Any:
-    data = encode(value)
+    data = encode(value, warn=log_once)
     if problem := check_foreign(value, data):
         log_once(CHANGED, f"a signal or answer changes: {problem}")
     return data

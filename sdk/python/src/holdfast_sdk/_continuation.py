@@ -9,9 +9,9 @@ from ._errors import members_of
 from ._frames import Frame, Position
 from ._journal import add_parents, is_receipt
 from ._options import check_input
-from ._round_trip import CHANGED, Conversion, conversions_in, passed_on
+from ._round_trip import Conversion, conversions_in, passed_on
 from ._state import AttemptState
-from ._values import Message, decode, dumps, encode, field_for
+from ._values import CHANGED, Message, decode, dumps, encode, field_for
 
 _LONG_CALLS = 1000
 _LONG_BYTES = 2 << 20
@@ -94,7 +94,7 @@ class Continuation:
         definition = self._attempt.kind.handler.definition
         data = encode(input, definition.input_type, large=True)
         decode(data, definition.input_type)  # or no attempt of the next generation could start
-        check_input(definition, input, field_for("input", data), self._attempt.warn)
+        check_input(definition, input, field_for("input", data), self._attempt.warn, tolerant=False)
         # Nothing shows whether the handler has computed such a field from its own, converted input.
         if conversions := conversions_in(data, definition.input_type):
             raise ValueError(str(conversions[0]))

@@ -18,9 +18,8 @@ from ._attempt import Attempt
 from ._comparison import is_equal
 from ._leaves import Leaf, Place, all_parts, compare, digests_of, group_by_field, hash_of
 from ._parts import SCALARS, rebuild
-from ._round_trip import CHANGED
 from ._shapes import ABSENT
-from ._values import Message, decode, dumps, encode, plain, shape_for
+from ._values import CHANGED, Message, decode, dumps, encode, plain, shape_for
 
 _Digests = dict[str, list[str]]
 

@@ -1,6 +1,6 @@
 """Job definitions, and the options of jobs and steps."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Generic
@@ -8,8 +8,8 @@ from typing import Any, Generic
 from typing_extensions import TypedDict, TypeVar
 
 from ._amounts import valid_amounts, valid_flag
-from ._round_trip import CHANGED, check, check_foreign, log_once
-from ._values import Duration, Message, encode, field_for, milliseconds
+from ._round_trip import check, check_foreign, log_once
+from ._values import CHANGED, Duration, Message, Warn, encode, field_for, milliseconds
 
 In = TypeVar("In", default=Any)
 Out = TypeVar("Out", default=Any)
@@ -136,28 +136,37 @@ def check_input(
     job: JobDefinition[Any, Any],
     input: object,
     spec: Message,
-    warn: Callable[[str, str], None] = log_once,
+    warn: Warn = log_once,
+    tolerant: bool = True,
 ) -> None:
-    """Raises ValueError, or warns, if the handler would not get the input as it is."""
+    """Raises ValueError, or warns, if the handler would not get the input as it is.
+
+    If the caller is `tolerant`, it raises only for a handler with a version.
+    """
     data, what = spec.get("large_input") or spec["input"], f"the input of {job.kind!r} changes"
     if job._strict is None:
         problem = check_foreign(input, data, job.input_type)
     else:
         verdict = check(input, data, job.input_type)
         problem = verdict.problem
-        if verdict.refused(job._strict):
+        if verdict.refused(job._strict) and (job._strict or not tolerant):
             raise ValueError(f"{what}: {problem}")
     if problem:
         warn(CHANGED, f"{what}: {problem}")
 
 
 def job_spec(
-    job: JobDefinition[Any, Any], input: object, overrides: JobOptions, large: bool = True
+    job: JobDefinition[Any, Any],
+    input: object,
+    overrides: JobOptions,
+    large: bool = True,
+    warn: Warn | None = log_once,
 ) -> Message:
     """Returns a JobSpec. The node validates the values of the options."""
     options: Message = {**job.options, **overrides}
     check_options(options, JobOptions)
-    spec: Message = {"kind": job.kind} | field_for("input", encode(input, job.input_type, large))
+    data = encode(input, job.input_type, large, warn=None if job._strict else warn)
+    spec: Message = {"kind": job.kind} | field_for("input", data)
     if options.get("once") is None:  # None clears other defaults, but must not allow a second run
         options["once"] = job.options.get("once")
     spec |= budget_fields(options)

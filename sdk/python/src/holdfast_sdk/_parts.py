@@ -135,8 +135,11 @@ def rebuild(value: Any, parts: Parts) -> Any:
         return tuple.__new__(type(value), items)
     if isinstance(value, set | frozenset):
         return ordered(frozenset(items) if isinstance(value, frozenset) else set(items), items)
-    rebuilt = copy.copy(value)  # which keeps the factory of a defaultdict, for example
-    rebuilt.clear()
+    try:
+        rebuilt = copy.copy(value)  # which keeps the factory of a defaultdict, for example
+        rebuilt.clear()
+    except (AttributeError, TypeError):  # it is immutable, like a frozendict
+        return type(value)(dict(items) if isinstance(value, dict) else items)
     if isinstance(value, dict):
         rebuilt.update(dict(items))
     else:

@@ -12,9 +12,6 @@ from ._parts import SCALARS, is_record, objects_in
 from ._renames import COMPLETE, is_loose
 from ._values import MAX_VALUE_BYTES, Large, Message, decode, dumps, encode, plain, shape_for
 
-CHANGED = "value_changed"
-"""The code of the warnings."""
-
 # A journal entry has 256 KiB for hints. The rest is left for other keys and fields.
 _MAX_HINT_BYTES = 250 << 10
 _ENTRY_OVERHEAD_BYTES = 4 << 10
@@ -33,17 +30,20 @@ class Verdict(NamedTuple):
     """What to store beside the value."""
 
     def refused(self, strict: bool) -> bool:
-        """Reports whether a warning is not enough."""
+        """Reports whether a warning is not enough, except where 0.3.0 accepted the value."""
         return self.wrong or (self.lossy and strict)
 
 
 _SAME = Verdict()
 
 
-def check(value: object, data: Any, annotation: Any, hinted: bool = False) -> Verdict:
+def check(
+    value: object, data: Any, annotation: Any, hinted: bool = False, versioned: bool = True
+) -> Verdict:
     """Compares a value with what `data`, its encoding, decodes to.
 
     If `hinted` is set, the verdict has hints instead of the problems that those repair.
+    The order of a set is a required hint only if the job is `versioned`.
     """
     if type(value) in SCALARS and (annotation is Any or annotation is type(value)):
         return _SAME
@@ -61,7 +61,8 @@ def check(value: object, data: Any, annotation: Any, hinted: bool = False) -> Ve
     except Exception as error:
         return Verdict(f"it cannot be compared with its JSON: {error!r}")
     if found.sets:
-        hint["sets"] = found.required = True
+        hint["sets"] = True
+        found.required |= versioned
     # If the JSON has other values, as from a serializer that sorts, hints may hit the wrong ones.
     hints = _hints_for(hint, found, data) if hint and hinted and not found.altered else None
     if hints:
@@ -73,7 +74,7 @@ def check(value: object, data: Any, annotation: Any, hinted: bool = False) -> Ve
         return Verdict(changed[0], wrong=True)
     losses = changed or found.lost or found.recast
     if hint and hinted and not hints and not losses:
-        return Verdict("there is no room for its unset fields and time zones: split the step")
+        return Verdict("there is no room for its hints, such as unset fields: split the step")
     if hinted and shape.has_defaults and not is_loose(decoded, stored, shape):
         hints = {**hints, COMPLETE: True} if hints else _fitting({COMPLETE: True}, data)
     if losses:

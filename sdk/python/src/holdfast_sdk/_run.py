@@ -144,7 +144,7 @@ class BaseRun(Generic[NextInput]):
         """Reports progress in the background. `get` and the console show the latest value."""
         attempt, where = self._attempt, self._where
         try:
-            data = encode(value)
+            data = encode(value, warn=None if attempt.versioned else attempt.warn)
         except ValueError as error:
             attempt.abort(where, "output_refused", f"cannot store the progress: {error}")
 
@@ -390,9 +390,10 @@ class Run(BaseRun[NextInput]):
         A `compensating` child undoes other work, so the cancellation of this job does not reach it.
         """
         attempt, where, definition = self._attempt, self._where, definition_of(job)
-        spec = job_spec(definition, input, options)
+        tolerant = not attempt.versioned
+        spec = job_spec(definition, input, options, warn=attempt.warn if tolerant else None)
         if not attempt.journal.has(where.scope, name):  # an older worker may have spawned it
-            check_input(definition, input, spec, attempt.warn)
+            check_input(definition, input, spec, attempt.warn, tolerant)
             attempt.continuation.check_child(where, spec)
             if not attempt.traced and spec.keys() & {"budget", "wait_for_budget"}:
                 message = f"child {name!r} has a budget, which needs storage format 4"

@@ -51,6 +51,8 @@ class AttemptState(ABC):
         self.replay_timeout = min(delays.expiry, self.timeout / 8)
         self.traced: bool = lease.job.get("traced", False)
         self.strict: bool = self.traced and lease.job["strict"]
+        self.versioned = bool(lease.job.get("handler_version"))
+        """Unlike `strict`, it never changes. Without it, what worked in 0.3.0 has to work."""
         self.journal = Journal()
         track_tasks(self.loop)
         self.tasks = Tasks()

@@ -19,7 +19,7 @@ from ._meter import Meter, Needs, needs_of
 from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
 from ._prompts import Prompt, difference, encode_payload, prompt_message, schema_message
-from ._round_trip import CHANGED, check
+from ._round_trip import check
 from ._shapes import Shape
 from ._sql import Backend
 from ._state import RELEASE
@@ -27,6 +27,7 @@ from ._step_rows import StepRow
 from ._suspension import Waiter
 from ._tasks import anyio_shield
 from ._values import (
+    CHANGED,
     Duration,
     Message,
     adapter_for,
@@ -81,9 +82,10 @@ async def step(
         attempt.kind.warn_if_unversioned()
 
     def success(value: object) -> Message:
-        data = encode(value, returns, large=True)
-        verdict = check(value, data, returns, hinted=attempt.traced)
-        if verdict.refused(attempt.strict):
+        tolerant = not attempt.versioned and not backend  # 0.3.0 had no SQL steps
+        data = encode(value, returns, large=True, warn=attempt.warn if tolerant else None)
+        verdict = check(value, data, returns, hinted=attempt.traced, versioned=attempt.versioned)
+        if verdict.refused(attempt.strict) and not tolerant:
             raise ValueError(verdict.problem)
         if verdict.problem:
             attempt.warn(CHANGED, f"the result of {path!r} changes: {verdict.problem}", path)
@@ -162,7 +164,7 @@ def _with_valid_retries(attempt: Attempt, options: StepOptions) -> StepOptions:
         if backoff := options.get("backoff"):
             backoff_message(backoff)
     except (TypeError, ValueError, OverflowError) as error:
-        if attempt.lease.job.get("handler_version"):
+        if attempt.versioned:
             raise
         # With 0.3.0, such a step works as long as it does not fail.
         attempt.kind.warn_of_invalid_backoff(error)

@@ -4,7 +4,7 @@ import functools
 import json
 import math
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
@@ -23,9 +23,15 @@ Message = dict[str, Any]
 Duration = float | timedelta
 """A number is in seconds."""
 
+Warn = Callable[[str, str], None]
+"""Takes the code and the message of a warning."""
+
+CHANGED = "value_changed"
+"""The code of the warnings about values."""
+
 MAX_VALUE_BYTES = 1 << 20
 _MAX_LARGE_BYTES = 64 << 20
-_COLLECTIONS = (dict, list, tuple, set, frozenset, deque)
+_COLLECTIONS = (dict, list, tuple, set, frozenset)
 
 
 @dataclass(eq=False, repr=False)
@@ -83,8 +89,13 @@ def loads(text: bytes) -> Any:
         return json.loads(text, parse_int=lambda n: int(n) if len(n) < 640 else Decimal(n))
 
 
-def encode(value: object, annotation: Any = Any, large: bool = False) -> Any:
-    """Returns plain JSON data, or a Large if that is allowed. Raises ValueError if it cannot."""
+def encode(
+    value: object, annotation: Any = Any, large: bool = False, warn: Warn | None = None
+) -> Any:
+    """Returns plain JSON data, or a Large if that is allowed. Raises ValueError if it cannot.
+
+    With `warn`, it accepts NaN and secrets inside a deque or an iterator, as 0.3.0 did.
+    """
     adapter = writer_for(annotation)
     text = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
     if len(text) > (limit := _MAX_LARGE_BYTES if large else MAX_VALUE_BYTES):
@@ -92,21 +103,28 @@ def encode(value: object, annotation: Any = Any, large: bool = False) -> Any:
         raise ValueError(f"the value has {size}, over the limit of {limit >> 20} MiB")
     # This is what pydantic writes for a secret, and for NaN.
     if (masked := b'"**********"' in text) or b"null" in text:
-        _reject_lost(adapter.dump_python(value, round_trip=True, warnings=False), masked)
+        _reject_lost(adapter.dump_python(value, round_trip=True, warnings=False), masked, warn)
     data = None
     if len(text) <= MAX_VALUE_BYTES or b"NaN" in text or b"Infinity" in text:
         data = json.loads(text, parse_constant=lambda name: _reject_lost(float(name), masked))
     return data if len(text) <= MAX_VALUE_BYTES else Large(text)
 
 
-def _reject_lost(data: Any, masked: bool) -> None:
+def _reject_lost(data: Any, masked: bool, warn: Warn | None = None) -> None:
     if isinstance(data, float) and not math.isfinite(data):
         raise ValueError(f"JSON cannot represent {data}")
     if masked and hasattr(data, "get_secret_value"):
         raise ValueError("a secret would be stored as asterisks: store a reference to it instead")
-    if isinstance(data, _COLLECTIONS) or hasattr(data, "__next__"):
+    if isinstance(data, _COLLECTIONS):
         for item in data.values() if isinstance(data, dict) else data:
-            _reject_lost(item, masked)
+            _reject_lost(item, masked, warn)
+    elif isinstance(data, deque) or hasattr(data, "__next__"):
+        try:
+            _reject_lost(list(data), masked)
+        except ValueError as error:
+            if warn is None:
+                raise
+            warn(CHANGED, f"an item of a deque or an iterator changes: {error}")
 
 
 def plain(data: Any) -> Any:
