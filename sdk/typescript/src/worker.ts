@@ -55,8 +55,8 @@ export interface WorkerOptions {
   exit?: boolean;
   /**
    * How many hung handlers give up their slots. A handler is hung if it is still running 10 seconds after its
-   * attempt has timed out or lost its lease. The default is the concurrency. With 0, a blocked handler never lends
-   * its slot either, even to the jobs that it is waiting for.
+   * attempt has timed out or lost its lease. The default is the concurrency, but none if that is 1. If you set it to
+   * 0, a blocked handler never lends its slot either, even to the jobs that it is waiting for.
    */
   maxHung?: number;
   /**
@@ -129,8 +129,9 @@ export class Worker {
     schedules: string[],
     options: WorkerOptions,
   ) {
-    const { concurrency: slots = 10, maxHung = slots, id = `${hostname()}:${process.pid}`, version } = options;
-    const { tracebacks = true } = options;
+    const { concurrency: slots = 10, id = `${hostname()}:${process.pid}`, version, tracebacks = true } = options;
+    // Programs use a single slot as a lock.
+    const { maxHung = slots === 1 ? 0 : slots } = options;
     const leaseMs = duration("leaseTtlMs", options.leaseTtlMs ?? 30_000);
     if (handlers.size === 0) throw new TypeError("a worker needs at least one job kind with a handler");
     if (!Number.isInteger(slots) || slots < 1) throw new RangeError(`concurrency must be at least 1, got ${slots}`);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
-import type { Ending } from "holdfast-sdk";
+import type { Ending, WorkerOptions } from "holdfast-sdk";
 import { call, deferred, eventually, finishElsewhere, Fixture, proxy, sharedNode, warningsOf } from "./helpers.js";
 
 const node = sharedNode();
@@ -12,8 +12,8 @@ async function hungOf(worker: string): Promise<number> {
   return Number(/"hung":(\d+)/.exec(entry ?? "")?.[1] ?? 0);
 }
 
-/** Starts a worker with one slot, whose jobs with the input `true` hang until the test lets them return. */
-function hanging(t: TestContext, maxHung?: number, url = node()) {
+/** Starts a worker, by default with one slot, whose jobs with the input `true` hang until the test lets them return. */
+function hanging(t: TestContext, options: WorkerOptions, url = node()) {
   const endings: string[] = [];
   const observe = () => ({ end: ({ outcome }: Ending) => endings.push(outcome) });
   const f = new Fixture(t, [url], [{ attempt: observe, step: observe }]);
@@ -22,7 +22,7 @@ function hanging(t: TestContext, maxHung?: number, url = node()) {
     if (hangs) await run.step("call", () => new Promise<void>((resolve) => stuck.push(resolve)));
   });
   t.after(() => stuck.forEach((resolve) => resolve()));
-  f.work({ id: f.kind, concurrency: 1, maxHung }, shortGrace);
+  f.work({ id: f.kind, concurrency: 1, ...options }, shortGrace);
   const reports = () => f.warnings.filter((warning) => warning.startsWith("handler is hung")).length;
   const hang = async () => {
     const count = stuck.length + 1;
@@ -36,7 +36,7 @@ function hanging(t: TestContext, maxHung?: number, url = node()) {
 
 void describe("a hung handler", { concurrency: true }, () => {
   test("gives up its slot, and is counted until it returns", async (t) => {
-    const { f, job, stuck, hang, endings } = hanging(t);
+    const { f, job, stuck, hang, endings } = hanging(t, { maxHung: 1 });
     await hang();
     assert.deepEqual(endings, ["lost", "lost"]);
     await job.result((await job.submit(false)).id);
@@ -45,12 +45,18 @@ void describe("a hung handler", { concurrency: true }, () => {
     await eventually(async () => (await hungOf(f.kind)) === 0);
   });
 
-  for (const maxHung of [0, 1]) {
-    test(`keeps its slot beyond a maxHung of ${maxHung}, until one returns`, async (t) => {
-      const { f, job, stuck, hang } = hanging(t, maxHung);
-      for (let i = 0; i <= maxHung; i++) await hang();
+  const limits: [WorkerOptions, number][] = [
+    [{ concurrency: 1 }, 1],
+    [{ concurrency: 1, maxHung: 0 }, 1],
+    [{ concurrency: 1, maxHung: 1 }, 2],
+    [{ concurrency: 2 }, 4],
+  ];
+  for (const [options, handlers] of limits) {
+    test(`keeps its slot as number ${handlers} with ${JSON.stringify(options)}, until one returns`, async (t) => {
+      const { f, job, stuck, hang } = hanging(t, options);
+      for (let i = 0; i < handlers; i++) await hang();
       const { id } = await job.submit(false);
-      await eventually(async () => (await hungOf(f.kind)) === maxHung + 1);
+      await eventually(async () => (await hungOf(f.kind)) === handlers);
       assert.ok(f.warnings.includes("hung handlers hold every slot; restart the worker"));
       assert.equal((await f.app.get(id)).attempts, 0);
       stuck[0]?.();
@@ -65,7 +71,7 @@ void describe("a hung handler", { concurrency: true }, () => {
       const reply = await forward();
       return new Response((await reply.text()).replaceAll('"traced":true', '"traced":false'), { status: reply.status });
     });
-    const { job, hang } = hanging(t, undefined, old);
+    const { job, hang } = hanging(t, { maxHung: 1 }, old);
     await hang();
     await job.result((await job.submit(false)).id);
     assert.ok(!bodies.join().includes('"hung"'));
