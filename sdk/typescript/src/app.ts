@@ -69,7 +69,7 @@ export class Holdfast extends Client {
       this.#handlers.set(kind, { handler, input, result, version, checkable });
     }
     const what = `the input of a "${kind}" job`;
-    const checked = (input: unknown) => encodeInput(this.logger, kind, input, options.input);
+    const checked = (input: unknown) => encodeInput(this.logger, kind, input, options);
     return {
       kind,
       options,
@@ -88,7 +88,7 @@ export class Holdfast extends Client {
       schedule: (name, cron, input, own = {}) => {
         const job = jobSpec(kind, encode(input), withDefaults(options, own));
         // A schema may restore what JSON loses.
-        if (!options.input) reportChange(this.logger, what, changeOf(input));
+        if (!options.input) reportChange(this.logger, what, changeOf(input), options.version !== undefined);
         this.#schedules.push(stringify({ name, cron, job, missed: own.missed, overlap: own.overlap }));
       },
     };

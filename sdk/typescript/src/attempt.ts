@@ -637,7 +637,7 @@ export class Attempt implements AttemptState {
     }
   }
 
-  /** Fails the job if a value that is about to be stored would change, or warns if the handler may not mind. */
+  /** Fails a strict job if a value that is about to be stored would change, and warns any other. */
   accept(what: string, change: Change | undefined): void {
     const refusal = this.warnings.check(what, change);
     if (refusal) this.fail("output_refused", refusal);

@@ -47,9 +47,14 @@ export interface JobDefinition<Input = unknown, Result = unknown> {
 }
 
 /** @internal Encodes and checks the input of a job. The schema sees it as the worker will, after JSON. */
-export async function encodeInput(logger: Logger, kind: string, input: unknown, schema?: Schema): Promise<Encoded> {
+export async function encodeInput(
+  logger: Logger,
+  kind: string,
+  input: unknown,
+  { input: schema, version }: DefinitionOptions = {},
+): Promise<Encoded> {
   const encoded = encode(input, maxLargeBytes);
   const change = schema ? await changeThrough(schema, input, encoded) : changeOf(input);
-  reportChange(logger, `the input of a "${kind}" job`, change);
+  reportChange(logger, `the input of a "${kind}" job`, change, version !== undefined);
   return encoded;
 }

@@ -79,7 +79,8 @@ export function stringify(root: unknown): string {
     if (typeof original === "bigint") return literal(original.toString());
     if (typeof value === "bigint") return literal(value.toString());
     if (value instanceof Encoded) return literal(value.text);
-    if (typeof value === "object" && types.isNumberObject(value)) value = value.valueOf();
+    // A boxed NaN becomes null, which `changeOf` reports.
+    if (typeof value === "object" && types.isNumberObject(value) && Number.isFinite(+value)) value = value.valueOf();
     if (typeof value === "number") {
       if (!Number.isFinite(value)) throw new TypeError(`${value} cannot be stored as JSON`);
       // With an exponent, it is read back as a number and not as a bigint.

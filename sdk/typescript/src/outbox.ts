@@ -60,7 +60,7 @@ export class Outbox {
   submit(kind: string, input?: unknown, options?: SubmitOptions): Promise<string>;
   async submit(job: JobDefinition | string, input?: unknown, own?: SubmitOptions): Promise<string> {
     const { kind, options: defaults } = typeof job === "string" ? { kind: job, options: undefined } : job;
-    const encoded = await encodeInput(this.#logger, kind, input, defaults?.input);
+    const encoded = await encodeInput(this.#logger, kind, input, defaults);
     const given = withDefaults(defaults, own);
     const options = { ...given, id: given.id || newJobId(kind), labels: { ...given.labels } };
     const { id, labels } = options;

@@ -9,7 +9,7 @@ import { type Schema, validate } from "./schema.js";
 
 /** A difference between a value and what its reader gets. */
 export interface Change {
-  /** `wrong` is never right. A program may not need what is `lost`. */
+  /** What is `wrong` is read as another value. A program may not need what is `lost`. */
   readonly kind: "wrong" | "lost";
   /** It follows the name of the value in a sentence. */
   readonly message: string;
@@ -18,9 +18,10 @@ export interface Change {
 /**
  * A part of a value that may have changed. It is `lossy` as JSON, or a schema has `coerced` the null that stands for
  * it, has `rounded` a bigint to a number, or has `revived` it as an object of the same class with other content.
+ * A `boxed` number is not finite.
  */
 interface Suspect {
-  readonly how: "lossy" | "coerced" | "rounded" | "revived";
+  readonly how: "lossy" | "coerced" | "rounded" | "revived" | "boxed";
   readonly path: readonly string[];
   readonly problem: string;
 }
@@ -45,15 +46,15 @@ export async function changeThrough(schema: Schema, value: unknown, encoded: Enc
   const direct = await outputOf(schema, value);
   const again = text === undefined ? none : await outputOf(schema, parse(text));
   const confirmed = suspects.filter((suspect) => isConfirmed(suspect, decoded, direct, again));
-  const worst = confirmed.find(({ how }) => how === "coerced") ?? confirmed[0];
+  const worst = confirmed.find(({ how }) => isWrong(how)) ?? confirmed[0];
   return worst && changeFor(worst);
 }
 
-/** Acts on the change of a value outside of a job: it throws if the value is wrong, and otherwise warns once. */
-export function reportChange(logger: Logger, what: string, change: Change | undefined): void {
+/** Acts on the change of a value outside of a job: it warns once, or throws if a `strict` job would misread it. */
+export function reportChange(logger: Logger, what: string, change: Change | undefined, strict = false): void {
   if (!change) return;
   const message = `${what} ${change.message}`;
-  if (change.kind === "wrong") throw new TypeError(message);
+  if (strict && change.kind === "wrong") throw new TypeError(message);
   const messages = warned.get(logger) ?? new Set();
   if (messages.has(message) || messages.size === maxWarningsPerLogger) return;
   warned.set(logger, messages.add(message));
@@ -71,6 +72,7 @@ function isConfirmed({ how, path }: Suspect, decoded: unknown, direct: unknown, 
       // A default is the same with and without JSON.
       return expected === none ? types.isDate(got) && got.getTime() === 0 : (expected ?? null) === null;
     case "rounded":
+    case "boxed":
       return true;
     case "revived":
       // To strip, sort or normalize a second time does no harm.
@@ -103,6 +105,7 @@ function suspectsOf(root: unknown, decodedRoot: unknown, keepsBytes = false): Su
     }
     const json =
       "toJSON" in value && typeof value.toJSON === "function" ? (value as { toJSON(): unknown }).toJSON() : value;
+    if (types.isNumberObject(json) && !Number.isFinite(+json)) suspect("boxed", `is ${+json}, and becomes null`);
     if (typeof json === "object" && json !== null) visitContent(json, decoded);
   }
 
@@ -151,8 +154,12 @@ function nameOf(value: object): string {
   return name && name !== "Object" ? `an instance of ${name}` : "an object";
 }
 
+function isWrong(how: Suspect["how"]): boolean {
+  return how === "coerced" || how === "boxed";
+}
+
 function changeFor({ how, path, problem }: Suspect): Change {
-  return { kind: how === "coerced" ? "wrong" : "lost", message: subjectAt(path) + problem };
+  return { kind: isWrong(how) ? "wrong" : "lost", message: subjectAt(path) + problem };
 }
 
 function outputOf(schema: Schema, value: unknown): Promise<unknown> {

@@ -42,11 +42,11 @@ export class Warnings {
       void attempt.exchange.record({ warning: { code, message: describe(message) } });
   }
 
-  /** Returns why a value must not be stored. If the handler may not mind its change, it only warns. */
+  /** Returns why a value must not be stored. Only a strict job minds a change: another gets a warning. */
   check(what: string, change: Change | undefined): string | undefined {
     if (!change) return undefined;
     const message = `${what} ${change.message}`;
-    if (change.kind === "wrong" || this.#attempt.rules.strict) return message;
+    if (this.#attempt.rules.strict) return message;
     this.add("value_changed", message);
     return undefined;
   }

@@ -351,7 +351,11 @@ export class Worker {
     const [what, schema] = continuation.requested ? ["the next input", input] : ["the handler's result", result];
     const { encoded, change } = await encodeResult(what, value, schema);
     const twice = continuation.requested && input ? await continuation.changeOf(input, encoded) : undefined;
-    const refusal = attempt.warnings.check(what, twice ?? change);
+    const worst = twice ?? change;
+    // A wrong input would be passed on to every later generation, so it fails even a job without a version.
+    if (continuation.requested && worst?.kind === "wrong")
+      throw new PermanentError("output_refused", `${what} ${worst.message}`);
+    const refusal = attempt.warnings.check(what, worst);
     if (refusal) throw new PermanentError("output_refused", refusal);
     return encoded;
   }

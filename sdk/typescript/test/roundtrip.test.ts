@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { Readable } from "node:stream";
 import { describe, test } from "node:test";
 import { runInNewContext } from "node:vm";
-import type { Run } from "holdfast-sdk";
+import type { Run, Schema } from "holdfast-sdk";
 import { z } from "zod";
 import { eventually, Fixture, replayed, sharedNode, suspended, warningsOf } from "./helpers.js";
 
@@ -55,6 +55,14 @@ const lossy: [unknown, RegExp][] = [
   [{ toJSON: () => ({ at: new Date(NaN) }) }, /field "at" that is an invalid Date/],
   [() => 1, /is a function/],
   [{ user: { then: () => undefined } }, /field "user" .* awaited/],
+];
+
+/** Values that are read as others, each with its schema and what that makes of it. */
+const misread: [string, unknown, Schema, unknown][] = [
+  ["an invalid Date", { at: new Date(NaN) }, z.object({ at: z.coerce.date() }), { at: new Date(0) }],
+  ["an undefined date", undefined, z.coerce.date().optional(), new Date(0)],
+  ["an undefined number", [1, undefined], z.array(z.coerce.number().optional()), [1, 0]],
+  ["a boxed NaN", [Object(NaN)], z.unknown(), [null]],
 ];
 
 void describe("the round trip of a value", { concurrency: true }, () => {
@@ -111,21 +119,56 @@ void describe("the round trip of a value", { concurrency: true }, () => {
     assert.equal(JSON.stringify(seen[1]), JSON.stringify(stored), "the keys keep their order");
   });
 
-  test("a wrong value fails every job", async (t) => {
+  for (const version of [undefined, 1]) {
+    test(`a value without a JSON form fails a ${version ? "strict" : "lenient"} job`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const values = [NaN, [1].values(), new Map([[1, 2]])];
+      const job = f.app.job(f.kind, { version }, (run, i: number) => run.step("s", () => values[i]));
+      f.work();
+      for (const [i, value] of values.entries()) {
+        await assert.rejects(job.result((await job.submit(i)).id), { code: "output_refused" });
+        await assert.rejects(f.app.submit(f.kind, value), /cannot be stored as JSON/);
+      }
+    });
+  }
+
+  for (const [name, value, schema, read] of misread) {
+    test(`${name} fails a strict job, and its submission`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const step = f.app.job(f.kind, { version: 1 }, (run) => run.step("s", () => value, { schema }));
+      const echo = f.app.job(`${f.kind}-echo`, { version: 1, input: schema, result: schema }, () => value);
+      f.work();
+      await assert.rejects(step.result((await step.submit(null)).id), { code: "output_refused" });
+      await assert.rejects(echo.result((await echo.submit(read)).id), { code: "output_refused" });
+      await assert.rejects(echo.submit(value), TypeError);
+    });
+
+    test(`${name} is a warning without a version`, async (t) => {
+      const f = new Fixture(t, [node()]);
+      const seen: unknown[] = [];
+      const job = f.app.job(f.kind, { input: schema, result: schema }, async (run, input) => {
+        seen.push([input, await run.step("s", () => value, { schema })]);
+        await run.waitFor("replay");
+        return value;
+      });
+      const { id } = await job.submit(value);
+      assert.match(f.warnings.join(), /^the input of a /);
+      f.work();
+      await suspended(f.node, id);
+      await f.app.signal(id, "replay");
+      assert.deepEqual(await job.result(id), read);
+      assert.deepEqual(seen, new Array(2).fill([read, read]));
+      const warnings = (await warningsOf(node(), id)).join();
+      assert.match(warnings, /^value_changed: the result of step "s" .*,value_changed: the handler's result /);
+    });
+  }
+
+  test("a wrong value is not passed on to the next generation, even without a version", async (t) => {
     const f = new Fixture(t, [node()]);
-    const schema = z.object({ at: z.coerce.date() });
-    const steps = [
-      (run: Run) => run.step("s", () => ({ at: new Date(NaN) }), { schema }),
-      (run: Run) => run.step("s", () => undefined, { schema: z.coerce.date().optional() }),
-      (run: Run) => run.step("s", () => [1, undefined], { schema: z.array(z.coerce.number().optional()) }),
-      (run: Run) => run.step("s", () => Object(NaN) as unknown),
-      (run: Run) => run.step("s", () => [1].values()),
-    ];
-    const job = f.app.job(f.kind, (run, i: number) => steps[i]?.(run));
+    const job = f.app.job(f.kind, { input: z.coerce.date() }, (run) => run.continueAsNew(new Date(NaN)));
     f.work();
-    for (const i of steps.keys())
-      await assert.rejects(job.result((await job.submit(i)).id), { code: "output_refused" });
-    await assert.rejects(f.app.job("dated", { input: schema }).submit({ at: new Date(NaN) }), /invalid Date/);
+    const message = /the next input is an invalid Date/;
+    await assert.rejects(job.result((await job.submit(new Date())).id), { code: "output_refused", message });
   });
 
   test("a schema may not round a bigint", async (t) => {
