@@ -15,7 +15,7 @@ const layers = {
   requests:
     "options|validation|database|values|roundtrip|renames|conversions|transport|pool|connection|certificates|positions|proxies",
   values:
-    "failure|traceback|details|errors|amounts|job|question|wire|transcript|schema|difference|losses|leaves|places|json|time|realm",
+    "failure|traceback|details|errors|amounts|job|question|wire|transcript|schema|difference|losses|leaves|places|json|time|realm|runtime",
 };
 
 const files = (patterns) => `^src/(${patterns.join("|")})\\.ts$`;

@@ -27,3 +27,5 @@ for (const entry of Object.values(JSON.parse(readFileSync("package.json", "utf8"
 
 buildSync({ ...node, entryPoints: ["test/*.ts"], format: "esm", outdir: "build/test" });
 buildSync({ ...node, entryPoints: ["../../examples/typescript/*.ts"], format: "esm", outdir: "build/examples" });
+// Bun would follow the paths in our tsconfig.json, and test the sources instead of the package.
+writeFileSync("build/tsconfig.json", "{}\n");

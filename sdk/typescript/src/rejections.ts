@@ -6,17 +6,21 @@
 // `process.emit`, and passes every other event on unchanged.
 import { errorTree } from "./failure.js";
 import { realProcess, shared } from "./realm.js";
+import { runtime } from "./runtime.js";
 
 /** The promises that have rejected without a handler, and have not got one since, with the SDK's error in each. */
 export type Unhandled = Map<object, Error>;
 
 type Emit = (event: string, ...args: unknown[]) => boolean;
+type Excuse = (reason: unknown) => boolean;
 
 interface Filter {
   readonly process: { emit: Emit };
   /** The SDK's errors, and the promises that they have rejected, with where to list those. */
   readonly owners: WeakMap<object, Unhandled | undefined>;
   emit?: Emit;
+  /** On Bun and Deno, the tests of `excuseRejections`. It is set once the listeners are in place. */
+  excuses?: Excuse[];
 }
 
 let filter: Filter | undefined;
@@ -31,6 +35,7 @@ export function own<T extends Error>(error: T, unhandled?: Unhandled): T {
 export function filterRejections(): Filter {
   filter ??= shared("rejections", () => ({ process: realProcess() as Filter["process"], owners: new WeakMap() }));
   const { process, owners } = filter;
+  if (runtime !== "Node.js") filter.excuses ??= listen(owners);
   if (process.emit === filter.emit) return filter;
   const next = process.emit;
   filter.emit = function (this: unknown, event, ...args) {
@@ -38,6 +43,22 @@ export function filterRejections(): Filter {
   };
   process.emit = filter.emit;
   return filter;
+}
+
+/** On Bun and Deno, keeps the rejections that pass a test from ending the process too. */
+export function excuseRejections(excuse: Excuse): void {
+  filterRejections().excuses?.push(excuse);
+}
+
+/** Without a listener, Bun and Deno end the process and never call `process.emit`. */
+function listen(owners: Filter["owners"]): Excuse[] {
+  const excuses: Excuse[] = [];
+  process.on("rejectionHandled", (promise) => absorbs(owners, "rejectionHandled", [promise]));
+  process.on("unhandledRejection", (reason, promise) => {
+    if (excuses.some((excuse) => excuse(reason)) || absorbs(owners, "unhandledRejection", [reason, promise])) return;
+    if (process.listenerCount("unhandledRejection") === 1) throw reason;
+  });
+  return excuses;
 }
 
 function absorbs(owners: Filter["owners"], event: string, [first, second]: unknown[]): boolean {

@@ -1,7 +1,7 @@
 // Tracks the native timers that may be racing a call, so that a replay can let them win again. Spec 9.12.
-import { promiseHooks } from "node:v8";
 import type { Order, Ticket } from "./order.js";
 import type { Reaction, Reactions } from "./reactions.js";
+import { promiseHooks } from "./runtime.js";
 import { afterMicrotasks } from "./time.js";
 import { durationOf, isPending, isTimeout, type Timer } from "./timers.js";
 
@@ -84,7 +84,9 @@ export class Rivals {
     timer._onTimeout = (...args: unknown[]) => {
       rival.fired = true;
       const races = reaction.hasCalled && this.#order.busy && ms !== batch.winnerMs;
-      const stop = races ? promiseHooks.onSettled(() => (batch.winnerMs = ms)) : undefined;
+      // Without the hook, any timer may have won. To wait for it needlessly only slows a replay down.
+      if (races && !promiseHooks) batch.winnerMs = ms;
+      const stop = races ? promiseHooks?.onSettled(() => (batch.winnerMs = ms)) : undefined;
       try {
         callback(...args);
       } finally {

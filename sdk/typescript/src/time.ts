@@ -1,4 +1,5 @@
 import { uptime } from "node:os";
+import { runtime } from "./runtime.js";
 
 /** The longest delay that setTimeout accepts. It treats a longer one as 1 ms. */
 export const maxTimerMs = 2 ** 31 - 1;
@@ -9,9 +10,11 @@ export const timerSlackMs = 5;
 /**
  * Returns milliseconds on a clock that all threads share, and that keeps running while the machine is
  * suspended. On Linux, hrtime stops during a suspend, and uptime is the only boot clock that Node exposes.
+ * On Bun and Deno it has whole seconds, but their threads need not share hrtime.
  */
 export function bootClock(): number {
-  return process.platform === "linux" ? Math.round(uptime() * 1000) : Number(process.hrtime.bigint() / 1_000_000n);
+  if (process.platform === "linux" || runtime !== "Node.js") return Math.round(uptime() * 1000);
+  return Number(process.hrtime.bigint() / 1_000_000n);
 }
 
 /** Checks a duration, and rounds it up to the whole milliseconds that nodes accept. */

@@ -1,6 +1,7 @@
 // Tracks the native timers of handlers. One that is pending may be racing a wait, and unwinding
 // would reject that race before the timer can win it.
 import { createHook } from "node:async_hooks";
+import { runtime } from "./runtime.js";
 
 /**
  * Node has no public way to tell an interval from a timeout. That a timer was cleared shows only in a destroy
@@ -50,6 +51,7 @@ export function endsWithin(timer: Timer, ms: number): boolean {
 
 /** Passes each new timer to `add`, until the returned function is called. */
 export function trackTimers(add: (timer: Timer) => void): () => void {
+  if (runtime !== "Node.js") return trackGlobalTimers(add);
   const init = (_id: number, type: string, _trigger: number, resource: object) => {
     if (type === "Timeout") add(resource as Timer);
   };
@@ -57,4 +59,28 @@ export function trackTimers(add: (timer: Timer) => void): () => void {
   const callbacks = { init, trackPromises: false };
   const hook = createHook(callbacks).enable();
   return () => hook.disable();
+}
+
+const trackers = new Set<(timer: Timer) => void>();
+let wrapped = false;
+
+/** Bun calls no async hooks, and Deno ignores a change of `_onTimeout`. This sees only the global functions. */
+function trackGlobalTimers(add: (timer: Timer) => void): () => void {
+  // Other code may wrap the wrappers, so they stay.
+  if (!wrapped) {
+    globalThis.setTimeout = new Proxy(setTimeout, { apply: startTracked });
+    globalThis.setInterval = new Proxy(setInterval, { apply: startTracked });
+    wrapped = true;
+  }
+  trackers.add(add);
+  return () => trackers.delete(add);
+}
+
+function startTracked(start: (...args: unknown[]) => Timer, _this: unknown, [callback, ...rest]: unknown[]): Timer {
+  if (typeof callback !== "function") return start(callback, ...rest);
+  const timer = start((...args: unknown[]) => timer._onTimeout?.(...args), ...rest);
+  // Bun's own setter would drop the timer's async context.
+  Object.defineProperty(timer, "_onTimeout", { value: callback, writable: true });
+  for (const add of trackers) add(timer);
+  return timer;
 }

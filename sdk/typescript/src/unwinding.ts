@@ -1,10 +1,10 @@
 // Unwinds the handler of an attempt that is over, so that its finally blocks free limiters and locks.
 import { createHook } from "node:async_hooks";
-import { promiseHooks } from "node:v8";
 import { contexts, type Frame, Parked } from "./context.js";
 import type { Delays } from "./delays.js";
 import { errorTree } from "./failure.js";
-import { own } from "./rejections.js";
+import { excuseRejections, own } from "./rejections.js";
+import { promiseHooks } from "./runtime.js";
 import { afterMicrotasks } from "./time.js";
 
 /** What the pending calls of an attempt throw when it unwinds. Nothing that the handler does then is recorded. */
@@ -74,6 +74,8 @@ export class Unwinding {
     setImmediate(() => {
       installHooks();
       react(this.#root);
+      inThisTurn.add(this);
+      setImmediate(() => inThisTurn.delete(this));
       const error = new AttemptEnded("the attempt has ended: rethrow this error, and the job resumes in a replay");
       for (const reject of this.#parked.splice(0)) reject(own(error));
     });
@@ -87,6 +89,8 @@ export class Unwinding {
 /** The root frames of the attempts whose unwinding has caused the microtasks that are running. */
 const reacting = new Set<Frame>();
 const unwindings = new WeakMap<Frame, Unwinding>();
+/** The unwindings that have rejected calls in this turn of the event loop. */
+const inThisTurn = new Set<Unwinding>();
 const guards = new WeakSet<Promise<unknown>>();
 const nodeVersion = parseInt(process.versions.node);
 let installed = false;
@@ -105,6 +109,10 @@ export function prepareUnwinding(): void {
 function installHooks(): void {
   if (installed) return;
   installed = true;
+  if (!promiseHooks) {
+    excuseRejections(followsUnwinding);
+    return;
+  }
   // Before Node 24, only an async hook is sure to run once the context has been entered. From then on, it
   // misses the promises that were created before it was enabled.
   if (nodeVersion < 24) createHook({ before: markReaction }).enable();
@@ -125,4 +133,13 @@ function guardRejection(promise: Promise<unknown>): void {
   // The task of a shared queue can have the context of any job.
   if ((reacting.size === 0 && !unwinding?.hasJustStarted) || guards.has(promise)) return;
   guards.add(promise.then(undefined, (reason: unknown) => unwinding?.noteRejection(reason)));
+}
+
+/** Stands in for `guardRejection` on Bun, which reports a rejection at the end of the turn, often without its context. */
+function followsUnwinding(reason: unknown): boolean {
+  const root = contexts.getStore()?.frame.root;
+  const unwinding = root && unwindings.get(root);
+  const causes = unwinding?.hasJustStarted ? [unwinding] : [...inThisTurn];
+  for (const cause of causes) cause.noteRejection(reason);
+  return causes.length > 0;
 }

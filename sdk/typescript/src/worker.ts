@@ -22,6 +22,7 @@ import { Outbox } from "./output.js";
 import { displayPath } from "./path.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import { Run } from "./run.js";
+import { runtime } from "./runtime.js";
 import { type Schema, validate } from "./schema.js";
 import { Shutdown } from "./shutdown.js";
 import { Slots } from "./slots.js";
@@ -29,6 +30,7 @@ import type { Host } from "./state.js";
 import { Suspensions } from "./suspension.js";
 import { threadSource } from "./thread-source.js";
 import { duration, maxTimerMs, Trust } from "./time.js";
+import { reportTimer } from "./timer-watch.js";
 import { trackTimers } from "./timers.js";
 import type { Transport } from "./transport.js";
 import { prepareUnwinding } from "./unwinding.js";
@@ -84,7 +86,8 @@ export interface Registration {
   checkable?: boolean;
 }
 
-const minLeaseTtlMs = 200;
+/** The boot clock of Bun and Deno has whole seconds. */
+const minLeaseTtlMs = runtime === "Node.js" ? 200 : 2000;
 const minPrefetchTtlMs = 1000;
 /** With the default drain timeout, it stays below the 30 s grace period of most process supervisors. */
 const stopTimeoutMs = 10_000;
@@ -135,7 +138,8 @@ export class Worker {
     const leaseMs = duration("leaseTtlMs", options.leaseTtlMs ?? 30_000);
     if (handlers.size === 0) throw new TypeError("a worker needs at least one job kind with a handler");
     if (!Number.isInteger(slots) || slots < 1) throw new RangeError(`concurrency must be at least 1, got ${slots}`);
-    if (leaseMs < minLeaseTtlMs) throw new RangeError(`leaseTtlMs must be at least ${minLeaseTtlMs}, got ${leaseMs}`);
+    if (leaseMs < minLeaseTtlMs)
+      throw new RangeError(`leaseTtlMs must be at least ${minLeaseTtlMs} on ${runtime}, got ${leaseMs}`);
     if (!(maxHung >= 0) || Math.floor(maxHung) !== maxHung)
       throw new RangeError(`maxHung must be at least 0, got ${maxHung}`);
     if (options.exit && options.signal) throw new TypeError("exit acts on SIGTERM and SIGINT, so it excludes signal");
@@ -186,10 +190,16 @@ export class Worker {
     this.#thread.on("error", (error) => (this.#failure ??= error));
     const strict = [...this.#kinds.values()].some((kind) => kind.version !== undefined);
     if (strict || this.#transport.connection.checking) prepareUnwinding();
+    if (strict && runtime !== "Node.js") {
+      const unseen = "node:timers/promises, AbortSignal.timeout or Bun.sleep";
+      this.#logger.warn(`on ${runtime}, a replay cannot repeat a race against ${unseen}: use run.timer instead`, {});
+    }
     const stopTracking = trackTimers((timer) => {
       const frame = contexts.getStore()?.frame;
-      frame?.timers.add(timer);
-      frame?.rivals.add(timer);
+      if (!frame) return;
+      frame.timers.add(timer);
+      frame.rivals.add(timer);
+      reportTimer(frame, timer);
     });
     await new Promise((resolve) => this.#thread.once("exit", resolve));
 

@@ -1,0 +1,48 @@
+// Tests the built package on another runtime, whose command is the arguments: `node build/test/smoke.js deno run -A`.
+import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { createInterface } from "node:readline";
+import { text } from "node:stream/consumers";
+import { test, type TestContext } from "node:test";
+import { fileURLToPath } from "node:url";
+import { startCluster } from "holdfast-sdk/testing";
+
+const [command = process.execPath, ...flags] = process.argv.slice(2);
+const program = fileURLToPath(new URL("smoke-program.js", import.meta.url));
+const limit = { timeout: 120_000 };
+
+function start(t: TestContext, mode: string, node = "") {
+  const env = { ...process.env, HOLDFAST_HTTP: node, DENO_NO_UPDATE_CHECK: "1", DO_NOT_TRACK: "1", NO_COLOR: "1" };
+  const child = spawn(command, [...flags, program, mode], { env, signal: t.signal });
+  const ended = Promise.all([once(child, "exit"), text(child.stderr)]);
+  return { child, ended: ended.then(([, errors]) => ({ code: child.exitCode, errors })) };
+}
+
+async function startNode(t: TestContext): Promise<string | undefined> {
+  const cluster = await startCluster();
+  t.after(() => cluster.stop());
+  return cluster.nodes[0];
+}
+
+test("every entry point loads, and jobs run with and without a version", limit, async (t) => {
+  const { code, errors } = await start(t, "jobs").ended;
+  assert.equal(code, 0, errors);
+});
+
+test("SIGTERM shuts a worker down gracefully", limit, async (t) => {
+  const { child, ended } = start(t, "shutdown", await startNode(t));
+  const lines = [];
+  for await (const line of createInterface(child.stdout)) {
+    if (line === "started") child.kill("SIGTERM");
+    lines.push(line);
+  }
+  const { code, errors } = await ended;
+  assert.deepEqual([code, lines], [0, ["started", "completed"]], errors);
+});
+
+test("the application's own unhandled rejection still ends the process", limit, async (t) => {
+  const { code, errors } = await start(t, "rejection", await startNode(t)).ended;
+  assert.equal(code, 1);
+  assert.match(errors, /Error: the application's own|error: the application's own/);
+});
