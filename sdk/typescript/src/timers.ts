@@ -68,17 +68,18 @@ let wrapped = false;
 function trackGlobalTimers(add: (timer: Timer) => void): () => void {
   // Other code may wrap the wrappers, so they stay.
   if (!wrapped) {
-    globalThis.setTimeout = new Proxy(setTimeout, { apply: startTracked });
-    globalThis.setInterval = new Proxy(setInterval, { apply: startTracked });
+    globalThis.setTimeout = new Proxy<typeof setTimeout>(setTimeout, { apply: startTracked });
+    globalThis.setInterval = new Proxy<typeof setInterval>(setInterval, { apply: startTracked });
     wrapped = true;
   }
   trackers.add(add);
   return () => trackers.delete(add);
 }
 
-function startTracked(start: (...args: unknown[]) => Timer, _this: unknown, [callback, ...rest]: unknown[]): Timer {
-  if (typeof callback !== "function") return start(callback, ...rest);
-  const timer = start((...args: unknown[]) => timer._onTimeout?.(...args), ...rest);
+function startTracked(start: (...args: never[]) => unknown, _this: unknown, [callback, ...rest]: unknown[]): Timer {
+  if (typeof callback !== "function") return Reflect.apply(start, undefined, [callback, ...rest]) as Timer;
+  const fire = (...args: unknown[]) => timer._onTimeout?.(...args);
+  const timer = Reflect.apply(start, undefined, [fire, ...rest]) as Timer;
   // Bun's own setter would drop the timer's async context.
   Object.defineProperty(timer, "_onTimeout", { value: callback, writable: true });
   for (const add of trackers) add(timer);
