@@ -221,7 +221,8 @@ export async function valueOf<T>(
     );
   }
   if (attempt.checking) await suspectRenaming(attempt, `the recorded value of "${call.path}"`, schema, stored, decoded);
-  return (await withRecordedDefaults(attempt, call.path, schema, stored, decoded)) as T;
+  const restored = withRecordedDefaults(attempt, call.path, schema, stored, decoded);
+  return (await attempt.warnings.unlessUnreadable(`the value of "${call.path}"`, restored, decoded)) as T;
 }
 
 /** Only a deploy check does this, because a value may always have had other fields than its schema. */

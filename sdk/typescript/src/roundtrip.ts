@@ -168,6 +168,11 @@ function outputOf(schema: Schema, value: unknown): Promise<unknown> {
 
 function partOf(value: unknown, path: readonly string[]): unknown {
   let part = value;
-  for (const key of path) part = typeof part === "object" && part !== null ? Reflect.get(part, key) : none;
-  return part;
+  try {
+    for (const key of path) part = typeof part === "object" && part !== null ? Reflect.get(part, key) : none;
+    return part;
+  } catch {
+    // A getter in the output of a schema may throw, and the handler need not read it.
+    return none;
+  }
 }

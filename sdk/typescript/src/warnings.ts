@@ -1,5 +1,5 @@
 // The warnings of an attempt that also appear on its job.
-import { type Frame, handled } from "./context.js";
+import { type Frame, handled, Parked } from "./context.js";
 import { Snooze, StepError } from "./errors.js";
 import { describe, hasOtherErrors } from "./failure.js";
 import { displayPath } from "./path.js";
@@ -49,6 +49,17 @@ export class Warnings {
     if (this.#attempt.rules.strict) return message;
     this.add("value_changed", message);
     return undefined;
+  }
+
+  /** A getter or proxy in the output of a schema may throw when it is checked. Only a strict job needs the check. */
+  async unlessUnreadable<T>(what: string, checked: Promise<T>, fallback: T): Promise<T> {
+    try {
+      return await checked;
+    } catch (error) {
+      if (this.#attempt.rules.strict || error instanceof Parked) throw error;
+      this.add("value_changed", `${what} cannot be checked for changes: ${describe(error)}`);
+      return fallback;
+    }
   }
 
   /** Warns of the change of a value that cannot wait for its schema. If that rejects it, its reader says so. */

@@ -397,8 +397,10 @@ async function decodeInput(attempt: Attempt, schema: Schema, stored: unknown): P
     throw new TypeError(`the input does not match its schema: ${describe(error)}`);
   });
   if (attempt.checking) await suspectRenaming(attempt, "the input", schema, stored, decoded);
-  attempt.continuation.conversions = await conversionsOf(schema, stored, decoded);
-  return withRecordedDefaults(attempt, "", schema, stored, decoded);
+  const conversions = conversionsOf(schema, stored, decoded);
+  attempt.continuation.conversions = await attempt.warnings.unlessUnreadable("the input", conversions, []);
+  const restored = withRecordedDefaults(attempt, "", schema, stored, decoded);
+  return attempt.warnings.unlessUnreadable("the input", restored, decoded);
 }
 
 async function encodeResult(what: string, value: unknown, schema: Schema | undefined) {

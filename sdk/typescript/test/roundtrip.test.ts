@@ -163,6 +163,26 @@ void describe("the round trip of a value", { concurrency: true }, () => {
     });
   }
 
+  test("a schema's output that throws when it is checked is a warning without a version", async (t) => {
+    const f = new Fixture(t, [node()]);
+    const schema = z.object({ id: z.number(), owner: z.unknown() }).transform(({ id, owner }) => ({
+      id,
+      get owner(): unknown {
+        if (owner instanceof Account) return owner;
+        throw new Error("not loaded");
+      },
+    }));
+    const value = { id: 1, owner: new Account() };
+    const job = f.app.job(f.kind, { input: schema, attempts: 1 }, async (run, input) => {
+      const result = await run.step("s", () => value, { schema });
+      return input.id + result.id;
+    });
+    f.work();
+    const { id } = await job.submit(value);
+    assert.equal(await job.result(id), 2);
+    assert.match((await warningsOf(node(), id)).join(), /value_changed: the input cannot be checked .*not loaded/);
+  });
+
   test("a wrong value is not passed on to the next generation, even without a version", async (t) => {
     const f = new Fixture(t, [node()]);
     const job = f.app.job(f.kind, { input: z.coerce.date() }, (run) => run.continueAsNew(new Date(NaN)));
