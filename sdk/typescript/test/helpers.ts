@@ -179,25 +179,70 @@ export async function suspended(node: string, id: string): Promise<void> {
   await eventually(async () => (await recordOf(node, id)).includes('"parked":{'));
 }
 
+type Handler<T> = (run: Run) => Promise<T>;
+
 /** Runs a handler to its end, replays it after a suspension, and returns what each of its runs has returned. */
-export async function replayed<T>(
+export function replayed<T>(
   f: Fixture,
   version: number | undefined,
-  handler: (run: Run) => Promise<T>,
+  handler: Handler<T>,
   env?: Record<string, string>,
 ): Promise<T[]> {
+  return runTwice(f.app, f.node, handler, (whole) => {
+    f.app.job(f.kind, { version }, whole);
+    f.work({}, env);
+    return f.kind;
+  });
+}
+
+/** `serve` makes a worker run a handler, and returns its kind. */
+async function runTwice<T>(
+  app: Holdfast,
+  node: string,
+  handler: Handler<T>,
+  serve: (whole: Handler<void>) => string,
+): Promise<T[]> {
   const seen: T[] = [];
-  const job = f.app.job(f.kind, { version }, async (run) => {
+  const kind = serve(async (run) => {
     seen[run.attempt - 1] = await handler(run);
     await run.waitFor("replay");
   });
-  f.work({}, env);
-  const { id } = await job.submit(null);
+  const { id } = await app.submit(kind, null);
   await eventually(() => seen.length > 0);
-  await suspended(f.node, id);
-  await f.app.signal(id, "replay");
-  await job.result(id);
+  await suspended(node, id);
+  await app.signal(id, "replay");
+  await app.result(id);
   return Object.values(seen);
+}
+
+const maxSharingTests = 20;
+
+/**
+ * Returns a `replayed` for the tests of the current suite, which share a worker. Each worker takes about 300 ms of CPU
+ * time to start, so a dozen at once delay the timers of all tests. Each test still has a kind of its own.
+ */
+export function sharedReplays(
+  node: () => string,
+  version: number | undefined,
+): <T>(handler: Handler<T>) => Promise<T[]> {
+  const prefix = `test-${randomUUID()}`;
+  const handlers: Handler<void>[] = [];
+  const shutdown = new AbortController();
+  const app = new Holdfast({ env: {}, logger: { warn: () => undefined } });
+  for (let i = 0; i < maxSharingTests; i++) app.job(`${prefix}-${i}`, { version }, (run) => handlers[i]?.(run));
+  let worker: Promise<void> | undefined;
+  after(() => {
+    shutdown.abort();
+    return worker;
+  });
+  return (handler) =>
+    runTwice(app, node(), handler, (whole) => {
+      assert.ok(handlers.length < maxSharingTests, "too many tests share a worker");
+      if (!worker) app.connect({ nodes: [node()], env: {} });
+      worker ??= app.work({ concurrency: maxSharingTests, drainTimeoutMs: 0, signal: shutdown.signal });
+      handlers.push(whole);
+      return `${prefix}-${handlers.length - 1}`;
+    });
 }
 
 /** Like p-limit: it runs at most `slots` tasks at once, each in the async context of its caller. */

@@ -4,7 +4,18 @@ import { once } from "node:events";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { PermanentError, RetryableError, type Run, StepError } from "holdfast-sdk";
-import { codeOf, deferred, eventually, Fixture, proxy, recordOf, replayed, sharedNode, suspended } from "./helpers.js";
+import {
+  codeOf,
+  deferred,
+  eventually,
+  Fixture,
+  proxy,
+  recordOf,
+  replayed,
+  sharedNode,
+  sharedReplays,
+  suspended,
+} from "./helpers.js";
 
 const node = sharedNode();
 const nothing = () => null;
@@ -48,22 +59,22 @@ function queue(): <T>(task: () => Promise<T>) => Promise<T> {
 
 for (const version of [undefined, 1]) {
   void describe(version ? "a strict replay" : "a lenient replay", { concurrency: true }, () => {
-    test("has the same winner if that branch is slow before its step", async (t) => {
-      const seen = await replayed(new Fixture(t, [node()]), version, (run) =>
-        book(run, () => sleep(150).then(() => run.step("fast", () => "fast"))),
-      );
+    const replay = sharedReplays(node, version);
+
+    test("has the same winner if that branch is slow before its step", async () => {
+      const seen = await replay((run) => book(run, () => sleep(150).then(() => run.step("fast", () => "fast"))));
       assert.deepEqual(seen, ["fast", "fast"]);
     });
 
-    test("has the same winner if that branch is slow after its step", async (t) => {
-      const seen = await replayed(new Fixture(t, [node()]), version, (run) =>
+    test("has the same winner if that branch is slow after its step", async () => {
+      const seen = await replay((run) =>
         book(run, () => run.step("fast", () => "fast").then((offer) => sleep(150, offer))),
       );
       assert.deepEqual(seen, ["fast", "fast"]);
     });
 
-    test("has the same winner if the loser made its last call after the race", async (t) => {
-      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+    test("has the same winner if the loser made its last call after the race", async () => {
+      const seen = await replay(async (run) => {
         const booked = deferred();
         const branch = async (name: string, pause: () => unknown) => {
           await run.step(`${name} login`, nothing);
@@ -80,8 +91,8 @@ for (const version of [undefined, 1]) {
       assert.deepEqual(seen, ["fast", "fast"]);
     });
 
-    test("does not overtake an item of a map that is busy after its step", async (t) => {
-      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+    test("does not overtake an item of a map that is busy after its step", async () => {
+      const seen = await replay(async (run) => {
         const finished: string[] = [];
         const pushed = deferred();
         const item = async (name: string) => {
@@ -116,15 +127,15 @@ for (const version of [undefined, 1]) {
       assert.deepEqual(caught, ["ship", "declined"]);
     });
 
-    test("lets a native timeout fire again", async (t) => {
-      const seen = await replayed(new Fixture(t, [node()]), version, (run) => book(run, () => sleep(150, "timeout")));
+    test("lets a native timeout fire again", async () => {
+      const seen = await replay((run) => book(run, () => sleep(150, "timeout")));
       assert.deepEqual(seen, ["timeout", "timeout"]);
     });
 
-    test("restarts if withholding an outcome makes a native timeout fire", async (t) => {
+    test("restarts if withholding an outcome makes a native timeout fire", async () => {
       const effects: string[] = [];
       let timeoutMs: number | undefined;
-      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+      const seen = await replay(async (run) => {
         const called = deferred();
         const other = sleep(800).then(() => run.step("other", () => called.resolve()));
         await run.step("prepare", () => sleep(700));
@@ -212,14 +223,14 @@ for (const version of [undefined, 1]) {
       assert.equal(charges, 2);
     });
 
-    test("finds a call that it makes in another job's async context", async (t) => {
+    test("finds a call that it makes in another job's async context", async () => {
       const enqueue = queue();
       const free = deferred();
       let charges = 0;
       // Its context is that of the test, which is as foreign as that of another job.
       const occupy = deferred();
       void occupy.promise.then(() => enqueue(() => free.promise));
-      await replayed(new Fixture(t, [node()]), version, async (run) => {
+      await replay(async (run) => {
         if (run.attempt === 2) {
           occupy.resolve();
           await sleep(1);
@@ -252,8 +263,8 @@ for (const version of [undefined, 1]) {
       assert.equal(shipments, 1);
     });
 
-    test("has a trace that is longer than one request", async (t) => {
-      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+    test("has a trace that is longer than one request", async () => {
+      const seen = await replay(async (run) => {
         const timers = Array.from({ length: 1100 }, (_, i) => run.timer(`timer ${i}`, 3_600_000));
         return [timers.length, await book(run, () => sleep(150, "timeout"))];
       });

@@ -5,7 +5,18 @@ import { describe, test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Run } from "holdfast-sdk";
 import type { TraceEvent } from "../src/wire.js";
-import { block, deferred, eventually, Fixture, proxy, replayed, sharedNode, suspended, warningsOf } from "./helpers.js";
+import {
+  block,
+  deferred,
+  eventually,
+  Fixture,
+  proxy,
+  replayed,
+  sharedNode,
+  sharedReplays,
+  suspended,
+  warningsOf,
+} from "./helpers.js";
 
 const node = sharedNode();
 const nothing = () => null;
@@ -53,6 +64,26 @@ function recordTrace(t: TestContext, events: TraceEvent[]): Promise<string> {
   });
 }
 
+/** Starts a native timeout that the test fires by hand. For the worker, it has then waited for `ms`. */
+function manualTimeout(ms: number): { timedOut: Promise<undefined>; fire: () => void; clear: () => void } {
+  const { promise, resolve } = deferred();
+  const timer = setTimeout(resolve, ms);
+  const clear = () => clearTimeout(timer);
+  const fire = () => {
+    timer._onTimeout();
+    clear();
+  };
+  return { timedOut: promise, fire, clear };
+}
+
+/** In the first run, a step loses to a timeout of `ms` without waiting for it. A replay has a real one. */
+async function loseToLongTimeout(run: Run, ms: number): Promise<void> {
+  const { timedOut, fire, clear } = manualTimeout(ms);
+  const card = run.step("card", fire);
+  await Promise.race([card, timedOut]).finally(clear);
+  await card;
+}
+
 /** Races a step against a timeout that wins, and makes no call until the step has finished. */
 async function loseToTimeout(run: Run, timeout: Promise<unknown>): Promise<string> {
   const timedOut = timeout.then(() => "wallet");
@@ -64,6 +95,8 @@ async function loseToTimeout(run: Run, timeout: Promise<unknown>): Promise<strin
 
 for (const version of [undefined, 1]) {
   void describe(`a native timeout with version ${version ?? 0}`, { concurrency: true }, () => {
+    const replay = sharedReplays(node, version);
+
     for (const shape of ["direct", "after a step", "acted on later"] as const) {
       test(`does not win against an outcome that is withheld for a slower branch: ${shape}`, async (t) => {
         const f = new Fixture(t, [node()]);
@@ -73,10 +106,10 @@ for (const version of [undefined, 1]) {
       });
     }
 
-    test("is not suspected of a branch that merely sleeps", async (t) => {
+    test("is not suspected of a branch that merely sleeps", async () => {
       let runs = 0;
       let tookMs = 0;
-      await replayed(new Fixture(t, [node()]), version, async (run) => {
+      await replay(async (run) => {
         runs++;
         const [second, third] = [deferred(), deferred()];
         const call = async (name: string, after: Promise<unknown>, called: () => void, until?: Promise<unknown>) => {
@@ -102,9 +135,9 @@ for (const version of [undefined, 1]) {
       "AbortSignal.timeout": () => once(AbortSignal.timeout(100), "abort"),
     };
     for (const [name, timeout] of Object.entries(timeouts)) {
-      test(`fires again although its loser has finished before the next call: ${name}`, async (t) => {
+      test(`fires again although its loser has finished before the next call: ${name}`, async () => {
         let runs = 0;
-        const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+        const seen = await replay(async (run) => {
           runs++;
           return loseToTimeout(run, timeout());
         });
@@ -112,10 +145,10 @@ for (const version of [undefined, 1]) {
       });
     }
 
-    test("does not make the timeout of another branch fire while its loser waits", async (t) => {
+    test("does not make the timeout of another branch fire while its loser waits", async () => {
       let runs = 0;
       let timeoutMs: number | undefined;
-      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+      const seen = await replay(async (run) => {
         runs++;
         const shipping = deferred();
         const timedOut = sleep(2000, "wallet");
@@ -139,8 +172,8 @@ for (const version of [undefined, 1]) {
       assert.deepEqual([seen[1], runs], [["wallet", "sent"], 2]);
     });
 
-    test("fires again if the handler awaits the future that has lost once more", async (t) => {
-      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+    test("fires again if the handler awaits the future that has lost once more", async () => {
+      const seen = await replay(async (run) => {
         const released = deferred();
         const busy = run.step("busy", () => released.promise);
         const timer = run.timer("timer", 500);
@@ -153,8 +186,8 @@ for (const version of [undefined, 1]) {
       assert.deepEqual(seen, ["timeout", "timeout"]);
     });
 
-    test("is not awaited again and again by a loop that polls a future", async (t) => {
-      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+    test("is not awaited again and again by a loop that polls a future", async () => {
+      const seen = await replay(async (run) => {
         const released = deferred();
         const busy = run.step("busy", () => released.promise);
         const done = run.timer("timer", 500);
@@ -167,8 +200,8 @@ for (const version of [undefined, 1]) {
     });
 
     for (const pauseMs of [10, 1200]) {
-      test(`does not win if the step has cleared it, beside a pause of ${pauseMs} ms`, async (t) => {
-        const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
+      test(`does not win if the step has cleared it, beside a pause of ${pauseMs} ms`, async () => {
+        const seen = await replay(async (run) => {
           const stalled = deferred();
           const pause = sleep(pauseMs);
           const firstByte = setTimeout(stalled.resolve, 1000);
@@ -206,8 +239,8 @@ for (const version of [undefined, 1]) {
 
     test("is not skipped silently if a cleanup has no time for it", async (t) => {
       const f = new Fixture(t, [node()]);
-      const job = f.app.job(f.kind, { version, cleanupTimeoutMs: 4000 }, async (run) => {
-        await loseToTimeout(run, sleep(1500));
+      const job = f.app.job(f.kind, { version, cleanupTimeoutMs: 80_000 }, async (run) => {
+        await loseToLongTimeout(run, 30_000);
         await run.waitFor("never");
       });
       f.work();
@@ -220,9 +253,9 @@ for (const version of [undefined, 1]) {
 
     test("is not skipped silently if the attempt has no time for it", async (t) => {
       const f = new Fixture(t, [node()]);
-      const job = f.app.job(f.kind, { version, attemptTimeoutMs: 5000 }, async (run) => {
-        if (run.attempt > 1) await sleep(2100);
-        await loseToTimeout(run, sleep(2000));
+      const job = f.app.job(f.kind, { version, attemptTimeoutMs: 50_000 }, async (run) => {
+        // This is within the minute that a lenient replay waits at most.
+        await loseToLongTimeout(run, 50_000);
         await run.waitFor("replay");
       });
       f.work();
@@ -234,30 +267,39 @@ for (const version of [undefined, 1]) {
       assert.match((await report()) ?? "", /no time for the native timer that began with "card"/);
     });
 
-    for (const use of ["is cleared by the step", "only logs"]) {
-      test(`is not awaited if it ${use}`, async (t) => {
-        const fired: number[] = [];
-        await replayed(new Fixture(t, [node()]), version, async (run) => {
-          const timer = setTimeout(() => fired.push(run.attempt), 1000);
-          await run.step("card", async () => {
-            if (use !== "only logs") clearTimeout(timer);
-            await sleep(1100);
-          });
-          clearTimeout(timer);
-        });
-        assert.ok(!fired.includes(2));
-      });
-    }
-
-    test("is not awaited if it has lost, and was left running", async (t) => {
+    test("is not awaited if it is cleared by the step", async () => {
       const fired: number[] = [];
-      const seen = await replayed(new Fixture(t, [node()]), version, async (run) => {
-        const timedOut = sleep(3000).then(() => fired.push(run.attempt));
-        await Promise.race([run.step("card", nothing), timedOut]);
-        await run.step("ship", () => timedOut);
-        return fired.includes(run.attempt);
+      await replay(async (run) => {
+        const timer = setTimeout(() => fired.push(run.attempt), 1000);
+        await run.step("card", async () => {
+          clearTimeout(timer);
+          await sleep(1100);
+        });
+        clearTimeout(timer);
       });
-      assert.deepEqual(seen, [true, false]);
+      assert.ok(!fired.includes(2));
+    });
+
+    // To await one of the next two timers, a strict replay would take an hour, and a lenient one would warn.
+    test("is not awaited if it only logs", async () => {
+      const [id = ""] = await replay(async (run) => {
+        const timer = setTimeout(nothing, hourMs);
+        await run.step("card", () => timer._onTimeout());
+        clearTimeout(timer);
+        return run.id;
+      });
+      assert.deepEqual(await warningsOf(node(), id), []);
+    });
+
+    test("is not awaited if it has lost, and was left running", async () => {
+      const [id = ""] = await replay(async (run) => {
+        const { timedOut, fire, clear } = manualTimeout(hourMs);
+        await Promise.race([run.step("card", nothing), timedOut]);
+        await run.step("ship", fire);
+        clear();
+        return run.id;
+      });
+      assert.deepEqual(await warningsOf(node(), id), []);
     });
   });
 }
