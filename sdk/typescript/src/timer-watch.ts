@@ -18,9 +18,9 @@ export function unwatchTimers(root: Frame): void {
 
 /** A function has started a native timer. */
 export function reportTimer(frame: Frame, timer: Timer): void {
-  const callback = timer._onTimeout?.bind(timer);
   const onFiring = watchers.get(frame.root)?.(frame, durationOf(timer));
-  if (!callback || !onFiring) return;
+  if (!onFiring || typeof timer._onTimeout !== "function") return;
+  const callback = timer._onTimeout.bind(timer);
   timer._onTimeout = (...args: unknown[]) => {
     // An interval that fires again is no timeout.
     timer._onTimeout = callback;

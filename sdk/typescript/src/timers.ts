@@ -78,7 +78,7 @@ function trackGlobalTimers(add: (timer: Timer) => void): () => void {
 
 function startTracked(start: (...args: never[]) => unknown, _this: unknown, [callback, ...rest]: unknown[]): Timer {
   if (typeof callback !== "function") return Reflect.apply(start, undefined, [callback, ...rest]) as Timer;
-  const fire = (...args: unknown[]) => timer._onTimeout?.(...args);
+  const fire = (...args: unknown[]) => timer._onTimeout(...args);
   const timer = Reflect.apply(start, undefined, [fire, ...rest]) as Timer;
   // Bun's own setter would drop the timer's async context.
   Object.defineProperty(timer, "_onTimeout", { value: callback, writable: true });
