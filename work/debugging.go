@@ -32,7 +32,7 @@ func StepArguments(values ...any) StepOption {
 }
 
 // WithoutTracebacks keeps the worker from storing stack traces with failures, including those of panics. By
-// default, whoever may read a job can read the function names and file paths in them.
+// default, every role that may read a job, except session, can read the function names and file paths in them.
 func WithoutTracebacks() WorkerOption { return func(o *workerOptions) { o.noTracebacks = true } }
 
 // logStream is the stream that the console shows beside a step.

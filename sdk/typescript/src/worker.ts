@@ -68,8 +68,8 @@ export interface WorkerOptions {
    */
   prefetch?: boolean;
   /**
-   * Stores the stack of an error with the failure of its step or handler, where whoever may read the job can see
-   * its function names and file paths. The default is true.
+   * Stores the stack of an error with the failure of its step or handler, where whoever may read the job, except
+   * with a session token, can see its function names and file paths. The default is true.
    */
   tracebacks?: boolean;
   /** Shown by `holdfast worker list`. The default ID is `hostname:pid`. */

@@ -80,8 +80,9 @@ class Worker:
         and starts the next job while a result is being stored. If it dies, up to 400 more jobs
         count a failed attempt. It needs a `concurrency` of 2 and a `lease_ttl` of 1 s, or more.
 
-        Whoever may read a job can read the `tracebacks` of its failures, which have source lines
-        but no local variables. `record_arguments` is the default of that option of a step.
+        Whoever may read a job, except with a session token, can read the `tracebacks` of its
+        failures, which have source lines but no local variables. `record_arguments` is the default
+        of that option of a step.
 
         A sync handler gets a new thread, and so does a sync step of an async handler. With
         `reuse_threads`, later jobs get these threads, with their connections and thread-locals.
