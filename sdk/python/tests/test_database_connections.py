@@ -4,6 +4,8 @@ import gc
 
 import pytest
 from django.db import connections
+from sqlalchemy import text
+from sqlalchemy.orm import scoped_session
 from support import eventually
 
 from holdfast_sdk import JobFailedError, StepError
@@ -75,3 +77,21 @@ def test_jobs_leak_no_connections(
     eventually(lambda: open_connections() == 0)
     assert min(counts) >= 1, "the test does not see the connections"
     assert db.booked() == [1] * 3 * JOBS
+
+
+def test_a_thread_with_an_open_transaction_is_not_reused(app, kind, open_db, result):
+    thread_session, sessions = scoped_session(open_db("psycopg-session").bind), []
+
+    def read():
+        sessions.append(thread_session())
+        thread_session.execute(text("SELECT 1"))
+
+    @app.job(kind)
+    async def job(run, _):
+        for name in "ab":
+            await run.step(name, read)
+
+    result(job, worker={"reuse_threads": True})
+    for session in sessions:
+        session.close()
+    assert sessions[0] is not sessions[1]
