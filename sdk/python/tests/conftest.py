@@ -5,6 +5,7 @@ import uuid
 
 import databases
 import pytest
+from clock import FakeClock
 
 from holdfast_sdk import Holdfast
 from holdfast_sdk.testing import Cluster
@@ -57,6 +58,12 @@ def result(app, start):
 @pytest.fixture
 def short_expiry(monkeypatch):
     monkeypatch.setenv("HOLDFAST_REPLAY_TIMEOUT_MS", "50")
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    """Runs the test's workers on a fake clock."""
+    return FakeClock(monkeypatch)
 
 
 @pytest.fixture

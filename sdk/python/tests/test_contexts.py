@@ -4,11 +4,10 @@ import asyncio
 import contextvars
 import sys
 import threading
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support import eventually, warnings_of
+from support import eventually, pass_time, warnings_of
 
 from holdfast_sdk import JobFailedError, RetryableError, SyncRun, Worker
 
@@ -54,7 +53,7 @@ def test_a_thread_without_a_context_wins_its_race_again(app, kind, result, versi
         def slow():
             began.set()
             won.wait(10)
-            time.sleep(1)  # a replay leaves the winner only as much time as this run does
+            pass_time(run, 10)  # a replay leaves the winner only as much time as this run does
 
         def fast():
             began.wait(10 if run.attempt == 1 else 0.2)  # a replay does not enter `slow`

@@ -8,11 +8,11 @@ from holdfast_sdk import Snooze
 
 
 @both_modes
-def test_an_error_during_a_suspension_is_logged(app, kind, result, version, caplog):
+def test_an_error_during_a_suspension_is_logged(app, kind, result, replay_once, version, caplog):
     @app.job(kind, version=version)
     async def handler(run, _: None) -> None:
         try:
-            await run.sleep("nap", 1.5)
+            await replay_once(run)
         except asyncio.CancelledError:
             raise OSError("disk full") from None
 

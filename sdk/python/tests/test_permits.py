@@ -147,7 +147,7 @@ async def within_wait_for(step):
     ],
 )
 def test_an_asyncio_timeout_gives_up_a_waiting_step(
-    app, kind, result, limit, effects, replay_once, within, nested, version
+    app, kind, result, limit, effects, replay_once, clock, within, nested, version
 ):
     limit("--concurrency", "0")
 

@@ -513,10 +513,10 @@ def test_a_busy_branch_is_not_overtaken(app, kind, result, branches):
     orders = []
     appended = threading.Event()
 
-    def fetch(name):
+    def fetch(run, name):
         if name == "b":  # the first run leaves "a" much more time than it needs
             appended.wait(20)
-            time.sleep(0.4)
+            pass_time(run, 10)
 
     def append(name):
         orders[-1].append(name)
@@ -524,7 +524,7 @@ def test_a_busy_branch_is_not_overtaken(app, kind, result, branches):
 
     async def with_tasks(run, _):
         async def branch(name):
-            call = run.step(name, fetch, name)
+            call = run.step(name, fetch, run, name)
             await (call if branches == "tasks" else asyncio.gather(call))
             await asyncio.sleep(0.05 if name == "a" else 0)
             append(name)
@@ -537,7 +537,7 @@ def test_a_busy_branch_is_not_overtaken(app, kind, result, branches):
 
     def with_threads(run, _):
         def branch(name):
-            run.step(name, fetch, name)
+            run.step(name, fetch, run, name)
             time.sleep(0.05 if name == "a" else 0)
             append(name)
 

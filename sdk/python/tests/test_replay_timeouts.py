@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import dataclasses
 import threading
-import time
 
 import pytest
 from support import both_modes, eventually, first, forever, needs_311, pass_time, warnings_of
@@ -12,6 +11,8 @@ from support import both_modes, eventually, first, forever, needs_311, pass_time
 from holdfast_sdk import PermanentError, StepError
 from holdfast_sdk._delays import Delays
 from holdfast_sdk._trace import Event, Order, Trace
+
+pytestmark = pytest.mark.usefixtures("clock")
 
 
 async def returning_exceptions(run, step):
@@ -225,20 +226,19 @@ async def polling(call, _):
     [(lose_to_timeout, 1, 3), (lose_to_timeout, 4, 5), (polling, 1, 2)],
 )
 def test_a_blocked_loop_does_not_silently_make_a_second_timeout_win(
-    app, cluster, kind, start, replay_once, version, outer, blocked_runs, runs
+    app, cluster, kind, start, replay_once, clock, version, outer, blocked_runs, runs
 ):
     durations, paid = [], []
 
     @app.job(kind, version=version)
     async def job(run, _):
-        began, slow = time.monotonic(), asyncio.Event()
-        # Only a blocked run has a timeout that a busy machine could reach.
+        began, slow = clock.now(), asyncio.Event()
         blocked = 1 <= len(durations) <= blocked_runs
         timeout = durations[0] + 0.2 if blocked else 3600
 
         async def pay():
             card = asyncio.create_task(run.step("card", slow.wait))
-            asyncio.get_running_loop().call_soon(time.sleep, timeout if blocked else 0)
+            asyncio.get_running_loop().call_soon(clock.advance, timeout if blocked else 0)
             await asyncio.wait([card], timeout=0.05)
             slow.set()
             await card
@@ -246,7 +246,7 @@ def test_a_blocked_loop_does_not_silently_make_a_second_timeout_win(
         try:
             method = await outer(pay(), timeout)
         finally:
-            durations.append(time.monotonic() - began)
+            durations.append(clock.now() - began)
         await run.step("receipt", lambda: None)
         paid.append(method)
         await replay_once(run)
@@ -418,7 +418,7 @@ def test_a_strict_job_replays_a_deadline_between_steps(
 @needs_311
 @pytest.mark.parametrize(("blocked_runs", "attempts"), [(1, 2), (4, 3)])
 def test_a_blocked_loop_does_not_time_out_recorded_steps(
-    app, kind, replay_once, result, step, effects, blocked_runs, attempts
+    app, kind, replay_once, result, step, effects, clock, blocked_runs, attempts
 ):
     runs = []
 
@@ -429,7 +429,7 @@ def test_a_blocked_loop_does_not_time_out_recorded_steps(
         try:
             async with asyncio.timeout(0.01 if blocked else 10):
                 steps = asyncio.gather(step(run, "card"), step(run, "stock"))
-                asyncio.get_running_loop().call_soon(time.sleep, 0.02 if blocked else 0)
+                asyncio.get_running_loop().call_soon(clock.advance, 0.02 if blocked else 0)
                 await steps
         except TimeoutError:
             await step(run, "wallet")
@@ -527,7 +527,8 @@ class SlowSibling:
 
     async def __call__(self, run):
         called, decided = asyncio.Event(), asyncio.Queue()
-        replays, began = self._took is not None, time.monotonic()
+        loop = asyncio.get_running_loop()
+        replays, began = self._took is not None, loop.time()
 
         async def hurried(number):
             seconds = self._took + 0.15 + 0.02 * number if replays else 60
@@ -550,7 +551,7 @@ class SlowSibling:
             await run.step("other", other)
 
         *choices, _ = await asyncio.gather(*map(hurried, range(self._count)), slow())
-        self._took = self._took or time.monotonic() - began
+        self._took = self._took or loop.time() - began
         return set(choices)
 
 

@@ -161,6 +161,7 @@ def test_the_shutdown_of_the_event_loop_releases_running_jobs(app, kind):
 
 def test_a_thread_that_hangs_does_not_prevent_a_shutdown(app, kind, monkeypatch):
     monkeypatch.setattr(_worker, "_STOP_SECONDS", 0.05)
+    monkeypatch.setattr(_worker, "_UNBLOCK_SECONDS", 0.05)
     worker, end = Worker(app, drain_timeout=0), threading.Event()
     job = app.job(kind)(lambda run, _: run.step("hang", lambda: worker.stop() or end.wait()))
     submitted = app.sync.submit(job, None)
@@ -172,7 +173,11 @@ def test_a_thread_that_hangs_does_not_prevent_a_shutdown(app, kind, monkeypatch)
 @pytest.mark.parametrize("hanging", ["AdvanceJobs", "ReadJournal", "WriteStreams", "FinishJobs"])
 def test_a_shutdown_in_an_outage_blames_no_handler(cluster, kind, hanging, monkeypatch, caplog):
     monkeypatch.setattr(_worker, "_STOP_SECONDS", 0.05)
-    monkeypatch.setattr(_worker, "_UNBLOCK_SECONDS", 3)
+    if hanging in ("AdvanceJobs", "WriteStreams"):  # the handler's thread needs time to return
+        monkeypatch.setattr(_worker, "_UNBLOCK_SECONDS", 3)
+    else:
+        monkeypatch.setattr(_worker, "_UNBLOCK_SECONDS", 0.05)
+        monkeypatch.setattr(_worker, "_RELEASE_SECONDS", 0.05)
     reached, end = threading.Event(), threading.Event()
 
     def intercept(method, _):
