@@ -141,6 +141,8 @@ type Nemesis struct {
 	Upgrades bool
 	// FromOldest starts the upgrades from the oldest release instead of the newest.
 	FromOldest bool
+	// FromOlderFormat starts them from the newest release whose storage format is older than today's.
+	FromOlderFormat bool
 	// Mended means that release 0.1.0 lacks a fix for this fault, so its nodes do not take part.
 	Mended bool
 	// Nodes is the minimum cluster size, if greater than one.
@@ -170,6 +172,7 @@ func All() []Nemesis {
 		{Name: "transfer", Help: "transfer leadership to another node", Draw: drawTransfer},
 		{Name: "restart", Help: "restart all nodes gracefully, one at a time", Draw: drawRestart, Alone: true},
 		{Name: "upgrade", Help: "rolling upgrade, downgrade and final upgrade: from the newest release to this version, then to a generated next one", Draw: drawUpgrade, Upgrades: true, Alone: true},
+		{Name: "upgrade-format", Help: "like upgrade, but starting from the newest release with an older storage format", Draw: drawUpgrade, Upgrades: true, FromOlderFormat: true, Alone: true},
 		{Name: "upgrade-oldest", Help: "like upgrade, but starting from the oldest release", Draw: drawUpgrade, Upgrades: true, FromOldest: true, Alone: true},
 		{
 			Name: "snapshot", Help: "take frequent snapshots and compact the log aggressively", Draw: drawSnapshots,

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/app/faultnet"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
 	"github.com/holdfast-registry/holdfast/jepsen/history"
@@ -118,6 +119,10 @@ func (o Options) Release() release.Release {
 	chosen, _ := nemesis.ByNames(o.Nemeses)
 	if slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.FromOldest }) {
 		return release.All()[0]
+	}
+	if slices.ContainsFunc(chosen, func(n nemesis.Nemesis) bool { return n.FromOlderFormat }) {
+		older := release.Before(fsm.NewestFormat)
+		return older[len(older)-1]
 	}
 	return release.Newest()
 }

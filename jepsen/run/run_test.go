@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
 	"github.com/holdfast-registry/holdfast/internal/testkit/model"
 	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
@@ -105,6 +106,12 @@ func TestTheNemesisChoosesTheRelease(t *testing.T) {
 		if o := (Options{Nemeses: nemeses}); !o.Upgrades() || o.Release() != want {
 			t.Errorf("%s: upgrades %v, from %s; want from %s", nemeses, o.Upgrades(), o.Release().Version, want.Version)
 		}
+	}
+}
+
+func TestUpgradeFormatBeginsWithThePreviousFormat(t *testing.T) {
+	if o := (Options{Nemeses: "upgrade,upgrade-format"}); o.Release().Format != fsm.NewestFormat-1 {
+		t.Errorf("it begins with %+v", o.Release())
 	}
 }
 
