@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"syscall"
 	"testing"
@@ -20,6 +19,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/pgtest"
 	"github.com/holdfast-registry/holdfast/internal/testkit/release"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -38,23 +38,44 @@ const (
 // TestRecordTheJobsOfARelease runs the node, the archiver, the CLI and a worker that it has built from
 // the release's commit, and packs what they leave. This version only waits for them.
 func TestRecordTheJobsOfARelease(t *testing.T) {
-	if *newRelease == "" {
-		t.Skip("it makes the files of a release: only with -release")
-	}
-	i := slices.IndexFunc(release.All(), func(r release.Release) bool { return r.Name() == *newRelease })
-	if i < 0 {
-		t.Fatalf("add %s to release.All first", *newRelease)
-	}
-	r, dir := release.All()[i], t.TempDir()
+	r, dir := releasetest.ToRecord(t, *newRelease), t.TempDir()
 	recordJobs(t, r, filepath.Join(dir, "sqlite"), "sqlite:"+filepath.Join(dir, "sqlite", sqliteFile))
 
 	url := pgtest.Start(t).Database("")
 	recordJobs(t, r, filepath.Join(dir, "postgres"), url)
+	dumpPostgres(t, url, filepath.Join(dir, "postgres", dumpFile))
+	pack(t, dir, r.Name()+".jobs.zip")
+}
+
+func dumpPostgres(t *testing.T, url, file string) {
 	dump, err := exec.CommandContext(t.Context(), "pg_dump", "--inserts", "--no-owner", url).Output()
 	noError(t, err)
 	dump = regexp.MustCompile(`(?m)^\\(un)?restrict .*$`).ReplaceAll(dump, nil) // only psql knows these
-	noError(t, os.WriteFile(filepath.Join(dir, "postgres", dumpFile), dump, 0o600))
-	pack(t, dir, r.Name()+".jobs.zip")
+	noError(t, os.WriteFile(file, dump, 0o600))
+}
+
+// startRecordedNode starts a node of a release in dir. It takes snapshots often.
+func startRecordedNode(t *testing.T, r release.Release, dir string) (*localcluster.Cluster, oneNode) {
+	_, released := buildRelease(t, r)
+	cluster, err := localcluster.NewCluster(localcluster.Options{
+		Binary: released, Dir: dir, Nodes: 1,
+		Args: append([]string{"--snapshot-entries", "20", "--snapshot-interval", "100ms"}, nodetest.FastFlags...),
+	})
+	noError(t, err)
+	t.Cleanup(func() { cluster.Close() })
+	noError(t, errors.Join(cluster.Start(), cluster.AwaitReady(t.Context())))
+	awaitFormat(t, cluster, r.Format)
+	c, err := client.Dial(cluster.Addrs())
+	noError(t, err)
+	t.Cleanup(func() { c.Close() })
+	return cluster, oneNode{c, cluster.Addrs()[0]}
+}
+
+// noteKill writes killedFile, and removes the log of the killed node.
+func noteKill(t *testing.T, cluster *localcluster.Cluster, dir string) {
+	killed := strconv.FormatInt(time.Now().UnixMilli(), 10)
+	noError(t, os.WriteFile(filepath.Join(dir, killedFile), []byte(killed), 0o600))
+	noError(t, os.Remove(cluster.Node(0).LogPath()))
 }
 
 // recordJobs leaves what checkReleasedJobs and checkReleasedArchive look for.
@@ -62,18 +83,8 @@ func recordJobs(t *testing.T, r release.Release, dir, database string) {
 	ctx := t.Context()
 	source, released := buildRelease(t, r)
 	worker := buildWorker(t, source, "jobs/main.go")
-	cluster, err := localcluster.NewCluster(localcluster.Options{
-		Binary: released, Dir: dir, Nodes: 1,
-		Args: append([]string{"--snapshot-entries", "20", "--snapshot-interval", "100ms"}, nodetest.FastFlags...),
-	})
-	noError(t, err)
-	t.Cleanup(func() { cluster.Close() })
-	noError(t, errors.Join(cluster.Start(), cluster.AwaitReady(ctx)))
-	awaitFormat(t, cluster, r.Format)
-	c, err := client.Dial(cluster.Addrs())
-	noError(t, err)
-	defer c.Close()
-	n := oneNode{c, cluster.Addrs()[0]}
+	cluster, n := startRecordedNode(t, r, dir)
+	c := n.Client
 
 	stop := startWorker(t, worker, "recorder", n.addr)
 	for _, id := range []string{"order-17", "order-18", "large", "odd"} {
@@ -110,13 +121,11 @@ func recordJobs(t *testing.T, r release.Release, dir, database string) {
 		return nil
 	})
 	noError(t, cluster.Node(0).Kill())
+	noteKill(t, cluster, dir)
 
-	killed := strconv.FormatInt(time.Now().UnixMilli(), 10)
-	noError(t, os.WriteFile(filepath.Join(dir, killedFile), []byte(killed), 0o600))
 	manual, err := os.ReadFile(filepath.Join(source, "docs/operations", manualFile))
 	noError(t, err)
 	noError(t, os.WriteFile(filepath.Join(dir, manualFile), manual, 0o600))
-	noError(t, os.Remove(cluster.Node(0).LogPath()))
 }
 
 // approvalOf returns the ID of the child for which the job "report" waits.

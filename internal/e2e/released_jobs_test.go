@@ -31,17 +31,17 @@ import (
 	"github.com/holdfast-registry/holdfast/work"
 )
 
-// releasedJobs is a node of this version on a copy of what recordJobs has left.
-type releasedJobs struct {
+// releasedNode is a node of this version on a copy of what recordJobs or recordOutbox has left.
+type releasedNode struct {
 	oneNode
 	dir    string
 	killed time.Time
 }
 
-func startReleasedJobs(t *testing.T, r release.Release, database string) releasedJobs {
+func startReleasedNode(t *testing.T, fixture, database string) releasedNode {
 	t.Helper()
 	paralleltest.Await(t)
-	files, err := zip.OpenReader(filepath.Join(releasedFolder, r.Name()+".jobs.zip"))
+	files, err := zip.OpenReader(filepath.Join(releasedFolder, fixture))
 	noError(t, err)
 	defer files.Close()
 	dir := t.TempDir()
@@ -61,7 +61,7 @@ func startReleasedJobs(t *testing.T, r release.Release, database string) release
 	c, err := client.Dial(cluster.Addrs())
 	noError(t, err)
 	t.Cleanup(func() { c.Close() })
-	return releasedJobs{oneNode{c, cluster.Addrs()[0]}, dir, killed}
+	return releasedNode{oneNode{c, cluster.Addrs()[0]}, dir, killed}
 }
 
 // TestReleasedJobsResume covers large values, trees, streams and keys.
@@ -69,7 +69,7 @@ func TestReleasedJobsResume(t *testing.T) {
 	for _, r := range release.Since(3) {
 		t.Run(r.Name(), func(t *testing.T) {
 			worker := buildWorker(t, ".", "jobs/main.go")
-			checkReleasedJobs(t, startReleasedJobs(t, r, "sqlite").oneNode, worker)
+			checkReleasedJobs(t, startReleasedNode(t, r.Name()+".jobs.zip", "sqlite").oneNode, worker)
 		})
 	}
 }
@@ -114,7 +114,7 @@ func checkReleasedJobs(t *testing.T, n oneNode, worker string) {
 func TestReleasedArchivesAreContinued(t *testing.T) {
 	for _, r := range release.Since(3) {
 		t.Run(r.Name()+"/sqlite", func(t *testing.T) {
-			n := startReleasedJobs(t, r, "sqlite")
+			n := startReleasedNode(t, r.Name()+".jobs.zip", "sqlite")
 			file := filepath.Join(n.dir, sqliteFile)
 			db, err := sql.Open("sqlite", file+"?_pragma=busy_timeout(10000)")
 			noError(t, err)
@@ -122,18 +122,25 @@ func TestReleasedArchivesAreContinued(t *testing.T) {
 			checkReleasedArchive(t, n, db, "sqlite:"+file)
 		})
 		t.Run(r.Name()+"/postgres", func(t *testing.T) {
-			n := startReleasedJobs(t, r, "postgres")
+			n := startReleasedNode(t, r.Name()+".jobs.zip", "postgres")
 			server := pgtest.Start(t, "fsync=off")
-			url := server.Database("")
-			loader := server.Open(url) // the dump changes the settings of its connection
-			_, err := loader.Exec(readText(t, n.dir, dumpFile))
-			noError(t, errors.Join(err, loader.Close()))
+			url := loadDump(t, server, readText(t, n.dir, dumpFile))
 			checkReleasedArchive(t, n, server.Open(url), url)
 		})
 	}
 }
 
-func checkReleasedArchive(t *testing.T, n releasedJobs, db *sql.DB, url string) {
+// loadDump returns the URL of a new database with the contents of a dump.
+func loadDump(t *testing.T, server *pgtest.Server, dump string) string {
+	t.Helper()
+	url := server.Database("")
+	loader := server.Open(url) // the dump changes the settings of its connection
+	_, err := loader.Exec(dump)
+	noError(t, errors.Join(err, loader.Close()))
+	return url
+}
+
+func checkReleasedArchive(t *testing.T, n releasedNode, db *sql.DB, url string) {
 	// An operator may have added views, which a migration must not break.
 	before := make(map[string][]string)
 	for _, table := range []string{"jobs", "steps", "failures", "events"} {
@@ -172,7 +179,7 @@ func checkReleasedArchive(t *testing.T, n releasedJobs, db *sql.DB, url string) 
 	}
 	for _, dir := range []string{n.dir, "../../docs/operations"} {
 		for _, query := range manualQueries(t, readText(t, dir, manualFile), url, n.killed) {
-			// No release records usage, or who has answered. Package archive checks the results of the queries that read those.
+			// The fixtures have neither usage nor answers. Package archive checks the results of the queries that read those.
 			wantRows := !strings.Contains(query, "'tokens'") && !strings.Contains(query, "answered_by")
 			if rows := queryRows(t, db, query); (len(rows) > 0) != wantRows {
 				t.Errorf("this query of %s finds %d rows:\n%s", filepath.Join(dir, manualFile), len(rows), query)

@@ -8,10 +8,10 @@ import (
 
 // maySkip lists the files that skip tests for another reason than a lack of the machine.
 var maySkip = []string{
-	"internal/app/console/screenshots_test.go",  // writes files on request
-	"internal/e2e/release_record_test.go",       // writes files on request
-	"internal/e2e/released_jobs_record_test.go", // writes files on request
+	"internal/app/console/screenshots_test.go", // writes files on request
+	"internal/e2e/release_record_test.go",      // writes files on request
 	"internal/testkit/prereqtest/prereqtest.go",
+	"internal/testkit/release/releasetest/releasetest.go", // writes files on request
 	"internal/testkit/slowtest/slowtest.go",
 	"registry/json_canonical_test.go", // a generated case that does not apply
 	"transport/peer_client_test.go",   // another process took the port

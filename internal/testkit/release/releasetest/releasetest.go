@@ -22,3 +22,19 @@ func Checkout(t testing.TB, r release.Release) string {
 	}
 	return source
 }
+
+// ToRecord returns the release whose fixtures a test is to record, given the value of its flag
+// -release. It skips the test if that is empty.
+func ToRecord(t testing.TB, name string) release.Release {
+	t.Helper()
+	if name == "" {
+		t.Skip("it makes the files of a release: only with -release")
+	}
+	for _, r := range release.All() {
+		if r.Name() == name {
+			return r
+		}
+	}
+	t.Fatalf("add %s to release.All first", name)
+	return release.Release{}
+}
