@@ -104,9 +104,13 @@ func newWorld(t *testing.T, flags ...string) *world { return newWorldOf(t, 3, fl
 
 func newWorldOf(t *testing.T, nodes int, flags ...string) *world {
 	paralleltest.Await(t)
-	w := &world{binary: holdfastBinary(t)}
+	return startWorld(t, localcluster.Options{Binary: holdfastBinary(t), Dir: t.TempDir(), Nodes: nodes, Args: flags})
+}
+
+func startWorld(t *testing.T, options localcluster.Options) *world {
+	w := &world{binary: options.Binary}
 	var err error
-	w.cluster, err = localcluster.NewCluster(localcluster.Options{Binary: w.binary, Dir: t.TempDir(), Nodes: nodes, Args: flags})
+	w.cluster, err = localcluster.NewCluster(options)
 	check(t, err)
 	t.Cleanup(func() { _ = w.cluster.Close() })
 	check(t, w.cluster.Start())

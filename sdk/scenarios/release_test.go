@@ -15,17 +15,23 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// TestAReleasedWorkerSharesJobs has a worker of the newest release beside today's, as during an
+// TestAReleasedWorkerSharesJobs has a worker of each release with SDKs beside today's, as during an
 // upgrade or a rollback. It is not parallel, because its builds would starve the tests of short leases.
 func TestAReleasedWorkerSharesJobs(t *testing.T) {
-	workers := buildReleasedWorkers(t)
+	for _, r := range release.Since(3) {
+		t.Run(r.Name(), func(t *testing.T) { shareJobs(t, r) })
+	}
+}
+
+func shareJobs(t *testing.T, r release.Release) {
+	workers := buildReleasedWorkers(t, r, releasetest.Checkout(t, r))
 	t.Run("side by side", func(t *testing.T) {
 		w := newWorld(t)
 		w.released = workers
 		for _, language := range languageNames() {
 			t.Run(language, func(t *testing.T) {
 				w.start(t, language, language)
-				w.start(t, released(language), language)
+				w.start(t, released(r, language), language)
 				w.awaitWorkers(t, language, 2)
 				runHandlerScenarios(t, w, language)
 			})
@@ -36,20 +42,20 @@ func TestAReleasedWorkerSharesJobs(t *testing.T) {
 		w.released = workers
 		tests := make(map[string]func(*testing.T))
 		for _, language := range languageNames() {
-			addTakeovers(tests, w, released(language), language)
-			addTakeovers(tests, w, language, released(language))
+			addTakeovers(tests, w, released(r, language), language)
+			addTakeovers(tests, w, language, released(r, language))
 		}
 		concurrently(t, 5, tests)
 	})
 	for _, language := range languageNames() {
-		if language == "go" {
+		if language == "go" && r == release.V0_3 {
 			continue // a Go worker must ask for crash isolation, which 0.3.0 does not
 		}
-		t.Run("crashes of "+released(language), func(t *testing.T) {
+		t.Run("crashes of "+released(r, language), func(t *testing.T) {
 			t.Parallel()
 			w := newWorldOf(t, 1)
 			w.released = workers
-			crashThreeTimes(t, w, released(language))
+			crashThreeTimes(t, w, released(r, language))
 		})
 	}
 }
@@ -76,12 +82,11 @@ func (w *world) awaitWorkers(t *testing.T, kind string, want int) {
 	})
 }
 
-// released names a language's worker of the newest release.
-func released(language string) string { return language + "-" + release.Newest().Version }
+// released names a language's worker of a release.
+func released(r release.Release, language string) string { return language + "-" + r.Version }
 
 // buildReleasedWorkers builds the workers of this suite as the release has them, with its SDKs.
-func buildReleasedWorkers(t *testing.T) map[string]workerCommand {
-	source := releasetest.Checkout(t, release.Newest())
+func buildReleasedWorkers(t *testing.T, r release.Release, source string) map[string]workerCommand {
 	workers := make(map[string]workerCommand)
 	for language, today := range languages() {
 		var command workerCommand
@@ -96,7 +101,7 @@ func buildReleasedWorkers(t *testing.T) map[string]workerCommand {
 			buildTypeScript(t, filepath.Join(source, "sdk/typescript"))
 			command.args = []string{today[0], filepath.Join(source, "sdk/typescript/build/test/scenario-worker.js")}
 		}
-		workers[released(language)] = command
+		workers[released(r, language)] = command
 	}
 	return workers
 }

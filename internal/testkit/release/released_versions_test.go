@@ -66,7 +66,7 @@ func TestTheReleasesAreThoseOfTheChangelog(t *testing.T) {
 
 // TestEveryFixtureBelongsToARelease: tests open fixtures by release, so they would ignore others.
 func TestEveryFixtureBelongsToARelease(t *testing.T) {
-	for _, dir := range []string{"fsm/testdata/released", "internal/e2e/testdata/released"} {
+	for _, dir := range []string{"fsm/testdata/released", "internal/e2e/testdata/released", "sdk/scenarios/testdata/released"} {
 		files, err := os.ReadDir(filepath.Join("../../..", dir))
 		if err != nil {
 			t.Fatal(err)

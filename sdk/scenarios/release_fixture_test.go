@@ -1,0 +1,183 @@
+//go:build unix && slow
+
+package scenarios
+
+import (
+	"archive/zip"
+	"encoding/json"
+	"errors"
+	"flag"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/app/localcluster"
+	"github.com/holdfast-registry/holdfast/internal/testkit/gobuild"
+	"github.com/holdfast-registry/holdfast/internal/testkit/paralleltest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release"
+	"github.com/holdfast-registry/holdfast/internal/testkit/release/releasetest"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+var newRelease = flag.String("release", "", "record the suspended jobs of the release `name`")
+
+// A release's fixture has the data directory n1, and jobsFile with a recordedJob for each kind.
+// Its jobs have no deadlines, so the age of the fixture does not matter.
+const jobsFile = "jobs.json"
+
+func fixtureOf(r release.Release) string { return filepath.Join("testdata/released", r.Name()+".zip") }
+
+// recordedJob is a suspended job, and the effects that it has had.
+type recordedJob struct {
+	ID      string              `json:"id"`
+	Effects map[string][]effect `json:"effects"`
+}
+
+const strict = "SCENARIO_VERSION=1"
+
+// hintsWorker handles hintsKinds.
+const hintsWorker = "../python/tests/hints_worker.py"
+
+var hintsKinds = []string{"hints", "hints-unversioned"}
+
+// TestRecordTheStrictJobsOfARelease runs the node and the workers that it has built from the release's
+// commit, and packs what they leave. This version only submits the jobs.
+func TestRecordTheStrictJobsOfARelease(t *testing.T) {
+	r, dir := releasetest.ToRecord(t, *newRelease), t.TempDir()
+	if len(languages()) < 3 {
+		t.Fatal("set SCENARIO_PYTHON and SCENARIO_TYPESCRIPT")
+	}
+	node, err := gobuild.Release(t.Context(), r, t.TempDir())
+	check(t, err)
+	workers := buildReleasedWorkers(t, r, releasetest.Checkout(t, r))
+	w := startWorld(t, localcluster.Options{Binary: node, Dir: dir, Nodes: 1})
+	w.released = workers
+
+	recorded := make(map[string]recordedJob)
+	for _, language := range languageNames() {
+		worker := w.start(t, released(r, language), language, strict)
+		j := suspendStrictJob(t, w, language)
+		worker.shutDown(t)
+		recorded[language] = recordedJob{j.id, j.effects}
+	}
+	python := workers[released(r, "python")]
+	worker := w.startCommand(t, []string{python.args[0], hintsWorker}, append(python.settings, "SCENARIO_URL="+w.url, "PYTHONHASHSEED=1"))
+	for _, kind := range hintsKinds {
+		j := w.submit(t, kind, program{}, nil)
+		j.awaitSuspension()
+		recorded[kind] = recordedJob{j.id, j.effects}
+	}
+	worker.shutDown(t)
+	check(t, w.cluster.Node(0).Kill())
+
+	text, err := json.MarshalIndent(recorded, "", "  ")
+	check(t, err)
+	check(t, os.WriteFile(filepath.Join(dir, jobsFile), text, 0o600))
+	check(t, os.Remove(w.cluster.Node(0).LogPath()))
+	file, err := os.OpenFile(fixtureOf(r), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o644)
+	if err != nil {
+		t.Fatalf("files of a release are never written again: %v", err)
+	}
+	packed := zip.NewWriter(file)
+	check(t, errors.Join(packed.AddFS(os.DirFS(dir)), packed.Close(), file.Close()))
+}
+
+// suspendStrictJob leaves a job that waits for a signal inside a step. Its concurrent steps have
+// finished in another order than that of their calls.
+func suspendStrictJob(t *testing.T, w *world, kind string) *job {
+	slow := newGate()
+	j := w.submit(t, kind, ops(
+		step("first"), step("flaky"), caught(step("card")), op{Op: "timer", Name: "pause", Ms: 1},
+		parallel([]op{step("slow"), step("after slow")}, []op{step("fast"), step("after fast")}),
+		op{Op: "children", Name: "part", Kind: kind, Inputs: []program{ops(echo("1")), ops(echo("2"))}},
+		step("outer", step("inner"), signalWait("go")), step("last"),
+	), scripts{"flaky": failsFirst(1, "busy", false), "card": failsFirst(1, "declined", true), "slow": slow.then(returns(`"slow"`))})
+	j.awaitEffect("after fast", 1)
+	close(slow.opened)
+	j.awaitEffect("inner", 1)
+	j.awaitSuspension()
+	return j
+}
+
+// TestReleasedStrictJobsResume lets this version's node and workers finish the jobs that the workers of
+// each release have suspended.
+func TestReleasedStrictJobsResume(t *testing.T) {
+	t.Parallel()
+	for _, r := range release.Since(4) {
+		t.Run(r.Name(), func(t *testing.T) {
+			w, recorded := openFixture(t, r)
+			for _, language := range languageNames() {
+				t.Run(language, func(t *testing.T) { finishStrictJob(t, w, language, recorded[language]) })
+			}
+			if python, found := languages()["python"]; found {
+				t.Run("python hints", func(t *testing.T) { finishJobsWithHints(t, w, python[0], recorded) })
+			}
+		})
+	}
+}
+
+func openFixture(t *testing.T, r release.Release) (w *world, recorded map[string]recordedJob) {
+	paralleltest.Await(t)
+	files, err := zip.OpenReader(fixtureOf(r))
+	check(t, err)
+	defer files.Close()
+	text, err := fs.ReadFile(files, jobsFile)
+	check(t, err)
+	check(t, json.Unmarshal(text, &recorded))
+	copyData := func(id, dir string) error {
+		data, err := fs.Sub(files, id)
+		if err != nil {
+			return err
+		}
+		return os.CopyFS(dir, data)
+	}
+	return startWorld(t, localcluster.Options{Binary: holdfastBinary(t), Dir: t.TempDir(), Nodes: 1, Volume: copyData}), recorded
+}
+
+// adopt continues to count the effects of a recorded job.
+func (w *world) adopt(t *testing.T, recorded recordedJob) *job {
+	j := &job{world: w, t: t, id: recorded.ID, effects: recorded.Effects}
+	w.jobs.Store(j.id, j)
+	return j
+}
+
+func finishStrictJob(t *testing.T, w *world, language string, recorded recordedJob) {
+	j := w.adopt(t, recorded)
+	if version := j.awaitSuspension().Runs.HandlerVersion; version != 1 {
+		t.Fatalf("the job has the handler version %d", version)
+	}
+	j.signal("go", true)
+	w.start(t, language, language, strict)
+	record := j.completes(`["first", "ok", {"caught": "declined"}, null, [["slow", "after slow"], ["fast", "after fast"]], [[1], [2]], ["inner", true], "last"]`)
+	// Only the step around the wait has no result yet, so only it runs again.
+	j.had(map[string]int{"first": 1, "flaky": 2, "card": 1, "slow": 1, "after slow": 1, "fast": 1, "after fast": 1, "outer": 2, "inner": 1, "last": 1})
+	if runs := j.made("outer"); runs[0].Key != runs[len(runs)-1].Key {
+		t.Errorf("the idempotency key has changed: %+v", runs)
+	}
+	j.hadNoTrouble(record)
+}
+
+func finishJobsWithHints(t *testing.T, w *world, python string, recorded map[string]recordedJob) {
+	// With another seed than the recorder's, a set has its order only from the hints.
+	w.startCommand(t, []string{python, hintsWorker}, []string{"SCENARIO_URL=" + w.url, "PYTHONHASHSEED=2"})
+	for _, kind := range hintsKinds {
+		j := w.adopt(t, recorded[kind])
+		if !slices.ContainsFunc(j.events(), func(e registry.ProcessEvent) bool { return strings.Contains(string(e.Payload), `"hints"`) }) {
+			t.Errorf("the journal has no hints: %s", j.describe())
+		}
+		j.signal("go", true)
+		record := j.completes(`["Refund", ["amount"], "Europe/Paris", true]`)
+		j.had(map[string]int{"refund": 1, "due": 1, "users": 1})
+		j.hadNoTrouble(record)
+	}
+}
+
+func (j *job) hadNoTrouble(record registry.ProcessRecord) {
+	j.t.Helper()
+	if record.Runs.Failures > 0 || len(record.Runs.Warnings) > 0 {
+		j.t.Errorf("the job has failures or warnings: %s", j.describe())
+	}
+}
