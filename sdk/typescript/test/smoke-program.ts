@@ -8,7 +8,7 @@ import { startCluster } from "holdfast-sdk/testing";
 const isNode = !process.versions.bun && !process.versions.deno;
 const warnings: string[] = [];
 const app = new Holdfast({ logger: { warn: (message) => warnings.push(message) } });
-const pause = <T>(ms: number, value?: T) => new Promise((resolve) => setTimeout(resolve, ms, value));
+const pause = (ms: number, value: string) => new Promise((resolve) => setTimeout(resolve, ms, value));
 
 async function loadEntryPoints(): Promise<void> {
   const load = createRequire(import.meta.url);
