@@ -72,21 +72,29 @@ func TestJobGet_NamesWhyOlderWorkersDoNotGetAJob(t *testing.T) {
 	_, err = c.AcquirePermits(ctx, "permit", *lease.Fence(), []registry.PermitRequest{{Path: "call", Run: 1, LimitKeys: []string{"api"}}})
 	check(err)
 	release(lease, resultUsing("call", 1, 1))
+	lease = start("continued")
+	request, err := withHints(`{"required":true}`).Request()
+	check(err)
+	_, err = c.AppendEvent(ctx, "continued", request, lease.Fence())
+	check(err)
+	check(c.ContinueAsNew(ctx, "continued", registry.JSON("null"), nil, *lease.Fence()))
 	d.must("job", "submit", "budget", "--id", "budget", "--budget", "tokens=5")
 	_, err = work.SignalOrSubmit(ctx, c, "chat", "ann", nil, "message", "hello", work.ID("chat"))
 	check(err)
 	submit("large", strings.Repeat("a", registry.MaxJSONBytes+1))
 
-	if output := d.sees("job get required-hints", "status queued"); strings.Contains(output, "withheld") {
-		t.Errorf("all workers are new, but:\n%s", output)
+	for _, id := range []string{"required-hints", "budget"} {
+		if output := d.sees("job get "+id, "status queued"); strings.Contains(output, "withheld") {
+			t.Errorf("no worker is old, but:\n%s", output)
+		}
 	}
-	d.sees("job get budget", "withheld from workers of 0.3.0 and older, because it has a budget: run a worker of 0.4.0 or later")
 	for kind, reason := range map[string]string{
 		"required-hints": `the result of step "load" cannot be restored without its type hints`,
-		"version":        "it has a handler version: run a worker of 0.4.0 or later with at least that version",
+		"version":        "it has a handler version: it needs a worker of 0.4.0 or later with at least that version",
 		"child":          "it descends from a job with a handler version",
 		"permit":         "a step has limit keys",
-		"budget":         "it has a budget",
+		"budget":         "it has a budget: it needs a worker of 0.4.0 or later",
+		"continued":      "if an earlier generation needed type hints",
 		"chat":           "it has had a signal-or-submit",
 		"large":          "it has a large value",
 	} {

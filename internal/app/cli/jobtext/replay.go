@@ -31,7 +31,7 @@ func needsNewerWorker(r *registry.ProcessRecord, ofItsKind []registry.HandlerVer
 
 // whyWithheld says why older workers do not get a job, or returns "". Spec A.2.5.
 func whyWithheld(ctx context.Context, s remote.Server, r *registry.ProcessRecord) string {
-	const advice = "from workers of 0.3.0 and older, because %s: run a worker of 0.4.0 or later"
+	const advice = "from workers of 0.3.0 and older, because %s: it needs a worker of 0.4.0 or later"
 	switch {
 	case r.Runs.HandlerVersion > 0:
 		return fmt.Sprintf(advice+" with at least that version", "it has a handler version")
@@ -59,8 +59,12 @@ func whyWithheld(ctx context.Context, s remote.Server, r *registry.ProcessRecord
 		}
 		large = large || event.Large != nil
 	}
+	// The record does not show what a generation has inherited.
+	if slices.ContainsFunc(r.PastLives, func(life registry.PastLife) bool { return life.AsNew }) {
+		return "from workers of 0.3.0 and older, if an earlier generation needed type hints or had a signal-or-submit: it then needs a worker of 0.4.0 or later"
+	}
 	if large {
-		return "from workers of 0.2.0 and older, because it has a large value: run a worker of 0.3.0 or later"
+		return "from workers of 0.2.0 and older, because it has a large value: it needs a worker of 0.3.0 or later"
 	}
 	return ""
 }

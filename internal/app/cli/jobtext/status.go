@@ -98,7 +98,7 @@ func LiveRows(ctx context.Context, t *ui.Table, s remote.Server, r registry.Proc
 	list, err := ListWorkers(ctx, s, registry.WorkerQuery{Kind: r.Identity.Kind, Limit: 1})
 	unmatched := len(list.Unmatched) > 0 && r.View.Phase == registry.PhaseQueued
 	var withheld string
-	if list.Outdated > 0 || unmatched || err == nil && list.Total == 0 {
+	if list.Outdated > 0 || unmatched {
 		withheld = whyWithheld(ctx, s, &r)
 		t.Fact("withheld", withheld)
 	}
@@ -107,7 +107,7 @@ func LiveRows(ctx context.Context, t *ui.Table, s remote.Server, r registry.Proc
 		t.Row("worker", NoWorkerText)
 	case needsNewerWorker(&r, list.HandlerVersions):
 		t.Row("worker", "none is new enough for this job's handler version")
-	case unmatched && (withheld != "" || len(r.PastLives) > 0): // a generation inherits the reason
+	case unmatched && withheld != "":
 		t.Row("worker", "some queued jobs of this kind need a newer client library than any worker has")
 	case err == nil && list.Total == 0 && !list.Complete:
 		t.Row("worker", "none is known for this kind yet; the leader may not have heard from all workers")
