@@ -140,8 +140,9 @@ step "upgrades from the newest release and to a next version under load, and bac
 inject_beside --workload log --time 25s --nemesis old-folder,kill
 inject --workload mixed --time 40s --nemesis upgrade
 collect_beside "rolled-back data directories"
-step "upgrades from the oldest release"
+step "upgrades from the previous storage format and from the oldest release"
 inject_beside --workload mixed --time 25s --nemesis intruder,kill,partition --tls
+inject --workload mixed --time 40s --nemesis upgrade-format
 inject --workload mixed --time 40s --nemesis upgrade-oldest
 collect_beside "fault injection with certificates, tokens and an intruder"
 

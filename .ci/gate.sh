@@ -39,7 +39,11 @@ step "linters, which ran in the idle time"
 collect "$lint" "$fresh/lint.log"
 
 step "generated code, API lists and stored data"
-.ci/test -tags=slow ./internal/tools/openapi
+# These tests build no release. The last step checks the generated Go code and the released logs,
+# but skips the comparisons with the git history.
+lists='TestWhatIsReleasedStays|TestTheDocumentIsUpToDate'
+stored='TestReleased(Outbox|JobsResume|Archives|Folders|Migrations)|TestAReleasedBackup|Frozen|TestEachRelease'
+.ci/test -tags=slow "-run=$lists|$stored" ./internal/e2e ./internal/tools/{apilist,openapi} ./fsm ./internal/testkit/release
 
 step "tests that need PostgreSQL, which the last step hides"
 .ci/test ./internal/app/archive ./work/worksql/...

@@ -30,6 +30,7 @@ var prerequisites = map[string]struct {
 	"git":        {`releasetest\.|ErrNoHistory`, []string{".ci/hide", "git"}},
 	"Helm":       {`"HELM"`, []string{"env", "HELM=", ".ci/hide", "helm"}},
 	"ip":         {`"ip"\)`, []string{".ci/hide", "ip"}},
+	"make":       {`Binary\(t, "make"`, []string{".ci/hide", "make"}},
 	"PgBouncer":  {`\.Pooled\(`, []string{".ci/hide", "pgbouncer"}},
 	"PostgreSQL": {`pgtest\.Start`, []string{".ci/hide", "postgres"}},
 	"Prometheus": {`Binary\(t, "prom`, []string{".ci/hide", "prometheus|promtool"}},
@@ -80,8 +81,8 @@ func parseTests(t *testing.T) map[string]map[string]string {
 		if err != nil {
 			return err
 		}
-		// bench is a separate module, and this package would run itself.
-		if entry.IsDir() && slices.Contains([]string{".git", "testdata", "node_modules", "bench", "ci"}, entry.Name()) {
+		// bench is a separate module.
+		if entry.IsDir() && slices.Contains([]string{".git", "testdata", "node_modules", "bench"}, entry.Name()) {
 			return fs.SkipDir
 		}
 		if !strings.HasSuffix(path, "_test.go") {

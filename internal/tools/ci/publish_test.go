@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/holdfast-registry/holdfast/internal/testkit/prereqtest"
 )
 
 // publisher stands for gh, uv and npm, and prints its command line. npm has the package PUBLISHED.
@@ -59,6 +61,8 @@ func TestPublish(t *testing.T) {
 		"damaged file":          {target: "github", env: []string{"DAMAGED=holdfast_sdk.tgz"}, fails: true, prints: "holdfast_sdk.tgz: FAILED"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			prereqtest.Binary(t, "make")
+			prereqtest.Binary(t, "sha256sum")
 			dir := t.TempDir()
 			for _, program := range []string{"gh", "uv", "npm"} {
 				write(t, filepath.Join(dir, "bin", program), publisher)
