@@ -56,7 +56,9 @@ function listen(owners: Filter["owners"]): Excuse[] {
   process.on("rejectionHandled", (promise) => absorbs(owners, "rejectionHandled", [promise]));
   process.on("unhandledRejection", (reason, promise) => {
     if (excuses.some((excuse) => excuse(reason)) || absorbs(owners, "unhandledRejection", [reason, promise])) return;
-    if (process.listenerCount("unhandledRejection") === 1) throw reason;
+    if (process.listenerCount("unhandledRejection") > 1) return;
+    // This is the runtime's default, which a listener turns off.
+    if (!(process as Filter["process"]).emit("uncaughtException", reason, "unhandledRejection")) throw reason;
   });
   return excuses;
 }

@@ -1,6 +1,7 @@
 // Tracks the native timers of handlers. One that is pending may be racing a wait, and unwinding
 // would reject that race before the timer can win it.
 import { createHook } from "node:async_hooks";
+import nodeTimers from "node:timers";
 import { runtime } from "./runtime.js";
 
 /**
@@ -68,6 +69,12 @@ let wrapped = false;
 function trackGlobalTimers(add: (timer: Timer) => void): () => void {
   // Other code may wrap the wrappers, so they stay.
   if (!wrapped) {
+    const probe: unknown = setTimeout(() => undefined);
+    // Older versions of Deno return numbers, as browsers do, and a number does not tell whether it is pending.
+    if (typeof probe === "number") {
+      const { setTimeout, setInterval, clearTimeout, clearInterval } = nodeTimers;
+      Object.assign(globalThis, { setTimeout, setInterval, clearTimeout, clearInterval });
+    }
     globalThis.setTimeout = new Proxy<typeof setTimeout>(setTimeout, { apply: startTracked });
     globalThis.setInterval = new Proxy<typeof setInterval>(setInterval, { apply: startTracked });
     wrapped = true;

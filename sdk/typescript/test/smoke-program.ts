@@ -133,5 +133,15 @@ async function rejectUnhandled(): Promise<void> {
   void Promise.reject(new Error("the application's own"));
 }
 
-const modes: Record<string, () => Promise<void>> = { jobs: runJobs, shutdown: shutDown, rejection: rejectUnhandled };
+async function catchUnhandled(): Promise<void> {
+  process.on("uncaughtException", () => process.exit(7));
+  await rejectUnhandled();
+}
+
+const modes: Record<string, () => Promise<void>> = {
+  jobs: runJobs,
+  shutdown: shutDown,
+  rejection: rejectUnhandled,
+  caught: catchUnhandled,
+};
 await modes[process.argv[2] ?? ""]?.();

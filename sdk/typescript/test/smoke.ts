@@ -46,3 +46,8 @@ test("the application's own unhandled rejection still ends the process", limit, 
   assert.equal(code, 1);
   assert.match(errors, /Error: the application's own|error: the application's own/);
 });
+
+test("the application's listener for uncaught exceptions gets its unhandled rejection", limit, async (t) => {
+  const { code, errors } = await start(t, "caught", await startNode(t)).ended;
+  assert.equal(code, 7, errors);
+});
