@@ -94,7 +94,7 @@ func TestJobGet_NamesWhyOlderWorkersDoNotGetAJob(t *testing.T) {
 		"child":          "it descends from a job with a handler version",
 		"permit":         "a step has limit keys",
 		"budget":         "it has a budget: it needs a worker of 0.4.0 or later",
-		"continued":      "if an earlier generation needed type hints",
+		"continued":      "if an earlier generation had type hints",
 		"chat":           "it has had a signal-or-submit",
 		"large":          "it has a large value",
 	} {

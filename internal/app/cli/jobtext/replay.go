@@ -61,7 +61,7 @@ func whyWithheld(ctx context.Context, s remote.Server, r *registry.ProcessRecord
 	}
 	// The record does not show what a generation has inherited.
 	if slices.ContainsFunc(r.PastLives, func(life registry.PastLife) bool { return life.AsNew }) {
-		return "from workers of 0.3.0 and older, if an earlier generation needed type hints or had a signal-or-submit: it then needs a worker of 0.4.0 or later"
+		return "from workers of 0.3.0 and older, if an earlier generation had type hints, step limits, an at-most-once step or a signal-or-submit: it then needs a worker of 0.4.0 or later"
 	}
 	if large {
 		return "from workers of 0.2.0 and older, because it has a large value: it needs a worker of 0.3.0 or later"
