@@ -70,17 +70,24 @@ function trackGlobalTimers(add: (timer: Timer) => void): () => void {
   // Other code may wrap the wrappers, so they stay.
   if (!wrapped) {
     const probe: unknown = setTimeout(() => undefined);
-    // Older versions of Deno return numbers, as browsers do, and a number does not tell whether it is pending.
-    if (typeof probe === "number") {
-      const { setTimeout, setInterval, clearTimeout, clearInterval } = nodeTimers;
-      Object.assign(globalThis, { setTimeout, setInterval, clearTimeout, clearInterval });
-    }
+    if (typeof probe === "number") useNodeTimers();
     globalThis.setTimeout = new Proxy<typeof setTimeout>(setTimeout, { apply: startTracked });
     globalThis.setInterval = new Proxy<typeof setInterval>(setInterval, { apply: startTracked });
     wrapped = true;
   }
   trackers.add(add);
   return () => trackers.delete(add);
+}
+
+/** The timers of older versions of Deno are numbers, and a number does not tell whether it is pending. */
+function useNodeTimers(): void {
+  const { setTimeout, setInterval, clearTimeout, clearInterval } = nodeTimers;
+  Object.assign(globalThis, { setTimeout, setInterval, clearTimeout, clearInterval });
+  const deno = Reflect.get(globalThis, "Deno") as Record<"refTimer" | "unrefTimer", (id: number) => void>;
+  for (const name of ["refTimer", "unrefTimer"] as const) {
+    const original = deno[name];
+    deno[name] = (timer: unknown) => original(Number(timer));
+  }
 }
 
 function startTracked(start: (...args: never[]) => unknown, _this: unknown, [callback, ...rest]: unknown[]): Timer {

@@ -111,6 +111,9 @@ async function runJobs(): Promise<void> {
     await cluster.stop();
   }
   if (isNode) return;
+  // If this had no effect, the process would never exit.
+  const deno = Reflect.get(globalThis, "Deno") as { unrefTimer(timer: unknown): void } | undefined;
+  deno?.unrefTimer(setInterval(() => undefined, 1000));
   assert.match(warnings.join(), /on (Bun|Deno), a replay cannot repeat a race against/);
   await assert.rejects(app.work({ leaseTtlMs: 1000 }), /at least 2000 on (Bun|Deno)/);
 }
