@@ -200,7 +200,10 @@ func TestCleanup_WaitsForRoomInAFullState(t *testing.T) {
 			return nil, work.Snooze(time.Hour)
 		}
 		_, err := work.OnSignal[any](ctx, run, "never").Await(ctx)
-		for i := 0; i < 20 && codeOf(err) == work.FailureInterrupted; i++ {
+		if failed, ok := errors.AsType[*work.StepError](err); !ok || failed.Code != work.FailureInterrupted {
+			return nil, err
+		}
+		for i := range 20 {
 			if err := f.step(context.WithoutCancel(ctx), run, fmt.Sprint(i), 4); err != nil {
 				return nil, err
 			}

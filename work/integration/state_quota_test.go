@@ -221,6 +221,7 @@ func TestStoreOutage_BoundsResultsAndDelaysNoOtherKind(t *testing.T) {
 	c := dial(t, nodetest.Start(t, 1, func(config *node.Config) { config.ValueStore = dir }))
 	for i := range 2 {
 		nodetest.Eventually(t, "the format has large values", func() error {
+			document := strings.Repeat("d", registry.MaxJSONBytes+1)
 			_, err := work.Submit(t.Context(), c, "email", document, work.ID(fmt.Sprint("large-", i)))
 			return err
 		})
