@@ -3,6 +3,10 @@
 import { appendFileSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { basename, join } from "node:path";
+import { setFlagsFromString } from "node:v8";
+
+// This halves the CPU time that a worker needs to start, as in today's tests.
+setFlagsFromString("--liftoff-only");
 
 interface Plan {
   root: string;

@@ -53,7 +53,8 @@ func languages() map[string][]string {
 		commands["python"] = []string{python, "../python/tests/scenario_worker.py"}
 	}
 	if dir := os.Getenv("SCENARIO_TYPESCRIPT"); dir != "" {
-		commands["typescript"] = []string{"node", filepath.Join(dir, "build/test/scenario-worker.js")}
+		// Optimizing the WebAssembly parser of fetch would double the CPU time that a worker needs to start.
+		commands["typescript"] = []string{"node", "--liftoff-only", filepath.Join(dir, "build/test/scenario-worker.js")}
 	}
 	return commands
 }
