@@ -1,5 +1,14 @@
 # The steps of `.ci/run full`.
 
+# staticcheck also compiles the tests, which the last step then finds in the cache.
+lint() {
+	step "go vet"
+	go vet -tags slow ./...
+	step "staticcheck"
+	staticcheck -tags slow ./...
+	check_protos
+}
+
 # differ_without_slow prints the packages that have other files without the tag slow. For all others,
 # go vet would compile the tests again and find what it has found with the tag.
 differ_without_slow() {

@@ -2,15 +2,15 @@
 # that is compiling, so the compilers and linters use the time in which the SDKs' tests wait.
 
 # The packages with the most goroutines and locks. The full run has all of .ci/race-packages.
-concurrent=(./work ./work/integration ./client/... ./cluster/... ./transport ./transport/pipeline ./internal/app/jobapi)
+concurrent=(./work ./client ./cluster ./transport/pipeline)
 
-# compile_tests FLAG... PACKAGE... fills the build cache, and runs nothing.
-compile_tests() { go list -test -export "$@" >/dev/null; }
-
-lint_and_compile() {
-	lint
-	compile_tests -race "${concurrent[@]}"
-	compile_tests ./...
+# Without the tag slow, staticcheck compiles the tests that the last step then finds in the cache.
+lint() {
+	step "staticcheck"
+	staticcheck -checks=inherit,-U1000 ./... # the helpers of slow tests would count as unused
+	step "go vet"
+	go vet -tags slow ./...
+	check_protos
 }
 
 retry go mod download -modfile=tools/go.mod
@@ -29,14 +29,11 @@ check_workflows
 step "build"
 collect "$build" "$fresh/build.log"
 
-in_idle_time lint_and_compile >"$fresh/lint.log" 2>&1 &
+in_idle_time lint >"$fresh/lint.log" 2>&1 &
 lint=$!
 
 step "SDKs"
 sdk/check python typescript python-lint python-agents python-replay typescript-lint api scenarios
-
-step "linters, which ran in the idle time"
-collect "$lint" "$fresh/lint.log"
 
 step "generated code, API lists and stored data"
 # These tests build no release. The last step checks the generated Go code and the released logs,
@@ -54,6 +51,9 @@ step "the most concurrent packages under the race detector"
 step "fault injection"
 go build -o "$fresh/jepsen" ./jepsen
 inject --workload jobs --time 15s --nemesis kill,pause,partition
+
+step "linters, which ran in the idle time"
+collect "$lint" "$fresh/lint.log"
 
 # This is the README's command, on a machine that has only Go.
 step "go test ./..., without the optional programs"

@@ -38,12 +38,3 @@ check_protos() {
 		}
 	done
 }
-
-# staticcheck also compiles the tests, which the last step then finds in the cache.
-lint() {
-	step "go vet"
-	go vet -tags slow ./...
-	step "staticcheck"
-	staticcheck -tags slow ./...
-	check_protos
-}
