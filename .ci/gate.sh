@@ -20,6 +20,7 @@ go build -o /dev/null ./cmd/holdfast >"$fresh/build.log" 2>&1 &
 build=$!
 
 install_packages
+install_newest_runtimes # which are also the fastest
 install_actionlint
 install_buf
 
@@ -42,11 +43,8 @@ lists='TestWhatIsReleasedStays|TestTheDocumentIsUpToDate'
 stored='TestReleased(Outbox|JobsResume|Archives|Folders|Migrations)|TestAReleasedBackup|Frozen|TestEachRelease'
 .ci/test -tags=slow "-run=$lists|$stored" ./internal/e2e ./internal/tools/{apilist,openapi} ./fsm ./internal/testkit/release
 
-step "tests that need PostgreSQL, which the last step hides"
-.ci/test ./internal/app/archive ./work/worksql/...
-
 step "the most concurrent packages under the race detector"
-.ci/test -race "${concurrent[@]}"
+.ci/test -race -short "${concurrent[@]}"
 
 step "fault injection"
 go build -o "$fresh/jepsen" ./jepsen

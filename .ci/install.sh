@@ -59,11 +59,15 @@ install_from_conda_forge() {
 	command -v weed >/dev/null || from_conda_forge HOLDFAST_TEST_WEED weed seaweedfs
 	# sdk/check tests the SDKs on the oldest and the newest versions that they support.
 	from_conda_forge OLDEST_PYTHON python python=3.10
-	from_conda_forge NEWEST_PYTHON python python=3.14
 	from_conda_forge OLDEST_NODE node nodejs=20
-	from_conda_forge NEWEST_NODE node nodejs=24
+	install_newest_runtimes
 	# deploy/check and the tests of the chart render it.
 	from_conda_forge HELM helm kubernetes-helm=4.2
+}
+
+install_newest_runtimes() {
+	from_conda_forge NEWEST_PYTHON python python=3.14
+	from_conda_forge NEWEST_NODE node nodejs=24
 }
 
 install_actionlint() { from_conda_forge ACTIONLINT actionlint actionlint=1.7.12; }
