@@ -1,5 +1,7 @@
 // These tests of package work need a real node. They have a directory of their own, because
 // `go mod tidy` in a user's module loads the tests of every package that it imports.
+//lint:file-ignore SA1019 Released applications use the deprecated calls, so the tests cover them too.
+
 package integration_test
 
 import (

@@ -1,5 +1,7 @@
 //go:build slow
 
+//lint:file-ignore SA1019 Released applications use the deprecated calls, so the tests cover them too.
+
 package integration_test
 
 import (

@@ -1,3 +1,5 @@
+//lint:file-ignore SA1019 Released applications use the deprecated calls, so the tests cover them too.
+
 package integration_test
 
 import (
