@@ -44,7 +44,8 @@ stored='TestReleased(Outbox|JobsResume|Archives|Folders|Migrations)|TestARelease
 .ci/test -tags=slow "-run=$lists|$stored" ./internal/e2e ./internal/tools/{apilist,openapi} ./fsm ./internal/testkit/release
 
 step "the most concurrent packages under the race detector"
-.ci/test -race -short "${concurrent[@]}"
+# The skipped tests are about sizes and generated programs, and take the longest here.
+.ci/test -race '-skip=TestProperty|TestFanOut|Unstorable|EngineError|LargeValues' "${concurrent[@]}"
 
 step "fault injection"
 go build -o "$fresh/jepsen" ./jepsen
