@@ -35,7 +35,7 @@ var prerequisites = map[string]struct {
 	"PostgreSQL": {`pgtest\.Start`, []string{".ci/hide", "postgres"}},
 	"Prometheus": {`Binary\(t, "prom`, []string{".ci/hide", "prometheus|promtool"}},
 	"Python":     {`(Binary\(t, |Command\()"python3"`, []string{".ci/hide", "python*"}},
-	"root":       {`prereqtest\.Root|Geteuid|Missing\(t, reason\)`, []string{"unshare", "--user"}},
+	"root":       {`prereqtest\.Root|Geteuid\(\) != 0|Missing\(t, reason\)`, []string{"unshare", "--user"}},
 	"SeaweedFS":  {`s3test\.Start`, []string{"env", "HOLDFAST_TEST_WEED=", ".ci/hide", "weed"}},
 }
 
