@@ -2,59 +2,15 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { isStepCount, Output, simulateReadableStream, tool, ToolLoopAgent } from "ai";
+import { Output, simulateReadableStream, tool, ToolLoopAgent } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
-import { PermanentError, type Question, type Run } from "holdfast-sdk";
+import { PermanentError } from "holdfast-sdk";
 import { durable, stepOf } from "holdfast-sdk/ai";
 import { z } from "zod";
-import { codeOf, eventually, Fixture, replayed, sharedNode, suspended, warningsOf } from "./helpers.js";
-
-type Response = Awaited<ReturnType<MockLanguageModelV4["doGenerate"]>>;
+import { codeOf, eventually, Fixture, replayed, sharedNode, warningsOf } from "./helpers.js";
+import { calling, finish, inputSchema, loop, type Response, twice, usage } from "./models.js";
 
 const node = sharedNode();
-const inputSchema = z.object({});
-const loop = { prompt: "Hello", stopWhen: isStepCount(10) };
-const usage = {
-  inputTokens: { total: 7, noCache: 7, cacheRead: 0, cacheWrite: 0 },
-  outputTokens: { total: 3, text: 3, reasoning: 0 },
-};
-const finish = { usage, finishReason: { unified: "stop", raw: "stop" } } as const;
-
-/** Calls tools one after another, always with the same ID, and then says what it got. */
-function calling(...tools: string[]): MockLanguageModelV4 {
-  return new MockLanguageModelV4({
-    doGenerate: ({ prompt }) => {
-      const parts = prompt.flatMap((message) => (message.role === "tool" ? message.content : []));
-      const results = parts.map((part) => ("output" in part && "value" in part.output ? part.output.value : null));
-      const toolName = tools[results.length];
-      const part: Response["content"][number] = toolName
-        ? { type: "tool-call", toolCallId: "same", toolName, input: "{}" }
-        : { type: "text", text: JSON.stringify(results) };
-      return Promise.resolve({ ...finish, content: [part], warnings: [] });
-    },
-  });
-}
-
-/** Makes all calls in its first response. The ID of each is the name of its tool. */
-function callingAtOnce(...calls: [toolName: string, input?: object][]): MockLanguageModelV4 {
-  const content = calls.map(([toolName, input = {}]) => {
-    return { type: "tool-call", toolCallId: toolName, toolName, input: JSON.stringify(input) } as const;
-  });
-  return new MockLanguageModelV4({ doGenerate: { ...finish, content, warnings: [] } });
-}
-
-async function questionsOf(f: Fixture, jobId: string): Promise<Question[]> {
-  const questions = [];
-  for await (const question of f.app.questions({ jobId })) questions.push(question);
-  return questions;
-}
-
-/** Returns what a handler returns, after checking that a replay returns the same. */
-async function twice<T>(f: Fixture, handler: (run: Run) => Promise<T>): Promise<T | undefined> {
-  const [first, ...replays] = await replayed(f, 1, handler);
-  assert.deepEqual(replays.at(-1), first);
-  return first;
-}
 
 test("tools run once, and their outputs and errors are the same in a replay", async (t) => {
   const keys: string[] = [];
@@ -164,46 +120,6 @@ test("an agent is durable with the models of prepareCall and prepareStep", async
   assert.deepEqual(counts, [0, 1, 1]);
 });
 
-test("each kind of approval policy leads to a question", async (t) => {
-  const pay = tool({ inputSchema, execute: () => "paid" });
-  const policies = [
-    { tools: { pay }, toolApproval: () => ({ type: "user-approval", reason: "large" }) as const },
-    { tools: { pay }, toolApproval: { pay: () => "user-approval" as const } },
-    { tools: { pay: { ...pay, needsApproval: () => true } } },
-    { tools: { pay }, toolApproval: { pay: "denied" as const } },
-  ];
-  const texts = await twice(new Fixture(t, [node()]), async (run) => {
-    const results = [];
-    for (const policy of policies) {
-      const ai = durable(run, { approvalTimeoutMs: 1 });
-      results.push(await ai.generateText({ ...loop, ...policy, model: calling("pay") }));
-    }
-    return results.map(({ text }) => text);
-  });
-  const expired = '["The tool call was not approved in time."]';
-  assert.deepEqual(texts, [expired, expired, expired, '["The tool call was denied."]']);
-});
-
-for (const version of [undefined, 1]) {
-  test(`a suspension inside a tool is not reported to the model, with version ${String(version)}`, async (t) => {
-    const f = new Fixture(t, [node()]);
-    const [outer, inner] = [calling("delegate"), calling("pay")];
-    const job = f.app.job(f.kind, { version }, async (run) => {
-      const ai = durable(run, { approvalTimeoutMs: 60_000 });
-      const tools = { pay: tool({ inputSchema, execute: () => "paid" }) };
-      const execute = () => ai.generateText({ ...loop, model: inner, tools, toolApproval: { pay: "user-approval" } });
-      const delegate = tool({ inputSchema, execute: async () => (await execute()).text });
-      return (await ai.generateText({ ...loop, model: outer, tools: { delegate } })).text;
-    });
-    f.work();
-    const { id } = await job.submit(null);
-    await suspended(f.node, id);
-    for await (const question of f.app.questions({ jobId: id })) await f.app.answer(question, true);
-    assert.equal(await job.result(id), JSON.stringify(['["paid"]']));
-    assert.deepEqual([outer.doGenerateCalls.length, inner.doGenerateCalls.length], [2, 2]);
-  });
-}
-
 test("the failure of a tool is thrown even if the loop ends with that call", async (t) => {
   const pay = tool({ inputSchema, execute: () => Promise.reject<string>(new PermanentError("declined")) });
   const code = await twice(new Fixture(t, [node()]), (run) => {
@@ -211,110 +127,6 @@ test("the failure of a tool is thrown even if the loop ends with that call", asy
     return result.then(() => "swallowed", codeOf);
   });
   assert.equal(code, "declined");
-});
-
-test("the record wins over a policy that decides otherwise in a replay", async (t) => {
-  let paid = 0;
-  const tools = { pay: tool({ inputSchema, execute: () => ++paid }) };
-  const text = await twice(new Fixture(t, [node()]), async (run) => {
-    const verdicts = run.attempt === 1 ? (["approved", "denied"] as const) : (["denied", "approved"] as const);
-    let calls = 0;
-    const toolApproval = () => verdicts[calls++];
-    return (await durable(run).generateText({ ...loop, model: calling("pay", "pay"), tools, toolApproval })).text;
-  });
-  assert.deepEqual([text, paid], ['[1,"The tool call was denied."]', 1]);
-});
-
-for (const version of [undefined, 1]) {
-  test(`the failure of a tool closes the question of another, with version ${String(version)}`, async (t) => {
-    const f = new Fixture(t, [node()]);
-    const model = callingAtOnce(["pay"], ["broken"], ["mail"]);
-    const codes = new Set<unknown>();
-    let [failed, mails] = [false, 0];
-    const job = f.app.job(f.kind, { version }, async (run: Run<boolean>, continued: boolean) => {
-      if (continued) return "continued";
-      const broken = async (): Promise<string> => {
-        await eventually(async () => (await questionsOf(f, run.id)).length === 1);
-        failed = true;
-        throw new PermanentError("declined");
-      };
-      const mail = async () => {
-        await eventually(async () => failed && (await questionsOf(f, run.id)).length === 0);
-        return ++mails;
-      };
-      const tools = {
-        pay: tool({ inputSchema, execute: () => "paid" }),
-        broken: tool({ inputSchema, execute: broken }),
-        mail: tool({ inputSchema, execute: mail }),
-      };
-      const ai = durable(run, { approvalTimeoutMs: 3_600_000 });
-      const result = ai.generateText({ ...loop, model, tools, toolApproval: { pay: "user-approval" } });
-      codes.add(await result.catch(codeOf));
-      await run.waitFor("next");
-      return run.continueAsNew(true);
-    });
-    f.work();
-    const { id } = await job.submit(false);
-    await suspended(f.node, id);
-    assert.deepEqual(await questionsOf(f, id), []);
-    await f.app.signal(id, "next");
-    assert.equal(await job.result(id), "continued");
-    assert.deepEqual([[...codes], mails], [["declined"], 1]);
-  });
-}
-
-test("a continue reopens the question that the failure of a tool has closed", async (t) => {
-  const f = new Fixture(t, [node()]);
-  const model = callingAtOnce(["pay"], ["broken"], ["mail"]);
-  let [down, mails] = [true, 0];
-  const tools = {
-    pay: tool({ inputSchema, execute: () => "paid" }),
-    broken: tool({
-      inputSchema,
-      execute: () => (down ? Promise.reject<string>(new PermanentError("declined")) : "up"),
-    }),
-    mail: tool({ inputSchema, execute: () => ++mails }),
-  };
-  const job = f.app.job(f.kind, { version: 1 }, async (run) => {
-    const ai = durable(run, { approvalTimeoutMs: 3_600_000 });
-    const result = await ai.generateText({ prompt: "Hello", model, tools, toolApproval: { pay: "user-approval" } });
-    return result.toolResults.map(({ output }) => output);
-  });
-  f.work();
-  const { id } = await job.submit(null);
-  await assert.rejects(job.result(id), { code: "declined" });
-  down = false;
-  await f.app.continueJob(id);
-  await suspended(f.node, id);
-  for (const question of await questionsOf(f, id)) await f.app.answer(question, true);
-  assert.deepEqual(await job.result(id), ["paid", "up", 1]);
-});
-
-test("a question shows the model's input if JSON cannot show the validated one", async (t) => {
-  const f = new Fixture(t, [node()]);
-  const taking = (convert: (text: string) => unknown) =>
-    tool({ inputSchema: z.object({ v: z.string().transform(convert) }), execute: ({ v }) => typeof v });
-  const tools = {
-    number: taking(Number),
-    pattern: taking((v) => new RegExp(v)),
-    set: taking((v) => new Set(v)),
-    twin: taking((v) => new RegExp(v)),
-  };
-  const input = { v: "1" };
-  const model = callingAtOnce(["number", input], ["pattern", input], ["set", input], ["twin", input], ["twin", input]);
-  const job = f.app.job(f.kind, { version: 1 }, async (run) => {
-    const ai = durable(run, { approvalTimeoutMs: 3_600_000 });
-    const result = await ai.generateText({ prompt: "Hello", model, tools, toolApproval: () => "user-approval" });
-    return result.toolResults.map(({ output }) => output);
-  });
-  f.work();
-  const { id } = await job.submit(null);
-  await suspended(f.node, id);
-  const questions = await questionsOf(f, id);
-  const shown = Object.fromEntries(questions.map(({ title, payload }) => [title, payload]));
-  assert.deepEqual(shown, { number: { v: 1 }, pattern: input, set: input });
-  for (const question of questions) await f.app.answer(question, true);
-  assert.deepEqual(await job.result(id), ["number", "object", "object"]);
 });
 
 test("an answer that does not match its schema fails the job without a retry", async (t) => {
