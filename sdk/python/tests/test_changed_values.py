@@ -11,6 +11,7 @@ from typing import Annotated, Any
 
 import pytest
 from pydantic import BaseModel, PlainSerializer, SecretStr, field_validator
+from pydantic_core import to_json
 from support import both_modes, eventually, history, proxy, running, warnings_of
 
 from holdfast_sdk import Backoff, Holdfast, JobDefinition, JobFailedError, _hints, _run
@@ -137,6 +138,9 @@ def test_the_order_of_a_set_is_an_optional_hint_without_a_version(
 
 
 # Each has a type, a function that returns the value, and what 0.3.0 decoded from its JSON.
+needs_untyped_deques = pytest.mark.skipif(
+    to_json(deque(), fallback=lambda _: None) != b"[]", reason="this pydantic rejects them itself"
+)
 wrong_values = pytest.mark.parametrize(
     ("annotation", "make", "decoded"),
     [
@@ -153,7 +157,13 @@ wrong_values = pytest.mark.parametrize(
             1200,
             id="serializer",
         ),
-        pytest.param(Any, lambda: {"rows": deque([1, NAN])}, {"rows": [1, None]}, id="nan"),
+        pytest.param(
+            Any,
+            lambda: {"rows": deque([1, NAN])},
+            {"rows": [1, None]},
+            id="nan",
+            marks=needs_untyped_deques,
+        ),
         pytest.param(
             deque[SecretStr],
             lambda: deque([SecretStr("key")]),
@@ -208,6 +218,7 @@ def test_a_wrong_input_or_result_is_a_warning_without_a_version(
     assert "changes" in warnings_of(cluster, submitted)[0]
 
 
+@needs_untyped_deques
 def test_nan_in_a_deque_is_a_warning_in_progress_signals_and_schedules(
     app, cluster, kind, start, caplog
 ):
@@ -310,7 +321,7 @@ def test_a_wrong_input_is_rejected_if_either_side_has_a_version(
     async def parent(run, _):
         with pytest.raises(ValueError, match=r"Price\.cents"):
             run.spawn("instance", child, Price(cents=5))
-        with pytest.raises(ValueError, match="nan"):
+        with pytest.raises(ValueError, match=r"nan|deque"):  # an old pydantic rejects any deque
             run.spawn("nan", child, {"cents": 5, "samples": deque([NAN])})
         return await run.spawn("fields", child, {"cents": 5})
 
