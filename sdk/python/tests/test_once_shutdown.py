@@ -9,6 +9,11 @@ from support import proxy, running
 from holdfast_sdk import Holdfast, Run
 
 
+def in_first_attempt(run):
+    """The next is not always number 2: a stopping worker's last poll may get the job again."""
+    return run.attempt == 1
+
+
 @pytest.mark.parametrize("when", ["before the request", "during the request"])
 def test_the_step_is_left_to_the_next_worker(cluster, kind, when):
     reached, stopping = threading.Event(), threading.Event()
@@ -24,18 +29,18 @@ def test_the_step_is_left_to_the_next_worker(cluster, kind, when):
     async def sibling(run):
         await asyncio.to_thread(stopping.wait, 20)
         await asyncio.sleep(0.3)
-        return run.attempt
+        return in_first_attempt(run)
 
     async def pay(run):
         if when == "before the request":
             await run.step("first", await_stop)
-        return await run.step("pay", lambda: run.attempt, once=True, estimate={"tokens": 10})
+        return await run.step("pay", in_first_attempt, run, once=True, estimate={"tokens": 10})
 
     with proxy(cluster.urls[0], delay_grant) as url:
         app = Holdfast(url)
 
         @app.job(kind, version=1, attempts=1)
-        async def job(run: Run, _: None) -> list[int]:
+        async def job(run: Run, _: None) -> list[bool]:
             return list(await asyncio.gather(run.step("sibling", sibling, run), pay(run)))
 
         with running(app, drain_timeout=20) as worker:
@@ -44,23 +49,23 @@ def test_the_step_is_left_to_the_next_worker(cluster, kind, when):
             worker.stop()
             stopping.set()
         with running(app):
-            assert app.sync.result(submitted, timeout=20) == [1, 2]
+            assert app.sync.result(submitted, timeout=20) == [True, False]
         assert app.sync.get(submitted).usage == {"tokens": 10}
 
 
-@pytest.mark.parametrize(("once", "attempt"), [(False, 2), (True, 1)])
-def test_only_an_at_most_once_job_runs_the_step(cluster, app, kind, once, attempt):
+@pytest.mark.parametrize("once", [False, True])
+def test_only_an_at_most_once_job_runs_the_step(cluster, app, kind, once):
     stopping = threading.Event()
 
     @app.job(kind, once=once)
     def job(run, _):
         first.stop()
         stopping.set()
-        return run.step("pay", lambda: run.attempt, once=True)
+        return run.step("pay", in_first_attempt, run, once=True)
 
     with cluster.connect(app):
         with running(app, drain_timeout=600) as first:
             submitted = app.sync.submit(job, None)
             assert stopping.wait(20)
         with running(app):
-            assert app.sync.result(submitted, timeout=20) == attempt
+            assert app.sync.result(submitted, timeout=20) is once
