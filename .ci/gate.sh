@@ -4,10 +4,8 @@
 # The packages with the most goroutines and locks. The full run has all of .ci/race-packages.
 concurrent=(./work ./client ./cluster ./transport/pipeline)
 
-# Without the tag slow, staticcheck compiles the tests that the last step then finds in the cache.
+# staticcheck would add two minutes, because it analyzes all dependencies again. The full run has it.
 lint() {
-	step "staticcheck"
-	staticcheck -checks=inherit,-U1000 ./... # the helpers of slow tests would count as unused
 	step "go vet"
 	go vet -tags slow ./...
 	check_protos
@@ -41,11 +39,13 @@ step "generated code, API lists and stored data"
 # but skips the comparisons with the git history.
 lists='TestWhatIsReleasedStays|TestTheDocumentIsUpToDate'
 stored='TestReleased(Outbox|JobsResume|Archives|Folders|Migrations)|TestAReleasedBackup|Frozen|TestEachRelease'
-.ci/test -tags=slow "-run=$lists|$stored" ./internal/e2e ./internal/tools/{apilist,openapi} ./fsm ./internal/testkit/release
+.ci/test -tags=slow "-run=$lists|$stored" ./internal/e2e ./internal/tools/{apilist,openapi}
+.ci/test "-run=$stored" ./fsm ./internal/testkit/release # without the tag, as the last step compiles them
 
 step "the most concurrent packages under the race detector"
-# The skipped tests are about sizes and generated programs, and take the longest here.
-.ci/test -race '-skip=TestProperty|TestFanOut|Unstorable|EngineError|LargeValues' "${concurrent[@]}"
+# These tests are about sizes, generated programs and the rules of single calls, and take the longest here.
+longest='TestProperty|TestFanOut|Unstorable|EngineError|LargeValues|Continue|Schedule|TestDeadline|TestSubmit|TestConformance'
+.ci/test -race "-skip=$longest" "${concurrent[@]}"
 
 step "fault injection"
 go build -o "$fresh/jepsen" ./jepsen
