@@ -4,7 +4,7 @@
 # The packages with the most goroutines and locks. The full run has all of .ci/race-packages.
 concurrent=(./work ./client ./cluster ./transport/pipeline)
 
-# staticcheck would add two minutes, because it analyzes all dependencies again. The full run has it.
+# Only the full run has staticcheck, which would analyze all dependencies again.
 lint() {
 	step "go vet"
 	go vet -tags slow ./...
