@@ -137,10 +137,10 @@ def test_the_order_of_a_set_is_an_optional_hint_without_a_version(
     assert hints.get("required", False) == required
 
 
+REJECTS_DEQUES = to_json(deque(), fallback=lambda _: None) != b"[]"
+needs_untyped_deques = pytest.mark.skipif(REJECTS_DEQUES, reason="this pydantic rejects them")
+
 # Each has a type, a function that returns the value, and what 0.3.0 decoded from its JSON.
-needs_untyped_deques = pytest.mark.skipif(
-    to_json(deque(), fallback=lambda _: None) != b"[]", reason="this pydantic rejects them itself"
-)
 wrong_values = pytest.mark.parametrize(
     ("annotation", "make", "decoded"),
     [
@@ -321,7 +321,7 @@ def test_a_wrong_input_is_rejected_if_either_side_has_a_version(
     async def parent(run, _):
         with pytest.raises(ValueError, match=r"Price\.cents"):
             run.spawn("instance", child, Price(cents=5))
-        with pytest.raises(ValueError, match=r"nan|deque"):  # an old pydantic rejects any deque
+        with pytest.raises(ValueError, match="deque" if REJECTS_DEQUES else "nan"):
             run.spawn("nan", child, {"cents": 5, "samples": deque([NAN])})
         return await run.spawn("fields", child, {"cents": 5})
 
