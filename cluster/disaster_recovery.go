@@ -58,6 +58,9 @@ func (o *OldState) Values() (list []fsm.Value) {
 	return list
 }
 
+// Read calls read with the state.
+func (o *OldState) Read(read func(fsm.View)) { o.machine.Read(read) }
+
 // ReadBackup loads the backup at path, to be restored into dir. That directory must not contain a
 // node's data.
 func ReadBackup(dir, path string) (*OldState, error) {
@@ -158,6 +161,8 @@ type NewCluster struct {
 	// ResetClock sets the cluster's clock back to this machine's time. Without it, a state whose
 	// clock is ahead is rejected.
 	ResetClock bool
+	// Hold dispatches no job, old or new, until an operator releases it or lifts the hold.
+	Hold bool
 }
 
 // Begin turns the data directory into the only member of a new cluster that starts from the old
@@ -179,7 +184,7 @@ func (o *OldState) Begin(next NewCluster, clock Clock) (clusterID, kept string, 
 	}
 	secret := newID()
 	clusterID = clusterIDOf(secret)
-	if err := o.write(prepared, secret, next.Node, first, nowMs); err != nil {
+	if err := o.write(prepared, secret, next, first, nowMs); err != nil {
 		return "", "", err
 	}
 	failpoint("recover.prepared")
@@ -195,7 +200,8 @@ func (o *OldState) Begin(next NewCluster, clock Clock) (clusterID, kept string, 
 }
 
 // write creates a data directory whose snapshot is the initial state.
-func (o *OldState) write(dir, clusterSecret string, node Peer, first, nowMs uint64) (err error) {
+func (o *OldState) write(dir, clusterSecret string, next NewCluster, first, nowMs uint64) (err error) {
+	node := next.Node
 	storage, err := OpenStorage(dir, node.ID)
 	if err != nil {
 		return err
@@ -209,7 +215,10 @@ func (o *OldState) write(dir, clusterSecret string, node Peer, first, nowMs uint
 	if err := storage.store.SetUint64([]byte("CurrentTerm"), 1); err != nil {
 		return err
 	}
-	o.machine.Begin(fsm.Beginning{ClusterID: clusterIDOf(clusterSecret), Member: fsm.Member{NodeID: node.ID, InstanceID: instanceID}, First: first, ClockMs: nowMs, FromBackup: o.Source == nil})
+	o.machine.Begin(fsm.Beginning{
+		ClusterID: clusterIDOf(clusterSecret), Member: fsm.Member{NodeID: node.ID, InstanceID: instanceID},
+		First: first, ClockMs: nowMs, FromBackup: o.Source == nil, Hold: next.Hold,
+	})
 	members := raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(node.ID), Address: raftAddress(node.ID, node.Addr)}}}
 	_, encoding := raft.NewInmemTransport("")
 	sink, err := storage.snapshots.Create(raft.SnapshotVersionMax, 1, 1, members, 1, encoding)

@@ -84,7 +84,10 @@ func (r *Registry) decideSubmit(ctx context.Context, records Records, job regist
 	if job.Parent != nil {
 		return nil, registry.Errorf(registry.CodeInvalidArgument, registry.Fields{Field: "parent"}, "a row cannot submit a child")
 	}
-	body, err := r.prepareRegistration(ctx, job)
+	body, err := r.validateRegistration(ctx, job)
+	if machine, ok := records.(*fsm.Machine); ok && err == nil {
+		machine.Read(func(v fsm.View) { applyHold(v, body) })
+	}
 	if err == nil {
 		_, err = r.unlessSettled(ctx, body)(records)
 	}

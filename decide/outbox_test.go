@@ -320,3 +320,14 @@ func TestDeliverOutbox_SimilarRowsKeepTheirOwnResults(t *testing.T) {
 		t.Errorf("the second job is %+v, %v", record, err)
 	}
 }
+
+func TestDeliverOutbox_HoldsItsJobsAfterARestore(t *testing.T) {
+	r := newTestRelay(t)
+	r.must(nil, r.PauseLimit(r.ctx, registry.LimitTarget{Key: rules.HoldKey}, ""))
+	r.deliver("accepted", submitOf("job", "mail"))
+	job, err := r.GetProcess(r.ctx, "job")
+	r.must(nil, err)
+	if !slices.Contains(job.LimitKeys, rules.HoldKey) {
+		t.Errorf("the job has the limit keys %q", job.LimitKeys)
+	}
+}

@@ -32,8 +32,23 @@ func (r *Registry) RegisterProcess(ctx context.Context, registration registry.Pr
 	return result.Process.Record(), nil
 }
 
-// prepareRegistration validates a registration, and builds its command.
+// prepareRegistration validates a registration, and builds its command. It reads the log, which a
+// decision must not do.
 func (r *Registry) prepareRegistration(ctx context.Context, registration registry.ProcessRegistration) (*fsm.RegisterProcess, error) {
+	body, err := r.validateRegistration(ctx, registration)
+	if err == nil {
+		r.readLocal(ctx, func(v fsm.View) { applyHold(v, body) })
+	}
+	return body, err
+}
+
+func applyHold(v fsm.View, body *fsm.RegisterProcess) {
+	if v.Holds() {
+		body.Registration.LimitKeys = rules.WithHold(body.Registration.LimitKeys)
+	}
+}
+
+func (r *Registry) validateRegistration(ctx context.Context, registration registry.ProcessRegistration) (*fsm.RegisterProcess, error) {
 	if body := r.template.prepare(ctx, &registration); body != nil {
 		return body, nil
 	}

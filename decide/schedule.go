@@ -341,6 +341,7 @@ func (r *Registry) lookAt(machine *fsm.Machine, key registry.ScheduleKey) *sched
 			s.lastEnded = false
 		}
 		s.stalled, s.submitted = isStalled(v, s.Spec()), lastSubmitted(v, key)
+		s.held = v.Holds()
 	})
 	s.before = s.Schedule
 	s.noteWait()
@@ -363,6 +364,9 @@ func (s *schedule) command(records Records) (fsm.Command, error) {
 			registration.ID = s.jobID(records, job.atMs)
 		}
 		registration.Serial = cmp.Or(registration.Serial, job.serial)
+		if s.held {
+			registration.LimitKeys = rules.WithHold(registration.LimitKeys)
+		}
 		registration.EventTypes = rules.CompleteEventTypes(registration.EventTypes)
 		register, err := registerProcess(registration)
 		if err != nil {

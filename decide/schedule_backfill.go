@@ -74,6 +74,7 @@ func (s *schedule) dueTable() timetable {
 	case s.full, s.Paused != nil, s.Dropped && s.Set == nil:
 	case s.waits() && !s.lastEnded:
 	case s.nobodyTakes() && !s.lastTaken:
+	case s.held && s.Spec().Overlap == registry.OverlapSkip && !s.lastEnded: // a hold must not make it skip
 	default:
 		return s.times()
 	}

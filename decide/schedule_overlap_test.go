@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -69,6 +70,29 @@ func TestAScheduleCreatesOneJobWhileItsJobsAreStopped(t *testing.T) {
 			}
 			if record, err := r.schedule(t.Context(), rigKey); err != nil || record.Problem != "" {
 				t.Errorf("the problem %q remains: %v", record.Problem, err)
+			}
+		})
+	}
+}
+
+func TestAScheduleLosesNoRunToAHold(t *testing.T) {
+	for _, overlap := range []registry.ScheduleOverlap{registry.OverlapStart, registry.OverlapWait, registry.OverlapSkip} {
+		t.Run(overlap.String(), func(t *testing.T) {
+			spec := *specOf("*/10 * * * *")
+			spec.Overlap = overlap
+			r, hold := newOverlapRig(t, spec), registry.LimitTarget{Key: rules.HoldKey}
+			r.must(nil, r.PauseLimit(t.Context(), hold, ""))
+			jobs := r.minutes(25, spec)
+			if claimed := r.claimAll(); len(claimed) > 0 {
+				t.Fatalf("%v were dispatched during the hold", claimed)
+			}
+			// An operator cancels the latest job, because the lost cluster has run it.
+			record, err := r.schedule(t.Context(), rigKey)
+			r.must(nil, err)
+			r.must(r.AppendEvent(t.Context(), record.Last.ProcessID, registry.CancelRequest(record.Last.ProcessID, nil), nil))
+			jobs += r.minutes(1, spec)
+			if jobs != 2 {
+				t.Errorf("two runs have got %d jobs", jobs)
 			}
 		})
 	}

@@ -63,6 +63,8 @@ type schedule struct {
 	// stalled is true if no job of the schedule can be dispatched until an operator resumes its kind
 	// or a limit key.
 	stalled bool
+	// held is true while new jobs are held after a restore. Runs still get their jobs.
+	held bool
 }
 
 // workers is the leader's view of the workers of a schedule.

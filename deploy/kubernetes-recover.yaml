@@ -31,6 +31,8 @@ spec:
       args:
         - recover
         - --yes
+        # No job runs until you lift this: holdfast limit resume holdfast:hold
+        - --hold
         - --data-dir=/data/node
         - --peers=holdfast-0=holdfast-0.holdfast:7400
         # Remove this line to recover from the data on the volume instead.

@@ -151,6 +151,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
+      activeDeadlineSeconds: 3000
       template:
         metadata:
           labels: {app: holdfast-backup}

@@ -1,5 +1,10 @@
 package fsm
 
+import (
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
 // Beginning describes a new cluster that is seeded with an old cluster's state, for disaster
 // recovery.
 type Beginning struct {
@@ -11,6 +16,8 @@ type Beginning struct {
 	ClockMs uint64
 	// FromBackup deletes all tokens, because some may have been revoked since the backup.
 	FromBackup bool
+	// Hold keeps all processes from being dispatched until an operator releases them.
+	Hold bool
 }
 
 // Begin turns the state into the initial state of a new cluster, at index 1 of term 1. It drops all
@@ -22,7 +29,13 @@ func (m *Machine) Begin(b Beginning) {
 	s.Index, s.Term, s.TakeoverTerm, s.Proposer = 1, 1, 0, ""
 	s.ClusterID, s.ClockMs = b.ClusterID, min(s.ClockMs, b.ClockMs)
 	s.Revision, s.Fencing = b.First, b.First
+	if b.Hold {
+		s.holdAll()
+	}
 	s.takeovers, s.Word, s.GivenUp = nil, 0, 0
+	if s.Format >= 2 {
+		s.remember(b.First) // see restoredFromMs
+	}
 	s.members = newOrderedMap[string, member]()
 	s.recordMember(b.Member)
 	s.sessions = newSessions()
@@ -43,4 +56,44 @@ func (m *Machine) Begin(b Beginning) {
 	}
 	s.applyPermitEvents()
 	s.charges = nil
+}
+
+// holdAll pauses [rules.HoldKey], and gives that key to every process that can still run. Failed ones
+// are included, because a bulk operation in the state may be about to continue them.
+func (s *state) holdAll() {
+	if s.Format < 2 { // format 1 has no pauses
+		s.Format, s.FormatVersion = 2, "0.2.0"
+	}
+	row := s.lines.row(registry.LimitTarget{Key: rules.HoldKey})
+	row.PauseEndMs = 0
+	row.Paused = &registry.Pause{By: registry.Author{Name: "holdfast recover"}, AtMs: s.ClockMs, Reason: "jobs may have run in the lost cluster"}
+	s.lines.limits.Set(row) // even if the table is full
+	for _, old := range s.processes.Values() {
+		if old.succeeded() {
+			continue
+		}
+		p := new(*old)
+		s.amend(p, func(r *registry.ProcessRegistration) { r.LimitKeys = rules.WithHold(r.LimitKeys) })
+		if p.inbox != nil {
+			held := *p.inbox
+			held.Successor.Registration.LimitKeys = rules.WithHold(held.Successor.Registration.LimitKeys)
+			p = p.withInbox(&held)
+		}
+		s.put(old, p)
+	}
+}
+
+// Holds reports whether new processes must get [rules.HoldKey], because an operator has yet to lift the hold.
+func (v View) Holds() bool {
+	row := v.state.lines.row(registry.LimitTarget{Key: rules.HoldKey})
+	return row.Paused != nil && row.PauseEndMs == 0
+}
+
+// restoredFromMs returns the time of the state with which a recovered cluster began, or 0 if that state had
+// the process and its epoch. Only [Machine.Begin] puts index 1 into the history: a log's first entry is Raft's configuration.
+func (s *state) restoredFromMs(p *process) uint64 {
+	if len(s.takeovers) == 0 || s.takeovers[0].Index != 1 || max(p.firstLife(), p.epoch()) <= s.takeovers[0].Revision {
+		return 0
+	}
+	return s.takeovers[0].ClockMs
 }

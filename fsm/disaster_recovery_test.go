@@ -51,3 +51,24 @@ func TestOnlyMendClockSetsTheClockBack(t *testing.T) {
 		t.Errorf("from %+v to %+v", before, after)
 	}
 }
+
+func TestOnlyAJobWithNewKeysLooksForALostRun(t *testing.T) {
+	r := newRig(t)
+	r.must(&RaiseFormat{Format: NewestFormat})
+	r.submit("mail", "unfinished restarted")
+	r.failJob("continued", "busy")
+	backupMs := r.position().ClockMs
+	r.m.Begin(Beginning{ClusterID: "new", Member: Member{"n9", "i9"}, First: 1 << 40, ClockMs: backupMs})
+	r = r.with(t, r.m)
+	r.takeover(2)
+	r.submit("mail", "new")
+	r.continueJob("continued")
+	r.continued(NextLife{ProcessID: "restarted", Restart: true})
+
+	for id, expected := range map[string]uint64{"unfinished": 0, "continued": 0, "restarted": backupMs, "new": backupMs} {
+		r.m.Read(func(v View) {
+			status, _ := v.CheckFence(id, 1)
+			want(t, id, status.RestoredFromMs, expected)
+		})
+	}
+}

@@ -92,8 +92,8 @@ func TestNobodyJudgesWhatWasWrittenInFormat1(t *testing.T) {
 	r.must(&RecordLogs{Word: r.position().Word})
 	r.is(t, "the raise, later", raised, true, true)
 	r.m.Begin(Beginning{ClusterID: "new", Member: Member{"n9", "i9"}, First: 1000, ClockMs: 1})
-	r.is(t, "in a new cluster with the old state", raised, false, false)
-	want(t, "rows of a new cluster", len(r.history().Takeovers), 0)
+	r.is(t, "in a new cluster with the old state", raised, false, true)
+	want(t, "rows of a new cluster", len(r.history().Takeovers), 1)
 }
 
 func TestOldTakeoversAreForgotten(t *testing.T) {

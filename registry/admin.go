@@ -164,8 +164,8 @@ const (
 type Finding struct {
 	Severity string `json:"severity"`
 	// Check names the health check: leader, quorum, member, clock, disk, lag, certificate, token,
-	// version, format, memory, backup, history, alarm, workers, archive, outbox, value_store, pause
-	// or budget. These names are stable, whereas Text and Advice may change.
+	// version, format, memory, backup, history, alarm, workers, archive, outbox, value_store, pause,
+	// hold or budget. These names are stable, whereas Text and Advice may change.
 	Check string `json:"check"`
 	// Node is empty if the finding concerns the whole cluster.
 	Node string `json:"node,omitempty"`

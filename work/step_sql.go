@@ -54,6 +54,21 @@ func (r *Run) checkHistory(ctx context.Context, row registry.StoredStep, fingerp
 		journal.WithoutKeySuffix(row.Path), row.Key))
 }
 
+// checkLostRun fails the attempt if the step has committed for a job that a restore has lost, and that was
+// then created again, with new keys. That job may have had another input, so its result is not taken.
+func checkLostRun(ctx context.Context, database jobs.StepDatabase, row registry.StoredStep, clusterID string, restoredFromMs uint64) error {
+	if restoredFromMs == 0 {
+		return nil
+	}
+	key, err := database.FindLost(ctx, row, clusterID, restoredFromMs)
+	if err != nil || key == "" {
+		return err
+	}
+	return &jobs.Failure{Code: FailureStepChanged, Message: journal.Truncate(fmt.Sprintf(
+		"step %q has already committed, for a job with this ID that a restore of the cluster has lost: end this job with `holdfast job cancel --force`. "+
+			"To run the step again instead, delete the row of holdfast_steps with the key %s", journal.WithoutKeySuffix(row.Path), key))}
+}
+
 // storeCallFirst makes a SQL step store the trace before it runs, if the journal would not show it
 // otherwise. After a crash, only the step itself can find its row, so a replay has to enter the steps
 // around it, even if their context is done.
@@ -70,10 +85,13 @@ func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), 
 	body := func(ctx context.Context) (*jobs.StepResult, error) {
 		limited, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
-		clusterID, err := c.confirmLease(limited, s)
+		clusterID, restoredFromMs, err := c.confirmLease(limited, s)
 		if err == context.DeadlineExceeded && ctx.Err() == nil {
 			return nil, errUnconfirmed
 		} else if err != nil {
+			return nil, err
+		}
+		if err := checkLostRun(ctx, o.Database, row, clusterID, restoredFromMs); err != nil {
 			return nil, err
 		}
 		value, err := fn(ctx)
@@ -88,7 +106,7 @@ func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), 
 		result, err := o.Database.Run(ctx, run)
 		for err == errUnconfirmed {
 			patience *= 2
-			if _, err = c.confirmLease(ctx, s); err == nil {
+			if _, _, err = c.confirmLease(ctx, s); err == nil {
 				result, err = o.Database.Run(ctx, run)
 			}
 		}
@@ -114,12 +132,12 @@ func (c *call) endFromStep(s *stepRun, reason error) error {
 	return c.end(reason)
 }
 
-// confirmLease returns the cluster's ID, the error of ctx, or one that has ended the attempt.
+// confirmLease returns the cluster's ID and the time of its backup, the error of ctx, or one that has ended the attempt.
 //
 // A successor is granted its lease before it asks for the row's lock. So if the caller has that lock,
 // either the successor waits for its transaction, or this check fails. The row alone cannot hold off a
 // stale worker, because the relay deletes it.
-func (c *call) confirmLease(ctx context.Context, s *stepRun) (string, error) {
+func (c *call) confirmLease(ctx context.Context, s *stepRun) (string, uint64, error) {
 	r := c.run
 	status, clusterID, err := r.checkFence(ctx)
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
@@ -127,7 +145,7 @@ func (c *call) confirmLease(ctx context.Context, s *stepRun) (string, error) {
 	}
 	switch {
 	case ctx.Err() != nil:
-		return "", ctx.Err()
+		return "", 0, ctx.Err()
 	case err != nil:
 		err = fmt.Errorf("confirm the lease for step %q: %w", s.path, err)
 	case !status.Live:
@@ -136,9 +154,9 @@ func (c *call) confirmLease(ctx context.Context, s *stepRun) (string, error) {
 		err = r.abortReason()
 	}
 	if err != nil {
-		return "", c.endFromStep(s, err)
+		return "", 0, c.endFromStep(s, err)
 	}
-	return clusterID, nil
+	return clusterID, status.RestoredFromMs, nil
 }
 
 func (r *Run) checkFence(ctx context.Context) (status registry.FenceStatus, clusterID string, err error) {

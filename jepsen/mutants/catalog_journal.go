@@ -23,7 +23,7 @@ func journalRules() []Mutant {
 		rule("wait_swallowed", "a step that ignores ErrWaiting is recorded", "work/durable_step.go", "case s.stopped || err", "case err", "TestNestedSteps_OuterRetryReplaysInnerSteps"),
 		rule("float_numbers", "large integers are rounded", "work/step_result.go", "decoder.UseNumber()", "", "TestDo_ReturnsTheDecodedStoredValue"),
 		rule("retry_extra", "a step gets one attempt too many", "internal/core/jobs/backoff.go", "retry.Attempts >= p.Attempts", "retry.Attempts > p.Attempts", "TestStepRetry_ExhaustsItsOwnAttempts"),
-		rule("retry_unlimited", "a retry bypasses limit keys", "internal/core/jobs/backoff.go", "len(b.Job.LimitKeys) > 0", "false", "TestStepRetry_ExhaustsItsOwnAttempts"),
+		rule("retry_unlimited", "a retry bypasses limit keys", "internal/core/jobs/backoff.go", "len(rules.WithoutHold(b.Job.LimitKeys)) > 0", "false", "TestStepRetry_ExhaustsItsOwnAttempts"),
 		rule("backoff_woken", "any signal cuts a backoff short", "internal/core/jobs/suspension.go", "&& !signaled &&", "&& (signaled || true) &&", "TestStepRetry_SignalDoesNotShortenTheBackoff"),
 		rule("cut_unrecorded", "an interruption is not recorded", "work/step_call.go", "if len(s.interrupted) == 0 {", "if true {", "TestDo_RecordsAnInterruptionIfTheHandlerProceeds"),
 		rule("failures_race", "a later failure overtakes the first", "work/step_call.go", "delay > 0 && done != nil", "false && done != nil", "TestReplayOrder_GroupWithASlowBranchReportsTheFirstFailure"),

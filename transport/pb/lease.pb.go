@@ -419,8 +419,10 @@ type FenceStatus struct {
 	FencingToken uint64 `protobuf:"varint,3,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"`
 	// The remaining lease time as of the last log entry; 0 unless the lease is live.
 	LeaseTimeLeftMs uint64 `protobuf:"varint,4,opt,name=lease_time_left_ms,json=leaseTimeLeftMs,proto3" json:"lease_time_left_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// For a process that was registered after a restore, the time of the last write that survived; otherwise 0.
+	RestoredFromMs uint64 `protobuf:"varint,5,opt,name=restored_from_ms,json=restoredFromMs,proto3" json:"restored_from_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *FenceStatus) Reset() {
@@ -477,6 +479,13 @@ func (x *FenceStatus) GetFencingToken() uint64 {
 func (x *FenceStatus) GetLeaseTimeLeftMs() uint64 {
 	if x != nil {
 		return x.LeaseTimeLeftMs
+	}
+	return 0
+}
+
+func (x *FenceStatus) GetRestoredFromMs() uint64 {
+	if x != nil {
+		return x.RestoredFromMs
 	}
 	return 0
 }
@@ -646,12 +655,13 @@ const file_holdfast_v1_lease_proto_rawDesc = "" +
 	"\x05Fence\x12\x1f\n" +
 	"\vlease_token\x18\x01 \x01(\tR\n" +
 	"leaseToken\x12#\n" +
-	"\rfencing_token\x18\x02 \x01(\x04R\ffencingToken\"\x8d\x01\n" +
+	"\rfencing_token\x18\x02 \x01(\x04R\ffencingToken\"\xb7\x01\n" +
 	"\vFenceStatus\x12\x18\n" +
 	"\acurrent\x18\x01 \x01(\bR\acurrent\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\x12#\n" +
 	"\rfencing_token\x18\x03 \x01(\x04R\ffencingToken\x12+\n" +
-	"\x12lease_time_left_ms\x18\x04 \x01(\x04R\x0fleaseTimeLeftMs\"\x8f\x01\n" +
+	"\x12lease_time_left_ms\x18\x04 \x01(\x04R\x0fleaseTimeLeftMs\x12(\n" +
+	"\x10restored_from_ms\x18\x05 \x01(\x04R\x0erestoredFromMs\"\x8f\x01\n" +
 	"\x18ProcessLeaseClaimOutcome\x127\n" +
 	"\bacquired\x18\x01 \x01(\v2\x19.holdfast.v1.ProcessLeaseH\x00R\bacquired\x12/\n" +
 	"\x04busy\x18\x02 \x01(\v2\x19.holdfast.v1.ProcessLeaseH\x00R\x04busyB\t\n" +

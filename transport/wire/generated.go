@@ -1155,6 +1155,7 @@ func fillFenceStatus(out *pb.FenceStatus, in *registry.FenceStatus) {
 	out.Live = in.Live
 	out.FencingToken = in.FencingToken
 	out.LeaseTimeLeftMs = in.LeaseTimeLeftMs
+	out.RestoredFromMs = in.RestoredFromMs
 }
 
 func (d *decoder) fenceStatus(m *pb.FenceStatus) registry.FenceStatus {
@@ -1166,6 +1167,7 @@ func (d *decoder) fenceStatus(m *pb.FenceStatus) registry.FenceStatus {
 		Live:            m.Live,
 		FencingToken:    m.FencingToken,
 		LeaseTimeLeftMs: m.LeaseTimeLeftMs,
+		RestoredFromMs:  m.RestoredFromMs,
 	}
 }
 

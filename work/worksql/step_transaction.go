@@ -32,8 +32,9 @@ const (
 // stepDatabase serves one call of [Do] or [DoPgx].
 type stepDatabase[Tx any] struct {
 	begin beginner[Tx]
-	// current is the transaction in which the body is called.
-	current Tx
+	// current is the transaction in which the body is called, and currentTx the same for this package.
+	current   Tx
+	currentTx stepTx
 }
 
 var _ jobs.StepDatabase = (*stepDatabase[*sql.Tx])(nil)
@@ -63,10 +64,13 @@ func (d *stepDatabase[Tx]) transact(ctx context.Context, run jobs.SQLRun) (*jobs
 	}
 	defer tx.rollback()
 	stored, own, err := lockRow(ctx, tx, run.Row)
-	if stored != nil || err != nil {
-		return stored, err
+	if err != nil {
+		return nil, err
 	}
-	d.current = handle
+	if stored != nil {
+		return replicated(ctx, tx, run.Row, stored)
+	}
+	d.current, d.currentTx = handle, tx
 	result, err := run.Body(ctx)
 	if err == nil {
 		err = storeResult(ctx, tx, run.Row, own, result)
@@ -80,10 +84,37 @@ func (d *stepDatabase[Tx]) transact(ctx context.Context, run jobs.SQLRun) (*jobs
 		}
 		return nil, err
 	}
-	if err := tx.commit(ctx); err != nil {
+	return commit(ctx, tx, result)
+}
+
+// commit returns the result once it is durable. If a driver cancels a commit that waits for a synchronous
+// standby, PostgreSQL reports success, although only the primary has the transaction.
+func commit(ctx context.Context, tx stepTx, result *jobs.StepResult) (*jobs.StepResult, error) {
+	err := tx.commit(ctx)
+	if err == nil && tx.dialect() == outbox.Postgres {
+		err = ctx.Err()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", jobs.ErrCommitFailed, err)
 	}
 	return result, nil
+}
+
+// replicated returns the result of an earlier transaction once the synchronous standbys have it. That
+// transaction's commit may have been canceled, but a standby that has a later write has that one too.
+func replicated(ctx context.Context, tx stepTx, row registry.StoredStep, stored *jobs.StepResult) (*jobs.StepResult, error) {
+	if tx.dialect() != outbox.Postgres {
+		return stored, nil
+	}
+	const touch = `UPDATE holdfast_steps SET job_id = job_id WHERE key = $1 AND current_setting('synchronous_standby_names') <> ''`
+	touched, err := tx.exec(ctx, touch, row.Key)
+	if err != nil {
+		return nil, fmt.Errorf("write to the step's row: %w", err)
+	}
+	if touched == 0 {
+		return stored, nil
+	}
+	return commit(ctx, tx, stored)
 }
 
 // Find implements [jobs.StepDatabase].
@@ -98,7 +129,24 @@ func (d *stepDatabase[Tx]) Find(ctx context.Context, row registry.StoredStep) (*
 	if errors.Is(err, errNoStepTable) { // waiting does not help, and another search path may have a result
 		return nil, &jobs.Failure{Code: jobs.FailureDatabaseUnavailable, Message: journal.Truncate(err.Error())}
 	}
-	return stored, err
+	if err != nil || stored == nil {
+		return nil, err
+	}
+	return replicated(ctx, tx, row, stored)
+}
+
+// FindLost implements [jobs.StepDatabase].
+func (d *stepDatabase[Tx]) FindLost(ctx context.Context, row registry.StoredStep, clusterID string, sinceMs uint64) (key string, err error) {
+	since := `strftime('%Y-%m-%d %H:%M:%f', $4 / 1000.0, 'unixepoch')`
+	if d.currentTx.dialect() == outbox.Postgres {
+		since = `to_timestamp($4::bigint / 1000.0)`
+	}
+	query := `SELECT coalesce((SELECT key FROM holdfast_steps
+		WHERE job_id = $1 AND path = $2 AND cluster_id <> $3 AND created_at > ` + since + ` LIMIT 1), '')`
+	if err := d.currentTx.queryRow(ctx, query, row.JobID, row.Path, clusterID, int64(sinceMs)).Scan(&key); err != nil {
+		return "", fmt.Errorf("look for a run of the step that a restore has lost: %w", err)
+	}
+	return key, nil
 }
 
 var errNoStepTable = errors.New("the database has no tables for SQL steps: start `holdfast outbox run`, or apply `holdfast outbox schema`, or in PostgreSQL add their schema to search_path")

@@ -271,6 +271,11 @@ func (c *Checker) pauses() {
 		if r.Paused == nil || r.Paused.UntilMs > 0 {
 			continue
 		}
+		if r.Key == rules.HoldKey && !r.Each {
+			c.add(registry.SeverityWarning, "hold", "", fmt.Sprintf("all jobs are held since a restore, including new ones (%d are ready)", r.HeldBack),
+				"end those that have already run (`holdfast job cancel ID --force`), and release some (`holdfast job release --held ID`) or all: holdfast limit resume "+rules.HoldKey)
+			continue
+		}
 		count++
 		if count > maxPauseFindings {
 			continue

@@ -32,6 +32,8 @@ backup:
   # checks this only for hourly, daily and weekly schedules.
   schedule: "15 * * * *"
   keep: 48
+  # Ends a backup that is stuck, which would block all later ones.
+  deadlineSeconds: 3000
   storage: 10Gi
   storageClass: ""
   # Its certificate needs the role backup or operator.

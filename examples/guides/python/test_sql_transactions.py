@@ -2,6 +2,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from alembic.autogenerate import compare_metadata
+from alembic.migration import MigrationContext
 from sqlalchemy import create_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, sessionmaker
 
@@ -69,3 +71,20 @@ def test_order_gets_its_invoice() -> None:
     # endregion
     with sessions() as session:
         assert session.get_one(Order, session.get_one(Invoice, number).order_id).total == 20
+
+
+# region alembic
+def include_name(name: str | None, type_: str, parents: object) -> bool:
+    return not (type_ == "table" and str(name).startswith("holdfast_"))
+    # endregion
+
+
+def test_alembic_leaves_our_tables_alone() -> None:
+    with sessions() as session:
+        unfiltered = MigrationContext.configure(session.connection())
+        filtered = MigrationContext.configure(
+            session.connection(), opts={"include_name": include_name}
+        )
+        changes = [change[0] for change in compare_metadata(unfiltered, Base.metadata)]
+        assert changes.count("remove_table") == 4
+        assert compare_metadata(filtered, Base.metadata) == []

@@ -61,6 +61,8 @@ type archiver struct {
 	// tip is the database's, and confirmed the position of the cluster's cursor, as last seen.
 	tip       cursor
 	confirmed uint64
+	// written is the last tip whose commit this archiver has seen succeed.
+	written cursor
 	// lingering has the positions that were stored, but not yet confirmed to the cluster, oldest first.
 	lingering []lingering
 
@@ -267,6 +269,7 @@ func (a *archiver) copy(ctx context.Context) (more bool, err error) {
 		}
 		a.tip, a.copied = batch.Finishes[count-1].Cursor, a.copied+count
 		held.spans, held.tip = append(held.spans, held.extended(batch.Finishes)...), a.tip
+		a.written = a.tip
 	}
 	if a.copied > 0 && time.Now().After(a.nextReport) {
 		a.Logger.Info("archived finished jobs", "count", a.copied, "waiting", batch.Archive.Last-a.tip.Position)
@@ -287,6 +290,9 @@ func (a *archiver) confirm(ctx context.Context, held *contents) error {
 		a.lingering = nil
 	}
 	if n := len(a.lingering); held.tip.Position > a.confirmed && (n == 0 || a.lingering[n-1].position < held.tip.Position) {
+		if err := a.awaitStandbys(ctx, held); err != nil {
+			return err
+		}
 		// The renewal tells the lease time.
 		if err := a.advance(ctx, cursor{}); err != nil {
 			return err
@@ -300,6 +306,21 @@ func (a *archiver) confirm(ctx context.Context, held *contents) error {
 			return err
 		}
 	}
+	return nil
+}
+
+// awaitStandbys writes a tip again that this archiver has only read. Its commit may have been canceled while
+// it waited for a synchronous standby, which leaves it visible on the primary alone.
+func (a *archiver) awaitStandbys(ctx context.Context, held *contents) error {
+	if held.tip == a.written {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	if err := a.Database.moveTip(ctx, held, held.clusterID, held.tip, func(*sql.Tx) error { return nil }); err != nil {
+		return err
+	}
+	a.written = held.tip
 	return nil
 }
 

@@ -273,3 +273,30 @@ func testSlowHolder(s *site) {
 	s.must(a.catchUp(s.Context()))
 	s.wantJobs("a")
 }
+
+func TestPostgres_ConfirmsNothingThatTheStandbyMayLack(t *testing.T) {
+	t.Parallel()
+	server := pgtest.StartWithoutStandby(t)
+	s := newSite(t, server.Database(""))
+	db := server.Open(s.url)
+	s.archive()
+	s.finish("a")
+	first := s.archiver()
+	first.Linger = time.Hour
+	s.must(first.catchUp(t.Context()))
+	s.wantJobs("a")
+
+	// The next archiver cannot know whether that commit was canceled.
+	pgtest.RequireStandby(t, db, "archive_state")
+	done := make(chan error)
+	go func() { done <- s.archiver().catchUp(t.Context()) }()
+	waiting := pgtest.AwaitCommit(t, db, 0)
+	if status := s.status(); status.Cursor.Position == status.Last {
+		t.Error("the finish is confirmed before the standby has it")
+	}
+	pgtest.Acknowledge(t, db, waiting)
+	s.must(<-done)
+	if status := s.status(); status.Cursor.Position != status.Last {
+		t.Errorf("the finish is not confirmed: %+v", status)
+	}
+}

@@ -36,7 +36,10 @@ type manifest struct {
 		PodManagementPolicy string `yaml:"podManagementPolicy"`
 		Template            podTemplate
 		JobTemplate         struct {
-			Spec struct{ Template podTemplate }
+			Spec struct {
+				Template        podTemplate
+				DeadlineSeconds int `yaml:"activeDeadlineSeconds"`
+			}
 		} `yaml:"jobTemplate"`
 	}
 }
@@ -182,6 +185,9 @@ func TestKubernetes_StartUpgradeAndScale(t *testing.T) {
 	set, backup := objects["StatefulSet"].Spec, objects["CronJob"].Spec.JobTemplate.Spec.Template
 	if set.PodManagementPolicy != "Parallel" {
 		t.Fatal("the first nodes have to meet before one is ready, so that they must start at once")
+	}
+	if seconds := objects["CronJob"].Spec.JobTemplate.Spec.DeadlineSeconds; seconds == 0 || seconds >= 3600 {
+		t.Errorf("with a deadline of %d s, a stuck backup blocks that of the next hour", seconds)
 	}
 	const scaled = 6
 	p := &pods{t: t, dir: t.TempDir(), template: set.Template, running: make([]*exec.Cmd, scaled), removed: make(map[int]bool)}

@@ -86,7 +86,7 @@ type Backoff struct {
 func (b *Backoffs) Plan(retry *journal.Entry, stop Stop, nowMs uint64) Backoff {
 	once, dueMs := AtMostOnce(b.Job), retry.DueMs()
 	plan := Backoff{Waivable: retry.Sequence <= b.Inherited}
-	plan.NeedsClaim = !plan.Waivable && len(b.Job.LimitKeys) > 0 && !once && !stop.Requested()
+	plan.NeedsClaim = !plan.Waivable && len(rules.WithoutHold(b.Job.LimitKeys)) > 0 && !once && !stop.Requested()
 
 	limitMs := b.LimitMs
 	if stop.Requested() {

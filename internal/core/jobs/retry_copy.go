@@ -187,6 +187,7 @@ func (r Retry) copy(ctx context.Context, job *registry.ProcessRecord, causeID, i
 	next.ID = id
 	next.Parent = nil   // the copy is a root
 	next.Debounce = nil // its old input must not replace a newer one
+	next.LimitKeys = rules.WithoutHold(next.LimitKeys)
 	next.NotBefore = registry.Moment{AtMs: job.Runs.NotBeforeMs}
 	next.EventTypes = rules.DeclaredEventTypes(next.EventTypes)
 	next.Provenance.CausedBy = &registry.CausalRef{Kind: registry.CausalProcess, ProcessID: causeID}

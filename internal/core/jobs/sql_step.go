@@ -22,6 +22,9 @@ type StepDatabase interface {
 	Run(ctx context.Context, run SQLRun) (*StepResult, error)
 	// Find waits for the row's lock, and returns its result, or nil.
 	Find(ctx context.Context, row registry.StoredStep) (*StepResult, error)
+	// FindLost returns the key of a row with the same job ID and path that another cluster has written
+	// after sinceMs, or "". Only the body of Run may call it.
+	FindLost(ctx context.Context, row registry.StoredStep, clusterID string, sinceMs uint64) (key string, err error)
 }
 
 // FailureDatabaseUnavailable is the code of an attempt that cannot look for the result of a SQL step.

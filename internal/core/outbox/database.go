@@ -137,8 +137,24 @@ func (d *database) transactOn(ctx context.Context, conn *sql.Conn, options *sql.
 	if err != nil {
 		return err
 	}
-	return tx.Commit()
+	if err := tx.Commit(); err != nil {
+		return err
+	}
+	return ctx.Err() // a commit that is canceled while it waits for a standby still succeeds
 }
+
+// awaitStandbys makes the commit wait until the synchronous standbys have all that the transaction has
+// read. A row can be visible before that, if its own commit was canceled.
+func (t transaction) awaitStandbys() error {
+	if t.Dialect != Postgres {
+		return nil
+	}
+	_, err := t.exec(`UPDATE holdfast_outbox_state SET id = id WHERE id = 1 AND current_setting('synchronous_standby_names') <> ''`)
+	return err
+}
+
+// indexStepsByJob serves the check that every SQL step makes in a restored cluster.
+const indexStepsByJob = `CREATE INDEX IF NOT EXISTS holdfast_steps_job_id ON holdfast_steps (job_id)`
 
 // CreateTables creates the tables and functions if any is missing.
 func CreateTables(ctx context.Context, db *sql.DB) error {

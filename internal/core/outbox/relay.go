@@ -145,6 +145,9 @@ func (r *relay) acquire(ctx context.Context) error {
 	if err := r.database.bind(ctx, bound, lease.ClusterID, r.Name, lease.FencingToken); err != nil {
 		return err
 	}
+	if bound.cluster != "" && bound.cluster != lease.ClusterID {
+		r.indexSteps(ctx)
+	}
 	r.Adopt = false
 	var c changes
 	for _, receipt := range lease.Receipts {
@@ -153,6 +156,17 @@ func (r *relay) acquire(ctx context.Context) error {
 		}
 	}
 	return r.record(ctx, c)
+}
+
+// indexSteps does not stop the relay, whose role may not own the table.
+func (r *relay) indexSteps(ctx context.Context) {
+	err := r.database.write(ctx, func(t transaction) error {
+		_, err := t.exec(indexStepsByJob)
+		return err
+	})
+	if err != nil {
+		r.Logger.Warn("SQL steps in a restored cluster are slow without an index; create it", "statement", indexStepsByJob, "error", err)
+	}
 }
 
 func withRemedy(err error) error {

@@ -53,11 +53,15 @@ func jsonList[T int64 | string](list []T) string {
 
 func (d *database) rows(ctx context.Context, query string, args ...any) (rows []*row, err error) {
 	err = d.read(ctx, func(t transaction) error {
-		return t.each(func(result *sql.Rows) error {
+		err := t.each(func(result *sql.Rows) error {
 			r := new(row)
 			rows = append(rows, r)
 			return result.Scan(&r.seq, &r.nonce, &r.jobID, &r.kind, &r.signal, &r.options, &r.payloadBytes, &r.payload)
 		}, query, args...)
+		if err != nil || len(rows) == 0 {
+			return err
+		}
+		return t.awaitStandbys()
 	})
 	return rows, err
 }

@@ -79,8 +79,8 @@ var reached = map[string]string{
 		OutputSuccess=1 DefinitionMatcher SessionScope.ScopeID Errorf RegistrationBytes`,
 	"only the index of open questions goes by these, and no command reads it": `
 		MayAsk RoundOf Round.Open Round.Describe OutcomePath ParentPath ClosedNumber`,
-	"an estimate that no result depends on": `RegistrationMemory MaxLimitKeys=4`,
-	"spec A31 fixes the key of a kind":      `KindKeyPrefix="kind/"`,
+	"an estimate that no result depends on":           `RegistrationMemory MaxLimitKeys=4`,
+	"spec A31 fixes the keys of a kind and of a hold": `KindKeyPrefix="kind/" HoldKey="holdfast:hold" WithHold`,
 }
 
 // uses returns what a package reaches outside of itself: "name" of functions and

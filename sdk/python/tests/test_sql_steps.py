@@ -123,6 +123,7 @@ def test_a_lost_commit_response_is_no_failure(app, kind, db, result, monkeypatch
     commit = dialect.do_commit
 
     def lose_response(connection):
+        monkeypatch.setattr(dialect, "do_commit", commit)
         commit(connection)
         raise ConnectionResetError
 
@@ -489,6 +490,7 @@ def test_a_cancellation_during_the_commit_gives_the_result(app, kind, db, result
     commit = dialect.do_commit
 
     def hang(connection):
+        monkeypatch.setattr(dialect, "do_commit", commit)
         commit(connection)
         steps[0].cancel()
         sqlalchemy.util.await_only(forever())

@@ -27,6 +27,12 @@ const checkResult = "SET CONSTRAINTS holdfast_step_has_result IMMEDIATE";
 const limitStatements = `SELECT set_config('statement_timeout', ms, true) FROM (SELECT $1::text AS ms) AS step
   WHERE current_setting('statement_timeout')::interval NOT BETWEEN '1ms' AND (ms || 'ms')::interval`;
 const readOrigin = "SELECT cluster_id AS cluster, fingerprint FROM holdfast_steps WHERE key = $1";
+const touchRow = `WITH touched AS (
+  UPDATE holdfast_steps SET job_id = job_id
+  WHERE key = $1 AND current_setting('synchronous_standby_names') <> '' RETURNING 1
+) SELECT * FROM touched`;
+const findLostRun = `SELECT key FROM holdfast_steps
+  WHERE job_id = $1 AND path = $2 AND cluster_id <> $3 AND created_at > to_timestamp($4::text::bigint / 1000.0)`;
 // It matches no row in another transaction than the one that began the step.
 const storeResult = `WITH stored AS (
   UPDATE holdfast_steps SET result = $1, cluster_id = $2, fingerprint = $3
@@ -96,7 +102,8 @@ export class SqlStep {
       // Only the server can stop a statement of a driver whose connection the SDK cannot close.
       if (timeoutMs > 0 && timeoutMs <= maxStatementMs)
         await locked.query(limitStatements, [String(Math.ceil(timeoutMs))]);
-      await this.#confirmLease(signal);
+      const restoredFromMs = await this.#confirmLease(signal);
+      if (restoredFromMs) await this.#checkLostRun(locked.query, restoredFromMs);
       called = true;
       const result = await produce(locked.tx).catch((error: unknown) => this.#rethrow(locked, error));
       signal.throwIfAborted();
@@ -108,9 +115,9 @@ export class SqlStep {
       hasState(error, ...conflictStates) && ++conflicts < maxTransactions && !(once && called);
     for (let tries = 1; ; tries++) {
       try {
-        const { result, written } = await this.#transact(signal, write);
+        const { result, written } = await this.#transact(signal, { write });
         // Another driver may not report that PostgreSQL has answered its COMMIT with a rollback.
-        const committed = written && typeof this.#db === "function" ? await this.find() : result;
+        const committed = written && typeof this.#db === "function" ? await this.find({ acknowledged: true }) : result;
         if (committed) return committed;
         throw new Error("the transaction was rolled back: await every query of a SQL step");
       } catch (error) {
@@ -123,14 +130,19 @@ export class SqlStep {
     }
   }
 
-  /** Waits for any run that holds the row's lock, and returns the stored result. If it cannot, the attempt ends. */
-  async find(): Promise<Encoded | undefined> {
+  /**
+   * Waits for any run that holds the row's lock, and returns the stored result. If it cannot, the attempt ends.
+   * `acknowledged` means that the caller's own commit has just returned, so that the standbys have any result.
+   */
+  async find({ acknowledged = false } = {}): Promise<Encoded | undefined> {
     const attempt = this.#attempt;
     const signal = attempt.cleanupSignal;
     const giveUpAt = performance.now() + attempt.host.delays.databaseMs;
     for (let tries = 1; ; tries++) {
       try {
-        const { result } = await withDeadline(signal, findTimeoutMs, (bounded) => this.#transact(bounded));
+        const { result } = await withDeadline(signal, findTimeoutMs, (bounded) =>
+          this.#transact(bounded, { acknowledged }),
+        );
         this.uncommitted = result === undefined;
         return result;
       } catch (error) {
@@ -146,16 +158,20 @@ export class SqlStep {
   }
 
   /**
-   * Locks the step's row. If that is new, it commits what `write` does, and otherwise it rolls back. An abort
-   * abandons a transaction that is still waiting for its connection or its lock, which then writes nothing.
+   * Locks the step's row. If that is new, it commits what `write` does, or rolls back without one. An abort
+   * abandons a transaction that has not called `write`, and so changes nothing.
    */
   async #transact(
     signal: AbortSignal,
-    write?: (locked: Locked) => Promise<Encoded>,
+    { write, acknowledged }: { write?: (locked: Locked) => Promise<Encoded>; acknowledged?: boolean },
   ): Promise<{ result?: Encoded; written?: true }> {
     signal.throwIfAborted();
     // The driver may wrap what the body throws, or swallow it.
-    const last: { writing?: true; outcome?: { result?: Encoded; written?: true } | { error: unknown } } = {};
+    const last: {
+      writing?: true;
+      committing?: true;
+      outcome?: { result?: Encoded; written?: true } | { error: unknown };
+    } = {};
     const body = async (tx: unknown, query: Query) => {
       try {
         const { result, xid, settings } = await this.#lock(query);
@@ -163,6 +179,14 @@ export class SqlStep {
         if (write && !result) {
           last.writing = true;
           last.outcome = { result: await write({ tx, query, xid, settings }), written: true };
+          last.committing = true;
+          return;
+        }
+        // The row's commit may have been canceled while it waited for a synchronous standby. A standby that has
+        // this later write has that commit too.
+        if (result && !acknowledged && (await select(query, touchRow, [this.#key])).length > 0) {
+          last.outcome = { result };
+          last.committing = true;
           return;
         }
         last.outcome = { result };
@@ -186,7 +210,7 @@ export class SqlStep {
     });
     const { outcome } = last;
     if (outcome && "error" in outcome) throw outcome.error;
-    if (outcome && !(outcome.written && failure)) return outcome;
+    if (outcome && !(last.committing && failure)) return outcome;
     if (failure) throw failure.error;
     return this.#invalid("has a database function that did not await its body: return the transaction's promise");
   }
@@ -224,8 +248,25 @@ export class SqlStep {
     );
   }
 
-  /** A successor may have recorded an outcome, and the relay may have deleted the row since. */
-  async #confirmLease(signal: AbortSignal): Promise<void> {
+  /** A job that is created again after a restore has new keys, and perhaps another input. */
+  async #checkLostRun(query: Query, restoredFromMs: number): Promise<void> {
+    const { job, journal } = this.#attempt;
+    const values = [job.lease.job_id, journal.keyPath(this.#path), job.cluster_id ?? "", String(restoredFromMs)];
+    const [row] = await select<{ key: string }>(query, findLostRun, values);
+    if (!row) return;
+    this.#attempt.fail(
+      "step_changed",
+      `SQL step "${displayPath(this.#path)}" has already committed, for a job with this ID that a restore of the ` +
+        "cluster has lost: end this job with `holdfast job cancel --force`. To run the step again instead, delete the " +
+        `row of holdfast_steps with the key ${row.key}`,
+    );
+  }
+
+  /**
+   * A successor may have recorded an outcome, and the relay may have deleted the row since. For a job that was created
+   * after a restore, this returns the time of the backup.
+   */
+  async #confirmLease(signal: AbortSignal): Promise<number | undefined> {
     const attempt = this.#attempt;
     const { job_id, fencing_token } = attempt.job.lease;
     const request = { process_id: job_id, fencing_token };
@@ -243,6 +284,7 @@ export class SqlStep {
     }
     signal.throwIfAborted();
     if (!status?.live) throw new UnconfirmedLease();
+    return status.restored_from_ms;
   }
 
   /** What a function writes after it has left its transaction is committed, so a retry would write that again. */

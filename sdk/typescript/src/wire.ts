@@ -75,6 +75,7 @@ export interface Lease {
 export interface FenceStatus {
   current?: boolean;
   live?: boolean;
+  restored_from_ms?: number;
 }
 
 export type CallType = "step" | "timer" | "signal" | "question" | "child" | "version" | "select";

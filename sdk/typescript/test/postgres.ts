@@ -30,7 +30,7 @@ function findPrograms(): string {
 }
 
 /** Starts a server with Holdfast's tables and those of `ddl`. The fields are set once the tests begin. */
-export function sharedPostgres(ddl = ""): Postgres {
+export function sharedPostgres(ddl = "", ...settings: string[]): Postgres {
   const postgres = {} as Postgres;
   let stop: (() => Promise<unknown>) | undefined;
   let directory: string | undefined;
@@ -46,6 +46,7 @@ export function sharedPostgres(ddl = ""): Postgres {
     for (let tries = 1; !stop; tries++) {
       const port = randomInt(20_000, 32_000);
       const args = ["-D", "data", "-h", "127.0.0.1", "-p", String(port), "-k", "", "-c", "fsync=off"];
+      args.push(...settings.flatMap((setting) => ["-c", setting]));
       const child = spawn(join(programs, "postgres"), args, { ...options, stdio: ["ignore", "ignore", "pipe"] });
       const closed = once(child, "close");
       const kill = () => child.kill("SIGQUIT");

@@ -266,3 +266,28 @@ test("SQL step: a successor waits for the commit of a stale worker, and uses its
   assert.equal(await job.result(id), "written");
   assert.equal(await effects(id), 1);
 });
+
+test("SQL step: a job that is created again after a restore does not commit again", async (t) => {
+  let backupAt = 0;
+  const restored = await proxy(t, node(), async ({ method, forward }) => {
+    if (method !== "CheckFence") return forward();
+    return Response.json({ ...((await (await forward()).json()) as object), restored_from_ms: backupAt });
+  });
+  const f = new Fixture(t, [restored]);
+  const pool = poolFor(t, postgres);
+  const job = f.app.job(f.kind, { version: 1, attempts: 1 }, (run) =>
+    run.sqlStep("book", pool, (tx) => write(tx, run)),
+  );
+  f.work();
+  const runBesideRow = async (backupInMs: number) => {
+    const id = randomUUID();
+    const lostRow = `INSERT INTO holdfast_steps (key, job_id, path, result, cluster_id)
+      VALUES ($1, $1, 'book', '7', 'the lost cluster')`;
+    await postgres.admin.query(lostRow, [id]);
+    backupAt = Date.now() + backupInMs;
+    await job.submit(null, { id });
+    return [(await f.app.wait(id)).error?.code, await effects(id)];
+  };
+  assert.deepEqual(await runBesideRow(-60_000), ["step_changed", 0]);
+  assert.deepEqual(await runBesideRow(60_000), [undefined, 1]);
+});

@@ -10,9 +10,11 @@ import (
 
 	"github.com/holdfast-registry/holdfast/client"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
+	"github.com/holdfast-registry/holdfast/internal/testkit/pgtest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
 	"github.com/holdfast-registry/holdfast/work"
+	"github.com/holdfast-registry/holdfast/work/worksql"
 )
 
 // namedCluster is an in-memory registry with a cluster ID. Two of them give a job the same keys, as a
@@ -110,4 +112,76 @@ func TestDo_InsideAQuestionThatIsAskedAgain(t *testing.T) {
 			t.Errorf("title %q: the sends had %d keys, want %d", title, len(keys), writes)
 		}
 	}
+}
+
+// restoredCluster has begun with a backup of the given time.
+type restoredCluster struct {
+	namedCluster
+	backup time.Time
+}
+
+func (c restoredCluster) CheckFence(ctx context.Context, id string, token uint64) (registry.FenceStatus, error) {
+	status, err := c.namedCluster.CheckFence(ctx, id, token)
+	status.RestoredFromMs = uint64(c.backup.UnixMilli())
+	return status, err
+}
+
+func TestDo_InAJobThatIsCreatedAgainAfterARestore(t *testing.T) {
+	t.Parallel()
+	t.Run("sqlite", func(t *testing.T) { testJobCreatedAgain(t, newSQLiteJob) })
+	t.Run("postgres", func(t *testing.T) {
+		server := pgtest.Start(t, "fsync=off", "timezone=Asia/Tokyo")
+		url := postgresLedger(t, server)
+		for _, open := range postgresSteppers {
+			testJobCreatedAgain(t, func(t *testing.T) *stepJob { return newStepJob(t, server.Open(url), open(t, url)) })
+		}
+	})
+}
+
+func testJobCreatedAgain(t *testing.T, newJob func(*testing.T) *stepJob) {
+	for name, test := range map[string]struct {
+		cluster  string
+		backupIn time.Duration
+		lost     bool
+	}{
+		"row_after_the_backup":  {"restored", -time.Minute, true},
+		"row_before_the_backup": {"restored", time.Minute, false},
+		"row_of_this_cluster":   {"first", -time.Minute, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			j := newJob(t)
+			j.book(namedCluster{memory.New(), "first"}, "a", "b")
+			j.completes("1")
+			again := restoredCluster{namedCluster{memory.New(), test.cluster}, time.Now().Add(test.backupIn)}
+			_, err := work.Submit(t.Context(), again, "other", nil) // gives the job another generation, and so other keys
+			mustSucceed(t, err)
+			j.book(again, "a", "b")
+			if test.lost {
+				j.fails(work.FailureStepChanged, "has already committed")
+				j.wrote(1, 1)
+				_, err := j.db.Exec("DELETE FROM holdfast_steps")
+				mustSucceed(t, err)
+				j.resume(registry.Continuation{})
+			}
+			j.completes("2")
+			j.wrote(2, 2)
+		})
+	}
+}
+
+func TestRelay_IndexesTheStepsOfARestoredCluster(t *testing.T) {
+	inBothShops(t, func(s *shop) {
+		indexes := "sqlite_master WHERE name"
+		if s.server != nil {
+			indexes = "pg_indexes WHERE indexname"
+		}
+		for count := range 2 {
+			stop := s.relay(s.db, s.cluster, worksql.RelayOptions{Adopt: true})
+			s.submit("echo", "a")
+			s.drain()
+			stop()
+			s.awaitCount(indexes+" = 'holdfast_steps_job_id'", count)
+			s.startCluster()
+		}
+	})
 }

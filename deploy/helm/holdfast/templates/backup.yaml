@@ -22,6 +22,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 3
+      activeDeadlineSeconds: {{ .Values.backup.deadlineSeconds | default 3000 | int }}
       template:
         metadata:
           labels: {app: holdfast-backup}

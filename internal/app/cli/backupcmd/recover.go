@@ -29,6 +29,7 @@ type recoverFlags struct {
 	valueStore             string
 	fencingFloor           uint64
 	resetClock, force, yes bool
+	hold                   bool
 }
 
 func Recover(term *ui.Terminal, conn *remote.Connector, env *cmdline.Environment) *cobra.Command {
@@ -48,6 +49,12 @@ The command shows what it found and asks for confirmation. Afterwards, start the
 usual, and add others with empty data directories using "holdfast cluster add". No lease
 survives, and every new fencing token is higher than all earlier ones.
 
+Jobs that ran after the last surviving write run again, even at-most-once steps. The command
+lists the unfinished jobs, and the schedules whose runs will be backfilled. With --hold, no job
+is dispatched, old or new, until "holdfast job release --held" releases it, or
+"holdfast limit resume holdfast:hold" lifts the hold. First end the jobs that have already
+run, with "holdfast job cancel --force", which starts no cleanup.
+
 Large values are not part of the state. The command lists those that are missing from
 --value-store, and proceeds without them: a job that needs one fails with value_lost.
 
@@ -55,7 +62,7 @@ Nothing is deleted: the old contents move to DIR/before-1. If the command is int
 run it again. Run as root, it writes as the owner of the directory, so that the service can
 read the files.`,
 		Example: "  holdfast recover --data-dir /var/lib/holdfast/n1 --peers n1=10.0.0.1:7400\n" +
-			"  holdfast recover --data-dir /var/lib/holdfast/n1 --peers n1=10.0.0.1:7400 --from-backup /backup/holdfast.hfs --yes",
+			"  holdfast recover --data-dir /var/lib/holdfast/n1 --peers n1=10.0.0.1:7400 --from-backup /backup/holdfast.hfs --hold --yes",
 		Args: cobra.NoArgs,
 	}
 	flags := cmd.Flags()
@@ -66,6 +73,7 @@ read the files.`,
 	config.FromEnv(flags, "value-store")
 	flags.Uint64Var(&f.fencingFloor, "fencing-floor", 0, "issue fencing tokens above this `token`, if a client or an external store has seen a higher one")
 	flags.BoolVar(&f.resetClock, "reset-clock", false, "use this machine's time, if the old cluster's clock was ahead")
+	flags.BoolVar(&f.hold, "hold", false, "dispatch no job until an operator releases it")
 	flags.BoolVar(&f.force, "force", false, "proceed even if another node of the old cluster is reachable")
 	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
 	cmdline.Require(cmd, "data-dir", "peers")
@@ -105,6 +113,7 @@ type recovered struct {
 	VoidTokens []registry.Token `json:"void_tokens,omitempty"`
 	// Values is nil if the state has no large values.
 	Values *valueCheck `json:"values,omitempty"`
+	pendingWork
 }
 
 func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, store valuestore.Store, log *slog.Logger) error {
@@ -155,8 +164,12 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
+	pending, err := findPendingWork(ctx, old, f.hold)
+	if err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
 	if !f.yes {
-		text := oldStateText(old)
+		text := oldStateText(old) + pending.summary() + "\n"
 		if check != nil {
 			text += "Large values: " + check.summary() + ".\n"
 		}
@@ -168,7 +181,7 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 	if f.backup != "" {
 		void = slices.DeleteFunc(old.Tokens(), func(t registry.Token) bool { return t.Role == registry.RoleSession || t.MadeWith != "" })
 	}
-	next := cluster.NewCluster{Node: to, FencingFloor: f.fencingFloor, ResetClock: f.resetClock}
+	next := cluster.NewCluster{Node: to, FencingFloor: f.fencingFloor, ResetClock: f.resetClock, Hold: f.hold}
 	var clusterID string
 	err = fileowner.AsOwner(f.dataDir, func() (err error) {
 		clusterID, kept, err = old.Begin(next, cluster.SystemClock())
@@ -177,7 +190,7 @@ func (g *group) recover(ctx context.Context, f *recoverFlags, to node.Peer, stor
 	if err != nil {
 		return refuse(err)
 	}
-	return g.emitRecovered(recovered{clusterID, kept, void, check}, to.ID)
+	return g.emitRecovered(recovered{clusterID, kept, void, check, pending}, to.ID)
 }
 
 func (g *group) emitRecovered(r recovered, nodeID string) error {
@@ -188,6 +201,7 @@ func (g *group) emitRecovered(r recovered, nodeID string) error {
 		if r.Values != nil {
 			r.Values.rows(t)
 		}
+		r.pendingWork.rows(t)
 		if len(r.VoidTokens) == 0 {
 			return
 		}
@@ -306,8 +320,8 @@ func (c *valueCheck) summary() string {
 	return fmt.Sprintf("%d, with %d missing from %s", c.Total, len(c.Missing), c.Store)
 }
 
-// maxMissingShown keeps the rest of the text output in sight.
-const maxMissingShown = 100
+// maxShown keeps the rest of the text output in sight.
+const maxShown = 100
 
 func (c *valueCheck) rows(t *ui.Table) {
 	t.Row("large values", c.summary())
@@ -317,10 +331,10 @@ func (c *valueCheck) rows(t *ui.Table) {
 	t.Line("")
 	t.Line("Restore these objects to the value store, or their jobs cannot read them:")
 	t.Row("JOB", "BYTES", "KEY")
-	for _, value := range c.Missing[:min(len(c.Missing), maxMissingShown)] {
+	for _, value := range c.Missing[:min(len(c.Missing), maxShown)] {
 		t.Row(value.ProcessID, ui.Number(value.Size), value.Key)
 	}
-	if more := len(c.Missing) - maxMissingShown; more > 0 {
+	if more := len(c.Missing) - maxShown; more > 0 {
 		t.Line(fmt.Sprintf("and %d more; to list all, recover from the same state into a scratch directory with --output json", more))
 	}
 }

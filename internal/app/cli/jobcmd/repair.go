@@ -114,9 +114,13 @@ A {job} that has lost two leases in a row no longer waits for others that have.
 
 --lenient is for a {job} that fails with replay_diverged, if no code that makes its recorded
 calls can be deployed. The {job} then follows the current code, even if that repeats or skips
-effects. It cannot be made strict again.` + withFilters,
+effects. It cannot be made strict again.
+
+--held releases from the hold of "recover --hold" instead, and cuts nothing short. With filters,
+this command does the work itself: if it is interrupted, run it again.` + withFilters,
 		Example: `  holdfast {job} release mail-1
   holdfast {job} release order-17 --lenient
+  holdfast {job} release --held --kind report
   holdfast {job} release --kind invoice --code provider_down --spread 5m`,
 	}, spec, func(ctx context.Context, s remote.Server, id string, _ bool) error {
 		if spec.Reason != "" {
@@ -135,6 +139,7 @@ effects. It cannot be made strict again.` + withFilters,
 		}
 		return checkArgs(cmd, args)
 	}
+	g.releasesHeld(n, cmd, spec)
 	return cmd
 }
 
@@ -170,13 +175,13 @@ func (g *group) repairs(n cmdline.Subject, cmd *cobra.Command, spec *registry.Bu
 		case len(args) > 0:
 			return cmdline.Usagef(given, "%s applies to all matching %s: pass either an ID or filters, not both", given, n.Plural)
 		}
+		spec.Filter = f.Read()
 		return f.CheckGiven(cmd)
 	}
 	cmd.RunE = g.conn.Calls(func(ctx context.Context, s remote.Server, args []string) error {
 		if len(args) > 0 {
 			return single(ctx, s, args[0], dryRun)
 		}
-		spec.Filter = f.Read()
 		if dryRun {
 			return g.previewBulk(ctx, s, *spec)
 		}

@@ -44,6 +44,12 @@ _INSERT = """INSERT INTO holdfast_steps (key, job_id, path) VALUES (:key, :job_i
 ON CONFLICT DO NOTHING"""
 _SELECT = "SELECT true, result, hints FROM holdfast_steps WHERE key = :key"
 _ORIGIN = "SELECT cluster_id, fingerprint FROM holdfast_steps WHERE key = :key"
+_TOUCH = """UPDATE holdfast_steps SET job_id = job_id
+WHERE key = :key AND current_setting('synchronous_standby_names') <> ''"""
+_LOST = """SELECT key FROM holdfast_steps
+WHERE job_id = :job_id AND path = :path AND cluster_id <> :cluster_id AND created_at > {}"""
+_LOST_IN_POSTGRES = _LOST.format("to_timestamp(CAST(:ms AS bigint) / 1000.0)")
+_LOST_IN_SQLITE = _LOST.format("strftime(:format, :ms / 1000.0, 'unixepoch')")
 _STORE = """UPDATE holdfast_steps
 SET result = :result, hints = :hints, cluster_id = :cluster_id, fingerprint = :fingerprint
 WHERE key = :key"""
@@ -71,7 +77,7 @@ class _Lock(NamedTuple):
 
 
 class _LostHistoryError(MisuseError):
-    """The row's result may belong to a message that a restore of the cluster has lost."""
+    """The step has committed for a job or a message that a restore of the cluster has lost."""
 
 
 def _code_of(error: Exception) -> str:
@@ -90,6 +96,7 @@ class StepRow:
         job = attempt.lease.job
         self._cluster_id: str = job.get("cluster_id", "")
         self._fingerprint = ""
+        self._restored_from_ms = 0
 
     def wrap(
         self, function: Callable[..., object], shape: Shape, encode: Callable[[object], Message]
@@ -125,6 +132,7 @@ class StepRow:
                         return stored
                     self._limit_statements(transaction)
                     if self._confirm_lease(where):
+                        self._check_lost_run(transaction)
                         called = True
                         return self._call_and_commit(where, transaction, settings, call)
             except Exception as error:
@@ -183,7 +191,7 @@ class StepRow:
         return False
 
     def _lock(self, transaction: Transaction) -> _Lock:
-        """Locks the row until the transaction ends, and returns the result that it has."""
+        """Locks the row until the transaction ends. If it has a result, that may end it."""
         # When the step was called, the job's generated defaults may not have been stored yet.
         of_input = self._attempt.lease.job.get("fingerprint", 0)
         self._fingerprint = str(of_input ^ self._attempt.journal.fingerprint)
@@ -208,6 +216,10 @@ class StepRow:
         fields = {"result": loads(result.encode())}
         if hints and self._attempt.traced:
             fields["hints"] = loads(hints.encode())
+        # The row's commit may have been canceled while it waited for a synchronous standby. A
+        # standby that has this later write has that commit too.
+        if not transaction.is_sqlite and transaction.execute(_TOUCH, {"key": self._key}):
+            transaction.commit()
         return _Lock(fields, settings)
 
     def _check_history(self, transaction: Transaction) -> None:
@@ -222,6 +234,25 @@ class StepRow:
                 " run the step again"
             )
 
+    def _check_lost_run(self, transaction: Transaction) -> None:
+        """A job that is created again after a restore has new keys, and perhaps another input."""
+        if not self._restored_from_ms:
+            return
+        query = _LOST_IN_SQLITE if transaction.is_sqlite else _LOST_IN_POSTGRES
+        parameters = {
+            "job_id": self._attempt.lease.job_id,
+            "path": self._key_path,
+            "cluster_id": self._cluster_id,
+            "ms": self._restored_from_ms,
+            "format": "%Y-%m-%d %H:%M:%f",
+        }
+        if rows := transaction.execute(query, parameters):
+            raise _LostHistoryError(
+                "it has already committed, for a job with this ID that a restore of the cluster has"
+                " lost: end this job with `holdfast job cancel --force`. To run the step again"
+                f" instead, delete the row of holdfast_steps with the key {rows[0][0]}"
+            )
+
     def _confirm_lease(self, where: Position) -> bool:
         """Returns False if the cluster is unavailable, and raises if the run must not proceed.
 
@@ -232,7 +263,9 @@ class StepRow:
         checking = attempt.transport.call("CheckFence", request, _FENCE_SECONDS)
         confirmed = True
         try:
-            if not _sql.on_io_thread(self._backend, checking)["live"]:
+            status = _sql.on_io_thread(self._backend, checking)
+            self._restored_from_ms = status.get("restored_from_ms", 0)
+            if not status["live"]:
                 lease.lose()
         except ClusterError as error:
             confirmed = False

@@ -309,7 +309,7 @@ class _Transaction(_Executor):
         self.reject_autocommit()
         self._argument, self._bridge = argument, bridge
         self._session: Session | None = None
-        self._may_commit = self._commit_failed = False
+        self._called = self._may_commit = self._commit_failed = False
         self._root = connection.begin()
 
     def begin(self, sessions: Callable[..., Any] | None) -> None:
@@ -344,6 +344,7 @@ class _Transaction(_Executor):
         args: tuple[object, ...],
         consume: Callable[[object], object],
     ) -> object:
+        self._called = True
         value = function(self._argument, *args)
         if self._bridge and inspect.isawaitable(value):
             value = self._bridge.wait(value)
@@ -356,7 +357,9 @@ class _Transaction(_Executor):
 
     def commit(self) -> None:
         self._may_commit = True
-        (self._session or self._root).commit()
+        # The session's listeners are for the function's writes.
+        committer = self._session if self._session and self._called else self._root
+        committer.commit()
         self._commit_failed = False
 
     def close(self) -> None:
