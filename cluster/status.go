@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/health"
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -108,6 +109,7 @@ func (n *Node) ClusterStatus(ctx context.Context) (status registry.ClusterStatus
 		checker.Archive = n.replica.archive()
 		readsJobs := caller == nil || slices.Contains([]registry.Role{registry.RoleOperator, registry.RoleObserver, registry.RoleApp}, caller.Role)
 		checker.Exhausted(n.replica.exhaustedBudgets(), readsJobs)
+		n.replica.machine.Read(func(v fsm.View) { checker.Stranded(v, readsJobs) })
 	}
 	// Without a leader no relay can report, which is not its fault.
 	if seesOutboxes(caller) && status.Leader != "" {

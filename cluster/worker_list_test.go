@@ -189,3 +189,42 @@ func TestWorkerTable_IsBounded(t *testing.T) {
 		})
 	}
 }
+
+func TestClusterStatus_ReportsAnAtMostOnceJobWithAnExpiredLease(t *testing.T) {
+	t.Parallel()
+	s, ctx := newWorkerScene(t, 1, "email"), t.Context()
+	advice := func() (texts []string) {
+		s.check(s.n.RegisterProcess(ctx, registry.ProcessRegistration{ // a write advances the lease time
+			ID: fmt.Sprint("tick-", s.clock.WallMs()), Identity: registry.ProcessIdentity{Kind: "tick"},
+			Input: registry.ProcessInput{Kind: registry.InputExternal}, Disposition: registry.ExternallyOwned,
+		}))
+		status, err := s.n.ClusterStatus(ctx)
+		s.check(nil, err)
+		for _, f := range status.Findings {
+			if f.Check == "once" {
+				texts = append(texts, f.Advice)
+			}
+		}
+		return texts
+	}
+	s.check(s.n.RegisterProcess(ctx, registry.ProcessRegistration{
+		ID: "pay", Identity: registry.ProcessIdentity{Kind: "email"}, Input: registry.ProcessInput{Kind: registry.InputExternal}, Disposition: registry.OwnerBound,
+	}))
+	claim := workerClaim("w", "email")
+	claim.Limit, claim.TTLMs = 2, 1000
+	s.check(s.n.ClaimNext(ctx, claim))
+	s.check(s.n.RecordFirstStarted(ctx, "pay", registry.ProcessStarted{Owner: claim.Owner, StartedAtMs: 1}, nil))
+	if got := advice(); got != nil {
+		t.Errorf("with a live lease, the advice is %q", got)
+	}
+
+	s.clock.add(1500, 1500)
+	if got := advice(); len(got) != 1 || !strings.HasSuffix(got[0], "holdfast job cancel --force pay") {
+		t.Errorf("with an expired lease, the advice is %q", got)
+	}
+
+	s.check(s.n.CompleteProcess(ctx, "pay", registry.ProcessAwaitOutput{Kind: registry.OutputCancelled}, nil))
+	if got := advice(); got != nil {
+		t.Errorf("after the cancellation, the advice is %q", got)
+	}
+}

@@ -288,6 +288,7 @@ func (v View) CheckFence(id string, fencingToken uint64) (registry.FenceStatus, 
 	}
 	status := registry.FenceStatus{Current: p.lease != nil && p.fencing == fencingToken, FencingToken: p.fencing}
 	status.RestoredFromMs = v.state.restoredFromMs(p)
+	status.TimedOut = p.outOfTime && !p.ended()
 	if status.Current && v.state.live(p.lease) {
 		status.Live = true
 		status.LeaseTimeLeftMs = p.lease.EndMs - v.state.LeaseTimeMs

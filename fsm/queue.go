@@ -15,6 +15,9 @@ type queue struct {
 	kinds orderedMap[string, *ofKind]
 	// exhausted holds the processes that the leader must fail.
 	exhausted stringSet
+	// stranded holds the owner_bound processes that have started and have no live lease.
+	// No worker may start them again, and no rule ends them.
+	stranded stringSet
 	// awaited has, by the id of a process, the processes that are parked until it ends.
 	awaited map[string]stringSet
 	// wokenBy counts, by the id of an ended process, the processes that its end has made
@@ -43,14 +46,14 @@ func newQueue() queue {
 	return queue{
 		kinds: newOrderedMap[string, *ofKind](), exhausted: newStringSet(), holders: newHolders(), suspects: make(map[holder]int),
 		awaited: make(map[string]stringSet), wokenBy: make(map[string]int), timers: newTimeline(), clockTimers: newTimeline(),
-		versions: newVersionCounts(),
+		versions: newVersionCounts(), stranded: newStringSet(),
 	}
 }
 
 // queuePlace has the keys of a process in the queue. It is empty for one that has ended.
 type queuePlace struct {
-	id, kind                    string
-	running, failing, exhausted bool
+	id, kind                              string
+	running, failing, exhausted, stranded bool
 	// awaits is set while it is parked until another process ends: the id of that process.
 	// wokenBy is the id of the process whose end has made it ready.
 	awaits, wokenBy string
@@ -62,6 +65,7 @@ func (p *process) placeInQueue() (x queuePlace) {
 	}
 	runs := p.runs()
 	x = queuePlace{id: p.id, kind: p.common.Identity.Kind, running: !p.idle(), failing: p.failing(), exhausted: !p.leased() && p.exhausted()}
+	x.stranded = p.common.Disposition == registry.OwnerBound && p.firstStarted != nil && !p.leased() && !p.waits() && !x.exhausted
 	if runs.Parked != nil {
 		x.awaits = runs.Parked.ProcessID
 	}
@@ -126,6 +130,12 @@ func (q *queue) move(old, p *process) {
 	}
 	if after.exhausted {
 		q.exhausted.Insert(after.id)
+	}
+	if before.stranded {
+		q.stranded.Delete(before.id)
+	}
+	if after.stranded {
+		q.stranded.Insert(after.id)
 	}
 	kind := after.kind
 	if after.id == "" {

@@ -310,3 +310,13 @@ func (v View) Exhausted(limit int) []*registry.ProcessRecord {
 	})
 	return records
 }
+
+// Stranded counts the owner_bound processes whose only attempt has lost its lease, and that stay
+// running until an operator ends them. It also returns the first IDs.
+func (v View) Stranded(limit int) (ids []string, count int) {
+	v.state.queue.stranded.Scan(func(id string) bool {
+		ids = append(ids, id)
+		return len(ids) < limit
+	})
+	return ids, v.state.queue.stranded.Len()
+}

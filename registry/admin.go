@@ -165,7 +165,7 @@ type Finding struct {
 	Severity string `json:"severity"`
 	// Check names the health check: leader, quorum, member, clock, disk, lag, certificate, token,
 	// version, format, memory, backup, history, alarm, workers, archive, outbox, value_store, pause,
-	// hold or budget. These names are stable, whereas Text and Advice may change.
+	// hold, once or budget. These names are stable, whereas Text and Advice may change.
 	Check string `json:"check"`
 	// Node is empty if the finding concerns the whole cluster.
 	Node string `json:"node,omitempty"`

@@ -298,7 +298,9 @@ type FenceStatus struct {
 	// LeaseTimeLeftMs is the time until a live lease expires, and otherwise 0. It can overestimate
 	// by about a second, the age of the last log entry.
 	LeaseTimeLeftMs uint64 `json:"lease_time_left_ms"`
-	// RestoredFromMs is set for a process that was registered after a restore or recovery of the cluster.
+	// RestoredFromMs is set for a process that was registered or restarted after a restore or recovery of the cluster.
 	// It is the time of the last write that survived. After that, a lost process may have had the same ID.
 	RestoredFromMs uint64 `json:"restored_from_ms,omitempty"`
+	// TimedOut is true if the process is unfinished, and its overall timeout or its time for cleanup has elapsed.
+	TimedOut bool `json:"timed_out,omitempty"`
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 )
 
 // ErrStillRunning is returned by [Worker.Run] when handlers have not returned after their contexts
@@ -78,10 +80,13 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 	if await(done, min(w.stopTimeout, unblockTimeout)) {
 		return nil
 	}
-	var running []string
+	var running, steps []string
 	for _, run := range w.activeRuns() {
 		if run.inApplication() {
 			running = append(running, run.granted.ProcessID)
+			for _, step := range journal.FirstNames(run.runningSteps()) {
+				steps = append(steps, fmt.Sprintf("; step %q of %s is still running", step, run.granted.ProcessID))
+			}
 		}
 	}
 	if len(running) == 0 { // the attempts are releasing their leases
@@ -91,7 +96,7 @@ func (w *Worker) drain(cancelWrites context.CancelFunc, working *sync.WaitGroup)
 	w.mu.Lock()
 	w.drained.Running = running
 	w.mu.Unlock()
-	return fmt.Errorf("%w: %s", ErrStillRunning, strings.Join(sorted(running), ", "))
+	return fmt.Errorf("%w: %s%s", ErrStillRunning, strings.Join(sorted(running), ", "), strings.Join(sorted(steps), ""))
 }
 
 func (w *Worker) closeLeases() {

@@ -44,3 +44,13 @@ func (c *call) noteDropped(ctx context.Context, name string, err error) {
 	}
 	c.run.warnOfDropped([]string{string(s.path.Child(name))})
 }
+
+// warnIfCanceled is called for a step that its context has interrupted. If the handler called it with
+// the context of a job that was canceled already, it may have been meant to clean up. A [Map] starts
+// all its items with that context, which is no mistake.
+func (c *call) warnIfCanceled(path journal.Path) {
+	if c.cleanup && !c.wasLive && c.item == nil && !c.orderOf(c.step).Knows(path) && !c.replay.Has(path) {
+		c.run.warn(journal.WarningStepDropped, fmt.Sprintf("step %q did not start, because the job is canceled: "+
+			"if it is part of a cleanup, call it with context.WithoutCancel", path))
+	}
+}

@@ -244,6 +244,7 @@ func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(cont
 			entry, err = c.acquire(c.permitContext(ctx, path, first), m)
 		}
 		if err == errInterrupted {
+			c.warnIfCanceled(path)
 			entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path}
 			if retry := c.replay.LastRetry(path); retry != nil {
 				entry.After = retry.After

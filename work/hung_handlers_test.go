@@ -2,7 +2,9 @@ package work
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -107,4 +109,26 @@ func TestHungHandler_OfAFinishedJobGivesUpItsSlot(t *testing.T) {
 func TestHungHandlers_LimitMustNotBeNegative(t *testing.T) {
 	w := NewWorker(memory.New(), WithMaxHung(-1), WithLogger(testLogger(t)))
 	mustBe(t, w.Run(t.Context()), registry.CodeInvalidArgument)
+}
+
+func TestDrain_NamesTheStepsThatStillRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		release := make(chan struct{})
+		defer close(release)
+		w := NewWorker(memory.New(), WithLogger(slog.New(slog.DiscardHandler)))
+		Handle(w, "hang", func(ctx context.Context, run *Run, _ any) (any, error) {
+			return Do(ctx, run, "upload", func(context.Context) (any, error) {
+				cancel()
+				<-release
+				return nil, nil
+			})
+		})
+		if _, err := Submit(ctx, w.registry, "hang", nil, ID("job")); err != nil {
+			t.Fatal(err)
+		}
+		if err := w.Run(ctx); !errors.Is(err, ErrStillRunning) || !strings.Contains(err.Error(), `step "upload" of job`) {
+			t.Errorf("the worker ended with %v", err)
+		}
+	})
 }

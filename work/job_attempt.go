@@ -37,7 +37,8 @@ type Run struct {
 	process  registry.ProcessRecord
 	granted  registry.ProcessLease
 	attempt  uint64
-	began    time.Duration
+	// sent is when the claim was sent, and began when its response arrived.
+	sent, began time.Duration
 	// emptyLog means that the job had no events when it was claimed.
 	emptyLog bool
 	lease    *client.Lease

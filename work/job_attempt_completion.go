@@ -50,6 +50,9 @@ func (r *Run) resultOf(err error) result {
 	if lost := r.lease.Err(); lost != nil {
 		return result{outcome: OutcomeLost, err: errors.Join(lost, err)}
 	}
+	if errors.Is(err, errTimedOut) {
+		return result{outcome: OutcomeReleased, err: err}
+	}
 	failure := failureOf(err)
 	failure.Final = failure.Final && !failure.Snooze // an error that wraps both postpones the job
 	failure.Snooze = r.stopRequests().Snoozes(failure)

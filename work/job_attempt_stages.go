@@ -2,6 +2,7 @@ package work
 
 import (
 	"context"
+	"errors"
 	"runtime/pprof"
 	"sync/atomic"
 	"time"
@@ -34,6 +35,7 @@ type attempt struct {
 // handler may lock it to its thread, or end it.
 func (a *attempt) begin(sent time.Duration) {
 	run, w := a.run, a.run.worker
+	run.sent = sent
 	run.hooks = hooksOf(a.writeCtx)
 	a.writeCtx, a.hookEnds = run.beginHooks(a.writeCtx, nil)
 	lease, err := client.Keep(a.writeCtx, w.registry, run.granted, sent, w.leaseTTL)
@@ -91,6 +93,9 @@ func (a *attempt) store(end result) {
 	a.end = end
 	run.releaseRunningSteps(a.writeCtx)
 	run.flushText(0)
+	if end.FailsJob(&run.process) || errors.Is(end.err, errTimedOut) {
+		run.warnOfUnreadSignals()
+	}
 	if end.outcome == OutcomeCompleted {
 		run.unstoredBytes.Add(int64(len(end.Output.Value)))
 		if run.slots.prefetches {

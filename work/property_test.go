@@ -210,7 +210,7 @@ func (e *experiment) compare(result string, runs registry.ProcessRuns) {
 	}
 	for _, warning := range runs.Warnings {
 		// A program may get more signals than it takes, because their number is an upper bound.
-		unread := strings.HasPrefix(warning, "the job completed without reading") && len(e.signals) > 0
+		unread := len(e.signals) > 0 && (strings.HasPrefix(warning, "the job completed without reading") || strings.HasPrefix(warning, "the job failed with unread"))
 		if !strings.HasPrefix(warning, "skipped") && !unread {
 			e.problemf("the job has a warning: %s", warning)
 		}

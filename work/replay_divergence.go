@@ -208,11 +208,11 @@ func (c *call) expire(owner *stepRun, gap *journal.Gap, t *turn) error {
 		return nil
 	}
 	if gap.Strict {
-		return c.diverge(c.step.heldCall(), recordedCall(gap), c.strayAdvice(owner, gap))
+		return c.diverge(c.step.heldCall(), recordedCall(gap), c.step.orderAdvice()+c.strayAdvice(owner, gap))
 	}
 	paths := owner.order.Waive(t.Position)
 	c.waived = append(c.waived, paths...)
-	message := fmt.Sprintf("the replay stopped waiting for the recorded call %q, and may take another path than the first run", gap.Path)
+	message := fmt.Sprintf("the replay stopped waiting for the recorded call %q, and may take another path than the first run%s", gap.Path, c.step.orderAdvice())
 	c.run.logAfterUnlock(slog.LevelWarn, "replay timed out waiting for a recorded call", "step", gap.Path.String())
 	if err := c.run.storeTrace(c.step.ctx, c.run.journal.trace.Len()); err != nil {
 		return c.end(err)
@@ -231,6 +231,17 @@ func (o *ordering) heldCall() string {
 		}
 	}
 	return fmt.Sprintf("only a wait for %q", o.turns[0].path)
+}
+
+// orderAdvice is empty unless the function is waiting in a recorded call that it has made too early.
+func (o *ordering) orderAdvice() string {
+	for _, t := range o.turns {
+		if called, _ := o.order.Early(t.path); called != nil {
+			return fmt.Sprintf(". The recorded call %q came out of order. Unless the code has changed, the usual causes are "+
+				"a loop over a map and a semaphore: sort the keys, and limit concurrency with work.Map", t.path)
+		}
+	}
+	return ""
 }
 
 func recordedCall(gap *journal.Gap) string { return fmt.Sprintf("the recorded call %q", gap.Path) }

@@ -276,7 +276,11 @@ func (c *call) prepare(ctx context.Context, step string) error {
 	if err := c.registerPending(ctx); err != nil {
 		return c.end(err)
 	}
-	return c.prepareStart(ctx, step)
+	err := c.prepareStart(ctx, step)
+	if err == nil && step != "" {
+		err = c.checkTotalTimeout(ctx)
+	}
+	return err
 }
 
 // prepareStart is prepare for a call that does not depend on the children that were spawned before it.

@@ -105,6 +105,9 @@ func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, er
 		if err == nil {
 			err = c.checkStart(ctx)
 		}
+		if err == nil && status.Granted {
+			err = c.checkTotalTimeout(ctx)
+		}
 		// A step that is only waiting keeps its place for the replay.
 		if err == errInterrupted || err != nil && status.Granted {
 			c.run.release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})

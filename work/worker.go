@@ -3,6 +3,7 @@ package work
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -261,6 +262,9 @@ func (w *Worker) report(s Settled, err error) {
 	switch s.Outcome {
 	case OutcomeRetried, OutcomeFailed, OutcomeLost:
 		level, message = slog.LevelWarn, "job attempt failed"
+	}
+	if errors.Is(err, errTimedOut) || rules.RenewalTimedOut(err) {
+		level, message = slog.LevelWarn, "job attempt timed out"
 	}
 	if ctx := context.Background(); w.logger.Enabled(ctx, level) {
 		w.logger.Log(ctx, level, message, "job", s.JobID, "kind", s.Kind, "attempt", s.Attempt, "outcome", s.Outcome, "took", s.Took, "error", err)

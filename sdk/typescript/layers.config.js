@@ -3,7 +3,7 @@ const layers = {
   integrations: "ai|ai-[a-z]+",
   application:
     "index|listing|repair|limits|schedules|registry|record|testing|skipping|replay-test|kills|killinjector|killpoints|otel|app|client|outbox|worker|hooks|hung|suspension|shutdown|chaos",
-  calls: "run|definition|step|sqlstep|admission|future|group|map|prompt|calls|defaults|usage",
+  calls: "run|definition|step|sqlstep|admission|future|group|map|prompt|calls|defaults|usage|total-timeout",
   attempt: "attempt",
   parts:
     "replay|restarts|stay|delivery|lost-races|cancellation|continuation|stream|transfers|warnings|listeners|yielding",

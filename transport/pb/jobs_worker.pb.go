@@ -849,8 +849,13 @@ type JobAttempt struct {
 	// The cluster skips time, but not while a job is suspended provisionally, so the worker should confirm early.
 	TimeSkipping bool `protobuf:"varint,23,opt,name=time_skipping,json=timeSkipping,proto3" json:"time_skipping,omitempty"`
 	// For the rows of SQL steps: the cluster's ID, which a restore changes, and the fingerprint of the input.
-	ClusterId     string `protobuf:"bytes,24,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Fingerprint   uint64 `protobuf:"varint,25,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	ClusterId   string `protobuf:"bytes,24,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Fingerprint uint64 `protobuf:"varint,25,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// Present if the job has a total timeout, which does not elapse sooner than this. From then on, call
+	// CheckFence before each run of a step, and begin none if the job has timed out.
+	TimeLeftMs *uint64 `protobuf:"varint,26,opt,name=time_left_ms,json=timeLeftMs,proto3,oneof" json:"time_left_ms,omitempty"`
+	// The node moves the hint "traceback" into the details of its step, where no session token can read it.
+	TracebackHint bool `protobuf:"varint,27,opt,name=traceback_hint,json=tracebackHint,proto3" json:"traceback_hint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1058,6 +1063,20 @@ func (x *JobAttempt) GetFingerprint() uint64 {
 		return x.Fingerprint
 	}
 	return 0
+}
+
+func (x *JobAttempt) GetTimeLeftMs() uint64 {
+	if x != nil && x.TimeLeftMs != nil {
+		return *x.TimeLeftMs
+	}
+	return 0
+}
+
+func (x *JobAttempt) GetTracebackHint() bool {
+	if x != nil {
+		return x.TracebackHint
+	}
+	return false
 }
 
 // PollJobsRequest holds the arguments of PollJobs.
@@ -2281,7 +2300,8 @@ type JobRecord struct {
 	Cleanup bool `protobuf:"varint,16,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	// JSON: an object of up to 256 KiB, which is stored beside the result of a step and says what that
 	// cannot, such as its types. With "required": true, only a worker with derives_keys gets the job from
-	// then on. It needs format 4.
+	// then on. It needs format 4. If the attempt has traceback_hint, "traceback" may have that of an error
+	// which the step has turned into its result. An older node would reject a field of its own.
 	Hints []byte `protobuf:"bytes,18,opt,name=hints,proto3,oneof" json:"hints,omitempty"`
 	// For the result, failure or release of a step that has asked for a permit or reported usage. It needs format 4.
 	Settlement *JobSettlement `protobuf:"bytes,20,opt,name=settlement,proto3" json:"settlement,omitempty"`
@@ -3572,7 +3592,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bdeadline\x18\a \x01(\bR\bdeadline\"6\n" +
 	"\vJobLateCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xba\a\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\x99\b\n" +
 	"\n" +
 	"JobAttempt\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x12\n" +
@@ -3605,10 +3625,14 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\rtime_skipping\x18\x17 \x01(\bR\ftimeSkipping\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x18 \x01(\tR\tclusterId\x12 \n" +
-	"\vfingerprint\x18\x19 \x01(\x04R\vfingerprintB\x10\n" +
+	"\vfingerprint\x18\x19 \x01(\x04R\vfingerprint\x12%\n" +
+	"\ftime_left_ms\x18\x1a \x01(\x04H\x03R\n" +
+	"timeLeftMs\x88\x01\x01\x12%\n" +
+	"\x0etraceback_hint\x18\x1b \x01(\bR\rtracebackHintB\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
 	"\x0e_journal_afterB\r\n" +
-	"\v_journal_id\"\xd8\x01\n" +
+	"\v_journal_idB\x0f\n" +
+	"\r_time_left_ms\"\xd8\x01\n" +
 	"\x0fPollJobsRequest\x12.\n" +
 	"\x06worker\x18\x01 \x01(\v2\x16.holdfast.v1.JobWorkerR\x06worker\x12\x17\n" +
 	"\apoll_id\x18\x02 \x01(\tR\x06pollId\x12\x14\n" +

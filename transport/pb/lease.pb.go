@@ -419,10 +419,12 @@ type FenceStatus struct {
 	FencingToken uint64 `protobuf:"varint,3,opt,name=fencing_token,json=fencingToken,proto3" json:"fencing_token,omitempty"`
 	// The remaining lease time as of the last log entry; 0 unless the lease is live.
 	LeaseTimeLeftMs uint64 `protobuf:"varint,4,opt,name=lease_time_left_ms,json=leaseTimeLeftMs,proto3" json:"lease_time_left_ms,omitempty"`
-	// For a process that was registered after a restore, the time of the last write that survived; otherwise 0.
+	// For a process that was registered or restarted after a restore, the time of the last write that survived; otherwise 0.
 	RestoredFromMs uint64 `protobuf:"varint,5,opt,name=restored_from_ms,json=restoredFromMs,proto3" json:"restored_from_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The process is unfinished, and its overall timeout or its time for cleanup has elapsed.
+	TimedOut      bool `protobuf:"varint,6,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FenceStatus) Reset() {
@@ -488,6 +490,13 @@ func (x *FenceStatus) GetRestoredFromMs() uint64 {
 		return x.RestoredFromMs
 	}
 	return 0
+}
+
+func (x *FenceStatus) GetTimedOut() bool {
+	if x != nil {
+		return x.TimedOut
+	}
+	return false
 }
 
 // ProcessLeaseClaimOutcome is the result of a claim.
@@ -655,13 +664,14 @@ const file_holdfast_v1_lease_proto_rawDesc = "" +
 	"\x05Fence\x12\x1f\n" +
 	"\vlease_token\x18\x01 \x01(\tR\n" +
 	"leaseToken\x12#\n" +
-	"\rfencing_token\x18\x02 \x01(\x04R\ffencingToken\"\xb7\x01\n" +
+	"\rfencing_token\x18\x02 \x01(\x04R\ffencingToken\"\xd4\x01\n" +
 	"\vFenceStatus\x12\x18\n" +
 	"\acurrent\x18\x01 \x01(\bR\acurrent\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\x12#\n" +
 	"\rfencing_token\x18\x03 \x01(\x04R\ffencingToken\x12+\n" +
 	"\x12lease_time_left_ms\x18\x04 \x01(\x04R\x0fleaseTimeLeftMs\x12(\n" +
-	"\x10restored_from_ms\x18\x05 \x01(\x04R\x0erestoredFromMs\"\x8f\x01\n" +
+	"\x10restored_from_ms\x18\x05 \x01(\x04R\x0erestoredFromMs\x12\x1b\n" +
+	"\ttimed_out\x18\x06 \x01(\bR\btimedOut\"\x8f\x01\n" +
 	"\x18ProcessLeaseClaimOutcome\x127\n" +
 	"\bacquired\x18\x01 \x01(\v2\x19.holdfast.v1.ProcessLeaseH\x00R\bacquired\x12/\n" +
 	"\x04busy\x18\x02 \x01(\v2\x19.holdfast.v1.ProcessLeaseH\x00R\x04busyB\t\n" +

@@ -1156,6 +1156,7 @@ func fillFenceStatus(out *pb.FenceStatus, in *registry.FenceStatus) {
 	out.FencingToken = in.FencingToken
 	out.LeaseTimeLeftMs = in.LeaseTimeLeftMs
 	out.RestoredFromMs = in.RestoredFromMs
+	out.TimedOut = in.TimedOut
 }
 
 func (d *decoder) fenceStatus(m *pb.FenceStatus) registry.FenceStatus {
@@ -1168,6 +1169,7 @@ func (d *decoder) fenceStatus(m *pb.FenceStatus) registry.FenceStatus {
 		FencingToken:    m.FencingToken,
 		LeaseTimeLeftMs: m.LeaseTimeLeftMs,
 		RestoredFromMs:  m.RestoredFromMs,
+		TimedOut:        m.TimedOut,
 	}
 }
 

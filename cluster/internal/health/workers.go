@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/fsm"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -60,4 +61,18 @@ func (c *Checker) Hung(workers uint64) {
 		c.add(registry.SeverityNotice, "workers", "", fmt.Sprintf("workers have hung handlers, and may run out of slots: %d", workers),
 			"find them with holdfast worker list, read their logs, and restart them")
 	}
+}
+
+// Stranded reports the at-most-once jobs that have lost their leases. A caller that may not read jobs
+// gets only their number.
+func (c *Checker) Stranded(state fsm.View, readsJobs bool) {
+	first, count := state.Stranded(maxUnservedFindings)
+	if count == 0 {
+		return
+	}
+	text, id := fmt.Sprintf("at-most-once jobs whose leases have expired, and that no worker will end: %d", count), "ID"
+	if readsJobs {
+		text, id = fmt.Sprintf("%s, first %q", text, first), rules.ShellOperand(first[0])
+	}
+	c.add(registry.SeverityNotice, "once", "", text, "check whether each has had its effect, then end it: holdfast job cancel --force "+id)
 }

@@ -24,6 +24,33 @@ const download = app.job("download", { version: 1 }, (run, url: string) => {
   // endregion
 });
 
+const answers: string[] = [];
+
+const turn = app.job("turn", { version: 1 }, async (run) => {
+  // region stop
+  const stop = new AbortController();
+  const options = { signal: stop.signal };
+  // As a step, the wait can be given up too, and then takes no later signal.
+  const listening = run.step("listen", async () => await run.waitFor("stop"), options);
+  listening.then(() => stop.abort()).catch(() => undefined);
+  try {
+    return await run.step("answer", ({ signal }) => answer(signal), options);
+  } catch (error) {
+    if (!stop.signal.aborted) throw error;
+    return "stopped";
+  } finally {
+    stop.abort();
+    await Promise.allSettled([listening]);
+  }
+  // endregion
+});
+
+async function answer(signal: AbortSignal): Promise<string> {
+  if (answers.length > 0) return answers.splice(0).join();
+  if (!signal.aborted) await once(signal, "abort");
+  throw signal.reason;
+}
+
 function charge(total: number): string {
   throw new PermanentError("card_declined", `cannot charge ${total}`);
 }
@@ -71,4 +98,16 @@ test("catch", async () => {
 test("race", async () => {
   const { id } = await ship.submit(["slow", "fast"]);
   assert.equal(await ship.result(id), "a quote from fast");
+});
+
+test("stop", async () => {
+  const { id } = await turn.submit(null);
+  await app.signal(id, "stop");
+  assert.equal(await turn.result(id), "stopped");
+});
+
+test("no stop", async () => {
+  answers.push("Hello");
+  const { id } = await turn.submit(null);
+  assert.equal(await turn.result(id), "Hello");
 });

@@ -103,8 +103,17 @@ func (a *attempt) conclude(ctx context.Context, err error) *pb.JobAttemptStatus 
 		return &pb.JobAttemptStatus{Retry: wire.ErrorToPB(err)}
 	case err == errJobFinished:
 		return &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_LOST, Error: &pb.JobError{Code: codeFinished, Message: err.Error()}}
+	case rules.RenewalTimedOut(err):
+		timeout := &pb.JobError{Code: registry.FailureTimeout, Message: "the job or its attempt timed out"}
+		return &pb.JobAttemptStatus{State: pb.JobAttemptState_JOB_ATTEMPT_STATE_LOST, Error: timeout}
 	}
 	return a.formerStatus(ctx, err)
+}
+
+// timedOut reports whether the job's total timeout or its time for cleanup is known to have elapsed.
+func (a *attempt) timedOut(ctx context.Context) bool {
+	status, err := a.node.CheckFence(ctx, a.lease.JobId, a.lease.FencingToken)
+	return err == nil && status.TimedOut
 }
 
 // temporary reports whether the worker should repeat the request. A token that was revoked while

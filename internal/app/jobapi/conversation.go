@@ -128,8 +128,8 @@ func (a *attempt) recordUndelivered(ctx context.Context, waits []string) error {
 	return a.write(ctx, []journal.Write{{Entry: journal.UndeliveredNote(signals, a.lease.FencingToken)}})
 }
 
-// warnOfUnreadSignals ignores errors, since a warning is no reason to lose a result.
-func (a *attempt) warnOfUnreadSignals(ctx context.Context) {
+// warnOfUnreadSignals ignores errors, since a warning is no reason to lose an outcome.
+func (a *attempt) warnOfUnreadSignals(ctx context.Context, warningFor func(*journal.Replay) *journal.Entry) {
 	if signals, _ := a.node.CountEventsThrough(ctx, a.job.ID, rules.EventSignal, registry.MaxEventSequence); signals == 0 {
 		return
 	}
@@ -137,7 +137,7 @@ func (a *attempt) warnOfUnreadSignals(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	warning := journal.NewReplay(parsed.Journal, 0, false).UnreadWarning(parsed.UndeliveredUnder(a.lease.FencingToken))
+	warning := warningFor(journal.NewReplay(parsed.Journal, 0, false))
 	parsed.Unlock()
 	if warning != nil {
 		_ = a.write(ctx, []journal.Write{{Entry: warning}})

@@ -72,7 +72,9 @@ func (a *attempt) succeed(ctx context.Context, finish *pb.JobFinish) error {
 	if err := a.recordUndelivered(ctx, finish.Undelivered); err != nil {
 		return err
 	}
-	a.warnOfUnreadSignals(ctx)
+	a.warnOfUnreadSignals(ctx, func(replay *journal.Replay) *journal.Entry {
+		return replay.UnreadWarning(replay.UndeliveredUnder(a.lease.FencingToken))
+	})
 	var err error
 	if finish.GetLargeResult() != nil {
 		err = a.finish(ctx, registry.ProcessEnd{LargeResult: largeValueOf(finish.GetLargeResult())})
@@ -113,6 +115,9 @@ func (a *attempt) fail(ctx context.Context, failure *jobs.Failure, cleanedUp boo
 	if note := end.TracebackNote(&a.job, failure); note != nil {
 		_ = a.write(ctx, []journal.Write{{Entry: note}}) // the failure matters more
 	}
+	if end.FailsJob(&a.job) {
+		a.warnOfUnreadSignals(ctx, (*journal.Replay).UnreadAtFailure)
+	}
 	if end.Output != nil {
 		return a.complete(ctx, end.Output)
 	}
@@ -147,7 +152,15 @@ func (a *attempt) retry(ctx context.Context, again registry.Retry) error {
 
 // release ends an attempt that was interrupted through no fault of the job.
 func (a *attempt) release(ctx context.Context) error {
-	if output := cmp.Or(a.stoppedOutput(true), jobs.AfterShutdown(&a.job, a.node.NowMs())); output != nil {
+	output := a.stoppedOutput(true)
+	switch {
+	case output != nil:
+	case a.job.Policy.TotalMs > 0 && a.timedOut(ctx): // the leader fails it, even if it runs at most once
+		a.warnOfUnreadSignals(ctx, (*journal.Replay).UnreadAtFailure)
+	default:
+		output = jobs.AfterShutdown(&a.job, a.node.NowMs())
+	}
+	if output != nil {
 		return a.complete(ctx, output)
 	}
 	return a.end(a.node.CompleteProcessLease(ctx, a.completion()))

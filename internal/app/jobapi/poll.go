@@ -53,6 +53,7 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 		// Other errors mean that the job was finished or deleted meanwhile.
 		if attempt != nil && errs[i] == nil {
 			attempt.Traced = position.Format >= rules.VersionFormat
+			attempt.TracebackHint = attempt.Traced
 			attempt.ClusterId = position.ClusterID
 			attempt.TimeSkipping = s.skipper != nil
 			out.Attempts = append(out.Attempts, attempt)
@@ -176,6 +177,9 @@ func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*p
 		return nil, a.complete(ctx, a.stoppedOutput(false))
 	}
 	out := attemptOf(job, a.lease, claim.Attempt)
+	if leftMs, limited := jobs.TimeLeftMs(job, s.node.NowMs()); limited {
+		out.TimeLeftMs = &leftMs
+	}
 	if job.Budget != nil || job.Parent != nil { // the record of a claim omits the budgets
 		current, err := a.node.GetProcess(ctx, job.ID)
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -122,8 +123,9 @@ func checkMaySpawn(ctx context.Context, w journal.Write) error {
 
 // isResultOf reports whether a call has the result that the worker has sent.
 func isResultOf(call *pb.JobCall, r *pb.JobRecord) bool {
+	hints, _ := splitHints(r.Hints)
 	switch large := call.LargeValue; {
-	case !sameHints(call.Hints, r.Hints):
+	case !sameHints(call.Hints, hints):
 		return false
 	case large == nil:
 		return r.GetResult() != nil && registry.EqualJSON(call.Value, r.GetResult())
@@ -135,6 +137,19 @@ func isResultOf(call *pb.JobCall, r *pb.JobRecord) bool {
 }
 
 func sameHints(a, b registry.JSON) bool { return a == nil && b == nil || registry.EqualJSON(a, b) }
+
+// splitHints separates the traceback of a handled error from the hints that a replay needs.
+func splitHints(hints registry.JSON) (rest registry.JSON, traceback string) {
+	var fields map[string]registry.JSON
+	if !bytes.Contains(hints, []byte(`"traceback"`)) || json.Unmarshal(hints, &fields) != nil || json.Unmarshal(fields["traceback"], &traceback) != nil {
+		return hints, ""
+	}
+	delete(fields, "traceback")
+	if len(fields) > 0 {
+		rest, _ = journal.Marshal(fields) // what has just been decoded can be encoded
+	}
+	return rest, traceback
+}
 
 // recordedBefore returns the entry that makes a record a repeat, or nil.
 func (d *advance) recordedBefore(r *pb.JobRecord) *journal.Entry {
@@ -164,15 +179,16 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 	if err := path.Awaited().Check(); err != nil && !(r.GetInterrupted() != nil && path.IsGroup()) {
 		return w, jobs.Fatal(rules.FailureInvalidStep, "%v", err)
 	}
-	tookMs, details := min(r.TookMs, longestMs), journal.Details{Title: r.Title, Arguments: r.Arguments}
+	hints, traceback := splitHints(r.Hints)
+	tookMs, details := min(r.TookMs, longestMs), journal.Details{Title: r.Title, Arguments: r.Arguments, Traceback: traceback}
 	switch what := r.What.(type) {
 	case *pb.JobRecord_Result:
-		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: what.Result, Hints: r.Hints, After: after, TookMs: tookMs}
+		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: what.Result, Hints: hints, After: after, TookMs: tookMs}
 		w.Entry.Settlement = settlementOf(r.Settlement)
 		w.Entry.AddDetails(details)
 		err = checkStorable(w.Entry)
 	case *pb.JobRecord_LargeResult:
-		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Hints: r.Hints, After: after, TookMs: tookMs}
+		w.Entry = &journal.Entry{Kind: journal.KindResult, Path: path, Hints: hints, After: after, TookMs: tookMs}
 		w.Entry.Settlement = settlementOf(r.Settlement)
 		w.Entry.AddDetails(details)
 		w.Entry.SetLarge(*largeValueOf(what.LargeResult))

@@ -108,6 +108,15 @@ func AfterFailure(job *registry.ProcessRecord, j *journal.Journal, f *Failure) E
 	return End{Output: &output}
 }
 
+// FailsJob reports whether the job fails, at once or because the attempt was its last.
+func (e End) FailsJob(job *registry.ProcessRecord) bool {
+	if e.Retry == nil {
+		return e.Output != nil && e.Output.Kind == registry.OutputFailure
+	}
+	counts := e.Retry.Failure != nil && !e.Retry.Uncounted
+	return counts && job.Runs.Failures+1 == job.Policy.MaxFailures
+}
+
 // TracebackNote returns the note to write before the end of an attempt that has failed, or nil.
 func (e End) TracebackNote(job *registry.ProcessRecord, f *Failure) *journal.Entry {
 	if f.Traceback == "" {

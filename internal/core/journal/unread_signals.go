@@ -131,18 +131,24 @@ func (r *Replay) TookWithoutRecord() bool {
 // UnreadWarning returns the warning for a handler that is about to complete its job, or nil. It leaves
 // out the signals that a successor may get.
 func (r *Replay) UnreadWarning(byHandler SignalSet) *Entry {
-	var names []string
-	for _, signal := range r.UnreadSignals(byHandler) {
+	isSubmitted := func(signal *Entry) bool { return signal.Submitted }
+	return r.warnOfUnread(rules.UnreadSignalsWarning, slices.DeleteFunc(r.UnreadSignals(byHandler), isSubmitted))
+}
+
+// UnreadAtFailure is like [Replay.UnreadWarning] for a job that is about to fail, and so has no successor.
+func (r *Replay) UnreadAtFailure() *Entry {
+	return r.warnOfUnread("the job failed with unread signals, which no other job gets", r.UnreadSignals(nil))
+}
+
+func (r *Replay) warnOfUnread(message string, signals []*Entry) *Entry {
+	signals = slices.DeleteFunc(signals, func(signal *Entry) bool {
 		id := numbered{signal.Name, signal.Ordinal}
-		readWithoutRecord := r.consumed[id] && !r.taken[id]
-		if !signal.Submitted && !readWithoutRecord {
-			names = append(names, signal.Name)
-		}
-	}
-	if len(names) == 0 {
+		return r.consumed[id] && !r.taken[id] // the deprecated wait has read it without a record
+	})
+	if len(signals) == 0 {
 		return nil
 	}
-	return Warning("", fmt.Sprintf("%s: %q", rules.UnreadSignalsWarning, FirstNames(names)))
+	return Warning("", fmt.Sprintf("%s: %q", message, SignalNames(signals)))
 }
 
 // BeginsEpoch reports whether no earlier generation has had the job's idempotency keys.

@@ -137,7 +137,7 @@ func (r *Registry) EventsAfter(ctx context.Context, id string, after uint64, pag
 	return registry.Page[registry.ProcessEvent]{Items: slices.Clone(r.events[min(after, uint64(len(r.events))):])}, nil
 }
 
-// CountEventsThrough finds none. A worker counts only cancel requests, which the record shows.
+// CountEventsThrough finds none. The record shows a cancel request, and signals are counted only for a warning.
 func (r *Registry) CountEventsThrough(context.Context, string, string, uint64) (uint64, error) {
 	return 0, nil
 }

@@ -70,6 +70,12 @@ func UploadExpired(err error) bool {
 	return registry.CodeOf(err) == registry.CodeNotFound && registry.AsError(err).Fields.Field == registry.FieldReceipt
 }
 
+// RenewalTimedOut reports whether a lease was not renewed because its process or its attempt has timed out.
+func RenewalTimedOut(err error) bool {
+	failed, ok := errors.AsType[*registry.Error](err)
+	return ok && failed.Code == registry.CodeLeaseExpired && failed.Fields.Field == "policy"
+}
+
 // FieldProxy marks a TooLarge that comes from an HTTP proxy, and not from a node.
 const FieldProxy = "proxy"
 

@@ -167,6 +167,7 @@ func (op CheckFence) step(s *State) Answer {
 	return s.withProcess(op.ProcessID, func(p *Process) Answer {
 		status := registry.FenceStatus{FencingToken: p.Lease.Fencing}
 		status.Current = p.Lease.Held && p.Lease.Fencing == op.FencingToken
+		status.TimedOut = p.State == registry.StateRunning && s.isOutOfTime(p)
 		if status.Current && s.live(p.Lease) {
 			status.Live, status.LeaseTimeLeftMs = true, p.Lease.EndMs-s.LeaseTimeMs
 		}

@@ -13,7 +13,7 @@ import { Listeners } from "./listeners.js";
 import type { Observation } from "./observation.js";
 import { Order, type Rules } from "./order.js";
 import { Output } from "./output.js";
-import { endPath, idempotencyKey } from "./path.js";
+import { displayPath, endPath, idempotencyKey } from "./path.js";
 import { Permits, unusedRelease } from "./permits.js";
 import { Reactions } from "./reactions.js";
 import { filterRejections, own } from "./rejections.js";
@@ -279,6 +279,8 @@ export class Attempt implements AttemptState {
         if (cleansUp) await this.awaitBranches(frame);
         if (this.#thrown && this.#cleansUp && !this.halted) this.#checkCleanup(this.#thrown);
         frame.end("result" in returned && !this.unwinding.started);
+        for (const step of this.halted ? [] : this.steps)
+          this.warnings.expectStop(step, "the handler returned", "abort it with its option signal, or set timeoutMs");
         this.delivery.schedule();
         // A suspension during the cleanup came after the return, which thus is no late call.
         if (cleansUp) this.changed();
@@ -606,10 +608,14 @@ export class Attempt implements AttemptState {
     if (state === "suspended" || (state === "ended" && this.checking)) {
       // The signals stay as they are: an abort would stop the branches that are still running.
       this.#pause();
+    } else if (state === "lost") {
+      const timeout = error?.code === "timeout" ? error.message : undefined;
+      this.warn(`${timeout ?? "lease lost"}; stopping the handler`, { ...error });
+      void this.host.report("lease_lost");
+      this.halt(release, timeout ?? "the lease was lost");
     } else {
-      this.warn(state === "lost" ? "lease lost; stopping the handler" : "the node ended the job attempt", { ...error });
-      if (state === "lost") void this.host.report("lease_lost");
-      this.halt(release, state === "lost" ? "the lease was lost" : undefined);
+      this.warn("the node ended the job attempt", { ...error });
+      this.halt();
     }
     this.host.gone();
     this.#wakeIfLate();
@@ -732,6 +738,11 @@ export class Attempt implements AttemptState {
     cancel();
   }
 
+  /** The steps in flight, for the log. */
+  get runningSteps(): string[] {
+    return [...this.steps].filter((step) => step.inFlight).map((step) => displayPath(step.path));
+  }
+
   stepInFlight(inside: Frame): boolean {
     for (const step of this.steps) if (step.inFlight && step.isInside(inside)) return true;
     return false;
@@ -772,8 +783,8 @@ export class Attempt implements AttemptState {
   #tick(): void {
     this.#tickScheduled = false;
     filterRejections();
-    // The handler reacts to waits that have ended before anything else is decided.
-    if (this.exchange.sweep(this.#halt !== undefined)) {
+    // The handler reacts to outcomes, and to waits that have ended, before anything else is decided.
+    if (this.delivery.scheduled || this.exchange.sweep(this.#halt !== undefined)) {
       this.changed();
       return;
     }

@@ -57,6 +57,8 @@ export class Frame {
   pinnedBy: string | undefined;
   /** The permit and the usage of a step's run. */
   meter: Meter | undefined;
+  /** Go with the result of a step that has turned an error into that result. */
+  hints: { traceback: string } | undefined;
   /** It is the function of a SQL step. */
   transactional = false;
   /** A call in it, or in a step inside of it, will never settle. */
@@ -145,6 +147,23 @@ export function sharedController(): AbortController {
   const controller = new AbortController();
   setMaxListeners(0, controller.signal);
   return controller;
+}
+
+/**
+ * Returns a controller that is aborted with the first of some signals, until it is disposed of. AbortSignal.any is
+ * missing from early versions of Node 20, and leaks in later ones.
+ */
+export function follow(signals: AbortSignal[]): AbortController & { dispose: () => void } {
+  const controller = sharedController();
+  const check = () => {
+    for (const signal of signals) if (signal.aborted) controller.abort(signal.reason);
+  };
+  const dispose = () => {
+    for (const signal of signals) signal.removeEventListener("abort", check);
+  };
+  for (const signal of signals) signal.addEventListener("abort", check);
+  check();
+  return Object.assign(controller, { dispose });
 }
 
 /** Keeps a promise that the handler does not await from crashing the process. */

@@ -7,7 +7,7 @@ import { Patience } from "./patience.js";
 import { Race } from "./race.js";
 import type { Reaction } from "./reactions.js";
 import type { AttemptState } from "./state.js";
-import { afterMicrotasks, maxTimerMs, timerSlackMs } from "./time.js";
+import { maxTimerMs, timerSlackMs } from "./time.js";
 import type * as wire from "./wire.js";
 
 interface Blocked {
@@ -38,8 +38,6 @@ interface Receipt {
   readonly at: number;
   readonly recordedMs: number;
 }
-
-const longQueue = 100;
 
 /** The first thing that waits for the missing event of a function. */
 export interface Waiter {
@@ -72,7 +70,6 @@ export class Delivery {
   #held: Held[] = [];
   readonly #races = new WeakMap<Reaction, Race>();
   #scheduled = false;
-  #deferred = false;
   #timer: NodeJS.Timeout | undefined;
   #wakeAt = Infinity;
   /** The calls whose outcomes were delivered late, because they had been withheld. */
@@ -89,11 +86,16 @@ export class Delivery {
     this.#policy = policy;
     this.#patience = new Patience(attempt.journal, attempt.host.delays);
     const onSkip = (ticket: Ticket) => policy.skipsTimer(ticket);
-    this.#lostRaces = new LostRaces(attempt, cancellation, onSkip, () => this.schedule());
+    this.#lostRaces = new LostRaces(attempt, cancellation, onSkip, () => this.#next());
   }
 
   get empty(): boolean {
     return this.#queue.length === 0 && !this.holding;
+  }
+
+  /** It is about to look at what waits, and may hand the handler an outcome. */
+  get scheduled(): boolean {
+    return this.#scheduled;
   }
 
   get holding(): boolean {
@@ -195,26 +197,9 @@ export class Delivery {
   schedule(): void {
     if (this.#scheduled || (this.empty && !this.#cancellation.pending && !this.#timer)) return;
     this.#scheduled = true;
-    // By then the handler has reacted to the last outcome, and unlike with setImmediate, a long replay needs
-    // no turn of the event loop per step.
-    afterMicrotasks(() => {
-      this.#scheduled = false;
-      if (this.#isJammed()) this.#defer();
-      else this.#next();
-    });
-  }
-
-  /** To search a long queue after each of the calls that its first outcome waits for would take quadratic time. */
-  #isJammed(): boolean {
-    const first = this.#queue.at(-1);
-    return first !== undefined && this.#queue.length > longQueue && this.#withholds(first, performance.now());
-  }
-
-  #defer(): void {
-    if (this.#deferred) return;
-    this.#deferred = true;
+    // By then the handler has reacted to the last outcome, even through a chain of process.nextTick, as in a stream.
     setImmediate(() => {
-      this.#deferred = false;
+      this.#scheduled = false;
       this.#next();
     });
   }

@@ -1,7 +1,6 @@
 import type { Attempt } from "./attempt.js";
 import type { Logger } from "./connection.js";
 import type { Observation } from "./observation.js";
-import { displayPath } from "./path.js";
 
 const reminderMs = 60_000;
 
@@ -44,9 +43,8 @@ export class HungHandlers {
 
   #add(key: number, attempt: Attempt, observation: Observation): void {
     this.#hung.add(key);
-    const steps = [...attempt.steps].filter((step) => step.inFlight).map((step) => displayPath(step.path));
     attempt.warn("handler is hung: it is still running after its attempt has ended; pass its signal on", {
-      steps,
+      steps: attempt.runningSteps,
       slotFreed: this.#hung.size <= this.#maxHung,
     });
     for (const each of [...attempt.observations, observation]) each.end({ outcome: "lost" });

@@ -143,6 +143,7 @@ export class Run<NextInput = unknown> {
       const { path } = ticket;
       // The easy mistake of passing a promise would otherwise be retried for hours.
       if (typeof fn !== "function") attempt.fail("invalid_step", `step "${path}" needs a function`);
+      if (attempt.cancellation.reason !== undefined) attempt.warnings.ifCanceled(context, ticket);
       const outcome = await runStep(attempt, context, { ...options, path, ticket, site, ...workAt(path) });
       return deliver(attempt, context, ticket, outcome, options.schema);
     });

@@ -2,7 +2,7 @@ import { awaitPermit, needsOf } from "./admission.js";
 import type { Amounts } from "./amounts.js";
 import type { Attempt } from "./attempt.js";
 import { clearance, knownOutcome, outcomeOf } from "./calls.js";
-import { type Context, contexts, Frame, Parked, sharedController } from "./context.js";
+import { type Context, contexts, follow, Frame, Parked } from "./context.js";
 import { type Details, detailsOf } from "./details.js";
 import { RetryableError } from "./errors.js";
 import { describe, type Ending, endingOf, isFinal, pauseOf } from "./failure.js";
@@ -16,7 +16,8 @@ import { own } from "./rejections.js";
 import { changeOf, changeThrough } from "./roundtrip.js";
 import type { Schema } from "./schema.js";
 import type { SqlStep } from "./sqlstep.js";
-import { duration, maxTimerMs } from "./time.js";
+import { bootClock, duration, maxTimerMs } from "./time.js";
+import { stopIfTimedOut } from "./total-timeout.js";
 import { deliveriesOf } from "./undelivered.js";
 import { stepFrames } from "./usage.js";
 import { Upload } from "./values.js";
@@ -24,7 +25,7 @@ import type * as wire from "./wire.js";
 
 /** What the function of a step receives. */
 export interface Step {
-  /** Is aborted by the step's timeout, a cancellation, a lost lease and the drain timeout. */
+  /** Is aborted by the step's timeout and `signal`, a cancellation, a lost lease and the drain timeout. */
   readonly signal: AbortSignal;
   /** A UUID that is the same in every run of this step. Send it to other services, so that they recognize a repeat. */
   readonly idempotencyKey: string;
@@ -37,6 +38,11 @@ export interface StepOptions {
   backoff?: Backoff;
   /** Aborts the signal of each run. A run that then throws has failed with `step_timeout`, and is retried. */
   timeoutMs?: number;
+  /**
+   * Gives the step up, which aborts the signal of its function. Unless that returns all the same, the step fails with
+   * the code `interrupted` and is not retried. A function with inner calls is entered once more, to clean up.
+   */
+  signal?: AbortSignal;
   /** Up to 4 keys whose limits apply to each run. The wait for them does not count against `timeoutMs`. */
   limitKeys?: readonly string[];
   /** What each run is expected to use. It is reserved in the job's budgets, and counts against unit rates. */
@@ -74,6 +80,28 @@ interface RunSpec extends StepSpec {
 
 /** @internal Runs a step until it has an outcome. Spec 9.3. */
 export async function runStep(attempt: Attempt, context: Context, spec: StepSpec): Promise<wire.Call> {
+  const { signal } = spec;
+  if (!signal) return runToOutcome(attempt, context, spec);
+  if (typeof signal.aborted !== "boolean") attempt.fail("invalid_step", `step "${spec.path}" needs an AbortSignal`);
+  const either = follow([context.signal, signal]);
+  either.signal.addEventListener("abort", () => {
+    for (const step of attempt.steps) if (step.path === spec.path) attempt.warnings.expectStop(step, "its abort");
+    attempt.changed(); // a wait for a backoff or a permit does not listen to its signal
+  });
+  try {
+    const call = await runToOutcome(attempt, { ...context, signal: either.signal }, spec);
+    if (call.interrupted && !context.signal.aborted) {
+      // Otherwise a handler that does not catch the error would be retried, and with it the step.
+      attempt.recordInterruptions(context.frame);
+      await attempt.exchange.barrier({ sql: false });
+    }
+    return call;
+  } finally {
+    either.dispose();
+  }
+}
+
+async function runToOutcome(attempt: Attempt, context: Context, spec: StepSpec): Promise<wire.Call> {
   const { path, ticket } = spec;
   const sql = attempt.checking ? undefined : spec.sql;
   const { journal, rules } = attempt;
@@ -128,6 +156,9 @@ export async function runStep(attempt: Attempt, context: Context, spec: StepSpec
       await inFlight(attempt, context, spec, async (frame) => {
         frame.meter = meter;
         if (!needs) await prepareRun();
+        // The timers of the request belong to the step, and not to the function around it.
+        if (bootClock() >= (attempt.job.may_time_out_at ?? Infinity))
+          await contexts.run({ ...context, frame }, () => stopIfTimedOut(attempt, context));
         if (!outcome()) await runOnce(attempt, context, frame, { ...spec, after });
         meter.release();
         if (frame.pinnedBy) await attempt.reclaimSlot();
@@ -271,7 +302,7 @@ async function recordResult(
   const value = upload ? { large_result: upload } : { result };
   const what = withinMs === undefined ? value : { sent_within_ms: withinMs };
   const settlement = settle(attempt, frame);
-  const call = await attempt.exchange.record({ path, ...fields, ...what, settlement }, upload);
+  const call = await attempt.exchange.record({ path, ...fields, ...what, settlement, hints: frame.hints }, upload);
   // The first run gets what a replay will.
   if (call.large_value) call.recorded = result;
   else if (!("value" in call)) call.value = parse(result.text);
@@ -361,10 +392,8 @@ interface Timeout {
   dispose: () => void;
 }
 
-/** AbortSignal.any is missing from early versions of Node 20, and leaks in later ones. */
 function withTimeout(attempt: Attempt, outer: AbortSignal, frame: Frame, ms: number): Timeout {
-  const controller = sharedController();
-  const follow = () => controller.abort(outer.reason);
+  const controller = follow([outer]);
   const fire = () => {
     controller.abort(own(new DOMException(`the step timed out after ${ms} ms`, "TimeoutError")));
     attempt.warnings.expectStop(frame, "its timeout");
@@ -382,11 +411,9 @@ function withTimeout(attempt: Attempt, outer: AbortSignal, frame: Frame, ms: num
     // A connection that the function has opened retains its context, which must not lead to the attempt.
     trigger.fire = undefined;
     clearTimeout(timer);
-    outer.removeEventListener("abort", follow);
+    controller.dispose();
     attempt.timeouts.delete(dispose);
   };
-  if (outer.aborted) follow();
-  outer.addEventListener("abort", follow);
   attempt.timeouts.add(dispose);
   return { trigger, signal: controller.signal, dispose };
 }

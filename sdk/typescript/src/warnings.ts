@@ -1,7 +1,8 @@
 // The warnings of an attempt that also appear on its job.
-import { type Frame, handled, Parked } from "./context.js";
+import { type Context, type Frame, handled, Parked } from "./context.js";
 import { Snooze, StepError } from "./errors.js";
 import { describe, hasOtherErrors } from "./failure.js";
+import type { Ticket } from "./order.js";
 import { displayPath } from "./path.js";
 import type { Unhandled } from "./rejections.js";
 import type { Change } from "./roundtrip.js";
@@ -21,6 +22,7 @@ type Code =
 
 /** A loop must not fill the journal. */
 const maxPlacesPerCode = 5;
+const stopAdvice = "pass its signal on, and give the job an attempt_timeout (attemptTimeoutMs) to free its slot";
 
 export class Warnings {
   readonly #attempt: AttemptState;
@@ -74,6 +76,14 @@ export class Warnings {
     this.add("step_dropped", `${message}: await it, unless its branch has lost a race and is not needed`, path);
   }
 
+  /** Warns of a new step of a canceled job, which may have been meant to clean up. */
+  ifCanceled({ cleanup }: Context, { path, called }: Ticket): void {
+    const { journal } = this.#attempt;
+    if (cleanup || called || journal.get(path) || journal.enclosing.has(path)) return;
+    const message = `step "${displayPath(path)}" did not start, because the job is canceled`;
+    this.add("step_dropped", `${message}: if it is part of a cleanup, call it inside run.cleanup`, path);
+  }
+
   /**
    * A replay has no time to wait for a native timer that may have won against a call. That stops a strict job,
    * unless it is canceled, because nothing may block a cleanup.
@@ -118,8 +128,8 @@ export class Warnings {
     }
   }
 
-  /** Warns later if a function whose signal has been aborted is still running. Its job holds a slot meanwhile. */
-  expectStop(frame: Frame, after: string): void {
+  /** Warns later if a function that should have stopped is still running. Its job holds a slot meanwhile. */
+  expectStop(frame: Frame, after: string, advice = stopAdvice): void {
     const attempt = this.#attempt;
     const { graceMs } = attempt.host.delays;
     const { callsMade } = frame;
@@ -127,7 +137,6 @@ export class Warnings {
     const check = () => {
       attempt.timeouts.delete(cancel);
       if (frame.returned || !frame.inFlight || frame.callsMade > callsMade || !attempt.held) return;
-      const advice = "pass its signal on, and give the job an attempt_timeout (attemptTimeoutMs) to free its slot";
       this.add("step_hung", `${subjectOf(frame)} is still running ${graceMs / 1000} s after ${after}: ${advice}`);
     };
     const timer = setTimeout(check, graceMs).unref();

@@ -76,6 +76,7 @@ export interface FenceStatus {
   current?: boolean;
   live?: boolean;
   restored_from_ms?: number;
+  timed_out?: boolean;
 }
 
 export type CallType = "step" | "timer" | "signal" | "question" | "child" | "version" | "select";
@@ -185,6 +186,10 @@ export interface Attempt extends JournalPage {
   /** Only `holdfast job check` sends it. */
   stop_at_last_call?: boolean;
   budgeted?: boolean;
+  traceback_hint?: boolean;
+  time_left_ms?: number;
+  /** The worker adds this: when that time is up, on the boot clock. */
+  may_time_out_at?: number;
 }
 
 export interface Offer {

@@ -380,7 +380,9 @@ export class Worker {
       for (const attempt of this.#attempts.values()) attempt.halt(undefined, "the worker is shutting down");
       this.#timer = setTimeout(() => {
         for (const attempt of this.#attempts.values())
-          attempt.warn("handler did not stop, or the cluster did not respond; leaving the lease to expire");
+          attempt.warn("handler did not stop, or the cluster did not respond; leaving the lease to expire", {
+            steps: attempt.runningSteps,
+          });
         void this.#thread.terminate();
       }, stopTimeoutMs);
     }, this.#drainTimeoutMs);

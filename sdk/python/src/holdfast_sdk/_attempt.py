@@ -385,6 +385,8 @@ class Attempt(AttemptState):
                     frame.cancel_task()
                 value = self._drain(where, function, await value)
             frame.value = value
+            if not frame.caller and self.handler_counts and not frame.calls and not frame.held:
+                self._verdict = None  # a shutdown came too late to stop the handler
         except BaseException as error:  # even SystemExit must fail only this job
             if request := request_in(error, frame):
                 # Nothing shows whether an `except` block has handled it, or a `finally` drops it.
@@ -414,6 +416,10 @@ class Attempt(AttemptState):
         if frame.calls:  # as after a gather that raised its first error
             frame.quiet = asyncio.Event()
             self.stop_obstructed()
+            for step in [] if frame.caller else self.frames()[1:]:
+                step.overdue = step.overdue or warn_unless_stopped(
+                    self, step, "the handler has returned", "cancel its task, or give it a timeout"
+                )
             await frame.quiet.wait()
 
     def _drain(self, where: Position, function: object, value: object) -> object:

@@ -1,4 +1,4 @@
-"""Warns of the calls that a function leaves behind when it returns, and that never run."""
+"""Warns of the calls that never run, as their function has returned or their job is canceled."""
 
 from __future__ import annotations
 
@@ -18,6 +18,14 @@ def note_call(attempt: AttemptState, where: Position, path: str) -> None:
         _warn(
             attempt, returned, path, "await the task or thread that makes the call before returning"
         )
+
+
+def note_canceled_step(attempt: AttemptState, where: Position, path: str) -> None:
+    """Warns of a new step of a canceled job, which may have been meant to clean up."""
+    if attempt.cancel_reason is not None and where.cleanup is None and not attempt.halted:
+        message = f"step {path!r} did not start, because the job is canceled"
+        advice = "if it is part of a cleanup, call it inside run.cleanup"
+        attempt.warn("step_dropped", f"{message}: {advice}", path)
 
 
 def note_end(attempt: AttemptState, frame: Frame) -> None:

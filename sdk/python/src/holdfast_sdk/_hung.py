@@ -102,17 +102,19 @@ def _stack_of(attempt: AttemptState, frame: Frame) -> str:
     return "".join(traceback.StackSummary.extract(iter(stack)).format())
 
 
-def warn_unless_stopped(attempt: AttemptState, frame: Frame) -> asyncio.TimerHandle:
-    """Returns a timer for a function that was told to stop. Its lease would be renewed for ever."""
+def warn_unless_stopped(
+    attempt: AttemptState,
+    frame: Frame,
+    after: str = "it timed out or was told to stop",
+    advice: str = "give its blocking calls a timeout, or set attempt_timeout",
+) -> asyncio.TimerHandle:
+    """Returns a timer for a function that should stop. Its lease would be renewed for ever."""
 
     def warn() -> None:
-        if frame.calls or attempt.released or attempt.lease.lost:
+        if frame.finished or frame.calls or attempt.released or attempt.lease.lost:
             return
-        message = (
-            f"{frame.description} still runs {_GRACE_SECONDS:g} s after it timed out or was told to"
-            " stop, and keeps its job and a slot: give its blocking calls a timeout, or set"
-            " attempt_timeout"
-        )
+        problem = f"{frame.description} still runs {_GRACE_SECONDS:g} s after {after}"
+        message = f"{problem}, and keeps its job and a slot: {advice}"
         attempt.warn("step_hung", message, frame.description)
 
     return attempt.loop.call_later(_GRACE_SECONDS, warn)

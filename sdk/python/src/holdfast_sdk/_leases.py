@@ -3,6 +3,7 @@
 import asyncio
 import concurrent.futures
 import contextlib
+import math
 import os
 import secrets
 from collections.abc import Callable
@@ -34,6 +35,8 @@ class Lease:
         self.job_id: str = self.message["job_id"]
         self.ttl = ttl
         self.renewed_at = requested_at
+        self.may_time_out_at: float = requested_at + job.get("time_left_ms", math.inf) / 1000
+        """The job's total timeout does not elapse before this time."""
         self.cancel_reason: str | None = job.get("cancel_reason")
         self.lost = False
         self.releasing = False
@@ -55,12 +58,12 @@ class Lease:
             self.lose()
         return self.trusted()
 
-    def lose(self) -> None:
+    def lose(self, reason: str = "lease lost") -> None:
         if self.lost:
             return
         self.lost = True
         if not self.releasing:
-            log.warning("job %s: lease lost; stopping its handler", self.job_id)
+            log.warning("job %s: %s; stopping its handler", self.job_id, reason)
             if self._break_url:
                 _io.start(self.report("lease_lost"))
         self.on_change()
@@ -219,7 +222,8 @@ class Leases:
             if "retry" in status or lease not in self._held:
                 continue
             if status["state"] != "running":
-                lease.lose()
+                cause = status.get("error", {})
+                lease.lose(cause["message"] if cause.get("code") == "timeout" else "lease lost")
                 continue
             if renew and lease.trusted():
                 lease.renewed_at = requested_at

@@ -189,7 +189,8 @@ class Output:
             pass
         with self._lock:
             # A step that outlasts the handler may still be recorded, and then needs all its text.
-            stopped = attempt.released or attempt.lease.lost if frame.caller else attempt.halted
+            gone = attempt.released or attempt.lease.lost
+            stopped = gone if frame.caller else not attempt.handler_counts
             self.abandoned |= stopped and attempt.lease.lost
             if stopped or frame.finished:
                 return

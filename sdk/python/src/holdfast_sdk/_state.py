@@ -69,9 +69,11 @@ class AttemptState(ABC):
         self.unrecorded: set[Frame] = set()
         """The runs of steps that have begun, until their outcomes are queued."""
         self.looks = 0
-        """How many SQL steps are looking for their results."""
+        """How many steps are looking for their committed results, or asking about the timeout."""
         self._verdict: Message | None = None
         """How the attempt ends, whatever the handler does from now on."""
+        self._shut_down = False
+        """That verdict is only due to a shutdown, which has found a sync handler running."""
         self._running: set[Frame] = set()
         self._drained = asyncio.Event()
         self._drained.set()
@@ -167,6 +169,7 @@ class AttemptState(ABC):
 
     def halt(self, verdict: Message) -> None:
         """Ends the attempt: no further step starts, and what the handler returns is ignored."""
+        self._shut_down = False
         if self._verdict is None or self._verdict is RESTART:
             self._verdict = verdict
             # The caller may be the handler's task, which must not get two CancelledErrors.
@@ -174,6 +177,18 @@ class AttemptState(ABC):
 
     def stop(self) -> None:
         self.halt(RELEASE)
+
+    def shut_down(self) -> bool:
+        """Like `stop`. Returns whether the handler is sync, and so may still succeed unawares."""
+        in_thread = self.root.task is None and not self.halted
+        self.stop()
+        self._shut_down = in_thread
+        return in_thread
+
+    @property
+    def handler_counts(self) -> bool:
+        """The handler's text and result may still be stored. It is thread-safe."""
+        return not self.halted or (self._shut_down and not self.root.told)
 
     def fail(self, code: str, message: str) -> None:
         """Fails the attempt in a way that the handler cannot catch."""

@@ -14,7 +14,7 @@ from ._calls import Call, claim
 from ._details import step_details
 from ._errors import PermanentError, RetryableError, failure_of, is_final, pause_fields, pause_in
 from ._frames import Frame, Position
-from ._io import log
+from ._io import log, now
 from ._meter import Meter, Needs, needs_of
 from ._middleware import note_failure
 from ._options import StepOptions, backoff_message, check_options
@@ -26,6 +26,7 @@ from ._state import RELEASE
 from ._step_rows import StepRow
 from ._suspension import Waiter
 from ._tasks import anyio_shield
+from ._total_timeout import stop_if_timed_out
 from ._values import (
     CHANGED,
     Duration,
@@ -78,6 +79,8 @@ async def step(
         message = f"the result type of step {name!r} cannot be used; pass another as `returns`"
         raise TypeError(f"{message}: {error}") from error
     where, path = claim(attempt, where, name, "step")
+    if hints is None and attempt.replay.is_new(where.frame, path):  # no agent has called it
+        _dropped.note_canceled_step(attempt, where, path)
     if attempt.traced:  # an older cluster would reject a version
         attempt.kind.warn_if_unversioned()
 
@@ -199,6 +202,8 @@ async def _complete(call: Call, path: str, body: _Body, options: StepOptions, ne
                 canceled = await _acquire(call, meter)
                 cleans_up = _may_clean_up(call, path)
             if meter.granted or not needs:
+                if now() >= attempt.lease.may_time_out_at:
+                    await stop_if_timed_out(attempt, where)
                 canceled = await _run_once(call, meter, body, options, cleans_up, after) or canceled
         finally:
             advancer.release(meter)

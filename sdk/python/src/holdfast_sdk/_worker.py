@@ -44,6 +44,7 @@ _SCHEDULE_SECONDS = 10
 _STOP_SECONDS = 10.0
 _RELEASE_SECONDS = 2
 _UNBLOCK_SECONDS = 1
+_MAX_NAMED_STEPS = 5
 
 
 class Worker:
@@ -293,11 +294,11 @@ class Worker:
         if self._attempts:
             await asyncio.wait(self._attempts, timeout=self._drain_timeout)
         for attempt in self._attempts.values():
+            may_succeed = not attempt.root.finished and attempt.shut_down()
             # No other worker would end an at-most-once job after its lease has expired.
             if not attempt.lease.job["confirm_start"]:
-                attempt.lease.retry_until = _io.now() + _RELEASE_SECONDS
-            if not attempt.root.finished:
-                attempt.stop()
+                patience = _STOP_SECONDS if may_succeed else _RELEASE_SECONDS
+                attempt.lease.retry_until = _io.now() + patience
         if self._attempts:
             await asyncio.wait(self._attempts, timeout=_STOP_SECONDS)
         if self._attempts:
@@ -313,15 +314,17 @@ class Worker:
         ending = {task for task, attempt in self._attempts.items() if not attempt.in_handler}
         if ending:  # a handler may have returned just now
             await asyncio.wait(ending, timeout=_RELEASE_SECONDS)
-        stuck = []
+        stuck, steps = [], ""
         for task, attempt in self._attempts.items():
             job_id = attempt.lease.job_id
             if task not in ending and not task.done():
                 stuck.append(job_id)
+                for step in attempt.frames()[1:][:_MAX_NAMED_STEPS]:
+                    steps += f"; {step.description} of {job_id} is still running"
             elif task.cancel():
                 log.warning("job %s: the cluster has not responded; its lease will expire", job_id)
         if stuck:
-            raise TimeoutError(f"handlers have not returned: {', '.join(sorted(stuck))}")
+            raise TimeoutError(f"handlers have not returned: {', '.join(sorted(stuck))}{steps}")
         self._finishes.abort()
 
     async def _work(self, attempt: Attempt) -> None:

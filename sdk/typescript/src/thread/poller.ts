@@ -102,7 +102,10 @@ export class Poller {
       this.#reserved = plan.slots;
       const { attempts, sentAt } = await this.#poll(plan);
       this.#reserved = 0;
-      for (const job of attempts) link.traced = job.traced === true;
+      for (const job of attempts) {
+        link.traced = job.traced === true;
+        if (job.time_left_ms !== undefined) job.may_time_out_at = sentAt + job.time_left_ms;
+      }
       const leased = attempts.map((job) => ({ held: this.#leases.add(job, sentAt), job }));
       this.#start(this.#prefetcher.polled(plan, leased));
       this.#changed();

@@ -1,0 +1,37 @@
+package work
+
+import (
+	"context"
+	"errors"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// errTimedOut ends an attempt whose job has exceeded its [Timeout]. The leader fails the job once
+// the lease is released.
+var errTimedOut = errors.New("the job timed out")
+
+// checkTotalTimeout keeps a step from beginning after the job's timeout. It first waits for the steps
+// that are running, because an error could make an errgroup cancel them.
+func (c *call) checkTotalTimeout(ctx context.Context) error {
+	r := c.run
+	leftMs, limited := jobs.TimeLeftMs(&r.process, r.granted.ClaimedAtMs)
+	_, checksFences := r.registry.(registry.Fences)
+	if !limited || !checksFences || r.worker.clock()-r.sent < durationOf(leftMs) {
+		return nil
+	}
+	var status registry.FenceStatus
+	var err error
+	r.journal.unlocked(func() { status, _, err = r.checkFence(r.whileLeased(ctx)) })
+	if err != nil {
+		return c.workerError(err)
+	}
+	for status.TimedOut && c.stepMayFinish() && c.checkStart(ctx) == nil && r.abortReason() == nil {
+		c.sleepUnlocked(r.whileLeased(ctx), nil, c.nextChange(), recheckInterval)
+	}
+	if err := c.checkStart(ctx); err != nil || !status.TimedOut {
+		return err
+	}
+	return c.end(errTimedOut)
+}
