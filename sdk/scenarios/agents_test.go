@@ -12,11 +12,13 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/testkit/nodetest"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
@@ -48,7 +50,10 @@ func TestAgents(t *testing.T) {
 
 func testAgentWorker(t *testing.T, worker agentWorker) {
 	w := newWorldOf(t, 1)
-	model := httptest.NewServer(http.HandlerFunc(w.serveModel))
+	routes := http.NewServeMux()
+	routes.HandleFunc("/", w.serveModel)
+	routes.HandleFunc("/v1/", w.serveProvider)
+	model := httptest.NewServer(routes)
 	t.Cleanup(model.Close)
 	start := func(settings ...string) func() {
 		settings = append(settings, "SCENARIO_KIND="+worker.frameworks[0], "SCENARIO_URL="+w.url, "SCENARIO_MODEL_URL="+model.URL)
@@ -74,6 +79,9 @@ func testAgentWorker(t *testing.T, worker agentWorker) {
 	var arrivals, running sync.WaitGroup
 	deployed := make(chan struct{})
 	kill := start("SCENARIO_LEASE_MS=10000") // all scenarios start at once, which keeps the worker busy
+	for _, framework := range worker.frameworks {
+		t.Run(framework+"/providers", func(t *testing.T) { (&agentTest{world: w, t: t, framework: framework}).testProviders() })
+	}
 	for _, framework := range worker.frameworks {
 		for name, scenario := range agentScenarios {
 			arrivals.Add(1)
@@ -114,6 +122,8 @@ type agentTask struct {
 	Stream     bool     `json:"stream"`
 	ApprovalMs int      `json:"approval_ms"`
 	LimitKeys  []string `json:"limit_keys,omitempty"`
+	// API selects a model of the provider's own package, on the mock provider.
+	API string `json:"api,omitempty"`
 	// Change names what the deploy changes for this job, besides the instructions.
 	Change string `json:"change,omitempty"`
 
@@ -215,6 +225,20 @@ var agentScenarios = map[string]func(*agentTest){
 		rejected.had(map[string]int{"model 1": 1})
 		broken.ends(registry.StateFailed, "gone")
 		broken.had(map[string]int{"model 1": 1, "a": 1})
+	},
+	"a tool's error goes to the model, and its traceback into the step's details": func(a *agentTest) {
+		if a.framework == "pydantic-ai" {
+			return // it retries the tool, so the error is a failure of the step
+		}
+		j := a.run(agentTask{turns: [][]string{{"lookup crash"}}})
+		j.awaitState(registry.StateCompleted)
+		traced := slices.ContainsFunc(j.events(), func(event registry.ProcessEvent) bool {
+			entry := journal.Parse(&event)
+			return entry != nil && entry.Kind == journal.KindResult && entry.Hints == nil && strings.Contains(entry.Describe().Traceback, "worker.")
+		})
+		if !traced {
+			a.t.Errorf("no result has the worker's frame in its details; %s", j.describe())
+		}
 	},
 	"a 429 pauses the limit key for other jobs": func(a *agentTest) {
 		key := a.keyWithOneSlot(a.t)

@@ -329,3 +329,15 @@ func testDisplayNames(t *testing.T, s *site, b *browser) {
 	b.clickRow("named")
 	b.panelHas("small-model", "hello")
 }
+
+func testHandledError(t *testing.T, s *site, b *browser) {
+	s.submit(t, "agent", "agent")
+	details := &journal.Details{Traceback: "TypeError: no order\n    at lookUp (/app/tools.ts:7:5)"}
+	record(t, s, "agent", journal.Entry{Kind: journal.KindResult, Path: "tool", Value: registry.JSON(`{"error":"no order"}`), Details: details})
+
+	b.open("process?id=agent")
+	b.see("handled an error")
+	b.clickRow("tool")
+	b.marks("at lookUp (/app/tools.ts:7:5)")
+	b.panelHas("Handled error", "Output")
+}

@@ -32,6 +32,7 @@ func TestTheRunView(t *testing.T) {
 		{"the line of a failed tool is found", testFailedTool},
 		{"a failure is followed into a child", testCauseInChild},
 		{"a handler's attempts have their tracebacks", testHandlerTraceback},
+		{"a step that has handled an error is marked", testHandledError},
 		{"a failure that returns has its earlier traceback", testRepeatedTraceback},
 		{"titles, arguments, tracebacks and logs stay text", testHostileDetails},
 		{"dropped log lines are noted", testDroppedLog},

@@ -59,6 +59,9 @@ func changeOf(e *journal.Entry, line *journal.Line) *rowChange {
 	switch line.Kind {
 	case journal.KindResult:
 		c.Bars = []bar{run("run")}
+		if line.Traceback != "" { // the result reports an error, as that of an agent's tool does to its model
+			c.Bars = []bar{run("failed")}
+		}
 	case journal.KindRetry:
 		c.State, c.Bars = stateRetrying, []bar{run("failed"), {Kind: "backoff", FromMs: e.AtMs, DueMs: line.DueMs}}
 		if line.Error == nil { // a snooze

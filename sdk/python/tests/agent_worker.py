@@ -7,8 +7,12 @@ from dataclasses import dataclass, field
 import agents
 import aiohttp
 import pydantic_ai
+from anthropic import AsyncAnthropic
 from openai import AsyncOpenAI
-from pydantic_ai.models.openai import OpenAIChatModel
+from pydantic_ai.models import Model
+from pydantic_ai.models.anthropic import AnthropicModel
+from pydantic_ai.models.openai import OpenAIChatModel, OpenAIResponsesModel
+from pydantic_ai.providers.anthropic import AnthropicProvider
 from pydantic_ai.providers.openai import OpenAIProvider
 
 from holdfast_sdk import Holdfast, PermanentError, RetryableError, Run, Worker
@@ -20,7 +24,24 @@ INSTRUCTIONS = "Be brief." if DEPLOYED else "Be kind."
 
 agents.set_trace_processors([])
 app = Holdfast()
-client = AsyncOpenAI(base_url=os.environ["SCENARIO_MODEL_URL"], api_key="mock")
+URL = os.environ["SCENARIO_MODEL_URL"]
+client = AsyncOpenAI(base_url=URL, api_key="mock")
+openai = client.with_options(base_url=f"{URL}/v1")
+anthropic = AnthropicProvider(anthropic_client=AsyncAnthropic(base_url=URL, api_key="mock"))
+
+# These are by the API that a job names.
+OPENAI_AGENTS_MODELS: dict[str, agents.Model] = {
+    "": agents.OpenAIChatCompletionsModel("mock", client),
+    "chat": agents.OpenAIChatCompletionsModel("mock", openai),
+    "responses": agents.OpenAIResponsesModel("mock", openai),
+}
+PYDANTIC_AI_MODELS: dict[str, Model] = {
+    "": OpenAIChatModel("mock", provider=OpenAIProvider(openai_client=client)),
+    "chat": OpenAIChatModel("mock", provider=OpenAIProvider(openai_client=openai)),
+    "responses": OpenAIResponsesModel("mock", provider=OpenAIProvider(openai_client=openai)),
+    "messages": AnthropicModel("mock", provider=anthropic, settings={"max_tokens": 1000}),
+    "messages-long": AnthropicModel("mock", provider=anthropic, settings={"max_tokens": 64000}),
+}
 
 
 @dataclass
@@ -29,6 +50,7 @@ class Task:
     stream: bool
     approval_ms: int
     limit_keys: list[str] = field(default_factory=list)
+    api: str = ""
     change: str = ""
 
     def changes(self, what: str) -> bool:
@@ -51,6 +73,8 @@ class Task:
 
 def effect_of(run: Run) -> Callable[[str], Awaitable[str]]:
     async def effect(item: str) -> str:
+        if item == "crash":
+            raise TypeError("a bug")
         body = {"job": run.job_id, "name": item, "key": run.idempotency_key}
         async with aiohttp.request("POST", os.environ["SCENARIO_URL"], json=body) as response:
             reply = await response.json()
@@ -72,7 +96,7 @@ async def with_openai_agents(run: Run, task: Task) -> str:
         agents.function_tool(effect_of(run), name_override=name, needs_approval=needs_approval)
         for name, needs_approval in task.tools.items()
     ]
-    model = agents.OpenAIChatCompletionsModel("mock", client)
+    model = OPENAI_AGENTS_MODELS[task.api]
     agent = agents.Agent("support", instructions=INSTRUCTIONS, model=model, tools=tools)
     return str((await runner.run(agent, task.text)).final_output)
 
@@ -88,9 +112,9 @@ async def with_pydantic_ai(run: Run, task: Task) -> str:
         pydantic_ai.Tool[None](effect_of(run), name=name, requires_approval=needs_approval)
         for name, needs_approval in task.tools.items()
     ]
-    provider = OpenAIProvider(openai_client=client.with_options(max_retries=0))
     agent = pydantic_ai.Agent(
-        OpenAIChatModel("mock", provider=provider),
+        PYDANTIC_AI_MODELS[task.api],
+        model_settings={"max_retries": 0},
         name="support",
         instructions=INSTRUCTIONS,
         tools=tools,

@@ -145,8 +145,9 @@ def test_a_job_without_a_version_is_warned_of_an_unmarked_end(
 
 
 def test_any_job_retries_an_unmarked_end_of_a_model_that_has_marked_one(outcome):
-    async def converse(*args):
-        return [await with_pydantic_ai(*args) for _ in range(2)]
+    async def converse(client, *args):
+        # Pydantic AI makes such a copy for each request that has the setting max_retries.
+        return [await with_pydantic_ai(client.with_options(max_retries=0), *args) for _ in range(2)]
 
     whole, cut = [chunk("Hi"), DONE], [chunk("H", usage=USAGE)]
     assert outcome(converse, whole, cut, whole, version=None) == (["Hi", "Hi"], 3)
@@ -161,3 +162,13 @@ def test_a_request_that_is_rejected_within_its_stream_is_not_retried(outcome, co
         "APIError": {"type": "error", "error": error},
     }
     assert outcome(with_openai_agents, [CREATED, events[code]]) == (code, 1)
+
+
+@pytest.mark.parametrize(("retries", "warnings"), [(2, 1), (0, 0)])
+def test_a_client_that_retries_by_itself_is_reported_once(outcome, caplog, retries, warnings):
+    async def converse(client, *args):
+        client = client.with_options(max_retries=retries)
+        return [await with_pydantic_ai(client, *args) for _ in range(2)]
+
+    assert outcome(converse, completion("Hi")) == (["Hi", "Hi"], 2)
+    assert caplog.text.count("retries by itself") == warnings

@@ -1,8 +1,8 @@
 // What the model and the tools of one call of the AI SDK share. Jobs in flight depend on the names of their steps.
 import { createHash } from "node:crypto";
-import { NoObjectGeneratedError, ToolChoiceViolationError } from "ai";
+import * as ai from "ai";
 import type { Attempt } from "./attempt.js";
-import { contexts, type Frame, handled, Parked, sharedController } from "./context.js";
+import { contexts, follow, type Frame, handled, Parked, sharedController } from "./context.js";
 import { PermanentError } from "./errors.js";
 import { describe, errorTree } from "./failure.js";
 import { childPath } from "./path.js";
@@ -29,6 +29,13 @@ export interface DurableOptions {
   name?: string;
 }
 
+/** @internal */
+export const upgradeAdvice = "install version 7.0.88 or later";
+
+/** A named import would keep this module from loading with an older version. */
+const toolChoiceViolation = Reflect.get(ai, "ToolChoiceViolationError") as
+  typeof ai.ToolChoiceViolationError | undefined;
+
 /** A replay has new frames, and so counts from 1. */
 const uses = new WeakMap<Frame, Map<string, number>>();
 
@@ -50,6 +57,7 @@ export class AgentCall {
     this.run = run;
     this.options = options;
     this.attempt = run.internals;
+    if (!toolChoiceViolation) this.attempt.host.kind.warnOnce(`the package ai is too old: ${upgradeAdvice}`);
   }
 
   /** Is aborted by `stop`. */
@@ -67,16 +75,13 @@ export class AgentCall {
     this.signal.throwIfAborted();
     const { context } = this.attempt;
     const outer = context.signal;
-    const controller = sharedController();
-    const follow = () => controller.abort(outer.reason);
+    const controller = follow([outer]);
     const interrupt = () => controller.abort(new DOMException("another tool call has failed", "AbortError"));
-    if (outer.aborted) follow();
-    outer.addEventListener("abort", follow);
     this.signal.addEventListener("abort", interrupt);
     try {
       return await contexts.run({ ...context, signal: controller.signal }, wait);
     } finally {
-      outer.removeEventListener("abort", follow);
+      controller.dispose();
       this.signal.removeEventListener("abort", interrupt);
       // The question must leave the inbox even while other tools are running. After a timeout, a retry resumes it.
       if (this.signal.aborted && !outer.aborted && !this.attempt.halted)
@@ -91,7 +96,7 @@ export class AgentCall {
       try {
         return await loop();
       } catch (error) {
-        if (NoObjectGeneratedError.isInstance(error) || ToolChoiceViolationError.isInstance(error)) makeFinal(error);
+        if (ai.NoObjectGeneratedError.isInstance(error) || toolChoiceViolation?.isInstance(error)) makeFinal(error);
         throw error;
       } finally {
         this.signal.throwIfAborted();

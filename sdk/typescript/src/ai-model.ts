@@ -1,11 +1,11 @@
 // Makes each model request of the AI SDK a step.
-import { APICallError, type LanguageModel, type ModelMessage, wrapLanguageModel } from "ai";
+import { type LanguageModel, type ModelMessage, wrapLanguageModel } from "ai";
 import { needsOf } from "./admission.js";
-import { type AgentCall, digestOf, reject } from "./ai-call.js";
+import { type AgentCall, digestOf, reject, upgradeAdvice } from "./ai-call.js";
+import { failureFor, providerErrorIn, reportedError } from "./ai-errors.js";
 import { pack, unpack } from "./ai-values.js";
 import type { Amounts } from "./amounts.js";
-import { defaultPauseMs, PauseKey, PermanentError, RetryableError } from "./errors.js";
-import { errorTree } from "./failure.js";
+import { RetryableError } from "./errors.js";
 import type { Step, StepOptions } from "./step.js";
 import type { Stream } from "./stream.js";
 
@@ -27,9 +27,6 @@ interface Recorded {
 const bytesPerToken = 4;
 const fileTokens = 1500;
 const defaultOutputTokens = 1024;
-const longestRetryAfterMs = 3_600_000;
-/** The statuses that blame the request. Credentials, quotas and models can come back. */
-const rejections = [400, 413, 422];
 
 const durableModels = new WeakSet<Model>();
 
@@ -45,7 +42,7 @@ export function durableModel(call: AgentCall, model: LanguageModel, prompt: Prom
       wrapGenerate: ({ model, params }) => record(call, model, params, digestOf(latestUserContent(prompt))),
     },
   });
-  if ((durable.specificationVersion as string) !== "v4") reject("this version of the package ai", "install version 7");
+  if ((durable.specificationVersion as string) !== "v4") reject("this version of the package ai", upgradeAdvice);
   durableModels.add(durable);
   return durable;
 }
@@ -62,6 +59,9 @@ async function record(call: AgentCall, model: Model, request: Request, prompt: s
     // Compatible providers report it as an unknown reason.
     if (response.finishReason.unified === "error" || response.finishReason.raw === "error")
       throw new RetryableError("incomplete_response", "the model's response has ended in an error");
+    // A model may stream without being asked to. Older packages of providers end a cut stream with "other".
+    const standIns = call.options.stream === undefined ? ["interrupted"] : ["interrupted", "other"];
+    if (!response.finishReason.raw && standIns.includes(response.finishReason.unified)) throw endedEarly();
     const { inputTokens, outputTokens } = response.usage;
     // If the provider has sent no counts, the estimate stands.
     if (inputTokens.total || outputTokens.total) run.reportUsage(units(inputTokens.total, outputTokens.total));
@@ -91,36 +91,30 @@ async function requestOnce(call: AgentCall, model: Model, request: Request, opti
   const { stream } = call.options;
   try {
     return await (stream === undefined ? model.doGenerate(request) : streamInto(run.stream(stream), model, request));
-  } catch (cause) {
-    const error = errorTree(cause).find((each) => APICallError.isInstance(each));
-    if (error?.statusCode === undefined) throw cause;
-    const { name, message, statusCode } = error;
+  } catch (thrown) {
+    const isEarly = thrown instanceof ErrorBeforeOutput;
+    const cause = isEarly ? thrown.cause : thrown;
+    const error = providerErrorIn(cause) ?? (isEarly ? reportedError(cause) : undefined);
+    if (!error) throw cause;
     // The provider has not processed the request.
-    if (statusCode >= 400 && statusCode < 500)
+    if (error.status >= 400 && error.status < 500)
       run.reportUsage(Object.fromEntries(Object.keys(options.estimate ?? {}).map((unit) => [unit, 0])));
-    if (rejections.includes(statusCode)) throw new PermanentError(name, message, { cause });
-    const afterMs = retryAfterMs(new Headers(error.responseHeaders));
-    const key = options.limitKeys?.[0];
-    if (statusCode === 429 && key) throw new PauseKey(key, afterMs ?? defaultPauseMs, message, { cause });
-    throw new RetryableError(name, message, { cause, afterMs });
+    throw failureFor(error, options.limitKeys?.[0], cause);
   }
 }
 
-/** The header has seconds or a date, and OpenAI adds one with milliseconds. */
-function retryAfterMs(headers: Headers): number | undefined {
-  const after = headers.get("retry-after") ?? "";
-  const delays = [Number(headers.get("retry-after-ms")), Number(after) * 1000, Date.parse(after) - Date.now()];
-  const ms = delays.find((delay) => delay > 0);
-  return ms && Math.min(ms, longestRetryAfterMs);
-}
+/** Its cause is the error of a stream that has had no output, which counts like an HTTP status. */
+class ErrorBeforeOutput extends Error {}
 
 /** Writes the text as it arrives, and returns what `doGenerate` would have, so that both have the same record. */
 async function streamInto(out: Stream, model: Model, request: Request): Promise<Response> {
   const collected: Pick<Response, "content" | "warnings" | "response"> = { content: [], warnings: [] };
   const blocks = new Map<string, Block>();
   let finish: Pick<Response, "finishReason" | "usage" | "providerMetadata"> | undefined;
+  let hasOutput = false;
   const { stream } = await model.doStream(request);
   for await (const part of stream) {
+    hasOutput ||= part.type.endsWith("-delta") ? "delta" in part && part.delta !== "" : part.type.startsWith("tool-");
     switch (part.type) {
       case "text-start":
       case "text-delta":
@@ -150,7 +144,7 @@ async function streamInto(out: Stream, model: Model, request: Request): Promise<
         finish = { finishReason: part.finishReason, usage: part.usage, providerMetadata: part.providerMetadata };
         break;
       case "error":
-        throw part.error;
+        throw hasOutput ? part.error : new ErrorBeforeOutput("", { cause: part.error });
       case "tool-input-start":
       case "tool-input-delta":
       case "tool-input-end":
@@ -161,8 +155,13 @@ async function streamInto(out: Stream, model: Model, request: Request): Promise<
         collected.content.push(part);
     }
   }
-  if (!finish) throw new RetryableError("incomplete_response", "the model's stream has ended early");
+  if (!finish) throw endedEarly();
   return { ...collected, ...finish };
+}
+
+function endedEarly(): Error {
+  const advice = "if the provider never sends one, leave out `stream`";
+  return new RetryableError("incomplete_response", `the model's stream has ended without a finish reason: ${advice}`);
 }
 
 function unknownToolsIn({ content }: Response, { tools = [] }: Request): string[] {

@@ -14,6 +14,8 @@ import { describe, errorTree } from "./failure.js";
 import { payloadFault } from "./prompt.js";
 import { changeOf } from "./roundtrip.js";
 import type { Step } from "./step.js";
+import { tracebackOf } from "./traceback.js";
+import { stepFrames } from "./usage.js";
 
 type Settings = Pick<Parameters<typeof generateText<ToolSet>>[0], "tools" | "toolApproval">;
 type Policy = Exclude<NonNullable<Settings["toolApproval"]>, (options: never) => unknown>[string];
@@ -126,7 +128,10 @@ export class DurableTools {
     const stepOptions = { title: name, ...toolSteps, arguments: recordArguments ? input : undefined };
     const execute = async (running: Step) => {
       const outcome = await invoke(running, (tool.execute as Execute).bind(tool), input, options);
-      if ("error" in outcome) return outcome;
+      if ("thrown" in outcome) {
+        this.#reportError(running, name, outcome.thrown);
+        return { error: describe(textOf(outcome.thrown)) };
+      }
       // The tool may have caught the abort, or may have finished its work, which must then not be repeated.
       if (running.signal.aborted && call.attempt.recording) {
         const message = `tool "${name}" returned after its abortSignal was aborted, and that output is final`;
@@ -136,6 +141,15 @@ export class DurableTools {
     };
     const outcome: unknown = await call.run.step(step, execute, stepOptions);
     return outcome as Outcome;
+  }
+
+  /** The step succeeds, so nothing else would show where its tool has failed. */
+  #reportError(step: Step, name: string, error: unknown): void {
+    const { attempt } = this.#call;
+    attempt.warn("tool failed; its model gets the error", { tool: name, error });
+    const frame = stepFrames.get(step);
+    if (frame && attempt.host.tracebacks && attempt.job.traceback_hint)
+      frame.hints = { traceback: tracebackOf(error) ?? describe(error) };
   }
 
   /** The step's own check sees only the packed value, which has already lost what JSON cannot hold. */
@@ -185,7 +199,12 @@ export class DurableTools {
   }
 }
 
-async function invoke(step: Step, execute: Execute, input: unknown, given: Options): Promise<Outcome> {
+async function invoke(
+  step: Step,
+  execute: Execute,
+  input: unknown,
+  given: Options,
+): Promise<{ output: unknown } | { thrown: unknown }> {
   const options = { ...given, abortSignal: step.signal };
   steps.set(options, step);
   let output: unknown;
@@ -197,7 +216,7 @@ async function invoke(step: Step, execute: Execute, input: unknown, given: Optio
     // The error of an inner call may have a cause that is only meant for a handler.
     const errors = AISDKError.isInstance(error) ? [] : errorTree(error);
     if (step.signal.aborted || errors.some(isForTheStep)) throw error;
-    return { error: describe(textOf(error)) };
+    return { thrown: error };
   }
   return { output };
 }

@@ -1,6 +1,7 @@
-// Makes the model requests and tool calls of the Vercel AI SDK durable steps. It needs version 7 of the package `ai`,
+// Makes the model requests and tool calls of the Vercel AI SDK durable steps. It needs 7.0.88 of the package `ai`,
 // and so Node 22. No other entry point imports this module.
-import { generateText, type LanguageModel, type Output, ToolLoopAgent, type ToolSet } from "ai";
+import * as ai from "ai";
+import { generateText, type LanguageModel, type Output, type ToolLoopAgent, type ToolSet } from "ai";
 import { needsOf } from "./admission.js";
 import { AgentCall, type DurableOptions, reject } from "./ai-call.js";
 import { durableModel } from "./ai-model.js";
@@ -48,7 +49,8 @@ export function durable(run: Run<never>, options: DurableOptions = {}): Durable 
         const prepared: unknown = (await settings.prepareCall?.(given)) ?? given;
         return durableSettings(call, prepared as Settings) as never;
       };
-      const copy = new ToolLoopAgent<never, ToolSet>({ ...settings, prepareCall });
+      // Version 5 lacks the class, and has to load in order to be told so.
+      const copy = new ai.ToolLoopAgent<never, ToolSet>({ ...settings, prepareCall });
       return call.guard(() => {
         checkSettings(call, parameters);
         return copy.generate({ ...parameters, abortSignal: call.signal });

@@ -1,4 +1,6 @@
 // The worker of the Vercel AI SDK for the agent scenarios. See sdk/scenarios/README.md.
+import { createAnthropic } from "@ai-sdk/anthropic";
+import { createOpenAI } from "@ai-sdk/openai";
 import { createOpenAICompatible } from "@ai-sdk/openai-compatible";
 import { isStepCount, tool } from "ai";
 import { Holdfast, PermanentError, RetryableError, type Run } from "holdfast-sdk";
@@ -10,6 +12,7 @@ interface Task {
   stream: boolean;
   approval_ms: number;
   limit_keys?: string[];
+  api?: keyof typeof models;
   change?: string;
 }
 
@@ -22,11 +25,18 @@ function setting(name: string): string {
 const deployed = Boolean(process.env.SCENARIO_DEPLOYED);
 const baseURL = setting("SCENARIO_MODEL_URL");
 const model = createOpenAICompatible({ name: "mock", baseURL, apiKey: "mock", includeUsage: true })("mock");
+const provider = { baseURL: `${baseURL}/v1`, apiKey: "mock" };
+const models = {
+  chat: createOpenAI(provider).chat("mock"),
+  responses: createOpenAI(provider).responses("mock"),
+  messages: createAnthropic(provider)("mock"),
+};
 
 function effectTool(run: Run) {
   return tool({
     inputSchema: z.object({ item: z.string() }),
     execute: async ({ item }, options) => {
+      if (item === "crash") throw new TypeError("a bug");
       const { idempotencyKey, signal } = stepOf(options);
       const body = JSON.stringify({ job: run.id, name: item, key: idempotencyKey });
       const response = await fetch(setting("SCENARIO_URL"), { method: "POST", body, signal });
@@ -46,7 +56,7 @@ app.job(setting("SCENARIO_KIND"), { version: 1 }, async (run, task: Task) => {
     approvalTimeoutMs: task.approval_ms,
   });
   const result = await ai.generateText({
-    model,
+    model: task.api ? models[task.api] : model,
     instructions: deployed ? "Be brief." : "Be kind.",
     prompt: change === "prompt" ? `${task.prompt} ` : task.prompt,
     tools: { [change === "tool" ? "find" : "lookup"]: effectTool(run), refund: effectTool(run) },

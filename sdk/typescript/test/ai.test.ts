@@ -69,11 +69,11 @@ test("a streamed response keeps its reasoning, files and metadata", async (t) =>
   assert.equal(model.doStreamCalls.length, 1);
 });
 
-test("a stream that the provider ends with an error is retried", async (t) => {
-  const streams = ["error", "stop"].map((raw) => ({
+test("a stream that the provider ends with an error, or without a reason, is retried", async (t) => {
+  const streams = ["error", undefined, "stop"].map((raw) => ({
     stream: simulateReadableStream({
       chunks: [
-        { type: "text-delta", id: "0", delta: raw },
+        { type: "text-delta", id: "0", delta: raw ?? "cut" },
         { type: "finish", usage, finishReason: { unified: "other", raw } },
       ],
     }),

@@ -165,7 +165,7 @@ func historyRows(t *ui.Table, history *journal.History) {
 			if entry.Kind == journal.KindJoined && len(entry.Causes) > 0 {
 				detail = ui.Count(len(entry.Causes), "failure") + ", first " + ui.Shorten(entry.Causes[0].String(), ui.MaxNameBytes)
 			}
-			if line.Traceback != "" && line.Error != nil {
+			if line.Traceback != "" && (line.Error != nil || line.Kind == journal.KindResult) {
 				tracebacks = append(tracebacks, line)
 			}
 			row(event.OccurredAtMs, string(line.Kind), line.Name, detail)
@@ -204,7 +204,11 @@ func latestTraceback(lines []journal.Line, job *registry.ProcessRecord) *journal
 
 func tracebackLines(t *ui.Table, line *journal.Line) {
 	t.Line("")
-	t.Line(ui.OneLine("latest traceback, of " + cmp.Or(line.Name, "the handler") + ": " + ui.ErrorText(line.Error.Code, line.Error.Message)))
+	what := "a handled error"
+	if line.Error != nil {
+		what = ui.ErrorText(line.Error.Code, line.Error.Message)
+	}
+	t.Line(ui.OneLine("latest traceback, of " + cmp.Or(line.Name, "the handler") + ": " + what))
 	for text := range strings.Lines(line.Traceback) {
 		t.Line("  " + ui.OneLine(strings.TrimSuffix(text, "\n")))
 	}
@@ -235,6 +239,7 @@ func lineDetail(line *journal.Line) string {
 		add(text != "", text)
 	}
 	add(line.Kind == journal.KindRetry && line.Error == nil, "snoozed")
+	add(line.Kind == journal.KindResult && line.Traceback != "", "handled an error")
 	add(len(line.Value) > 0, ui.ValueText(line.Value))
 	if line.By != nil {
 		add(true, "by "+ui.Author(*line.By))

@@ -165,6 +165,7 @@ function entryParts(item, waterfall) {
       traced && !(traced === failed && failed.partial) && tracebackOf(history, traced),
       causeLink(item, history.failures.get(failed.causes?.[0] ?? ''), waterfall),
     ]),
+    part('Handled error', output?.line.traceback && tracebackOf(history, output)),
     part('Input', called && whenWhole(history, called, () => h('pre', { tabindex: 0 }, called.line.arguments))),
     part('Question', asked && whenWhole(history, asked, () => prompt(item, asked))),
     output && part(outputs.get(output.line.kind) ?? '', wholeValue(history, output)),

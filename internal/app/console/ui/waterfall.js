@@ -400,6 +400,7 @@ function noteOf({ row, type, state, record, inner, errorInside, level }, open, s
   const attempts = row.events.filter(({ line }) => line.kind === 'retry' && line.error).length + (state === 'retrying' ? 0 : 1)
   if (record) return level > 1 ? `child ${short(record.identity.kind)}` : short(record.identity.kind)
   if (inner.length > 0 && !open && (errorInside || type !== 'question')) return `${count(inner.length, 'row')}${errorInside ? ', with errors' : ''}`
+  if (row.events.some(({ line }) => line.kind === 'result' && line.traceback)) return 'handled an error'
   if (attempts > 1) return count(attempts, 'attempt')
   return ['step', 'scope', row.name].includes(type) ? '' : type
 }

@@ -5,15 +5,19 @@ from contextlib import asynccontextmanager
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from pydantic_ai.models import StreamedResponse
+from pydantic_ai.exceptions import ModelAPIError
+from pydantic_ai.models import Model, StreamedResponse
+from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.wrapper import WrapperModel
 
 from ._agent_streams import UNMARKED, StreamEnd, incomplete
 from ._attempt import attempt_of
 from ._frames import Position, position
 
-# The names of the models of each client that have marked the end of a stream.
-_marking: WeakKeyDictionary[object, set[str]] = WeakKeyDictionary()
+_FOLLOWS_OUTPUT = "_holdfast_follows_output"
+
+# The names of the models that have marked the end of a stream, by HTTP client and base URL.
+_marking: WeakKeyDictionary[object, dict[str, set[str]]] = WeakKeyDictionary()
 
 
 def has_version_or_budget(where: Position) -> bool:
@@ -22,37 +26,74 @@ def has_version_or_budget(where: Position) -> bool:
     return bool(job.get("handler_version") or job.get("budgeted"))
 
 
-def check_response(where: Position, response: Mapping[str, Any], streaming: bool) -> None:
-    """Takes the JSON of a response."""
+def check_response(where: Position, response: Mapping[str, Any]) -> None:
+    """Takes the JSON of a response, which a model may have streamed without being asked to."""
     reason = (response.get("provider_details") or {}).get("finish_reason")
     if "error" in (reason, response.get("finish_reason")):
         # Without any parts it is no answer, and Pydantic AI asks again or falls back.
         if response["parts"] or (reason == "error" and has_version_or_budget(where)):
             raise incomplete()
-    elif streaming and response.get("state") == "incomplete" and not reason:
+    elif not reason and response.get("state") == "incomplete":
         raise incomplete("the model's stream has ended early")
+    elif not reason and response.get("provider_name") == "anthropic":  # a gateway may have cut it
+        _reject_or_warn(where, response["model_name"], has_marked_before=False)
 
 
 class CheckedModel(WrapperModel):
     """Checks streams of Chat Completions, for which Pydantic AI assumes a finish reason."""
 
+    async def request(self, messages: Any, model_settings: Any, *args: Any, **options: Any) -> Any:
+        _warn_of_retries(self.wrapped, model_settings)
+        return await self.wrapped.request(messages, model_settings, *args, **options)
+
     @asynccontextmanager
-    async def request_stream(self, *args: Any, **options: Any) -> AsyncGenerator[StreamedResponse]:
-        async with self.wrapped.request_stream(*args, **options) as response:
+    async def request_stream(
+        self, messages: Any, model_settings: Any, *args: Any, **options: Any
+    ) -> AsyncGenerator[StreamedResponse]:
+        _warn_of_retries(self.wrapped, model_settings)
+        opening = self.wrapped.request_stream(messages, model_settings, *args, **options)
+        async with opening as response:
             stream = getattr(getattr(response, "_response", None), "source", None)
             known = _models_that_mark(stream)
             name = response.model_name  # the chunks may change it
             end = _follow(response, stream)
-            yield response
+            try:
+                yield response
+            except ModelAPIError as error:
+                contents = (getattr(part, "content", True) for part in response.get().parts)
+                setattr(error, _FOLLOWS_OUTPUT, any(contents))
+                raise
             if not _is_end_in_doubt(response, end):
                 known.add(name)
             elif where := position.get():
                 _reject_or_warn(where, name, name in known)
 
 
+def follows_output(error: Exception) -> bool:
+    """Reports whether an error has ended a stream that the provider may bill."""
+    return getattr(error, _FOLLOWS_OUTPUT, False)
+
+
+def _warn_of_retries(model: Model, settings: Mapping[str, Any] | None) -> None:
+    """Only warns, because a step with few attempts may rely on its client's retries."""
+    if isinstance(model, WrapperModel):
+        _warn_of_retries(model.wrapped, settings)
+    elif isinstance(model, FallbackModel):
+        for member in model.models:
+            _warn_of_retries(member, settings)
+    elif where := position.get():
+        of_client = getattr(getattr(model, "client", None), "max_retries", 0)
+        retries = {**(model.settings or {}), **(settings or {})}.get("max_retries", of_client)
+        if isinstance(retries, int) and retries > 0:
+            attempt_of(where.frame).kind.warn_of_client_retries(model.model_name)
+
+
 def _models_that_mark(stream: object) -> set[str]:
+    """Pydantic AI may copy the provider's client for each request, but not its HTTP client."""
+    client = getattr(stream, "_client", None)
     try:
-        return _marking.setdefault(getattr(stream, "_client", None), set())
+        by_url = _marking.setdefault(getattr(client, "_client", None), {})
+        return by_url.setdefault(str(getattr(client, "base_url", "")), set())
     except TypeError:  # a mock has no client, or one that cannot be a key
         return set()
 

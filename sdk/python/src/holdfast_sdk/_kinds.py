@@ -57,6 +57,13 @@ class Kind:
     def warn_of_invalid_backoff(self, error: Exception) -> None:
         self._warn_once("a step of kind %r uses the job's backoff instead of its own: %s", error)
 
+    def warn_of_client_retries(self, model: str) -> None:
+        self._warn_once(
+            "in jobs of kind %r, the client of the model %r retries by itself, past the attempts"
+            " and limits of its step: give the agent model_settings={'max_retries': 0}",
+            model,
+        )
+
     def _warn_once(self, message: str, *args: object) -> None:
         if message not in self._warned:
             self._warned.add(message)

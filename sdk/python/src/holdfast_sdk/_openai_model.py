@@ -14,6 +14,7 @@ from agents import Model, ModelResponse, ModelSettings, TResponseInputItem, Usag
 from openai.types.responses import Response
 from pydantic import TypeAdapter
 
+from ._agent_errors import is_account_problem, reports_rate_limit
 from ._agent_records import REQUEST, RequestRecord, digest_of, names_in
 from ._agent_steps import (
     BYTES_PER_TOKEN,
@@ -104,10 +105,12 @@ class DurableModel(Model):
             options["estimate"] = {**estimate, **needs_of(options).estimate}
 
         async def send() -> Any:
+            events: set[str] = set()
             try:
-                response = await self._request(args, extras)
+                response = await self._request(args, extras, events)
             except Exception as error:
-                if failure := _failure_for(error, needs_of(options)):
+                has_output = any(each.endswith(".delta") for each in events)
+                if failure := _failure_for(error, needs_of(options), has_output):
                     raise failure from error
                 raise
             report_usage(token_units(response.usage.input_tokens, response.usage.output_tokens))
@@ -120,13 +123,18 @@ class DurableModel(Model):
         request.check_tools(_tools_called_in(record))
         return _response_in(record)
 
-    async def _request(self, args: tuple[Any, ...], extras: Mapping[str, Any]) -> ModelResponse:
+    async def _request(
+        self, args: tuple[Any, ...], extras: Mapping[str, Any], events: set[str]
+    ) -> ModelResponse:
+        """Adds the types of a stream's events to `events`."""
         model = with_checked_responses(self._model)
         if self._settings.stream is None:
             return await model.get_response(*args, **extras)
         out = Run(attempt_of(current_position().frame)).stream(self._settings.stream)
         response, items = None, []
         async for event in model.stream_response(*args, **extras):
+            if getattr(event, "delta", None) != "":
+                events.add(event.type)
             if event.type == "response.output_text.delta":
                 out.write(event.delta)
             elif event.type == "response.output_item.done":
@@ -198,21 +206,23 @@ def _size(value: object) -> int:
     return len(str(value).encode(errors="replace"))
 
 
-def _failure_for(error: Exception, needs: Needs) -> Exception | None:
+def _failure_for(error: Exception, needs: Needs, has_output: bool) -> Exception | None:
     """Returns the error that tells the step how to retry, or None for the default."""
     code, message = type(error).__name__, text_of(error)
     status = getattr(error, "status_code", None)
     if status is None and _REJECTED.search(f"code={getattr(error, 'code', None)} {message}"):
         return PermanentError(code, message)
-    if isinstance(error, agents.ModelBehaviorError) and not _TRUNCATED.search(message):
+    if status is None and not has_output and reports_rate_limit(error):
+        status = 429
+    elif isinstance(error, agents.ModelBehaviorError) and not _TRUNCATED.search(message):
         return RetryableError(code, message)  # as for a provider's error in a 200 response
-    if isinstance(error, agents.AgentsException):
+    elif isinstance(error, agents.AgentsException):
         return PermanentError(code, message)
     if not isinstance(status, int):
         return None
     if 400 <= status < 500:  # the provider has not processed it
         report_usage(dict.fromkeys(needs.estimate, 0))
-    if status in REJECTIONS:
+    if status in REJECTIONS and not is_account_problem(error):
         return PermanentError(code, message)
     after = _retry_after(getattr(getattr(error, "response", None), "headers", {}))
     if status == 429 and needs.limit_keys:

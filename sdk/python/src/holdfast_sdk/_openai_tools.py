@@ -2,6 +2,7 @@
 
 import asyncio
 import copy
+import functools
 import json
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -31,8 +32,10 @@ from ._agent_tasks import sparing_threads
 from ._attempt import attempt_of
 from ._errors import PermanentError, decides_retry, text_of, truncate
 from ._frames import Position
+from ._io import log
 from ._openai_settings import Settings, current_position, reject, verdict_fields
 from ._prompts import MAX_TITLE_BYTES
+from ._tracebacks import traceback_of
 from ._values import Message
 
 _DENIED = "The tool call was denied."
@@ -114,14 +117,18 @@ class _Calls:
                 return self._error_output(denial)
 
         shared = context.usage
+        hints = Message()
 
         async def function(_: object) -> Any:
             frame = current_position().frame
+            hints.clear()
             # Parallel calls share the run's usage, so the step could not tell what it has added.
             context.usage = own = copy.deepcopy(shared)
             before = _USAGE.dump_python(own, mode="json")
             try:
-                record = await sparing_threads(frame, lambda: self._invoke(context, arguments))
+                record = await sparing_threads(
+                    frame, lambda: self._invoke(context, arguments, hints)
+                )
             finally:
                 context.usage = shared
             after = _USAGE.dump_python(own, mode="json")
@@ -130,7 +137,7 @@ class _Calls:
         options = self._settings.tool_steps.copy()
         options.setdefault("title", self._tool.name)
         # The function does not need the arguments, but the step may record them.
-        record = await agent_step(where, step, function, (_parse(arguments),), options, {})
+        record = await agent_step(where, step, function, (_parse(arguments),), options, hints)
         self._verdicts[context] = record["verdicts"]
         if "usage" in record:
             shared.add(_USAGE.validate_python(record["usage"]))
@@ -168,20 +175,22 @@ class _Calls:
             return EXPIRED
         return None if answer else _DENIED
 
-    async def _invoke(self, context: ToolContext[Any], arguments: str) -> Any:
+    async def _invoke(self, context: ToolContext[Any], arguments: str, hints: Message) -> Any:
         tool = copy.copy(self._tool)
-        set_function_tool_failure_error_function(tool, self._describe)
+        set_function_tool_failure_error_function(tool, functools.partial(self._describe, hints))
         try:
             output = await invoke_function_tool(
                 function_tool=tool, context=context, arguments=arguments
             )
-            return storable(await self._record_of(context, output))
+            return storable(await self._record_of(context, output, hints))
         except agents.ToolTimeoutError:
             raise
         except agents.AgentsException as error:  # a retry would get the same arguments
             raise PermanentError(type(error).__name__, text_of(error)) from error
 
-    async def _record_of(self, context: ToolContext[Any], output: object) -> Message:
+    async def _record_of(
+        self, context: ToolContext[Any], output: object, hints: Message
+    ) -> Message:
         """Guardrails need the tool's own value, and what they reject must not be stored."""
         assert isinstance(context.agent, agents.Agent)
         data = agents.ToolOutputGuardrailData(context, context.agent, output)
@@ -190,11 +199,14 @@ class _Calls:
             verdict = await _verdict_of(guardrail, data)
             verdicts.append(verdict_fields(verdict))
             if verdict.behavior["type"] != "allow":
+                hints.clear()  # a traceback quotes the error
                 # The output counts only if a deploy has removed the guardrail.
                 return {"output": verdict.behavior.get("message", ""), "verdicts": verdicts}
         return {"output": self._as_sent(context, output), "verdicts": verdicts}
 
-    async def _describe(self, context: agents.RunContextWrapper[Any], error: Exception) -> str:
+    async def _describe(
+        self, hints: Message, context: agents.RunContextWrapper[Any], error: Exception
+    ) -> str:
         """Returns the tool's own text for an error, or raises an error that is for the step."""
         # The error of an inner agent has a cause that is only meant for a handler.
         if decides_retry(error) and not isinstance(error, agents.AgentsException):
@@ -204,7 +216,16 @@ class _Calls:
         )
         if text is None:
             raise error
+        self._report(hints, error)
         return self._error_output(text)
+
+    def _report(self, hints: Message, error: Exception) -> None:
+        """The step succeeds, so nothing else would show where its tool has failed."""
+        attempt = attempt_of(current_position().frame)
+        message = "job %s: tool %r failed; its model gets the error"
+        log.warning(message, attempt.lease.job_id, self._tool.name, exc_info=error)
+        if attempt.recording.tracebacks and attempt.lease.job.get("traceback_hint"):
+            hints["traceback"] = traceback_of(error) or truncate(text_of(error))
 
     def _error_output(self, text: str) -> str:
         return text if self._tool.output_json_schema is None else json.dumps({"error": text})

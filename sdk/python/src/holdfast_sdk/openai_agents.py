@@ -10,23 +10,28 @@ import inspect
 from contextlib import nullcontext
 from typing import Any, TypeVar
 
-import agents
-from agents import Agent, Handoff, Model, RunConfig, RunResult, TResponseInputItem
-from agents.run_config import RunOptions
-from typing_extensions import Unpack
+from ._agent_versions import OPENAI_AGENTS, check_private_names, importing
 
-from ._agent_records import names_in, with_tool_call
-from ._agent_steps import agent_step, check_settings, warning_of_repeats
-from ._agent_tasks import note_run_task
-from ._errors import PermanentError, StepError
-from ._frames import Position, position
-from ._openai_model import DurableModel, DurableProvider
-from ._openai_settings import Settings, current_position, reject, verdict_fields
-from ._openai_tools import durable_tool
-from ._options import StepOptions
-from ._values import Duration
+with importing(OPENAI_AGENTS):
+    import agents
+    from agents import Agent, Handoff, Model, RunConfig, RunResult, TResponseInputItem
+    from agents.run_config import RunOptions
+    from typing_extensions import Unpack
+
+    from ._agent_records import names_in, with_tool_call
+    from ._agent_steps import agent_step, check_settings, warning_of_repeats
+    from ._agent_tasks import note_run_task
+    from ._errors import PermanentError, StepError
+    from ._frames import Position, position
+    from ._openai_model import DurableModel, DurableProvider
+    from ._openai_settings import Settings, current_position, reject, verdict_fields
+    from ._openai_tools import durable_tool
+    from ._options import StepOptions
+    from ._values import Duration
 
 __all__ = ["HoldfastRunner"]
+
+check_private_names(OPENAI_AGENTS, agents.OpenAIChatCompletionsModel, "_fetch_response")
 
 _Context = TypeVar("_Context")
 

@@ -13,95 +13,112 @@ from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, M
 from contextlib import asynccontextmanager
 from typing import Any, ClassVar
 
-from pydantic_ai import AgentRunResult, DeferredToolRequests, RunContext, exceptions
-from pydantic_ai.agent import AbstractAgent, EventStreamHandler
-from pydantic_ai.capabilities import (
-    AbstractCapability,
-    CombinedCapability,
-    ModelFallback,
-    WrapOutputProcessHandler,
-    WrapRunHandler,
-)
-from pydantic_ai.durable_exec import (
-    BaseDurabilityCapability,
-    CapabilityOperationId,
-    DurabilityEngineSpec,
-    DurableOperationId,
-    EventStreamHandlerId,
-    JournalCallableOperationBackend,
-    ModelCancelSuspendedResponseId,
-    ModelCompactMessagesId,
-    ModelCountTokensId,
-    ModelRequestId,
-    RoleBasedOperationConfig,
-    ToolsetCallToolId,
-    ToolsetGetInstructionsId,
-    ToolsetGetToolsId,
-    ToolsetValidateToolArgumentsId,
-    is_non_retryable,
-    model_error_retry_after,
-)
-from pydantic_ai.exceptions import (
-    FallbackExceptionGroup,
-    ModelAPIError,
-    ModelAuthenticationError,
-    ModelEmptyResponseError,
-    ModelHTTPError,
-    ModelInvalidResponseError,
-    ModelNotFoundError,
-    ModelRateLimitError,
-    ModelRequestRejectedError,
-    UnexpectedModelBehavior,
-    UsageLimitExceeded,
-    UserError,
-)
-from pydantic_ai.messages import (
-    AgentStreamEvent,
-    PartDeltaEvent,
-    PartStartEvent,
-    TextPart,
-    TextPartDelta,
-)
-from pydantic_ai.models import Model, ModelRequestParameters
-from pydantic_ai.output import OutputContext
-from pydantic_ai.tools import AgentDepsT
-from pydantic_ai.toolsets import AbstractToolset
+from ._agent_versions import PYDANTIC_AI, check_private_names, importing
 
-from ._agent_approvals import Approvals, GuardedToolset
-from ._agent_replay import (
-    Request,
-    ToolCall,
-    agent_position,
-    count_tool_calls,
-    has_approvals,
-    response_in,
-    step_name,
-    tools_called_in,
-)
-from ._agent_responses import CheckedModel, check_response, has_version_or_budget
-from ._agent_results import ResultCodec, ToolUsage, with_own_usage
-from ._agent_steps import (
-    DEFAULT_PAUSE_SECONDS,
-    LONGEST_RETRY_AFTER_SECONDS,
-    REJECTIONS,
-    agent_step,
-    check_settings,
-    needs_estimate,
-    report_usage,
-    storable,
-    warning_of_repeats,
-)
-from ._agent_tasks import note_run_task, run_on, sparing_threads
-from ._agent_usage import MONEY, cost_in, estimate_of, usage_in
-from ._attempt import attempt_of
-from ._errors import PauseKey, PermanentError, RetryableError, StepError
-from ._frames import Position, position
-from ._meter import Needs, needs_of
-from ._options import StepOptions
-from ._run import Run
-from ._values import Duration
+with importing(PYDANTIC_AI):
+    from pydantic_ai import AgentRunResult, DeferredToolRequests, RunContext, exceptions
+    from pydantic_ai.agent import AbstractAgent, EventStreamHandler
+    from pydantic_ai.capabilities import (
+        AbstractCapability,
+        CombinedCapability,
+        ModelFallback,
+        WrapOutputProcessHandler,
+        WrapRunHandler,
+    )
+    from pydantic_ai.durable_exec import (
+        BaseDurabilityCapability,
+        CapabilityOperationId,
+        DurabilityEngineSpec,
+        DurableOperationId,
+        EventStreamHandlerId,
+        JournalCallableOperationBackend,
+        ModelCancelSuspendedResponseId,
+        ModelCompactMessagesId,
+        ModelCountTokensId,
+        ModelRequestId,
+        RoleBasedOperationConfig,
+        ToolsetCallToolId,
+        ToolsetGetInstructionsId,
+        ToolsetGetToolsId,
+        ToolsetValidateToolArgumentsId,
+        is_non_retryable,
+        model_error_retry_after,
+    )
+    from pydantic_ai.exceptions import (
+        FallbackExceptionGroup,
+        ModelAPIError,
+        ModelAuthenticationError,
+        ModelEmptyResponseError,
+        ModelHTTPError,
+        ModelInvalidResponseError,
+        ModelNotFoundError,
+        ModelRateLimitError,
+        ModelRequestRejectedError,
+        UnexpectedModelBehavior,
+        UsageLimitExceeded,
+        UserError,
+    )
+    from pydantic_ai.messages import (
+        AgentStreamEvent,
+        PartDeltaEvent,
+        PartStartEvent,
+        TextPart,
+        TextPartDelta,
+    )
+    from pydantic_ai.models import Model, ModelRequestParameters
+    from pydantic_ai.output import OutputContext
+    from pydantic_ai.tools import AgentDepsT
+    from pydantic_ai.toolsets import AbstractToolset
+
+    from ._agent_approvals import Approvals, GuardedToolset
+    from ._agent_errors import is_account_problem, reports_rate_limit
+    from ._agent_replay import (
+        Request,
+        ToolCall,
+        agent_position,
+        count_tool_calls,
+        has_approvals,
+        response_in,
+        step_name,
+        tools_called_in,
+    )
+    from ._agent_responses import (
+        CheckedModel,
+        check_response,
+        follows_output,
+        has_version_or_budget,
+    )
+    from ._agent_results import ResultCodec, ToolUsage, with_own_usage
+    from ._agent_steps import (
+        DEFAULT_PAUSE_SECONDS,
+        LONGEST_RETRY_AFTER_SECONDS,
+        REJECTIONS,
+        agent_step,
+        check_settings,
+        needs_estimate,
+        report_usage,
+        storable,
+        warning_of_repeats,
+    )
+    from ._agent_tasks import note_run_task, run_on, sparing_threads
+    from ._agent_usage import MONEY, cost_in, estimate_of, usage_in
+    from ._attempt import attempt_of
+    from ._errors import PauseKey, PermanentError, RetryableError, StepError
+    from ._frames import Position, position
+    from ._meter import Needs, needs_of
+    from ._options import StepOptions
+    from ._run import Run
+    from ._values import Duration
 
 __all__ = ["HoldfastDurability"]
+
+check_private_names(
+    PYDANTIC_AI,
+    BaseDurabilityCapability,
+    "_durable_model_scope",
+    "_durable_run_context",
+    "_registered_models",
+)
 
 # The classes of model errors that can be rebuilt from a model's name and a message.
 _CATEGORIES = {
@@ -347,7 +364,7 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
             request = Request(where, name, context, offer, self.always_streams)
             if needs_estimate(where, options, request.path):
                 options["estimate"] = {**_estimate(cache_key), **needs_of(options).estimate}
-            result = await _request(where, function, options, request, operation_id.streaming)
+            result = await _request(where, function, options, request)
             count_tool_calls(where, self.approvals.agent_name, result)
             return result if operation_id.streaming else response_in(result)
 
@@ -402,11 +419,11 @@ def _estimate(cache_key: tuple[object, ...]) -> dict[str, int]:
 
 
 async def _request(
-    where: Position, function: _Function, options: StepOptions, request: Request, streaming: bool
+    where: Position, function: _Function, options: StepOptions, request: Request
 ) -> Any:
     async def send() -> Any:
         result = await function()
-        check_response(where, response_in(result), streaming)
+        check_response(where, response_in(result))
         report_usage(usage_in(response_in(result)))
         if MONEY in needs_of(options).estimate:
             report_usage(cost_in(response_in(result)))
@@ -450,7 +467,13 @@ def _errors_in(error: Exception) -> list[Exception]:
 
 
 def _status_of(error: Exception) -> int:
-    return error.status_code if isinstance(error, ModelHTTPError) else 0
+    """An error inside a response counts like an HTTP status, unless it has come after output."""
+    if follows_output(error):
+        return 0
+    if isinstance(error, ModelHTTPError) and error.status_code >= 400:
+        return error.status_code
+    throttled = isinstance(error, ModelAPIError) and reports_rate_limit(error)
+    return 429 if throttled or isinstance(error, ModelRateLimitError) else 0
 
 
 def _is_rate_limit(error: Exception) -> bool:
@@ -474,6 +497,8 @@ def _is_final(error: Exception, retry_garbled: bool) -> bool:
     """Reports whether the request is at fault. Credentials, quotas and models can come back."""
     if isinstance(error, FallbackExceptionGroup):
         return all(_is_final(each, retry_garbled) for each in error.exceptions)
+    if isinstance(error, ModelAPIError) and is_account_problem(error):
+        return False
     if isinstance(error, ModelEmptyResponseError | ModelInvalidResponseError):
         return not retry_garbled  # gateways report an outage with the status 200
     if isinstance(error, ModelRequestRejectedError):
