@@ -107,14 +107,14 @@ export class Replay {
       };
       return handled(this.#delivery.hold(context, order, path).then(start));
     }
-    this.#called(context, order, path, overlapped);
+    // The time of the outcome counts from the ticket, so a later one would shorten the call.
+    this.#called(context, order, path, overlapped, ticket?.openedAt);
     return undefined;
   }
 
-  #called(context: Context, order: Order, path: string, overlapped: boolean): void {
+  #called(context: Context, order: Order, path: string, overlapped: boolean, now = performance.now()): void {
     const { frame, signal, foreign } = context;
     const { host, reactions, steps } = this.#attempt;
-    const now = performance.now();
     const pauseMs = now - order.lastEventAt;
     this.#removed.delete(path);
     host.kind.expect(path);

@@ -68,3 +68,26 @@ for (const version of [undefined, 1]) {
     assert.deepEqual([seen, runs], [["card", "card"], 3]);
   });
 }
+
+test("a timeout wins again if the process was paused while it called the loser", async (t) => {
+  const seen = await replayed(new Fixture(t, [node()]), 1, async (run) => {
+    const expired = deferred<string>();
+    const timer = setTimeout(() => expired.resolve("wallet"), 1000);
+    const pay = () => {
+      timer._onTimeout(); // the first run need not wait for it
+      clearTimeout(timer);
+      return "card";
+    };
+    const now = performance.now.bind(performance);
+    const paused = t.mock.method(performance, "now", () => {
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
+      return now();
+    });
+    const card = run.step("card", pay);
+    paused.mock.restore();
+    const paid = await Promise.race([card, expired.promise]);
+    await card;
+    return paid;
+  });
+  assert.deepEqual(seen, ["wallet", "wallet"]);
+});
