@@ -281,8 +281,8 @@ func (s *restoreSite) restoredFromMs(id string) uint64 {
 	return status.RestoredFromMs
 }
 
-// A job of the backup finds the rows of its lost turns under their old keys, so its later turns are new work.
-func TestRecover_OnlyNewJobsLookForLostRows(t *testing.T) {
+// A job of the backup finds its lost rows under their old keys. A new or restarted job has other keys.
+func TestRecover_OnlyNewAndRestartedJobsLookForLostRows(t *testing.T) {
 	t.Parallel()
 	s := startRestoreSite(t)
 	s.submit("chat", "old")
@@ -293,11 +293,16 @@ func TestRecover_OnlyNewJobsLookForLostRows(t *testing.T) {
 	}
 	s.must(s.node.Kill())
 	s.recoverWithHold("")
+	if ms := s.restoredFromMs("old"); ms != 0 {
+		t.Errorf("a job of the backup reports a backup at %d", ms)
+	}
 	s.run("job cancel old")
 	s.run("job restart old")
 	s.submit("chat", "new")
-	if ofOld, ofNew := s.restoredFromMs("old"), s.restoredFromMs("new"); ofOld != 0 || ofNew < old.CreatedAtMs {
-		t.Errorf("the backup is from %d for the old job and %d for the new one, want 0 and at least %d", ofOld, ofNew, old.CreatedAtMs)
+	for _, id := range []string{"old", "new"} {
+		if ms := s.restoredFromMs(id); ms < old.CreatedAtMs {
+			t.Errorf("job %s reports a backup at %d, want at least %d", id, ms, old.CreatedAtMs)
+		}
 	}
 }
 
