@@ -24,11 +24,13 @@ interface Recorded {
   unknownTools: string[];
 }
 
+const endedEarly = "the model's stream has ended without a finish reason";
 const bytesPerToken = 4;
 const fileTokens = 1500;
 const defaultOutputTokens = 1024;
 
 const durableModels = new WeakSet<Model>();
+const modelsWithFinishReasons = new Set<string>();
 
 /** @internal `prompt` is that of the whole call, and tells its records from those of another. */
 export function durableModel(call: AgentCall, model: LanguageModel, prompt: Prompt): Model {
@@ -59,9 +61,7 @@ async function record(call: AgentCall, model: Model, request: Request, prompt: s
     // Compatible providers report it as an unknown reason.
     if (response.finishReason.unified === "error" || response.finishReason.raw === "error")
       throw new RetryableError("incomplete_response", "the model's response has ended in an error");
-    // A model may stream without being asked to. Older packages of providers end a cut stream with "other".
-    const standIns = call.options.stream === undefined ? ["interrupted"] : ["interrupted", "other"];
-    if (!response.finishReason.raw && standIns.includes(response.finishReason.unified)) throw endedEarly();
+    checkEnd(call, `${model.provider} ${model.modelId}`, response.finishReason);
     const { inputTokens, outputTokens } = response.usage;
     // If the provider has sent no counts, the estimate stands.
     if (inputTokens.total || outputTokens.total) run.reportUsage(units(inputTokens.total, outputTokens.total));
@@ -155,13 +155,19 @@ async function streamInto(out: Stream, model: Model, request: Request): Promise<
         collected.content.push(part);
     }
   }
-  if (!finish) throw endedEarly();
+  if (!finish) throw new RetryableError("incomplete_response", endedEarly);
   return { ...collected, ...finish };
 }
 
-function endedEarly(): Error {
-  const advice = "if the provider never sends one, leave out `stream`";
-  return new RetryableError("incomplete_response", `the model's stream has ended without a finish reason: ${advice}`);
+/** Some mocks never send a finish reason, so their whole stream is the same as one that was cut off. */
+function checkEnd({ attempt, options, run }: AgentCall, model: string, reason: Response["finishReason"]): void {
+  if (reason.raw) modelsWithFinishReasons.add(model);
+  // A model may stream without being asked to. Older packages of providers end a cut stream with "other".
+  const standIns = options.stream === undefined ? ["interrupted"] : ["interrupted", "other"];
+  if (reason.raw || !standIns.includes(reason.unified)) return;
+  if (run.handlerVersion || attempt.job.budgeted || modelsWithFinishReasons.has(model))
+    throw new RetryableError("incomplete_response", `${endedEarly}: if the provider never sends one, omit \`stream\``);
+  attempt.warnings.add("incomplete_response", `${endedEarly}: give the job a version, which retries such a request`);
 }
 
 function unknownToolsIn({ content }: Response, { tools = [] }: Request): string[] {

@@ -18,6 +18,7 @@ type Code =
   | "pause_denied"
   | "signal_dropped"
   | "abort_ignored"
+  | "incomplete_response"
   | "agent_changed";
 
 /** A loop must not fill the journal. */

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { Output, simulateReadableStream, tool, ToolLoopAgent } from "ai";
 import { MockLanguageModelV4 } from "ai/test";
-import { PermanentError } from "holdfast-sdk";
+import { PermanentError, type Run } from "holdfast-sdk";
 import { durable, stepOf } from "holdfast-sdk/ai";
 import { z } from "zod";
 import { codeOf, eventually, Fixture, replayed, sharedNode, warningsOf } from "./helpers.js";
@@ -84,6 +84,33 @@ test("a stream that the provider ends with an error, or without a reason, is ret
     return result.text;
   });
   assert.equal(text, "stop");
+});
+
+test("a job without a version takes a stream without a reason, until the model has sent one", async (t) => {
+  const f = new Fixture(t, [node()]);
+  const streams = [undefined, "first", undefined, "second", undefined, "third"].map((raw) => ({
+    stream: simulateReadableStream({
+      chunks: [
+        { type: "text-delta", id: "0", delta: raw ?? "unmarked" },
+        { type: "finish", usage, finishReason: { unified: "other", raw } },
+      ],
+    }),
+  }));
+  const doStream = () => Promise.resolve(streams.shift() as never);
+  const handler = async (run: Run, modelId: string) => {
+    const ai = durable(run, { stream: "out", modelSteps: { backoff: { firstMs: 1 } } });
+    return (await ai.generateText({ ...loop, model: new MockLanguageModelV4({ modelId, doStream }) })).text;
+  };
+  const lenient = f.app.job(f.kind, handler);
+  const versioned = f.app.job(`${f.kind}-versioned`, { version: 1 }, handler);
+  f.work();
+
+  const { id } = await lenient.submit("mock");
+  assert.equal(await lenient.result(id), "unmarked");
+  assert.match(String(await warningsOf(f.node, id)), /^incomplete_response: .* give the job a version/);
+  assert.equal(await lenient.result((await lenient.submit("mock")).id), "first");
+  assert.equal(await lenient.result((await lenient.submit("mock")).id), "second");
+  assert.equal(await versioned.result((await versioned.submit("another mock")).id), "third");
 });
 
 test("a plain response that the provider ends with an error is retried", async (t) => {
