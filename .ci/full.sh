@@ -136,11 +136,12 @@ inject --nodes 5 --workload mixed --time 35s --nemesis kill,pause,partition
 collect_beside "fault injection into votes and single steps"
 step "fault injection into workers, steps, trees and schedules"
 inject --workload jobs --time 25s --nemesis kill,pause,partition,clock \
-	--require lease-renewed,lease-paused,wide-cancel,cleanup-child,stale-spawn,tree-continued,tree-pruned,rate-full,reservation,serial-kept,unique-running,merged-repeat,step-waited,step-cut-off,budget-exhausted,budget-raised,once-unknown
+	--require lease-renewed,lease-paused,wide-cancel,cleanup-child,stale-spawn,tree-continued,rate-full,reservation,serial-kept,unique-running,merged-repeat,step-waited,step-cut-off,budget-exhausted,budget-raised,once-unknown
 step "fault injection into conversations"
 inject --workload conversations --time 15s --continues 50 --nemesis kill,pause,partition --require continued-as-new,successor,late-repeat
 step "fault injection into a full state"
-inject --workload jobs --time 30s --nemesis fill,kill,partition --require headroom-used,result-waited
+# The run with clock faults cannot require tree-pruned: a clock that has jumped ahead suspends pruning.
+inject --workload jobs --time 30s --nemesis fill,kill,partition --require headroom-used,result-waited,tree-pruned
 step "fault injection into a large state, with several writes at once"
 inject --workload heavy --time 20s --nemesis deaf,kill --require leader-fell,large-snapshot,full-log,calls-at-once
 # Only about one fault in three deposes a leader with a write that no session repeats, so this needs many.

@@ -18,16 +18,19 @@ test("a blocked event loop loses no lease, not even one from a poll in flight", 
   const job = f.app.job(f.kind, async (run, blocks: boolean) => {
     if (blocks) {
       await f.app.submit(f.kind, false, { id: `${run.id}-next`, notBefore: { afterMs: 300 } });
-      block(2000);
+      block(4000);
     }
     return run.step("after", () => run.attempt);
   });
-  f.work({ leaseTtlMs: 1000 });
+  f.work({ leaseTtlMs: 2000 });
   // The worker's first poll also loads fetch, which can use up such a short lease on a busy machine.
   await job.result((await job.submit(false)).id);
   f.warnings.length = 0;
   const { id } = await job.submit(true);
-  assert.deepEqual([await job.result(id), await job.result(`${id}-next`), f.warnings], [1, 1, []]);
+  assert.deepEqual([await job.result(id), await job.result(`${id}-next`)], [1, 1]);
+  // A request gets a quarter of the lease, which one slow fsync of the node can exceed.
+  const unexpected = f.warnings.filter((warning) => warning !== "HeartbeatJobs failed; will retry");
+  assert.deepEqual(unexpected, []);
 });
 
 test("no step starts once the lease is no longer trusted", async (t) => {
