@@ -1,39 +1,67 @@
-// The layers of src/, from the top down, for dependency-cruiser. README.md describes them.
-const layers = {
-  integrations: "ai|ai-[a-z]+",
-  application:
-    "index|listing|repair|limits|schedules|registry|record|testing|skipping|replay-test|kills|killinjector|killpoints|otel|app|client|outbox|worker|hooks|hung|suspension|shutdown|chaos",
-  calls: "run|definition|step|sqlstep|admission|future|group|map|prompt|calls|defaults|usage|total-timeout",
-  attempt: "attempt",
-  parts:
-    "replay|restarts|stay|delivery|lost-races|cancellation|continuation|stream|transfers|warnings|listeners|yielding",
-  state: "state",
-  blocks:
-    "context|undelivered|exchange|permits|output|kind|linger|unwinding|rejections|observation|timer-watch|patience|race|slots|quiet|log",
-  records: "order|map-slots|trace|journal|reactions|rivals|timers|delays|path",
-  thread: "thread/[a-z]+|thread-source\\.d|channel",
-  requests:
-    "options|validation|database|values|roundtrip|renames|conversions|transport|pool|connection|certificates|positions|proxies",
-  values:
-    "failure|traceback|details|errors|amounts|job|question|wire|transcript|schema|difference|losses|leaves|places|json|time|realm|runtime",
-};
+// The direction of imports in src/, for dependency-cruiser. docs/internals/sdks.md describes the directories.
 
-const files = (patterns) => `^src/(${patterns.join("|")})\\.ts$`;
-const patterns = Object.values(layers);
-const layerRules = Object.keys(layers).map((name, i) => ({
-  name: `${name}-imports-from-a-higher-layer`,
-  from: { path: files([layers[name]]) },
-  to: { path: "^src/", pathNot: files(patterns.slice(i)) },
+// From the top down. The entry points are above them all, except for transcript.ts, which imports nothing.
+const directories = [
+  "agents",
+  "testing",
+  "worker",
+  "sql",
+  "client",
+  "engine",
+  "leasing",
+  "jobs",
+  "transport",
+  "values",
+  "runtime",
+];
+
+const engineLayers = [
+  // What a worker does for a job after its attempt
+  "suspension|hung",
+  // What a handler calls
+  "run|step|admission|future|group|map|prompt|calls|defaults|usage|total-timeout",
+  // The attempt, which owns the parts below
+  "attempt",
+  "replay|restarts|stay|delivery|lost-races|cancellation|continuation|stream|transfers|warnings|listeners|yielding",
+  // All that a part knows of its attempt
+  "state",
+  // What needs no attempt
+  "context|undelivered|exchange|output|linger|unwinding|rejections|timer-watch|patience|race|slots|log",
+  // The rules of a replay, without I/O
+  "order|map-slots|trace|reactions|rivals|timers|delays",
+];
+
+const inDirectories = (names) => `^src/(${names.join("|")})/`;
+const inEngine = (layers) => `^src/engine/(${layers.join("|")})\\.ts$`;
+
+// A SQL step is a method of Run, and also needs the attempt.
+const exceptions = { engine: ["^src/sql/(database|step-rows)\\.ts$"] };
+
+const directoryRules = directories.map((name, i) => ({
+  name: `${name}-imports-from-a-higher-directory`,
+  from: { path: inDirectories([name]) },
+  to: {
+    path: "^src/",
+    pathNot: [inDirectories(directories.slice(i)), "^src/transcript\\.ts$", ...(exceptions[name] ?? [])],
+  },
+}));
+
+const engineRules = engineLayers.map((layer, i) => ({
+  name: `engine-layer-${i + 1}-imports-from-a-higher-layer`,
+  from: { path: inEngine([layer]) },
+  to: { path: "^src/engine/", pathNot: inEngine(engineLayers.slice(i)) },
 }));
 
 export default {
   forbidden: [
     { name: "cycle", from: {}, to: { circular: true } },
-    { name: "module-has-no-layer", from: { path: "^src/", pathNot: files(patterns) }, to: {} },
+    { name: "unknown-directory", from: { path: "^src/.+/", pathNot: inDirectories(directories) }, to: {} },
+    { name: "module-has-no-layer", from: { path: "^src/engine/", pathNot: inEngine(engineLayers) }, to: {} },
     { name: "unresolved", from: {}, to: { couldNotResolve: true } },
     // The SDK has to load without this optional package, which needs Node 22.
-    { name: "loads-ai", from: { pathNot: files([layers.integrations]) }, to: { path: "node_modules/ai/" } },
-    ...layerRules,
+    { name: "loads-ai", from: { pathNot: "^src/(ai\\.ts$|agents/)" }, to: { path: "node_modules/ai/" } },
+    ...directoryRules,
+    ...engineRules,
   ].map((rule) => ({ ...rule, severity: "error" })),
   options: { doNotFollow: "node_modules", tsPreCompilationDeps: true }, // type-only imports count
 };

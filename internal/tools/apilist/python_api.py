@@ -27,10 +27,13 @@ class Module:
     def find(self, name: str) -> Definition | None:
         """Returns the definition of a name, unless it comes from another package."""
         for node in self.body:
-            if isinstance(node, ast.ImportFrom) and node.level == 1 and node.module:
+            if isinstance(node, ast.ImportFrom) and node.level and node.module:
                 for alias in node.names:
                     if name == (alias.asname or alias.name):
-                        return Module(self.path.with_name(f"{node.module}.py")).find(alias.name)
+                        path = self.path.parents[node.level - 1].joinpath(*node.module.split("."))
+                        # A name that is imported from a package is one of its modules.
+                        if not path.is_dir():
+                            return Module(path.with_suffix(".py")).find(alias.name)
             elif name_of(node) == name:
                 return Definition(self, node)
         return None

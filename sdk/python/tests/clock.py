@@ -4,7 +4,8 @@ import asyncio
 import selectors
 import sys
 
-from holdfast_sdk import _attempt, _io
+from holdfast_sdk._engine import attempt as _attempt
+from holdfast_sdk._runtime import io as _io
 
 # Leases and requests stay in real time, as the node is.
 _REAL_TIME = {"_io", "_credentials", "_hung", "_leases", "_prefetch", "_time_skipping"}

@@ -8,7 +8,7 @@ import pytest
 from support import both_modes, crash, first, forever
 
 from holdfast_sdk import Snooze
-from holdfast_sdk._delays import Delays
+from holdfast_sdk._engine.delays import Delays
 
 
 class Upload:

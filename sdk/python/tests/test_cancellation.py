@@ -7,7 +7,7 @@ import pytest
 from support import both_modes, cli, eventually, forever, pass_time, proxy, running, warnings_of
 
 from holdfast_sdk import Holdfast, JobFailedError, Snooze, SyncRun
-from holdfast_sdk._journal import idempotency_key
+from holdfast_sdk._jobs.journal import idempotency_key
 
 
 def cancel(app, job):

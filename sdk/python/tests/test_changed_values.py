@@ -14,8 +14,10 @@ from pydantic import BaseModel, PlainSerializer, SecretStr, field_validator
 from pydantic_core import to_json
 from support import both_modes, eventually, history, proxy, running, warnings_of
 
-from holdfast_sdk import Backoff, Holdfast, JobDefinition, JobFailedError, _hints, _run
-from holdfast_sdk._round_trip import log_once
+from holdfast_sdk import Backoff, Holdfast, JobDefinition, JobFailedError
+from holdfast_sdk._engine import run as _run
+from holdfast_sdk._values import hints as _hints
+from holdfast_sdk._values.round_trip import log_once
 
 NAN = float("nan")
 

@@ -7,7 +7,8 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from holdfast_sdk import Backoff, ClusterError, Holdfast, JobFailedError, Submission, _client
+from holdfast_sdk import Backoff, ClusterError, Holdfast, JobFailedError, Submission
+from holdfast_sdk._client import client as _client
 
 
 def test_the_node_accepts_every_option(app, kind):

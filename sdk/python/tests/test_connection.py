@@ -7,7 +7,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from support import Nodes, cli, eventually, proxy, running
 
-from holdfast_sdk import ClusterError, Holdfast, Worker, _credentials
+from holdfast_sdk import ClusterError, Holdfast, Worker
+from holdfast_sdk._transport import credentials as _credentials
 
 
 @pytest.mark.parametrize("fault", ["drop", "truncate", "html"])

@@ -16,8 +16,8 @@ from holdfast_sdk import (
     Run,
     Snooze,
     SyncRun,
-    _continuation,
 )
+from holdfast_sdk._engine import continuation as _continuation
 
 
 class Chat(BaseModel):

@@ -7,7 +7,7 @@ import pytest
 from support import details_of, eventually, needs_311, proxy, running, text_of
 
 from holdfast_sdk import Backoff, Holdfast, JobFailedError, LogHandler, PermanentError, StepError
-from holdfast_sdk._tracebacks import traceback_of
+from holdfast_sdk._jobs.tracebacks import traceback_of
 
 
 def look_up(key):

@@ -18,9 +18,9 @@ from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, SecretStr, c
 from support import proxy, running, warnings_of
 
 from holdfast_sdk import Holdfast, JobFailedError, RetryableError, Run
-from holdfast_sdk._defaults import _reorder
-from holdfast_sdk._leaves import compare, digests_of, group_by_field
-from holdfast_sdk._values import shape_for
+from holdfast_sdk._engine.defaults import _reorder
+from holdfast_sdk._values.codec import shape_for
+from holdfast_sdk._values.leaves import compare, digests_of, group_by_field
 
 
 @dataclasses.dataclass(frozen=True)
@@ -301,7 +301,7 @@ def test_only_generated_fields_cost_a_request_before_a_step(
     cluster, kind, monkeypatch, sent, requests
 ):
     # On a slow machine, the worker would also store the trace before a step.
-    monkeypatch.setattr("holdfast_sdk._replay._DAWDLE_MS", float("inf"))
+    monkeypatch.setattr("holdfast_sdk._engine.replay._DAWDLE_MS", float("inf"))
     records = []
 
     class Checked(BaseModel):

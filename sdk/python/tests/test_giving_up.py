@@ -7,7 +7,9 @@ import threading
 import pytest
 from support import eventually, forever, running, text_of, warnings_of
 
-from holdfast_sdk import Worker, _hung, _worker
+from holdfast_sdk import Worker
+from holdfast_sdk._engine import hung as _hung
+from holdfast_sdk._worker import worker as _worker
 
 
 @pytest.mark.parametrize("once", [False, True])

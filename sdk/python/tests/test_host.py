@@ -14,7 +14,9 @@ import weakref
 import pytest
 from support import eventually, forever, needs_311
 
-from holdfast_sdk import Backoff, Holdfast, _io, _thread_pool
+from holdfast_sdk import Backoff, Holdfast
+from holdfast_sdk._engine import thread_pool as _thread_pool
+from holdfast_sdk._runtime import io as _io
 
 PRELUDE = """
 import asyncio, os, signal, sys, threading, time
@@ -100,7 +102,8 @@ def test_a_forked_child_can_return(program):
 
 def test_a_handler_with_a_bare_except_does_not_keep_the_process_alive(program):
     code = """
-        from holdfast_sdk import _event_loop, _worker
+        from holdfast_sdk._worker import event_loop as _event_loop
+        from holdfast_sdk._worker import worker as _worker
 
         _worker._STOP_SECONDS = _event_loop._CANCEL_SECONDS = 0.05
         worker = Worker(app, drain_timeout=0)
@@ -159,7 +162,7 @@ def test_another_failure_during_the_drain_counts(program):
 def test_a_process_that_outlives_sigterm_gets_a_warning(program):
     code = """
         import logging
-        from holdfast_sdk import _signals
+        from holdfast_sdk._engine import signals as _signals
 
         _signals._EXIT_SECONDS = 0
         warned = threading.Event()

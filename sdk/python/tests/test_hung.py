@@ -7,7 +7,8 @@ import threading
 import pytest
 from support import cli, error, eventually, proxy, running, warnings_of
 
-from holdfast_sdk import Holdfast, _hung
+from holdfast_sdk import Holdfast
+from holdfast_sdk._engine import hung as _hung
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,8 @@ import json
 import pytest
 from support import cli, eventually, proxy, running
 
-from holdfast_sdk import Holdfast, _journal_cache
+from holdfast_sdk import Holdfast
+from holdfast_sdk._leasing import journal_cache as _journal_cache
 
 TURNS = 6
 PADDING = "x" * 5000

@@ -160,7 +160,7 @@ def test_a_policy_decides_on_approval_as_without_holdfast(twice, arguments, asks
 
 
 def test_a_cluster_skips_the_time_until_an_approval_expires(monkeypatch, effects):
-    monkeypatch.setattr("holdfast_sdk._leftovers._CONFIRM_SECONDS", 3600)
+    monkeypatch.setattr("holdfast_sdk._engine.leftovers._CONFIRM_SECONDS", 3600)
     agent = Agent("a", model=Model("pay"), tools=[noting(effects, "pay", needs_approval=True)])
     with Cluster(time_skipping=True) as cluster:
         app = Holdfast(cluster.urls)

@@ -5,7 +5,8 @@ import threading
 import pytest
 from support import error, eventually, proxy, running
 
-from holdfast_sdk import Holdfast, Submission, _prefetch
+from holdfast_sdk import Holdfast, Submission
+from holdfast_sdk._leasing import prefetch as _prefetch
 
 
 @pytest.fixture(autouse=True)

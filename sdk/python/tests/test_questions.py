@@ -11,7 +11,7 @@ from pydantic import BaseModel, Field
 from support import error, eventually, history, proxy
 
 from holdfast_sdk import ClusterError, Holdfast, JobFailedError
-from holdfast_sdk._prompts import difference
+from holdfast_sdk._jobs.prompts import difference
 
 
 class Decision(BaseModel):

@@ -6,7 +6,9 @@ import pytest
 from pydantic import AliasChoices, BaseModel, Field
 from support import cli, eventually, warnings_of
 
-from holdfast_sdk import Holdfast, _round_trip, _steps
+from holdfast_sdk import Holdfast
+from holdfast_sdk._engine import steps as _steps
+from holdfast_sdk._values import round_trip as _round_trip
 from holdfast_sdk.testing import replay
 
 

@@ -11,7 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from support import both_modes, cli, eventually, first, pass_time, proxy, running, text_of
 
-from holdfast_sdk import Backoff, Holdfast, Snooze, StepError, SyncRun, _trace, _withholding
+from holdfast_sdk import Backoff, Holdfast, Snooze, StepError, SyncRun
+from holdfast_sdk._engine import trace as _trace
+from holdfast_sdk._engine import withholding as _withholding
 
 REPLAY = Snooze(0.001)
 

@@ -9,8 +9,8 @@ import pytest
 from support import both_modes, eventually, first, forever, needs_311, pass_time, warnings_of
 
 from holdfast_sdk import PermanentError, StepError
-from holdfast_sdk._delays import Delays
-from holdfast_sdk._trace import Event, Order, Trace
+from holdfast_sdk._engine.delays import Delays
+from holdfast_sdk._engine.trace import Event, Order, Trace
 
 pytestmark = pytest.mark.usefixtures("clock")
 

@@ -7,7 +7,7 @@ import pytest
 from support import both_modes, crash, eventually, forever, needs_311
 
 from holdfast_sdk import JobFailedError, PermanentError, StepError
-from holdfast_sdk._delays import Delays
+from holdfast_sdk._engine.delays import Delays
 
 
 async def gives_up(run, name="card"):

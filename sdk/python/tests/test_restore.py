@@ -4,7 +4,7 @@ import pytest
 from databases import on
 
 from holdfast_sdk import JobFailedError
-from holdfast_sdk._journal import idempotency_key
+from holdfast_sdk._jobs.journal import idempotency_key
 
 COPY_ROW = """INSERT INTO holdfast_steps (key, job_id, path, result, cluster_id, fingerprint)
 SELECT :key, :job, path, result, cluster_id || :suffix, fingerprint

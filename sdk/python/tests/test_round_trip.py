@@ -45,10 +45,10 @@ from pydantic import (
 from pydantic.alias_generators import to_camel
 from typing_extensions import TypeAliasType, TypedDict
 
-from holdfast_sdk import _hints
-from holdfast_sdk._iterators import drain
-from holdfast_sdk._round_trip import check, check_foreign
-from holdfast_sdk._values import decode, encode, shape_for
+from holdfast_sdk._values import hints as _hints
+from holdfast_sdk._values.codec import decode, encode, shape_for
+from holdfast_sdk._values.iterators import drain
+from holdfast_sdk._values.round_trip import check, check_foreign
 
 T = TypeVar("T")
 NOON = datetime(2030, 1, 1, 12, 0, 0, 5, tzinfo=timezone.utc)

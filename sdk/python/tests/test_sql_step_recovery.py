@@ -7,7 +7,7 @@ from databases import ALL, on
 from support import eventually
 
 from holdfast_sdk import JobFailedError
-from holdfast_sdk._transport import Transport
+from holdfast_sdk._transport.transport import Transport
 
 REQUIRE_STANDBY = """
 CREATE OR REPLACE FUNCTION require_standby() RETURNS trigger LANGUAGE plpgsql

@@ -33,11 +33,11 @@ from holdfast_sdk import (
     JobFailedError,
     PermanentError,
     StepError,
-    _step_rows,
 )
-from holdfast_sdk._advance import Advancer
-from holdfast_sdk._attempt import Attempt
-from holdfast_sdk._transport import Transport
+from holdfast_sdk._engine.advance import Advancer
+from holdfast_sdk._engine.attempt import Attempt
+from holdfast_sdk._sql import step_rows as _step_rows
+from holdfast_sdk._transport.transport import Transport
 
 AT_ONCE = Backoff(first=0.001)
 

@@ -12,10 +12,11 @@ import anyio
 import pytest
 from support import error, eventually, forever, pass_time, proxy, running
 
-from holdfast_sdk import Holdfast, SyncRun, _leftovers
-from holdfast_sdk._delays import Delays
-from holdfast_sdk._extensions import Extensions
-from holdfast_sdk._tasks import Tasks
+from holdfast_sdk import Holdfast, SyncRun
+from holdfast_sdk._engine import leftovers as _leftovers
+from holdfast_sdk._engine.delays import Delays
+from holdfast_sdk._engine.extensions import Extensions
+from holdfast_sdk._engine.tasks import Tasks
 
 
 @pytest.fixture(autouse=True)

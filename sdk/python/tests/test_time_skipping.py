@@ -9,8 +9,8 @@ import pytest
 import sqlalchemy
 
 from holdfast_sdk import Backoff, ClusterError, JobFailedError, Worker
-from holdfast_sdk._delays import Delays
-from holdfast_sdk._transport import Transport
+from holdfast_sdk._engine.delays import Delays
+from holdfast_sdk._transport.transport import Transport
 from holdfast_sdk.sqlalchemy import Database
 from holdfast_sdk.testing import Cluster
 
@@ -245,7 +245,7 @@ def test_mistakes_are_rejected(cluster):
 
 
 def test_a_task_that_waits_for_an_event_does_not_delay_a_skip(cluster, app, monkeypatch):
-    monkeypatch.setattr("holdfast_sdk._leftovers._CONFIRM_SECONDS", 3600)
+    monkeypatch.setattr("holdfast_sdk._engine.leftovers._CONFIRM_SECONDS", 3600)
     monkeypatch.setattr(Delays, "from_environment", lambda: Delays(patience=0))
     steps = []
 

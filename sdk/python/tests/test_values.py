@@ -8,8 +8,8 @@ from pydantic import AliasChoices, BaseModel, ConfigDict, Field, SecretStr, crea
 from pydantic.dataclasses import dataclass
 
 from holdfast_sdk import Backoff, JobDefinition, JobFailedError, Run
-from holdfast_sdk._journal import idempotency_key
-from holdfast_sdk._values import decode, encode, loads
+from holdfast_sdk._jobs.journal import idempotency_key
+from holdfast_sdk._values.codec import decode, encode, loads
 
 
 class Payment(BaseModel, strict=True):

@@ -11,7 +11,8 @@ import anyio
 import pytest
 from support import eventually, forever, proxy, running, warnings_of
 
-from holdfast_sdk import ClusterError, Holdfast, Submission, Worker, _worker
+from holdfast_sdk import ClusterError, Holdfast, Submission, Worker
+from holdfast_sdk._worker import worker as _worker
 
 EXAMPLES = Path(__file__).parents[3] / "examples" / "python"
 

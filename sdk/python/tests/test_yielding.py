@@ -5,7 +5,11 @@ import threading
 import pytest
 from support import error, eventually, proxy, running
 
-from holdfast_sdk import Holdfast, Run, _leases, _slots, _transfers, _yielding
+from holdfast_sdk import Holdfast, Run
+from holdfast_sdk._engine import slots as _slots
+from holdfast_sdk._engine import transfers as _transfers
+from holdfast_sdk._engine import yielding as _yielding
+from holdfast_sdk._leasing import leases as _leases
 
 LARGE = "x" * 1_100_000
 FULL = {"code": "Overloaded", "message": "full", "definite": True, "field": "state"}

@@ -13,13 +13,14 @@ execFileSync(execPath, [tsc, "--project", "tsconfig.build.json"], { stdio: "inhe
 
 // The worker thread ships as a string, because an application's bundler would leave a file behind.
 const node = { platform: "node", target: "node20" };
-const thread = buildSync({ ...node, entryPoints: ["src/thread/main.ts"], bundle: true, format: "cjs", write: false });
-for (const directory of ["dist/thread", "dist/cjs/thread"]) rmSync(directory, { recursive: true });
-writeFileSync("dist/thread-source.js", `export const threadSource = ${JSON.stringify(thread.outputFiles[0].text)};\n`);
+const thread = buildSync({ ...node, entryPoints: ["src/leasing/main.ts"], bundle: true, format: "cjs", write: false });
+for (const directory of ["dist/leasing", "dist/cjs/leasing"]) rmSync(directory, { recursive: true });
+const threadSource = JSON.stringify(thread.outputFiles[0].text);
+writeFileSync("dist/worker/thread-source.js", `export const threadSource = ${threadSource};\n`);
 
 // Jest and older versions of Node cannot require an ES module. The types exist once, as CommonJS, which both kinds
 // of modules can import. Two declarations of a class with private fields would be incompatible.
-buildSync({ ...node, entryPoints: ["dist/*.js"], format: "cjs", outdir: "dist/cjs" });
+buildSync({ ...node, entryPoints: ["dist/**/*.js"], format: "cjs", outdir: "dist/cjs" });
 writeFileSync("dist/cjs/package.json", '{ "type": "commonjs" }\n');
 for (const entry of Object.values(JSON.parse(readFileSync("package.json", "utf8")).exports)) {
   writeFileSync(entry.import.replace(/js$/, "d.ts"), `export * from "./cjs/${basename(entry.import)}";\n`);

@@ -2,14 +2,14 @@
 // and so Node 22. No other entry point imports this module.
 import * as ai from "ai";
 import { generateText, type LanguageModel, type Output, type ToolLoopAgent, type ToolSet } from "ai";
-import { needsOf } from "./admission.js";
-import { AgentCall, type DurableOptions, reject } from "./ai-call.js";
-import { durableModel } from "./ai-model.js";
-import { DurableTools } from "./ai-tools.js";
-import type { Run } from "./run.js";
+import { needsOf } from "./engine/admission.js";
+import { AgentCall, type DurableOptions, reject } from "./agents/call.js";
+import { durableModel } from "./agents/model.js";
+import { DurableTools } from "./agents/tools.js";
+import type { Run } from "./engine/run.js";
 
-export type { DurableOptions } from "./ai-call.js";
-export { stepOf } from "./ai-tools.js";
+export type { DurableOptions } from "./agents/call.js";
+export { stepOf } from "./agents/tools.js";
 
 type Settings = Parameters<typeof generateText<ToolSet>>[0];
 type AnyAgent = ToolLoopAgent<never, ToolSet>;

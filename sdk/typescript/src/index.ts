@@ -1,27 +1,16 @@
-export type { Amounts } from "./amounts.js";
-export { Holdfast } from "./app.js";
-export type { HoldfastOptions, MessageOptions } from "./client.js";
-export type { ConnectionOptions, Logger } from "./connection.js";
-export type { Database, Query, Queryable } from "./database.js";
-export type { DefinitionOptions, JobDefinition } from "./definition.js";
-export {
-  HoldfastError,
-  JobFailedError,
-  PauseKey,
-  PermanentError,
-  RetryableError,
-  Snooze,
-  StepError,
-} from "./errors.js";
-export type { Ending } from "./failure.js";
-export type { Future } from "./future.js";
-export type { Hooks } from "./hooks.js";
-export type { Job } from "./job.js";
-export type { Stored } from "./json.js";
-export type { LimitOptions, LimitStatus, Pause, Rate } from "./limits.js";
-export type { JobFilter, QueueStatus } from "./listing.js";
-export { jobLog } from "./log.js";
-export type { Observer, SubmitObserver } from "./observation.js";
+export type { HoldfastOptions, MessageOptions } from "./client/client.js";
+export type { Hooks } from "./client/hooks.js";
+export type { LimitOptions, LimitStatus, Pause, Rate } from "./client/limits.js";
+export type { JobFilter, QueueStatus } from "./client/listing.js";
+export type { ScheduleStatus } from "./client/schedules.js";
+export type { Future } from "./engine/future.js";
+export { jobLog } from "./engine/log.js";
+export type { AskOptions } from "./engine/prompt.js";
+export type { Run } from "./engine/run.js";
+export type { Step, StepOptions } from "./engine/step.js";
+export type { Stream } from "./engine/stream.js";
+export type { DefinitionOptions, JobDefinition } from "./jobs/definition.js";
+export type { Observer, SubmitObserver } from "./jobs/observation.js";
 export type {
   Backoff,
   CallOptions,
@@ -30,15 +19,27 @@ export type {
   SignalOrSubmitOptions,
   SpawnOptions,
   SubmitOptions,
-} from "./options.js";
-export type { Outbox } from "./outbox.js";
-export type { AskOptions } from "./prompt.js";
-export type { Question } from "./question.js";
-export { quietInReplay } from "./quiet.js";
-export type { Run } from "./run.js";
-export type { ScheduleStatus } from "./schedules.js";
-export type { Schema } from "./schema.js";
-export type { Step, StepOptions } from "./step.js";
-export type { Stream } from "./stream.js";
+} from "./jobs/options.js";
+export type { Question } from "./jobs/question.js";
+export type { Logger } from "./runtime/logger.js";
+export type { Database, Query, Queryable } from "./sql/database.js";
+export type { Outbox } from "./sql/outbox.js";
 export { type StreamChunk, Transcript } from "./transcript.js";
-export type { WorkerOptions } from "./worker.js";
+export type { ConnectionOptions } from "./transport/connection.js";
+export type { Amounts } from "./values/amounts.js";
+export {
+  HoldfastError,
+  JobFailedError,
+  PauseKey,
+  PermanentError,
+  RetryableError,
+  Snooze,
+  StepError,
+} from "./values/errors.js";
+export type { Ending } from "./values/failure.js";
+export type { Job } from "./values/job.js";
+export type { Stored } from "./values/json.js";
+export type { Schema } from "./values/schema.js";
+export { Holdfast } from "./worker/app.js";
+export { quietInReplay } from "./worker/quiet.js";
+export type { WorkerOptions } from "./worker/worker.js";

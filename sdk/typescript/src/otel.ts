@@ -1,8 +1,8 @@
 // Tracing with OpenTelemetry. No other module imports this one, so its dependency is optional.
 import * as otel from "@opentelemetry/api";
-import { HoldfastError } from "./errors.js";
-import type { Hooks } from "./hooks.js";
-import type { Observer } from "./observation.js";
+import { HoldfastError } from "./values/errors.js";
+import type { Hooks } from "./client/hooks.js";
+import type { Observer } from "./jobs/observation.js";
 
 const maxLabels = 16;
 const maxLabelBytes = 128;

@@ -3,15 +3,15 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { createRequire } from "node:module";
 import { join } from "node:path";
-import type { Holdfast } from "./app.js";
-import { CrashTest, type KillOptions } from "./kills.js";
-import { realProcess } from "./realm.js";
-import { runReplay } from "./replay-test.js";
-import { type AdvanceOptions, SkippingClock, type TimeSpan } from "./skipping.js";
-import type { WorkerOptions } from "./worker.js";
+import type { Holdfast } from "./worker/app.js";
+import { CrashTest, type KillOptions } from "./testing/kills.js";
+import { realProcess } from "./runtime/realm.js";
+import { runReplay } from "./testing/replay-test.js";
+import { type AdvanceOptions, SkippingClock, type TimeSpan } from "./testing/time-skipping.js";
+import type { WorkerOptions } from "./worker/worker.js";
 
-export type { KillOptions } from "./kills.js";
-export type { AdvanceOptions, TimeSpan } from "./skipping.js";
+export type { KillOptions } from "./testing/kills.js";
+export type { AdvanceOptions, TimeSpan } from "./testing/time-skipping.js";
 
 export interface TestClusterOptions {
   /** The default is 1. */

@@ -4,23 +4,23 @@ import { test } from "node:test";
 // These functions are not exported. No node lets a test choose a job's epoch, and sending 20 MB or
 // waiting for a minute would be slow.
 const { idempotencyKey } = (await import(
-  new URL("../../dist/path.js", import.meta.url).href
-)) as typeof import("../src/path.js");
+  new URL("../../dist/jobs/path.js", import.meta.url).href
+)) as typeof import("../src/jobs/path.js");
 const { parse } = (await import(
-  new URL("../../dist/json.js", import.meta.url).href
-)) as typeof import("../src/json.js");
+  new URL("../../dist/values/json.js", import.meta.url).href
+)) as typeof import("../src/values/json.js");
 const { Slots } = (await import(
-  new URL("../../dist/slots.js", import.meta.url).href
-)) as typeof import("../src/slots.js");
+  new URL("../../dist/engine/slots.js", import.meta.url).href
+)) as typeof import("../src/engine/slots.js");
 const { Order } = (await import(
-  new URL("../../dist/order.js", import.meta.url).href
-)) as typeof import("../src/order.js");
+  new URL("../../dist/engine/order.js", import.meta.url).href
+)) as typeof import("../src/engine/order.js");
 const { Trace } = (await import(
-  new URL("../../dist/trace.js", import.meta.url).href
-)) as typeof import("../src/trace.js");
+  new URL("../../dist/engine/trace.js", import.meta.url).href
+)) as typeof import("../src/engine/trace.js");
 const { delaysOf } = (await import(
-  new URL("../../dist/delays.js", import.meta.url).href
-)) as typeof import("../src/delays.js");
+  new URL("../../dist/engine/delays.js", import.meta.url).href
+)) as typeof import("../src/engine/delays.js");
 
 test("a missing call expires after its own delay and a minute of the time before, but within the attempt", () => {
   const expiry = (timeoutAt: number) => {

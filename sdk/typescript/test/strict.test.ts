@@ -145,8 +145,8 @@ void describe("strict", { concurrency: true }, () => {
     children.work();
     const key = await job.result((await job.submit(null)).id);
     const { idempotencyKey } = (await import(
-      new URL("../../dist/path.js", import.meta.url).href
-    )) as typeof import("../src/path.js");
+      new URL("../../dist/jobs/path.js", import.meta.url).href
+    )) as typeof import("../src/jobs/path.js");
     assert.deepEqual(
       attempts.map(({ key_id, epoch }) => idempotencyKey(key_id, epoch, "pay")),
       [key],

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { describe, test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { TraceEvent } from "../src/wire.js";
+import type { TraceEvent } from "../src/values/wire.js";
 import { block, deferred, eventually, Fixture, proxy, replayed, sharedNode, suspended } from "./helpers.js";
 import { loseToTimeout, payBesideSlowBranch } from "./races.js";
 

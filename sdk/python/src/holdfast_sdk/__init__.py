@@ -1,8 +1,13 @@
 """Durable background jobs on Holdfast, with retries, cron schedules and checkpointed steps."""
 
-from ._app import Holdfast
-from ._chunks import StreamChunk, StreamToken, Transcript
-from ._client import Submission, SyncClient
+from ._client.client import Submission, SyncClient
+from ._client.limits import LimitStatus, Pause
+from ._client.listing import QueueStatus
+from ._client.schedules import ScheduleStatus
+from ._engine.middleware import Operation
+from ._engine.run import Run
+from ._engine.sync_run import SyncRun
+from ._engine.waits import Future
 from ._errors import (
     ClusterError,
     JobFailedError,
@@ -12,18 +17,13 @@ from ._errors import (
     Snooze,
     StepError,
 )
-from ._job import BudgetStatus, Job, JobView, OpenWait
-from ._job_list import QueueStatus
-from ._limits import LimitStatus, Pause
-from ._log_handler import LogHandler, quiet_in_replay
-from ._middleware import Operation
-from ._options import Backoff, JobDefinition, JobOptions, StepOptions
-from ._questions import OpenQuestion, Question
-from ._run import Run
-from ._schedules import ScheduleStatus
-from ._sync_run import SyncRun
-from ._waits import Future
-from ._worker import Worker
+from ._jobs.chunks import StreamChunk, StreamToken, Transcript
+from ._jobs.job import BudgetStatus, Job, JobView, OpenWait
+from ._jobs.options import Backoff, JobDefinition, JobOptions, StepOptions
+from ._jobs.questions import OpenQuestion, Question
+from ._worker.app import Holdfast
+from ._worker.log_handler import LogHandler, quiet_in_replay
+from ._worker.worker import Worker
 
 __all__ = [
     "Backoff",

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 
-from ._values import Duration, Message, milliseconds, seconds
+from ._values.codec import Duration, Message, milliseconds, seconds
 
 _MAX_TEXT_BYTES = 4096
 _MAX_CAUSES = 1000

@@ -11,15 +11,16 @@ from typing import Any, TypeVar, overload
 from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from typing_extensions import Unpack
 
-from . import _outbox, _sql
-from ._app import Holdfast
-from ._blocks import contextmanager
-from ._client import Submission
-from ._options import In, JobDefinition, JobOptions, Out, StepOptions
-from ._run import Args, Run
-from ._sql import MisuseError, Parameters, Rows
-from ._sync_run import SyncRun
-from ._values import Duration
+from ._client.client import Submission
+from ._engine.run import Args, Run
+from ._engine.sync_run import SyncRun
+from ._jobs.options import In, JobDefinition, JobOptions, Out, StepOptions
+from ._runtime.blocks import contextmanager
+from ._sql import backend as _sql
+from ._sql import outbox
+from ._sql.backend import MisuseError, Parameters, Rows
+from ._values.codec import Duration
+from ._worker.app import Holdfast
 
 __all__ = ["Database"]
 
@@ -44,18 +45,18 @@ class Database:
 
         It does not contact the cluster. Raises TypeError or ValueError for an invalid option.
         """
-        return _outbox.submit(self._app, self._backend.writer(), Submission(job, input, **options))
+        return outbox.submit(self._app, self._backend.writer(), Submission(job, input, **options))
 
     def signal(self, job_id: str, name: str, value: object = None) -> None:
         """Sends a signal if and only if the enclosing `atomic` block commits."""
-        _outbox.signal(self._backend.writer(), job_id, name, value)
+        outbox.signal(self._backend.writer(), job_id, name, value)
 
     def delivered(self, job_id: str, *, timeout: Duration | None = None) -> str:
         """Waits until a committed submit has reached the cluster, and returns the ID to use there.
 
         That is another job's ID after a merge. Raises ClusterError if the submit was rejected.
         """
-        return _outbox.delivered(self._app, self._backend, job_id, timeout)
+        return outbox.delivered(self._app, self._backend, job_id, timeout)
 
     def result(
         self, job_id: str, returns: type[Out] | None = None, *, timeout: Duration | None = None
@@ -64,7 +65,7 @@ class Database:
 
         Raises ClusterError if the cluster has rejected the submit.
         """
-        value: Out = _outbox.result(self._app, self._backend, job_id, returns, timeout)
+        value: Out = outbox.result(self._app, self._backend, job_id, returns, timeout)
         return value
 
     @overload

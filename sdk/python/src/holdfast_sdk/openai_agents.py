@@ -10,7 +10,7 @@ import inspect
 from contextlib import nullcontext
 from typing import Any, TypeVar
 
-from ._agent_versions import OPENAI_AGENTS, check_private_names, importing
+from ._agents.versions import OPENAI_AGENTS, check_private_names, importing
 
 with importing(OPENAI_AGENTS):
     import agents
@@ -18,16 +18,16 @@ with importing(OPENAI_AGENTS):
     from agents.run_config import RunOptions
     from typing_extensions import Unpack
 
-    from ._agent_records import names_in, with_tool_call
-    from ._agent_steps import agent_step, check_settings, warning_of_repeats
-    from ._agent_tasks import note_run_task
+    from ._agents.openai_model import DurableModel, DurableProvider
+    from ._agents.openai_settings import Settings, current_position, reject, verdict_fields
+    from ._agents.openai_tools import durable_tool
+    from ._agents.records import names_in, with_tool_call
+    from ._agents.steps import agent_step, check_settings, warning_of_repeats
+    from ._agents.tasks import note_run_task
+    from ._engine.frames import Position, position
     from ._errors import PermanentError, StepError
-    from ._frames import Position, position
-    from ._openai_model import DurableModel, DurableProvider
-    from ._openai_settings import Settings, current_position, reject, verdict_fields
-    from ._openai_tools import durable_tool
-    from ._options import StepOptions
-    from ._values import Duration
+    from ._jobs.options import StepOptions
+    from ._values.codec import Duration
 
 __all__ = ["HoldfastRunner"]
 

@@ -11,7 +11,7 @@ from opentelemetry.context import Context
 from opentelemetry.trace import SpanKind
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from ._middleware import Operation
+from ._engine.middleware import Operation
 
 __all__ = ["Tracing"]
 

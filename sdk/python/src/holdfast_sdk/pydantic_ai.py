@@ -13,7 +13,7 @@ from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, M
 from contextlib import asynccontextmanager
 from typing import Any, ClassVar
 
-from ._agent_versions import PYDANTIC_AI, check_private_names, importing
+from ._agents.versions import PYDANTIC_AI, check_private_names, importing
 
 with importing(PYDANTIC_AI):
     from pydantic_ai import AgentRunResult, DeferredToolRequests, RunContext, exceptions
@@ -70,9 +70,9 @@ with importing(PYDANTIC_AI):
     from pydantic_ai.tools import AgentDepsT
     from pydantic_ai.toolsets import AbstractToolset
 
-    from ._agent_approvals import Approvals, GuardedToolset
-    from ._agent_errors import is_account_problem, reports_rate_limit
-    from ._agent_replay import (
+    from ._agents.errors import is_account_problem, reports_rate_limit
+    from ._agents.pydantic_approvals import Approvals, GuardedToolset
+    from ._agents.pydantic_replay import (
         Request,
         ToolCall,
         agent_position,
@@ -82,14 +82,15 @@ with importing(PYDANTIC_AI):
         step_name,
         tools_called_in,
     )
-    from ._agent_responses import (
+    from ._agents.pydantic_responses import (
         CheckedModel,
         check_response,
         follows_output,
         has_version_or_budget,
     )
-    from ._agent_results import ResultCodec, ToolUsage, with_own_usage
-    from ._agent_steps import (
+    from ._agents.pydantic_results import ResultCodec, ToolUsage, with_own_usage
+    from ._agents.pydantic_usage import MONEY, cost_in, estimate_of, usage_in
+    from ._agents.steps import (
         DEFAULT_PAUSE_SECONDS,
         LONGEST_RETRY_AFTER_SECONDS,
         REJECTIONS,
@@ -100,15 +101,14 @@ with importing(PYDANTIC_AI):
         storable,
         warning_of_repeats,
     )
-    from ._agent_tasks import note_run_task, run_on, sparing_threads
-    from ._agent_usage import MONEY, cost_in, estimate_of, usage_in
-    from ._attempt import attempt_of
+    from ._agents.tasks import note_run_task, run_on, sparing_threads
+    from ._engine.attempt import attempt_of
+    from ._engine.frames import Position, position
+    from ._engine.run import Run
     from ._errors import PauseKey, PermanentError, RetryableError, StepError
-    from ._frames import Position, position
-    from ._meter import Needs, needs_of
-    from ._options import StepOptions
-    from ._run import Run
-    from ._values import Duration
+    from ._jobs.meter import Needs, needs_of
+    from ._jobs.options import StepOptions
+    from ._values.codec import Duration
 
 __all__ = ["HoldfastDurability"]
 

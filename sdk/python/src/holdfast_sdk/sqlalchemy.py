@@ -15,15 +15,16 @@ from sqlalchemy import Connection, Engine, event, text, util
 from sqlalchemy.orm import Session, scoped_session, sessionmaker
 from typing_extensions import Unpack
 
-from . import _outbox, _sql
-from ._app import Holdfast
-from ._blocks import contextmanager
-from ._client import Submission
-from ._options import In, JobDefinition, JobOptions, Out, StepOptions
-from ._run import Args, Run
-from ._sql import Bridge, MisuseError, Parameters, Rows
-from ._sync_run import SyncRun
-from ._values import Duration
+from ._client.client import Submission
+from ._engine.run import Args, Run
+from ._engine.sync_run import SyncRun
+from ._jobs.options import In, JobDefinition, JobOptions, Out, StepOptions
+from ._runtime.blocks import contextmanager
+from ._sql import backend as _sql
+from ._sql import outbox
+from ._sql.backend import Bridge, MisuseError, Parameters, Rows
+from ._values.codec import Duration
+from ._worker.app import Holdfast
 
 if TYPE_CHECKING:  # importing these needs greenlet
     from sqlalchemy.ext.asyncio import (
@@ -63,7 +64,7 @@ class Database(Generic[Tx]):
 
         It does not contact the cluster. Raises TypeError or ValueError for an invalid option.
         """
-        return _outbox.submit(self._app, _writer(transaction), Submission(job, input, **options))
+        return outbox.submit(self._app, _writer(transaction), Submission(job, input, **options))
 
     def signal(
         self,
@@ -73,14 +74,14 @@ class Database(Generic[Tx]):
         value: object = None,
     ) -> None:
         """Sends a signal if and only if the transaction commits."""
-        _outbox.signal(_writer(transaction), job_id, name, value)
+        outbox.signal(_writer(transaction), job_id, name, value)
 
     def delivered(self, job_id: str, *, timeout: Duration | None = None) -> str:
         """Waits until a committed submit has reached the cluster, and returns the ID to use there.
 
         That is another job's ID after a merge. Raises ClusterError if the submit was rejected.
         """
-        return _outbox.delivered(self._app, self._backend, job_id, timeout)
+        return outbox.delivered(self._app, self._backend, job_id, timeout)
 
     def result(
         self, job_id: str, returns: type[Out] | None = None, *, timeout: Duration | None = None
@@ -89,7 +90,7 @@ class Database(Generic[Tx]):
 
         Raises ClusterError if the cluster has rejected the submit.
         """
-        value: Out = _outbox.result(self._app, self._backend, job_id, returns, timeout)
+        value: Out = outbox.result(self._app, self._backend, job_id, returns, timeout)
         return value
 
     @overload
@@ -158,7 +159,7 @@ class AsyncDatabase(Generic[Tx]):
     ) -> str:
         submission = Submission(job, input, **options)
         return await transaction.run_sync(
-            lambda inner: _outbox.submit(self._app, _writer(inner), submission)
+            lambda inner: outbox.submit(self._app, _writer(inner), submission)
         )
 
     async def signal(
@@ -168,20 +169,18 @@ class AsyncDatabase(Generic[Tx]):
         name: str,
         value: object = None,
     ) -> None:
-        await transaction.run_sync(
-            lambda inner: _outbox.signal(_writer(inner), job_id, name, value)
-        )
+        await transaction.run_sync(lambda inner: outbox.signal(_writer(inner), job_id, name, value))
 
     async def delivered(self, job_id: str, *, timeout: Duration | None = None) -> str:
         return await self._bridge.enter(
-            lambda: _outbox.delivered(self._app, self._backend, job_id, timeout)
+            lambda: outbox.delivered(self._app, self._backend, job_id, timeout)
         )
 
     async def result(
         self, job_id: str, returns: type[Out] | None = None, *, timeout: Duration | None = None
     ) -> Out:
         value: Out = await self._bridge.enter(
-            lambda: _outbox.result(self._app, self._backend, job_id, returns, timeout)
+            lambda: outbox.result(self._app, self._backend, job_id, returns, timeout)
         )
         return value
 

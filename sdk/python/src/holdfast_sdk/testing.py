@@ -21,14 +21,15 @@ from typing import Any
 
 from typing_extensions import Self
 
-from . import _io, _replay_test
-from ._app import Holdfast
-from ._credentials import Credentials
-from ._kills import CrashTest
-from ._time_skipping import SkippingClock
-from ._transport import Transport
-from ._values import Duration
-from ._worker import Worker
+from ._runtime import io
+from ._testing import replay_test
+from ._testing.kills import CrashTest
+from ._testing.time_skipping import SkippingClock
+from ._transport.credentials import Credentials
+from ._transport.transport import Transport
+from ._values.codec import Duration
+from ._worker.app import Holdfast
+from ._worker.worker import Worker
 
 __all__ = ["Cluster", "find_binary", "replay", "run_with_kills"]
 
@@ -57,7 +58,7 @@ def replay(app: Holdfast, history: str | bytes) -> None:
     `history` is the output of `holdfast job history ID --output json`. No step's function runs, and
     no cluster is needed, only the binary. Meanwhile, the app's own calls to a cluster fail.
     """
-    _replay_test.run(find_binary(), _environment(), app, history)
+    replay_test.run(find_binary(), _environment(), app, history)
 
 
 class Cluster:
@@ -129,7 +130,7 @@ class Cluster:
         Before each of them, and at the end, it waits until no job is ready or running, unless
         `wait` is false. It raises TimeoutError if the whole call exceeds `timeout` in real time.
         """
-        _io.block_on(self._clock().advance(by + timedelta(**units), wait, timeout))
+        io.block_on(self._clock().advance(by + timedelta(**units), wait, timeout))
 
     async def advance_async(
         self,
@@ -140,11 +141,11 @@ class Cluster:
         **units: float,
     ) -> None:
         """Like `advance`, for a test whose event loop also runs the worker."""
-        await _io.call(self._clock().advance(by + timedelta(**units), wait, timeout))
+        await io.call(self._clock().advance(by + timedelta(**units), wait, timeout))
 
     def now(self) -> datetime:
         """Returns the cluster's time in UTC, which is real time plus all that was skipped."""
-        return _io.block_on(self._clock().now())
+        return io.block_on(self._clock().now())
 
     def _clock(self) -> SkippingClock:
         if not self._time_skipping:
@@ -172,7 +173,7 @@ class Cluster:
         """
         worker = Worker(app, **{"drain_timeout": 0, **options})
         if self._time_skipping:
-            _io.block_on(self._clock().declare(list(app._schedules)))
+            io.block_on(self._clock().declare(list(app._schedules)))
         with self.connect(app), ThreadPoolExecutor(1, "holdfast-worker") as thread:
             running = thread.submit(contextvars.copy_context().run, worker.run)
             try:

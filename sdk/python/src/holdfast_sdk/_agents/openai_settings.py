@@ -1,0 +1,43 @@
+"""What the parts of the integration with the OpenAI Agents SDK share."""
+
+import asyncio
+import json
+from dataclasses import dataclass, field
+from typing import Any, NoReturn
+
+from pydantic_core import to_jsonable_python
+
+from .._engine.frames import Position, position
+from .._errors import PermanentError
+from .._jobs.options import StepOptions
+from .._values.codec import Duration
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The options of `HoldfastRunner`."""
+
+    name: str
+    model_steps: StepOptions
+    tool_steps: StepOptions
+    stream: str | None
+    approval_timeout: Duration | None
+    tool_tasks: set[asyncio.Task[Any]] = field(default_factory=set, init=False)
+    """The tasks of the tool calls in flight. Each run has a copy of the settings."""
+
+
+def reject(what: str, advice: str) -> NoReturn:
+    raise PermanentError("invalid_step", f"{what} cannot be made durable: {advice}")
+
+
+def current_position() -> Position:
+    where = position.get()
+    if where is None:
+        reject("a copy of an agent outside of its job", "run the original agent")
+    return where
+
+
+def verdict_fields(verdict: object) -> Any:
+    """Returns the JSON from which the output of a guardrail is rebuilt."""
+    fields = to_jsonable_python(vars(verdict), fallback=str, bytes_mode="base64")
+    return json.loads(json.dumps(fields), parse_constant=lambda _: None)  # NaN, as for a score

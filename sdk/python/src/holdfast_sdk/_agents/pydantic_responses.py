@@ -1,0 +1,125 @@
+"""Keeps the broken response of a Pydantic AI model from being recorded as its answer."""
+
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import asynccontextmanager
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from pydantic_ai.exceptions import ModelAPIError
+from pydantic_ai.models import Model, StreamedResponse
+from pydantic_ai.models.fallback import FallbackModel
+from pydantic_ai.models.wrapper import WrapperModel
+
+from .._engine.attempt import attempt_of
+from .._engine.frames import Position, position
+from .streams import UNMARKED, StreamEnd, incomplete
+
+_FOLLOWS_OUTPUT = "_holdfast_follows_output"
+
+# The names of the models that have marked the end of a stream, by HTTP client and base URL.
+_marking: WeakKeyDictionary[object, dict[str, set[str]]] = WeakKeyDictionary()
+
+
+def has_version_or_budget(where: Position) -> bool:
+    """A job of 0.3.0 has neither, so what has worked in that release must work in such a job."""
+    job = where.frame.attempt.lease.job
+    return bool(job.get("handler_version") or job.get("budgeted"))
+
+
+def check_response(where: Position, response: Mapping[str, Any]) -> None:
+    """Takes the JSON of a response, which a model may have streamed without being asked to."""
+    reason = (response.get("provider_details") or {}).get("finish_reason")
+    if "error" in (reason, response.get("finish_reason")):
+        # Without any parts it is no answer, and Pydantic AI asks again or falls back.
+        if response["parts"] or (reason == "error" and has_version_or_budget(where)):
+            raise incomplete()
+    elif not reason and response.get("state") == "incomplete":
+        raise incomplete("the model's stream has ended early")
+    elif not reason and response.get("provider_name") == "anthropic":  # a gateway may have cut it
+        _reject_or_warn(where, response["model_name"], has_marked_before=False)
+
+
+class CheckedModel(WrapperModel):
+    """Checks streams of Chat Completions, for which Pydantic AI assumes a finish reason."""
+
+    async def request(self, messages: Any, model_settings: Any, *args: Any, **options: Any) -> Any:
+        _warn_of_retries(self.wrapped, model_settings)
+        return await self.wrapped.request(messages, model_settings, *args, **options)
+
+    @asynccontextmanager
+    async def request_stream(
+        self, messages: Any, model_settings: Any, *args: Any, **options: Any
+    ) -> AsyncGenerator[StreamedResponse]:
+        _warn_of_retries(self.wrapped, model_settings)
+        opening = self.wrapped.request_stream(messages, model_settings, *args, **options)
+        async with opening as response:
+            stream = getattr(getattr(response, "_response", None), "source", None)
+            known = _models_that_mark(stream)
+            name = response.model_name  # the chunks may change it
+            end = _follow(response, stream)
+            try:
+                yield response
+            except ModelAPIError as error:
+                contents = (getattr(part, "content", True) for part in response.get().parts)
+                setattr(error, _FOLLOWS_OUTPUT, any(contents))
+                raise
+            if not _is_end_in_doubt(response, end):
+                known.add(name)
+            elif where := position.get():
+                _reject_or_warn(where, name, name in known)
+
+
+def follows_output(error: Exception) -> bool:
+    """Reports whether an error has ended a stream that the provider may bill."""
+    return getattr(error, _FOLLOWS_OUTPUT, False)
+
+
+def _warn_of_retries(model: Model, settings: Mapping[str, Any] | None) -> None:
+    """Only warns, because a step with few attempts may rely on its client's retries."""
+    if isinstance(model, WrapperModel):
+        _warn_of_retries(model.wrapped, settings)
+    elif isinstance(model, FallbackModel):
+        for member in model.models:
+            _warn_of_retries(member, settings)
+    elif where := position.get():
+        of_client = getattr(getattr(model, "client", None), "max_retries", 0)
+        retries = {**(model.settings or {}), **(settings or {})}.get("max_retries", of_client)
+        if isinstance(retries, int) and retries > 0:
+            attempt_of(where.frame).kind.warn_of_client_retries(model.model_name)
+
+
+def _models_that_mark(stream: object) -> set[str]:
+    """Pydantic AI may copy the provider's client for each request, but not its HTTP client."""
+    client = getattr(stream, "_client", None)
+    try:
+        by_url = _marking.setdefault(getattr(client, "_client", None), {})
+        return by_url.setdefault(str(getattr(client, "base_url", "")), set())
+    except TypeError:  # a mock has no client, or one that cannot be a key
+        return set()
+
+
+def _follow(response: Any, stream: object) -> StreamEnd | None:
+    """Returns None for another API, or if a model's wrapper hides the chunks."""
+    if not hasattr(response, "validate_chunks"):
+        return None
+    end, chunks = StreamEnd(stream), response.validate_chunks
+    response.validate_chunks = lambda: end.follow(chunks())
+    return end
+
+
+def _is_end_in_doubt(response: StreamedResponse, end: StreamEnd | None) -> bool:
+    if response.cancelled:
+        return False
+    if end:
+        return not end.is_marked
+    reason = (response.provider_details or {}).get("finish_reason")
+    is_assumed = not reason and response.finish_reason == "stop"
+    return is_assumed and not response.get().usage.total_tokens
+
+
+def _reject_or_warn(where: Position, model: str, has_marked_before: bool) -> None:
+    """The whole stream of a mock that never marks its end is the same as one that was cut off."""
+    if has_marked_before or has_version_or_budget(where):
+        raise incomplete(f"{UNMARKED}: if the provider never sends one, do not stream responses")
+    message = f"{UNMARKED}, so the answer of {model!r} may be cut off: give the job a version"
+    attempt_of(where.frame).warn("incomplete_response", f"{message}, which retries such a request")

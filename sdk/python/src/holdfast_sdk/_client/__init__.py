@@ -1,0 +1,1 @@
+"""Submits, reads and steers jobs."""

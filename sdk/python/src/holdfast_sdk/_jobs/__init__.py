@@ -1,0 +1,1 @@
+"""The options and records of jobs, and their checks. Nothing here does I/O."""

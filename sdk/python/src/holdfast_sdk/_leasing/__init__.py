@@ -1,0 +1,1 @@
+"""Acquires and renews leases, and shares requests between attempts, on the I/O thread."""

@@ -1,0 +1,1 @@
+"""What the SDK needs of the interpreter: its I/O thread, clock and stack frames."""

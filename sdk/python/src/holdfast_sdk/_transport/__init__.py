@@ -1,0 +1,1 @@
+"""Calls the nodes over HTTP, with failover and credentials."""

@@ -1,0 +1,72 @@
+"""TLS files and tokens, which are reloaded so that they can be rotated without a restart."""
+
+import os
+import re
+import ssl
+from pathlib import Path
+
+from .._runtime.io import log, now
+
+File = str | os.PathLike[str]
+
+_RELOAD_SECONDS = 1
+
+
+class Credentials:
+    def __init__(
+        self,
+        tls_ca: File | None = None,
+        tls_cert: File | None = None,
+        tls_key: File | None = None,
+        token: str | None = None,
+        token_file: File | None = None,
+    ) -> None:
+        self._ca, self._cert, self._key = tls_ca, tls_cert, tls_key
+        if bool(self._cert) != bool(self._key):
+            raise ValueError("a client certificate needs both tls_cert and tls_key")
+        self._token_file = token_file
+        self._loaded: list[bytes] = []
+        self._checked = now()
+        self.token = None if token is None or token_file else _checked_token(token, "the token")
+        self.tls: ssl.SSLContext | None = None
+        self._load()
+
+    def refresh(self) -> None:
+        if now() - self._checked >= _RELOAD_SECONDS:
+            self._reload()
+
+    def has_replaced(self, token: str | None) -> bool:
+        """Reports whether the file has another token by now."""
+        self._reload()
+        return self.token != token
+
+    def _reload(self) -> None:
+        self._checked = now()
+        try:
+            self._load()
+        except (OSError, ValueError) as error:
+            log.warning("failed to reload credentials; keeping the previous ones: %s", error)
+
+    def _load(self) -> None:
+        if self._token_file:
+            text = Path(self._token_file).read_text(errors="replace")
+            self.token = _checked_token(text, f"token file {self._token_file}")
+        contents = [Path(file).read_bytes() for file in (self._ca, self._cert, self._key) if file]
+        if contents == self._loaded:
+            return
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        if self._ca:
+            context.load_verify_locations(self._ca)
+        else:
+            context.load_default_certs()
+        if self._cert:
+            context.load_cert_chain(self._cert, self._key)
+        self.tls, self._loaded = context, contents
+
+
+def _checked_token(text: str, source: str) -> str:
+    """A node would only report a malformed token as expired. The error never quotes the secret."""
+    token = text.strip()
+    if not re.fullmatch(r"[!-~]{1,4096}", token) or re.search(r"^\$|[\"']", token):
+        raise ValueError(f"{source} must be only the secret that `holdfast token create` printed")
+    return token

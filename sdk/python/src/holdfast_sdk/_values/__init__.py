@@ -1,0 +1,1 @@
+"""Converts values to JSON and back, and checks that a replay gets the same value."""

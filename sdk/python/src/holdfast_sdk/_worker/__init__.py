@@ -1,0 +1,1 @@
+"""The application object, and the worker that runs its handlers."""

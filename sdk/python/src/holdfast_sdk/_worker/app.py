@@ -1,0 +1,125 @@
+"""The application object: a client with handlers and schedules."""
+
+import dataclasses
+import functools
+from collections.abc import Awaitable, Callable
+from typing import Any, Literal, Protocol, overload
+
+from typing_extensions import Unpack
+
+from .._client.client import Client
+from .._engine.run import Run
+from .._engine.sync_run import SyncRun
+from .._jobs.amounts import valid_flag
+from .._jobs.kinds import Handler
+from .._jobs.options import (
+    In,
+    JobDefinition,
+    JobOptions,
+    Out,
+    budget_fields,
+    check_input,
+    check_options,
+    definition_of,
+    job_spec,
+)
+from .._values.annotations import annotation_of, signature_of
+from .._values.codec import Message, adapter_for, writer_for
+
+_MAX_VERSION = 1000
+
+
+class _Decorator(Protocol):
+    @overload
+    def __call__(self, handler: Callable[[Run, In], Awaitable[Out]]) -> JobDefinition[In, Out]: ...
+    @overload
+    def __call__(self, handler: Callable[[SyncRun, In], Out]) -> JobDefinition[In, Out]: ...
+
+
+class Holdfast(Client):
+    """An application's connection to a cluster, and the jobs that its workers handle.
+
+    It can be shared between threads and event loops, and used on both sides of a fork.
+    """
+
+    @functools.cached_property
+    def _handlers(self) -> dict[str, Handler]:
+        return {}
+
+    @functools.cached_property
+    def _schedules(self) -> list[Message]:
+        return []
+
+    def job(
+        self,
+        kind: str,
+        *,
+        version: int | None = None,
+        checkable: bool = False,
+        **defaults: Unpack[JobOptions],
+    ) -> _Decorator:
+        """Registers the decorated function as the handler of a kind, and returns its definition.
+
+        The handler is `async def (run: Run, input)`, or `def (run: SyncRun, input)` to run in a
+        thread. Its annotations give the types of the input and the result. `defaults` apply when
+        the definition is submitted, spawned or scheduled.
+
+        A `version`, from 1, makes the jobs that this handler starts strict: a replay that leaves
+        the recorded path is stopped, and no worker with a lower version gets them. Raise it when
+        you add, remove or reorder calls, and branch on `run.handler_version`.
+
+        `checkable` lets `holdfast job check` replay the kind's unfinished jobs. No step's function
+        runs in a check. The code outside of steps does, with real inputs, and so do `finally`
+        blocks and middleware. Set it only if that code changes nothing.
+        """
+        if not isinstance(kind, str):
+            raise TypeError('the decorator needs a kind, as in @app.job("order")')
+        if version is not None and (type(version) is not int or not 1 <= version <= _MAX_VERSION):
+            raise ValueError(f"version must be between 1 and {_MAX_VERSION}, got {version!r}")
+        valid_flag("checkable", checkable)
+        check_options(defaults, JobOptions)
+        budget_fields(defaults)  # so that an invalid one fails on import
+
+        def register(handler: Callable[..., Any]) -> JobDefinition[Any, Any]:
+            if kind in self._handlers:
+                raise ValueError(f"the kind {kind!r} already has a handler")
+            signature = signature_of(handler)
+            try:
+                _, parameter = signature.bind(None, None).arguments
+            except (TypeError, ValueError):
+                raise TypeError(f"the handler of {kind!r} must take a run and an input") from None
+            types = annotation_of(handler, parameter), annotation_of(handler, "return")
+            # These fail on import instead of in the first job.
+            adapter_for(types[0])
+            writer_for(types[1])
+            definition = JobDefinition(kind, *types, defaults)
+            object.__setattr__(definition, "_strict", version is not None)  # it is frozen
+            self._handlers[kind] = Handler(definition, handler, version, checkable)
+            return definition
+
+        return register
+
+    def schedule(
+        self,
+        name: str,
+        cron: str,
+        job: JobDefinition[In, Any] | str,
+        input: In,
+        *,
+        missed: int = 100,
+        overlap: Literal["start", "skip", "wait"] = "start",
+        **options: Unpack[JobOptions],
+    ) -> None:
+        """Declares a cron schedule, which is active while a worker of this app is running.
+
+        `cron` is an expression such as "0 3 * * *", "TZ=Europe/Berlin 0 3 * * *" or "@every 15m".
+        Up to `missed` runs are backfilled after an outage. `overlap` says what happens to a run
+        that is due while the previous one is unfinished.
+        """
+        definition = definition_of(job)
+        spec = job_spec(definition, input, options, large=False)
+        # A copy has no handler, so it only warns: an error would stop the whole application.
+        check_input(dataclasses.replace(definition), input, spec)
+        self._schedules.append(
+            {"name": name, "cron": cron, "job": spec, "missed": missed, "overlap": overlap}
+        )

@@ -1,0 +1,152 @@
+// What the model and the tools of one call of the AI SDK share. Jobs in flight depend on the names of their steps.
+import { createHash } from "node:crypto";
+import * as ai from "ai";
+import type { Attempt } from "../engine/attempt.js";
+import { contexts, follow, type Frame, handled, Parked, sharedController } from "../engine/context.js";
+import type { Run } from "../engine/run.js";
+import type { StepOptions } from "../engine/step.js";
+import { childPath } from "../jobs/path.js";
+import { PermanentError } from "../values/errors.js";
+import { describe, errorTree } from "../values/failure.js";
+
+export interface DurableOptions {
+  /**
+   * The retries, timeout and limits of each model request. It reports the units `tokens`, `input_tokens` and
+   * `output_tokens`, and estimates them if it has limit keys or the job has a budget, except those in its own
+   * `estimate`. A 429 pauses its first limit key.
+   */
+  modelSteps?: Omit<StepOptions, "arguments">;
+  /** The same for each tool call. With `recordArguments`, the console shows the tool's input. */
+  toolSteps?: Omit<StepOptions, "arguments"> & { recordArguments?: boolean };
+  /** An output stream of the job, which gets the model's text as it arrives. */
+  stream?: string;
+  /**
+   * Is required for a tool call that needs approval, which becomes a question. The model is told if the answer is
+   * false, or if there is none in this time.
+   */
+  approvalTimeoutMs?: number;
+  /** Begins the names of the steps. The default is the `id` of the agent, or else `agent`. */
+  name?: string;
+}
+
+/** @internal */
+export const upgradeAdvice = "install version 7.0.88 or later";
+
+/** A named import would keep this module from loading with an older version. */
+const toolChoiceViolation = Reflect.get(ai, "ToolChoiceViolationError") as
+  typeof ai.ToolChoiceViolationError | undefined;
+
+/** A replay has new frames, and so counts from 1. */
+const uses = new WeakMap<Frame, Map<string, number>>();
+
+/** @internal */
+export function reject(what: string, advice: string): never {
+  throw new PermanentError("invalid_step", `${what} cannot be made durable: ${advice}`);
+}
+
+/** @internal */
+export class AgentCall {
+  readonly run: Run<never>;
+  readonly options: DurableOptions;
+  readonly attempt: Attempt;
+  /** The tool calls of the latest response, with their input as the model has written it. */
+  toolCalls: readonly { toolName: string; toolCallId: string; input: string }[] = [];
+  readonly #stopped = sharedController();
+
+  constructor(run: Run<never>, options: DurableOptions) {
+    this.run = run;
+    this.options = options;
+    this.attempt = run.internals;
+    if (!toolChoiceViolation) this.attempt.host.kind.warnOnce(`the package ai is too old: ${upgradeAdvice}`);
+  }
+
+  /** Is aborted by `stop`. */
+  get signal(): AbortSignal {
+    return this.#stopped.signal;
+  }
+
+  /** Ends the call. The AI SDK would turn the error of a tool into text for the model, even that of a suspension. */
+  stop(error: unknown): void {
+    this.#stopped.abort(error);
+  }
+
+  /** The loop waits for all tools, so the failure of one has to interrupt the wait of another for its approval. */
+  async unlessStopped<T>(wait: () => Promise<T>): Promise<T> {
+    this.signal.throwIfAborted();
+    const { context } = this.attempt;
+    const outer = context.signal;
+    const controller = follow([outer]);
+    const interrupt = () => controller.abort(new DOMException("another tool call has failed", "AbortError"));
+    this.signal.addEventListener("abort", interrupt);
+    try {
+      return await contexts.run({ ...context, signal: controller.signal }, wait);
+    } finally {
+      controller.dispose();
+      this.signal.removeEventListener("abort", interrupt);
+      // The question must leave the inbox even while other tools are running. After a timeout, a retry resumes it.
+      if (this.signal.aborted && !outer.aborted && !this.attempt.halted)
+        this.attempt.recordInterruptions(context.frame);
+      this.signal.throwIfAborted();
+    }
+  }
+
+  /** Runs the AI SDK's loop, whose outcome counts only if nothing has stopped it. */
+  guard<T>(loop: () => PromiseLike<T>): Promise<T> {
+    const guarded = async () => {
+      try {
+        return await loop();
+      } catch (error) {
+        if (ai.NoObjectGeneratedError.isInstance(error) || toolChoiceViolation?.isInstance(error)) makeFinal(error);
+        throw error;
+      } finally {
+        this.signal.throwIfAborted();
+      }
+    };
+    return handled(guarded());
+  }
+
+  /** Returns a name that is the same in every replay. Parallel tool calls differ in their recorded IDs. */
+  nextName(role: string, toolCallId = ""): string {
+    const { frame, scope } = this.attempt.context;
+    // The model chooses the ID, and some models reuse it.
+    const id = /^[!-~]{0,64}$/.test(toolCallId) ? toolCallId : digestOf(toolCallId);
+    const name = `${this.options.name ?? "agent"}__${role} ${id}`.trimEnd();
+    const counts = uses.get(frame) ?? new Map<string, number>();
+    const path = childPath(scope, name);
+    const number = (counts.get(path) ?? 0) + 1;
+    uses.set(frame, counts.set(path, number));
+    return `${name} #${number}`;
+  }
+
+  /** Reports whether an earlier run has made the call of this name. */
+  hasCalled(name: string): boolean {
+    const { context, journal } = this.attempt;
+    const path = childPath(context.scope, name);
+    return journal.get(path) !== undefined || context.frame.order.eventsOf(path).called !== undefined;
+  }
+
+  /** Stops a strict job whose replay is not the recorded conversation, and warns any other. */
+  async diverge(message: string): Promise<void> {
+    const { cancellation, context, rules, warnings } = this.attempt;
+    // The retry of a step need not repeat its failed run, and a cleanup is never blocked.
+    const retried = context.frame.parent !== undefined && rules.trace.historyOf(context.frame.path).lastRetried >= 0;
+    if (!rules.strict || retried || cancellation.requested !== undefined) {
+      warnings.add("agent_changed", message);
+      return;
+    }
+    this.attempt.fault({ code: "replay_diverged", message: describe(message) });
+    // Like any call of an attempt that is over, this does not return.
+    await this.attempt.call(context, () => Promise.reject(new Parked()));
+  }
+}
+
+/** A replay would get the same response. As the last cause, it leaves the error as the handler expects it. */
+function makeFinal(error: Error): void {
+  const last = errorTree(error).findLast((each) => each instanceof Error && each.cause === undefined);
+  if (last instanceof Error) last.cause = new PermanentError(error.name, error.message);
+}
+
+/** @internal */
+export function digestOf(text: string): string {
+  return createHash("sha256").update(text).digest("hex").slice(0, 32);
+}

@@ -1,0 +1,200 @@
+// Makes each model request of the AI SDK a step.
+import { type LanguageModel, type ModelMessage, wrapLanguageModel } from "ai";
+import { needsOf } from "../engine/admission.js";
+import type { Step, StepOptions } from "../engine/step.js";
+import type { Stream } from "../engine/stream.js";
+import type { Amounts } from "../values/amounts.js";
+import { RetryableError } from "../values/errors.js";
+import { type AgentCall, digestOf, reject, upgradeAdvice } from "./call.js";
+import { failureFor, providerErrorIn, reportedError } from "./errors.js";
+import { pack, unpack } from "./values.js";
+
+type Model = ReturnType<typeof wrapLanguageModel>;
+type Request = Parameters<Model["doGenerate"]>[0];
+type Response = Awaited<ReturnType<Model["doGenerate"]>>;
+type Block = Extract<Response["content"][number], { type: "text" | "reasoning" }>;
+type Prompt = string | ModelMessage[] | undefined;
+
+/** The result of a request's step. */
+interface Recorded {
+  response: unknown;
+  /** The digest of the user's prompt. */
+  prompt: string;
+  /** The tools that the model has invented, which no replay will have either. */
+  unknownTools: string[];
+}
+
+const endedEarly = "the model's stream has ended without a finish reason";
+const bytesPerToken = 4;
+const fileTokens = 1500;
+const defaultOutputTokens = 1024;
+
+const durableModels = new WeakSet<Model>();
+const modelsWithFinishReasons = new Set<string>();
+
+/** @internal `prompt` is that of the whole call, and tells its records from those of another. */
+export function durableModel(call: AgentCall, model: LanguageModel, prompt: Prompt): Model {
+  if (typeof model === "string") reject(`the model ID "${model}"`, "pass a provider's model, such as gateway(id)");
+  // `prepareStep` may return the model that it was given.
+  if (durableModels.has(model as Model)) return model as Model;
+  const durable = wrapLanguageModel({
+    model,
+    middleware: {
+      specificationVersion: "v4",
+      wrapGenerate: ({ model, params }) => record(call, model, params, digestOf(latestUserContent(prompt))),
+    },
+  });
+  if ((durable.specificationVersion as string) !== "v4") reject("this version of the package ai", upgradeAdvice);
+  durableModels.add(durable);
+  return durable;
+}
+
+async function record(call: AgentCall, model: Model, request: Request, prompt: string): Promise<Response> {
+  const { attempt, run } = call;
+  const name = call.nextName("model.request");
+  const options: StepOptions = { title: model.modelId, ...call.options.modelSteps };
+  // An estimate costs a commit, so a request has one only if something can depend on it.
+  if (needsOf(options) || attempt.job.budgeted) options.estimate = { ...estimateOf(request), ...options.estimate };
+
+  const send = async (step: Step): Promise<Recorded> => {
+    const response = await requestOnce(call, model, { ...request, abortSignal: step.signal }, options);
+    // Compatible providers report it as an unknown reason.
+    if (response.finishReason.unified === "error" || response.finishReason.raw === "error")
+      throw new RetryableError("incomplete_response", "the model's response has ended in an error");
+    checkEnd(call, `${model.provider} ${model.modelId}`, response.finishReason);
+    const { inputTokens, outputTokens } = response.usage;
+    // If the provider has sent no counts, the estimate stands.
+    if (inputTokens.total || outputTokens.total) run.reportUsage(units(inputTokens.total, outputTokens.total));
+    // The request repeats the conversation, and headers can hold cookies.
+    const metadata = { ...response.response, headers: undefined, body: undefined };
+    const stored = pack({ ...response, request: undefined, response: metadata });
+    return { response: stored, prompt, unknownTools: unknownToolsIn(response, request) };
+  };
+  const recorded = await run.step(name, send, options);
+
+  const response = unpack(recorded.response) as Response;
+  if (recorded.prompt !== prompt) {
+    const advice = "give an added call its own name, keep the old prompt for jobs in flight, and build one that varies";
+    await call.diverge(`"${name}" has the recorded answer to another prompt: ${advice} in a step`);
+  }
+  for (const tool of unknownToolsIn(response, request)) {
+    if (recorded.unknownTools.includes(tool)) continue;
+    const advice = "if it was renamed, keep the old name for jobs in flight, or it runs again under a new key";
+    await call.diverge(`the recorded response of "${name}" calls the tool "${tool}", which the agent lacks: ${advice}`);
+  }
+  call.toolCalls = response.content.filter((part) => part.type === "tool-call");
+  return response;
+}
+
+async function requestOnce(call: AgentCall, model: Model, request: Request, options: StepOptions): Promise<Response> {
+  const { run } = call;
+  const { stream } = call.options;
+  try {
+    return await (stream === undefined ? model.doGenerate(request) : streamInto(run.stream(stream), model, request));
+  } catch (thrown) {
+    const isEarly = thrown instanceof ErrorBeforeOutput;
+    const cause = isEarly ? thrown.cause : thrown;
+    const error = providerErrorIn(cause) ?? (isEarly ? reportedError(cause) : undefined);
+    if (!error) throw cause;
+    // The provider has not processed the request.
+    if (error.status >= 400 && error.status < 500)
+      run.reportUsage(Object.fromEntries(Object.keys(options.estimate ?? {}).map((unit) => [unit, 0])));
+    throw failureFor(error, options.limitKeys?.[0], cause);
+  }
+}
+
+/** Its cause is the error of a stream that has had no output, which counts like an HTTP status. */
+class ErrorBeforeOutput extends Error {}
+
+/** Writes the text as it arrives, and returns what `doGenerate` would have, so that both have the same record. */
+async function streamInto(out: Stream, model: Model, request: Request): Promise<Response> {
+  const collected: Pick<Response, "content" | "warnings" | "response"> = { content: [], warnings: [] };
+  const blocks = new Map<string, Block>();
+  let finish: Pick<Response, "finishReason" | "usage" | "providerMetadata"> | undefined;
+  let hasOutput = false;
+  const { stream } = await model.doStream(request);
+  for await (const part of stream) {
+    hasOutput ||= part.type.endsWith("-delta") ? "delta" in part && part.delta !== "" : part.type.startsWith("tool-");
+    switch (part.type) {
+      case "text-start":
+      case "text-delta":
+      case "text-end":
+      case "reasoning-start":
+      case "reasoning-delta":
+      case "reasoning-end": {
+        const type = part.type.startsWith("text") ? "text" : "reasoning";
+        const key = `${type} ${part.id}`;
+        const block: Block = blocks.get(key) ?? { type, text: "" };
+        if (!blocks.has(key)) collected.content.push(block);
+        blocks.set(key, block);
+        block.providerMetadata = part.providerMetadata ?? block.providerMetadata;
+        if ("delta" in part) block.text += part.delta;
+        if ("citations" in part && block.type === "text") block.citations = part.citations;
+        if (part.type === "text-delta") await out.write(part.delta);
+        if (part.type.endsWith("end")) blocks.delete(key);
+        break;
+      }
+      case "stream-start":
+        collected.warnings = part.warnings;
+        break;
+      case "response-metadata":
+        collected.response = { id: part.id, modelId: part.modelId, timestamp: part.timestamp };
+        break;
+      case "finish":
+        finish = { finishReason: part.finishReason, usage: part.usage, providerMetadata: part.providerMetadata };
+        break;
+      case "error":
+        throw hasOutput ? part.error : new ErrorBeforeOutput("", { cause: part.error });
+      case "tool-input-start":
+      case "tool-input-delta":
+      case "tool-input-end":
+      case "ping":
+      case "raw":
+        break;
+      default:
+        collected.content.push(part);
+    }
+  }
+  if (!finish) throw new RetryableError("incomplete_response", endedEarly);
+  return { ...collected, ...finish };
+}
+
+/** Some mocks never send a finish reason, so their whole stream is the same as one that was cut off. */
+function checkEnd({ attempt, options, run }: AgentCall, model: string, reason: Response["finishReason"]): void {
+  if (reason.raw) modelsWithFinishReasons.add(model);
+  // A model may stream without being asked to. Older packages of providers end a cut stream with "other".
+  const standIns = options.stream === undefined ? ["interrupted"] : ["interrupted", "other"];
+  if (reason.raw || !standIns.includes(reason.unified)) return;
+  if (run.handlerVersion || attempt.job.budgeted || modelsWithFinishReasons.has(model))
+    throw new RetryableError("incomplete_response", `${endedEarly}: if the provider never sends one, omit \`stream\``);
+  attempt.warnings.add("incomplete_response", `${endedEarly}: give the job a version, which retries such a request`);
+}
+
+function unknownToolsIn({ content }: Response, { tools = [] }: Request): string[] {
+  const called = content.flatMap((part) => (part.type === "tool-call" && !part.providerExecuted ? part.toolName : []));
+  return called.filter((name) => !tools.some((tool) => tool.name === name));
+}
+
+function latestUserContent(prompt: Prompt): string {
+  const content = typeof prompt === "string" ? prompt : prompt?.findLast(({ role }) => role === "user")?.content;
+  if (typeof content !== "object") return content ?? "";
+  return content
+    .map((part) => (part.type === "text" ? part.text : JSON.stringify(pack("data" in part ? part.data : part))))
+    .join("");
+}
+
+function units(input = 0, output = 0): Amounts {
+  return { tokens: input + output, input_tokens: input, output_tokens: output };
+}
+
+function estimateOf({ prompt, tools, responseFormat, maxOutputTokens = defaultOutputTokens }: Request): Amounts {
+  return units(Math.ceil(sizeOf([prompt, tools, responseFormat]) / bytesPerToken), maxOutputTokens);
+}
+
+/** Returns about how many bytes of text a value is worth. */
+function sizeOf(value: unknown): number {
+  if (typeof value !== "object" || value === null) return typeof value === "string" ? Buffer.byteLength(value) : 1;
+  if ("mediaType" in value && "data" in value) return fileTokens * bytesPerToken;
+  const parts: unknown[] = Array.isArray(value) ? value : Object.entries(value).filter(([, v]) => v !== undefined);
+  return parts.reduce((sum: number, part) => sum + sizeOf(part), 0);
+}

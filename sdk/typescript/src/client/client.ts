@@ -1,0 +1,401 @@
+import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
+import { withoutJobLog } from "../engine/log.js";
+import { Observation, type Submission } from "../jobs/observation.js";
+import { type CallOptions, jobSpec, type SignalOrSubmitOptions, type SubmitOptions } from "../jobs/options.js";
+import { type Question, questionOf } from "../jobs/question.js";
+import type { Logger } from "../runtime/logger.js";
+import { duration, retryDelay } from "../runtime/time.js";
+import type { StreamChunk } from "../transcript.js";
+import { checkConnection, checkUrl, type ConnectionOptions, resolveConnection } from "../transport/connection.js";
+import { download, Item, Upload } from "../transport/large.js";
+import { isOverProxyLimit } from "../transport/proxies.js";
+import { checkNames } from "../transport/registry.js";
+import { Transport } from "../transport/transport.js";
+import { type Amounts, checkAmounts } from "../values/amounts.js";
+import { HoldfastError, JobFailedError } from "../values/errors.js";
+import { type Job, jobOf, newJobId } from "../values/job.js";
+import { encode, Encoded, fitting, maxLargeBytes } from "../values/json.js";
+import { changeOf, reportChange } from "../values/round-trip.js";
+import type * as wire from "../values/wire.js";
+import type { Hooks } from "./hooks.js";
+import { Limits } from "./limits.js";
+import { countJobs, type JobFilter, listJobs, type QueueStatus } from "./listing.js";
+import { continueJob, type RestartOptions } from "./repair.js";
+import { Schedules } from "./schedules.js";
+
+export interface HoldfastOptions extends ConnectionOptions {
+  /** The default is `console`. */
+  logger?: Logger;
+  /** Observe this application's submissions and workers. `holdfast-sdk/otel` has hooks for tracing. */
+  hooks?: readonly Hooks[];
+}
+
+export interface MessageOptions extends CallOptions {
+  /** Makes a repeat by the application harmless. The SDK's own retries are always safe. */
+  requestId?: string;
+}
+
+const maxJobsPerRequest = 1000;
+const maxUploadRounds = 3;
+/** Short enough for the idle timeouts of common proxies. */
+const longPollMs = 25_000;
+
+/** Submits, reads and steers jobs. */
+export class Client {
+  /** Sets, reads and pauses concurrency limits and rate limits. */
+  readonly limits = new Limits(() => this.transport);
+  /** Lists, pauses and triggers the cluster's cron schedules. */
+  readonly schedules = new Schedules(() => this.transport);
+  /** @internal */
+  protected readonly logger: Logger;
+  /** @internal */
+  protected readonly hooks: readonly Hooks[];
+  #options: ConnectionOptions;
+  #transport: Transport | undefined;
+
+  /** Nothing is read or opened before the first call, so a module can create its instance when it is loaded. */
+  constructor(options: HoldfastOptions = {}) {
+    this.logger = guarded(options.logger ?? console);
+    this.hooks = options.hooks ?? [];
+    this.#options = options;
+  }
+
+  /** Replaces the connection options, for later calls and workers. */
+  connect(options: ConnectionOptions): void {
+    this.#options = options;
+    this.#transport = undefined;
+  }
+
+  /** @internal */
+  protected get transport(): Transport {
+    return (this.#transport ??= new Transport(resolveConnection(this.#options, this.logger), this.logger));
+  }
+
+  /** @internal A deploy check or a replay test is running. */
+  get checking(): boolean {
+    return checkUrl() !== undefined || this.#transport?.connection.checking === true;
+  }
+
+  /** @internal Sends all calls to `holdfast job check`, until the returned function is called. */
+  protected connectToCheck(url: string): () => void {
+    if (this.checking) throw new TypeError("the application is already in a replay test: await that first");
+    const previous = this.#transport;
+    this.#transport = new Transport(checkConnection(url), this.logger);
+    return () => (this.#transport = previous);
+  }
+
+  #encode(what: string, value: unknown, maxBytes?: number): Encoded {
+    if (value instanceof Encoded) return value;
+    const encoded = encode(value, maxBytes);
+    reportChange(this.logger, what, changeOf(value));
+    return encoded;
+  }
+
+  /** Enqueues a job, and returns when it is stored. */
+  async submit(kind: string, input?: unknown, options: SubmitOptions & CallOptions = {}): Promise<Job> {
+    const [job] = await this.submitMany([{ ...options, kind, input }], options);
+    return job as Job;
+  }
+
+  /** Enqueues any number of jobs. It is not atomic: give them IDs, so that you can repeat it after an error. */
+  async submitMany(
+    jobs: Iterable<SubmitOptions & { kind: string; input?: unknown }>,
+    { signal }: CallOptions = {},
+  ): Promise<Job[]> {
+    const submissions: Submission[] = [];
+    const submitted: Job[] = [];
+    try {
+      const specs = Array.from(jobs, ({ kind, input, ...options }) => {
+        const labels = { ...options.labels };
+        submissions.push(Observation.begin(this.hooks, this.logger, (hooks) => hooks.submit?.({ kind, labels })));
+        // Without an ID, a retry could create a job twice.
+        const id = options.id || newJobId(kind);
+        const encoded = this.#encode(`the input of a "${kind}" job`, input, maxLargeBytes);
+        const upload = Upload.of(encoded);
+        return new Item(jobSpec(kind, upload ?? encoded, { ...options, id, labels }), upload);
+      });
+      let maxJobs = maxJobsPerRequest;
+      while (specs.length > 0) {
+        const batch = specs.slice(0, fitting(specs, maxJobs));
+        const stored = await this.#submit(batch, signal).catch((error: unknown) => {
+          if (!isOverProxyLimit(error) || batch.length === 1) throw error;
+          maxJobs = Math.ceil(batch.length / 2);
+          return [];
+        });
+        specs.splice(0, stored.length);
+        for (const job of stored) {
+          submissions[submitted.length]?.end({ id: job.id });
+          submitted.push(await this.#load(job, signal));
+        }
+      }
+    } catch (error) {
+      for (const submission of submissions) submission.end({ error });
+      throw error;
+    }
+    return submitted;
+  }
+
+  async #submit(jobs: Item[], signal: AbortSignal | undefined): Promise<wire.Job[]> {
+    for (let round = 1; ; round++) {
+      for (const { upload } of jobs) if (upload) await upload.store(this.transport, { signal });
+      try {
+        return (await this.transport.call<{ jobs: wire.Job[] }>("SubmitJobs", { jobs }, signal)).jobs;
+      } catch (error) {
+        const expired = error instanceof HoldfastError && error.code === "NotFound" && error.field?.endsWith("receipt");
+        if (!expired || round === maxUploadRounds) throw error;
+        for (const { upload } of jobs) upload?.expire();
+      }
+    }
+  }
+
+  async #load({ large_input, large_result, ...job }: wire.Job, signal: AbortSignal | undefined): Promise<Job> {
+    if (large_input) job.input = await download(this.transport, large_input, { signal });
+    if (large_result) job.result = await download(this.transport, large_result, { signal });
+    return jobOf(job);
+  }
+
+  /** Returns a job with its input, progress, open questions and view. */
+  async get(id: string, { signal }: CallOptions = {}): Promise<Job> {
+    return this.#load(await this.transport.call<wire.Job>("GetJob", { job_id: id }, signal), signal);
+  }
+
+  /**
+   * Yields the jobs that match, by default the unfinished ones, each with its `view` and without its input and result.
+   * It fetches pages as needed. They are not one snapshot, but without an `order`, a job that matches throughout
+   * appears exactly once.
+   */
+  jobs(filter: JobFilter & CallOptions = {}): AsyncGenerator<Job, void, undefined> {
+    return listJobs(this.transport, filter);
+  }
+
+  /** Counts the unfinished jobs of each kind that has any. */
+  async queues({ signal }: CallOptions = {}): Promise<Map<string, QueueStatus>> {
+    return countJobs(this.transport, signal);
+  }
+
+  /** Waits until a job has finished, in whatever state. */
+  async wait(id: string, { signal }: CallOptions = {}): Promise<Job> {
+    for (;;) {
+      const request = { job_id: id, wait_ms: longPollMs };
+      const job = await this.transport.call<wire.Job>("AwaitJob", request, signal, longPollMs);
+      if (job.state !== "running") return this.#load(job, signal);
+    }
+  }
+
+  /** Waits for the result of a job. Throws a {@link JobFailedError} unless the job completes. */
+  async result(id: string, options?: CallOptions): Promise<unknown> {
+    const job = await this.wait(id, options);
+    if (job.state !== "completed") throw new JobFailedError(job);
+    return job.result ?? null;
+  }
+
+  /**
+   * Yields the chunks of an output stream, from its start or after a chunk's `cursor`, until the job has
+   * finished. Add them to a `Transcript` to get the text.
+   */
+  async *follow(
+    id: string,
+    stream: string,
+    { cursor, signal }: CallOptions & { cursor?: string } = {},
+  ): AsyncGenerator<StreamChunk, void, undefined> {
+    for (;;) {
+      const request = { job_id: id, stream, cursor, wait_ms: longPollMs };
+      const page = await this.transport.call<wire.StreamPage>("ReadStream", request, signal, longPollMs);
+      for (const chunk of page.chunks) {
+        signal?.throwIfAborted();
+        yield chunk;
+      }
+      if (page.state !== "running") return;
+      cursor = page.cursor;
+    }
+  }
+
+  /** Returns a token that lets a browser follow one stream, by default for five minutes and at most for an hour. */
+  async streamToken(
+    id: string,
+    stream: string,
+    { ttlMs, signal }: CallOptions & { ttlMs?: number } = {},
+  ): Promise<{ token: string; expiresAt: Date }> {
+    const request = { job_id: id, stream, ttl_ms: duration("ttlMs", ttlMs) };
+    const created = await this.transport.call<{ token: string; expires_at_ms: number }>(
+      "CreateStreamToken",
+      request,
+      signal,
+    );
+    return { token: created.token, expiresAt: new Date(created.expires_at_ms) };
+  }
+
+  /** Sends a named value, which is buffered until the job waits for it. */
+  async signal(id: string, name: string, value?: unknown, options: MessageOptions = {}): Promise<void> {
+    const encoded = this.#encode(`the signal "${name}"`, value);
+    const request = { job_id: id, name, value: encoded, request_id: options.requestId || randomUUID() };
+    await this.transport.call("SignalJob", request, options.signal);
+  }
+
+  /**
+   * Signals the unfinished job of a kind that has this unique key, or submits the job with that signal. It returns
+   * the job that has the signal, which is a `duplicate` unless this call submitted it. If that job completes before
+   * it has read the signal, its `successor` gets it. The input can have 1 MiB.
+   *
+   * While the holder of the key is being canceled, the call waits, and after `retryForMs` fails with `Busy`.
+   */
+  async signalOrSubmit(
+    kind: string,
+    key: string,
+    input: unknown,
+    name: string,
+    value?: unknown,
+    options: SignalOrSubmitOptions = {},
+  ): Promise<Job> {
+    const labels = { ...options.labels };
+    const submission: Submission = Observation.begin(this.hooks, this.logger, (hooks) =>
+      hooks.submit?.({ kind, labels }),
+    );
+    try {
+      const encoded = this.#encode(`the input of a "${kind}" job`, input, maxLargeBytes);
+      if (Upload.of(encoded))
+        throw new RangeError("the input is stored with every signal, so it can have at most 1 MiB");
+      // Without an ID, a retry could send the signal twice.
+      const spec = jobSpec(kind, encoded, { ...options, id: options.id || newJobId(kind), labels, unique: { key } });
+      const request = { job: spec, name, value: this.#encode(`the signal "${name}"`, value) };
+      const job = await this.#signalOrSubmit(request, options.signal);
+      submission.end({ id: job.id });
+      return await this.#load(job, options.signal);
+    } catch (error) {
+      submission.end({ error });
+      throw error;
+    }
+  }
+
+  async #signalOrSubmit(request: object, signal: AbortSignal | undefined): Promise<wire.Job> {
+    const giveUpAt = performance.now() + this.transport.connection.retryForMs;
+    for (let tries = 0; ; tries++) {
+      try {
+        return await this.transport.call<wire.Job>("SignalOrSubmitJob", request, signal);
+      } catch (cause) {
+        const retries = cause instanceof HoldfastError && cause.code === "Busy" && performance.now() < giveUpAt;
+        if (!retries) throw explainUnsupported(cause, "signalOrSubmit needs storage format 4: upgrade the cluster");
+      }
+      // If the signal ends the sleep, the next try throws its reason.
+      await sleep(retryDelay(tries), undefined, { signal }).catch(() => undefined);
+    }
+  }
+
+  /** Yields the open questions of the jobs that match all of the given fields, oldest first. */
+  async *questions(
+    options: CallOptions & { kind?: string; labels?: Record<string, string>; jobId?: string } = {},
+  ): AsyncGenerator<Question, void, undefined> {
+    const { kind, labels, jobId, signal } = options;
+    // Either would match more questions than the caller means to answer.
+    if (jobId === "") throw new TypeError("jobId must not be empty");
+    if (Object.values<unknown>(labels ?? {}).includes(undefined)) throw new TypeError("a label must not be undefined");
+    const filter = { kind, labels: labels && { ...labels }, process_id: jobId };
+    let token = "";
+    do {
+      const page = await this.#listQuestions({ filter, page: { token } }, signal);
+      for (const question of page.questions) {
+        signal?.throwIfAborted();
+        yield questionOf(question);
+      }
+      token = page.next_page_token;
+    } while (token);
+  }
+
+  async #listQuestions(request: object, signal: AbortSignal | undefined): Promise<wire.QuestionPage> {
+    try {
+      return await this.transport.call<wire.QuestionPage>("ListQuestions", request, signal);
+    } catch (cause) {
+      throw explainUnsupported(cause, "this cluster cannot list questions: upgrade all nodes");
+    }
+  }
+
+  /**
+   * Answers a listed question. If that is validated and the value does not match, it throws a `HoldfastError` with
+   * the code `PayloadRejected`, and the question stays open. The code is `ReplayConflict` if the question is
+   * already closed, and `Terminal` if its job has finished.
+   */
+  answer(question: Pick<Question, "jobId" | "number">, value: unknown, options?: MessageOptions): Promise<void>;
+  /** Answers the question with that `number` or `name`, or else the job's only open question. */
+  answer(id: string, value: unknown, options?: MessageOptions & { number?: number; name?: string }): Promise<void>;
+  async answer(
+    target: string | Pick<Question, "jobId" | "number">,
+    value: unknown,
+    options: MessageOptions & { number?: number; name?: string } = {},
+  ): Promise<void> {
+    const { name, requestId, signal } = options;
+    const { jobId: id, number } = typeof target === "object" ? target : { jobId: target, number: options.number };
+    const encoded = this.#encode("an answer", value);
+    const request = { job_id: id, value: encoded, number, name, request_id: requestId || randomUUID() };
+    await this.transport.call("AnswerJob", request, signal);
+  }
+
+  /**
+   * Resumes a failed, canceled or abandoned job after its last completed step. `fromStep` is the path of a step, which
+   * runs again with everything after it.
+   */
+  async continueJob(id: string, options: RestartOptions & { fromStep?: string } = {}): Promise<Job> {
+    const { fromStep, includeOnce, reason, signal } = options;
+    checkNames("continueJob", options, ["fromStep", "includeOnce", "reason"]);
+    if (fromStep === "") throw new TypeError("fromStep must not be empty: omit it to keep all steps");
+    return continueJob(this.transport, id, { from: fromStep, include_once: includeOnce, reason }, signal);
+  }
+
+  /** Like `continueJob`, but discards all that the job has recorded. */
+  async restart(id: string, options: RestartOptions = {}): Promise<Job> {
+    const { includeOnce, reason, signal } = options;
+    checkNames("restart", options, ["includeOnce", "reason"]);
+    return continueJob(this.transport, id, { restart: true, include_once: includeOnce, reason }, signal);
+  }
+
+  /**
+   * Makes a waiting job ready now, or returns a copy of a finished one, which runs every step again under a new ID.
+   * It needs `includeOnce` if that repeats an at-most-once job or step. Of the signals, it gets only those of
+   * `signalOrSubmit`, and a warning is logged if others are unread. If the work has completed, or is running in a copy
+   * or in the continued original, that job is returned as a `duplicate`, unless `again` is set.
+   */
+  async retry(id: string, options: RestartOptions & { again?: boolean } = {}): Promise<Job> {
+    const { again = false, includeOnce = false, reason, signal } = options;
+    checkNames("retry", options, ["again", "includeOnce", "reason"]);
+    // The string "false" would repeat work that has completed.
+    if (typeof again !== "boolean") throw new TypeError("again must be true or false");
+    if (typeof includeOnce !== "boolean") throw new TypeError("includeOnce must be true or false");
+    const request = { job_id: id, again, include_once: includeOnce, reason, request_id: randomUUID() };
+    const response = await this.transport.call<{ job: wire.Job; warnings: string[] }>("RetryJob", request, signal);
+    for (const warning of response.warnings) this.logger.warn(warning, { jobId: id });
+    return jobOf(response.job);
+  }
+
+  /** Adds each amount to the nearest budget of a job that has its unit, and resumes the steps that wait for it. */
+  async raiseBudget(id: string, amounts: Amounts, options: MessageOptions = {}): Promise<void> {
+    const add = checkAmounts("amounts", amounts);
+    if (!add) throw new RangeError("raiseBudget needs at least one amount, such as { tokens: 1000 }");
+    const request = { process_id: id, add, request_id: options.requestId || randomUUID() };
+    await this.transport.call("RaiseBudget", request, options.signal);
+  }
+
+  /** Requests the cancellation of a job and its children. */
+  async cancel(id: string, { reason, signal }: CallOptions & { reason?: string } = {}): Promise<void> {
+    await this.transport.call("CancelJob", { job_id: id, reason }, signal);
+  }
+}
+
+/** A node of 0.3.0 reports only an unknown method. */
+function explainUnsupported(cause: unknown, message: string): unknown {
+  if (!(cause instanceof HoldfastError) || cause.code !== "Unsupported") return cause;
+  return new HoldfastError(cause.code, message, { definite: cause.definite, cause });
+}
+
+/** A logger can throw, as JSON.stringify does for the circular errors of HTTP clients. That must not affect a job. */
+function guarded(logger: Logger): Logger {
+  return {
+    warn(message, fields) {
+      try {
+        withoutJobLog(() => logger.warn(message, fields));
+      } catch (error) {
+        // The fields may have secrets that the logger would have redacted.
+        withoutJobLog(() => console.warn("the logger failed", { message, error }));
+      }
+    },
+  };
+}

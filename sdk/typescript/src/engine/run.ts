@@ -1,0 +1,475 @@
+import type { JobDefinition } from "../jobs/definition.js";
+import { budgetSpec, jobSpec, type SpawnOptions, withDefaults } from "../jobs/options.js";
+import { childPath, endPath } from "../jobs/path.js";
+import { duration } from "../runtime/time.js";
+import type { Database } from "../sql/database.js";
+import { SqlStep } from "../sql/step-rows.js";
+import { Upload } from "../transport/large.js";
+import { convertedTwice, passedOn } from "../values/conversions.js";
+import { maxLargeBytes, type Stored } from "../values/json.js";
+import { changeOf, changeThrough } from "../values/round-trip.js";
+import { booleanSchema, type Schema, validate } from "../values/schema.js";
+import type * as wire from "../values/wire.js";
+import type { Attempt } from "./attempt.js";
+import { checkFrame, checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
+import { type Context, contexts, handled, LazyPromise, Parked } from "./context.js";
+import { awaitNews, Future, type WriteStart } from "./future.js";
+import { join, select } from "./group.js";
+import { mapItems } from "./map.js";
+import { type AskOptions, checkPayload, checkSchema, nextPromptOf, promptOf } from "./prompt.js";
+import { runStep, type Step, type StepOptions, type StepSpec } from "./step.js";
+import type { Stream } from "./stream.js";
+import { reportUsage } from "./usage.js";
+
+type Futures = readonly Future<unknown>[];
+type Asking = AskOptions & { schema?: Schema | BooleanConstructor };
+
+/**
+ * One attempt at a job, as passed to its handler.
+ *
+ * The handler is replayed from the top after an error, a wait or a crash, and calls that were recorded
+ * return their outcomes again. A call is identified by its name, which is used once in its scope.
+ *
+ * When the job is suspended, or the attempt ends in another way, the pending calls of a strict job throw an
+ * error with the name `AttemptEnded`, and so do all later ones. Those of other jobs never settle.
+ */
+export class Run<NextInput = unknown> {
+  /** The ID of the job. */
+  readonly id: string;
+  readonly kind: string;
+  /** How often the job has been dispatched, from 1. Resuming after a suspension counts too. */
+  readonly attempt: number;
+  readonly labels: Readonly<Record<string, string>>;
+  /** Grows with every lease of the job, so that other stores can reject a superseded worker. */
+  readonly fencingToken: number;
+  /** The `version` of the handler that started the job, or 0. Branch on it to add and remove steps. */
+  readonly handlerVersion: number;
+  readonly #attempt: Attempt;
+  #groups = 0;
+
+  /** @internal */
+  constructor(attempt: Attempt) {
+    const { job } = attempt;
+    this.#attempt = attempt;
+    this.id = job.lease.job_id;
+    this.kind = job.kind;
+    this.attempt = job.attempt;
+    this.labels = { ...job.labels };
+    this.fencingToken = job.lease.fencing_token;
+    this.handlerVersion = job.handler_version ?? 0;
+  }
+
+  /** @internal For the integrations, which look into the journal. */
+  get internals(): Attempt {
+    return this.#attempt;
+  }
+
+  /** Is aborted by a lost lease and the drain timeout, and outside of `cleanup` by a cancellation. */
+  get signal(): AbortSignal {
+    return this.#attempt.context.signal;
+  }
+
+  /**
+   * The handler is repeating code that an earlier run has passed: that run recorded a call which this one has yet to
+   * reach, and this one has neither started anything new nor received a cancellation. It is false inside a step.
+   *
+   * Use it to skip a metric, and never to choose a call. It is also true where a deploy has removed a recorded call,
+   * so log with `quietInReplay`, which notices that.
+   */
+  get replaying(): boolean {
+    return this.#attempt.streams.replays(this.#attempt.context.frame);
+  }
+
+  /** Is defined once the job has been canceled. It may be empty. */
+  get cancelReason(): string | undefined {
+    return this.#attempt.cancellation.reason;
+  }
+
+  /**
+   * Runs a function as a durable step, and returns its result as it was stored. If the function throws, it
+   * is retried, and after the last attempt the step throws a StepError. A step runs at least once, so pass
+   * its idempotency key to other services. With a `schema`, a result that does not match is a failed run.
+   */
+  step<T>(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema: Schema<unknown, T> }): Promise<T>;
+  step<T>(name: string, fn: (step: Step) => T | PromiseLike<T>, options?: StepOptions): Promise<Stored<T>>;
+  step(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
+    return this.#step(name, fn, options, () => ({ fn, sql: undefined }));
+  }
+
+  /**
+   * Like `step`, but what the function writes through `tx` is committed exactly once: its result is stored in the
+   * same PostgreSQL transaction. The function must not end that, or contain steps, waits or children. It runs
+   * again at once after a serialization failure or a deadlock, and its result can have 1,016 KiB.
+   */
+  sqlStep<Tx, T>(
+    name: string,
+    db: Database<Tx>,
+    fn: (tx: Tx, step: Step) => unknown,
+    options: StepOptions & { schema: Schema<unknown, T> },
+  ): Promise<T>;
+  sqlStep<Tx, T>(
+    name: string,
+    db: Database<Tx>,
+    fn: (tx: Tx, step: Step) => T | PromiseLike<T>,
+    options?: StepOptions,
+  ): Promise<Stored<T>>;
+  sqlStep(
+    name: string,
+    db: Database<unknown>,
+    fn: (tx: unknown, step: Step) => unknown,
+    options: StepOptions & { schema?: Schema } = {},
+  ): Promise<unknown> {
+    return this.#step(name, fn, options, (path) => ({
+      fn: (step, tx) => fn(tx, step),
+      sql: new SqlStep(this.#attempt, db, path),
+    }));
+  }
+
+  #step(
+    name: string,
+    fn: unknown,
+    options: StepOptions & { schema?: Schema },
+    workAt: (path: string) => Pick<StepSpec, "fn" | "sql">,
+  ): Promise<unknown> {
+    const attempt = this.#attempt;
+    const { kind } = attempt.host;
+    if (kind.version === undefined && attempt.job.traced) {
+      kind.warnOnce("handler has steps but no version; declare one, so that its replays are checked");
+    }
+    // A replay of recorded steps must not pay for their stacks.
+    const runs = typeof name === "string" && !attempt.journal.outcome(childPath(attempt.context.scope, name));
+    const site = runs && attempt.host.tracebacks ? new Error() : undefined;
+    return enterNamed(attempt, name, "step", async (context, ticket) => {
+      const { path } = ticket;
+      // The easy mistake of passing a promise would otherwise be retried for hours.
+      if (typeof fn !== "function") attempt.fail("invalid_step", `step "${path}" needs a function`);
+      if (attempt.cancellation.reason !== undefined) attempt.warnings.ifCanceled(context, ticket);
+      const outcome = await runStep(attempt, context, { ...options, path, ticket, site, ...workAt(path) });
+      return deliver(attempt, context, ticket, outcome, options.schema);
+    });
+  }
+
+  /**
+   * Adds to what this run of the innermost step has used. For each unit, the sum of the reports replaces the
+   * step's estimate. It is charged when the run ends, even if that fails. A fraction is rounded up, and null or
+   * undefined is not reported. After counting the valid units, it throws a `PermanentError` for any other, because a
+   * retry would repeat a call that has been paid for. It also throws one outside of a step.
+   *
+   * Pass the argument of the step's function as `step`. Otherwise it finds the step through the async context, which a
+   * queue or limiter may drop.
+   */
+  reportUsage(usage: Readonly<Record<string, number | null | undefined>>, step?: Step): void {
+    reportUsage(this.#attempt, usage, step);
+  }
+
+  /** Waits for a duration. The job is suspended meanwhile, unless the duration is short. */
+  sleep(name: string, ms: number): Promise<void> {
+    return handled(this.timer(name, ms).then(() => undefined));
+  }
+
+  /**
+   * Waits for the next signal of a name, and skips those that do not match the schema. With a timeout, it
+   * returns undefined if none arrives in time.
+   */
+  waitFor<T = unknown>(name: string, options?: { schema?: Schema<unknown, T>; timeoutMs?: undefined }): Promise<T>;
+  waitFor<T = unknown>(
+    name: string,
+    options: { schema?: Schema<unknown, T>; timeoutMs?: number },
+  ): Promise<T | undefined>;
+  waitFor(name: string, { schema, timeoutMs }: { schema?: Schema; timeoutMs?: number } = {}): Promise<unknown> {
+    const signal = this.onSignal(name, { schema });
+    if (timeoutMs === undefined) return handled(signal.then());
+    const first = this.select({ signal, timeout: this.timer(`${name} timeout`, timeoutMs) });
+    return handled(first.then(({ key, value }) => (key === "signal" ? value : undefined)));
+  }
+
+  /** Starts a timer. A negative duration has already passed. */
+  timer(name: string, ms: number): Future<null> {
+    const fields = { timer_ms: duration("ms", Math.max(0, ms)) };
+    return new Future(this.#attempt, name, "timer", (_path, write) => write?.(fields));
+  }
+
+  /** Starts a wait for the next signal of a name. It consumes no signal until it is awaited, or wins a select. */
+  onSignal<T = unknown>(name: string, { schema }: { schema?: Schema<unknown, T> } = {}): Future<T> {
+    return new Future(this.#attempt, name, "signal", (_path, write) => write?.({ signal: name }), schema);
+  }
+
+  /** Starts a child job. Unless it is detached, it is canceled when this job is canceled or finishes. */
+  spawn<Input, Result>(
+    name: string,
+    job: JobDefinition<Input, Result>,
+    input: NoInfer<Input>,
+    options?: SpawnOptions,
+  ): Future<Result>;
+  spawn<Result = unknown>(name: string, kind: string, input?: unknown, options?: SpawnOptions): Future<Result>;
+  spawn(name: string, job: JobDefinition | string, input?: unknown, options: SpawnOptions = {}): Future<unknown> {
+    const attempt = this.#attempt;
+    const { kind, options: defaults } = typeof job === "string" ? { kind: job, options: undefined } : job;
+    const start = (path: string, write?: WriteStart) => {
+      const recorded = attempt.journal.get(path)?.child_kind ?? kind;
+      if (recorded !== kind) attempt.fail("step_changed", `child "${path}" is recorded with the kind "${recorded}"`);
+      // Such a child is often not awaited, so nothing else would show the interruption.
+      if (!write && !attempt.journal.get(path) && (options.detached || options.compensating)) {
+        const message = `child "${path}" was not started, because its caller was canceled: spawn it inside run.cleanup`;
+        attempt.warnings.add("step_dropped", message, path);
+      }
+      if (!write) return;
+      // The hooks see the labels that the child inherits too, because those count against its limit.
+      const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
+      if (!attempt.job.traced && budgetSpec(withDefaults(defaults, options)))
+        attempt.fail("unsupported", `child "${path}" has a budget, which needs storage format 4: upgrade the cluster`);
+      const what = `the input of child "${path}"`;
+      const encoded = attempt.encode(what, input, maxLargeBytes);
+      if (defaults?.input) attempt.warnings.checkLater(what, changeThrough(defaults.input, input, encoded));
+      else attempt.accept(what, changeOf(input));
+      const converted = kind === this.kind ? passedOn(attempt.continuation.conversions, encoded.text) : undefined;
+      if (converted) attempt.accept(what, { kind: "lost", message: convertedTwice(converted) });
+      const upload = Upload.of(encoded);
+      const spec = jobSpec(kind, upload ?? encoded, { ...withDefaults(defaults, options), labels });
+      const submission = attempt.host.observeChild({ kind, labels });
+      const spawn = {
+        job: spec,
+        detached: options.detached,
+        cleanup: options.compensating === true || attempt.context.cleanup,
+        compensating: options.compensating === true && attempt.job.traced ? true : undefined,
+      };
+      write({ spawn, after: attempt.journal.lastFailure?.path }, upload).then(
+        (call) => submission.end({ id: call.child_id }),
+        () => submission.end({ error: new DOMException("the attempt has ended", "AbortError") }),
+      );
+    };
+    return new Future(attempt, name, "child", start, defaults?.result);
+  }
+
+  /**
+   * Waits for the first of several futures, and returns its key and value, or throws its StepError. The
+   * others stay pending: unlike with Promise.race, a signal wait that loses takes no later signal.
+   */
+  select<F extends Record<string, Future<unknown>>>(
+    futures: F,
+  ): Promise<{ [K in keyof F]: { key: K; value: Awaited<F[K]> } }[keyof F]>;
+  select(futures: Record<string, Future<unknown>>): Promise<{ key: unknown; value: unknown }> {
+    const { context } = this.#attempt;
+    return enter(this.#attempt, context, async () => {
+      // The caller may change the object during the wait.
+      const keys = Object.keys(futures);
+      const [index, value] = await select(this.#attempt, context, Object.values(futures));
+      return { key: keys[index], value };
+    });
+  }
+
+  /** Like Promise.all, but a job that waits for many children is woken once and not for each of them. */
+  all<const F extends Futures>(futures: F): Promise<{ -readonly [K in keyof F]: Awaited<F[K]> }>;
+  all(futures: Futures): Promise<unknown[]> {
+    return this.#join(futures, false);
+  }
+
+  /** Like `all`, but as in Promise.allSettled, a failure does not end the wait. */
+  allSettled<const F extends Futures>(
+    futures: F,
+  ): Promise<{ -readonly [K in keyof F]: PromiseSettledResult<Awaited<F[K]>> }>;
+  allSettled(futures: Futures): Promise<unknown[]> {
+    return this.#join(futures, true);
+  }
+
+  #join(futures: Futures, settle: boolean): Promise<unknown[]> {
+    const { context } = this.#attempt;
+    return enter(this.#attempt, context, () =>
+      join(this.#attempt, context, [...futures], { group: ++this.#groups, settle }),
+    );
+  }
+
+  /**
+   * Asks a person or another system, and waits for the answer. The question is listed in the console's inbox and by
+   * `Holdfast.questions`. With `schema: Boolean`, the inbox offers Approve and Reject. After an answer that does not
+   * match the schema, the question is asked again with a new number.
+   */
+  ask(name: string, options: AskOptions & { schema: BooleanConstructor }): Promise<boolean>;
+  ask<T = unknown>(name: string, options: AskOptions & { schema?: Schema<unknown, T> }): Promise<T>;
+  /** The short form of a question that has only the option `send`. */
+  ask<T = unknown>(
+    name: string,
+    send: (question: Step & { readonly number: number }) => unknown,
+    options: { withinMs: number; schema?: Schema<unknown, T> },
+  ): Promise<T>;
+  ask(name: string, ...args: [Asking] | [AskOptions["send"], Asking]): Promise<unknown> {
+    const options = args.length === 1 ? { ...args[0] } : { ...args[1], send: args[0] };
+    const { withinMs, send } = options;
+    const schema = options.schema === Boolean ? booleanSchema : (options.schema as Schema | undefined);
+    const attempt = this.#attempt;
+    return enterNamed(attempt, name, "question", async (context, ticket) => {
+      const { path } = ticket;
+      const within = duration("withinMs", Math.max(0, withinMs));
+      const check = (offer: wire.Offer) => validate(schema, offer.value);
+      const nextPrompt = () => nextPromptOf(attempt, path, options, schema);
+      if (send !== undefined && typeof send !== "function")
+        attempt.fail("invalid_step", `question "${path}": send must be a function`);
+      checkPayload(attempt, path, options.payload);
+      const start = () => {
+        // The short form was released without this check.
+        if (args.length === 1) checkSchema(attempt, path, schema);
+        return record(attempt, context, { path, question: true, prompt: promptOf(attempt, path, options, schema) });
+      };
+      let outcome = outcomeOf(attempt, context, path);
+      while (!outcome) {
+        const { number = 0, send_path = "" } = attempt.journal.get(path) ?? (await start());
+        const fn = async (step: Step) => {
+          await send?.(Object.assign(step, { number }));
+        };
+        const sent = await runStep(attempt, context, { path: send_path, ticket, fn, withinMs: within });
+        if (sent.error) {
+          outcome = (context.signal.aborted ? outcomeOf(attempt, context, path) : undefined) ?? sent;
+        } else {
+          await clearance(attempt, context, ticket);
+          outcome = await awaitNews(attempt, { wait: { path }, context, check, nextPrompt });
+        }
+      }
+      return deliver(attempt, context, ticket, outcome, schema);
+    });
+  }
+
+  /**
+   * Ends the handler, and starts the job over with this input and an empty journal. The job keeps its ID, options,
+   * keys, budget, streams and unread signals, and callers keep waiting for its result. Return or await the promise,
+   * which settles only like a call of a suspended job. In a canceled job, it throws the reason of `run.signal`.
+   *
+   * The job fails with `invalid_step` if the call is inside a step or an item of a map, or if another call or an
+   * attached child is open. Annotate the run as `Run<Input>` to have `input` checked.
+   */
+  continueAsNew(input: NextInput): Promise<never> {
+    const attempt = this.#attempt;
+    const { context, cancellation } = attempt;
+    const alone = context.frame.working;
+    attempt.active(endPath(context.frame.path));
+    const requested = attempt.call(context, () => {
+      checkFrame(attempt, context);
+      if (cancellation.requested !== undefined) {
+        cancellation.receive();
+        attempt.toldOfCancel = true;
+        if (context.cleanup)
+          attempt.warnings.cleanupFailed({
+            code: "invalid_step",
+            message: "cannot continue as new: the job is canceled",
+          });
+        attempt.root.signal.throwIfAborted();
+      }
+      attempt.continuation.request(context, input, alone);
+      return Promise.resolve();
+    });
+    return handled(requested.then(() => attempt.unwinding.park()));
+  }
+
+  /**
+   * Reports whether the journal has 1,000 finished calls, or 2 MiB of their values. It is a step with this name, so
+   * that a replay gets the same answer. It is always false on a cluster without storage format 4.
+   */
+  shouldContinueAsNew(name: string): Promise<boolean> {
+    const { context, continuation, journal, rules } = this.#attempt;
+    const recorded = journal.get(childPath(context.scope, name)) !== undefined;
+    // A deploy has added the call to turns that are over.
+    if (!recorded && !rules.strict && !continuation.caughtUp) return Promise.resolve(false);
+    return this.step(name, () => continuation.due);
+  }
+
+  /** Runs a function whose names are independent of those outside, as for the body of a loop. */
+  scope<T>(name: string, fn: () => T | PromiseLike<T>): Promise<T> {
+    const { context } = this.#attempt;
+    try {
+      checkName(this.#attempt, context.scope, name);
+      return this.#within({ ...context, scope: childPath(context.scope, name) }, fn);
+    } catch (error) {
+      if (!(error instanceof Parked)) throw error;
+      return this.#attempt.call(context, () => Promise.reject(error));
+    }
+  }
+
+  /**
+   * Runs a function for each item, at most `limit` at once, and returns the results in the order of the items.
+   * Item `i` has the scope `name/i`. Every item runs even if another has failed, unless the job is canceled, and
+   * then the first item's error is thrown: a `StepError` only if no item has another error, and a permanent error
+   * only if none has one that is retried. Unlike a limiter's, the order of its calls is the same in every replay.
+   */
+  map<Item, Result>(
+    name: string,
+    items: Iterable<Item>,
+    fn: (item: Item, index: number) => Result | PromiseLike<Result>,
+    { limit }: { limit: number },
+  ): Promise<Result[]> {
+    if (!(limit >= 1) || Math.floor(limit) !== limit) throw new RangeError(`limit must be at least 1, got ${limit}`);
+    const list = [...items];
+    const runItem = (index: number) => this.scope(String(index), () => fn(list[index] as Item, index));
+    return this.scope(name, () => mapItems(this.#attempt, list.length, limit, runItem));
+  }
+
+  /** Runs a function whose calls a cancellation does not interrupt. They share the names of the scope around it. */
+  cleanup<T>(fn: () => T | PromiseLike<T>): Promise<T> {
+    const attempt = this.#attempt;
+    const context = { ...attempt.context, signal: attempt.cleanupSignal, cleanup: true, timeout: undefined };
+    return this.#within(context, async () => {
+      context.frame.cleanups++;
+      try {
+        return await fn();
+      } finally {
+        context.frame.cleanups--;
+        attempt.changed();
+      }
+    });
+  }
+
+  #within<T>(context: Context, fn: () => T | PromiseLike<T>): Promise<T> {
+    return handled(contexts.run(context, async () => await fn()));
+  }
+
+  /**
+   * Lets a deploy change a handler while jobs are in flight. It returns `latest` if the job has not been
+   * past this point before, and 0 if it has or may have been. Every replay gets the same number.
+   *
+   * @deprecated It returns 0 to new jobs after concurrent calls. Declare a `version`, and read `handlerVersion`.
+   */
+  version(name: string, latest: number): Promise<number> {
+    const attempt = this.#attempt;
+    return enterNamed(attempt, name, "version", async (context, ticket) => {
+      const { journal, concurrent } = attempt;
+      const { path } = ticket;
+      const version = { latest, unreached: journal.unreached.size > 0, concurrent };
+      const outcome = journal.outcome(path) ?? (await record(attempt, context, { path, version }));
+      const recorded = await deliver<number>(attempt, context, ticket, outcome);
+      if (recorded > latest) {
+        attempt.fail(
+          "step_changed",
+          `the job has version ${recorded} of "${path}", and this worker knows up to ${latest}`,
+        );
+      }
+      return recorded;
+    });
+  }
+
+  /**
+   * Returns the output stream of a name, which clients read with `Holdfast.follow`. A replay writes nothing
+   * twice, and the text of a step that runs again replaces that of its earlier runs.
+   */
+  stream(name: string): Stream {
+    return this.#attempt.streams.open(name);
+  }
+
+  /** Stores the job's progress, for `Holdfast.get` to read. Each call is a replicated write, also in a replay. */
+  progress(value: unknown): Promise<void> {
+    const attempt = this.#attempt;
+    const { context } = attempt;
+    // It does not use enter, because a report that is not awaited must not make later calls count as concurrent.
+    attempt.active();
+    const report = async () => {
+      if (attempt.root.frame.returned) return;
+      const progress = attempt.encode("the progress", value);
+      const change = changeOf(value);
+      if (change) attempt.warnings.add("value_changed", `the progress ${change.message}`);
+      await attempt.exchange.record({ progress, progress_number: ++attempt.progressReports });
+      attempt.reactions.begin();
+    };
+    // Parking the report would make the replay repeat its step.
+    if (context.frame.parent && attempt.acceptsProgress) return attempt.call(context, report, true);
+    const call = () => attempt.call(context, report);
+    // A function with a parked call counts as stopped, which it is only if it awaits that call.
+    return attempt.halted && !attempt.suspended ? new LazyPromise(call) : context.frame.inBackground(call());
+  }
+}

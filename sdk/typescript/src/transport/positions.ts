@@ -1,0 +1,36 @@
+import { parse } from "../values/json.js";
+
+type Integer = number | bigint;
+
+const maxPositions = 8;
+
+/** What a worker has seen of its cluster. A cluster that has lost those writes gives it no jobs. */
+export class Positions {
+  #cluster = "";
+  #fencingToken = 0;
+  /** The latest revision for each history ID, oldest first. */
+  readonly #revisions = new Map<Integer, Integer>();
+
+  /** Takes the Holdfast-Answer header of a response. */
+  observe(header: string): void {
+    const answer = parse(header) as { cluster_id: string; revision: Integer; word: Integer };
+    this.#cluster ||= answer.cluster_id;
+    if (answer.cluster_id !== this.#cluster || answer.revision <= (this.#revisions.get(answer.word) ?? 0)) return;
+    this.#revisions.set(answer.word, answer.revision);
+    const [oldest] = this.#revisions.keys();
+    if (oldest !== undefined && this.#revisions.size > maxPositions) this.#revisions.delete(oldest);
+  }
+
+  granted(fencingToken: number): void {
+    this.#fencingToken = Math.max(this.#fencingToken, fencingToken);
+  }
+
+  headers(): Record<string, string> {
+    if (!this.#cluster || this.#revisions.size === 0) return {};
+    return {
+      "holdfast-cluster": this.#cluster,
+      "holdfast-position": [...this.#revisions].map(([word, revision]) => `${revision}.${word}`).join(","),
+      "holdfast-fencing-token": String(this.#fencingToken),
+    };
+  }
+}

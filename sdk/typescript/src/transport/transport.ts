@@ -1,0 +1,170 @@
+// JSON over HTTP, with failover. docs/reference/writing-a-client.md has the rules.
+import { setTimeout as sleep } from "node:timers/promises";
+import type { SecureContext } from "node:tls";
+import type { Logger } from "../runtime/logger.js";
+import { patientTimeout, retryDelay } from "../runtime/time.js";
+import { HoldfastError } from "../values/errors.js";
+import { describe } from "../values/failure.js";
+import { parse, stringify } from "../values/json.js";
+import type * as wire from "../values/wire.js";
+import { type Connection, type Source, tlsSource, tokenSource } from "./connection.js";
+import { Pool, type Request } from "./pool.js";
+import { Positions } from "./positions.js";
+import { proxyError } from "./proxies.js";
+
+/** How long one node gets to respond, apart from a long poll's wait. */
+export const requestTimeoutMs = 5000;
+
+const transientCodes = new Set(["NotLeader", "NoLeader", "Overloaded", "OutcomeUnknown", "HistoryLost"]);
+
+/** What a call can handle in its response. Unlike a field, the header is harmless to a node of 0.3.0. */
+const accepted: Partial<Record<string, string>> = {
+  PollJobs: "derived-keys, cached-journals",
+  ListProcesses: "view, large-values",
+  SearchProcesses: "view, large-values",
+  GetProcess: "large-values",
+  RegisterProcess: "large-values",
+  UpdateProcess: "large-values",
+  ContinueProcess: "large-values",
+};
+
+export function isTransient(error: HoldfastError): boolean {
+  return transientCodes.has(error.code);
+}
+
+export interface Retry {
+  signal: AbortSignal | undefined;
+  /** Replaces the rule for clients, which repeat transient errors for `retryForMs`. `tries` counts from 1. */
+  persists?: (tries: number, error: HoldfastError) => boolean;
+}
+
+export class Transport {
+  readonly connection: Connection;
+  readonly positions = new Positions();
+  readonly #token: Source<string> | undefined;
+  readonly #tls: Source<SecureContext> | undefined;
+  readonly #pool = new Pool();
+  #current = 0;
+
+  constructor(connection: Connection, logger: Logger) {
+    this.connection = connection;
+    this.#token = tokenSource(connection, logger);
+    this.#tls = tlsSource(connection, logger);
+  }
+
+  /** Makes a call that is safe to repeat, and tries other nodes while the error is transient. */
+  call<T>(method: string, body: object, signal?: AbortSignal, waitMs = 0): Promise<T> {
+    return this.retry({ signal }, () => this.send<T>(method, body, requestTimeoutMs + waitMs, signal));
+  }
+
+  async retry<T>({ signal, persists }: Retry, send: (tries: number) => Promise<T>): Promise<T> {
+    let giveUpAt: number | undefined;
+    let definite = true;
+    for (let tries = 0; ; tries++) {
+      try {
+        return await send(tries);
+      } catch (error) {
+        if (!(error instanceof HoldfastError)) throw error;
+        definite &&= error.definite;
+        giveUpAt ??= performance.now() + this.connection.retryForMs;
+        // Every node gets a try, even if a blocked event loop has used up the time.
+        const inTime = performance.now() < giveUpAt || tries + 1 < this.connection.nodes.length;
+        if (!(persists?.(tries + 1, error) ?? (isTransient(error) && inTime))) {
+          if (definite === error.definite) throw error;
+          const { code, message, field, mergedInto, proxyFault } = error;
+          throw Object.assign(new HoldfastError(code, message, { definite }), { field, mergedInto, proxyFault });
+        }
+        // If the signal ends the sleep, the next try throws its reason.
+        await sleep(retryDelay(tries, error.retryAfterMs), undefined, { signal }).catch(() => undefined);
+      }
+    }
+  }
+
+  /** Sends one request with JSON. */
+  async send<T>(method: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<T> {
+    return this.request(method, stringify(body), timeoutMs, signal, (json) => parse(json.toString()) as T);
+  }
+
+  /** Sends JSON, bytes, or a GET without a body. After a transient error, later requests go to the next node. */
+  async request<T>(
+    route: string,
+    body: Request["body"],
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+    read: (body: Buffer) => T,
+  ): Promise<T> {
+    signal?.throwIfAborted();
+    const { nodes, cluster } = this.connection;
+    const index = this.#current;
+    const url = `${nodes[index] ?? ""}/api/v1/${route}`;
+    const headers: Request["headers"] = {};
+    if (body) headers["content-type"] = typeof body === "string" ? "application/json" : "application/octet-stream";
+    if (accepted[route]) headers["holdfast-accept"] = accepted[route];
+    if (route === "PollJobs") Object.assign(headers, this.positions.headers());
+    if (cluster) headers["holdfast-cluster"] = cluster;
+    const token = this.#token?.();
+    if (token) headers.authorization = `Bearer ${token}`;
+
+    const controller = new AbortController();
+    const sent: Request = { method: body ? "POST" : "GET", headers, body, signal: controller.signal };
+    const abort = () => controller.abort();
+    signal?.addEventListener("abort", abort);
+    const cancelTimeout = patientTimeout(timeoutMs, abort);
+    try {
+      const reply = await this.#pool.send(url, sent, this.#tls?.());
+      if (reply.status !== 200) {
+        // A proxy may close the connection before its error page is complete.
+        const text = await reply.body().then(String, () => "");
+        throw nodeError(text) ?? proxyError(url.replace(/\?.*/, ""), body, reply.status ?? 0, text);
+      }
+      if (typeof reply.answer === "string") this.positions.observe(reply.answer);
+      const bytes = await reply.body().catch((error: unknown) => {
+        // The reader of a value has to count the responses that were cut short.
+        if (body || controller.signal.aborted) throw error;
+        return Buffer.alloc(0);
+      });
+      return read(bytes);
+    } catch (cause) {
+      signal?.throwIfAborted();
+      const why = controller.signal.aborted ? `timed out after ${timeoutMs} ms` : describe(cause);
+      const error =
+        cause instanceof HoldfastError
+          ? cause
+          : new HoldfastError("OutcomeUnknown", `no response from ${url}: ${why}`, { definite: false, cause });
+      if (error.code === "Unauthenticated" && this.#token?.(0) !== token) {
+        // A node uses this code for an outdated certificate, and every caller retries it.
+        const message = "the call began with a token that has since been replaced: retry it";
+        throw new HoldfastError("NoLeader", message, { definite: error.definite, cause });
+      }
+      if (isTransient(error) && this.#current === index) this.#current = (index + 1) % nodes.length;
+      // Handshakes would add to an overload, but another node may reach the value store.
+      if (isTransient(error) && (error.code !== "Overloaded" || typeof body !== "string")) this.#pool.reconnect();
+      throw error;
+    } finally {
+      cancelTimeout();
+      signal?.removeEventListener("abort", abort);
+    }
+  }
+}
+
+function nodeError(text: string): HoldfastError | undefined {
+  let detail: Partial<wire.ErrorDetail> | null;
+  try {
+    detail = parse(text) as typeof detail;
+  } catch {
+    return undefined;
+  }
+  if (typeof detail?.code !== "string" || detail.definite === undefined) return undefined;
+  // That is how a node of 0.3.0 rejects a budget.
+  if (/\.budget: unknown field$/.test(detail.message ?? "")) {
+    return new HoldfastError("Unsupported", "a budget needs storage format 4: upgrade the cluster", { definite: true });
+  }
+  if (/^limit\.\w+: unknown field$/.test(detail.message ?? "")) {
+    return new HoldfastError("Unsupported", "the node is too old for this limit: upgrade it", { definite: true });
+  }
+  const error = new HoldfastError(detail.code, detail.message ?? "", { definite: detail.definite });
+  error.retryAfterMs = detail.retry_after_ms ?? 0;
+  error.field = detail.field;
+  error.mergedInto = detail.merged_into;
+  return error;
+}

@@ -1,0 +1,274 @@
+// The JSON forms of the messages that the SDK reads. transport/pb/holdfast/v1/jobs*.proto documents them.
+import type { StreamChunk } from "../transcript.js";
+import type { Amounts } from "./amounts.js";
+import type { Encoded } from "./json.js";
+
+export interface ErrorDetail {
+  code: string;
+  message: string;
+  definite: boolean;
+  retry_after_ms?: number;
+  field?: string;
+  merged_into?: string;
+}
+
+export interface JobError {
+  code: string;
+  message: string;
+}
+
+export interface LargeValue {
+  size: number;
+  sha256: string;
+  receipt: string;
+}
+
+export interface StoredValue {
+  location: { job_id: string; entry: string; generation: number };
+  size: number;
+  sha256: string;
+}
+
+export interface Job {
+  id: string;
+  kind: string;
+  state: "running" | "completed" | "failed" | "cancelled" | "abandoned";
+  result?: unknown;
+  error?: JobError;
+  labels: Record<string, string>;
+  submitted_at_ms: number;
+  started_at_ms: number;
+  finished_at_ms: number;
+  attempts: number;
+  failures: number;
+  duplicate: boolean;
+  input?: unknown;
+  progress?: unknown;
+  questions: { name: string; number: number; deadline_ms: number }[];
+  view?: {
+    phase: "queued" | "running" | "waiting" | "backing_off" | "finished";
+    holder: string;
+    waits: { type: string; name: string; count: number; until_ms: number }[];
+  };
+  large_input?: StoredValue;
+  large_result?: StoredValue;
+  usage?: { own?: Amounts; tree?: Amounts };
+  budgets?: Budget[];
+  successor?: string;
+}
+
+export interface Budget {
+  process_id: string;
+  total: Amounts;
+  spent: Amounts;
+  reserved: Amounts;
+  wait?: boolean;
+  exhausted?: boolean;
+}
+
+export interface Lease {
+  job_id: string;
+  fencing_token: number;
+  inherited: number;
+}
+
+export interface FenceStatus {
+  current?: boolean;
+  live?: boolean;
+  restored_from_ms?: number;
+  timed_out?: boolean;
+}
+
+export type CallType = "step" | "timer" | "signal" | "question" | "child" | "version" | "select";
+
+export interface Call {
+  path: string;
+  type?: CallType | "other";
+  sequence: number;
+  done: boolean;
+  value?: unknown;
+  error?: JobError;
+  retries?: number;
+  child_id?: string;
+  child_kind?: string;
+  number?: number;
+  send_path?: string;
+  numbers_keys?: boolean;
+  fingerprint?: number;
+  /** What a question was asked about. */
+  payload?: unknown;
+  winner?: string;
+  large_value?: StoredValue;
+  /** When the outcome of a wait was ready. */
+  ready_ms?: number;
+  /** Orders the signals and answers of one millisecond. */
+  ready_sequence?: number;
+  /** The SDK's own mark for an interruption. A child can fail with the same code. */
+  interrupted?: boolean;
+  /** The SDK's own copy of a large result that it has just recorded, until the handler gets it. */
+  recorded?: Encoded;
+}
+
+export interface Prompt {
+  title?: string;
+  payload?: Encoded;
+  schema?: Encoded;
+  validated?: true;
+}
+
+export interface OpenQuestion {
+  process_id: string;
+  kind: string;
+  labels: Record<string, string>;
+  name: string;
+  number: number;
+  asked_at_ms: number;
+  deadline_ms: number;
+  title: string;
+  payload?: unknown;
+  schema?: Record<string, unknown>;
+  validated: boolean;
+}
+
+export interface QuestionPage {
+  questions: OpenQuestion[];
+  next_page_token: string;
+}
+
+export interface TraceFlags {
+  overlapped?: boolean;
+  foreign?: boolean;
+  deadline?: boolean;
+}
+
+export interface TraceEvent extends TraceFlags {
+  type: "called" | "received" | "gave_up" | "waived" | "canceled" | "retried";
+  step: string;
+  path: string;
+  at_ms: number;
+}
+
+export interface LateCall {
+  path: string;
+  at_ms: number;
+}
+
+export interface JournalPage {
+  journal: Call[];
+  trace?: TraceEvent[];
+  journal_after?: number;
+  journal_id?: string;
+  journal_end?: number;
+}
+
+export interface Attempt extends JournalPage {
+  lease: Lease;
+  kind: string;
+  input: unknown;
+  large_input?: StoredValue;
+  attempt: number;
+  labels: Record<string, string>;
+  epoch: number;
+  confirm_start: boolean;
+  cancel_reason?: string;
+  /** A node of 0.3.0 sends none of the following. */
+  traced?: boolean;
+  time_skipping?: boolean;
+  handler_version?: number;
+  strict?: boolean;
+  key_id?: string;
+  cluster_id?: string;
+  fingerprint?: number;
+  late_call?: LateCall;
+  timeout_ms?: number;
+  cleanup_ms?: number;
+  single_attempt?: boolean;
+  /** Only `holdfast job check` sends it. */
+  stop_at_last_call?: boolean;
+  budgeted?: boolean;
+  traceback_hint?: boolean;
+  time_left_ms?: number;
+  /** The worker adds this: when that time is up, on the boot clock. */
+  may_time_out_at?: number;
+}
+
+export interface Offer {
+  path: string;
+  member: string;
+  offer_id: string;
+  value: unknown;
+}
+
+export interface Status {
+  retry?: ErrorDetail;
+  state: "running" | "suspended" | "ended" | "lost";
+  error?: JobError;
+  cancel_reason?: string;
+  recorded: Call[];
+  resolved: Call[];
+  offers: Offer[];
+  recheck_ms: number;
+  upload_expired?: boolean;
+  trace_stored?: boolean;
+  granted?: string[];
+  stale?: string[];
+}
+
+export interface Failure {
+  code: string;
+  message: string;
+  final?: boolean;
+  retry_after_ms?: number;
+  snooze?: boolean;
+  causes?: string[];
+  traceback?: string;
+}
+
+export interface Wait {
+  path: string;
+  members?: string[];
+  offer_id?: string;
+  rejection?: string;
+  group?: number;
+  settle?: boolean;
+  permit?: Permit;
+  prompt?: Prompt;
+}
+
+export interface Permit {
+  run: number;
+  limit_keys?: string[];
+  estimate?: Amounts;
+  once?: true;
+  cleanup?: true;
+  after?: string;
+}
+
+export interface Settlement {
+  run: number;
+  usage?: Amounts;
+  once?: true;
+  pause_key?: string;
+  pause_ms?: number;
+}
+
+export interface StreamText {
+  stream: string;
+  source: string;
+  first: boolean;
+  text: string;
+}
+
+export interface StreamRejections {
+  rejected: { index: number; code: string; message: string }[];
+}
+
+export interface StreamPage {
+  chunks: StreamChunk[];
+  cursor: string;
+  state: Job["state"];
+}
+
+/** With `continues`, the result is the input of the next generation. */
+export type Outcome =
+  { result: Encoded; unreached: string[]; continues?: true } | { failure: Failure } | { release: true };

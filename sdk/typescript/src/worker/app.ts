@@ -1,0 +1,134 @@
+import { Client } from "../client/client.js";
+import type { Run } from "../engine/run.js";
+import { type DefinitionOptions, encodeInput, type JobDefinition } from "../jobs/definition.js";
+import { type JobOptions, jobSpec, withDefaults } from "../jobs/options.js";
+import type { Queryable } from "../sql/database.js";
+import { Outbox } from "../sql/outbox.js";
+import { encode, type Stored, stringify } from "../values/json.js";
+import { changeOf, reportChange } from "../values/round-trip.js";
+import { type Schema, validate } from "../values/schema.js";
+import { type Registration, Worker, type WorkerOptions } from "./worker.js";
+
+type Handler<Input, Result> = (run: Run, input: Input) => Result | PromiseLike<Result>;
+
+type Defaults = JobOptions & { input?: undefined; result?: undefined };
+
+const maxHandlerVersion = 1000;
+
+/** An application: its kinds of jobs, and its connection to a cluster. */
+export class Holdfast extends Client {
+  readonly #handlers = new Map<string, Registration>();
+  readonly #schedules: string[] = [];
+
+  /** @internal */
+  get declaredSchedules(): readonly string[] {
+    return this.#schedules;
+  }
+
+  /** Defines a kind of job. Omit the handler in an application that only submits or spawns it. */
+  job<In, Input, Out, Result>(
+    kind: string,
+    options: JobOptions & {
+      input: Schema<In, Input>;
+      result: Schema<Out, Result>;
+      version?: number;
+      checkable?: boolean;
+    },
+    handler?: Handler<Input, NoInfer<Out | Result>>,
+  ): JobDefinition<In, Result>;
+  job<In, Input, Out>(
+    kind: string,
+    options: JobOptions & { input: Schema<In, Input>; result?: undefined; version?: number; checkable?: boolean },
+    handler?: Handler<Input, Out>,
+  ): JobDefinition<In, Stored<Out>>;
+  job<Input, Out, Result>(
+    kind: string,
+    options: JobOptions & { input?: undefined; result: Schema<Out, Result>; version?: number; checkable?: boolean },
+    handler?: Handler<Input, NoInfer<Out | Result>>,
+  ): JobDefinition<Input, Result>;
+  job<Input, Out>(kind: string, handler?: Handler<Input, Out>): JobDefinition<Input, Stored<Out>>;
+  job<Input, Out>(kind: string, options: Defaults, handler?: Handler<Input, Out>): JobDefinition<Input, Stored<Out>>;
+  job<Input, Out>(
+    kind: string,
+    options: Defaults & { version?: number; checkable?: boolean },
+    handler: Handler<Input, Out>,
+  ): JobDefinition<Input, Stored<Out>>;
+  job(
+    kind: string,
+    second?: DefinitionOptions | Registration["handler"],
+    third?: Registration["handler"],
+  ): JobDefinition {
+    const [options, handler] = typeof second === "function" ? [{}, second] : [second ?? {}, third];
+    if (handler) {
+      if (this.#handlers.has(kind)) throw new TypeError(`job kind "${kind}" already has a handler`);
+      const { input, result, version, checkable = false } = options;
+      if (typeof checkable !== "boolean") throw new TypeError("checkable must be true or false");
+      if (version !== undefined && !(Number.isInteger(version) && version >= 1 && version <= maxHandlerVersion)) {
+        throw new RangeError(`version must be an integer from 1 to ${maxHandlerVersion}, got ${version}`);
+      }
+      this.#handlers.set(kind, { handler, input, result, version, checkable });
+    }
+    const what = `the input of a "${kind}" job`;
+    const checked = (input: unknown) => encodeInput(this.logger, kind, input, options);
+    return {
+      kind,
+      options,
+      submit: async (input, own) => this.submit(kind, await checked(input), withDefaults(options, own)),
+      submitMany: async (jobs, call) => {
+        const specs = Array.from(jobs, async (job) => ({
+          ...withDefaults(options, job),
+          kind,
+          input: await checked(job.input),
+        }));
+        return this.submitMany(await Promise.all(specs), call);
+      },
+      signalOrSubmit: async (key, input, name, value, own) =>
+        this.signalOrSubmit(kind, key, await checked(input), name, value, withDefaults(options, own)),
+      result: async (id, call) => validate(options.result, await this.result(id, call)),
+      schedule: (name, cron, input, own = {}) => {
+        const job = jobSpec(kind, encode(input), withDefaults(options, own));
+        // A schema may restore what JSON loses.
+        if (!options.input) reportChange(this.logger, what, changeOf(input), options.version !== undefined);
+        this.#schedules.push(stringify({ name, cron, job, missed: own.missed, overlap: own.overlap }));
+      },
+    };
+  }
+
+  /**
+   * Returns the transactional outbox of a PostgreSQL database. To submit and signal, `db` has to run its queries in
+   * your transaction. To wait for a job, it has to run them outside of one, as a pool does.
+   */
+  outbox(db: Queryable): Outbox {
+    return new Outbox(db, this, this.logger, this.hooks);
+  }
+
+  /**
+   * Runs the handlers and schedules that have been defined so far, and resolves after a graceful
+   * shutdown. It waits for a cluster that is unavailable, and rejects if the cluster rejects the worker.
+   */
+  async work(options: WorkerOptions = {}): Promise<void> {
+    const { transport, logger } = this;
+    const handlers = new Map(this.#handlers);
+    if (!transport.connection.checking) {
+      await new Worker(transport, logger, this.hooks, handlers, [...this.#schedules], options).run();
+      return;
+    }
+    const listed = Array.from(handlers, ([kind, { version, checkable }]) => ({ kind, version, checkable }));
+    await transport.call("BeginCheck", { handlers: listed });
+    // Hooks would report attempts that have not happened.
+    await new Worker(transport, logger, [], handlers, [], options).run();
+  }
+
+  /** @internal Runs a worker for the `holdfast job check` at a URL, until that has its report. */
+  async workInCheck<T>(url: string, report: Promise<T>): Promise<T> {
+    const restore = this.connectToCheck(url);
+    const shutdown = new AbortController();
+    const worker = this.work({ drainTimeoutMs: 0, signal: shutdown.signal });
+    try {
+      return await Promise.race([report, worker.then(() => report)]);
+    } finally {
+      shutdown.abort();
+      await worker.finally(restore);
+    }
+  }
+}

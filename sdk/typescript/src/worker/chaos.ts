@@ -1,0 +1,25 @@
+import { displayPath } from "../jobs/path.js";
+import type { Logger } from "../runtime/logger.js";
+import type * as wire from "../values/wire.js";
+
+type Reporter = (lease: wire.Lease, event: string, step?: string) => Promise<void>;
+
+const reportTimeoutMs = 60_000;
+
+/** Returns a function that reports to `holdfast break`, if that started this process. See docs/reference/chaos.md. */
+export function chaosReporter(logger: Logger): Reporter | undefined {
+  const url = process.env.HOLDFAST_BREAK;
+  if (!url) return undefined;
+  logger.warn("HOLDFAST_BREAK is set: every handler and step waits for a report; unset it outside chaos tests", {
+    url,
+  });
+  return async ({ job_id: job, fencing_token }, event, step) => {
+    const body = JSON.stringify({ event, job, fencing_token, name: step && displayPath(step) });
+    try {
+      const headers = { "content-type": "application/json" };
+      await (await fetch(url, { method: "POST", headers, body, signal: AbortSignal.timeout(reportTimeoutMs) })).text();
+    } catch {
+      // A missing report only leaves a check without evidence, and must not change what is being tested.
+    }
+  };
+}

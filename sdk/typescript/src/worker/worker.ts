@@ -1,0 +1,415 @@
+import { hostname } from "node:os";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { Worker as Thread } from "node:worker_threads";
+import type { Hooks } from "../client/hooks.js";
+import { Attempt } from "../engine/attempt.js";
+import { suspectRenaming } from "../engine/calls.js";
+import { contexts } from "../engine/context.js";
+import { withRecordedDefaults } from "../engine/defaults.js";
+import { type Delays, delaysOf } from "../engine/delays.js";
+import { HungHandlers } from "../engine/hung.js";
+import { Outbox } from "../engine/output.js";
+import { Run } from "../engine/run.js";
+import { Slots } from "../engine/slots.js";
+import type { Host } from "../engine/state.js";
+import { Suspensions } from "../engine/suspension.js";
+import { reportTimer } from "../engine/timer-watch.js";
+import { trackTimers } from "../engine/timers.js";
+import { prepareUnwinding } from "../engine/unwinding.js";
+import { heldBytes } from "../engine/yielding.js";
+import { Kind } from "../jobs/kind.js";
+import { Observation } from "../jobs/observation.js";
+import { displayPath } from "../jobs/path.js";
+import type { Logger } from "../runtime/logger.js";
+import { runtime } from "../runtime/runtime.js";
+import { duration, maxTimerMs, Trust } from "../runtime/time.js";
+import { defaultCertificates, watchCertificates } from "../transport/certificates.js";
+import { type FromThread, lost, perTurn, type Reply, type ThreadConfig, type ToThread } from "../transport/channel.js";
+import { Receipts } from "../transport/large.js";
+import type { Transport } from "../transport/transport.js";
+import { conversionsOf } from "../values/conversions.js";
+import { HoldfastError, PermanentError } from "../values/errors.js";
+import { describe } from "../values/failure.js";
+import { copyOf, encode, type Encoded, maxLargeBytes, stringify } from "../values/json.js";
+import { changeOf, changeThrough } from "../values/round-trip.js";
+import { type Schema, validate } from "../values/schema.js";
+import type * as wire from "../values/wire.js";
+import { chaosReporter } from "./chaos.js";
+import { Shutdown } from "./shutdown.js";
+import { threadSource } from "./thread-source.js";
+
+export interface WorkerOptions {
+  /** The maximum number of handlers that run at once. The default is 10. */
+  concurrency?: number;
+  /**
+   * How long the jobs of a dead worker wait before another takes them over, and the longest cluster outage
+   * that running handlers survive. The default is 30 seconds.
+   */
+  leaseTtlMs?: number;
+  /** How long handlers have to finish in a shutdown, before their signals are aborted. The default is 10 seconds. */
+  drainTimeoutMs?: number;
+  /** Starts a graceful shutdown. Without it, SIGTERM and SIGINT do. */
+  signal?: AbortSignal;
+  /**
+   * Ends the process after the shutdown that SIGTERM or SIGINT has started, as that signal would have. Use it
+   * beside a server. If it is not set, a process that keeps running gets a warning. It excludes `signal`.
+   */
+  exit?: boolean;
+  /**
+   * How many hung handlers give up their slots. A handler is hung if it is still running 10 seconds after its
+   * attempt has timed out or lost its lease. The default is the concurrency, but none if that is 1. If you set it to
+   * 0, a blocked handler never lends its slot either, even to the jobs that it is waiting for.
+   */
+  maxHung?: number;
+  /**
+   * With a backlog of short jobs, leases about 20 ms of work ahead, and starts the next job while a result is being
+   * stored. If the worker dies, up to 400 more jobs count a failed attempt. It needs a concurrency of 2 and a lease
+   * TTL of a second, or more. The default is false.
+   */
+  prefetch?: boolean;
+  /**
+   * Stores the stack of an error with the failure of its step or handler, where whoever may read the job, except
+   * with a session token, can see its function names and file paths. The default is true.
+   */
+  tracebacks?: boolean;
+  /** Shown by `holdfast worker list`. The default ID is `hostname:pid`. */
+  id?: string;
+  version?: string;
+}
+
+/** @internal */
+export interface Registration {
+  handler: (run: Run, input: never) => unknown;
+  input?: Schema;
+  result?: Schema;
+  version?: number;
+  checkable?: boolean;
+}
+
+/** The boot clock of Bun and Deno has whole seconds. */
+const minLeaseTtlMs = runtime === "Node.js" ? 200 : 2000;
+const minPrefetchTtlMs = 1000;
+/** With the default drain timeout, it stays below the 30 s grace period of most process supervisors. */
+const stopTimeoutMs = 10_000;
+
+/** @internal Runs handlers for the jobs that its thread leases. */
+export class Worker {
+  readonly #transport: Transport;
+  readonly #outbox: Outbox;
+  readonly #logger: Logger;
+  readonly #hooks: readonly Hooks[];
+  readonly #handlers: Map<string, Registration>;
+  readonly #kinds = new Map<string, Kind>();
+  readonly #delays: Delays = delaysOf(process.env);
+  readonly #signal: AbortSignal | undefined;
+  readonly #exit: boolean | undefined;
+  readonly #leaseMs: number;
+  readonly #drainTimeoutMs: number;
+  readonly #prefetch: boolean;
+  readonly #tracebacks: boolean;
+  readonly #hung: HungHandlers;
+  readonly #slots: Slots;
+  readonly #receipts = new Receipts();
+  readonly #suspensions: Suspensions;
+  readonly #report: ReturnType<typeof chaosReporter>;
+  readonly #thread: Thread;
+  readonly #post = perTurn<ToThread>((messages) => this.#thread.postMessage(messages));
+  readonly #attempts = new Map<number, Attempt>();
+  /** By the ID of a job, the key of its latest attempt, until that ends. */
+  readonly #latest = new Map<string, number>();
+  readonly #replies = new Map<number, (reply: Reply) => void>();
+  #draining = false;
+  #polling = true;
+  #stopped = false;
+  #failure: Error | undefined;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(
+    transport: Transport,
+    logger: Logger,
+    hooks: readonly Hooks[],
+    handlers: Map<string, Registration>,
+    schedules: string[],
+    options: WorkerOptions,
+  ) {
+    const { concurrency: slots = 10, id = `${hostname()}:${process.pid}`, version, tracebacks = true } = options;
+    // Programs use a single slot as a lock.
+    const { maxHung = slots === 1 ? 0 : slots } = options;
+    const leaseMs = duration("leaseTtlMs", options.leaseTtlMs ?? 30_000);
+    if (handlers.size === 0) throw new TypeError("a worker needs at least one job kind with a handler");
+    if (!Number.isInteger(slots) || slots < 1) throw new RangeError(`concurrency must be at least 1, got ${slots}`);
+    if (leaseMs < minLeaseTtlMs)
+      throw new RangeError(`leaseTtlMs must be at least ${minLeaseTtlMs} on ${runtime}, got ${leaseMs}`);
+    if (!(maxHung >= 0) || Math.floor(maxHung) !== maxHung)
+      throw new RangeError(`maxHung must be at least 0, got ${maxHung}`);
+    if (options.exit && options.signal) throw new TypeError("exit acts on SIGTERM and SIGINT, so it excludes signal");
+    // The string "false" from the environment must not leave them on.
+    if (typeof tracebacks !== "boolean") throw new TypeError("tracebacks must be true or false");
+    this.#transport = transport;
+    this.#outbox = new Outbox(transport, leaseMs);
+    this.#leaseMs = leaseMs;
+    // With one slot, programs can rely on the order of the queue, which released jobs would disturb.
+    const prefetch = options.prefetch === true && slots > 1 && leaseMs >= minPrefetchTtlMs;
+    this.#prefetch = prefetch;
+    this.#tracebacks = tracebacks;
+    this.#logger = logger;
+    this.#hooks = hooks;
+    this.#handlers = handlers;
+    this.#signal = options.signal;
+    this.#exit = options.exit;
+    this.#hung = new HungHandlers(logger, slots, maxHung, (count) => this.#post({ type: "hung", count }));
+    this.#slots = new Slots(slots, options.maxHung, (lending) => this.#post({ type: "lent", lending }));
+    this.#drainTimeoutMs = Math.min(duration("drainTimeoutMs", options.drainTimeoutMs ?? 10_000), maxTimerMs);
+    this.#suspensions = new Suspensions(transport, logger, this.#delays);
+    this.#report = chaosReporter(logger);
+
+    const declared = [];
+    for (const [kind, registration] of handlers) {
+      this.#kinds.set(kind, new Kind(kind, registration.version, logger));
+      if (registration.version !== undefined) declared.push({ kind, version: registration.version });
+    }
+    // A node of 0.3.0 rejects the field even if it is empty.
+    const handler_versions = declared.length > 0 ? declared : undefined;
+    const worker = { id, kinds: [...handlers.keys()], host: hostname(), version, slots, handler_versions };
+    const { connection } = transport;
+    const certificates = defaultCertificates(connection);
+    const workerData: ThreadConfig = { connection, worker, leaseMs, maxHung, prefetch, certificates, schedules };
+    // The application's flags, such as loaders and --input-type, are not meant for this script.
+    this.#thread = new Thread(threadSource, { eval: true, execArgv: [], workerData });
+  }
+
+  async run(): Promise<void> {
+    const shutdown = new Shutdown(this.#signal, () => this.#drain());
+    const stopWatching = watchCertificates(this.#transport.connection, (certificates) =>
+      this.#post({ type: "trust", certificates }),
+    );
+
+    this.#thread.on("message", (messages: FromThread[]) => {
+      for (const message of messages) this.#receive(message);
+    });
+    this.#thread.on("error", (error) => (this.#failure ??= error));
+    const strict = [...this.#kinds.values()].some((kind) => kind.version !== undefined);
+    if (strict || this.#transport.connection.checking) prepareUnwinding();
+    if (strict && runtime !== "Node.js") {
+      const unseen = "node:timers/promises, AbortSignal.timeout or Bun.sleep";
+      this.#logger.warn(`on ${runtime}, a replay cannot repeat a race against ${unseen}: use run.timer instead`, {});
+    }
+    const stopTracking = trackTimers((timer) => {
+      const frame = contexts.getStore()?.frame;
+      if (!frame) return;
+      frame.timers.add(timer);
+      frame.rivals.add(timer);
+      reportTimer(frame, timer);
+    });
+    await new Promise((resolve) => this.#thread.once("exit", resolve));
+
+    this.#stopped = true;
+    stopTracking();
+    this.#suspensions.stop();
+    clearTimeout(this.#timer);
+    stopWatching();
+    for (const attempt of this.#attempts.values()) attempt.gone(lost);
+    for (const reply of this.#replies.values()) reply(lost);
+    this.#hung.stop();
+    // The caller may exit next, so the handlers that are still suspended unwind first.
+    await nextTurn();
+    shutdown.end(this.#exit, this.#logger, this.#delays.graceMs);
+    if (this.#failure) throw this.#failure;
+  }
+
+  #receive(message: FromThread): void {
+    switch (message.type) {
+      case "attempt":
+        void this.#attempt(message.key, message.job, new Trust(message.trust));
+        break;
+      case "reply":
+        this.#replies.get(message.key)?.(message.reply);
+        this.#replies.delete(message.key);
+        break;
+      case "blocked":
+        if (this.#attempts.get(message.key)?.tryYield(message.waitedMs, message.needsStore))
+          this.#post({ type: "yielded", key: message.key });
+        break;
+      case "cancel":
+        this.#attempts.get(message.key)?.cancellation.request(message.reason);
+        break;
+      case "gone":
+        this.#attempts.get(message.key)?.gone(message.status);
+        break;
+      case "warn":
+        this.#logger.warn(message.message, message.fields);
+        break;
+      case "fatal":
+        this.#failure ??= new HoldfastError(message.code, message.message, { definite: true });
+        this.#drain();
+        break;
+      case "drained":
+        this.#polling = false;
+        this.#stopIfDrained();
+    }
+  }
+
+  async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
+    const beganAt = performance.now();
+    let timed = this.#prefetch;
+    const noteRun = () => {
+      if (timed) this.#post({ type: "ran", ms: performance.now() - beganAt });
+      timed = false;
+    };
+    this.#latest.set(job.lease.job_id, key);
+    this.#suspensions.forget(job.lease.job_id);
+    job.late_call = this.#suspensions.takeLateCall(job);
+    const host: Host = {
+      transport: this.#transport,
+      outbox: this.#outbox,
+      logger: this.#logger,
+      kind: this.#kinds.get(job.kind) as Kind,
+      delays: this.#delays,
+      lingerMs: this.#suspensions.lingerMs(job),
+      disturbed: this.#suspensions.hasDisturbed(job.lease.job_id),
+      leaseMs: this.#leaseMs,
+      tracebacks: this.#tracebacks,
+      slots: this.#slots,
+      receipts: this.#receipts,
+      key,
+      handles: (kind) => this.#handlers.has(kind),
+      draining: () => this.#draining,
+      wake: (late) => void this.#suspensions.wake(job, late),
+      gone: () => {
+        this.#slots.free(key);
+        this.#hung.watch(key, attempt, observation);
+      },
+      report: (event, step) => this.#report?.(job.lease, event, step),
+      observeStep: (path) =>
+        Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.step?.(run, displayPath(path))),
+      observeChild: (child) => Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.submit?.(child)),
+      request: (method, fields) => {
+        if (this.#stopped) return Promise.resolve(lost);
+        const body = stringify(fields);
+        this.#post({ type: "request", key, method, body });
+        if (method === "FinishJobs") {
+          noteRun();
+          // A node of 0.3.0 does not say which jobs could not run again after a crash.
+          if (this.#prefetch && job.traced && "result" in fields)
+            this.#slots.holdResult(key, job, heldBytes(attempt) + body.length);
+        }
+        return new Promise((resolve) => this.#replies.set(key, resolve));
+      },
+    };
+    let attempt = new Attempt(job, trust, host);
+    let run = new Run(attempt);
+    const runToEnd = async () => {
+      for (;;) {
+        this.#attempts.set(key, attempt);
+        if (this.#draining) attempt.halt();
+        const ending = await attempt.run(() => this.#handle(attempt, run));
+        if (ending) return ending;
+        attempt = new Attempt(job, trust, host, attempt);
+        run = new Run(attempt);
+      }
+    };
+    const observation = Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(run));
+    observation.end(await observation.around(runToEnd));
+    noteRun();
+    this.#hung.remove(key);
+    // The next attempt can overtake the response to the suspension, and may need a lock that this handler holds.
+    const resumed = this.#latest.get(job.lease.job_id) !== key;
+    if (!resumed) this.#latest.delete(job.lease.job_id);
+    if (attempt.suspended) this.#afterSuspension(attempt, resumed);
+    if (attempt.checking) await this.#endReplay(attempt);
+    this.#attempts.delete(key);
+    this.#slots.free(key);
+    this.#post({ type: "free", key });
+    this.#stopIfDrained();
+  }
+
+  /** Reports to `holdfast job check`, which has seen the rest in the attempt's requests. */
+  async #endReplay({ job, journal, checked, unwinding }: Attempt): Promise<void> {
+    const report = {
+      job_id: job.lease.job_id,
+      unreached: [...journal.unreached],
+      stopped: checked,
+      renamed: journal.renamed,
+    };
+    // The handler may hold what the next job needs, such as the slot of a limiter around a step.
+    if (job.strict || job.stop_at_last_call) unwinding.start();
+    try {
+      await this.#transport.call("EndReplay", report);
+    } catch (error) {
+      this.#logger.warn("failed to report to the check", { job: report.job_id, error: describe(error) });
+    }
+  }
+
+  #afterSuspension(attempt: Attempt, resumed: boolean): void {
+    const { job, staysSuspended, unwinding } = attempt;
+    const waits = staysSuspended && !resumed && !this.#stopped;
+    if (waits && job.traced) this.#suspensions.confirmLater(job.lease);
+    if (waits && job.strict) this.#suspensions.unwindLater(attempt);
+    else if (job.strict) unwinding.start();
+    else if (waits) this.#suspensions.confirmEarly(job);
+  }
+
+  async #handle(attempt: Attempt, run: Run): Promise<Encoded> {
+    const { kind, large_input } = attempt.job;
+    // The handler may change its input, and then restart.
+    const stored = large_input ? await attempt.transfers.download("the input", large_input) : copyOf(attempt.job.input);
+    attempt.enter(attempt.root.frame);
+    const { handler, input, result } = this.#handlers.get(kind) as Registration;
+    const decoded = await (input ? decodeInput(attempt, input, stored) : stored);
+    const { continuation } = attempt;
+    const value = await continuation.run(() => handler(run, decoded as never));
+    const [what, schema] = continuation.requested ? ["the next input", input] : ["the handler's result", result];
+    const { encoded, change } = await encodeResult(what, value, schema);
+    const twice = continuation.requested && input ? await continuation.changeOf(input, encoded) : undefined;
+    const worst = twice ?? change;
+    // A wrong input would be passed on to every later generation, so it fails even a job without a version.
+    if (continuation.requested && worst?.kind === "wrong")
+      throw new PermanentError("output_refused", `${what} ${worst.message}`);
+    const refusal = attempt.warnings.check(what, worst);
+    if (refusal) throw new PermanentError("output_refused", refusal);
+    return encoded;
+  }
+
+  #drain(): void {
+    if (this.#draining) return;
+    this.#draining = true;
+    this.#post({ type: "drain" });
+    for (const attempt of this.#attempts.values()) attempt.changed();
+    this.#timer = setTimeout(() => {
+      this.#post({ type: "hurry" });
+      for (const attempt of this.#attempts.values()) attempt.halt(undefined, "the worker is shutting down");
+      this.#timer = setTimeout(() => {
+        for (const attempt of this.#attempts.values())
+          attempt.warn("handler did not stop, or the cluster did not respond; leaving the lease to expire", {
+            steps: attempt.runningSteps,
+          });
+        void this.#thread.terminate();
+      }, stopTimeoutMs);
+    }, this.#drainTimeoutMs);
+  }
+
+  #stopIfDrained(): void {
+    if (!this.#polling && this.#attempts.size === 0) void this.#thread.terminate();
+  }
+}
+
+async function decodeInput(attempt: Attempt, schema: Schema, stored: unknown): Promise<unknown> {
+  // As in Go, the attempt fails and is retried: in a rolling deploy, a newer worker may accept the input.
+  const decoded = await validate(schema, copyOf(stored)).catch((error: unknown) => {
+    throw new TypeError(`the input does not match its schema: ${describe(error)}`);
+  });
+  if (attempt.checking) await suspectRenaming(attempt, "the input", schema, stored, decoded);
+  const conversions = conversionsOf(schema, stored, decoded);
+  attempt.continuation.conversions = await attempt.warnings.unlessUnreadable("the input", conversions, []);
+  const restored = withRecordedDefaults(attempt, "", schema, stored, decoded);
+  return attempt.warnings.unlessUnreadable("the input", restored, decoded);
+}
+
+async function encodeResult(what: string, value: unknown, schema: Schema | undefined) {
+  try {
+    const encoded = encode(value, maxLargeBytes);
+    return { encoded, change: schema ? await changeThrough(schema, value, encoded) : changeOf(value) };
+  } catch (cause) {
+    throw new PermanentError("output_refused", `${what} cannot be stored`, { cause });
+  }
+}
