@@ -61,12 +61,3 @@ type PermitStatus struct {
 	// InPlaceMs is how long a waiting step should keep its job from being suspended, and then ask again.
 	InPlaceMs uint64 `form:"in_place_ms,omitempty"`
 }
-
-// Codes with which a permit is denied.
-const (
-	FailureBudgetExhausted = "budget_exhausted"
-	// FailureEstimateTooLarge means that the estimate exceeds a whole unit rate.
-	FailureEstimateTooLarge = "estimate_too_large"
-	// FailureOutcomeUnknown means that an at-most-once step has started, and may have taken effect.
-	FailureOutcomeUnknown = "outcome_unknown"
-)

@@ -191,18 +191,6 @@ type RunFailure struct {
 	Owner *LeaseOwnerIdentity `codec:"4,omitempty" form:"owner"`
 }
 
-// Codes of the failures that the registry records on its own.
-const (
-	FailureLeaseExpired   = "lease_expired"
-	FailureHolderDied     = "holder_died"
-	FailureAttemptTimeout = "attempt_timeout"
-	// FailureTimeout means that the process exceeded [ProcessPolicy.TotalMs].
-	FailureTimeout = "timeout"
-	// FailureSerialDeadlock means that a child was not run, because the holder of its serial key waits
-	// for the key of one of the child's ancestors.
-	FailureSerialDeadlock = "serial_deadlock"
-)
-
 // Parking lists the conditions that a suspended process waits for without occupying a worker. The
 // first one that is met makes the process ready.
 type Parking struct {

@@ -13,50 +13,6 @@ import (
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// Failure codes that the worker sets in [Failure] and [StepError]. The codes in package registry,
-// such as [registry.FailureLeaseExpired], are set by the cluster.
-const (
-	// FailureHandler means that the handler returned an error without a code.
-	FailureHandler = rules.FailureHandler
-	// FailurePanic means that the handler panicked or called [runtime.Goexit].
-	FailurePanic = rules.FailurePanic
-	// FailureOutput means that the result of the handler or of a step, or a value passed to
-	// [Run.Progress], cannot be stored.
-	FailureOutput = rules.FailureOutput
-	// FailureCannotWait means that the job cannot be suspended: it was submitted with [Once], or
-	// the registry rejected the suspension.
-	FailureCannotWait = rules.FailureCannotWait
-	// FailureStepChanged means that the handler does not match the job's journal: a recorded value
-	// does not decode, a name belongs to another kind of call, or a recorded version is too new.
-	FailureStepChanged = rules.FailureStepChanged
-	// FailureReplayDiverged means that the replay of a job with a [HandlerVersion] did not make a recorded
-	// call. The job is retried without using up its attempts.
-	FailureReplayDiverged = rules.FailureReplayDiverged
-	// FailureValueLost means that the value store has lost or changed a large input or result of the job.
-	FailureValueLost = rules.FailureValueLost
-	// FailureInvalidStep means that the handler uses steps in a way that cannot be replayed, such
-	// as the same name twice in one scope.
-	FailureInvalidStep = rules.FailureInvalidStep
-	// FailureStepTimeout means that a step exceeded its [StepTimeout]. It may have taken effect.
-	FailureStepTimeout = "step_timeout"
-	// FailureInterrupted means that the caller's context interrupted a step or wait. The step may
-	// have taken effect.
-	FailureInterrupted = rules.FailureInterrupted
-	// FailureNoAnswer means that a [Question] has expired.
-	FailureNoAnswer = jobs.FailureNoAnswer
-	// FailureChildDeleted means that a [Detached] child was deleted before its parent read its result.
-	FailureChildDeleted = jobs.FailureChildDeleted
-	// FailureSpawnDenied means that the worker's token may not use the kind of a child.
-	FailureSpawnDenied = rules.FailureSpawnDenied
-	// FailureRequestTooLarge means that a proxy between the worker and the cluster has rejected an
-	// outcome for its size.
-	FailureRequestTooLarge = rules.FailureRequestTooLarge
-	// FailureRateLimited is the default code of [PauseKey].
-	FailureRateLimited = "rate_limited"
-	// FailureUnsupported means that a step has an option which the cluster cannot enforce until it is upgraded.
-	FailureUnsupported = rules.FailureUnsupported
-)
-
 // Fail returns a non-retryable error. It permanently fails the job whose handler returns it, or the
 // [Do] step whose function returns it. code is machine-readable, and is reported in [Failure] and
 // [StepError]. err may be nil.

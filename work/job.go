@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
 // Job is a snapshot of a job at the time it was read.
@@ -267,8 +268,8 @@ func resultOf[T any](id string, output registry.ProcessAwaitOutput) (T, error) {
 	if err := json.Unmarshal(output.Value, &value); err != nil {
 		return value, fmt.Errorf("cannot decode the result of job `%s` into %T: %w", id, value, err)
 	}
-	if rounded := roundingIn(reflect.TypeFor[T](), output.Value); rounded != "" {
-		slog.Warn("the result "+rounded, "job", id, "code", journal.WarningValueChanged)
+	if rounded := valuecheck.RoundingIn(reflect.TypeFor[T](), output.Value); rounded != "" {
+		slog.Warn("the result "+rounded, "job", id, "code", rules.WarningValueChanged)
 	}
 	return value, nil
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/registry/memory"
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
 // cents reads euros and writes cents.
@@ -215,8 +216,8 @@ func TestRoundTrip_OfResults(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		altered := alterationOf("result", test.value, reflect.TypeOf(test.value), text)
-		if (altered != nil) != (test.at != "") || altered != nil && (!strings.HasPrefix(altered.what, test.at) || altered.wrong != test.wrong || altered.doubtful != test.doubtful) {
+		altered := valuecheck.AlterationOf("result", test.value, reflect.TypeOf(test.value), text)
+		if (altered != nil) != (test.at != "") || altered != nil && (!strings.HasPrefix(altered.What, test.at) || altered.Wrong != test.wrong || altered.Doubtful != test.doubtful) {
 			t.Errorf("%#v: got %+v, want a change at %q, wrong: %t, doubtful: %t", test.value, altered, test.at, test.wrong, test.doubtful)
 		}
 	}

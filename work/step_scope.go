@@ -83,7 +83,7 @@ func (s *stepRun) checkKeyIsCurrent() {
 	// Only the stack shows that the key serves another step. A goroutine that works for later steps looks like a
 	// harmless one that its step has left behind, such as the loser of a hedged request.
 	if inspectStack().steps == 0 || !p.run.journal.trace.Strict {
-		p.run.warn(journal.WarningStaleKey, message)
+		p.run.warn(rules.WarningStaleKey, message)
 		return
 	}
 	for running := range p.running {

@@ -1,18 +1,16 @@
 package work
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding"
-	"encoding/json"
-	"fmt"
+	"log/slog"
 	"reflect"
-	"unicode/utf8"
+	"sync"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
 // present rejects a nil context or a nil required argument.
@@ -27,53 +25,24 @@ func encode(field string, value any) (registry.JSON, error) {
 	if err != nil {
 		return nil, invalid(field, "cannot encode %s as JSON: %v", field, err)
 	}
-	if at := badTextIn(value, text, field); at != "" {
+	if at := valuecheck.BadTextIn(value, text, field); at != "" {
 		return nil, invalid(at, "%s is not valid UTF-8: use []byte for binary data", at)
 	}
 	logLoss(field, value)
 	return text, nil
 }
 
-// badTextIn is badText for a value that has been encoded as text, which usually rules it out.
-func badTextIn(value any, text registry.JSON, at string) string {
-	switch {
-	case !utf8.Valid(text):
-		return at
-	case bytes.Contains(text, []byte(`\ufffd`)):
-		return badText(reflect.ValueOf(value), at)
-	}
-	return ""
-}
+// loggedLosses has the problems of each type that logLoss has reported.
+var loggedLosses sync.Map
 
-// badText returns the path of a string in v that is not valid UTF-8, or "" if there is none. It
-// does not inspect types with their own JSON or text marshaler.
-func badText(v reflect.Value, at string) (found string) {
-	if !v.IsValid() || v.Type().Implements(reflect.TypeFor[json.Marshaler]()) || v.Type().Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
-		return ""
+// logLoss warns of data that an argument loses. It is no error, because 0.3.0 has accepted such values.
+func logLoss(name string, value any) {
+	lost := valuecheck.LossIn(reflect.ValueOf(value))
+	if lost == nil {
+		return
 	}
-	switch v.Kind() {
-	case reflect.String:
-		if !utf8.ValidString(v.String()) {
-			return at
-		}
-	case reflect.Pointer, reflect.Interface:
-		return badText(v.Elem(), at)
-	case reflect.Slice, reflect.Array:
-		for i := 0; i < v.Len() && found == ""; i++ {
-			found = badText(v.Index(i), fmt.Sprintf("%s[%d]", at, i))
-		}
-	case reflect.Map:
-		for key, value := range v.Seq2() {
-			if found = cmp.Or(badText(key, at), badText(value, fmt.Sprintf("%s[%v]", at, key))); found != "" {
-				return found
-			}
-		}
-	case reflect.Struct:
-		for field, value := range v.Fields() {
-			if found == "" && (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-" {
-				found = badText(value, at+"."+field.Name)
-			}
-		}
+	t := reflect.TypeOf(value)
+	if _, logged := loggedLosses.LoadOrStore([3]any{name, t, lost.Problem}, true); !logged {
+		slog.Warn("a value changes when it is stored: "+name+lost.At+" "+lost.Problem, "type", t.String(), "code", rules.WarningValueChanged)
 	}
-	return found
 }

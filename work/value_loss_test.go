@@ -10,7 +10,6 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
 )
 
 // money has its JSON methods on the pointer.
@@ -84,7 +84,7 @@ func (s *sample) UnmarshalText(text []byte) error {
 }
 
 func TestGeneratedIn_IgnoresNaN(t *testing.T) {
-	if found := generatedIn(reflect.TypeFor[[]*sample](), registry.JSON(`["NaN"]`)); found != nil {
+	if found := valuecheck.GeneratedIn(reflect.TypeFor[[]*sample](), registry.JSON(`["NaN"]`)); found != nil {
 		t.Errorf("got %+v, want no generated part", found)
 	}
 }
@@ -146,30 +146,10 @@ func TestLossOf(t *testing.T) {
 		{value: &timedNote{time.Now(), "text"}, at: "input.Text"},
 		{value: deal{buyer{"1", "b"}, seller{"2"}}, at: "input.buyer.ID"},
 	} {
-		lost := lossOf("input", test.value)
-		if (lost != nil) != (test.at != "") || lost != nil && (!strings.HasPrefix(lost.what, test.at+" ") || lost.doubtful) {
+		lost := valuecheck.LossOf("input", test.value)
+		if (lost != nil) != (test.at != "") || lost != nil && (!strings.HasPrefix(lost.What, test.at+" ") || lost.Doubtful) {
 			t.Errorf("%#v: got %+v, want a loss at %q", test.value, lost, test.at)
 		}
-	}
-}
-
-// Only the race detector sees a failure.
-func TestChangeBetween_ReadsNoFieldThatALockGuards(t *testing.T) {
-	type account struct {
-		Name  string
-		mu    sync.Mutex
-		reads int
-	}
-	shared := &account{Name: "ann"}
-	var writing sync.WaitGroup
-	defer writing.Wait()
-	writing.Go(func() {
-		shared.mu.Lock()
-		defer shared.mu.Unlock()
-		shared.reads++
-	})
-	if found := changeBetween(reflect.ValueOf(shared), reflect.ValueOf(&account{Name: "ann"})); found != nil {
-		t.Errorf("got %+v, want no change", found)
 	}
 }
 

@@ -144,7 +144,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "stop_fails", Breaks: "an attempt interrupted by shutdown counts as failed",
-			Edits: []variant.Edit{{File: "work/job_attempt_completion.go", Old: `NotBefore: failureOf(err).NotBefore`, New: `Failure: &registry.RunFailure{Code: "stopped"}`}},
+			Edits: []variant.Edit{{File: "work/engine_attempt_completion.go", Old: `NotBefore: failureOf(err).NotBefore`, New: `Failure: &registry.RunFailure{Code: "stopped"}`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
 		{
@@ -154,7 +154,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "panic_ends", Breaks: "a handler's panic crashes its worker",
-			Edits: []variant.Edit{{File: "work/job_attempt.go", Old: `if panicked := recover(); panicked != nil {`, New: `if panicked := any(nil); panicked != nil {`}},
+			Edits: []variant.Edit{{File: "work/engine_attempt.go", Old: `if panicked := recover(); panicked != nil {`, New: `if panicked := any(nil); panicked != nil {`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.WorkersStay}},
 		},
 		{
@@ -165,28 +165,28 @@ func All() []Mutant {
 		{
 			Name: "unkept_again", Breaks: "a job is retried after a step whose result can never be stored",
 			Edits: []variant.Edit{
-				{File: "work/job_attempt.go", Old: `err := Fail(FailureOutput, fmt.Errorf("the result of step`, New: `err := Code(FailureOutput, fmt.Errorf("the result of step`},
-				{File: "work/job_attempt_completion.go", Old: `case r.unstorable != nil:`, New: `case false:`},
+				{File: "work/engine_attempt.go", Old: `err := Fail(FailureOutput, fmt.Errorf("the result of step`, New: `err := Code(FailureOutput, fmt.Errorf("the result of step`},
+				{File: "work/engine_attempt_completion.go", Old: `case r.unstorable != nil:`, New: `case false:`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.FailuresCount}},
 		},
 		{
 			Name: "answer_next", Breaks: "an answer also answers the job's next question",
 			Edits: []variant.Edit{
-				{File: "work/human_question.go", Old: `r.path, r.number,`, New: `r.path, 1,`},
-				{File: "work/human_question.go", Old: `c.replay.Closing(r.number)`, New: `c.replay.Closing(1)`},
+				{File: "work/engine_question.go", Old: `r.path, r.number,`, New: `r.path, 1,`},
+				{File: "work/engine_question.go", Old: `c.replay.Closing(r.number)`, New: `c.replay.Closing(1)`},
 				{File: "work/human_question.go", Old: `journal.Closing(number, text,`, New: `journal.Closing(1, text,`},
 			},
 			Run: Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.AnswersArrive}},
 		},
 		{
 			Name: "failure_lost", Breaks: "a step's final failure is not recorded",
-			Edits: []variant.Edit{{File: "work/step_call.go", Old: `return j.exclusively(j.failing, func() error { return c.write(ctx, entry) })`, New: `return j.exclusively(j.failing, func() error { return nil })`}},
+			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `return j.exclusively(j.failing, func() error { return c.write(ctx, entry) })`, New: `return j.exclusively(j.failing, func() error { return nil })`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
 			Name: "scope_ignored", Breaks: "a replay ignores the scope of a loop body",
-			Edits: []variant.Edit{{File: "work/step_call.go", Old: `c.place()`, New: `if c.place(); r.attempt > 1 { c.scope = c.step.path }`}},
+			Edits: []variant.Edit{{File: "work/engine_step_call.go", Old: `c.place()`, New: `if c.place(); r.attempt > 1 { c.scope = c.step.path }`}},
 			Run:   Run{"jobs", "none", 10 * time.Second, []check.Sentence{check.StepsAreKept}},
 		},
 		{
@@ -274,7 +274,7 @@ func All() []Mutant {
 		},
 		{
 			Name: "result_dropped", Breaks: "a worker gives up a result that does not fit",
-			Edits: []variant.Edit{{File: "work/state_quota.go", Old: `if !retry.StateFull(err) ||`, New: `if true ||`}},
+			Edits: []variant.Edit{{File: "work/engine_state_quota.go", Old: `if !retry.StateFull(err) ||`, New: `if true ||`}},
 			Run:   Run{"jobs", "fill", 15 * time.Second, []check.Sentence{check.ResultsWait}},
 		},
 		{

@@ -2,23 +2,23 @@ package mutants
 
 // replayRules returns the mutants of the rules for the order of a replay (spec 9.11 to 9.15).
 func replayRules() []Mutant {
-	const order, divergence, suspend = "work/replay_order.go", "work/replay_divergence.go", "work/suspend.go"
-	const lateCalls = "work/suspend_late_calls.go"
+	const order, divergence, suspend = "work/engine_replay_order.go", "work/engine_replay_divergence.go", "work/engine_suspend.go"
+	const lateCalls = "work/engine_suspend_late_calls.go"
 	return []Mutant{
 		rule("order_ignored", "outcomes are delivered at once", order, "if order.Replays() && c.stop == nil {", "if false {", "TestReplayOrder_RaceKeepsItsWinner").
 			with("race", "another path [race"),
 		rule("early_waits", "a semaphore's order stalls a lenient replay", order, "case t.Disorder == 0:", "case true:", "TestReplayOrder_LenientJobMayChangeItsOrder").
 			with("all limited", "not strict: a replay waits for its timeout"),
 		rule("removed_waits", "a removed step stalls every job", divergence, "if !p.replay.Reached(path) {", "if false {", "TestReplayOrder_RemovedParallelStepDelaysOnlyOneReplay"),
-		rule("timeout_skipped", "a short native timeout does not fire again", "work/replay_timing.go", "if affordable {", "if false {", "TestReplayOrder_ShortTimeoutFiresAgain").
+		rule("timeout_skipped", "a short native timeout does not fire again", "work/engine_replay_timing.go", "if affordable {", "if false {", "TestReplayOrder_ShortTimeoutFiresAgain").
 			with("step caught", "another path [timeout"),
 		rule("timeout_misleads", "a long native timeout changes the path", divergence, "restartIfTimingDiffers() error {\n\tif c.instantlyGivenUp && c.mode == instant {", "restartIfTimingDiffers() error {\n\tif false {", "TestReplayOrder_LongTimeoutFiresAgainIfThePathDependsOnIt").
 			with("step caught", "another path [timeout"),
 		rule("hold_misleads", "a withheld outcome loses against a timer", divergence, "if losers == nil {", "if true {", "TestReplayOrder_RecordedCallThatOvertakesAWithheldOutcomeRestartsTheHandler").
 			with("timeout join", "another path [timeout"),
-		rule("waits_race", "a race of waits ignores when they were ready", "work/replay_waits.go", "rank: ready.ReadyMs}", "rank: math.MaxUint64}", "TestReplayOrder_WaitsRaceByTheTimeOfReadiness").
+		rule("waits_race", "a race of waits ignores when they were ready", "work/engine_replay_waits.go", "rank: ready.ReadyMs}", "rank: math.MaxUint64}", "TestReplayOrder_WaitsRaceByTheTimeOfReadiness").
 			with("race timers", "time of readiness [race"),
-		rule("winner_first", "the winner of a Select wins the next", "work/durable_future.go", "if !f.awaited {", "if false {", "TestSelect_MemberThatWonBeforeGoesByItsTime").
+		rule("winner_first", "the winner of a Select wins the next", "work/engine_future.go", "if !f.awaited {", "if false {", "TestSelect_MemberThatWonBeforeGoesByItsTime").
 			with("select timers", "time of readiness [select"),
 		rule("start_unstored", "a strict step starts before its call is stored", order, "c.mustStore = trace.Len()", "_ = trace", "TestReplayOrder_OnlyStrictJobsStoreTheStartOfOverlappingSteps").
 			with("race close", ", strict: a replay takes another path"),
@@ -27,25 +27,25 @@ func replayRules() []Mutant {
 		rule("strict_returns", "a strict replay completes without its calls", divergence, "if missing == nil {", "if true {", "TestStrict_ReturningEarlyDiverges"),
 		rule("diverged_counts", "a divergence uses an attempt", "internal/core/jobs/completion.go", "rules.ReplayFailure(f.Code)", "rules.ReplayFailure(f.Code) && false", "TestStrict_DivergesUntilTheCodeIsRolledBack"),
 		rule("never_paced", "a deadline between steps stops the job", divergence, "if c.mode != paced && !c.run.attemptEndsSoon() {", "if false {", "TestStrict_DeadlineBetweenStepsFiresAgain"),
-		rule("failed_run_binds", "a retried step has to repeat its calls", "work/durable_step.go", "c.noteRetry(s)", "", "TestStrict_RetriedStepMayMakeOtherCalls"),
+		rule("failed_run_binds", "a retried step has to repeat its calls", "work/engine_step.go", "c.noteRetry(s)", "", "TestStrict_RetriedStepMayMakeOtherCalls"),
 		rule("late_ignored", "a late call does not wake the job", lateCalls, "if !p.awaited[key] && !(p.handlerWaited && inspectStack().handler) {", "if false {", "TestProvisionalSuspension_LateCallWakesTheJob").
 			with("request", "never sent"),
 		rule("late_unawaited", "a replay does not wait for the late call", lateCalls, `if late == nil || late.Path == "" || p.latePasses > 0 {`, "if true {", "TestProvisionalSuspension_LateCallWakesTheJob").
 			with("request", "never sent"),
-		rule("unconfirmed", "a suspension is never confirmed", "work/suspend_provisional.go", "if s.cancelRisks.Load() > 0 {", "if true {", "TestProvisionalSuspension_IsConfirmedWithoutAReplay"),
-		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/suspend_provisional.go", "if !p.runsOn && !r.stopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall"),
-		rule("cancel_early", "a strict replay is canceled from the start", "work/job_attempt.go", "case onlyCanceled && r.withholdsCancel:", "case onlyCanceled && false:", "TestCancellation_ReachesAStrictReplayWhereItStopped").
+		rule("unconfirmed", "a suspension is never confirmed", "work/engine_suspend_provisional.go", "if s.cancelRisks.Load() > 0 {", "if true {", "TestProvisionalSuspension_IsConfirmedWithoutAReplay"),
+		rule("branch_canceled", "a suspension is confirmed after it has canceled a branch", "work/engine_suspend_provisional.go", "if !p.runsOn && !r.stopRequested() {", "if false {", "TestProvisionalSuspension_BranchThatHeedsItsContextStillMakesItsCall"),
+		rule("cancel_early", "a strict replay is canceled from the start", "work/engine_attempt.go", "case onlyCanceled && r.withholdsCancel:", "case onlyCanceled && false:", "TestCancellation_ReachesAStrictReplayWhereItStopped").
 			with("cleanup", ", strict: a replay takes another path [cleanup"),
-		rule("cleanup_unmarked", "the entries of a cleanup have no mark", "work/step_call.go", "c.cleanup && entry.HasEffect()", "false", "TestCancellation_ReachesAStrictReplayWhereItStopped").
+		rule("cleanup_unmarked", "the entries of a cleanup have no mark", "work/engine_step_call.go", "c.cleanup && entry.HasEffect()", "false", "TestCancellation_ReachesAStrictReplayWhereItStopped").
 			with("cleanup", "a continue retains a cleanup"),
-		rule("outer_skipped", "a canceled outer step is not entered", "work/durable_step.go", "if err == errInterrupted && c.resumes(path, first) {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").
+		rule("outer_skipped", "a canceled outer step is not entered", "work/engine_step.go", "if err == errInterrupted && c.resumes(path, first) {", "if false {", "TestCancellation_EntersAStepWithRecordedInnerCalls").
 			with("step undone", "a cleanup inside a step does not run"),
 		rule("canceled_restarts", "a canceled step starts again", suspend, "if slices.ContainsFunc(s.interrupted, canceled) {", "if false && slices.ContainsFunc(s.interrupted, canceled) {", "TestCancellation_StepThatTheHandlerCanceledDoesNotStartAgain"),
-		rule("left_restarts", "a canceled step that was not awaited starts again", "work/durable_step.go", "if err := c.followCancellation(ctx, path); err != nil {", "if err := error(nil); err != nil {", "TestLeftStep_DoesNotStartAgainAfterAKill").
+		rule("left_restarts", "a canceled step that was not awaited starts again", "work/engine_step.go", "if err := c.followCancellation(ctx, path); err != nil {", "if err := error(nil); err != nil {", "TestLeftStep_DoesNotStartAgainAfterAKill").
 			with("race abandon", "a canceled step starts again"),
-		rule("child_hidden", "Settle reports an interrupted wait", "work/join_select.go", "for m.child != nil && interrupted(m) {", "for false && interrupted(m) {", "TestCancellation_InterruptedWaitForAChildCanBeRepeated").
+		rule("child_hidden", "Settle reports an interrupted wait", "work/engine_group.go", "for m.child != nil && interrupted(m) {", "for false && interrupted(m) {", "TestCancellation_InterruptedWaitForAChildCanBeRepeated").
 			with("poll settle", "the job fails"),
-		rule("wait_unheld", "a wait is resolved before earlier calls are made", "work/replay_waits.go", "if err := c.inTurn(ctx, t, nil); err != nil {", "if err := error(nil); err != nil {", "TestReplayOrder_WaitDoesNotSuspendAReplayThatIsCatchingUp").
+		rule("wait_unheld", "a wait is resolved before earlier calls are made", "work/engine_replay_waits.go", "if err := c.inTurn(ctx, t, nil); err != nil {", "if err := error(nil); err != nil {", "TestReplayOrder_WaitDoesNotSuspendAReplayThatIsCatchingUp").
 			with("race timers", "a strict replay writes"),
 		rule("expires_early", "a replay waits no longer than the first run did", order, "longestDelayOutsideSteps)) + c.run.replayTimeout()", "longestDelayOutsideSteps))", "TestReplayOrder_FanOutWithOtherDelaysDoesNotRestart").
 			with("race", "waits for its timeout"),

@@ -15,6 +15,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/outbox"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -127,7 +128,7 @@ func (d *stepDatabase[Tx]) Find(ctx context.Context, row registry.StoredStep) (*
 	defer tx.rollback()
 	stored, _, err := lockRow(ctx, tx, row)
 	if errors.Is(err, errNoStepTable) { // waiting does not help, and another search path may have a result
-		return nil, &jobs.Failure{Code: jobs.FailureDatabaseUnavailable, Message: journal.Truncate(err.Error())}
+		return nil, &jobs.Failure{Code: rules.FailureDatabaseUnavailable, Message: journal.Truncate(err.Error())}
 	}
 	if err != nil || stored == nil {
 		return nil, err

@@ -78,7 +78,7 @@ func (a *attempt) continueAsNew(ctx context.Context, finish *pb.JobFinish) error
 // stopInstead finishes a job that is stopping, or releases it for its cleanup. The error tells a worker
 // that has not heard of the cancellation yet that there is no new generation.
 func (a *attempt) stopInstead(ctx context.Context, cleanedUp bool) error {
-	a.status.Error = &pb.JobError{Code: "cancelled", Message: "the job is stopping, so it does not continue as new"}
+	a.status.Error = &pb.JobError{Code: rules.FailureCancelled, Message: "the job is stopping, so it does not continue as new"}
 	if output := a.stoppedOutput(!cleanedUp); output != nil {
 		return a.complete(ctx, output)
 	}

@@ -13,9 +13,6 @@ import (
 
 // This file decides when the wait for a child is over, and with which outcome. Spec 9.9.
 
-// FailureChildDeleted is the code of a detached child that was deleted before its result was read.
-const FailureChildDeleted = "child_deleted"
-
 // FinishedChild is what a parent needs to know of a spawned child that has finished.
 type FinishedChild struct {
 	Output    registry.ProcessAwaitOutput
@@ -27,7 +24,7 @@ type FinishedChild struct {
 
 // DeletedChild stands in for a child that no longer exists.
 func DeletedChild() *FinishedChild {
-	return &FinishedChild{Output: journal.Failed(FailureChildDeleted, "the child was deleted before its result was read")}
+	return &FinishedChild{Output: journal.Failed(rules.FailureChildDeleted, "the child was deleted before its result was read")}
 }
 
 // ReadChild reads a child that job has spawned, and calls [CheckChild].

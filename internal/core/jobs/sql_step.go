@@ -27,9 +27,6 @@ type StepDatabase interface {
 	FindLost(ctx context.Context, row registry.StoredStep, clusterID string, sinceMs uint64) (key string, err error)
 }
 
-// FailureDatabaseUnavailable is the code of an attempt that cannot look for the result of a SQL step.
-const FailureDatabaseUnavailable = "database_unavailable"
-
 // ErrCommitFailed is wrapped by the error of a commit, which may have taken effect.
 var ErrCommitFailed = errors.New("commit the step's transaction")
 

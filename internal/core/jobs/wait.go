@@ -18,9 +18,6 @@ var (
 	ErrQuestionClosed = errors.New("question is closed: already answered, expired or never asked")
 )
 
-// FailureNoAnswer is the code of a question that has expired.
-const FailureNoAnswer = "no_answer"
-
 // WaitState is the state of a wait that has no recorded outcome.
 type WaitState struct {
 	// Condition is what the wait needs, while Outcome is nil. A signal wait or an unclosed question also has
@@ -66,7 +63,7 @@ func CheckQuestion(j *journal.Journal, path journal.Path, number, deadlineMs, no
 	case closing != nil && closing.Answer() != nil:
 		return WaitState{Outcome: &journal.Entry{Kind: journal.KindAnswered, Path: path, Question: number}, Readiness: closing.Arrival(), Offer: closing}
 	}
-	expired := &journal.Entry{Kind: journal.KindExpired, Path: path, Error: &journal.Error{Code: FailureNoAnswer, Message: ErrNoAnswer.Error()}}
+	expired := &journal.Entry{Kind: journal.KindExpired, Path: path, Error: &journal.Error{Code: rules.FailureNoAnswer, Message: ErrNoAnswer.Error()}}
 	state := WaitState{Outcome: expired, Readiness: journal.Readiness{ReadyMs: deadlineMs}}
 	if closing == nil {
 		state.Condition, state.Closing = condition, journal.Closing(number, nil, number)

@@ -24,15 +24,6 @@ func PreviousLease(job *registry.ProcessRecord) (lease registry.PastLease) {
 // LastSignalMs returns when the latest signal or answer arrived, or 0.
 func (j *Journal) LastSignalMs() uint64 { return j.lastSignalMs }
 
-// The codes of warnings about a handler's code, which are the same in all languages.
-const (
-	WarningValueChanged  = "value_changed"
-	WarningStepDropped   = "step_dropped"
-	WarningStaleKey      = "stale_key"
-	WarningStepHung      = "step_hung"
-	WarningCleanupFailed = "cleanup_failed"
-)
-
 // Warning returns the note that shows a problem on the job.
 func Warning(code, message string) *Entry {
 	return &Entry{Kind: KindWarning, Error: &Error{Code: Truncate(code), Message: Truncate(message)}}

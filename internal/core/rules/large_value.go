@@ -14,9 +14,6 @@ import (
 // FieldValueStore marks the errors that come from the value store, or from the lack of one.
 const FieldValueStore = "value_store"
 
-// FailureValueLost is the code of an attempt that cannot read one of its job's large values.
-const FailureValueLost = "value_lost"
-
 // DescribeValue returns the size and hash of a value.
 func DescribeValue(value []byte) registry.LargeValue {
 	sum := sha256.Sum256(value)

@@ -32,20 +32,6 @@ func ValidateQuery(q registry.ProcessQuery) error {
 	return ValidateFilter(q.Filter)
 }
 
-// The failure codes that package work uses when the handler has not chosen one.
-const (
-	FailureHandler         = "handler_failed"
-	FailurePanic           = "panic"
-	FailureOutput          = "output_refused"
-	FailureCannotWait      = "cannot_wait"
-	FailureStepChanged     = "step_changed"
-	FailureInvalidStep     = "invalid_step"
-	FailureInterrupted     = "interrupted"
-	FailureSpawnDenied     = "spawn_denied"
-	FailureRequestTooLarge = "request_too_large"
-	FailureUnsupported     = "unsupported"
-)
-
 // Unforeseen distinguishes an unexpected failure from one that the application chose, such as a
 // denied approval. Spec 5.49.
 func Unforeseen(failure *registry.ProcessAwaitOutput) bool {

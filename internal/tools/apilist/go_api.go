@@ -66,7 +66,7 @@ func exportedNames(patterns ...string) (lines []string, err error) {
 		return nil, err
 	}
 	for name, found := range packages {
-		if found.DepOnly || len(found.GoFiles) == 0 { // a directory may have only tests
+		if found.DepOnly || len(found.GoFiles) == 0 || strings.Contains(name, "/internal/") { // a directory may have only tests
 			continue
 		}
 		p, err := imports.Import(name)

@@ -168,6 +168,13 @@ function list(title, symbol) {
     console.log(`${title}${typeParameters(node)} = ${text(node.type)}`);
     return;
   }
+  if (ts.isVariableDeclaration(node) && node.initializer && ts.isAsExpression(node.initializer)) {
+    // An object of constants has a line for each, so that adding one changes no line.
+    for (const member of checker.getTypeOfSymbol(symbol).getProperties()) {
+      console.log(`${title}.${member.name} = ${checker.typeToString(checker.getTypeOfSymbol(member))}`);
+    }
+    return;
+  }
   if (!ts.isClassDeclaration(node) && !ts.isInterfaceDeclaration(node)) {
     listValue(title, symbol, node);
     return;

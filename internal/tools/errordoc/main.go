@@ -23,6 +23,7 @@ const introduction = `# Errors
 <!-- Generated from the table in registry/errors.go by "go generate ./registry": change it there. -->
 
 Every Holdfast error has one of these codes. Code numbers, names and fields are stable API. Message text is for humans and may change.
+These are the errors of calls. A job that fails has one of the [failure codes](job-codes.md).
 
 * **Go:** the error is a ` + "`*registry.Error`" + `. Match its code with ` + "`errors.Is(err, registry.ErrFenced)`" + `, and read its fields with ` + "`errors.As`" + `.
 * **gRPC:** the status carries one ` + "`holdfast.v1.ErrorDetail`" + `. The status code is only the closest gRPC equivalent.
@@ -56,22 +57,8 @@ func document() string {
 		fmt.Fprintf(&text, "\n## %s\n\nCode %d %s\n\n", info.Name, info.Code, info.Meaning)
 		fmt.Fprintf(&text, "* What to do: %s\n* Fields: %s\n* Outcome: %s\n", info.Remedy, fields(info), outcome(info))
 	}
-	text.WriteString(replayCodes)
 	return text.String()
 }
-
-// replayCodes are no errors of calls, but people look for every code on this page.
-const replayCodes = `
-## Codes of a replay
-
-These are not errors of calls. They appear on a job, as its last failure or in its history.
-
-| Code | Meaning | What happens | What to do |
-|---|---|---|---|
-| ` + "`replay_diverged`" + ` | A strict job did not make a recorded call | It is retried with backoff, without using attempts | [Roll back, or make it lenient](../operations/troubleshooting.md#a-replay-diverges) |
-| ` + "`replay_restarted`" + ` | The handler's timeouts kept firing during its replay | The same | Move delays into steps, lengthen the timeouts, or reduce the load on the worker |
-| ` + "`replay_timeout`" + ` | A lenient replay stopped waiting for a recorded call | The job proceeds, with a warning | [Check its effects](../operations/troubleshooting.md#a-replay-times-out) |
-`
 
 func definite(info registry.CodeInfo) string {
 	if info.Definite {

@@ -27,6 +27,7 @@ export type { Outbox } from "./sql/outbox.js";
 export { type StreamChunk, Transcript } from "./transcript.js";
 export type { ConnectionOptions } from "./transport/connection.js";
 export type { Amounts } from "./values/amounts.js";
+export { codes } from "./values/codes.js";
 export {
   HoldfastError,
   JobFailedError,

@@ -25,8 +25,6 @@ const (
 	// exitPermanent is the exit code with which a command fails its job permanently. It is
 	// EX_DATAERR of sysexits.h, which crashes and shells do not produce.
 	exitPermanent = 65
-	// failurePermanent is the failure code of such a job.
-	failurePermanent = "command_rejected"
 	// stderrTailBytes is how much of stderr goes into the message of a failure.
 	stderrTailBytes = 2 << 10
 	// linger is how long background processes may outlive the command. Some are part of its output,
@@ -75,7 +73,7 @@ func (g *group) runAttempt(ctx context.Context, logger *slog.Logger, run *work.R
 		// Whatever its exit code, a command that was told to stop may not have done its work.
 		return nil, stopped
 	case code == exitPermanent:
-		return nil, work.Fail(failurePermanent, stderr.exitError(code))
+		return nil, work.Fail(work.FailureCommandRejected, stderr.exitError(code))
 	case code != cmdline.ExitOK:
 		return nil, stderr.exitError(code)
 	case !complete:

@@ -5,7 +5,7 @@ import { call, now } from './api.js'
 import { ask } from './ask.js'
 import { field, h } from './dom.js'
 import { parse } from './json.js'
-import { processAddress } from './rows.js'
+import { processAddress } from './links.js'
 import { fromField, shellOperand, short, toField } from './text.js'
 import { count, list, noun, span, within } from './words.js'
 

@@ -3,7 +3,7 @@
 import { optional, readKept } from './api.js'
 import { chart } from './chart.js'
 import { changed, h } from './dom.js'
-import { kindAddress } from './rows.js'
+import { kindAddress } from './links.js'
 import { short } from './text.js'
 import { clock, duration, number, span } from './words.js'
 

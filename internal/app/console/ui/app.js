@@ -2,21 +2,10 @@
 
 import { forget, isStale, token } from './api.js'
 import { field, focusPage, h, narrow, showDialog, update } from './dom.js'
-import { processAddress } from './rows.js'
+import { processAddress } from './links.js'
 import { fromField, visible } from './text.js'
-import * as activity from './activity.js'
-import * as bulks from './bulks.js'
-import * as failures from './failures.js'
-import * as inbox from './inbox.js'
-import * as limits from './limits.js'
-import * as nodes from './nodes.js'
-import * as overview from './overview.js'
-import * as process from './process.js'
-import * as processes from './processes.js'
-import * as schedules from './schedules.js'
-import * as workers from './workers.js'
 
-const pages = { '': overview, inbox, processes, process, failures, activity, workers, schedules, limits, bulks, nodes }
+let pages
 const main = document.getElementById('main')
 const notice = document.getElementById('notice')
 
@@ -33,7 +22,7 @@ export const visit = () => shown
 
 function here() {
   const name = location.pathname.split('/').pop()
-  return { name, page: pages[name] ?? overview, params: new URLSearchParams(location.search) }
+  return { name, page: pages[name] ?? pages[''], params: new URLSearchParams(location.search) }
 }
 
 // go opens an address below /ui/. With stay, the focus and the place on the page stay as
@@ -196,4 +185,8 @@ function help() {
 }
 document.getElementById('help').onclick = help
 
-open()
+// The pages import this module, so main.js passes them in.
+export function start(pagesByName) {
+  pages = pagesByName
+  open()
+}

@@ -3,7 +3,7 @@
 import { call, now, read } from './api.js'
 import { action, ask } from './ask.js'
 import { fact, field, h, pager } from './dom.js'
-import { processLink } from './rows.js'
+import { processLink } from './links.js'
 import { ago, author, count, number, within } from './words.js'
 
 export const title = () => 'Bulk operations'

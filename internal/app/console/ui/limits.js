@@ -3,7 +3,7 @@
 import { call, now, read, readKept } from './api.js'
 import { action, ask } from './ask.js'
 import { fact, h, pager } from './dom.js'
-import { kindAddress, processLink } from './rows.js'
+import { kindAddress, processLink } from './links.js'
 import { short } from './text.js'
 import { amountOf } from './usage.js'
 import { ago, author, bytes, count, dayAndClock, number, span } from './words.js'

@@ -1,16 +1,12 @@
-// Processes as rows of a list, and links to them.
+// Processes and the entries of their journals as rows of a list.
 
 import { now } from './api.js'
+import { announce } from './app.js'
 import { h, narrow, table } from './dom.js'
-import { short, visible } from './text.js'
+import { processAddress, processLink } from './links.js'
+import { json, short, visible } from './text.js'
 import { treeUsage } from './usage.js'
-import { ago, attempts, descendantsTold, elapsed, failing, number, told } from './words.js'
-
-export const processAddress = (id) => `process?id=${encodeURIComponent(id)}`
-
-export const processLink = (id) => h('a', { href: processAddress(id) }, short(id))
-
-export const kindAddress = (kind) => `processes?status=any&kind=${encodeURIComponent(kind)}`
+import { ago, attempts, dayAndClock, descendantsTold, elapsed, failing, failure, number, told } from './words.js'
 
 const submitted = (record) => ago(record.past_lives?.at(-1).continued_at_ms ?? record.created_at_ms, now())
 
@@ -81,3 +77,56 @@ export function stateMark(record) {
   return h('svg', { class: `mark ${state}${attempt || step ? ' failing' : ''}`, viewBox: '0 0 16 16', role: 'img', 'aria-label': names[state] ?? state },
     (shapes[state] ?? []).map(([tag, props]) => h(tag, props)))
 }
+
+// lineTold puts an entry of the journal into words. The node has parsed it: see journal.Line.
+// shown is the element for its value.
+export function lineTold({ kind, name, error, attempts, due_ms: due, question, ordinal, child }, value, shown) {
+  const named = name ? h('b', {}, short(name, 96)) : ''
+  const why = error && failure(error)
+  // Question numbers have 64 bits, which only json keeps whole.
+  const asked = name ? ['Question ', named] : `Question ${json(question)}`
+  switch (kind) {
+    case 'result': return { text: ['Step ', named, ' completed'], detail: shown }
+    case 'retry': return error
+      ? { mark: 'alarm', text: ['Step ', named, ` failed on attempt ${attempts ?? 1}, next attempt at ${dayAndClock(due, now())}`], detail: why }
+      : { text: ['Step ', named, ' snoozed'], detail: `until ${dayAndClock(due, now())}` }
+    case 'failure': return { mark: 'alarm', text: child ? ['Child ', named, ' did not succeed: ', processLink(child)] : ['Step ', named, ' failed permanently'], detail: why }
+    case 'spawn': return { text: ['Spawned ', named, ' as ', processLink(child ?? '')] }
+    case 'joined': return { text: ['Finished waiting for ', named], detail: shown }
+    case 'selected': return { text: ['Selected ', named] }
+    case 'interrupted': return { text: [named, ' was interrupted'], detail: why }
+    case 'released': return { text: ['Step ', named, ' ran without an outcome'] }
+    case 'timer': return { text: name ? ['Timer ', named, ' started'] : 'Sleep started', detail: `until ${dayAndClock(due, now())}` }
+    case 'fired': return { text: ['Timer ', named, ' fired'] }
+    case 'listen': return { text: [named, ' started waiting for a signal'] }
+    case 'signal': return { text: ['Signal ', named], detail: shown }
+    case 'received': return { text: [named, ` consumed signal ${ordinal}`] }
+    case 'question': return { text: [asked, ' opened'], detail: `number ${json(question)}` }
+    case 'sent': return { text: [asked, ' sent'], detail: due && `open until ${dayAndClock(due, now())}` }
+    case 'answer': return { text: [asked, ' answered'], detail: shown }
+    case 'answered': return { text: [asked, ' consumed its answer'] }
+    case 'closed': return { text: [asked, ' closed without an answer'] }
+    case 'expired': return { mark: 'alarm', text: [asked, ' expired'], detail: why }
+    case 'child': return { text: [processLink(name), ' finished'], detail: why || shown }
+    case 'version': return { text: ['Version ', named, ` is ${value?.text}`] }
+    case 'skipped': return { mark: 'alarm', text: question ? `The answer to question ${json(question)} was skipped` : ['Signal ', named, ' was skipped'], detail: why }
+    case 'warning': return { mark: 'alarm', text: 'Warning', detail: why }
+    default: return { text: [`Entry of kind ${short(kind)} `, named], detail: why || shown }
+  }
+}
+
+// copy has the text itself, where a selection would have its signs. A page without TLS has
+// no navigator.clipboard.
+async function copy(text, button) {
+  const put = (event) => {
+    event.clipboardData.setData('text/plain', text)
+    event.preventDefault()
+  }
+  document.addEventListener('copy', put)
+  const copied = document.execCommand('copy') || await navigator.clipboard?.writeText(text).then(() => true, () => false)
+  document.removeEventListener('copy', put)
+  button.textContent = copied ? 'Copied' : 'Copy blocked by the browser'
+  announce(button.textContent)
+}
+
+export const copyButton = (id) => h('button', { type: 'button', class: 'quiet', onclick: (event) => copy(id, event.currentTarget) }, 'Copy ID')

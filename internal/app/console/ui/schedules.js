@@ -3,7 +3,8 @@
 import { call, now, read } from './api.js'
 import { action, ask } from './ask.js'
 import { fact, h, pager } from './dom.js'
-import { kindAddress, processAddress, stateMark } from './rows.js'
+import { kindAddress, processAddress } from './links.js'
+import { stateMark } from './rows.js'
 import { short } from './text.js'
 import { ago, author, clock, count, date, sentence, within, zone } from './words.js'
 

@@ -2,7 +2,7 @@
 // Usage and budgets in words, and the section of a job's page that shows its budgets.
 
 import { h } from './dom.js'
-import { processLink } from './rows.js'
+import { processLink } from './links.js'
 import { shellOperand } from './text.js'
 import { number } from './words.js'
 

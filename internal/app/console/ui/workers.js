@@ -2,7 +2,7 @@
 
 import { optional, read, readKept } from './api.js'
 import { h, narrow, table } from './dom.js'
-import { kindAddress } from './rows.js'
+import { kindAddress } from './links.js'
 import { short, visible } from './text.js'
 import { ago, count, number } from './words.js'
 

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 
+from . import codes
 from ._values.codec import Duration, Message, milliseconds, seconds
 
 _MAX_TEXT_BYTES = 4096
@@ -39,7 +40,7 @@ class ProxyError(ClusterError):
 
     @property
     def failure_code(self) -> str:
-        return "request_too_large" if self.code == "TooLarge" else "request_refused"
+        return codes.REQUEST_TOO_LARGE if self.code == "TooLarge" else codes.REQUEST_REFUSED
 
 
 class ResourceError(ClusterError):
@@ -150,7 +151,7 @@ class SignalTimeoutError(PermanentError, AnyTimeoutError):
 def failure_of(error: BaseException) -> Message:
     """Returns the JobFailure for an exception. The outermost error with a code decides."""
     chain = list(_chain(error, set()))
-    code, message = "handler_failed", f"{type(error).__name__}: {text_of(error)}"
+    code, message = codes.HANDLER_FAILED, f"{type(error).__name__}: {text_of(error)}"
     causes = [path for link in chain if isinstance(link, StepError) for path in link._causes]
     failure: Message = {"causes": list(dict.fromkeys(causes))[:_MAX_CAUSES]}
     link = _deciding_link(error)
@@ -186,7 +187,7 @@ def _decides(link: BaseException) -> bool:
 def is_cancellation(error: BaseException) -> bool:
     """Reports whether an error says only that a job or its children were canceled."""
     if isinstance(error, StepError):
-        return getattr(error, "code", None) in ("interrupted", "cancelled")
+        return getattr(error, "code", None) in (codes.INTERRUPTED, codes.CANCELLED)
     members = getattr(error, "exceptions", None)  # Python 3.10 has no BaseExceptionGroup
     if isinstance(members, tuple):
         return all(map(is_cancellation, members))

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, M
 from contextlib import asynccontextmanager
 from typing import Any, ClassVar
 
+from . import codes
 from ._agents.versions import PYDANTIC_AI, check_private_names, importing
 
 with importing(PYDANTIC_AI):
@@ -142,7 +143,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         durable_unit_noun="step",
         durable_container_noun="job",
         codec=ResultCodec(),
-        serialization_failure=lambda error: PermanentError("output_refused", str(error)),
+        serialization_failure=lambda error: PermanentError(codes.OUTPUT_REFUSED, str(error)),
     )
 
     def __init__(
@@ -212,9 +213,9 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
             BaseDurabilityCapability.get_wrapper_toolset(strict, toolset)
         except UserError as error:
             if has_version_or_budget(where):
-                raise PermanentError("invalid_step", str(error)) from None
+                raise PermanentError(codes.INVALID_STEP, str(error)) from None
             attempt_of(where.frame).warn(
-                "toolset_not_durable",
+                codes.TOOLSET_NOT_DURABLE,
                 f"each replay repeats the calls of a toolset that was added to a run of the agent"
                 f" {self.name!r}: pass it to Agent, or declare its async tools with durable=False",
             )
@@ -452,7 +453,7 @@ async def _run_body(body: _Function, is_request: bool, context: RunContext[Any])
             raise PermanentError(code, message) from error
         if needs.limit_keys and all(map(_is_rate_limit, errors)):
             key, pause = needs.limit_keys[0], min(map(_pause_for, errors))
-            raise PauseKey(key, pause, message, code if message else "rate_limited") from error
+            raise PauseKey(key, pause, message, code if message else codes.RATE_LIMITED) from error
         if message:
             after = model_error_retry_after(error, maximum=LONGEST_RETRY_AFTER_SECONDS)
             raise RetryableError(code, message, after) from error

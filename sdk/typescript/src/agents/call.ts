@@ -6,6 +6,7 @@ import { contexts, follow, type Frame, handled, Parked, sharedController } from 
 import type { Run } from "../engine/run.js";
 import type { StepOptions } from "../engine/step.js";
 import { childPath } from "../jobs/path.js";
+import { codes } from "../values/codes.js";
 import { PermanentError } from "../values/errors.js";
 import { describe, errorTree } from "../values/failure.js";
 
@@ -41,7 +42,7 @@ const uses = new WeakMap<Frame, Map<string, number>>();
 
 /** @internal */
 export function reject(what: string, advice: string): never {
-  throw new PermanentError("invalid_step", `${what} cannot be made durable: ${advice}`);
+  throw new PermanentError(codes.invalidStep, `${what} cannot be made durable: ${advice}`);
 }
 
 /** @internal */
@@ -131,10 +132,10 @@ export class AgentCall {
     // The retry of a step need not repeat its failed run, and a cleanup is never blocked.
     const retried = context.frame.parent !== undefined && rules.trace.historyOf(context.frame.path).lastRetried >= 0;
     if (!rules.strict || retried || cancellation.requested !== undefined) {
-      warnings.add("agent_changed", message);
+      warnings.add(codes.agentChanged, message);
       return;
     }
-    this.attempt.fault({ code: "replay_diverged", message: describe(message) });
+    this.attempt.fault({ code: codes.replayDiverged, message: describe(message) });
     // Like any call of an attempt that is over, this does not return.
     await this.attempt.call(context, () => Promise.reject(new Parked()));
   }

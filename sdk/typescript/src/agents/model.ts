@@ -4,6 +4,7 @@ import { needsOf } from "../engine/admission.js";
 import type { Step, StepOptions } from "../engine/step.js";
 import type { Stream } from "../engine/stream.js";
 import type { Amounts } from "../values/amounts.js";
+import { codes } from "../values/codes.js";
 import { RetryableError } from "../values/errors.js";
 import { type AgentCall, digestOf, reject, upgradeAdvice } from "./call.js";
 import { failureFor, providerErrorIn, reportedError } from "./errors.js";
@@ -60,7 +61,7 @@ async function record(call: AgentCall, model: Model, request: Request, prompt: s
     const response = await requestOnce(call, model, { ...request, abortSignal: step.signal }, options);
     // Compatible providers report it as an unknown reason.
     if (response.finishReason.unified === "error" || response.finishReason.raw === "error")
-      throw new RetryableError("incomplete_response", "the model's response has ended in an error");
+      throw new RetryableError(codes.incompleteResponse, "the model's response has ended in an error");
     checkEnd(call, `${model.provider} ${model.modelId}`, response.finishReason);
     const { inputTokens, outputTokens } = response.usage;
     // If the provider has sent no counts, the estimate stands.
@@ -155,7 +156,7 @@ async function streamInto(out: Stream, model: Model, request: Request): Promise<
         collected.content.push(part);
     }
   }
-  if (!finish) throw new RetryableError("incomplete_response", endedEarly);
+  if (!finish) throw new RetryableError(codes.incompleteResponse, endedEarly);
   return { ...collected, ...finish };
 }
 
@@ -166,8 +167,11 @@ function checkEnd({ attempt, options, run }: AgentCall, model: string, reason: R
   const standIns = options.stream === undefined ? ["interrupted"] : ["interrupted", "other"];
   if (reason.raw || !standIns.includes(reason.unified)) return;
   if (run.handlerVersion || attempt.job.budgeted || modelsWithFinishReasons.has(model))
-    throw new RetryableError("incomplete_response", `${endedEarly}: if the provider never sends one, omit \`stream\``);
-  attempt.warnings.add("incomplete_response", `${endedEarly}: give the job a version, which retries such a request`);
+    throw new RetryableError(
+      codes.incompleteResponse,
+      `${endedEarly}: if the provider never sends one, omit \`stream\``,
+    );
+  attempt.warnings.add(codes.incompleteResponse, `${endedEarly}: give the job a version, which retries such a request`);
 }
 
 function unknownToolsIn({ content }: Response, { tools = [] }: Request): string[] {

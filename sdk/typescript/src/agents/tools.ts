@@ -11,6 +11,7 @@ import { payloadFault } from "../engine/prompt.js";
 import type { Step } from "../engine/step.js";
 import { stepFrames } from "../engine/usage.js";
 import { tracebackOf } from "../jobs/traceback.js";
+import { codes } from "../values/codes.js";
 import { PermanentError, RetryableError, Snooze, StepError } from "../values/errors.js";
 import { describe, errorTree } from "../values/failure.js";
 import { changeOf } from "../values/round-trip.js";
@@ -33,7 +34,7 @@ const steps = new WeakMap<object, Step>();
 /** Returns the step of a tool call, with its idempotency key. It takes the second argument of `execute`. */
 export function stepOf(options: { toolCallId: string }): Step {
   const step = steps.get(options);
-  if (!step) throw new PermanentError("invalid_step", "stepOf needs the very options that a durable tool call got");
+  if (!step) throw new PermanentError(codes.invalidStep, "stepOf needs the very options that a durable tool call got");
   return step;
 }
 
@@ -135,7 +136,7 @@ export class DurableTools {
       // The tool may have caught the abort, or may have finished its work, which must then not be repeated.
       if (running.signal.aborted && call.attempt.recording) {
         const message = `tool "${name}" returned after its abortSignal was aborted, and that output is final`;
-        call.attempt.warnings.add("abort_ignored", `${message}: throw instead if its work is not done`);
+        call.attempt.warnings.add(codes.abortIgnored, `${message}: throw instead if its work is not done`);
       }
       return { output: this.#packOutput(name, tool, outcome.output) };
     };
@@ -159,8 +160,8 @@ export class DurableTools {
     if (change) {
       const message = `the output of tool "${name}" ${change.message}`;
       // Without that function, the model gets the same JSON as it does outside of a job.
-      if (tool.toModelOutput) attempt.fail("output_refused", `${message}; its toModelOutput gets the stored value`);
-      attempt.warnings.add("value_changed", message);
+      if (tool.toModelOutput) attempt.fail(codes.outputRefused, `${message}; its toModelOutput gets the stored value`);
+      attempt.warnings.add(codes.valueChanged, message);
     }
     return pack(output);
   }
@@ -183,7 +184,7 @@ export class DurableTools {
     const withinMs = call.options.approvalTimeoutMs;
     if (withinMs === undefined) {
       if (!call.hasCalled(question)) reject(`the approval of "${title}"`, "pass approvalTimeoutMs to durable");
-      throw new RetryableError("step_changed", `the job has asked "${question}": keep approvalTimeoutMs for it`);
+      throw new RetryableError(codes.stepChanged, `the job has asked "${question}": keep approvalTimeoutMs for it`);
     }
     // The model has chosen the input, so it gets the error.
     const fault = payload === undefined ? "it needs an ID of its own" : payloadFault(payload);
@@ -193,7 +194,7 @@ export class DurableTools {
       const approved = await call.run.ask(question, { ...prompt, schema: Boolean, withinMs });
       return approved ? undefined : denied;
     } catch (error) {
-      if (error instanceof StepError && error.code === "no_answer") return "The tool call was not approved in time.";
+      if (error instanceof StepError && error.code === codes.noAnswer) return "The tool call was not approved in time.";
       throw error;
     }
   }

@@ -2,6 +2,7 @@
 import { inspect } from "node:util";
 import type { Meter, Needs } from "../jobs/permits.js";
 import { checkAmounts, checkLimitKeys } from "../values/amounts.js";
+import { codes } from "../values/codes.js";
 import type { Attempt } from "./attempt.js";
 import { clearance } from "./calls.js";
 import { type Context, Parked } from "./context.js";
@@ -38,7 +39,7 @@ export async function awaitPermit(attempt: Attempt, caller: Context, applicant: 
   const { cancellation, exchange, journal } = attempt;
   if (!attempt.job.traced) {
     attempt.fail(
-      "unsupported",
+      codes.unsupported,
       `step "${path}" has limitKeys, estimate or once, which need storage format 4: upgrade the cluster`,
     );
   }

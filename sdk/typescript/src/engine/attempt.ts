@@ -6,6 +6,7 @@ import { tracebackOf } from "../jobs/traceback.js";
 import { maxTimerMs, type Trust } from "../runtime/time.js";
 import { lost, type Method, type Reply } from "../transport/channel.js";
 import { Item, Upload } from "../transport/large.js";
+import { type Code, codes } from "../values/codes.js";
 import { describe, type Ending, endingOf, failureOf, isCancellation, isFinal } from "../values/failure.js";
 import { encode, type Encoded } from "../values/json.js";
 import type { Change } from "../values/round-trip.js";
@@ -24,7 +25,7 @@ import { Reactions } from "./reactions.js";
 import { filterRejections, own } from "./rejections.js";
 import { Replay, rulesFor } from "./replay.js";
 import { Restarts } from "./restarts.js";
-import type { AttemptState, FaultCode, Host } from "./state.js";
+import type { AttemptState, Host } from "./state.js";
 import { Stay } from "./stay.js";
 import { Streams } from "./stream.js";
 import { unwatchTimers, watchTimers } from "./timer-watch.js";
@@ -266,7 +267,7 @@ export class Attempt implements AttemptState {
     if (this.job.confirm_start && this.#proceeds()) {
       await this.#advance({ records: [] });
       const message = this.cancellation.requested;
-      if (message !== undefined) this.halt({ failure: { code: "cancelled", message } });
+      if (message !== undefined) this.halt({ failure: { code: codes.cancelled, message } });
     }
     await this.host.report("handler_began");
     if (this.#proceeds()) {
@@ -333,7 +334,7 @@ export class Attempt implements AttemptState {
       if (!this.replay.returned(frame)) return release;
       // Only success ends the replay: a handler that fails may hold a part of the text that is already stored.
       this.streams.advance();
-      if (this.toldOfCancel) return { failure: { code: "cancelled", message: "" } };
+      if (this.toldOfCancel) return { failure: { code: codes.cancelled, message: "" } };
       if (continues) return { result, unreached: this.continuation.conclude(), continues };
       return { result, unreached: [...this.journal.unreached].slice(0, maxUnreached) };
     } catch (error) {
@@ -359,7 +360,7 @@ export class Attempt implements AttemptState {
     const unreached = [...this.journal.unreached].slice(0, maxUnreached);
     if (isCancellation(error)) {
       const message = `the handler stopped before its recorded steps ${JSON.stringify(unreached)}`;
-      if (unreached.length > 0) this.warnings.cleanupFailed({ code: "interrupted", message });
+      if (unreached.length > 0) this.warnings.cleanupFailed({ code: codes.interrupted, message });
     } else if (unreached.length > 0 && !isFinal(failure)) {
       this.#missedCancel = true;
       this.warn("job attempt failed", { code: failure.code, error });
@@ -418,7 +419,7 @@ export class Attempt implements AttemptState {
       if ("failure" in outcome && outcome.failure.traceback)
         return this.#finish({ failure: { ...outcome.failure, traceback: undefined } });
       this.warn("failed to finish job attempt", { error: reply.rejected });
-      const failure = failureFor(reply.proxyFault ?? "output_refused", reply.rejected);
+      const failure = failureFor(reply.proxyFault ?? codes.outputRefused, reply.rejected);
       // A proxy may accept a failure with another message.
       const replaceable = reply.proxyFault && "failure" in outcome && outcome.failure.code !== failure.code;
       if ("result" in outcome || replaceable) return this.#finish({ failure });
@@ -442,7 +443,7 @@ export class Attempt implements AttemptState {
   }
 
   #endedByNode(error: wire.JobError | undefined): Ending {
-    if (this.cancellation.requested !== undefined || error?.code === "cancelled") return { outcome: "cancelled" };
+    if (this.cancellation.requested !== undefined || error?.code === codes.cancelled) return { outcome: "cancelled" };
     return error ? { outcome: "failed", error } : { outcome: "released" };
   }
 
@@ -491,7 +492,7 @@ export class Attempt implements AttemptState {
     if ("rejected" in reply) {
       const parts = reply.proxyFault ? splitAdvance(request) : undefined;
       if (parts) return this.#advanceInParts(...parts);
-      this.fault(failureFor(reply.proxyFault ?? "invalid_step", reply.rejected));
+      this.fault(failureFor(reply.proxyFault ?? codes.invalidStep, reply.rejected));
     } else if (reply.upload_expired) {
       for (const upload of uploads) upload.expire();
       return this.#advance(request);
@@ -609,7 +610,7 @@ export class Attempt implements AttemptState {
       // The signals stay as they are: an abort would stop the branches that are still running.
       this.#pause();
     } else if (state === "lost") {
-      const timeout = error?.code === "timeout" ? error.message : undefined;
+      const timeout = error?.code === codes.timeout ? error.message : undefined;
       this.warn(`${timeout ?? "lease lost"}; stopping the handler`, { ...error });
       void this.host.report("lease_lost");
       this.halt(release, timeout ?? "the lease was lost");
@@ -629,7 +630,7 @@ export class Attempt implements AttemptState {
     if (first) this.expectStop(`the failure ${failure.code}`);
   }
 
-  fail(code: FaultCode, message: string): never {
+  fail(code: Code, message: string): never {
     this.fault(failureFor(code, message));
     throw new Parked();
   }
@@ -639,14 +640,14 @@ export class Attempt implements AttemptState {
     try {
       return encode(value, maxBytes);
     } catch (error) {
-      return this.fail("output_refused", `${what} cannot be stored: ${describe(error)}`);
+      return this.fail(codes.outputRefused, `${what} cannot be stored: ${describe(error)}`);
     }
   }
 
   /** Fails a strict job if a value that is about to be stored would change, and warns any other. */
   accept(what: string, change: Change | undefined): void {
     const refusal = this.warnings.check(what, change);
-    if (refusal) this.fail("output_refused", refusal);
+    if (refusal) this.fail(codes.outputRefused, refusal);
   }
 
   /** Returns the idempotency key of a step. */
@@ -819,6 +820,6 @@ export class Attempt implements AttemptState {
 }
 
 /** Only a mistake in the handler's code is final. A deploy or an operator can fix the others. */
-function failureFor(code: FaultCode, message: string): wire.Failure {
-  return { code, message: describe(message), final: code === "invalid_step" || code === "output_refused" };
+function failureFor(code: Code, message: string): wire.Failure {
+  return { code, message: describe(message), final: code === codes.invalidStep || code === codes.outputRefused };
 }

@@ -1,6 +1,7 @@
 // What steps, waits and version markers have in common.
 import { childPath, nameFault, scopesOf } from "../jobs/path.js";
 import type { Upload } from "../transport/large.js";
+import { codes } from "../values/codes.js";
 import { StepError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
 import { copyOf } from "../values/json.js";
@@ -98,7 +99,7 @@ export function openWait(attempt: Attempt, { frame }: Context, path: string, ori
 export function checkFrame(attempt: Attempt, { frame }: Context): void {
   if ((frame.transactional || frame.meter?.needs?.once) && !frame.returned) {
     const type = frame.transactional ? "SQL" : "at-most-once";
-    attempt.fail("invalid_step", `the ${type} step "${frame.path}" has a step, wait or child in it: move that out`);
+    attempt.fail(codes.invalidStep, `the ${type} step "${frame.path}" has a step, wait or child in it: move that out`);
   }
   if (!frame.returned) return;
   // Branches that outlive the handler are common after Promise.all has rejected, and simply stop.
@@ -110,7 +111,7 @@ export function checkFrame(attempt: Attempt, { frame }: Context): void {
 
 export function checkName(attempt: Attempt, scope: string, name: string): void {
   const fault = nameFault(scope, name);
-  if (fault) attempt.fail("invalid_step", `the name ${JSON.stringify(name)} ${fault}`);
+  if (fault) attempt.fail(codes.invalidStep, `the name ${JSON.stringify(name)} ${fault}`);
 }
 
 /** Uses a name, and checks it against the journal. */
@@ -122,8 +123,8 @@ export function claim(attempt: Attempt, site: Site, type: wire.CallType): void {
     const first = frame.names.get(used);
     const twice = `the name "${used}" is used twice`;
     if (first && first !== as)
-      attempt.fail("invalid_step", `${twice}, for a ${first} and for a ${as}: rename one of them`);
-    if (first && as !== "scope") attempt.fail("invalid_step", `${twice}: add an ID to it, or use run.scope`);
+      attempt.fail(codes.invalidStep, `${twice}, for a ${first} and for a ${as}: rename one of them`);
+    if (first && as !== "scope") attempt.fail(codes.invalidStep, `${twice}: add an ID to it, or use run.scope`);
     frame.names.set(used, as);
   };
   use(path, type);
@@ -144,7 +145,7 @@ export function claim(attempt: Attempt, site: Site, type: wire.CallType): void {
   const recorded = journal.get(path)?.type ?? type;
   if (recorded !== type) {
     attempt.fail(
-      "step_changed",
+      codes.stepChanged,
       `"${path}" is recorded as another kind of call (${recorded}): give the ${type} a new name`,
     );
   }
@@ -177,7 +178,7 @@ export function outcomeOf(attempt: Attempt, context: Context, path: string): wir
   if (known || !signal.aborted) return known;
   attempt.proceed();
   const message = describe(signal.reason);
-  const error = { code: "interrupted", message };
+  const error = { code: codes.interrupted, message };
   const call = { path, sequence: Number.MAX_SAFE_INTEGER, done: true, error, interrupted: true };
   frame.givenUp.set(path, call);
   frame.unsent.push({ path, interrupted: { message, deadline: timedOut(signal) } });
@@ -216,7 +217,7 @@ export async function valueOf<T>(
     decoded = await validate(schema, copyOf(stored));
   } catch (error) {
     return attempt.fail(
-      "step_changed",
+      codes.stepChanged,
       `the recorded value of "${call.path}" does not match its schema: ${describe(error)}`,
     );
   }

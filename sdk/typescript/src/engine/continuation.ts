@@ -1,6 +1,7 @@
 // Continue-as-new: when a handler should start a new generation, and whether it may. Spec 15.3.
 import { displayPath, scopesOf } from "../jobs/path.js";
 import { afterMicrotasks } from "../runtime/time.js";
+import { codes } from "../values/codes.js";
 import { type Conversion, conversionsOf, convertedTwice, passedOn } from "../values/conversions.js";
 import { hasOtherErrors } from "../values/failure.js";
 import { type Encoded, parse, stringify } from "../values/json.js";
@@ -94,7 +95,7 @@ export class Continuation {
     if (item) this.#reject("the call is inside an item of run.map: make it after the map has returned");
     if (!alone) this.#reject("a step or wait is still in progress: await it first, or use run.select for a race");
     if (!this.#attempt.job.traced)
-      this.#attempt.fail("unsupported", "continueAsNew needs storage format 4: upgrade the cluster");
+      this.#attempt.fail(codes.unsupported, "continueAsNew needs storage format 4: upgrade the cluster");
     this.#callsMade = frame.callsMade;
     this.#end(input);
   }
@@ -120,6 +121,6 @@ export class Continuation {
   }
 
   #reject(problem: string): never {
-    return this.#attempt.fail("invalid_step", `cannot continue as new: ${problem}`);
+    return this.#attempt.fail(codes.invalidStep, `cannot continue as new: ${problem}`);
   }
 }

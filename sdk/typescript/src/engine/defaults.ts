@@ -2,6 +2,7 @@
 // What to restore is partly a guess. Only the recorded digests decide whether a replay's value is right.
 import { types } from "node:util";
 import { displayPath } from "../jobs/path.js";
+import { codes } from "../values/codes.js";
 import { copyOf, Encoded, parse, stringify, unstorable } from "../values/json.js";
 import { compare, digestsOf, groupBy, hashOf, isDerived, isFlatList, isScalar, type Leaf } from "../values/leaves.js";
 import { isInstance } from "../values/losses.js";
@@ -53,8 +54,8 @@ export async function withRecordedDefaults(
     const [field = ""] = fields.size === 1 ? fields : [];
     const problem = "has changed since the job first read it: undo a change of its schema, or compute it in a step";
     const message = `${what} ${subjectAt(field.split(".").slice(1))}${problem}`;
-    if (attempt.rules.strict) attempt.fail("step_changed", message);
-    attempt.warnings.add("value_changed", message);
+    if (attempt.rules.strict) attempt.fail(codes.stepChanged, message);
+    attempt.warnings.add(codes.valueChanged, message);
     // If the items of a list may have moved, a recorded part could go to another item.
     const mayHaveMoved = ({ given }: Leaf) => given !== undefined;
     if (hasList(stored) && changed.some(([, digest]) => digest.leaves.some(mayHaveMoved))) return again;

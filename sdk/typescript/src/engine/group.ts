@@ -1,5 +1,6 @@
 // Waits for several futures as one call. Spec 9.10.
 import { groupPath } from "../jobs/path.js";
+import { codes } from "../values/codes.js";
 import { StepError, withCauses } from "../values/errors.js";
 import type * as wire from "../values/wire.js";
 import type { Attempt } from "./attempt.js";
@@ -13,7 +14,7 @@ type Futures = readonly Future<unknown>[];
 /** Returns the path of a group, and its wait for each member. */
 function groupOf(attempt: Attempt, context: Context, kind: "select" | "all" | "settle", futures: Futures) {
   if (!futures.every((future) => future instanceof Future && future.belongsTo(attempt))) {
-    attempt.fail("invalid_step", "only the futures of this run can be awaited together: use Promise.all for steps");
+    attempt.fail(codes.invalidStep, "only the futures of this run can be awaited together: use Promise.all for steps");
   }
   const waits = futures.map((future) => new Wait(attempt, context, future));
   const members = waits.map((wait) => wait.path);
@@ -27,7 +28,7 @@ async function started(futures: Futures): Promise<void> {
 
 /** @internal Returns the index and value of the future that is ready first. */
 export async function select(attempt: Attempt, context: Context, futures: Futures): Promise<[number, unknown]> {
-  const last = futures.at(-1) ?? attempt.fail("invalid_step", "run.select needs at least one future");
+  const last = futures.at(-1) ?? attempt.fail(codes.invalidStep, "run.select needs at least one future");
   const { waits, members, path } = groupOf(attempt, context, "select", futures);
   const { order } = context.frame;
   const recorded = attempt.journal.outcome(path);
@@ -40,7 +41,7 @@ export async function select(attempt: Attempt, context: Context, futures: Future
   if (outcome.error) return deliver(attempt, context, ticket, outcome);
 
   const index = members.indexOf(outcome.winner ?? "");
-  const winner = waits[index] ?? attempt.fail("step_changed", `the winner of "${path}" is not one of its futures`);
+  const winner = waits[index] ?? attempt.fail(codes.stepChanged, `the winner of "${path}" is not one of its futures`);
   const won = { ...(await winner.outcome()), sequence: outcome.sequence };
   try {
     const value = await deliver(attempt, context, ticket, won, winner.future.schema);

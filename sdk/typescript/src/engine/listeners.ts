@@ -4,6 +4,7 @@
 // race later. So the wait cannot be withdrawn, and only its circumstances show that it was left behind.
 import { displayPath, nameOf } from "../jobs/path.js";
 import { afterMicrotasks } from "../runtime/time.js";
+import { codes } from "../values/codes.js";
 import type { Frame } from "./context.js";
 import type { Ticket } from "./order.js";
 import type { Warnings } from "./warnings.js";
@@ -42,7 +43,7 @@ export class Listeners {
       if (frame.returned || frame.callsMade > callsMade) return;
       const fact = `"${displayPath(path)}" took a signal after "${displayPath(latest.path)}" had begun, and no call followed`;
       const advice = "if it had lost a Promise.race, that signal is lost: use run.select, or the timeoutMs of waitFor";
-      this.#warnings.add("signal_dropped", `${fact}; ${advice}`, path);
+      this.#warnings.add(codes.signalDropped, `${fact}; ${advice}`, path);
     });
   }
 }

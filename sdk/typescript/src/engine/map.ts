@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { childPath } from "../jobs/path.js";
+import { codes } from "../values/codes.js";
 import { PermanentError, StepError, withCauses } from "../values/errors.js";
 import { describe, errorTree, mapMarks } from "../values/failure.js";
 import type { Attempt } from "./attempt.js";
@@ -31,7 +32,7 @@ export async function mapItems<Result>(
     // An item with recorded calls runs in spite of a cancellation, because it may have to clean up.
     if (!context.signal.aborted || retraces() || attempt.journal.enclosing.has(path)) return runItem(index);
     attempt.toldOfCancel ||= attempt.cancellation.reason !== undefined;
-    throw stepError(attempt, path, { code: "interrupted", message: describe(context.signal.reason) });
+    throw stepError(attempt, path, { code: codes.interrupted, message: describe(context.signal.reason) });
   };
   const lane = async () => {
     do {

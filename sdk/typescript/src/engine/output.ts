@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { retryDelay } from "../runtime/time.js";
 import { isOverProxyLimit, Refusals } from "../transport/proxies.js";
 import { isTransient, requestTimeoutMs, type Transport } from "../transport/transport.js";
+import { codes } from "../values/codes.js";
 import { HoldfastError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
 import type * as wire from "../values/wire.js";
@@ -272,7 +273,7 @@ export class Outbox {
       write?.output.warnOnce(`stream text dropped: ${code}`, { error });
     const refusals = new Refusals(this.#leaseMs);
     const mayPass = (error: HoldfastError) => {
-      if (error.proxyFault === "request_refused") return writes.length === 1 && !refusals.outlastLease(error);
+      if (error.proxyFault === codes.requestRefused) return writes.length === 1 && !refusals.outlastLease(error);
       // An operator can replace an expired token while the worker runs.
       return isTransient(error) || error.code === "Unauthenticated";
     };

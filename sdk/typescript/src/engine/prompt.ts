@@ -1,5 +1,6 @@
 // What a person sees of a question. Spec 16.1.
 import { inspect } from "node:util";
+import { codes } from "../values/codes.js";
 import { difference } from "../values/difference.js";
 import { describe } from "../values/failure.js";
 import { Encoded, maxDepth, parse, stringify, unstorable } from "../values/json.js";
@@ -48,7 +49,7 @@ export function promptOf(
   if (!attempt.job.traced) {
     if (!given) return undefined;
     const problem = "has a title, payload, jsonSchema or validate, which need storage format 4: upgrade the cluster";
-    attempt.fail("unsupported", `question "${path}" ${problem}`);
+    attempt.fail(codes.unsupported, `question "${path}" ${problem}`);
   }
   const prompt = orInvalid(attempt, path, () => encodePrompt(options, schema));
   if (prompt.payload) attempt.accept(`the payload of question "${path}"`, changeOf(payload));
@@ -71,7 +72,7 @@ export function nextPromptOf(
 export function checkSchema(attempt: Attempt, path: string, schema: unknown): void {
   if (schema === undefined || isSchema(schema)) return;
   const advice = "use one such as z.string(), or pass a JSON Schema as the option jsonSchema";
-  attempt.fail("invalid_step", `question "${path}": its schema is neither Boolean nor a validator: ${advice}`);
+  attempt.fail(codes.invalidStep, `question "${path}": its schema is neither Boolean nor a validator: ${advice}`);
 }
 
 /** @internal Fails the attempt if a question was asked about something else, because its answer does not apply. */
@@ -83,7 +84,7 @@ export function checkPayload(attempt: Attempt, path: string, payload: unknown): 
   if (!where) return;
   const advice = "deploy the code that asked it, and keep the payload the same in every replay";
   attempt.fail(
-    "step_changed",
+    codes.stepChanged,
     `question "${path}" was asked with another ${where}, so its answer does not apply: ${advice}`,
   );
 }
@@ -102,7 +103,7 @@ function orInvalid<T>(attempt: Attempt, path: string, encode: () => T): T {
   try {
     return encode();
   } catch (error) {
-    return attempt.fail("invalid_step", `question "${path}": ${describe(error)}`);
+    return attempt.fail(codes.invalidStep, `question "${path}": ${describe(error)}`);
   }
 }
 

@@ -1,5 +1,6 @@
 // Records what one run of the handler does, and acts when it leaves the record. Spec 9.11 to 9.13.
 import { displayPath, nameOf } from "../jobs/path.js";
+import { codes } from "../values/codes.js";
 import { describe, isFinal } from "../values/failure.js";
 import type * as wire from "../values/wire.js";
 import type { Cancellation } from "./cancellation.js";
@@ -203,7 +204,7 @@ export class Replay {
         "AsyncResource.bind, and run `holdfast job release --lenient` for this job"
       : "";
     const message = describe(`${subject} did not ${expected} as it had before, but ${found}${hurried}${strayed}`);
-    this.#attempt.fault({ code: "replay_diverged", message });
+    this.#attempt.fault({ code: codes.replayDiverged, message });
   }
 
   /** Returns a step that was running at an event, and that the replay does not enter. */
@@ -224,7 +225,7 @@ export class Replay {
     const message = describe(`the replay stopped waiting for the recorded calls ${names.join(", ")}`);
     const { exchange, job } = this.#attempt;
     this.#attempt.warn("replay timed out waiting for recorded calls", { calls: names.join(", ") });
-    if (job.traced) void exchange.record({ warning: { code: "replay_timeout", message } });
+    if (job.traced) void exchange.record({ warning: { code: codes.replayTimeout, message } });
   }
 
   /** The run of the handler is over. The calls that it never made must not delay the other jobs of its kind. */

@@ -3,6 +3,7 @@
 // suspect that. Spec 9.12.
 import { displayPath } from "../jobs/path.js";
 import { afterMicrotasks } from "../runtime/time.js";
+import { codes } from "../values/codes.js";
 import { describe } from "../values/failure.js";
 import type { Cancellation } from "./cancellation.js";
 import type { Delivery } from "./delivery.js";
@@ -130,7 +131,7 @@ export class Restarts {
     const [withheld, missing] = [displayPath(path), displayPath(order.missing?.path ?? "")];
     const advice = "move delays and slow code into steps, in all branches";
     const message = `a timeout may have fired while "${withheld}" waited for "${missing}": ${advice}`;
-    attempt.fault({ code: "replay_restarted", message: describe(message) });
+    attempt.fault({ code: codes.replayRestarted, message: describe(message) });
   }
 
   #restartIfLoading(order: Order): void {

@@ -5,6 +5,7 @@ import { duration } from "../runtime/time.js";
 import type { Database } from "../sql/database.js";
 import { SqlStep } from "../sql/step-rows.js";
 import { Upload } from "../transport/large.js";
+import { codes } from "../values/codes.js";
 import { convertedTwice, passedOn } from "../values/conversions.js";
 import { maxLargeBytes, type Stored } from "../values/json.js";
 import { changeOf, changeThrough } from "../values/round-trip.js";
@@ -142,7 +143,7 @@ export class Run<NextInput = unknown> {
     return enterNamed(attempt, name, "step", async (context, ticket) => {
       const { path } = ticket;
       // The easy mistake of passing a promise would otherwise be retried for hours.
-      if (typeof fn !== "function") attempt.fail("invalid_step", `step "${path}" needs a function`);
+      if (typeof fn !== "function") attempt.fail(codes.invalidStep, `step "${path}" needs a function`);
       if (attempt.cancellation.reason !== undefined) attempt.warnings.ifCanceled(context, ticket);
       const outcome = await runStep(attempt, context, { ...options, path, ticket, site, ...workAt(path) });
       return deliver(attempt, context, ticket, outcome, options.schema);
@@ -207,17 +208,20 @@ export class Run<NextInput = unknown> {
     const { kind, options: defaults } = typeof job === "string" ? { kind: job, options: undefined } : job;
     const start = (path: string, write?: WriteStart) => {
       const recorded = attempt.journal.get(path)?.child_kind ?? kind;
-      if (recorded !== kind) attempt.fail("step_changed", `child "${path}" is recorded with the kind "${recorded}"`);
+      if (recorded !== kind) attempt.fail(codes.stepChanged, `child "${path}" is recorded with the kind "${recorded}"`);
       // Such a child is often not awaited, so nothing else would show the interruption.
       if (!write && !attempt.journal.get(path) && (options.detached || options.compensating)) {
         const message = `child "${path}" was not started, because its caller was canceled: spawn it inside run.cleanup`;
-        attempt.warnings.add("step_dropped", message, path);
+        attempt.warnings.add(codes.stepDropped, message, path);
       }
       if (!write) return;
       // The hooks see the labels that the child inherits too, because those count against its limit.
       const labels = { ...this.labels, ...(options.labels ?? defaults?.labels) };
       if (!attempt.job.traced && budgetSpec(withDefaults(defaults, options)))
-        attempt.fail("unsupported", `child "${path}" has a budget, which needs storage format 4: upgrade the cluster`);
+        attempt.fail(
+          codes.unsupported,
+          `child "${path}" has a budget, which needs storage format 4: upgrade the cluster`,
+        );
       const what = `the input of child "${path}"`;
       const encoded = attempt.encode(what, input, maxLargeBytes);
       if (defaults?.input) attempt.warnings.checkLater(what, changeThrough(defaults.input, input, encoded));
@@ -303,7 +307,7 @@ export class Run<NextInput = unknown> {
       const check = (offer: wire.Offer) => validate(schema, offer.value);
       const nextPrompt = () => nextPromptOf(attempt, path, options, schema);
       if (send !== undefined && typeof send !== "function")
-        attempt.fail("invalid_step", `question "${path}": send must be a function`);
+        attempt.fail(codes.invalidStep, `question "${path}": send must be a function`);
       checkPayload(attempt, path, options.payload);
       const start = () => {
         // The short form was released without this check.
@@ -348,7 +352,7 @@ export class Run<NextInput = unknown> {
         attempt.toldOfCancel = true;
         if (context.cleanup)
           attempt.warnings.cleanupFailed({
-            code: "invalid_step",
+            code: codes.invalidStep,
             message: "cannot continue as new: the job is canceled",
           });
         attempt.root.signal.throwIfAborted();
@@ -436,7 +440,7 @@ export class Run<NextInput = unknown> {
       const recorded = await deliver<number>(attempt, context, ticket, outcome);
       if (recorded > latest) {
         attempt.fail(
-          "step_changed",
+          codes.stepChanged,
           `the job has version ${recorded} of "${path}", and this worker knows up to ${latest}`,
         );
       }
@@ -462,7 +466,7 @@ export class Run<NextInput = unknown> {
       if (attempt.root.frame.returned) return;
       const progress = attempt.encode("the progress", value);
       const change = changeOf(value);
-      if (change) attempt.warnings.add("value_changed", `the progress ${change.message}`);
+      if (change) attempt.warnings.add(codes.valueChanged, `the progress ${change.message}`);
       await attempt.exchange.record({ progress, progress_number: ++attempt.progressReports });
       attempt.reactions.begin();
     };

@@ -5,6 +5,7 @@ import type { Logger } from "../runtime/logger.js";
 import type { Method, Reply } from "../transport/channel.js";
 import type { Receipts } from "../transport/large.js";
 import type { Transport } from "../transport/transport.js";
+import type { Code } from "../values/codes.js";
 import type * as wire from "../values/wire.js";
 import type { Context, Frame } from "./context.js";
 import type { Delays } from "./delays.js";
@@ -46,16 +47,6 @@ export interface Host {
   gone(): void;
 }
 
-export type FaultCode =
-  | "invalid_step"
-  | "output_refused"
-  | "step_changed"
-  | "value_lost"
-  | "request_too_large"
-  | "request_refused"
-  | "database_unavailable"
-  | "unsupported";
-
 /** What the parts of an attempt share. It leads to none of them, so each uses only those that it is given. */
 export interface AttemptState {
   readonly job: wire.Attempt;
@@ -95,7 +86,7 @@ export interface AttemptState {
   /** Ends the attempt with a failure that replaces the handler's outcome. */
   fault(failure: wire.Failure): void;
   /** Ends the attempt for a mistake in the handler's code or a lost value, in a way that the handler cannot catch. */
-  fail(code: FaultCode, message: string): never;
+  fail(code: Code, message: string): never;
   /** The signals have been aborted, but the worker keeps the lease until the functions return. */
   expectStop(after: string): void;
   warn(message: string, fields?: Record<string, unknown>): void;

@@ -6,6 +6,7 @@ import { bootClock, duration, maxTimerMs } from "../runtime/time.js";
 import type { SqlStep } from "../sql/step-rows.js";
 import { Upload } from "../transport/large.js";
 import type { Amounts } from "../values/amounts.js";
+import { codes } from "../values/codes.js";
 import { RetryableError } from "../values/errors.js";
 import { describe, type Ending, endingOf, isFinal, pauseOf } from "../values/failure.js";
 import { type Encoded, maxLargeBytes, parse } from "../values/json.js";
@@ -82,7 +83,7 @@ interface RunSpec extends StepSpec {
 export async function runStep(attempt: Attempt, context: Context, spec: StepSpec): Promise<wire.Call> {
   const { signal } = spec;
   if (!signal) return runToOutcome(attempt, context, spec);
-  if (typeof signal.aborted !== "boolean") attempt.fail("invalid_step", `step "${spec.path}" needs an AbortSignal`);
+  if (typeof signal.aborted !== "boolean") attempt.fail(codes.invalidStep, `step "${spec.path}" needs an AbortSignal`);
   const either = follow([context.signal, signal]);
   either.signal.addEventListener("abort", () => {
     for (const step of attempt.steps) if (step.path === spec.path) attempt.warnings.expectStop(step, "its abort");
@@ -258,10 +259,10 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   const failure = attempt.failureOf(run.error);
   if (isFinal(failure)) attempt.recordInterruptions(frame);
   else if (context.signal.aborted) return { outcome: "cancelled" };
-  else if (run.timedOut && !failure.snooze) failure.code = "step_timeout";
+  else if (run.timedOut && !failure.snooze) failure.code = codes.stepTimeout;
   if (spec.once) failure.snooze = false;
   if (failure.snooze) attempt.warnings.besideSnooze(run.error);
-  if (spec.once && run.timedOut && !context.signal.aborted) failure.code = "outcome_unknown";
+  if (spec.once && run.timedOut && !context.signal.aborted) failure.code = codes.outcomeUnknown;
   if (!isFinal(failure) && rules.trace.hasEvents(path)) frame.order.happen("retried", "", performance.now());
   const retries = journal.get(path)?.retries ?? 0;
   const call = await exchange.record({
@@ -317,7 +318,7 @@ function settle(attempt: Attempt, { meter, path }: Frame, error?: unknown): wire
   if (!pause) return settlement;
   if (settlement && meter?.needs?.limit_keys?.includes(pause.pause_key)) return { ...settlement, ...pause };
   const message = `step "${displayPath(path)}" cannot pause "${pause.pause_key}": add that to its limitKeys`;
-  attempt.warnings.add("pause_denied", message);
+  attempt.warnings.add(codes.pauseDenied, message);
   return settlement;
 }
 
@@ -383,7 +384,7 @@ async function callFunction(
 }
 
 function invalidResult(error: unknown): never {
-  throw new RetryableError("invalid_result", describe(error));
+  throw new RetryableError(codes.invalidResult, describe(error));
 }
 
 interface Timeout {

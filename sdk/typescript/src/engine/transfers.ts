@@ -1,6 +1,7 @@
 import { download, type Upload } from "../transport/large.js";
 import { Refusals } from "../transport/proxies.js";
 import type { Retry } from "../transport/transport.js";
+import { type Code, codes } from "../values/codes.js";
 import { HoldfastError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
 import { copyOf, parse } from "../values/json.js";
@@ -62,12 +63,12 @@ export class Transfers {
   async upload(what: string, upload: Upload): Promise<void> {
     const { host, job } = this.#attempt;
     if (host.receipts.reuse(job.lease.job_id, upload)) return;
-    await this.#run("output_refused", `${what} cannot be stored`, (retry) => upload.store(host.transport, retry));
+    await this.#run(codes.outputRefused, `${what} cannot be stored`, (retry) => upload.store(host.transport, retry));
   }
 
   async download(what: string, stored: wire.StoredValue): Promise<unknown> {
     const { transport, slots, key } = this.#attempt.host;
-    const value = await this.#run("value_lost", `${what} cannot be read`, (retry) =>
+    const value = await this.#run(codes.valueLost, `${what} cannot be read`, (retry) =>
       download(transport, stored, retry),
     );
     if (slots.owes(key)) await this.#attempt.reclaimSlot();
@@ -78,7 +79,7 @@ export class Transfers {
     this.#controller?.abort();
   }
 
-  async #run<T>(code: "output_refused" | "value_lost", what: string, run: (retry: Retry) => Promise<T>): Promise<T> {
+  async #run<T>(code: Code, what: string, run: (retry: Retry) => Promise<T>): Promise<T> {
     const attempt = this.#attempt;
     const refusals = new Refusals(attempt.host.leaseMs);
     const beganAt = performance.now();

@@ -1,6 +1,7 @@
 // A step's reports of what it has used. Spec 13.5.
 import { displayPath } from "../jobs/path.js";
 import { type Amounts, splitUsage } from "../values/amounts.js";
+import { codes } from "../values/codes.js";
 import { PermanentError } from "../values/errors.js";
 import type { Attempt } from "./attempt.js";
 import type { Frame } from "./context.js";
@@ -13,10 +14,11 @@ export const stepFrames = new WeakMap<object, Frame>();
 /** @internal Without a step, it takes that of the async context. */
 export function reportUsage(attempt: Attempt, usage: Usage, step?: object): void {
   const bound = step && stepFrames.get(step);
-  if (step && !bound) throw new PermanentError("invalid_step", "reportUsage needs the very argument that the step got");
+  if (step && !bound)
+    throw new PermanentError(codes.invalidStep, "reportUsage needs the very argument that the step got");
   const { amounts, faults } = splitUsage(usage);
   faults.push(...count(attempt, amounts, bound));
-  if (faults.length > 0) throw new PermanentError("invalid_step", faults.join("; "));
+  if (faults.length > 0) throw new PermanentError(codes.invalidStep, faults.join("; "));
 }
 
 /** Returns the mistakes of the caller. */
@@ -29,7 +31,7 @@ function count(attempt: Attempt, amounts: Amounts, bound: Frame | undefined): st
   if (strayed) {
     const where = foreign ? "in another async context" : `after step "${displayPath(frame.path)}" had returned`;
     const message = `usage was reported ${where}: pass the step's argument to reportUsage, before its function returns`;
-    attempt.warnings.add("usage_dropped", message);
+    attempt.warnings.add(codes.usageDropped, message);
     // An error costs the step its result, which is worth it only if a budget would otherwise be overspent.
     const maybeQueued = !bound && !attempt.halted && [...attempt.steps].some((step) => step.working);
     return maybeQueued && attempt.job.budgeted ? [message] : [];

@@ -1,5 +1,6 @@
 // The warnings of an attempt that also appear on its job.
 import { displayPath } from "../jobs/path.js";
+import { type Code, codes } from "../values/codes.js";
 import { Snooze, StepError } from "../values/errors.js";
 import { describe, hasOtherErrors } from "../values/failure.js";
 import type { Change } from "../values/round-trip.js";
@@ -7,19 +8,6 @@ import { type Context, type Frame, handled, Parked } from "./context.js";
 import type { Ticket } from "./order.js";
 import type { Unhandled } from "./rejections.js";
 import type { AttemptState } from "./state.js";
-
-type Code =
-  | "step_dropped"
-  | "step_hung"
-  | "replay_timeout"
-  | "cleanup_failed"
-  | "value_changed"
-  | "usage_dropped"
-  | "pause_denied"
-  | "signal_dropped"
-  | "abort_ignored"
-  | "incomplete_response"
-  | "agent_changed";
 
 /** A loop must not fill the journal. */
 const maxPlacesPerCode = 5;
@@ -50,7 +38,7 @@ export class Warnings {
     if (!change) return undefined;
     const message = `${what} ${change.message}`;
     if (this.#attempt.rules.strict) return message;
-    this.add("value_changed", message);
+    this.add(codes.valueChanged, message);
     return undefined;
   }
 
@@ -60,21 +48,21 @@ export class Warnings {
       return await checked;
     } catch (error) {
       if (this.#attempt.rules.strict || error instanceof Parked) throw error;
-      this.add("value_changed", `${what} cannot be checked for changes: ${describe(error)}`);
+      this.add(codes.valueChanged, `${what} cannot be checked for changes: ${describe(error)}`);
       return fallback;
     }
   }
 
   /** Warns of the change of a value that cannot wait for its schema. If that rejects it, its reader says so. */
   checkLater(what: string, checked: Promise<Change | undefined>): void {
-    void handled(checked.then((change) => change && this.add("value_changed", `${what} ${change.message}`)));
+    void handled(checked.then((change) => change && this.add(codes.valueChanged, `${what} ${change.message}`)));
   }
 
   /** Warns if the function that has made a call has succeeded without waiting for it. */
   ifDropped(frame: Frame, path: string, what: "did not run" | "failed"): void {
     if (!frame.succeeded || this.#attempt.unwinding.isCause) return;
     const message = `"${displayPath(path)}" ${what} after ${subjectOf(frame)} had returned`;
-    this.add("step_dropped", `${message}: await it, unless its branch has lost a race and is not needed`, path);
+    this.add(codes.stepDropped, `${message}: await it, unless its branch has lost a race and is not needed`, path);
   }
 
   /** Warns of a new step of a canceled job, which may have been meant to clean up. */
@@ -82,7 +70,7 @@ export class Warnings {
     const { journal } = this.#attempt;
     if (cleanup || called || journal.get(path) || journal.enclosing.has(path)) return;
     const message = `step "${displayPath(path)}" did not start, because the job is canceled`;
-    this.add("step_dropped", `${message}: if it is part of a cleanup, call it inside run.cleanup`, path);
+    this.add(codes.stepDropped, `${message}: if it is part of a cleanup, call it inside run.cleanup`, path);
   }
 
   /**
@@ -94,9 +82,9 @@ export class Warnings {
     const advice = "use the call's timeoutMs instead, or move the timer into a step";
     if (this.#attempt.rules.strict && !canceled) {
       const message = describe(`${problem}: ${advice}, and run \`holdfast job release --lenient\` for this job`);
-      this.#attempt.fault({ code: "replay_diverged", message });
+      this.#attempt.fault({ code: codes.replayDiverged, message });
     } else {
-      this.add("replay_timeout", `${problem}, and may take another path: ${advice}`);
+      this.add(codes.replayTimeout, `${problem}, and may take another path: ${advice}`);
     }
   }
 
@@ -117,7 +105,7 @@ export class Warnings {
 
   /** A canceled job stores no failure, so nothing else shows why its cleanup has ended. */
   cleanupFailed({ code, message }: { code: string; message: string }): void {
-    this.add("cleanup_failed", `the cleanup may be incomplete: ${code}: ${message}`);
+    this.add(codes.cleanupFailed, `the cleanup may be incomplete: ${code}: ${message}`);
   }
 
   /** Warns of the failures in branches that the handler has never awaited. */
@@ -125,7 +113,7 @@ export class Warnings {
     for (const error of this.unhandled.values()) {
       if (!(error instanceof StepError) || this.#attempt.journal.isInterruption(error)) continue;
       const message = `"${displayPath(error.path)}" failed in a branch that the handler did not wait for: await it`;
-      this.add("step_dropped", message, error.path);
+      this.add(codes.stepDropped, message, error.path);
     }
   }
 
@@ -138,7 +126,7 @@ export class Warnings {
     const check = () => {
       attempt.timeouts.delete(cancel);
       if (frame.returned || !frame.inFlight || frame.callsMade > callsMade || !attempt.held) return;
-      this.add("step_hung", `${subjectOf(frame)} is still running ${graceMs / 1000} s after ${after}: ${advice}`);
+      this.add(codes.stepHung, `${subjectOf(frame)} is still running ${graceMs / 1000} s after ${after}: ${advice}`);
     };
     const timer = setTimeout(check, graceMs).unref();
     const cancel = () => clearTimeout(timer);

@@ -1,3 +1,4 @@
+import { codes } from "../values/codes.js";
 import type * as wire from "../values/wire.js";
 import { scopesOf } from "./path.js";
 
@@ -49,7 +50,7 @@ export class Journal {
   /** The code alone does not tell an interruption, because a step or child can fail with any code. */
   isInterruption({ path, code }: { path: string; code: string }): boolean {
     const outcome = this.outcome(path);
-    return code === "interrupted" && (outcome?.error?.code !== code || outcome.interrupted === true);
+    return code === codes.interrupted && (outcome?.error?.code !== code || outcome.interrupted === true);
   }
 
   /** Adds to a step's path the number of the question that it sends. Spec 9.3. */

@@ -6,6 +6,7 @@ import { displayPath } from "../jobs/path.js";
 import { patientTimeout, retryDelay } from "../runtime/time.js";
 import { lost } from "../transport/channel.js";
 import { isTransient } from "../transport/transport.js";
+import { codes } from "../values/codes.js";
 import { HoldfastError } from "../values/errors.js";
 import { describe, isFinal } from "../values/failure.js";
 import { Encoded, maxDepth, maxInlineBytes, unstorable } from "../values/json.js";
@@ -150,7 +151,7 @@ export class SqlStep {
         // Above READ COMMITTED, the first try has a serialization failure if a run commits during its wait.
         if (error instanceof MissingSchemaError || (tries > 1 && performance.now() >= giveUpAt)) {
           const message = `cannot read the outcome of SQL step "${displayPath(this.#path)}": ${describe(error)}`;
-          attempt.fail("database_unavailable", message);
+          attempt.fail(codes.databaseUnavailable, message);
         }
       }
       await pause(tries, signal);
@@ -241,7 +242,7 @@ export class SqlStep {
     if (!row?.cluster || !cluster_id || row.cluster === cluster_id) return;
     if (row.fingerprint === this.#fingerprint) return;
     this.#attempt.fail(
-      "step_changed",
+      codes.stepChanged,
       `SQL step "${displayPath(this.#path)}" was committed before the cluster was restored, when the job had another ` +
         `input, signal, answer or generated default: in the row of holdfast_steps with the key ${this.#key}, ` +
         "set cluster_id to NULL to accept its result, or delete the row to run the step again",
@@ -255,7 +256,7 @@ export class SqlStep {
     const [row] = await select<{ key: string }>(query, findLostRun, values);
     if (!row) return;
     this.#attempt.fail(
-      "step_changed",
+      codes.stepChanged,
       `SQL step "${displayPath(this.#path)}" has already committed, for a job with this ID that a restore of the ` +
         "cluster has lost: end this job with `holdfast job cancel --force`. To run the step again instead, delete the " +
         `row of holdfast_steps with the key ${row.key}`,
@@ -303,7 +304,7 @@ export class SqlStep {
       bytes > maxResultBytes
         ? `has ${bytes} bytes, over the limit of ${maxResultBytes}: return the key of a row instead`
         : unstorable(result, maxDepth - 1);
-    if (fault) this.#attempt.fail("output_refused", `the result of SQL step "${displayPath(this.#path)}" ${fault}`);
+    if (fault) this.#attempt.fail(codes.outputRefused, `the result of SQL step "${displayPath(this.#path)}" ${fault}`);
     const left = await swap(query, settings).catch(explainAborted);
     const values = [result.text, this.#attempt.job.cluster_id ?? "", this.#fingerprint, this.#key, xid];
     const stored = await select(query, storeResult, values).catch(explainAborted);
@@ -319,7 +320,7 @@ export class SqlStep {
   }
 
   #invalid(problem: string): never {
-    return this.#attempt.fail("invalid_step", `SQL step "${displayPath(this.#path)}" ${problem}`);
+    return this.#attempt.fail(codes.invalidStep, `SQL step "${displayPath(this.#path)}" ${problem}`);
   }
 }
 

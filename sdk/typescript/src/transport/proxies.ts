@@ -1,4 +1,5 @@
 // What to do about the requests that a proxy in front of the nodes rejects.
+import { codes } from "../values/codes.js";
 import { HoldfastError } from "../values/errors.js";
 
 /** The client errors that are about the moment, and not about the request. */
@@ -15,7 +16,7 @@ export function proxyError(
     const advice = `raise its limit on request bodies to ${Buffer.isBuffer(body) ? 64 : 2} MiB`;
     const message = `a proxy rejected a request of ${Buffer.byteLength(body ?? "")} bytes to ${url}: ${advice}`;
     const error = new HoldfastError("TooLarge", message, { definite: true });
-    error.proxyFault = "request_too_large";
+    error.proxyFault = codes.requestTooLarge;
     return error;
   }
   // The proxy of another node may let it pass, and so may this one after a deploy.
@@ -23,12 +24,12 @@ export function proxyError(
   const advice = refused ? "; check the rules of the proxy or firewall" : "";
   const message = `no response from ${url}: HTTP status ${status}: ${page.slice(0, 200).trim()}${advice}`;
   const error = new HoldfastError("OutcomeUnknown", message, { definite: false });
-  if (refused) error.proxyFault = "request_refused";
+  if (refused) error.proxyFault = codes.requestRefused;
   return error;
 }
 
 export function isOverProxyLimit(error: unknown): boolean {
-  return error instanceof HoldfastError && error.proxyFault === "request_too_large";
+  return error instanceof HoldfastError && error.proxyFault === codes.requestTooLarge;
 }
 
 /** Tells a proxy that refuses one request from one that refuses all, under which a lease would have expired. */
@@ -43,7 +44,7 @@ export class Refusals {
   /** Takes each error of the request in turn. */
   outlastLease(error: HoldfastError | undefined): boolean {
     const now = performance.now();
-    this.#since = error?.proxyFault === "request_refused" ? Math.min(this.#since, now) : Infinity;
+    this.#since = error?.proxyFault === codes.requestRefused ? Math.min(this.#since, now) : Infinity;
     return now >= this.#since + this.#leaseMs;
   }
 }

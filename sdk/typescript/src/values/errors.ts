@@ -1,4 +1,5 @@
 import { brandErrors } from "../runtime/realm.js";
+import { codes } from "./codes.js";
 import type { Job } from "./job.js";
 
 /** A call that a node has rejected, or that reached no node in time. */
@@ -15,7 +16,7 @@ export class HoldfastError extends Error {
   /** @internal The job that has taken the place of the one that was not found. */
   mergedInto: string | undefined;
   /** @internal A proxy has rejected the request. It is the failure of an attempt that cannot do without that. */
-  proxyFault: "request_too_large" | "request_refused" | undefined;
+  proxyFault: typeof codes.requestTooLarge | typeof codes.requestRefused | undefined;
 
   constructor(code: string, message: string, options: ErrorOptions & { definite: boolean }) {
     super(message, options);
@@ -110,7 +111,7 @@ export class PauseKey extends RetryableError {
     // A header is in seconds or a date, so converting it would be a guess.
     const remark = typeof afterMs === "string" ? ` (the delay ${JSON.stringify(afterMs)} is not a number)` : "";
     const text = message ?? `paused "${key}" for ${ms ?? defaultPauseMs} ms`;
-    super("rate_limited", text + remark, { ...options, afterMs: ms });
+    super(codes.rateLimited, text + remark, { ...options, afterMs: ms });
     this.key = key;
   }
 }

@@ -1,6 +1,7 @@
 // Converts whatever a handler or step throws to a failure of the job API.
 import { inspect } from "node:util";
 import { isError } from "../runtime/realm.js";
+import { codes } from "./codes.js";
 import { defaultPauseMs, PauseKey, PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
 import type * as wire from "./wire.js";
 
@@ -19,7 +20,7 @@ export function failureOf(thrown: unknown, recorded: (path: string) => boolean):
     return readFailure(thrown, recorded);
   } catch {
     // A getter of the error has thrown, which must not end the worker's process.
-    return { code: "handler_failed", message: "the error cannot be read" };
+    return { code: codes.handlerFailed, message: "the error cannot be read" };
   }
 }
 
@@ -35,7 +36,7 @@ function readFailure(thrown: unknown, recorded: (path: string) => boolean): wire
   // Causes also rule out a retry. Without `final`, the node can tell that one of them ran out of attempts.
   const final = errors.some((error) => error instanceof PermanentError);
   return {
-    code: truncate(textOf((coded ?? steps[0])?.code ?? "handler_failed")),
+    code: truncate(textOf((coded ?? steps[0])?.code ?? codes.handlerFailed)),
     message: describe(thrown),
     final,
     causes,
@@ -68,7 +69,7 @@ export function isFinal({ final, causes }: wire.Failure): boolean {
 export function isCancellation(thrown: unknown): boolean {
   try {
     return errorTree(thrown).every((error) => {
-      if (error instanceof StepError) return error.code === "interrupted" || error.code === "cancelled";
+      if (error instanceof StepError) return error.code === codes.interrupted || error.code === codes.cancelled;
       if (!isError(error)) return false;
       return error.name === "AbortError" || error.cause !== undefined || innerErrors(error).length > 0;
     });

@@ -2,6 +2,7 @@
 // describes. What JSON cannot hold at all is rejected earlier, by `stringify`.
 import { types } from "node:util";
 import type { Logger } from "../runtime/logger.js";
+import { codes } from "./codes.js";
 import { type Encoded, parse } from "./json.js";
 import { isInstance, lossOf } from "./losses.js";
 import { subjectAt, textOf } from "./places.js";
@@ -58,7 +59,7 @@ export function reportChange(logger: Logger, what: string, change: Change | unde
   const messages = warned.get(logger) ?? new Set();
   if (messages.has(message) || messages.size === maxWarningsPerLogger) return;
   warned.set(logger, messages.add(message));
-  logger.warn(message, { code: "value_changed" });
+  logger.warn(message, { code: codes.valueChanged });
 }
 
 /** `direct` is the schema's output for the value itself, and `again` that for its own stored output. */

@@ -27,6 +27,7 @@ import { defaultCertificates, watchCertificates } from "../transport/certificate
 import { type FromThread, lost, perTurn, type Reply, type ThreadConfig, type ToThread } from "../transport/channel.js";
 import { Receipts } from "../transport/large.js";
 import type { Transport } from "../transport/transport.js";
+import { codes } from "../values/codes.js";
 import { conversionsOf } from "../values/conversions.js";
 import { HoldfastError, PermanentError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
@@ -364,9 +365,9 @@ export class Worker {
     const worst = twice ?? change;
     // A wrong input would be passed on to every later generation, so it fails even a job without a version.
     if (continuation.requested && worst?.kind === "wrong")
-      throw new PermanentError("output_refused", `${what} ${worst.message}`);
+      throw new PermanentError(codes.outputRefused, `${what} ${worst.message}`);
     const refusal = attempt.warnings.check(what, worst);
-    if (refusal) throw new PermanentError("output_refused", refusal);
+    if (refusal) throw new PermanentError(codes.outputRefused, refusal);
     return encoded;
   }
 
@@ -410,6 +411,6 @@ async function encodeResult(what: string, value: unknown, schema: Schema | undef
     const encoded = encode(value, maxLargeBytes);
     return { encoded, change: schema ? await changeThrough(schema, value, encoded) : changeOf(value) };
   } catch (cause) {
-    throw new PermanentError("output_refused", `${what} cannot be stored`, { cause });
+    throw new PermanentError(codes.outputRefused, `${what} cannot be stored`, { cause });
   }
 }

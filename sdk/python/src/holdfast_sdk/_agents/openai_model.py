@@ -14,6 +14,7 @@ from agents import Model, ModelResponse, ModelSettings, TResponseInputItem, Usag
 from openai.types.responses import Response
 from pydantic import TypeAdapter
 
+from .. import codes
 from .._engine.attempt import attempt_of
 from .._engine.run import Run
 from .._errors import PauseKey, PermanentError, RetryableError, text_of
@@ -142,7 +143,7 @@ class DurableModel(Model):
             elif event.type == "response.completed":
                 response = event.response
         if response is None:
-            raise RetryableError("incomplete_response", "the model's stream has ended early")
+            raise RetryableError(codes.INCOMPLETE_RESPONSE, "the model's stream has ended early")
         # Some providers leave the items out of the last event.
         return ModelResponse(response.output or items, _usage_of(response), response.id)
 

@@ -7,6 +7,7 @@ from typing import Any, NoReturn
 
 from pydantic_core import to_jsonable_python
 
+from .. import codes
 from .._engine.frames import Position, position
 from .._errors import PermanentError
 from .._jobs.options import StepOptions
@@ -27,7 +28,7 @@ class Settings:
 
 
 def reject(what: str, advice: str) -> NoReturn:
-    raise PermanentError("invalid_step", f"{what} cannot be made durable: {advice}")
+    raise PermanentError(codes.INVALID_STEP, f"{what} cannot be made durable: {advice}")
 
 
 def current_position() -> Position:

@@ -10,6 +10,7 @@ from pydantic_ai.models import Model, StreamedResponse
 from pydantic_ai.models.fallback import FallbackModel
 from pydantic_ai.models.wrapper import WrapperModel
 
+from .. import codes
 from .._engine.attempt import attempt_of
 from .._engine.frames import Position, position
 from .streams import UNMARKED, StreamEnd, incomplete
@@ -122,4 +123,6 @@ def _reject_or_warn(where: Position, model: str, has_marked_before: bool) -> Non
     if has_marked_before or has_version_or_budget(where):
         raise incomplete(f"{UNMARKED}: if the provider never sends one, do not stream responses")
     message = f"{UNMARKED}, so the answer of {model!r} may be cut off: give the job a version"
-    attempt_of(where.frame).warn("incomplete_response", f"{message}, which retries such a request")
+    attempt_of(where.frame).warn(
+        codes.INCOMPLETE_RESPONSE, f"{message}, which retries such a request"
+    )

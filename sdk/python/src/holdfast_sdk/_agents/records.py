@@ -12,6 +12,7 @@ from collections.abc import Iterable, Set
 from dataclasses import dataclass, field
 from weakref import WeakKeyDictionary
 
+from .. import codes
 from .._engine.attempt import attempt_of
 from .._engine.frames import Frame, Position
 from .._engine.trace import name_of
@@ -60,7 +61,7 @@ def path_in(where: Position, name: str) -> str:
     try:
         return child_path(where.scope, name)
     except ValueError as error:
-        attempt_of(where.frame).abort(where, "invalid_step", str(error))
+        attempt_of(where.frame).abort(where, codes.INVALID_STEP, str(error))
 
 
 class RequestRecord:
@@ -155,5 +156,5 @@ def _diverge(where: Position, message: str) -> None:
     steps = (frame.path for frame in where.frame.chain() if frame.caller)
     retried = any(path in attempt.replay.trace.last_retried for path in steps)
     if attempt.strict and not retried and not attempt.cancel_requested:
-        attempt.abort(where, "replay_diverged", message)
-    attempt.warn("agent_changed", message)
+        attempt.abort(where, codes.REPLAY_DIVERGED, message)
+    attempt.warn(codes.AGENT_CHANGED, message)

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, NoReturn
 
+from .. import codes
 from .._engine import steps as _steps
 from .._engine.attempt import attempt_of
 from .._engine.frames import Position, position
@@ -59,7 +60,7 @@ def warning_of_repeats(callback: str) -> Iterator[None]:
     yield
     if where and where.frame.order.replays and where.frame.calls_made == calls_made:
         message = f"each replay calls {callback} again: if it has effects, put them in a run.step"
-        attempt_of(where.frame).warn("callback_not_durable", message)
+        attempt_of(where.frame).warn(codes.CALLBACK_NOT_DURABLE, message)
 
 
 def needs_estimate(where: Position, options: StepOptions, path: str) -> bool:
@@ -112,7 +113,7 @@ async def ask_approval(
             attempt_of(where.frame), where, name, bool, lambda _: None, timeout, prompt
         )
     except StepError as error:
-        if error.code != "no_answer":
+        if error.code != codes.NO_ANSWER:
             raise
         return None
     return approved
@@ -121,7 +122,7 @@ async def ask_approval(
 def abort_without_timeout(where: Position, question: str) -> NoReturn:
     attempt_of(where.frame).abort(
         where,
-        "step_changed",
+        codes.STEP_CHANGED,
         f"the job has asked {question!r} for the approval of a tool call, but the agent"
         " has no approval_timeout: keep that option for jobs in flight",
     )

@@ -7,13 +7,14 @@ show what the provider has sent. So this reads the provider's chunks on their wa
 from collections.abc import AsyncIterable, AsyncIterator
 from typing import Any
 
+from .. import codes
 from .._errors import RetryableError
 
 UNMARKED = "the model's stream has ended without a finish reason, final usage or [DONE]"
 
 
 def incomplete(message: str = "the model's response has ended in an error") -> RetryableError:
-    return RetryableError("incomplete_response", message)
+    return RetryableError(codes.INCOMPLETE_RESPONSE, message)
 
 
 class StreamEnd:

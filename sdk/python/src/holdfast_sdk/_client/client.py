@@ -13,6 +13,7 @@ from typing import Any, Generic, NamedTuple, overload
 
 from typing_extensions import Unpack
 
+from .. import codes
 from .._engine.middleware import Middleware, Operation, surround
 from .._errors import AnyTimeoutError, ClusterError, JobFailedError, ProxyError
 from .._jobs.amounts import valid_amounts, valid_flag
@@ -26,7 +27,6 @@ from .._transport.credentials import Credentials, File
 from .._transport.registry import Listing, Registry
 from .._transport.transport import CHECK_VARIABLE, MAX_BATCH_BYTES, Transport, backoffs
 from .._values.codec import (
-    CHANGED,
     Duration,
     Large,
     Message,
@@ -665,7 +665,7 @@ def _addressee(
 def encode_message(value: object) -> Any:
     data = encode(value, warn=log_once)
     if problem := check_foreign(value, data):
-        log_once(CHANGED, f"a signal or answer changes: {problem}")
+        log_once(codes.VALUE_CHANGED, f"a signal or answer changes: {problem}")
     return data
 
 

@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
+from .. import codes
 from .._errors import ClusterError, ProxyError, ResourceError, text_of, truncate
 from .._jobs.meter import Meter
 from .._leasing.batch import Batcher
@@ -420,7 +421,7 @@ class Advancer:
                 attempt.fail(error.failure_code, error.message)
         except ClusterError as error:
             too_large = large and error.code != "InvalidArgument"
-            attempt.fail("output_refused" if too_large else "invalid_step", error.message)
+            attempt.fail(codes.OUTPUT_REFUSED if too_large else codes.INVALID_STEP, error.message)
         finally:
             self._sending = []
             for each in batch:

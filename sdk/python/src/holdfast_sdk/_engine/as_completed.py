@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, KeysView, Set
 from types import FrameType
 from typing import Any
 
+from .. import codes
 from .._runtime.stack import is_ours
 from .branches import Task
 from .frames import Frame
@@ -64,7 +65,7 @@ def _warn_of_lost_order(coroutine: Any, frame: Frame) -> None:
     is_call = getattr(coroutine, "__qualname__", "").startswith(("Run.", "_wrap_awaitable"))
     if not is_call and frame.caller is None:
         frame.attempt.warn(
-            "unordered_start",
+            codes.UNORDERED_START,
             "asyncio starts the coroutines of a set or generator in another order in each replay:"
             " pass a list to as_completed, and tasks to wait",
         )

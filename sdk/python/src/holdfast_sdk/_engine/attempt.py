@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from typing import Any, Literal
 
+from .. import codes
 from .._errors import (
     StepError,
     drop_tracebacks,
@@ -26,7 +27,7 @@ from .._leasing.batch import Batcher
 from .._leasing.leases import Lease
 from .._runtime.io import log, now
 from .._transport.transport import Transport
-from .._values.codec import CHANGED, Message, encode, field_for, shape_for
+from .._values.codec import Message, encode, field_for, shape_for
 from .._values.iterators import drain
 from .._values.parts import SCALARS
 from .._values.round_trip import check
@@ -193,7 +194,7 @@ class Attempt(AttemptState):
                 self.continuation.note_unread(f"{message}: {advice}")
             else:
                 message += ", unless a step did in an earlier attempt"
-            self.warn("signal_unread", f"{message}: {advice}", path)
+            self.warn(codes.SIGNAL_UNREAD, f"{message}: {advice}", path)
 
     async def _run_once(
         self, handler: Callable[..., object], args: tuple[object, ...], returns: Any
@@ -214,7 +215,7 @@ class Attempt(AttemptState):
         if root.error is None:  # a handler that fails may not have reached the end of its replay
             self.output.end_replay()
         if self.cancellation.known_to_handler:
-            return {"failure": {"code": "cancelled", "message": self.lease.cancel_reason}}
+            return {"failure": {"code": codes.CANCELLED, "message": self.lease.cancel_reason}}
         if root.error is not None:
             return {"failure": await self.failure_in(root, root.error)}
         self.carry_on(root)
@@ -226,7 +227,7 @@ class Attempt(AttemptState):
         try:
             result = self._encode_result(root.value, returns)
         except Exception as error:
-            self.fail("output_refused", f"cannot store the handler's result: {error}")
+            self.fail(codes.OUTPUT_REFUSED, f"cannot store the handler's result: {error}")
             return {}
         unreached = self.journal.unreached()[:_MAX_UNREACHED]
         return field_for("result", result) | {"unreached": unreached}
@@ -244,18 +245,18 @@ class Attempt(AttemptState):
                 return
         elif isinstance(root.value, ContinueAsNew):
             message = "cannot continue as new: the job is canceled"
-            failure = {"code": "invalid_step", "message": message}
+            failure = {"code": codes.INVALID_STEP, "message": message}
         elif root.error is None:
             return
         elif not is_cancellation(root.error):
             failure = await self.failure_in(root, root.error)
         elif unreached := self.journal.unreached()[:_MAX_NAMED]:
             message = f"the handler stopped before its recorded steps {unreached}"
-            failure = {"code": "interrupted", "message": message}
+            failure = {"code": codes.INTERRUPTED, "message": message}
         else:
             return
         problem = f"{failure['code']}: {failure['message']}"
-        self.warn("cleanup_failed", f"the cleanup may be incomplete: {problem}")
+        self.warn(codes.CLEANUP_FAILED, f"the cleanup may be incomplete: {problem}")
 
     def _encode_result(self, value: object, returns: Any) -> Any:
         data = encode(value, returns, large=True, warn=None if self.versioned else self.warn)
@@ -264,7 +265,7 @@ class Attempt(AttemptState):
         if (self.versioned and verdict.ambiguous) or (self.strict and verdict.refused(strict=True)):
             raise ValueError(verdict.problem)
         if verdict.problem:
-            self.warn(CHANGED, f"the handler's result changes: {verdict.problem}")
+            self.warn(codes.VALUE_CHANGED, f"the handler's result changes: {verdict.problem}")
         return data
 
     async def failure_in(self, frame: Frame, error: BaseException) -> Message:
@@ -286,7 +287,7 @@ class Attempt(AttemptState):
         if (pause := pause_in(error)) and not frame.may_pause(pause.key):
             message = f"{frame.description} cannot pause {pause.key!r}"
             advice = "raise PauseKey in a step that has the key in its limit_keys"
-            self.warn("pause_denied", f"{message}: {advice}")
+            self.warn(codes.PAUSE_DENIED, f"{message}: {advice}")
         if failure["causes"] and frame.given_up:
             # The failure is final. The journal must show which steps may have had an effect.
             await self.advancer.flush()

@@ -7,10 +7,11 @@ from typing import Any
 
 from typing_extensions import Self
 
+from .. import codes
 from .._errors import InterruptedStepError, StepError, text_of
 from .._jobs.journal import child_path, is_interruption
 from .._runtime.io import now
-from .._values.codec import CHANGED, Large, Message, decode, plain, shape_for
+from .._values.codec import Large, Message, decode, plain, shape_for
 from .._values.renames import COMPLETE, find_renamed
 from . import check, dropped, transactions
 from .attempt import Attempt
@@ -28,7 +29,7 @@ def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple
         path = child_path(where.scope, name)
     except ValueError as error:
         attempt.check_halted(where)
-        attempt.abort(where, "invalid_step", str(error))
+        attempt.abort(where, codes.INVALID_STEP, str(error))
     if attempt.draining:  # the call will not start, and only an await can delay its error
         return where, path
     is_scope = call_type == "scope"
@@ -40,10 +41,10 @@ def claim(attempt: Attempt, where: Position, name: str, call_type: str) -> tuple
     first = where.frame.names.get(path)
     if first and first != call_type:
         message = f"the name {path!r} is used twice, for a {first} and for a {call_type}"
-        attempt.abort(where, "invalid_step", f"{message}: rename one of them")
+        attempt.abort(where, codes.INVALID_STEP, f"{message}: rename one of them")
     if first and not is_scope:
         advice = "in a loop, add the item's ID to the name, or use run.scope"
-        attempt.abort(where, "invalid_step", f"the name {path!r} is used twice: {advice}")
+        attempt.abort(where, codes.INVALID_STEP, f"the name {path!r} is used twice: {advice}")
     where.frame.names[path] = call_type
     if not is_scope:
         _reach(attempt, where, path, call_type)
@@ -58,7 +59,7 @@ def announce(attempt: Attempt, where: Position, path: str) -> None:
     if (frame.runs_once or frame.sql) and not frame.returned and not attempt.halted:
         reason = "runs in a transaction" if frame.sql else "runs at most once"
         message = f"step {frame.path!r} {reason}, so it cannot call or await {path!r}"
-        attempt.abort(where, "invalid_step", f"{message}: move that call out of the step")
+        attempt.abort(where, codes.INVALID_STEP, f"{message}: move that call out of the step")
     if not attempt.draining:
         attempt.check_halted(where)
 
@@ -75,7 +76,7 @@ def _reach(attempt: Attempt, where: Position, path: str, call_type: str) -> None
         attempt.suspension.note_new_call(path)
     elif (recorded := journal.calls[path].get("type", call_type)) != call_type:
         message = f"{path!r} is a {call_type}, but was recorded as a {recorded}"
-        attempt.abort(where, "step_changed", message)
+        attempt.abort(where, codes.STEP_CHANGED, message)
 
 
 def admit(attempt: Attempt, where: Position, path: str) -> bool:
@@ -353,7 +354,7 @@ class Call(CallState):
             message = f"the recorded value of {path!r} does not fit its type, so correct the type"
             # If this very code has written it, nothing has changed, and a retry cannot help.
             is_own = self.attempt.journal.calls[path].get("type") == "step" and not self.was_done
-            code = "output_refused" if is_own and self.attempt.strict else "step_changed"
+            code = codes.OUTPUT_REFUSED if is_own and self.attempt.strict else codes.STEP_CHANGED
             self.attempt.abort(self.where, code, f"{message}: {text_of(error)}")
         self._check_renaming(path, value, data, annotation)
         value = with_recorded_defaults(self.attempt, path, value, data, annotation, hint)
@@ -373,9 +374,9 @@ class Call(CallState):
             advice = "keep the old name as an alias, or declare both fields for the jobs in flight"
             message = f"{subject} {found}: {advice}"
             if attempt.strict:
-                attempt.abort(self.where, "step_changed", message)
+                attempt.abort(self.where, codes.STEP_CHANGED, message)
             journal.renamed = message
-            attempt.warn(CHANGED, message, path)
+            attempt.warn(codes.VALUE_CHANGED, message, path)
 
 
 def error_of(attempt: Attempt, path: str) -> StepError:

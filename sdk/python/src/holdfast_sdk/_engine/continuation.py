@@ -5,10 +5,11 @@ import itertools
 from collections.abc import Collection
 from typing import Any, NoReturn
 
+from .. import codes
 from .._errors import members_of
 from .._jobs.journal import add_parents, is_receipt
 from .._jobs.options import check_input
-from .._values.codec import CHANGED, Message, decode, dumps, encode, field_for
+from .._values.codec import Message, decode, dumps, encode, field_for
 from .._values.round_trip import Conversion, conversions_in, passed_on
 from .frames import Frame, Position
 from .state import AttemptState
@@ -70,17 +71,17 @@ class Continuation:
         attempt.check_interrupted(where)  # so that a canceled job cleans up as at any other call
         if where.frame.caller:
             problem = f"the call is inside {where.frame.description}: make it in the handler"
-            attempt.abort(where, "invalid_step", f"cannot continue as new: {problem}")
+            attempt.abort(where, codes.INVALID_STEP, f"cannot continue as new: {problem}")
         if where.item:
             problem = "the call is inside an item of run.map: make it after the map has returned"
-            attempt.abort(where, "invalid_step", f"cannot continue as new: {problem}")
+            attempt.abort(where, codes.INVALID_STEP, f"cannot continue as new: {problem}")
         if not attempt.traced:
             message = "continue_as_new needs storage format 4: upgrade the cluster"
-            attempt.abort(where, "unsupported", message)
+            attempt.abort(where, codes.UNSUPPORTED, message)
         try:
             data = self._encode(input)
         except Exception as error:
-            attempt.abort(where, "output_refused", f"cannot store the next input: {error}")
+            attempt.abort(where, codes.OUTPUT_REFUSED, f"cannot store the next input: {error}")
         # The node looks only for the latest receipt and the steps around it.
         receipt = self._latest_receipt()
         around = {receipt}
@@ -112,8 +113,8 @@ class Continuation:
         if conversion := passed_on(self._conversions, data):
             message = f"the input of {spec['kind']!r} changes: {conversion}"
             if attempt.strict:
-                attempt.abort(where, "output_refused", message)
-            attempt.warn(CHANGED, message)
+                attempt.abort(where, codes.OUTPUT_REFUSED, message)
+            attempt.warn(codes.VALUE_CHANGED, message)
 
     def check_calls(self, root: Frame) -> None:
         """Applies to a handler that has ended with a request."""
@@ -147,7 +148,7 @@ class Continuation:
             self._reject(problem)
 
     def _reject(self, problem: str) -> None:
-        self._attempt.fail("invalid_step", f"cannot continue as new: {problem}")
+        self._attempt.fail(codes.INVALID_STEP, f"cannot continue as new: {problem}")
 
     def _latest_receipt(self, ignored: Collection[str] = ()) -> str:
         """Returns the path of the latest wait that has taken a signal, if any. Thread-safe."""

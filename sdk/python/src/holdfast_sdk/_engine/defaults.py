@@ -14,7 +14,8 @@ from datetime import date, datetime, time
 from time import time as unix_time
 from typing import Any
 
-from .._values.codec import CHANGED, Message, decode, dumps, encode, plain, shape_for
+from .. import codes
+from .._values.codec import Message, decode, dumps, encode, plain, shape_for
 from .._values.comparison import is_equal
 from .._values.leaves import Leaf, Place, all_parts, compare, digests_of, group_by_field, hash_of
 from .._values.parts import SCALARS, rebuild
@@ -57,7 +58,7 @@ def with_recorded_defaults(
     for name, group in fields.items():
         if name in sums and set(sums[name]).isdisjoint(digests_of(group)):
             field = group[0].field if group[0].field == group[-1].field else ""
-            _report(attempt, "step_changed", path, field, _HAS_CHANGED)
+            _report(attempt, codes.STEP_CHANGED, path, field, _HAS_CHANGED)
             return again if shape.has_validators else value
 
     news = {name: group for name, group in fields.items() if name not in sums}
@@ -79,7 +80,7 @@ def with_recorded_defaults(
         unrecorded = _record(attempt, next_path, digests, varying, guessed)
     if unrecorded is None:
         return value
-    _report(attempt, "output_refused", path, unrecorded.field, problem)
+    _report(attempt, codes.OUTPUT_REFUSED, path, unrecorded.field, problem)
     return again
 
 
@@ -238,4 +239,4 @@ def _report(attempt: Attempt, code: str, path: str, field: str, problem: str) ->
     if attempt.strict:
         attempt.fail(code, message)
     else:
-        attempt.warn(CHANGED, message)
+        attempt.warn(codes.VALUE_CHANGED, message)

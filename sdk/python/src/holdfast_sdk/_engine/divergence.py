@@ -5,6 +5,7 @@ Spec 9.12 and 9.13.
 
 from __future__ import annotations
 
+from .. import codes
 from .._errors import is_final, truncate
 from .frames import Frame
 from .replay import Replay
@@ -70,7 +71,7 @@ class Divergence:
                 f". If the finished step {step!r} left that to a task or thread outside its"
                 " context, correct that, and run `holdfast job release --lenient` for this job"
             )
-        attempt.fail("replay_diverged", truncate(message))
+        attempt.fail(codes.REPLAY_DIVERGED, truncate(message))
 
     def _skipped_step_around(self, missing: Event) -> str | None:
         """Returns a step that was running at an event, and that the replay does not enter."""

@@ -7,6 +7,7 @@ import inspect
 from collections.abc import Callable
 from typing import Any
 
+from .. import codes
 from .frames import Frame, Position
 from .state import AttemptState
 
@@ -25,7 +26,7 @@ def note_canceled_step(attempt: AttemptState, where: Position, path: str) -> Non
     if attempt.cancel_reason is not None and where.cleanup is None and not attempt.halted:
         message = f"step {path!r} did not start, because the job is canceled"
         advice = "if it is part of a cleanup, call it inside run.cleanup"
-        attempt.warn("step_dropped", f"{message}: {advice}", path)
+        attempt.warn(codes.STEP_DROPPED, f"{message}: {advice}", path)
 
 
 def note_end(attempt: AttemptState, frame: Frame) -> None:
@@ -39,7 +40,7 @@ def note_end(attempt: AttemptState, frame: Frame) -> None:
 def _warn(attempt: AttemptState, frame: Frame, path: str, advice: str) -> None:
     if frame.succeeded:
         message = f"{path!r} was dropped, because {frame.description} has returned: {advice}"
-        attempt.warn("step_dropped", message, path)
+        attempt.warn(codes.STEP_DROPPED, message, path)
 
 
 def _is_unstarted(coroutine: Any) -> bool:

@@ -6,6 +6,7 @@ import traceback
 from collections.abc import Callable, Coroutine
 from typing import Any, NoReturn
 
+from .. import codes
 from .frames import Frame, position
 from .signals import raised_by_signal
 
@@ -78,7 +79,7 @@ def guard_callbacks(loop: Any) -> None:
             frame = _owner_of_callback(error)
             if frame is None or raised_by_signal(error):
                 raise
-            frame.attempt.fail("handler_failed", f"a callback raised {error!r}")
+            frame.attempt.fail(codes.HANDLER_FAILED, f"a callback raised {error!r}")
 
     loop._run_once = run_once
 

@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection
 from types import FrameType
 from typing import Any
 
+from .. import codes
 from .._runtime.io import log, now
 from .frames import Frame
 from .state import AttemptState
@@ -115,6 +116,6 @@ def warn_unless_stopped(
             return
         problem = f"{frame.description} still runs {_GRACE_SECONDS:g} s after {after}"
         message = f"{problem}, and keeps its job and a slot: {advice}"
-        attempt.warn("step_hung", message, frame.description)
+        attempt.warn(codes.STEP_HUNG, message, frame.description)
 
     return attempt.loop.call_later(_GRACE_SECONDS, warn)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 
+from .. import codes
 from .._runtime.io import now
 from .branches import Watch
 from .frames import CallState, Frame
@@ -46,7 +47,7 @@ class LostRaces:
         if not self._attempt.halted:
             problem = f"several native timeouts seem to have fired around {call.path!r}"
             advice = "a replay may take another path, so use the call's own timeout instead"
-            self._attempt.warn("nested_timeouts", f"{problem}: {advice}", call.path)
+            self._attempt.warn(codes.NESTED_TIMEOUTS, f"{problem}: {advice}", call.path)
 
     def delayed_until(self, call: CallState) -> float | None:
         """Applies to an outcome whose turn has come, and returns when to look again."""
@@ -85,9 +86,9 @@ class LostRaces:
         # Nothing may block a cleanup, and a wait that has had its time may not have been a timeout.
         if attempt.strict and out_of_time and not attempt.cancel_requested:
             remedy = "run `holdfast job release --lenient` for this job"
-            attempt.fail("replay_diverged", f"{problem}: {advice}, and {remedy}")
+            attempt.fail(codes.REPLAY_DIVERGED, f"{problem}: {advice}, and {remedy}")
         else:
-            attempt.warn("replay_timeout", f"{problem}, and may take another path: {advice}")
+            attempt.warn(codes.REPLAY_TIMEOUT, f"{problem}, and may take another path: {advice}")
 
     def _is_pending(self, call: CallState) -> bool:
         """Reports whether the timeout that has won against a call has yet to fire again."""

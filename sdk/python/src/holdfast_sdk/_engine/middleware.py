@@ -6,6 +6,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import Literal
 
+from .. import codes
 from .._runtime.io import log
 from .._values.codec import Message
 from .signals import raised_by_signal
@@ -46,7 +47,7 @@ def note_failure(operation: Operation, failure: Message) -> None:
         operation.outcome = "waiting"
     else:
         operation.outcome = "failed" if failure.get("final") or failure.get("causes") else "retried"
-        operation.error_code = failure.get("code", "handler_failed")
+        operation.error_code = failure.get("code", codes.HANDLER_FAILED)
 
 
 @contextlib.contextmanager

@@ -6,6 +6,7 @@ handler leaves the record, `Restarts` runs it again, or `Divergence` stops it or
 
 from __future__ import annotations
 
+from .. import codes
 from .._jobs.journal import end_path
 from .._runtime.io import now
 from .frames import CallState, Frame, Position
@@ -77,7 +78,7 @@ class Replay:
             self.note(frame, "waived", path)
         frame.waived.update(paths)
         message = f"the replay has stopped waiting for {paths[0]!r}, and may take another path"
-        self._attempt.warn("replay_timeout", message)
+        self._attempt.warn(codes.REPLAY_TIMEOUT, message)
         return True
 
     def _happen(self, frame: Frame, event: Event) -> None:

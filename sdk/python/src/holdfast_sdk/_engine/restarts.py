@@ -6,6 +6,7 @@ import asyncio
 import enum
 from typing import Any
 
+from .. import codes
 from .._errors import stems_from_timeout
 from .._runtime.io import log, now
 from .frames import CallState, Frame
@@ -203,7 +204,7 @@ class Restarts:
         if self._strikes > _MAX_STRIKES:
             message = f"a timeout keeps striking {call.path!r}, whose outcome is recorded"
             advice = "move delays and slow code into steps, in all branches"
-            attempt.fail("replay_restarted", f"{message}: {advice}")
+            attempt.fail(codes.REPLAY_RESTARTED, f"{message}: {advice}")
         elif self._strikes == _MAX_STRIKES and not self._attempt.strict:
             # The pacing may be at fault, which must not stop a lenient job.
             self.hurries_all |= call.withheld_since is not None

@@ -8,6 +8,7 @@ from typing import Any, Final, Generic, NoReturn, overload
 
 from typing_extensions import TypeVar, TypeVarTuple, Unpack, deprecated
 
+from .. import codes
 from .._errors import PermanentError, SignalTimeoutError, StepError
 from .._jobs.amounts import split_usage, valid_flag
 from .._jobs.meter import Meter
@@ -123,10 +124,10 @@ class BaseRun(Generic[NextInput]):
         # An interrupted function had no chance to wait for its tasks and threads, and neither had
         # one that has failed: `gather` raises the first error while the other tasks keep running.
         if not attempt.strict or frame.interrupted or not frame.succeeded:
-            attempt.warn("stale_key", message, frame.path)
+            attempt.warn(codes.STALE_KEY, message, frame.path)
             return
-        attempt.fail("invalid_step", message)  # the caller's error may never reach the handler
-        raise PermanentError("invalid_step", message)
+        attempt.fail(codes.INVALID_STEP, message)  # the caller's error may never reach the handler
+        raise PermanentError(codes.INVALID_STEP, message)
 
     @property
     def cancel_reason(self) -> str | None:
@@ -146,7 +147,7 @@ class BaseRun(Generic[NextInput]):
         try:
             data = encode(value, warn=None if attempt.versioned else attempt.warn)
         except ValueError as error:
-            attempt.abort(where, "output_refused", f"cannot store the progress: {error}")
+            attempt.abort(where, codes.OUTPUT_REFUSED, f"cannot store the progress: {error}")
 
         def record() -> None:
             # A strict replay has reported this before, unless it is about to diverge.
@@ -172,11 +173,11 @@ class BaseRun(Generic[NextInput]):
         if meter is None:
             advice = "call it there, and give a thread of your own a contextvars.copy_context()"
             message = f"only the function of a step can report usage: {advice}"
-            raise PermanentError("invalid_step", message)
+            raise PermanentError(codes.INVALID_STEP, message)
         usage, faults = split_usage(units)
         self._count_usage(meter, usage)
         if faults:
-            raise PermanentError("invalid_step", "; ".join(faults))
+            raise PermanentError(codes.INVALID_STEP, "; ".join(faults))
 
     def _count_usage(self, meter: Meter, usage: Mapping[str, int]) -> None:
         attempt, path = self._attempt, meter.path
@@ -186,7 +187,7 @@ class BaseRun(Generic[NextInput]):
             problem = "it was reported after the step had ended, or its job was suspended"
         else:
             return
-        attempt.warn("usage_dropped", f"the usage of {path!r} is not counted: {problem}", path)
+        attempt.warn(codes.USAGE_DROPPED, f"the usage of {path!r} is not counted: {problem}", path)
 
     def stream(self, name: str) -> io.TextIOBase:
         """Returns a text file that writes to an output stream of the job, for `follow` to read.
@@ -300,7 +301,9 @@ class Run(BaseRun[NextInput]):
         if timeout is not None:
             timer = self.timer(f"{name} timeout", timeout)
             if await waits.first_ready(self._attempt, self._where, (signal, timer)) is timer:
-                raise SignalTimeoutError("signal_timeout", f"no signal {name!r} arrived in time")
+                raise SignalTimeoutError(
+                    codes.SIGNAL_TIMEOUT, f"no signal {name!r} arrived in time"
+                )
         return await signal
 
     async def ask(
@@ -397,7 +400,7 @@ class Run(BaseRun[NextInput]):
             attempt.continuation.check_child(where, spec)
             if not attempt.traced and spec.keys() & {"budget", "wait_for_budget"}:
                 message = f"child {name!r} has a budget, which needs storage format 4"
-                attempt.abort(where, "unsupported", f"{message}: upgrade the cluster")
+                attempt.abort(where, codes.UNSUPPORTED, f"{message}: upgrade the cluster")
         spawn = {
             "job": spec,
             "detached": detached,

@@ -8,6 +8,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, NoReturn
 
+from .. import codes
 from .._errors import truncate
 from .._jobs.journal import Journal, idempotency_key
 from .._jobs.kinds import Kind
@@ -24,15 +25,15 @@ RESTART: Message = {}
 # A worker with other code may be able to replay the job, a store, database or proxy can be
 # repaired, and a cluster can be upgraded.
 _RETRIED_FAILURES = (
-    "database_unavailable",
-    "handler_failed",
-    "replay_diverged",
-    "replay_restarted",
-    "request_refused",
-    "request_too_large",
-    "step_changed",
-    "unsupported",
-    "value_lost",
+    codes.DATABASE_UNAVAILABLE,
+    codes.HANDLER_FAILED,
+    codes.REPLAY_DIVERGED,
+    codes.REPLAY_RESTARTED,
+    codes.REQUEST_REFUSED,
+    codes.REQUEST_TOO_LARGE,
+    codes.STEP_CHANGED,
+    codes.UNSUPPORTED,
+    codes.VALUE_LOST,
 )
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, NamedTuple, cast
 
+from .. import codes
 from .._errors import PermanentError, RetryableError, failure_of, is_final, pause_fields, pause_in
 from .._jobs.amounts import valid_flag
 from .._jobs.details import step_details
@@ -17,7 +18,6 @@ from .._sql.backend import Backend
 from .._sql.step_rows import StepRow
 from .._values.annotations import annotation_of
 from .._values.codec import (
-    CHANGED,
     Duration,
     Message,
     adapter_for,
@@ -91,7 +91,9 @@ async def step(
         if verdict.refused(attempt.strict) and not tolerant:
             raise ValueError(verdict.problem)
         if verdict.problem:
-            attempt.warn(CHANGED, f"the result of {path!r} changes: {verdict.problem}", path)
+            attempt.warn(
+                codes.VALUE_CHANGED, f"the result of {path!r} changes: {verdict.problem}", path
+            )
         fields = field_for("result", data)
         if attempt.traced and (hints or verdict.hints):
             fields["hints"] = (hints or {}) | (verdict.hints or {})
@@ -183,7 +185,7 @@ async def _complete(call: Call, path: str, body: _Body, options: StepOptions, ne
     while not journal.done(path):
         if needs and not attempt.traced:
             message = f"step {path!r} has limit_keys, estimate or once, which need storage format 4"
-            attempt.abort(where, "unsupported", f"{message}: upgrade the cluster")
+            attempt.abort(where, codes.UNSUPPORTED, f"{message}: upgrade the cluster")
         cleans_up = _may_clean_up(call, path)
         if not cleans_up and not await _prepare(call, path, body.row is not None):
             return
@@ -264,7 +266,9 @@ async def _run_once(
         try:
             record |= body.success(frame.value)
         except Exception as error:
-            attempt.abort(where, "output_refused", f"cannot store the result of {path!r}: {error}")
+            attempt.abort(
+                where, codes.OUTPUT_REFUSED, f"cannot store the result of {path!r}: {error}"
+            )
         attempt.carry_on(frame)
         # The usage of a question's `send` goes into a release, because it has no result.
         advancer.record(record if "sent_within_ms" in record else record | meter.settle())
@@ -390,8 +394,8 @@ async def _run(
 def _timeout_error(frame: Frame, timeout: Duration) -> Exception:
     message = f"the step timed out after {seconds(timeout):g} s"
     if frame.runs_once:
-        return PermanentError("outcome_unknown", f"{message}, and may have taken effect")
-    return RetryableError("step_timeout", message)
+        return PermanentError(codes.OUTCOME_UNKNOWN, f"{message}, and may have taken effect")
+    return RetryableError(codes.STEP_TIMEOUT, message)
 
 
 async def ask(
@@ -430,13 +434,15 @@ async def _open_question(call: Call, annotation: Any, prompt: Prompt) -> None:
     is_new = path not in attempt.journal.calls
     if is_new and prompt and not attempt.traced:
         message = f"question {path!r} has a title, payload, schema or validation"
-        attempt.abort(where, "unsupported", f"{message}: upgrade the cluster to storage format 4")
+        attempt.abort(
+            where, codes.UNSUPPORTED, f"{message}: upgrade the cluster to storage format 4"
+        )
     try:
         payload = encode_payload(prompt.payload)
         if is_new and attempt.traced:
             record["prompt"] = prompt_message(prompt, payload, annotation)
     except (TypeError, ValueError) as error:
-        attempt.abort(where, "invalid_step", f"question {path!r}: {error}")
+        attempt.abort(where, codes.INVALID_STEP, f"question {path!r}: {error}")
     await _record_once(attempt, where, record)
     recorded = attempt.journal.calls[path].get("payload")
     if payload is None or recorded is None:
@@ -444,7 +450,7 @@ async def _open_question(call: Call, annotation: Any, prompt: Prompt) -> None:
     if field := difference("payload", prompt.payload, payload, recorded):
         attempt.abort(
             where,
-            "step_changed",
+            codes.STEP_CHANGED,
             f"question {path!r} was asked with another {field}, so its answer does not apply:"
             " deploy the code that asked it, and keep the payload the same in every replay",
         )
@@ -468,7 +474,7 @@ async def version(attempt: Attempt, where: Position, name: str, latest: int) -> 
         message = (
             f"the job has version {recorded} of {path!r}, and this worker knows up to {latest}"
         )
-        attempt.abort(where, "step_changed", f"{message}: deploy the newer code")
+        attempt.abort(where, codes.STEP_CHANGED, f"{message}: deploy the newer code")
     return recorded
 
 

@@ -5,6 +5,7 @@ A suspension, an error or a crash rolls it back, but the steps inside it stay re
 
 import asyncio
 
+from .. import codes
 from . import databases
 from .databases import Transaction
 from .frames import Frame, Position
@@ -70,10 +71,10 @@ async def _report(
     # A job must not fail because another one has opened a transaction on a shared connection.
     foreign = transaction.job_id not in (None, attempt.lease.job_id) and transaction.is_explicit()
     if attempt.strict and not foreign:
-        attempt.fail("invalid_step", message)
+        attempt.fail(codes.INVALID_STEP, message)
         # `abort` would raise before the handler is canceled, which would then cut off its rollback.
         await asyncio.sleep(0)
         attempt.check_halted(where)
     if not transaction.reported:
         transaction.reported = True
-        attempt.warn("open_transaction", message, path)
+        attempt.warn(codes.OPEN_TRANSACTION, message, path)

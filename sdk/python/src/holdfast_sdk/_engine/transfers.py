@@ -7,6 +7,7 @@ import functools
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar
 
+from .. import codes
 from .._errors import ClusterError, ProxyError, ResourceError
 from .._leasing.batch import Batcher
 from .._runtime import io
@@ -113,7 +114,7 @@ class Transfers:
                     lambda: attempt.verdict is None and not self.closed,
                 )
         except ClusterError as error:
-            code = error.failure_code if isinstance(error, ProxyError) else "value_lost"
+            code = error.failure_code if isinstance(error, ProxyError) else codes.VALUE_LOST
             attempt.fail(code, f"cannot read {what}: {error}")
             return None
         await attempt.reclaim_slot()

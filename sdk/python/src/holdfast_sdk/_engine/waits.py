@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Generator, Sequence
 from typing import Any, Generic, TypeVar
 
+from .. import codes
 from .._errors import StepError
 from .._jobs.journal import await_path, group_path
 from .._values.codec import Message, adapter_for
@@ -38,7 +39,7 @@ class Future(Generic[T_co]):
             wanted = start["spawn"]["job"]["kind"] if kind == "child" else None
             if wanted and (recorded := call.get("child_kind", wanted)) != wanted:
                 message = f"{path!r} spawns a {wanted!r}, but was recorded with {recorded!r}"
-                attempt.abort(where, "step_changed", message)
+                attempt.abort(where, codes.STEP_CHANGED, message)
         admitted = admit(attempt, where, path)
         # It must not overtake a wait for the same signal that has been held.
         behind = where.frame.held and not where.frame.held[-1].done()
@@ -63,7 +64,7 @@ class Future(Generic[T_co]):
             # Such a child is often not awaited, so nothing else would show that.
             if (spawn.get("detached") or spawn.get("compensating")) and not attempt.halted:
                 message = f"child {path!r} was not started, because its caller was canceled"
-                attempt.warn("step_dropped", f"{message}: spawn it inside run.cleanup", path)
+                attempt.warn(codes.STEP_DROPPED, f"{message}: spawn it inside run.cleanup", path)
             return
         if where.frame.calls and self._kind == "child":
             attempt.notice_canceled_steps()
@@ -158,7 +159,7 @@ def _paths_of(attempt: Attempt, where: Position, futures: Sequence[object]) -> l
     paths = [each._path for each in futures if isinstance(each, Future)]
     if len(paths) < len(futures):
         message = "select, all and settle take the futures of run.timer, run.signal and run.spawn"
-        attempt.abort(where, "invalid_step", f"{message}: use asyncio.gather for steps")
+        attempt.abort(where, codes.INVALID_STEP, f"{message}: use asyncio.gather for steps")
     return paths
 
 

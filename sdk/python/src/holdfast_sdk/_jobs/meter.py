@@ -4,6 +4,7 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from .. import codes
 from .._errors import PermanentError
 from .._values.codec import Message
 from .amounts import MAX_AMOUNT, MAX_UNITS, valid_amounts, valid_flag, valid_keys
@@ -68,7 +69,7 @@ class Meter:
                     self._reported[unit] = min(self._reported.get(unit, 0) + amount, MAX_AMOUNT)
             if excess := ", ".join(unit for unit in units if unit not in self._reported):
                 message = f"step {self.path!r} reports more than {MAX_UNITS} units"
-                raise PermanentError("invalid_step", f"{message}: leave out {excess}")
+                raise PermanentError(codes.INVALID_STEP, f"{message}: leave out {excess}")
             return not self.settled
 
     def _usage(self) -> dict[str, int]:

@@ -7,7 +7,8 @@ from typing import Any, Generic
 
 from typing_extensions import TypedDict, TypeVar
 
-from .._values.codec import CHANGED, Duration, Message, Warn, encode, field_for, milliseconds
+from .. import codes
+from .._values.codec import Duration, Message, Warn, encode, field_for, milliseconds
 from .._values.round_trip import check, check_foreign, log_once
 from .amounts import valid_amounts, valid_flag
 
@@ -152,7 +153,7 @@ def check_input(
         if verdict.refused(job._strict) and (job._strict or not tolerant):
             raise ValueError(f"{what}: {problem}")
     if problem:
-        warn(CHANGED, f"{what}: {problem}")
+        warn(codes.VALUE_CHANGED, f"{what}: {problem}")
 
 
 def job_spec(

@@ -11,6 +11,7 @@ from typing import Any
 
 import aiohttp
 
+from .. import codes
 from .._errors import ClusterError
 from .._runtime import io
 from .._runtime.io import log, now
@@ -223,7 +224,7 @@ class Leases:
                 continue
             if status["state"] != "running":
                 cause = status.get("error", {})
-                lease.lose(cause["message"] if cause.get("code") == "timeout" else "lease lost")
+                lease.lose(cause["message"] if cause.get("code") == codes.TIMEOUT else "lease lost")
                 continue
             if renew and lease.trusted():
                 lease.renewed_at = requested_at

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
+from .. import codes
 from .._engine.attempt import Attempt
 from .._engine.frames import Position, position
 from .._engine.tasks import start_untracked
@@ -81,7 +82,7 @@ class _LostHistoryError(MisuseError):
 
 
 def _code_of(error: Exception) -> str:
-    return "step_changed" if isinstance(error, _LostHistoryError) else "invalid_step"
+    return codes.STEP_CHANGED if isinstance(error, _LostHistoryError) else codes.INVALID_STEP
 
 
 class StepRow:
@@ -272,7 +273,7 @@ class StepRow:
             if error.code == "NotFound":
                 lease.lose()
             elif error.code not in TRANSIENT:
-                attempt.abort(where, "request_refused", f"cannot confirm the lease: {error}")
+                attempt.abort(where, codes.REQUEST_REFUSED, f"cannot confirm the lease: {error}")
         self._check_awaited(where)
         return confirmed
 
@@ -293,7 +294,7 @@ class StepRow:
             check_entry_value(text, beside=len(dumps(fields.get("hints"))))
         except Exception as error:
             message = f"cannot store the result of {self._path!r}: {error}"
-            self._attempt.abort(where, "output_refused", message)
+            self._attempt.abort(where, codes.OUTPUT_REFUSED, message)
         return fields
 
     def _store(self, transaction: Transaction, settings: _Settings | None, fields: Message) -> None:
@@ -342,7 +343,7 @@ class StepRow:
         if timed_out or isinstance(outcome, Exception):
             reason = text_of(problems[-1]) if problems else "the database has not responded"
             message = f"cannot tell whether step {self._path!r} has committed: {reason}"
-            attempt.abort(where, "database_unavailable", message)
+            attempt.abort(where, codes.DATABASE_UNAVAILABLE, message)
         return outcome
 
     async def _read_until_success(self, problems: list[Exception]) -> Message | Exception | None:

@@ -13,6 +13,7 @@ from typing import Any, get_args, get_origin
 
 from pydantic import TypeAdapter
 
+from .. import codes
 from .aliases import check_aliases
 from .hints import Source, restore, unpack
 from .shapes import Shape
@@ -26,7 +27,6 @@ Duration = float | timedelta
 Warn = Callable[[str, str], None]
 """Takes the code and the message of a warning."""
 
-CHANGED = "value_changed"
 """The code of the warnings about values."""
 
 MAX_VALUE_BYTES = 1 << 20
@@ -124,7 +124,7 @@ def _reject_lost(data: Any, masked: bool, warn: Warn | None = None) -> None:
         except ValueError as error:
             if warn is None:
                 raise
-            warn(CHANGED, f"an item of a deque or an iterator changes: {error}")
+            warn(codes.VALUE_CHANGED, f"an item of a deque or an iterator changes: {error}")
 
 
 def plain(data: Any) -> Any:

@@ -10,6 +10,7 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
+from .. import codes
 from .._engine import check, signals, thread_pool
 from .._engine.attempt import Attempt, is_async
 from .._engine.defaults import with_recorded_defaults
@@ -415,7 +416,7 @@ class Worker:
         except ClusterError as error:
             log.warning("job %s: the cluster rejected its outcome: %s", lease.job_id, error)
             if "result" in outcome or "next_input" in outcome or large:
-                failure = {"code": "output_refused", "message": truncate(error.message)}
+                failure = {"code": codes.OUTPUT_REFUSED, "message": truncate(error.message)}
                 await self._finish(attempt, {"failure": failure | {"final": True}}, operation)
             return
         _note(operation, outcome, status)
@@ -467,7 +468,9 @@ def _note(operation: Operation, outcome: Message, status: Message) -> None:
         operation.outcome = "waiting"
     elif status["state"] == "lost":
         operation.outcome = "lost"
-    elif error.get("code") == "cancelled" or (outcome.get("cleaning_up") and "failure" in outcome):
+    elif error.get("code") == codes.CANCELLED or (
+        outcome.get("cleaning_up") and "failure" in outcome
+    ):
         operation.outcome = "cancelled"
     elif failure := error | {"final": True} if error else outcome.get("failure"):
         note_failure(operation, failure)

@@ -1,0 +1,141 @@
+package work
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
+)
+
+func (p *Prompt) encode() (stored *journal.Prompt, err error) {
+	stored = &journal.Prompt{Title: p.Title, Schema: p.Schema, Validated: p.Validate}
+	if p.Payload != nil {
+		stored.Payload, err = encode("payload", p.Payload)
+	}
+	return stored, err
+}
+
+// openRound replays or records the entry that opens a round of a question.
+func (c *call) openRound(ctx context.Context, r round, stored *journal.Prompt, answers answerCheck) (*journal.Entry, error) {
+	if start := c.replay.Round(r.path, r.n); start != nil {
+		return start, nil
+	}
+	if stored.Schema == nil {
+		stored.Schema = valuecheck.SchemaOf(answers.typ)
+	}
+	err := stored.Check()
+	if err == nil && answers.rejects(c) {
+		err = answers.checkType()
+	}
+	if err != nil {
+		return nil, c.end(Fail(FailureInvalidStep, fmt.Errorf("question %q: %w", r.path, err)))
+	}
+	if stored.Validated {
+		if err := c.checkValidates(ctx); err != nil {
+			return nil, err
+		}
+	}
+	start := jobs.NewRound(r.path, r.n, stored)
+	return start, c.recordStart(ctx, start)
+}
+
+// checkPayload ends the attempt if a question was asked about something else.
+func (c *call) checkPayload(path journal.Path, payload registry.JSON) error {
+	start := c.replay.Round(path, 1)
+	if payload == nil || start == nil || start.Prompt == nil || start.Prompt.Payload == nil {
+		return nil
+	}
+	shown, shownErr := jsontext.Decode(start.Prompt.Payload, registry.MaxJSONDepth)
+	current, currentErr := jsontext.Decode(payload, registry.MaxJSONDepth)
+	where := "payload"
+	if shownErr == nil && currentErr == nil {
+		where = difference(where, shown, current)
+	}
+	if where == "" {
+		return nil
+	}
+	return c.end(Code(FailureStepChanged, fmt.Errorf("question %q was asked with another %s, so its answer does not apply: "+
+		"deploy the code that asked it, and keep the payload the same in every replay", path, where)))
+}
+
+// difference returns the path of the first difference between two JSON values, or "". A field that only one has
+// does not count if it is empty, so that a deploy can add an optional field to a type. Spec 16.1.
+func difference(path string, a, b any) string {
+	switch a := a.(type) {
+	case map[string]any:
+		if b, ok := b.(map[string]any); ok {
+			return fieldDifference(path, a, b)
+		}
+	case []any:
+		if b, ok := b.([]any); ok && len(a) == len(b) {
+			return itemDifference(path, a, b)
+		}
+	default:
+		if a == b {
+			return ""
+		}
+	}
+	return path
+}
+
+func fieldDifference(path string, a, b map[string]any) string {
+	names := maps.Clone(a)
+	maps.Copy(names, b)
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		x, inA := a[name]
+		y, inB := b[name]
+		if inA != inB && isEmpty(names[name]) {
+			continue
+		}
+		if where := difference(path+"."+name, x, y); where != "" {
+			return where
+		}
+	}
+	return ""
+}
+
+func itemDifference(path string, a, b []any) string {
+	for i := range a {
+		if where := difference(fmt.Sprintf("%s[%d]", path, i), a[i], b[i]); where != "" {
+			return where
+		}
+	}
+	return ""
+}
+
+func isEmpty(value any) bool {
+	switch value := value.(type) {
+	case map[string]any:
+		return fieldDifference("", value, nil) == ""
+	case []any:
+		return len(value) == 0
+	case json.Number:
+		return value == "0" || value == "0.0"
+	}
+	return value == nil || value == false || value == ""
+}
+
+// checkValidates fails if the leader is too old to validate answers. It would accept the question all the same.
+func (c *call) checkValidates(ctx context.Context) error {
+	err := error(registry.ErrUnsupported)
+	if questions, ok := c.run.registry.(registry.Questions); ok {
+		c.run.journal.unlocked(func() {
+			err = retryWhileTrusted(c.run.whileLeased(ctx), c.run.lease, func(ctx context.Context) error {
+				_, err := questions.ListQuestions(ctx, registry.QuestionFilter{ProcessID: c.run.ID()}, registry.PageRequest{Size: 1})
+				return err
+			})
+		})
+	}
+	if errors.Is(err, registry.ErrUnsupported) {
+		return c.end(Code(FailureUnsupported, errors.New("a validated question needs storage format 4: upgrade all nodes")))
+	}
+	return c.workerError(err)
+}

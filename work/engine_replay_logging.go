@@ -1,0 +1,91 @@
+package work
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+)
+
+// maxHeldLines limits the lines that wait for the next recorded call. Further ones are logged at once.
+const maxHeldLines = 1000
+
+// replays is [Run.Replaying] for a caller that holds the journal's lock.
+func (s *stepRun) replays() bool {
+	p := s.pass
+	if s.parent != nil || p.live || p.returned || p.replay == nil {
+		return false
+	}
+	return p.replay.Replaying() && !p.run.cancelDelivered()
+}
+
+// quietHandler holds the lines of a replay with the handler's stream text, and so drops them only once
+// the handler has reached its next recorded call.
+type quietHandler struct {
+	slog.Handler
+	writer *streamWriter
+}
+
+func (h quietHandler) Handle(ctx context.Context, record slog.Record) error {
+	if h.hold(ctx, record) {
+		return nil
+	}
+	return h.Handler.Handle(ctx, record)
+}
+
+func (h quietHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return quietHandler{h.Handler.WithAttrs(attrs), h.writer}
+}
+
+func (h quietHandler) WithGroup(name string) slog.Handler {
+	return quietHandler{h.Handler.WithGroup(name), h.writer}
+}
+
+func (h quietHandler) hold(ctx context.Context, record slog.Record) bool {
+	w := h.writer
+	if w.loadJournal() != nil {
+		return false
+	}
+	w.run.journal.mu.Lock()
+	defer w.run.journal.mu.Unlock()
+	p := w.step.pass
+	if !w.step.replays() || len(p.heldLines) >= maxHeldLines {
+		return false
+	}
+	record = record.Clone()
+	emit := func() { _ = h.Handler.Handle(ctx, record) } // slog.Logger ignores the error too
+	p.heldLines = append(p.heldLines, heldLine{emit: emit, branch: branchOf(scopeOf(w.ctx).path)})
+	return true
+}
+
+// releaseLines logs the held lines, because the pass will reach no further recorded call.
+func (p *pass) releaseLines() {
+	for _, line := range p.heldLines {
+		p.run.journal.mu.afterUnlock(line.emit)
+	}
+	p.heldLines = nil
+}
+
+// dropLines forgets the held lines of the branches for which passed is true.
+func (p *pass) dropLines(passed func(branch journal.Path) bool) {
+	p.heldLines = slices.DeleteFunc(p.heldLines, func(line heldLine) bool { return passed(line.branch) })
+}
+
+// joinLines is called when a branch has ended as its recorded calls have decided. It reaches no further
+// call, so that of any other branch drops its held lines.
+func (p *pass) joinLines(branch journal.Path) {
+	p.run.journal.mu.Lock()
+	defer p.run.journal.mu.Unlock()
+	for i, line := range p.heldLines {
+		if journal.Within(string(line.branch), string(branch)) {
+			p.heldLines[i].branch = ""
+		}
+	}
+}
+
+// heldLine is a log line that an earlier run has probably logged. Its branch is as in [heldText].
+type heldLine struct {
+	emit   func()
+	branch journal.Path
+}

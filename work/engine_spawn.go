@@ -1,0 +1,171 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func parentLinkOf(r *registry.ProcessRegistration) *registry.ParentLink {
+	r.Parent = cmp.Or(r.Parent, new(registry.ParentLink))
+	return r.Parent
+}
+
+// newChild builds the registration of a child, except for its name.
+func (r *Run) newChild(kind string, input any, opts []Option) (registry.ProcessRegistration, error) {
+	var id string
+	inherit := func(child *registry.ProcessRegistration) {
+		jobs.Inherit(child, &r.process, nowMs())
+		id = child.ID
+	}
+	child, err := newRegistration(kind, input, append([]Option{inherit}, opts...))
+	if err != nil {
+		return child, err
+	}
+	if child.ID != id || child.Provenance.CausedBy != nil {
+		return child, errors.New("a child is identified by its name: leave out work.ID and work.CausedBy")
+	}
+	if rules.Merges(&child) {
+		return child, errors.New("a child cannot be merged into another job: leave out work.Unique and work.Debounce, or submit the job in a step")
+	}
+	err = jobs.Adopt(&child, &r.process)
+	return child, err
+}
+
+const (
+	// spawnDelay is how long after a Spawn the pending children are registered, unless another call
+	// needs them sooner or another Spawn follows.
+	spawnDelay = 5 * time.Millisecond
+	// maxPendingBytes limits the inputs that wait for registration.
+	maxPendingBytes = 32 << 20
+)
+
+// spawning is the part of a pass that collects children into batches. Spec 9.9.
+type spawning struct {
+	// pending has the children that are not registered yet. They leave it after their write, so that
+	// other goroutines wait for that too.
+	pending      []journal.Write
+	pendingBytes int
+	// lost is why the pending children will never be registered.
+	lost  error
+	timer *time.Timer
+	// submitEnds has what the hooks of the pending children have returned, by the child's ID.
+	submitEnds map[string]submitEnds
+}
+
+// spawn adds a child to the pending ones.
+func (c *call) spawn(ctx context.Context, f *future, child registry.ProcessRegistration, invalid error) error {
+	err := c.mayProceed(string(f.path))
+	if err == nil {
+		err = c.skipInDryRun(ctx, f.path.String(), f.path)
+	}
+	if err == nil {
+		err = c.prepareSpawn(ctx, f.path, &child, invalid)
+	}
+	after := c.replay.LastFailure()
+	if err == nil && hooksOf(ctx) != nil {
+		err = c.beginSpawn(ctx, f.path, &child)
+	}
+	if err != nil {
+		return err
+	}
+	f.child = journal.Spawn(f.path, &child, after, c.run.stopRequested())
+	f.child.Cleanup = c.cleanup
+	c.pending = append(c.pending, journal.Write{Entry: f.child, Child: &child})
+	c.pendingBytes += len(child.Input.Metadata)
+	if c.pendingBytes > maxPendingBytes {
+		return c.registerPending(ctx)
+	}
+	if p := c.pass; p.timer == nil {
+		p.timer = time.AfterFunc(spawnDelay, func() {
+			p.run.journal.mu.Lock()
+			defer p.run.journal.mu.Unlock()
+			_ = p.registerPending(ctx) // an error stops the pass
+		})
+	} else {
+		p.timer.Reset(spawnDelay)
+	}
+	return nil
+}
+
+// prepareSpawn returns an error if a child must not start.
+func (c *call) prepareSpawn(ctx context.Context, path journal.Path, child *registry.ProcessRegistration, invalid error) error {
+	err := c.prepareStart(ctx, path.String())
+	// Such a child is often not awaited, so nothing else would show the interruption.
+	if link := child.Parent; err == errInterrupted && link != nil && (link.Detached || link.Compensating) {
+		c.run.warn(rules.WarningStepDropped, fmt.Sprintf("child %q was not started, because its context is done: in a cleanup, use context.WithoutCancel", path))
+	}
+	if err != nil {
+		return err
+	}
+	if invalid = cmp.Or(invalid, c.replay.CheckWidth(len(c.pending))); invalid != nil {
+		return c.end(Fail(FailureInvalidStep, fmt.Errorf("child %q: %w", path, invalid)))
+	}
+	return nil
+}
+
+// registerPending registers the pending children. An error also stops the pass.
+func (p *pass) registerPending(ctx context.Context) error {
+	if len(p.pending) == 0 {
+		return nil
+	}
+	j := &p.run.journal
+	return j.exclusively(j.spawning, func() error {
+		for len(p.pending) > 0 && p.lost == nil {
+			if errors.Is(p.stop, errFinal) { // the job is about to fail
+				p.lost = p.stop
+				break
+			}
+			written, err := p.run.recordSome(ctx, p.pending)
+			if errors.Is(err, registry.ErrUnsupported) && journal.DowngradeCompensating(p.pending) {
+				continue
+			}
+			p.endSpawns(p.pending[:written], nil)
+			p.pending, p.pendingBytes = p.pending[written:], 0
+			if err != nil {
+				p.lost = spawnError(err)
+				p.halt(p.lost)
+			}
+		}
+		if len(p.pending) == 0 {
+			return nil
+		}
+		p.endSpawns(p.pending, p.lost)
+		return p.lost
+	})
+}
+
+func spawnError(err error) error {
+	switch {
+	case err == ErrWaiting: // the attempt has yielded, and its replay spawns them
+		return err
+	case journal.NeverStored(err):
+		return Fail(FailureInvalidStep, fmt.Errorf("cannot spawn children: %w", err))
+	case errors.Is(err, registry.ErrPermissionDenied):
+		return Code(FailureSpawnDenied, fmt.Errorf("cannot spawn children: %w: %s", err, journal.SpawnDeniedAdvice))
+	case errors.Is(err, registry.ErrUnsupported):
+		return fmt.Errorf("work.Spawn needs a cluster with storage format 3: upgrade all nodes (%w)", err)
+	}
+	return fmt.Errorf("cannot spawn children: %w", err)
+}
+
+// settlePending is called before an entry is written. A step must not get an outcome without its
+// children, because a replay would not spawn them again.
+func (c *call) settlePending(ctx context.Context, entry *journal.Entry) error {
+	err := c.registerPending(ctx)
+	inside := func(w journal.Write) bool {
+		return entry.Kind == journal.KindCounted || journal.Within(string(w.Entry.Path), string(entry.Path))
+	}
+	if err != nil && slices.ContainsFunc(c.pending, inside) {
+		return c.end(err)
+	}
+	return nil
+}

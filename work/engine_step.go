@@ -1,0 +1,404 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+func stepErrorOf(entry *journal.Entry) error {
+	return &StepError{Step: entry.Path.Awaited().String(), Code: entry.Error.Code, Message: entry.Error.Message, path: entry.Path}
+}
+
+// stepErrorPaths returns the paths of all step errors that err wraps.
+func stepErrorPaths(err error) (paths []journal.Path) {
+	for _, wrapped := range errorTree(err) {
+		if failed, ok := wrapped.(*StepError); ok && failed != nil {
+			paths = append(paths, failed.path)
+		} else if items, ok := wrapped.(*mapError); ok {
+			paths = append(paths, items.paths...)
+		}
+	}
+	return paths
+}
+
+// errorTree returns err and all errors that it wraps, in the order in which errors.Is visits them.
+func errorTree(err error) []error {
+	switch wrapper := err.(type) {
+	case nil:
+		return nil
+	case interface{ Unwrap() []error }:
+		tree := []error{err}
+		for _, wrapped := range wrapper.Unwrap() {
+			tree = append(tree, errorTree(wrapped)...)
+		}
+		return tree
+	}
+	return append([]error{err}, errorTree(errors.Unwrap(err))...)
+}
+
+// claim uses a name, and returns its recorded outcome or nil.
+func (c *call) claim(ctx context.Context, owner, path journal.Path, kind journal.Kind) (*journal.Entry, error) {
+	outcome, err := c.replay.Claim(c.step.frame, owner, path, kind)
+	if _, misuse := err.(journal.NameError); misuse {
+		return nil, c.end(Fail(FailureInvalidStep, err))
+	} else if err != nil {
+		return nil, c.end(Code(FailureStepChanged, err))
+	}
+	if c.step.parent == nil && owner == "" {
+		c.passedName(path.Parent(), func() bool { return outcome != nil || c.replay.Started(path) })
+	}
+	if owner != c.step.path { // the step that sends a question is no call of the function
+		return outcome, nil
+	}
+	if outcome != nil && outcome.Kind == journal.KindCounted && !c.orderOf(c.step).Knows(path) {
+		delete(c.expected, string(path))
+		return outcome, nil // a deprecated Step has made the call, and left it out of the trace
+	}
+	if err = c.announce(ctx, path); err == errWithheld {
+		err = c.interruptionError(ctx, &journal.Entry{Path: path})
+	}
+	return outcome, err
+}
+
+// namedStep replays or runs the step at path. owner is the step or question around it.
+func namedStep[T any](ctx context.Context, c *call, owner, path journal.Path, fn func(context.Context) (T, error), opts []StepOption) (value T, err error) {
+	outcome, err := c.claim(ctx, owner, path, journal.KindResult)
+	replayed := outcome != nil
+	if _, withheld := err.(*StepError); withheld {
+		err = c.holdIfCommitted(ctx, path, optionsOf[T](c, opts), err)
+	}
+	if outcome == nil && err == nil {
+		o := optionsOf[T](c, opts)
+		o.function = fn
+		outcome, err = c.runToOutcome(ctx, path, func(ctx context.Context) (any, error) { return fn(ctx) }, o)
+	}
+	switch {
+	case err == errDryRun:
+		return value, nil
+	case err != nil:
+		return value, err
+	}
+	// A download must not change the order, so the value comes first.
+	var failure *journal.Entry
+	if outcome.Failure() {
+		failure = outcome
+	} else if value, err = decodeResult[T](c, outcome); err != nil {
+		return value, err
+	}
+	if owner == c.step.path {
+		err = c.receive(ctx, path, outcome, failure, replayed)
+	} else if failure != nil {
+		c.delayFailure(ctx, failure)
+	}
+	if err == nil && failure != nil {
+		err = stepErrorOf(failure)
+	}
+	if err != nil {
+		return *new(T), err
+	}
+	return value, nil
+}
+
+func optionsOf[T any](c *call, opts []StepOption) stepOptions {
+	o := stepOptions{RetryPolicy: jobs.RetryPolicyOf(&c.run.process), result: reflect.TypeFor[T]()}
+	for _, opt := range opts {
+		opt(&o)
+	}
+	return o
+}
+
+// runToOutcome runs a step's function until it has a result or a final failure, and records that.
+func (c *call) runToOutcome(ctx context.Context, path journal.Path, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
+	if err := c.mayProceed(string(path)); err != nil {
+		return nil, err
+	}
+	if err := c.skipInDryRun(ctx, path.String(), path); err != nil {
+		return nil, err
+	}
+	c.warnOfMissingVersion(path)
+	if err := c.followCancellation(ctx, path); err != nil {
+		return nil, err
+	}
+	if o.Database != nil {
+		c.storeCallFirst()
+	}
+	for first := true; ; first = false {
+		err := c.awaitBackoff(ctx, path)
+		if err == nil {
+			err = c.prepareRun(ctx, path, first)
+		}
+		if err == nil {
+			err = c.checkEventLimit(path.String())
+		}
+		m := &meter{PermitRequest: o.permit}
+		m.Path = string(path)
+		var entry *journal.Entry
+		if err == nil && o.needsPermit() {
+			entry, err = c.acquire(c.permitContext(ctx, path, first), m)
+		}
+		if err == errInterrupted {
+			c.warnIfCanceled(path)
+			entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path}
+			if retry := c.replay.LastRetry(path); retry != nil {
+				entry.After = retry.After
+			}
+		} else if err != nil {
+			return nil, err
+		}
+		if entry != nil {
+			entry, err = c.recordWithoutRun(ctx, entry, o)
+		} else {
+			entry, err = c.runAndRecord(ctx, m, fn, o)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if entry.Kind != journal.KindRetry {
+			c.passedOutcome(path)
+			return entry, nil
+		}
+		if entry.Error != nil {
+			c.run.logAfterUnlock(slog.LevelWarn, "step failed; will retry", "step", path.String(), "attempts", entry.Attempts,
+				"backoff", time.Duration(entry.DelayMs)*time.Millisecond, "code", entry.Error.Code, "error", entry.Error.Message)
+		}
+	}
+}
+
+// recordWithoutRun records the denied permit or the interruption that keeps a step's function from running.
+func (c *call) recordWithoutRun(ctx context.Context, entry *journal.Entry, o stepOptions) (*journal.Entry, error) {
+	entry, err := c.preferCommitted(ctx, entry, o)
+	if err != nil {
+		return nil, err
+	}
+	if entry.Kind == journal.KindInterrupted {
+		return nil, c.interrupt(ctx, entry, c.replay.LastRetry(entry.Path) != nil)
+	}
+	return entry, c.record(ctx, entry)
+}
+
+// runAndRecord runs a step's function once, and stores its entry or else settles the run.
+func (c *call) runAndRecord(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
+	c.pin()
+	defer c.unpin()
+	defer c.run.releaseUsed(ctx, m)
+	entry, err := c.observeStep(ctx, journal.Path(m.Path).String(), func() (*journal.Entry, error) {
+		return c.runOnce(ctx, m, fn, o)
+	})
+	if err != nil {
+		return nil, err
+	}
+	err = c.record(ctx, entry)
+	m.settled = m.settled || !errors.Is(err, errFinal) // after any other error the entry may have been stored
+	return entry, err
+}
+
+// resumes reports whether a run enters an unfinished outer step, whose function may have to clean up after
+// its inner calls. first means that this call has not run it yet.
+func (c *call) resumes(path journal.Path, first bool) bool {
+	return first && (c.replay.HasInnerCalls(path) || c.run.journal.trace.HasCalls(path))
+}
+
+// permitContext returns the context that can interrupt the wait for a permit.
+func (c *call) permitContext(ctx context.Context, path journal.Path, first bool) context.Context {
+	if c.resumes(path, first) {
+		return context.WithoutCancel(ctx)
+	}
+	return ctx
+}
+
+// prepareRun is prepare for a run of a step's function.
+func (c *call) prepareRun(ctx context.Context, path journal.Path, first bool) error {
+	if c.prelude != nil && !c.resumes(path, first) {
+		c.awaitPrelude()
+	}
+	err := c.prepare(ctx, path.String())
+	if err == nil && c.run.journal.trace.Stored() < c.mustStore {
+		if err := c.run.storeTrace(ctx, c.mustStore); err != nil {
+			return c.writeError(&journal.Entry{Path: path}, err)
+		}
+		err = c.prepare(ctx, path.String())
+	}
+	if err == errInterrupted && c.resumes(path, first) {
+		c.canceled = c.canceled || c.run.stopRequested()
+		return nil
+	}
+	return err
+}
+
+// warnOfMissingVersion is called for a step that has to run.
+func (c *call) warnOfMissingVersion(path journal.Path) {
+	if c.run.worker.versions[c.run.Kind()] == 0 && !c.warnedOfVersion {
+		c.warnedOfVersion = true
+		c.run.warnOnce("handler has steps and declares no version, so a replay that takes another path is not stopped: use work.HandlerVersion", path.String())
+	}
+}
+
+// runOnce runs a step's function once, and returns the entry to record. Spec 9.3 has the table.
+func (c *call) runOnce(ctx context.Context, m *meter, fn func(context.Context) (any, error), o stepOptions) (*journal.Entry, error) {
+	path := journal.Path(m.Path)
+	s := &stepRun{frame: c.replay.Enter(c.step.frame, path), path: path, source: m.Path, meter: m}
+	s.keySuffix = c.replay.KeySuffix(&c.run.process, path)
+	after := m.after
+	if m.Run == 0 {
+		after = c.replay.LastFailure()
+	}
+	if o.Database != nil {
+		s.transactional, fn = true, c.inTransaction(s, fn, o)
+	}
+	value, timedOut, err := c.callFunction(ctx, s, fn, o.timeout)
+
+	var entry *journal.Entry
+	var failure *jobs.Failure
+	final := false
+	if err != nil {
+		returned := err
+		c.run.journal.mu.afterUnlock(func() { c.run.logIgnored(returned) })
+		failure = failureOf(err)
+		final = failure.Permanent(c.replay.Journal)
+	}
+	if s.order != nil || c.run.journal.trace.HasCalls(path) {
+		// An error stops the pass. A function whose context is done may skip its calls.
+		s.stopped = s.stopped || ctx.Err() == nil && c.checkComplete(s, err == nil || final) != nil
+	}
+	switch diverging := c.replay.GaveUp(s.frame); {
+	case s.stopped || err != nil && c.stopError() != nil:
+		return nil, c.stopError()
+	case err != nil && !final && ctx.Err() != nil:
+		entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path}
+	case diverging != "":
+		return nil, c.end(divergence{diverging})
+	case err == nil && s.transactional:
+		committed := value.(*jobs.StepResult)
+		entry = &journal.Entry{Kind: journal.KindResult, Path: path, Value: committed.Value, Hints: committed.Hints}
+	case err == nil:
+		entry = &journal.Entry{Kind: journal.KindResult, Path: path}
+		if entry.Value, err = c.encodeResult(s, value, o.result); err != nil {
+			return nil, c.end(c.run.unstorableResult(path.String(), err))
+		}
+	default:
+		if timedOut && !final {
+			failure.Code, failure.Message = FailureStepTimeout, journal.Truncate(fmt.Sprintf("timed out after %v: %v", o.timeout, err))
+		}
+		if m.Once {
+			jobs.OnlyRun(&o.RetryPolicy, failure)
+		}
+		if m.Once && timedOut && !final {
+			failure.Code = registry.FailureOutcomeUnknown
+		}
+		c.run.worker.addTraceback(failure, err, o.function)
+		entry = o.AfterFailure(c.replay.Journal, path, failure)
+	}
+	entry.After, entry.TookMs = after, s.tookMs
+	pause := pauseOf(err)
+	if entry.Failure() || s.transactional && errors.Is(err, jobs.ErrCommitFailed) {
+		if entry, err = c.preferCommitted(ctx, entry, o); err != nil {
+			return nil, err
+		}
+	}
+	entry.AddDetails(o.details)
+	return c.concludeRun(ctx, s, entry, pause)
+}
+
+// concludeRun ends the run of a step's function, and completes its entry.
+func (c *call) concludeRun(ctx context.Context, s *stepRun, entry *journal.Entry, pause *journal.KeyPause) (*journal.Entry, error) {
+	if entry.Kind == journal.KindInterrupted {
+		entry.Used = c.replay.Leave(s.frame)
+		return nil, c.interrupt(ctx, entry, true)
+	}
+	if !s.meter.settled {
+		entry.Settlement = s.meter.settlement()
+	}
+	entry.Pause = pause
+	if entry.Kind == journal.KindRetry {
+		c.replay.Rewind(s.frame)
+		c.noteRetry(s)
+		c.failedStep = "" // the function did not carry on
+		return entry, nil
+	}
+	entry.Used, entry.Deliveries = c.replay.Leave(s.frame), s.signals.report(c.replay.Journal)
+	if entry.Failure() {
+		return entry, c.recordInterruptions(ctx, s, failingPermanently)
+	}
+	return entry, c.recordInterruptions(ctx, s, proceeding)
+}
+
+// noteRetry tells replays that the next run of a function need not make the calls of this one.
+func (c *call) noteRetry(s *stepRun) {
+	if trace := c.run.journal.trace; s.path != "" && trace.HasCalls(s.path) {
+		trace.Record(journal.Event{Type: journal.Retried, Step: s.path})
+	}
+}
+
+// callFunction calls a step's function, and waits for the inner calls that it has left running.
+func (c *call) callFunction(ctx context.Context, s *stepRun, fn func(context.Context) (any, error), timeout time.Duration) (value any, timedOut bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if timeout != 0 {
+		var stop context.CancelFunc
+		ctx, stop = context.WithTimeout(ctx, timeout)
+		defer stop()
+		defer c.watchTimeout(s, timeout)()
+	}
+	exited := false
+	defer func() {
+		if exited { // by runtime.Goexit, so the caller never learns the outcome
+			c.end(errGoexit)
+		}
+	}()
+	c.runStep(ctx, s, s.path.String(), 0, func(ctx context.Context) {
+		defer func() {
+			if panicked := recover(); panicked != nil {
+				err = panicError(panicked)
+			}
+		}()
+		exited = true
+		value, err = fn(ctx)
+		probeError(err)
+	})
+	exited, timedOut = false, errors.Is(ctx.Err(), context.DeadlineExceeded)
+	var dropped []string
+	s.succeeded = err == nil
+	if s.calls > 0 && s.succeeded {
+		dropped = c.droppedSteps(s)
+	}
+	cancel()
+	if s.calls > 0 {
+		c.removeInFlight()
+		c.waitUntil(func() bool { return s.calls == 0 })
+		c.inFlight++
+	}
+	c.run.warnOfDropped(dropped)
+	return value, timedOut, err
+}
+
+// maxBackoffsMs is how long the backoffs of one attempt wait in the worker, in total.
+const maxBackoffsMs = 5000
+
+// awaitBackoff waits until a step may run again.
+func (c *call) awaitBackoff(ctx context.Context, path journal.Path) error {
+	retry := c.replay.LastRetry(path)
+	if retry == nil {
+		return nil
+	}
+	// The attempt after a yield would look like an operator's release, which ends the backoff.
+	c.pin()
+	defer c.unpin()
+	j := &c.run.journal
+	if j.backoffs == nil {
+		j.backoffs = &jobs.Backoffs{Job: &c.run.process, ClaimedAtMs: c.run.granted.ClaimedAtMs, Inherited: j.inherited, LimitMs: maxBackoffsMs}
+	}
+	plan := j.backoffs.Plan(retry, c.run.stopRequests(), j.nowMs())
+	w := &wait{Condition: jobs.Condition{UntilMs: retry.DueMs()}, backoff: true, inPlace: plan.InWorker}
+	w.ready = func() bool {
+		return !plan.NeedsClaim && j.nowMs() >= retry.DueMs() || plan.Waivable && c.backoffsWaived
+	}
+	return c.block(ctx, w)
+}

@@ -1,0 +1,244 @@
+package work
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file takes the permit for a run of a step, and settles the run. Spec 13.6.
+
+func (o *stepOptions) needsPermit() bool {
+	return len(o.permit.LimitKeys) > 0 || len(o.permit.Estimate) > 0 || o.permit.Once
+}
+
+// meter is the permit and the usage of one run of a step. Its Run is 0 if it has no permit.
+type meter struct {
+	registry.PermitRequest
+	reported []registry.Amount
+	settled  bool
+	// after is the last failure before the request. The step is no reaction to one during its wait.
+	after journal.Path
+}
+
+func (m *meter) settlement() journal.Settlement {
+	return journal.Settlement{Run: m.Run, Usage: journal.UnitsOf(rules.Charge(m.Estimate, m.reported)), Once: m.Once}
+}
+
+// permitWaits has the steps of an attempt that wait for permits. The journal's lock guards it.
+type permitWaits struct {
+	lastRun uint64
+	// waiting has a channel for each path, which is closed and removed when the step has to ask again.
+	waiting map[string]chan struct{}
+	polling bool
+	lanes   map[string]*permitLane
+}
+
+// nextRun numbers a request or a release.
+func (w *permitWaits) nextRun() uint64 {
+	w.lastRun++
+	return w.lastRun
+}
+
+// acquire returns when the step has its permit, or else with the failure to record. Errors: errInterrupted,
+// and those that end the attempt.
+func (c *call) acquire(ctx context.Context, m *meter) (denied *journal.Entry, err error) {
+	waits := &c.run.journal.permits
+	m.Run, m.after = waits.nextRun(), c.replay.LastFailure()
+	if err := jobs.CheckPermit(&m.PermitRequest); err != nil {
+		return nil, c.end(handlerError(err))
+	}
+	leave, err := c.enterLane(ctx, m)
+	defer leave()
+	if err != nil {
+		return nil, err
+	}
+	m.Run = waits.nextRun() // the first one may be stale by now
+	for {
+		if err := c.awaitHandBack(ctx, m); err != nil {
+			return nil, err
+		}
+		m.Cleanup = c.run.stopRequested()
+		status, err := c.ask(ctx, m)
+		switch {
+		case err != nil:
+			return nil, c.end(handlerError(jobs.PermitError(err)))
+		case status.Code != "":
+			denied = jobs.Denied(&m.PermitRequest, status)
+			denied.After = m.after
+			return denied, nil
+		case status.Stale:
+			m.Run = waits.nextRun()
+		case !status.Granted:
+			err = c.awaitPermit(ctx, m, status)
+		case c.run.handsBack(m):
+			c.run.release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
+			m.Run, m.settled = waits.nextRun(), false
+			continue
+		}
+		if err == nil {
+			err = c.checkStart(ctx)
+		}
+		if err == nil && status.Granted {
+			err = c.checkTotalTimeout(ctx)
+		}
+		// A step that is only waiting keeps its place for the replay.
+		if err == errInterrupted || err != nil && status.Granted {
+			c.run.release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
+		}
+		if err != nil || status.Granted {
+			return nil, err
+		}
+	}
+}
+
+// handsBack reports whether a step is left to another worker, because the drain timeout could cut off its
+// only run. A job that is at-most-once or has to stop may get no other attempt.
+func (r *Run) handsBack(m *meter) bool {
+	return m.Once && r.slots.Ctx.Err() != nil && !jobs.AtMostOnce(&r.process) && !r.stopRequested()
+}
+
+// awaitHandBack blocks such a step until its siblings have finished. The job is then suspended, and is due at once.
+func (c *call) awaitHandBack(ctx context.Context, m *meter) error {
+	w := &wait{ready: func() bool { return !c.run.handsBack(m) }}
+	w.UntilMs = c.run.journal.nowMs()
+	err := c.block(ctx, w)
+	if err == errInterrupted {
+		c.run.release(ctx, m, journal.Settlement{Run: m.Run, Unused: true})
+	}
+	return err
+}
+
+// ask makes one request. It may be granted whatever becomes of ctx, so it always waits for the response.
+func (c *call) ask(ctx context.Context, m *meter) (status registry.PermitStatus, err error) {
+	r := c.run
+	permits, ok := r.registry.(registry.Permits)
+	if !ok {
+		return status, registry.Errorf(registry.CodeUnsupported, registry.Fields{}, "the worker's registry does not implement registry.Permits")
+	}
+	c.pin()
+	defer c.unpin()
+	r.journal.unlocked(func() {
+		r.reclaimSlot() // a rate counts the step from its grant
+		err = r.store(r.whileLeased(ctx), func(ctx context.Context) error {
+			if lost := r.lease.Err(); lost != nil {
+				return lost
+			}
+			statuses, err := permits.AcquirePermits(ctx, r.process.ID, *r.granted.Fence(), []registry.PermitRequest{m.PermitRequest})
+			if err == nil && len(statuses) != 1 {
+				err = errors.New("the registry's response has no status for the permit")
+			}
+			if err == nil {
+				status = statuses[0]
+			}
+			return err
+		})
+	})
+	return status, err
+}
+
+// awaitPermit returns when a waiting step has to ask again.
+func (c *call) awaitPermit(ctx context.Context, m *meter, status registry.PermitStatus) error {
+	j, path := &c.run.journal, m.Path
+	w := &wait{wake: c.run.followPermit(path), inPlace: status.InPlaceMs > 0 || jobs.AtMostOnce(&c.run.process)}
+	defer func() {
+		if j.permits.waiting[path] == w.wake {
+			delete(j.permits.waiting, path)
+		}
+	}()
+	w.Permits = true
+	if status.InPlaceMs > 0 {
+		w.UntilMs = j.nowMs() + status.InPlaceMs
+	}
+	w.ready = func() bool { return hasFired(w.wake) || w.UntilMs > 0 && j.nowMs() >= w.UntilMs || c.run.handsBack(m) }
+	return c.block(ctx, w)
+}
+
+// followPermit returns the channel of a waiting step. All steps of the attempt share one long poll.
+func (r *Run) followPermit(path string) chan struct{} {
+	waits := &r.journal.permits
+	if waits.waiting == nil {
+		waits.waiting = make(map[string]chan struct{})
+	}
+	waits.waiting[path] = make(chan struct{})
+	if !waits.polling {
+		waits.polling = true
+		go r.pollPermits()
+	}
+	return waits.waiting[path]
+}
+
+func (r *Run) pollPermits() {
+	j, ctx := &r.journal, r.whileLeased(context.Background())
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	for pause := time.Duration(0); len(j.permits.waiting) > 0 && ctx.Err() == nil; {
+		var paths []string
+		var err error
+		j.unlocked(func() {
+			retry.Sleep(ctx, pause)
+			paths, err = r.registry.(registry.Permits).AwaitPermits(ctx, r.process.ID, registry.MaxPermitWaitMs)
+		})
+		// The poll returns at once while a step that it has woken has not asked again.
+		pause = min(max(2*pause, time.Millisecond), pollInterval)
+		if err == nil && len(paths) == 0 {
+			pause = time.Millisecond
+		}
+		for _, path := range paths {
+			if wake := j.permits.waiting[path]; wake != nil {
+				close(wake)
+				delete(j.permits.waiting, path)
+				pause = time.Millisecond
+			}
+		}
+	}
+	j.permits.polling = false
+}
+
+// releaseUsed settles a run that has started and has no entry, unless there is nothing to settle.
+func (r *Run) releaseUsed(ctx context.Context, m *meter) {
+	if !m.settled && (m.Run > 0 || len(m.reported) > 0) {
+		settlement := m.settlement()
+		settlement.Suspended = r.journal.pass.stop == ErrWaiting
+		r.release(ctx, m, settlement)
+	}
+}
+
+// release ignores errors, because the end of the lease settles the permit at its estimate.
+func (r *Run) release(ctx context.Context, m *meter, settlement journal.Settlement) {
+	m.settled = true
+	if settlement.Run == 0 {
+		settlement.Run = r.journal.permits.nextRun()
+	}
+	_ = r.record(ctx, journal.Release(journal.Path(m.Path), r.granted.FencingToken, settlement))
+}
+
+// releaseRunningSteps stores the usage of the steps that outlive the attempt, such as those around the waits
+// of a suspended handler.
+func (r *Run) releaseRunningSteps(ctx context.Context) {
+	r.journal.mu.Lock()
+	defer r.journal.mu.Unlock()
+	p := r.journal.pass
+	if p == nil {
+		return
+	}
+	var meters []*meter
+	for s := range p.running {
+		if s.counted || len(s.meter.reported) == 0 {
+			continue
+		}
+		if s.calls == 0 { // it is still working, and may report more
+			s.meter.reported = rules.MergeAmounts(s.meter.reported, s.meter.Estimate, func(used, estimate uint64) uint64 { return max(used, estimate) })
+		}
+		meters = append(meters, s.meter)
+	}
+	for _, m := range meters {
+		r.releaseUsed(ctx, m)
+	}
+}

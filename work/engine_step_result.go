@@ -1,0 +1,115 @@
+package work
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/jsontext"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/work/internal/valuecheck"
+)
+
+// decodeResult decodes the recorded result of a step.
+func decodeResult[T any](c *call, entry *journal.Entry) (none T, err error) {
+	text, err := c.valueOf(entry)
+	if err != nil {
+		return none, err
+	}
+	value, err := decodeRecorded[T](c, entry, text)
+	if err != nil || entry.Sequence > c.run.journal.inherited || !valuecheck.TraitsOf(reflect.TypeFor[T]()).HoldsStruct {
+		return value, err
+	}
+	var renamed *valuecheck.Renaming
+	c.run.journal.unlocked(func() {
+		if valuecheck.HasUnknownFields[T](text) {
+			renamed = valuecheck.RenamingIn(reflect.TypeFor[T](), text, valuecheck.Field.IsAlwaysEncoded)
+		}
+	})
+	if err := c.checkRenaming(cmp.Or(entry.Name, entry.Path.String()), renamed); err != nil {
+		return none, err
+	}
+	return value, nil
+}
+
+// decodeReceived decodes a signal, an answer or the result of a child, which the call at path has got.
+func decodeReceived[T any](c *call, path journal.Path, entry *journal.Entry) (T, error) {
+	value, err := decodeRecorded[T](c, entry, entry.Value)
+	if err == nil {
+		c.run.suspectRenaming(fmt.Sprintf("the value of %q", path), reflect.TypeFor[T](), entry.Value)
+	}
+	return value, err
+}
+
+func decodeRecorded[T any](c *call, entry *journal.Entry, text registry.JSON) (value T, err error) {
+	inherited, reshaped := entry.Sequence <= c.run.keptEvents(), false
+	c.run.journal.unlocked(func() {
+		err = c.decode(text, &value)
+		reshaped = err == nil && inherited && valuecheck.HasUnknownFields[T](text)
+	})
+	if reshaped {
+		c.run.journal.reshaped = append(c.run.journal.reshaped, entry.Name)
+	}
+	var none T
+	if err == nil {
+		if err := checkGenerated[T](c, fmt.Sprintf("the value of %q", cmp.Or(entry.Name, entry.Path.String())), text); err != nil {
+			return none, err
+		}
+		return value, nil
+	}
+	err = fmt.Errorf("cannot decode the recorded result of step %q into %v: %w", entry.Name, reflect.TypeFor[T](), err)
+	switch {
+	case inherited: // an operator is watching, and every further attempt would say the same
+		err = Fail(FailureStepChanged, fmt.Errorf("%w. To run the step again, continue the job with --from", err))
+	case entry.Kind == journal.KindResult && entry.Sequence > c.run.journal.inherited && rules.Strict(&c.run.process):
+		// This very code has written it, so nothing has changed, and a retry cannot help.
+		err = Fail(FailureOutput, fmt.Errorf("%w. Correct the type and continue the job, with --from to run the step again", err))
+	case c.named:
+		err = Code(FailureStepChanged, err)
+	}
+	return none, c.workerError(err)
+}
+
+// decode decodes a recorded value. Named calls take 1.0 as an integer, as JSON Schema does.
+func (c *call) decode(text registry.JSON, value any) error {
+	err := c.decodeAsWritten(text, value)
+	mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err)
+	if !ok || !c.named || !strings.HasPrefix(mismatch.Value, "number ") {
+		return err
+	}
+	data, invalid := jsontext.Decode(text, registry.MaxJSONDepth)
+	if invalid != nil {
+		return err
+	}
+	if text, invalid = journal.Marshal(valuecheck.WithNumbers(data, asInteger)); invalid != nil {
+		return err
+	}
+	reflect.ValueOf(value).Elem().SetZero()
+	return c.decodeAsWritten(text, value)
+}
+
+// asInteger takes a number in canonical form. One with more than 15 digits may have been rounded.
+func asInteger(n json.Number) json.Number {
+	if whole, ok := strings.CutSuffix(n.String(), ".0"); ok && len(whole) <= 15 {
+		return json.Number(whole)
+	}
+	return n
+}
+
+// decodeAsWritten keeps numbers in interface values exact for named calls.
+func (c *call) decodeAsWritten(text registry.JSON, value any) error {
+	// A Decoder allocates 2 KiB for the smallest value.
+	if !c.named || !valuecheck.TraitsOf(reflect.TypeOf(value)).HoldsInterface {
+		if len(text) <= registry.MaxJSONBytes { // it may be cached, and an UnmarshalJSON may retain or change it
+			text = bytes.Clone(text)
+		}
+		return json.Unmarshal(text, value)
+	}
+	return valuecheck.DecodeExactly(text, value)
+}

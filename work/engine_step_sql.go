@@ -1,0 +1,258 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/jobs"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file has the worker's part of a SQL step. Package worksql has the database's. Spec 14.4.
+
+const (
+	// firstConfirmPatience is how long a transaction waits for the cluster. It doubles with each try.
+	firstConfirmPatience = 2 * time.Second
+	// findPatience is how long the search for a step's result is retried after errors.
+	findPatience = 45 * time.Second
+	// findTimeout bounds one try, which may have to outwait a paused holder of the row's lock.
+	findTimeout = time.Minute
+)
+
+// rowOf identifies the row of the SQL step at path.
+func (r *Run) rowOf(path journal.Path) registry.StoredStep {
+	id, epoch := rules.KeyScope(&r.process)
+	path += r.journal.entries.KeySuffix(&r.process, path)
+	return registry.StoredStep{Key: journal.IdempotencyKey(id, epoch, path), JobID: r.ID(), Path: string(path)}
+}
+
+// fingerprint identifies the job's input, and the signals and answers that it has taken.
+func (r *Run) fingerprint() string {
+	return strconv.FormatUint(journal.Fingerprint("", journal.Input(r.process.Input))^r.journal.entries.Fingerprint(), 10)
+}
+
+// checkHistory returns an error that must end the attempt if a result may belong to a message that a restore has
+// lost. Within one cluster it cannot: there, a fingerprint differs only by what other branches have taken since.
+func (r *Run) checkHistory(ctx context.Context, row registry.StoredStep, fingerprint string, result *jobs.StepResult) error {
+	if result == nil || result.ClusterID == "" || result.Fingerprint == fingerprint {
+		return nil
+	}
+	_, clusterID, err := r.checkFence(r.whileLeased(ctx))
+	if err != nil || clusterID == result.ClusterID {
+		return err
+	}
+	return Code(FailureStepChanged, fmt.Errorf("step %q was committed before the cluster was restored, when the job had another input, signal or answer: "+
+		"in the row of holdfast_steps with the key %s, set cluster_id to NULL to accept its result, or delete the row to run the step again",
+		journal.WithoutKeySuffix(row.Path), row.Key))
+}
+
+// checkLostRun fails the attempt if the step has committed for a job that a restore has lost, and that was
+// then created again, with new keys. That job may have had another input, so its result is not taken.
+func checkLostRun(ctx context.Context, database jobs.StepDatabase, row registry.StoredStep, clusterID string, restoredFromMs uint64) error {
+	if restoredFromMs == 0 {
+		return nil
+	}
+	key, err := database.FindLost(ctx, row, clusterID, restoredFromMs)
+	if err != nil || key == "" {
+		return err
+	}
+	return &jobs.Failure{Code: FailureStepChanged, Message: journal.Truncate(fmt.Sprintf(
+		"step %q has already committed, for a job with this ID that a restore of the cluster has lost: end this job with `holdfast job cancel --force`. "+
+			"To run the step again instead, delete the row of holdfast_steps with the key %s", journal.WithoutKeySuffix(row.Path), key))}
+}
+
+// storeCallFirst makes a SQL step store the trace before it runs, if the journal would not show it
+// otherwise. After a crash, only the step itself can find its row, so a replay has to enter the steps
+// around it, even if their context is done.
+func (c *call) storeCallFirst() {
+	if c.step.parent != nil && !c.replay.HasInnerCalls(c.step.path) {
+		c.mustStore = c.run.journal.trace.Len()
+	}
+}
+
+// inTransaction wraps the function of a SQL step. The value of the wrapper is a *jobs.StepResult.
+func (c *call) inTransaction(s *stepRun, fn func(context.Context) (any, error), o stepOptions) func(context.Context) (any, error) {
+	patience := firstConfirmPatience
+	row, fingerprint := c.run.rowOf(s.path), c.run.fingerprint()
+	body := func(ctx context.Context) (*jobs.StepResult, error) {
+		limited, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		clusterID, restoredFromMs, err := c.confirmLease(limited, s)
+		if err == context.DeadlineExceeded && ctx.Err() == nil {
+			return nil, errUnconfirmed
+		} else if err != nil {
+			return nil, err
+		}
+		if err := checkLostRun(ctx, o.Database, row, clusterID, restoredFromMs); err != nil {
+			return nil, err
+		}
+		value, err := fn(ctx)
+		if err != nil {
+			return nil, err
+		}
+		text, err := c.encodeForCommit(s, value, o)
+		return &jobs.StepResult{Value: text, ClusterID: clusterID, Fingerprint: fingerprint}, err
+	}
+	run := jobs.SQLRun{Row: row, Isolation: o.Isolation, Once: s.meter.Once, Body: body}
+	return func(ctx context.Context) (any, error) {
+		result, err := o.Database.Run(ctx, run)
+		for err == errUnconfirmed {
+			patience *= 2
+			if _, _, err = c.confirmLease(ctx, s); err == nil {
+				result, err = o.Database.Run(ctx, run)
+			}
+		}
+		if _, endsAttempt := err.(*jobs.Failure); endsAttempt {
+			return nil, c.endFromStep(s, handlerError(err))
+		}
+		if err := c.run.checkHistory(ctx, row, fingerprint, result); err != nil {
+			return nil, c.endFromStep(s, err)
+		}
+		return result, err
+	}
+}
+
+// errUnconfirmed makes a step wait for the cluster outside of its transaction, which on SQLite blocks all
+// of the application's writes.
+var errUnconfirmed = errors.New("the cluster has not confirmed the lease in time")
+
+// endFromStep is end for the wrapper of a step's function, which does not hold the journal's lock.
+func (c *call) endFromStep(s *stepRun, reason error) error {
+	c.run.journal.mu.Lock()
+	defer c.run.journal.mu.Unlock()
+	s.stopped = true
+	return c.end(reason)
+}
+
+// confirmLease returns the cluster's ID and the time of its backup, the error of ctx, or one that has ended the attempt.
+//
+// A successor is granted its lease before it asks for the row's lock. So if the caller has that lock,
+// either the successor waits for its transaction, or this check fails. The row alone cannot hold off a
+// stale worker, because the relay deletes it.
+func (c *call) confirmLease(ctx context.Context, s *stepRun) (string, uint64, error) {
+	r := c.run
+	status, clusterID, err := r.checkFence(ctx)
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
+		<-ctx.Done() // gRPC may notice the deadline first
+	}
+	switch {
+	case ctx.Err() != nil:
+		return "", 0, ctx.Err()
+	case err != nil:
+		err = fmt.Errorf("confirm the lease for step %q: %w", s.path, err)
+	case !status.Live:
+		err = client.ErrLeaseLost
+	default:
+		err = r.abortReason()
+	}
+	if err != nil {
+		return "", 0, c.endFromStep(s, err)
+	}
+	return clusterID, status.RestoredFromMs, nil
+}
+
+func (r *Run) checkFence(ctx context.Context) (status registry.FenceStatus, clusterID string, err error) {
+	fences, ok := r.registry.(registry.Fences)
+	if !ok {
+		return status, "", Code(FailureUnsupported, errors.New("a SQL step needs a registry that implements registry.Fences"))
+	}
+	options := ownCalls
+	options.Answer = new(registry.AnswerInfo)
+	err = retryWhileTrusted(registry.WithOptions(ctx, options), r.lease, func(ctx context.Context) (err error) {
+		status, err = fences.CheckFence(ctx, r.ID(), r.granted.FencingToken)
+		return err
+	})
+	return status, options.Answer.ClusterID, err
+}
+
+// encodeForCommit returns an error if the transaction must not commit.
+func (c *call) encodeForCommit(s *stepRun, value any, o stepOptions) (registry.JSON, error) {
+	c.run.journal.mu.Lock()
+	defer c.run.journal.mu.Unlock()
+	if s.stopped { // the function has ignored the error of an inner call
+		return nil, c.stopError()
+	}
+	text, err := c.encodeResult(s, value, o.result)
+	if err == nil {
+		entry := &journal.Entry{Kind: journal.KindResult, Path: s.path, Value: text, After: c.replay.LastFailure(), Cleanup: c.cleanup}
+		entry.Settlement = s.meter.settlement()
+		err = jobs.CheckSQLResult(entry)
+	}
+	if err != nil {
+		s.stopped = true
+		return nil, c.end(c.run.unstorableResult(s.path.String(), err))
+	}
+	return text, nil
+}
+
+// preferCommitted returns the entry to record in place of a failure or interruption: the result of a SQL
+// step, if any run of it has committed, and otherwise the entry itself. An error ends the attempt.
+func (c *call) preferCommitted(ctx context.Context, entry *journal.Entry, o stepOptions) (*journal.Entry, error) {
+	if o.Database == nil {
+		return entry, nil
+	}
+	result, err := c.findResult(ctx, o.Database, entry.Path)
+	if result == nil {
+		return entry, err
+	}
+	c.cleanup = c.cleanup && c.wasLive // a call that could not start anything is no cleanup
+	c.replay.Settle(entry.Path)
+	committed := &journal.Entry{Kind: journal.KindResult, Path: entry.Path, Value: result.Value, Hints: result.Hints}
+	committed.After, committed.TookMs, committed.Settlement = entry.After, entry.TookMs, entry.Settlement
+	committed.Once = o.permit.Once
+	return committed, nil
+}
+
+// holdIfCommitted is called with the interruption of a call that a replay was holding. A SQL step that has
+// committed belongs to the job's path after all, so it waits for its turn instead.
+func (c *call) holdIfCommitted(ctx context.Context, path journal.Path, o stepOptions, interruption error) error {
+	if o.Database == nil || c.run.worker.checking != nil {
+		return interruption
+	}
+	result, err := c.findResult(ctx, o.Database, path)
+	if result == nil {
+		return cmp.Or(err, interruption)
+	}
+	return c.announce(context.WithoutCancel(ctx), path)
+}
+
+// findResult returns the result of a SQL step or nil, even if ctx is done. An error ends the attempt.
+func (c *call) findResult(ctx context.Context, database jobs.StepDatabase, path journal.Path) (result *jobs.StepResult, err error) {
+	row, fingerprint := c.run.rowOf(path), c.run.fingerprint()
+	c.run.journal.unlocked(func() {
+		result, err = c.run.retryFind(ctx, database, row)
+		if err == nil {
+			err = c.run.checkHistory(ctx, row, fingerprint, result)
+		}
+	})
+	if err != nil {
+		return nil, c.workerError(err)
+	}
+	return result, nil
+}
+
+func (r *Run) retryFind(ctx context.Context, database jobs.StepDatabase, row registry.StoredStep) (*jobs.StepResult, error) {
+	ctx, began := r.whileLeased(ctx), time.Now()
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, time.Second) {
+		try, cancel := context.WithTimeout(ctx, findTimeout)
+		result, err := database.Find(try, row)
+		cancel()
+		if _, endsAttempt := err.(*jobs.Failure); err == nil || endsAttempt {
+			return result, handlerError(err)
+		}
+		if reason := r.abortReason(); reason != nil {
+			return nil, reason
+		}
+		if time.Since(began) >= findPatience || !retry.Sleep(ctx, pause) {
+			return nil, Code(rules.FailureDatabaseUnavailable, fmt.Errorf("cannot find out whether step %q has committed: %w", journal.WithoutKeySuffix(row.Path), err))
+		}
+	}
+}

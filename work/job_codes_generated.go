@@ -1,0 +1,67 @@
+// Code generated from internal/tools/jobcodes/table.go by "make generate". DO NOT EDIT.
+
+package work
+
+// Failure codes that workers set in [Failure] and [StepError]. Package registry has those that the
+// cluster sets.
+const (
+	// FailureHandler means that the handler or a step failed with an error that has no code.
+	FailureHandler = "handler_failed"
+	// FailurePanic means that the handler or a step panicked, or called runtime.Goexit.
+	FailurePanic = "panic"
+	// FailureCommandRejected means that the command of a shell job exited with 65, which rules out a
+	// retry.
+	FailureCommandRejected = "command_rejected"
+	// FailureOutput means that a result or a progress value cannot be stored, or would not be the same
+	// in a replay.
+	FailureOutput = "output_refused"
+	// FailureInvalidResult means that the result of a step does not match its schema.
+	FailureInvalidResult = "invalid_result"
+	// FailureInvalidStep means that the handler uses steps in a way that cannot be replayed, such as
+	// one name twice in a scope.
+	FailureInvalidStep = "invalid_step"
+	// FailureCannotWait means that the job cannot be suspended, because it runs at most once or the
+	// cluster rejected the suspension.
+	FailureCannotWait = "cannot_wait"
+	// FailureStepTimeout means that a step exceeded its timeout, and may have taken effect.
+	FailureStepTimeout = "step_timeout"
+	// FailureSignalTimeout means that no signal arrived within the timeout of a wait.
+	FailureSignalTimeout = "signal_timeout"
+	// FailureNoAnswer means that a question expired before anyone answered it.
+	FailureNoAnswer = "no_answer"
+	// FailureInterrupted means that the handler gave up a step or wait, as in a timeout or a
+	// cancellation, and the step may have taken effect.
+	FailureInterrupted = "interrupted"
+	// FailureCancelled means that the job or one of its children was canceled.
+	FailureCancelled = "cancelled"
+	// FailureStepChanged means that the handler does not match the job's journal, as when a recorded
+	// value no longer decodes or a name belongs to another kind of call.
+	FailureStepChanged = "step_changed"
+	// FailureReplayDiverged means that the replay of a strict job did not make a recorded call.
+	FailureReplayDiverged = "replay_diverged"
+	// FailureReplayRestarted means that the handler's own timeouts kept firing during its replay.
+	FailureReplayRestarted = "replay_restarted"
+	// FailureUnsupported means that a call has an option that the cluster cannot enforce until it is
+	// upgraded.
+	FailureUnsupported = "unsupported"
+	// FailureChildDeleted means that a child was deleted before its parent read its result.
+	FailureChildDeleted = "child_deleted"
+	// FailureSpawnDenied means that the worker's token may not use the kind of a child.
+	FailureSpawnDenied = "spawn_denied"
+	// FailureRateLimited means that a step has paused one of its limit keys, as after a provider's
+	// 429.
+	FailureRateLimited = "rate_limited"
+	// FailureIncompleteResponse means that the response of a model was cut off, or ended in an error.
+	FailureIncompleteResponse = "incomplete_response"
+	// FailureDatabaseUnavailable means that the worker cannot look for the result of a SQL step.
+	FailureDatabaseUnavailable = "database_unavailable"
+	// FailureValueLost means that the value store has lost or changed a large input or result of the
+	// job.
+	FailureValueLost = "value_lost"
+	// FailureRequestTooLarge means that a proxy between the worker and the cluster has rejected an
+	// outcome for its size.
+	FailureRequestTooLarge = "request_too_large"
+	// FailureRequestRefused means that a proxy or firewall kept rejecting a request for a whole lease
+	// TTL, while it let others through.
+	FailureRequestRefused = "request_refused"
+)

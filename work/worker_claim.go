@@ -1,0 +1,138 @@
+package work
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/holdfast-registry/holdfast/client"
+	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/registry"
+	"github.com/holdfast-registry/holdfast/registry/operation"
+	"github.com/holdfast-registry/holdfast/work/internal/slots"
+)
+
+// claimUntilDone claims jobs and starts their attempts in working, until ctx is canceled or the
+// cluster rejects the worker.
+func (w *Worker) claimUntilDone(ctx, writeCtx context.Context, working *sync.WaitGroup) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	// Other registries, such as that of package worktest, may intercept single calls.
+	c, isClient := w.registry.(*client.Client)
+	table := slots.NewTable(ctx, w.concurrency, w.hungLimit())
+	// With one slot, programs can rely on the order of the queue, which released jobs would disturb.
+	table.Prefetches = isClient && !w.noPrefetch && w.concurrency > 1 && w.leaseTTL >= 10*slots.MaxPrefetchWait
+	done := working.Done
+	table.Start = func(job slots.Job) {
+		working.Add(1)
+		go w.runInSlot(ctx, writeCtx, table, job, done)
+	}
+	table.Release = func(jobs []slots.Job) { working.Go(func() { w.releaseUnstarted(writeCtx, c, jobs) }) }
+	context.AfterFunc(ctx, table.Close)
+
+	claimers := table.Pollers()
+	if table.Prefetches {
+		claimers = slots.MaxClaimsInFlight
+	}
+	ended := make(chan error)
+	for range claimers {
+		go func() { ended <- w.claimWork(ctx, table, isClient) }()
+	}
+	var err error
+	for range claimers {
+		err = cmp.Or(err, <-ended)
+		cancel()
+	}
+	table.Close() // so that the drain waits for the release of the prefetched jobs
+	return err
+}
+
+// claimWork makes one claim after another. start lets the claims record the start of their jobs.
+func (w *Worker) claimWork(ctx context.Context, table *slots.Table, start bool) error {
+	failures, kinds := 0, slices.Sorted(maps.Keys(w.handlers))
+	var plainUntil time.Time // the cluster is too old to start a job with its claim
+	for ctx.Err() == nil {
+		plan, ok := table.NextClaim()
+		if !ok {
+			break
+		}
+		sent, request := w.clock(), w.claimRequest(plan, table.Claimable(kinds))
+		request.Start = start && !time.Now().Before(plainUntil)
+		claims, err := w.registry.ClaimNext(ctx, request)
+		if len(request.HandlerVersions) > 0 {
+			err = awaitingUpgrade(err)
+		}
+		jobs, answered, arrived := make([]slots.Job, len(claims)), w.clock(), table.Clock()
+		for i := range claims {
+			jobs[i] = slots.Job{ClaimedProcess: &claims[i], Sent: sent, Answered: answered, Arrived: arrived, InputBytes: len(claims[i].Record.Input.Metadata)}
+		}
+		var pause time.Duration
+		var fatal error
+		switch unsupported := registry.CodeOf(err) == registry.CodeUnsupported; {
+		case err == nil || ctx.Err() != nil:
+			failures = 0
+		case unsupported && request.Prefetch > 0:
+			pause = retry.UpgradeInterval
+		case unsupported && request.Start:
+			plainUntil = time.Now().Add(retry.UpgradeInterval)
+		case retry.Permanent(err):
+			fatal = err
+		default:
+			// The claim stays counted meanwhile, or another claimer would repeat it at once.
+			failures++
+			wait := retry.Delay(registry.AsError(err), failures)
+			w.logger.Warn("failed to claim jobs; will retry", "failures", failures, "wait", wait, "error", err)
+			retry.Sleep(ctx, wait)
+		}
+		if fatal != nil {
+			return fatal
+		}
+		table.Claimed(plan, jobs, pause)
+	}
+	return nil
+}
+
+// claimRequest uses a new incarnation for each request, so that no two attempts at a job share one.
+func (w *Worker) claimRequest(plan slots.Plan, kinds []string) registry.ClaimNextRequest {
+	request := registry.ClaimNextRequest{
+		Owner: client.LocalOwner(w.id), TTLMs: uint64(w.leaseTTL.Milliseconds()), Limit: plan.Slots + plan.Prefetch, Prefetch: plan.Prefetch, Kinds: kinds,
+		DerivesKeys: true, IsolateCrashes: true, HandlerVersions: w.handlerVersions(kinds),
+	}
+	if plan.Polls {
+		request.WaitMs = registry.MaxClaimWaitMs
+	}
+	if len(kinds) < len(w.handlers) {
+		request.WaitMs = min(request.WaitMs, slots.PartialPollMs)
+	}
+	return request
+}
+
+// runInSlot starts an attempt, which frees its slot and then its lease, and then calls done.
+func (w *Worker) runInSlot(ctx, writeCtx context.Context, table *slots.Table, job slots.Job, done func()) {
+	growStack()
+	run := w.newRun(job.ClaimedProcess, job.Answered)
+	run.slots = table
+	run.slot.Began = table.Clock()
+	run.slot.Repeatable = run.process.Disposition == registry.Rerunnable && run.process.Policy.MaxFailures != 1
+	a := &attempt{run: run, ctx: ctx, writeCtx: writeCtx, done: done}
+	a.begin(job.Sent)
+}
+
+// releaseUnstarted returns prefetched jobs to the queue, without counting their attempts.
+func (w *Worker) releaseUnstarted(writeCtx context.Context, c *client.Client, jobs []slots.Job) {
+	ctx, cancel := context.WithTimeout(writeCtx, releaseTimeout)
+	defer cancel()
+	for some := range slices.Chunk(jobs, registry.MaxBatchOperations) {
+		operations := make([]registry.Operation, len(some))
+		for i, job := range some {
+			completion := registry.ProcessLeaseCompletion{ProcessID: job.Lease.ProcessID, LeaseToken: job.Lease.LeaseToken}
+			operations[i] = operation.ReleaseForRetry{Completion: completion, Retry: registry.Retry{Unstarted: true}}
+		}
+		if _, err := c.Batch(ctx, operations); err != nil {
+			w.logger.Warn("failed to release prefetched jobs; leaving their leases to expire", "jobs", len(some), "error", err)
+		}
+	}
+}
