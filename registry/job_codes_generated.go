@@ -6,7 +6,8 @@ package registry
 const (
 	// FailureAttemptTimeout means that an attempt exceeded the job's attempt timeout.
 	FailureAttemptTimeout = "attempt_timeout"
-	// FailureTimeout means that the job exceeded its total timeout.
+	// FailureTimeout means that the job exceeded its total timeout, which includes its time in the
+	// queue and in waits.
 	FailureTimeout = "timeout"
 	// FailureOutcomeUnknown means that an at-most-once step has started without recording an outcome,
 	// and may have taken effect.

@@ -11,16 +11,16 @@ const (
 	// FailureCommandRejected means that the command of a shell job exited with 65, which rules out a
 	// retry.
 	FailureCommandRejected = "command_rejected"
-	// FailureOutput means that a result or a progress value cannot be stored, or would not be the same
-	// in a replay.
+	// FailureOutput means that a result, a progress value or the input for continue-as-new cannot be
+	// stored, or would not be the same in a replay.
 	FailureOutput = "output_refused"
 	// FailureInvalidResult means that the result of a step does not match its schema.
 	FailureInvalidResult = "invalid_result"
-	// FailureInvalidStep means that the handler uses steps in a way that cannot be replayed, such as
-	// one name twice in a scope.
+	// FailureInvalidStep means that the handler makes a call that is invalid or cannot be replayed,
+	// such as one name twice in a scope, or too many children.
 	FailureInvalidStep = "invalid_step"
-	// FailureCannotWait means that the job cannot be suspended, because it runs at most once or the
-	// cluster rejected the suspension.
+	// FailureCannotWait means that the job runs at most once and cannot be suspended, waits for a job
+	// that needs its serial key, or had its suspension rejected by the cluster.
 	FailureCannotWait = "cannot_wait"
 	// FailureStepTimeout means that a step exceeded its timeout, and may have taken effect.
 	FailureStepTimeout = "step_timeout"
@@ -31,24 +31,26 @@ const (
 	// FailureInterrupted means that the handler gave up a step or wait, as in a timeout or a
 	// cancellation, and the step may have taken effect.
 	FailureInterrupted = "interrupted"
-	// FailureCancelled means that the job or one of its children was canceled.
+	// FailureCancelled means that a child was canceled, or the job whose result a client has
+	// requested.
 	FailureCancelled = "cancelled"
 	// FailureStepChanged means that the handler does not match the job's journal, as when a recorded
 	// value no longer decodes or a name belongs to another kind of call.
 	FailureStepChanged = "step_changed"
-	// FailureReplayDiverged means that the replay of a strict job did not make a recorded call.
+	// FailureReplayDiverged means that the replay of a strict job did not make a recorded call, gave
+	// an agent another prompt, or had no time to wait for a native timer.
 	FailureReplayDiverged = "replay_diverged"
 	// FailureReplayRestarted means that the handler's own timeouts kept firing during its replay.
 	FailureReplayRestarted = "replay_restarted"
-	// FailureUnsupported means that a call has an option that the cluster cannot enforce until it is
-	// upgraded.
+	// FailureUnsupported means that a call or one of its options needs a feature that the cluster
+	// lacks until it is upgraded.
 	FailureUnsupported = "unsupported"
 	// FailureChildDeleted means that a child was deleted before its parent read its result.
 	FailureChildDeleted = "child_deleted"
 	// FailureSpawnDenied means that the worker's token may not use the kind of a child.
 	FailureSpawnDenied = "spawn_denied"
-	// FailureRateLimited means that a step has paused one of its limit keys, as after a provider's
-	// 429.
+	// FailureRateLimited means that a step failed and asked to pause one of its limit keys, as after a
+	// provider's 429.
 	FailureRateLimited = "rate_limited"
 	// FailureIncompleteResponse means that the response of a model was cut off, or ended in an error.
 	FailureIncompleteResponse = "incomplete_response"
@@ -60,8 +62,8 @@ const (
 	// FailureRequestTooLarge means that a proxy between the worker and the cluster has rejected an
 	// outcome for its size.
 	FailureRequestTooLarge = "request_too_large"
-	// FailureRequestRefused means that a proxy or firewall kept rejecting a request for a whole lease
-	// TTL, while it let others through.
+	// FailureRequestRefused means that a proxy or firewall kept rejecting a request while it let
+	// others through, or the lease check of a SQL step in Python was rejected.
 	FailureRequestRefused = "request_refused"
 	// WarningValueChanged means that a value loses or changes data when it is stored, or is different
 	// in each replay.
@@ -76,8 +78,8 @@ const (
 	WarningStaleKey = "stale_key"
 	// WarningCleanupFailed means that the cleanup of a canceled job failed or was cut short.
 	WarningCleanupFailed = "cleanup_failed"
-	// WarningReplayTimeout means that a lenient replay stopped waiting for a recorded call, and
-	// proceeded.
+	// WarningReplayTimeout means that the replay of a lenient or canceled job stopped waiting for a
+	// recorded call or a native timer, and proceeded.
 	WarningReplayTimeout = "replay_timeout"
 	// WarningNestedTimeouts means that several native timeouts fired around one call, so a replay may
 	// take another path.
@@ -87,18 +89,19 @@ const (
 	WarningUnorderedStart = "unordered_start"
 	// WarningSignalUnread means that a wait has taken a signal whose value the handler never read.
 	WarningSignalUnread = "signal_unread"
-	// WarningSignalDropped means that a wait that had lost a race has taken a signal.
+	// WarningSignalDropped means that a wait that seems to have lost a race has taken a signal.
 	WarningSignalDropped = "signal_dropped"
-	// WarningOpenTransaction means that a step ran inside a database transaction, whose rollback would
-	// not undo the step's record.
+	// WarningOpenTransaction means that a step or wait was inside a database transaction, or a step
+	// left writes uncommitted, and a rollback would not undo the step's record.
 	WarningOpenTransaction = "open_transaction"
 	// WarningPauseDenied means that a limit key was not paused, because the error did not come from a
 	// step with that key.
 	WarningPauseDenied = "pause_denied"
-	// WarningUsageDropped means that usage was reported outside a running step, and is not counted.
+	// WarningUsageDropped means that usage is not counted, because it was reported after its step had
+	// finished, in another async context, or before storage format 4.
 	WarningUsageDropped = "usage_dropped"
-	// WarningAgentChanged means that the replay of an agent in a lenient job has another prompt or
-	// other tools than its record.
+	// WarningAgentChanged means that the replay of an agent proceeded with another prompt or other
+	// names than its record, because the job is lenient or canceled, or its step was retried.
 	WarningAgentChanged = "agent_changed"
 	// WarningCallbackNotDurable means that each replay calls a function of an agent again, because
 	// that function cannot be a step.

@@ -105,13 +105,15 @@ const introduction = `# Failure and warning codes
 <!-- %s -->
 
 A job or step that fails has a code and a message. The codes are stable, and the messages may change. To find the jobs with a code, run
-~holdfast job list --code CODE~. "Continue the job" means ~holdfast job continue ID~, which [resumes it](../guides/failed-jobs.md) after its last completed step.
+~holdfast job list --status any --code CODE~. That matches a job's final failure, or the attempt or step that is being retried, but no failure that the handler has caught.
 
-Your own errors can have any other code, and an [agent integration](agents.md) uses the name of its framework's error. [Errors](errors.md) has the codes with which the cluster rejects a call.
+A failure that is retried uses up an attempt unless its row says otherwise, and an at-most-once job or step is never retried. "Continue the job" means ~holdfast job continue ID~, which [resumes it](../guides/failed-jobs.md) after its last completed step.
+
+Your own errors can have any other code, and an [agent integration](agents.md) may use the class name of an error of its framework or provider. [Errors](errors.md) has the codes with which the cluster rejects a call.
 
 | Language | Constants |
 |---|---|
-| Go | ~work.FailureStepTimeout~, or for a code that the cluster sets ~registry.FailureLeaseExpired~ |
+| Go | ~work.FailureStepTimeout~, or for a code that the cluster sets ~registry.FailureLeaseExpired~. Warnings have none |
 | Python | ~codes.STEP_TIMEOUT~, after ~from holdfast_sdk import codes~ |
 | TypeScript | ~codes.stepTimeout~, after ~import { codes } from "holdfast-sdk"~ |
 `

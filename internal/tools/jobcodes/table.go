@@ -35,42 +35,42 @@ var groups = []group{{
 	}, {
 		name: "command_rejected", only: "shell jobs",
 		cause:  "the command of a shell job exited with 65, which rules out a retry",
-		remedy: "The message has the end of its stderr. Correct the input, and submit a new job",
+		remedy: "The message has the end of its stderr. Correct the command and continue the job, or submit a new job with another input",
 	}, {
 		name: "output_refused", goName: "Output",
-		cause:  "a result or a progress value cannot be stored, or would not be the same in a replay",
-		remedy: "Return a smaller value, or one that [survives JSON](values.md), and continue the job",
+		cause:  "a result, a progress value or the input for continue-as-new cannot be stored, or would not be the same in a replay",
+		remedy: "It is not retried. Return a smaller value, or one that [survives JSON](values.md), and continue the job",
 	}, {
 		name: "invalid_result", only: "TypeScript",
 		cause:  "the result of a step does not match its schema",
 		remedy: "Correct the function or the schema. The step is retried while it has attempts left",
 	}, {
 		name:   "invalid_step",
-		cause:  "the handler uses steps in a way that cannot be replayed, such as one name twice in a scope",
-		remedy: "Change the code as the message says, and continue the job",
+		cause:  "the handler makes a call that is invalid or cannot be replayed, such as one name twice in a scope, or too many children",
+		remedy: "It is not retried. Change the code as the message says, and continue the job",
 	}, {
 		name:   "cannot_wait",
-		cause:  "the job cannot be suspended, because it runs at most once or the cluster rejected the suspension",
-		remedy: "Submit a job that waits without the option `once`, and make its effects [at-most-once steps](../guides/steps-and-signals.md#at-most-once-steps)",
+		cause:  "the job runs at most once and cannot be suspended, waits for a job that needs its serial key, or had its suspension rejected by the cluster",
+		remedy: "Only a rejected suspension is retried. Otherwise submit a job without the option `once`, whose effects are [at-most-once steps](../guides/steps-and-signals.md#at-most-once-steps), or give the awaited job another serial key",
 	}},
 }, {
 	title: "Timeouts, cancellations and crashes",
 	codes: []code{{
 		name:   "step_timeout",
 		cause:  "a step exceeded its timeout, and may have taken effect",
-		remedy: "Lengthen the timeout, and pass the step's [idempotency key](../guides/idempotency.md) to the service that it calls",
+		remedy: "Lengthen the timeout, and pass the step's [idempotency key](../guides/idempotency.md) to the service that it calls. The step is retried while it has attempts left",
 	}, {
 		name: "attempt_timeout", inRegistry: true,
 		cause:  "an attempt exceeded the job's attempt timeout",
-		remedy: "Lengthen that timeout, or split the work into steps, so that a retry does not repeat all of it",
+		remedy: "Lengthen that timeout, or split the work into steps, so that a retry does not repeat all of it. The job is retried while it has attempts left",
 	}, {
 		name: "timeout", inRegistry: true,
-		cause:  "the job exceeded its total timeout",
-		remedy: "That includes its time in the queue and in waits. Add workers or lengthen the timeout, and continue the job",
+		cause:  "the job exceeded its total timeout, which includes its time in the queue and in waits",
+		remedy: "It is not retried, but you can continue the job, which starts the same timeout again. To lengthen that, then run `holdfast process update ID --total-timeout DURATION`",
 	}, {
 		name: "signal_timeout", only: "Python",
 		cause:  "no signal arrived within the timeout of a wait",
-		remedy: "Catch `TimeoutError` around the wait",
+		remedy: "Catch `TimeoutError` around the wait, or the job fails without a retry. To wait again, continue the job with `--from 'NAME timeout'`, where NAME is the signal's",
 	}, {
 		name:   "no_answer",
 		cause:  "a question expired before anyone answered it",
@@ -81,18 +81,18 @@ var groups = []group{{
 		remedy: "Catch the error where the handler gives the call up, because each replay gets it again",
 	}, {
 		name:   "cancelled",
-		cause:  "the job or one of its children was canceled",
-		remedy: "The message has the reason, if the caller gave one. `holdfast job retry` starts a copy",
+		cause:  "a child was canceled, or the job whose result a client has requested",
+		remedy: "Continue the job, which also resumes such a child. A job that was itself canceled stores no code, so list those with `--status cancelled`",
 	}, {
 		name: "outcome_unknown", inRegistry: true,
 		cause:  "an at-most-once step has started without recording an outcome, and may have taken effect",
-		remedy: "Ask the other system what happened, before you [run the step again](../guides/steps-and-signals.md#at-most-once-steps)",
+		remedy: "It is not retried. Ask the other system what happened, before you [run the step again](../guides/steps-and-signals.md#at-most-once-steps) by continuing the job with `--include-once`",
 	}, {
 		name: "lease_expired", inRegistry: true,
 		cause:  "the worker did not renew its lease in time",
 		remedy: "Look for a worker that crashed, ran out of memory, stalled or lost its network. The job is retried while it has attempts left",
 	}, {
-		name: "holder_died", inRegistry: true,
+		name: "holder_died", inRegistry: true, only: "Go, shell jobs",
 		cause:  "another worker on the same host found that the job's worker had exited",
 		remedy: "Look in that worker's log for the crash. The job is retried while it has attempts left",
 	}},
@@ -101,10 +101,10 @@ var groups = []group{{
 	codes: []code{{
 		name:   "step_changed",
 		cause:  "the handler does not match the job's journal, as when a recorded value no longer decodes or a name belongs to another kind of call",
-		remedy: "Roll back, or [keep the old code for these jobs](../guides/deploying-new-code.md). After a restore, see [SQL steps that fail](../operations/backup-and-restore.md#sql-steps-that-fail-with-step_changed)",
+		remedy: "The attempt is retried, so roll back, or [keep the old code for these jobs](../guides/deploying-new-code.md). After a restore, see [SQL steps that fail](../operations/backup-and-restore.md#sql-steps-that-fail-with-step_changed)",
 	}, {
 		name:   "replay_diverged",
-		cause:  "the replay of a strict job did not make a recorded call",
+		cause:  "the replay of a strict job did not make a recorded call, gave an agent another prompt, or had no time to wait for a native timer",
 		remedy: "[Roll back, or make the job lenient](../operations/troubleshooting.md#a-replay-diverges). It is retried with backoff, without using attempts",
 	}, {
 		name:   "replay_restarted",
@@ -112,8 +112,8 @@ var groups = []group{{
 		remedy: "Move delays into steps, lengthen the timeouts, or reduce the load on the worker. The job is retried with backoff, without using attempts",
 	}, {
 		name:   "unsupported",
-		cause:  "a call has an option that the cluster cannot enforce until it is upgraded",
-		remedy: "[Upgrade](../operations/upgrades.md) the nodes and the storage format",
+		cause:  "a call or one of its options needs a feature that the cluster lacks until it is upgraded",
+		remedy: "[Upgrade](../operations/upgrades.md) the nodes and the storage format. The attempt is retried",
 	}},
 }, {
 	title: "Children, limits and budgets",
@@ -124,30 +124,30 @@ var groups = []group{{
 	}, {
 		name:   "spawn_denied",
 		cause:  "the worker's token may not use the kind of a child",
-		remedy: "Give the worker a token with that kind",
+		remedy: "Give the worker a token with that kind. The attempt is retried",
 	}, {
 		name: "serial_deadlock", inRegistry: true,
 		cause:  "a child was not run, because the holder of its serial key waits for the key of one of the child's ancestors",
-		remedy: "Take serial keys in the same order in all trees, or detach the child",
+		remedy: "Take serial keys in the same order in all trees, or detach the child and do not wait for it",
 	}, {
 		name:   "rate_limited",
-		cause:  "a step has paused one of its limit keys, as after a provider's 429",
-		remedy: "The step is retried after the pause. If that is frequent, lower the key's [rate](../guides/concurrency-and-rate-limits.md)",
+		cause:  "a step failed and asked to pause one of its limit keys, as after a provider's 429",
+		remedy: "The step is retried after the pause, while it has attempts left. If that is frequent, lower the key's [rate](../guides/concurrency-and-rate-limits.md)",
 	}, {
 		name: "budget_exhausted", inRegistry: true,
 		cause:  "a step was denied its permit, because a budget does not cover it",
-		remedy: "[Raise the budget](../operations/troubleshooting.md#a-budget-is-exhausted), and continue the job",
+		remedy: "It is not retried. [Raise the budget](../operations/troubleshooting.md#a-budget-is-exhausted), and continue the job",
 	}, {
 		name: "estimate_too_large", inRegistry: true,
 		cause:  "the estimate of a step exceeds a whole unit rate, so the step could never start",
-		remedy: "Raise the rate or lower the estimate, and continue the job",
+		remedy: "It is not retried. Raise the key's `--unit-rate` with `holdfast limit set` or lower the estimate, and continue the job",
 	}},
 }, {
 	title: "Other systems",
 	codes: []code{{
 		name: "incomplete_response", only: "Python, TypeScript",
 		cause:  "the response of a model was cut off, or ended in an error",
-		remedy: "The request is retried. As a warning, it means that a job without a version [took a stream without a finish reason](agents.md)",
+		remedy: "The request is retried. As a warning, it means that a job with neither a version nor a budget [took a stream without a finish reason](agents.md)",
 	}, {
 		name:   "database_unavailable",
 		cause:  "the worker cannot look for the result of a SQL step",
@@ -159,15 +159,15 @@ var groups = []group{{
 	}, {
 		name:   "request_too_large",
 		cause:  "a proxy between the worker and the cluster has rejected an outcome for its size",
-		remedy: "[Raise the proxy's limit](../operations/troubleshooting.md#a-workers-requests-are-rejected)",
+		remedy: "[Raise the proxy's limit](../operations/troubleshooting.md#a-workers-requests-are-rejected). The attempt is retried, and the step whose outcome was rejected runs again",
 	}, {
 		name: "request_refused", only: "Python, TypeScript",
-		cause:  "a proxy or firewall kept rejecting a request for a whole lease TTL, while it let others through",
-		remedy: "Exempt `/api/v1/` from its rules",
+		cause:  "a proxy or firewall kept rejecting a request while it let others through, or the lease check of a SQL step in Python was rejected",
+		remedy: "Exempt `/api/v1/` from the proxy's rules. The attempt is retried",
 	}},
 }, {
 	title:        "Warnings",
-	introduction: "A warning does not stop its job. It is in the worker's log and the job's history. Some, such as that of unread signals, have only a message.",
+	introduction: "A warning does not stop its job. `holdfast job get` shows its message, and its code is in the worker's log and, from storage format 4, in `holdfast job history`. The filter `--code` does not match warnings, and those of the cluster, such as that of unread signals, have no code.\n\nA [strict job](../guides/replay.md#strict-and-lenient-jobs) can fail instead of getting `value_changed`, `stale_key`, `open_transaction` or `toolset_not_durable`.",
 	areWarnings:  true,
 	codes: []code{{
 		name:   "value_changed",
@@ -191,7 +191,7 @@ var groups = []group{{
 		remedy: "Check what the job has left behind, and undo that by hand",
 	}, {
 		name:   "replay_timeout",
-		cause:  "a lenient replay stopped waiting for a recorded call, and proceeded",
+		cause:  "the replay of a lenient or canceled job stopped waiting for a recorded call or a native timer, and proceeded",
 		remedy: "[Check the job's effects](../operations/troubleshooting.md#a-replay-times-out)",
 	}, {
 		name: "nested_timeouts", only: "Python",
@@ -207,24 +207,24 @@ var groups = []group{{
 		remedy: "Race waits with `run.select`. TypeScript reports a lost signal as `signal_dropped`",
 	}, {
 		name: "signal_dropped", only: "TypeScript",
-		cause:  "a wait that had lost a race has taken a signal",
+		cause:  "a wait that seems to have lost a race has taken a signal",
 		remedy: "Race waits with `run.select`, or use `timeoutMs`. Python reports a lost signal as `signal_unread`",
 	}, {
 		name: "open_transaction", only: "Python",
-		cause:  "a step ran inside a database transaction, whose rollback would not undo the step's record",
-		remedy: "Open the transaction inside the step, or use a [SQL step](../guides/sql-transactions.md)",
+		cause:  "a step or wait was inside a database transaction, or a step left writes uncommitted, and a rollback would not undo the step's record",
+		remedy: "Begin and commit the transaction inside one step, or use a [SQL step](../guides/sql-transactions.md)",
 	}, {
 		name: "pause_denied", only: "Python, TypeScript",
 		cause:  "a limit key was not paused, because the error did not come from a step with that key",
-		remedy: "Raise `PauseKey` in a step that has the key among its limit keys",
+		remedy: "Raise `PauseKey` in a step that has the key among its limit keys. In Go, this warning has no code",
 	}, {
 		name: "usage_dropped", only: "Python, TypeScript",
-		cause:  "usage was reported outside a running step, and is not counted",
-		remedy: "Report it before the step's function returns",
+		cause:  "usage is not counted, because it was reported after its step had finished, in another async context, or before storage format 4",
+		remedy: "Report it before the step's function returns. In TypeScript, pass the step's argument to `run.reportUsage`",
 	}, {
 		name: "agent_changed", only: "Python, TypeScript",
-		cause:  "the replay of an agent in a lenient job has another prompt or other tools than its record",
-		remedy: "Keep the old prompt and tool names for jobs in flight, and build a prompt that varies in a step",
+		cause:  "the replay of an agent proceeded with another prompt or other names than its record, because the job is lenient or canceled, or its step was retried",
+		remedy: "Keep the old prompt and the names of agents and tools for jobs in flight, and build a prompt that varies in a step",
 	}, {
 		name: "callback_not_durable", only: "Python",
 		cause:  "each replay calls a function of an agent again, because that function cannot be a step",
