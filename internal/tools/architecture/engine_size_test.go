@@ -17,7 +17,7 @@ var engines = []struct {
 	lines    int
 }{
 	{"Go", []string{"work/engine_*.go", "work/deprecated_*.go"}, 7766},
-	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine/*.py"}, 6706},
+	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine/*.py"}, 6707},
 	{"TypeScript", []string{"sdk/typescript/src/engine/*.ts"}, 5514},
 }
 

@@ -567,6 +567,8 @@ def test_as_completed_starts_coroutines_in_their_order(app, kind, replay_once, r
             return [item, number, await run.step(f"price {number}", int, item)]
 
         prices = [await each for each in asyncio.as_completed([price(n) for n in range(20)])]
+        for each in asyncio.as_completed({run.timer("a", 0.001), run.timer("b", 0.001)}):
+            await each
         assert "unordered_start" not in caplog.text
         await replay_once(run)
         for each in asyncio.as_completed({asyncio.sleep(0), asyncio.sleep(0)}):

@@ -62,7 +62,8 @@ def _batch_of(caller: FrameType | None) -> Any:
 
 def _warn_of_lost_order(coroutine: Any, frame: Frame) -> None:
     # A call of the run has its name already, and most steps are not replayed.
-    is_call = getattr(coroutine, "__qualname__", "").startswith(("Run.", "_wrap_awaitable"))
+    name = getattr(coroutine, "__qualname__", "")
+    is_call = name.startswith("Run.") or name.endswith("_wrap_awaitable")
     if not is_call and frame.caller is None:
         frame.attempt.warn(
             codes.UNORDERED_START,
