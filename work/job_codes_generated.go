@@ -35,6 +35,9 @@ const (
 	// FailureCancelled means that a child was canceled, or the job whose result a client has
 	// requested.
 	FailureCancelled = "cancelled"
+	// FailureAbandoned means that a child was abandoned, or the job whose result a client has
+	// requested.
+	FailureAbandoned = "abandoned"
 	// FailureStepChanged means that the handler does not match the job's journal, as when a recorded
 	// value no longer decodes or a name belongs to another kind of call.
 	FailureStepChanged = "step_changed"

@@ -84,6 +84,10 @@ var groups = []group{{
 		cause:  "a child was canceled, or the job whose result a client has requested",
 		remedy: "Continue the job, which also resumes such a child. A job that was itself canceled stores no code, so list those with `--status cancelled`",
 	}, {
+		name:   "abandoned",
+		cause:  "a child was abandoned, or the job whose result a client has requested",
+		remedy: "Its owner has died or an operator has given it up, and its work may have taken effect. Check that before you run it again",
+	}, {
 		name: "outcome_unknown", inRegistry: true,
 		cause:  "an at-most-once step has started without recording an outcome, and may have taken effect",
 		remedy: "It is not retried. Ask the other system what happened, before you [run the step again](../guides/steps-and-signals.md#at-most-once-steps) by continuing the job with `--include-once`",

@@ -38,9 +38,9 @@ from holdfast_sdk import (
     StepError,
     Submission,
     SyncRun,
-    _permits,
-    _yielding,
 )
+from holdfast_sdk._engine import permits as _permits
+from holdfast_sdk._engine import yielding as _yielding
 
 FAST = Backoff(0.001)
 

@@ -4,6 +4,7 @@
 from typing import Final
 
 __all__ = [
+    "ABANDONED",
     "ABORT_IGNORED",
     "AGENT_CHANGED",
     "ATTEMPT_TIMEOUT",
@@ -69,6 +70,7 @@ SIGNAL_TIMEOUT: Final = "signal_timeout"
 NO_ANSWER: Final = "no_answer"
 INTERRUPTED: Final = "interrupted"
 CANCELLED: Final = "cancelled"
+ABANDONED: Final = "abandoned"
 OUTCOME_UNKNOWN: Final = "outcome_unknown"
 LEASE_EXPIRED: Final = "lease_expired"
 HOLDER_DIED: Final = "holder_died"

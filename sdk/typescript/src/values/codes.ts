@@ -16,6 +16,7 @@ export const codes = {
   noAnswer: "no_answer",
   interrupted: "interrupted",
   cancelled: "cancelled",
+  abandoned: "abandoned",
   outcomeUnknown: "outcome_unknown",
   leaseExpired: "lease_expired",
   holderDied: "holder_died",
