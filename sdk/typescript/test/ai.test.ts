@@ -88,11 +88,12 @@ test("a stream that the provider ends with an error, or without a reason, is ret
 
 test("a job without a version takes a stream without a reason, until the model has sent one", async (t) => {
   const f = new Fixture(t, [node()]);
-  const streams = [undefined, "first", undefined, "second", undefined, "third"].map((raw) => ({
+  const streams = [undefined, "first", undefined, "second", undefined, "third"].map((text) => ({
     stream: simulateReadableStream({
       chunks: [
-        { type: "text-delta", id: "0", delta: raw ?? "unmarked" },
-        { type: "finish", usage, finishReason: { unified: "other", raw } },
+        { type: "text-delta", id: "0", delta: text ?? "unmarked" },
+        // OpenAI's Responses API has no raw reason, even for a whole stream.
+        { type: "finish", usage, finishReason: { unified: text ? "stop" : "other", raw: undefined } },
       ],
     }),
   }));

@@ -162,10 +162,12 @@ async function streamInto(out: Stream, model: Model, request: Request): Promise<
 
 /** Some mocks never send a finish reason, so their whole stream is the same as one that was cut off. */
 function checkEnd({ attempt, options, run }: AgentCall, model: string, reason: Response["finishReason"]): void {
-  if (reason.raw) modelsWithFinishReasons.add(model);
   // A model may stream without being asked to. Older packages of providers end a cut stream with "other".
   const standIns = options.stream === undefined ? ["interrupted"] : ["interrupted", "other"];
-  if (reason.raw || !standIns.includes(reason.unified)) return;
+  if (reason.raw || !standIns.includes(reason.unified)) {
+    modelsWithFinishReasons.add(model);
+    return;
+  }
   if (run.handlerVersion || attempt.job.budgeted || modelsWithFinishReasons.has(model))
     throw new RetryableError(
       codes.incompleteResponse,
