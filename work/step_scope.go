@@ -2,27 +2,10 @@ package work
 
 import (
 	"context"
-	"errors"
-	"fmt"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 )
-
-// scope is the context value that tells a call where it is made.
-type scope struct {
-	step *stepRun
-	path journal.Path
-	// item is the innermost item of a Map in that function, or nil.
-	item *mapItem
-}
-
-type scopeKey struct{}
-
-func scopeOf(ctx context.Context) scope {
-	s, _ := ctx.Value(scopeKey{}).(scope)
-	return s
-}
 
 // Scope returns a context in which the names of steps and waits are independent of those outside.
 // Use it for the body of a loop, or for a helper that is called more than once:
@@ -63,31 +46,4 @@ func IdempotencyKey(ctx context.Context) string {
 	s.step.checkKeyIsCurrent()
 	id, epoch := rules.KeyScope(&s.step.pass.run.process)
 	return journal.IdempotencyKey(id, epoch, s.path+s.step.keySuffix)
-}
-
-// checkKeyIsCurrent reports the use of a finished step's key, with which a service would drop the request of a
-// later step. It does not panic, because the caller may be a goroutine that nothing recovers.
-func (s *stepRun) checkKeyIsCurrent() {
-	// The lock may be held for an Error or UnmarshalJSON method that is the caller, or waits for it.
-	if !s.call.over.Load() {
-		return
-	}
-	p := s.pass
-	p.run.journal.mu.Lock()
-	defer p.run.journal.mu.Unlock()
-	if p.stop != nil || p.replay.Outcome(s.path) == nil {
-		return
-	}
-	message := fmt.Sprintf("the idempotency key of step %q was read after the step had finished: "+
-		"call work.IdempotencyKey in the function of each step, with the context that it received", s.path)
-	// Only the stack shows that the key serves another step. A goroutine that works for later steps looks like a
-	// harmless one that its step has left behind, such as the loser of a hedged request.
-	if inspectStack().steps == 0 || !p.run.journal.trace.Strict {
-		p.run.warn(rules.WarningStaleKey, message)
-		return
-	}
-	for running := range p.running {
-		running.stopped = true // its result may be the response to another step's request
-	}
-	p.halt(Fail(FailureInvalidStep, errors.New(message)))
 }

@@ -181,6 +181,9 @@ class Lister:
 
     def text(self, module: Module, expression: ast.expr) -> str:
         """Formats an expression, and notes the unexported names in it."""
+        match expression:
+            case ast.Attribute(ast.Name(id="codes"), name):  # callers get its value
+                return repr(name.lower())
         for node in ast.walk(expression):
             if isinstance(node, ast.Name) and node.id not in self.exported:
                 found = module.find(node.id)

@@ -1,9 +1,11 @@
 package architecture
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -16,9 +18,9 @@ var engines = []struct {
 	patterns []string
 	lines    int
 }{
-	{"Go", []string{"work/engine_*.go", "work/deprecated_*.go"}, 7766},
-	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine/*.py"}, 6707},
-	{"TypeScript", []string{"sdk/typescript/src/engine/*.ts"}, 5514},
+	{"Go", []string{"work/engine_*.go", "work/deprecated_*.go", "internal/core/journal/trace*.go"}, 8295},
+	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine"}, 6707},
+	{"TypeScript", []string{"sdk/typescript/src/engine"}, 5514},
 }
 
 // engineSlack is how far an engine may shrink before its number has to follow, so that no room builds up.
@@ -52,18 +54,16 @@ func TestWork_MachineryExportsNothing(t *testing.T) {
 
 func TestSDKs_HaveTheSameSmallDirectories(t *testing.T) {
 	const maxFiles = 25
-	count := func(source string, patterns ...string) map[string]int {
+	count := func(source string) map[string]int {
 		files := make(map[string]int)
-		for _, pattern := range patterns {
-			for _, path := range sourceFiles(t, source+"/"+pattern) {
-				directory, _ := filepath.Rel(filepath.Join(root, source), filepath.Dir(path))
-				files[strings.TrimPrefix(directory, "_")]++
-			}
+		for _, path := range sourceFiles(t, source) {
+			directory, _ := filepath.Rel(filepath.Join(root, source), filepath.Dir(path))
+			files[strings.TrimPrefix(directory, "_")]++
 		}
 		return files
 	}
-	python := count("sdk/python/src/holdfast_sdk", "*.py", "*/*.py")
-	typeScript := count("sdk/typescript/src", "*.ts", "*/*.ts")
+	python := count("sdk/python/src/holdfast_sdk")
+	typeScript := count("sdk/typescript/src")
 	for _, files := range []map[string]int{python, typeScript} {
 		for directory, n := range files {
 			if python[directory] == 0 || typeScript[directory] == 0 {
@@ -76,7 +76,7 @@ func TestSDKs_HaveTheSameSmallDirectories(t *testing.T) {
 	}
 }
 
-// sourceFiles returns the files that match the patterns, without Go's tests.
+// sourceFiles returns the files that match the patterns, or are in a directory that does, without Go's tests.
 func sourceFiles(t *testing.T, patterns ...string) (files []string) {
 	t.Helper()
 	for _, pattern := range patterns {
@@ -84,9 +84,15 @@ func sourceFiles(t *testing.T, patterns ...string) (files []string) {
 		if err != nil || len(matches) == 0 {
 			t.Fatalf("no file matches %s (%v)", pattern, err)
 		}
-		for _, path := range matches {
-			if !strings.HasSuffix(path, "_test.go") {
-				files = append(files, path)
+		for _, match := range matches {
+			err := filepath.WalkDir(match, func(path string, _ fs.DirEntry, err error) error {
+				if slices.Contains([]string{".go", ".py", ".ts"}, filepath.Ext(path)) && !strings.HasSuffix(path, "_test.go") {
+					files = append(files, path)
+				}
+				return err
+			})
+			if err != nil {
+				t.Fatal(err)
 			}
 		}
 	}

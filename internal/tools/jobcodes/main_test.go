@@ -36,8 +36,8 @@ func TestTable_HasUniqueNamesWithCausesAndRemedies(t *testing.T) {
 
 // literalCode matches a string where a worker creates a failure or a warning. The codes with which
 // the cluster rejects a call are capitalized, and so do not match.
-var literalCode = regexp.MustCompile(`(?:\b(?:Permanent|Retryable|SignalTimeout)Error|\.(?:warn|fail|abort|warnings\.add)|\b(?:Fail|Fatal|Failed|Code|Warning))` +
-	`\(\s*(?:where, )?"[a-z_]+"|\b[cC]ode"?: "[a-z_]+"`)
+var literalCode = regexp.MustCompile(`(?:\b(?:Permanent|Retryable|SignalTimeout)Error|\.(?:warn|fail|abort|warnings\.add)|\b(?:Fail|Fatal|Failed|Code|\w*Warning|log_once))` +
+	`\(\s*(?:where, )?"[a-z_]+"|\b[cC]ode(?:"?:|(?:: str)? =) "[a-z_]+"`)
 
 func TestWorkers_TakeTheirCodesFromTheTable(t *testing.T) {
 	directories := []string{"sdk/python/src", "sdk/typescript/src", "work", "internal/core", "internal/app/jobapi", "internal/app/cli/workercmd"}

@@ -108,7 +108,11 @@ class PauseKey(RetryableError):  # noqa: N818 - like Snooze, it is named after i
     """
 
     def __init__(
-        self, key: str, after: Duration | None = None, message: str = "", code: str = "rate_limited"
+        self,
+        key: str,
+        after: Duration | None = None,
+        message: str = "",
+        code: str = codes.RATE_LIMITED,
     ) -> None:
         if not isinstance(key, str):
             raise TypeError(f"a limit key is a str, not {key!r}")
