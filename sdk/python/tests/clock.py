@@ -8,7 +8,14 @@ from holdfast_sdk._engine import attempt as _attempt
 from holdfast_sdk._runtime import io as _io
 
 # Leases and requests stay in real time, as the node is.
-_REAL_TIME = {"_io", "_credentials", "_hung", "_leases", "_prefetch", "_time_skipping"}
+_REAL_TIME = {
+    "_engine.hung",
+    "_leasing.leases",
+    "_leasing.prefetch",
+    "_runtime.io",
+    "_testing.time_skipping",
+    "_transport.credentials",
+}
 _TICK_SECONDS = 0.00001
 _CALL_SECONDS = 0.001
 
