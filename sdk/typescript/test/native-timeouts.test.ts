@@ -5,6 +5,7 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Run } from "holdfast-sdk";
 import {
+  block,
   deferred,
   eventually,
   Fixture,
@@ -250,3 +251,18 @@ for (const version of [undefined, 1]) {
     });
   });
 }
+
+// It stands alone, because it would stall concurrent tests too.
+test("an outcome that was due before a timeout wins, even if the event loop has stalled past both", async (t) => {
+  const pay = payBesideSlowBranch("direct");
+  let stallMs = 0;
+  const seen = await replayed(new Fixture(t, [node()]), undefined, async (run) => {
+    const startedAt = performance.now();
+    const paid = pay(run);
+    if (stallMs) queueMicrotask(() => block(stallMs));
+    await paid;
+    stallMs ||= performance.now() - startedAt + 250;
+    return paid;
+  });
+  assert.deepEqual(seen, ["card", "card"]);
+});

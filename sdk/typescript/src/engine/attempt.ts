@@ -151,6 +151,7 @@ export class Attempt implements AttemptState {
     this.delivery = new Delivery(this, this.cancellation, {
       paceOf: (ticket) => this.restarts.paceOf(ticket),
       isPunctual: (ticket) => this.restarts.isPunctual(ticket),
+      isHurried: () => this.restarts.hurried,
       restarting: () => this.restarts.next !== undefined,
       received: (...outcome) => this.replay.received(...outcome),
       expired: (...expiry) => this.replay.expired(...expiry),

@@ -1,4 +1,4 @@
-import { maxTimerMs, timerSlackMs } from "../runtime/time.js";
+import { afterMicrotasks, maxTimerMs, timerSlackMs } from "../runtime/time.js";
 import type * as wire from "../values/wire.js";
 import type { Cancellation } from "./cancellation.js";
 import { type Context, type Frame, Parked } from "./context.js";
@@ -39,6 +39,9 @@ interface Receipt {
   readonly recordedMs: number;
 }
 
+/** To search a longer queue after each of the calls that its first outcome waits for would take quadratic time. */
+const longQueue = 100;
+
 /** The first thing that waits for the missing event of a function. */
 export interface Waiter {
   readonly position: number;
@@ -49,6 +52,7 @@ export interface Waiter {
 interface Policy {
   paceOf(ticket: Ticket): number;
   isPunctual(ticket: Ticket): boolean;
+  isHurried(): boolean;
   restarting(): boolean;
   received(context: Context, ticket: Ticket, call: wire.Call, now: number): void;
   expired(order: Order, waiter: Waiter, now: number): void;
@@ -197,8 +201,10 @@ export class Delivery {
   schedule(): void {
     if (this.#scheduled || (this.empty && !this.#cancellation.pending && !this.#timer)) return;
     this.#scheduled = true;
-    // By then the handler has reacted to the last outcome, even through a chain of process.nextTick, as in a stream.
-    setImmediate(() => {
+    // By setImmediate, the handler has reacted to the last outcome, even through a chain of process.nextTick, as in
+    // a stream. But after a stall, timers fire before it, and would win against outcomes that were due earlier.
+    const defer = this.#policy.isHurried() && this.#queue.length <= longQueue ? afterMicrotasks : setImmediate;
+    defer(() => {
       this.#scheduled = false;
       this.#next();
     });

@@ -45,6 +45,11 @@ export class Restarts {
     return this.#mode.strikes > 0;
   }
 
+  /** A timeout has won in spite of pacing. */
+  get hurried(): boolean {
+    return this.#mode.strikes > 1;
+  }
+
   /** Returns when a recorded outcome is due at the pace of the first run, or 0 if it is not paced. */
   paceOf(ticket: Ticket): number {
     const { order, called, ended } = ticket;
