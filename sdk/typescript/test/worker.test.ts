@@ -27,10 +27,7 @@ test("a blocked event loop loses no lease, not even one from a poll in flight", 
   await job.result((await job.submit(false)).id);
   f.warnings.length = 0;
   const { id } = await job.submit(true);
-  assert.deepEqual([await job.result(id), await job.result(`${id}-next`)], [1, 1]);
-  // A request gets a quarter of the lease, which one slow fsync of the node can exceed.
-  const unexpected = f.warnings.filter((warning) => warning !== "HeartbeatJobs failed; will retry");
-  assert.deepEqual(unexpected, []);
+  assert.deepEqual([await job.result(id), await job.result(`${id}-next`), f.warnings], [1, 1, []]);
 });
 
 test("no step starts once the lease is no longer trusted", async (t) => {
