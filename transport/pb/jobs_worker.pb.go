@@ -35,31 +35,41 @@ const (
 	JobCallType_JOB_CALL_TYPE_SELECT      JobCallType = 7
 	// Something that this API cannot replay. It matches no call.
 	JobCallType_JOB_CALL_TYPE_OTHER JobCallType = 8
+	// Only the journal of a workflow has the following types.
+	JobCallType_JOB_CALL_TYPE_TURNS        JobCallType = 9
+	JobCallType_JOB_CALL_TYPE_CANCELLATION JobCallType = 10
+	JobCallType_JOB_CALL_TYPE_CONTINUE     JobCallType = 11
 )
 
 // Enum value maps for JobCallType.
 var (
 	JobCallType_name = map[int32]string{
-		0: "JOB_CALL_TYPE_UNSPECIFIED",
-		1: "JOB_CALL_TYPE_STEP",
-		2: "JOB_CALL_TYPE_TIMER",
-		3: "JOB_CALL_TYPE_SIGNAL",
-		4: "JOB_CALL_TYPE_QUESTION",
-		5: "JOB_CALL_TYPE_CHILD",
-		6: "JOB_CALL_TYPE_VERSION",
-		7: "JOB_CALL_TYPE_SELECT",
-		8: "JOB_CALL_TYPE_OTHER",
+		0:  "JOB_CALL_TYPE_UNSPECIFIED",
+		1:  "JOB_CALL_TYPE_STEP",
+		2:  "JOB_CALL_TYPE_TIMER",
+		3:  "JOB_CALL_TYPE_SIGNAL",
+		4:  "JOB_CALL_TYPE_QUESTION",
+		5:  "JOB_CALL_TYPE_CHILD",
+		6:  "JOB_CALL_TYPE_VERSION",
+		7:  "JOB_CALL_TYPE_SELECT",
+		8:  "JOB_CALL_TYPE_OTHER",
+		9:  "JOB_CALL_TYPE_TURNS",
+		10: "JOB_CALL_TYPE_CANCELLATION",
+		11: "JOB_CALL_TYPE_CONTINUE",
 	}
 	JobCallType_value = map[string]int32{
-		"JOB_CALL_TYPE_UNSPECIFIED": 0,
-		"JOB_CALL_TYPE_STEP":        1,
-		"JOB_CALL_TYPE_TIMER":       2,
-		"JOB_CALL_TYPE_SIGNAL":      3,
-		"JOB_CALL_TYPE_QUESTION":    4,
-		"JOB_CALL_TYPE_CHILD":       5,
-		"JOB_CALL_TYPE_VERSION":     6,
-		"JOB_CALL_TYPE_SELECT":      7,
-		"JOB_CALL_TYPE_OTHER":       8,
+		"JOB_CALL_TYPE_UNSPECIFIED":  0,
+		"JOB_CALL_TYPE_STEP":         1,
+		"JOB_CALL_TYPE_TIMER":        2,
+		"JOB_CALL_TYPE_SIGNAL":       3,
+		"JOB_CALL_TYPE_QUESTION":     4,
+		"JOB_CALL_TYPE_CHILD":        5,
+		"JOB_CALL_TYPE_VERSION":      6,
+		"JOB_CALL_TYPE_SELECT":       7,
+		"JOB_CALL_TYPE_OTHER":        8,
+		"JOB_CALL_TYPE_TURNS":        9,
+		"JOB_CALL_TYPE_CANCELLATION": 10,
+		"JOB_CALL_TYPE_CONTINUE":     11,
 	}
 )
 
@@ -216,7 +226,7 @@ type JobWorker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Stays the same for the life of the worker, such as "hostname:pid".
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // required
-	// The 1 to 64 kinds that it has handlers for.
+	// The kinds that it has plain handlers for. With those of its workflows, there are 1 to 64.
 	Kinds []string `protobuf:"bytes,2,rep,name=kinds,proto3" json:"kinds,omitempty"` // required
 	// This and the following fields are shown by `holdfast worker list`.
 	Host    string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
@@ -228,7 +238,9 @@ type JobWorker struct {
 	DerivesKeys bool `protobuf:"varint,7,opt,name=derives_keys,json=derivesKeys,proto3" json:"derives_keys,omitempty"`
 	// How many of its handlers have not returned, although their attempts are over. A cluster before
 	// storage format 4 may reject it.
-	Hung          uint32 `protobuf:"varint,8,opt,name=hung,proto3" json:"hung,omitempty"`
+	Hung uint32 `protobuf:"varint,8,opt,name=hung,proto3" json:"hung,omitempty"`
+	// A cluster before storage format 5 ignores or rejects them.
+	Workflows     []*JobWorkflowHandler `protobuf:"bytes,9,rep,name=workflows,proto3" json:"workflows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -317,6 +329,13 @@ func (x *JobWorker) GetHung() uint32 {
 		return x.Hung
 	}
 	return 0
+}
+
+func (x *JobWorker) GetWorkflows() []*JobWorkflowHandler {
+	if x != nil {
+		return x.Workflows
+	}
+	return nil
 }
 
 // JobHandlerVersion makes the jobs of a kind that a worker starts strict.
@@ -480,7 +499,11 @@ type JobCall struct {
 	// The idempotency keys of the steps inside this question include its current number.
 	NumbersKeys *bool `protobuf:"varint,17,opt,name=numbers_keys,json=numbersKeys,proto3,oneof" json:"numbers_keys,omitempty"`
 	// Identifies generated defaults, or the signal or answer that a wait has taken, for the rows of SQL steps.
-	Fingerprint   *uint64 `protobuf:"varint,18,opt,name=fingerprint,proto3,oneof" json:"fingerprint,omitempty"`
+	Fingerprint *uint64 `protobuf:"varint,18,opt,name=fingerprint,proto3,oneof" json:"fingerprint,omitempty"`
+	// The end of a workflow's write. It has no path.
+	Turns *JobTurns `protobuf:"bytes,20,opt,name=turns,proto3" json:"turns,omitempty"`
+	// That of the record.
+	Digest        *string `protobuf:"bytes,21,opt,name=digest,proto3,oneof" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -646,6 +669,20 @@ func (x *JobCall) GetFingerprint() uint64 {
 		return *x.Fingerprint
 	}
 	return 0
+}
+
+func (x *JobCall) GetTurns() *JobTurns {
+	if x != nil {
+		return x.Turns
+	}
+	return nil
+}
+
+func (x *JobCall) GetDigest() string {
+	if x != nil && x.Digest != nil {
+		return *x.Digest
+	}
+	return ""
 }
 
 // JobTraceEvent is something that the handler or the function of a step has done. A replay follows
@@ -856,6 +893,8 @@ type JobAttempt struct {
 	TimeLeftMs *uint64 `protobuf:"varint,26,opt,name=time_left_ms,json=timeLeftMs,proto3,oneof" json:"time_left_ms,omitempty"`
 	// The node moves the hint "traceback" into the details of its step, where no session token can read it.
 	TracebackHint bool `protobuf:"varint,27,opt,name=traceback_hint,json=tracebackHint,proto3" json:"traceback_hint,omitempty"`
+	// Present if the job runs as a workflow.
+	Workflow      *JobWorkflowAttempt `protobuf:"bytes,28,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1079,6 +1118,13 @@ func (x *JobAttempt) GetTracebackHint() bool {
 	return false
 }
 
+func (x *JobAttempt) GetWorkflow() *JobWorkflowAttempt {
+	if x != nil {
+		return x.Workflow
+	}
+	return nil
+}
+
 // PollJobsRequest holds the arguments of PollJobs.
 type PollJobsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1182,8 +1228,10 @@ func (x *PollJobsRequest) GetPrefetch() uint32 {
 
 // PollJobsResponse lists the attempts in the order in which they were due.
 type PollJobsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Attempts      []*JobAttempt          `protobuf:"bytes,1,rep,name=attempts,proto3" json:"attempts,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Attempts []*JobAttempt          `protobuf:"bytes,1,rep,name=attempts,proto3" json:"attempts,omitempty"`
+	// Present if the worker has declared workflows, and the cluster can start them.
+	Workflows     *bool `protobuf:"varint,2,opt,name=workflows,proto3,oneof" json:"workflows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1223,6 +1271,13 @@ func (x *PollJobsResponse) GetAttempts() []*JobAttempt {
 		return x.Attempts
 	}
 	return nil
+}
+
+func (x *PollJobsResponse) GetWorkflows() bool {
+	if x != nil && x.Workflows != nil {
+		return *x.Workflows
+	}
+	return false
 }
 
 // ReadJournalRequest holds the arguments of ReadJournal.
@@ -1384,7 +1439,13 @@ type JobAttemptStatus struct {
 	// The paths of the waits whose permits are granted. Start each function at once, or release it as unused.
 	Granted []string `protobuf:"bytes,11,rep,name=granted,proto3" json:"granted,omitempty"`
 	// The paths of the waits that have to ask for their permits again, with a new run.
-	Stale         []string `protobuf:"bytes,12,rep,name=stale,proto3" json:"stale,omitempty"`
+	Stale []string `protobuf:"bytes,12,rep,name=stale,proto3" json:"stale,omitempty"`
+	// For a workflow: the stored form of the request's turns.
+	Turns *JobTurns `protobuf:"bytes,13,opt,name=turns,proto3" json:"turns,omitempty"`
+	// For a workflow: the cluster's time.
+	NowMs *uint64 `protobuf:"varint,14,opt,name=now_ms,json=nowMs,proto3,oneof" json:"now_ms,omitempty"`
+	// For a workflow: present if until_ms has passed, and no wait was ready before that.
+	TimerDue      *bool `protobuf:"varint,15,opt,name=timer_due,json=timerDue,proto3,oneof" json:"timer_due,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1501,6 +1562,27 @@ func (x *JobAttemptStatus) GetStale() []string {
 		return x.Stale
 	}
 	return nil
+}
+
+func (x *JobAttemptStatus) GetTurns() *JobTurns {
+	if x != nil {
+		return x.Turns
+	}
+	return nil
+}
+
+func (x *JobAttemptStatus) GetNowMs() uint64 {
+	if x != nil && x.NowMs != nil {
+		return *x.NowMs
+	}
+	return 0
+}
+
+func (x *JobAttemptStatus) GetTimerDue() bool {
+	if x != nil && x.TimerDue != nil {
+		return *x.TimerDue
+	}
+	return false
 }
 
 // HeartbeatJobsRequest has up to 1,000 leases.
@@ -1717,8 +1799,10 @@ type JobStepFailure struct {
 	// The retries that the worker knows for the step, which tell a repeated request from another run.
 	Retries uint64 `protobuf:"varint,2,opt,name=retries,proto3" json:"retries,omitempty"`
 	// The step's own policy. The default is the job's.
-	Attempts      *uint64  `protobuf:"varint,3,opt,name=attempts,proto3,oneof" json:"attempts,omitempty"`
-	Backoff       *Backoff `protobuf:"bytes,4,opt,name=backoff,proto3" json:"backoff,omitempty"`
+	Attempts *uint64  `protobuf:"varint,3,opt,name=attempts,proto3,oneof" json:"attempts,omitempty"`
+	Backoff  *Backoff `protobuf:"bytes,4,opt,name=backoff,proto3" json:"backoff,omitempty"`
+	// Shortens the backoff by a random part of up to a half. A node of 0.4.0 rejects it.
+	Jitter        bool `protobuf:"varint,5,opt,name=jitter,proto3" json:"jitter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1781,6 +1865,13 @@ func (x *JobStepFailure) GetBackoff() *Backoff {
 	return nil
 }
 
+func (x *JobStepFailure) GetJitter() bool {
+	if x != nil {
+		return x.Jitter
+	}
+	return false
+}
+
 // JobInterruption is a step or wait that the handler has given up.
 type JobInterruption struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1788,7 +1879,9 @@ type JobInterruption struct {
 	// A timeout caused it.
 	Deadline bool `protobuf:"varint,2,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	// The handler is about to start a step, which may do the same work in another way.
-	Followed      bool `protobuf:"varint,3,opt,name=followed,proto3" json:"followed,omitempty"`
+	Followed bool `protobuf:"varint,3,opt,name=followed,proto3" json:"followed,omitempty"`
+	// For a workflow: the number of the input after which it has given up the call, from 1.
+	Turn          uint64 `protobuf:"varint,4,opt,name=turn,proto3" json:"turn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1842,6 +1935,13 @@ func (x *JobInterruption) GetFollowed() bool {
 		return x.Followed
 	}
 	return false
+}
+
+func (x *JobInterruption) GetTurn() uint64 {
+	if x != nil {
+		return x.Turn
+	}
+	return 0
 }
 
 // JobSpawn starts a child. It inherits the job's priority and labels unless it has its own.
@@ -2291,6 +2391,10 @@ type JobRecord struct {
 	//	*JobRecord_LargeResult
 	//	*JobRecord_Warning
 	//	*JobRecord_Release
+	//	*JobRecord_Take
+	//	*JobRecord_Fired
+	//	*JobRecord_Canceled
+	//	*JobRecord_Continued
 	What isJobRecord_What `protobuf_oneof:"what"`
 	// Counts the progress reports of the attempt, so that a repeat is stored once.
 	ProgressNumber uint64 `protobuf:"varint,13,opt,name=progress_number,json=progressNumber,proto3" json:"progress_number,omitempty"`
@@ -2315,7 +2419,9 @@ type JobRecord struct {
 	// started, and whose signals it has not got. Those that have taken none are ignored. It needs format 4.
 	Undelivered []string `protobuf:"bytes,24,rep,name=undelivered,proto3" json:"undelivered,omitempty"`
 	// Likewise: the waits of the functions around it whose signals it has got.
-	Delivered     []string `protobuf:"bytes,25,rep,name=delivered,proto3" json:"delivered,omitempty"`
+	Delivered []string `protobuf:"bytes,25,rep,name=delivered,proto3" json:"delivered,omitempty"`
+	// For the outcome of a workflow's step, or a spawn: identifies the arguments, in up to 64 bytes.
+	Digest        string `protobuf:"bytes,30,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2488,6 +2594,42 @@ func (x *JobRecord) GetRelease() *JobRelease {
 	return nil
 }
 
+func (x *JobRecord) GetTake() string {
+	if x != nil {
+		if x, ok := x.What.(*JobRecord_Take); ok {
+			return x.Take
+		}
+	}
+	return ""
+}
+
+func (x *JobRecord) GetFired() bool {
+	if x != nil {
+		if x, ok := x.What.(*JobRecord_Fired); ok {
+			return x.Fired
+		}
+	}
+	return false
+}
+
+func (x *JobRecord) GetCanceled() []byte {
+	if x != nil {
+		if x, ok := x.What.(*JobRecord_Canceled); ok {
+			return x.Canceled
+		}
+	}
+	return nil
+}
+
+func (x *JobRecord) GetContinued() []byte {
+	if x != nil {
+		if x, ok := x.What.(*JobRecord_Continued); ok {
+			return x.Continued
+		}
+	}
+	return nil
+}
+
 func (x *JobRecord) GetProgressNumber() uint64 {
 	if x != nil {
 		return x.ProgressNumber
@@ -2558,6 +2700,13 @@ func (x *JobRecord) GetDelivered() []string {
 	return nil
 }
 
+func (x *JobRecord) GetDigest() string {
+	if x != nil {
+		return x.Digest
+	}
+	return ""
+}
+
 type isJobRecord_What interface {
 	isJobRecord_What()
 }
@@ -2623,6 +2772,26 @@ type JobRecord_Release struct {
 	Release *JobRelease `protobuf:"bytes,19,opt,name=release,proto3,oneof"`
 }
 
+type JobRecord_Take struct {
+	// This and the following records are for workflows. It ends a wait with the offer of this ID.
+	Take string `protobuf:"bytes,26,opt,name=take,proto3,oneof"`
+}
+
+type JobRecord_Fired struct {
+	// A timer without a name has fired. The path begins with "work.sleep/" or "work.timeout/".
+	Fired bool `protobuf:"varint,27,opt,name=fired,proto3,oneof"`
+}
+
+type JobRecord_Canceled struct {
+	// JSON: the reason of the job's cancellation. The path begins with "work.cancel/".
+	Canceled []byte `protobuf:"bytes,28,opt,name=canceled,proto3,oneof"`
+}
+
+type JobRecord_Continued struct {
+	// JSON: the withdrawn turns whose calls resume. The path begins with "work.continue/".
+	Continued []byte `protobuf:"bytes,29,opt,name=continued,proto3,oneof"`
+}
+
 func (*JobRecord_Result) isJobRecord_What() {}
 
 func (*JobRecord_Failure) isJobRecord_What() {}
@@ -2649,7 +2818,16 @@ func (*JobRecord_Warning) isJobRecord_What() {}
 
 func (*JobRecord_Release) isJobRecord_What() {}
 
-// JobOffer is a signal or answer that a wait can take, if the handler's type accepts it.
+func (*JobRecord_Take) isJobRecord_What() {}
+
+func (*JobRecord_Fired) isJobRecord_What() {}
+
+func (*JobRecord_Canceled) isJobRecord_What() {}
+
+func (*JobRecord_Continued) isJobRecord_What() {}
+
+// JobOffer is a signal or answer that a wait can take, if the handler's type accepts it. A workflow is also
+// offered its timers, its children and the expiry of its questions.
 type JobOffer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The path of the wait, and of the signal wait or question. They differ for a select.
@@ -2657,7 +2835,9 @@ type JobOffer struct {
 	Member  string `protobuf:"bytes,2,opt,name=member,proto3" json:"member,omitempty"`
 	OfferId string `protobuf:"bytes,3,opt,name=offer_id,json=offerId,proto3" json:"offer_id,omitempty"`
 	// JSON.
-	Value         []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	Value []byte `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`
+	// For a workflow: present if it is no signal or answer, so there is no value to check.
+	Valueless     *bool `protobuf:"varint,5,opt,name=valueless,proto3,oneof" json:"valueless,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2718,6 +2898,13 @@ func (x *JobOffer) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+func (x *JobOffer) GetValueless() bool {
+	if x != nil && x.Valueless != nil {
+		return *x.Valueless
+	}
+	return false
 }
 
 // JobWait is a timer, signal wait, question, child, select, or backoff or permit of a step, that the handler awaits.
@@ -2851,7 +3038,11 @@ type JobAdvance struct {
 	// unless the worker confirms the suspension with UpdateProcess.
 	Provisional bool `protobuf:"varint,8,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	// With suspend: the releases of the steps around the waits. They are stored only if the job is suspended.
-	OnSuspend     []*JobRecord `protobuf:"bytes,9,rep,name=on_suspend,json=onSuspend,proto3" json:"on_suspend,omitempty"`
+	OnSuspend []*JobRecord `protobuf:"bytes,9,rep,name=on_suspend,json=onSuspend,proto3" json:"on_suspend,omitempty"`
+	// For a workflow: follows the records. A request with inputs has no waits.
+	Turns *JobTurns `protobuf:"bytes,10,opt,name=turns,proto3" json:"turns,omitempty"`
+	// For a workflow: the deadline of its earliest timer without a name. It counts as a wait.
+	UntilMs       uint64 `protobuf:"varint,11,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2947,6 +3138,20 @@ func (x *JobAdvance) GetOnSuspend() []*JobRecord {
 		return x.OnSuspend
 	}
 	return nil
+}
+
+func (x *JobAdvance) GetTurns() *JobTurns {
+	if x != nil {
+		return x.Turns
+	}
+	return nil
+}
+
+func (x *JobAdvance) GetUntilMs() uint64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
 }
 
 // AdvanceJobsRequest has 1 to 256 attempts, each at most once.
@@ -3059,7 +3264,9 @@ type JobFinish struct {
 	// step has got them. It needs format 4.
 	Undelivered []string `protobuf:"bytes,11,rep,name=undelivered,proto3" json:"undelivered,omitempty"`
 	// The handler knows that the job is canceled. If it does not, a job that cleans up gets another attempt.
-	CleaningUp    bool `protobuf:"varint,6,opt,name=cleaning_up,json=cleaningUp,proto3" json:"cleaning_up,omitempty"`
+	CleaningUp bool `protobuf:"varint,6,opt,name=cleaning_up,json=cleaningUp,proto3" json:"cleaning_up,omitempty"`
+	// With the final failure of a workflow.
+	Workflow      *JobWorkflowEnd `protobuf:"bytes,12,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3190,6 +3397,13 @@ func (x *JobFinish) GetCleaningUp() bool {
 		return x.CleaningUp
 	}
 	return false
+}
+
+func (x *JobFinish) GetWorkflow() *JobWorkflowEnd {
+	if x != nil {
+		return x.Workflow
+	}
+	return nil
 }
 
 type isJobFinish_Outcome interface {
@@ -3521,7 +3735,7 @@ var File_holdfast_v1_jobs_worker_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a\x1dholdfast/v1/large_value.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"\xf7\x01\n" +
+	"\x1dholdfast/v1/jobs_worker.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/jobs_client.proto\x1a holdfast/v1/jobs_workflows.proto\x1a\x1dholdfast/v1/large_value.proto\x1a$holdfast/v1/registry_schedules.proto\x1a\x16holdfast/v1/work.proto\"\xb6\x02\n" +
 	"\tJobWorker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05kinds\x18\x02 \x03(\tR\x05kinds\x12\x12\n" +
@@ -3530,7 +3744,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05slots\x18\x05 \x01(\rR\x05slots\x12I\n" +
 	"\x10handler_versions\x18\x06 \x03(\v2\x1e.holdfast.v1.JobHandlerVersionR\x0fhandlerVersions\x12!\n" +
 	"\fderives_keys\x18\a \x01(\bR\vderivesKeys\x12\x12\n" +
-	"\x04hung\x18\b \x01(\rR\x04hung\"A\n" +
+	"\x04hung\x18\b \x01(\rR\x04hung\x12=\n" +
+	"\tworkflows\x18\t \x03(\v2\x1f.holdfast.v1.JobWorkflowHandlerR\tworkflows\"A\n" +
 	"\x11JobHandlerVersion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\"z\n" +
@@ -3538,7 +3753,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rfencing_token\x18\x03 \x01(\x04R\ffencingToken\x12\x1c\n" +
-	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xcd\x06\n" +
+	"\tinherited\x18\x04 \x01(\x04R\tinherited\"\xa2\a\n" +
 	"\aJobCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x121\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x18.holdfast.v1.JobCallTypeH\x00R\x04type\x88\x01\x01\x12\x1a\n" +
@@ -3562,7 +3777,9 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"R\x05hints\x88\x01\x01\x12\x1d\n" +
 	"\apayload\x18\x10 \x01(\fH\vR\apayload\x88\x01\x01\x12&\n" +
 	"\fnumbers_keys\x18\x11 \x01(\bH\fR\vnumbersKeys\x88\x01\x01\x12%\n" +
-	"\vfingerprint\x18\x12 \x01(\x04H\rR\vfingerprint\x88\x01\x01B\a\n" +
+	"\vfingerprint\x18\x12 \x01(\x04H\rR\vfingerprint\x88\x01\x01\x12+\n" +
+	"\x05turns\x18\x14 \x01(\v2\x15.holdfast.v1.JobTurnsR\x05turns\x12\x1b\n" +
+	"\x06digest\x18\x15 \x01(\tH\x0eR\x06digest\x88\x01\x01B\a\n" +
 	"\x05_typeB\b\n" +
 	"\x06_valueB\n" +
 	"\n" +
@@ -3579,7 +3796,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\n" +
 	"\b_payloadB\x0f\n" +
 	"\r_numbers_keysB\x0e\n" +
-	"\f_fingerprint\"\xd6\x01\n" +
+	"\f_fingerprintB\t\n" +
+	"\a_digest\"\xd6\x01\n" +
 	"\rJobTraceEvent\x122\n" +
 	"\x04type\x18\x01 \x01(\x0e2\x1e.holdfast.v1.JobTraceEventTypeR\x04type\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +
@@ -3592,7 +3810,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bdeadline\x18\a \x01(\bR\bdeadline\"6\n" +
 	"\vJobLateCall\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x13\n" +
-	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\x99\b\n" +
+	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\"\xd6\b\n" +
 	"\n" +
 	"JobAttempt\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x12\n" +
@@ -3628,7 +3846,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\vfingerprint\x18\x19 \x01(\x04R\vfingerprint\x12%\n" +
 	"\ftime_left_ms\x18\x1a \x01(\x04H\x03R\n" +
 	"timeLeftMs\x88\x01\x01\x12%\n" +
-	"\x0etraceback_hint\x18\x1b \x01(\bR\rtracebackHintB\x10\n" +
+	"\x0etraceback_hint\x18\x1b \x01(\bR\rtracebackHint\x12;\n" +
+	"\bworkflow\x18\x1c \x01(\v2\x1f.holdfast.v1.JobWorkflowAttemptR\bworkflowB\x10\n" +
 	"\x0e_cancel_reasonB\x10\n" +
 	"\x0e_journal_afterB\r\n" +
 	"\v_journal_idB\x0f\n" +
@@ -3640,9 +3859,12 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\blease_ms\x18\x04 \x01(\x04R\aleaseMs\x12\x17\n" +
 	"\await_ms\x18\x05 \x01(\x04R\x06waitMs\x12\x16\n" +
 	"\x06repeat\x18\x06 \x01(\bR\x06repeat\x12\x1a\n" +
-	"\bprefetch\x18\a \x01(\rR\bprefetch\"G\n" +
+	"\bprefetch\x18\a \x01(\rR\bprefetch\"x\n" +
 	"\x10PollJobsResponse\x123\n" +
-	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAttemptR\battempts\"A\n" +
+	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAttemptR\battempts\x12!\n" +
+	"\tworkflows\x18\x02 \x01(\bH\x00R\tworkflows\x88\x01\x01B\f\n" +
+	"\n" +
+	"_workflows\"A\n" +
 	"\x12ReadJournalRequest\x12\x15\n" +
 	"\x06job_id\x18\x01 \x01(\tR\x05jobId\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\"\x9c\x02\n" +
@@ -3656,7 +3878,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"journalEnd\x88\x01\x01B\x10\n" +
 	"\x0e_journal_afterB\r\n" +
 	"\v_journal_idB\x0e\n" +
-	"\f_journal_end\"\x8b\x04\n" +
+	"\f_journal_end\"\x8f\x05\n" +
 	"\x10JobAttemptStatus\x12.\n" +
 	"\x05retry\x18\x01 \x01(\v2\x18.holdfast.v1.ErrorDetailR\x05retry\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.holdfast.v1.JobAttemptStateR\x05state\x12+\n" +
@@ -3671,8 +3893,14 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\ftrace_stored\x18\n" +
 	" \x01(\bR\vtraceStored\x12\x18\n" +
 	"\agranted\x18\v \x03(\tR\agranted\x12\x14\n" +
-	"\x05stale\x18\f \x03(\tR\x05staleB\x10\n" +
-	"\x0e_cancel_reason\"\x90\x01\n" +
+	"\x05stale\x18\f \x03(\tR\x05stale\x12+\n" +
+	"\x05turns\x18\r \x01(\v2\x15.holdfast.v1.JobTurnsR\x05turns\x12\x1a\n" +
+	"\x06now_ms\x18\x0e \x01(\x04H\x01R\x05nowMs\x88\x01\x01\x12 \n" +
+	"\ttimer_due\x18\x0f \x01(\bH\x02R\btimerDue\x88\x01\x01B\x10\n" +
+	"\x0e_cancel_reasonB\t\n" +
+	"\a_now_msB\f\n" +
+	"\n" +
+	"_timer_due\"\x90\x01\n" +
 	"\x14HeartbeatJobsRequest\x12.\n" +
 	"\x06worker\x18\x01 \x01(\v2\x16.holdfast.v1.JobWorkerR\x06worker\x12-\n" +
 	"\x06leases\x18\x02 \x03(\v2\x15.holdfast.v1.JobLeaseR\x06leases\x12\x19\n" +
@@ -3687,17 +3915,19 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x0eretry_after_ms\x18\x04 \x01(\x04R\fretryAfterMs\x12\x16\n" +
 	"\x06snooze\x18\x05 \x01(\bR\x06snooze\x12\x16\n" +
 	"\x06causes\x18\x06 \x03(\tR\x06causes\x12\x1c\n" +
-	"\ttraceback\x18\a \x01(\tR\ttraceback\"\xbb\x01\n" +
+	"\ttraceback\x18\a \x01(\tR\ttraceback\"\xd3\x01\n" +
 	"\x0eJobStepFailure\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.holdfast.v1.JobFailureR\afailure\x12\x18\n" +
 	"\aretries\x18\x02 \x01(\x04R\aretries\x12\x1f\n" +
 	"\battempts\x18\x03 \x01(\x04H\x00R\battempts\x88\x01\x01\x12.\n" +
-	"\abackoff\x18\x04 \x01(\v2\x14.holdfast.v1.BackoffR\abackoffB\v\n" +
-	"\t_attempts\"c\n" +
+	"\abackoff\x18\x04 \x01(\v2\x14.holdfast.v1.BackoffR\abackoff\x12\x16\n" +
+	"\x06jitter\x18\x05 \x01(\bR\x06jitterB\v\n" +
+	"\t_attempts\"w\n" +
 	"\x0fJobInterruption\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1a\n" +
 	"\bdeadline\x18\x02 \x01(\bR\bdeadline\x12\x1a\n" +
-	"\bfollowed\x18\x03 \x01(\bR\bfollowed\"\x8c\x01\n" +
+	"\bfollowed\x18\x03 \x01(\bR\bfollowed\x12\x12\n" +
+	"\x04turn\x18\x04 \x01(\x04R\x04turn\"\x8c\x01\n" +
 	"\bJobSpawn\x12&\n" +
 	"\x03job\x18\x01 \x01(\v2\x14.holdfast.v1.JobSpecR\x03job\x12\x1a\n" +
 	"\bdetached\x18\x02 \x01(\bR\bdetached\x12\x18\n" +
@@ -3734,7 +3964,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\tvalidated\x18\x04 \x01(\bR\tvalidatedB\n" +
 	"\n" +
 	"\b_payloadB\t\n" +
-	"\a_schema\"\xd8\a\n" +
+	"\a_schema\"\xdc\b\n" +
 	"\tJobRecord\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x18\n" +
@@ -3751,7 +3981,11 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\bprogress\x18\f \x01(\fH\x00R\bprogress\x12<\n" +
 	"\flarge_result\x18\x0e \x01(\v2\x17.holdfast.v1.LargeValueH\x00R\vlargeResult\x121\n" +
 	"\awarning\x18\x11 \x01(\v2\x15.holdfast.v1.JobErrorH\x00R\awarning\x123\n" +
-	"\arelease\x18\x13 \x01(\v2\x17.holdfast.v1.JobReleaseH\x00R\arelease\x12'\n" +
+	"\arelease\x18\x13 \x01(\v2\x17.holdfast.v1.JobReleaseH\x00R\arelease\x12\x14\n" +
+	"\x04take\x18\x1a \x01(\tH\x00R\x04take\x12\x16\n" +
+	"\x05fired\x18\x1b \x01(\bH\x00R\x05fired\x12\x1c\n" +
+	"\bcanceled\x18\x1c \x01(\fH\x00R\bcanceled\x12\x1e\n" +
+	"\tcontinued\x18\x1d \x01(\fH\x00R\tcontinued\x12'\n" +
 	"\x0fprogress_number\x18\r \x01(\x04R\x0eprogressNumber\x12\x17\n" +
 	"\atook_ms\x18\x0f \x01(\x04R\x06tookMs\x12\x18\n" +
 	"\acleanup\x18\x10 \x01(\bR\acleanup\x12\x19\n" +
@@ -3763,14 +3997,18 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05title\x18\x16 \x01(\tR\x05title\x12\x1c\n" +
 	"\targuments\x18\x17 \x01(\tR\targuments\x12 \n" +
 	"\vundelivered\x18\x18 \x03(\tR\vundelivered\x12\x1c\n" +
-	"\tdelivered\x18\x19 \x03(\tR\tdeliveredB\x06\n" +
+	"\tdelivered\x18\x19 \x03(\tR\tdelivered\x12\x16\n" +
+	"\x06digest\x18\x1e \x01(\tR\x06digestB\x06\n" +
 	"\x04whatB\b\n" +
-	"\x06_hints\"g\n" +
+	"\x06_hints\"\x98\x01\n" +
 	"\bJobOffer\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
 	"\x06member\x18\x02 \x01(\tR\x06member\x12\x19\n" +
 	"\boffer_id\x18\x03 \x01(\tR\aofferId\x12\x14\n" +
-	"\x05value\x18\x04 \x01(\fR\x05value\"\xfe\x01\n" +
+	"\x05value\x18\x04 \x01(\fR\x05value\x12!\n" +
+	"\tvalueless\x18\x05 \x01(\bH\x00R\tvalueless\x88\x01\x01B\f\n" +
+	"\n" +
+	"_valueless\"\xfe\x01\n" +
 	"\aJobWait\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\amembers\x18\x02 \x03(\tR\amembers\x12\x19\n" +
@@ -3779,7 +4017,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x05group\x18\x05 \x01(\rR\x05group\x12\x16\n" +
 	"\x06settle\x18\x06 \x01(\bR\x06settle\x12.\n" +
 	"\x06permit\x18\a \x01(\v2\x16.holdfast.v1.JobPermitR\x06permit\x12.\n" +
-	"\x06prompt\x18\b \x01(\v2\x16.holdfast.v1.JobPromptR\x06prompt\"\xfe\x02\n" +
+	"\x06prompt\x18\b \x01(\v2\x16.holdfast.v1.JobPromptR\x06prompt\"\xc6\x03\n" +
 	"\n" +
 	"JobAdvance\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x120\n" +
@@ -3793,11 +4031,14 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"storeTrace\x12 \n" +
 	"\vprovisional\x18\b \x01(\bR\vprovisional\x125\n" +
 	"\n" +
-	"on_suspend\x18\t \x03(\v2\x16.holdfast.v1.JobRecordR\tonSuspend\"I\n" +
+	"on_suspend\x18\t \x03(\v2\x16.holdfast.v1.JobRecordR\tonSuspend\x12+\n" +
+	"\x05turns\x18\n" +
+	" \x01(\v2\x15.holdfast.v1.JobTurnsR\x05turns\x12\x19\n" +
+	"\buntil_ms\x18\v \x01(\x04R\auntilMs\"I\n" +
 	"\x12AdvanceJobsRequest\x123\n" +
 	"\battempts\x18\x01 \x03(\v2\x17.holdfast.v1.JobAdvanceR\battempts\"P\n" +
 	"\x13AdvanceJobsResponse\x129\n" +
-	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\xd3\x03\n" +
+	"\bstatuses\x18\x01 \x03(\v2\x1d.holdfast.v1.JobAttemptStatusR\bstatuses\"\x8c\x04\n" +
 	"\tJobFinish\x12+\n" +
 	"\x05lease\x18\x01 \x01(\v2\x15.holdfast.v1.JobLeaseR\x05lease\x12\x18\n" +
 	"\x06result\x18\x02 \x01(\fH\x00R\x06result\x123\n" +
@@ -3812,7 +4053,8 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\tunreached\x18\x05 \x03(\tR\tunreached\x12 \n" +
 	"\vundelivered\x18\v \x03(\tR\vundelivered\x12\x1f\n" +
 	"\vcleaning_up\x18\x06 \x01(\bR\n" +
-	"cleaningUpB\t\n" +
+	"cleaningUp\x127\n" +
+	"\bworkflow\x18\f \x01(\v2\x1b.holdfast.v1.JobWorkflowEndR\bworkflowB\t\n" +
 	"\aoutcome\"G\n" +
 	"\x11FinishJobsRequest\x122\n" +
 	"\battempts\x18\x01 \x03(\v2\x16.holdfast.v1.JobFinishR\battempts\"O\n" +
@@ -3829,7 +4071,7 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\tworker_id\x18\x01 \x01(\tR\bworkerId\x126\n" +
 	"\tschedules\x18\x02 \x03(\v2\x18.holdfast.v1.JobScheduleR\tschedules\"2\n" +
 	"\x14ScheduleJobsResponse\x12\x1a\n" +
-	"\bwarnings\x18\x01 \x03(\tR\bwarnings*\xfa\x01\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings*\xcf\x02\n" +
 	"\vJobCallType\x12\x1d\n" +
 	"\x19JOB_CALL_TYPE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12JOB_CALL_TYPE_STEP\x10\x01\x12\x17\n" +
@@ -3839,7 +4081,11 @@ const file_holdfast_v1_jobs_worker_proto_rawDesc = "" +
 	"\x13JOB_CALL_TYPE_CHILD\x10\x05\x12\x19\n" +
 	"\x15JOB_CALL_TYPE_VERSION\x10\x06\x12\x18\n" +
 	"\x14JOB_CALL_TYPE_SELECT\x10\a\x12\x17\n" +
-	"\x13JOB_CALL_TYPE_OTHER\x10\b*\x85\x02\n" +
+	"\x13JOB_CALL_TYPE_OTHER\x10\b\x12\x17\n" +
+	"\x13JOB_CALL_TYPE_TURNS\x10\t\x12\x1e\n" +
+	"\x1aJOB_CALL_TYPE_CANCELLATION\x10\n" +
+	"\x12\x1a\n" +
+	"\x16JOB_CALL_TYPE_CONTINUE\x10\v*\x85\x02\n" +
 	"\x11JobTraceEventType\x12$\n" +
 	" JOB_TRACE_EVENT_TYPE_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bJOB_TRACE_EVENT_TYPE_CALLED\x10\x01\x12!\n" +
@@ -3908,78 +4154,88 @@ var file_holdfast_v1_jobs_worker_proto_goTypes = []any{
 	(*JobSchedule)(nil),           // 35: holdfast.v1.JobSchedule
 	(*ScheduleJobsRequest)(nil),   // 36: holdfast.v1.ScheduleJobsRequest
 	(*ScheduleJobsResponse)(nil),  // 37: holdfast.v1.ScheduleJobsResponse
-	(*JobError)(nil),              // 38: holdfast.v1.JobError
-	(*StoredValue)(nil),           // 39: holdfast.v1.StoredValue
-	(*Label)(nil),                 // 40: holdfast.v1.Label
-	(*ErrorDetail)(nil),           // 41: holdfast.v1.ErrorDetail
-	(*Backoff)(nil),               // 42: holdfast.v1.Backoff
-	(*JobSpec)(nil),               // 43: holdfast.v1.JobSpec
-	(*Amount)(nil),                // 44: holdfast.v1.Amount
-	(*LargeValue)(nil),            // 45: holdfast.v1.LargeValue
-	(ScheduleOverlap)(0),          // 46: holdfast.v1.ScheduleOverlap
+	(*JobWorkflowHandler)(nil),    // 38: holdfast.v1.JobWorkflowHandler
+	(*JobError)(nil),              // 39: holdfast.v1.JobError
+	(*StoredValue)(nil),           // 40: holdfast.v1.StoredValue
+	(*JobTurns)(nil),              // 41: holdfast.v1.JobTurns
+	(*Label)(nil),                 // 42: holdfast.v1.Label
+	(*JobWorkflowAttempt)(nil),    // 43: holdfast.v1.JobWorkflowAttempt
+	(*ErrorDetail)(nil),           // 44: holdfast.v1.ErrorDetail
+	(*Backoff)(nil),               // 45: holdfast.v1.Backoff
+	(*JobSpec)(nil),               // 46: holdfast.v1.JobSpec
+	(*Amount)(nil),                // 47: holdfast.v1.Amount
+	(*LargeValue)(nil),            // 48: holdfast.v1.LargeValue
+	(*JobWorkflowEnd)(nil),        // 49: holdfast.v1.JobWorkflowEnd
+	(ScheduleOverlap)(0),          // 50: holdfast.v1.ScheduleOverlap
 }
 var file_holdfast_v1_jobs_worker_proto_depIdxs = []int32{
 	4,  // 0: holdfast.v1.JobWorker.handler_versions:type_name -> holdfast.v1.JobHandlerVersion
-	0,  // 1: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
-	38, // 2: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
-	39, // 3: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
-	1,  // 4: holdfast.v1.JobTraceEvent.type:type_name -> holdfast.v1.JobTraceEventType
-	5,  // 5: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
-	40, // 6: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
-	6,  // 7: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
-	39, // 8: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
-	7,  // 9: holdfast.v1.JobAttempt.trace:type_name -> holdfast.v1.JobTraceEvent
-	8,  // 10: holdfast.v1.JobAttempt.late_call:type_name -> holdfast.v1.JobLateCall
-	3,  // 11: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
-	9,  // 12: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
-	6,  // 13: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
-	7,  // 14: holdfast.v1.ReadJournalResponse.trace:type_name -> holdfast.v1.JobTraceEvent
-	41, // 15: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
-	2,  // 16: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
-	38, // 17: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
-	6,  // 18: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
-	6,  // 19: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
-	27, // 20: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
-	3,  // 21: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
-	5,  // 22: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
-	14, // 23: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	17, // 24: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
-	42, // 25: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
-	43, // 26: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
-	44, // 27: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
-	44, // 28: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
-	18, // 29: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
-	19, // 30: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
-	20, // 31: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
-	21, // 32: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
-	45, // 33: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
-	38, // 34: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
-	24, // 35: holdfast.v1.JobRecord.release:type_name -> holdfast.v1.JobRelease
-	23, // 36: holdfast.v1.JobRecord.settlement:type_name -> holdfast.v1.JobSettlement
-	25, // 37: holdfast.v1.JobRecord.prompt:type_name -> holdfast.v1.JobPrompt
-	22, // 38: holdfast.v1.JobWait.permit:type_name -> holdfast.v1.JobPermit
-	25, // 39: holdfast.v1.JobWait.prompt:type_name -> holdfast.v1.JobPrompt
-	5,  // 40: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
-	26, // 41: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
-	28, // 42: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
-	7,  // 43: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
-	26, // 44: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
-	29, // 45: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
-	14, // 46: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	5,  // 47: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
-	17, // 48: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
-	45, // 49: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
-	45, // 50: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
-	32, // 51: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
-	14, // 52: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
-	43, // 53: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
-	46, // 54: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
-	35, // 55: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	38, // 1: holdfast.v1.JobWorker.workflows:type_name -> holdfast.v1.JobWorkflowHandler
+	0,  // 2: holdfast.v1.JobCall.type:type_name -> holdfast.v1.JobCallType
+	39, // 3: holdfast.v1.JobCall.error:type_name -> holdfast.v1.JobError
+	40, // 4: holdfast.v1.JobCall.large_value:type_name -> holdfast.v1.StoredValue
+	41, // 5: holdfast.v1.JobCall.turns:type_name -> holdfast.v1.JobTurns
+	1,  // 6: holdfast.v1.JobTraceEvent.type:type_name -> holdfast.v1.JobTraceEventType
+	5,  // 7: holdfast.v1.JobAttempt.lease:type_name -> holdfast.v1.JobLease
+	42, // 8: holdfast.v1.JobAttempt.labels:type_name -> holdfast.v1.Label
+	6,  // 9: holdfast.v1.JobAttempt.journal:type_name -> holdfast.v1.JobCall
+	40, // 10: holdfast.v1.JobAttempt.large_input:type_name -> holdfast.v1.StoredValue
+	7,  // 11: holdfast.v1.JobAttempt.trace:type_name -> holdfast.v1.JobTraceEvent
+	8,  // 12: holdfast.v1.JobAttempt.late_call:type_name -> holdfast.v1.JobLateCall
+	43, // 13: holdfast.v1.JobAttempt.workflow:type_name -> holdfast.v1.JobWorkflowAttempt
+	3,  // 14: holdfast.v1.PollJobsRequest.worker:type_name -> holdfast.v1.JobWorker
+	9,  // 15: holdfast.v1.PollJobsResponse.attempts:type_name -> holdfast.v1.JobAttempt
+	6,  // 16: holdfast.v1.ReadJournalResponse.journal:type_name -> holdfast.v1.JobCall
+	7,  // 17: holdfast.v1.ReadJournalResponse.trace:type_name -> holdfast.v1.JobTraceEvent
+	44, // 18: holdfast.v1.JobAttemptStatus.retry:type_name -> holdfast.v1.ErrorDetail
+	2,  // 19: holdfast.v1.JobAttemptStatus.state:type_name -> holdfast.v1.JobAttemptState
+	39, // 20: holdfast.v1.JobAttemptStatus.error:type_name -> holdfast.v1.JobError
+	6,  // 21: holdfast.v1.JobAttemptStatus.recorded:type_name -> holdfast.v1.JobCall
+	6,  // 22: holdfast.v1.JobAttemptStatus.resolved:type_name -> holdfast.v1.JobCall
+	27, // 23: holdfast.v1.JobAttemptStatus.offers:type_name -> holdfast.v1.JobOffer
+	41, // 24: holdfast.v1.JobAttemptStatus.turns:type_name -> holdfast.v1.JobTurns
+	3,  // 25: holdfast.v1.HeartbeatJobsRequest.worker:type_name -> holdfast.v1.JobWorker
+	5,  // 26: holdfast.v1.HeartbeatJobsRequest.leases:type_name -> holdfast.v1.JobLease
+	14, // 27: holdfast.v1.HeartbeatJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	17, // 28: holdfast.v1.JobStepFailure.failure:type_name -> holdfast.v1.JobFailure
+	45, // 29: holdfast.v1.JobStepFailure.backoff:type_name -> holdfast.v1.Backoff
+	46, // 30: holdfast.v1.JobSpawn.job:type_name -> holdfast.v1.JobSpec
+	47, // 31: holdfast.v1.JobPermit.estimate:type_name -> holdfast.v1.Amount
+	47, // 32: holdfast.v1.JobSettlement.usage:type_name -> holdfast.v1.Amount
+	18, // 33: holdfast.v1.JobRecord.failure:type_name -> holdfast.v1.JobStepFailure
+	19, // 34: holdfast.v1.JobRecord.interrupted:type_name -> holdfast.v1.JobInterruption
+	20, // 35: holdfast.v1.JobRecord.spawn:type_name -> holdfast.v1.JobSpawn
+	21, // 36: holdfast.v1.JobRecord.version:type_name -> holdfast.v1.JobVersion
+	48, // 37: holdfast.v1.JobRecord.large_result:type_name -> holdfast.v1.LargeValue
+	39, // 38: holdfast.v1.JobRecord.warning:type_name -> holdfast.v1.JobError
+	24, // 39: holdfast.v1.JobRecord.release:type_name -> holdfast.v1.JobRelease
+	23, // 40: holdfast.v1.JobRecord.settlement:type_name -> holdfast.v1.JobSettlement
+	25, // 41: holdfast.v1.JobRecord.prompt:type_name -> holdfast.v1.JobPrompt
+	22, // 42: holdfast.v1.JobWait.permit:type_name -> holdfast.v1.JobPermit
+	25, // 43: holdfast.v1.JobWait.prompt:type_name -> holdfast.v1.JobPrompt
+	5,  // 44: holdfast.v1.JobAdvance.lease:type_name -> holdfast.v1.JobLease
+	26, // 45: holdfast.v1.JobAdvance.records:type_name -> holdfast.v1.JobRecord
+	28, // 46: holdfast.v1.JobAdvance.waits:type_name -> holdfast.v1.JobWait
+	7,  // 47: holdfast.v1.JobAdvance.trace:type_name -> holdfast.v1.JobTraceEvent
+	26, // 48: holdfast.v1.JobAdvance.on_suspend:type_name -> holdfast.v1.JobRecord
+	41, // 49: holdfast.v1.JobAdvance.turns:type_name -> holdfast.v1.JobTurns
+	29, // 50: holdfast.v1.AdvanceJobsRequest.attempts:type_name -> holdfast.v1.JobAdvance
+	14, // 51: holdfast.v1.AdvanceJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	5,  // 52: holdfast.v1.JobFinish.lease:type_name -> holdfast.v1.JobLease
+	17, // 53: holdfast.v1.JobFinish.failure:type_name -> holdfast.v1.JobFailure
+	48, // 54: holdfast.v1.JobFinish.large_result:type_name -> holdfast.v1.LargeValue
+	48, // 55: holdfast.v1.JobFinish.large_next_input:type_name -> holdfast.v1.LargeValue
+	49, // 56: holdfast.v1.JobFinish.workflow:type_name -> holdfast.v1.JobWorkflowEnd
+	32, // 57: holdfast.v1.FinishJobsRequest.attempts:type_name -> holdfast.v1.JobFinish
+	14, // 58: holdfast.v1.FinishJobsResponse.statuses:type_name -> holdfast.v1.JobAttemptStatus
+	46, // 59: holdfast.v1.JobSchedule.job:type_name -> holdfast.v1.JobSpec
+	50, // 60: holdfast.v1.JobSchedule.overlap:type_name -> holdfast.v1.ScheduleOverlap
+	35, // 61: holdfast.v1.ScheduleJobsRequest.schedules:type_name -> holdfast.v1.JobSchedule
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_jobs_worker_proto_init() }
@@ -3989,11 +4245,13 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 	}
 	file_holdfast_v1_call_proto_init()
 	file_holdfast_v1_jobs_client_proto_init()
+	file_holdfast_v1_jobs_workflows_proto_init()
 	file_holdfast_v1_large_value_proto_init()
 	file_holdfast_v1_registry_schedules_proto_init()
 	file_holdfast_v1_work_proto_init()
 	file_holdfast_v1_jobs_worker_proto_msgTypes[3].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[6].OneofWrappers = []any{}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[8].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[11].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[15].OneofWrappers = []any{}
@@ -4012,7 +4270,12 @@ func file_holdfast_v1_jobs_worker_proto_init() {
 		(*JobRecord_LargeResult)(nil),
 		(*JobRecord_Warning)(nil),
 		(*JobRecord_Release)(nil),
+		(*JobRecord_Take)(nil),
+		(*JobRecord_Fired)(nil),
+		(*JobRecord_Canceled)(nil),
+		(*JobRecord_Continued)(nil),
 	}
+	file_holdfast_v1_jobs_worker_proto_msgTypes[24].OneofWrappers = []any{}
 	file_holdfast_v1_jobs_worker_proto_msgTypes[29].OneofWrappers = []any{
 		(*JobFinish_Result)(nil),
 		(*JobFinish_Failure)(nil),

@@ -38,6 +38,9 @@ const (
 	KindTrace       Kind = "trace"
 	KindReleased    Kind = "released"
 	KindTraceback   Kind = "traceback"
+	KindTurns       Kind = "turns"
+	KindCanceled    Kind = "canceled"
+	KindContinued   Kind = "continued"
 )
 
 // The kinds of events that predate the kind field. They are told apart by type and replay key.
@@ -59,6 +62,8 @@ const (
 	keyRetry    = "work.retry:"
 	keyQuestion = rules.QuestionKey
 	keyNote     = rules.NoteKey
+	// keyTurns begins like the key of a note, because the end of a workflow's write belongs to no call.
+	keyTurns = keyNote + "turns:"
 	// ProgressKey belongs to a progress report, which is no entry.
 	ProgressKey = rules.EventProgress + ":"
 )
@@ -120,6 +125,7 @@ type Entry struct {
 	FencingToken uint64 `json:"fencing_token,omitempty"`
 	Settlement
 	Deliveries
+	WorkflowFields
 	// Prompt is in a round of a question. A replay reads only its payload, and nothing of Details.
 	Prompt  *Prompt  `json:"prompt,omitempty"`
 	Details *Details `json:"details,omitempty"`
@@ -174,6 +180,8 @@ func (e *Entry) Request() (registry.ProcessEventAppendRequest, error) {
 		key = CountedKey(e.Name, e.N)
 	case KindSkipped, KindWarning, KindTrace, KindReleased, KindTraceback:
 		e.Name, note = reservedPrefix+string(e.Kind), true
+	case KindTurns:
+		e.Name, key = reservedPrefix+string(e.Kind), fmt.Sprintf("%s%d.%d", keyTurns, e.FencingToken, e.Write)
 	case KindQuestion:
 		// Released versions of Answer look for this name.
 		e.Name, key = rules.QuestionStep+e.Path.String(), fmt.Sprintf("%s%d:%s", keyQuestion, e.N, path)
@@ -280,7 +288,7 @@ func Parse(event *registry.ProcessEvent) *Entry {
 	case e.place != keyNote:
 		e.Path = Path(name)
 	}
-	if err != nil || e.Error == nil && (e.Failure() || e.place == keyNote && e.Kind != KindTrace && e.Kind != KindReleased) {
+	if err != nil || e.Error == nil && (e.Failure() || e.place == keyNote && e.Kind != KindTrace && e.Kind != KindReleased && e.Kind != KindTurns) {
 		e.Kind, e.Value = kindMalformed, nil
 	}
 	return e

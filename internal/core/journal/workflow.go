@@ -1,0 +1,26 @@
+package journal
+
+// The scopes of the inputs of a workflow that belong to no named call.
+const (
+	ScopeSleep    Path = reservedPrefix + "sleep"
+	ScopeTimeout  Path = reservedPrefix + "timeout"
+	ScopeCancel   Path = reservedPrefix + "cancel"
+	ScopeContinue Path = reservedPrefix + "continue"
+)
+
+// WorkflowFields is the part of an entry that only workflows have. Spec 17.
+type WorkflowFields struct {
+	// Write numbers the [KindTurns] entries of an attempt. Only those have the next four fields.
+	Write uint64 `json:"write,omitempty"`
+	// Inputs are the paths of the outcomes that the write delivers, in their order.
+	Inputs []Path `json:"inputs,omitempty"`
+	// Calls describes the calls since the previous write. Only workers read it.
+	Calls     []string `json:"calls,omitempty"`
+	StartedMs uint64   `json:"started_ms,omitempty"`
+	Runtime   string   `json:"runtime,omitempty"`
+
+	// Turn is the number of the input after which an interrupted call was given up, from 1.
+	Turn uint64 `json:"turn,omitempty"`
+	// Digest identifies the arguments of a step or child, and the version of the worker.
+	Digest string `json:"digest,omitempty"`
+}
