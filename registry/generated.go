@@ -1131,6 +1131,9 @@ func (x ProcessRuns) encode(e *encoder) {
 	if x.Successor != "" {
 		e.str("successor", x.Successor)
 	}
+	if x.Workflow != "" {
+		e.str("workflow", x.Workflow)
+	}
 	e.close('}')
 }
 
@@ -1152,6 +1155,7 @@ func readProcessRuns(in source) (ProcessRuns, error) {
 		LateCall:       optional(o, "late_call", readLateCall),
 		Usage:          optional(o, "usage", readUsage),
 		Successor:      o.optText("successor"),
+		Workflow:       o.optText("workflow"),
 	}, o.done()
 }
 

@@ -295,6 +295,9 @@ type ProcessRuns struct {
 	// Successor is the job that got the unread signals of [Conversations.SignalOrRegister] when this one
 	// completed.
 	Successor string `codec:"15,omitempty,format=4" form:"successor,omitempty"`
+	// Workflow is the language of the workflow that started the job, such as "python". It is empty for
+	// a plain job. See spec 17.1.
+	Workflow string `codec:"16,omitempty,format=5" form:"workflow,omitempty"`
 }
 
 // Limits on [ProcessRuns.FailingSteps] and [ProcessRuns.Warnings]. The job's events have the full

@@ -678,7 +678,9 @@ type ProcessRuns struct {
 	// Absent until a step of the job or of an attached descendant has been charged.
 	Usage *Usage `protobuf:"bytes,14,opt,name=usage,proto3" json:"usage,omitempty"`
 	// The job that got the unread signals of SignalOrRegister when this one completed.
-	Successor     string `protobuf:"bytes,15,opt,name=successor,proto3" json:"successor,omitempty"`
+	Successor string `protobuf:"bytes,15,opt,name=successor,proto3" json:"successor,omitempty"`
+	// The language of the workflow that started the job, such as "python". Empty for a plain job.
+	Workflow      string `protobuf:"bytes,16,opt,name=workflow,proto3" json:"workflow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -814,6 +816,13 @@ func (x *ProcessRuns) GetUsage() *Usage {
 func (x *ProcessRuns) GetSuccessor() string {
 	if x != nil {
 		return x.Successor
+	}
+	return ""
+}
+
+func (x *ProcessRuns) GetWorkflow() string {
+	if x != nil {
+		return x.Workflow
 	}
 	return ""
 }
@@ -2064,7 +2073,7 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\">\n" +
 	"\x0eHandlerVersion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\rR\aversion\"\x88\x05\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\"\xa4\x05\n" +
 	"\vProcessRuns\x12\x1a\n" +
 	"\battempts\x18\x01 \x01(\x04R\battempts\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12:\n" +
@@ -2082,7 +2091,8 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\alenient\x18\f \x01(\bR\alenient\x122\n" +
 	"\tlate_call\x18\r \x01(\v2\x15.holdfast.v1.LateCallR\blateCall\x12(\n" +
 	"\x05usage\x18\x0e \x01(\v2\x12.holdfast.v1.UsageR\x05usage\x12\x1c\n" +
-	"\tsuccessor\x18\x0f \x01(\tR\tsuccessor\"\x80\x01\n" +
+	"\tsuccessor\x18\x0f \x01(\tR\tsuccessor\x12\x1a\n" +
+	"\bworkflow\x18\x10 \x01(\tR\bworkflow\"\x80\x01\n" +
 	"\vStepFailure\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x18\n" +

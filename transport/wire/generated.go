@@ -3233,7 +3233,7 @@ func fillProcessRecordFields(out *pb.ProcessRecord, in *registry.ProcessRecord) 
 	out.Status = processStatusToPB(&in.Status)
 	out.Life = in.Life
 	out.Revision = in.Revision
-	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead || in.Runs.HandlerVersion != 0 || in.Runs.Lenient || in.Runs.LateCall != nil || in.Runs.Usage != nil || in.Runs.Successor != "" {
+	if in.Runs.Attempts != 0 || in.Runs.Failures != 0 || in.Runs.LastFailure != nil || in.Runs.NotBeforeMs != 0 || in.Runs.Parked != nil || in.Runs.PastLeases != nil || in.Runs.FailingSteps != nil || in.Runs.Warnings != nil || in.Runs.Cancellation != nil || in.Runs.FailureRead || in.Runs.HandlerVersion != 0 || in.Runs.Lenient || in.Runs.LateCall != nil || in.Runs.Usage != nil || in.Runs.Successor != "" || in.Runs.Workflow != "" {
 		out.Runs = processRunsToPB(&in.Runs)
 	}
 	out.EndedAtMs = in.EndedAtMs
@@ -3373,6 +3373,7 @@ func fillProcessRuns(out *pb.ProcessRuns, in *registry.ProcessRuns) {
 	out.LateCall = pointer(in.LateCall, lateCallToPB)
 	out.Usage = pointer(in.Usage, usageToPB)
 	out.Successor = in.Successor
+	out.Workflow = in.Workflow
 }
 
 func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
@@ -3395,6 +3396,7 @@ func (d *decoder) processRuns(m *pb.ProcessRuns) registry.ProcessRuns {
 		LateCall:       optional(d, m.LateCall, "late_call", (*decoder).lateCall),
 		Usage:          optional(d, m.Usage, "usage", (*decoder).usage),
 		Successor:      m.Successor,
+		Workflow:       m.Workflow,
 	}
 }
 
