@@ -17,7 +17,7 @@ const (
 	// FailureInvalidResult means that the result of a step does not match its schema.
 	FailureInvalidResult = "invalid_result"
 	// FailureInvalidStep means that the handler makes a call that is invalid or cannot be replayed,
-	// such as one name twice in a scope, or too many children.
+	// such as one name twice in a scope, too many children, or a call inside a step of a workflow.
 	FailureInvalidStep = "invalid_step"
 	// FailureCannotWait means that the job runs at most once and cannot be suspended, waits for a job
 	// that needs its serial key, or had its suspension rejected by the cluster.
@@ -41,8 +41,12 @@ const (
 	// value no longer decodes or a name belongs to another kind of call.
 	FailureStepChanged = "step_changed"
 	// FailureReplayDiverged means that the replay of a strict job did not make a recorded call, gave
-	// an agent another prompt, or had no time to wait for a native timer.
+	// an agent another prompt, or had no time to wait for a native timer, or that a workflow made
+	// other calls or passed other arguments than its journal has.
 	FailureReplayDiverged = "replay_diverged"
+	// FailureNotDeterministic means that the code of a workflow did I/O, started a thread, was woken
+	// from outside, or can never be woken.
+	FailureNotDeterministic = "not_deterministic"
 	// FailureReplayRestarted means that the handler's own timeouts kept firing during its replay.
 	FailureReplayRestarted = "replay_restarted"
 	// FailureUnsupported means that a call or one of its options needs a feature that the cluster
@@ -74,9 +78,12 @@ const (
 	// WarningStepDropped means that a call did not run or its failure was lost, because its function
 	// had returned or its job was canceled.
 	WarningStepDropped = "step_dropped"
-	// WarningStepHung means that a step keeps running although its timeout has passed or its handler
-	// has returned.
+	// WarningStepHung means that a step keeps running although its timeout has passed, its handler has
+	// returned, or its workflow has given it up.
 	WarningStepHung = "step_hung"
+	// WarningWorkflowBlocked means that the code of a workflow has run for seconds without waiting for
+	// a call.
+	WarningWorkflowBlocked = "workflow_blocked"
 	// WarningStaleKey means that the idempotency key of a step was read after the step had finished.
 	WarningStaleKey = "stale_key"
 	// WarningCleanupFailed means that the cleanup of a canceled job failed or was cut short.

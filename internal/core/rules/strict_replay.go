@@ -10,5 +10,5 @@ func Strict(job *registry.ProcessRecord) bool {
 // ReplayFailure reports whether a failure code blames the replay and not the job. Such a failure uses
 // no attempt, because other code or a less busy worker may succeed.
 func ReplayFailure(code string) bool {
-	return code == FailureReplayDiverged || code == FailureReplayRestarted
+	return code == FailureReplayDiverged || code == FailureReplayRestarted || code == FailureNotDeterministic
 }

@@ -46,7 +46,7 @@ var groups = []group{{
 		remedy: "Correct the function or the schema. The step is retried while it has attempts left",
 	}, {
 		name:   "invalid_step",
-		cause:  "the handler makes a call that is invalid or cannot be replayed, such as one name twice in a scope, or too many children",
+		cause:  "the handler makes a call that is invalid or cannot be replayed, such as one name twice in a scope, too many children, or a call inside a step of a workflow",
 		remedy: "It is not retried. Change the code as the message says, and continue the job",
 	}, {
 		name:   "cannot_wait",
@@ -108,8 +108,12 @@ var groups = []group{{
 		remedy: "The attempt is retried, so roll back, or [keep the old code for these jobs](../guides/deploying-new-code.md). After a restore, see [SQL steps that fail](../operations/backup-and-restore.md#sql-steps-that-fail-with-step_changed)",
 	}, {
 		name:   "replay_diverged",
-		cause:  "the replay of a strict job did not make a recorded call, gave an agent another prompt, or had no time to wait for a native timer",
-		remedy: "[Roll back, or make the job lenient](../operations/troubleshooting.md#a-replay-diverges). It is retried with backoff, without using attempts",
+		cause:  "the replay of a strict job did not make a recorded call, gave an agent another prompt, or had no time to wait for a native timer, or that a workflow made other calls or passed other arguments than its journal has",
+		remedy: "[Roll back, or make the job lenient](../operations/troubleshooting.md#a-replay-diverges). It is retried with backoff, without using attempts. As a warning, it means that a workflow proceeded, because it is lenient, or passed other arguments under another version",
+	}, {
+		name: "not_deterministic", only: "Python",
+		cause:  "the code of a workflow did I/O, started a thread, was woken from outside, or can never be woken",
+		remedy: "The message names the line. Move that work into a step, and deploy. The job is retried with backoff, without using attempts",
 	}, {
 		name:   "replay_restarted",
 		cause:  "the handler's own timeouts kept firing during its replay",
@@ -183,8 +187,12 @@ var groups = []group{{
 		remedy: "Wait for every call before the function returns. After a cancellation, make the call in a cleanup",
 	}, {
 		name:   "step_hung",
-		cause:  "a step keeps running although its timeout has passed or its handler has returned",
+		cause:  "a step keeps running although its timeout has passed, its handler has returned, or its workflow has given it up",
 		remedy: "Make the function obey its context or signal, and give the job an attempt timeout",
+	}, {
+		name: "workflow_blocked", only: "Python",
+		cause:  "the code of a workflow has run for seconds without waiting for a call",
+		remedy: "The worker's log has the stack. Move blocking calls and long computations into a step",
 	}, {
 		name: "stale_key", only: "Go, Python",
 		cause:  "the idempotency key of a step was read after the step had finished",

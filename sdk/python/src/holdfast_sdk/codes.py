@@ -26,6 +26,7 @@ __all__ = [
     "LEASE_EXPIRED",
     "NESTED_TIMEOUTS",
     "NO_ANSWER",
+    "NOT_DETERMINISTIC",
     "OPEN_TRANSACTION",
     "OUTCOME_UNKNOWN",
     "OUTPUT_REFUSED",
@@ -54,6 +55,7 @@ __all__ = [
     "USAGE_DROPPED",
     "VALUE_CHANGED",
     "VALUE_LOST",
+    "WORKFLOW_BLOCKED",
 ]
 
 HANDLER_FAILED: Final = "handler_failed"
@@ -76,6 +78,7 @@ LEASE_EXPIRED: Final = "lease_expired"
 HOLDER_DIED: Final = "holder_died"
 STEP_CHANGED: Final = "step_changed"
 REPLAY_DIVERGED: Final = "replay_diverged"
+NOT_DETERMINISTIC: Final = "not_deterministic"
 REPLAY_RESTARTED: Final = "replay_restarted"
 UNSUPPORTED: Final = "unsupported"
 CHILD_DELETED: Final = "child_deleted"
@@ -92,6 +95,7 @@ REQUEST_REFUSED: Final = "request_refused"
 VALUE_CHANGED: Final = "value_changed"
 STEP_DROPPED: Final = "step_dropped"
 STEP_HUNG: Final = "step_hung"
+WORKFLOW_BLOCKED: Final = "workflow_blocked"
 STALE_KEY: Final = "stale_key"
 CLEANUP_FAILED: Final = "cleanup_failed"
 REPLAY_TIMEOUT: Final = "replay_timeout"
