@@ -138,8 +138,9 @@ func (p *plan) addFamily(life *fsm.Life, j *journal.Plan, how registry.Continuat
 		if step := j.DiscardedOnce(p.mayHaveRunOnce); step != "" {
 			return &lifeRefusal{reason: refusedOnce, other: step}
 		}
-		if how.Restart && life.UnsettledOnce != "" { // the job would repeat its earlier steps, only to fail there
-			return &lifeRefusal{reason: refusedOnce, other: journal.Path(life.UnsettledOnce).String()}
+		// The job would repeat its earlier steps, only to fail at this one.
+		if step := journal.Path(life.UnsettledOnce); step != "" && (how.Restart || life.Runs.Workflow != "" && j.Reopens(step)) {
+			return &lifeRefusal{reason: refusedOnce, other: step.String()}
 		}
 	}
 	if refusal := p.checkSpawned(life, j, how); refusal != nil {
@@ -438,6 +439,9 @@ func (r *lifeRefusal) asError(processID string) *registry.Error {
 // unsafeText explains the --from values that an operator must choose between. The advice precedes
 // the list of steps, which may be truncated.
 func unsafeText(u *journal.Unsafe) string {
+	if u.Workflow {
+		return obstacleText(u)
+	}
 	from := "--from " + rules.ShellWord(u.Failure)
 	children := ""
 	if u.HasChildren {
@@ -466,4 +470,18 @@ func unsafeText(u *journal.Unsafe) string {
 	return fmt.Sprintf("ran more steps after the step that caused it to fail, and even one that failed may have taken effect. "+
 		"If they undid earlier steps, use --from with the first step that was undone, in the order of `job history`. "+
 		"%sIf nothing was undone, use %s to run the failed step and the later ones again%s. The later steps are %q", children, from, orEnd, u.Later)
+}
+
+// obstacleText is unsafeText for a workflow.
+func obstacleText(u *journal.Unsafe) string {
+	problem := fmt.Sprintf("would not replay %q in the same way without the failure or cancellation that ended it", rules.CutText(u.Obstacle, 200))
+	if u.Obstacle == "" {
+		problem = fmt.Sprintf("has more than %d failures and interruptions to withdraw", journal.MaxWithdrawn)
+	}
+	text := problem + ". If the workflow has undone its work, use restart, because --from keeps the undone results. " +
+		"Otherwise use --from " + journal.FromEnd + " to reuse every result"
+	if u.Failure != "" {
+		text += ", or --from " + rules.ShellWord(u.Failure) + " to run everything after that point again"
+	}
+	return text
 }

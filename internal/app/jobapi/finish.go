@@ -23,12 +23,17 @@ func (s *Service) FinishJobs(ctx context.Context, in *pb.FinishJobsRequest) (*pb
 		if finish.GetResult() == nil && finish.GetLargeResult() == nil && finish.GetFailure() == nil && !releases(finish) && !continues(finish) {
 			return nil, errorAt("attempts", i, invalid("result", "give a result, a next input, a failure, release or unstarted"))
 		}
+		if finish.Workflow != nil && finish.GetFailure() == nil {
+			return nil, errorAt("attempts", i, invalid("workflow", "give the failure that has ended the workflow"))
+		}
 		if err := checkWaits("undelivered", finish.Undelivered); err != nil {
 			return nil, errorAt("attempts", i, err)
 		}
 	}
 	statuses, err := s.eachAttempt(ctx, "attempts", rules.MaxAttempts, leases, func(a *attempt, i int) error {
 		switch finish := in.Attempts[i]; {
+		case finish.Workflow != nil:
+			return a.endWorkflow(ctx, failureFromPB(finish.GetFailure()), finish.Workflow)
 		case finish.GetFailure() != nil:
 			return a.fail(ctx, failureFromPB(finish.GetFailure()), finish.CleaningUp)
 		case finish.GetRelease():
@@ -112,6 +117,33 @@ func (a *attempt) fail(ctx context.Context, failure *jobs.Failure, cleanedUp boo
 	if err != nil {
 		return err
 	}
+	return a.endWith(ctx, end, failure)
+}
+
+// endWorkflow finishes a workflow that has failed for good or was canceled. Spec 17.5.
+func (a *attempt) endWorkflow(ctx context.Context, failure *jobs.Failure, verdict *pb.JobWorkflowEnd) error {
+	output := a.stoppedOutput(false)
+	if output == nil && verdict.Canceled { // a continue has kept the cancellation, but not its request
+		output = &registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: failure.Message}
+	}
+	if output != nil {
+		if output.Kind == registry.OutputCancelled { // an abandoned job has no place for a verdict
+			journal.AddVerdict(output, verdict.Discard, verdict.Obstacle)
+		}
+		return a.complete(ctx, output)
+	}
+	// Every such failure is final, so only its causes can tell whether the job needs attention.
+	end, err := a.endAfter(ctx, &jobs.Failure{Code: failure.Code, Message: failure.Message, Causes: failure.Causes})
+	if err != nil {
+		return err
+	}
+	output = cmp.Or(end.Output, new(journal.Failed(failure.Code, failure.Message)))
+	journal.AddVerdict(output, verdict.Discard, verdict.Obstacle)
+	return a.endWith(ctx, jobs.End{Output: output}, failure)
+}
+
+// endWith stores the notes on a failure, and then the end of its attempt.
+func (a *attempt) endWith(ctx context.Context, end jobs.End, failure *jobs.Failure) error {
 	if note := end.TracebackNote(&a.job, failure); note != nil {
 		_ = a.write(ctx, []journal.Write{{Entry: note}}) // the failure matters more
 	}

@@ -68,3 +68,33 @@ func TestContinue_IsRejectedAfterACompensation(t *testing.T) {
 	_, err = a.registry.ContinueProcess(t.Context(), "j", registry.Continuation{})
 	check(t, err)
 }
+
+func TestFinishJobs_StoresTheVerdictOfAWorkflow(t *testing.T) {
+	a := start(t, 1, nil)
+	const verdict = `"workflow":{"discard":[2,9],"obstacle":"undo"}`
+	for id, c := range map[string]struct {
+		requested, received bool
+		causes              string
+		want                registry.ProcessAwaitOutput
+	}{
+		"failed":    {want: registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassExecution, Message: "own"}},
+		"exhausted": {causes: `"pay"`, want: registry.ProcessAwaitOutput{Kind: registry.OutputFailure, Class: registry.ClassResourceLimit, Message: "own"}},
+		"requested": {requested: true, want: registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: "stop"}},
+		"replayed":  {received: true, want: registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: "own"}},
+	} {
+		a.submit(id, `, "cleanup_timeout_ms": 600000`)
+		x := a.poll()
+		x.advance(`"records": [{"path": "pay", "failure": {"failure": {}, "attempts": 1}}]`)
+		if c.requested {
+			a.call("CancelJob", `{"job_id": %q, "reason": "stop"}`, id)
+		}
+		x.finish(`"failure": {"message": "own", "final": true, "causes": [%s]}, "workflow": {"canceled": %v, "discard": [9, 2], "obstacle": "undo"}`, c.causes, c.received)
+		got := a.record(id).Status.AwaitOutput
+		if got == nil || got.Kind != c.want.Kind || got.Class != c.want.Class || got.Message != c.want.Message {
+			t.Fatalf("%s: the output is %+v", id, got)
+		}
+		if raw := string(got.Raw); !strings.Contains(raw, verdict) || !strings.Contains(raw, c.causes) {
+			t.Errorf("%s: the raw output is %s", id, raw)
+		}
+	}
+}

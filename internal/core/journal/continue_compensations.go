@@ -13,7 +13,7 @@ func (p *Plan) DroppedCompensations(isCleanup func(childID string) bool) (ids []
 			keepsWork = keepsWork || e.Kind == KindResult || e.Kind == KindCounted || e.Kind == KindSpawn
 		case keepsWork && e.Kind == KindSpawn:
 			failure := outcomes[e.After]
-			if len(ids) > 0 || failure != nil && failure.discarded || isCleanup(e.Child) {
+			if len(ids) > 0 || event.late || failure != nil && failure.discarded || isCleanup(e.Child) {
 				ids = append(ids, e.Child)
 			}
 		}

@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"encoding/json"
 	"iter"
 	"slices"
 	"strings"
@@ -16,14 +15,16 @@ const FromEnd = reservedPrefix + "end"
 
 // causesForm is the raw output of a job that failed because of recorded failures.
 type causesForm struct {
-	Causes []Path `json:"causes"`
+	Causes []Path `json:"causes,omitzero"`
 	Maps   []Path `json:"maps,omitempty"`
+	// Verdict is that of a workflow, which may also have been canceled.
+	Verdict verdict `json:"workflow,omitzero"`
 }
 
 // RawCauses returns the value for [registry.ProcessAwaitOutput.Raw] that records a job's causes,
 // and the [Journal.Maps] that they came from.
 func RawCauses(causes []Path, maps ...Path) registry.JSON {
-	raw, _ := Marshal(causesForm{causes, maps}) // strings always encode
+	raw, _ := Marshal(causesForm{Causes: causes, Maps: maps}) // strings always encode
 	return raw
 }
 
@@ -75,6 +76,10 @@ type Unsafe struct {
 	Cleanup bool
 	// HasChildren means that the job has spawned some, and LateChild that one of them is [SpawnedChild.Late].
 	HasChildren, LateChild bool
+	// Workflow means that the verdict of a workflow rules out a plain continue. Obstacle is the call in the
+	// way, or empty if the verdict has more than [MaxWithdrawn] entries.
+	Workflow bool
+	Obstacle string
 }
 
 type plannedEvent struct {
@@ -84,7 +89,7 @@ type plannedEvent struct {
 	discarded bool
 	// reopened marks the spawn of a child whose failure or interruption is discarded.
 	reopened bool
-	// late is set by markLate.
+	// late marks a call that may have reacted to a cause; see markLate.
 	late bool
 }
 
@@ -105,6 +110,12 @@ func Continue(events iter.Seq[*registry.ProcessEvent], job *registry.ProcessReco
 		}
 		named = named || e.named()
 		p.events = append(p.events, plannedEvent{ProcessEvent: event, Entry: e})
+	}
+	if job.Runs.Workflow != "" && !how.Restart {
+		newWorkflowPlan(p).discard(causesOf(job.Status.AwaitOutput).Verdict, how.From, children)
+		p.resetUnfinished(nowMs)
+		p.sortSpawned()
+		return p
 	}
 	cut := len(p.events)
 	switch {
@@ -157,15 +168,22 @@ func (p *Plan) findCleanup(inherited uint64) *Unsafe {
 // named reports whether the entry is identified by a path.
 func (e *Entry) named() bool { return e.Path != "" && e.Kind != KindCounted }
 
+// within reports whether the entry's path, or a scope around it, has this display form.
+func (e *Entry) within(name string) bool {
+	for path := e.Path; e.named() && path != ""; path = path.Parent() {
+		if path.String() == name {
+			return true
+		}
+	}
+	return false
+}
+
 // find returns the index of the first event that belongs to a name, or -1. Retries count only if
 // there is nothing else, so that results which other goroutines recorded meanwhile are kept.
 func (p *Plan) find(name string) int {
 	retry := -1
 	for i, event := range p.events {
-		found := event.label() == name
-		for path := event.Entry.Path; event.Entry.named() && path != "" && !found; path = path.Parent() {
-			found = path.String() == name
-		}
+		found := event.label() == name || event.Entry.within(name)
 		if found && event.Entry.Kind != KindRetry {
 			return i
 		}
@@ -208,10 +226,7 @@ func finished(outcomes map[Path]*plannedEvent, path Path) bool {
 // exhausted budgets after which no step started. With check it also looks for what makes that unsafe.
 func (p *Plan) discardCauses(output *registry.ProcessAwaitOutput, check bool) {
 	outcomes := p.outcomes()
-	var recorded causesForm
-	if output != nil {
-		_ = json.Unmarshal(output.Raw, &recorded) // other outputs have no causes
-	}
+	recorded := causesOf(output)
 	var first *plannedEvent
 	var all []*plannedEvent
 	maps := make(map[Path]bool)

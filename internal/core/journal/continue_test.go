@@ -30,7 +30,11 @@ func planOf(t *testing.T, job *registry.ProcessRecord, how registry.Continuation
 		if err != nil {
 			t.Fatal(err)
 		}
-		events = append(events, &registry.ProcessEvent{Sequence: uint64(i + 1), EventType: request.EventType, ReplayKey: request.Replay.Key, Payload: request.Payload})
+		event := &registry.ProcessEvent{Sequence: uint64(i + 1), EventType: request.EventType, Payload: request.Payload}
+		if request.Replay != nil {
+			event.ReplayKey = request.Replay.Key
+		}
+		events = append(events, event)
 	}
 	return Continue(slices.Values(events), job, how, 0, storedChildren{})
 }

@@ -1,0 +1,255 @@
+package journal
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file decides which entries a continue of a workflow discards. Spec 17.5.
+
+// verdict is what the worker that ended a workflow has found by rehearsing a continue.
+type verdict struct {
+	// Discard has the sequences of the inputs to withdraw and of the interruptions that would not recur, sorted.
+	Discard  []uint64 `json:"discard,omitempty"`
+	Obstacle Path     `json:"obstacle,omitempty"`
+	// Truncated means that Discard has only the first sequences, which is enough for [FromEnd].
+	Truncated bool `json:"truncated,omitempty"`
+}
+
+// MaxWithdrawn keeps a verdict, together with the causes, below the size limit of an output.
+const MaxWithdrawn = 20_000
+
+// AddVerdict stores the verdict of a workflow in its output, beside the causes.
+func AddVerdict(output *registry.ProcessAwaitOutput, discard []uint64, obstacle string) {
+	discard = slices.Sorted(slices.Values(discard))
+	recorded := causesOf(output)
+	recorded.Verdict = verdict{
+		Discard:   discard[:min(len(discard), MaxWithdrawn)],
+		Obstacle:  Path(rules.CutText(obstacle, MaxPathBytes)),
+		Truncated: len(discard) > MaxWithdrawn,
+	}
+	output.Raw, _ = Marshal(recorded) // strings and numbers always encode
+}
+
+func causesOf(output *registry.ProcessAwaitOutput) (recorded causesForm) {
+	if output != nil {
+		_ = json.Unmarshal(output.Raw, &recorded) // other outputs have no causes
+	}
+	return recorded
+}
+
+func (v verdict) discards(event *plannedEvent) bool {
+	if event == nil || !event.Entry.Failure() && !event.Entry.unnamedInput() {
+		return false
+	}
+	_, found := slices.BinarySearch(v.Discard, event.Sequence)
+	return found
+}
+
+// unnamedInput reports whether the entry is an input of a workflow that is identified by a turn.
+func (e *Entry) unnamedInput() bool {
+	scope := e.Path.Parent()
+	return scope == ScopeSleep || scope == ScopeTimeout || scope == ScopeCancel || scope == ScopeContinue
+}
+
+// plannedInput is a path that a turns entry lists.
+type plannedInput struct {
+	// outcome is nil if an earlier continue has withdrawn the input.
+	outcome *plannedEvent
+	// write is the index of the turns entry among the events.
+	write int
+}
+
+// workflowPlan is a plan with the inputs of its workflow. Turn N follows inputs[N-1].
+type workflowPlan struct {
+	*Plan
+	inputs  []plannedInput
+	journal *Journal
+}
+
+func newWorkflowPlan(plan *Plan) workflowPlan {
+	p := workflowPlan{Plan: plan, journal: New()}
+	outcomes := make(map[Path]*plannedEvent)
+	for i := range p.events {
+		e := p.events[i].Entry
+		p.journal.Add(e)
+		if p.journal.Outcome(e.Path) == e {
+			outcomes[e.Path] = &p.events[i]
+		}
+		for _, path := range e.Inputs {
+			p.inputs = append(p.inputs, plannedInput{outcome: outcomes[path], write: i})
+		}
+	}
+	return p
+}
+
+// discard marks what a continue from the given point, which may be empty, does not keep.
+func (p workflowPlan) discard(v verdict, from string, children Children) {
+	cause := slices.IndexFunc(p.inputs, func(input plannedInput) bool { return v.discards(input.outcome) })
+	if cause >= 0 && v.Obstacle != "" {
+		// Nothing shows that a replay spawns these children again, so they may be compensations.
+		for i := p.inputs[cause].write; i < len(p.events); i++ {
+			p.events[i].late = p.events[i].Entry.Kind == KindSpawn
+		}
+	}
+	switch from {
+	case "":
+		p.discardIf(v.discards)
+		if v.Obstacle != "" || v.Truncated {
+			p.Unsafe = &Unsafe{Workflow: true, Obstacle: v.Obstacle.String()}
+			if cause >= 0 {
+				p.Unsafe.Failure = p.inputs[cause].outcome.label()
+			}
+		}
+	case FromEnd:
+		p.discardIf(v.discards)
+		if cause >= 0 {
+			p.cut(cause, reusable)
+		}
+	default:
+		resumesChild := p.findChildFailure(from, children) >= 0
+		if resumesChild {
+			p.AfterChild = v.Obstacle.String()
+		}
+		p.discardFrom(from, resumesChild)
+	}
+	p.discardLastCalls()
+}
+
+func (p workflowPlan) discardIf(unwanted func(*plannedEvent) bool) {
+	for i := range p.events {
+		if unwanted(&p.events[i]) {
+			p.events[i].discarded = true
+		}
+	}
+}
+
+// reusable reports whether [FromEnd] keeps an entry after its cut. The outcomes of waits are not among
+// them: a replay takes those again, if it still awaits them.
+func reusable(e *Entry) bool {
+	switch e.Kind {
+	case KindResult, KindVersion, KindSpawn, KindSignal, KindQuestion, KindClosing, KindSkipped:
+		return true
+	}
+	return e.Kind == "" // an event that is not part of the journal
+}
+
+// cut discards the input at an index and all that follows it, unless that survives. The other entries of
+// its write belong to earlier turns.
+func (p workflowPlan) cut(first int, survives func(*Entry) bool) {
+	write := p.inputs[first].write
+	keptTurns := slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write == write })
+	for i := keptTurns; i < len(p.inputs); i++ {
+		// The earlier inputs of the write become pending, which takes a name.
+		outcome := p.inputs[i].outcome
+		if outcome != nil && (i >= first && !survives(outcome.Entry) || outcome.Entry.unnamedInput()) {
+			outcome.discarded = true
+		}
+	}
+	p.discardIf(func(event *plannedEvent) bool {
+		if event.Entry.Kind == KindInterrupted {
+			return event.Entry.Turn > uint64(keptTurns)
+		}
+		return event.Sequence >= p.events[write].Sequence && !survives(event.Entry)
+	})
+}
+
+// discardFrom cuts the journal at a call or scope, and makes that start over.
+func (p workflowPlan) discardFrom(name string, resumesChild bool) {
+	start := slices.IndexFunc(p.events, func(event plannedEvent) bool { return event.Entry.within(name) })
+	if start < 0 {
+		p.NoSuchStep = true
+		return
+	}
+	p.NewKeys = true
+	first := p.endOf(name)
+	if first < 0 { // the call is still open, so the cut is where it began
+		first = slices.IndexFunc(p.inputs, func(input plannedInput) bool { return input.write > start })
+	}
+	if first >= 0 {
+		p.cut(first, func(e *Entry) bool { return e.Submitted }) // its sender cannot repeat it
+	}
+	p.discardPending()
+	if !resumesChild {
+		p.discardCalls(name)
+	}
+}
+
+// endOf returns the index of the first input that has ended or given up a call at or inside a name, or -1.
+func (p workflowPlan) endOf(name string) int {
+	gaveUp := make(map[uint64]bool)
+	for _, event := range p.events {
+		if event.Entry.Kind == KindInterrupted && event.Entry.within(name) {
+			gaveUp[event.Entry.Turn] = true
+		}
+	}
+	for i, input := range p.inputs {
+		if gaveUp[uint64(i+1)] || input.outcome != nil && input.outcome.Entry.within(name) {
+			return i
+		}
+	}
+	return -1
+}
+
+// discardPending discards the outcomes of steps that have never been inputs. They may be left from
+// turns that an earlier continue has cut off.
+func (p workflowPlan) discardPending() {
+	listed := make(map[*plannedEvent]bool)
+	for _, input := range p.inputs {
+		listed[input.outcome] = true
+	}
+	p.discardIf(func(event *plannedEvent) bool {
+		e := event.Entry
+		sendsQuestion := p.journal.Round(e.Path.Parent(), 1) != nil
+		return !listed[event] && (e.Kind == KindFailure || e.Kind == KindResult && !e.HasDefaults() && !sendsQuestion)
+	})
+}
+
+// discardCalls discards the calls at or inside a name, with the signals and answers that they have
+// taken. Otherwise a wait or child would at once have the same outcome again.
+func (p workflowPlan) discardCalls(name string) {
+	taken := make(map[*Entry]bool)
+	renumbered := make(map[string]bool)
+	for _, event := range p.events {
+		if e := event.Entry; e.within(name) {
+			taken[p.journal.Taken(e)] = true
+		}
+	}
+	for i := range p.events {
+		switch event, e := &p.events[i], p.events[i].Entry; {
+		case taken[e] && (!e.Submitted || e.Name == name):
+			event.discarded = true
+			renumbered[e.Name] = true
+		case e.Kind == KindSkipped && renumbered[e.Signal]: // its ordinal would refer to another signal
+			event.discarded = true
+		case e.within(name) && e.Kind != KindVersion: // a kept turn may have read a version marker
+			event.discarded = true
+		}
+	}
+}
+
+// discardLastCalls discards the turns entries after the last input, so that corrected code can make other
+// calls in the last turn.
+func (p workflowPlan) discardLastCalls() {
+	for i, event := range slices.Backward(p.events) {
+		if event.Entry.Kind != KindTurns || event.discarded {
+			continue
+		}
+		if len(event.Entry.Inputs) > 0 {
+			return
+		}
+		p.events[i].discarded = true
+	}
+}
+
+// Reopens reports whether the next generation of a workflow would start a step anew that has begun and has
+// no result or failure. It is false for a step that merely stays open, as it would after a crash.
+func (p *Plan) Reopens(step Path) bool {
+	if interruption := p.latestOutcomes()[step]; interruption != nil {
+		return interruption.discarded
+	}
+	return p.NewKeys
+}
