@@ -23,7 +23,7 @@ func (l nodeLog) Claiming(ctx context.Context, request registry.ClaimNextRequest
 	}
 	p := l.workers.contact(id, kinds, l.config.Clock.BootMs(), func(p *poller) {
 		p.polls++
-		p.handlers = &handlers{slices.Clone(request.HandlerVersions), request.DerivesKeys}
+		p.handlers = &handlers{slices.Clone(request.HandlerVersions), slices.Clone(request.Workflows), request.DerivesKeys}
 	})
 	return func() { l.workers.endPoll(p, l.config.Clock.BootMs()) }
 }
@@ -123,6 +123,9 @@ func (n *Node) ListWorkers(ctx context.Context, query registry.WorkerQuery) (reg
 		for _, declared := range w.HandlerVersions {
 			bytes += textBytes([]string{declared.Kind})
 		}
+		for _, declared := range w.Workflows {
+			bytes += textBytes([]string{declared.Kind, declared.Language})
+		}
 		list.Total++
 		if list.Total <= uint64(limit) && bytes <= maxWorkerBytes {
 			list.Workers = append(list.Workers, w)
@@ -149,7 +152,7 @@ func compareWorkers(a, b workerID) int {
 
 // describeWorker merges what is known of a worker, leaving out the kinds that caller may not use.
 func describeWorker(id workerID, pollers []poller, running map[string]int, caller *registry.Caller, nowMs uint64) registry.Worker {
-	w := registry.Worker{Name: id.name, PID: id.pid, HandlerVersions: declaredVersions(pollers, caller)}
+	w := registry.Worker{Name: id.name, PID: id.pid, HandlerVersions: declaredVersions(pollers, caller), Workflows: declaredWorkflows(pollers, caller)}
 	// The default ID is "hostname:pid", which is all that tells the host of an older worker.
 	if host, ok := strings.CutSuffix(id.name, ":"+strconv.FormatUint(uint64(id.pid), 10)); ok && id.pid > 0 {
 		w.Host = host

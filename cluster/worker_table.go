@@ -47,13 +47,18 @@ type poller struct {
 // handlers is what a worker can run. It is immutable.
 type handlers struct {
 	versions    []registry.HandlerVersion
+	workflows   []registry.WorkflowHandler
 	derivesKeys bool
 }
 
+func (h *handlers) of(kind string) rules.Handlers {
+	return rules.HandlersFor(h.versions, h.workflows, kind)
+}
+
 // mayQualify reports whether the worker can take a job with these needs, as far as is known.
-func (p *poller) mayQualify(kind string, version uint32, derivedKeys bool) bool {
+func (p *poller) mayQualify(kind, workflow string, version uint32, derivedKeys bool) bool {
 	h := p.handlers
-	return h == nil || rules.VersionFor(h.versions, kind) >= version && (h.derivesKeys || !derivedKeys)
+	return h == nil || h.of(kind).Replays(workflow, version) && (h.derivesKeys || !derivedKeys)
 }
 
 func (p *poller) accepts(kind string) bool {

@@ -43,23 +43,37 @@ func offersOf(live map[workerID][]poller) offers {
 func (all offers) serve(kind string) bool { return len(all.byKind[kind])+len(all.ofAllKinds) > 0 }
 
 // mayTake reports whether any worker can take a job with these needs, as far as is known.
-func (all offers) mayTake(kind string, version uint32, derivedKeys bool) bool {
-	qualifies := func(o offer) bool { return o.mayQualify(kind, version, derivedKeys) }
+func (all offers) mayTake(kind, workflow string, version uint32, derivedKeys bool) bool {
+	qualifies := func(o offer) bool { return o.mayQualify(kind, workflow, version, derivedKeys) }
 	return slices.ContainsFunc(all.byKind[kind], qualifies) || slices.ContainsFunc(all.ofAllKinds, qualifies)
 }
 
+// handlerID identifies a version of the plain handler of a kind, or of its workflow in a language.
+type handlerID struct {
+	workflow string
+	version  uint32
+}
+
 // workersByVersion returns the workers of a kind whose version is known.
-func (all offers) workersByVersion(kind string) map[uint32]map[workerID]bool {
-	workers := make(map[uint32]map[workerID]bool)
+func (all offers) workersByVersion(kind string) map[handlerID]map[workerID]bool {
+	workers := make(map[handlerID]map[workerID]bool)
+	add := func(id handlerID, worker workerID) {
+		if workers[id] == nil {
+			workers[id] = make(map[workerID]bool)
+		}
+		workers[id][worker] = true
+	}
 	for _, o := range slices.Concat(all.byKind[kind], all.ofAllKinds) {
 		if o.handlers == nil {
 			continue
 		}
-		version := rules.VersionFor(o.handlers.versions, kind)
-		if workers[version] == nil {
-			workers[version] = make(map[workerID]bool)
+		h := o.handlers.of(kind)
+		if h.Plain {
+			add(handlerID{"", h.PlainVersion}, o.worker)
 		}
-		workers[version][o.worker] = true
+		if h.Language != "" {
+			add(handlerID{h.Language, h.WorkflowVersion}, o.worker)
+		}
 	}
 	return workers
 }
@@ -70,7 +84,7 @@ func (n *Node) unmatched(all offers, wanted func(kind string) bool) (counts []re
 	n.replica.machine.Read(func(v fsm.View) {
 		for _, queued := range v.WorkCounts(registry.MaxWorkCounts, func(kind string) bool { return wanted(kind) && all.serve(kind) }) {
 			count := v.Unmatched(queued.Kind, func(version uint32, derivedKeys bool) bool {
-				return all.mayTake(queued.Kind, version, derivedKeys) || !all.mayTake(queued.Kind, version, false)
+				return all.mayTake(queued.Kind, "", version, derivedKeys) || !all.mayTake(queued.Kind, "", version, false)
 			})
 			if count.Ready > 0 {
 				counts = append(counts, count)
@@ -90,7 +104,7 @@ func (n *Node) versionCounts(all offers, wanted func(kind string) bool, complete
 			break
 		}
 		for _, c := range withWorkers(kind, countsOfKind(jobs, kind), all.workersByVersion(kind)) {
-			c.NeedsNewerWorker = complete && c.Unfinished > 0 && all.serve(kind) && !all.mayTake(kind, c.Version, false)
+			c.NeedsNewerWorker = complete && c.Unfinished > 0 && all.serve(kind) && !all.mayTake(kind, c.Workflow, c.Version, false)
 			counts = append(counts, c)
 		}
 	}
@@ -106,7 +120,7 @@ func versionedKinds(jobs []registry.HandlerVersionCount, all offers, wanted func
 		}
 	}
 	for kind, offered := range all.byKind {
-		declares := func(o offer) bool { return o.handlers != nil && rules.VersionFor(o.handlers.versions, kind) > 0 }
+		declares := func(o offer) bool { return o.handlers != nil && o.handlers.of(kind) != rules.Handlers{Plain: true} }
 		if wanted(kind) && slices.ContainsFunc(offered, declares) {
 			kinds[kind] = true
 		}
@@ -124,17 +138,19 @@ func countsOfKind(sorted []registry.HandlerVersionCount, kind string) []registry
 }
 
 // withWorkers returns a count for each version of a kind that has jobs or workers, lowest first.
-func withWorkers(kind string, jobs []registry.HandlerVersionCount, workers map[uint32]map[workerID]bool) []registry.HandlerVersionCount {
-	byVersion := make(map[uint32]registry.HandlerVersionCount)
+func withWorkers(kind string, jobs []registry.HandlerVersionCount, workers map[handlerID]map[workerID]bool) []registry.HandlerVersionCount {
+	byVersion := make(map[handlerID]registry.HandlerVersionCount)
 	for _, c := range jobs {
-		byVersion[c.Version] = c
+		byVersion[handlerID{c.Workflow, c.Version}] = c
 	}
-	for version, ids := range workers {
-		c := byVersion[version]
-		c.Kind, c.Version, c.Workers = kind, version, uint64(len(ids))
-		byVersion[version] = c
+	for handler, ids := range workers {
+		c := byVersion[handler]
+		c.Kind, c.Workflow, c.Version, c.Workers = kind, handler.workflow, handler.version, uint64(len(ids))
+		byVersion[handler] = c
 	}
-	return slices.SortedFunc(maps.Values(byVersion), func(a, b registry.HandlerVersionCount) int { return cmp.Compare(a.Version, b.Version) })
+	return slices.SortedFunc(maps.Values(byVersion), func(a, b registry.HandlerVersionCount) int {
+		return cmp.Or(cmp.Compare(a.Workflow, b.Workflow), cmp.Compare(a.Version, b.Version))
+	})
 }
 
 // declaredVersions returns [registry.Worker.HandlerVersions], without the kinds that caller may not use.
@@ -148,4 +164,17 @@ func declaredVersions(pollers []poller, caller *registry.Caller) (versions []reg
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Version, b.Version))
 	})
 	return slices.DeleteFunc(slices.Compact(versions), func(v registry.HandlerVersion) bool { return !caller.MayUse(v.Kind) })
+}
+
+// declaredWorkflows does the same for [registry.Worker.Workflows].
+func declaredWorkflows(pollers []poller, caller *registry.Caller) (workflows []registry.WorkflowHandler) {
+	for _, p := range pollers {
+		if p.handlers != nil {
+			workflows = append(workflows, p.handlers.workflows...)
+		}
+	}
+	slices.SortFunc(workflows, func(a, b registry.WorkflowHandler) int {
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Language, b.Language), cmp.Compare(a.Version, b.Version))
+	})
+	return slices.DeleteFunc(slices.Compact(workflows), func(w registry.WorkflowHandler) bool { return !caller.MayUse(w.Kind) })
 }

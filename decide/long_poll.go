@@ -31,7 +31,7 @@ type waitLists map[ability]*list.List
 
 // ability is what decides which processes of a kind a call may take.
 type ability struct {
-	version                  uint32
+	handlers                 rules.Handlers
 	largeValues, derivesKeys bool
 	withSuspect              string
 }
@@ -39,6 +39,7 @@ type ability struct {
 // claimant is what the worker behind a call can run. It reaches [Waiting.Await] in the context.
 type claimant struct {
 	versions                 []registry.HandlerVersion
+	workflows                []registry.WorkflowHandler
 	largeValues, derivesKeys bool
 	// withSuspect is the worker's ID if it is running a suspect. It can take another only when that very
 	// one has finished, so it shares its wakeups with no other worker.
@@ -52,7 +53,7 @@ func withClaimant(ctx context.Context, c claimant) context.Context {
 }
 
 func (c *claimant) ability(kind string) ability {
-	return ability{rules.VersionFor(c.versions, kind), c.largeValues, c.derivesKeys, c.withSuspect}
+	return ability{rules.HandlersFor(c.versions, c.workflows, kind), c.largeValues, c.derivesKeys, c.withSuspect}
 }
 
 // waiter is one long-polling call.

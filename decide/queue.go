@@ -53,7 +53,7 @@ func (r *Registry) ClaimNext(ctx context.Context, request registry.ClaimNextRequ
 	current := (request.DerivesKeys || request.IsolateCrashes) && r.localFormat(ctx) >= rules.VersionFormat
 	result, err := r.propose(ctx, command(&fsm.ClaimNextLease{
 		Owner: request.Owner, TTLMs: request.TTLMs, Kinds: request.Kinds, LeaseTokens: tokens, Start: request.Start, Prefetch: uint64(request.Prefetch),
-		LargeValues: r.claimsLargeValues(ctx), HandlerVersions: request.HandlerVersions,
+		LargeValues: r.claimsLargeValues(ctx), HandlerVersions: request.HandlerVersions, Workflows: request.Workflows,
 		DerivesKeys: request.DerivesKeys && current, IsolateCrashes: request.IsolateCrashes && current,
 	}, nil))
 	if err != nil {
@@ -107,14 +107,14 @@ func (r *Registry) awaitReady(ctx context.Context, request registry.ClaimNextReq
 	}
 	options := registry.OptionsFrom(ctx)
 	runsSuspect := func(v fsm.View) bool { return request.IsolateCrashes && v.RunsSuspect(request.Owner, options.Caller) }
-	who := claimant{versions: request.HandlerVersions, largeValues: options.LargeValues, derivesKeys: request.DerivesKeys}
+	who := claimant{versions: request.HandlerVersions, workflows: request.Workflows, largeValues: options.LargeValues, derivesKeys: request.DerivesKeys}
 	r.readLocal(ctx, func(v fsm.View) {
 		if runsSuspect(v) {
 			who.withSuspect = request.Owner.OwnerID
 		}
 	})
 	return r.log.AwaitReady(withClaimant(ctx, who), request.Kinds, request.WaitMs, func(v fsm.View) bool {
-		v = v.WithHandlers(request.HandlerVersions, request.DerivesKeys)
+		v = v.WithHandlers(request.HandlerVersions, request.DerivesKeys).WithWorkflows(request.Workflows)
 		if options.LargeValues {
 			v = v.WithLargeValues()
 		}

@@ -85,7 +85,7 @@ func Upkeep(machine *fsm.Machine) (fsm.Command, error) {
 // exhaustedOutput returns the last failure, or a timeout, unless the process was cleaning up or was
 // lost with its key. See spec A28 and A35.
 func exhaustedOutput(r *registry.ProcessRecord) registry.ProcessAwaitOutput {
-	if request := r.Runs.Cancellation; request != nil && (request.ByParent || r.Policy.CleanupMs > 0) {
+	if request := r.Runs.Cancellation; request != nil && (request.ByParent || rules.CleanupMs(r) > 0) {
 		return registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: strings.TrimSpace(request.Reason + " (cleanup did not finish)")}
 	}
 	output := registry.ProcessAwaitOutput{

@@ -44,7 +44,7 @@ func (s *state) cancel(id string, end *Ending, begin uint64, request registry.Ca
 		return p
 	}
 	first := p.cancellation()
-	cleansUp := p.cleaningUp() || first == nil && p.common.Policy.CleanupMs > 0 && (p.firstStarted != nil || p.past != nil) && !p.exhausted()
+	cleansUp := p.cleaningUp() || first == nil && p.cleanupMs() > 0 && (p.firstStarted != nil || p.past != nil) && !p.exhausted()
 	finishes := request.Forced || p.idle() && !cleansUp
 	if s.Format >= 3 && (request.Forced || first == nil && (request.ByParent || !finishes)) {
 		old := p
@@ -57,7 +57,7 @@ func (s *state) cancel(id string, end *Ending, begin uint64, request registry.Ca
 		runs.Cancellation = &request
 		p.setRuns(runs)
 		if cleansUp && !finishes {
-			p.stop = &stopping{CleanupEndMs: addClamped(s.LeaseTimeMs, p.common.Policy.CleanupMs, 0)}
+			p.stop = &stopping{CleanupEndMs: addClamped(s.LeaseTimeMs, p.cleanupMs(), 0)}
 			p.wake()
 		}
 		if s.Revision == begin && !finishes { // the event was a repeat, or did not fit

@@ -253,7 +253,7 @@ func (c *consistency) lines() {
 	l.windows.Scan(func(_ string, w window) bool { again.putWindow(w); return true })
 	l.prunedLeases.Scan(func(lease prunedLease) bool { rebuilt.keepLease(lease); return true })
 	c.state.processes.Reverse(func(_ string, p *process) bool {
-		again.move(nil, p)
+		again.move(nil, p, c.state.Format)
 		again.moveShares(nil, p)
 		return true
 	})

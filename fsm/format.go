@@ -59,6 +59,9 @@ func (c *RaiseFormat) apply(s *state, _ Command) Result {
 		if s.Format < 4 && c.Format >= 4 {
 			s.assignTasks()
 		}
+		if s.Format < 5 && c.Format >= 5 {
+			s.separateBegunJobs()
+		}
 		s.Format, s.FormatVersion = c.Format, c.Version
 		if len(s.takeovers) == 0 {
 			s.remember(0)

@@ -12,6 +12,7 @@ import (
 type demand struct {
 	kinds                                  []string
 	versions                               []registry.HandlerVersion
+	workflows                              []registry.WorkflowHandler
 	startedFirst, largeValues, derivesKeys bool
 	// noSuspects means that the worker is running a suspect, and takes no other.
 	noSuspects bool
@@ -19,18 +20,23 @@ type demand struct {
 
 // needs is what a process requires of a worker that asks for its kind.
 type needs struct {
-	version                           uint32
-	largeValues, derivedKeys, suspect bool
+	workflow                                 string
+	version                                  uint32
+	largeValues, derivedKeys, suspect, begun bool
 }
 
-func (id *lineID) needs() needs { return needs{id.Version, id.Large, id.DerivedKeys, id.Suspect} }
+func (id *lineID) needs() needs {
+	return needs{id.Workflow, id.Version, id.Large, id.DerivedKeys, id.Suspect, id.Begun}
+}
 
 // meets reports whether the claim may take a process of one of its kinds.
 func (d *demand) meets(kind string, n needs) bool {
 	if n.largeValues && !d.largeValues || n.derivedKeys && !d.derivesKeys || n.suspect && d.noSuspects {
 		return false
 	}
-	return n.version == 0 || n.version <= rules.VersionFor(d.versions, kind)
+	h := rules.HandlersFor(d.versions, d.workflows, kind)
+	// The version from before a continue-as-new says nothing about another sort of handler.
+	return h.Replays(n.workflow, n.version) || !n.begun && h.Language != n.workflow
 }
 
 // takes reports whether the claim may take the processes of a sub-queue.
@@ -50,16 +56,19 @@ func (v View) demand(kinds []string) demand {
 	if v.versions != nil {
 		d.versions = *v.versions
 	}
+	if v.workflows != nil {
+		d.workflows = *v.workflows
+	}
 	return d
 }
 
 // Unmatched counts the ready processes of a kind that have a handler version or derived keys, and for
-// which no worker qualifies.
+// which no worker qualifies. It omits workflows.
 func (v View) Unmatched(kind string, qualifies func(version uint32, derivedKeys bool) bool) registry.WorkCount {
 	var sum summary
 	if key, ok := v.state.lines.keys.Get(registry.KindKeyPrefix + kind); ok {
 		for _, b := range key.branches {
-			if n := b.needs; (n.version > 0 || n.derivedKeys) && !qualifies(n.version, n.derivedKeys) {
+			if n := b.needs; n.workflow == "" && (n.version > 0 || n.derivedKeys) && !qualifies(n.version, n.derivedKeys) {
 				sum.add(&b.own)
 			}
 		}
@@ -85,7 +94,7 @@ func (p *process) lowestVersion() uint32 {
 // takesVersion reports whether the next claim records its version, because no handler has begun the
 // job. A prefetched job that was returned has a first start, but neither an attempt nor a past lease.
 func (p *process) takesVersion() bool {
-	if p.handlerVersion() > p.lowestVersion() || p.inheritsVersion() {
+	if p.handlerVersion() != p.lowestVersion() || p.workflow() != "" || p.inheritsVersion() {
 		return false
 	}
 	if p.firstStarted != nil && (p.lease != nil || p.runs().Attempts > 0 || len(p.runs().PastLeases) > 0) {
@@ -114,6 +123,7 @@ func (p *process) inheritVersion(old *process) {
 	if before := old.runs(); before.HandlerVersion > 0 || before.Lenient {
 		runs := p.runs()
 		runs.HandlerVersion, runs.Lenient = before.HandlerVersion, before.Lenient
+		runs.Workflow = old.versionedWorkflow()
 		p.setRuns(runs)
 	}
 }

@@ -9,14 +9,14 @@ import (
 
 // versionCount is an entry of the index of handler versions. See spec 5.51.
 type versionCount struct {
-	kind                     string
+	kind, workflow           string
 	version                  uint32
 	unfinished, unsuccessful int
 }
 
 func newVersionCounts() tree[versionCount] {
 	return newTree(func(a, b versionCount) bool {
-		return cmp.Or(strings.Compare(a.kind, b.kind), cmp.Compare(a.version, b.version)) < 0
+		return cmp.Or(strings.Compare(a.kind, b.kind), strings.Compare(a.workflow, b.workflow), cmp.Compare(a.version, b.version)) < 0
 	})
 }
 
@@ -30,7 +30,10 @@ func (p *process) versionCount() versionCount {
 	if p == nil || p.ended() && p.succeeded() || !p.hasVersion() {
 		return versionCount{}
 	}
-	return versionCount{kind: p.common.Identity.Kind, version: p.handlerVersion(), unfinished: one(!p.ended()), unsuccessful: one(p.ended())}
+	return versionCount{
+		kind: p.common.Identity.Kind, workflow: p.versionedWorkflow(), version: p.handlerVersion(),
+		unfinished: one(!p.ended()), unsuccessful: one(p.ended()),
+	}
 }
 
 func (c versionCount) empty() bool { return c.unfinished == 0 && c.unsuccessful == 0 }
@@ -56,12 +59,14 @@ func (q *queue) addVersion(c versionCount, sign int) {
 	}
 }
 
-// HandlerVersionCounts counts the jobs of the wanted kinds, in the order of kind and version. It sets
+// HandlerVersionCounts counts the jobs of the wanted kinds, in the order of kind, workflow and version. It sets
 // no field about workers.
 func (v View) HandlerVersionCounts(wanted func(kind string) bool) (counts []registry.HandlerVersionCount) {
 	v.state.queue.versions.Scan(func(c versionCount) bool {
 		if wanted(c.kind) {
-			counts = append(counts, registry.HandlerVersionCount{Kind: c.kind, Version: c.version, Unfinished: uint64(c.unfinished), Unsuccessful: uint64(c.unsuccessful)})
+			counts = append(counts, registry.HandlerVersionCount{
+				Kind: c.kind, Workflow: c.workflow, Version: c.version, Unfinished: uint64(c.unfinished), Unsuccessful: uint64(c.unsuccessful),
+			})
 		}
 		return true
 	})

@@ -85,9 +85,10 @@ func (m *Machine) RestoreWith(r io.Reader, helper Helper) error {
 // leases that it returns are immutable and may be retained.
 type View struct {
 	state *state
-	// The other fields describe a claim. versions is a pointer, so that views stay comparable.
+	// The other fields describe a claim. The lists are pointers, so that views stay comparable.
 	startedFirst, largeValues, withoutStore, derivesKeys, noSuspects bool
 	versions                                                         *[]registry.HandlerVersion
+	workflows                                                        *[]registry.WorkflowHandler
 }
 
 // Position returns the state's log position, revision and clocks.

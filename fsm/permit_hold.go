@@ -32,7 +32,7 @@ func (s *state) cannotResume(w *permit) bool {
 	if !w.Suspended || p.leased() {
 		return false
 	}
-	l, line := s.lines, p.lineID()
+	l, line := s.lines, p.lineID(s.Format)
 	blocks := func(key string) bool { return l.stops(key) || l.permits.stayedFull[key] }
 	return l.isUnserved(&line) || slices.ContainsFunc(keysOf(line.OfKind, line.Keys), blocks)
 }
@@ -50,7 +50,7 @@ func (s *state) lapseHolds() {
 		dormant.Lapses = min(w.Lapses+1, maxLapses)
 		s.lines.putPermit(w, dormant)
 		if p, _ := s.processes.Get(w.ProcessID); w.Suspended && p.isDue() {
-			s.lines.noteUnclaimed(p.lineID())
+			s.lines.noteUnclaimed(p.lineID(s.Format))
 		}
 	}
 }

@@ -32,18 +32,26 @@ func (h *harness) withHandlers(t *rapid.T, op model.ClaimNext) model.ClaimNext {
 		if version := pick(t, []uint32{0, 2, 1, 2}, "version"); version > 0 && h.model.HasVersions {
 			op.HandlerVersions = append(op.HandlerVersions, registry.HandlerVersion{Kind: kind, Version: version})
 		}
+		if h.model.HasWorkflows && sometimes(t, "a workflow") {
+			op.Workflows = append(op.Workflows, registry.WorkflowHandler{
+				Kind: kind, Language: pick(t, []string{"python", "python", "go"}, "language"),
+				Version: pick(t, []uint32{1, 2}, "workflow version"), AlsoPlain: rapid.Bool().Draw(t, "also plain"),
+			})
+		}
 	}
 	return op
 }
 
-// claimants returns a claim for each list of kinds, by an older and by a newer worker.
+// claimants returns a claim for each list of kinds, by an older worker, a newer one, and one with workflows.
 func claimants() (claims []model.ClaimNext) {
 	for _, kinds := range claimKinds {
 		newer := model.ClaimNext{Kinds: kinds, DerivesKeys: true}
+		withWorkflows := newer
 		for i, kind := range kinds {
+			withWorkflows.Workflows = append(withWorkflows.Workflows, registry.WorkflowHandler{Kind: kind, Language: "python", Version: 1})
 			newer.HandlerVersions = append(newer.HandlerVersions, registry.HandlerVersion{Kind: kind, Version: uint32(i + 1)})
 		}
-		claims = append(claims, model.ClaimNext{Kinds: kinds}, newer)
+		claims = append(claims, model.ClaimNext{Kinds: kinds}, newer, withWorkflows)
 	}
 	return claims
 }
@@ -55,7 +63,7 @@ func claimNextCall(op model.ClaimNext) *call {
 		}
 		claims, err := r.ClaimNext(ctx, registry.ClaimNextRequest{
 			Owner: op.Owner, TTLMs: op.TTLMs, Limit: op.Limit, Kinds: op.Kinds, Start: op.Start, Prefetch: op.Prefetch,
-			HandlerVersions: op.HandlerVersions, DerivesKeys: op.DerivesKeys, IsolateCrashes: op.IsolateCrashes,
+			HandlerVersions: op.HandlerVersions, Workflows: op.Workflows, DerivesKeys: op.DerivesKeys, IsolateCrashes: op.IsolateCrashes,
 		})
 		return answerOf(err, func(a *model.Answer) { a.Claims = claims })
 	})

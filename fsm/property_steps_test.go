@@ -24,6 +24,7 @@ func (h *harness) raiseFormat(t *rapid.T, format uint32) {
 	h.model.ProtectsCleanup = h.position().Format >= 4
 	h.model.KeepsRelied = h.position().Format >= 4
 	h.model.HasVersions = h.position().Format >= 4
+	h.model.HasWorkflows = h.position().Format >= 5
 }
 
 // stepPaths has more paths than a record lists. Some lie inside others, and some only look as if

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -180,10 +179,11 @@ type ClaimNextLease struct {
 	Prefetch uint64 `codec:"7,omitempty,format=3"`
 	// LargeValues means that the claimant can read them. Otherwise it gets no process that has one.
 	LargeValues bool `codec:"8,omitempty,format=3"`
-	// HandlerVersions, DerivesKeys and IsolateCrashes are those of [registry.ClaimNextRequest].
-	HandlerVersions []registry.HandlerVersion `codec:"9,omitempty,format=4"`
-	DerivesKeys     bool                      `codec:"10,omitempty,format=4"`
-	IsolateCrashes  bool                      `codec:"11,omitempty,format=4"`
+	// HandlerVersions, DerivesKeys, IsolateCrashes and Workflows are those of [registry.ClaimNextRequest].
+	HandlerVersions []registry.HandlerVersion  `codec:"9,omitempty,format=4"`
+	DerivesKeys     bool                       `codec:"10,omitempty,format=4"`
+	IsolateCrashes  bool                       `codec:"11,omitempty,format=4"`
+	Workflows       []registry.WorkflowHandler `codec:"12,omitempty,format=5"`
 }
 
 func (*ClaimNextLease) Kind() Kind { return KindClaimNextLease }
@@ -208,7 +208,10 @@ const maxClaimedBytes = 1 << 20
 // of its own. It stops early if the records are large.
 func (c *ClaimNextLease) apply(s *state, command Command) Result {
 	var result Result
-	asked := demand{kinds: c.Kinds, versions: c.HandlerVersions, startedFirst: c.StartedFirst, largeValues: c.LargeValues, derivesKeys: c.DerivesKeys}
+	asked := demand{
+		kinds: c.Kinds, versions: c.HandlerVersions, workflows: c.Workflows,
+		startedFirst: c.StartedFirst, largeValues: c.LargeValues, derivesKeys: c.DerivesKeys,
+	}
 	asked.noSuspects = c.IsolateCrashes && s.queue.suspects[workerOf(&c.Owner, command.Caller.name())] > 0
 	s.lines.markServed(asked)
 	s.changes = slices.Grow(s.changes, 2*min(len(c.LeaseTokens), s.lines.ofKinds(c.Kinds...).ready))
@@ -219,7 +222,9 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 			break
 		}
 		old, _ := s.processes.Get(id)
-		if uint64(len(c.LeaseTokens)-len(result.Claims)) <= c.Prefetch && (c.StartedFirst || !s.mayPrefetch(old)) {
+		workflow, version := asked.handlerFor(old)
+		// A workflow is not prefetched, because it always has a cleanup timeout.
+		if uint64(len(c.LeaseTokens)-len(result.Claims)) <= c.Prefetch && (c.StartedFirst || workflow != "" || !s.mayPrefetch(old)) {
 			break
 		}
 		var record registry.ProcessRecord
@@ -231,9 +236,7 @@ func (c *ClaimNextLease) apply(s *state, command Command) Result {
 		p := *old
 		runs := p.runs()
 		runs.Attempts++
-		if version := rules.VersionFor(c.HandlerVersions, p.common.Identity.Kind); version > 0 && old.takesVersion() {
-			runs.HandlerVersion = version
-		}
+		runs.Workflow, runs.HandlerVersion = workflow, version
 		p.setRuns(runs)
 		s.grantLease(&p, command, c.Owner, c.LeaseTokens[len(result.Claims)], c.TTLMs)
 		if c.IsolateCrashes {

@@ -25,7 +25,7 @@ type starvationRow struct {
 	Unserved []string `codec:"2,omitempty"`
 	// Examined is the sub-queue that findStarving examined last.
 	Examined *lineID `codec:"3,omitempty"`
-	// Unmatched replaces Unserved for suspects and processes with a handler version or derived keys,
+	// Unmatched replaces Unserved for suspects, begun jobs and processes with a handler version or derived keys,
 	// which not every worker of their kind can take. It has the results of [lineID.class].
 	Unmatched []lineID `codec:"4,omitempty,format=4"`
 }
@@ -147,7 +147,7 @@ func (s *state) reviewReservations() {
 // isObsolete reports whether the process of a reservation has left its sub-queue.
 func (s *state) isObsolete(r *reservation) bool {
 	p, ok := s.processes.Get(r.ProcessID)
-	return !ok || p.life != r.Life || !p.isDue() || r.Line.compare(new(p.lineID())) != 0
+	return !ok || p.life != r.Life || !p.isDue() || r.Line.compare(new(p.lineID(s.Format))) != 0
 }
 
 func (l *lines) advance(r reservation, nowMs uint64) {
@@ -178,10 +178,11 @@ func asksFor(kinds []string) func(kind string) bool {
 	return func(kind string) bool { return len(kinds) == 0 || slices.Contains(kinds, kind) }
 }
 
-// class returns the kind and the needs of a sub-queue, and false if it has no needs of format 4.
+// class returns the kind and the needs of a sub-queue, and false if it has no needs of format 4 or later.
 func (id *lineID) class() (lineID, bool) {
-	class := lineID{OfKind: id.OfKind, Large: id.Large, Version: id.Version, DerivedKeys: id.DerivedKeys, Suspect: id.Suspect}
-	return class, id.Version > 0 || id.DerivedKeys || id.Suspect
+	class := *id
+	class.Keys, class.Priority = nil, 0
+	return class, id.Version > 0 || id.DerivedKeys || id.Suspect || id.Begun
 }
 
 // isUnserved reports whether a sub-queue gets no reservation, because none of its workers may be left.

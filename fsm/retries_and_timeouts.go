@@ -256,7 +256,7 @@ func (c *ReleaseForRetry) apply(s *state, _ Command) Result {
 		runs.Attempts, p.lease = 0, nil
 		p.unstarted = s.Format >= 4
 		if !p.inheritsVersion() {
-			runs.HandlerVersion = p.lowestVersion()
+			runs.Workflow, runs.HandlerVersion = "", p.lowestVersion()
 		}
 		p.setRuns(runs)
 	} else {

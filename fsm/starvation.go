@@ -44,7 +44,7 @@ func (g *recentGrant) lacks(key string) bool {
 // process if there are any. turn is the previous turn of its round-robin key.
 func (s *state) noteGrant(p *process, keys []string, turn turnRow, mayReserve bool) {
 	l := s.lines
-	grant := recentGrant{Line: p.lineID(), Revision: s.Revision, Life: p.life, Since: max(p.life, turn.Last.Revision)}
+	grant := recentGrant{Line: p.lineID(s.Format), Revision: s.Revision, Life: p.life, Since: max(p.life, turn.Last.Revision)}
 	if p.runs().Attempts > 1 {
 		grant.Life, grant.Since = s.Revision, s.Revision
 	}

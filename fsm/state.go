@@ -295,7 +295,7 @@ func (s *state) reindex(old, p *process) {
 		moveInSets(s.wakeTargets, before.target, after.target, either(old, p).id)
 	}
 	s.queue.move(old, p)
-	s.lines.move(old, p)
+	s.lines.move(old, p, s.Format)
 	s.lines.moveShares(old, p)
 	s.moveInTrees(old, p)
 	s.keyed.move(old, p)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -67,17 +68,23 @@ type lineID struct {
 	DerivedKeys bool   `codec:"6,omitempty,format=4"`
 	// Suspect sets apart the processes whose last two leases were lost.
 	Suspect bool `codec:"7,omitempty,format=4"`
+	// Workflow is the language of the workflow to which Version refers, or "" for a plain handler. Begun
+	// sets apart the jobs that only this sort of handler can take.
+	Workflow string `codec:"8,omitempty,format=5"`
+	Begun    bool   `codec:"9,omitempty,format=5"`
 }
 
 func (a *lineID) compare(b *lineID) int {
 	return cmp.Or(cmp.Compare(a.OfKind, b.OfKind), slices.Compare(a.Keys, b.Keys), cmp.Compare(a.Priority, b.Priority), one(a.Large)-one(b.Large),
-		cmp.Compare(a.Version, b.Version), one(a.DerivedKeys)-one(b.DerivedKeys), one(a.Suspect)-one(b.Suspect))
+		cmp.Compare(a.Version, b.Version), one(a.DerivedKeys)-one(b.DerivedKeys), one(a.Suspect)-one(b.Suspect),
+		cmp.Compare(a.Workflow, b.Workflow), one(a.Begun)-one(b.Begun))
 }
 
-func (p *process) lineID() lineID {
+func (p *process) lineID(format uint32) lineID {
 	return lineID{
 		OfKind: p.common.Identity.Kind, Keys: p.limitKeys(), Priority: p.common.Policy.Priority,
 		Large: p.hasLargeValues(), Version: p.handlerVersion(), DerivedKeys: p.derivesKeys() || p.requiresHints || len(p.budgets) > 0, Suspect: p.suspect(),
+		Workflow: p.versionedWorkflow(), Begun: format >= rules.WorkflowFormat && p.begun(),
 	}
 }
 
@@ -166,11 +173,11 @@ type standing struct {
 	slotKeys           []string
 }
 
-func (p *process) standing() (x standing) {
+func (p *process) standing(format uint32) (x standing) {
 	if p == nil {
 		return x
 	}
-	x = standing{line: p.lineID(), running: !p.ended(), due: p.isDue(), slot: p.leased(), started: p.started()}
+	x = standing{line: p.lineID(format), running: !p.ended(), due: p.isDue(), slot: p.leased(), started: p.started()}
 	if x.slot {
 		x.slotKeys = p.lease.Keys
 	}
@@ -180,8 +187,8 @@ func (p *process) standing() (x standing) {
 // move replaces the old version of a process with the new one. Either may be nil. Counts are
 // incremented before they are decremented, so that a key common to both versions keeps its
 // round-robin position and is never briefly unthrottled.
-func (l *lines) move(old, p *process) {
-	before, after := old.standing(), p.standing()
+func (l *lines) move(old, p *process, format uint32) {
+	before, after := old.standing(format), p.standing(format)
 	otherKeys := before.running != after.running || !slices.Equal(before.line.Keys, after.line.Keys)
 	otherSlot := before.slot != after.slot || !slices.Equal(before.slotKeys, after.slotKeys)
 	otherLine := before.due != after.due || before.started != after.started || otherKeys || before.line.Priority != after.line.Priority ||

@@ -1528,3 +1528,26 @@ func readWakeSpec(in source) (WakeSpec, error) {
 		DedupeKey: orDefault(o, "dedupe_key", defaultDedupeKey, readDedupeKey),
 	}, o.done()
 }
+
+func (x WorkflowHandler) MarshalJSON() ([]byte, error)    { return marshal(x) }
+func (x *WorkflowHandler) UnmarshalJSON(raw []byte) error { return x.read(source{text: raw}) }
+func (x *WorkflowHandler) read(in source) error           { return unmarshal(x, in, readWorkflowHandler) }
+
+func (x WorkflowHandler) encode(e *encoder) {
+	e.open('{')
+	e.str("kind", x.Kind)
+	e.str("language", x.Language)
+	e.u64("version", uint64(x.Version))
+	e.optBool("also_plain", x.AlsoPlain)
+	e.close('}')
+}
+
+func readWorkflowHandler(in source) (WorkflowHandler, error) {
+	o := readObject(in)
+	return WorkflowHandler{
+		Kind:      o.str("kind"),
+		Language:  o.str("language"),
+		Version:   o.u32("version"),
+		AlsoPlain: o.optBool("also_plain"),
+	}, o.done()
+}

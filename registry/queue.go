@@ -99,6 +99,19 @@ type ClaimNextRequest struct {
 	// that a job which crashes its worker does not use up the attempts of the others. See spec A25. An
 	// older cluster ignores it.
 	IsolateCrashes bool `json:"isolate_crashes,omitempty"`
+	// Workflows has the caller's workflows for some of Kinds, each at most once. It needs storage
+	// format 5. See spec 17.1.
+	Workflows []WorkflowHandler `json:"workflows,omitempty"`
+}
+
+// WorkflowHandler declares that a worker has a workflow for a kind.
+type WorkflowHandler struct {
+	Kind string `codec:"1,omitempty" form:"kind"`
+	// Language, such as "python", has up to 32 bytes. Version is from 1 to 1,000.
+	Language string `codec:"2,omitempty" form:"language"`
+	Version  uint32 `codec:"3,omitempty" form:"version"`
+	// AlsoPlain means that the worker has a plain handler for the kind as well.
+	AlsoPlain bool `codec:"4,omitempty" form:"also_plain,omitempty"`
 }
 
 // HandlerVersion is the version, from 1 to 1,000, of a worker's handler for a kind.

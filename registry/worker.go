@@ -61,7 +61,7 @@ type WorkerList struct {
 	Unmatched []WorkCount `json:"unmatched,omitempty"`
 	// WithHung counts the workers that have hung handlers, including those that did not fit.
 	WithHung uint64 `json:"with_hung,omitempty"`
-	// HandlerVersions has the versions in use, sorted by kind and version, for the kinds of which a job
+	// HandlerVersions has the versions in use, sorted by kind, workflow and version, for the kinds of which a job
 	// or a worker has a version above 0. It ends after the kind with which it reaches [MaxWorkCounts].
 	HandlerVersions []HandlerVersionCount `json:"handler_versions,omitempty"`
 	// KindAllowed says whether the caller may use [WorkerQuery.Kind]. If not, this and other lists omit
@@ -84,8 +84,10 @@ type HandlerVersionCount struct {
 	// has seen no claim.
 	Workers uint64 `json:"workers"`
 	// NeedsNewerWorker means that there are unfinished jobs, and that the kind has workers, all with lower
-	// versions. It is false unless [WorkerList.Complete].
+	// versions or another sort of handler. It is false unless [WorkerList.Complete].
 	NeedsNewerWorker bool `json:"needs_newer_worker,omitempty"`
+	// Workflow is the language of the workflow that has the version, or "" for a plain handler.
+	Workflow string `json:"workflow,omitempty"`
 }
 
 // Worker describes a worker. Workers in one OS process that share an owner ID count as one.
@@ -116,4 +118,6 @@ type Worker struct {
 	LastPollMs *uint64 `json:"last_poll_ms,omitempty"`
 	// HandlerVersions has the versions that its latest claims declared, sorted.
 	HandlerVersions []HandlerVersion `json:"handler_versions,omitempty"`
+	// Workflows has the workflows that they declared, sorted.
+	Workflows []WorkflowHandler `json:"workflows,omitempty"`
 }

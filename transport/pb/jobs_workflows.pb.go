@@ -89,7 +89,7 @@ type JobWorkflowAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The cluster's time when the job was leased.
 	NowMs uint64 `protobuf:"varint,1,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
-	// The job has been continued or copied, and its journal does not have that input yet.
+	// The job has been continued, and its journal does not have that input yet.
 	Continued     bool `protobuf:"varint,2,opt,name=continued,proto3" json:"continued,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -48,8 +48,10 @@ type ClaimNextRequest struct {
 	// The owner gets at most one process at a time whose last two leases were lost. Before storage
 	// format 4 it has no effect.
 	IsolateCrashes bool `protobuf:"varint,11,opt,name=isolate_crashes,json=isolateCrashes,proto3" json:"isolate_crashes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The caller's workflows for some of the kinds. Needs format 5.
+	Workflows     []*WorkflowHandler `protobuf:"bytes,12,rep,name=workflows,proto3" json:"workflows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ClaimNextRequest) Reset() {
@@ -157,6 +159,13 @@ func (x *ClaimNextRequest) GetIsolateCrashes() bool {
 		return x.IsolateCrashes
 	}
 	return false
+}
+
+func (x *ClaimNextRequest) GetWorkflows() []*WorkflowHandler {
+	if x != nil {
+		return x.Workflows
+	}
+	return nil
 }
 
 // ClaimedProcess is one process that ClaimNext leased.
@@ -1410,7 +1419,7 @@ var File_holdfast_v1_registry_queue_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\n" +
-	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xa0\x03\n" +
+	" holdfast/v1/registry_queue.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x1dholdfast/v1/large_value.proto\x1a\x17holdfast/v1/lease.proto\x1a\x19holdfast/v1/process.proto\x1a\x16holdfast/v1/work.proto\"\xdc\x03\n" +
 	"\x10ClaimNextRequest\x125\n" +
 	"\x05owner\x18\x01 \x01(\v2\x1f.holdfast.v1.LeaseOwnerIdentityR\x05owner\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x14\n" +
@@ -1423,7 +1432,8 @@ const file_holdfast_v1_registry_queue_proto_rawDesc = "" +
 	"\x10handler_versions\x18\t \x03(\v2\x1b.holdfast.v1.HandlerVersionR\x0fhandlerVersions\x12!\n" +
 	"\fderives_keys\x18\n" +
 	" \x01(\bR\vderivesKeys\x12'\n" +
-	"\x0fisolate_crashes\x18\v \x01(\bR\x0eisolateCrashes\"\xac\x01\n" +
+	"\x0fisolate_crashes\x18\v \x01(\bR\x0eisolateCrashes\x12:\n" +
+	"\tworkflows\x18\f \x03(\v2\x1c.holdfast.v1.WorkflowHandlerR\tworkflows\"\xac\x01\n" +
 	"\x0eClaimedProcess\x12/\n" +
 	"\x05lease\x18\x01 \x01(\v2\x19.holdfast.v1.ProcessLeaseR\x05lease\x122\n" +
 	"\x06record\x18\x02 \x01(\v2\x1a.holdfast.v1.ProcessRecordR\x06record\x12\x18\n" +
@@ -1564,64 +1574,66 @@ var file_holdfast_v1_registry_queue_proto_goTypes = []any{
 	(*LeaseOwnerIdentity)(nil),      // 22: holdfast.v1.LeaseOwnerIdentity
 	(*SessionStamp)(nil),            // 23: holdfast.v1.SessionStamp
 	(*HandlerVersion)(nil),          // 24: holdfast.v1.HandlerVersion
-	(*ProcessLease)(nil),            // 25: holdfast.v1.ProcessLease
-	(*ProcessRecord)(nil),           // 26: holdfast.v1.ProcessRecord
-	(*ProcessLeaseCompletion)(nil),  // 27: holdfast.v1.ProcessLeaseCompletion
-	(*Moment)(nil),                  // 28: holdfast.v1.Moment
-	(*RunFailure)(nil),              // 29: holdfast.v1.RunFailure
-	(*Parking)(nil),                 // 30: holdfast.v1.Parking
-	(*ProcessPolicy)(nil),           // 31: holdfast.v1.ProcessPolicy
-	(*ProcessEventType)(nil),        // 32: holdfast.v1.ProcessEventType
-	(*SuspensionUpdate)(nil),        // 33: holdfast.v1.SuspensionUpdate
-	(ReadLevel)(0),                  // 34: holdfast.v1.ReadLevel
-	(*WorkCount)(nil),               // 35: holdfast.v1.WorkCount
-	(*ProcessAwaitOutput)(nil),      // 36: holdfast.v1.ProcessAwaitOutput
-	(*Fence)(nil),                   // 37: holdfast.v1.Fence
-	(*LargeValue)(nil),              // 38: holdfast.v1.LargeValue
-	(*ErrorDetail)(nil),             // 39: holdfast.v1.ErrorDetail
+	(*WorkflowHandler)(nil),         // 25: holdfast.v1.WorkflowHandler
+	(*ProcessLease)(nil),            // 26: holdfast.v1.ProcessLease
+	(*ProcessRecord)(nil),           // 27: holdfast.v1.ProcessRecord
+	(*ProcessLeaseCompletion)(nil),  // 28: holdfast.v1.ProcessLeaseCompletion
+	(*Moment)(nil),                  // 29: holdfast.v1.Moment
+	(*RunFailure)(nil),              // 30: holdfast.v1.RunFailure
+	(*Parking)(nil),                 // 31: holdfast.v1.Parking
+	(*ProcessPolicy)(nil),           // 32: holdfast.v1.ProcessPolicy
+	(*ProcessEventType)(nil),        // 33: holdfast.v1.ProcessEventType
+	(*SuspensionUpdate)(nil),        // 34: holdfast.v1.SuspensionUpdate
+	(ReadLevel)(0),                  // 35: holdfast.v1.ReadLevel
+	(*WorkCount)(nil),               // 36: holdfast.v1.WorkCount
+	(*ProcessAwaitOutput)(nil),      // 37: holdfast.v1.ProcessAwaitOutput
+	(*Fence)(nil),                   // 38: holdfast.v1.Fence
+	(*LargeValue)(nil),              // 39: holdfast.v1.LargeValue
+	(*ErrorDetail)(nil),             // 40: holdfast.v1.ErrorDetail
 }
 var file_holdfast_v1_registry_queue_proto_depIdxs = []int32{
 	22, // 0: holdfast.v1.ClaimNextRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	23, // 1: holdfast.v1.ClaimNextRequest.session:type_name -> holdfast.v1.SessionStamp
 	24, // 2: holdfast.v1.ClaimNextRequest.handler_versions:type_name -> holdfast.v1.HandlerVersion
-	25, // 3: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
-	26, // 4: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
-	1,  // 5: holdfast.v1.ClaimNextResponse.claims:type_name -> holdfast.v1.ClaimedProcess
-	3,  // 6: holdfast.v1.ClaimNextResponse.compact:type_name -> holdfast.v1.CompactClaims
-	4,  // 7: holdfast.v1.CompactClaims.claims:type_name -> holdfast.v1.CompactClaim
-	27, // 8: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	28, // 9: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
-	23, // 10: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
-	29, // 11: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
-	27, // 12: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
-	30, // 13: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
-	23, // 14: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
-	31, // 15: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
-	28, // 16: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
-	23, // 17: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
-	32, // 18: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
-	10, // 19: holdfast.v1.UpdateProcessRequest.limit_keys:type_name -> holdfast.v1.LimitKeys
-	33, // 20: holdfast.v1.UpdateProcessRequest.suspension:type_name -> holdfast.v1.SuspensionUpdate
-	31, // 21: holdfast.v1.UpdateProcessRequest.if_policy:type_name -> holdfast.v1.ProcessPolicy
-	26, // 22: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
-	34, // 23: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	35, // 24: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
-	36, // 25: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
-	37, // 26: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
-	38, // 27: holdfast.v1.ProcessEnd.large_result:type_name -> holdfast.v1.LargeValue
-	39, // 28: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
-	14, // 29: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
-	23, // 30: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
-	15, // 31: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
-	37, // 32: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
-	39, // 33: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
-	18, // 34: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
-	19, // 35: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	25, // 3: holdfast.v1.ClaimNextRequest.workflows:type_name -> holdfast.v1.WorkflowHandler
+	26, // 4: holdfast.v1.ClaimedProcess.lease:type_name -> holdfast.v1.ProcessLease
+	27, // 5: holdfast.v1.ClaimedProcess.record:type_name -> holdfast.v1.ProcessRecord
+	1,  // 6: holdfast.v1.ClaimNextResponse.claims:type_name -> holdfast.v1.ClaimedProcess
+	3,  // 7: holdfast.v1.ClaimNextResponse.compact:type_name -> holdfast.v1.CompactClaims
+	4,  // 8: holdfast.v1.CompactClaims.claims:type_name -> holdfast.v1.CompactClaim
+	28, // 9: holdfast.v1.ReleaseForRetryRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	29, // 10: holdfast.v1.ReleaseForRetryRequest.not_before:type_name -> holdfast.v1.Moment
+	23, // 11: holdfast.v1.ReleaseForRetryRequest.session:type_name -> holdfast.v1.SessionStamp
+	30, // 12: holdfast.v1.ReleaseForRetryRequest.failure:type_name -> holdfast.v1.RunFailure
+	28, // 13: holdfast.v1.ParkRequest.completion:type_name -> holdfast.v1.ProcessLeaseCompletion
+	31, // 14: holdfast.v1.ParkRequest.parking:type_name -> holdfast.v1.Parking
+	23, // 15: holdfast.v1.ParkRequest.session:type_name -> holdfast.v1.SessionStamp
+	32, // 16: holdfast.v1.UpdateProcessRequest.policy:type_name -> holdfast.v1.ProcessPolicy
+	29, // 17: holdfast.v1.UpdateProcessRequest.not_before:type_name -> holdfast.v1.Moment
+	23, // 18: holdfast.v1.UpdateProcessRequest.session:type_name -> holdfast.v1.SessionStamp
+	33, // 19: holdfast.v1.UpdateProcessRequest.event_types:type_name -> holdfast.v1.ProcessEventType
+	10, // 20: holdfast.v1.UpdateProcessRequest.limit_keys:type_name -> holdfast.v1.LimitKeys
+	34, // 21: holdfast.v1.UpdateProcessRequest.suspension:type_name -> holdfast.v1.SuspensionUpdate
+	32, // 22: holdfast.v1.UpdateProcessRequest.if_policy:type_name -> holdfast.v1.ProcessPolicy
+	27, // 23: holdfast.v1.UpdateProcessResponse.record:type_name -> holdfast.v1.ProcessRecord
+	35, // 24: holdfast.v1.WorkCountsRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	36, // 25: holdfast.v1.WorkCountsResponse.counts:type_name -> holdfast.v1.WorkCount
+	37, // 26: holdfast.v1.ProcessEnd.output:type_name -> holdfast.v1.ProcessAwaitOutput
+	38, // 27: holdfast.v1.ProcessEnd.fence:type_name -> holdfast.v1.Fence
+	39, // 28: holdfast.v1.ProcessEnd.large_result:type_name -> holdfast.v1.LargeValue
+	40, // 29: holdfast.v1.RefusedEnd.refusal:type_name -> holdfast.v1.ErrorDetail
+	14, // 30: holdfast.v1.FinishProcessesRequest.ends:type_name -> holdfast.v1.ProcessEnd
+	23, // 31: holdfast.v1.FinishProcessesRequest.session:type_name -> holdfast.v1.SessionStamp
+	15, // 32: holdfast.v1.FinishProcessesResponse.refused:type_name -> holdfast.v1.RefusedEnd
+	38, // 33: holdfast.v1.EventAppend.fence:type_name -> holdfast.v1.Fence
+	40, // 34: holdfast.v1.AppendedEvent.refusal:type_name -> holdfast.v1.ErrorDetail
+	18, // 35: holdfast.v1.AppendEventsRequest.appends:type_name -> holdfast.v1.EventAppend
+	19, // 36: holdfast.v1.AppendEventsResponse.results:type_name -> holdfast.v1.AppendedEvent
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_queue_proto_init() }

@@ -46,8 +46,10 @@ type Worker struct {
 	LastPollMs *uint64 `protobuf:"varint,11,opt,name=last_poll_ms,json=lastPollMs,proto3,oneof" json:"last_poll_ms,omitempty"`
 	// The versions that its latest claims declared.
 	HandlerVersions []*HandlerVersion `protobuf:"bytes,12,rep,name=handler_versions,json=handlerVersions,proto3" json:"handler_versions,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The workflows that its latest claims declared.
+	Workflows     []*WorkflowHandler `protobuf:"bytes,13,rep,name=workflows,proto3" json:"workflows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Worker) Reset() {
@@ -164,6 +166,13 @@ func (x *Worker) GetHandlerVersions() []*HandlerVersion {
 	return nil
 }
 
+func (x *Worker) GetWorkflows() []*WorkflowHandler {
+	if x != nil {
+		return x.Workflows
+	}
+	return nil
+}
+
 // HandlerVersionCount counts the jobs and workers that have one handler version of a kind.
 type HandlerVersionCount struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -175,11 +184,13 @@ type HandlerVersionCount struct {
 	Unsuccessful uint64 `protobuf:"varint,4,opt,name=unsuccessful,proto3" json:"unsuccessful,omitempty"`
 	// The workers that give this version to new jobs.
 	Workers uint64 `protobuf:"varint,5,opt,name=workers,proto3" json:"workers,omitempty"`
-	// Set if there are unfinished jobs, and the kind has workers, all with lower versions. False unless
-	// the list is complete.
+	// Set if there are unfinished jobs, and the kind has workers, all with lower versions or another sort
+	// of handler. False unless the list is complete.
 	NeedsNewerWorker bool `protobuf:"varint,6,opt,name=needs_newer_worker,json=needsNewerWorker,proto3" json:"needs_newer_worker,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The language of the workflow that has the version. Empty for a plain handler.
+	Workflow      string `protobuf:"bytes,7,opt,name=workflow,proto3" json:"workflow,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HandlerVersionCount) Reset() {
@@ -252,6 +263,13 @@ func (x *HandlerVersionCount) GetNeedsNewerWorker() bool {
 		return x.NeedsNewerWorker
 	}
 	return false
+}
+
+func (x *HandlerVersionCount) GetWorkflow() string {
+	if x != nil {
+		return x.Workflow
+	}
+	return ""
 }
 
 // ListWorkersRequest holds the arguments of ListWorkers.
@@ -567,7 +585,7 @@ var File_holdfast_v1_registry_workers_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"\n" +
-	"\"holdfast/v1/registry_workers.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"\x94\x03\n" +
+	"\"holdfast/v1/registry_workers.proto\x12\vholdfast.v1\x1a\x16holdfast/v1/call.proto\x1a\x17holdfast/v1/lease.proto\x1a\x16holdfast/v1/work.proto\"\xd0\x03\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
@@ -582,9 +600,10 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	" \x01(\x04R\x04hung\x12%\n" +
 	"\flast_poll_ms\x18\v \x01(\x04H\x01R\n" +
 	"lastPollMs\x88\x01\x01\x12F\n" +
-	"\x10handler_versions\x18\f \x03(\v2\x1b.holdfast.v1.HandlerVersionR\x0fhandlerVersionsB\x12\n" +
+	"\x10handler_versions\x18\f \x03(\v2\x1b.holdfast.v1.HandlerVersionR\x0fhandlerVersions\x12:\n" +
+	"\tworkflows\x18\r \x03(\v2\x1c.holdfast.v1.WorkflowHandlerR\tworkflowsB\x12\n" +
 	"\x10_last_contact_msB\x0f\n" +
-	"\r_last_poll_ms\"\xcf\x01\n" +
+	"\r_last_poll_ms\"\xeb\x01\n" +
 	"\x13HandlerVersionCount\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1e\n" +
@@ -593,7 +612,8 @@ const file_holdfast_v1_registry_workers_proto_rawDesc = "" +
 	"unfinished\x12\"\n" +
 	"\funsuccessful\x18\x04 \x01(\x04R\funsuccessful\x12\x18\n" +
 	"\aworkers\x18\x05 \x01(\x04R\aworkers\x12,\n" +
-	"\x12needs_newer_worker\x18\x06 \x01(\bR\x10needsNewerWorker\"u\n" +
+	"\x12needs_newer_worker\x18\x06 \x01(\bR\x10needsNewerWorker\x12\x1a\n" +
+	"\bworkflow\x18\a \x01(\tR\bworkflow\"u\n" +
 	"\x12ListWorkersRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x125\n" +
@@ -640,23 +660,25 @@ var file_holdfast_v1_registry_workers_proto_goTypes = []any{
 	(*ReportWorkerRequest)(nil),  // 4: holdfast.v1.ReportWorkerRequest
 	(*ReportWorkerResponse)(nil), // 5: holdfast.v1.ReportWorkerResponse
 	(*HandlerVersion)(nil),       // 6: holdfast.v1.HandlerVersion
-	(ReadLevel)(0),               // 7: holdfast.v1.ReadLevel
-	(*WorkCount)(nil),            // 8: holdfast.v1.WorkCount
-	(*LeaseOwnerIdentity)(nil),   // 9: holdfast.v1.LeaseOwnerIdentity
+	(*WorkflowHandler)(nil),      // 7: holdfast.v1.WorkflowHandler
+	(ReadLevel)(0),               // 8: holdfast.v1.ReadLevel
+	(*WorkCount)(nil),            // 9: holdfast.v1.WorkCount
+	(*LeaseOwnerIdentity)(nil),   // 10: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_registry_workers_proto_depIdxs = []int32{
-	6, // 0: holdfast.v1.Worker.handler_versions:type_name -> holdfast.v1.HandlerVersion
-	7, // 1: holdfast.v1.ListWorkersRequest.read_level:type_name -> holdfast.v1.ReadLevel
-	0, // 2: holdfast.v1.ListWorkersResponse.workers:type_name -> holdfast.v1.Worker
-	8, // 3: holdfast.v1.ListWorkersResponse.unserved:type_name -> holdfast.v1.WorkCount
-	8, // 4: holdfast.v1.ListWorkersResponse.unmatched:type_name -> holdfast.v1.WorkCount
-	1, // 5: holdfast.v1.ListWorkersResponse.handler_versions:type_name -> holdfast.v1.HandlerVersionCount
-	9, // 6: holdfast.v1.ReportWorkerRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	6,  // 0: holdfast.v1.Worker.handler_versions:type_name -> holdfast.v1.HandlerVersion
+	7,  // 1: holdfast.v1.Worker.workflows:type_name -> holdfast.v1.WorkflowHandler
+	8,  // 2: holdfast.v1.ListWorkersRequest.read_level:type_name -> holdfast.v1.ReadLevel
+	0,  // 3: holdfast.v1.ListWorkersResponse.workers:type_name -> holdfast.v1.Worker
+	9,  // 4: holdfast.v1.ListWorkersResponse.unserved:type_name -> holdfast.v1.WorkCount
+	9,  // 5: holdfast.v1.ListWorkersResponse.unmatched:type_name -> holdfast.v1.WorkCount
+	1,  // 6: holdfast.v1.ListWorkersResponse.handler_versions:type_name -> holdfast.v1.HandlerVersionCount
+	10, // 7: holdfast.v1.ReportWorkerRequest.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_registry_workers_proto_init() }

@@ -645,6 +645,78 @@ func (x *HandlerVersion) GetVersion() uint32 {
 	return 0
 }
 
+// WorkflowHandler declares that a worker has a workflow for a kind.
+type WorkflowHandler struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Kind  string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // required
+	// Such as "python", in up to 32 bytes.
+	Language string `protobuf:"bytes,2,opt,name=language,proto3" json:"language,omitempty"` // required
+	// From 1 to 1,000.
+	Version uint32 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"` // required
+	// The worker has a plain handler for the kind as well.
+	AlsoPlain     bool `protobuf:"varint,4,opt,name=also_plain,json=alsoPlain,proto3" json:"also_plain,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkflowHandler) Reset() {
+	*x = WorkflowHandler{}
+	mi := &file_holdfast_v1_work_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkflowHandler) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkflowHandler) ProtoMessage() {}
+
+func (x *WorkflowHandler) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_work_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkflowHandler.ProtoReflect.Descriptor instead.
+func (*WorkflowHandler) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *WorkflowHandler) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *WorkflowHandler) GetLanguage() string {
+	if x != nil {
+		return x.Language
+	}
+	return ""
+}
+
+func (x *WorkflowHandler) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *WorkflowHandler) GetAlsoPlain() bool {
+	if x != nil {
+		return x.AlsoPlain
+	}
+	return false
+}
+
 // ProcessRuns is the execution history of a process.
 type ProcessRuns struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -687,7 +759,7 @@ type ProcessRuns struct {
 
 func (x *ProcessRuns) Reset() {
 	*x = ProcessRuns{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[9]
+	mi := &file_holdfast_v1_work_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -699,7 +771,7 @@ func (x *ProcessRuns) String() string {
 func (*ProcessRuns) ProtoMessage() {}
 
 func (x *ProcessRuns) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[9]
+	mi := &file_holdfast_v1_work_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -712,7 +784,7 @@ func (x *ProcessRuns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessRuns.ProtoReflect.Descriptor instead.
 func (*ProcessRuns) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ProcessRuns) GetAttempts() uint64 {
@@ -844,7 +916,7 @@ type StepFailure struct {
 
 func (x *StepFailure) Reset() {
 	*x = StepFailure{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[10]
+	mi := &file_holdfast_v1_work_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +928,7 @@ func (x *StepFailure) String() string {
 func (*StepFailure) ProtoMessage() {}
 
 func (x *StepFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[10]
+	mi := &file_holdfast_v1_work_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +941,7 @@ func (x *StepFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepFailure.ProtoReflect.Descriptor instead.
 func (*StepFailure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StepFailure) GetStep() string {
@@ -924,7 +996,7 @@ type PastLease struct {
 
 func (x *PastLease) Reset() {
 	*x = PastLease{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[11]
+	mi := &file_holdfast_v1_work_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +1008,7 @@ func (x *PastLease) String() string {
 func (*PastLease) ProtoMessage() {}
 
 func (x *PastLease) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[11]
+	mi := &file_holdfast_v1_work_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1021,7 @@ func (x *PastLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastLease.ProtoReflect.Descriptor instead.
 func (*PastLease) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PastLease) GetOwnerId() string {
@@ -1015,7 +1087,7 @@ type WorkCount struct {
 
 func (x *WorkCount) Reset() {
 	*x = WorkCount{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[12]
+	mi := &file_holdfast_v1_work_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1027,7 +1099,7 @@ func (x *WorkCount) String() string {
 func (*WorkCount) ProtoMessage() {}
 
 func (x *WorkCount) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[12]
+	mi := &file_holdfast_v1_work_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1040,7 +1112,7 @@ func (x *WorkCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkCount.ProtoReflect.Descriptor instead.
 func (*WorkCount) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WorkCount) GetKind() string {
@@ -1110,7 +1182,7 @@ type Author struct {
 
 func (x *Author) Reset() {
 	*x = Author{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[13]
+	mi := &file_holdfast_v1_work_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1194,7 @@ func (x *Author) String() string {
 func (*Author) ProtoMessage() {}
 
 func (x *Author) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[13]
+	mi := &file_holdfast_v1_work_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1207,7 @@ func (x *Author) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Author.ProtoReflect.Descriptor instead.
 func (*Author) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Author) GetName() string {
@@ -1166,7 +1238,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[14]
+	mi := &file_holdfast_v1_work_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1250,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[14]
+	mi := &file_holdfast_v1_work_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1263,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Pause) GetBy() *Author {
@@ -1235,7 +1307,7 @@ type UniqueKey struct {
 
 func (x *UniqueKey) Reset() {
 	*x = UniqueKey{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[15]
+	mi := &file_holdfast_v1_work_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1319,7 @@ func (x *UniqueKey) String() string {
 func (*UniqueKey) ProtoMessage() {}
 
 func (x *UniqueKey) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[15]
+	mi := &file_holdfast_v1_work_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1332,7 @@ func (x *UniqueKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueKey.ProtoReflect.Descriptor instead.
 func (*UniqueKey) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *UniqueKey) GetKey() string {
@@ -1291,7 +1363,7 @@ type DebounceKey struct {
 
 func (x *DebounceKey) Reset() {
 	*x = DebounceKey{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[16]
+	mi := &file_holdfast_v1_work_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1303,7 +1375,7 @@ func (x *DebounceKey) String() string {
 func (*DebounceKey) ProtoMessage() {}
 
 func (x *DebounceKey) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[16]
+	mi := &file_holdfast_v1_work_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1316,7 +1388,7 @@ func (x *DebounceKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DebounceKey.ProtoReflect.Descriptor instead.
 func (*DebounceKey) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DebounceKey) GetKey() string {
@@ -1351,7 +1423,7 @@ type SerialKey struct {
 
 func (x *SerialKey) Reset() {
 	*x = SerialKey{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[17]
+	mi := &file_holdfast_v1_work_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1363,7 +1435,7 @@ func (x *SerialKey) String() string {
 func (*SerialKey) ProtoMessage() {}
 
 func (x *SerialKey) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[17]
+	mi := &file_holdfast_v1_work_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1376,7 +1448,7 @@ func (x *SerialKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SerialKey.ProtoReflect.Descriptor instead.
 func (*SerialKey) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SerialKey) GetKey() string {
@@ -1399,7 +1471,7 @@ type SerialWait struct {
 
 func (x *SerialWait) Reset() {
 	*x = SerialWait{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[18]
+	mi := &file_holdfast_v1_work_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1483,7 @@ func (x *SerialWait) String() string {
 func (*SerialWait) ProtoMessage() {}
 
 func (x *SerialWait) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[18]
+	mi := &file_holdfast_v1_work_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1496,7 @@ func (x *SerialWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SerialWait.ProtoReflect.Descriptor instead.
 func (*SerialWait) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SerialWait) GetAhead() string {
@@ -1471,7 +1543,7 @@ type ParentLink struct {
 
 func (x *ParentLink) Reset() {
 	*x = ParentLink{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[19]
+	mi := &file_holdfast_v1_work_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1483,7 +1555,7 @@ func (x *ParentLink) String() string {
 func (*ParentLink) ProtoMessage() {}
 
 func (x *ParentLink) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[19]
+	mi := &file_holdfast_v1_work_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1496,7 +1568,7 @@ func (x *ParentLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentLink.ProtoReflect.Descriptor instead.
 func (*ParentLink) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ParentLink) GetName() string {
@@ -1571,7 +1643,7 @@ type ChildWait struct {
 
 func (x *ChildWait) Reset() {
 	*x = ChildWait{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[20]
+	mi := &file_holdfast_v1_work_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1583,7 +1655,7 @@ func (x *ChildWait) String() string {
 func (*ChildWait) ProtoMessage() {}
 
 func (x *ChildWait) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[20]
+	mi := &file_holdfast_v1_work_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1596,7 +1668,7 @@ func (x *ChildWait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChildWait.ProtoReflect.Descriptor instead.
 func (*ChildWait) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ChildWait) GetProcessIds() []string {
@@ -1636,7 +1708,7 @@ type Cancellation struct {
 
 func (x *Cancellation) Reset() {
 	*x = Cancellation{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[21]
+	mi := &file_holdfast_v1_work_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1720,7 @@ func (x *Cancellation) String() string {
 func (*Cancellation) ProtoMessage() {}
 
 func (x *Cancellation) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[21]
+	mi := &file_holdfast_v1_work_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1733,7 @@ func (x *Cancellation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cancellation.ProtoReflect.Descriptor instead.
 func (*Cancellation) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Cancellation) GetAtMs() uint64 {
@@ -1706,7 +1778,7 @@ type TreeCounts struct {
 
 func (x *TreeCounts) Reset() {
 	*x = TreeCounts{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[22]
+	mi := &file_holdfast_v1_work_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1790,7 @@ func (x *TreeCounts) String() string {
 func (*TreeCounts) ProtoMessage() {}
 
 func (x *TreeCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[22]
+	mi := &file_holdfast_v1_work_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1803,7 @@ func (x *TreeCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeCounts.ProtoReflect.Descriptor instead.
 func (*TreeCounts) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TreeCounts) GetRunning() uint64 {
@@ -1781,7 +1853,7 @@ type Amount struct {
 
 func (x *Amount) Reset() {
 	*x = Amount{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[23]
+	mi := &file_holdfast_v1_work_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1793,7 +1865,7 @@ func (x *Amount) String() string {
 func (*Amount) ProtoMessage() {}
 
 func (x *Amount) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[23]
+	mi := &file_holdfast_v1_work_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1806,7 +1878,7 @@ func (x *Amount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Amount.ProtoReflect.Descriptor instead.
 func (*Amount) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Amount) GetUnit() string {
@@ -1835,7 +1907,7 @@ type Budget struct {
 
 func (x *Budget) Reset() {
 	*x = Budget{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[24]
+	mi := &file_holdfast_v1_work_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +1919,7 @@ func (x *Budget) String() string {
 func (*Budget) ProtoMessage() {}
 
 func (x *Budget) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[24]
+	mi := &file_holdfast_v1_work_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +1932,7 @@ func (x *Budget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Budget.ProtoReflect.Descriptor instead.
 func (*Budget) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Budget) GetAmounts() []*Amount {
@@ -1896,7 +1968,7 @@ type BudgetStatus struct {
 
 func (x *BudgetStatus) Reset() {
 	*x = BudgetStatus{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[25]
+	mi := &file_holdfast_v1_work_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +1980,7 @@ func (x *BudgetStatus) String() string {
 func (*BudgetStatus) ProtoMessage() {}
 
 func (x *BudgetStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[25]
+	mi := &file_holdfast_v1_work_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +1993,7 @@ func (x *BudgetStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BudgetStatus.ProtoReflect.Descriptor instead.
 func (*BudgetStatus) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BudgetStatus) GetProcessId() string {
@@ -1979,7 +2051,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_holdfast_v1_work_proto_msgTypes[26]
+	mi := &file_holdfast_v1_work_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1991,7 +2063,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_work_proto_msgTypes[26]
+	mi := &file_holdfast_v1_work_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2004,7 +2076,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_work_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Usage) GetOwn() []*Amount {
@@ -2073,7 +2145,13 @@ const file_holdfast_v1_work_proto_rawDesc = "" +
 	"\x05at_ms\x18\x02 \x01(\x04R\x04atMs\">\n" +
 	"\x0eHandlerVersion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\rR\aversion\"\xa4\x05\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\"z\n" +
+	"\x0fWorkflowHandler\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
+	"\blanguage\x18\x02 \x01(\tR\blanguage\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\x12\x1d\n" +
+	"\n" +
+	"also_plain\x18\x04 \x01(\bR\talsoPlain\"\xa4\x05\n" +
 	"\vProcessRuns\x12\x1a\n" +
 	"\battempts\x18\x01 \x01(\x04R\battempts\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12:\n" +
@@ -2195,7 +2273,7 @@ func file_holdfast_v1_work_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_work_proto_rawDescData
 }
 
-var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_holdfast_v1_work_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_holdfast_v1_work_proto_goTypes = []any{
 	(*ProcessPolicy)(nil),      // 0: holdfast.v1.ProcessPolicy
 	(*Backoff)(nil),            // 1: holdfast.v1.Backoff
@@ -2206,47 +2284,48 @@ var file_holdfast_v1_work_proto_goTypes = []any{
 	(*SuspensionUpdate)(nil),   // 6: holdfast.v1.SuspensionUpdate
 	(*LateCall)(nil),           // 7: holdfast.v1.LateCall
 	(*HandlerVersion)(nil),     // 8: holdfast.v1.HandlerVersion
-	(*ProcessRuns)(nil),        // 9: holdfast.v1.ProcessRuns
-	(*StepFailure)(nil),        // 10: holdfast.v1.StepFailure
-	(*PastLease)(nil),          // 11: holdfast.v1.PastLease
-	(*WorkCount)(nil),          // 12: holdfast.v1.WorkCount
-	(*Author)(nil),             // 13: holdfast.v1.Author
-	(*Pause)(nil),              // 14: holdfast.v1.Pause
-	(*UniqueKey)(nil),          // 15: holdfast.v1.UniqueKey
-	(*DebounceKey)(nil),        // 16: holdfast.v1.DebounceKey
-	(*SerialKey)(nil),          // 17: holdfast.v1.SerialKey
-	(*SerialWait)(nil),         // 18: holdfast.v1.SerialWait
-	(*ParentLink)(nil),         // 19: holdfast.v1.ParentLink
-	(*ChildWait)(nil),          // 20: holdfast.v1.ChildWait
-	(*Cancellation)(nil),       // 21: holdfast.v1.Cancellation
-	(*TreeCounts)(nil),         // 22: holdfast.v1.TreeCounts
-	(*Amount)(nil),             // 23: holdfast.v1.Amount
-	(*Budget)(nil),             // 24: holdfast.v1.Budget
-	(*BudgetStatus)(nil),       // 25: holdfast.v1.BudgetStatus
-	(*Usage)(nil),              // 26: holdfast.v1.Usage
-	(*LeaseOwnerIdentity)(nil), // 27: holdfast.v1.LeaseOwnerIdentity
+	(*WorkflowHandler)(nil),    // 9: holdfast.v1.WorkflowHandler
+	(*ProcessRuns)(nil),        // 10: holdfast.v1.ProcessRuns
+	(*StepFailure)(nil),        // 11: holdfast.v1.StepFailure
+	(*PastLease)(nil),          // 12: holdfast.v1.PastLease
+	(*WorkCount)(nil),          // 13: holdfast.v1.WorkCount
+	(*Author)(nil),             // 14: holdfast.v1.Author
+	(*Pause)(nil),              // 15: holdfast.v1.Pause
+	(*UniqueKey)(nil),          // 16: holdfast.v1.UniqueKey
+	(*DebounceKey)(nil),        // 17: holdfast.v1.DebounceKey
+	(*SerialKey)(nil),          // 18: holdfast.v1.SerialKey
+	(*SerialWait)(nil),         // 19: holdfast.v1.SerialWait
+	(*ParentLink)(nil),         // 20: holdfast.v1.ParentLink
+	(*ChildWait)(nil),          // 21: holdfast.v1.ChildWait
+	(*Cancellation)(nil),       // 22: holdfast.v1.Cancellation
+	(*TreeCounts)(nil),         // 23: holdfast.v1.TreeCounts
+	(*Amount)(nil),             // 24: holdfast.v1.Amount
+	(*Budget)(nil),             // 25: holdfast.v1.Budget
+	(*BudgetStatus)(nil),       // 26: holdfast.v1.BudgetStatus
+	(*Usage)(nil),              // 27: holdfast.v1.Usage
+	(*LeaseOwnerIdentity)(nil), // 28: holdfast.v1.LeaseOwnerIdentity
 }
 var file_holdfast_v1_work_proto_depIdxs = []int32{
 	1,  // 0: holdfast.v1.ProcessPolicy.backoff:type_name -> holdfast.v1.Backoff
 	2,  // 1: holdfast.v1.ProcessPolicy.labels:type_name -> holdfast.v1.Label
-	27, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
+	28, // 2: holdfast.v1.RunFailure.owner:type_name -> holdfast.v1.LeaseOwnerIdentity
 	3,  // 3: holdfast.v1.Parking.until:type_name -> holdfast.v1.Moment
-	20, // 4: holdfast.v1.Parking.children:type_name -> holdfast.v1.ChildWait
+	21, // 4: holdfast.v1.Parking.children:type_name -> holdfast.v1.ChildWait
 	7,  // 5: holdfast.v1.SuspensionUpdate.late:type_name -> holdfast.v1.LateCall
 	4,  // 6: holdfast.v1.ProcessRuns.last_failure:type_name -> holdfast.v1.RunFailure
 	5,  // 7: holdfast.v1.ProcessRuns.parked:type_name -> holdfast.v1.Parking
-	11, // 8: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
-	10, // 9: holdfast.v1.ProcessRuns.failing_steps:type_name -> holdfast.v1.StepFailure
-	21, // 10: holdfast.v1.ProcessRuns.cancellation:type_name -> holdfast.v1.Cancellation
+	12, // 8: holdfast.v1.ProcessRuns.past_leases:type_name -> holdfast.v1.PastLease
+	11, // 9: holdfast.v1.ProcessRuns.failing_steps:type_name -> holdfast.v1.StepFailure
+	22, // 10: holdfast.v1.ProcessRuns.cancellation:type_name -> holdfast.v1.Cancellation
 	7,  // 11: holdfast.v1.ProcessRuns.late_call:type_name -> holdfast.v1.LateCall
-	26, // 12: holdfast.v1.ProcessRuns.usage:type_name -> holdfast.v1.Usage
-	13, // 13: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
-	23, // 14: holdfast.v1.Budget.amounts:type_name -> holdfast.v1.Amount
-	23, // 15: holdfast.v1.BudgetStatus.total:type_name -> holdfast.v1.Amount
-	23, // 16: holdfast.v1.BudgetStatus.spent:type_name -> holdfast.v1.Amount
-	23, // 17: holdfast.v1.BudgetStatus.reserved:type_name -> holdfast.v1.Amount
-	23, // 18: holdfast.v1.Usage.own:type_name -> holdfast.v1.Amount
-	23, // 19: holdfast.v1.Usage.tree:type_name -> holdfast.v1.Amount
+	27, // 12: holdfast.v1.ProcessRuns.usage:type_name -> holdfast.v1.Usage
+	14, // 13: holdfast.v1.Pause.by:type_name -> holdfast.v1.Author
+	24, // 14: holdfast.v1.Budget.amounts:type_name -> holdfast.v1.Amount
+	24, // 15: holdfast.v1.BudgetStatus.total:type_name -> holdfast.v1.Amount
+	24, // 16: holdfast.v1.BudgetStatus.spent:type_name -> holdfast.v1.Amount
+	24, // 17: holdfast.v1.BudgetStatus.reserved:type_name -> holdfast.v1.Amount
+	24, // 18: holdfast.v1.Usage.own:type_name -> holdfast.v1.Amount
+	24, // 19: holdfast.v1.Usage.tree:type_name -> holdfast.v1.Amount
 	20, // [20:20] is the sub-list for method output_type
 	20, // [20:20] is the sub-list for method input_type
 	20, // [20:20] is the sub-list for extension type_name
@@ -2266,7 +2345,7 @@ func file_holdfast_v1_work_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_work_proto_rawDesc), len(file_holdfast_v1_work_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

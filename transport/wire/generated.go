@@ -750,6 +750,7 @@ func fillClaimNextRequest(out *pb.ClaimNextRequest, in *registry.ClaimNextReques
 	out.HandlerVersions = rows(in.HandlerVersions, fillHandlerVersion)
 	out.DerivesKeys = in.DerivesKeys
 	out.IsolateCrashes = in.IsolateCrashes
+	out.Workflows = rows(in.Workflows, fillWorkflowHandler)
 }
 
 func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextRequest {
@@ -767,6 +768,7 @@ func (d *decoder) claimNextRequest(m *pb.ClaimNextRequest) registry.ClaimNextReq
 		HandlerVersions: list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersion),
 		DerivesKeys:     m.DerivesKeys,
 		IsolateCrashes:  m.IsolateCrashes,
+		Workflows:       list(d, m.Workflows, "workflows", (*decoder).workflowHandler),
 	}
 }
 
@@ -1291,6 +1293,7 @@ func fillHandlerVersionCount(out *pb.HandlerVersionCount, in *registry.HandlerVe
 	out.Unsuccessful = in.Unsuccessful
 	out.Workers = in.Workers
 	out.NeedsNewerWorker = in.NeedsNewerWorker
+	out.Workflow = in.Workflow
 }
 
 func (d *decoder) handlerVersionCount(m *pb.HandlerVersionCount) registry.HandlerVersionCount {
@@ -1304,6 +1307,7 @@ func (d *decoder) handlerVersionCount(m *pb.HandlerVersionCount) registry.Handle
 		Unsuccessful:     m.Unsuccessful,
 		Workers:          m.Workers,
 		NeedsNewerWorker: m.NeedsNewerWorker,
+		Workflow:         m.Workflow,
 	}
 }
 
@@ -4512,6 +4516,7 @@ func fillWorker(out *pb.Worker, in *registry.Worker) {
 	out.Hung = in.Hung
 	out.LastPollMs = in.LastPollMs
 	out.HandlerVersions = rows(in.HandlerVersions, fillHandlerVersion)
+	out.Workflows = rows(in.Workflows, fillWorkflowHandler)
 }
 
 func (d *decoder) worker(m *pb.Worker) registry.Worker {
@@ -4531,6 +4536,40 @@ func (d *decoder) worker(m *pb.Worker) registry.Worker {
 		Hung:            m.Hung,
 		LastPollMs:      m.LastPollMs,
 		HandlerVersions: list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersion),
+		Workflows:       list(d, m.Workflows, "workflows", (*decoder).workflowHandler),
+	}
+}
+
+func WorkflowHandlerToPB(in registry.WorkflowHandler) *pb.WorkflowHandler {
+	return workflowHandlerToPB(&in)
+}
+
+func WorkflowHandlerFromPB(m *pb.WorkflowHandler) (registry.WorkflowHandler, error) {
+	return decode(m, "workflowHandler", (*decoder).workflowHandler)
+}
+
+func workflowHandlerToPB(in *registry.WorkflowHandler) *pb.WorkflowHandler {
+	out := new(pb.WorkflowHandler)
+	fillWorkflowHandler(out, in)
+	return out
+}
+
+func fillWorkflowHandler(out *pb.WorkflowHandler, in *registry.WorkflowHandler) {
+	out.Kind = in.Kind
+	out.Language = in.Language
+	out.Version = in.Version
+	out.AlsoPlain = in.AlsoPlain
+}
+
+func (d *decoder) workflowHandler(m *pb.WorkflowHandler) registry.WorkflowHandler {
+	if m == nil {
+		return registry.WorkflowHandler{}
+	}
+	return registry.WorkflowHandler{
+		Kind:      m.Kind,
+		Language:  m.Language,
+		Version:   m.Version,
+		AlsoPlain: m.AlsoPlain,
 	}
 }
 
@@ -5380,6 +5419,7 @@ func ClaimNextRequest(request registry.ClaimNextRequest) *pb.ClaimNextRequest {
 	out.HandlerVersions = rows(request.HandlerVersions, fillHandlerVersion)
 	out.DerivesKeys = request.DerivesKeys
 	out.IsolateCrashes = request.IsolateCrashes
+	out.Workflows = rows(request.Workflows, fillWorkflowHandler)
 	return out
 }
 
@@ -5395,6 +5435,7 @@ func ClaimNextArguments(m *pb.ClaimNextRequest) (request registry.ClaimNextReque
 	request.HandlerVersions = list(d, m.HandlerVersions, "handler_versions", (*decoder).handlerVersion)
 	request.DerivesKeys = m.DerivesKeys
 	request.IsolateCrashes = m.IsolateCrashes
+	request.Workflows = list(d, m.Workflows, "workflows", (*decoder).workflowHandler)
 	return request, d.failure()
 }
 

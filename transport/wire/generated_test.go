@@ -141,4 +141,5 @@ var trips = []trip{
 	newTrip(WakeSpecToPB, WakeSpecFromPB),
 	newTrip(WorkCountToPB, WorkCountFromPB),
 	newTrip(WorkerToPB, WorkerFromPB),
+	newTrip(WorkflowHandlerToPB, WorkflowHandlerFromPB),
 }

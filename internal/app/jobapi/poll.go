@@ -46,6 +46,9 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 		return nil, errs[i]
 	}
 	out, room := new(pb.PollJobsResponse), new(budget)
+	if len(in.Worker.Workflows) > 0 && position.Format >= rules.WorkflowFormat {
+		out.Workflows = new(true)
+	}
 	for i, attempt := range attempts {
 		if attempt != nil && errs[i] == nil && !claims[i].EmptyLog {
 			errs[i] = s.addJournal(ctx, attempt, &claims[i].Record, room)
@@ -63,7 +66,12 @@ func (s *Service) PollJobs(ctx context.Context, in *pb.PollJobsRequest) (*pb.Pol
 }
 
 func checkWorker(worker *pb.JobWorker) error {
-	return cmp.Or(rules.ValidateID("worker.id", worker.GetId()), rules.ValidateCount("worker.kinds", len(worker.GetKinds()), registry.MaxClaimKinds),
+	if count := len(worker.GetWorkflows()); count > registry.MaxClaimKinds { // each is compared with every kind
+		return rules.ValidateCount("worker.workflows", count, registry.MaxClaimKinds)
+	}
+	kinds, workflows := declaredBy(worker, rules.WorkflowFormat)
+	return cmp.Or(rules.ValidateID("worker.id", worker.GetId()), rules.ValidateCount("worker.kinds", len(kinds), registry.MaxClaimKinds),
+		rules.ValidateWorkflows("worker.workflows", workflows, kinds),
 		rules.ValidateHandlerVersions("worker.handler_versions", handlerVersionsOf(worker), worker.GetKinds()))
 }
 
@@ -98,8 +106,17 @@ func (s *Service) claim(ctx context.Context, in *pb.PollJobsRequest) ([]registry
 			return claims, err
 		}
 	}
+	format, err := s.formatFor(ctx, in.Worker)
+	if err != nil {
+		return nil, err
+	}
+	kinds, workflows := declaredBy(in.Worker, format)
+	if len(kinds) == 0 {
+		waitIdle(ctx, in.WaitMs)
+		return nil, nil
+	}
 	return s.node.ClaimNext(ctx, registry.ClaimNextRequest{
-		Owner: owner, TTLMs: in.LeaseMs, Limit: int(in.Limit), Kinds: in.Worker.Kinds, WaitMs: in.WaitMs, Start: true,
+		Owner: owner, TTLMs: in.LeaseMs, Limit: int(in.Limit), Kinds: kinds, Workflows: workflows, WaitMs: in.WaitMs, Start: true,
 		HandlerVersions: handlerVersionsOf(in.Worker), DerivesKeys: in.Worker.DerivesKeys || wire.Accepts(ctx, wire.DerivesKeys),
 		IsolateCrashes: true, Prefetch: int(in.Prefetch),
 	})
@@ -177,6 +194,9 @@ func (s *Service) start(ctx context.Context, claim *registry.ClaimedProcess) (*p
 		return nil, a.complete(ctx, a.stoppedOutput(false))
 	}
 	out := attemptOf(job, a.lease, claim.Attempt)
+	if out.Workflow != nil {
+		out.Workflow.NowMs = s.node.NowMs()
+	}
 	if leftMs, limited := jobs.TimeLeftMs(job, s.node.NowMs()); limited {
 		out.TimeLeftMs = &leftMs
 	}
@@ -197,10 +217,14 @@ func attemptOf(job *registry.ProcessRecord, lease *pb.JobLease, number uint64) *
 	out := &pb.JobAttempt{
 		Lease: lease, Kind: job.Identity.Kind, Input: orNull(input), LargeInput: largeInput, Attempt: number, Labels: labelsOf(job),
 		Epoch: epoch, CancelReason: jobs.StopOf(job).Reason(), HandlerVersion: job.Runs.HandlerVersion, Strict: rules.Strict(job),
-		TimeoutMs: job.Policy.AttemptMs, CleanupMs: job.Policy.CleanupMs, SingleAttempt: job.Policy.MaxFailures == 1,
+		TimeoutMs: job.Policy.AttemptMs, CleanupMs: rules.CleanupMs(job), SingleAttempt: job.Policy.MaxFailures == 1,
 		// A poll whose response is lost must not use up the only start.
 		ConfirmStart: job.FirstStarted == nil,
 		Fingerprint:  journal.Fingerprint("", journal.Input(job.Input)),
+	}
+	if job.Runs.Workflow != "" {
+		// A caller that has events decides Continued again.
+		out.Workflow = &pb.JobWorkflowAttempt{NowMs: job.UpdatedAtMs, Continued: awaitsContinued(job, 0, nil)}
 	}
 	if keyID != job.ID {
 		out.KeyId = keyID
@@ -217,6 +241,9 @@ func (s *Service) addJournal(ctx context.Context, attempt *pb.JobAttempt, job *r
 		return err
 	}
 	attempt.Lease.Inherited = log.LastSequence()
+	if attempt.Workflow != nil {
+		attempt.Workflow.Continued = awaitsContinued(job, log.LastSequence(), log.Event)
+	}
 	// The request cannot say what the worker has: a poll waits while the attempts that extend those
 	// journals run, and a list of all of them would cost more than it saves.
 	if wire.Accepts(ctx, wire.CachedJournals) && !log.short() {
@@ -238,10 +265,13 @@ func (s *Service) HeartbeatJobs(ctx context.Context, in *pb.HeartbeatJobsRequest
 	if err := cmp.Or(checkWorker(in.Worker), rules.ValidateTTL(in.LeaseMs)); err != nil {
 		return nil, err
 	}
-	err := s.node.ReportWorker(ctx, registry.WorkerReport{
-		Owner: registry.LeaseOwnerIdentity{OwnerID: in.Worker.Id, IncarnationID: "heartbeat"},
-		Kinds: in.Worker.Kinds, Host: in.Worker.Host, Version: in.Worker.Version, Slots: in.Worker.Slots, Hung: in.Worker.Hung,
-	})
+	format, err := s.formatFor(ctx, in.Worker)
+	if kinds, _ := declaredBy(in.Worker, format); err == nil && len(kinds) > 0 {
+		err = s.node.ReportWorker(ctx, registry.WorkerReport{
+			Owner: registry.LeaseOwnerIdentity{OwnerID: in.Worker.Id, IncarnationID: "heartbeat"},
+			Kinds: kinds, Host: in.Worker.Host, Version: in.Worker.Version, Slots: in.Worker.Slots, Hung: in.Worker.Hung,
+		})
+	}
 	if err != nil || len(in.Leases) == 0 {
 		return new(pb.HeartbeatJobsResponse), err
 	}

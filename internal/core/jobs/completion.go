@@ -37,7 +37,7 @@ func (s Stop) Requested() bool { return s.Reason() != nil }
 // Immediate reports whether the job is to stop without time for a cleanup. Its writes must then not wait
 // for room in a full state, because stopping jobs may be the only way to free memory.
 func (s Stop) Immediate(job *registry.ProcessRecord) bool {
-	return s.Abandon != nil || s.Cancel != nil && job.Policy.CleanupMs == 0
+	return s.Abandon != nil || s.Cancel != nil && rules.CleanupMs(job) == 0
 }
 
 // SkipsHandler reports whether an attempt by owner ends before its handler starts. A canceled job runs

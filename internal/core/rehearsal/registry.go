@@ -17,7 +17,7 @@ import (
 // Reopened returns a job's record as its next attempt would get it, even if the job has finished. It
 // has a cancellation only if a worker would replay the job to clean up.
 func Reopened(job registry.ProcessRecord) registry.ProcessRecord {
-	if job.Policy.CleanupMs == 0 || job.FirstStarted == nil {
+	if rules.CleanupMs(&job) == 0 || job.FirstStarted == nil {
 		job.Runs.Cancellation = nil
 	}
 	job.Status = registry.ProcessStatus{State: registry.StateRunning}

@@ -32,7 +32,7 @@ func ValidateClaimNext(r registry.ClaimNextRequest) error {
 			return err
 		}
 	}
-	return ValidateHandlerVersions("handler_versions", r.HandlerVersions, r.Kinds)
+	return cmp.Or(ValidateHandlerVersions("handler_versions", r.HandlerVersions, r.Kinds), ValidateWorkflows("workflows", r.Workflows, r.Kinds))
 }
 
 // The limits on the lists in a request of the job API.

@@ -159,7 +159,7 @@ func (s *State) releaseForRetry(op ReleaseForRetry) Answer {
 	if op.Retry.Unstarted && p.Runs.Attempts == 1 && len(p.Runs.PastLeases) == 0 {
 		p.Runs.Attempts, p.Lease.Over = 0, true
 		if !p.InheritsVersion {
-			p.Runs.HandlerVersion = p.lowestVersion()
+			p.Runs.Workflow, p.Runs.HandlerVersion = "", p.lowestVersion()
 		}
 	}
 	s.release(p)
@@ -280,7 +280,7 @@ func (op EndExhausted) step(s *State) Answer {
 				Writer: registry.WriterSweep, Owner: &p.FirstStarted.Owner, EpochMs: p.UpdatedAtMs,
 			}}
 		}
-		if request := p.Runs.Cancellation; request != nil && (request.ByParent || p.Registration.Policy.CleanupMs > 0) { // A34
+		if request := p.Runs.Cancellation; request != nil && (request.ByParent || p.cleanupMs() > 0) { // A34
 			output = registry.ProcessAwaitOutput{Kind: registry.OutputCancelled, Message: strings.TrimSpace(request.Reason + " (cleanup did not finish)")}
 		}
 		s.endByStore(p, output)

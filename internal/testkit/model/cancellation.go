@@ -20,7 +20,7 @@ func (s *State) cancel(p *Process, before uint64, request registry.ProcessEventA
 	if byParent {
 		forced = s.Parent(p).wasForced()
 	}
-	first, cleanupMs := p.Runs.Cancellation == nil, p.Registration.Policy.CleanupMs
+	first, cleanupMs := p.Runs.Cancellation == nil, p.cleanupMs()
 	if first && !forced && cleanupMs > 0 && (p.FirstStarted != nil || p.Earlier != nil) && !s.isExhausted(p) {
 		p.CleanupEndMs = s.LeaseTimeMs + cleanupMs
 		p.wake()

@@ -13,10 +13,15 @@ type Needs struct {
 	DerivedKeys bool
 	Suspect     bool
 	LargeValues bool
+	Workflow    string
+	Begun       bool
 }
 
-func (p *Process) needs() Needs {
-	return Needs{p.Registration.Identity.Kind, p.Runs.HandlerVersion, p.derivesKeys() || p.Successor != nil, p.isSuspect(), p.hasLargeValues()}
+func (s *State) needs(p *Process) Needs {
+	return Needs{
+		p.Registration.Identity.Kind, p.Runs.HandlerVersion, p.derivesKeys() || p.Successor != nil, p.isSuspect(), p.hasLargeValues(),
+		p.languageOfVersion(), s.HasWorkflows && p.keepsItsHandler(),
+	}
 }
 
 func (p *Process) derivesKeys() bool {
@@ -36,19 +41,19 @@ func (s *State) meets(op ClaimNext, n Needs) bool {
 	if n.Suspect && s.RunsSuspect(op) || n.LargeValues && !op.LargeValues {
 		return false
 	}
-	return (len(op.Kinds) == 0 || slices.Contains(op.Kinds, n.Kind)) && op.versionFor(n.Kind) >= n.Version && (op.DerivesKeys || !n.DerivedKeys)
+	return (len(op.Kinds) == 0 || slices.Contains(op.Kinds, n.Kind)) && op.hasHandler(n) && (op.DerivesKeys || !n.DerivedKeys)
 }
 
 // ReadyFor returns those of the ready processes that a claim may take.
 func (s *State) ReadyFor(op ClaimNext) []*Process {
-	return slices.DeleteFunc(s.Ready(op.Kinds), func(p *Process) bool { return !s.meets(op, p.needs()) })
+	return slices.DeleteFunc(s.Ready(op.Kinds), func(p *Process) bool { return !s.meets(op, s.needs(p)) })
 }
 
 // hasItsVersion reports whether the handler version of a process is final, even if it is 0.
 func (p *Process) hasItsVersion() bool {
 	returned := !p.Lease.Held && p.Runs.Attempts == 0 && len(p.Runs.PastLeases) == 0
 	hasSteps := slices.ContainsFunc(p.Events, func(e Event) bool { return e.EventType == "work.step" })
-	return p.Runs.HandlerVersion > p.lowestVersion() || p.InheritsVersion || p.FirstStarted != nil && !returned || hasSteps
+	return p.Runs.HandlerVersion != p.lowestVersion() || p.Runs.Workflow != "" || p.InheritsVersion || p.FirstStarted != nil && !returned || hasSteps
 }
 
 // keyFor returns the idempotency key of a path. See spec 9.3.

@@ -93,7 +93,9 @@ func (s *State) putLimit(target registry.LimitTarget, r registry.LimitRecord) An
 }
 
 // keys are all keys of a process.
-func (p *Process) keys() []string { return p.subQueue().keys() }
+func (p *Process) keys() []string {
+	return append(slices.Clone(p.Registration.LimitKeys), "kind/"+p.Registration.Identity.Kind)
+}
 
 // inForce returns the limit and pause that apply to a key, and whether it is scheduled round-robin.
 func (s *State) inForce(key string) (r registry.LimitRecord, takesTurns bool) {

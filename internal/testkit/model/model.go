@@ -58,6 +58,8 @@ type State struct {
 	// HasVersions enables the behavior of format 4 and later: a continue keeps the handler version, and
 	// lost leases are counted. See spec 9.13 and A25.
 	HasVersions bool
+	// HasWorkflows enables the behavior of format 5 and later: begun jobs have their own sub-queues.
+	HasWorkflows bool
 	// KeepsRelied enables the behavior of format 4 and later: a merge retains its holder, a cycle of
 	// serial keys fails a child, and streams have tails. See spec A35 and 10.1. It also enables spec 15.
 	KeepsRelied bool

@@ -17,11 +17,12 @@ type ClaimNext struct {
 	Tokens []string
 	Start  bool `json:",omitempty"`
 	// Prefetch is how many of the last grants are only for processes that may be prefetched.
-	Prefetch        int                       `json:",omitempty"`
-	HandlerVersions []registry.HandlerVersion `json:",omitempty"`
-	DerivesKeys     bool                      `json:",omitempty"`
-	IsolateCrashes  bool                      `json:",omitempty"`
-	LargeValues     bool                      `json:",omitempty"`
+	Prefetch        int                        `json:",omitempty"`
+	HandlerVersions []registry.HandlerVersion  `json:",omitempty"`
+	Workflows       []registry.WorkflowHandler `json:",omitempty"`
+	DerivesKeys     bool                       `json:",omitempty"`
+	IsolateCrashes  bool                       `json:",omitempty"`
+	LargeValues     bool                       `json:",omitempty"`
 }
 
 func (op ClaimNext) step(s *State) Answer {
@@ -32,13 +33,15 @@ func (op ClaimNext) step(s *State) Answer {
 	var a Answer
 	for i := range op.Limit {
 		ready := s.ReadyFor(op)
-		if len(ready) == 0 || s.StopsClaims(ready[0]) || i >= op.Limit-op.Prefetch && !s.mayPrefetch(ready[0]) {
+		if len(ready) == 0 || s.StopsClaims(ready[0]) {
 			break
 		}
 		p := ready[0]
-		if !p.hasItsVersion() {
-			p.Runs.HandlerVersion = op.versionFor(p.Registration.Identity.Kind)
+		workflow, version := op.markOf(p)
+		if i >= op.Limit-op.Prefetch && (workflow != "" || !s.mayPrefetch(p)) {
+			break
 		}
+		p.Runs.Workflow, p.Runs.HandlerVersion = workflow, version
 		lease := s.grantLease(p, op.Owner, op.TTLMs, op.Tokens[i]).Lease
 		s.Revision = before + 1 // one write
 		if op.IsolateCrashes && s.HasVersions {

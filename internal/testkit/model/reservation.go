@@ -64,7 +64,7 @@ func (s *State) endReservations(ends func(*Reservation) bool) {
 }
 
 func (s *State) reserve(p *Process) {
-	r := &Reservation{ProcessID: p.Registration.ID, Life: p.Life, SubQueue: p.subQueue()}
+	r := &Reservation{ProcessID: p.Registration.ID, Life: p.Life, SubQueue: s.subQueue(p)}
 	s.Limits.Reservations = append(s.Limits.Reservations, r)
 	slices.SortFunc(s.Limits.Reservations, byRank)
 	s.activate(r, 10_000)
@@ -93,7 +93,7 @@ func (s *State) changePhases() {
 	}
 	s.endReservations(func(r *Reservation) bool {
 		p := s.Processes[r.ProcessID]
-		return p == nil || p.Life != r.Life || !s.isDue(p) || p.subQueue().compare(r.SubQueue) != 0
+		return p == nil || p.Life != r.Life || !s.isDue(p) || s.subQueue(p).compare(r.SubQueue) != 0
 	})
 	for _, r := range slices.Clone(s.Limits.Reservations) {
 		if slices.Contains(s.Limits.Reservations, r) {

@@ -14,8 +14,8 @@ type SubQueue struct {
 	Priority  uint8
 }
 
-func (p *Process) subQueue() SubQueue {
-	return SubQueue{p.needs(), p.Registration.LimitKeys, p.Registration.Policy.Priority}
+func (s *State) subQueue(p *Process) SubQueue {
+	return SubQueue{s.needs(p), p.Registration.LimitKeys, p.Registration.Policy.Priority}
 }
 
 // keys are all keys of the sub-queue's processes.
@@ -23,7 +23,8 @@ func (q SubQueue) keys() []string { return append(slices.Clone(q.LimitKeys), "ki
 
 func (q SubQueue) compare(other SubQueue) int {
 	return cmp.Or(cmp.Compare(q.Kind, other.Kind), slices.Compare(q.LimitKeys, other.LimitKeys), cmp.Compare(q.Priority, other.Priority),
-		cmp.Compare(q.Version, other.Version), compareBools(q.DerivedKeys, other.DerivedKeys), compareBools(q.Suspect, other.Suspect))
+		cmp.Compare(q.Version, other.Version), compareBools(q.DerivedKeys, other.DerivedKeys), compareBools(q.Suspect, other.Suspect),
+		cmp.Compare(q.Workflow, other.Workflow), compareBools(q.Begun, other.Begun))
 }
 
 func compareBools(a, b bool) int {
@@ -49,9 +50,9 @@ func (s *State) position(p *Process) uint64 { return s.placeOf(p)[0] }
 // as an attempt and as a turn.
 func (s *State) pastGrant(p *Process) PastGrant {
 	if p.Runs.Attempts > 0 {
-		return PastGrant{p.subQueue(), s.Revision, s.Revision, s.Revision}
+		return PastGrant{s.subQueue(p), s.Revision, s.Revision, s.Revision}
 	}
-	return PastGrant{p.subQueue(), s.Revision, p.Life, s.position(p)}
+	return PastGrant{s.subQueue(p), s.Revision, p.Life, s.position(p)}
 }
 
 // recordGrant updates the histories and the reservations after a ClaimNext grant to p.
@@ -86,19 +87,19 @@ func (s *State) heads() (heads []*Process) {
 		}
 	}
 	slices.SortFunc(heads, func(a, b *Process) int {
-		return cmp.Or(b.subQueue().compare(a.subQueue()), cmp.Compare(a.Life, b.Life))
+		return cmp.Or(s.subQueue(b).compare(s.subQueue(a)), cmp.Compare(a.Life, b.Life))
 	})
-	return slices.CompactFunc(heads, func(a, b *Process) bool { return a.subQueue().compare(b.subQueue()) == 0 })
+	return slices.CompactFunc(heads, func(a, b *Process) bool { return s.subQueue(a).compare(s.subQueue(b)) == 0 })
 }
 
 // findStarving examines the next sub-queues.
 func (s *State) findStarving() {
 	heads := s.heads()
-	next := max(0, slices.IndexFunc(heads, func(p *Process) bool { return p.subQueue().compare(s.Limits.Examined) < 0 }))
+	next := max(0, slices.IndexFunc(heads, func(p *Process) bool { return s.subQueue(p).compare(s.Limits.Examined) < 0 }))
 	for i := range min(4, len(heads)) {
 		p := heads[(next+i)%len(heads)]
-		s.Limits.Examined = p.subQueue()
-		if s.isStarving(p) && s.ReservationOf(p) == nil && !s.Limits.Unserved[p.needs()] {
+		s.Limits.Examined = s.subQueue(p)
+		if s.isStarving(p) && s.ReservationOf(p) == nil && !s.Limits.Unserved[s.needs(p)] {
 			s.reserve(p)
 		}
 	}
@@ -129,7 +130,7 @@ func (s *State) overtakers(p *Process) map[string][]PastGrant {
 
 // isStarving applies to the oldest process of a sub-queue.
 func (s *State) isStarving(p *Process) bool {
-	q, overtakers := p.subQueue(), s.overtakers(p)
+	q, overtakers := s.subQueue(p), s.overtakers(p)
 	full := s.fullKeys(q.keys())
 	if len(full) == 0 || slices.ContainsFunc(q.keys(), s.isKeyStopped) {
 		return false

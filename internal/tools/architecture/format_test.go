@@ -53,7 +53,9 @@ var reached = map[string]string{
 		RetryMark="-retry-" IsNumberedCopy`,
 	"spec 9.6 fixes whose children can be replaced": `EventProgress="work.progress"`,
 	"spec A25 fixes the handler version of a job, and 9.3 its idempotency keys": `
-		VersionFormat=4 VersionFor EventStep="work.step" KeyScope IdempotencyKey`,
+		VersionFormat=4 EventStep="work.step" KeyScope IdempotencyKey`,
+	"spec 17.1 fixes which handler gets a job, and the cleanup timeout of a workflow": `
+		WorkflowFormat=5 HandlersFor Handlers.Replays CleanupMs`,
 	"spec 9 fixes the event type of a signal and the replay key of a note": `
 		EventSignal="work.signal" NoteKey="work.note:"`,
 	"spec A35 fixes the rules of keys, and how many merged IDs are retained": `

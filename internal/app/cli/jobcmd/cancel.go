@@ -16,6 +16,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/remote"
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/retry"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
@@ -94,7 +95,7 @@ func cancelEffect(r *registry.ProcessRecord) string {
 	case state.Terminal():
 		return fmt.Sprintf("%s has finished as %s", id, state)
 	case jobtext.CleaningUp(r):
-		return fmt.Sprintf("requested cancellation of %s; it has up to %v to clean up, which --force skips", id, time.Duration(r.Policy.CleanupMs)*time.Millisecond)
+		return fmt.Sprintf("requested cancellation of %s; it has up to %v to clean up, which --force skips", id, time.Duration(rules.CleanupMs(r))*time.Millisecond)
 	}
 	return "requested cancellation of " + id + "; it takes effect when the worker stops"
 }

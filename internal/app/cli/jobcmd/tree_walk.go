@@ -61,7 +61,7 @@ func newTreeNode(r *registry.ProcessRecord, parent *treeNode) *treeNode {
 	n := &treeNode{
 		ID: r.ID, Kind: r.Identity.Kind, State: r.Status.State.String(), Code: rules.FailureCode(r), parent: parent, finished: r.Status.State.Terminal(),
 		status: jobtext.RecordStatus(r) + jobtext.CancelingMark(r), life: r.Life, endedAtMs: r.EndedAtMs,
-		cancellation: r.Runs.Cancellation, cleansUp: r.Policy.CleanupMs > 0, Usage: r.Runs.Usage,
+		cancellation: r.Runs.Cancellation, cleansUp: rules.CleanupMs(r) > 0, Usage: r.Runs.Usage,
 	}
 	if output := r.Status.AwaitOutput; output != nil {
 		n.detail = ui.ErrorText(output.Code, output.Message)

@@ -136,7 +136,7 @@ func cancellationRows(t *ui.Table, r *registry.ProcessRecord) {
 	}
 	t.Row("cancellation", strings.TrimSuffix(text+": "+request.Reason, ": "))
 	if CleaningUp(r) {
-		t.Row("cleanup", fmt.Sprintf("may take %v from the request; cancel --force skips it", time.Duration(r.Policy.CleanupMs)*time.Millisecond))
+		t.Row("cleanup", fmt.Sprintf("may take %v from the request; cancel --force skips it", time.Duration(rules.CleanupMs(r))*time.Millisecond))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/holdfast-registry/holdfast/internal/app/cli/ui"
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
+	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/work"
 )
@@ -152,7 +153,7 @@ func waitsInJournal(ctx context.Context, s remote.Server, id string) string {
 
 // CleaningUp reports whether an unfinished process has been canceled and given time to clean up.
 func CleaningUp(r *registry.ProcessRecord) bool {
-	return !r.Status.State.Terminal() && r.Runs.Cancellation != nil && r.Policy.CleanupMs > 0
+	return !r.Status.State.Terminal() && r.Runs.Cancellation != nil && rules.CleanupMs(r) > 0
 }
 
 // CancelingMark returns what lists append to the status of a process with a pending cancellation.

@@ -21,10 +21,13 @@ from .._values.codec import Message, dumps, milliseconds
 _MAX_HEARTBEAT_LEASES = 1000
 _IDLE_HEARTBEAT_SECONDS = 15
 _WARNING_SECONDS = 10
+_UPGRADE_WARNING_SECONDS = 60
 _RECALL_TRIES = 3
 # A poll that leaves out kinds is short, because their stall may end at any time.
 _PARTIAL_POLL_SECONDS = 1
 _MISCONFIGURED = ("InvalidArgument", "Unauthenticated", "PermissionDenied", "TooLarge")
+# How a node of 0.4.0 rejects workflows: in JSON, and in a request that a newer node has forwarded.
+_WORKFLOWS_UNKNOWN = ("worker.workflows: unknown field", "field 9 of JobWorker")
 
 
 class Lease:
@@ -83,11 +86,18 @@ async def _post_report(url: str, report: Message) -> None:
             pass
 
 
+def _without_workflows(worker: Message) -> Message:
+    return {key: value for key, value in worker.items() if key != "workflows"}
+
+
 class Leases:
     def __init__(
         self, transport: Transport, worker: Message, versions: list[Message], ttl: float
     ) -> None:
-        self._transport, self._worker, self._ttl = transport, worker, ttl
+        self._transport, self._ttl = transport, ttl
+        self._worker = _without_workflows(worker)
+        self._workflows: list[Message] = worker.get("workflows", [])
+        self._upgrade_warned_at = float("-inf")
         self._versions = versions
         # A node that hangs must leave time to renew through another.
         self._timeout = min(5, ttl / 4)
@@ -110,6 +120,8 @@ class Leases:
         worker = self._worker | {"kinds": [k for k in self._worker["kinds"] if k not in without]}
         if versions := [each for each in self._versions if each["kind"] not in without]:
             worker["handler_versions"] = versions
+        if workflows := [each for each in self._workflows if each["kind"] not in without]:
+            worker["workflows"] = workflows
         request = {
             "worker": worker,
             "poll_id": secrets.token_hex(16),
@@ -156,16 +168,37 @@ class Leases:
         """Reports whether a poll is rejected only for its versions, as by a node of 0.3.0."""
         if not self._versions:
             return False
-        probe = request | {"worker": self._worker, "repeat": True, "limit": 0, "wait_ms": 0}
+        worker = request["worker"].copy()
+        worker.pop("handler_versions", None)
+        probe = request | {"worker": worker, "repeat": True, "limit": 0, "wait_ms": 0}
         try:
-            await self._transport.send("PollJobs", dumps(probe), self._timeout)
+            await self._send("PollJobs", probe, self._timeout)
         except ClusterError as error:
             return error.code not in _MISCONFIGURED
         return True
 
+    async def _send(self, method: str, request: Message, timeout: float) -> Message:
+        """Sends a poll or heartbeat, and repeats it without workflows for a node of 0.4.0.
+
+        Every request tries them first, so that no job starts as a plain one after an upgrade.
+        """
+        try:
+            return await self._transport.send(method, dumps(request), timeout)
+        except ClusterError as error:
+            if not any(text in error.message for text in _WORKFLOWS_UNKNOWN):
+                raise
+        worker = _without_workflows(request["worker"])
+        if worker["kinds"]:
+            return await self._transport.send(method, dumps(request | {"worker": worker}), timeout)
+        # Such a node also rejects a worker without kinds, and can have no jobs for it.
+        await asyncio.sleep(request.get("wait_ms", 0) / 1000)
+        return {"attempts": [], "statuses": [{"retry": True} for _ in request.get("leases", [])]}
+
     async def _poll(self, request: Message, timeout: float) -> list[Lease]:
         requested_at = now()
-        response = await self._transport.send("PollJobs", dumps(request), timeout)
+        response = await self._send("PollJobs", request, timeout)
+        if "workflows" in request["worker"] and not response.get("workflows"):
+            self._warn_of_old_cluster()
         leases = [Lease(job, self._ttl, requested_at) for job in response["attempts"]]
         self._held.update(leases)
         self._polled = True
@@ -204,14 +237,18 @@ class Leases:
         requested_at = now()
         renew = any(requested_at - lease.renewed_at >= self._ttl / 3 for lease in leases)
         hung = self.hung
-        shows_hung = hung > 0 and self.traced
+        worker = self._worker.copy()
+        if hung > 0 and self.traced:
+            worker["hung"] = hung
+        if self._workflows:
+            worker["workflows"] = self._workflows
         request = {
-            "worker": self._worker | {"hung": hung} if shows_hung else self._worker,
+            "worker": worker,
             "leases": [lease.message for lease in leases],
             "lease_ms": milliseconds(self._ttl) if renew else 0,
         }
         try:
-            response = await self._transport.send("HeartbeatJobs", dumps(request), self._timeout)
+            response = await self._send("HeartbeatJobs", request, self._timeout)
         except ClusterError as error:  # the next heartbeat follows at once
             if error.code == "TooLarge" and len(leases) > 1:
                 self._per_heartbeat = len(leases) // 2
@@ -236,3 +273,12 @@ class Leases:
         if now() - self._warned_at >= _WARNING_SECONDS:
             self._warned_at = now()
             log.warning("%s; will retry: %s", what, error)
+
+    def _warn_of_old_cluster(self) -> None:
+        if now() - self._upgrade_warned_at >= _UPGRADE_WARNING_SECONDS:
+            self._upgrade_warned_at = now()
+            log.warning(
+                "the cluster cannot start workflows (%s), which need storage format 5: upgrade "
+                "all nodes, and remove --hold-format. Until then, this worker runs only plain jobs",
+                ", ".join(each["kind"] for each in self._workflows),
+            )

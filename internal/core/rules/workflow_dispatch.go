@@ -1,0 +1,74 @@
+package rules
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/holdfast-registry/holdfast/registry"
+)
+
+// This file has the rules of spec 17.1. The state machine depends on all but the validation.
+
+const (
+	// WorkflowFormat is the first storage format with workflows.
+	WorkflowFormat = 5
+
+	workflowCleanupMs = 3_600_000
+	maxLanguageBytes  = 32
+)
+
+// CleanupMs returns the time that a job has to clean up after a cancel request. A workflow has a
+// default, because its submitter cannot know that it will run as one.
+func CleanupMs(job *registry.ProcessRecord) uint64 {
+	if job.Runs.Workflow == "" {
+		return job.Policy.CleanupMs
+	}
+	return cmp.Or(job.Policy.CleanupMs, workflowCleanupMs)
+}
+
+// Handlers is what a claim declares for one of its kinds.
+type Handlers struct {
+	Plain        bool
+	PlainVersion uint32
+	// Language is empty if there is no workflow.
+	Language        string
+	WorkflowVersion uint32
+}
+
+// HandlersFor returns the handlers of a claim for a kind that it asks for.
+func HandlersFor(versions []registry.HandlerVersion, workflows []registry.WorkflowHandler, kind string) Handlers {
+	h := Handlers{Plain: true, PlainVersion: VersionFor(versions, kind)}
+	for _, declared := range workflows {
+		if declared.Kind == kind {
+			h.Plain, h.Language, h.WorkflowVersion = declared.AlsoPlain, declared.Language, declared.Version
+		}
+	}
+	return h
+}
+
+// Replays reports whether a handler can replay a job with this [registry.ProcessRuns.Workflow] and version.
+func (h Handlers) Replays(workflow string, version uint32) bool {
+	if workflow == "" {
+		return h.Plain && h.PlainVersion >= version
+	}
+	return h.Language == workflow && h.WorkflowVersion >= version
+}
+
+// ValidateWorkflows checks the workflows that a worker declares for its kinds.
+func ValidateWorkflows(field string, workflows []registry.WorkflowHandler, kinds []string) error {
+	if len(workflows) > registry.MaxClaimKinds {
+		return tooLarge(field, "workflows", registry.MaxClaimKinds, len(workflows))
+	}
+	var versions []registry.HandlerVersion
+	for i, declared := range workflows {
+		at := fmt.Sprintf("%s[%d].language", field, i)
+		if len(declared.Language) > maxLanguageBytes {
+			return tooLarge(at, "bytes", maxLanguageBytes, len(declared.Language))
+		}
+		if err := ValidateID(at, declared.Language); err != nil {
+			return err
+		}
+		versions = append(versions, registry.HandlerVersion{Kind: declared.Kind, Version: declared.Version})
+	}
+	return ValidateHandlerVersions(field, versions, kinds)
+}
