@@ -181,6 +181,7 @@ type details struct {
 	Usage          *registry.Usage              `json:"usage,omitempty"`
 	Budget         *registry.Budget             `json:"budget,omitempty"`
 	Successor      string                       `json:"successor,omitempty"`
+	Workflow       string                       `json:"workflow,omitempty"`
 }
 
 func detailsOf(r *registry.ProcessRecord) (registry.JSON, error) {
@@ -188,6 +189,7 @@ func detailsOf(r *registry.ProcessRecord) (registry.JSON, error) {
 		Label: r.Identity.Label, Definition: r.Identity.Definition, Parent: r.Parent, LimitKeys: r.LimitKeys, Unique: r.Unique, Debounce: r.Debounce, Serial: r.Serial,
 		ExternalRef: r.ExternalRef, AbandonRequest: r.AbandonRequest, Cancellation: r.Runs.Cancellation, Warnings: r.Runs.Warnings, PastLives: r.PastLives,
 		LargeInput: r.LargeInput, LargeResult: r.LargeResult, Usage: r.Runs.Usage, Budget: r.Budget, Successor: r.Runs.Successor,
+		Workflow: r.Runs.Workflow,
 	}
 	if r.Input.Kind != registry.InputExternal {
 		d.Input = &r.Input

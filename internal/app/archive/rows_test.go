@@ -228,3 +228,13 @@ func TestATraceNoteHasNoRow(t *testing.T) {
 		t.Errorf("the rows are %v", all)
 	}
 }
+
+func TestDetails_NameTheLanguageOfAWorkflow(t *testing.T) {
+	var record registry.ProcessRecord
+	record.Input.Kind = registry.InputExternal
+	record.Status.AwaitOutput = &registry.ProcessAwaitOutput{Kind: registry.OutputSuccess}
+	record.Runs.Workflow = "python"
+	if details, err := detailsOf(&record); string(details) != `{"workflow":"python"}` {
+		t.Errorf("the details are %s: %v", details, err)
+	}
+}

@@ -44,10 +44,22 @@ const (
 	stateInterrupted = "interrupted"
 )
 
+// unnamedInputs has the names and types of the rows for a workflow's inputs that belong to no call.
+var unnamedInputs = map[journal.Path]struct{ name, typ string }{
+	journal.ScopeSleep:    {"sleep", "timer"},
+	journal.ScopeTimeout:  {"timeout", "timer"},
+	journal.ScopeCancel:   {"cancellation", "cancellation"},
+	journal.ScopeContinue: {"continue", "continue"},
+}
+
 // changeOf returns the change for an entry and its description, or nil if it belongs to the job's own row.
 func changeOf(e *journal.Entry, line *journal.Line) *rowChange {
 	if line.Kind == journal.KindTraceback {
 		return nil
+	}
+	if input, ok := unnamedInputs[e.Path.Parent()]; ok {
+		// Without a scope, the row appears among the calls that it has affected.
+		return &rowChange{Key: string(e.Path), Name: input.name, Type: input.typ, State: stateCompleted}
 	}
 	c := placeOf(e, line)
 	// Without took_ms a run has no length: the previous entry says nothing about when it started.

@@ -419,7 +419,7 @@ func (p *Plan) KeepsResults() bool {
 
 // Kept returns the first names among the kept events, each once.
 func (p *Plan) Kept() []string {
-	return p.labels(func(e *plannedEvent) bool { return !e.discarded && !e.reopened })
+	return p.labels(func(e *plannedEvent) bool { return !e.discarded && !e.reopened && !e.Entry.unnamedInput() })
 }
 
 // Discarded returns the first names among the discarded events, each once.

@@ -42,7 +42,7 @@ type Line struct {
 
 // Hidden reports whether the entry, which may be nil, serves only the replay and means nothing to people.
 func (e *Entry) Hidden() bool {
-	return e != nil && (e.Kind == KindTrace || e.Kind == KindReleased && len(e.Usage) == 0)
+	return e != nil && (e.Kind == KindTrace || e.Kind == KindTurns || e.Kind == KindReleased && len(e.Usage) == 0)
 }
 
 // ReplayTimeout reports whether the entry, which may be nil, warns that a replay has stopped waiting for
@@ -73,6 +73,8 @@ func (e *Entry) Describe() Line {
 		line.Name = e.Name
 	case KindReleased:
 		line.Name = e.Step.String()
+	case KindContinued: // the numbers of turns mean nothing to a reader
+		line.Value = nil
 	case KindSelected:
 		line.Name = e.Winner.String()
 	case KindClosing:

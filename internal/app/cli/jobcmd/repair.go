@@ -36,7 +36,10 @@ Filters default to --status failed.
 
 --from takes a step path such as order/charge, as shown by "{job} history". That step and
 everything after it run again, with new idempotency keys. --from work.end keeps every
-result and reruns only the recorded cause of the failure.` + withFilters,
+result and reruns only the recorded cause of the failure.
+
+A workflow resumes as if the failures or the cancellation that ended it had not happened. If it
+has reacted to them with other calls, it needs --from, or "{job} restart" if it has undone its work.` + withFilters,
 		Example: `  holdfast {job} continue invoice-17
   holdfast {job} continue invoice-17 --from draft --dry-run
   holdfast {job} continue order-17 --from order/charge

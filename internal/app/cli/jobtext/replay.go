@@ -14,6 +14,7 @@ import (
 
 // handlerVersionRow shows how a job is replayed. Most processes have no handler, so version 0 has no row.
 func handlerVersionRow(t *ui.Table, r *registry.ProcessRecord) {
+	t.Fact("workflow", r.Runs.Workflow)
 	switch version := r.Runs.HandlerVersion; {
 	case rules.Strict(r):
 		t.Row("handler version", fmt.Sprintf("%d (strict)", version))

@@ -7,7 +7,7 @@ import { field, h } from './dom.js'
 import { parse } from './json.js'
 import { processAddress } from './links.js'
 import { fromField, shellOperand, short, toField } from './text.js'
-import { count, list, noun, span, within } from './words.js'
+import { cleanupMs, count, list, noun, span, within } from './words.js'
 
 const names = (all) => list(all.map((name) => short(name)))
 
@@ -42,11 +42,11 @@ const goOn = (id, job, titles) => ask({
   act: ({ reason }) => call('ContinueProcess', { process_id: id, how: { reason } }),
 })
 
-const cancel = ({ id, policy, descendants }, job) => ask({
+const cancel = ({ id, runs, policy, descendants }, job) => ask({
   title: `Cancel ${short(id)}?`,
   text: [
     `Requests cancellation of this ${job}.`,
-    policy?.cleanup_ms ? `If it has started, it gets ${span(policy.cleanup_ms)} to clean up.` : 'If no worker is running it, it is canceled immediately.',
+    cleanupMs({ runs, policy }) ? `If it has started, it gets ${span(cleanupMs({ runs, policy }))} to clean up.` : 'If no worker is running it, it is canceled immediately.',
     descendants?.running && `This also cancels ${count(descendants.running, 'unfinished descendant')}.`,
   ].filter(Boolean).join(' '),
   button: `Cancel ${job}`, keep: `Keep ${job}`,

@@ -18,7 +18,7 @@ import { short, spaced } from './text.js'
 import { budgetSection, ownUsage, treeUsage } from './usage.js'
 import { eventValue } from './values.js'
 import { Waterfall } from './waterfall.js'
-import { ago, attempts, author, canceling, clock, count, date, dayAndClock, descendantsTold, doing, failure, instant, number, sentence, span, stepWaits, told, zone } from './words.js'
+import { ago, attempts, author, canceling, cleanupMs, clock, count, date, dayAndClock, descendantsTold, doing, failure, instant, number, sentence, span, stepWaits, told, zone } from './words.js'
 import { noWorker, unserved } from './workers.js'
 
 export const title = (params) => short(params.get('id') ?? 'Job')
@@ -72,6 +72,7 @@ export function show(data) {
       h('div', { class: 'actions' }, actionsOf(record, lease, history.titles).map(({ name, act }) => action(name, null, act)))),
     h('dl', { class: 'figures', 'data-key': 'figures' },
       fact('Kind', h('a', { href: kindAddress(record.identity.kind) }, short(record.identity.kind))),
+      fact('Workflow', record.runs?.workflow),
       fact('Submitted', instant(record.created_at_ms)),
       fact('Finished', record.ended_at_ms && (date(record.ended_at_ms) === date(record.created_at_ms) ? clock : instant)(record.ended_at_ms)),
       fact('Duration', ranFor(record)),
@@ -289,7 +290,7 @@ function facts({ record, grants, moreGrants }) {
     fact('Crash isolation', record.suspect && 'It has lost two leases in a row, and each worker runs one such job at a time.'),
     fact('Key held by', record.serial_wait && processLink(record.serial_wait.holder)),
     fact('Priority', policy.priority),
-    fact('Timeout', [policy.attempt_ms && `${span(policy.attempt_ms)} per attempt`, policy.total_ms && `${span(policy.total_ms)} in total`, policy.cleanup_ms && `${span(policy.cleanup_ms)} for cleanup`].filter(Boolean).join(', ')),
+    fact('Timeout', [policy.attempt_ms && `${span(policy.attempt_ms)} per attempt`, policy.total_ms && `${span(policy.total_ms)} in total`, cleanupMs(record) && `${span(cleanupMs(record))} for cleanup`].filter(Boolean).join(', ')),
     fact('Disposition', dispositions[record.disposition]),
     fact('External reference', record.external_ref && `${record.external_ref.id} in ${record.external_ref.backend}`),
     fact('Sessions', grants.length ? grants.map((grant) => grant.session_id).join(', ') + (moreGrants ? ' and more' : '') : ''),

@@ -124,6 +124,9 @@ export function failing({ wait, runs = {} }) {
 // noun is "job" for a process that has a journal, and "process" for any other.
 export const noun = (record) => record.event_types?.some(({ name }) => name === 'work.step') ? 'job' : 'process'
 
+// cleanupMs is the cleanup timeout, which is an hour for a workflow that has none. See rules.CleanupMs.
+export const cleanupMs = ({ runs, policy }) => policy?.cleanup_ms || (runs?.workflow ? 3_600_000 : 0)
+
 // attempts counts the failed attempts and the one after them. runs.attempts also counts each wake-up.
 export function attempts({ runs = {}, view, status }) {
   const past = runs.past_leases ?? []
@@ -163,7 +166,7 @@ export function doing({ view, disposition, runs = {} }, now) {
 // stepWaits says what the steps of a job are waiting for, even while a worker holds the job.
 export const stepWaits = ({ step_waits: waits = [] }) => list(waits.map((wait) => awaitedThings[wait.type]?.(wait) ?? `${wait.type} ${short(wait.name)}`))
 
-export const canceling = ({ runs, policy }) => runs?.cancellation ? policy?.cleanup_ms ? 'cleaning up' : 'canceling' : ''
+export const canceling = (record) => record.runs?.cancellation ? cleanupMs(record) ? 'cleaning up' : 'canceling' : ''
 
 export const descendantsTold = (counts = {}) => ['failed', 'abandoned', 'running', 'cancelled', 'completed']
   .filter((state) => counts[state]).map((state) => `${number(counts[state])} ${state === 'running' ? 'unfinished' : state}`).join(', ')
