@@ -8,6 +8,7 @@ import (
 
 	"github.com/holdfast-registry/holdfast/cluster/internal/health"
 	"github.com/holdfast-registry/holdfast/fsm"
+	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
 	"github.com/holdfast-registry/holdfast/registry"
 )
@@ -197,7 +198,7 @@ func (q *quotaCheck) admitsEvent(event *fsm.AppendEvent, fence *registry.Fence) 
 	if lease, _ := q.CheckFence(event.ProcessID, fence.FencingToken); !lease.Current {
 		return true // apply rejects it as fenced, which tells the owner to stop
 	}
-	if q.below(sharedLevel) || q.joinsChildren(record, event) {
+	if q.below(sharedLevel) || q.joinsChildren(record, event) || q.endsWorkflowWrite(record, event) {
 		return true
 	}
 	writer := attempt{event.ProcessID, fence.FencingToken, firstAttemptLevel}
@@ -205,6 +206,27 @@ func (q *quotaCheck) admitsEvent(event *fsm.AppendEvent, fence *registry.Fence) 
 		writer.level = lastLevel
 	}
 	return q.below(writer.level) && q.hold(writer)
+}
+
+// These bound what endsWorkflowWrite admits, in proportion to the events that were admitted before.
+const (
+	maxTurnsBytes       = 256 << 10
+	maxConsecutiveTurns = 16
+)
+
+// endsWorkflowWrite reports whether an event is a turns entry. It is accepted at any level, so that a
+// workflow gets as far as a plain job would.
+func (q *quotaCheck) endsWorkflowWrite(record *registry.ProcessRecord, event *fsm.AppendEvent) bool {
+	if record.Runs.Workflow == "" || event.Replay == nil || !journal.IsTurnsKey(event.Replay.Key) || len(event.Payload) > maxTurnsBytes {
+		return false
+	}
+	life := q.Life(record.ID)
+	for back := range uint64(maxConsecutiveTurns) {
+		if earlier := life.Event(life.LastSequence() - back); earlier == nil || !journal.IsTurnsKey(earlier.ReplayKey) {
+			return true
+		}
+	}
+	return false
 }
 
 // resumes reports whether an earlier attempt has got anywhere. One that only gave up its slot has not.

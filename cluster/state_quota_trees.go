@@ -107,5 +107,9 @@ func (q *quotaCheck) joinsChildren(parent *registry.ProcessRecord, event *fsm.Ap
 	}
 	entries, _ := q.CountEventsThrough(parent.ID, rules.EventStep, registry.MaxEventSequence)
 	count := children.Running + children.Completed + children.Failed + children.Cancelled + children.Abandoned
-	return entries < entriesPerChild*count+spareEntries
+	limit := entriesPerChild*count + spareEntries
+	if parent.Runs.Workflow != "" {
+		limit *= 2 // each entry may have its own turns entry
+	}
+	return entries < limit
 }

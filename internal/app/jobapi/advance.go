@@ -33,6 +33,8 @@ type advance struct {
 	traceStored bool
 	// loading is how long it took to read the journal.
 	loading time.Duration
+	// nowMs is the one time against which all deadlines are checked, so that none overtakes an earlier one.
+	nowMs uint64
 }
 
 // maxTries bounds how often a request is decided again because the journal has changed under it.
@@ -53,7 +55,7 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 				return nil, errorAt("attempts", i, err)
 			}
 		}
-		if err := checkTrace(one.Trace); err != nil {
+		if err := cmp.Or(checkTrace(one.Trace), checkTurns(one)); err != nil {
 			return nil, errorAt("attempts", i, err)
 		}
 	}
@@ -66,11 +68,20 @@ func (s *Service) AdvanceJobs(ctx context.Context, in *pb.AdvanceJobsRequest) (*
 		defer leave()
 		return (&advance{attempt: a, in: in.Attempts[i], room: room, caughtUp: caughtUp}).run(ctx)
 	})
+	for i, status := range statuses {
+		// For a workflow, even a cancellation that has arrived during the request precedes all offers.
+		if status.NowMs != nil && status.CancelReason != nil && !in.Attempts[i].CleaningUp {
+			status.Offers, status.TimerDue = nil, nil
+		}
+	}
 	return &pb.AdvanceJobsResponse{Statuses: statuses}, err
 }
 
 func (d *advance) run(ctx context.Context) error {
 	defer d.closeJournal()
+	if err := d.checkSort(); err != nil {
+		return err
+	}
 	if d.job.FirstStarted == nil {
 		started := registry.ProcessStarted{Owner: d.held.Owner, StartedAtMs: d.held.ClaimedAtMs}
 		if _, err := d.node.RecordFirstStarted(ctx, d.job.ID, started, d.fence()); err != nil {
@@ -83,8 +94,9 @@ func (d *advance) run(ctx context.Context) error {
 				return err
 			}
 		}
+		d.nowMs = d.node.NowMs()
 		err := d.record(ctx)
-		if err == nil && len(d.in.Waits) > 0 {
+		if err == nil && hasWaits(d.in) {
 			err = d.wait(ctx)
 		}
 		// A duplicate of this request or an answer came first, or a failed child was continued.
@@ -153,8 +165,17 @@ func (d *advance) store(ctx context.Context, writes []journal.Write, reports ...
 	if d.replay == nil || len(writes) == 0 {
 		return nil
 	}
-	d.progressed = d.progressed || slices.ContainsFunc(writes, func(w journal.Write) bool { return w.Entry.Kind != journal.KindReleased })
 	// The entries are read back, so that the cache has only what the state has, in the same order.
+	err := d.updateJournal(ctx)
+	if d.isWorkflow() {
+		d.progressed = d.parsed.lastProgress > d.lease.Inherited
+	} else if slices.ContainsFunc(writes, func(w journal.Write) bool { return w.Entry.Kind != journal.KindReleased }) {
+		d.progressed = true
+	}
+	return err
+}
+
+func (d *advance) updateJournal(ctx context.Context) error {
 	err := d.journals.update(ctx, &d.job, d.parsed)
 	d.replay.Journal = d.parsed.Journal
 	return fencedIfEnded(err)
@@ -179,6 +200,9 @@ func (a *attempt) write(ctx context.Context, writes []journal.Write) error {
 				return jobs.Fatal(rules.FailureInvalidStep, "cannot spawn children: %v", err)
 			}
 			last := writes[len(appends)-1].Entry
+			if last.Kind == journal.KindTurns {
+				return jobs.Fatal(rules.FailureOutput, "cannot store the workflow's next write: %v", err)
+			}
 			return jobs.Fatal(rules.FailureOutput, "cannot store %s %q: %v", last.Kind, last.Path, err)
 		} else if err != nil {
 			return err

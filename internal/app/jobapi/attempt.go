@@ -53,6 +53,9 @@ func (s *Service) eachAttempt(ctx context.Context, field string, most int, lease
 			err = do(a, i)
 		}
 		statuses[i] = a.conclude(ctx, err)
+		if a.isWorkflow() && statuses[i].State == pb.JobAttemptState_JOB_ATTEMPT_STATE_RUNNING {
+			statuses[i].NowMs = new(s.node.NowMs())
+		}
 	})
 	return statuses, nil
 }

@@ -62,7 +62,7 @@ type journalIndex struct {
 	// last is the event with the sequence end, in the state's own memory.
 	end  uint64
 	last *registry.ProcessEvent
-	// lastProgress is the sequence of the last entry of a step or wait.
+	// lastProgress is the sequence of the last entry of a step or wait, or with inputs of a workflow.
 	lastProgress uint64
 	// answered has the numbers of the closed questions, by the hash of the value that closed them.
 	answered map[[sha256.Size]byte][]uint64
@@ -151,7 +151,7 @@ func (c *journalCache) update(ctx context.Context, job *registry.ProcessRecord, 
 func (j *journalIndex) add(event *registry.ProcessEvent) {
 	entry := journal.ParseShared(event)
 	j.end, j.last = event.Sequence, event
-	if event.EventType == rules.EventStep && !journal.IsNote(event) {
+	if event.EventType == rules.EventStep && !journal.IsNote(event) || entry != nil && len(entry.Inputs) > 0 {
 		j.lastProgress = event.Sequence
 	}
 	if entry == nil {
@@ -160,7 +160,7 @@ func (j *journalIndex) add(event *registry.ProcessEvent) {
 	j.Add(entry)
 	// The value shares the state's memory. It still counts, because it outlives a job that is deleted.
 	const stringHeaderBytes = 16
-	copied := len(event.Payload) - len(entry.Value) + stringHeaderBytes*(len(entry.Trace)+len(entry.Causes))
+	copied := len(event.Payload) - len(entry.Value) + stringHeaderBytes*(len(entry.Trace)+len(entry.Causes)+len(entry.Inputs)+len(entry.Calls))
 	j.bytes += entryBytes + len(event.Payload) + 2*len(event.ReplayKey) + copied
 	if entry.Kind == journal.KindClosing {
 		hash := sha256.Sum256(entry.Value)

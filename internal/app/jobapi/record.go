@@ -34,6 +34,12 @@ func (d *advance) record(ctx context.Context) error {
 	var firstInvalid error
 	var unspawned []string
 	entries, children := make([]*journal.Entry, len(d.in.Records)), 0
+	if turns := d.storedTurns(); turns != nil {
+		for i, r := range d.in.Records {
+			entries[i] = d.recordedBefore(r)
+		}
+		return d.reportRecorded(ctx, entries, turns)
+	}
 	for i, r := range d.in.Records {
 		if r.GetProgress() != nil {
 			if err := registry.CheckJSON("progress", r.GetProgress()); err != nil {
@@ -45,6 +51,12 @@ func (d *advance) record(ctx context.Context) error {
 			continue
 		}
 		if entries[i] = d.recordedBefore(r); entries[i] != nil {
+			continue
+		}
+		if mustBeListed(r) {
+			input, err := d.inputOf(ctx, r)
+			firstInvalid = cmp.Or(firstInvalid, err)
+			entries[i], writes = input.Outcome, appendInput(writes, input)
 			continue
 		}
 		w, err := d.writeOf(r, children)
@@ -59,6 +71,9 @@ func (d *advance) record(ctx context.Context) error {
 			unspawned = append(unspawned, r.Path)
 		case err == nil && (r.Path == "" || !slices.ContainsFunc(unspawned, encloses)):
 			w.Entry.Cleanup = r.Cleanup && w.Entry.HasEffect()
+			if w.Entry.HasEffect() && w.Entry.Kind != journal.KindRetry {
+				w.Entry.Digest = r.Digest
+			}
 			if reportsDeliveries(r) {
 				w.Entry.Undelivered = d.replay.TakenBy(pathsOf(r.Undelivered))
 				w.Entry.Delivered = d.replay.TakenBy(pathsOf(r.Delivered))
@@ -78,20 +93,37 @@ func (d *advance) record(ctx context.Context) error {
 			journal.DowngradeCompensating(writes)
 		}
 	}
+	var turns *journal.Entry
+	if firstInvalid != nil { // the workflow gets no inputs, so it must take nothing
+		writes = slices.DeleteFunc(writes, isAtomic)
+	} else if d.in.Turns != nil {
+		turns = d.newTurns(entries)
+		writes = append(writes, journal.Write{Entry: turns, Atomic: true})
+	}
+	if err := d.storeRecords(ctx, writes, reports, firstInvalid); err != nil {
+		return err
+	}
+	return d.reportRecorded(ctx, entries, turns)
+}
+
+// storeRecords stores as much as it can. Unless that fails, it returns the error of the first invalid record.
+func (d *advance) storeRecords(ctx context.Context, writes, reports []journal.Write, firstInvalid error) error {
 	err := d.store(ctx, writes, reports...)
 	if _, rejected := errors.AsType[*jobs.Failure](err); rejected && (len(reports) > 0 || slices.ContainsFunc(writes, isValidated)) {
 		// A report or a schema may be the cause, and must not cost the steps their outcomes.
 		firstInvalid = cmp.Or(firstInvalid, err)
-		writes = slices.DeleteFunc(writes, isValidated)
+		writes = slices.DeleteFunc(writes, func(w journal.Write) bool { return isValidated(w) || w.Atomic })
 		err = d.store(ctx, writes)
 	}
 	// Warnings must not keep a job from finishing, which may be what frees memory.
-	if retry.StateFull(err) && !slices.ContainsFunc(writes, isNoWarning) && len(reports) == 0 && !d.in.StoreTrace {
-		err = nil
+	if retry.StateFull(err) && !slices.ContainsFunc(writes, needsRoom) && len(reports) == 0 && !d.in.StoreTrace {
+		err = d.store(ctx, slices.DeleteFunc(writes, isWarning))
 	}
-	if err := cmp.Or(err, firstInvalid); err != nil {
-		return err
-	}
+	return cmp.Or(err, firstInvalid)
+}
+
+// reportRecorded adds the entries of the records to the status. Any of them may be nil, and so may turns.
+func (d *advance) reportRecorded(ctx context.Context, entries []*journal.Entry, turns *journal.Entry) error {
 	for i, r := range d.in.Records {
 		call, err := d.callOf(ctx, entries[i])
 		if err != nil {
@@ -103,10 +135,15 @@ func (d *advance) record(ctx context.Context) error {
 		}
 		d.status.Recorded = append(d.status.Recorded, call)
 	}
-	return nil
+	if turns == nil {
+		return nil
+	}
+	return d.reportTurns(turns)
 }
 
-func isNoWarning(w journal.Write) bool { return w.Entry.Kind != journal.KindWarning }
+func isWarning(w journal.Write) bool { return w.Entry.Kind == journal.KindWarning }
+
+func needsRoom(w journal.Write) bool { return !isWarning(w) && w.Entry.Kind != journal.KindTurns }
 
 func isValidated(w journal.Write) bool { return w.Entry.Prompt != nil && w.Entry.Prompt.Validated }
 
@@ -203,6 +240,8 @@ func (d *advance) writeOf(r *pb.JobRecord, children int) (w journal.Write, err e
 	case *pb.JobRecord_Interrupted:
 		w.Entry = &journal.Entry{Kind: journal.KindInterrupted, Path: path, After: after, Deadline: what.Interrupted.GetDeadline(), Followed: what.Interrupted.GetFollowed(),
 			Error: &journal.Error{Code: rules.FailureInterrupted, Message: journal.Truncate(what.Interrupted.GetMessage())}}
+		w.Entry.Turn = what.Interrupted.GetTurn()
+		w.Entry.Once = d.isWorkflow() && r.Settlement.GetOnce()
 	case *pb.JobRecord_TimerMs:
 		w.Entry = &journal.Entry{Kind: journal.KindTimer, Path: path, DelayMs: min(what.TimerMs, longestMs)}
 	case *pb.JobRecord_Signal:
@@ -277,6 +316,7 @@ func checkHints(hints registry.JSON) error {
 // afterFailure returns the retry or the final failure of a step.
 func (d *advance) afterFailure(path journal.Path, m *pb.JobStepFailure, once bool) (_ *journal.Entry, err error) {
 	policy := jobs.RetryPolicyOf(&d.job)
+	policy.Jitter = m.GetJitter()
 	if m != nil && m.Attempts != nil {
 		policy.Attempts = *m.Attempts
 	}

@@ -125,11 +125,17 @@ var callTypes = map[journal.Kind]struct {
 	journal.KindJoined:   {pb.JobCallType_JOB_CALL_TYPE_CHILD, true},
 	journal.KindVersion:  {pb.JobCallType_JOB_CALL_TYPE_VERSION, true},
 	journal.KindSelected: {pb.JobCallType_JOB_CALL_TYPE_SELECT, true},
+
+	journal.KindCanceled:  {pb.JobCallType_JOB_CALL_TYPE_CANCELLATION, true},
+	journal.KindContinued: {pb.JobCallType_JOB_CALL_TYPE_CONTINUE, true},
 }
 
 // callOf returns the call of an entry, or nil if a worker needs none. whole is called only for the
 // outcome of a wait.
 func callOf(ctx context.Context, children childReader, job *registry.ProcessRecord, e *journal.Entry, whole func() (*journal.Journal, error)) (*pb.JobCall, error) {
+	if e != nil && e.Kind == journal.KindTurns {
+		return &pb.JobCall{Type: pb.JobCallType_JOB_CALL_TYPE_TURNS.Enum(), Sequence: e.Sequence, Turns: turnsOf(e)}, nil
+	}
 	// The outcome of a group of a Go worker follows from those of its members.
 	if e == nil || e.Path == "" || e.Kind == journal.KindJoined && e.Path.IsGroup() {
 		return nil, nil
@@ -139,7 +145,12 @@ func callOf(ctx context.Context, children childReader, job *registry.ProcessReco
 	if e.Failure() {
 		call.Error = &pb.JobError{Code: e.Error.Code, Message: e.Error.Message}
 	}
+	if e.Digest != "" {
+		call.Digest = &e.Digest
+	}
 	switch e.Kind {
+	case journal.KindCanceled, journal.KindContinued:
+		call.Value, call.LargeValue = ownValue(job, e)
 	case journal.KindInterrupted:
 		call.Type, call.Done, known = nil, true, true
 	case journal.KindRetry:

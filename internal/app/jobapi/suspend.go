@@ -43,6 +43,12 @@ type suspension struct {
 	more    bool
 	started []uint32
 	began   time.Time
+	// wokenByMember means that a part of a workflow's group has become ready, which leaves no entry.
+	wokenByMember bool
+}
+
+func (d *advance) newSuspension() *suspension {
+	return &suspension{advance: d, groups: make(map[uint32]*registry.ChildWait), timers: make(map[uint32]uint64), began: time.Now()}
 }
 
 func (s *suspension) add(w *pb.JobWait, p progress) {
@@ -89,12 +95,14 @@ func (s *suspension) settle(ctx context.Context) error {
 		}
 	}
 	switch {
+	case s.superseded():
+		return nil
 	case jobs.AtMostOnce(&s.job):
 		return jobs.ErrAtMostOnce
 	case s.stop().Immediate(&s.job):
 		s.closeJournal()
 		return s.complete(ctx, s.stoppedOutput(true))
-	case len(s.backoffs) > 0 && !s.progressed && s.any.WokenByOperator(&s.job, s.replay.Journal, s.stop()):
+	case len(s.backoffs) > 0 && !s.progressed && !s.wokenByMember && s.any.WokenByOperator(&s.job, s.replay.Journal, s.stop()):
 		return s.resolve(ctx, nil, s.backoffs)
 	}
 	for _, number := range slices.Sorted(maps.Keys(s.groups)) {

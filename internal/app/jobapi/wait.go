@@ -6,14 +6,12 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/holdfast-registry/holdfast/internal/core/jobs"
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
-	"github.com/holdfast-registry/holdfast/registry"
 	"github.com/holdfast-registry/holdfast/transport/pb"
 )
 
@@ -28,6 +26,8 @@ type progress struct {
 	timer   bool
 	// backoff is the retry of an earlier attempt, whose delay an operator can waive.
 	backoff *journal.Entry
+	// resultBytes is the size of a finished child's result.
+	resultBytes int
 }
 
 // unrecorded is the progress of a wait whose outcome, if it has one, is new.
@@ -49,7 +49,11 @@ func recorded(entry *journal.Entry, ready journal.Readiness) progress {
 
 // wait resolves the waits of a request, and suspends the job if none is over.
 func (d *advance) wait(ctx context.Context) error {
-	pending := &suspension{advance: d, groups: make(map[uint32]*registry.ChildWait), timers: make(map[uint32]uint64), began: time.Now()}
+	d.nowMs = d.node.NowMs()
+	if d.isWorkflow() {
+		return d.waitInWorkflow(ctx)
+	}
+	pending := d.newSuspension()
 	var over []progress
 	var notes []journal.Write
 	var permits []*pb.JobWait
@@ -203,9 +207,8 @@ func (d *advance) check(ctx context.Context, path journal.Path) (progress, error
 	}
 	switch start := cmp.Or(d.replay.StartOfWait(path), new(journal.Entry)); start.Kind {
 	case journal.KindTimer:
-		nowMs := d.node.NowMs()
-		p := unrecorded(jobs.CheckTimer(path, start.DueMs(), nowMs))
-		p.inPlace = p.Outcome == nil && p.UntilMs <= nowMs+shortTimerMs
+		p := unrecorded(jobs.CheckTimer(path, start.DueMs(), d.nowMs))
+		p.inPlace = p.Outcome == nil && p.UntilMs <= d.nowMs+shortTimerMs
 		p.timer = true
 		return p, nil
 	case journal.KindListen:
@@ -218,10 +221,13 @@ func (d *advance) check(ctx context.Context, path journal.Path) (progress, error
 
 func (d *advance) checkChild(ctx context.Context, path journal.Path, spawn *journal.Entry) (progress, error) {
 	child, err := jobs.ReadChild(ctx, d.node, &d.job, spawn.Child)
-	if child == nil {
+	// A child that has finished during this request must not overtake a timer that has become due too.
+	if child == nil || d.isWorkflow() && child.EndedAtMs > d.nowMs {
 		return unrecorded(jobs.WaitState{Condition: jobs.ChildCondition(spawn.Child)}), err
 	}
-	return unrecorded(jobs.WaitState{Outcome: child.Outcome(path, spawn), Readiness: journal.Readiness{ReadyMs: child.EndedAtMs}}), nil
+	p := unrecorded(jobs.WaitState{Outcome: child.Outcome(path, spawn), Readiness: journal.Readiness{ReadyMs: child.EndedAtMs}})
+	p.resultBytes = len(child.Output.Value)
+	return p, nil
 }
 
 func (d *advance) checkQuestion(round *journal.Entry) progress {
@@ -229,7 +235,7 @@ func (d *advance) checkQuestion(round *journal.Entry) progress {
 	if sent == nil || sent.Failure() { // the worker has missed the start of this round
 		return recorded(round, journal.Readiness{})
 	}
-	state := jobs.CheckQuestion(d.replay.Journal, round.Path, round.Number(), sent.Number(), d.node.NowMs())
+	state := jobs.CheckQuestion(d.replay.Journal, round.Path, round.Number(), sent.Number(), d.nowMs)
 	if _, skipped := d.replay.Closing(round.Number()); skipped && state.Offer != nil {
 		return d.nextRound(round.Path, state.Readiness, nil)
 	}

@@ -2,6 +2,7 @@ package jobs
 
 import (
 	"cmp"
+	"math/rand/v2"
 
 	"github.com/holdfast-registry/holdfast/internal/core/journal"
 	"github.com/holdfast-registry/holdfast/internal/core/rules"
@@ -15,14 +16,16 @@ type RetryPolicy struct {
 	// Attempts is 0 for no limit.
 	Attempts uint64
 	Backoff  registry.Backoff
+	// Jitter shortens each backoff by a random part of up to a half.
+	Jitter bool
 }
 
 // RetryPolicyOf returns the policy of a job's steps, unless they have their own.
 func RetryPolicyOf(job *registry.ProcessRecord) RetryPolicy {
 	if AtMostOnce(job) {
-		return RetryPolicy{1, job.Policy.Backoff}
+		return RetryPolicy{Attempts: 1, Backoff: job.Policy.Backoff}
 	}
-	return RetryPolicy{job.Policy.MaxFailures, job.Policy.Backoff}
+	return RetryPolicy{Attempts: job.Policy.MaxFailures, Backoff: job.Policy.Backoff}
 }
 
 // AfterFailure returns the retry or the final failure that records a failed run of a step's function.
@@ -46,7 +49,7 @@ func (p RetryPolicy) AfterFailure(j *journal.Journal, path journal.Path, f *Fail
 	case p.Attempts > 0 && retry.Attempts >= p.Attempts:
 		failure.Exhausted = true
 	default:
-		retry.DelayMs = cmp.Or(retry.DelayMs, rules.BackoffMs(p.Backoff, retry.Attempts))
+		retry.DelayMs = cmp.Or(retry.DelayMs, p.backoffMs(retry.Attempts))
 		if journal.KeepsTraceback(retry.Attempts) {
 			retry.AddDetails(journal.Details{Traceback: f.Traceback})
 		}
@@ -54,6 +57,14 @@ func (p RetryPolicy) AfterFailure(j *journal.Journal, path journal.Path, f *Fail
 	}
 	failure.AddDetails(journal.Details{Traceback: f.Traceback})
 	return failure
+}
+
+func (p RetryPolicy) backoffMs(failures uint64) uint64 {
+	ms := rules.BackoffMs(p.Backoff, failures)
+	if p.Jitter {
+		ms -= rand.Uint64N(ms/2 + 1)
+	}
+	return ms
 }
 
 // cleanupBackoffMs replaces the limit of a job that is to stop, because it may get no further attempt.

@@ -14,6 +14,8 @@ import (
 type Write struct {
 	Entry *Entry
 	Child *registry.ProcessRegistration
+	// Atomic puts this write and all that follow it into one batch.
+	Atomic bool
 }
 
 // maxBatchBytes leaves room in a request for one write of the maximum size.
@@ -22,8 +24,14 @@ const maxBatchBytes = registry.MaxRequestBytes / 4
 // Batch returns the operations for as many of the writes as fit into one atomic batch. appends has, for
 // each of those, the index of the operation that appends its entry.
 func Batch(jobID string, fence *registry.Fence, writes []Write) (operations []registry.Operation, appends []int, err error) {
-	for bytes := 0; len(appends) < len(writes) && bytes < maxBatchBytes && len(operations)+2 <= registry.MaxBatchOperations; {
-		next := writes[len(appends)]
+	bytes, firstAtomic := 0, -1
+	for i, next := range writes {
+		if next.Atomic && firstAtomic < 0 {
+			firstAtomic = i
+		}
+		if firstAtomic < 0 && (bytes >= maxBatchBytes || len(operations)+2 > registry.MaxBatchOperations) {
+			break
+		}
 		request, err := next.Entry.Request()
 		if err != nil {
 			return nil, nil, err
@@ -35,6 +43,9 @@ func Batch(jobID string, fence *registry.Fence, writes []Write) (operations []re
 			operations = append(operations, operation.RegisterProcess{Registration: *next.Child})
 			bytes += rules.RegistrationBytes(next.Child)
 		}
+	}
+	if firstAtomic > 0 && (bytes > maxBatchBytes+registry.MaxJSONBytes || len(operations) > registry.MaxBatchOperations) {
+		return operations[:appends[firstAtomic]], appends[:firstAtomic], nil
 	}
 	return operations, appends, nil
 }

@@ -27,6 +27,7 @@ type Journal struct {
 	ranks        map[Path]int
 	lastSignalMs uint64
 	children     int
+	turns        map[writeID]*Entry
 	// traced has the entries with a part of the trace.
 	traced []*Entry
 	// reports has the entries with [Deliveries].
@@ -54,6 +55,7 @@ func New() *Journal {
 		outcomes: map[Path]*Entry{}, starts: map[Path]*Entry{}, retries: map[Path]*Entry{}, rounds: map[numbered]*Entry{},
 		counted: map[numbered]*Entry{}, signals: map[string][]*Entry{}, taken: map[numbered]bool{},
 		closings: map[uint64]*Entry{}, badAnswers: map[uint64]bool{}, ranks: map[Path]int{}, takenThrough: map[string]uint64{},
+		turns: map[writeID]*Entry{},
 	}
 }
 
@@ -87,6 +89,8 @@ func (j *Journal) Add(e *Entry) {
 		j.traced = append(j.traced, e)
 	}
 	switch {
+	case e.Kind == KindTurns:
+		j.turns[writeID{e.FencingToken, e.Write}] = e
 	case e.Kind == KindSpawn:
 		j.children++
 	case e.Kind == KindSignal:

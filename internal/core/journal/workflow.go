@@ -1,5 +1,7 @@
 package journal
 
+import "strings"
+
 // The scopes of the inputs of a workflow that belong to no named call.
 const (
 	ScopeSleep    Path = reservedPrefix + "sleep"
@@ -7,6 +9,17 @@ const (
 	ScopeCancel   Path = reservedPrefix + "cancel"
 	ScopeContinue Path = reservedPrefix + "continue"
 )
+
+// writeID identifies a write of a workflow.
+type writeID struct{ fencingToken, write uint64 }
+
+// Turns returns the entry that has ended a write of an attempt, or nil.
+func (j *Journal) Turns(fencingToken, write uint64) *Entry {
+	return j.turns[writeID{fencingToken, write}]
+}
+
+// IsTurnsKey reports whether a replay key is that of a [KindTurns] entry.
+func IsTurnsKey(key string) bool { return strings.HasPrefix(key, keyTurns) }
 
 // WorkflowFields is the part of an entry that only workflows have. Spec 17.
 type WorkflowFields struct {

@@ -41,6 +41,8 @@ const (
 	MaxLeases      = 1000   // in a heartbeat
 	MaxAttempts    = 256    // that advance or finish
 	MaxRecords     = 1000   // of one attempt
+	MaxInputs      = 90     // of one write of a workflow, which has to fit into a batch
+	MaxCallTexts   = 101    // of one write of a workflow
 	MaxWaits       = 25_000 // of one attempt
 	MaxTraceEvents = 1000   // of one attempt
 	MaxDeclared    = 256    // schedules

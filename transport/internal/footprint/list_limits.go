@@ -48,6 +48,8 @@ var listLimits = map[protoreflect.FullName]listLimit{
 	"holdfast.v1.JobSpec.labels":                    {registry.MaxLabels, registry.CodeInvalidArgument},
 	"holdfast.v1.JobSpec.limit_keys":                {registry.MaxLimitKeys, registry.CodeInvalidArgument},
 	"holdfast.v1.JobStreamWrite.texts":              {registry.MaxStreamWrites, registry.CodeTooLarge},
+	"holdfast.v1.JobTurns.calls":                    {rules.MaxCallTexts, registry.CodeInvalidArgument},
+	"holdfast.v1.JobTurns.inputs":                   {rules.MaxInputs, registry.CodeInvalidArgument},
 	"holdfast.v1.JobWorker.handler_versions":        {registry.MaxClaimKinds, registry.CodeTooLarge},
 	"holdfast.v1.JobWorker.kinds":                   {registry.MaxClaimKinds, registry.CodeTooLarge},
 	"holdfast.v1.JobWorker.workflows":               {registry.MaxClaimKinds, registry.CodeTooLarge},
