@@ -19,7 +19,7 @@ var engines = []struct {
 	lines    int
 }{
 	{"Go", []string{"work/engine_*.go", "work/deprecated_*.go", "internal/core/journal/trace*.go"}, 8295},
-	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine"}, 6707},
+	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine"}, 5535},
 	{"TypeScript", []string{"sdk/typescript/src/engine"}, 5521},
 }
 

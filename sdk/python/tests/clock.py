@@ -9,7 +9,7 @@ from holdfast_sdk._runtime import io as _io
 
 # Leases and requests stay in real time, as the node is.
 _REAL_TIME = {
-    "_engine.hung",
+    "_leasing.hung",
     "_leasing.leases",
     "_leasing.prefetch",
     "_runtime.io",

@@ -18,7 +18,7 @@ from pydantic import AfterValidator, BaseModel, Field, PrivateAttr, SecretStr, c
 from support import proxy, running, warnings_of
 
 from holdfast_sdk import Holdfast, JobFailedError, RetryableError, Run
-from holdfast_sdk._engine.defaults import _reorder
+from holdfast_sdk._jobs.defaults import _reorder
 from holdfast_sdk._values.codec import shape_for
 from holdfast_sdk._values.leaves import compare, digests_of, group_by_field
 

@@ -8,7 +8,7 @@ import pytest
 from support import eventually, forever, running, text_of, warnings_of
 
 from holdfast_sdk import Worker
-from holdfast_sdk._engine import hung as _hung
+from holdfast_sdk._leasing import hung as _hung
 from holdfast_sdk._worker import worker as _worker
 
 
@@ -100,7 +100,7 @@ def test_a_canceled_handler_is_warned_of_a_step_outside_a_cleanup(
 
 
 def test_a_step_that_keeps_its_job_running_gets_a_warning(cluster, app, kind, start, monkeypatch):
-    monkeypatch.setattr(_hung, "_GRACE_SECONDS", 0.1)
+    monkeypatch.setattr(_hung, "GRACE_SECONDS", 0.1)
     tasks = []
 
     @app.job(kind)

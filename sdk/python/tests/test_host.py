@@ -15,8 +15,8 @@ import pytest
 from support import eventually, forever, needs_311
 
 from holdfast_sdk import Backoff, Holdfast
-from holdfast_sdk._engine import thread_pool as _thread_pool
 from holdfast_sdk._runtime import io as _io
+from holdfast_sdk._runtime import thread_pool as _thread_pool
 
 PRELUDE = """
 import asyncio, os, signal, sys, threading, time
@@ -162,7 +162,7 @@ def test_another_failure_during_the_drain_counts(program):
 def test_a_process_that_outlives_sigterm_gets_a_warning(program):
     code = """
         import logging
-        from holdfast_sdk._engine import signals as _signals
+        from holdfast_sdk._runtime import signals as _signals
 
         _signals._EXIT_SECONDS = 0
         warned = threading.Event()

@@ -8,12 +8,12 @@ import pytest
 from support import cli, error, eventually, proxy, running, warnings_of
 
 from holdfast_sdk import Holdfast
-from holdfast_sdk._engine import hung as _hung
+from holdfast_sdk._leasing import hung as _hung
 
 
 @pytest.fixture(autouse=True)
 def _short_grace(monkeypatch):
-    monkeypatch.setattr(_hung, "_GRACE_SECONDS", 0.1)
+    monkeypatch.setattr(_hung, "GRACE_SECONDS", 0.1)
 
 
 class Blocker:

@@ -119,7 +119,7 @@ def test_a_slow_download_does_not_make_a_replay_time_out(via, kind):
 
 @pytest.mark.parametrize("fault", ["overloaded", "drop", "truncate", "expired"])
 def test_a_failed_transfer_is_repeated_and_its_step_is_not(via, kind, fault, monkeypatch):
-    monkeypatch.setattr("holdfast_sdk._engine.transfers._RETRY_SECONDS", 0.01)
+    monkeypatch.setattr("holdfast_sdk._leasing.transfers._RETRY_SECONDS", 0.01)
     requests, effects = [], []
 
     def intercept(method, request):

@@ -7,7 +7,7 @@ import pytest
 from support import eventually, proxy, running, text_of
 
 from holdfast_sdk import Backoff, ClusterError, Holdfast, JobFailedError, Submission
-from holdfast_sdk._engine import output_sender as _output_sender
+from holdfast_sdk._leasing import output_sender as _output_sender
 
 LIMIT = 20_000
 LOST = "[text lost: a proxy rejected it]"

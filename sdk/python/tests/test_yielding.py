@@ -6,10 +6,10 @@ import pytest
 from support import error, eventually, proxy, running
 
 from holdfast_sdk import Holdfast, Run
-from holdfast_sdk._engine import slots as _slots
-from holdfast_sdk._engine import transfers as _transfers
 from holdfast_sdk._engine import yielding as _yielding
 from holdfast_sdk._leasing import leases as _leases
+from holdfast_sdk._leasing import slots as _slots
+from holdfast_sdk._leasing import transfers as _transfers
 
 LARGE = "x" * 1_100_000
 FULL = {"code": "Overloaded", "message": "full", "definite": True, "field": "state"}

@@ -19,7 +19,7 @@ from sqlalchemy import orm
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 
 from holdfast_sdk import Holdfast, Worker
-from holdfast_sdk._engine import databases as _databases
+from holdfast_sdk._runtime import databases as _databases
 
 directory, prefix = Path(sys.argv[1]), sys.argv[2]
 FILE = directory / "ledger.db"

@@ -4,7 +4,6 @@ from ._client.client import Submission, SyncClient
 from ._client.limits import LimitStatus, Pause
 from ._client.listing import QueueStatus
 from ._client.schedules import ScheduleStatus
-from ._engine.middleware import Operation
 from ._engine.run import Run
 from ._engine.sync_run import SyncRun
 from ._engine.waits import Future
@@ -19,6 +18,7 @@ from ._errors import (
 )
 from ._jobs.chunks import StreamChunk, StreamToken, Transcript
 from ._jobs.job import BudgetStatus, Job, JobView, OpenWait
+from ._jobs.middleware import Operation
 from ._jobs.options import Backoff, JobDefinition, JobOptions, StepOptions
 from ._jobs.questions import OpenQuestion, Question
 from ._worker.app import Holdfast

@@ -13,6 +13,19 @@ _MAX_TEXT_BYTES = 4096
 _MAX_CAUSES = 1000
 _DEFAULT_PAUSE_MS = 5000
 _MAX_PAUSE_MS = 3_600_000
+# A worker with other code may be able to replay the job, a store, database or proxy can be
+# repaired, and a cluster can be upgraded.
+_RETRIED_FAILURES = (
+    codes.DATABASE_UNAVAILABLE,
+    codes.HANDLER_FAILED,
+    codes.REPLAY_DIVERGED,
+    codes.REPLAY_RESTARTED,
+    codes.REQUEST_REFUSED,
+    codes.REQUEST_TOO_LARGE,
+    codes.STEP_CHANGED,
+    codes.UNSUPPORTED,
+    codes.VALUE_LOST,
+)
 
 
 class ClusterError(Exception):
@@ -173,6 +186,27 @@ def failure_of(error: BaseException) -> Message:
         if isinstance(link, RetryableError):
             failure.update(_retry_after(link, "after"))
     return failure | {"code": truncate(text_of(code)), "message": truncate(text_of(message))}
+
+
+def fault(code: str, message: str) -> Message:
+    """Returns the JobFailure for a problem that the SDK has found, and no handler can catch."""
+    return {"code": code, "message": truncate(message), "final": code not in _RETRIED_FAILURES}
+
+
+def final_failure(failure: Message) -> Message:
+    """Returns the failure of an at-most-once step, which neither a retry nor a snooze repeats."""
+    message = failure["message"]
+    if failure.get("snooze"):
+        message = "the step was snoozed, but runs at most once"
+    retained = {key: failure[key] for key in failure.keys() - {"snooze", "retry_after_ms"}}
+    return retained | {"message": message, "final": True}
+
+
+def timeout_error(timeout: Duration, once: bool) -> Exception:
+    message = f"the step timed out after {seconds(timeout):g} s"
+    if once:
+        return PermanentError(codes.OUTCOME_UNKNOWN, f"{message}, and may have taken effect")
+    return RetryableError(codes.STEP_TIMEOUT, message)
 
 
 def _deciding_link(error: BaseException) -> BaseException | None:

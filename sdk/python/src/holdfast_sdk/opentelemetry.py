@@ -11,7 +11,7 @@ from opentelemetry.context import Context
 from opentelemetry.trace import SpanKind
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
-from ._engine.middleware import Operation
+from ._jobs.middleware import Operation
 
 __all__ = ["Tracing"]
 

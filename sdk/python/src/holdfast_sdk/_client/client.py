@@ -14,11 +14,11 @@ from typing import Any, Generic, NamedTuple, overload
 from typing_extensions import Unpack
 
 from .. import codes
-from .._engine.middleware import Middleware, Operation, surround
 from .._errors import AnyTimeoutError, ClusterError, JobFailedError, ProxyError
 from .._jobs.amounts import valid_amounts, valid_flag
 from .._jobs.chunks import StreamChunk, StreamToken
 from .._jobs.job import Job, job_of
+from .._jobs.middleware import Middleware, Operation, surround
 from .._jobs.options import In, JobDefinition, JobOptions, Out, check_input, definition_of, job_spec
 from .._jobs.questions import OpenQuestion, open_question_of, question_filter
 from .._runtime import io

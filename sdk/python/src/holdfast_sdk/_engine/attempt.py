@@ -22,10 +22,16 @@ from .._errors import (
 from .._jobs.details import Recording
 from .._jobs.journal import end_path
 from .._jobs.kinds import Kind
+from .._jobs.middleware import Middleware, Operation, surround
 from .._jobs.tracebacks import traceback_of
 from .._leasing.batch import Batcher
 from .._leasing.leases import Lease
+from .._leasing.output_sender import OutputSender
+from .._leasing.slots import Slots
+from .._leasing.transfers import Receipts
 from .._runtime.io import log, now
+from .._runtime.signals import broke_pool
+from .._runtime.threads import in_thread, is_async
 from .._transport.transport import Transport
 from .._values.codec import Message, encode, field_for, shape_for
 from .._values.iterators import drain
@@ -41,19 +47,14 @@ from .exits import pass_to_host
 from .frames import CallState, Frame, Position, position
 from .hung import warn_unless_stopped
 from .job_warnings import JobWarnings
-from .middleware import Middleware, Operation, surround
 from .ordering import Ordering
 from .output import Output
-from .output_sender import OutputSender
 from .replay import Replay
 from .restarts import Restarts
-from .signals import broke_pool
-from .slots import Slots
 from .state import RELEASE, RESTART, AttemptState
 from .suspension import Suspension
 from .tasks import anyio_shield, start_untracked
-from .threads import in_thread
-from .transfers import Receipts, Transfers
+from .transfers import Transfers
 from .unread import UnreadSignals
 from .withholding import Withholding
 from .yielding import Yielding
@@ -61,12 +62,6 @@ from .yielding import Yielding
 _MAX_UNREACHED = 100
 _MAX_NAMED = 5
 _DRAIN_CHECK_SECONDS = 0.02
-
-
-def is_async(function: Callable[..., object]) -> bool:
-    return inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(
-        type(function).__call__
-    )
 
 
 class Attempt(AttemptState):
@@ -139,6 +134,15 @@ class Attempt(AttemptState):
         else:
             with suppress(RuntimeError):  # the worker has exited
                 self.loop.call_soon_threadsafe(add)
+
+    @property
+    def defaults(self) -> dict[str, Message]:
+        return self.root.defaults
+
+    def record_defaults(self, path: str, result: Message) -> None:
+        if not self.halted and not self.transport.checking:
+            self.defaults[path] = result
+            self.advancer.defer({"path": path, "result": result})
 
     def observed(
         self, what: Literal["run", "step"], step: str = ""

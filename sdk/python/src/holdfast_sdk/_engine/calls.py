@@ -9,13 +9,13 @@ from typing_extensions import Self
 
 from .. import codes
 from .._errors import InterruptedStepError, StepError, text_of
+from .._jobs.defaults import with_recorded_defaults
 from .._jobs.journal import child_path, is_interruption
 from .._runtime.io import now
 from .._values.codec import Large, Message, decode, plain, shape_for
 from .._values.renames import COMPLETE, find_renamed
 from . import check, dropped, transactions
 from .attempt import Attempt
-from .defaults import with_recorded_defaults
 from .foreign_calls import identify
 from .frames import CallState, Frame, Position
 from .map_slots import items_around

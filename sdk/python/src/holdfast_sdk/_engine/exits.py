@@ -7,8 +7,8 @@ from collections.abc import Callable, Coroutine
 from typing import Any, NoReturn
 
 from .. import codes
+from .._runtime.signals import raised_by_signal
 from .frames import Frame, position
-from .signals import raised_by_signal
 
 EXITS = (SystemExit, KeyboardInterrupt)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import codecs
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from contextvars import ContextVar
@@ -13,6 +12,8 @@ from typing import Any, NamedTuple, Protocol
 from .._errors import drop_tracebacks
 from .._jobs.meter import Meter
 from .._leasing.leases import Lease
+from .._leasing.text import Writer
+from .._runtime import callers
 from .._runtime.blocks import contextmanager
 from .._runtime.io import now
 from .._values.codec import Message
@@ -76,10 +77,7 @@ class Frame:
     """Its maps that have not returned."""
     started: set[str] = field(default_factory=set)
     """The paths of the steps whose functions it has started."""
-    sources: dict[str, str] = field(default_factory=dict)
-    """The source of the latest text that was sent for it, by stream."""
-    decoders: dict[str, codecs.IncrementalDecoder] = field(default_factory=dict)
-    """These hold the first half of a surrogate pair that it has written, by stream."""
+    writer: Writer = field(default_factory=Writer)
     interrupted: bool = False
     told: bool = False
     """The function got a CancelledError from the SDK, so what it returns does not count."""
@@ -125,6 +123,10 @@ class Frame:
     waived: set[str] = field(default_factory=set)
     struck: CallState | None = None
     """A call with a recorded outcome that it has given up, unlike the first run."""
+
+    @property
+    def job_id(self) -> str:
+        return self.attempt.lease.job_id
 
     @property
     def description(self) -> str:
@@ -241,6 +243,7 @@ class CallState:
 
 
 position: ContextVar[Position | None] = ContextVar("holdfast_position", default=None)
+callers.finders.append(lambda: where.frame if (where := position.get()) else None)
 
 
 @contextmanager

@@ -23,6 +23,7 @@ from .._jobs.options import (
     job_spec,
 )
 from .._jobs.prompts import Prompt
+from .._leasing.text import Stream
 from .._runtime.blocks import contextmanager
 from .._sql.backend import Backend
 from .._values.codec import Duration, encode, milliseconds
@@ -31,7 +32,6 @@ from .attempt import Attempt
 from .calls import claim
 from .frames import Frame, Position, at
 from .map import map_items
-from .output import Stream
 from .waits import Future
 
 T = TypeVar("T")
@@ -201,7 +201,7 @@ class BaseRun(Generic[NextInput]):
             # A thread without a context writes as the step that has opened the stream, if it can.
             return waits.locate(attempt, self._root if opened.frame.finished else opened).frame
 
-        return Stream(attempt.output, name, frame)
+        return Stream(name, lambda text: attempt.output.write(frame(), name, text))
 
     def continue_as_new(self, input: NextInput) -> NoReturn:
         """Ends the handler, and starts the job over with this input and an empty journal.

@@ -8,8 +8,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, NoReturn
 
-from .. import codes
-from .._errors import truncate
+from .._errors import fault
 from .._jobs.journal import Journal, idempotency_key
 from .._jobs.kinds import Kind
 from .._jobs.meter import Meter
@@ -22,19 +21,6 @@ from .tasks import Tasks, track_tasks
 
 RELEASE: Message = {"release": True}
 RESTART: Message = {}
-# A worker with other code may be able to replay the job, a store, database or proxy can be
-# repaired, and a cluster can be upgraded.
-_RETRIED_FAILURES = (
-    codes.DATABASE_UNAVAILABLE,
-    codes.HANDLER_FAILED,
-    codes.REPLAY_DIVERGED,
-    codes.REPLAY_RESTARTED,
-    codes.REQUEST_REFUSED,
-    codes.REQUEST_TOO_LARGE,
-    codes.STEP_CHANGED,
-    codes.UNSUPPORTED,
-    codes.VALUE_LOST,
-)
 
 
 class AttemptState(ABC):
@@ -130,6 +116,18 @@ class AttemptState(ABC):
     def outlives_lease(self) -> bool:
         return self.lingering or self.may_linger
 
+    def is_overdue(self) -> bool:
+        if self.root.runner is None:
+            return False
+        if self.outlives_lease:
+            return self.halted
+        return self.released or self.lease.lost
+
+    def busy_function(self) -> "tuple[str, asyncio.Task[None] | None]":
+        frames = self.frames()
+        frame = next((each for each in frames if not each.calls), frames[0])
+        return frame.description, frame.runner
+
     def hands_back(self, meter: Meter | None) -> bool:
         """Reports whether a step is left to another worker, as a shutdown may cut off its only run.
 
@@ -194,8 +192,7 @@ class AttemptState(ABC):
     def fail(self, code: str, message: str) -> None:
         """Fails the attempt in a way that the handler cannot catch."""
         log.warning("job %s: %s: %s", self.lease.job_id, code, message)
-        final = code not in _RETRIED_FAILURES
-        self.halt({"failure": {"code": code, "message": truncate(message), "final": final}})
+        self.halt({"failure": fault(code, message)})
 
     def abort(self, where: Position, code: str, message: str) -> NoReturn:
         self.fail(code, message)

@@ -7,13 +7,22 @@ from contextlib import suppress
 from typing import Any, NamedTuple, cast
 
 from .. import codes
-from .._errors import PermanentError, RetryableError, failure_of, is_final, pause_fields, pause_in
+from .._errors import (
+    failure_of,
+    final_failure,
+    is_final,
+    pause_fields,
+    pause_in,
+    timeout_error,
+)
 from .._jobs.amounts import valid_flag
 from .._jobs.details import step_details
 from .._jobs.meter import Meter, Needs, needs_of
+from .._jobs.middleware import note_failure
 from .._jobs.options import StepOptions, backoff_message, check_options
 from .._jobs.prompts import Prompt, difference, encode_payload, prompt_message, schema_message
 from .._runtime.io import log, now
+from .._runtime.threads import is_async
 from .._sql.backend import Backend
 from .._sql.step_rows import StepRow
 from .._values.annotations import annotation_of
@@ -30,11 +39,10 @@ from .._values.codec import (
 )
 from .._values.round_trip import check
 from .._values.shapes import Shape
-from . import dropped, transactions
-from .attempt import Attempt, is_async
+from . import dropped, sql_steps, transactions
+from .attempt import Attempt
 from .calls import Call, claim
 from .frames import Frame, Position
-from .middleware import note_failure
 from .state import RELEASE
 from .suspension import Waiter
 from .tasks import anyio_shield
@@ -119,7 +127,7 @@ async def _complete_sql(
 ) -> None:
     """Like `_complete`. The result is encoded inside the transaction."""
     assert body.returns is not None
-    function = row.wrap(body.function, body.returns, body.success)
+    function = row.wrap(body.function, body.returns, body.success, sql_steps.current_supervisor)
     body = _Body(function, body.args, lambda fields: cast(Message, fields), row=row)
     try:
         await call.begin()
@@ -155,7 +163,7 @@ async def _recover(call: Call, row: StepRow) -> bool:
     """Records the result that an earlier run has committed, and returns whether there is one."""
     attempt = call.attempt
     after = attempt.journal.latest_failure
-    if fields := await row.look(call.where):
+    if fields := await sql_steps.look(row, call.where):
         attempt.advancer.record({"path": call.path, "after": after, **call.marks, **fields})
         await attempt.advancer.flush()
     return fields is not None
@@ -280,14 +288,14 @@ async def _run_once(
             await attempt.proceed(where)  # raises unless the step has merely timed out
         cause = asyncio.CancelledError() if frame.error is None else frame.error
         # Only the node knows whether this failure would be the last.
-        if body.row and (fields := await body.row.look(where)):
+        if body.row and (fields := await sql_steps.look(body.row, where)):
             log.warning("job %s: step %r has committed despite: %r", job_id, path, cause)
             advancer.record(record | fields | meter.settle())
             call.drop_outcome()
             return None
         failure = await attempt.failure_in(frame, cause)
         if frame.runs_once:
-            failure = _final(failure)
+            failure = final_failure(failure)
         elif not is_final(cause):
             attempt.replay.note_retry(frame)
         policy: Message = {"retries": retries, "attempts": options.get("attempts")}
@@ -298,15 +306,6 @@ async def _run_once(
         advancer.record(record | {"failure": {"failure": failure, **policy}})
     call.drop_outcome()
     return canceled
-
-
-def _final(failure: Message) -> Message:
-    """Returns the failure of an at-most-once step, which neither a retry nor a snooze repeats."""
-    message = failure["message"]
-    if failure.get("snooze"):
-        message = "the step was snoozed, but runs at most once"
-    retained = {key: failure[key] for key in failure.keys() - {"snooze", "retry_after_ms"}}
-    return retained | {"message": message, "final": True}
 
 
 def _may_clean_up(call: Call, path: str) -> bool:
@@ -374,7 +373,7 @@ async def _run(
             retried = frame.error is not None and not is_final(frame.error)
             if frame.interrupted and (retried or frame.told):
                 frame.drop_outcome()
-                frame.error = _timeout_error(frame, timeout)
+                frame.error = timeout_error(timeout, frame.runs_once)
         if frame.error is None and not frame.told:
             operation.outcome = "completed"
         elif attempt.ending.get("state") == "suspended":
@@ -383,19 +382,12 @@ async def _run(
             operation.outcome = "lost" if attempt.lease.lost else "released"
         elif frame.error is not None and not canceled and not attempt.interrupter(where):
             failure = failure_of(frame.error)
-            note_failure(operation, _final(failure) if frame.runs_once else failure)
+            note_failure(operation, final_failure(failure) if frame.runs_once else failure)
     try:
         await attempt.lease.report("step_returned", name=frame.path)
     except asyncio.CancelledError as error:
         return error
     return canceled
-
-
-def _timeout_error(frame: Frame, timeout: Duration) -> Exception:
-    message = f"the step timed out after {seconds(timeout):g} s"
-    if frame.runs_once:
-        return PermanentError(codes.OUTCOME_UNKNOWN, f"{message}, and may have taken effect")
-    return RetryableError(codes.STEP_TIMEOUT, message)
 
 
 async def ask(

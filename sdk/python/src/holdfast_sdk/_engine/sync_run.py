@@ -8,12 +8,13 @@ from typing_extensions import Unpack, deprecated
 
 from .._errors import StepError
 from .._jobs.options import In, JobDefinition, JobOptions, Out, StepOptions
+from .._runtime.threads import in_new_thread
 from .._sql.backend import Backend
 from .._values.codec import Duration
 from .attempt import Attempt
 from .frames import at
 from .run import VERSION_DEPRECATION, Args, BaseRun, NextInput, Run
-from .threads import in_new_thread, on_loop
+from .threads import on_loop
 from .waits import Future
 
 T = TypeVar("T")

@@ -6,8 +6,8 @@ A suspension, an error or a crash rolls it back, but the steps inside it stay re
 import asyncio
 
 from .. import codes
-from . import databases
-from .databases import Transaction
+from .._runtime import databases
+from .._runtime.databases import Transaction
 from .frames import Frame, Position
 from .state import AttemptState
 

@@ -1,124 +1,29 @@
-"""Uploads and downloads an attempt's large values, for as long as it holds its lease."""
+"""Holds the large results of an attempt's calls until their delivery."""
 
 from __future__ import annotations
 
 import asyncio
-import functools
-from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, TypeVar
+from collections.abc import Iterable
 
-from .. import codes
-from .._errors import ClusterError, ProxyError, ResourceError
-from .._leasing.batch import Batcher
-from .._runtime import io
-from .._transport import large
-from .._transport.transport import TRANSIENT, Refusals, Transport, error_codes
-from .._values.codec import Large, Message, dumps
+from .._leasing import transfers
+from .._leasing.transfers import Receipts
+from .._transport.transport import Transport
+from .._values.codec import Large, Message
 from .output import Output
 from .state import AttemptState
 from .tasks import start_untracked
 
-T = TypeVar("T")
 
-_WARNING_SECONDS = 10
-_CHECK_SECONDS = 0.1
-_RETRY_SECONDS = 1
-_MAX_DOWNLOADS = 4
-_MAX_RECEIPTS = 10_000
-_RETRIED = (*TRANSIENT, "Unauthenticated", "OtherCluster", "QuotaExceeded")
+class Transfers(transfers.Transfers):
+    _attempt: AttemptState
 
-
-class Receipts:
-    """The uploads that a worker's jobs had not used when they yielded. Each has at most one."""
-
-    def __init__(self) -> None:
-        self._references: dict[str, Message] = {}
-
-    def keep(self, job_id: str, reference: Message) -> None:
-        self._references[job_id] = reference
-        if len(self._references) > _MAX_RECEIPTS:
-            del self._references[next(iter(self._references))]
-
-    async def reuse(self, job_id: str, value: Large) -> bool:
-        """Sets the value's reference if the job has uploaded it before."""
-        reference = self._references.pop(job_id, None)
-        if not reference or reference["sha256"] != await io.call(large.hash_of(value)):
-            return False
-        value.reference = reference
-        return True
-
-
-class Transfers:
     def __init__(
         self, attempt: AttemptState, output: Output, transport: Transport, receipts: Receipts
     ) -> None:
-        self._attempt, self._output, self._transport = attempt, output, transport
-        self._receipts = receipts
-        self._sending: tuple[Message, Large | None] = {}, None
+        super().__init__(attempt, output, transport, receipts)
         self._values: dict[str, asyncio.Future[Large | None]] = {}
-        self._slots = asyncio.Semaphore(_MAX_DOWNLOADS)
-        self.closed = False
-        """Only the outcome of the attempt is left to store."""
-        self.succeeded = False
-        """An upload or download has succeeded."""
         self.retain = False
         """Keeps values after their delivery, so that the next replay waits for none of them."""
-
-    async def send(self, batcher: Batcher, request: Message, value: Large | None) -> Message:
-        """Like `Batcher.send`, but first stores the text so far and the request's large value."""
-        await self._output.flush()
-        # A node accepts an expired lease until it is superseded.
-        if self._output.abandoned and not request.get("release"):
-            return {"state": "lost"}
-        self._sending = request, value
-        try:
-            return await self._send(batcher, request, value)
-        except ResourceError:
-            if value and value.reference:
-                self._receipts.keep(self._attempt.lease.job_id, value.reference)
-            raise
-        finally:
-            self._sending = {}, None
-
-    async def _send(self, batcher: Batcher, request: Message, value: Large | None) -> Message:
-        attempt, began = self._attempt, io.now()
-
-        def yields(needs_store: bool) -> bool:
-            # The request that ends the attempt must get through, even after a yield.
-            return attempt.try_yield(began, needs_store) and not self.closed
-
-        while True:
-            if value and not await self._receipts.reuse(attempt.lease.job_id, value):
-                upload = functools.partial(large.upload, self._transport, value, _WARNING_SECONDS)
-                await self._persist("store", upload, lambda: True)
-                if attempt.yielded:
-                    raise ResourceError("Overloaded", "the value store is unavailable")
-                if attempt.lease.lost:
-                    return {"state": "lost"}
-            status = await batcher.send(attempt.lease, request, yields)
-            if not value or not status.get("upload_expired"):
-                return status
-
-    def sending_bytes(self) -> int:
-        request, value = self._sending
-        return len(dumps(request)) + (len(value.text) if value else 0)
-
-    async def download(self, stored: Message, what: str) -> Large | None:
-        """Returns None if the attempt has to end, as it does if the value is lost."""
-        attempt = self._attempt
-        try:
-            async with self._slots:
-                value = await self._persist(
-                    "read",
-                    lambda: large.download(self._transport, stored, _WARNING_SECONDS),
-                    lambda: attempt.verdict is None and not self.closed,
-                )
-        except ClusterError as error:
-            code = error.failure_code if isinstance(error, ProxyError) else codes.VALUE_LOST
-            attempt.fail(code, f"cannot read {what}: {error}")
-            return None
-        await attempt.reclaim_slot()
-        return value
 
     def fetch(self, paths: Iterable[str]) -> dict[str, asyncio.Future[Large | None]]:
         """Starts to download those results of these calls that are large."""
@@ -147,41 +52,5 @@ class Transfers:
             await asyncio.wait(self._values.values())
 
     def close(self) -> None:
-        self.closed = True
+        super().close()
         self._values.clear()
-
-    async def _persist(
-        self, verb: str, transfer: Callable[[], Awaitable[T]], wanted: Callable[[], bool]
-    ) -> T | None:
-        lease, began = self._attempt.lease, io.now()
-        codes: set[str] = set()
-        # Giving up on an upload that keeps expiring would lose a result.
-        retried = (*_RETRIED, "NotFound") if verb == "store" else _RETRIED
-
-        async def repeat() -> T:
-            error_codes.set(codes)
-            refusals = Refusals(lease.ttl)
-            while True:
-                try:
-                    return await transfer()
-                except ClusterError as error:
-                    if error.code not in retried or refusals.outlast_lease(error):
-                        raise
-                    message = "job %s: failed to %s a large value; will retry: %s"
-                    io.log.warning(message, lease.job_id, verb, error)
-                await asyncio.sleep(_RETRY_SECONDS)
-
-        future: asyncio.Future[Any] = asyncio.wrap_future(io.start(repeat()))
-        try:
-            while lease.persists() and wanted():
-                if (await asyncio.wait([future], timeout=_CHECK_SECONDS))[0]:
-                    result: T = future.result()
-                    self.succeeded = True
-                    return result
-                if "Overloaded" in codes:
-                    codes.clear()  # the next try may be a slow success
-                    if self._attempt.try_yield(began, needs_store=True):
-                        break
-            return None
-        finally:
-            future.cancel()

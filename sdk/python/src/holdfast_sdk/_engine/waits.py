@@ -7,11 +7,11 @@ from typing import Any, Generic, TypeVar
 from .. import codes
 from .._errors import StepError
 from .._jobs.journal import await_path, group_path
+from .._jobs.middleware import Operation, surround
 from .._values.codec import Message, adapter_for
 from .attempt import Attempt
 from .calls import Call, admit, announce, claim, cleanup_mark, error_of, give_up, hold
 from .frames import Frame, Position, position
-from .middleware import Operation, surround
 
 T_co = TypeVar("T_co", covariant=True)
 

@@ -2,11 +2,11 @@
 
 import random
 
+from .._leasing.slots import Slots
 from .._runtime.io import log, now
 from .._values.codec import Message, dumps
 from .advance import Advancer
 from .frames import Frame
-from .slots import Slots
 from .state import AttemptState
 from .transfers import Transfers
 

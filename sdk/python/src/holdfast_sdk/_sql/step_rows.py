@@ -3,19 +3,18 @@
 import asyncio
 import functools
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Any, NamedTuple, NoReturn, Protocol
 
 from .. import codes
-from .._engine.attempt import Attempt
-from .._engine.frames import Position, position
-from .._engine.tasks import start_untracked
-from .._engine.threads import in_thread
 from .._errors import ClusterError, text_of
+from .._jobs.journal import Journal
 from .._jobs.validation import check_entry_value
+from .._leasing.leases import Lease
 from .._runtime.io import log, now
-from .._transport.transport import TRANSIENT, backoffs
+from .._runtime.threads import in_thread
+from .._transport.transport import TRANSIENT, Transport, backoffs
 from .._values.codec import Duration, Message, dumps, loads, seconds
 from .._values.iterators import drain
 from .._values.shapes import Shape
@@ -59,6 +58,35 @@ _SAME_TRANSACTION = " AND xmin = CAST(pg_current_xact_id() AS xid)"
 _SAVEPOINT = "SAVEPOINT holdfast_step"
 
 
+class Attempt(Protocol):
+    lease: Lease
+    journal: Journal
+    transport: Transport
+    traced: bool
+    reuse_threads: bool
+
+    def idempotency_key(self, path: str) -> str: ...
+
+
+class Supervisor(Protocol):
+    """The engine's side of one run of the step. A method raises an error to stop that run."""
+
+    @property
+    def runs_once(self) -> bool: ...
+    def abort(self, code: str, message: str) -> NoReturn: ...
+    def start(self, coroutine: Coroutine[Any, Any, Any]) -> "asyncio.Task[Any]": ...
+
+    def check_attempt(self) -> None:
+        """Returns unless the attempt is over."""
+
+    def check_awaited(self) -> None:
+        """Nothing else stops a thread, or a coroutine that has swallowed its CancelledError."""
+
+    def before_commit(self) -> None: ...
+    def before_repeat(self) -> None:
+        """Follows a transaction that a conflict has rolled back."""
+
+
 class _Settings(NamedTuple):
     """What gives access to the table on PostgreSQL. A multi-tenant function changes it."""
 
@@ -100,19 +128,22 @@ class StepRow:
         self._restored_from_ms = 0
 
     def wrap(
-        self, function: Callable[..., object], shape: Shape, encode: Callable[[object], Message]
+        self,
+        function: Callable[..., object],
+        shape: Shape,
+        encode: Callable[[object], Message],
+        supervise: Callable[[], Supervisor],
     ) -> Callable[..., object]:
         """Returns what runs in place of the step's function."""
 
         def run(*args: object) -> Message:
-            where = position.get()
-            assert where is not None
+            supervisor = supervise()
 
             def call(transaction: Transaction) -> Message:
                 value = transaction.call(function, args, lambda v: drain(v, shape, lambda: None))
-                return self._storable(where, encode, value)
+                return self._storable(supervisor, encode, value)
 
-            return self._run(where, call)
+            return self._run(supervisor, call)
 
         if not (bridge := self._backend.bridge):
             return run
@@ -122,7 +153,7 @@ class StepRow:
 
         return run_async
 
-    def _run(self, where: Position, call: Callable[[Transaction], Message]) -> Message:
+    def _run(self, supervisor: Supervisor, call: Callable[[Transaction], Message]) -> Message:
         delays, conflicts = backoffs(0.25), 0
         while True:
             called = False
@@ -132,23 +163,23 @@ class StepRow:
                     if stored:
                         return stored
                     self._limit_statements(transaction)
-                    if self._confirm_lease(where):
+                    if self._confirm_lease(supervisor):
                         self._check_lost_run(transaction)
                         called = True
-                        return self._call_and_commit(where, transaction, settings, call)
+                        return self._call_and_commit(supervisor, transaction, settings, call)
             except Exception as error:
                 if isinstance(error, MisuseError) or _sql.is_early_commit(error):
-                    self._attempt.abort(where, _code_of(error), f"step {self._path!r}: {error}")
+                    supervisor.abort(_code_of(error), f"step {self._path!r}: {error}")
                 conflicts += 1
                 # A rollback does not undo what an at-most-once function has done elsewhere.
-                spent = conflicts == _MAX_TRANSACTIONS or (called and where.frame.runs_once)
+                spent = conflicts == _MAX_TRANSACTIONS or (called and supervisor.runs_once)
                 if spent or not _sql.is_conflict(error):
                     raise
                 _sql.pause(self._backend, next(delays))
-                self._check_awaited(where)
+                supervisor.before_repeat()
                 continue
             # It waits for the cluster without the lock, which on SQLite blocks all other writers.
-            while not self._confirm_lease(where):
+            while not self._confirm_lease(supervisor):
                 pass
 
     def _limit_statements(self, transaction: Transaction) -> None:
@@ -161,7 +192,7 @@ class StepRow:
 
     def _call_and_commit(
         self,
-        where: Position,
+        supervisor: Supervisor,
         transaction: Transaction,
         settings: _Settings | None,
         call: Callable[[Transaction], Message],
@@ -173,7 +204,7 @@ class StepRow:
                 raise _sql.ended_by_function() from error
             raise
         self._store(transaction, settings, fields)
-        self._check_awaited(where)
+        supervisor.before_commit()
         try:
             transaction.commit()
         except MisuseError as error:
@@ -254,7 +285,7 @@ class StepRow:
                 f" instead, delete the row of holdfast_steps with the key {rows[0][0]}"
             )
 
-    def _confirm_lease(self, where: Position) -> bool:
+    def _confirm_lease(self, supervisor: Supervisor) -> bool:
         """Returns False if the cluster is unavailable, and raises if the run must not proceed.
 
         It follows the lock, so a successor either waits for this run, or has fenced it.
@@ -273,18 +304,12 @@ class StepRow:
             if error.code == "NotFound":
                 lease.lose()
             elif error.code not in TRANSIENT:
-                attempt.abort(where, codes.REQUEST_REFUSED, f"cannot confirm the lease: {error}")
-        self._check_awaited(where)
+                supervisor.abort(codes.REQUEST_REFUSED, f"cannot confirm the lease: {error}")
+        supervisor.check_awaited()
         return confirmed
 
-    def _check_awaited(self, where: Position) -> None:
-        """Nothing else stops a thread, or a coroutine that has swallowed its CancelledError."""
-        attempt = self._attempt
-        if obstacle := attempt.root if attempt.lease.lost else attempt.interrupter(where):
-            attempt.tell(where, obstacle)
-
     def _storable(
-        self, where: Position, encode: Callable[[object], Message], value: object
+        self, supervisor: Supervisor, encode: Callable[[object], Message], value: object
     ) -> Message:
         try:
             fields = encode(value)
@@ -294,7 +319,7 @@ class StepRow:
             check_entry_value(text, beside=len(dumps(fields.get("hints"))))
         except Exception as error:
             message = f"cannot store the result of {self._path!r}: {error}"
-            self._attempt.abort(where, codes.OUTPUT_REFUSED, message)
+            supervisor.abort(codes.OUTPUT_REFUSED, message)
         return fields
 
     def _store(self, transaction: Transaction, settings: _Settings | None, fields: Message) -> None:
@@ -317,33 +342,27 @@ class StepRow:
             transaction.execute(_CHECK_RESULT, {})
             left.swap(transaction)
 
-    async def look(self, where: Position) -> Message | None:
+    async def look(self, supervisor: Supervisor) -> Message | None:
         """Waits for any run that may still commit, and returns the stored result if there is one.
 
         If it cannot tell, it ends the attempt and raises CancelledError.
         """
-        attempt = self._attempt
         problems: list[Exception] = []
         deadline = now() + _LOOK_SECONDS
-        looking = start_untracked(self._read_until_success(problems))
-        attempt.looks += 1
+        looking = supervisor.start(self._read_until_success(problems))
         try:
             while not looking.done() and now() < deadline:
-                if attempt.unwinding or attempt.released or not attempt.lease.trusted():
-                    attempt.stop()
-                    attempt.tell(where, attempt.root)
+                supervisor.check_attempt()
                 await asyncio.wait([looking], timeout=_CHECK_SECONDS)
         finally:
-            attempt.looks -= 1
-            attempt.suspension.note_activity()
             timed_out = looking.cancel()
         outcome = None if timed_out else looking.result()
         if isinstance(outcome, MisuseError):
-            attempt.abort(where, _code_of(outcome), f"step {self._path!r}: {outcome}")
+            supervisor.abort(_code_of(outcome), f"step {self._path!r}: {outcome}")
         if timed_out or isinstance(outcome, Exception):
             reason = text_of(problems[-1]) if problems else "the database has not responded"
             message = f"cannot tell whether step {self._path!r} has committed: {reason}"
-            attempt.abort(where, codes.DATABASE_UNAVAILABLE, message)
+            supervisor.abort(codes.DATABASE_UNAVAILABLE, message)
         return outcome
 
     async def _read_until_success(self, problems: list[Exception]) -> Message | Exception | None:

@@ -11,32 +11,33 @@ from collections.abc import Callable
 from typing import Any
 
 from .. import codes
-from .._engine import check, signals, thread_pool
-from .._engine.attempt import Attempt, is_async
-from .._engine.defaults import with_recorded_defaults
+from .._engine import check
+from .._engine.attempt import Attempt
 from .._engine.delays import Delays
 from .._engine.exits import guard_callbacks, pass_to_host
 from .._engine.extensions import Extensions
-from .._engine.hung import HungHandlers
 from .._engine.leftovers import Leftovers
-from .._engine.middleware import Operation, note_failure
-from .._engine.output_sender import OutputSender
 from .._engine.run import Run
-from .._engine.slots import Slots
 from .._engine.state import RELEASE
 from .._engine.sync_run import SyncRun
 from .._engine.tasks import anyio_shield, track_tasks
-from .._engine.transfers import Receipts
 from .._errors import ClusterError, ProxyError, text_of, truncate
 from .._jobs.amounts import valid_flag
+from .._jobs.defaults import with_recorded_defaults
 from .._jobs.details import Recording
 from .._jobs.kinds import Kind
+from .._jobs.middleware import Operation, note_failure
 from .._leasing.batch import Batcher
+from .._leasing.hung import HungHandlers
 from .._leasing.journal_cache import JournalCache
 from .._leasing.leases import Lease, Leases
+from .._leasing.output_sender import OutputSender
 from .._leasing.prefetch import MIN_TTL_SECONDS, Prefetcher
-from .._runtime import io
+from .._leasing.slots import Slots
+from .._leasing.transfers import Receipts
+from .._runtime import io, signals, thread_pool
 from .._runtime.io import log
+from .._runtime.threads import is_async
 from .._transport.transport import TRANSIENT
 from .._values.codec import Duration, Message, decode, seconds
 from . import event_loop
@@ -283,7 +284,7 @@ class Worker:
     def _free_slot(self, task: "asyncio.Task[None]") -> None:
         attempt = self._attempts.pop(task)
         self._leases.forget(attempt.lease)
-        self._hung.forget(attempt)
+        self._hung.forget(attempt, attempt.root.runner)
         self._slots.free(attempt)
         has_branches = attempt.lingering or attempt.suspension.late is not None
         self._extensions.end_attempt(attempt.lease.job_id, has_branches)

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import BrokenExecutor
 from typing import Any
 
-from .._runtime.io import log
-from .frames import Position, position
+from . import callers
+from .io import log
 
 _SIGNALS = (signal.SIGTERM, signal.SIGINT)
 _EXIT_SECONDS = 5.0
@@ -19,7 +19,7 @@ _replaced: dict[int, Any] = {}
 """The host's handlers, while those of a worker are installed."""
 _received: list[signal.Signals] = []
 _forking = threading.local()
-_inherited: Position | None = None
+_inherited: callers.Caller | None = None
 """Where a job has forked this process, which may install handlers for children of its own."""
 
 
@@ -88,7 +88,7 @@ def raised_by_signal(error: BaseException) -> bool:
 
 
 def _in_job() -> bool:
-    return position.get() is not None and position.get() is not _inherited
+    return callers.current() not in (None, _inherited)
 
 
 def _before_fork() -> None:
@@ -107,7 +107,7 @@ def _in_child() -> None:
     global _inherited
     _restore()
     if _in_job():  # a job's child is no copy of the host, whose loop must not get its signals
-        _inherited = position.get()
+        _inherited = callers.current()
         signal.set_wakeup_fd(-1)
         if callable(signal.getsignal(signal.SIGTERM)):
             signal.signal(signal.SIGTERM, signal.SIG_DFL)

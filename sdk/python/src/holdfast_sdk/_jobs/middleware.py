@@ -8,8 +8,8 @@ from typing import Literal
 
 from .. import codes
 from .._runtime.io import log
+from .._runtime.signals import raised_by_signal
 from .._values.codec import Message
-from .signals import raised_by_signal
 
 
 @dataclass

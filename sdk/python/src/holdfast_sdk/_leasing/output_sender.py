@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from .._errors import ClusterError, ProxyError
 from .._runtime import io
 from .._transport.transport import TRANSIENT, Refusals, Transport, backoffs, delay_after
-from .output import Output
+from .text import TextQueue
 
 _GATHER_SECONDS = 0.05
 _MAX_WRITES = 1000
@@ -26,10 +26,10 @@ class OutputSender:
         self._lease_ttl = lease_ttl
         self._request_bytes = _MAX_REQUEST_BYTES
         self._refusals = Refusals(lease_ttl)
-        self._waiting: deque[Output] = deque()
+        self._waiting: deque[TextQueue] = deque()
         self._added, self._hurried = asyncio.Event(), asyncio.Event()
 
-    def add(self, output: Output) -> None:
+    def add(self, output: TextQueue) -> None:
         """Queues an output for one write. Any thread may call this and `hurry`."""
         self._waiting.append(output)
         io.soon(self._added.set)
@@ -53,8 +53,8 @@ class OutputSender:
                 self._waiting.extendleft(reversed(batch))
             self._request_bytes = _MAX_REQUEST_BYTES
 
-    def _take(self) -> dict[Output, bytes]:
-        batch: dict[Output, bytes] = {}
+    def _take(self) -> dict[TextQueue, bytes]:
+        batch: dict[TextQueue, bytes] = {}
         room = self._request_bytes
         while self._waiting and len(batch) < _MAX_WRITES:
             if (write := self._waiting[0].next_write()) is None:
@@ -66,7 +66,7 @@ class OutputSender:
                 room -= len(write)
         return batch
 
-    async def _send(self, batch: dict[Output, bytes], delays: Iterator[float]) -> bool:
+    async def _send(self, batch: dict[TextQueue, bytes], delays: Iterator[float]) -> bool:
         """Returns false if the writes have to be repeated."""
         outputs, body = list(batch), b'{"writes":[%b]}' % b",".join(batch.values())
         try:

@@ -2,16 +2,23 @@
 
 import asyncio
 from collections.abc import Callable, Collection
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from .._runtime.io import now
-from .hung import HungHandlers
-from .state import AttemptState
+from .hung import HungHandlers, Watched
 
 _BUDGET_BYTES = 32 << 20
 _MIN_CHARGE_BYTES = 128 << 10
 _MAX_WAIT_SECONDS = 60
 _CHECK_SECONDS = 0.1
+
+
+class Holder(Watched, Protocol):
+    loop: asyncio.AbstractEventLoop
+
+    @property
+    def halted(self) -> bool: ...
+    def deadline_for(self, since: float) -> float: ...
 
 
 class _Loan(NamedTuple):
@@ -28,9 +35,9 @@ class Slots:
         """A handler keeps its slot until only the outcome of its attempt is left to store."""
         self._granted_at = now()
         self._size, self._hung, self._on_loan = size, hung, on_loan
-        self._holders: set[AttemptState] = set()
-        self._waiting: dict[AttemptState, asyncio.Future[None]] = {}
-        self._loans: dict[AttemptState, _Loan] = {}
+        self._holders: set[Holder] = set()
+        self._waiting: dict[Holder, asyncio.Future[None]] = {}
+        self._loans: dict[Holder, _Loan] = {}
 
     @property
     def unclaimed(self) -> int:
@@ -45,7 +52,7 @@ class Slots:
     def _overflow(self) -> int:
         return sum(not loan.charge for loan in self._loans.values())
 
-    def is_held_by(self, attempt: AttemptState) -> bool:
+    def is_held_by(self, attempt: Holder) -> bool:
         return attempt in self._holders
 
     def stalled_kinds(self, kinds: Collection[str]) -> set[str]:
@@ -56,7 +63,7 @@ class Slots:
         stalled = {each.lease.job["kind"] for each, loan in self._loans.items() if loan.needs_store}
         return stalled if self._overflow and len(stalled) < len(kinds) else set()
 
-    def lend(self, attempt: AttemptState, held_bytes: Callable[[], int], needs_store: bool) -> None:
+    def lend(self, attempt: Holder, held_bytes: Callable[[], int], needs_store: bool) -> None:
         """Frees an attempt's slot, unless the lenders would then take too much memory."""
         if loan := self._loans.get(attempt):
             self._loans[attempt] = loan._replace(needs_store=needs_store)
@@ -68,13 +75,13 @@ class Slots:
             self._loans[attempt] = _Loan(charge, needs_store)
             self._on_loan()
 
-    def hold_result(self, attempt: AttemptState, held_bytes: int) -> None:
+    def hold_result(self, attempt: Holder, held_bytes: int) -> None:
         """Frees the slot of an attempt that has only its result to store, if it fits the budget."""
         if attempt in self._holders and (charge := self._charge(attempt, held_bytes)):
             self.free(attempt)
             self._loans[attempt] = _Loan(charge, needs_store=False)
 
-    def _charge(self, attempt: AttemptState, held_bytes: int) -> int:
+    def _charge(self, attempt: Holder, held_bytes: int) -> int:
         """Returns an attempt's part of the budget, or 0 if it does not fit."""
         charge = max(held_bytes, _MIN_CHARGE_BYTES)
         room = _BUDGET_BYTES - sum(loan.charge for loan in self._loans.values())
@@ -83,13 +90,13 @@ class Slots:
         fits = charge <= room and not job["confirm_start"] and not job.get("single_attempt")
         return charge if fits else 0
 
-    def request(self, attempt: AttemptState) -> None:
+    def request(self, attempt: Holder) -> None:
         """Queues an attempt for a slot, ahead of the jobs that have yet to be polled for."""
         self._loans.pop(attempt, None)
         self._waiting[attempt] = attempt.loop.create_future()
         self._grant()
 
-    async def wait(self, attempt: AttemptState) -> None:
+    async def wait(self, attempt: Holder) -> None:
         """Returns when the attempt has a slot."""
         if attempt in self._loans:
             self.request(attempt)
@@ -98,7 +105,7 @@ class Slots:
         began = now()
         deadline = (began + attempt.deadline_for(began)) / 2
         while granted := self._waiting.get(attempt):
-            if attempt.halted or attempt.cancel_requested or now() >= deadline:
+            if attempt.halted or attempt.lease.cancel_reason is not None or now() >= deadline:
                 self.take(attempt)
             elif now() - max(began, self._granted_at) >= _MAX_WAIT_SECONDS:
                 # A borrower may need a lender's lock. Only one continues, since hundreds may wait.
@@ -107,7 +114,7 @@ class Slots:
                 await asyncio.wait([granted], timeout=_CHECK_SECONDS)
                 self._grant()  # a holder may have been found hung
 
-    def take(self, attempt: AttemptState) -> None:
+    def take(self, attempt: Holder) -> None:
         """Gives an attempt a slot, even if none is free."""
         granted = self._waiting.pop(attempt, None)
         if granted:
@@ -116,7 +123,7 @@ class Slots:
         if granted or self._loans.pop(attempt, None):
             self._holders.add(attempt)
 
-    def free(self, attempt: AttemptState) -> None:
+    def free(self, attempt: Holder) -> None:
         self._loans.pop(attempt, None)
         self._waiting.pop(attempt, None)
         self._holders.discard(attempt)

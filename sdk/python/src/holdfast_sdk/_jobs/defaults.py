@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Hashable
 from datetime import date, datetime, time
 from time import time as unix_time
-from typing import Any
+from typing import Any, Protocol
 
 from .. import codes
 from .._values.codec import Message, decode, dumps, encode, plain, shape_for
@@ -20,7 +20,7 @@ from .._values.comparison import is_equal
 from .._values.leaves import Leaf, Place, all_parts, compare, digests_of, group_by_field, hash_of
 from .._values.parts import SCALARS, rebuild
 from .._values.shapes import ABSENT
-from .attempt import Attempt
+from .journal import Journal
 
 _Digests = dict[str, list[str]]
 
@@ -35,8 +35,24 @@ _HAS_CHANGED = "has changed since the job first read it: undo a change of its ty
 _VARIES = "is different each time that it is decoded, and cannot be recorded"
 
 
+class Reader(Protocol):
+    """The attempt that decodes a value."""
+
+    journal: Journal
+    strict: bool
+    traced: bool
+
+    @property
+    def defaults(self) -> dict[str, Message]:
+        """The records that may not be stored yet, by path."""
+
+    def record_defaults(self, path: str, result: Message) -> None: ...
+    def fail(self, code: str, message: str) -> None: ...
+    def warn(self, code: str, message: str) -> None: ...
+
+
 def with_recorded_defaults(
-    attempt: Attempt, path: str, value: Any, data: Any, annotation: Any, hint: Message | None = None
+    attempt: Reader, path: str, value: Any, data: Any, annotation: Any, hint: Message | None = None
 ) -> Any:
     """Returns `value`, which `data` has decoded to, with the generated parts that it had first.
 
@@ -131,13 +147,13 @@ def _is_time(value: object) -> bool:
     return is_timestamp or isinstance(value, date | time)
 
 
-def _recorded_for(attempt: Attempt, path: str) -> tuple[dict[Place, Any], _Digests, str]:
+def _recorded_for(attempt: Reader, path: str) -> tuple[dict[Place, Any], _Digests, str]:
     """Also returns the path for the next record, which is needed if a deploy has added defaults."""
     pins, sums = dict[Place, Any](), _Digests()
     for number in itertools.count(1):
         record_path = f"holdfast.defaults/work.{hash_of(path)} {number}"
         recorded = attempt.journal.calls.get(record_path, {}).get("value")
-        recorded = recorded or attempt.root.defaults.get(record_path)
+        recorded = recorded or attempt.defaults.get(record_path)
         if not recorded:
             break
         pins |= {tuple(place): data for place, data, *_ in recorded["parts"]}
@@ -146,7 +162,7 @@ def _recorded_for(attempt: Attempt, path: str) -> tuple[dict[Place, Any], _Diges
 
 
 def _record(
-    attempt: Attempt, path: str, digests: _Digests, varying: list[Leaf], guessed: list[Leaf]
+    attempt: Reader, path: str, digests: _Digests, varying: list[Leaf], guessed: list[Leaf]
 ) -> Leaf | None:
     """Records all that varies, or else returns a leaf that cannot be. It may omit the guesses."""
     pins = []
@@ -160,9 +176,7 @@ def _record(
         del pins[len(varying) :]
     if not attempt.traced or len(dumps(pins)) > _MAX_RECORD_BYTES:
         return next(iter(varying), None)
-    if not attempt.halted and not attempt.transport.checking:
-        result = attempt.root.defaults[path] = {"parts": pins, "python": digests}
-        attempt.advancer.defer({"path": path, "result": result})
+    attempt.record_defaults(path, {"parts": pins, "python": digests})
     return None
 
 
@@ -231,7 +245,7 @@ def _restore(value: Any, pins: dict[Place, Any]) -> Any:
     return rebuild(value, parts)
 
 
-def _report(attempt: Attempt, code: str, path: str, field: str, problem: str) -> None:
+def _report(attempt: Reader, code: str, path: str, field: str, problem: str) -> None:
     what = f"the value of {path!r}" if path else "the input"
     if field:
         what = f"the field {field!r} of {what}"

@@ -15,7 +15,8 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Any
 
-from .frames import Frame, position
+from . import callers
+from .callers import Caller
 
 _COMMENTS = r"(?:\s|--[^\n]*\n|/\*(?:[^*]|\*(?!/))*\*/)*"
 _STATEMENT = re.compile(
@@ -34,11 +35,11 @@ class Transaction:
     """It must not keep its connection or session alive, which would keep it from its pool."""
 
     def __init__(self, resource: object, name: str) -> None:
-        where = position.get()
+        caller = callers.current()
         self.name = name
         self.resource: Callable[[], Any] = weakref.ref(resource)
-        self.job_id = where.frame.attempt.lease.job_id if where else None
-        self.step = where.frame.path if where else None
+        self.job_id = caller.job_id if caller else None
+        self.step = caller.path if caller else None
         self.user: weakref.ref[asyncio.Task[Any]] | None = None
         self._savepoints: dict[str, bool] = {}
         self.queried = self.written = self.reported = False
@@ -51,8 +52,8 @@ class Transaction:
         self.user = weakref.ref(task) if task else None
         if self not in (earlier := in_context.get()):
             in_context.set((*(each for each in earlier if each.is_open()), self))
-        if (where := position.get()) and where.frame.caller:
-            used = of_step.setdefault(where.frame, {})
+        if (caller := callers.current()) and caller.path:
+            used = of_step.setdefault(caller, {})
             for each in list(used):
                 if not each.is_open():
                     used.pop(each, None)
@@ -112,7 +113,7 @@ def _is_idle(driver: Any) -> bool:
 _latest: weakref.WeakKeyDictionary[object, Transaction] = weakref.WeakKeyDictionary()
 in_context: ContextVar[tuple[Transaction, ...]] = ContextVar("holdfast_transactions", default=())
 """The transactions that the calling code has begun or written in."""
-of_step: weakref.WeakKeyDictionary[Frame, dict[Transaction, object]] = weakref.WeakKeyDictionary()
+of_step: weakref.WeakKeyDictionary[Caller, dict[Transaction, object]] = weakref.WeakKeyDictionary()
 """The same for a run of a step's function, with all of its tasks and threads."""
 _thread = threading.local()
 
@@ -174,7 +175,7 @@ def _reconnecting(ensure_connection: Callable[[Any], None]) -> object:
     @functools.wraps(ensure_connection)
     def ensure(connection: Any) -> None:
         suspect = connection.errors_occurred and connection.connection is not None
-        if suspect and connection.autocommit and position.get():
+        if suspect and connection.autocommit and callers.current():
             connection.errors_occurred = False
             if not connection.is_usable():
                 connection.close()

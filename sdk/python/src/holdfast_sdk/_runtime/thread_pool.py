@@ -12,8 +12,8 @@ import threading
 from collections.abc import Callable
 from typing import Protocol
 
-from .._runtime.io import log
 from . import databases
+from .io import log
 
 _NAME = "holdfast-handler"
 # Idle threads beyond this number exit after a while. Busy ones have no limit, because they wait
