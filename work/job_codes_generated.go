@@ -27,6 +27,8 @@ const (
 	FailureStepTimeout = "step_timeout"
 	// FailureSignalTimeout means that no signal arrived within the timeout of a wait.
 	FailureSignalTimeout = "signal_timeout"
+	// FailureWorkflowTimeout means that a timeout in a workflow elapsed, and its error was not caught.
+	FailureWorkflowTimeout = "workflow_timeout"
 	// FailureNoAnswer means that a question expired before anyone answered it.
 	FailureNoAnswer = "no_answer"
 	// FailureInterrupted means that the handler gave up a step or wait, as in a timeout or a

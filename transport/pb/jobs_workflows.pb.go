@@ -90,7 +90,9 @@ type JobWorkflowAttempt struct {
 	// The cluster's time when the job was leased.
 	NowMs uint64 `protobuf:"varint,1,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
 	// The job has been continued, and its journal does not have that input yet.
-	Continued     bool `protobuf:"varint,2,opt,name=continued,proto3" json:"continued,omitempty"`
+	Continued bool `protobuf:"varint,2,opt,name=continued,proto3" json:"continued,omitempty"`
+	// When the job first started. The first write of a journal stores it, since a continue changes it.
+	StartedMs     uint64 `protobuf:"varint,3,opt,name=started_ms,json=startedMs,proto3" json:"started_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -137,6 +139,13 @@ func (x *JobWorkflowAttempt) GetContinued() bool {
 		return x.Continued
 	}
 	return false
+}
+
+func (x *JobWorkflowAttempt) GetStartedMs() uint64 {
+	if x != nil {
+		return x.StartedMs
+	}
+	return 0
 }
 
 // JobTurns ends a write of a workflow, and makes outcomes its next inputs.
@@ -303,10 +312,12 @@ const file_holdfast_v1_jobs_workflows_proto_rawDesc = "" +
 	"\x12JobWorkflowHandler\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1a\n" +
 	"\blanguage\x18\x02 \x01(\tR\blanguage\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\rR\aversion\"I\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\"h\n" +
 	"\x12JobWorkflowAttempt\x12\x15\n" +
 	"\x06now_ms\x18\x01 \x01(\x04R\x05nowMs\x12\x1c\n" +
-	"\tcontinued\x18\x02 \x01(\bR\tcontinued\"\x9c\x01\n" +
+	"\tcontinued\x18\x02 \x01(\bR\tcontinued\x12\x1d\n" +
+	"\n" +
+	"started_ms\x18\x03 \x01(\x04R\tstartedMs\"\x9c\x01\n" +
 	"\bJobTurns\x12\x14\n" +
 	"\x05write\x18\x01 \x01(\x04R\x05write\x12\x16\n" +
 	"\x06inputs\x18\x02 \x03(\tR\x06inputs\x12\x14\n" +

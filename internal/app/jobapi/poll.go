@@ -225,6 +225,9 @@ func attemptOf(job *registry.ProcessRecord, lease *pb.JobLease, number uint64) *
 	if job.Runs.Workflow != "" {
 		// A caller that has events decides Continued again.
 		out.Workflow = &pb.JobWorkflowAttempt{NowMs: job.UpdatedAtMs, Continued: awaitsContinued(job, 0, nil)}
+		if job.FirstStarted != nil {
+			out.Workflow.StartedMs = job.FirstStarted.StartedAtMs
+		}
 	}
 	if keyID != job.ID {
 		out.KeyId = keyID

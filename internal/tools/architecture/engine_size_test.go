@@ -66,7 +66,8 @@ func TestSDKs_HaveTheSameSmallDirectories(t *testing.T) {
 	typeScript := count("sdk/typescript/src")
 	for _, files := range []map[string]int{python, typeScript} {
 		for directory, n := range files {
-			if python[directory] == 0 || typeScript[directory] == 0 {
+			// Only Python has workflows.
+			if python[directory] == 0 || typeScript[directory] == 0 && directory != "workflow" {
 				t.Errorf("only one SDK has the directory %s", directory)
 			}
 			if n > maxFiles && directory != "engine" {

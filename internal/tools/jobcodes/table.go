@@ -70,7 +70,11 @@ var groups = []group{{
 	}, {
 		name: "signal_timeout", only: "Python",
 		cause:  "no signal arrived within the timeout of a wait",
-		remedy: "Catch `TimeoutError` around the wait, or the job fails without a retry. To wait again, continue the job with `--from 'NAME timeout'`, where NAME is the signal's",
+		remedy: "Catch `TimeoutError` around the wait, or the job fails without a retry. To wait again, continue the job. A plain job needs `--from 'NAME timeout'`, where NAME is the signal's",
+	}, {
+		name: "workflow_timeout", only: "Python",
+		cause:  "a timeout in a workflow elapsed, and its error was not caught",
+		remedy: "Catch `TimeoutError`, or the job fails without a retry. A continue starts the timeout again",
 	}, {
 		name:   "no_answer",
 		cause:  "a question expired before anyone answered it",

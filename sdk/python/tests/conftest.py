@@ -1,6 +1,7 @@
 import asyncio
 import contextlib
 import os
+import sys
 import uuid
 
 import databases
@@ -9,6 +10,8 @@ from clock import FakeClock
 
 from holdfast_sdk import Holdfast
 from holdfast_sdk.testing import Cluster
+
+collect_ignore_glob = ["test_workflow*.py"] if sys.version_info < (3, 11) else []
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -18,6 +18,7 @@ _MAX_PAUSE_MS = 3_600_000
 _RETRIED_FAILURES = (
     codes.DATABASE_UNAVAILABLE,
     codes.HANDLER_FAILED,
+    codes.NOT_DETERMINISTIC,
     codes.REPLAY_DIVERGED,
     codes.REPLAY_RESTARTED,
     codes.REQUEST_REFUSED,
@@ -276,6 +277,11 @@ def stems_from_timeout(error: BaseException) -> bool:
     """Looks into exception groups, and at the errors in whose place others were raised."""
     links = (each for link in _chain(error, set()) for each in (link, link.__context__))
     return any(isinstance(each, TimeoutError | asyncio.TimeoutError) for each in links)
+
+
+def causes_of(error: BaseException) -> Iterator[BaseException]:
+    """Yields an error, the errors that it was raised from, and the members of groups."""
+    return _chain(error, set())
 
 
 def _chain(

@@ -25,8 +25,8 @@ __all__ = [
     "INVALID_STEP",
     "LEASE_EXPIRED",
     "NESTED_TIMEOUTS",
-    "NOT_DETERMINISTIC",
     "NO_ANSWER",
+    "NOT_DETERMINISTIC",
     "OPEN_TRANSACTION",
     "OUTCOME_UNKNOWN",
     "OUTPUT_REFUSED",
@@ -56,6 +56,7 @@ __all__ = [
     "VALUE_CHANGED",
     "VALUE_LOST",
     "WORKFLOW_BLOCKED",
+    "WORKFLOW_TIMEOUT",
 ]
 
 HANDLER_FAILED: Final = "handler_failed"
@@ -69,6 +70,7 @@ STEP_TIMEOUT: Final = "step_timeout"
 ATTEMPT_TIMEOUT: Final = "attempt_timeout"
 TIMEOUT: Final = "timeout"
 SIGNAL_TIMEOUT: Final = "signal_timeout"
+WORKFLOW_TIMEOUT: Final = "workflow_timeout"
 NO_ANSWER: Final = "no_answer"
 INTERRUPTED: Final = "interrupted"
 CANCELLED: Final = "cancelled"

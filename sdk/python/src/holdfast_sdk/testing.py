@@ -170,8 +170,10 @@ class Cluster:
 
         `options` are those of `Worker`. By default, handlers are interrupted when the block ends.
         They see the caller's context variables, such as an enclosing `agent.override`.
+        Each workflow is replayed once more before it completes, and fails if that differs.
         """
         worker = Worker(app, **{"drain_timeout": 0, **options})
+        worker._verifies = True
         if self._time_skipping:
             io.block_on(self._clock().declare(list(app._schedules)))
         with self.connect(app), ThreadPoolExecutor(1, "holdfast-worker") as thread:

@@ -13,6 +13,7 @@ export const codes = {
   attemptTimeout: "attempt_timeout",
   timeout: "timeout",
   signalTimeout: "signal_timeout",
+  workflowTimeout: "workflow_timeout",
   noAnswer: "no_answer",
   interrupted: "interrupted",
   cancelled: "cancelled",

@@ -403,7 +403,7 @@ class Attempt(AttemptState):
                 frame.error = error
                 if not frame.caller and self.unwinding and is_unexpected(error):
                     self._log_ignored(error, "after the end of the attempt")
-            frame.told |= pass_to_host(frame, error)
+            frame.told |= pass_to_host(self, error)
             if broke_pool(error) and not self.lease.job["confirm_start"]:
                 self.stop()  # the shutdown must not cost the job an attempt
         frame.task = None

@@ -6,27 +6,14 @@ the verdict. See docs/internals/deploy-check.md.
 
 import asyncio
 import os
-from collections.abc import Mapping
 from typing import Any
 
 from .._errors import ClusterError
-from .._jobs.kinds import Handler
-from .._runtime import io
-from .._transport.transport import CHECK_VARIABLE, Transport
+from .._transport.transport import CHECK_VARIABLE
 from .._values.codec import plain, shape_for
 from .._values.renames import find_renamed
 from .attempt import Attempt, attempt_of
 from .frames import Position, position
-
-_CALL_SECONDS = 10
-
-
-async def begin(transport: Transport, handlers: Mapping[str, Handler]) -> None:
-    listed = [
-        {"kind": kind, "version": handler.version or 0, "checkable": handler.checkable}
-        for kind, handler in handlers.items()
-    ]
-    await io.call(transport.call("BeginCheck", {"handlers": listed}, _CALL_SECONDS))
 
 
 def stop_if_complete(attempt: Attempt, where: Position) -> None:
@@ -52,19 +39,6 @@ def suspect_renaming(
     if found := find_renamed(value, plain(data), shape_for(annotation), complete=False):
         advice = "if it was renamed, keep the old name as an alias; if not, declare both fields"
         attempt.journal.renamed = f"{subject} {found}: {advice}"
-
-
-async def end(attempt: Attempt) -> None:
-    report = {
-        "job_id": attempt.lease.job_id,
-        "unreached": attempt.journal.unreached(),
-        "stopped": attempt.checked,
-        "renamed": attempt.journal.renamed,
-    }
-    try:
-        await io.call(attempt.transport.call("EndReplay", report, _CALL_SECONDS))
-    except ClusterError as error:
-        io.log.warning("job %s: failed to report to the check: %s", attempt.lease.job_id, error)
 
 
 def reject(what: str) -> None:

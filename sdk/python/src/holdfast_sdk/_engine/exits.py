@@ -4,7 +4,7 @@ import asyncio
 import contextvars
 import traceback
 from collections.abc import Callable, Coroutine
-from typing import Any, NoReturn
+from typing import Any, NoReturn, Protocol
 
 from .. import codes
 from .._runtime.signals import raised_by_signal
@@ -13,7 +13,13 @@ from .frames import Frame, position
 EXITS = (SystemExit, KeyboardInterrupt)
 
 
-def pass_to_host(frame: Frame, error: BaseException) -> bool:
+class _Attempt(Protocol):
+    loop: asyncio.AbstractEventLoop
+
+    def stop(self) -> None: ...
+
+
+def pass_to_host(attempt: _Attempt, error: BaseException) -> bool:
     """Releases the job and raises the error in the loop, if a signal of the host has caused it."""
     if not isinstance(error, EXITS) or not raised_by_signal(error):
         return False
@@ -21,8 +27,8 @@ def pass_to_host(frame: Frame, error: BaseException) -> bool:
     def throw() -> NoReturn:
         raise error
 
-    frame.attempt.stop()
-    frame.attempt.loop.call_soon(throw, context=contextvars.Context())
+    attempt.stop()
+    attempt.loop.call_soon(throw, context=contextvars.Context())
     return True
 
 
@@ -60,7 +66,7 @@ class Guarded(Coroutine[Any, Any, Any]):
         try:
             return method(*args)
         except EXITS as error:
-            if pass_to_host(self._frame, error):
+            if pass_to_host(self._frame.attempt, error):
                 raise asyncio.CancelledError from None
             raise RuntimeError(f"a task raised {error!r}") from error
         finally:

@@ -2,7 +2,9 @@
 
 import io
 import threading
+from abc import ABCMeta
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from datetime import datetime
 from decimal import Decimal
 from typing import Any, Final, Generic, NoReturn, overload
 
@@ -235,8 +237,8 @@ class BaseRun(Generic[NextInput]):
             yield
 
 
-class Run(BaseRun[NextInput]):
-    """One run of an async handler.
+class Run(BaseRun[NextInput], metaclass=ABCMeta):
+    """One run of an async handler or a workflow.
 
     The handler is replayed from the top after a wait, an error or a crash, and each call that has
     a recorded outcome returns it. A call is identified by its name, which must be unique in its
@@ -247,6 +249,10 @@ class Run(BaseRun[NextInput]):
     def __init__(self, attempt: Attempt) -> None:
         super().__init__(attempt)
         dropped.watch(self, lambda: self._where)
+
+    def now(self) -> datetime:
+        """Returns the cluster's time of the workflow's latest input, which every replay gets."""
+        raise RuntimeError("only a workflow has run.now: in a job, read the clock in a step")
 
     @overload
     async def step(

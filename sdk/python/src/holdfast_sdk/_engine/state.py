@@ -80,6 +80,9 @@ class AttemptState(ABC):
         """Returns the handler, and the functions of the steps that are running. Thread-safe."""
         return [self.root, *(frame for frame in self._running.copy() if frame.caller)]
 
+    def running_steps(self) -> list[str]:
+        return [frame.path for frame in self.frames()[1:]]
+
     @property
     def in_handler(self) -> bool:
         """The handler, or the function of one of its steps, has been called and not returned."""
@@ -179,6 +182,8 @@ class AttemptState(ABC):
 
     def shut_down(self) -> bool:
         """Like `stop`. Returns whether the handler is sync, and so may still succeed unawares."""
+        if self.root.finished:
+            return False
         in_thread = self.root.task is None and not self.halted
         self.stop()
         self._shut_down = in_thread

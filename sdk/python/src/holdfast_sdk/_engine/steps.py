@@ -15,17 +15,15 @@ from .._errors import (
     pause_in,
     timeout_error,
 )
-from .._jobs.amounts import valid_flag
 from .._jobs.details import step_details
 from .._jobs.meter import Meter, Needs, needs_of
 from .._jobs.middleware import note_failure
-from .._jobs.options import StepOptions, backoff_message, check_options
+from .._jobs.options import StepOptions, backoff_message
 from .._jobs.prompts import Prompt, difference, encode_payload, prompt_message, schema_message
+from .._jobs.steps import result_type, retry_policy
 from .._runtime.io import log, now
-from .._runtime.threads import is_async
 from .._sql.backend import Backend
 from .._sql.step_rows import StepRow
-from .._values.annotations import annotation_of
 from .._values.codec import (
     Duration,
     Message,
@@ -35,7 +33,6 @@ from .._values.codec import (
     milliseconds,
     seconds,
     shape_for,
-    writer_for,
 )
 from .._values.round_trip import check
 from .._values.shapes import Shape
@@ -70,22 +67,9 @@ async def step(
     backend: Backend | None = None,
 ) -> Any:
     """`hints` are stored beside the result, if the cluster can. A SQL step has a `backend`."""
-    check_options(options, StepOptions)
     options = _with_valid_retries(attempt, options)
     needs = needs_of(options)
-    valid_flag("record_arguments", options.get("record_arguments"))
-    if not callable(function):
-        raise TypeError(f"step {name!r} needs a function and its arguments, not {function!r}")
-    if backend and not backend.bridge and is_async(function):
-        raise TypeError(
-            f"step {name!r} has a sync database connection, so it needs a sync function"
-        )
-    try:  # before the step has its effect
-        returns = options["returns"] if "returns" in options else annotation_of(function, "return")
-        writer_for(returns)
-    except Exception as error:
-        message = f"the result type of step {name!r} cannot be used; pass another as `returns`"
-        raise TypeError(f"{message}: {error}") from error
+    returns = result_type(name, function, options, backend is not None and not backend.bridge)
     where, path = claim(attempt, where, name, "step")
     if hints is None and attempt.replay.is_new(where.frame, path):  # no agent has called it
         dropped.note_canceled_step(attempt, where, path)
@@ -298,9 +282,7 @@ async def _run_once(
             failure = final_failure(failure)
         elif not is_final(cause):
             attempt.replay.note_retry(frame)
-        policy: Message = {"retries": retries, "attempts": options.get("attempts")}
-        if backoff := options.get("backoff"):
-            policy["backoff"] = backoff_message(backoff)
+        policy = {"retries": retries, **retry_policy(options)}
         pause = pause_in(cause)
         record |= meter.settle(pause_fields(pause) if pause and frame.may_pause(pause.key) else {})
         advancer.record(record | {"failure": {"failure": failure, **policy}})

@@ -1,6 +1,7 @@
 """Timers, signals and children, and the ways to wait for several of them."""
 
 import asyncio
+from abc import ABCMeta
 from collections.abc import Generator, Sequence
 from typing import Any, Generic, TypeVar
 
@@ -16,7 +17,7 @@ from .frames import Frame, Position, position
 T_co = TypeVar("T_co", covariant=True)
 
 
-class Future(Generic[T_co]):
+class Future(Generic[T_co], metaclass=ABCMeta):
     """A timer, signal wait or child that has been started. Awaiting it may suspend the job."""
 
     def __init__(

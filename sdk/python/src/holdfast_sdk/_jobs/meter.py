@@ -72,6 +72,11 @@ class Meter:
                 raise PermanentError(codes.INVALID_STEP, f"{message}: leave out {excess}")
             return not self.settled
 
+    def waive_estimate(self) -> None:
+        """Makes the run free, unless it has reported usage."""
+        with _lock:
+            self._reported = self._reported or dict.fromkeys(self.needs.estimate, 0)
+
     def _usage(self) -> dict[str, int]:
         with _lock:
             return {**self.needs.estimate, **self._reported}

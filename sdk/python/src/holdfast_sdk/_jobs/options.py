@@ -32,6 +32,8 @@ class StepOptions(TypedDict, total=False):
     """How many runs may fail, or 0 for no limit. The default is the job's."""
     backoff: Backoff
     """The default is the job's."""
+    jitter: bool
+    """Shortens each backoff by a random part of up to a half. It is the default in a workflow."""
     timeout: Duration
     """Interrupts one run, which then fails with the code "step_timeout"."""
     returns: Any

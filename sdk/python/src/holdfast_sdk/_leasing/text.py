@@ -137,6 +137,12 @@ class TextQueue:
                 return ""
             return f"{_OVERFLOW_NOTICE if self._overflowing else line}\n"
 
+    def append(self, writer: Writer, stream: str, source: str, text: str, wait: bool) -> None:
+        if self._admit(stream, wait):
+            with self._lock:
+                for piece in writer.split(stream, source, text):
+                    self._queue(piece)
+
     def _admit(self, stream: str, wait: bool) -> bool:
         """Returns whether the job may have this stream. With `wait`, it first waits for room."""
         lease = self._attempt.lease

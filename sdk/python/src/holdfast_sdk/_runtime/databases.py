@@ -257,6 +257,7 @@ def _note_begin(connection: Any, *_: object) -> None:
 
 
 def _note_try(connection: Any, *_: object) -> None:
+    sys.audit("holdfast.query")  # which workflow code must not make
     if transaction := _latest.get(connection):
         transaction.queried = True
 

@@ -201,15 +201,26 @@ def future_of(coroutine: Coroutine[Any, Any, T]) -> "asyncio.Future[T]":
     return _Call(coroutine).result
 
 
+def _announce(coroutine: Coroutine[Any, Any, Any]) -> None:
+    """Lets the audit hook of workflows reject a request before it has an effect."""
+    try:
+        sys.audit("holdfast.request")
+    except BaseException:
+        coroutine.close()
+        raise
+
+
 async def call(coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine on the I/O thread, from any event loop."""
     if on_thread():
         return await coroutine
+    _announce(coroutine)
     return await future_of(coroutine)
 
 
 def block_on(coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine on the I/O thread, and blocks until it has finished."""
+    _announce(coroutine)
     future = start(coroutine)
     try:
         return future.result()

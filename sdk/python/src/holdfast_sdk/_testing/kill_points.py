@@ -17,6 +17,9 @@ _RECORDS = {
     "spawn": "child",
     "version": "version marker",
     "progress": "progress",
+    "take": "the outcome of",
+    "fired": "the firing of",
+    "canceled": "the cancellation",
 }
 _OUTCOMES = {
     "result": "the result",
@@ -25,8 +28,8 @@ _OUTCOMES = {
     "large_next_input": "the next generation",
     "failure": "the failure",
 }
-# The number of a question, or of a repeated wait, differs between runs.
-_NUMBERED = re.compile(r"/work\.[a-z]+ \d+$")
+# The number of a question, a repeated wait or a turn differs between runs.
+_NUMBERED = re.compile(r"/work\.[a-z]+ \d+$|^work\.cancel/\d+$")
 
 
 def writes_in(method: str, attempt: Message) -> Iterator[str]:

@@ -119,6 +119,7 @@ def _worker(
     # The calls that the test and the handlers make on the app itself must not die with the worker.
     own = copy.copy(app)
     worker = Worker(own, **options)
+    worker._verifies = True
     injector = KillInjector(urls, point, worker.stop)
     own._transport = injector
     return worker, injector

@@ -2,6 +2,8 @@
 
 import dataclasses
 import functools
+import inspect
+import sys
 from collections.abc import Awaitable, Callable
 from typing import Any, Literal, Protocol, overload
 
@@ -10,6 +12,7 @@ from typing_extensions import Unpack
 from .._client.client import Client
 from .._engine.run import Run
 from .._engine.sync_run import SyncRun
+from .._engine.waits import Future
 from .._jobs.amounts import valid_flag
 from .._jobs.kinds import Handler
 from .._jobs.options import (
@@ -23,10 +26,24 @@ from .._jobs.options import (
     definition_of,
     job_spec,
 )
+from .._runtime.threads import is_async
 from .._values.annotations import annotation_of, signature_of
 from .._values.codec import Message, adapter_for, writer_for
+from .._workflow.groups import WorkflowFuture
+from .._workflow.run import WorkflowRun
 
 _MAX_VERSION = 1000
+
+# One annotation fits both engines, so that jobs and workflows can share functions.
+Run.register(WorkflowRun)
+Future.register(WorkflowFuture)
+
+
+def wraps_async(handler: Callable[..., object]) -> bool:
+    inner = inspect.unwrap(handler)
+    if is_async(handler) or is_async(inner):
+        return True
+    return isinstance(inner, functools.partial) and wraps_async(inner.func)
 
 
 class _Decorator(Protocol):
@@ -44,6 +61,10 @@ class Holdfast(Client):
 
     @functools.cached_property
     def _handlers(self) -> dict[str, Handler]:
+        return {}
+
+    @functools.cached_property
+    def _workflows(self) -> dict[str, Handler]:
         return {}
 
     @functools.cached_property
@@ -72,8 +93,32 @@ class Holdfast(Client):
         runs in a check. The code outside of steps does, with real inputs, and so do `finally`
         blocks and middleware. Set it only if that code changes nothing.
         """
+        return self._decorator("job", kind, version, checkable, defaults)
+
+    def workflow(
+        self, kind: str, *, version: int = 1, checkable: bool = True, **defaults: Unpack[JobOptions]
+    ) -> Callable[[Callable[[Run, In], Awaitable[Out]]], JobDefinition[In, Out]]:
+        """Like `job`, for an async function that is deterministic between its steps.
+
+        A workflow runs on an event loop of its own, so its tasks, races, timeouts and cancellations
+        replay exactly, and `asyncio.sleep` and `asyncio.timeout` are durable. I/O, threads, clocks
+        and random numbers belong in steps, and a step makes no durable calls.
+
+        A kind can have both a workflow and a handler. New jobs then start as workflows, and each
+        job stays with the one that started it. It needs Python 3.11 and storage format 5.
+        """
+        if sys.version_info < (3, 11):
+            raise RuntimeError("workflows need Python 3.11 or later: upgrade, or use @app.job")
+        if defaults.get("once"):
+            raise ValueError("a workflow cannot run at most once: pass once=True to its steps")
+        return self._decorator("workflow", kind, version or 0, checkable, defaults)
+
+    def _decorator(
+        self, sort: str, kind: str, version: int | None, checkable: bool, defaults: JobOptions
+    ) -> Callable[..., JobDefinition[Any, Any]]:
+        handlers = self._workflows if sort == "workflow" else self._handlers
         if not isinstance(kind, str):
-            raise TypeError('the decorator needs a kind, as in @app.job("order")')
+            raise TypeError(f'the decorator needs a kind, as in @app.{sort}("order")')
         if version is not None and (type(version) is not int or not 1 <= version <= _MAX_VERSION):
             raise ValueError(f"version must be between 1 and {_MAX_VERSION}, got {version!r}")
         valid_flag("checkable", checkable)
@@ -81,7 +126,9 @@ class Holdfast(Client):
         budget_fields(defaults)  # so that an invalid one fails on import
 
         def register(handler: Callable[..., Any]) -> JobDefinition[Any, Any]:
-            if kind in self._handlers:
+            if sort == "workflow" and not wraps_async(handler):
+                raise TypeError(f"the workflow {kind!r} must be async: use @app.job for a `def`")
+            if kind in handlers:
                 raise ValueError(f"the kind {kind!r} already has a handler")
             signature = signature_of(handler)
             try:
@@ -94,7 +141,7 @@ class Holdfast(Client):
             writer_for(types[1])
             definition = JobDefinition(kind, *types, defaults)
             object.__setattr__(definition, "_strict", version is not None)  # it is frozen
-            self._handlers[kind] = Handler(definition, handler, version, checkable)
+            handlers[kind] = Handler(definition, handler, version, checkable)
             return definition
 
         return register

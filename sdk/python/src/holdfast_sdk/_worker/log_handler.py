@@ -8,6 +8,7 @@ from typing import TypeVar
 from .._engine.attempt import attempt_of
 from .._engine.frames import position
 from .._errors import truncate
+from .._workflow import workflow
 
 Target = TypeVar("Target", bound=logging.Logger | logging.Handler)
 
@@ -42,13 +43,20 @@ class LogHandler(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         where = position.get()
-        if where is None or _emitting.get():  # the `__str__` of an argument may log too
+        in_workflow = workflow.position.get()
+        # The `__str__` of an argument may log too.
+        if not (where or in_workflow) or _emitting.get():
             return
         token = _emitting.set(True)
         try:
             if not _is_ignored(record):
                 line = truncate(self.format(record), _MAX_RECORD_BYTES)
-                attempt_of(where.frame).output.write_line(where.frame, _STREAM, line)
+                if where:
+                    attempt_of(where.frame).output.write_line(where.frame, _STREAM, line)
+                elif in_workflow:
+                    run = in_workflow.workflow.run
+                    text = run._host.output.admit_line(line)
+                    run._write(_STREAM, text, in_workflow.step, wait=False)
         except Exception:
             self.handleError(record)
         finally:

@@ -3,11 +3,8 @@
 import asyncio
 import concurrent.futures
 import contextlib
-import functools
-import inspect
 import os
 import socket
-from collections.abc import Callable
 from typing import Any
 
 from .. import codes
@@ -21,12 +18,12 @@ from .._engine.run import Run
 from .._engine.state import RELEASE
 from .._engine.sync_run import SyncRun
 from .._engine.tasks import anyio_shield, track_tasks
-from .._errors import ClusterError, ProxyError, text_of, truncate
+from .._errors import ClusterError, ProxyError, truncate
 from .._jobs.amounts import valid_flag
 from .._jobs.defaults import with_recorded_defaults
 from .._jobs.details import Recording
 from .._jobs.kinds import Kind
-from .._jobs.middleware import Operation, note_failure
+from .._jobs.middleware import Operation
 from .._leasing.batch import Batcher
 from .._leasing.hung import HungHandlers
 from .._leasing.journal_cache import JournalCache
@@ -37,11 +34,11 @@ from .._leasing.slots import Slots
 from .._leasing.transfers import Receipts
 from .._runtime import io, signals, thread_pool
 from .._runtime.io import log
-from .._runtime.threads import is_async
 from .._transport.transport import TRANSIENT
 from .._values.codec import Duration, Message, decode, seconds
-from . import event_loop
-from .app import Holdfast
+from .._workflow.worker_host import WorkerHost, watch_turns
+from . import deploy_check, event_loop, outcomes
+from .app import Holdfast, wraps_async
 
 _SCHEDULE_SECONDS = 10
 # With the default drain timeout, this stays below the 30 s grace period of most supervisors.
@@ -49,6 +46,8 @@ _STOP_SECONDS = 10.0
 _RELEASE_SECONDS = 2
 _UNBLOCK_SECONDS = 1
 _MAX_NAMED_STEPS = 5
+
+_AnyAttempt = Attempt | WorkerHost
 
 
 class Worker:
@@ -108,7 +107,7 @@ class Worker:
             valid_flag("tracebacks", tracebacks), valid_flag("record_arguments", record_arguments)
         )
         self._reuse_threads = valid_flag("reuse_threads", reuse_threads)
-        self._attempts: dict[asyncio.Task[None], Attempt] = {}
+        self._attempts: dict[asyncio.Task[None], _AnyAttempt] = {}
         if max_hung is None:
             # Programs use a single slot as a lock.
             max_hung = 0 if concurrency == 1 else concurrency
@@ -117,6 +116,8 @@ class Worker:
         self._receipts = Receipts()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._stopping = False
+        self._verifies = False
+        """It belongs to a test, and replays each workflow once more before that completes."""
         self._news = asyncio.Event()
 
     def run(self) -> None:
@@ -149,14 +150,16 @@ class Worker:
         """
         if self._loop:
             raise RuntimeError("the worker has already been started")
-        if not self._app._handlers:
-            raise ValueError("the app has no handlers: register one with @app.job")
+        if not self._app._handlers and not self._app._workflows:
+            raise ValueError("the app has no handlers: register one with @app.job or @app.workflow")
         if os.environ.get("HOLDFAST_BREAK"):
             log.warning(
                 "HOLDFAST_BREAK is set: unset it outside chaos tests, as it slows every step"
             )
         self._delays = Delays.from_environment()
         self._kinds = {name: Kind(handler) for name, handler in self._app._handlers.items()}
+        self._workflows = {name: Kind(handler) for name, handler in self._app._workflows.items()}
+        self._all_kinds = self._kinds.keys() | self._workflows.keys()
         self._loop = asyncio.get_running_loop()
         track_tasks(self._loop)
         guard_callbacks(self._loop)
@@ -168,6 +171,11 @@ class Worker:
             "version": self._version,
             "slots": self._concurrency,
         }
+        if self._workflows:
+            worker["workflows"] = [
+                {"kind": kind, "language": "python", "version": handler.version}
+                for kind, handler in self._app._workflows.items()
+            ]
         versions = [
             {"kind": kind, "version": handler.version}
             for kind, handler in self._app._handlers.items()
@@ -175,7 +183,7 @@ class Worker:
         ]
         self._transport = self._app._transport
         if self._transport.checking:
-            await check.begin(self._transport, self._app._handlers)
+            await deploy_check.begin(self._transport, self._app)
         self._leases = Leases(self._transport, worker, versions, self._ttl)
         self._journals = JournalCache(self._transport, self._ttl)
         self._extensions = Extensions(self._concurrency)
@@ -199,7 +207,8 @@ class Worker:
         scheduler = io.future_of(self._declare_schedules(worker["id"]))
         sender = io.future_of(self._sender.run())
         watchdog = io.future_of(self._hung.run())
-        services = keeper, scheduler, sender, watchdog
+        turns = io.future_of(watch_turns(lambda: self._attempts.copy().values()))
+        services = keeper, scheduler, sender, watchdog, turns
         for service in services:
             service.add_done_callback(self._stop_on_error)
         try:
@@ -213,6 +222,7 @@ class Worker:
             finally:
                 keeper.cancel()
                 watchdog.cancel()
+                turns.cancel()
                 # A handler that returns late still waits for its text to be sent.
                 late = asyncio.gather(*self._attempts, return_exceptions=True)
                 late.add_done_callback(lambda _: sender.cancel())
@@ -230,7 +240,7 @@ class Worker:
     async def _poll_until_stopped(self) -> None:
         while not self._stopping:
             self._start_prefetched(reserved=0)
-            stalled = self._slots.stalled_kinds(self._kinds)
+            stalled = self._slots.stalled_kinds(self._all_kinds)
             plan = self._prefetcher.plan(self._slots.unclaimed, self._slots.loans, stalled)
             if not plan.slots and not plan.prefetch:
                 await self._await_news()
@@ -250,32 +260,53 @@ class Worker:
 
     def _start_prefetched(self, reserved: int) -> None:
         # After a stall, they would probably take the remaining slots and stall too.
-        if self._prefetches and not self._slots.stalled_kinds(self._kinds):
+        if self._prefetches and not self._slots.stalled_kinds(self._all_kinds):
             self._start(self._prefetcher.take(self._slots.unclaimed - reserved))
 
     def _start(self, leases: list[Lease]) -> None:
         for lease in leases:
             self._leftovers.forget(lease.job_id)
-            attempt = Attempt(
-                lease,
-                self._transport,
-                self._advances,
-                self._sender,
-                self._app._middleware,
-                self._kinds[lease.job["kind"]],
-                self._delays,
-                self._slots,
-                self._receipts,
-                self._recording,
-                self._reuse_threads,
-                lambda: self._stopping,
-            )
+            attempt = self._new_host(lease) if "workflow" in lease.job else self._new_attempt(lease)
             self._slots.request(attempt)
-            attempt.suspension.extension = self._extensions.begin_attempt(lease.job_id)
             task = asyncio.create_task(self._work(attempt))
             self._attempts[task] = attempt
             self._hung.watch(attempt)
             task.add_done_callback(self._free_slot)
+
+    def _new_attempt(self, lease: Lease) -> Attempt:
+        attempt = Attempt(
+            lease,
+            self._transport,
+            self._advances,
+            self._sender,
+            self._app._middleware,
+            self._kinds[lease.job["kind"]],
+            self._delays,
+            self._slots,
+            self._receipts,
+            self._recording,
+            self._reuse_threads,
+            lambda: self._stopping,
+        )
+        attempt.suspension.extension = self._extensions.begin_attempt(lease.job_id)
+        return attempt
+
+    def _new_host(self, lease: Lease) -> WorkerHost:
+        host = WorkerHost(
+            lease,
+            self._workflows[lease.job["kind"]],
+            self._transport,
+            self._advances,
+            self._sender,
+            self._slots,
+            self._receipts,
+            lambda: self._stopping,
+        )
+        host.middleware = self._app._middleware
+        host.recording = self._recording
+        host.reuse_threads = self._reuse_threads
+        host.verifies = self._verifies
+        return host
 
     async def _await_news(self) -> None:
         await self._news.wait()
@@ -284,21 +315,24 @@ class Worker:
     def _free_slot(self, task: "asyncio.Task[None]") -> None:
         attempt = self._attempts.pop(task)
         self._leases.forget(attempt.lease)
-        self._hung.forget(attempt, attempt.root.runner)
         self._slots.free(attempt)
+        self._news.set()
+        if isinstance(attempt, WorkerHost):
+            self._hung.forget(attempt)
+            return
+        self._hung.forget(attempt, attempt.root.runner)
         has_branches = attempt.lingering or attempt.suspension.late is not None
         self._extensions.end_attempt(attempt.lease.job_id, has_branches)
         if has_branches:
             self._leftovers.adopt(attempt)
             if any(each.lease.job_id == attempt.lease.job_id for each in self._attempts.values()):
                 attempt.stop()  # the job has been woken already
-        self._news.set()
 
     async def _drain(self) -> None:
         if self._attempts:
             await asyncio.wait(self._attempts, timeout=self._drain_timeout)
         for attempt in self._attempts.values():
-            may_succeed = not attempt.root.finished and attempt.shut_down()
+            may_succeed = attempt.shut_down()
             # No other worker would end an at-most-once job after its lease has expired.
             if not attempt.lease.job["confirm_start"]:
                 patience = _STOP_SECONDS if may_succeed else _RELEASE_SECONDS
@@ -323,15 +357,15 @@ class Worker:
             job_id = attempt.lease.job_id
             if task not in ending and not task.done():
                 stuck.append(job_id)
-                for step in attempt.frames()[1:][:_MAX_NAMED_STEPS]:
-                    steps += f"; {step.description} of {job_id} is still running"
+                for step in attempt.running_steps()[:_MAX_NAMED_STEPS]:
+                    steps += f"; step {step!r} of {job_id} is still running"
             elif task.cancel():
                 log.warning("job %s: the cluster has not responded; its lease will expire", job_id)
         if stuck:
             raise TimeoutError(f"handlers have not returned: {', '.join(sorted(stuck))}{steps}")
         self._finishes.abort()
 
-    async def _work(self, attempt: Attempt) -> None:
+    async def _work(self, attempt: _AnyAttempt) -> None:
         lease = attempt.lease
         with attempt.observed("run") as operation:
             try:
@@ -339,40 +373,46 @@ class Worker:
             except asyncio.CancelledError:
                 raise
             except BaseException as error:  # a validator may raise anything
-                outcome = RELEASE if pass_to_host(attempt.root, error) else _crash(lease, error)
+                outcome = RELEASE if pass_to_host(attempt, error) else outcomes.crash(lease, error)
             attempt.transfers.close()
             if self._prefetches:
                 self._make_way(attempt, outcome)
             if attempt.released:
-                _note(operation, RELEASE, attempt.ending)
+                outcomes.note(operation, RELEASE, attempt.ending)
             else:
-                cleaning_up = attempt.cancellation.known_to_handler and not attempt.yielded
-                outcome = outcome | {"cleaning_up": cleaning_up}
+                if isinstance(attempt, Attempt):
+                    cleaning_up = attempt.cancellation.known_to_handler and not attempt.yielded
+                    outcome = outcome | {"cleaning_up": cleaning_up}
                 lost = lease.lost
                 await self._finish(attempt, outcome, operation)
                 if lost and operation.outcome == "released":
                     operation.outcome = "lost"
         if self._transport.checking:
-            await check.end(attempt)
+            await deploy_check.end(attempt)
+        if (
+            isinstance(attempt, WorkerHost) and attempt.functions
+        ):  # they keep the slot while they run
+            await asyncio.wait(attempt.functions)
 
-    def _make_way(self, attempt: Attempt, outcome: Message) -> None:
+    def _make_way(self, attempt: _AnyAttempt, outcome: Message) -> None:
         """Lets the next job start as soon as a handler has succeeded."""
         self._prefetcher.note_run(io.now() - attempt.began)
         # A node of 0.3.0 does not say which jobs could not run again after a crash.
         if "result" in outcome and not attempt.released and attempt.lease.job.get("traced"):
-            attempt.yielding.hold_result(outcome)
+            (attempt.yielding if isinstance(attempt, Attempt) else attempt).hold_result(outcome)
             self._news.set()
 
-    async def _handle(self, attempt: Attempt) -> Message:
+    async def _handle(self, attempt: _AnyAttempt) -> Message:
         lease = attempt.lease
         await self._slots.wait(attempt)  # a lender may have returned during the poll
-        await self._leftovers.await_handler(lease.job_id, attempt.replay_timeout)
+        if isinstance(attempt, Attempt):
+            await self._leftovers.await_handler(lease.job_id, attempt.replay_timeout)
         if self._stopping or not lease.trusted():
             return RELEASE
         try:
             await self._journals.read(lease.job, attempt.inherit)
         except ProxyError as error:
-            return _refused(lease, error)
+            return outcomes.refused(lease, error)
         except ClusterError as error:
             log.warning("job %s: failed to read the journal: %s", lease.job_id, error)
             return RELEASE
@@ -381,12 +421,14 @@ class Worker:
             input = await attempt.transfers.download(stored, "the input")
             if input is None:
                 return attempt.verdict or RELEASE
+        if isinstance(attempt, WorkerHost):
+            return await attempt.run(input)
         if lease.job["confirm_start"]:
             await attempt.advancer.confirm_start()
             if attempt.released or lease.cancel_reason is not None or not lease.trusted():
                 return RELEASE
         definition, handler, *_ = attempt.kind.handler
-        run_class = Run if _wraps_async(handler) else SyncRun
+        run_class = Run if wraps_async(handler) else SyncRun
 
         def arguments() -> tuple[Any, ...]:
             try:
@@ -400,7 +442,7 @@ class Worker:
 
         return await attempt.run(handler, arguments, definition.result_type)
 
-    async def _finish(self, attempt: Attempt, outcome: Message, operation: Operation) -> None:
+    async def _finish(self, attempt: _AnyAttempt, outcome: Message, operation: Operation) -> None:
         lease = attempt.lease
         large = outcome.get("large_result") or outcome.get("large_next_input")
         self._journals.forget(lease.job_id)  # only a suspended job is likely to be back soon
@@ -412,7 +454,7 @@ class Worker:
             # If even the failure is refused, the lease expires.
             if outcome.get("failure", {}).get("code") != error.failure_code:
                 cleaning_up = {"cleaning_up": outcome.get("cleaning_up", False)}
-                await self._finish(attempt, _refused(lease, error) | cleaning_up, operation)
+                await self._finish(attempt, outcomes.refused(lease, error) | cleaning_up, operation)
             return
         except ClusterError as error:
             log.warning("job %s: the cluster rejected its outcome: %s", lease.job_id, error)
@@ -420,7 +462,7 @@ class Worker:
                 failure = {"code": codes.OUTPUT_REFUSED, "message": truncate(error.message)}
                 await self._finish(attempt, {"failure": failure | {"final": True}}, operation)
             return
-        _note(operation, outcome, status)
+        outcomes.note(operation, outcome, status)
         if problem := status.get("error"):
             log.warning("job %s: %s: %s", lease.job_id, problem["code"], problem["message"])
         elif status["state"] == "lost" and "release" not in outcome:
@@ -443,39 +485,3 @@ class Worker:
                     raise
                 log.warning("failed to declare schedules; will retry: %s", error)
             await asyncio.sleep(_SCHEDULE_SECONDS)
-
-
-def _wraps_async(handler: Callable[..., object]) -> bool:
-    inner = inspect.unwrap(handler)
-    if is_async(handler) or is_async(inner):
-        return True
-    return isinstance(inner, functools.partial) and _wraps_async(inner.func)
-
-
-def _refused(lease: Lease, error: ProxyError) -> Message:
-    log.warning("job %s: %s: %s", lease.job_id, error.failure_code, error.message)
-    return {"failure": {"code": error.failure_code, "message": truncate(error.message)}}
-
-
-def _crash(lease: Lease, error: BaseException) -> Message:
-    log.error("job %s: failed to run the attempt", lease.job_id, exc_info=error)
-    return {"failure": {"message": truncate(f"{type(error).__name__}: {text_of(error)}")}}
-
-
-def _note(operation: Operation, outcome: Message, status: Message) -> None:
-    """Tells middleware how an attempt has ended, from what was sent and the node's response."""
-    error = status.get("error", {})
-    if status["state"] == "suspended":
-        operation.outcome = "waiting"
-    elif status["state"] == "lost":
-        operation.outcome = "lost"
-    elif error.get("code") == codes.CANCELLED or (
-        outcome.get("cleaning_up") and "failure" in outcome
-    ):
-        operation.outcome = "cancelled"
-    elif failure := error | {"final": True} if error else outcome.get("failure"):
-        note_failure(operation, failure)
-    elif outcome.keys() & {"next_input", "large_next_input"}:
-        operation.outcome = "continued"
-    else:
-        operation.outcome = "released" if "release" in outcome else "completed"

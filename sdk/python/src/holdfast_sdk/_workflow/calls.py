@@ -1,0 +1,99 @@
+"""The calls of a workflow, and how a write describes them."""
+
+import asyncio
+import contextvars
+import hashlib
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from .._jobs.meter import Needs
+from .._jobs.options import StepOptions
+from .._sql.backend import Backend
+from .._values.codec import Message
+from .items import Item
+
+_MAX_DESCRIBED = 100
+_MAX_DESCRIBED_BYTES = 16 << 10
+_MAX_SHOWN = 5
+
+
+class Body(NamedTuple):
+    """What a step runs. That of a question sends it."""
+
+    function: Callable[..., object]
+    args: tuple[object, ...]
+    options: StepOptions
+    needs: Needs = Needs()
+    backend: Backend | None = None
+    """Only a SQL step has one."""
+    hints: Message | None = None
+    """These are stored beside the result, and the function may add to them."""
+
+
+@dataclass(eq=False)
+class Waiter:
+    """A branch that awaits one call, or several."""
+
+    future: "asyncio.Future[Call]"
+    """Gets the call that ends the wait."""
+    remaining: int = 1
+    settle: bool = False
+    """A failure counts like any other outcome."""
+
+
+@dataclass(eq=False)
+class Call:
+    type: str
+    path: str
+    returns: Any
+    made_at: float
+    context: contextvars.Context
+    item: Item | None
+    digest: str = ""
+    body: Body | None = None
+    within_ms: int = 0
+    """How long the recipient of a question has to answer."""
+    schema: Message | None = None
+    """The JobPrompt for the later rounds of a question."""
+    waiters: dict[Waiter, None] = field(default_factory=dict)
+    recorded: bool = False
+    """It was open at a write, so the function of a step may have started."""
+    outcome: Message | None = None
+    """The JobCall that has been delivered."""
+    turn: int | None = None
+    """When it got its outcome, or was given up."""
+
+    @property
+    def given_up(self) -> bool:
+        return self.turn is not None and self.outcome is None
+
+    @property
+    def failed(self) -> bool:
+        return self.outcome is not None and "error" in self.outcome
+
+    @property
+    def runs_once(self) -> bool:
+        return self.body is not None and self.body.needs.once
+
+    @property
+    def held(self) -> bool:
+        """It waits until its item of a map has a slot again."""
+        return self.item is not None and self.item.held
+
+
+def describe(calls: list[str]) -> list[str]:
+    """Returns the `calls` of a write. They are a set, as a library may add an await at any time."""
+    calls = sorted(calls)
+    room = _MAX_DESCRIBED_BYTES
+    for count, call in enumerate(calls):
+        room -= len(call.encode())
+        if room < 0 or count == _MAX_DESCRIBED:
+            digest = hashlib.sha256("\n".join(calls[count:]).encode()).hexdigest()
+            return [*calls[:count], f"{len(calls) - count} more with the hash {digest[:16]}"]
+    return calls
+
+
+def only_in(calls: list[str], others: list[str]) -> str:
+    names = [call for call in calls if call not in others]
+    return ", ".join(names[:_MAX_SHOWN]) or "no further call"

@@ -1,0 +1,120 @@
+"""What an attempt has of its worker: the job, its handler, and the way to the cluster."""
+
+import asyncio
+import threading
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
+from typing import Literal
+
+from .._errors import fault
+from .._jobs.details import Recording
+from .._jobs.journal import Journal, idempotency_key
+from .._jobs.kinds import Kind
+from .._jobs.middleware import Middleware, Operation, surround
+from .._leasing.leases import Lease
+from .._leasing.text import Writer
+from .._runtime.io import log
+from .._sql.backend import Backend
+from .._sql.step_rows import StepRow
+from .._values.codec import Duration, Large, Message
+
+RELEASE: Message = {"release": True}
+
+
+class Halted(Exception):  # noqa: N818 - it is not an error
+    """The attempt is over, and its host has the verdict."""
+
+
+class Host(ABC):
+    """The abstract methods do all the I/O, so that tests can simulate a node and a database."""
+
+    middleware: Sequence[Middleware] = ()
+    recording = Recording(tracebacks=True, arguments=False)
+    reuse_threads = False
+    checking = False
+    """A deploy check only replays the journal."""
+    verifies = False
+    """A test replays each workflow once more before it completes."""
+
+    def __init__(self, lease: Lease, kind: Kind) -> None:
+        self.lease = lease
+        self.kind = kind
+        self.loop = asyncio.get_running_loop()
+        self.loop_thread = threading.get_ident()
+        self.journal = Journal()
+        self.writes: list[Message] = []
+        """The JobTurns of the journal."""
+        self.progress: Message | None = None
+        """The latest report, until it is sent."""
+        self.functions: dict[asyncio.Task[None], str] = {}
+        """The tasks of the steps that have not returned, with their paths."""
+        self.news = asyncio.Event()
+        self.verdict: Message | None = None
+        """The outcome for FinishJobs, once the workflow no longer has a say in it."""
+        self.released = False
+        """The node has ended the attempt, with the status in `ending`."""
+        self.ending = Message()
+        lease.on_change = self.notify
+
+    def inherit(self, page: Message) -> None:
+        """Adds a part of what earlier attempts recorded."""
+        for call in page.pop("journal"):
+            if turns := call.get("turns"):
+                self.writes.append(turns | {"sequence": call["sequence"]})
+            else:
+                self.journal.merge(call)
+
+    def notify(self) -> None:
+        """Wakes the attempt. Any thread may call it."""
+        with suppress(RuntimeError):  # the worker has exited
+            self.loop.call_soon_threadsafe(self.news.set)
+
+    @property
+    def halted(self) -> bool:
+        return self.verdict is not None or not self.lease.trusted()
+
+    def stop(self, verdict: Message = RELEASE) -> None:
+        self.verdict = self.verdict or verdict
+        self.lease.on_change()
+
+    def fail(self, code: str, message: str) -> None:
+        log.warning("job %s: %s: %s", self.lease.job_id, code, message)
+        self.stop({"failure": fault(code, message)})
+
+    def idempotency_key(self, path: str) -> str:
+        job, path = self.lease.job, self.journal.key_path(path)
+        return idempotency_key(job.get("key_id") or self.lease.job_id, job["epoch"], path)
+
+    def observed(
+        self, what: Literal["run", "step"], step: str = ""
+    ) -> AbstractContextManager[Operation]:
+        job = self.lease.job
+        labels = dict(job.get("labels") or {})
+        operation = Operation(what, job["kind"], self.lease.job_id, labels, job["attempt"], step)
+        return surround(self.middleware, operation) if self.middleware else nullcontext(operation)
+
+    @abstractmethod
+    async def advance(self, request: Message, large: Large | None, repeatable: bool) -> Message:
+        """Returns the status for a JobAdvance, or raises Halted.
+
+        `repeatable` says that another attempt could take over without running a step again.
+        """
+
+    @abstractmethod
+    async def download(self, stored: Message, what: str) -> Large:
+        """Raises Halted if the value is lost."""
+
+    @abstractmethod
+    async def check_timeout(self) -> None:
+        """Halts the attempt if the job's total timeout has elapsed."""
+
+    @abstractmethod
+    def is_draining(self) -> bool: ...
+
+    @abstractmethod
+    def row(self, path: str, backend: Backend, timeout: Duration | None) -> StepRow: ...
+
+    @abstractmethod
+    def write_text(self, writer: Writer, stream: str, source: str, text: str, wait: bool) -> None:
+        """Any thread may call it."""

@@ -1,0 +1,163 @@
+"""Delivers the inputs of writes, and compares the calls that follow. Spec 17.2.
+
+New writes take the same way as stored ones, so the first run cannot differ from a replay.
+"""
+
+import asyncio
+import math
+import sys
+from collections.abc import Awaitable, Callable, Collection
+
+from .. import codes
+from .._jobs.journal import is_interruption
+from .._values.codec import Large, Message
+from . import lines
+from .calls import Call, describe, only_in
+from .loop import SLEEP, TIMEOUT
+from .workflow import Workflow
+
+RUNTIME = f"Python {sys.version_info.major}.{sys.version_info.minor}"
+_WRITES_BETWEEN_PAUSES = 200
+
+
+class Replay:
+    def __init__(
+        self,
+        workflow: Workflow,
+        version: int,
+        download: Callable[[Message], Awaitable[Large]],
+        without: Collection[str] = (),
+    ) -> None:
+        """`version` is that of the worker. A rehearsal withdraws the inputs in `without`."""
+        self.workflow = workflow
+        self.delivered: dict[str, None] = {}
+        """The inputs that have reached the workflow, in their order."""
+        self.withdrawn: set[int] = set()
+        """The empty turns whose calls no continue has resumed yet."""
+        self.recorded_turn = -1
+        """The last turn that a write describes."""
+        self.mismatch = ""
+        """The first difference from the journal."""
+        self._version = str(version)
+        self._download = download
+        self._without = without
+        self._runtime = RUNTIME
+
+    async def run(self, writes: list[Message], live: bool) -> None:
+        """If the workflow is `live`, the turns of the last write are new, as none follows it."""
+        for number, write in enumerate(writes, 1):
+            self.workflow.replaying = not live or number < len(writes)
+            await self.apply(write)
+            if self.workflow.fault:
+                return
+            if number % _WRITES_BETWEEN_PAUSES == 0:  # other jobs share the event loop
+                await asyncio.sleep(0)
+
+    async def apply(self, write: Message) -> None:
+        workflow, loop = self.workflow, self.workflow.loop
+        self._runtime = write.get("runtime") or self._runtime
+        self._compare_calls(write["calls"])
+        for path in write["inputs"]:
+            outcome = self._outcome_before(write, path)
+            if outcome and "large_value" in outcome:
+                outcome = outcome | {"value": await self._download(outcome)}
+            if workflow.fault:
+                return
+            loop.turn += 1
+            loop.now = max(loop.now, write["at_ms"] / 1000)
+            if action := self._action_for(path, outcome):
+                workflow.take_turn(action)
+
+    def _outcome_before(self, write: Message, path: str) -> Message | None:
+        """Returns None if the input has been withdrawn."""
+        journal = self.workflow.journal
+        if not journal.done(path) or path in self._without:
+            return None
+        outcome = journal.calls[path]
+        return outcome if outcome["sequence"] < write.get("sequence", math.inf) else None
+
+    def _action_for(self, path: str, outcome: Message | None) -> Callable[[], None] | None:
+        workflow = self.workflow
+        call = workflow.call_at(path)
+        if outcome is None:
+            self.withdrawn.add(workflow.loop.turn)
+            return lambda: workflow.withdraw(call.path if call else path)
+        if outcome.get("type") == "continue":
+            self.withdrawn -= set(outcome["value"])
+            return lambda: workflow.resume(set(outcome["value"]))
+        if outcome.get("type") == "cancellation":
+            self.delivered[path] = None
+            return lambda: workflow.cancel(outcome["value"])
+        if path in workflow.loop.timers and not workflow.done:
+            self.delivered[path] = None
+            return lambda: workflow.loop.fire(path)
+        if call is None:
+            is_timer = path.startswith((SLEEP, TIMEOUT))
+            self.diverge(f"expected the {'timer' if is_timer else 'call'} {path!r}, but found none")
+        elif self._reaches(call, outcome):
+            self.delivered[path] = None
+            return lambda: workflow.deliver(call, outcome)
+        return None
+
+    def _reaches(self, call: Call, outcome: Message) -> bool:
+        workflow = self.workflow
+        if workflow.done or call.turn is not None:
+            # An earlier input of the same write may have ended the call.
+            ended_at = workflow.ended_at if call.turn is None else call.turn
+            if call.type != "child" and (ended_at or 0) <= self.recorded_turn:
+                self.diverge(f"expected a wait for {call.path!r}, but that call was given up")
+            return False
+        if call.type == "signal" and not call.waiters:
+            self.diverge(f"expected a wait for {call.path!r}, but found none")
+            return False
+        if call.type == "step":
+            self.compare_arguments(call)
+        self.compare_outcome(call, outcome)
+        return not workflow.fault
+
+    def compare_outcome(self, call: Call, outcome: Message) -> None:
+        if is_interruption(outcome):
+            self.diverge(f"expected {call.path!r} to be given up, but found a wait for it")
+        elif outcome["type"] != call.type and outcome["path"] == call.path:
+            message = f"{call.path!r} is a {call.type}, but was recorded as a {outcome['type']}"
+            self.workflow.fail(codes.STEP_CHANGED, message)
+
+    def _compare_calls(self, recorded: list[str]) -> None:
+        workflow = self.workflow
+        found = describe(list(workflow.unrecorded))
+        # What has followed a withdrawn input may have been a reaction to that input.
+        if found != recorded and not self.withdrawn:
+            expected = only_in(recorded, found)
+            self.diverge(f"expected {expected}, but found {only_in(found, recorded)}")
+        for call in workflow.unrecorded.values():
+            call.recorded = not call.given_up
+            if call.type == "child":
+                self.compare_arguments(call)
+        workflow.unrecorded.clear()
+        self.recorded_turn = workflow.loop.turn
+
+    def compare_arguments(self, call: Call) -> None:
+        recorded = self.workflow.journal.calls.get(call.path, {}).get("digest", "")
+        version, _, digest = recorded.partition(":")
+        if not digest or not call.digest or digest == call.digest:
+            return
+        problem = f"{call.type} {call.path!r} was recorded with other arguments"
+        if version == self._version:
+            advice = "get times and random values from a step, or after a deploy raise the version"
+            self.diverge(f"{problem}: {advice}")
+        else:
+            self.workflow.warn(codes.REPLAY_DIVERGED, f"{problem}, by version {version}")
+
+    def diverge(self, problem: str) -> None:
+        workflow = self.workflow
+        self.mismatch = self.mismatch or problem
+        if not workflow.strict:
+            workflow.warn(codes.REPLAY_DIVERGED, problem)
+            return
+        if workflow.error is None:
+            problem += f". The workflow is at {lines.waiting_lines(workflow.loop)}"
+        else:
+            problem += f". The workflow has raised {workflow.error!r}"
+        if self._runtime != RUNTIME:
+            problem += f". It was recorded by {self._runtime}, and this worker has {RUNTIME}"
+        workflow.fail(codes.REPLAY_DIVERGED, problem)

@@ -1,0 +1,318 @@
+"""A workflow as a function from its inputs to its open calls. It has no clock, and does no I/O."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import ctypes
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, NamedTuple, NoReturn, Protocol
+
+from .. import codes
+from .._errors import causes_of, fault
+from .._jobs.journal import Journal, child_path
+from .._jobs.meter import Meter
+from .._leasing.text import Writer
+from .._runtime import callers
+from .._runtime.signals import raised_by_signal
+from .._values.codec import Message
+from . import lines
+from .calls import Call, Waiter
+from .causes import ends_job
+from .items import Item, Slots, restart_timer
+from .loop import SLEEP, Loop, running
+
+_MAX_CANCELS = 100
+
+
+class Aborted(BaseException):
+    """Unwinds code whose attempt has failed. Catching it changes nothing."""
+
+
+class ContinueAsNew(BaseException):
+    """Unwinds a workflow that starts over."""
+
+
+class RunningStep(callers.Caller, Protocol):
+    meter: Meter
+    writer: Writer
+    interrupted: bool
+    returned: bool
+
+
+class Position(NamedTuple):
+    workflow: Workflow
+    scope: str = ""
+    item: Item | None = None
+    step: RunningStep | None = None
+    """It is None in workflow code."""
+
+
+position: contextvars.ContextVar[Position | None]
+position = contextvars.ContextVar("holdfast_workflow_position", default=None)
+callers.finders.append(lambda: where.step if (where := position.get()) else None)
+
+
+class Workflow:
+    traced = True
+
+    def __init__(self, journal: Journal, strict: bool, started_ms: int) -> None:
+        self.journal = journal
+        self.strict = strict
+        self.loop: Loop = Loop(started_ms / 1000, self.reject)  # type: ignore[abstract]
+        self.replaying = True
+        """An earlier run has had this turn, so it must not log, stream or report anything."""
+        self.run: Any = None
+        """What the workflow's function has got."""
+        self.on_news: Callable[[], object] = lambda: None
+        """Follows a fault or warning, which any thread may report."""
+        self.calls: dict[str, Call] = {}
+        self.open: dict[str, Call] = {}
+        """The calls that some branch is awaiting."""
+        self.maps: list[Slots] = []
+        self.cancel_reason: str | None = None
+        self.defaults: dict[str, Message] = {}
+        self._scopes: set[str] = set()
+
+        # What the attempt has to act on.
+        self.unrecorded: dict[str, Call] = {}
+        """The calls since the latest write, by their descriptions."""
+        self.records: list[Message] = []
+        self.warnings: list[tuple[str, str]] = []
+        self.given_up: list[Call] = []
+        self.pending: dict[str, Call] = {}
+        """The open calls that have a stored outcome."""
+
+        # How it has ended.
+        self.fault: Message | None = None
+        self.ended_at: int | None = None
+        """The turn in which its function was over. Other tasks may clean up after that."""
+        self.done = False
+        self.value: object = None
+        self.error: BaseException | None = None
+        self.next_input: Message | None = None
+
+    # Turns.
+
+    def start(self, function: Callable[[], Awaitable[object]]) -> None:
+        def begin() -> None:
+            position.set(Position(self))
+            self._root = self.loop.create_task(self._main(function))
+
+        self.take_turn(lambda: contextvars.copy_context().run(begin))
+
+    async def _main(self, function: Callable[[], Awaitable[object]]) -> None:
+        try:
+            self.value = await function()
+        except BaseException as error:
+            if isinstance(error, GeneratorExit) or raised_by_signal(error):
+                raise
+            self.error = error
+        self.ended_at = self.loop.turn
+        if not self.retries and not self.loop.closed:
+            await self._end_other_tasks()
+        self.done = True
+
+    async def _end_other_tasks(self) -> None:
+        while others := [task for task in self.loop.tasks if task is not self._root]:
+            # The tasks of a cleanup block are left to that block.
+            ending = [task for task in others if not any(block.open for block in task.started_in)]
+            for task in ending or others:
+                task.cancel()
+            await asyncio.wait(ending or others)
+        while self.loop.generators:
+            with contextlib.suppress(Exception):
+                await self.loop.generators.pop().aclose()
+
+    @property
+    def continues_as_new(self) -> bool:
+        links = () if self.error is None else causes_of(self.error)
+        leaves = [link for link in links if not hasattr(link, "exceptions")]
+        return bool(leaves) and all(isinstance(link, ContinueAsNew) for link in leaves)
+
+    @property
+    def retries(self) -> bool:
+        """Its function has raised an error that ends only the attempt, like a crash."""
+        if self.error is None or self.cancel_reason is not None:
+            return False
+        return not ends_job(self.error) and not self.continues_as_new
+
+    def take_turn(self, action: Callable[[], object]) -> None:
+        try:
+            self.loop.take_turn(action)
+        except (SystemExit, KeyboardInterrupt) as error:
+            if raised_by_signal(error):
+                raise
+            self.fail(codes.HANDLER_FAILED, f"a task raised {error!r}")
+        for slots in self.maps:
+            # A held item may have a lock for which the items with the slots are waiting.
+            while slots.has_queue and self._only_held_items_can_proceed():
+                slots.resume_next()
+
+    def _only_held_items_can_proceed(self) -> bool:
+        if not all(call.held for call in self.open.values()):
+            return False
+        sleeping = (self.item_of(path) for path in self.loop.timers if path.startswith(SLEEP))
+        return all(item and item.held for item in sleeping)
+
+    def close(self) -> None:
+        """Unwinds the tasks. Their further calls block, so nothing that they do has an effect."""
+        self.loop.closed = self.replaying = True
+        for _ in range(_MAX_CANCELS):
+            if not self.loop.tasks:
+                break
+            self.take_turn(lambda: [task.cancel() for task in self.loop.tasks])
+        else:  # a loop with a bare `except` would spin in the garbage collector
+            ctypes.pythonapi.Py_IncRef(ctypes.py_object(self))
+        # The rest is in reference cycles, which are collected rarely.
+        self.calls.clear()
+        self.value = self.error = None
+
+    # Inputs. Each of these methods begins a turn.
+
+    def deliver(self, call: Call, outcome: Message) -> None:
+        call.outcome = outcome
+        call.turn = self.loop.turn
+        for waiter in call.waiters:
+            waiter.remaining -= 1
+            over = not waiter.remaining or (call.failed and not waiter.settle)
+            if over and not waiter.future.done():
+                waiter.future.set_result(call)
+        self._close_call(call)
+
+    def cancel(self, reason: str) -> None:
+        self.cancel_reason = reason
+        if self.ended_at is None:  # or it would cut the cleanup of the other tasks short
+            self._root.cancel()
+
+    def withdraw(self, path: str) -> None:
+        if item := self.item_of(path):
+            item.hold(self.loop.turn)
+
+    def resume(self, turns: set[int]) -> None:
+        for slots in self.maps:
+            slots.requeue(turns)
+        self.loop.pause_timers()
+        for path, timer in self.loop.timers.items():
+            restart_timer(self.loop, timer, self.item_of(path))
+        for slots in self.maps:
+            slots.fill()
+
+    def item_of(self, path: str) -> Item | None:
+        """Returns the item of a map that is waiting for a timer or call."""
+        if timer := self.loop.timers.get(path):
+            where = timer.context.get(position)
+            return where.item if where else None
+        return self.open[path].item if path in self.open else None
+
+    # Calls.
+
+    def locate(self, name: str) -> Position:
+        """Returns the position of workflow code, and rejects any other caller."""
+        where = position.get()
+        if running() is not self.loop:
+            advice = "make the call in the workflow, where run.scope groups calls"
+            self.reject(f"{name!r} is called inside a step, a thread or another job", advice)
+            raise Aborted
+        return where or Position(self)
+
+    def claim(self, where: Position, name: str, is_scope: bool = False) -> str:
+        """Returns the path of a new call or scope."""
+        try:
+            path = child_path(where.scope, name)
+        except ValueError as error:
+            self.abort(codes.INVALID_STEP, str(error))
+        taken = path in self.calls or (path in self._scopes and not is_scope)
+        if taken and not self.loop.closed:
+            advice = "in a loop, add the item's ID to the name, or use run.scope"
+            self.abort(codes.INVALID_STEP, f"the name {path!r} is used twice: {advice}")
+        if is_scope:
+            self._scopes.add(path)
+        return path
+
+    def make(self, type: str, name: str, returns: Any, where: Position | None = None) -> Call:
+        where = where or self.locate(name)
+        path = self.claim(where, name)
+        call = Call(type, path, returns, self.loop.now, contextvars.copy_context(), where.item)
+        self.calls[path] = call
+        self.unrecorded[f"{type} '{path}' in turn {self.loop.turn}"] = call
+        return call
+
+    def record_start(self, call: Call, fields: Message) -> None:
+        if call.path not in self.journal.calls:
+            self.records.append({"path": call.path, **fields})
+
+    async def wait(self, calls: Sequence[Call], count: int = 1, settle: bool = False) -> Call:
+        """Returns the call with which `count` of them have their outcomes, or one has failed."""
+        self.locate(calls[0].path)
+        waiter = Waiter(self.loop.create_future(), count, settle)
+        for call in calls:
+            call.waiters[waiter] = None
+            self.open[call.path] = call
+            if self.stored_outcome(call):
+                self.pending[call.path] = call
+        try:
+            return await waiter.future
+        finally:
+            for call in calls:
+                del call.waiters[waiter]
+                if not call.waiters:
+                    self._close_call(call)
+
+    async def wait_once(self, call: Call) -> None:
+        """Like `wait`, for a call that has no future through which it could be awaited again."""
+        try:
+            await self.wait([call])
+        finally:
+            if call.outcome is None:
+                call.turn = self.loop.turn
+                self.given_up.append(call)
+
+    def _close_call(self, call: Call) -> None:
+        self.open.pop(call.path, None)
+        self.pending.pop(call.path, None)
+
+    def stored_outcome(self, call: Call) -> Message | None:
+        """That of a question may be the failure of the step that sends it."""
+        entry = self.journal.calls.get(call.path)
+        if entry is None or entry["done"]:
+            return entry
+        send = entry.get("send_path", "")
+        return self.journal.calls[send] if self.journal.failed(send) else None
+
+    def call_at(self, path: str) -> Call | None:
+        """Returns the call that an outcome belongs to."""
+        if path in self.calls:
+            return self.calls[path]
+        outer = self.calls.get(path.rpartition("/")[0])
+        return outer if outer and outer.type == "question" else None
+
+    def record_defaults(self, path: str, result: Message) -> None:
+        self.defaults[path] = result
+        self.records.append({"path": path, "result": result})
+
+    # Problems. Any thread may report one.
+
+    def warn(self, code: str, message: str) -> None:
+        self.warnings.append((code, message))
+        self.on_news()
+
+    def fail(self, code: str, message: str) -> None:
+        """Ends the attempt, whatever the workflow catches."""
+        if self.fault is None and not self.loop.closed:
+            self.fault = fault(code, message)
+            self.replaying = True
+            self.on_news()
+
+    def abort(self, code: str, message: str) -> NoReturn:
+        self.fail(code, message)
+        raise Aborted
+
+    def reject(self, violation: str, advice: str) -> None:
+        """The violation of a step is final, because a retry would repeat the step's effects."""
+        where = position.get()
+        in_step = where is not None and where.workflow is self and where.step is not None
+        line = lines.first_line(lines.stack()) or lines.waiting_lines(self.loop)
+        code = codes.INVALID_STEP if in_step else codes.NOT_DETERMINISTIC
+        self.fail(code, f"{violation}, at {line}: {advice}")
