@@ -103,7 +103,8 @@ class Writes:
         if host.halted:
             raise Halted
         if "turns" in request:
-            host.writes.append(request["turns"] | status["turns"])
+            decided = {name: status["turns"][name] for name in ("inputs", "at_ms")}
+            host.writes.append(request["turns"] | decided)
             await self._replay.apply(host.writes[-1])
         return status
 
