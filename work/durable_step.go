@@ -80,6 +80,10 @@ func StepBackoff(first, longest time.Duration) StepOption {
 	return func(o *stepOptions) { o.Backoff = backoff(first, longest) }
 }
 
+// StepJitter shortens each backoff of the step by a random part of up to a half, so that steps that
+// have failed together are not retried together. It does not change the delay of [Retry] or [Snooze].
+func StepJitter() StepOption { return func(o *stepOptions) { o.Jitter = true } }
+
 // StepTimeout cancels the context of each run of the step after d; 0 is no limit. A run that then
 // returns an error has failed with [FailureStepTimeout], and is retried like any other.
 func StepTimeout(d time.Duration) StepOption { return func(o *stepOptions) { o.timeout = d } }

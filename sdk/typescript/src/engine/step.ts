@@ -37,6 +37,8 @@ export interface StepOptions {
   attempts?: number;
   /** The default is the job's. */
   backoff?: Backoff;
+  /** Shortens each backoff, but no `afterMs`, by a random part of up to a half. It needs nodes newer than 0.4.0. */
+  jitter?: boolean;
   /** Aborts the signal of each run. A run that then throws has failed with `step_timeout`, and is retried. */
   timeoutMs?: number;
   /**
@@ -235,6 +237,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   const attempts = spec.attempts === Infinity ? 0 : spec.attempts;
   const { exchange, journal, replay, rules } = attempt;
   const backoff = backoffSpec(spec.backoff);
+  const jitter = spec.jitter ? true : undefined; // a node of 0.4.0 rejects the field
   // The function may change its arguments.
   const details = detailsFor(attempt, spec);
   const startedAt = performance.now();
@@ -272,7 +275,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
     cleanup,
     ...details,
     ...deliveries,
-    failure: { failure: attempt.withTraceback(failure, run.error, spec.site), retries, attempts, backoff },
+    failure: { failure: attempt.withTraceback(failure, run.error, spec.site), retries, attempts, backoff, jitter },
     settlement: settle(attempt, frame, run.error),
   });
   attempt.warnings.ifDropped(context.frame, path, "failed");
