@@ -82,6 +82,9 @@ func Replay(t *testing.T, history []byte, setup func(w *work.Worker), opts ...wo
 	if err != nil {
 		t.Fatal(err)
 	}
+	if language := h.Record.Runs.Workflow; language != "" {
+		t.Fatalf("the job is a %s workflow: replay it with the SDK of that language", language)
+	}
 	var report Report
 	synctest.Test(t, func(t *testing.T) {
 		r := &dryRun{Registry: rehearsal.New(h, memory.New(), nil), job: h.Record}

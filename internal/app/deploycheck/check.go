@@ -104,7 +104,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	var loading sync.WaitGroup
 	loadCtx, stopLoading := context.WithCancel(ctx)
 	var once sync.Once
-	load := func(handlers map[string]rehearsal.Handler) {
+	load := func(handlers handlerSet) {
 		once.Do(func() {
 			jobs := c.admit(handlers)
 			loading.Go(func() { c.load(loadCtx, jobs, handlers) })
@@ -132,17 +132,16 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 }
 
 // admit returns the jobs of the kinds that may be replayed, and reports the other kinds.
-func (c *checker) admit(handlers map[string]rehearsal.Handler) []Job {
+func (c *checker) admit(handlers handlerSet) []Job {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	rejected := make(map[string]bool)
 	for _, kind := range c.Kinds {
 		reason := "the worker has no handler for this kind"
-		if handler, found := handlers[kind]; found && (handler.Checkable || c.Attach != nil) {
+		if handler := handlers.ofKind(kind); handler.Kind != "" && c.mayRun(handler) {
 			continue
-		} else if found {
-			reason = "the handler has not opted in: if its code outside of steps changes nothing, register it with " +
-				"checkable=True (Python), checkable: true (TypeScript) or work.Checkable() (Go)"
+		} else if handler.Kind != "" {
+			reason = notCheckable
 		}
 		rejected[kind] = true
 		c.addFinding(Finding{Kind: kind, Verdict: Unchecked, Message: reason})
@@ -158,14 +157,16 @@ func (c *checker) admit(handlers map[string]rehearsal.Handler) []Job {
 	return admitted
 }
 
+func (c *checker) mayRun(handler rehearsal.Handler) bool { return handler.Checkable || c.Attach != nil }
+
 // load reads the histories, no faster than the worker takes them.
-func (c *checker) load(ctx context.Context, jobs []Job, handlers map[string]rehearsal.Handler) {
+func (c *checker) load(ctx context.Context, jobs []Job, handlers handlerSet) {
 	queue := make(chan Job)
 	var reading sync.WaitGroup
 	for range readers {
 		reading.Go(func() {
 			for job := range queue {
-				c.loadOne(ctx, job, handlers[job.Kind].Version)
+				c.loadOne(ctx, job, handlers)
 			}
 		})
 	}
@@ -179,7 +180,7 @@ func (c *checker) load(ctx context.Context, jobs []Job, handlers map[string]rehe
 	reading.Wait()
 }
 
-func (c *checker) loadOne(ctx context.Context, job Job, version uint32) {
+func (c *checker) loadOne(ctx context.Context, job Job, handlers handlerSet) {
 	history, err := job.Read(ctx)
 	var r *recording
 	if err == nil && history != nil {
@@ -193,10 +194,14 @@ func (c *checker) loadOne(ctx context.Context, job Job, version uint32) {
 		c.conclude(job.ID, job.Kind, Unchecked, "cannot read the job: "+err.Error())
 	case r == nil, r.Record.Identity.Kind != job.Kind, !c.Exported && r.Record.Status.State.Terminal(): // it has changed since it was listed
 		c.count(Skipped)
-	case r.Record.Runs.HandlerVersion > version:
-		c.conclude(job.ID, job.Kind, TooOld, fmt.Sprintf("the handler would never get the job, which has version %d: declare at least that", r.Record.Runs.HandlerVersion))
+	case handlers.mismatch(r) != "":
+		c.conclude(job.ID, job.Kind, TooOld, handlers.mismatch(r))
 	case !c.Exported && !r.isReplayed():
 		c.count(Skipped)
+	case handlers[r.handlerID()].Kind == "": // it has yet to start as a workflow
+		c.count(Skipped)
+	case !c.mayRun(handlers[r.handlerID()]):
+		c.conclude(job.ID, job.Kind, Unchecked, notCheckable)
 	default:
 		c.ready = append(c.ready, r)
 		c.notify()

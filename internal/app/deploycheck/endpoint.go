@@ -117,13 +117,14 @@ func (s *session) beginCheck(_ context.Context, in *rehearsal.Handlers) (any, er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// The map is replaced, because the loader reads an earlier one without the lock.
-	handlers := make(map[string]rehearsal.Handler)
+	handlers := make(handlerSet)
 	maps.Copy(handlers, s.handlers)
 	for _, handler := range in.Handlers {
-		if other, found := handlers[handler.Kind]; found { // either worker may get a job
+		id := handlerID{handler.Kind, handler.Workflow}
+		if other, found := handlers[id]; found { // either worker may get a job
 			handler.Checkable = handler.Checkable && other.Checkable
 		}
-		handlers[handler.Kind] = handler
+		handlers[id] = handler
 	}
 	s.handlers = handlers
 	s.notify()
@@ -134,7 +135,7 @@ func (s *session) pollHistory(ctx context.Context, in *rehearsal.Poll) (any, err
 	ctx, cancel := context.WithTimeout(ctx, maxPollWait)
 	defer cancel()
 	out := rehearsal.Assignment{StopAtLastCall: !s.Exported}
-	for _, r := range s.take(ctx, in.Kinds, 1) {
+	for _, r := range s.take(ctx, plainHandlers(in.Kinds), 1) {
 		out.History = r.History
 	}
 	return out, nil

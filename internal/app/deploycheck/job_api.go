@@ -51,7 +51,10 @@ type lease struct {
 }
 
 type pollRequest struct {
-	Worker struct{ Kinds []string }
+	Worker struct {
+		Kinds     []string
+		Workflows []handlerID
+	}
 	Limit  int
 	WaitMs int64 `json:"wait_ms"`
 }
@@ -62,7 +65,8 @@ func (s *session) pollJobs(ctx context.Context, in *pollRequest) (any, error) {
 	waiting, cancel := context.WithTimeout(ctx, min(max(time.Duration(in.WaitMs)*time.Millisecond, minPollWait), maxPollWait))
 	defer cancel()
 	attempts := []json.RawMessage{}
-	for _, r := range s.take(waiting, in.Worker.Kinds, in.Limit) {
+	handlers := append(plainHandlers(in.Worker.Kinds), in.Worker.Workflows...)
+	for _, r := range s.take(waiting, handlers, in.Limit) {
 		attempt, err := jobapi.RecordedAttempt(ctx, r.History)
 		if err != nil {
 			return nil, err
@@ -74,7 +78,7 @@ func (s *session) pollJobs(ctx context.Context, in *pollRequest) (any, error) {
 		attempts = append(attempts, fmt.Appendf(text[:len(text)-1], `,"stop_at_last_call":%t}`, !s.Exported))
 		s.begin(r, attempt)
 	}
-	return map[string]any{"attempts": attempts}, nil
+	return map[string]any{"attempts": attempts, "workflows": true}, nil
 }
 
 func (s *session) begin(r *replay, attempt *pb.JobAttempt) {

@@ -14,7 +14,7 @@ import (
 type session struct {
 	*checker
 	// handlers is nil until the worker has announced some.
-	handlers map[string]rehearsal.Handler
+	handlers handlerSet
 	inFlight map[string]*replay
 	// activeAt is when the worker last took or finished a job, or had none to take.
 	activeAt time.Time
@@ -48,7 +48,7 @@ const otherWorkersWait = 5 * time.Second
 
 // runWorker starts the worker, and serves it until it has to be killed. again means that another run can
 // check more jobs. load gets the worker's handlers.
-func (c *checker) runWorker(outer context.Context, load func(map[string]rehearsal.Handler)) (again bool, err error) {
+func (c *checker) runWorker(outer context.Context, load func(handlerSet)) (again bool, err error) {
 	ctx, end := context.WithCancelCause(outer)
 	defer end(nil)
 	s := &session{checker: c, inFlight: make(map[string]*replay)}
@@ -83,7 +83,7 @@ func (c *checker) runWorker(outer context.Context, load func(map[string]rehearsa
 }
 
 // awaitHandlers returns nil if the worker has not announced any in time.
-func (s *session) awaitHandlers(ctx context.Context) map[string]rehearsal.Handler {
+func (s *session) awaitHandlers(ctx context.Context) handlerSet {
 	starting, cancel := context.WithTimeout(ctx, s.StartTimeout)
 	defer cancel()
 	if !s.await(starting, func() bool { return s.handlers != nil }) {
@@ -91,10 +91,10 @@ func (s *session) awaitHandlers(ctx context.Context) map[string]rehearsal.Handle
 	}
 	others, cancel := context.WithTimeout(starting, otherWorkersWait)
 	defer cancel()
-	var handlers map[string]rehearsal.Handler
+	var handlers handlerSet
 	s.await(others, func() bool {
 		handlers = s.handlers
-		return s.Attach != nil || !slices.ContainsFunc(s.Kinds, func(kind string) bool { return handlers[kind].Kind == "" })
+		return s.Attach != nil || !slices.ContainsFunc(s.Kinds, func(kind string) bool { return handlers.ofKind(kind).Kind == "" })
 	})
 	return handlers
 }
@@ -183,16 +183,16 @@ func (s *session) describe(cause error) string {
 // took, then repeats that run's pace, and waits again.
 func (s *session) timeoutOf(r *recording) time.Duration { return s.JobTimeout + 3*r.took }
 
-// take gives the worker up to limit jobs of some kinds. It waits for one until ctx is done.
-func (s *session) take(ctx context.Context, kinds []string, limit int) (taken []*replay) {
+// take gives the worker up to limit jobs for some handlers. It waits for one until ctx is done.
+func (s *session) take(ctx context.Context, handlers []handlerID, limit int) (taken []*replay) {
 	s.await(ctx, func() bool {
-		taken = s.takeNow(kinds, limit)
+		taken = s.takeNow(handlers, limit)
 		return len(taken) > 0
 	})
 	return taken
 }
 
-func (s *session) takeNow(kinds []string, limit int) (taken []*replay) {
+func (s *session) takeNow(handlers []handlerID, limit int) (taken []*replay) {
 	isolating := len(s.suspects) > 0
 	for _, r := range s.inFlight {
 		isolating = isolating || r.alone
@@ -202,9 +202,9 @@ func (s *session) takeNow(kinds []string, limit int) (taken []*replay) {
 		queue, limit = &s.suspects, min(limit, 1-len(s.inFlight))
 	}
 	*queue = slices.DeleteFunc(*queue, func(r *recording) bool {
-		id, kind := r.Record.ID, r.Record.Identity.Kind
+		id := r.Record.ID
 		// Two exported histories may have the same ID.
-		if s.over || len(taken) >= limit || !slices.Contains(kinds, kind) || s.inFlight[id] != nil {
+		if s.over || len(taken) >= limit || !slices.Contains(handlers, r.handlerID()) || s.inFlight[id] != nil {
 			return false
 		}
 		s.inFlight[id] = &replay{recording: r, alone: isolating, deadline: time.Now().Add(s.timeoutOf(r))}

@@ -49,6 +49,8 @@ type recording struct {
 	called, optional map[journal.Path]bool
 	// took is the longest that a run of the handler needed to reach a recorded call.
 	took time.Duration
+	// hasTurns means that a workflow has recorded calls, which need not have entries.
+	hasTurns bool
 }
 
 func newRecording(h *journal.History) *recording {
@@ -63,6 +65,7 @@ func newRecording(h *journal.History) *recording {
 		if entry.Path != "" && !journal.IsNote(&h.Events[entry.Sequence-1]) {
 			r.calls = append(r.calls, entry)
 		}
+		r.hasTurns = r.hasTurns || entry.Kind == journal.KindTurns
 		if entry.Kind == journal.KindInterrupted {
 			r.optional[entry.Path] = true
 		}
@@ -89,7 +92,7 @@ func (r *recording) noteEvent(event journal.Event) {
 // isReplayed reports whether a worker would replay anything of an unfinished job.
 func (r *recording) isReplayed() bool {
 	job := &r.Record
-	recorded := len(r.calls) > 0 || len(r.called) > 0
+	recorded := len(r.calls) > 0 || len(r.called) > 0 || r.hasTurns
 	return recorded && !job.Status.State.Terminal() && !jobs.AtMostOnce(job) && !jobs.StopOf(job).Immediate(job)
 }
 
@@ -143,7 +146,7 @@ func (r *recording) judgeFailure(failure *rehearsal.Failure, missed []*journal.E
 	switch failure.Code {
 	case rules.FailureReplayDiverged:
 		return Diverges, failure.Message
-	case rules.FailureStepChanged, rules.FailureInvalidStep:
+	case rules.FailureStepChanged, rules.FailureInvalidStep, rules.FailureNotDeterministic:
 		return Fails, reason
 	case rules.FailureValueLost, rules.FailureReplayRestarted:
 		return Unchecked, reason

@@ -16,6 +16,10 @@ func RecordedAttempt(ctx context.Context, h *journal.History) (*pb.JobAttempt, e
 	lease := &pb.JobLease{JobId: job.ID, Token: "rehearsal", FencingToken: rehearsal.FencingToken, Inherited: uint64(len(h.Events))}
 	attempt := attemptOf(&job, lease, job.Runs.Attempts)
 	attempt.Traced, attempt.ConfirmStart = true, false
+	if attempt.Workflow != nil {
+		event := func(sequence uint64) *registry.ProcessEvent { return &h.Events[sequence-1] }
+		attempt.Workflow.Continued = awaitsContinued(&job, lease.Inherited, event)
+	}
 	children := make(recordedChildren, len(h.Children))
 	for _, child := range h.Children {
 		children[child.ID] = child

@@ -23,6 +23,8 @@ type Handler struct {
 	Kind      string `json:"kind"`
 	Version   uint32 `json:"version"`
 	Checkable bool   `json:"checkable"`
+	// Workflow is the language of a workflow, and empty for a plain handler. A kind can have both.
+	Workflow string `json:"workflow,omitempty"`
 }
 
 // Poll is the request of PollHistory, which Go workers make instead of PollJobs.
