@@ -89,7 +89,7 @@ func TestOf_Rejections(t *testing.T) {
 func TestListLimits(t *testing.T) {
 	unlimited := []protoreflect.FullName{
 		"holdfast.v1.FormClusterRequest.leave_out", "holdfast.v1.JobFailure.causes", "holdfast.v1.JobFinish.unreached",
-		"holdfast.v1.JobWait.members", "holdfast.v1.TransferHandleGrantsRequest.process_ids",
+		"holdfast.v1.JobWait.members", "holdfast.v1.JobWorkflowEnd.discard", "holdfast.v1.TransferHandleGrantsRequest.process_ids",
 		"holdfast.v1.WatchEventsRequest.add", "holdfast.v1.WatchEventsRequest.credit", "holdfast.v1.WatchEventsRequest.remove",
 	}
 	known := make(map[protoreflect.FullName]*shape)
