@@ -15,7 +15,7 @@ import itertools
 import random
 from typing import NamedTuple
 
-from holdfast_sdk import Backoff, SignalTimeoutError, StepError
+from holdfast_sdk import Backoff, StepError
 
 from .world import Calls
 
@@ -86,7 +86,7 @@ class _Interpreter:
         self._shares = shares
         self._counter = itertools.count()
         self._lock = asyncio.Lock()
-        self._errors = (StepError, SignalTimeoutError, TimeoutError, builtins.ExceptionGroup)
+        self._errors = (StepError, TimeoutError, builtins.ExceptionGroup)
 
     async def execute(self, statement):
         try:
