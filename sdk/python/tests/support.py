@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from holdfast_sdk import Transcript, Worker
+from holdfast_sdk import JobFailedError, Transcript, Worker
 from holdfast_sdk.testing import _free_ports, find_binary
 
 needs_311 = pytest.mark.skipif(sys.version_info < (3, 11), reason="needs Python 3.11")
@@ -27,6 +27,16 @@ def eventually(condition):
         assert time.monotonic() < deadline, "the condition was never met"
         time.sleep(0.01)
     return value
+
+
+def await_suspension(app, job):
+    eventually(lambda: app.sync.get(job.id).view.phase == "waiting")
+
+
+def failure(app, job):
+    with pytest.raises(JobFailedError) as caught:
+        app.sync.result(job, timeout=20)
+    return caught.value
 
 
 def error(status, code):

@@ -8,12 +8,11 @@ import uuid
 from dataclasses import dataclass, field
 
 import pytest
-from support import eventually, forever, history, text_of, warnings_of
+from support import await_suspension, eventually, failure, forever, history, text_of, warnings_of
 
 from holdfast_sdk import (
     Backoff,
     Future,
-    JobFailedError,
     LogHandler,
     PauseKey,
     PermanentError,
@@ -26,16 +25,6 @@ from holdfast_sdk.testing import Cluster, run_with_kills
 
 DAY = 86_400
 FAST = Backoff(first=0.01)
-
-
-def await_suspension(app, job):
-    eventually(lambda: app.sync.get(job.id).view.state == "waiting")
-
-
-def failure(app, job):
-    with pytest.raises(JobFailedError) as caught:
-        app.sync.result(job, timeout=20)
-    return caught.value
 
 
 def entries(cluster, job, kind):
@@ -160,7 +149,7 @@ def test_questions(app, kind, start):
     @app.workflow(kind)
     async def job(run, _):
         async def send(number):
-            await app.answer(run.job_id, number, answers.pop(0))
+            await app.answer(run.job_id, answers.pop(0), number=number)
 
         with pytest.raises(StepError, match="no_answer"):
             await run.ask("expires", bool, timeout=0.01)
