@@ -29,7 +29,7 @@ func (s *workerScene) expectVersions(ctx context.Context, when, want string) reg
 	s.check(nil, err)
 	var parts []string
 	for _, c := range list.HandlerVersions {
-		part := fmt.Sprintf("%s@%d:%d/%d", c.Kind, c.Version, c.Unfinished, c.Workers)
+		part := fmt.Sprintf("%s@%s%d:%d/%d", c.Kind, c.Workflow, c.Version, c.Unfinished, c.Workers)
 		if c.NeedsNewerWorker {
 			part += "!"
 		}
@@ -78,6 +78,37 @@ func TestListWorkers_ReportsOutdatedWorkers(t *testing.T) {
 	s.expectVersions(ctx, "with a worker of an unknown version", "email@1:0/1 email@2:2/0")
 	if s.findings(command) != 0 {
 		t.Error("the jobs are reported although a worker's version is unknown")
+	}
+}
+
+func TestListWorkers_TellsWorkflowsFromPlainHandlers(t *testing.T) {
+	t.Parallel()
+	s, ctx := newWorkerScene(t, 1, "email", "email"), t.Context()
+	claims := s.claimEmail("plain", 1)
+	request := workerClaim("workflow", "email")
+	request.Workflows = []registry.WorkflowHandler{{Kind: "email", Language: "python", Version: 1}}
+	more, err := s.n.ClaimNext(ctx, request)
+	s.check(nil, err)
+	for _, c := range append(claims, more...) {
+		completion := registry.ProcessLeaseCompletion{ProcessID: c.Lease.ProcessID, LeaseToken: c.Lease.LeaseToken}
+		s.check(nil, s.n.ReleaseForRetry(ctx, completion, registry.Retry{NotBefore: registry.Moment{AfterMs: 3_600_000}}))
+	}
+
+	s.passWindow()
+	s.claimEmail("plain", 1)
+	s.expectVersions(ctx, "without the workflow", "email@1:1/1 email@python1:1/0!")
+	if s.findings(`no worker has a "python" workflow`) != 1 {
+		t.Error("the workflow is not reported")
+	}
+
+	s.passWindow()
+	s.check(s.n.ClaimNext(ctx, request))
+	list := s.expectVersions(ctx, "without the plain handler", "email@1:1/0! email@python1:1/1")
+	if s.findings("no worker has a plain handler") != 1 {
+		t.Error("the plain job is not reported")
+	}
+	if got := list.Workers[0].Workflows; !slices.Equal(got, request.Workflows) {
+		t.Errorf("the worker has the workflows %v", got)
 	}
 }
 

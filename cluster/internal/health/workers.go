@@ -40,17 +40,18 @@ func (c *Checker) Unmatched(kinds []registry.WorkCount) {
 // HandlerVersions reports the unfinished jobs whose handler version is above that of every worker. It
 // gives a command instead of their IDs, which a monitor may not see.
 func (c *Checker) HandlerVersions(counts []registry.HandlerVersionCount) {
-	counts = slices.DeleteFunc(slices.Clone(counts), func(v registry.HandlerVersionCount) bool { return !v.NeedsNewerWorker })
-	for _, v := range counts[:min(len(counts), maxUnservedFindings)] {
+	stranded := slices.DeleteFunc(slices.Clone(counts), func(v registry.HandlerVersionCount) bool { return !v.NeedsNewerWorker })
+	for _, v := range stranded[:min(len(stranded), maxUnservedFindings)] {
 		list := fmt.Sprint("holdfast job list --handler-version ", v.Version)
 		if len(v.Kind) <= maxKindBytes {
 			list += " --kind " + rules.ShellWord(v.Kind)
 		}
 		c.add(registry.SeverityNotice, "workers", "",
-			fmt.Sprintf("no worker is new enough for the jobs of the kind %q with handler version %d (%d unfinished)", rules.CutText(v.Kind, maxKindBytes), v.Version, v.Unfinished),
+			fmt.Sprintf("no worker %s for the jobs of the kind %q with handler version %d (%d unfinished)",
+				rules.MissingHandler(v, counts), rules.CutText(v.Kind, maxKindBytes), v.Version, v.Unfinished),
 			"start a worker with that version or a higher one; list the jobs with: "+list)
 	}
-	if more := len(counts) - maxUnservedFindings; more > 0 {
+	if more := len(stranded) - maxUnservedFindings; more > 0 {
 		c.add(registry.SeverityNotice, "workers", "", fmt.Sprintf("more handler versions have jobs and no worker that is new enough: at least %d", more), "list them: holdfast worker list")
 	}
 }

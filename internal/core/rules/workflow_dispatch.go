@@ -3,11 +3,12 @@ package rules
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/holdfast-registry/holdfast/registry"
 )
 
-// This file has the rules of spec 17.1. The state machine depends on all but the validation.
+// This file has the rules of spec 17.1. The state machine depends on CleanupMs and Handlers.
 
 const (
 	// WorkflowFormat is the first storage format with workflows.
@@ -52,6 +53,18 @@ func (h Handlers) Replays(workflow string, version uint32) bool {
 		return h.Plain && h.PlainVersion >= version
 	}
 	return h.Language == workflow && h.WorkflowVersion >= version
+}
+
+// MissingHandler completes the sentence "no worker …" for one of all counts that needs a newer worker.
+func MissingHandler(c registry.HandlerVersionCount, all []registry.HandlerVersionCount) string {
+	hasWorkflow := func(other registry.HandlerVersionCount) bool { return other.Kind == c.Kind && other.Workflow != "" }
+	switch {
+	case c.Workflow != "":
+		return fmt.Sprintf("has a %q workflow that is new enough", c.Workflow)
+	case slices.ContainsFunc(all, hasWorkflow):
+		return "has a plain handler that is new enough"
+	}
+	return "is new enough"
 }
 
 // ValidateWorkflows checks the workflows that a worker declares for its kinds.

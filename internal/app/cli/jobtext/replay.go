@@ -23,17 +23,25 @@ func handlerVersionRow(t *ui.Table, r *registry.ProcessRecord) {
 	}
 }
 
-// needsNewerWorker reports whether all workers have a lower handler version than an unfinished job.
-func needsNewerWorker(r *registry.ProcessRecord, ofItsKind []registry.HandlerVersionCount) bool {
-	return slices.ContainsFunc(ofItsKind, func(c registry.HandlerVersionCount) bool {
-		return c.Version == r.Runs.HandlerVersion && c.NeedsNewerWorker
-	})
+// missingHandler returns [rules.MissingHandler] if no worker has the handler of an unfinished job, or "".
+func missingHandler(r *registry.ProcessRecord, ofItsKind []registry.HandlerVersionCount) string {
+	if r.Runs.HandlerVersion == 0 && r.FirstStarted == nil && len(r.PastLives) == 0 {
+		return "" // any handler can start it
+	}
+	for _, c := range ofItsKind {
+		if c.NeedsNewerWorker && c.Version == r.Runs.HandlerVersion && c.Workflow == r.Runs.Workflow {
+			return rules.MissingHandler(c, ofItsKind)
+		}
+	}
+	return ""
 }
 
 // whyWithheld says why older workers do not get a job, or returns "". Spec A.2.5.
 func whyWithheld(ctx context.Context, s remote.Server, r *registry.ProcessRecord) string {
 	const advice = "from workers of 0.3.0 and older, because %s: it needs a worker of 0.4.0 or later"
 	switch {
+	case r.Runs.Workflow != "":
+		return "from workers that have only a plain handler, because it has started as a workflow"
 	case r.Runs.HandlerVersion > 0:
 		return fmt.Sprintf(advice+" with at least that version", "it has a handler version")
 	case r.Parent != nil && r.Parent.KeyID != "":

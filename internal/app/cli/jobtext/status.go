@@ -103,11 +103,11 @@ func LiveRows(ctx context.Context, t *ui.Table, s remote.Server, r registry.Proc
 		withheld = whyWithheld(ctx, s, &r)
 		t.Fact("withheld", withheld)
 	}
-	switch {
+	switch missing := missingHandler(&r, list.HandlerVersions); {
 	case len(list.Unserved) > 0:
 		t.Row("worker", NoWorkerText)
-	case needsNewerWorker(&r, list.HandlerVersions):
-		t.Row("worker", "none is new enough for this job's handler version")
+	case missing != "":
+		t.Row("worker", "none "+missing+" for this job's handler version")
 	case unmatched && withheld != "":
 		t.Row("worker", "some queued jobs of this kind need a newer client library than any worker has")
 	case err == nil && list.Total == 0 && !list.Complete:

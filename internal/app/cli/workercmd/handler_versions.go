@@ -18,6 +18,12 @@ func kindsOf(w *registry.Worker) string {
 	for _, declared := range w.HandlerVersions {
 		versions[declared.Kind] = append(versions[declared.Kind], fmt.Sprint("v", declared.Version))
 	}
+	for _, declared := range w.Workflows {
+		if declared.AlsoPlain && versions[declared.Kind] == nil {
+			versions[declared.Kind] = []string{"plain"}
+		}
+		versions[declared.Kind] = append(versions[declared.Kind], fmt.Sprintf("%s workflow v%d", declared.Language, declared.Version))
+	}
 	var kinds []string
 	for _, kind := range w.Kinds {
 		if declared := versions[kind]; declared != nil {
@@ -35,15 +41,20 @@ func (g *group) versionRows(t *ui.Table, counts []registry.HandlerVersionCount) 
 	t.Line("")
 	t.Row("KIND", "HANDLER VERSION", "UNFINISHED", "UNSUCCESSFUL", "WORKERS")
 	for _, c := range counts {
-		t.Row(ui.Shorten(c.Kind, ui.MaxNameBytes), fmt.Sprint(c.Version), ui.Number(c.Unfinished), ui.Number(c.Unsuccessful), ui.Number(c.Workers))
+		version := fmt.Sprint(c.Version)
+		if c.Workflow != "" {
+			version += " (" + c.Workflow + " workflow)"
+		}
+		t.Row(ui.Shorten(c.Kind, ui.MaxNameBytes), version, ui.Number(c.Unfinished), ui.Number(c.Unsuccessful), ui.Number(c.Workers))
 	}
 	if len(counts) >= registry.MaxWorkCounts {
 		t.Line("only the first kinds are shown: narrow the list with --kind")
 	}
 	for _, c := range counts {
 		if c.NeedsNewerWorker {
-			t.Line(fmt.Sprintf("%s: no worker is new enough for %s of version %d; list them: %s job list --kind %s --handler-version %d",
-				ui.OneLine(ui.Shorten(c.Kind, ui.MaxNameBytes)), ui.Count(int(c.Unfinished), "job"), c.Version, g.term.Program, rules.ShellWord(c.Kind), c.Version))
+			t.Line(fmt.Sprintf("%s: no worker %s for %s of version %d; list them: %s job list --kind %s --handler-version %d",
+				ui.OneLine(ui.Shorten(c.Kind, ui.MaxNameBytes)), rules.MissingHandler(c, counts),
+				ui.Count(int(c.Unfinished), "job"), c.Version, g.term.Program, rules.ShellWord(c.Kind), c.Version))
 		}
 	}
 }
