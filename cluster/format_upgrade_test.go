@@ -15,9 +15,13 @@ func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 	reads := map[string]uint32{"n1": fsm.NewestFormat - 1, "n2": fsm.NewestFormat - 1, "n3": fsm.NewestFormat - 1}
 	c := newTestCluster(t, 3, func(config *Config) { config.ReadsFormat = reads[config.ID] })
 	c.register("p")
+	kind := c.leader().replica.machine.Process("p").Identity.Kind
 	// Each new format needs a command of its own here.
-	makeLenient := func() error {
-		body := &fsm.UpdateProcess{ProcessID: "p", Lenient: true}
+	startWorkflow := func() error {
+		body := &fsm.ClaimNextLease{
+			Owner: workerClaim("w").Owner, TTLMs: 60_000, LeaseTokens: []string{"token"},
+			Workflows: []registry.WorkflowHandler{{Kind: kind, Language: "python", Version: 1}},
+		}
 		_, err := c.leader().Propose(t.Context(), func(decide.Records) (fsm.Command, error) { return fsm.Command{Body: body}, nil })
 		return err
 	}
@@ -26,7 +30,7 @@ func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 		return err == nil && report.Agree
 	}
 	for id := range reads {
-		if err := makeLenient(); registry.CodeOf(err) != registry.CodeUnsupported {
+		if err := startWorkflow(); registry.CodeOf(err) != registry.CodeUnsupported {
 			t.Errorf("before %s reads the newest format: %v", id, err)
 		}
 		c.eventually("all have the same state", agree)
@@ -42,12 +46,12 @@ func TestFormatUpgrade_WaitsForLastMember(t *testing.T) {
 		}
 		return true
 	})
-	if err := makeLenient(); err != nil {
+	if err := startWorkflow(); err != nil {
 		t.Fatal(err)
 	}
 	c.eventually("all have the same state", agree)
 	for id := range reads {
-		if runs := c.node(id).replica.machine.Process("p").Runs; !runs.Lenient {
+		if runs := c.node(id).replica.machine.Process("p").Runs; runs.Workflow != "python" {
 			t.Errorf("%s has %+v", id, runs)
 		}
 	}

@@ -139,7 +139,8 @@ func goldenLaterState(t testing.TB) *rig {
 // goldenPermitState has a budget, a permit in each state, the window of a unit rate, a step's pause, an
 // outbox with a receipt of each sort, a conversation, and a queue to review.
 func goldenPermitState(t testing.TB) *rig {
-	r := newLimitRig(t)
+	r := newRig(t)
+	r.must(&RaiseFormat{Format: 4})
 	cost := []registry.Amount{{Unit: "tokens", Value: 4}}
 	r.must(limitOf("api", registry.Limit{
 		Running: new(uint64(2)), UnitRates: &registry.UnitRates{Rates: []registry.UnitRate{{Unit: "tokens", Amount: 100, PerMs: 60_000}}},
@@ -179,6 +180,16 @@ func goldenPermitState(t testing.TB) *rig {
 	return r
 }
 
+// goldenWorkflowState has a workflow, whose sub-queue is in the grant history of its kind.
+func goldenWorkflowState(t testing.TB) *rig {
+	r := newRig(t)
+	r.must(&RaiseFormat{Format: 5})
+	r.must(limitOf("kind/mail", running(1)))
+	r.submit("mail", "p")
+	r.must(claimBy("python", 2))
+	return r
+}
+
 // The golden snapshots, one for each format, of the states above.
 const (
 	goldenSnapshot = "snapshot"
@@ -200,6 +211,9 @@ func TestTheGoldenSnapshotsRestoreForEver(t *testing.T) {
 		states[w.State] = true
 	}
 	want(t, "states of its permits", len(states), 5)
+	workflows := goldenWorkflowState(t)
+	m = restored(t, goldenFile(t, 5, goldenSnapshot, write(t, workflows.m.Snapshot())))
+	want(t, "hash of the restored state of format 5", hashOfSnapshot(t, m.Snapshot()), workflows.hash())
 }
 
 // TestARestoredMachineAnswersAsTheOther restores into one that had another state.

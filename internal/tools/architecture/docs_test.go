@@ -235,7 +235,7 @@ func citations(name, content string) ([]string, error) {
 
 func TestCitationsOfTheContract(t *testing.T) {
 	var spec []byte
-	for _, page := range []string{"spec.md", "replay.md", "permits.md", "outbox.md", "conversations.md", "questions.md"} {
+	for _, page := range []string{"spec.md", "replay.md", "permits.md", "outbox.md", "conversations.md", "questions.md", "workflows.md"} {
 		text, err := os.ReadFile(filepath.Join(root, "docs/reference", page))
 		if err != nil {
 			t.Fatal(err)
