@@ -1,0 +1,171 @@
+# Ruff checks for Python 3.10, which has no ExceptionGroup.
+# ruff: noqa: F821
+
+import asyncio
+import logging
+import subprocess
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import Any
+
+import pytest
+from pydantic import BaseModel
+
+from holdfast_sdk import Holdfast, Job, JobFailedError, PermanentError, Run
+from holdfast_sdk.testing import Cluster, find_binary
+
+app = Holdfast()
+log = logging.getLogger("trips")
+
+DAY = 86_400
+effects: list[str] = []
+
+
+@pytest.fixture(scope="module", autouse=True)
+def worker() -> Iterator[Cluster]:
+    """The workflows get a node of their own, whose clock the tests advance."""
+    with Cluster(time_skipping=True) as cluster, cluster.worker(app):
+        yield cluster
+
+
+@pytest.fixture(autouse=True)
+def _forget_effects() -> None:
+    effects.clear()
+
+
+class Order(BaseModel):
+    city: str
+
+
+async def book_flight(order: Order) -> None:
+    if order.city == "Atlantis":
+        raise PermanentError("sold_out", "no seat is left")
+    effects.append("flight")
+
+
+async def book_hotel(order: Order) -> None:
+    if order.city == "Atlantis":
+        await asyncio.Event().wait()
+    effects.append("hotel")
+
+
+async def release(order: Order) -> None:
+    effects.append("release")
+
+
+# region trip
+@app.workflow("trip")
+async def trip(run: Run, order: Order) -> str:
+    try:
+        async with asyncio.timeout(3 * DAY):  # durable, and free in a replay
+            async with asyncio.TaskGroup() as bookings:  # one failure gives up the other
+                bookings.create_task(run.step("flight", book_flight, order))
+                bookings.create_task(run.step("hotel", book_hotel, order))
+            return await run.wait_for("confirmed", str)
+    except (ExceptionGroup, TimeoutError, asyncio.CancelledError):
+        with run.cleanup():  # does nothing in a suspension; a cancellation waits for it
+            await run.step("release", release, order)  # harmless if nothing was booked
+        raise
+    # endregion
+
+
+def holdfast(cluster: Cluster, *args: str) -> str:
+    return subprocess.check_output([find_binary(), *args, "--addrs", cluster.addrs[0]], text=True)
+
+
+def failure_code(job: Job[Any]) -> str:
+    with pytest.raises(JobFailedError) as failed:
+        app.sync.result(job)
+    return failed.value.code
+
+
+def test_trip_is_confirmed(worker: Cluster) -> None:
+    job = app.sync.submit(trip, Order(city="Oslo"))
+    worker.advance(days=2)
+    app.sync.signal(job, "confirmed", "enjoy")
+    assert app.sync.result(job) == "enjoy"
+    assert sorted(effects) == ["flight", "hotel"]
+
+
+def test_trip_is_sold_out() -> None:
+    assert failure_code(app.sync.submit(trip, Order(city="Atlantis"))) == "sold_out"
+    assert effects == ["release"]
+
+
+def test_trip_times_out(worker: Cluster) -> None:
+    job = app.sync.submit(trip, Order(city="Oslo"))
+    assert failure_code(job) == "workflow_timeout"
+    assert sorted(effects) == ["flight", "hotel", "release"]
+    history = holdfast(worker, "job", "history", job.id)
+    assert "work.timeout/0.1" in history
+
+
+def test_trip_is_canceled(worker: Cluster) -> None:
+    job = app.sync.submit(trip, Order(city="Oslo"))
+    worker.advance(days=2)
+    app.sync.cancel(job)
+    assert failure_code(job) == "cancelled"
+    assert sorted(effects) == ["flight", "hotel", "release"]
+
+
+async def send_invitation(guest: str) -> None:
+    effects.append(guest)
+
+
+# region map
+@app.workflow("invite")
+async def invite_all(run: Run, guests: list[str]) -> timedelta:
+    async def invite(guest: str) -> None:
+        await run.step("send", send_invitation, guest)
+        await asyncio.sleep(DAY)  # without a worker
+        await run.step("remind", send_invitation, guest)
+
+    began = run.now()
+    log.info("inviting %d guests", len(guests))  # not repeated in a replay
+    await run.map("guests", guests, invite, limit=100)
+    return run.now() - began
+    # endregion
+
+
+def test_map(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.INFO, log.name)
+    assert app.sync.result(app.sync.submit(invite_all, ["ann", "bob"])).days == 1
+    assert sorted(effects) == ["ann", "ann", "bob", "bob"]
+    assert caplog.messages.count("inviting 2 guests") == 1
+
+
+@app.workflow("render")
+async def render(run: Run, text: str) -> str:
+    return await asyncio.to_thread(text.upper)
+
+
+def test_a_thread_is_an_error(worker: Cluster) -> None:
+    job = app.sync.submit(render, "tea")
+    worker.advance(seconds=2)
+    job = app.sync.get(job)
+    holdfast(worker, "job", "cancel", job.id, "--force")
+    assert (job.state, job.error_code, job.failures) == ("running", "not_deterministic", 0)
+    assert f"workflow code cannot use a thread, at {__file__}:" in str(job.error_message)
+
+
+async def process_order(run: Run, item: str) -> str:
+    await run.wait_for("paid", bool)
+    return "workflow" if "workflow" in repr(run) else "plain job"
+
+
+def test_converting_a_kind(worker: Cluster) -> None:
+    before, app = Holdfast(), Holdfast()
+    old_order = before.job("order", version=1)(process_order)
+    # region convert
+    app.job("order", version=1)(process_order)  # finishes the jobs that it has started
+    order = app.workflow("order", version=2)(process_order)  # starts all new jobs
+    # endregion
+    with worker.worker(before):
+        old = before.sync.submit(old_order, "tea")
+        worker.advance(days=1)
+    with worker.worker(app):
+        new = app.sync.submit(order, "tea")
+        for job in old, new:
+            app.sync.signal(job, "paid", True)
+        assert app.sync.result(old) == "plain job"
+        assert app.sync.result(new) == "workflow"
