@@ -1,7 +1,7 @@
 """A first program: an order is charged, and then waits for its approval without a worker.
 
 Start `holdfast dev`. `python order.py` runs the worker, and `python order.py submit` places an
-order, approves it and prints its receipt.
+order, approves it and prints its receipt. Like every workflow, it needs Python 3.11.
 """
 
 import sys
@@ -28,7 +28,7 @@ async def charge(run: Run, order: Order) -> str:
     return f"paid {order.total}"
 
 
-@app.job("order", version=1)
+@app.workflow("order")
 async def process_order(run: Run, order: Order) -> Receipt:
     payment = await run.step("charge", charge, run, order)
     if not await run.wait_for("approve", bool, timeout=timedelta(days=3)):

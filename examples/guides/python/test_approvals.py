@@ -18,7 +18,7 @@ async def pay(refund: Refund) -> str:
 
 
 # region ask
-@app.job("refund", version=1)
+@app.workflow("refund")
 async def process_refund(run: Run, refund: Refund) -> str:
     try:
         approved = await run.ask(

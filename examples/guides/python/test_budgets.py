@@ -27,7 +27,7 @@ async def draft(run: Run, name: str, prompt: str) -> str:
     # endregion
 
 
-@app.job("research", version=1)
+@app.workflow("research")
 async def research(run: Run, topic: str) -> list[str]:
     # region exhausted
     drafts = []

@@ -17,7 +17,7 @@ async def search(run: Run, query: str) -> str:
 
 
 # region fan-out
-@app.job("research", version=1)
+@app.workflow("research")
 async def research(run: Run, queries: list[str]) -> list[str]:
     searches = [run.spawn(f"search {i}", search, query) for i, query in enumerate(queries)]
     return await run.all(searches)
@@ -29,7 +29,7 @@ async def test_fan_out() -> None:
     assert await app.result(job) == ["raft.html", "leases.html"]
 
 
-@app.job("lookup", version=1)
+@app.workflow("lookup")
 async def lookup(run: Run, query: str) -> str:
     # region select
     child = run.spawn("search", search, query)
@@ -53,15 +53,14 @@ async def release(room: str) -> None:
 
 
 # region cleanup
-@app.job("booking", version=1, cleanup_timeout=timedelta(minutes=10))
+@app.workflow("booking", cleanup_timeout=timedelta(minutes=10))
 async def booking(run: Run, room: str) -> bool:
     try:
         await run.step("reserve", reserve, room)
         return await run.wait_for("paid", bool)
     except asyncio.CancelledError:
-        if run.cancel_reason is not None:  # a suspension raises CancelledError too
-            with run.cleanup():
-                await run.step("release", release, room)
+        with run.cleanup():  # does nothing in a suspension
+            await run.step("release", release, room)
         raise
     # endregion
 

@@ -14,7 +14,7 @@ async def reply(history: list[str], message: str) -> str:
 
 
 # region chat
-@app.job("chat", version=1)
+@app.workflow("chat")
 async def chat(run: Run, history: list[str]) -> list[str]:
     for turn in itertools.count():
         with run.scope(f"turn {turn}"):

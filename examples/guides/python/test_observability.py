@@ -9,17 +9,17 @@ from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from waiting import suspended
 
-from holdfast_sdk import Holdfast, JobFailedError, Operation, PermanentError, Run, quiet_in_replay
+from holdfast_sdk import Holdfast, JobFailedError, Operation, PermanentError, Run
 from holdfast_sdk.opentelemetry import Tracing
 from holdfast_sdk.testing import Cluster
 
 app = Holdfast()
 
 # region logger
-log = quiet_in_replay(logging.getLogger("shop"))
+log = logging.getLogger("shop")  # a plain job needs quiet_in_replay(log)
 
 
-@app.job("approve", version=1)
+@app.workflow("approve")
 async def approve(run: Run, order: str) -> bool:
     log.warning("%s needs an approval", order)  # logged once
     return await run.wait_for("approve", bool)

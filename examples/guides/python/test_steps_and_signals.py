@@ -35,7 +35,7 @@ async def ship(order: Order, address: str) -> str:
 
 
 # region order
-@app.job("order", version=1)
+@app.workflow("order")
 async def process_order(run: Run, order: Order) -> str:
     await run.step("charge", charge, order)
     address = await run.wait_for("address", str)  # for days, without a worker
@@ -58,7 +58,7 @@ async def has_arrived(parcel: str) -> bool:
     return len(effects) == 3
 
 
-@app.job("track", version=1)
+@app.workflow("track")
 async def track(run: Run, parcel: str) -> None:
     # region loop
     for poll in itertools.count():
@@ -82,7 +82,7 @@ async def pay_by_wallet(order: Order) -> str:
     return "wallet"
 
 
-@app.job("checkout", version=1)
+@app.workflow("checkout")
 async def checkout(run: Run, order: Order) -> str:
     # region fallback
     try:
@@ -103,7 +103,7 @@ async def download(url: str) -> str:
     return f"page {url}"
 
 
-@app.job("crawl", version=1)
+@app.workflow("crawl")
 async def crawl(run: Run, urls: list[str]) -> list[str]:
     # region map
     return await run.map("pages", urls, lambda url: run.step("fetch", download, url), limit=8)

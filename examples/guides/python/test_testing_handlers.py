@@ -35,7 +35,7 @@ def test_an_order_is_paid(holdfast_cluster: Cluster) -> None:
 
 
 # region skipping
-@app.job("trial", version=1)
+@app.workflow("trial")
 async def trial(run: Run, customer: str) -> str:
     await run.sleep("trial", timedelta(days=3))
     return "expired"

@@ -10,7 +10,7 @@ app = Holdfast()
 applied: list[str] = []
 
 
-@app.job("reindex", version=1)
+@app.workflow("reindex")
 async def reindex(run: Run, doc_id: str) -> None:
     await run.wait_for("finish", bool)
 

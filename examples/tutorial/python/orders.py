@@ -7,7 +7,7 @@ from shop import Order, app, charge, check_fraud, reserve
 from holdfast_sdk import Run, StepError
 
 
-@app.job("order", version=2, checkable=True)
+@app.workflow("order", version=2)
 async def process_order(run: Run, order: Order) -> str:
     if run.handler_version >= 2:
         await run.step("check fraud", check_fraud, order)

@@ -7,7 +7,7 @@ from shop import Order, app, charge, reserve
 from holdfast_sdk import Run, StepError
 
 
-@app.job("order", version=1)
+@app.workflow("order")
 async def process_order(run: Run, order: Order) -> str:
     await run.step("reserve", reserve, order)
     if order.total > 100:

@@ -294,6 +294,7 @@ def test_schedules(app, kind):
         Worker(app).run()
 
 
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="the program is a workflow")
 def test_the_first_program_runs_until_sigterm(holdfast_cluster):
     env = os.environ | {"HOLDFAST_HTTP": ",".join(holdfast_cluster.urls)}
     command = [sys.executable, EXAMPLES / "order.py"]
