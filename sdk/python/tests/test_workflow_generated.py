@@ -1,0 +1,41 @@
+"""Generated workflows on a simulated node, crashed before and after every write and SQL commit.
+
+For more programs, run this in the directory of the tests:
+
+    python -m workflow_simulation.generated FIRST_SEED COUNT
+"""
+
+import sys
+from pathlib import Path
+
+import pytest
+from workflow_simulation import corpus
+from workflow_simulation.generated import scenario_of
+from workflow_simulation.mutants import MUTANTS
+from workflow_simulation.trial import ViolationError, play_with_faults
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_generated_workflow_survives_every_fault(seed):
+    play_with_faults(scenario_of(seed), seed)
+
+
+@pytest.mark.parametrize("mutant", MUTANTS)
+def test_the_oracle_notices_that(mutant, monkeypatch):
+    problem, first_seed = MUTANTS[mutant]
+    mutant(monkeypatch)
+    # A change to the engine may shift the races, so that it takes a later seed.
+    for seed in range(first_seed, first_seed + 300):
+        try:
+            play_with_faults(scenario_of(seed), seed, stride=5)
+        except ViolationError as error:
+            if str(error).startswith(problem):
+                print(f"{mutant.__name__}: seed {seed}")
+                return
+    pytest.fail(f"the oracle has never reported that {problem}")
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="asyncio.wait_for has changed in 3.12")
+def test_the_journals_of_python_3_12_replay():
+    for recording in corpus.load(Path(__file__).parent / "testdata" / "workflow_journals.jsonl"):
+        corpus.replay(recording)

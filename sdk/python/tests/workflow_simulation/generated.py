@@ -1,0 +1,105 @@
+"""The scenario of a generated program: it gets signals, may be canceled, and is continued twice.
+
+python -m workflow_simulation.generated FIRST_SEED COUNT
+"""
+
+import argparse
+import asyncio
+import contextlib
+import functools
+import gc
+import sys
+import time
+from collections import Counter
+
+from holdfast_sdk import PermanentError
+
+from .journal import FROM_END
+from .node import RejectedError
+from .programs import generate, interpret
+from .trial import ViolationError, play_with_faults
+
+# By the life of the job.
+_FAILURE_RATES = {1: 0.6, 2: 0.5, 3: 0.1}
+
+
+def program_of(seed):
+    """Most are small, because crashing one at every point costs the square of its size."""
+    return generate(seed, depth=2 if seed % 4 else 3)
+
+
+def scenario_of(seed):
+    return functools.partial(run_program, program_of(seed))
+
+
+async def run_program(program, trial):
+    trial.workflow = functools.partial(interpret, program)
+    trial.behave = functools.partial(_behave, trial)
+    while True:
+        sender = asyncio.create_task(_send_signals(trial))
+        if trial.rng.random() < 0.25:
+            asyncio.get_running_loop().call_later(trial.rng.random(), trial.cancel)
+        state = await trial.run_job()
+        await sender
+        if trial.has_had_its_only_fault:  # other trials strike the later lives
+            return
+        if state == "completed" or trial.node.life == 3 or not _repair(program, trial):
+            return
+
+
+async def _behave(trial, kind, path, argument):
+    rng = trial.rng
+    await asyncio.sleep(rng.choice([0, 0.005, 0.01, 0.05, 0.3]))
+    rate = _FAILURE_RATES[trial.node.life] * {"step": 0, "risky": 1}.get(kind, 0.3)
+    if rng.random() < rate:
+        raise rng.choice([PermanentError, ConnectionError])("down")
+
+
+async def _send_signals(trial):
+    while trial.node.state == "running":
+        if len(trial.node.journal.unread) < 2 and trial.rng.random() < 0.7:
+            trial.node.signal()
+        await asyncio.sleep(trial.rng.random())
+
+
+def _repair(program, trial):
+    """Tries the ways to continue the job, and returns whether the node has accepted one."""
+    rng = trial.rng
+    starts = [None] if rng.random() < 0.85 else []
+    # This reuses results by their paths, which a shared counter would give to other calls.
+    if not program.shares and rng.random() < 0.6:
+        starts.append(FROM_END)
+    if ended := [path for path, entry in trial.node.journal.outcomes.items() if not entry.unnamed]:
+        starts.append(rng.choice(ended).removesuffix("/send"))
+    for start in starts:
+        for include_once in (False, True):
+            with contextlib.suppress(RejectedError):
+                trial.continue_job(start, include_once)
+                return True
+        trial.oracle.counts["continues rejected"] += 1
+    return False
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("first_seed", type=int)
+    parser.add_argument("count", type=int)
+    parser.add_argument("--stride", type=int, default=1, help="crash at only every Nth point")
+    parser.add_argument("--mixes", type=int, default=3, help="how often to mix all faults")
+    args = parser.parse_args()
+    gc.freeze()
+    counts = Counter(violations=0)
+    for seed in range(args.first_seed, args.first_seed + args.count):
+        try:
+            scenario = scenario_of(seed)
+            counts.update(play_with_faults(scenario, seed, stride=args.stride, mixes=args.mixes))
+        except ViolationError as error:
+            counts["violations"] += 1
+            print(f"{program_of(seed).body}\nVIOLATION: {error}\n", flush=True)
+    print(", ".join(f"{name}: {count}" for name, count in sorted(counts.items())))
+    print(f"{args.count} programs took {time.process_time():.0f} s of CPU")
+    sys.exit(counts["violations"] > 0)
+
+
+if __name__ == "__main__":
+    main()
