@@ -23,7 +23,7 @@ type replayMetrics struct {
 func newReplayMetrics() *replayMetrics {
 	return &replayMetrics{
 		timeouts:    counterBy("kind", "replay_timeouts_total", "Times that a lenient replay stopped waiting for a recorded call, by kind."),
-		divergences: counterBy("kind", "replay_divergences_total", "Attempts of strict jobs that failed with replay_diverged and are retried, by kind."),
+		divergences: counterBy("kind", "replay_divergences_total", "Attempts of strict jobs that failed with replay_diverged or not_deterministic and are retried, by kind."),
 		kinds:       make(map[string]bool),
 	}
 }
@@ -32,7 +32,7 @@ func newReplayMetrics() *replayMetrics {
 func (m *replayMetrics) countersOf(machine *fsm.Machine, c *fsm.Command) (counters []prometheus.Counter) {
 	switch body := c.Body.(type) {
 	case *fsm.ReleaseForRetry:
-		if body.Failure != nil && body.Failure.Code == rules.FailureReplayDiverged {
+		if body.Failure != nil && (body.Failure.Code == rules.FailureReplayDiverged || body.Failure.Code == rules.FailureNotDeterministic) {
 			return m.counterFor(m.divergences, machine.Process(body.ProcessID))
 		}
 	case *fsm.AppendEvent:

@@ -8,11 +8,22 @@ import uuid
 from dataclasses import dataclass, field
 
 import pytest
-from support import await_suspension, eventually, failure, forever, history, text_of, warnings_of
+from support import (
+    await_suspension,
+    eventually,
+    failure,
+    forever,
+    history,
+    proxy,
+    running,
+    text_of,
+    warnings_of,
+)
 
 from holdfast_sdk import (
     Backoff,
     Future,
+    Holdfast,
     LogHandler,
     PauseKey,
     PermanentError,
@@ -309,13 +320,13 @@ def test_continue_as_new(app, kind, start):
 
 
 def test_map_keeps_its_limit(app, kind, result):
-    running = set()
+    active = set()
 
     async def work(number):
-        running.add(number)
+        active.add(number)
         await asyncio.sleep(0)
-        width = len(running)
-        running.remove(number)
+        width = len(active)
+        active.remove(number)
         return width
 
     @app.workflow(kind)
@@ -342,6 +353,22 @@ def test_each_job_stays_with_the_sort_that_started_it(cluster, app, kind):
         app.sync.signal(waiting.id, "go", "plain")
         assert app.sync.result(waiting, timeout=20) == "plain"
         assert app.sync.result(app.sync.submit(old, None), timeout=20) == "workflow"
+
+
+def test_sequential_steps_in_a_timeout_need_one_request_each(cluster, kind, step):
+    requests = []
+    with proxy(cluster.urls[0], intercept=lambda method, _: requests.append(method)) as url:
+        app = Holdfast([url])
+
+        @app.workflow(kind)
+        async def job(run, _):
+            async with asyncio.timeout(DAY):
+                for name in "abc":
+                    await step(run, name)
+
+        with running(app):
+            app.sync.result(app.sync.submit(job, None), timeout=20)
+    assert (requests.count("AdvanceJobs"), requests.count("FinishJobs")) == (3, 1)
 
 
 def test_an_at_most_once_job_runs_no_workflow(app, trip, start, effects):

@@ -36,8 +36,8 @@ export function show({ workers, total, complete, unserved: kinds = [], unmatched
       kinds.length === mostKinds && h('p', { class: 'more' }, `Only the first ${number(mostKinds)} are shown.`)),
     stranded.length + unmatched.length > 0 && h('section', { 'data-key': 'unmatched' }, h('h2', {}, 'Jobs that need a newer worker'),
       h('ul', { class: 'around' },
-        stranded.map((counts) => h('li', { 'data-key': `${counts.version} ${counts.kind}`, 'data-row': true },
-          h('p', {}, h('a', { href: versionAddress(counts) }, short(counts.kind)), `: no worker is new enough for ${count(counts.unfinished, 'job')} of version ${counts.version}.`))),
+        stranded.map((counts) => h('li', { 'data-key': `${versionText(counts)} ${counts.kind}`, 'data-row': true },
+          h('p', {}, h('a', { href: versionAddress(counts) }, short(counts.kind)), `: no worker is new enough for ${count(counts.unfinished, 'job')} of version ${versionText(counts)}.`))),
         unmatched.map(({ kind, ready }) => h('li', { 'data-key': `library ${kind}`, 'data-row': true },
           h('p', {}, h('a', { href: kindAddress(kind) }, short(kind)), `: no worker has the client library for ${count(ready, 'queued job')}.`))))),
     workers?.length > 0 ? h('section', { 'data-key': 'workers' }, h('h2', {}, tally(workers)),
@@ -53,14 +53,16 @@ export function show({ workers, total, complete, unserved: kinds = [], unmatched
 
 const versionColumns = [['Kind'], ['Version'], ['Unfinished'], ['Unsuccessful'], ['Workers']]
 
+const versionText = ({ version, workflow }) => workflow ? `${version} (workflow)` : String(version)
+
 const versionAddress = ({ kind, version }) => `processes?kind=${encodeURIComponent(kind)}&version=${version}`
 
 function versionRow(counts) {
-  const { kind, version, unfinished, unsuccessful, workers, needs_newer_worker: stranded } = counts
+  const { kind, unfinished, unsuccessful, workers, needs_newer_worker: stranded } = counts
   const jobs = (n, status) => n > 0 ? h('a', { href: `${versionAddress(counts)}&status=${status}` }, number(n)) : '0'
-  return h('tr', { 'data-key': `${version} ${kind}`, 'data-row': true },
+  return h('tr', { 'data-key': `${versionText(counts)} ${kind}`, 'data-row': true },
     h('th', { scope: 'row' }, h('a', { href: `workers?kind=${encodeURIComponent(kind)}`, title: visible(kind) }, short(kind, narrow.matches ? 12 : 34))),
-    h('td', {}, String(version)),
+    h('td', {}, versionText(counts)),
     h('td', {}, jobs(unfinished, 'running')),
     // No status selects just the unsuccessful jobs. This order shows the finished ones first.
     h('td', {}, jobs(unsuccessful, 'any&order=ended')),
@@ -68,8 +70,9 @@ function versionRow(counts) {
 }
 
 // declared is what follows a kind in a worker's row, such as " (v2)".
-function declared({ handler_versions: all = [] }, kind) {
+function declared({ handler_versions: all = [], workflows = [] }, kind) {
   const versions = all.filter((handler) => handler.kind === kind).map(({ version }) => `v${version}`)
+  versions.push(...workflows.filter((handler) => handler.kind === kind).map(({ version }) => `workflow v${version}`))
   return versions.length > 0 && ` (${versions.join(', ')})`
 }
 
