@@ -153,6 +153,14 @@ const (
 	ClientsCarryOn     Sentence = "a new generation or a successor fails no signal or await, and a stream's reader gets the text of every generation"
 )
 
+// The checked guarantees of workflows.
+const (
+	ReplaysAreExact  Sentence = "every replay of a workflow sees the same calls, arguments, outcomes and times in the same order, and no other step runs"
+	RowsAreDelivered Sentence = "a workflow gets the result of a SQL step if and only if that has committed"
+	TakenIsDelivered Sentence = "a signal or answer that a workflow has taken reaches its caller, and no other"
+	WorkflowsEnd     Sentence = "after the faults, every workflow and child finishes, and no call of its client has failed"
+)
+
 // Violation is evidence that a guarantee did not hold.
 type Violation struct {
 	Sentence Sentence `json:"sentence"`
@@ -275,6 +283,7 @@ func Judge(h *history.History, options Options) Verdicts {
 		{"sdk archive", v, ofSDK(checkSDKArchive)},
 		{"bank", v, checkBank},
 		{"conversations", v, checkConversations},
+		{"workflows", v, checkWorkflows},
 		{"lease time", each, checkLeaseTime},
 		{"porcupine register", each, checkRegisters},
 		{"porcupine lease", each, checkLeases},

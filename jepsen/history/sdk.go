@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// SDK is what the workloads sdk, bank and conversations have recorded.
+// SDK is what the workloads sdk, bank, conversations and workflows have recorded.
 type SDK struct {
 	// Plans are those of the jobs that clients were told to submit.
 	Plans []SDKPlan
@@ -104,6 +104,9 @@ type Report struct {
 	Message   Message `json:"message,omitzero"`
 	Continues int     `json:"continues,omitempty"`
 	Retries   int     `json:"retries,omitempty"`
+	// In the workflows workload, Kind is that of the call, such as "sql", and NowMs the workflow's time.
+	Kind  string `json:"kind,omitempty"`
+	NowMs uint64 `json:"now_ms,omitempty"`
 }
 
 // ReportType says what a report is about.
@@ -175,6 +178,8 @@ type Stored struct {
 	Bank *Bank `json:"bank,omitempty"`
 	// Conversations is the only field that the conversations workload sets.
 	Conversations *Conversations `json:"conversations,omitempty"`
+	// Workflows and Permits are the fields that the workflows workload sets.
+	Workflows *Workflows `json:"workflows,omitempty"`
 }
 
 // ArchivedJob is a row of the archive's table of jobs.

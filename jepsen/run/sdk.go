@@ -37,6 +37,9 @@ func (s *setup) checkSDKs() error {
 	if s.workload.Conversations {
 		return nil
 	}
+	if s.workload.Workflows {
+		return sdkload.CheckWorkflowTools()
+	}
 	return sdkload.CheckTools(s.workload.Bank)
 }
 
@@ -60,6 +63,12 @@ func (r *run) prepareSDKs(ctx context.Context) error {
 			return err
 		}
 		r.sdks = conversations
+	case r.workload.Workflows:
+		workflows, err := sdkload.NewWorkflows(ctx, options)
+		if err != nil {
+			return err
+		}
+		r.sdks = workflows
 	case r.workload.SDKs:
 		load, err := sdkload.New(ctx, options)
 		if err != nil {

@@ -76,15 +76,20 @@ func (o Options) readJobs(ctx context.Context) (jobs []history.Job, err error) {
 		return nil, err
 	}
 	for _, record := range records {
-		events, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
-			return o.Admin.EventsAfter(ctx, record.ID, 0, page)
-		})
+		job, err := o.withEvents(ctx, &record)
 		if err != nil {
 			return nil, err
 		}
-		jobs = append(jobs, history.Job{ID: record.ID, Record: &record, Events: events})
+		jobs = append(jobs, job)
 	}
 	return jobs, nil
+}
+
+func (o Options) withEvents(ctx context.Context, record *registry.ProcessRecord) (history.Job, error) {
+	events, err := registry.Collect(ctx, func(ctx context.Context, page registry.PageRequest) (registry.Page[registry.ProcessEvent], error) {
+		return o.Admin.EventsAfter(ctx, record.ID, 0, page)
+	})
+	return history.Job{ID: record.ID, Record: record, Events: events}, err
 }
 
 // awaitArchive returns the length of the backlog, once it is empty or the time is up.

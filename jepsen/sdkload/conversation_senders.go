@@ -69,7 +69,7 @@ func (c *Conversations) dialNodes() error {
 func (c *Conversations) converse(ctx, load context.Context, t topic) error {
 	defer c.update(func() { c.open-- })
 	if t.endless() {
-		err := c.persist(ctx, func(ctx context.Context) error {
+		err := persist(ctx, func(ctx context.Context) error {
 			_, err := work.Submit(ctx, c.cluster, history.ConversationKind, t.Conversation, t.options(t.Key)...)
 			return err
 		})
@@ -117,7 +117,7 @@ func (c *Conversations) runSender(ctx, load context.Context, t topic, from sende
 func (c *Conversations) send(ctx context.Context, t topic, message history.Message, as history.ReportType) {
 	id := fmt.Sprint(t.Key, ".", message.Sender, ".", message.Number)
 	report := history.Report{Type: as, Process: "sender", Name: t.Key, Message: message, Retries: -1}
-	err := c.persist(ctx, func(ctx context.Context) error {
+	err := persist(ctx, func(ctx context.Context) error {
 		report.Retries++
 		if t.endless() {
 			return c.signalJob(ctx, t.Key, id, message)
@@ -149,7 +149,7 @@ func (c *Conversations) signalJob(ctx context.Context, job, requestID string, me
 }
 
 // persist repeats a call until it has a definite response, or ctx is done.
-func (c *Conversations) persist(ctx context.Context, call func(context.Context) error) error {
+func persist(ctx context.Context, call func(context.Context) error) error {
 	for {
 		attempt, cancel := context.WithTimeout(ctx, sendTimeout)
 		err := call(attempt)

@@ -161,7 +161,7 @@ func (c *Conversations) follow(ctx context.Context, id string) error {
 		followErr = err
 	}
 	awaitErr := <-awaited
-	statusErr := c.persist(ctx, func(ctx context.Context) error {
+	statusErr := persist(ctx, func(ctx context.Context) error {
 		status, err := work.Status(ctx, c.cluster, id)
 		job.Successor = status.Runs.Successor
 		return err

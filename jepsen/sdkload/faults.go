@@ -12,7 +12,7 @@ import (
 func (l *Load) harmWorker(load context.Context, p *process, network *gateway) syscall.Signal {
 	for range 1 + l.draw(2) {
 		retry.Sleep(load, l.between(time.Second, 4*time.Second))
-		l.partition(load, p, network)
+		l.partition(load, p, network, fencedCalls[l.draw(len(fencedCalls))])
 	}
 	retry.Sleep(load, l.between(time.Second, 3*time.Second))
 	return l.drawEnd(load, p)
@@ -20,8 +20,8 @@ func (l *Load) harmWorker(load context.Context, p *process, network *gateway) sy
 
 // partition cuts a worker off while it sends a write. That write then arrives just after another
 // attempt has taken over its job, which is when it could do harm.
-func (l *Load) partition(load context.Context, p *process, network *gateway) {
-	cut := network.partitionAt(fencedCalls[l.draw(len(fencedCalls))])
+func (l *Load) partition(load context.Context, p *process, network *gateway, call string) {
+	cut := network.partitionAt(call)
 	defer network.heal()
 	select {
 	case <-cut.began:

@@ -1,7 +1,8 @@
 // Package sdkload has the workloads that run the SDKs and PostgreSQL. [Load] is Python and
 // TypeScript clients and workers that use the job API, and archivers that copy their jobs. [Bank]
 // moves money through the outbox and SQL steps. Both inject faults into their processes, while the
-// nemeses do the same to the nodes. So does [Conversations], which sends signals to Go workers.
+// nemeses do the same to the nodes. So do [Conversations], which sends signals to Go workers, and
+// [Workflows], which runs generated Python workflows.
 package sdkload
 
 import (
@@ -30,7 +31,7 @@ const (
 	finishTimeout = 90 * time.Second
 )
 
-// Options configures a [Load], a [Bank] or [Conversations].
+// Options configures a workload.
 type Options struct {
 	Recorder *history.Recorder
 	// Dir receives the programs' logs.
@@ -76,7 +77,7 @@ func New(ctx context.Context, options Options) (*Load, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := limitSteps(ctx, options.Admin); err != nil {
+	if err := limitSteps(ctx, options.Admin, history.SlotKey); err != nil {
 		return nil, fmt.Errorf("set the limit of steps: %w", err)
 	}
 	database, err := startDatabase(ctx)

@@ -11,13 +11,13 @@ import (
 
 // limitSteps sets the limit of the limited steps. A new cluster rejects its unit rate, which is never
 // reached, until it has the storage format for permits.
-func limitSteps(ctx context.Context, admin registry.Limits) error {
+func limitSteps(ctx context.Context, admin registry.Limits, key string) error {
 	rate := registry.UnitRate{Unit: history.Unit, Amount: registry.MaxAmount, PerMs: 1000}
 	limit := registry.Limit{Running: new(uint64(history.StepSlots)), UnitRates: &registry.UnitRates{Rates: []registry.UnitRate{rate}}}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	for {
-		err := admin.SetLimit(ctx, registry.LimitTarget{Key: history.SlotKey}, limit)
+		err := admin.SetLimit(ctx, registry.LimitTarget{Key: key}, limit)
 		if err == nil || !retry.Sleep(ctx, 100*time.Millisecond) {
 			return err
 		}

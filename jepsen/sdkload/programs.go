@@ -52,16 +52,11 @@ func CheckTools(bank bool) error {
 	if err != nil {
 		return err
 	}
-	var missing []error
 	modules, install := "holdfast_sdk", "./sdk/python"
 	if bank {
 		modules, install = "holdfast_sdk, asyncpg, django, psycopg, sqlalchemy", "'./sdk/python[dev]'"
 	}
-	python := exec.Command(t.python, "-c", "import "+modules)
-	python.Env = append(os.Environ(), t.pythonPath())
-	if python.Run() != nil {
-		missing = append(missing, fmt.Errorf("%s cannot import %s: run `pip install %s`, or set SCENARIO_PYTHON to another interpreter", t.python, modules, install))
-	}
+	missing := []error{t.checkImports(modules, install)}
 	_, noNode := exec.LookPath("node")
 	_, noBundler := os.Stat(t.esbuild())
 	_, noSDK := os.Stat(t.sdkModule())
@@ -70,6 +65,25 @@ func CheckTools(bank bool) error {
 	}
 	_, noPostgres := pgtest.Find()
 	return errors.Join(append(missing, noPostgres)...)
+}
+
+// CheckWorkflowTools is [CheckTools] for [Workflows].
+func CheckWorkflowTools() error {
+	t, err := findTools()
+	if err != nil {
+		return err
+	}
+	// Workflows need Python 3.11, which has added asyncio.taskgroups.
+	return t.checkImports("holdfast_sdk, sqlalchemy, asyncio.taskgroups", "'./sdk/python[sqlalchemy]'")
+}
+
+func (t tools) checkImports(modules, install string) error {
+	python := exec.Command(t.python, "-c", "import "+modules)
+	python.Env = append(os.Environ(), t.pythonPath())
+	if python.Run() != nil {
+		return fmt.Errorf("%s cannot import %s: run `pip install %s`, or set SCENARIO_PYTHON to another interpreter", t.python, modules, install)
+	}
+	return nil
 }
 
 // buildLanguages returns the Python and the TypeScript program of a name. It bundles the latter into dir.
