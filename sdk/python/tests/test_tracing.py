@@ -10,7 +10,7 @@ from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from support import cli, eventually
+from support import cli, eventually, needs_311
 
 from holdfast_sdk import Backoff, ClusterError, Holdfast, JobFailedError, Snooze, Submission
 from holdfast_sdk.opentelemetry import Tracing
@@ -168,3 +168,45 @@ def test_a_step_records_how_long_it_took(cluster, app, kind, start):
         if e["event_type"] == "work.step"
     ]
     assert 50 <= took < 10_000
+
+
+@needs_311
+@pytest.mark.parametrize("ending", ["completed", "cancelled"])
+def test_a_workflow_exports_each_span_once(app, kind, start, spans, ending):
+    def query():
+        with spans.span("query"):
+            pass
+
+    @app.workflow(kind)
+    async def job(run, _):
+        with spans.span("order"):
+            for name in "ab":
+                with spans.span("item"):
+                    await run.step(name, query)
+            run.spawn("child", "unhandled", None, detached=True)
+            await run.wait_for("go", bool)
+
+    submitted = start(job)
+    eventually(lambda: len(spans.get_finished_spans()) >= 9)
+    if ending == "completed":
+        app.sync.signal(submitted, "go", True)
+    else:
+        app.sync.cancel(submitted)
+    attempt = f"submit {kind} > run {kind}"
+    assert sorted(spans.tree(11), key=str) == sorted(
+        [
+            (f"submit {kind}", None),
+            (attempt, "waiting"),
+            (attempt, ending),
+            (f"{attempt} > order", None),
+            (f"{attempt} > order > submit unhandled", None),
+            *[(f"{attempt} > order > item", None)] * 2,
+            *[(f"{attempt} > order > item > step {name}", "completed") for name in "ab"],
+            *[(f"{attempt} > order > item > step {name} > query", None) for name in "ab"],
+        ],
+        key=str,
+    )
+    finished = spans.get_finished_spans()
+    assert len(finished) == 11
+    starts = {span.name: span.start_time for span in finished}
+    assert starts["order"] < starts["step b"]

@@ -3,8 +3,10 @@
 It needs the extra `opentelemetry`.
 """
 
+import functools
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Any
 
 from opentelemetry import trace
 from opentelemetry.context import Context
@@ -12,6 +14,8 @@ from opentelemetry.trace import SpanKind
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from ._jobs.middleware import Operation
+from ._worker.spans import current_workflow, next_id, original_time
+from ._workflow.loop import outside
 
 __all__ = ["Tracing"]
 
@@ -31,6 +35,7 @@ class Tracing:
     def __init__(self, tracer_provider: trace.TracerProvider | None = None) -> None:
         """The default is the global provider, which may be set later."""
         self._tracer = trace.get_tracer("holdfast_sdk", tracer_provider=tracer_provider)
+        _adapt_spans()
 
     @contextmanager
     def __call__(self, operation: Operation) -> Iterator[None]:
@@ -70,6 +75,40 @@ class Tracing:
             SpanKind.CONSUMER if is_run else SpanKind.PRODUCER,
         )
         return self._tracer.start_span(name, parent, kind, attributes)
+
+
+@functools.cache
+def _adapt_spans() -> None:
+    """Gives a span of workflow code the same ID in each replay, and ends it only in a new turn.
+
+    It patches the class, because a span processor can neither choose an ID nor stop an export.
+    """
+    try:
+        from opentelemetry.sdk.trace import Span
+    except ImportError:  # the API alone records nothing
+        return
+    start, end = Span.start, Span.end
+
+    def start_stable(span: Any, start_time: int | None = None, *args: Any, **options: Any) -> None:
+        if workflow := current_workflow():
+            span_id = int(next_id(workflow, span.name)[:16], 16)
+            drawn = span.get_span_context()
+            span._context = trace.SpanContext(
+                drawn.trace_id, span_id, False, drawn.trace_flags, drawn.trace_state
+            )
+            span._holdfast_workflow = workflow  # the garbage collector may end it outside a turn
+            if workflow.replaying and start_time is None:
+                start_time = int(original_time(workflow) * 1e9)
+        with outside():
+            start(span, start_time, *args, **options)
+
+    def end_once(span: Any, *args: Any, **options: Any) -> None:
+        workflow = getattr(span, "_holdfast_workflow", None)
+        if workflow is None or not workflow.replaying:
+            with outside():
+                end(span, *args, **options)
+
+    Span.start, Span.end = start_stable, end_once  # type: ignore[method-assign, assignment]
 
 
 def _inject(labels: dict[str, str]) -> None:
