@@ -7,6 +7,7 @@ import asyncio
 import copy
 import dataclasses
 import inspect
+from collections.abc import Collection
 from contextlib import nullcontext
 from typing import Any, TypeVar
 
@@ -21,10 +22,12 @@ with importing(OPENAI_AGENTS):
     from ._agents.openai_model import DurableModel, DurableProvider
     from ._agents.openai_settings import Settings, current_position, reject, verdict_fields
     from ._agents.openai_tools import durable_tool
-    from ._agents.records import names_in, with_tool_call
-    from ._agents.steps import agent_step, check_settings, warning_of_repeats
+    from ._agents.openai_traces import adapt_traces
+    from ._agents.records import Where, names_in, with_tool_call
+    from ._agents.steps import agent_step, check_settings, locate, warning_of_repeats
     from ._agents.tasks import note_run_task
-    from ._engine.frames import Position, position
+    from ._agents.workflows import own_scope
+    from ._engine.frames import Position
     from ._errors import PermanentError, StepError
     from ._jobs.options import StepOptions
     from ._values.codec import Duration
@@ -32,6 +35,7 @@ with importing(OPENAI_AGENTS):
 __all__ = ["HoldfastRunner"]
 
 check_private_names(OPENAI_AGENTS, agents.OpenAIChatCompletionsModel, "_fetch_response")
+adapt_traces()
 
 _Context = TypeVar("_Context")
 
@@ -44,8 +48,8 @@ _NO_RETRIES = agents.ModelSettings(retry=agents.ModelRetrySettings(max_retries=0
 class HoldfastRunner:
     """Replaces `agents.Runner` in async handlers. Outside of a job it only calls that.
 
-    Steps are named after the first agent and numbered, so concurrent runs of one agent in a job
-    each need a `run.scope`.
+    Steps are named after the first agent and numbered, so concurrent runs of one agent in a plain
+    job each need a `run.scope`.
     """
 
     def __init__(
@@ -56,6 +60,7 @@ class HoldfastRunner:
         stream: str | None = None,
         name: str | None = None,
         approval_timeout: Duration | None = None,
+        workflow_tools: Collection[str] = (),
     ) -> None:
         """`model_steps` and `tool_steps` set the retries, timeouts and limits of those steps.
 
@@ -68,10 +73,16 @@ class HoldfastRunner:
 
         A tool with `needs_approval` requires an `approval_timeout`. Its call becomes a question,
         and the model is told if the answer is false, or if there is none in that time.
+
+        In a workflow, the async tools that `workflow_tools` names are workflow code instead of
+        steps. They do no I/O, but can make durable calls and run other agents.
         """
+        if isinstance(workflow_tools, str) or not all(isinstance(n, str) for n in workflow_tools):
+            raise TypeError("workflow_tools must be a list of the tools' names")
+        names = frozenset(workflow_tools)
         check_settings(approval_timeout, model_steps, tool_steps)
         self._settings = Settings(
-            name or "", model_steps or {}, tool_steps or {}, stream, approval_timeout
+            name or "", model_steps or {}, tool_steps or {}, stream, approval_timeout, names
         )
 
     async def run(
@@ -85,7 +96,7 @@ class HoldfastRunner:
         Raises StepError if a step has failed for good, and PermanentError with the code
         "invalid_step" for a feature whose effects a replay would repeat.
         """
-        where = position.get()
+        where = locate()
         if where is None:
             return await agents.Runner.run(agent, input, **options)
         given = options.get("run_config")
@@ -95,7 +106,8 @@ class HoldfastRunner:
         copies = _Copies(settings, input)
         options["run_config"] = copies.config(config)
         try:
-            return await _run(copies.agent(agent), input, options, settings)
+            with own_scope(settings.name):
+                return await _run(copies.agent(agent), input, options, settings)
         except agents.AgentsException as error:
             if isinstance(cause := error.__cause__, StepError | PermanentError):
                 raise cause from None  # the runner has wrapped the failure of a tool
@@ -124,8 +136,8 @@ async def _run(
         raise
 
 
-def _check_run(where: Position, input: object, options: RunOptions[Any], config: RunConfig) -> None:
-    if asyncio.get_running_loop() is not where.frame.attempt.loop:
+def _check_run(where: Where, input: object, options: RunOptions[Any], config: RunConfig) -> None:
+    if isinstance(where, Position) and asyncio.get_running_loop() is not where.frame.attempt.loop:
         reject("an agent on an event loop of its own", "use an async handler")
     if isinstance(input, agents.RunState):
         reject("a RunState", "set approval_timeout, and the job waits for approvals by itself")

@@ -10,14 +10,15 @@ import functools
 import inspect
 import json
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
+from types import SimpleNamespace
 from typing import Any, ClassVar
 
 from . import codes
 from ._agents.versions import PYDANTIC_AI, check_private_names, importing
 
 with importing(PYDANTIC_AI):
-    from pydantic_ai import AgentRunResult, DeferredToolRequests, RunContext, exceptions
+    from pydantic_ai import AgentRunResult, DeferredToolRequests, RunContext, _utils, exceptions
     from pydantic_ai.agent import AbstractAgent, EventStreamHandler
     from pydantic_ai.capabilities import (
         AbstractCapability,
@@ -44,6 +45,7 @@ with importing(PYDANTIC_AI):
         ToolsetValidateToolArgumentsId,
         is_non_retryable,
         model_error_retry_after,
+        replay_scope,
     )
     from pydantic_ai.exceptions import (
         FallbackExceptionGroup,
@@ -82,6 +84,7 @@ with importing(PYDANTIC_AI):
         response_in,
         step_name,
         tools_called_in,
+        unstreamed,
     )
     from ._agents.pydantic_responses import (
         CheckedModel,
@@ -91,35 +94,47 @@ with importing(PYDANTIC_AI):
     )
     from ._agents.pydantic_results import ResultCodec, ToolUsage, with_own_usage
     from ._agents.pydantic_usage import MONEY, cost_in, estimate_of, usage_in
+    from ._agents.records import Where, with_tool_call
     from ._agents.steps import (
         DEFAULT_PAUSE_SECONDS,
         LONGEST_RETRY_AFTER_SECONDS,
         REJECTIONS,
         agent_step,
         check_settings,
+        locate,
         needs_estimate,
         report_usage,
         storable,
+        stream_at,
         warning_of_repeats,
     )
-    from ._agents.tasks import note_run_task, run_on, sparing_threads
+    from ._agents.tasks import loop_of, note_run_task, run_on, sparing_threads
+    from ._agents.workflows import own_scope, run_at, tool_step
     from ._engine.attempt import attempt_of
     from ._engine.frames import Position, position
-    from ._engine.run import Run
     from ._errors import PauseKey, PermanentError, RetryableError, StepError
     from ._jobs.meter import Needs, needs_of
     from ._jobs.options import StepOptions
     from ._values.codec import Duration
+    from ._workflow.loop import running
 
 __all__ = ["HoldfastDurability"]
 
 check_private_names(
     PYDANTIC_AI,
     BaseDurabilityCapability,
+    "_build_mcp_toolset",
     "_durable_model_scope",
     "_durable_run_context",
     "_registered_models",
 )
+
+# Workflow code has no threads, so its `def` hooks run inline. Setting this context variable would
+# miss the hooks around `wrap_run`, and steps would inherit it.
+if _switch := vars(_utils).get("_disable_threads"):
+    vars(_utils)["_disable_threads"] = SimpleNamespace(
+        get=lambda: bool(running()) or _switch.get(), set=_switch.set, reset=_switch.reset
+    )
 
 # The classes of model errors that can be rebuilt from a model's name and a message.
 _CATEGORIES = {
@@ -134,8 +149,8 @@ _Function = Callable[..., Awaitable[object]]
 class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
     """The capability for an agent that runs in handlers. Elsewhere it has no effect.
 
-    Steps are named after the agent and numbered, so concurrent runs of one agent in a job each need
-    a `run.scope`.
+    Steps are named after the agent and numbered, so concurrent runs of one agent in a plain job
+    each need a `run.scope`. In a workflow, only a tool with `durable=False` can make durable calls.
     """
 
     engine_spec: ClassVar[DurabilityEngineSpec] = DurabilityEngineSpec(
@@ -189,17 +204,23 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
     def get_wrapper_toolset(
         self, toolset: AbstractToolset[AgentDepsT]
     ) -> AbstractToolset[AgentDepsT] | None:
-        durable, where = super().get_wrapper_toolset(toolset), position.get()
-        if where:
-            note_run_task()  # unlike `wrap_run`, this hook runs in the caller's task
+        durable, where = super().get_wrapper_toolset(toolset), locate()
+        if where is None:
+            return durable
+        # Unlike `wrap_run`, this hook runs in the caller's task.
+        if not isinstance(where, Position):
+            where.workflow.locate(self.name)  # rejects a run inside a step
             self._check_added(where, toolset)
-        if where is None or not has_approvals(where):
+            return durable
+        note_run_task()
+        self._check_added(where, toolset)
+        if not has_approvals(where):
             return durable
         approvals = Approvals(self.name, self._approval_timeout)
         # This skips the durable toolsets, whose calls the backend guards.
         return (durable or toolset).visit_and_replace(lambda leaf: GuardedToolset(leaf, approvals))
 
-    def _check_added(self, where: Position, toolset: AbstractToolset[AgentDepsT]) -> None:
+    def _check_added(self, where: Where, toolset: AbstractToolset[AgentDepsT]) -> None:
         """The calls of a toolset that is added to a run are no steps, so a replay repeats them.
 
         A job of 0.3.0 may need that, as for a tool that fills a list or has steps of its own.
@@ -212,7 +233,7 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         try:
             BaseDurabilityCapability.get_wrapper_toolset(strict, toolset)
         except UserError as error:
-            if has_version_or_budget(where):
+            if not isinstance(where, Position) or has_version_or_budget(where):
                 raise PermanentError(codes.INVALID_STEP, str(error)) from None
             attempt_of(where.frame).warn(
                 codes.TOOLSET_NOT_DURABLE,
@@ -226,12 +247,18 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         async with super()._durable_model_scope(*args, **options) as (model, context):
             yield CheckedModel(model) if options.get("serving") else model, context
 
+    def _build_mcp_toolset(self, *args: Any, **options: Any) -> Any:
+        """Workflow code cannot hold a connection for the run, so each step opens its own."""
+        toolset: Any = super()._build_mcp_toolset(*args, **options)
+        toolset._enters_wrapped = lambda: not running()
+        return toolset
+
     def _durable_run_context(self, ctx: RunContext[AgentDepsT]) -> RunContext[AgentDepsT]:
         return super()._durable_run_context(with_own_usage(ctx))
 
     @property
     def in_durable_context(self) -> bool:
-        return position.get() is not None
+        return locate() is not None
 
     @property
     def _registered_models(self) -> dict[str, Model]:
@@ -247,21 +274,32 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
         self, ctx: RunContext[AgentDepsT], *, handler: WrapRunHandler
     ) -> AgentRunResult[Any]:
         """Makes exceeded usage or retries final, because a replay would get the same responses."""
-        where = position.get()
-        agent_position.set(where)
+        where = locate()
+        agent_position.set(position.get())
+        run = run_at(where) if where and not isinstance(where, Position) else None
+        metrics = replay_scope(is_replaying=lambda: run.replaying) if run else nullcontext()
         try:
-            result = await super().wrap_run(ctx, handler=handler)
+            with own_scope(self.name), metrics:
+                result = await super().wrap_run(ctx, handler=handler)
         except (UsageLimitExceeded, UnexpectedModelBehavior) as error:
             # An older job may rely on its retries to outlast a deploy.
             if where and has_version_or_budget(where) and not isinstance(error, ModelAPIError):
                 # As a cause, it decides the failure, and the handler can still catch the error.
                 raise error from PermanentError(type(error).__name__, str(error))
             raise
-        if where and isinstance(requests := result.output, DeferredToolRequests):
+        if isinstance(where, Position) and isinstance(
+            requests := result.output, DeferredToolRequests
+        ):
             approvals = Approvals(self.name, self._approval_timeout)
             loop = where.frame.attempt.loop
             await run_on(loop, lambda: approvals.check_unanswered(where, requests))
         return result
+
+    async def wrap_tool_execute(self, ctx: RunContext[AgentDepsT], **options: Any) -> Any:
+        tool = options["tool_def"]
+        name = with_tool_call(tool.name, ctx.tool_call_id)
+        with own_scope(name) if tool.durable is False else nullcontext():
+            return await super().wrap_tool_execute(ctx, **options)
 
     async def wrap_output_process(
         self,
@@ -292,8 +330,8 @@ def _streaming(
     """Returns a handler that writes the model's text, and passes all events on to `handler`."""
 
     async def tee(events: AsyncIterable[AgentStreamEvent]) -> AsyncIterator[AgentStreamEvent]:
-        where = position.get()
-        out = Run(attempt_of(where.frame)).stream(name) if where else None
+        where = locate()
+        out = stream_at(where, name) if where else None
         async for event in events:
             match event:
                 case (
@@ -330,47 +368,55 @@ class _Backend(JournalCallableOperationBackend[StepOptions]):
         cache_key: tuple[object, ...],
         config: StepOptions,
     ) -> object:
-        where, is_event = position.get(), isinstance(operation_id, EventStreamHandlerId)
+        where, is_event = locate(), isinstance(operation_id, EventStreamHandlerId)
         if where is None or (is_event and not self.records_events):
             return await body()
         agent_loop = asyncio.get_running_loop()
 
         is_request = isinstance(operation_id, ModelRequestId)
         context = _find(RunContext, cache_key)
+        options = config.copy()
         usage = None
         if isinstance(operation_id, ToolsetCallToolId | ToolsetValidateToolArgumentsId):
             usage = ToolUsage(context.usage)
             body = functools.partial(usage.measure, body)
 
         async def function(*_: object) -> Any:
-            return await run_on(agent_loop, lambda: _run_body(body, is_request, context))
+            loop = agent_loop if isinstance(where, Position) else asyncio.get_running_loop()
+            return await run_on(loop, lambda: _run_body(body, is_request, context, options))
 
         async def record() -> object:
-            options = config.copy()
             options.setdefault("title", _title_of(operation_id, cache_key))
             if isinstance(operation_id, ModelCountTokensId | ModelCancelSuspendedResponseId):
                 options.pop("estimate", None)  # it is that of a request
             if isinstance(operation_id, ToolsetCallToolId):
-                call = ToolCall(where, self.approvals.agent_name, context.tool_call_id)
-                await self.approvals.guard(call, name, context.tool_call_approved)
+                hints = {}
+                if isinstance(where, Position):
+                    call = ToolCall(where, self.approvals.agent_name, context.tool_call_id)
+                    await self.approvals.guard(call, name, context.tool_call_approved)
+                    hints = call.hints
+                is_sync = not getattr(cache_key[-1], "is_async", True)
+                tool = tool_step(function, is_sync, "durable=False")
                 numbered = step_name(where, name, context)
                 # The function does not need the tool's arguments, but the step may record them.
-                return await agent_step(
-                    where, numbered, function, cache_key[1:2], options, call.hints
-                )
+                return await agent_step(where, numbered, tool, cache_key[1:2], options, hints)
             if not isinstance(operation_id, ModelRequestId):
                 numbered = step_name(where, name, context)
                 return await agent_step(where, numbered, function, (), options, {})
             offer = _find(ModelRequestParameters, cache_key)
-            request = Request(where, name, context, offer, self.always_streams)
-            if needs_estimate(where, options, request.path):
+            request = None
+            if isinstance(where, Position):
+                request = Request(where, name, context, offer, self.always_streams)
+            numbered = request.name if request else step_name(where, unstreamed(name), context)
+            if needs_estimate(where, options, numbered):
                 options["estimate"] = {**_estimate(cache_key), **needs_of(options).estimate}
-            result = await _request(where, function, options, request)
-            count_tool_calls(where, self.approvals.agent_name, result)
+            result = await _request(where, numbered, function, options, request)
+            if isinstance(where, Position):
+                count_tool_calls(where, self.approvals.agent_name, result)
             return result if operation_id.streaming else response_in(result)
 
         try:
-            result = await run_on(where.frame.attempt.loop, record)
+            result = await run_on(loop_of(where), record)
         except StepError as failure:
             # Hooks and ModelFallback expect the model's error, in a replay too.
             if model_error := _rebuild(failure):
@@ -420,7 +466,7 @@ def _estimate(cache_key: tuple[object, ...]) -> dict[str, int]:
 
 
 async def _request(
-    where: Position, function: _Function, options: StepOptions, request: Request
+    where: Where, name: str, function: _Function, options: StepOptions, request: Request | None
 ) -> Any:
     async def send() -> Any:
         result = await function()
@@ -428,24 +474,27 @@ async def _request(
         report_usage(usage_in(response_in(result)))
         if MONEY in needs_of(options).estimate:
             report_usage(cost_in(response_in(result)))
-        request.note_response(tools_called_in(result))
+        if request:
+            request.note_response(tools_called_in(result))
         return result
 
+    if request is None:  # a workflow compares no prompts
+        return await agent_step(where, name, send, (), options, {})
     request.check_prompt()
-    result = await agent_step(where, request.name, send, (), options, request.hints)
+    result = await agent_step(where, name, send, (), options, request.hints)
     request.check_tools(tools_called_in(result))
     return result
 
 
-async def _run_body(body: _Function, is_request: bool, context: RunContext[Any]) -> object:
-    inside = position.get()
-    assert inside is not None
+async def _run_body(
+    body: _Function, is_request: bool, context: RunContext[Any], options: StepOptions
+) -> object:
     try:
-        return storable(await sparing_threads(inside.frame, body))
+        return storable(await sparing_threads(body))
     except Exception as error:
         code = type(error).__name__
         message = _describe(error) if isinstance(error, ModelAPIError) else ""
-        needs = inside.frame.meter.needs if inside.frame.meter and is_request else Needs()
+        needs = needs_of(options) if is_request else Needs()
         errors = _errors_in(error)
         if all(400 <= _status_of(each) < 500 for each in errors):  # no provider has processed it
             report_usage(dict.fromkeys(needs.estimate, 0))

@@ -15,8 +15,7 @@ from openai.types.responses import Response
 from pydantic import TypeAdapter
 
 from .. import codes
-from .._engine.attempt import attempt_of
-from .._engine.run import Run
+from .._engine.frames import Position
 from .._errors import PauseKey, PermanentError, RetryableError, text_of
 from .._jobs.meter import Needs, needs_of
 from .._values.codec import Message
@@ -36,6 +35,7 @@ from .steps import (
     needs_estimate,
     report_usage,
     storable,
+    stream_at,
     token_units,
 )
 
@@ -97,10 +97,12 @@ class DurableModel(Model):
         where = current_position()
         name = names_in(where).take(self._settings.name + REQUEST)
         offered = {tool.name for tool in tools} | {handoff.tool_name for handoff in handoffs}
-        request = RequestRecord(where, name, {"prompt": self._prompt}, offered)
+        request = None
+        if isinstance(where, Position):
+            request = RequestRecord(where, name, {"prompt": self._prompt}, offered)
         options = self._settings.model_steps.copy()
         options.setdefault("title", str(getattr(self._model, "model", type(self._model).__name__)))
-        if needs_estimate(where, options, request.path):
+        if needs_estimate(where, options, name):
             size = _size([system_instructions, input, _schemas(tools, output_schema)])
             estimate = estimate_for(size, model_settings.max_tokens)
             options["estimate"] = {**estimate, **needs_of(options).estimate}
@@ -116,9 +118,12 @@ class DurableModel(Model):
                 raise
             report_usage(token_units(response.usage.input_tokens, response.usage.output_tokens))
             record = storable(_record_of(response))
-            request.note_response(_tools_called_in(record))
+            if request:
+                request.note_response(_tools_called_in(record))
             return record
 
+        if request is None:
+            return _response_in(await agent_step(where, name, send, (), options, {}))
         request.check_prompt()
         record = await agent_step(where, name, send, (), options, request.hints)
         request.check_tools(_tools_called_in(record))
@@ -131,7 +136,7 @@ class DurableModel(Model):
         model = with_checked_responses(self._model)
         if self._settings.stream is None:
             return await model.get_response(*args, **extras)
-        out = Run(attempt_of(current_position().frame)).stream(self._settings.stream)
+        out = stream_at(current_position(), self._settings.stream)
         response, items = None, []
         async for event in model.stream_response(*args, **extras):
             if getattr(event, "delta", None) != "":

@@ -8,10 +8,11 @@ from typing import Any, NoReturn
 from pydantic_core import to_jsonable_python
 
 from .. import codes
-from .._engine.frames import Position, position
 from .._errors import PermanentError
 from .._jobs.options import StepOptions
 from .._values.codec import Duration
+from .records import Where
+from .steps import locate
 
 
 @dataclass(frozen=True)
@@ -23,6 +24,7 @@ class Settings:
     tool_steps: StepOptions
     stream: str | None
     approval_timeout: Duration | None
+    workflow_tools: frozenset[str]
     tool_tasks: set[asyncio.Task[Any]] = field(default_factory=set, init=False)
     """The tasks of the tool calls in flight. Each run has a copy of the settings."""
 
@@ -31,8 +33,8 @@ def reject(what: str, advice: str) -> NoReturn:
     raise PermanentError(codes.INVALID_STEP, f"{what} cannot be made durable: {advice}")
 
 
-def current_position() -> Position:
-    where = position.get()
+def current_position() -> Where:
+    where = locate()
     if where is None:
         reject("a copy of an agent outside of its job", "run the original agent")
     return where

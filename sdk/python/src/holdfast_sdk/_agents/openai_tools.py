@@ -27,18 +27,21 @@ from .._jobs.tracebacks import traceback_of
 from .._runtime.io import log
 from .._values.codec import Message
 from .openai_settings import Settings, current_position, reject, verdict_fields
-from .records import APPROVE, names_in, path_in, with_tool_call
+from .records import APPROVE, Where, names_in, path_in, with_tool_call
 from .steps import (
     EXPIRED,
     abort_without_timeout,
     agent_step,
     ask_approval,
+    host_of,
     storable,
     why_not_shown,
 )
 from .tasks import sparing_threads
+from .workflows import own_scope, tool_step
 
 _DENIED = "The tool call was denied."
+_SYNC_MARKER = "__agents_sync_function_tool__"
 _USAGE = TypeAdapter(agents.Usage)
 
 # The provider runs these within a model request.
@@ -104,7 +107,7 @@ class _Calls:
 
     async def call(self, context: ToolContext[Any], arguments: str) -> Any:
         where, agent = current_position(), self._settings.name
-        if task := asyncio.current_task():
+        if isinstance(where, Position) and (task := asyncio.current_task()):
             self._settings.tool_tasks.add(task)
             task.add_done_callback(self._settings.tool_tasks.discard)
         names, call_id = names_in(where), context.tool_call_id
@@ -120,15 +123,12 @@ class _Calls:
         hints = Message()
 
         async def function(_: object) -> Any:
-            frame = current_position().frame
             hints.clear()
             # Parallel calls share the run's usage, so the step could not tell what it has added.
             context.usage = own = copy.deepcopy(shared)
             before = _USAGE.dump_python(own, mode="json")
             try:
-                record = await sparing_threads(
-                    frame, lambda: self._invoke(context, arguments, hints)
-                )
+                record = await sparing_threads(lambda: self._invoke(context, arguments, hints))
             finally:
                 context.usage = shared
             after = _USAGE.dump_python(own, mode="json")
@@ -136,24 +136,31 @@ class _Calls:
 
         options = self._settings.tool_steps.copy()
         options.setdefault("title", self._tool.name)
-        # The function does not need the arguments, but the step may record them.
-        record = await agent_step(where, step, function, (_parse(arguments),), options, hints)
+        if isinstance(where, Position) or self._tool.name not in self._settings.workflow_tools:
+            is_sync = getattr(self._tool.on_invoke_tool, _SYNC_MARKER, False)
+            body = tool_step(function, is_sync, "its name in the runner's workflow_tools")
+            # The function does not need the arguments, but the step may record them.
+            record = await agent_step(where, step, body, (_parse(arguments),), options, hints)
+        else:
+            with own_scope(with_tool_call(self._tool.name, call_id)):
+                record = await self._invoke(context, arguments, hints)
         self._verdicts[context] = record["verdicts"]
         if "usage" in record:
             shared.add(_USAGE.validate_python(record["usage"]))
         return record["output"]
 
     async def _needs_approval(
-        self, where: Position, question: str, step: str, context: ToolContext[Any]
+        self, where: Where, question: str, step: str, context: ToolContext[Any]
     ) -> bool:
-        """The record wins over the tool's policy, which a deploy may have changed."""
-        replay = attempt_of(where.frame).replay
-        if not replay.is_new(where.frame, path_in(where, question)):
-            if self._settings.approval_timeout is None:
-                abort_without_timeout(where, question)
-            return True
-        if not replay.is_new(where.frame, path_in(where, step)):
-            return False
+        """In a plain job, the record wins over the tool's policy, which a deploy may change."""
+        if isinstance(where, Position):
+            replay = attempt_of(where.frame).replay
+            if not replay.is_new(where.frame, path_in(where, question)):
+                if self._settings.approval_timeout is None:
+                    abort_without_timeout(where, question)
+                return True
+            if not replay.is_new(where.frame, path_in(where, step)):
+                return False
         try:
             policy = await evaluate_function_tool_approval(
                 self._tool, context, context.tool_arguments, context.tool_call_id
@@ -162,7 +169,7 @@ class _Calls:
             return False
         return policy.outcome != "invoke"
 
-    async def _ask(self, where: Position, question: str, arguments: str) -> str | None:
+    async def _ask(self, where: Where, question: str, arguments: str) -> str | None:
         """Returns the text for the model, unless the call is approved."""
         timeout, payload = self._settings.approval_timeout, _parse(arguments)
         if timeout is None:
@@ -221,7 +228,7 @@ class _Calls:
 
     def _report(self, hints: Message, error: Exception) -> None:
         """The step succeeds, so nothing else would show where its tool has failed."""
-        attempt = attempt_of(current_position().frame)
+        attempt = host_of(current_position())
         message = "job %s: tool %r failed; its model gets the error"
         log.warning(message, attempt.lease.job_id, self._tool.name, exc_info=error)
         if attempt.recording.tracebacks and attempt.lease.job.get("traceback_hint"):

@@ -1,7 +1,8 @@
 """Turns the tool calls of a Pydantic AI agent that require approval into questions.
 
-Whether a call needs approval is decided outside of steps, so a replay may decide otherwise. The
-record wins: a question that was asked is obeyed, and a call that has run is not asked about.
+Whether a call needs approval is decided outside of steps, so a replay may decide otherwise. A
+workflow then diverges. In a plain job the record wins: a question that was asked is obeyed, and a
+call that has run is not asked about.
 """
 
 import asyncio
@@ -20,8 +21,9 @@ from .._errors import text_of, truncate
 from .._jobs.prompts import MAX_TITLE_BYTES
 from .._values.codec import Duration
 from .pydantic_replay import ToolCall
-from .steps import EXPIRED, abort_without_timeout, ask_approval, why_not_shown
-from .tasks import run_on
+from .records import APPROVE, Where, names_in, with_tool_call
+from .steps import EXPIRED, abort_without_timeout, ask_approval, locate, why_not_shown
+from .tasks import loop_of, run_on
 
 
 class Approvals(AbstractCapability[Any]):
@@ -42,7 +44,7 @@ class Approvals(AbstractCapability[Any]):
     async def handle_deferred_tool_calls(
         self, ctx: RunContext[Any], *, requests: DeferredToolRequests
     ) -> DeferredToolResults | None:
-        where = position.get()
+        where = locate()
         if where is None or not requests.approvals:
             return None
 
@@ -55,28 +57,35 @@ class Approvals(AbstractCapability[Any]):
                 )
             )
 
-        decisions = await run_on(where.frame.attempt.loop, decide_all)
+        decisions = await run_on(loop_of(where), decide_all)
         ids = [call.tool_call_id for call in requests.approvals]
         return requests.build_results(approvals=dict(zip(ids, decisions, strict=True)))
 
     async def _decide(
-        self, where: Position, part: ToolCallPart, metadata: Mapping[str, Any]
+        self, where: Where, part: ToolCallPart, metadata: Mapping[str, Any]
     ) -> bool | ToolDenied:
-        call = ToolCall(where, self.agent_name, part.tool_call_id)
-        if call.asked:  # the ID has come again, and not from the model
-            call.count()
-        if call.question is None and call.has_run():
-            return True
+        if isinstance(where, Position):
+            call = ToolCall(where, self.agent_name, part.tool_call_id)
+            if call.asked:  # the ID has come again, and not from the model
+                call.count()
+            if call.question is None and call.has_run():
+                return True
+            name = call.question_name
+        else:
+            name = names_in(where).take(
+                with_tool_call(self.agent_name + APPROVE, part.tool_call_id)
+            )
         # These are recorded. The validated arguments have defaults, which may differ in a replay.
         arguments = part.args_as_dict()
         if problem := why_not_shown(arguments):
             return ToolDenied(problem)
-        return await self._ask(call, _title_of(part.tool_name, metadata), arguments)
+        return await self._ask(where, name, _title_of(part.tool_name, metadata), arguments)
 
-    async def _ask(self, call: ToolCall, title: str, payload: object) -> bool | ToolDenied:
+    async def _ask(self, where: Where, name: str, title: str, payload: object) -> bool | ToolDenied:
         if self._timeout is None:
-            abort_without_timeout(call.where, call.question_name)
-        answer = await ask_approval(call.where, call.question_name, self._timeout, title, payload)
+            assert isinstance(where, Position)  # only `guard` asks without a timeout
+            abort_without_timeout(where, name)
+        answer = await ask_approval(where, name, self._timeout, title, payload)
         return ToolDenied(EXPIRED) if answer is None else answer
 
     async def guard(self, running: ToolCall, step: str, approved: bool) -> None:
@@ -91,7 +100,7 @@ class Approvals(AbstractCapability[Any]):
         if not call.asked:
             if not approved and self._timeout is not None:
                 raise ApprovalRequired  # so that it is asked in its recorded place
-            await self._ask(call, "", None)
+            await self._ask(call.where, call.question_name, "", None)
         if question.get("value") is not True:
             raise SkipToolExecution(ToolDenied(EXPIRED) if "error" in question else ToolDenied())
 

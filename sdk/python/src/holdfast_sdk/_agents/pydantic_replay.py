@@ -18,6 +18,7 @@ from .records import (
     APPROVE,
     REQUEST,
     RequestRecord,
+    Where,
     digest_of,
     may_answer,
     names_in,
@@ -31,9 +32,14 @@ agent_position: ContextVar[Position | None] = ContextVar("agent_position", defau
 """Where the agent's run began. Pydantic AI restores what `wrap_run` sets when the run ends."""
 
 
-def step_name(where: Position, name: str, context: RunContext[Any] | None) -> str:
+def step_name(where: Where, name: str, context: RunContext[Any] | None) -> str:
     """Returns a name that is the same in every replay."""
     return names_in(where).take(with_tool_call(name, context.tool_call_id if context else None))
+
+
+def unstreamed(name: str) -> str:
+    """Returns the name of a request without the mark of streaming, which a deploy may change."""
+    return name.replace(_STREAMED_REQUEST, REQUEST)
 
 
 def count_tool_calls(where: Position, agent: str, result: Any) -> None:
@@ -133,7 +139,7 @@ def _request_name(where: Position, own: str, hints: Message, always_streams: boo
     therefore keeps the names with which it has begun.
     """
     names, attempt = names_in(where), attempt_of(where.frame)
-    plain = own.replace(_STREAMED_REQUEST, REQUEST)
+    plain = unstreamed(own)
     spellings = (plain, plain.replace(REQUEST, _STREAMED_REQUEST))
     paths = {name: path_in(where, names.peek(name)) for name in spellings}
     recorded = [name for name in paths if not attempt.replay.is_new(where.frame, paths[name])]

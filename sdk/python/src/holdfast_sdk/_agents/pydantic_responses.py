@@ -12,7 +12,9 @@ from pydantic_ai.models.wrapper import WrapperModel
 
 from .. import codes
 from .._engine.attempt import attempt_of
-from .._engine.frames import Position, position
+from .._engine.frames import Position
+from .records import Where
+from .steps import host_of, locate
 from .streams import UNMARKED, StreamEnd, incomplete
 
 _FOLLOWS_OUTPUT = "_holdfast_follows_output"
@@ -21,13 +23,13 @@ _FOLLOWS_OUTPUT = "_holdfast_follows_output"
 _marking: WeakKeyDictionary[object, dict[str, set[str]]] = WeakKeyDictionary()
 
 
-def has_version_or_budget(where: Position) -> bool:
+def has_version_or_budget(where: Where) -> bool:
     """A job of 0.3.0 has neither, so what has worked in that release must work in such a job."""
-    job = where.frame.attempt.lease.job
+    job = host_of(where).lease.job
     return bool(job.get("handler_version") or job.get("budgeted"))
 
 
-def check_response(where: Position, response: Mapping[str, Any]) -> None:
+def check_response(where: Where, response: Mapping[str, Any]) -> None:
     """Takes the JSON of a response, which a model may have streamed without being asked to."""
     reason = (response.get("provider_details") or {}).get("finish_reason")
     if "error" in (reason, response.get("finish_reason")):
@@ -66,7 +68,7 @@ class CheckedModel(WrapperModel):
                 raise
             if not _is_end_in_doubt(response, end):
                 known.add(name)
-            elif where := position.get():
+            elif where := locate():
                 _reject_or_warn(where, name, name in known)
 
 
@@ -82,11 +84,11 @@ def _warn_of_retries(model: Model, settings: Mapping[str, Any] | None) -> None:
     elif isinstance(model, FallbackModel):
         for member in model.models:
             _warn_of_retries(member, settings)
-    elif where := position.get():
+    elif where := locate():
         of_client = getattr(getattr(model, "client", None), "max_retries", 0)
         retries = {**(model.settings or {}), **(settings or {})}.get("max_retries", of_client)
         if isinstance(retries, int) and retries > 0:
-            attempt_of(where.frame).kind.warn_of_client_retries(model.model_name)
+            host_of(where).kind.warn_of_client_retries(model.model_name)
 
 
 def _models_that_mark(stream: object) -> set[str]:
@@ -118,9 +120,9 @@ def _is_end_in_doubt(response: StreamedResponse, end: StreamEnd | None) -> bool:
     return is_assumed and not response.get().usage.total_tokens
 
 
-def _reject_or_warn(where: Position, model: str, has_marked_before: bool) -> None:
+def _reject_or_warn(where: Where, model: str, has_marked_before: bool) -> None:
     """The whole stream of a mock that never marks its end is the same as one that was cut off."""
-    if has_marked_before or has_version_or_budget(where):
+    if has_marked_before or not isinstance(where, Position) or has_version_or_budget(where):
         raise incomplete(f"{UNMARKED}: if the provider never sends one, do not stream responses")
     message = f"{UNMARKED}, so the answer of {model!r} may be cut off: give the job a version"
     attempt_of(where.frame).warn(

@@ -19,6 +19,10 @@ from .._engine.trace import name_of
 from .._jobs.journal import child_path
 from .._runtime.io import now
 from .._values.codec import Message
+from .._workflow import workflow
+
+Where = Position | workflow.Position
+"""A position in a plain job, or in a workflow."""
 
 REQUEST = "__model.request"
 APPROVE = "__approve"
@@ -40,12 +44,13 @@ class _Names:
         return f"{name} #{self.uses[name]}"
 
 
-# A replay has new frames, and so counts from 1.
-_scopes: WeakKeyDictionary[Frame, dict[str, _Names]] = WeakKeyDictionary()
+# A replay has new frames or a new workflow, and so counts from 1.
+_scopes: WeakKeyDictionary[Frame | workflow.Workflow, dict[str, _Names]] = WeakKeyDictionary()
 
 
-def names_in(where: Position) -> _Names:
-    return _scopes.setdefault(where.frame, {}).setdefault(where.scope, _Names())
+def names_in(where: Where) -> _Names:
+    owner = where.frame if isinstance(where, Position) else where.workflow
+    return _scopes.setdefault(owner, {}).setdefault(where.scope, _Names())
 
 
 def with_tool_call(name: str, call: str | None) -> str:
@@ -57,10 +62,12 @@ def with_tool_call(name: str, call: str | None) -> str:
     return f"{name} {call}"
 
 
-def path_in(where: Position, name: str) -> str:
+def path_in(where: Where, name: str) -> str:
     try:
         return child_path(where.scope, name)
     except ValueError as error:
+        if not isinstance(where, Position):
+            where.workflow.abort(codes.INVALID_STEP, str(error))
         attempt_of(where.frame).abort(where, codes.INVALID_STEP, str(error))
 
 

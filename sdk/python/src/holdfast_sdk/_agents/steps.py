@@ -2,20 +2,26 @@
 
 import json
 import math
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from io import TextIOBase
 from typing import Any, NoReturn
 
 from .. import codes
 from .._engine import steps as _steps
-from .._engine.attempt import attempt_of
+from .._engine.attempt import Attempt, attempt_of
 from .._engine.frames import Position, position
+from .._engine.run import Run
 from .._errors import StepError
 from .._jobs.meter import needs_of
 from .._jobs.options import StepOptions
 from .._jobs.prompts import Prompt, encode_payload
 from .._values.codec import Duration, Message, seconds
-from .records import check_renamed
+from .._workflow import workflow
+from .._workflow.calls import Body
+from .._workflow.host import Host
+from .records import Where, check_renamed, path_in
+from .workflows import run_at
 
 LONGEST_RETRY_AFTER_SECONDS = 3600
 DEFAULT_PAUSE_SECONDS = 5
@@ -37,14 +43,29 @@ def check_settings(approval_timeout: Duration | None, *steps: StepOptions | None
         needs_of(options)
 
 
+def locate() -> Where | None:
+    return workflow.position.get() or position.get()
+
+
+def host_of(where: Where) -> Attempt | Host:
+    return attempt_of(where.frame) if isinstance(where, Position) else run_at(where)._host
+
+
+def stream_at(where: Where, name: str) -> TextIOBase:
+    run = Run(attempt_of(where.frame)) if isinstance(where, Position) else run_at(where)
+    return run.stream(name)
+
+
 async def agent_step(
-    where: Position,
+    where: Where,
     name: str,
-    function: Callable[..., Awaitable[object]],
+    function: Callable[..., Any],
     args: tuple[object, ...],
     options: StepOptions,
     hints: Message,
 ) -> Any:
+    if not isinstance(where, Position):
+        return await run_at(where)._call_step(name, Body(function, args, options, hints=hints))
     await check_renamed(where, name, hints)
     return await _steps.step(attempt_of(where.frame), where, name, function, args, options, hints)
 
@@ -63,11 +84,11 @@ def warning_of_repeats(callback: str) -> Iterator[None]:
         attempt_of(where.frame).warn(codes.CALLBACK_NOT_DURABLE, message)
 
 
-def needs_estimate(where: Position, options: StepOptions, path: str) -> bool:
+def needs_estimate(where: Where, options: StepOptions, name: str) -> bool:
     """An estimate costs a commit, so a request has one only if something can depend on it."""
-    attempt = attempt_of(where.frame)
-    limited = needs_of(options) or attempt.lease.job.get("budgeted")
-    return bool(limited) and not attempt.journal.done(path)
+    host = host_of(where)
+    limited = needs_of(options) or host.lease.job.get("budgeted")
+    return bool(limited) and not host.journal.done(path_in(where, name))
 
 
 def estimate_for(input_bytes: int, max_tokens: int | None) -> dict[str, int]:
@@ -83,8 +104,10 @@ def token_units(input: int, output: int) -> dict[str, int]:
 
 
 def report_usage(usage: Mapping[str, int]) -> None:
-    inside = position.get()
-    if inside and inside.frame.meter and attempt_of(inside.frame).traced:
+    inside = locate()
+    if isinstance(inside, workflow.Position):
+        run_at(inside).report_usage(**usage)
+    elif inside and inside.frame.meter and attempt_of(inside.frame).traced:
         inside.frame.meter.report(usage)
 
 
@@ -104,14 +127,19 @@ def why_not_shown(arguments: object) -> str | None:
 
 
 async def ask_approval(
-    where: Position, name: str, timeout: Duration, title: str, arguments: object
+    where: Where, name: str, timeout: Duration, title: str, arguments: object
 ) -> bool | None:
     """Returns None if there is no answer in time."""
     prompt = Prompt(title=title, payload=arguments, validate=True)
     try:
-        approved: bool = await _steps.ask(
-            attempt_of(where.frame), where, name, bool, lambda _: None, timeout, prompt
-        )
+        if isinstance(where, Position):
+            approved: bool = await _steps.ask(
+                attempt_of(where.frame), where, name, bool, lambda _: None, timeout, prompt
+            )
+        else:
+            approved = await run_at(where).ask(
+                name, bool, timeout=timeout, title=title, payload=arguments, validate=True
+            )
     except StepError as error:
         if error.code != codes.NO_ANSWER:
             raise

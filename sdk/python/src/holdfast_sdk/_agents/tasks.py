@@ -9,8 +9,9 @@ from typing import Any, TypeVar
 
 from .._engine.attempt import attempt_of
 from .._engine.branches import ANYIO_THREAD_CALL, calls_of
-from .._engine.frames import Frame, Position
+from .._engine.frames import Position, position
 from .._engine.tasks import anyio_shield
+from .records import Where
 
 T = TypeVar("T")
 
@@ -31,6 +32,11 @@ def note_run_task() -> None:
     """Precedes the run of an agent, in the task that a timeout around it would cancel."""
     task = asyncio.current_task()
     _run_task.set(weakref.ref(task) if task else None)
+
+
+def loop_of(where: Where) -> asyncio.AbstractEventLoop:
+    """Returns the event loop on which durable calls are made."""
+    return where.frame.attempt.loop if isinstance(where, Position) else asyncio.get_running_loop()
 
 
 async def run_on(
@@ -74,13 +80,17 @@ async def run_on(
     return value
 
 
-async def sparing_threads(frame: Frame, body: Callable[[], Awaitable[T]]) -> T:
+async def sparing_threads(body: Callable[[], Awaitable[T]]) -> T:
     """Runs the body of a step. Its cancellation waits while a `def` tool is running.
 
     Canceling the task leaves the thread behind, with an effect that is never recorded. A timeout
     still does so: with the tool's result, the agent would carry on past its deadline. But if
     the step has a permit, that lasts as long as the thread, whose result is then dropped.
     """
+    inside = position.get()
+    if inside is None:  # a workflow needs none of this
+        return await body()
+    frame = inside.frame
     loop, task = asyncio.get_running_loop(), asyncio.current_task()
     assert task is not None
     attempt, over = attempt_of(frame), False
