@@ -1,5 +1,6 @@
 """The Python code of docs/guides/agents.md. Its models are fakes, which need no network."""
 
+import asyncio
 import os
 import uuid
 from collections.abc import Iterator
@@ -62,7 +63,7 @@ async def refund(context: pydantic_ai.RunContext[Run], order: str) -> str:
     return await pay_back(order, context.deps.idempotency_key)
 
 
-@app.job("support", version=1)
+@app.workflow("support")
 async def support(run: Run, request: str) -> str:
     result = await support_agent.run(request, deps=run)
     return result.output
@@ -86,7 +87,7 @@ async def refund_order(context: agents.RunContextWrapper[Run], order: str) -> st
 desk_agent = agents.Agent[Run]("desk", model=openai_model, tools=[refund_order])
 
 
-@app.job("desk", version=1)
+@app.workflow("desk")
 async def desk(run: Run, request: str) -> str:
     result = await runner.run(desk_agent, request, context=run)  # instead of Runner.run
     return str(result.final_output)
@@ -112,7 +113,7 @@ durability = HoldfastDurability[None](model_steps={"limit_keys": ["openai"], "ti
 researcher = pydantic_ai.Agent(model, name="researcher", capabilities=[durability])
 
 
-@app.job("research", version=1, budget={"tokens": 100_000})
+@app.workflow("research", budget={"tokens": 100_000})
 async def research(run: Run, topic: str) -> str:
     return (await researcher.run(topic)).output
 
@@ -126,6 +127,31 @@ async def test_a_budget_limits_an_agent() -> None:
     assert (await app.get(job)).usage["tokens"] > 0
     with pytest.raises(JobFailedError, match="budget_exhausted"):
         await app.result(await app.submit(research, "buses", budget={"tokens": 10}))
+
+
+# region workflow-tool
+editor = pydantic_ai.Agent(model, name="editor", capabilities=[HoldfastDurability()])
+
+
+@editor.tool_plain(durable=False)
+async def look_into(topic: str) -> str:
+    try:
+        async with asyncio.timeout(600):
+            return (await researcher.run(topic)).output
+    except TimeoutError:
+        return "The research took too long."
+
+
+# endregion
+
+
+@app.workflow("edit")
+async def edit(run: Run, request: str) -> str:
+    return (await editor.run(request)).output
+
+
+async def test_a_tool_runs_another_agent() -> None:
+    assert await app.result(await app.submit(edit, "buses")) == "Done."
 
 
 async def write_draft(topic: str) -> str:
@@ -159,14 +185,18 @@ async def review(state: Article, runtime: Runtime[Context]) -> dict[str, object]
     return {"approved": approved}
 
 
+async def next_node(state: Article) -> str:
+    return END if state["approved"] else "draft"
+
+
 builder = StateGraph(Article, context_schema=Context)
 builder.add_sequence([draft, review])
 builder.add_edge(START, "draft")
-builder.add_conditional_edges("review", lambda state: END if state["approved"] else "draft")
+builder.add_conditional_edges("review", next_node)
 graph = builder.compile()  # without a checkpointer
 
 
-@app.job("article", version=1)
+@app.workflow("article")
 async def article(run: Run, topic: str) -> str:
     start = Article(topic=topic, text="", round=0, approved=False)
     state = await graph.ainvoke(start, context=Context(run))
@@ -186,7 +216,7 @@ async def test_a_graph_repeats_no_step_in_its_replays() -> None:
 
 
 async def test_a_graph_can_be_canceled() -> None:
-    job = await app.submit(article, "buses", cleanup_timeout=60)
+    job = await app.submit(article, "buses")
     await suspended(app, job)
     await app.cancel(job)
     with pytest.raises(JobFailedError, match="finished as cancelled"):

@@ -1,4 +1,4 @@
-"""The support agent. Each of its model requests and tool calls is a step of a job."""
+"""The support agent. Each of its model requests and refunds is a step of a workflow."""
 
 from datetime import timedelta
 
@@ -26,14 +26,14 @@ agent = Agent(
 )
 
 
-@agent.tool(requires_approval=True)
+@agent.tool(requires_approval=True, durable=False)  # workflow code, which has its own steps
 async def refund(context: RunContext[Run], order: str, cents: int) -> str:
     """Refunds an order."""
     await db.step(context.deps, "book", book_refund, order, cents)  # commits exactly once
     return f"refunded {cents} cents for order {order}"
 
 
-@app.job("support", version=1, budget={"tokens": 20_000})
+@app.workflow("support", budget={"tokens": 20_000})
 async def support(run: Run, message: str) -> str:
     result = await agent.run(message, deps=run)
     return result.output
