@@ -44,6 +44,7 @@ func TestWorkersAndCutLists(t *testing.T) {
 		return registry.Worker{Name: name, Slots: 2, Running: running, LastContactMs: &contactMs, LastPollMs: &pollMs}
 	}
 	stranded := []registry.HandlerVersionCount{{Kind: "order", Version: 2, Unfinished: 1, Unsuccessful: 3, NeedsNewerWorker: true}}
+	stranded = append(stranded, registry.HandlerVersionCount{Kind: "order", Version: 2, Workflow: "python", Unfinished: 2, NeedsNewerWorker: true})
 	stub("ListWorkers", registry.WorkerList{Complete: true, HandlerVersions: stranded, Workers: []registry.Worker{
 		times("polling", 0, 20_000, 0), times("full", 2, 9000, 600_000), times("draining", 1, 2000, 9000),
 		times("exited", 0, 4000, 4000), times("killed", 1, 4000, 4000), times("killed when full", 2, 40_000, 600_000),
@@ -51,7 +52,7 @@ func TestWorkersAndCutLists(t *testing.T) {
 	}})
 	b.open("workers")
 	b.cells(".workers td.state", "Idle,Busy,Busy,Disconnected,Disconnected,Disconnected,Idle,Unknown")
-	b.see("order: no worker is new enough for 1 job of version 2")
+	b.see("order: no worker is new enough for 1 job of version 2", "2 jobs of version 2 (workflow)")
 
 	counts := make([]registry.WorkCount, registry.MaxWorkCounts)
 	for i := range counts {

@@ -34,14 +34,14 @@ func TestReplayProblemsAreCounted(t *testing.T) {
 		t.Fatal("a stale fence was accepted")
 	}
 	worker := registry.LeaseOwnerIdentity{OwnerID: "w", IncarnationID: "1", Liveness: registry.LeaseOwnerLiveness{Kind: registry.LivenessOpaque}}
-	for _, code := range []string{"down", "replay_diverged"} {
+	for _, code := range []string{"down", "replay_diverged", "not_deterministic"} {
 		claims, err := n.ClaimNext(ctx, registry.ClaimNextRequest{Owner: worker, TTLMs: 60_000, Limit: 1})
 		must(nil, err)
 		completion := registry.ProcessLeaseCompletion{ProcessID: "j", LeaseToken: claims[0].Lease.LeaseToken}
 		must(nil, n.ReleaseForRetry(ctx, completion, registry.Retry{Failure: &registry.RunFailure{Code: code}}))
 	}
 	_, text := get(t, "http://"+n.HTTPAddr()+"/metrics")
-	for _, want := range []string{`holdfast_replay_timeouts_total{kind="order"} 2`, `holdfast_replay_divergences_total{kind="order"} 1`} {
+	for _, want := range []string{`holdfast_replay_timeouts_total{kind="order"} 2`, `holdfast_replay_divergences_total{kind="order"} 2`} {
 		if !strings.Contains(text, want+"\n") {
 			t.Errorf("the metrics lack %s", want)
 		}
