@@ -396,9 +396,12 @@ def test_a_task_that_outlives_its_item_is_continued():
     check(workflow, repaired("map/0/a map/0/late", "map/0/late"))
 
 
-def test_items_that_share_a_lock_are_continued():
+@pytest.mark.parametrize("listens", [False, True])
+def test_items_that_share_a_lock_are_continued(listens):
     async def workflow(calls):
         lock = asyncio.Lock()
+        if listens:
+            asyncio.create_task(calls.wait_for("never"))  # noqa: RUF006
 
         async def process(item):
             if item == 0:  # after the continue, it has the slot, and the other item has the lock
@@ -452,6 +455,61 @@ def test_a_cancellation_waits_for_the_cleanup_of_another_task():
         await asyncio.wait([asyncio.create_task(hold())], timeout=0.1)
 
     check(workflow, "canceled [release]", starts=[])
+
+
+@pytest.mark.parametrize("inner", ["timeout", "task group"])
+def test_a_cleanup_handles_its_own_errors_while_it_holds_back_a_timeout(inner):
+    async def release(calls):
+        with contextlib.suppress(Exception):
+            if inner == "timeout":
+                await calls.wait_for("released", timeout=60)
+            async with asyncio.TaskGroup() as group:
+                group.create_task(calls.wait_for("released", timeout=60))
+        await calls.step("escalate")
+
+    async def workflow(calls):
+        try:
+            async with asyncio.timeout(30):
+                await calls.cleanup("undo", release(calls))
+        except TimeoutError:
+            await calls.step("late")
+
+    check(workflow, "completed [escalate late]")
+
+
+@pytest.mark.parametrize("owner", ["workflow", "other task"])
+def test_a_task_group_that_fails_while_it_is_canceled_spares_the_cleanup(owner):
+    """From Python 3.13 on, such a group cancels its own task once more."""
+
+    async def book(calls):
+        try:
+            await calls.step("book", CANCELS)
+        finally:
+            raise PermanentError("half_booked")
+
+    async def in_group(coroutine):
+        async with asyncio.TaskGroup() as group:
+            group.create_task(coroutine)
+
+    async def release(calls):
+        with contextlib.suppress(Exception):
+            await in_group(calls.step("release", DOWN))
+        await calls.step("escalate")
+
+    async def with_cleanup(calls, awaitable):
+        try:
+            await awaitable
+        finally:
+            await calls.cleanup("undo", release(calls))
+
+    async def workflow(calls):
+        if owner == "workflow":
+            await with_cleanup(calls, in_group(book(calls)))
+        else:
+            asyncio.create_task(with_cleanup(calls, calls.wait_for("never")))  # noqa: RUF006
+            await in_group(book(calls))
+
+    check(workflow, "canceled [book escalate release]", starts=[])
 
 
 def test_a_signal_that_came_in_time_wins_even_if_no_worker_ran():

@@ -93,12 +93,12 @@ def giving_up_keeps_the_permit(patch):
     patch.setattr(Steps, "_release", lambda *_: None)
 
 
-@_mutant(_WRONG_ROWS, seed=5)
+@_mutant(_WRONG_ROWS, seed=7)
 def a_sql_step_commits_without_asking(patch):
     patch.setattr(Execution, "ask_to_commit", _do_nothing)
 
 
-@_mutant(_WRONG_ROWS, seed=5)
+@_mutant(_WRONG_ROWS, seed=7)
 def a_commit_is_not_the_next_input(patch):
     async def forget_commit(self, run):
         self._committing = None
@@ -107,7 +107,7 @@ def a_commit_is_not_the_next_input(patch):
     patch.setattr(Attempt, "_await_commit", forget_commit)
 
 
-@_mutant(_WRONG_ROWS, seed=0)
+@_mutant(_WRONG_ROWS, seed=7)
 def rows_are_not_read_after_a_replay(patch):
     patch.setattr(Attempt, "_recover_commits", _do_nothing)
 
@@ -120,7 +120,7 @@ def rows_are_read_without_their_locks(patch):
     patch.setattr(Row, "look", look)
 
 
-@_mutant("a cleanup did not reach its end", seed=16)
+@_mutant("a cleanup did not reach its end", seed=19)
 def a_cancellation_interrupts_a_cleanup(patch):
     patch.setattr(Task, "cancel", asyncio.Task.cancel)
 
@@ -138,14 +138,14 @@ def a_suspension_is_an_ordinary_cancellation(patch):
         original(self)
 
 
-@_mutant("the last replay lacks an effect", seed=96)
+@_mutant("the last replay lacks an effect", seed=154)
 def a_continue_ignores_the_calls_in_its_way(patch):
     @_wrap(patch, rehearsal, "_try_without")
     async def try_without(original, *args):
         return await original(*args) | {"obstacle": ""}
 
 
-@_mutant("an at-most-once step ran again", seed=22)
+@_mutant("an at-most-once step ran again", seed=93)
 def a_continue_reruns_an_at_most_once_step_that_was_given_up(patch):
     @_wrap(patch, Writes, "_send")
     async def send(original, self, request):

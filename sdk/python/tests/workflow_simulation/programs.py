@@ -23,7 +23,8 @@ STEPS = ["step", "step", "risky", "risky", "risky", "sql", "sql", "once", "limit
 WAITS = ["sleep", "timer", "signal", "timed_signal", "question", "child", "select", "all", "settle"]
 LEAVES = [*STEPS, *STEPS, *WAITS, "spawn", "yield", "locked", "locked", "timed_step"]
 PARALLEL = ["gather", "collect", "task_group", "race", "as_completed", "limiter", "map", "map"]
-BLOCKS = ["sequence", "branch", "fallback", "timeout", "wait_for", "cleanup", "undo", "abandon"]
+CLEANUPS = ["cleanup", "undo", "protected"]
+BLOCKS = ["sequence", "branch", "fallback", "timeout", "wait_for", "abandon", *CLEANUPS]
 # A worker waits for the first two in memory, and suspends the job for the others.
 DELAYS = [0.02, 0.1, 0.3, 1]
 
@@ -254,6 +255,9 @@ class _Interpreter:
         except (Exception, asyncio.CancelledError):
             await self._calls.cleanup(self._name(statement, "undo"), self._release(statement))
             raise
+
+    async def _protected(self, statement):
+        await self._calls.cleanup(self._name(statement, "cleanup"), self._sequence(statement))
 
     async def _release(self, statement):
         await self._step(statement, "step")

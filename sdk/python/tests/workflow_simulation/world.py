@@ -66,11 +66,11 @@ class Calls:
         now = self.run.now().timestamp()
         self._world.observe(Event(what, kind, _prefix.get() + name, value, now))
 
-    async def _outcome(self, kind, name, awaitable):
+    async def _outcome(self, kind, name, awaitable, errors=StepError):
         try:
             value = await awaitable
-        except StepError as error:
-            self._observe("failed", kind, name, error.code)
+        except errors as error:
+            self._observe("failed", kind, name, getattr(error, "code", None))
             raise
         except asyncio.CancelledError:
             self._observe("gave up", kind, name)
@@ -152,7 +152,7 @@ class Calls:
     async def cleanup(self, name, awaitable):
         with self.run.cleanup():
             self._observe("called", "cleanup", name)
-            await self._outcome("cleanup", name, awaitable)
+            await self._outcome("cleanup", name, awaitable, errors=Exception)
 
     @contextlib.asynccontextmanager
     async def timeout(self, name, seconds):

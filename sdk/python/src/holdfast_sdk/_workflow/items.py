@@ -26,6 +26,13 @@ class Item:
         outer = self.slots.outer
         return bool(self.withdrawn_at) or (outer is not None and outer.held)
 
+    def runs_in(self, slots: Slots) -> bool:
+        """Reports whether it has one of these slots, or runs inside an item that has."""
+        outer = self.slots.outer
+        if self.slots is slots or outer is None:
+            return self in slots.running
+        return not self.withdrawn_at and outer.runs_in(slots)
+
     def hold(self, turn: int) -> None:
         if self in self.slots.running:
             self.withdrawn_at = turn

@@ -8,6 +8,7 @@ import heapq
 import itertools
 import math
 import sys
+from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextvars import Context, ContextVar
 from dataclasses import dataclass
@@ -43,7 +44,8 @@ class Task(asyncio.Task[Any]):
     def __init__(self, coroutine: Any, loop: Loop, **options: Any) -> None:
         self._number = next(loop.task_numbers)
         self._workflow_loop = loop
-        self._held_cancels = 0
+        self._cancels: defaultdict[tuple[Cleanup, ...], int] = defaultdict(int)
+        """Counts the requests by the task's blocks in which they were made."""
         self.started_in = cleanups.get()
         self.cleanups: list[Cleanup] = []
         """The blocks that the task itself has open, outermost first."""
@@ -54,24 +56,34 @@ class Task(asyncio.Task[Any]):
 
     def cancel(self, msg: Any = None) -> bool:
         loop = self._workflow_loop
+        if self.done() or loop.closed:
+            return super().cancel(msg)
         if loop.firing:
             msg = TimedOut(msg or "")
             msg.path = loop.firing
-        for block in self.cleanups:
-            if block not in cleanups.get() and not loop.closed:
-                block.held = asyncio.CancelledError(msg)
-                self._held_cancels += 1
-                return True
-        return super().cancel(msg)
+        shared = tuple(block for block in self.cleanups if block in cleanups.get())
+        self._cancels[shared] += 1
+        if self is asyncio.current_task(loop):
+            # A TaskGroup that fails does this, and the next await may be in a cleanup block.
+            loop.call_soon(self._interrupt, shared, msg)
+        else:
+            self._interrupt(shared, msg)
+        return True
+
+    def _interrupt(self, shared: tuple[Cleanup, ...], msg: Any) -> None:
+        if not self._cancels[shared]:  # it has been revoked
+            return
+        if inner := [block for block in self.cleanups if block not in shared]:
+            inner[0].held = asyncio.CancelledError(msg)
+        else:
+            super().cancel(msg)
 
     def cancelling(self) -> int:
-        return super().cancelling() + self._held_cancels
+        """Omits those from outside a block, which its timeouts and task groups would raise."""
+        return self._cancels[tuple(self.cleanups)]
 
     def uncancel(self) -> int:
-        if self._held_cancels:
-            self._held_cancels -= 1
-        else:
-            super().uncancel()
+        self._cancels[tuple(self.cleanups)] = max(0, self.cancelling() - 1)
         return self.cancelling()
 
 

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import ctypes
+import itertools
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, NoReturn, Protocol
 
@@ -120,7 +121,9 @@ class Workflow:
             ending = [task for task in others if not any(block.open for block in task.started_in)]
             for task in ending or others:
                 task.cancel()
-            await asyncio.wait(ending or others)
+            while any(task in self.loop.tasks for task in ending or others):
+                with contextlib.suppress(asyncio.CancelledError):  # it comes too late
+                    await asyncio.wait(ending or others)
         while self.loop.generators:
             with contextlib.suppress(Exception):
                 await self.loop.generators.pop().aclose()
@@ -145,16 +148,16 @@ class Workflow:
             if raised_by_signal(error):
                 raise
             self.fail(codes.HANDLER_FAILED, f"a task raised {error!r}")
-        for slots in self.maps:
+        for slots in reversed(self.maps):  # inner ones first
             # A held item may have a lock for which the items with the slots are waiting.
-            while slots.has_queue and self._only_held_items_can_proceed():
+            while slots.has_queue and not self._awaits_input(slots):
                 slots.resume_next()
 
-    def _only_held_items_can_proceed(self) -> bool:
-        if not all(call.held for call in self.open.values()):
-            return False
-        sleeping = (self.item_of(path) for path in self.loop.timers if path.startswith(SLEEP))
-        return all(item and item.held for item in sleeping)
+    def _awaits_input(self, slots: Slots) -> bool:
+        """Reports whether an item with a slot does. Any other branch may be waiting for ever."""
+        sleeps = (path for path in self.loop.timers if path.startswith(SLEEP))
+        items = map(self.item_of, itertools.chain(self.open, sleeps))
+        return any(item and item.runs_in(slots) for item in items)
 
     def close(self) -> None:
         """Unwinds the tasks. Their further calls block, so nothing that they do has an effect."""
