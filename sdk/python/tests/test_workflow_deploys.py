@@ -5,7 +5,7 @@ import asyncio
 import pytest
 from support import await_suspension, cli, eventually, warnings_of
 
-from holdfast_sdk import Holdfast
+from holdfast_sdk import Holdfast, PermanentError
 from holdfast_sdk._workflow import replay as _replay
 from holdfast_sdk.testing import replay
 
@@ -190,3 +190,15 @@ def test_a_divergence_names_both_versions_of_python(cluster, deploy, job, monkey
     monkeypatch.setattr(_replay, "RUNTIME", "Python 4.0")
     message = divergence(cluster, deploy(renamed), job)
     assert f"recorded by {recorded}, and this worker has Python 4.0" in message
+
+
+def test_the_check_finds_a_new_final_error(cluster, app, kind, deploy):
+    async def rejects(run):
+        raise PermanentError("invalid")
+
+    with cluster.worker(deploy(lambda run: asyncio.sleep(600))):
+        job = app.sync.submit(kind, None)
+        await_suspension(app, job)
+    history = cli("job", "history", job.id, "--addrs", cluster.addrs[0], "--output=json")
+    with pytest.raises(AssertionError, match="fails: invalid"):
+        replay(deploy(rejects), history)

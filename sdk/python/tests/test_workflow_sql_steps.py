@@ -6,9 +6,10 @@ import threading
 import pytest
 import sqlalchemy
 from databases import ALL
-from support import eventually, failure
+from support import await_suspension, eventually, failure
 
 from holdfast_sdk._workflow import workflow
+from holdfast_sdk.testing import Cluster
 
 
 @pytest.mark.parametrize("db", ALL, indirect=True)
@@ -83,3 +84,33 @@ def test_a_step_must_commit_its_writes(app, kind, start, open_db):
             await run.step("book", db.tx(session).book, 1)
 
     assert "uncommitted writes" in failure(app, start(job)).message
+
+
+@pytest.mark.parametrize("amount", [1, 2], ids=["same argument", "another argument"])
+def test_a_row_from_before_a_restore_precedes_an_elapsed_timeout(
+    app, kind, db, amount, monkeypatch
+):
+    # A second cluster, in which the step has the same key, stands in for the restored one.
+    monkeypatch.setattr("holdfast_sdk._workflow.host.idempotency_key", lambda *_: kind)
+    amounts = [1]
+
+    @app.workflow(kind, attempts=1)
+    async def job(run, _):
+        async with asyncio.timeout(7200):
+            await asyncio.sleep(3600)
+            return await db.database.step(run, "book", lambda tx, n: db.tx(tx).book(n), amounts[-1])
+
+    with Cluster(time_skipping=True) as lost, lost.worker(app):
+        app.sync.result(app.sync.submit(job, None), timeout=20)
+    amounts.append(amount)
+    with Cluster(time_skipping=True) as restored:
+        with restored.worker(app):
+            submitted = app.sync.submit(job, None)
+            await_suspension(app, submitted)
+        restored.advance(days=1, wait=False)
+        with restored.worker(app):
+            if amount == 1:
+                assert app.sync.result(submitted, timeout=20) == 1
+            else:
+                assert failure(app, submitted).code == "step_changed"
+    assert db.booked() == [1]

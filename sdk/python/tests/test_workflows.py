@@ -184,7 +184,6 @@ def test_a_step_is_retried_with_the_arguments_of_its_call(app, kind, result, eff
     async def job(run, _):
         batch = [1]
         sending = asyncio.create_task(run.step("send", send, batch, timeout=0.01, backoff=FAST))
-        await asyncio.sleep(0)
         batch.append(2)
         await sending
 

@@ -237,7 +237,7 @@ async function runAndRecord(attempt: Attempt, context: Context, frame: Frame, sp
   const attempts = spec.attempts === Infinity ? 0 : spec.attempts;
   const { exchange, journal, replay, rules } = attempt;
   const backoff = backoffSpec(spec.backoff);
-  const jitter = spec.jitter ? true : undefined; // a node of 0.4.0 rejects the field
+  const jitter = spec.jitter && attempt.job.traceback_hint ? true : undefined; // a node of 0.4.0 rejects the field
   // The function may change its arguments.
   const details = detailsFor(attempt, spec);
   const startedAt = performance.now();

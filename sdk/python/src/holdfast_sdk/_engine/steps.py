@@ -283,6 +283,8 @@ async def _run_once(
         elif not is_final(cause):
             attempt.replay.note_retry(frame)
         policy = {"retries": retries, **retry_policy(options)}
+        if not attempt.lease.job.get("traceback_hint"):  # a node of 0.4.0 would reject jitter
+            policy.pop("jitter", None)
         pause = pause_in(cause)
         record |= meter.settle(pause_fields(pause) if pause and frame.may_pause(pause.key) else {})
         advancer.record(record | {"failure": {"failure": failure, **policy}})

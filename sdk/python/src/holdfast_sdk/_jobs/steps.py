@@ -37,6 +37,6 @@ def retry_policy(options: StepOptions) -> Message:
     policy: Message = {"attempts": options.get("attempts")}
     if backoff := options.get("backoff"):
         policy["backoff"] = backoff_message(backoff)
-    if options.get("jitter"):  # a node of 0.4.0 rejects the field
+    if options.get("jitter"):
         policy["jitter"] = True
     return policy

@@ -124,6 +124,8 @@ class StepRow:
         self._key, self._key_path = attempt.idempotency_key(path), attempt.journal.key_path(path)
         job = attempt.lease.job
         self._cluster_id: str = job.get("cluster_id", "")
+        self.arguments = "0"
+        """The digest of the arguments in hex, which only a workflow has."""
         self._fingerprint = ""
         self._restored_from_ms = 0
 
@@ -226,7 +228,8 @@ class StepRow:
         """Locks the row until the transaction ends. If it has a result, that may end it."""
         # When the step was called, the job's generated defaults may not have been stored yet.
         of_input = self._attempt.lease.job.get("fingerprint", 0)
-        self._fingerprint = str(of_input ^ self._attempt.journal.fingerprint)
+        of_arguments = int(self.arguments[:13], 16)
+        self._fingerprint = str(of_input ^ of_arguments ^ self._attempt.journal.fingerprint)
         row = {"key": self._key, "job_id": self._attempt.lease.job_id, "path": self._key_path}
         settings = None
         if not transaction.is_sqlite:
@@ -261,9 +264,9 @@ class StepRow:
         if restored and fingerprint != self._fingerprint:
             raise _LostHistoryError(
                 "it was committed before the cluster was restored, when the job had another input,"
-                " signal, answer or generated default: in the row of holdfast_steps with the key"
-                f" {self._key}, set cluster_id to NULL to accept its result, or delete the row to"
-                " run the step again"
+                " signal, answer, argument or generated default: in the row of holdfast_steps with"
+                f" the key {self._key}, set cluster_id to NULL to accept its result, or delete the"
+                " row to run the step again"
             )
 
     def _check_lost_run(self, transaction: Transaction) -> None:

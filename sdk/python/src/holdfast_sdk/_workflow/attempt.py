@@ -21,6 +21,9 @@ from .writes import MAX_INPUTS, Writes, fitting
 
 # A shorter wait stays in the worker, which changes no result.
 _SHORT_WAIT_SECONDS = 0.2
+_KEPT_ADVICE = (
+    "accept its result with `job release --lenient`, or cancel with --force and continue --from it"
+)
 
 
 class Attempt:
@@ -191,7 +194,7 @@ class Attempt:
         stored = ((call, workflow.stored_outcome(call) or {}) for call in workflow.pending.values())
         call, outcome = min(stored, key=lambda pair: pair[1]["sequence"])
         # A mismatch must not be stored, or no rollback of the deploy could replay the job.
-        self._replay.compare_arguments(call)
+        self._replay.compare_arguments(call, _KEPT_ADVICE)
         self._replay.compare_outcome(call, outcome)
         self._check()
         self._host.news.set()
@@ -213,7 +216,7 @@ class Attempt:
         agenda = Agenda(self._host, self.workflow, self._steps)
         self._writes.collect()
         if not agenda.waits and 0 < agenda.until_ms <= self._writes.now_ms:
-            await self._store([{"path": agenda.timer, "fired": True}])
+            await self._fire(agenda.timer)
         elif question := self._question_for(agenda):
             self._asked = question
             waits = [wait | self._rejections.get(wait["path"], {}) for wait in agenda.waits]
@@ -222,6 +225,14 @@ class Attempt:
             await self._apply(status, agenda.timer)
         elif self._writes.due:
             await self._store([])
+
+    async def _fire(self, timer: str) -> None:
+        loop, turn = self.workflow.loop, self.workflow.loop.turn
+        if loop.next_timer()[0] <= self._host.lease.job["workflow"]["now_ms"]:
+            # After a restore, even a SQL step that was called just now may have committed.
+            await self._recover_commits()
+        if loop.turn == turn:
+            await self._store([{"path": timer, "fired": True}])
 
     def _question_for(self, agenda: Agenda) -> Message | None:
         """Returns the fields of a JobAdvance, unless the node can have no news."""
@@ -246,6 +257,8 @@ class Attempt:
             problem = f"the workflow never becomes idle, at {where}: await a call or a real delay"
         else:
             problem = f"nothing can wake the workflow, at {where}: await a step, timer or signal"
+        if errors := self.workflow.unread_errors():
+            problem += f". A task that was never awaited has raised {errors[0]!r}"
         self.workflow.abort(codes.NOT_DETERMINISTIC, problem)
 
     async def _apply(self, status: Message, timer: str) -> None:
@@ -261,7 +274,7 @@ class Attempt:
         if self._cancellation_is_due():
             return
         if status.get("timer_due"):
-            await self._store([{"path": timer, "fired": True}])
+            await self._fire(timer)
         elif offers and not self._rejections:
             # The signals of a group go alone, since a child's turn may end the wait for them.
             offers = [offer for offer in offers if offer.get("valueless")] or offers

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterator
 
 from .._errors import StepError, causes_of, is_final, members_of
-from .loop import TimedOut
+from .tasks import TimedOut
 
 _SIBLINGS = "_holdfast_siblings"
 

@@ -31,7 +31,9 @@ class Ending:
         if error is not None and workflow.retries:
             return {"failure": logged_failure(host, "workflow", error)}
         if host.checking:
-            return RELEASE
+            return self._checked(error)
+        for unread in workflow.unread_errors():
+            logged_failure(host, "a task that was never awaited", unread)
         if workflow.cancel_reason is not None:
             outcome = {"failure": self._cancellation()}
         elif error is None or workflow.continues_as_new:
@@ -45,13 +47,18 @@ class Ending:
             outcome["workflow"] = await verdict_on(self._replay, self._rehearse)
         return outcome
 
+    def _checked(self, error: BaseException | None) -> Message:
+        """Only an error that no input explains can be the fault of new code."""
+        if error is None or self._workflow.continues_as_new or any(inputs_of(error)):
+            return RELEASE
+        return {"failure": self._failure(error)} if isinstance(error, Exception) else RELEASE
+
     def _cancellation(self) -> Message:
         workflow, error = self._workflow, self._workflow.error
         # A canceled job stores no failure.
         if error is not None and not is_cancellation(error) and not workflow.continues_as_new:
-            failure = logged_failure(self._host, "cleanup", error)
-            problem = f"{failure['code']}: {failure['message']}"
-            workflow.warn(codes.CLEANUP_FAILED, f"the cleanup may be incomplete: {problem}")
+            logged_failure(self._host, "cleanup", error)
+            workflow.warn_of_cleanup(error)
         return {"code": codes.CANCELLED, "message": workflow.cancel_reason, "final": True}
 
     def _failure(self, error: BaseException) -> Message:

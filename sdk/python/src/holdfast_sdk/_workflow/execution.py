@@ -77,6 +77,9 @@ class Execution:
         self._body = body = call.body
         self._timeout = body.options.get("timeout")
         self._row = body.backend and host.row(self.path, body.backend, self._timeout)
+        if self._row:
+            self._row.arguments = call.digest
+        self._looked = False
         self._cancelable = False
         self._canceled = False
         self._timed_out = False
@@ -235,7 +238,10 @@ class Execution:
 
     async def recover(self) -> Message | None:
         """Returns the record of a result that an earlier attempt has committed."""
-        fields = self._row and await self._row.look(self)
+        if not self._row or self._looked or self.task:
+            return None
+        self._looked = True
+        fields = await self._row.look(self)
         return self._record_of(fields) if fields else None
 
     @property

@@ -29,6 +29,9 @@ class WorkflowFuture:
         """Is the same in every replay, and so is the order of a set of futures."""
         return zlib.crc32(self._call.path.encode())
 
+    def add_done_callback(self, *_: object) -> None:
+        raise TypeError("asyncio.wait takes only tasks: use run.select, or asyncio.ensure_future")
+
     def __await__(self) -> Generator[Any, None, Any]:
         if self._call.outcome is None:
             yield from self._workflow.wait([self._call]).__await__()

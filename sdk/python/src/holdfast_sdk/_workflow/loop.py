@@ -8,83 +8,16 @@ import heapq
 import itertools
 import math
 import sys
-from collections import defaultdict
 from collections.abc import AsyncGenerator, Callable, Iterator
-from contextvars import Context, ContextVar
-from dataclasses import dataclass
+from contextvars import Context
 from typing import Any
 
 from .._runtime.io import log
+from .tasks import Task
 
 MAX_ROUNDS = 10_000
 SLEEP = "work.sleep"
 TIMEOUT = "work.timeout"
-
-
-class TimedOut(str):
-    """The message of a CancelledError, through which a TimeoutError names its timer."""
-
-    path: str
-
-
-@dataclass(eq=False)
-class Cleanup:
-    """A block that holds back the cancellations from outside it."""
-
-    open: bool = True
-    held: asyncio.CancelledError | None = None
-
-
-cleanups: ContextVar[tuple[Cleanup, ...]] = ContextVar("holdfast_cleanups", default=())
-
-
-class Task(asyncio.Task[Any]):
-    """Hashes by its number, or the sets in `wait` and `TaskGroup` would be ordered by address."""
-
-    def __init__(self, coroutine: Any, loop: Loop, **options: Any) -> None:
-        self._number = next(loop.task_numbers)
-        self._workflow_loop = loop
-        self._cancels: defaultdict[tuple[Cleanup, ...], int] = defaultdict(int)
-        """Counts the requests by the task's blocks in which they were made."""
-        self.started_in = cleanups.get()
-        self.cleanups: list[Cleanup] = []
-        """The blocks that the task itself has open, outermost first."""
-        super().__init__(coroutine, loop=loop, **options)
-
-    def __hash__(self) -> int:
-        return self._number
-
-    def cancel(self, msg: Any = None) -> bool:
-        loop = self._workflow_loop
-        if self.done() or loop.closed:
-            return super().cancel(msg)
-        if loop.firing:
-            msg = TimedOut(msg or "")
-            msg.path = loop.firing
-        shared = tuple(block for block in self.cleanups if block in cleanups.get())
-        self._cancels[shared] += 1
-        if self is asyncio.current_task(loop):
-            # A TaskGroup that fails does this, and the next await may be in a cleanup block.
-            loop.call_soon(self._interrupt, shared, msg)
-        else:
-            self._interrupt(shared, msg)
-        return True
-
-    def _interrupt(self, shared: tuple[Cleanup, ...], msg: Any) -> None:
-        if not self._cancels[shared]:  # it has been revoked
-            return
-        if inner := [block for block in self.cleanups if block not in shared]:
-            inner[0].held = asyncio.CancelledError(msg)
-        else:
-            super().cancel(msg)
-
-    def cancelling(self) -> int:
-        """Omits those from outside a block, which its timeouts and task groups would raise."""
-        return self._cancels[tuple(self.cleanups)]
-
-    def uncancel(self) -> int:
-        self._cancels[tuple(self.cleanups)] = max(0, self.cancelling() - 1)
-        return self.cancelling()
 
 
 class _Future(asyncio.Future[Any]):
@@ -116,6 +49,7 @@ class Loop(asyncio.AbstractEventLoop):
         self.outer = asyncio.get_running_loop()
         self.task_numbers = itertools.count()
         self.tasks: dict[Task, None] = {}
+        self.failed_tasks: list[Task] = []
         self.timers: dict[str, Timer] = {}
         self.generators: list[AsyncGenerator[Any, Any]] = []
         """These are retained, so that the garbage collector does not choose when they close."""
@@ -216,6 +150,8 @@ class Loop(asyncio.AbstractEventLoop):
         self.timers.pop(timer.path, None)
 
     def create_future(self) -> asyncio.Future[Any]:
+        if isinstance(task := asyncio.current_task(self), Task):
+            task.before_wait()
         future = _Future(loop=self)
         future.number = next(self._numbers)
         return future
@@ -223,8 +159,13 @@ class Loop(asyncio.AbstractEventLoop):
     def create_task(self, coro: Any, **options: Any) -> Task:
         task = Task(coro, self, **options)
         self.tasks[task] = None
-        task.add_done_callback(self.tasks.pop)
+        task.add_done_callback(self._forget)
         return task
+
+    def _forget(self, task: Task) -> None:
+        del self.tasks[task]
+        if task._log_traceback:
+            self.failed_tasks.append(task)
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
         if not self.closed:

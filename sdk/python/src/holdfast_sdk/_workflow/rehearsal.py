@@ -2,12 +2,14 @@
 
 from collections.abc import Awaitable, Callable
 
+from .._errors import causes_of
 from .._jobs.journal import is_interruption
 from .._values.codec import Message
 from .calls import Call
 from .causes import inputs_of, is_timeout
 from .loop import TIMEOUT
 from .replay import Replay
+from .tasks import cleanups
 from .workflow import Workflow
 
 Rehearse = Callable[[set[str]], Awaitable[Replay]]
@@ -23,7 +25,18 @@ async def verdict_on(original: Replay, rehearse: Rehearse) -> Message:
         # The workflow cannot have handled a failure that it never got.
         unseen = failures - original.delivered.keys()
         verdict = await _try_without(escaped | unseen, original, rehearse)
+    if not escaped:
+        verdict["obstacle"] = verdict["obstacle"] or _first_undo(original.workflow)
     return verdict | {"canceled": original.workflow.cancel_reason is not None}
+
+
+def _first_undo(workflow: Workflow) -> str:
+    """The rehearsal raises the workflow's own error again, but corrected code would not."""
+    errors = () if workflow.error is None else list(causes_of(workflow.error))
+    for call in workflow.calls.values():
+        if any(block.handles in errors for block in call.context.get(cleanups, ())):
+            return call.path
+    return ""
 
 
 def _escaped(original: Replay) -> set[str]:

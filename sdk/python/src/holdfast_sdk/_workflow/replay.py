@@ -18,6 +18,7 @@ from .workflow import Workflow
 
 RUNTIME = f"Python {sys.version_info.major}.{sys.version_info.minor}"
 _WRITES_BETWEEN_PAUSES = 200
+_ADVICE = "get times and random values from a step, or after a deploy raise the version"
 
 
 class Replay:
@@ -136,14 +137,13 @@ class Replay:
         workflow.unrecorded.clear()
         self.recorded_turn = workflow.loop.turn
 
-    def compare_arguments(self, call: Call) -> None:
+    def compare_arguments(self, call: Call, advice: str = _ADVICE) -> None:
         recorded = self.workflow.journal.calls.get(call.path, {}).get("digest", "")
         version, _, digest = recorded.partition(":")
         if not digest or not call.digest or digest == call.digest:
             return
         problem = f"{call.type} {call.path!r} was recorded with other arguments"
         if version == self._version:
-            advice = "get times and random values from a step, or after a deploy raise the version"
             self.diverge(f"{problem}: {advice}")
         else:
             self.workflow.warn(codes.REPLAY_DIVERGED, f"{problem}, by version {version}")

@@ -3,8 +3,8 @@
 import asyncio
 import itertools
 import math
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping
+from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import datetime, timezone
 from decimal import Decimal
 from typing import Any, NoReturn
@@ -36,7 +36,8 @@ from .arguments import copy_of, digest_of
 from .calls import Body, Call
 from .groups import WorkflowFuture
 from .host import Host
-from .loop import Cleanup, Task, cleanups, outside, running
+from .loop import outside, running
+from .tasks import Cleanup, Task, cleanups
 from .workflow import ContinueAsNew, RunningStep, Workflow, position
 
 _LONG_CALLS = 1000
@@ -136,39 +137,28 @@ class WorkflowRun:
         with suppress(ValueError):  # an abandoned async generator is closed in another context
             position.reset(token)
 
-    @contextmanager
-    def cleanup(self) -> Iterator[None]:
-        task = asyncio.current_task() if running() else None
-        if not isinstance(task, Task):
-            yield
-            return
-        block = Cleanup()
-        outer = cleanups.get()
-        cleanups.set((*outer, block))
-        task.cleanups.append(block)
-        yield
-        task.cleanups.remove(block)
-        cleanups.set(outer)
-        block.open = False
-        if block.held:
-            raise block.held
+    def cleanup(self) -> AbstractContextManager[None]:
+        if running() and isinstance(task := asyncio.current_task(), Task):
+            return Cleanup(task, self._workflow.warn_of_cleanup)
+        return nullcontext()
 
     # Steps and questions.
 
-    async def step(
+    def step(
         self, name: str, function: Callable[..., Any], /, *args: Any, **options: Unpack[StepOptions]
-    ) -> Any:
-        return await self._call_step(name, Body(function, args, options))
+    ) -> Coroutine[Any, Any, Any]:
+        """Is not async, since the caller may change an argument before a task begins the call."""
+        return self._call_step(name, Body(function, copy_of(args), options))
 
-    async def _sql_step(
+    def _sql_step(
         self,
         name: str,
         backend: Backend,
         function: Callable[..., Any],
         args: tuple[object, ...],
         options: StepOptions,
-    ) -> Any:
-        return await self._call_step(name, Body(function, args, options, backend=backend))
+    ) -> Coroutine[Any, Any, Any]:
+        return self._call_step(name, Body(function, copy_of(args), options, backend=backend))
 
     async def _call_step(self, name: str, body: Body) -> Any:
         function, args, options = body.function, body.args, body.options
@@ -183,7 +173,7 @@ class WorkflowRun:
             options = {**options, "attempts": 0}
         call = self._workflow.make("step", name, returns)
         call.digest = digest_of(args)
-        args = () if self._host.journal.done(call.path) else copy_of(args)
+        args = () if self._host.journal.done(call.path) else args
         call.body = Body(function, args, options, needs, body.backend, body.hints)
         return await self._outcome(call)
 

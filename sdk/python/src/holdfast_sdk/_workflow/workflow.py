@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, NoReturn, Protocol
 
 from .. import codes
-from .._errors import causes_of, fault
+from .._errors import causes_of, failure_of, fault
 from .._jobs.journal import Journal, child_path
 from .._jobs.meter import Meter
 from .._leasing.text import Writer
@@ -117,10 +117,11 @@ class Workflow:
 
     async def _end_other_tasks(self) -> None:
         while others := [task for task in self.loop.tasks if task is not self._root]:
-            # The tasks of a cleanup block are left to that block.
+            # The tasks of a cleanup are left to that cleanup.
             ending = [task for task in others if not any(block.open for block in task.started_in)]
+            ending = [t for t in ending if t.helps is self._root or t.helps not in self.loop.tasks]
             for task in ending or others:
-                task.cancel()
+                task.end()
             while any(task in self.loop.tasks for task in ending or others):
                 with contextlib.suppress(asyncio.CancelledError):  # it comes too late
                     await asyncio.wait(ending or others)
@@ -159,6 +160,11 @@ class Workflow:
         items = map(self.item_of, itertools.chain(self.open, sleeps))
         return any(item and item.runs_in(slots) for item in items)
 
+    def unread_errors(self) -> list[BaseException]:
+        """Returns the errors of the tasks that no other task has awaited."""
+        unread = (task._exception for task in self.loop.failed_tasks if task._log_traceback)
+        return [error for error in unread if error is not None]
+
     def close(self) -> None:
         """Unwinds the tasks. Their further calls block, so nothing that they do has an effect."""
         self.loop.closed = self.replaying = True
@@ -170,6 +176,7 @@ class Workflow:
             ctypes.pythonapi.Py_IncRef(ctypes.py_object(self))
         # The rest is in reference cycles, which are collected rarely.
         self.calls.clear()
+        self.loop.failed_tasks.clear()
         self.value = self.error = None
 
     # Inputs. Each of these methods begins a turn.
@@ -216,7 +223,8 @@ class Workflow:
         where = position.get()
         if running() is not self.loop:
             advice = "make the call in the workflow, where run.scope groups calls"
-            self.reject(f"{name!r} is called inside a step, a thread or another job", advice)
+            # A caller without a context is a thread or listener that a step has started.
+            self.reject(f"{name!r} is called inside a step or another job", advice, where is None)
             raise Aborted
         return where or Position(self)
 
@@ -301,6 +309,11 @@ class Workflow:
         self.warnings.append((code, message))
         self.on_news()
 
+    def warn_of_cleanup(self, error: BaseException) -> None:
+        failure = failure_of(error)
+        problem = f"{failure['code']}: {failure['message']}"
+        self.warn(codes.CLEANUP_FAILED, f"the cleanup may be incomplete: {problem}")
+
     def fail(self, code: str, message: str) -> None:
         """Ends the attempt, whatever the workflow catches."""
         if self.fault is None and not self.loop.closed:
@@ -312,10 +325,10 @@ class Workflow:
         self.fail(code, message)
         raise Aborted
 
-    def reject(self, violation: str, advice: str) -> None:
+    def reject(self, violation: str, advice: str, in_step: bool = False) -> None:
         """The violation of a step is final, because a retry would repeat the step's effects."""
         where = position.get()
-        in_step = where is not None and where.workflow is self and where.step is not None
+        in_step |= where is not None and where.workflow is self and where.step is not None
         line = lines.first_line(lines.stack()) or lines.waiting_lines(self.loop)
         code = codes.INVALID_STEP if in_step else codes.NOT_DETERMINISTIC
         self.fail(code, f"{violation}, at {line}: {advice}")

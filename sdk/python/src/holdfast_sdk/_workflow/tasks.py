@@ -1,0 +1,122 @@
+"""The tasks of a workflow, and the blocks that protect them from cancellations."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections import defaultdict
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any
+
+from .._errors import is_cancellation
+
+
+class TimedOut(str):
+    """The message of a CancelledError, through which a TimeoutError names its timer."""
+
+    path: str
+
+
+class Cleanup:
+    """A block that holds back the cancellations from outside it."""
+
+    def __init__(self, task: Task, on_failure: Callable[[BaseException], None]) -> None:
+        self.held: asyncio.CancelledError | None = None
+        self.handles = sys.exception()
+        """The error of the `except` or `finally` clause around it, if any."""
+        self._task = task
+        self._on_failure = on_failure
+        self._outer = cleanups.get()
+
+    @property
+    def open(self) -> bool:
+        return self in self._task.cleanups
+
+    def __enter__(self) -> None:
+        cleanups.set((*self._outer, self))
+        self._task.cleanups.append(self)
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        self._task.cleanups.remove(self)
+        cleanups.set(self._outer)
+        # A cancellation may replace the error, here or in a `gather` around the task.
+        if (
+            isinstance(error, Exception)
+            and error is not self.handles
+            and not is_cancellation(error)
+        ):
+            self._on_failure(error)
+        if self.held:
+            raise self.held
+
+
+cleanups: ContextVar[tuple[Cleanup, ...]] = ContextVar("holdfast_cleanups", default=())
+
+
+class Task(asyncio.Task[Any]):
+    """Hashes by its number, or the sets in `wait` and `TaskGroup` would be ordered by address."""
+
+    def __init__(self, coroutine: Any, loop: Any, **options: Any) -> None:
+        self._number = next(loop.task_numbers)
+        self._workflow_loop = loop
+        self._cancels: defaultdict[tuple[Cleanup, ...], int] = defaultdict(int)
+        """Counts the requests by the task's blocks in which they were made."""
+        self.started_in = cleanups.get()
+        self.cleanups: list[Cleanup] = []
+        """The blocks that the task itself has open, outermost first."""
+        self._unwinding = False
+        """It waits inside a clause that handles a cancellation."""
+        self._ending = False
+        self.helps: Task | None = None
+        """The task that was unwinding when it started this one, directly or not."""
+        if isinstance(creator := asyncio.current_task(loop), Task):
+            creator.before_wait()
+            self.helps = creator if creator._unwinding else creator.helps
+        super().__init__(coroutine, loop=loop, **options)
+
+    def __hash__(self) -> int:
+        return self._number
+
+    def end(self) -> None:
+        """Cancels the task, but not while it cleans up after an earlier cancellation."""
+        self._ending = self._unwinding
+        if not self._unwinding:
+            self.cancel()
+
+    def before_wait(self) -> None:
+        self._unwinding = isinstance(sys.exception(), asyncio.CancelledError)
+        if self._ending:
+            self.end()
+
+    def cancel(self, msg: Any = None) -> bool:
+        loop = self._workflow_loop
+        if self.done() or loop.closed:
+            return super().cancel(msg)
+        if loop.firing:
+            msg = TimedOut(msg or "")
+            msg.path = loop.firing
+        shared = tuple(block for block in self.cleanups if block in cleanups.get())
+        self._cancels[shared] += 1
+        if self is asyncio.current_task(loop):
+            # A TaskGroup that fails does this, and the next await may be in a cleanup block.
+            loop.call_soon(self._interrupt, shared, msg)
+        else:
+            self._interrupt(shared, msg)
+        return True
+
+    def _interrupt(self, shared: tuple[Cleanup, ...], msg: Any) -> None:
+        if not self._cancels[shared]:  # it has been revoked
+            return
+        if inner := [block for block in self.cleanups if block not in shared]:
+            inner[0].held = asyncio.CancelledError(msg)
+        else:
+            super().cancel(msg)
+
+    def cancelling(self) -> int:
+        """Omits those from outside a block, which its timeouts and task groups would raise."""
+        return self._cancels[tuple(self.cleanups)]
+
+    def uncancel(self) -> int:
+        self._cancels[tuple(self.cleanups)] = max(0, self.cancelling() - 1)
+        return self.cancelling()

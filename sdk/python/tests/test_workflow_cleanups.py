@@ -1,0 +1,86 @@
+"""No cleanup of a workflow is cut off or fails without a trace."""
+
+import asyncio
+import contextlib
+import itertools
+
+import pytest
+from support import await_suspension, cli, failure, forever, warnings_of
+
+from holdfast_sdk import PermanentError
+
+
+async def decline():
+    raise PermanentError("declined")
+
+
+def test_a_timeout_does_not_hide_a_failed_cleanup(cluster, app, kind, start):
+    @app.workflow(kind)
+    async def job(run, _):
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(0.001):
+                with run.cleanup():
+                    await asyncio.sleep(0.002)
+                    await run.step("refund", decline)
+
+    submitted = start(job)
+    app.sync.result(submitted, timeout=20)
+    [warning] = warnings_of(cluster, submitted)
+    assert "the cleanup may be incomplete: declined" in warning
+
+
+def test_each_branch_of_a_canceled_gather_finishes_its_undo(app, kind, start, step, effects):
+    @app.workflow(kind)
+    async def job(run, _):
+        async def branch(name, rounds):
+            try:
+                await run.wait_for(name, bool)
+            finally:
+                for number in range(rounds):
+                    await asyncio.gather(step(run, f"{name} {number}"))
+
+        await asyncio.gather(branch("fast", 0), branch("slow", 2))
+
+    submitted = start(job)
+    await_suspension(app, submitted)
+    app.sync.cancel(submitted)
+    assert failure(app, submitted).state == "cancelled"
+    assert effects == ["slow 0", "slow 1"]
+
+
+def test_a_task_that_is_handling_its_own_timeout_still_ends(app, kind, result, step, effects):
+    @app.workflow(kind)
+    async def job(run, _):
+        async def poll():
+            for number in itertools.count():
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(0.001):
+                        try:
+                            await forever()
+                        finally:
+                            timed_out.set()
+                            await step(run, f"undo {number}")
+
+        timed_out = asyncio.Event()
+        polling = asyncio.create_task(poll())
+        await timed_out.wait()
+        return polling.done()
+
+    assert result(job) is False
+    assert effects == ["undo 0"]
+
+
+def test_the_undo_of_an_own_error_prevents_a_continue(cluster, app, kind, start, step):
+    @app.workflow(kind)
+    async def job(run, _):
+        await step(run, "charge")
+        try:
+            raise PermanentError("bug")
+        finally:
+            with run.cleanup():
+                await step(run, "refund")
+
+    submitted = start(job)
+    failure(app, submitted)
+    with pytest.raises(AssertionError, match=r"refund.*restart"):
+        cli("job", "continue", submitted.id, "--addrs", cluster.addrs[0])
