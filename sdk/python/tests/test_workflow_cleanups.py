@@ -8,6 +8,7 @@ import pytest
 from support import await_suspension, cli, failure, forever, warnings_of
 
 from holdfast_sdk import PermanentError
+from holdfast_sdk.testing import Cluster
 
 
 async def decline():
@@ -84,3 +85,40 @@ def test_the_undo_of_an_own_error_prevents_a_continue(cluster, app, kind, start,
     failure(app, submitted)
     with pytest.raises(AssertionError, match=r"refund.*restart"):
         cli("job", "continue", submitted.id, "--addrs", cluster.addrs[0])
+
+
+@pytest.mark.parametrize("undo_seconds", [0, 120], ids=["afterwards", "while it unwinds"])
+def test_a_task_group_that_fails_passes_on_a_timeout(app, kind, undo_seconds):
+    @app.workflow(kind, attempts=1)
+    async def job(run, _):
+        async def sibling():
+            try:
+                await forever()
+            finally:
+                await asyncio.sleep(undo_seconds)
+
+        async with asyncio.timeout(60):
+            with contextlib.suppress(Exception):
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(sibling())
+                    group.create_task(decline())
+            await asyncio.sleep(600)
+
+    with Cluster(time_skipping=True) as cluster, cluster.worker(app):
+        assert failure(app, app.sync.submit(job, None)).code == "workflow_timeout"
+
+
+def test_a_sleep_keeps_its_deadline_in_a_continue(app, kind):
+    @app.workflow(kind)
+    async def job(run, _):
+        began = run.now()
+        await asyncio.sleep(30 * 86_400)
+        return (run.now() - began).days
+
+    with Cluster(time_skipping=True) as cluster, cluster.worker(app):
+        submitted = app.sync.submit(job, None)
+        cluster.advance(days=29)
+        app.sync.cancel(submitted)
+        failure(app, submitted)
+        cli("job", "continue", submitted.id, "--addrs", cluster.addrs[0])
+        assert app.sync.result(submitted, timeout=20) == 30

@@ -108,9 +108,10 @@ class Loop(asyncio.AbstractEventLoop):
         self._deadlines.clear()
 
     def start_timer(self, timer: Timer) -> None:
-        if timer.delay < math.inf:
-            entry = self.now + timer.delay, next(self._numbers), timer.path
-            heapq.heappush(self._deadlines, entry)
+        """After a continue, a timeout starts over, and a sleep keeps its deadline."""
+        when = timer.when() if timer.path.startswith(SLEEP) else self.now + timer.delay
+        if when < math.inf:
+            heapq.heappush(self._deadlines, (when, next(self._numbers), timer.path))
 
     # The interface of asyncio.
 
