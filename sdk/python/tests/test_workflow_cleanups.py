@@ -55,7 +55,7 @@ def test_a_task_that_is_handling_its_own_timeout_still_ends(app, kind, result, s
         async def poll():
             for number in itertools.count():
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(0.001):
+                    async with asyncio.timeout(60 if number else 0.001):
                         try:
                             await forever()
                         finally:
@@ -68,7 +68,7 @@ def test_a_task_that_is_handling_its_own_timeout_still_ends(app, kind, result, s
         return polling.done()
 
     assert result(job) is False
-    assert effects == ["undo 0"]
+    assert effects == ["undo 0", "undo 1"]
 
 
 def test_the_undo_of_an_own_error_prevents_a_continue(cluster, app, kind, start, step):

@@ -6,8 +6,8 @@ from holdfast_sdk._leasing import hung
 from holdfast_sdk._workflow import groups, rehearsal
 from holdfast_sdk._workflow.attempt import Attempt
 from holdfast_sdk._workflow.execution import Execution
-from holdfast_sdk._workflow.tasks import Task
 from holdfast_sdk._workflow.steps import Steps
+from holdfast_sdk._workflow.tasks import Task
 from holdfast_sdk._workflow.workflow import Workflow
 from holdfast_sdk._workflow.writes import Writes
 

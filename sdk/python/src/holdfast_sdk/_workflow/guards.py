@@ -10,6 +10,7 @@ import importlib
 import itertools
 import logging
 import sys
+import threading
 from collections.abc import Callable, Iterable
 from typing import Any
 
@@ -29,8 +30,7 @@ _EVENTS = {
     "subprocess.Popen": ("a subprocess", _IN_A_STEP),
     "os.system": ("a subprocess", _IN_A_STEP),
     "time.sleep": ("time.sleep", "await asyncio.sleep, which is durable"),
-    "_thread.start_new_thread": ("a thread", _IN_A_THREAD),
-    "_thread.start_joinable_thread": ("a thread", _IN_A_THREAD),
+    "holdfast.thread": ("a thread", _IN_A_THREAD),
     "holdfast.query": ("a database query", _IN_A_STEP),
     "holdfast.request": ("a call to the cluster", f"use run.spawn, or {_IN_A_STEP}"),
 }
@@ -170,6 +170,8 @@ def _patch_python() -> None:
     for name in vars(asyncio.AbstractEventLoop).keys() - vars(Loop).keys():
         if name.startswith(_LOOP_IO):
             _precede(Loop, name, _forbid_thread if name == "run_in_executor" else _forbid_io)
+    # Python 3.11 has no audit event for it.
+    _precede(threading.Thread, "start", lambda _: sys.audit("holdfast.thread"))
     _precede(asyncio.futures, "_chain_future", _check_chain)
     _precede(private.mixins._LoopBoundMixin, "_get_loop", _check_owner)
     for primitive in ("Lock", "Semaphore", "Event", "Condition", "Queue"):

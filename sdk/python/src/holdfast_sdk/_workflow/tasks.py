@@ -58,7 +58,7 @@ class Task(asyncio.Task[Any]):
     """Hashes by its number, or the sets in `wait` and `TaskGroup` would be ordered by address."""
 
     def __init__(self, coroutine: Any, loop: Any, **options: Any) -> None:
-        self._number = next(loop.task_numbers)
+        self._number: int = next(loop.task_numbers)
         self._workflow_loop = loop
         self._cancels: defaultdict[tuple[Cleanup, ...], int] = defaultdict(int)
         """Counts the requests by the task's blocks in which they were made."""
