@@ -81,7 +81,7 @@ const (
 	// had returned or its job was canceled.
 	WarningStepDropped = "step_dropped"
 	// WarningStepHung means that a step keeps running although its timeout has passed, its handler has
-	// returned, or its workflow has given it up.
+	// returned, or its workflow has given it up. Or a task keeps waiting after its workflow has ended.
 	WarningStepHung = "step_hung"
 	// WarningWorkflowBlocked means that the code of a workflow has run for seconds without waiting for
 	// a call.

@@ -191,7 +191,7 @@ var groups = []group{{
 		remedy: "Wait for every call before the function returns. After a cancellation, make the call in a cleanup",
 	}, {
 		name:   "step_hung",
-		cause:  "a step keeps running although its timeout has passed, its handler has returned, or its workflow has given it up",
+		cause:  "a step keeps running although its timeout has passed, its handler has returned, or its workflow has given it up. Or a task keeps waiting after its workflow has ended",
 		remedy: "Make the function obey its context or signal, and give the job an attempt timeout",
 	}, {
 		name: "workflow_blocked", only: "Python",

@@ -40,7 +40,10 @@ def test_each_branch_of_a_canceled_gather_finishes_its_undo(app, kind, start, st
                 for number in range(rounds):
                     await asyncio.gather(step(run, f"{name} {number}"))
 
-        await asyncio.gather(branch("fast", 0), branch("slow", 2))
+        async def nested():
+            await asyncio.gather(branch("slow", 2))
+
+        await asyncio.gather(branch("fast", 0), nested())
 
     submitted = start(job)
     await_suspension(app, submitted)
@@ -122,3 +125,57 @@ def test_a_sleep_keeps_its_deadline_in_a_continue(app, kind):
         failure(app, submitted)
         cli("job", "continue", submitted.id, "--addrs", cluster.addrs[0])
         assert app.sync.result(submitted, timeout=20) == 30
+
+
+def test_a_consumer_ends_although_its_wait_has_just_succeeded(app, kind, result, step):
+    @app.workflow(kind)
+    async def job(run, _):
+        async def consume():
+            while True:
+                await asyncio.wait_for(queue.get(), 600)
+
+        queue = asyncio.Queue()
+        consumer = asyncio.create_task(consume())
+        queue.put_nowait(await step(run, "produce"))
+        await asyncio.sleep(0)
+        return consumer.done()
+
+    assert result(job) is False
+
+
+def test_a_task_that_outlives_its_workflow_gets_a_warning(cluster, app, kind, start):
+    @app.workflow(kind)
+    async def job(run, _):
+        async def swallow():
+            with contextlib.suppress(asyncio.CancelledError):
+                await forever()
+            await run.wait_for("never", bool)
+
+        await asyncio.wait([asyncio.create_task(swallow())], timeout=0.001)
+
+    submitted = start(job)
+    await_suspension(app, submitted)
+    assert f"a task still waits at {__file__}" in warnings_of(cluster, submitted)[0]
+
+
+def test_a_cleanup_can_await_a_shielded_task(app, kind, start, step, effects):
+    @app.workflow(kind)
+    async def job(run, _):
+        async def pay():
+            payment = asyncio.create_task(run.wait_for("paid", bool))
+            try:
+                await asyncio.shield(payment)
+            except asyncio.CancelledError:
+                with run.cleanup():
+                    await payment
+                    await step(run, "refund")
+                raise
+
+        await asyncio.gather(forever(), pay())
+
+    submitted = start(job)
+    await_suspension(app, submitted)
+    app.sync.cancel(submitted)
+    app.sync.signal(submitted, "paid", True)
+    failure(app, submitted)
+    assert effects == ["refund"]

@@ -381,6 +381,7 @@ def test_a_workflow_has_every_member_of_a_run(app, kind, result):
 
     @app.workflow(kind)
     async def job(run, _):
+        assert inspect.iscoroutinefunction(run.step)  # or libraries would not await it
         return isinstance(run, Run), [
             name for name in public if not hasattr(type(run), name) and not hasattr(run, name)
         ]

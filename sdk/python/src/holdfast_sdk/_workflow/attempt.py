@@ -214,6 +214,8 @@ class Attempt:
     async def _ask(self) -> None:
         """Stores the queued records, and asks the node what is ready or suspends the job."""
         agenda = Agenda(self._host, self.workflow, self._steps)
+        if self.workflow.ended_at is not None and not agenda.busy:
+            self._warn_of_lingering_tasks()
         self._writes.collect()
         if not agenda.waits and 0 < agenda.until_ms <= self._writes.now_ms:
             await self._fire(agenda.timer)
@@ -225,6 +227,15 @@ class Attempt:
             await self._apply(status, agenda.timer)
         elif self._writes.due:
             await self._store([])
+
+    def _warn_of_lingering_tasks(self) -> None:
+        loop = self.workflow.loop
+        if not any(task.cleanups for task in loop.tasks):
+            problem = (
+                f"the workflow has ended, but a task still waits at {lines.waiting_lines(loop)}"
+            )
+            advice = "let its CancelledError pass, and clean up inside run.cleanup"
+            self.workflow.warn(codes.STEP_HUNG, f"{problem}: {advice}")
 
     async def _fire(self, timer: str) -> None:
         loop, turn = self.workflow.loop, self.workflow.loop.turn

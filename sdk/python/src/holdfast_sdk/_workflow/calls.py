@@ -56,6 +56,8 @@ class Call:
     """How long the recipient of a question has to answer."""
     schema: Message | None = None
     """The JobPrompt for the later rounds of a question."""
+    handles: BaseException | None = None
+    """The error of the `except` or `finally` clause in which it was made."""
     waiters: dict[Waiter, None] = field(default_factory=dict)
     recorded: bool = False
     """It was open at a write, so the function of a step may have started."""

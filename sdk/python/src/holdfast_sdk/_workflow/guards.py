@@ -16,7 +16,7 @@ from typing import Any
 
 from .._runtime import databases
 from .._runtime.stack import is_ours
-from . import lines
+from . import backports, lines
 from .loop import Loop, outside, running
 from .workflow import Aborted, position
 
@@ -140,30 +140,10 @@ def _silence_replays(logger_class: Any) -> None:
     logger_class.handle = handle_once
 
 
-def _backport_task_group(group_class: Any) -> None:
-    """Before Python 3.13, a group that fails miscounts its cancellation, and swallows others."""
-    original = group_class.__aexit__
-
-    async def leave(group: Any, *details: object) -> None:
-        task, counted = group._parent_task, group._parent_cancel_requested
-        try:
-            await original(group, *details)
-        except Exception:
-            if group._parent_cancel_requested and not counted:
-                task.uncancel()
-            if task.cancelling():
-                task.uncancel()
-                task.cancel()
-            raise
-
-    group_class.__aexit__ = lambda *args: (leave if running() else original)(*args)
-
-
 @functools.cache
 def _patch_python() -> None:
     private: Any = asyncio
-    if sys.version_info < (3, 13):
-        _backport_task_group(asyncio.TaskGroup)
+    backports.install()
     sys.addaudithook(_audit)
     gc.callbacks.append(_around_collection)
     _silence_replays(logging.Logger)

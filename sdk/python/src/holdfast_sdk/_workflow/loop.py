@@ -151,8 +151,6 @@ class Loop(asyncio.AbstractEventLoop):
         self.timers.pop(timer.path, None)
 
     def create_future(self) -> asyncio.Future[Any]:
-        if isinstance(task := asyncio.current_task(self), Task):
-            task.before_wait()
         future = _Future(loop=self)
         future.number = next(self._numbers)
         return future

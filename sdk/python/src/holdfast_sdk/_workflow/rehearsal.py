@@ -34,7 +34,8 @@ def _first_undo(workflow: Workflow) -> str:
     """The rehearsal raises the workflow's own error again, but corrected code would not."""
     errors = () if workflow.error is None else list(causes_of(workflow.error))
     for call in workflow.calls.values():
-        if any(block.handles in errors for block in call.context.get(cleanups, ())):
+        handled = [call.handles, *(block.handles for block in call.context.get(cleanups, ()))]
+        if any(error in errors for error in handled):
             return call.path
     return ""
 

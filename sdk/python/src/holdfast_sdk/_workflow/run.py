@@ -1,6 +1,7 @@
 """What a workflow gets as its run. The class `Run` documents the methods, and has their types."""
 
 import asyncio
+import functools
 import itertools
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping
@@ -44,6 +45,16 @@ _LONG_CALLS = 1000
 _LONG_BYTES = 2 << 20
 
 
+class _CopyingArguments(functools.partial[Any]):
+    """Copies at the call, since the caller may change an argument before a task begins the step.
+
+    Unlike a `def`, a partial still counts as async, so that libraries such as tenacity await it.
+    """
+
+    def __call__(self, /, *args: object, **options: object) -> Any:
+        return self.func(*args[:2], *copy_of(args[2:]), **options)
+
+
 class WorkflowRun:
     def __init__(self, host: Host, workflow: Workflow) -> None:
         job = host.lease.job
@@ -55,6 +66,7 @@ class WorkflowRun:
         self.fencing_token: int = host.lease.message["fencing_token"]
         self._host = host
         self._workflow = workflow
+        vars(self)["step"] = _CopyingArguments(self.step)
         self._writer = Writer()
         self._sizes: dict[str, int] = {}
 
@@ -144,11 +156,10 @@ class WorkflowRun:
 
     # Steps and questions.
 
-    def step(
+    async def step(
         self, name: str, function: Callable[..., Any], /, *args: Any, **options: Unpack[StepOptions]
-    ) -> Coroutine[Any, Any, Any]:
-        """Is not async, since the caller may change an argument before a task begins the call."""
-        return self._call_step(name, Body(function, copy_of(args), options))
+    ) -> Any:
+        return await self._call_step(name, Body(function, args, options))
 
     def _sql_step(
         self,

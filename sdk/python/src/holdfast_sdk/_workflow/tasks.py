@@ -18,6 +18,11 @@ class TimedOut(str):
     path: str
 
 
+def _is_end_of_child(error: BaseException) -> bool:
+    """The children of a canceled job are canceled too, which is no failure of its cleanup."""
+    return isinstance(error, Exception) and is_cancellation(error)
+
+
 class Cleanup:
     """A block that holds back the cancellations from outside it."""
 
@@ -41,11 +46,7 @@ class Cleanup:
         self._task.cleanups.remove(self)
         cleanups.set(self._outer)
         # A cancellation may replace the error, here or in a `gather` around the task.
-        if (
-            isinstance(error, Exception)
-            and error is not self.handles
-            and not is_cancellation(error)
-        ):
+        if error is not None and error is not self.handles and not _is_end_of_child(error):
             self._on_failure(error)
         if self.held:
             raise self.held
@@ -65,14 +66,11 @@ class Task(asyncio.Task[Any]):
         self.started_in = cleanups.get()
         self.cleanups: list[Cleanup] = []
         """The blocks that the task itself has open, outermost first."""
-        self._unwinding = False
-        """It waits inside a clause that handles a cancellation."""
         self._ending = False
         self.helps: Task | None = None
-        """The task that was unwinding when it started this one, directly or not."""
+        """The task that was being canceled when it started this one, directly or not."""
         if isinstance(creator := asyncio.current_task(loop), Task):
-            creator.before_wait()
-            self.helps = creator if creator._unwinding else creator.helps
+            self.helps = creator if creator._cancels[()] else creator.helps
         super().__init__(coroutine, loop=loop, **options)
 
     def __hash__(self) -> int:
@@ -80,14 +78,9 @@ class Task(asyncio.Task[Any]):
 
     def end(self) -> None:
         """Cancels the task, but not while it cleans up after an earlier cancellation."""
-        self._ending = self._unwinding
-        if not self._unwinding:
+        self._ending = self._cancels[()] > 0
+        if not self._ending:
             self.cancel()
-
-    def before_wait(self) -> None:
-        self._unwinding = isinstance(sys.exception(), asyncio.CancelledError)
-        if self._ending:
-            self.end()
 
     def cancel(self, msg: Any = None) -> bool:
         loop = self._workflow_loop
@@ -119,4 +112,7 @@ class Task(asyncio.Task[Any]):
 
     def uncancel(self) -> int:
         self._cancels[tuple(self.cleanups)] = max(0, self.cancelling() - 1)
-        return self.cancelling()
+        remaining = self.cancelling()
+        if self._ending and not self.cleanups:  # the earlier one may have been its own timeout
+            self.end()
+        return remaining

@@ -7,6 +7,7 @@ import contextlib
 import contextvars
 import ctypes
 import itertools
+import sys
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, NoReturn, Protocol
 
@@ -23,6 +24,7 @@ from .calls import Call, Waiter
 from .causes import ends_job
 from .items import Item, Slots, restart_timer
 from .loop import SLEEP, Loop, running
+from .tasks import Task
 
 _MAX_CANCELS = 100
 
@@ -117,17 +119,24 @@ class Workflow:
 
     async def _end_other_tasks(self) -> None:
         while others := [task for task in self.loop.tasks if task is not self._root]:
-            # The tasks of a cleanup are left to that cleanup.
-            ending = [task for task in others if not any(block.open for block in task.started_in)]
-            ending = [t for t in ending if t.helps is self._root or t.helps not in self.loop.tasks]
-            for task in ending or others:
+            ending = self._without_cleanups(others) or others
+            for task in ending:
                 task.end()
-            while any(task in self.loop.tasks for task in ending or others):
+            while any(task in self.loop.tasks for task in ending):
                 with contextlib.suppress(asyncio.CancelledError):  # it comes too late
-                    await asyncio.wait(ending or others)
+                    await asyncio.wait(ending)
         while self.loop.generators:
             with contextlib.suppress(Exception):
                 await self.loop.generators.pop().aclose()
+
+    def _without_cleanups(self, tasks: list[Task]) -> list[Task]:
+        """The tasks that a cleanup has started, or is awaiting, are left to that cleanup."""
+        spared = {task._fut_waiter for task in tasks if task.cleanups}  # type: ignore[attr-defined]
+        for task in tasks:
+            helps = task.helps is not self._root and task.helps in self.loop.tasks
+            if helps or any(block.open for block in task.started_in):
+                spared.add(task)
+        return [task for task in tasks if task not in spared]
 
     @property
     def continues_as_new(self) -> bool:
@@ -246,6 +255,7 @@ class Workflow:
         where = where or self.locate(name)
         path = self.claim(where, name)
         call = Call(type, path, returns, self.loop.now, contextvars.copy_context(), where.item)
+        call.handles = sys.exception()
         self.calls[path] = call
         self.unrecorded[f"{type} '{path}' in turn {self.loop.turn}"] = call
         return call
@@ -310,6 +320,8 @@ class Workflow:
         self.on_news()
 
     def warn_of_cleanup(self, error: BaseException) -> None:
+        if isinstance(error, ContinueAsNew) or self.loop.closed:
+            return
         failure = failure_of(error)
         problem = f"{failure['code']}: {failure['message']}"
         self.warn(codes.CLEANUP_FAILED, f"the cleanup may be incomplete: {problem}")
