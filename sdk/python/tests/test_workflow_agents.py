@@ -4,6 +4,7 @@ import asyncio
 import http.server
 import json
 import threading
+import uuid
 from collections import Counter
 
 import pytest
@@ -13,6 +14,7 @@ pytest.importorskip("pydantic_ai")
 
 import agents
 import httpx2
+import pydantic
 import pydantic_ai
 from agents.tracing.processors import BatchTraceProcessor
 from openai import AsyncOpenAI
@@ -443,3 +445,33 @@ def test_the_trace_of_openai_agents_is_exported_once(app, start, workflow, pay):
     assert {span["parent_id"] for span in spans} <= {None, *(span["id"] for span in spans)}
     types = Counter(span["span_data"]["type"] for span in spans)
     assert (types["agent"], types["generation"], types["function"]) == (1, 2, 1)
+
+
+def test_the_messages_of_pydantic_ai_replay(result, workflow):
+    class Ticket(pydantic.BaseModel):
+        item: str
+        id: uuid.UUID = pydantic.Field(default_factory=uuid.uuid4)
+
+    async def file(ticket: Ticket) -> str:
+        return str(ticket.id)
+
+    agent = pydantic_agent(file)
+
+    @workflow
+    async def support(run, _):
+        messages = (await agent.run("file:a")).all_messages_json()
+        return await run.step("save", bytes.decode, messages) == messages.decode()
+
+    assert result(support) is True
+
+
+def test_jobs_cannot_share_the_concurrency_limit_of_an_agent(app, start, workflow):
+    durability = HoldfastDurability()
+    agent = pydantic_ai.Agent("test", name="clerk", max_concurrency=2, capabilities=[durability])
+
+    @workflow
+    async def support(run, _):
+        await agent.run("Hello")
+
+    job = start(support)
+    assert "limit_keys" in eventually(lambda: app.sync.get(job).error_message)

@@ -11,6 +11,7 @@ import inspect
 import json
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, nullcontext
+from datetime import datetime, timezone
 from types import SimpleNamespace
 from typing import Any, ClassVar
 
@@ -27,6 +28,7 @@ with importing(PYDANTIC_AI):
         WrapOutputProcessHandler,
         WrapRunHandler,
     )
+    from pydantic_ai.concurrency import ConcurrencyLimiter
     from pydantic_ai.durable_exec import (
         BaseDurabilityCapability,
         CapabilityOperationId,
@@ -43,6 +45,7 @@ with importing(PYDANTIC_AI):
         ToolsetGetInstructionsId,
         ToolsetGetToolsId,
         ToolsetValidateToolArgumentsId,
+        conversation_id_from_run_id,
         is_non_retryable,
         model_error_retry_after,
         replay_scope,
@@ -109,13 +112,14 @@ with importing(PYDANTIC_AI):
         warning_of_repeats,
     )
     from ._agents.tasks import loop_of, note_run_task, run_on, sparing_threads
-    from ._agents.workflows import own_scope, run_at, tool_step
+    from ._agents.workflows import clock, next_run_id, own_scope, run_at, tool_step
     from ._engine.attempt import attempt_of
     from ._engine.frames import Position, position
     from ._errors import PauseKey, PermanentError, RetryableError, StepError
     from ._jobs.meter import Needs, needs_of
     from ._jobs.options import StepOptions
     from ._values.codec import Duration
+    from ._workflow.guards import forbid_sharing
     from ._workflow.loop import running
 
 __all__ = ["HoldfastDurability"]
@@ -135,6 +139,18 @@ if _switch := vars(_utils).get("_disable_threads"):
     vars(_utils)["_disable_threads"] = SimpleNamespace(
         get=lambda: bool(running()) or _switch.get(), set=_switch.set, reset=_switch.reset
     )
+
+# Messages get their timestamps from the workflow's clock, so that a replay has the same history.
+if _clock := vars(_utils).get("_now_utc_clock"):
+    vars(_utils)["_now_utc_clock"] = SimpleNamespace(
+        get=lambda: clock() or _clock.get(), set=_clock.set, reset=_clock.reset
+    )
+
+forbid_sharing(
+    ConcurrencyLimiter,
+    "a concurrency limit of Pydantic AI that jobs share",
+    "replace max_concurrency with limit_keys, of the job or in model_steps",
+)
 
 # The classes of model errors that can be rebuilt from a model's name and a message.
 _CATEGORIES = {
@@ -200,6 +216,16 @@ class HoldfastDurability(BaseDurabilityCapability[AgentDepsT]):
             return bound
         approvals = Approvals(self.name or agent.name or "", self._approval_timeout)
         return CombinedCapability([approvals, bound])
+
+    def get_run_clock(self) -> Callable[[], datetime] | None:
+        """A continue restarts `timeout=`. By `run.now`, nested runs would find it expired."""
+        return functools.partial(datetime.now, timezone.utc) if running() else None
+
+    def get_default_run_id(self) -> str | None:
+        return next_run_id(self.name)
+
+    def get_default_conversation_id(self, run_id: str) -> str | None:
+        return conversation_id_from_run_id(run_id) if running() else None
 
     def get_wrapper_toolset(
         self, toolset: AbstractToolset[AgentDepsT]

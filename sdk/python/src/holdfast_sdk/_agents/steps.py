@@ -65,7 +65,9 @@ async def agent_step(
     hints: Message,
 ) -> Any:
     if not isinstance(where, Position):
-        return await run_at(where)._call_step(name, Body(function, args, options, hints=hints))
+        # A tool's arguments follow from a recorded response, except for their generated defaults.
+        body = Body(function, args, options, hints=hints, has_digest=False)
+        return await run_at(where)._call_step(name, body)
     await check_renamed(where, name, hints)
     return await _steps.step(attempt_of(where.frame), where, name, function, args, options, hints)
 

@@ -4,11 +4,14 @@ A replay is exact, so nothing here compares a call with its record.
 """
 
 import asyncio
+import uuid
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractContextManager, nullcontext
+from datetime import datetime
 from typing import Any
 
 from .. import codes
+from .._workflow.loop import running
 from .._workflow.run import WorkflowRun
 from .._workflow.workflow import Aborted, Position, position
 from .records import names_in
@@ -26,6 +29,22 @@ def own_scope(name: str) -> AbstractContextManager[None]:
     """
     where = position.get()
     return run_at(where).scope(names_in(where).take(name)) if where else nullcontext()
+
+
+def clock() -> Callable[[], datetime] | None:
+    """Returns `run.now` in workflow code, but not in a step."""
+    where = position.get()
+    return run_at(where).now if where and running() else None
+
+
+def next_run_id(name: str) -> str | None:
+    """It is the same in every replay. The start time tells a job's generations apart."""
+    where = position.get()
+    if where is None or not running():
+        return None
+    numbered = names_in(where).take(f"{name}__run_id")
+    parts = (run_at(where).job_id, where.workflow.started_ms, where.scope, numbered)
+    return str(uuid.uuid5(uuid.NAMESPACE_OID, ascii(parts)))
 
 
 def tool_step(

@@ -29,6 +29,7 @@ class Body(NamedTuple):
     """Only a SQL step has one."""
     hints: Message | None = None
     """These are stored beside the result, and the function may add to them."""
+    has_digest: bool = True
 
 
 @dataclass(eq=False)

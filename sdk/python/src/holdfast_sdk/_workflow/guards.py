@@ -96,6 +96,17 @@ def _check_acquisition(lock: object) -> None:
         _check_owner(lock)
 
 
+def forbid_sharing(limiter_class: type, what: str, advice: str) -> None:
+    """Lets workflow code acquire only those limiters of a library that it has created."""
+
+    def check(limiter: object, *_: object) -> None:
+        if getattr(limiter, "_holdfast_loop", None) is not running():
+            _forbid(what, advice)
+
+    _precede(limiter_class, "__init__", _note_owner)
+    _precede(limiter_class, "acquire", check)
+
+
 _interrupted_loops: list[Loop] = []
 
 

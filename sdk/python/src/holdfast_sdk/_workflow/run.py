@@ -183,7 +183,7 @@ class WorkflowRun:
         if options.get("attempts") == math.inf:
             options = {**options, "attempts": 0}
         call = self._workflow.make("step", name, returns)
-        call.digest = digest_of(args)
+        call.digest = digest_of(args) if body.has_digest else ""
         args = () if self._host.journal.done(call.path) else args
         call.body = Body(function, args, options, needs, body.backend, body.hints)
         return await self._outcome(call)

@@ -63,6 +63,7 @@ class Workflow:
     def __init__(self, journal: Journal, strict: bool, started_ms: int) -> None:
         self.journal = journal
         self.strict = strict
+        self.started_ms = started_ms
         self.loop: Loop = Loop(started_ms / 1000, self.reject)  # type: ignore[abstract]
         self.replaying = True
         """An earlier run has had this turn, so it must not log, stream or report anything."""
