@@ -227,7 +227,7 @@ type JobWorker struct {
 	// Stays the same for the life of the worker, such as "hostname:pid".
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // required
 	// The kinds that it has plain handlers for. With those of its workflows, there are 1 to 64.
-	Kinds []string `protobuf:"bytes,2,rep,name=kinds,proto3" json:"kinds,omitempty"`
+	Kinds []string `protobuf:"bytes,2,rep,name=kinds,proto3" json:"kinds,omitempty"` // required
 	// This and the following fields are shown by `holdfast worker list`.
 	Host    string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
 	Version string `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`

@@ -68,7 +68,7 @@ func pythonFile() string {
 		}
 	}
 	for _, name := range sortedNames() {
-		fmt.Fprintf(&names, "    %q,\n", strings.ToUpper(name))
+		fmt.Fprintf(&names, "    %q,\n", name)
 	}
 	const layout = `# %s
 """The failure and warning codes of jobs. docs/reference/job-codes.md explains each."""
@@ -138,10 +138,11 @@ func page() string {
 	return text.String()
 }
 
+// sortedNames returns the names of Python's constants, in which an underscore sorts after the letters.
 func sortedNames() (names []string) {
 	for _, g := range groups {
 		for _, c := range g.codes {
-			names = append(names, c.name)
+			names = append(names, strings.ToUpper(c.name))
 		}
 	}
 	slices.Sort(names)

@@ -23,6 +23,8 @@ const (
 	jobErrorMessage = "holdfast.v1.JobError"
 	labelMessage    = "holdfast.v1.Label"
 	amountMessage   = "holdfast.v1.Amount"
+	// plainKindsField was released as required, but is empty for a worker that has only workflows.
+	plainKindsField = "holdfast.v1.JobWorker.kinds"
 
 	// The trailing comments that mark a field, which call.proto defines.
 	markRequired = "required"
@@ -147,7 +149,7 @@ func (s *schemas) field(field protoreflect.FieldDescriptor, required bool) objec
 		return object{{"type", "object"}, {"additionalProperties", object{{"type", "integer"}, {"format", "int64"}, {"minimum", 0}}}}
 	case isListOf(field, labelMessage):
 		return object{{"type", "object"}, {"additionalProperties", object{{"type", "string"}}}, {"maxProperties", registry.MaxLabels}}
-	case field.IsList() && required:
+	case field.IsList() && required && field.FullName() != plainKindsField:
 		return object{{"type", "array"}, {"items", s.value(field, false)}, {"minItems", 1}}
 	case field.IsList():
 		return object{{"type", "array"}, {"items", s.value(field, false)}}
