@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from holdfast_sdk import Holdfast, Operation, Run
 from holdfast_sdk.testing import Cluster
 
-ROUNDS = 15
+ROUNDS = 9
 SORTS = ("job", "workflow")
 
 attempts: queue.Queue[float] = queue.Queue()

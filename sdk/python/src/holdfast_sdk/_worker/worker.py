@@ -389,17 +389,16 @@ class Worker:
                     operation.outcome = "lost"
         if self._transport.checking:
             await deploy_check.end(attempt)
-        if (
-            isinstance(attempt, WorkerHost) and attempt.functions
-        ):  # they keep the slot while they run
-            await asyncio.wait(attempt.functions)
+        if isinstance(attempt, WorkerHost) and attempt.functions:
+            await asyncio.wait(attempt.functions)  # they keep the slot until they count as hung
 
     def _make_way(self, attempt: _AnyAttempt, outcome: Message) -> None:
         """Lets the next job start as soon as a handler has succeeded."""
         self._prefetcher.note_run(io.now() - attempt.began)
         # A node of 0.3.0 does not say which jobs could not run again after a crash.
         if "result" in outcome and not attempt.released and attempt.lease.job.get("traced"):
-            (attempt.yielding if isinstance(attempt, Attempt) else attempt).hold_result(outcome)
+            holder = attempt.yielding if isinstance(attempt, Attempt) else attempt
+            holder.hold_result(outcome)
             self._news.set()
 
     async def _handle(self, attempt: _AnyAttempt) -> Message:

@@ -38,7 +38,7 @@ def _describe(value: Any, others: list[object]) -> str:
         items = value.items() if isinstance(value, dict) else value
         return f"{{{','.join(sorted([_describe(item, others) for item in items]))}}}"
     if isinstance(value, Enum):
-        return value.name
+        return str(value.name)  # an empty flag has none
     if isinstance(value, _SCALARS):
         return str(value)
     if text := _describe_record(value):

@@ -4,7 +4,7 @@ import asyncio
 import functools
 import itertools
 import math
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext, suppress
 from datetime import datetime, timezone
 from decimal import Decimal
@@ -45,14 +45,18 @@ _LONG_CALLS = 1000
 _LONG_BYTES = 2 << 20
 
 
-class _CopyingArguments(functools.partial[Any]):
-    """Copies at the call, since the caller may change an argument before a task begins the step.
+class _Eager(functools.partial[Any]):
+    """An async method that copies its arguments at once, as they may change before it is awaited.
 
     Unlike a `def`, a partial still counts as async, so that libraries such as tenacity await it.
     """
 
+    workflow: Workflow
+
     def __call__(self, /, *args: object, **options: object) -> Any:
-        return self.func(*args[:2], *copy_of(args[2:]), **options)
+        coroutine = self.func(*args[:2], *copy_of(args[2:]), **options)
+        self.workflow.coroutines.append((args[0] if args else options["name"], coroutine))
+        return coroutine
 
 
 class WorkflowRun:
@@ -66,9 +70,11 @@ class WorkflowRun:
         self.fencing_token: int = host.lease.message["fencing_token"]
         self._host = host
         self._workflow = workflow
-        vars(self)["step"] = _CopyingArguments(self.step)
         self._writer = Writer()
         self._sizes: dict[str, int] = {}
+        for name in ("step", "_sql_step", "sleep", "wait_for", "ask"):
+            method = vars(self)[name] = _Eager(getattr(self, name))
+            method.workflow = workflow
 
     def __repr__(self) -> str:
         return f"<Run of workflow {self.job_id!r}>"
@@ -161,15 +167,15 @@ class WorkflowRun:
     ) -> Any:
         return await self._call_step(name, Body(function, args, options))
 
-    def _sql_step(
+    async def _sql_step(
         self,
         name: str,
         backend: Backend,
         function: Callable[..., Any],
         args: tuple[object, ...],
         options: StepOptions,
-    ) -> Coroutine[Any, Any, Any]:
-        return self._call_step(name, Body(function, copy_of(args), options, backend=backend))
+    ) -> Any:
+        return await self._call_step(name, Body(function, args, options, backend=backend))
 
     async def _call_step(self, name: str, body: Body) -> Any:
         function, args, options = body.function, body.args, body.options

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import contextvars
 import ctypes
+import inspect
 import itertools
 import sys
 from collections.abc import Awaitable, Callable, Sequence
@@ -74,6 +75,8 @@ class Workflow:
         self.calls: dict[str, Call] = {}
         self.open: dict[str, Call] = {}
         """The calls that some branch is awaiting."""
+        self.coroutines: list[tuple[object, Any]] = []
+        """The calls that it has to await, with their names."""
         self.maps: list[Slots] = []
         self.cancel_reason: str | None = None
         self.defaults: dict[str, Message] = {}
@@ -109,6 +112,7 @@ class Workflow:
     async def _main(self, function: Callable[[], Awaitable[object]]) -> None:
         try:
             self.value = await function()
+            self._warn_of_dropped_calls()
         except BaseException as error:
             if isinstance(error, GeneratorExit) or raised_by_signal(error):
                 raise
@@ -117,6 +121,12 @@ class Workflow:
         if not self.retries and not self.loop.closed:
             await self._end_other_tasks()
         self.done = True
+
+    def _warn_of_dropped_calls(self) -> None:
+        for name, coroutine in self.coroutines:
+            if inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED:
+                message = f"{name!r} was dropped, because the workflow has returned: await the call"
+                self.warn(codes.STEP_DROPPED, message)
 
     async def _end_other_tasks(self) -> None:
         while others := [task for task in self.loop.tasks if task is not self._root]:
@@ -186,6 +196,7 @@ class Workflow:
             ctypes.pythonapi.Py_IncRef(ctypes.py_object(self))
         # The rest is in reference cycles, which are collected rarely.
         self.calls.clear()
+        self.coroutines.clear()
         self.loop.failed_tasks.clear()
         self.value = self.error = None
 
