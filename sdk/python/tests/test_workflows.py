@@ -191,6 +191,24 @@ def test_a_step_is_retried_with_the_arguments_of_its_call(app, kind, result, eff
     assert effects == [1, 1]
 
 
+@pytest.mark.parametrize(
+    ("sort", "options", "has_jitter"),
+    [
+        ("workflow", {}, True),
+        ("workflow", {"jitter": False}, False),
+        ("job", {}, False),
+        ("job", {"jitter": True}, True),
+    ],
+)
+def test_jitter_is_the_default_in_workflows(cluster, app, kind, start, sort, options, has_jitter):
+    async def job(run, _):
+        await run.step("divide", divmod, 1, 0, backoff=Backoff(DAY, longest=DAY), **options)
+
+    submitted = start(getattr(app, sort)(kind)(job))
+    [retry] = eventually(lambda: entries(cluster, submitted, "retry"))
+    assert (retry["delay_ms"] < DAY * 1000) == has_jitter
+
+
 def test_a_pause_is_free_and_a_budget_holds(app, kind, start, effects):
     async def request():
         effects.append("request")
