@@ -88,7 +88,8 @@ const (
 	WarningWorkflowBlocked = "workflow_blocked"
 	// WarningStaleKey means that the idempotency key of a step was read after the step had finished.
 	WarningStaleKey = "stale_key"
-	// WarningCleanupFailed means that the cleanup of a canceled job failed or was cut short.
+	// WarningCleanupFailed means that the cleanup of a canceled job, or a cleanup block of a workflow,
+	// failed or was cut short.
 	WarningCleanupFailed = "cleanup_failed"
 	// WarningReplayTimeout means that the replay of a lenient or canceled job stopped waiting for a
 	// recorded call or a native timer, and proceeded.

@@ -203,7 +203,7 @@ var groups = []group{{
 		remedy: "Read the key in the step's function, and pass it on",
 	}, {
 		name:   "cleanup_failed",
-		cause:  "the cleanup of a canceled job failed or was cut short",
+		cause:  "the cleanup of a canceled job, or a cleanup block of a workflow, failed or was cut short",
 		remedy: "Check what the job has left behind, and undo that by hand",
 	}, {
 		name:   "replay_timeout",
