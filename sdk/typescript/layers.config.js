@@ -5,9 +5,9 @@ const directories = [
   "agents",
   "testing",
   "worker",
+  "engine",
   "sql",
   "client",
-  "engine",
   "leasing",
   "jobs",
   "transport",
@@ -17,25 +17,25 @@ const directories = [
 
 const engineLayers = [
   // What a worker does for a job after its attempt
-  "suspension|hung",
+  "suspension",
   // What a handler calls
-  "run|step|admission|future|group|map|prompt|calls|defaults|usage|total-timeout",
+  "run|step|admission|future|group|map|calls|usage|total-timeout",
   // The attempt, which owns the parts below
   "attempt",
-  "replay|restarts|stay|delivery|lost-races|cancellation|continuation|stream|transfers|warnings|listeners|yielding",
+  "replay|restarts|stay|delivery|lost-races|cancellation|continuation|stream|warnings|listeners|yielding",
   // All that a part knows of its attempt
   "state",
   // What needs no attempt
-  "context|undelivered|exchange|output|linger|unwinding|rejections|timer-watch|patience|race|slots|log",
+  "context|undelivered|exchange|linger|unwinding|timer-watch|patience|race",
   // The rules of a replay, without I/O
-  "order|map-slots|trace|reactions|rivals|timers|delays",
+  "order|map-slots|trace|reactions|rivals|delays",
 ];
 
 const inDirectories = (names) => `^src/(${names.join("|")})/`;
 const inEngine = (layers) => `^src/engine/(${layers.join("|")})\\.ts$`;
 
-// A SQL step is a method of Run, and also needs the attempt.
-const exceptions = { engine: ["^src/sql/(database|step-rows)\\.ts$"] };
+// A SQL step is a method of Run.
+const exceptions = { jobs: ["^src/sql/database\\.ts$"] };
 
 const directoryRules = directories.map((name, i) => ({
   name: `${name}-imports-from-a-higher-directory`,

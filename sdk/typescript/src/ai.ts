@@ -2,11 +2,11 @@
 // and so Node 22. No other entry point imports this module.
 import * as ai from "ai";
 import { generateText, type LanguageModel, type Output, type ToolLoopAgent, type ToolSet } from "ai";
-import { needsOf } from "./engine/admission.js";
 import { AgentCall, type DurableOptions, reject } from "./agents/call.js";
 import { durableModel } from "./agents/model.js";
 import { DurableTools } from "./agents/tools.js";
-import type { Run } from "./engine/run.js";
+import { needsOf } from "./jobs/permits.js";
+import type { Run } from "./jobs/run.js";
 
 export type { DurableOptions } from "./agents/call.js";
 export { stepOf } from "./agents/tools.js";

@@ -3,12 +3,6 @@ export type { Hooks } from "./client/hooks.js";
 export type { LimitOptions, LimitStatus, Pause, Rate } from "./client/limits.js";
 export type { JobFilter, QueueStatus } from "./client/listing.js";
 export type { ScheduleStatus } from "./client/schedules.js";
-export type { Future } from "./engine/future.js";
-export { jobLog } from "./engine/log.js";
-export type { AskOptions } from "./engine/prompt.js";
-export type { Run } from "./engine/run.js";
-export type { Step, StepOptions } from "./engine/step.js";
-export type { Stream } from "./engine/stream.js";
 export type { DefinitionOptions, JobDefinition } from "./jobs/definition.js";
 export type { Observer, SubmitObserver } from "./jobs/observation.js";
 export type {
@@ -20,7 +14,11 @@ export type {
   SpawnOptions,
   SubmitOptions,
 } from "./jobs/options.js";
+export type { AskOptions } from "./jobs/prompt.js";
 export type { Question } from "./jobs/question.js";
+export type { Future, Run } from "./jobs/run.js";
+export type { Step, StepOptions } from "./jobs/steps.js";
+export type { Stream } from "./jobs/streams.js";
 export type { Logger } from "./runtime/logger.js";
 export type { Database, Query, Queryable } from "./sql/database.js";
 export type { Outbox } from "./sql/outbox.js";
@@ -42,5 +40,6 @@ export type { Job } from "./values/job.js";
 export type { Stored } from "./values/json.js";
 export type { Schema } from "./values/schema.js";
 export { Holdfast } from "./worker/app.js";
+export { jobLog } from "./worker/log.js";
 export { quietInReplay } from "./worker/quiet.js";
 export type { WorkerOptions } from "./worker/worker.js";

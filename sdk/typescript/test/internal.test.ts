@@ -10,8 +10,8 @@ const { parse } = (await import(
   new URL("../../dist/values/json.js", import.meta.url).href
 )) as typeof import("../src/values/json.js");
 const { Slots } = (await import(
-  new URL("../../dist/engine/slots.js", import.meta.url).href
-)) as typeof import("../src/engine/slots.js");
+  new URL("../../dist/jobs/slots.js", import.meta.url).href
+)) as typeof import("../src/jobs/slots.js");
 const { Order } = (await import(
   new URL("../../dist/engine/order.js", import.meta.url).href
 )) as typeof import("../src/engine/order.js");

@@ -2,10 +2,12 @@
 import { createHash } from "node:crypto";
 import * as ai from "ai";
 import type { Attempt } from "../engine/attempt.js";
-import { contexts, follow, type Frame, handled, Parked, sharedController } from "../engine/context.js";
-import type { Run } from "../engine/run.js";
-import type { StepOptions } from "../engine/step.js";
+import { contexts, type Frame } from "../engine/context.js";
+import type { PlainRun } from "../engine/run.js";
 import { childPath } from "../jobs/path.js";
+import type { Run } from "../jobs/run.js";
+import type { StepOptions } from "../jobs/steps.js";
+import { follow, handled, Parked, sharedController } from "../runtime/aborts.js";
 import { codes } from "../values/codes.js";
 import { PermanentError } from "../values/errors.js";
 import { describe, errorTree } from "../values/failure.js";
@@ -57,7 +59,7 @@ export class AgentCall {
   constructor(run: Run<never>, options: DurableOptions) {
     this.run = run;
     this.options = options;
-    this.attempt = run.internals;
+    this.attempt = (run as PlainRun).internals;
     if (!toolChoiceViolation) this.attempt.host.kind.warnOnce(`the package ai is too old: ${upgradeAdvice}`);
   }
 

@@ -1,8 +1,8 @@
 // Makes each model request of the AI SDK a step.
 import { type LanguageModel, type ModelMessage, wrapLanguageModel } from "ai";
-import { needsOf } from "../engine/admission.js";
-import type { Step, StepOptions } from "../engine/step.js";
-import type { Stream } from "../engine/stream.js";
+import { needsOf } from "../jobs/permits.js";
+import type { Step, StepOptions } from "../jobs/steps.js";
+import type { Stream } from "../jobs/streams.js";
 import type { Amounts } from "../values/amounts.js";
 import { codes } from "../values/codes.js";
 import { RetryableError } from "../values/errors.js";

@@ -7,9 +7,9 @@ import {
   type ToolExecutionOptions,
   type ToolSet,
 } from "ai";
-import { payloadFault } from "../engine/prompt.js";
-import type { Step } from "../engine/step.js";
 import { stepFrames } from "../engine/usage.js";
+import { payloadFault } from "../jobs/prompt.js";
+import type { Step } from "../jobs/steps.js";
 import { tracebackOf } from "../jobs/traceback.js";
 import { codes } from "../values/codes.js";
 import { PermanentError, RetryableError, Snooze, StepError } from "../values/errors.js";

@@ -1,10 +1,9 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as sleep } from "node:timers/promises";
-import { withoutJobLog } from "../engine/log.js";
 import { Observation, type Submission } from "../jobs/observation.js";
 import { type CallOptions, jobSpec, type SignalOrSubmitOptions, type SubmitOptions } from "../jobs/options.js";
 import { type Question, questionOf } from "../jobs/question.js";
-import type { Logger } from "../runtime/logger.js";
+import { type Logger, withoutJobLog } from "../runtime/logger.js";
 import { duration, retryDelay } from "../runtime/time.js";
 import type { StreamChunk } from "../transcript.js";
 import { checkConnection, checkUrl, type ConnectionOptions, resolveConnection } from "../transport/connection.js";

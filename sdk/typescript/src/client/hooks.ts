@@ -1,5 +1,5 @@
-import type { Run } from "../engine/run.js";
 import type { Observer, SubmitObserver } from "../jobs/observation.js";
+import type { Run } from "../jobs/run.js";
 
 /**
  * Observes submissions, attempts and steps, for tracing and metrics. A hook is called when its operation

@@ -1,24 +1,11 @@
 // The wait of a step for its permit. Spec 13.6.
-import { inspect } from "node:util";
-import type { Meter, Needs } from "../jobs/permits.js";
-import { checkAmounts, checkLimitKeys } from "../values/amounts.js";
+import type { Meter } from "../jobs/permits.js";
+import { Parked } from "../runtime/aborts.js";
 import { codes } from "../values/codes.js";
 import type { Attempt } from "./attempt.js";
 import { clearance } from "./calls.js";
-import { type Context, Parked } from "./context.js";
+import type { Context } from "./context.js";
 import { Order, type Ticket } from "./order.js";
-
-/** @internal Checks the options of a step, and returns what it needs a permit for, if anything. */
-export function needsOf(
-  options: Partial<Record<"limitKeys" | "estimate" | "once" | "attempts", unknown>>,
-): Needs | undefined {
-  const { once = false, attempts = 1 } = options;
-  if (typeof once !== "boolean") throw new TypeError(`once must be true or false, got ${inspect(once)}`);
-  if (once && attempts !== 1) throw new RangeError("a step with once has one attempt: remove the option attempts");
-  const limit_keys = checkLimitKeys(options.limitKeys);
-  const estimate = checkAmounts("estimate", options.estimate);
-  return limit_keys || estimate || once ? { limit_keys, estimate, once: once || undefined } : undefined;
-}
 
 interface Applicant {
   readonly path: string;

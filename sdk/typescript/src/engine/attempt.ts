@@ -1,18 +1,23 @@
+import { postponement } from "../jobs/attempt.js";
 import { Journal } from "../jobs/journal.js";
 import type { Observation } from "../jobs/observation.js";
+import { Output } from "../jobs/output.js";
 import { displayPath, endPath, idempotencyKey } from "../jobs/path.js";
 import { Permits, unusedRelease } from "../jobs/permits.js";
+import { filterRejections, own } from "../jobs/rejections.js";
 import { tracebackOf } from "../jobs/traceback.js";
+import { Transfers } from "../jobs/transfers.js";
+import { handled, Parked, sharedController } from "../runtime/aborts.js";
 import { maxTimerMs, type Trust } from "../runtime/time.js";
 import { lost, type Method, type Reply } from "../transport/channel.js";
 import { Item, Upload } from "../transport/large.js";
 import { type Code, codes } from "../values/codes.js";
-import { describe, type Ending, endingOf, failureOf, isCancellation, isFinal } from "../values/failure.js";
-import { encode, type Encoded } from "../values/json.js";
+import { describe, type Ending, endingOf, failureFor, failureOf, isCancellation, isFinal } from "../values/failure.js";
+import { encode, type Encoded, parse } from "../values/json.js";
 import type { Change } from "../values/round-trip.js";
 import type * as wire from "../values/wire.js";
 import { Cancellation } from "./cancellation.js";
-import { type Context, contexts, Frame, handled, Parked, sharedController } from "./context.js";
+import { type Context, contexts, Frame } from "./context.js";
 import { Continuation } from "./continuation.js";
 import { Delivery } from "./delivery.js";
 import { Exchange, joinStatuses, maxRecordsPerRequest, type Request, splitAdvance } from "./exchange.js";
@@ -20,9 +25,7 @@ import { type Late, Linger, unnamedCall } from "./linger.js";
 import { Listeners } from "./listeners.js";
 import { itemsAround } from "./map-slots.js";
 import { Order, type Rules } from "./order.js";
-import { Output } from "./output.js";
 import { Reactions } from "./reactions.js";
-import { filterRejections, own } from "./rejections.js";
 import { Replay, rulesFor } from "./replay.js";
 import { Restarts } from "./restarts.js";
 import type { AttemptState, Host } from "./state.js";
@@ -30,11 +33,10 @@ import { Stay } from "./stay.js";
 import { Streams } from "./stream.js";
 import { unwatchTimers, watchTimers } from "./timer-watch.js";
 import { Trace } from "./trace.js";
-import { Transfers } from "./transfers.js";
 import { undeliveredTo } from "./undelivered.js";
 import { Unwinding } from "./unwinding.js";
 import { Warnings } from "./warnings.js";
-import { hasWaited, heldBytes, mayYield, postponement } from "./yielding.js";
+import { hasWaited, heldBytes, mayYield } from "./yielding.js";
 
 const release: wire.Outcome = { release: true };
 const maxUnreached = 20;
@@ -601,7 +603,6 @@ export class Attempt implements AttemptState {
       if (this.#stop.signal.aborted || !cleansUp(frame)) this.warnings.expectStop(frame, after);
   }
 
-  /** The worker no longer holds the lease. */
   gone({ state, error }: wire.Status): void {
     if (this.#state !== "running" || this.#finishing) return;
     this.#state = state;
@@ -645,13 +646,21 @@ export class Attempt implements AttemptState {
     }
   }
 
-  /** Fails a strict job if a value that is about to be stored would change, and warns any other. */
   accept(what: string, change: Change | undefined): void {
     const refusal = this.warnings.check(what, change);
     if (refusal) this.fail(codes.outputRefused, refusal);
   }
 
-  /** Returns the idempotency key of a step. */
+  recordDefaults(path: string, result: Encoded, precedesSteps: boolean): void {
+    if (!this.recording || this.checking) return;
+    const value = parse(result.text);
+    this.journal.defaults.set(path, value);
+    // Digests restore nothing, so they can go with the outcome of the next step.
+    const stored = this.exchange.defer({ path, result }, { precedesSteps });
+    // The node does not echo the value, which a restart needs.
+    void handled(stored.then((call) => (call.value ??= value)));
+  }
+
   keyOf(path: string): string {
     const { lease, key_id, epoch } = this.job;
     return idempotencyKey(key_id || lease.job_id, epoch, this.journal.keyPath(path));
@@ -818,9 +827,4 @@ export class Attempt implements AttemptState {
     if (handsBack) this.halt(release, "the worker is shutting down");
     return !handsBack;
   }
-}
-
-/** Only a mistake in the handler's code is final. A deploy or an operator can fix the others. */
-function failureFor(code: Code, message: string): wire.Failure {
-  return { code, message: describe(message), final: code === codes.invalidStep || code === codes.outputRefused };
 }

@@ -1,18 +1,18 @@
 // What steps, waits and version markers have in common.
+import { suspectRenaming, withRecordedDefaults } from "../jobs/defaults.js";
 import { childPath, nameFault, scopesOf } from "../jobs/path.js";
+import { own } from "../jobs/rejections.js";
+import { Parked } from "../runtime/aborts.js";
 import type { Upload } from "../transport/large.js";
 import { codes } from "../values/codes.js";
 import { StepError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
 import { copyOf } from "../values/json.js";
-import { findRenamed } from "../values/renames.js";
 import { type Schema, validate } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
 import type { Attempt } from "./attempt.js";
-import { type Context, Parked } from "./context.js";
-import { withRecordedDefaults } from "./defaults.js";
+import type { Context } from "./context.js";
 import type { Order, Ticket } from "./order.js";
-import { own } from "./rejections.js";
 import { timedOut } from "./replay.js";
 
 /** Where a named call belongs. */
@@ -224,18 +224,6 @@ export async function valueOf<T>(
   if (attempt.checking) await suspectRenaming(attempt, `the recorded value of "${call.path}"`, schema, stored, decoded);
   const restored = withRecordedDefaults(attempt, call.path, schema, stored, decoded);
   return (await attempt.warnings.unlessUnreadable(`the value of "${call.path}"`, restored, decoded)) as T;
-}
-
-/** Only a deploy check does this, because a value may always have had other fields than its schema. */
-export async function suspectRenaming(
-  attempt: Attempt,
-  subject: string,
-  schema: Schema,
-  stored: unknown,
-  decoded: unknown,
-): Promise<void> {
-  const found = await findRenamed(schema, stored, decoded);
-  if (found) attempt.journal.renamed = `${subject} ${found}`;
 }
 
 export function stepError(attempt: Attempt, path: string, error: wire.JobError | undefined): StepError {

@@ -1,6 +1,6 @@
+import { own } from "../jobs/rejections.js";
 import type * as wire from "../values/wire.js";
 import { type Order, positionOf, type Ticket } from "./order.js";
-import { own } from "./rejections.js";
 import type { AttemptState } from "./state.js";
 
 /** Decides when the handler receives a cancel request. A strict replay gets it where its first run did. Spec 9.15. */

@@ -1,15 +1,15 @@
 import { AsyncLocalStorage } from "node:async_hooks";
-import { setMaxListeners } from "node:events";
 import type { Meter } from "../jobs/permits.js";
+import type { Author } from "../jobs/streams.js";
+import { Timers } from "../runtime/timers.js";
 import type * as wire from "../values/wire.js";
 import type { MapItem } from "./map-slots.js";
 import type { Order } from "./order.js";
 import type { Reactions } from "./reactions.js";
 import { Rivals } from "./rivals.js";
-import { Timers } from "./timers.js";
 
 /** One run of the handler, or of a step's function. */
-export class Frame {
+export class Frame implements Author {
   readonly parent: Frame | undefined;
   readonly root: Frame;
   readonly path: string;
@@ -36,9 +36,7 @@ export class Frame {
   callsMade = 0;
   /** How many of them have a name. Unlike the number of all calls, it is the same in every language. */
   namedCalls = 0;
-  /** For each stream: the source that it has last written as, and half a character that it has held back. */
   readonly streams = new Map<string, { source: string; half: string }>();
-  /** Its last log line was dropped, and the log says so. */
   dropsLog = false;
   /** The function has been called. */
   entered = false;
@@ -138,39 +136,6 @@ export interface Context {
 }
 
 export const contexts = new AsyncLocalStorage<Context>();
-
-/** Unwinds the SDK's own functions from a call that will never settle. It does not reach the handler. */
-export class Parked extends Error {}
-
-/** Returns a controller whose signal any number of concurrent steps can listen to without a warning. */
-export function sharedController(): AbortController {
-  const controller = new AbortController();
-  setMaxListeners(0, controller.signal);
-  return controller;
-}
-
-/**
- * Returns a controller that is aborted with the first of some signals, until it is disposed of. AbortSignal.any is
- * missing from early versions of Node 20, and leaks in later ones.
- */
-export function follow(signals: AbortSignal[]): AbortController & { dispose: () => void } {
-  const controller = sharedController();
-  const check = () => {
-    for (const signal of signals) if (signal.aborted) controller.abort(signal.reason);
-  };
-  const dispose = () => {
-    for (const signal of signals) signal.removeEventListener("abort", check);
-  };
-  for (const signal of signals) signal.addEventListener("abort", check);
-  check();
-  return Object.assign(controller, { dispose });
-}
-
-/** Keeps a promise that the handler does not await from crashing the process. */
-export function handled<T>(promise: Promise<T>): Promise<T> {
-  promise.catch(() => undefined);
-  return promise;
-}
 
 /** A promise whose work starts only when something waits for its value. A mere `catch` does not. */
 export class LazyPromise<T> extends Promise<T> {

@@ -1,25 +1,20 @@
 // Continue-as-new: when a handler should start a new generation, and whether it may. Spec 15.3.
 import { displayPath, scopesOf } from "../jobs/path.js";
+import { Parked } from "../runtime/aborts.js";
 import { afterMicrotasks } from "../runtime/time.js";
 import { codes } from "../values/codes.js";
-import { type Conversion, conversionsOf, convertedTwice, passedOn } from "../values/conversions.js";
+import type { Conversion } from "../values/conversions.js";
 import { hasOtherErrors } from "../values/failure.js";
-import { type Encoded, parse, stringify } from "../values/json.js";
-import type { Change } from "../values/round-trip.js";
-import { type Schema, validate } from "../values/schema.js";
-import { type Context, Parked } from "./context.js";
+import type { Context } from "./context.js";
 import type { AttemptState } from "./state.js";
 import { isReceipt } from "./undelivered.js";
 import { AttemptEnded } from "./unwinding.js";
 
-const longCalls = 1000;
-const longBytes = 2 << 20;
 /** Older calls may belong to steps that a deploy has removed, and would keep a job from ever continuing. */
 const recentCalls = 100;
 
 export class Continuation {
   readonly #attempt: AttemptState;
-  readonly #sizes = new Map<string, number>();
   /** Is set until the handler has ended, in either way. */
   #end: ((input: unknown) => void) | undefined;
   /** How many calls the handler had made when it asked to continue. */
@@ -41,18 +36,7 @@ export class Continuation {
   }
 
   get due(): boolean {
-    return this.#attempt.job.traced === true && this.caughtUp && this.#isLong();
-  }
-
-  #isLong(): boolean {
-    let bytes = 0;
-    for (const { path, done, value, large_value } of this.#attempt.journal.calls) {
-      if (!done) continue;
-      const size = this.#sizes.get(path) ?? large_value?.size ?? Buffer.byteLength(stringify(value));
-      this.#sizes.set(path, size);
-      bytes += size;
-    }
-    return this.#sizes.size >= longCalls || bytes >= longBytes;
+    return this.#attempt.job.traced === true && this.caughtUp && this.#attempt.journal.isLong();
   }
 
   /** Resolves with the handler's result or, once that is `requested`, with the next input. */
@@ -98,16 +82,6 @@ export class Continuation {
       this.#attempt.fail(codes.unsupported, "continueAsNew needs storage format 4: upgrade the cluster");
     this.#callsMade = frame.callsMade;
     this.#end(input);
-  }
-
-  /**
-   * Rejects a next input whose schema changes its own output. Nothing shows whether the handler has computed such a
-   * field from its own input, which is already converted.
-   */
-  async changeOf(schema: Schema, { text }: Encoded): Promise<Change | undefined> {
-    const conversions = await conversionsOf(schema, parse(text), await validate(schema, parse(text)));
-    const place = conversions.find(({ repeats }) => repeats)?.place ?? passedOn(this.conversions, text);
-    return place && { kind: "wrong", message: convertedTwice(place) };
   }
 
   /** Checks the handler again after its input has been validated, and returns the `unreached` for the node. */

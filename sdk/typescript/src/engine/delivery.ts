@@ -1,10 +1,11 @@
+import { Parked } from "../runtime/aborts.js";
 import { afterMicrotasks, maxTimerMs, timerSlackMs } from "../runtime/time.js";
 import type * as wire from "../values/wire.js";
 import type { Cancellation } from "./cancellation.js";
-import { type Context, type Frame, Parked } from "./context.js";
+import type { Context, Frame } from "./context.js";
 import { LostRaces } from "./lost-races.js";
 import { itemsAround, type MapItem, type MapSlots } from "./map-slots.js";
-import { dueAt, longReplayMs, type Order, lostToTimer, positionOf, type Ticket, tookMs } from "./order.js";
+import { dueAt, longReplayMs, lostToTimer, type Order, positionOf, type Ticket, tookMs } from "./order.js";
 import { Patience } from "./patience.js";
 import { Race } from "./race.js";
 import type { Reaction } from "./reactions.js";

@@ -1,11 +1,12 @@
 import type { Journal } from "../jobs/journal.js";
 import type { Meter, Permits } from "../jobs/permits.js";
+import { handled, Parked } from "../runtime/aborts.js";
 import { Item, type Upload } from "../transport/large.js";
 import { halves } from "../transport/proxies.js";
 import { describe } from "../values/failure.js";
 import { fitting } from "../values/json.js";
 import type * as wire from "../values/wire.js";
-import { type Context, handled, Parked } from "./context.js";
+import type { Context } from "./context.js";
 import type { Trace } from "./trace.js";
 
 export const maxRecordsPerRequest = 1000;

@@ -1,22 +1,32 @@
 import { childPath, scopesOf } from "../jobs/path.js";
+import { Future } from "../jobs/run.js";
+import { handled, Parked } from "../runtime/aborts.js";
 import type { Upload } from "../transport/large.js";
 import { type Schema, validate } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
 import type { Attempt } from "./attempt.js";
-import { checkFrame, claim, clearance, deliver, enter, knownOutcome, locate, openWait } from "./calls.js";
-import { outcomeOf, record, type Site } from "./calls.js";
-import { type Context, handled, Parked } from "./context.js";
+import {
+  checkFrame,
+  claim,
+  clearance,
+  deliver,
+  enter,
+  knownOutcome,
+  locate,
+  openWait,
+  outcomeOf,
+  record,
+  type Site,
+} from "./calls.js";
+import type { Context } from "./context.js";
 import type { Waiting } from "./exchange.js";
 import { noteDelivery } from "./undelivered.js";
 
 /** @internal */
 export type WriteStart = (fields: object, upload?: Upload) => Promise<wire.Call>;
 
-/**
- * A timer, signal wait or child. It starts when it is created, but the job waits for it only once it is
- * awaited, alone or through `run.select`, `run.all` or `run.allSettled`.
- */
-export class Future<T> implements PromiseLike<T> {
+/** @internal */
+export class PlainFuture<T> extends Future<T> {
   readonly #attempt: Attempt;
   /** @internal It is empty if the attempt had halted when the future was created. */
   readonly path: string = "";
@@ -37,6 +47,7 @@ export class Future<T> implements PromiseLike<T> {
     start: (path: string, write?: WriteStart) => unknown,
     schema?: Schema<unknown, T>,
   ) {
+    super();
     this.#attempt = attempt;
     this.schema = schema;
     this.type = type;
@@ -93,10 +104,10 @@ export class Wait<T = unknown> {
   readonly #attempt: Attempt;
   readonly #context: Context;
   readonly #repeats: boolean;
-  readonly future: Future<T>;
+  readonly future: PlainFuture<T>;
   #number: number;
 
-  constructor(attempt: Attempt, context: Context, future: Future<T>) {
+  constructor(attempt: Attempt, context: Context, future: PlainFuture<T>) {
     this.#attempt = attempt;
     this.#context = context;
     this.#repeats = future.type === "child" && attempt.job.traced === true;
@@ -154,7 +165,7 @@ export async function awaitOutcome(attempt: Attempt, waiting: Waiting): Promise<
   }
 }
 
-async function resolve<T>(attempt: Attempt, context: Context, future: Future<T>): Promise<T> {
+async function resolve<T>(attempt: Attempt, context: Context, future: PlainFuture<T>): Promise<T> {
   const wait = new Wait(attempt, context, future);
   const recorded = attempt.journal.outcome(wait.path);
   const ticket = openWait(attempt, context, wait.path, future.path, recorded);

@@ -6,14 +6,14 @@ import type * as wire from "../values/wire.js";
 import type { Attempt } from "./attempt.js";
 import { clearance, deliver, knownOutcome, openWait, stepError, valueOf } from "./calls.js";
 import type { Context } from "./context.js";
-import { awaitOutcome, Future, Wait } from "./future.js";
+import { awaitOutcome, PlainFuture, Wait } from "./future.js";
 import { noteDelivery } from "./undelivered.js";
 
-type Futures = readonly Future<unknown>[];
+type Futures = readonly PlainFuture<unknown>[];
 
 /** Returns the path of a group, and its wait for each member. */
 function groupOf(attempt: Attempt, context: Context, kind: "select" | "all" | "settle", futures: Futures) {
-  if (!futures.every((future) => future instanceof Future && future.belongsTo(attempt))) {
+  if (!futures.every((future) => future instanceof PlainFuture && future.belongsTo(attempt))) {
     attempt.fail(codes.invalidStep, "only the futures of this run can be awaited together: use Promise.all for steps");
   }
   const waits = futures.map((future) => new Wait(attempt, context, future));

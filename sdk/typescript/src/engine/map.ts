@@ -1,11 +1,12 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { childPath } from "../jobs/path.js";
+import { handled } from "../runtime/aborts.js";
 import { codes } from "../values/codes.js";
 import { PermanentError, StepError, withCauses } from "../values/errors.js";
 import { describe, errorTree, mapMarks } from "../values/failure.js";
 import type { Attempt } from "./attempt.js";
 import { enter, stepError } from "./calls.js";
-import { contexts, handled } from "./context.js";
+import { contexts } from "./context.js";
 import { MapSlots } from "./map-slots.js";
 import { AttemptEnded } from "./unwinding.js";
 

@@ -1,10 +1,11 @@
 // Records what one run of the handler does, and acts when it leaves the record. Spec 9.11 to 9.13.
 import { displayPath, nameOf } from "../jobs/path.js";
+import { handled, Parked } from "../runtime/aborts.js";
 import { codes } from "../values/codes.js";
 import { describe, isFinal } from "../values/failure.js";
 import type * as wire from "../values/wire.js";
 import type { Cancellation } from "./cancellation.js";
-import { type Context, type Frame, handled, Parked } from "./context.js";
+import type { Context, Frame } from "./context.js";
 import type { Delivery, Waiter } from "./delivery.js";
 import { itemsAround } from "./map-slots.js";
 import { type Order, replayShare, type Rules, type Ticket } from "./order.js";

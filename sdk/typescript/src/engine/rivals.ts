@@ -1,9 +1,9 @@
 // Tracks the native timers that may be racing a call, so that a replay can let them win again. Spec 9.12.
 import { promiseHooks } from "../runtime/runtime.js";
 import { afterMicrotasks } from "../runtime/time.js";
+import { durationOf, isPending, isTimeout, type Timer } from "../runtime/timers.js";
 import type { Order, Ticket } from "./order.js";
 import type { Reaction, Reactions } from "./reactions.js";
-import { durationOf, isPending, isTimeout, type Timer } from "./timers.js";
 
 /** The trace has whole milliseconds for both ends of a call. */
 const roundingMs = 2;

@@ -1,49 +1,37 @@
 import type { JobDefinition } from "../jobs/definition.js";
 import { budgetSpec, jobSpec, type SpawnOptions, withDefaults } from "../jobs/options.js";
 import { childPath, endPath } from "../jobs/path.js";
+import { type AskOptions, checkPayload, checkSchema, nextPromptOf, promptOf } from "../jobs/prompt.js";
+import type { Asking, Future, Futures, Run } from "../jobs/run.js";
+import type { Step, StepOptions } from "../jobs/steps.js";
+import type { Stream } from "../jobs/streams.js";
+import { handled, Parked } from "../runtime/aborts.js";
 import { duration } from "../runtime/time.js";
 import type { Database } from "../sql/database.js";
 import { SqlStep } from "../sql/step-rows.js";
 import { Upload } from "../transport/large.js";
 import { codes } from "../values/codes.js";
 import { convertedTwice, passedOn } from "../values/conversions.js";
-import { maxLargeBytes, type Stored } from "../values/json.js";
+import { maxLargeBytes } from "../values/json.js";
 import { changeOf, changeThrough } from "../values/round-trip.js";
 import { booleanSchema, type Schema, validate } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
 import type { Attempt } from "./attempt.js";
 import { checkFrame, checkName, clearance, deliver, enter, enterNamed, outcomeOf, record } from "./calls.js";
-import { type Context, contexts, handled, LazyPromise, Parked } from "./context.js";
-import { awaitNews, Future, type WriteStart } from "./future.js";
+import { type Context, contexts, LazyPromise } from "./context.js";
+import { awaitNews, PlainFuture, type WriteStart } from "./future.js";
 import { join, select } from "./group.js";
 import { mapItems } from "./map.js";
-import { type AskOptions, checkPayload, checkSchema, nextPromptOf, promptOf } from "./prompt.js";
-import { runStep, type Step, type StepOptions, type StepSpec } from "./step.js";
-import type { Stream } from "./stream.js";
+import { runStep, type StepSpec } from "./step.js";
 import { reportUsage } from "./usage.js";
 
-type Futures = readonly Future<unknown>[];
-type Asking = AskOptions & { schema?: Schema | BooleanConstructor };
-
-/**
- * One attempt at a job, as passed to its handler.
- *
- * The handler is replayed from the top after an error, a wait or a crash, and calls that were recorded
- * return their outcomes again. A call is identified by its name, which is used once in its scope.
- *
- * When the job is suspended, or the attempt ends in another way, the pending calls of a strict job throw an
- * error with the name `AttemptEnded`, and so do all later ones. Those of other jobs never settle.
- */
-export class Run<NextInput = unknown> {
-  /** The ID of the job. */
+/** @internal The run of a plain job. */
+export class PlainRun implements Run {
   readonly id: string;
   readonly kind: string;
-  /** How often the job has been dispatched, from 1. Resuming after a suspension counts too. */
   readonly attempt: number;
   readonly labels: Readonly<Record<string, string>>;
-  /** Grows with every lease of the job, so that other stores can reject a superseded worker. */
   readonly fencingToken: number;
-  /** The `version` of the handler that started the job, or 0. Branch on it to add and remove steps. */
   readonly handlerVersion: number;
   readonly #attempt: Attempt;
   #groups = 0;
@@ -65,55 +53,22 @@ export class Run<NextInput = unknown> {
     return this.#attempt;
   }
 
-  /** Is aborted by a lost lease and the drain timeout, and outside of `cleanup` by a cancellation. */
   get signal(): AbortSignal {
     return this.#attempt.context.signal;
   }
 
-  /**
-   * The handler is repeating code that an earlier run has passed: that run recorded a call which this one has yet to
-   * reach, and this one has neither started anything new nor received a cancellation. It is false inside a step.
-   *
-   * Use it to skip a metric, and never to choose a call. It is also true where a deploy has removed a recorded call,
-   * so log with `quietInReplay`, which notices that.
-   */
   get replaying(): boolean {
     return this.#attempt.streams.replays(this.#attempt.context.frame);
   }
 
-  /** Is defined once the job has been canceled. It may be empty. */
   get cancelReason(): string | undefined {
     return this.#attempt.cancellation.reason;
   }
 
-  /**
-   * Runs a function as a durable step, and returns its result as it was stored. If the function throws, it
-   * is retried, and after the last attempt the step throws a StepError. A step runs at least once, so pass
-   * its idempotency key to other services. With a `schema`, a result that does not match is a failed run.
-   */
-  step<T>(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema: Schema<unknown, T> }): Promise<T>;
-  step<T>(name: string, fn: (step: Step) => T | PromiseLike<T>, options?: StepOptions): Promise<Stored<T>>;
   step(name: string, fn: (step: Step) => unknown, options: StepOptions & { schema?: Schema } = {}): Promise<unknown> {
     return this.#step(name, fn, options, () => ({ fn, sql: undefined }));
   }
 
-  /**
-   * Like `step`, but what the function writes through `tx` is committed exactly once: its result is stored in the
-   * same PostgreSQL transaction. The function must not end that, or contain steps, waits or children. It runs
-   * again at once after a serialization failure or a deadlock, and its result can have 1,016 KiB.
-   */
-  sqlStep<Tx, T>(
-    name: string,
-    db: Database<Tx>,
-    fn: (tx: Tx, step: Step) => unknown,
-    options: StepOptions & { schema: Schema<unknown, T> },
-  ): Promise<T>;
-  sqlStep<Tx, T>(
-    name: string,
-    db: Database<Tx>,
-    fn: (tx: Tx, step: Step) => T | PromiseLike<T>,
-    options?: StepOptions,
-  ): Promise<Stored<T>>;
   sqlStep(
     name: string,
     db: Database<unknown>,
@@ -150,33 +105,14 @@ export class Run<NextInput = unknown> {
     });
   }
 
-  /**
-   * Adds to what this run of the innermost step has used. For each unit, the sum of the reports replaces the
-   * step's estimate. It is charged when the run ends, even if that fails. A fraction is rounded up, and null or
-   * undefined is not reported. After counting the valid units, it throws a `PermanentError` for any other, because a
-   * retry would repeat a call that has been paid for. It also throws one outside of a step.
-   *
-   * Pass the argument of the step's function as `step`. Otherwise it finds the step through the async context, which a
-   * queue or limiter may drop.
-   */
   reportUsage(usage: Readonly<Record<string, number | null | undefined>>, step?: Step): void {
     reportUsage(this.#attempt, usage, step);
   }
 
-  /** Waits for a duration. The job is suspended meanwhile, unless the duration is short. */
   sleep(name: string, ms: number): Promise<void> {
     return handled(this.timer(name, ms).then(() => undefined));
   }
 
-  /**
-   * Waits for the next signal of a name, and skips those that do not match the schema. With a timeout, it
-   * returns undefined if none arrives in time.
-   */
-  waitFor<T = unknown>(name: string, options?: { schema?: Schema<unknown, T>; timeoutMs?: undefined }): Promise<T>;
-  waitFor<T = unknown>(
-    name: string,
-    options: { schema?: Schema<unknown, T>; timeoutMs?: number },
-  ): Promise<T | undefined>;
   waitFor(name: string, { schema, timeoutMs }: { schema?: Schema; timeoutMs?: number } = {}): Promise<unknown> {
     const signal = this.onSignal(name, { schema });
     if (timeoutMs === undefined) return handled(signal.then());
@@ -184,25 +120,15 @@ export class Run<NextInput = unknown> {
     return handled(first.then(({ key, value }) => (key === "signal" ? value : undefined)));
   }
 
-  /** Starts a timer. A negative duration has already passed. */
   timer(name: string, ms: number): Future<null> {
     const fields = { timer_ms: duration("ms", Math.max(0, ms)) };
-    return new Future(this.#attempt, name, "timer", (_path, write) => write?.(fields));
+    return new PlainFuture(this.#attempt, name, "timer", (_path, write) => write?.(fields));
   }
 
-  /** Starts a wait for the next signal of a name. It consumes no signal until it is awaited, or wins a select. */
   onSignal<T = unknown>(name: string, { schema }: { schema?: Schema<unknown, T> } = {}): Future<T> {
-    return new Future(this.#attempt, name, "signal", (_path, write) => write?.({ signal: name }), schema);
+    return new PlainFuture(this.#attempt, name, "signal", (_path, write) => write?.({ signal: name }), schema);
   }
 
-  /** Starts a child job. Unless it is detached, it is canceled when this job is canceled or finishes. */
-  spawn<Input, Result>(
-    name: string,
-    job: JobDefinition<Input, Result>,
-    input: NoInfer<Input>,
-    options?: SpawnOptions,
-  ): Future<Result>;
-  spawn<Result = unknown>(name: string, kind: string, input?: unknown, options?: SpawnOptions): Future<Result>;
   spawn(name: string, job: JobDefinition | string, input?: unknown, options: SpawnOptions = {}): Future<unknown> {
     const attempt = this.#attempt;
     const { kind, options: defaults } = typeof job === "string" ? { kind: job, options: undefined } : job;
@@ -242,13 +168,9 @@ export class Run<NextInput = unknown> {
         () => submission.end({ error: new DOMException("the attempt has ended", "AbortError") }),
       );
     };
-    return new Future(attempt, name, "child", start, defaults?.result);
+    return new PlainFuture(attempt, name, "child", start, defaults?.result);
   }
 
-  /**
-   * Waits for the first of several futures, and returns its key and value, or throws its StepError. The
-   * others stay pending: unlike with Promise.race, a signal wait that loses takes no later signal.
-   */
   select<F extends Record<string, Future<unknown>>>(
     futures: F,
   ): Promise<{ [K in keyof F]: { key: K; value: Awaited<F[K]> } }[keyof F]>;
@@ -257,18 +179,16 @@ export class Run<NextInput = unknown> {
     return enter(this.#attempt, context, async () => {
       // The caller may change the object during the wait.
       const keys = Object.keys(futures);
-      const [index, value] = await select(this.#attempt, context, Object.values(futures));
+      const [index, value] = await select(this.#attempt, context, Object.values(futures) as PlainFuture<unknown>[]);
       return { key: keys[index], value };
     });
   }
 
-  /** Like Promise.all, but a job that waits for many children is woken once and not for each of them. */
   all<const F extends Futures>(futures: F): Promise<{ -readonly [K in keyof F]: Awaited<F[K]> }>;
   all(futures: Futures): Promise<unknown[]> {
     return this.#join(futures, false);
   }
 
-  /** Like `all`, but as in Promise.allSettled, a failure does not end the wait. */
   allSettled<const F extends Futures>(
     futures: F,
   ): Promise<{ -readonly [K in keyof F]: PromiseSettledResult<Awaited<F[K]>> }>;
@@ -279,23 +199,11 @@ export class Run<NextInput = unknown> {
   #join(futures: Futures, settle: boolean): Promise<unknown[]> {
     const { context } = this.#attempt;
     return enter(this.#attempt, context, () =>
-      join(this.#attempt, context, [...futures], { group: ++this.#groups, settle }),
+      join(this.#attempt, context, [...futures] as PlainFuture<unknown>[], { group: ++this.#groups, settle }),
     );
   }
 
-  /**
-   * Asks a person or another system, and waits for the answer. The question is listed in the console's inbox and by
-   * `Holdfast.questions`. With `schema: Boolean`, the inbox offers Approve and Reject. After an answer that does not
-   * match the schema, the question is asked again with a new number.
-   */
-  ask(name: string, options: AskOptions & { schema: BooleanConstructor }): Promise<boolean>;
-  ask<T = unknown>(name: string, options: AskOptions & { schema?: Schema<unknown, T> }): Promise<T>;
-  /** The short form of a question that has only the option `send`. */
-  ask<T = unknown>(
-    name: string,
-    send: (question: Step & { readonly number: number }) => unknown,
-    options: { withinMs: number; schema?: Schema<unknown, T> },
-  ): Promise<T>;
+  ask<T>(name: string, ...args: [Asking] | [AskOptions["send"], Asking]): Promise<T>;
   ask(name: string, ...args: [Asking] | [AskOptions["send"], Asking]): Promise<unknown> {
     const options = args.length === 1 ? { ...args[0] } : { ...args[1], send: args[0] };
     const { withinMs, send } = options;
@@ -332,15 +240,7 @@ export class Run<NextInput = unknown> {
     });
   }
 
-  /**
-   * Ends the handler, and starts the job over with this input and an empty journal. The job keeps its ID, options,
-   * keys, budget, streams and unread signals, and callers keep waiting for its result. Return or await the promise,
-   * which settles only like a call of a suspended job. In a canceled job, it throws the reason of `run.signal`.
-   *
-   * The job fails with `invalid_step` if the call is inside a step or an item of a map, or if another call or an
-   * attached child is open. Annotate the run as `Run<Input>` to have `input` checked.
-   */
-  continueAsNew(input: NextInput): Promise<never> {
+  continueAsNew(input: unknown): Promise<never> {
     const attempt = this.#attempt;
     const { context, cancellation } = attempt;
     const alone = context.frame.working;
@@ -363,19 +263,14 @@ export class Run<NextInput = unknown> {
     return handled(requested.then(() => attempt.unwinding.park()));
   }
 
-  /**
-   * Reports whether the journal has 1,000 finished calls, or 2 MiB of their values. It is a step with this name, so
-   * that a replay gets the same answer. It is always false on a cluster without storage format 4.
-   */
   shouldContinueAsNew(name: string): Promise<boolean> {
     const { context, continuation, journal, rules } = this.#attempt;
     const recorded = journal.get(childPath(context.scope, name)) !== undefined;
     // A deploy has added the call to turns that are over.
     if (!recorded && !rules.strict && !continuation.caughtUp) return Promise.resolve(false);
-    return this.step(name, () => continuation.due);
+    return this.step(name, () => continuation.due) as Promise<boolean>;
   }
 
-  /** Runs a function whose names are independent of those outside, as for the body of a loop. */
   scope<T>(name: string, fn: () => T | PromiseLike<T>): Promise<T> {
     const { context } = this.#attempt;
     try {
@@ -387,12 +282,6 @@ export class Run<NextInput = unknown> {
     }
   }
 
-  /**
-   * Runs a function for each item, at most `limit` at once, and returns the results in the order of the items.
-   * Item `i` has the scope `name/i`. Every item runs even if another has failed, unless the job is canceled, and
-   * then the first item's error is thrown: a `StepError` only if no item has another error, and a permanent error
-   * only if none has one that is retried. Unlike a limiter's, the order of its calls is the same in every replay.
-   */
   map<Item, Result>(
     name: string,
     items: Iterable<Item>,
@@ -405,7 +294,6 @@ export class Run<NextInput = unknown> {
     return this.scope(name, () => mapItems(this.#attempt, list.length, limit, runItem));
   }
 
-  /** Runs a function whose calls a cancellation does not interrupt. They share the names of the scope around it. */
   cleanup<T>(fn: () => T | PromiseLike<T>): Promise<T> {
     const attempt = this.#attempt;
     const context = { ...attempt.context, signal: attempt.cleanupSignal, cleanup: true, timeout: undefined };
@@ -424,12 +312,6 @@ export class Run<NextInput = unknown> {
     return handled(contexts.run(context, async () => await fn()));
   }
 
-  /**
-   * Lets a deploy change a handler while jobs are in flight. It returns `latest` if the job has not been
-   * past this point before, and 0 if it has or may have been. Every replay gets the same number.
-   *
-   * @deprecated It returns 0 to new jobs after concurrent calls. Declare a `version`, and read `handlerVersion`.
-   */
   version(name: string, latest: number): Promise<number> {
     const attempt = this.#attempt;
     return enterNamed(attempt, name, "version", async (context, ticket) => {
@@ -448,15 +330,10 @@ export class Run<NextInput = unknown> {
     });
   }
 
-  /**
-   * Returns the output stream of a name, which clients read with `Holdfast.follow`. A replay writes nothing
-   * twice, and the text of a step that runs again replaces that of its earlier runs.
-   */
   stream(name: string): Stream {
     return this.#attempt.streams.open(name);
   }
 
-  /** Stores the job's progress, for `Holdfast.get` to read. Each call is a replicated write, also in a replay. */
   progress(value: unknown): Promise<void> {
     const attempt = this.#attempt;
     const { context } = attempt;

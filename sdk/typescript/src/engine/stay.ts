@@ -1,8 +1,8 @@
 // A branch that polls wakes its job again and again, and each replay starts a slower native branch anew.
 // That branch may be invisible to the worker, so ever rarer attempts stay ever longer. Spec 9.14.
 import { maxTimerMs } from "../runtime/time.js";
+import { endsWithin } from "../runtime/timers.js";
 import type { AttemptState } from "./state.js";
-import { endsWithin } from "./timers.js";
 
 /** Jobs that wait only a few times never stay. */
 const firstAttempt = 16;

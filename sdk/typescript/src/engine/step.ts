@@ -1,65 +1,28 @@
 import { type Details, detailsOf } from "../jobs/details.js";
-import { type Backoff, backoffSpec } from "../jobs/options.js";
+import { backoffSpec } from "../jobs/options.js";
 import { displayPath, endPath } from "../jobs/path.js";
-import { Meter, type Needs } from "../jobs/permits.js";
+import { Meter, type Needs, needsOf } from "../jobs/permits.js";
+import { own } from "../jobs/rejections.js";
+import { invalidResult, type Step, type StepOptions } from "../jobs/steps.js";
+import { follow, Parked } from "../runtime/aborts.js";
 import { bootClock, duration, maxTimerMs } from "../runtime/time.js";
 import type { SqlStep } from "../sql/step-rows.js";
 import { Upload } from "../transport/large.js";
-import type { Amounts } from "../values/amounts.js";
 import { codes } from "../values/codes.js";
-import { RetryableError } from "../values/errors.js";
-import { describe, type Ending, endingOf, isFinal, pauseOf } from "../values/failure.js";
+import { type Ending, endingOf, isFinal, pauseOf } from "../values/failure.js";
 import { type Encoded, maxLargeBytes, parse } from "../values/json.js";
 import { changeOf, changeThrough } from "../values/round-trip.js";
 import type { Schema } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
-import { awaitPermit, needsOf } from "./admission.js";
+import { awaitPermit } from "./admission.js";
 import type { Attempt } from "./attempt.js";
 import { clearance, knownOutcome, outcomeOf } from "./calls.js";
-import { type Context, contexts, follow, Frame, Parked } from "./context.js";
-import { Future } from "./future.js";
+import { type Context, contexts, Frame } from "./context.js";
+import { PlainFuture } from "./future.js";
 import { Order, type Ticket } from "./order.js";
-import { own } from "./rejections.js";
 import { stopIfTimedOut } from "./total-timeout.js";
 import { deliveriesOf } from "./undelivered.js";
 import { stepFrames } from "./usage.js";
-
-/** What the function of a step receives. */
-export interface Step {
-  /** Is aborted by the step's timeout and `signal`, a cancellation, a lost lease and the drain timeout. */
-  readonly signal: AbortSignal;
-  /** A UUID that is the same in every run of this step. Send it to other services, so that they recognize a repeat. */
-  readonly idempotencyKey: string;
-}
-
-export interface StepOptions {
-  /** How many runs may fail before the failure is final; 0 means no limit. The default is the job's. */
-  attempts?: number;
-  /** The default is the job's. */
-  backoff?: Backoff;
-  /** Shortens each backoff, but no `afterMs`, by a random part of up to a half. It needs nodes newer than 0.4.0. */
-  jitter?: boolean;
-  /** Aborts the signal of each run. A run that then throws has failed with `step_timeout`, and is retried. */
-  timeoutMs?: number;
-  /**
-   * Gives the step up, which aborts the signal of its function. Unless that returns all the same, the step fails with
-   * the code `interrupted` and is not retried. A function with inner calls is entered once more, to clean up.
-   */
-  signal?: AbortSignal;
-  /** Up to 4 keys whose limits apply to each run. The wait for them does not count against `timeoutMs`. */
-  limitKeys?: readonly string[];
-  /** What each run is expected to use. It is reserved in the job's budgets, and counts against unit rates. */
-  estimate?: Amounts;
-  /**
-   * At-most-once execution: any failure is final, and the function cannot contain steps, waits or children.
-   * After a crash, a lost lease or a timeout, the step fails with `outcome_unknown`.
-   */
-  once?: boolean;
-  /** A display name of up to 256 bytes, for the console. Unlike the step's name, it can change at any time. */
-  title?: string;
-  /** Its first 1 KiB of JSON is recorded with each run. Whoever may read the job can read it, so leave out secrets. */
-  arguments?: unknown;
-}
 
 /** @internal */
 export interface StepSpec extends StepOptions {
@@ -358,7 +321,7 @@ async function callFunction(
   const produce = async (...tx: [unknown?]) => {
     const returned = contexts.run(context, fn, step, ...tx);
     // Handlers written for 0.3.0 rely on this wait neither repeating the function nor timing out.
-    if (returned instanceof Future && !attempt.rules.strict) frame.pinnedBy = returned.path;
+    if (returned instanceof PlainFuture && !attempt.rules.strict) frame.pinnedBy = returned.path;
     const waiting = frame.pinnedBy ? { ...context, signal: outer.signal, timeout: outer.timeout } : context;
     // A future makes its call when it is awaited, which has to be inside the step.
     const value = await contexts.run(waiting, async () => await returned);
@@ -384,10 +347,6 @@ async function callFunction(
     timeout?.dispose();
     await attempt.host.report("step_returned", path);
   }
-}
-
-function invalidResult(error: unknown): never {
-  throw new RetryableError(codes.invalidResult, describe(error));
 }
 
 interface Timeout {

@@ -1,20 +1,11 @@
 // The handler's side of output streams: which text is written, and under which source. Spec 10.
+import type { Output } from "../jobs/output.js";
+import { checkStreamName, send, sendLog, type Stream } from "../jobs/streams.js";
 import type { Frame } from "./context.js";
-import type { Output } from "./output.js";
 import type { AttemptState } from "./state.js";
 
-const overflowNotice = "[lines dropped: they were logged faster than they could be stored]\n";
 /** Further lines before the next recorded call are logged at once. */
 const maxHeldLines = 1000;
-
-/** One of a job's output streams. */
-export interface Stream {
-  /**
-   * Adds text, which readers get within about 50 ms. The promise never rejects, and is pending only while
-   * the job has 256 KiB waiting to be sent. A job that does not await it loses what exceeds 8 MiB.
-   */
-  write(text: string): Promise<void>;
-}
 
 /** @internal The streams of an attempt. */
 export class Streams {
@@ -36,9 +27,7 @@ export class Streams {
   }
 
   open(name: string): Stream {
-    if (typeof name !== "string" || !/^[^\p{Cc}\p{Cs}]+$/u.test(name) || Buffer.byteLength(name) > 64) {
-      throw new TypeError("the name of a stream must have 1 to 64 bytes, and no control characters");
-    }
+    checkStreamName(name);
     const attempt = this.#attempt;
     const opener = attempt.context.frame;
     return {
@@ -122,22 +111,4 @@ export class Streams {
 /** A worker of 0.3.0 goes by the first number, and another language by the second. */
 function handlerSource({ callsMade, namedCalls }: Frame, traced = false): string {
   return traced && namedCalls > 0 ? `/${callsMade}@${namedCalls}` : `/${callsMade}`;
-}
-
-/** Replaces each run of lines for which there is no room with one notice. */
-function sendLog(output: Output, frame: Frame, stream: string, source: string, text: string): void {
-  const admitted = output.admitLog(text);
-  if (admitted) send(output, frame, stream, source, text);
-  else if (!frame.dropsLog) send(output, frame, stream, source, overflowNotice);
-  frame.dropsLog = !admitted;
-}
-
-function send(output: Output, frame: Frame, stream: string, source: string, written: string): void {
-  const last = frame.streams.get(stream) ?? { source: "", half: "" };
-  frame.streams.set(stream, last);
-  // A node accepts only whole characters, so the first half of a surrogate pair waits for the second.
-  const all = last.half + written;
-  last.half = /[\ud800-\udbff]/.exec(all.slice(-1))?.[0] ?? "";
-  const text = all.slice(0, all.length - last.half.length);
-  if (text && output.add({ stream, source, first: last.source !== source }, text)) last.source = source;
 }

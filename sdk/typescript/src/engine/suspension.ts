@@ -2,13 +2,13 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 import { maxPathBytes } from "../jobs/path.js";
 import type { Logger } from "../runtime/logger.js";
+import { isPending, isTimeout } from "../runtime/timers.js";
 import { isTransient, requestTimeoutMs, type Transport } from "../transport/transport.js";
 import { HoldfastError } from "../values/errors.js";
 import type * as wire from "../values/wire.js";
 import type { Attempt } from "./attempt.js";
 import type { Delays } from "./delays.js";
 import { disturbedBranch, type Late, unnamedCall } from "./linger.js";
-import { isPending, isTimeout } from "./timers.js";
 
 /** One slow job must not make all others of its kind hold their slots for long. */
 const maxKindLingerMs = 5000;

@@ -1,6 +1,6 @@
 // Tells a replay when the native timers of its handler start and fire.
+import { durationOf, type Timer } from "../runtime/timers.js";
 import type { Frame } from "./context.js";
-import { durationOf, type Timer } from "./timers.js";
 
 /** Is called when a function starts a native timer, and returns what to call just before that fires. */
 type Watcher = (frame: Frame, ms: number) => () => void;

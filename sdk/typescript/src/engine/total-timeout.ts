@@ -1,9 +1,10 @@
 // Keeps a step from beginning after the total timeout of its job. Spec A28.
 import { setTimeout as sleep } from "node:timers/promises";
+import { Parked } from "../runtime/aborts.js";
 import { retryDelay } from "../runtime/time.js";
 import type * as wire from "../values/wire.js";
 import type { Attempt } from "./attempt.js";
-import { type Context, Parked } from "./context.js";
+import type { Context } from "./context.js";
 
 const requestTimeoutMs = 2000;
 

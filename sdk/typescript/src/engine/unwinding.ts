@@ -1,11 +1,12 @@
 // Unwinds the handler of an attempt that is over, so that its finally blocks free limiters and locks.
 import { createHook } from "node:async_hooks";
+import { excuseRejections, own } from "../jobs/rejections.js";
+import { Parked } from "../runtime/aborts.js";
 import { promiseHooks } from "../runtime/runtime.js";
 import { afterMicrotasks } from "../runtime/time.js";
 import { errorTree } from "../values/failure.js";
-import { contexts, type Frame, Parked } from "./context.js";
+import { contexts, type Frame } from "./context.js";
 import type { Delays } from "./delays.js";
-import { excuseRejections, own } from "./rejections.js";
 
 /** What the pending calls of an attempt throw when it unwinds. Nothing that the handler does then is recorded. */
 export class AttemptEnded extends Error {

@@ -1,12 +1,13 @@
 // The warnings of an attempt that also appear on its job.
 import { displayPath } from "../jobs/path.js";
+import type { Unhandled } from "../jobs/rejections.js";
+import { handled, Parked } from "../runtime/aborts.js";
 import { type Code, codes } from "../values/codes.js";
 import { Snooze, StepError } from "../values/errors.js";
 import { describe, hasOtherErrors } from "../values/failure.js";
 import type { Change } from "../values/round-trip.js";
-import { type Context, type Frame, handled, Parked } from "./context.js";
+import type { Context, Frame } from "./context.js";
 import type { Ticket } from "./order.js";
-import type { Unhandled } from "./rejections.js";
 import type { AttemptState } from "./state.js";
 
 /** A loop must not fill the journal. */

@@ -1,13 +1,10 @@
 // A job that waits for room in the state or for the value store gives up its slot. Spec 9.4.
+import type { Transfers } from "../jobs/transfers.js";
 import { stringify } from "../values/json.js";
-import type * as wire from "../values/wire.js";
 import type { Delivery } from "./delivery.js";
 import type { AttemptState } from "./state.js";
-import type { Transfers } from "./transfers.js";
 
 const patienceMs = 1000;
-const delayMs = 1000;
-const maxDelayMs = 10_000;
 
 export function hasWaited({ job, rules }: AttemptState, transfers: Transfers, waitedMs: number): boolean {
   // Jobs that come back only to find the same obstacle would together keep all slots busy.
@@ -36,10 +33,4 @@ export function heldBytes({ job, journal, exchange, root, steps }: AttemptState)
     ...[root.frame, ...steps].map((frame) => frame.resultBytes),
   ];
   return sizes.reduce((sum, size) => sum + size, exchange.unstoredBytes);
-}
-
-/** Returns the job to the queue with a delay, and without a failure. */
-export function postponement(job: wire.Attempt): wire.Outcome {
-  const retry_after_ms = Math.ceil(Math.min(job.attempt * delayMs, maxDelayMs) * (1 - Math.random() / 2));
-  return { failure: { code: "", message: "", snooze: true, retry_after_ms } };
 }

@@ -1,10 +1,15 @@
 import { codes } from "../values/codes.js";
+import { stringify } from "../values/json.js";
 import type * as wire from "../values/wire.js";
 import { scopesOf } from "./path.js";
+
+const longCalls = 1000;
+const longBytes = 2 << 20;
 
 /** What is known about the steps and waits of a job, by their paths. */
 export class Journal {
   readonly #calls = new Map<string, wire.Call>();
+  readonly #sizes = new Map<string, number>();
   /** The paths of earlier attempts that a replay is expected to reach, and has not reached yet. */
   readonly unreached = new Set<string>();
   /** For a deploy check: a value whose field seems to have been renamed. */
@@ -60,6 +65,18 @@ export class Journal {
       if (call?.numbers_keys) return `${step}\n${call.number}`;
     }
     return step;
+  }
+
+  /** Reports whether the job should continue as new. */
+  isLong(): boolean {
+    let bytes = 0;
+    for (const { path, done, value, large_value } of this.calls) {
+      if (!done) continue;
+      const size = this.#sizes.get(path) ?? large_value?.size ?? Buffer.byteLength(stringify(value));
+      this.#sizes.set(path, size);
+      bytes += size;
+    }
+    return this.#sizes.size >= longCalls || bytes >= longBytes;
   }
 
   merge(news: wire.Call): wire.Call {

@@ -1,6 +1,7 @@
 // What the runs of steps have asked for and used, and how each is settled exactly once. Spec 13.6.
+import { inspect } from "node:util";
 import { Item } from "../transport/large.js";
-import { type Amounts, maxUnits } from "../values/amounts.js";
+import { type Amounts, checkAmounts, checkLimitKeys, maxUnits } from "../values/amounts.js";
 import { fitting } from "../values/json.js";
 import type * as wire from "../values/wire.js";
 
@@ -10,6 +11,18 @@ const manyReleases = 1000;
 
 /** What a step needs a permit for. */
 export type Needs = Pick<wire.Permit, "limit_keys" | "estimate" | "once">;
+
+/** @internal Checks the options of a step, and returns what it needs a permit for, if anything. */
+export function needsOf(
+  options: Partial<Record<"limitKeys" | "estimate" | "once" | "attempts", unknown>>,
+): Needs | undefined {
+  const { once = false, attempts = 1 } = options;
+  if (typeof once !== "boolean") throw new TypeError(`once must be true or false, got ${inspect(once)}`);
+  if (once && attempts !== 1) throw new RangeError("a step with once has one attempt: remove the option attempts");
+  const limit_keys = checkLimitKeys(options.limitKeys);
+  const estimate = checkAmounts("estimate", options.estimate);
+  return limit_keys || estimate || once ? { limit_keys, estimate, once: once || undefined } : undefined;
+}
 
 /** The permits of a lease. They outlast a restart of the handler, as a function that it has given up may. */
 export class Permits {

@@ -1,8 +1,8 @@
 // The transactions of a SQL step. Spec 14.4.
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Attempt } from "../engine/attempt.js";
-import { Parked } from "../engine/context.js";
+import type { LeasedAttempt } from "../jobs/attempt.js";
 import { displayPath } from "../jobs/path.js";
+import { Parked } from "../runtime/aborts.js";
 import { patientTimeout, retryDelay } from "../runtime/time.js";
 import { lost } from "../transport/channel.js";
 import { isTransient } from "../transport/transport.js";
@@ -11,8 +11,16 @@ import { HoldfastError } from "../values/errors.js";
 import { describe, isFinal } from "../values/failure.js";
 import { Encoded, maxDepth, maxInlineBytes, unstorable } from "../values/json.js";
 import type * as wire from "../values/wire.js";
-import { type Database, explainMissingSchema, hasState, MissingSchemaError, type Query } from "./database.js";
-import { isPool, select, transact } from "./database.js";
+import {
+  type Database,
+  explainMissingSchema,
+  hasState,
+  isPool,
+  MissingSchemaError,
+  type Query,
+  select,
+  transact,
+} from "./database.js";
 
 const currentXid = "pg_current_xact_id()::text";
 const currentSettings = "current_setting('role') AS role, current_setting('search_path') AS path";
@@ -73,7 +81,7 @@ class UnconfirmedLease extends Error {}
 
 /** @internal One call of `Run.sqlStep`, with all its runs. */
 export class SqlStep {
-  readonly #attempt: Attempt;
+  readonly #attempt: LeasedAttempt;
   readonly #db: Database<unknown>;
   readonly #path: string;
   readonly #key: string;
@@ -82,7 +90,7 @@ export class SqlStep {
   /** No run has committed, and none that has started still can. Only then may the step fail or be interrupted. */
   uncommitted = false;
 
-  constructor(attempt: Attempt, db: Database<unknown>, path: string) {
+  constructor(attempt: LeasedAttempt, db: Database<unknown>, path: string) {
     this.#attempt = attempt;
     this.#db = db;
     this.#path = path;

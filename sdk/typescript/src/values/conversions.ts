@@ -1,6 +1,7 @@
 // A handler has only the output of its input's schema. If it passes that on as an input, a transform applies twice.
-import { copyOf, parse } from "./json.js";
+import { copyOf, type Encoded, parse } from "./json.js";
 import { leavesOf, partAt, type Place, subjectAt, textOf, withParts } from "./places.js";
+import type { Change } from "./round-trip.js";
 import { type Schema, validate } from "./schema.js";
 
 /** A part of a value that a schema has changed, although its output looks like an input. */
@@ -53,4 +54,18 @@ export function passedOn(conversions: readonly Conversion[], text: string): Plac
 /** Returns the message of a change, which follows the name of the value. */
 export function convertedTwice(place: Place): string {
   return `${subjectAt(place)}would be converted twice: move that transform from the input's schema into the handler`;
+}
+
+/**
+ * Rejects a next input whose schema changes its own output. Nothing shows whether the handler has computed such a
+ * field from its own input, which is already converted.
+ */
+export async function changeOfNextInput(
+  schema: Schema,
+  { text }: Encoded,
+  ofInput: readonly Conversion[],
+): Promise<Change | undefined> {
+  const conversions = await conversionsOf(schema, parse(text), await validate(schema, parse(text)));
+  const place = conversions.find(({ repeats }) => repeats)?.place ?? passedOn(ofInput, text);
+  return place && { kind: "wrong", message: convertedTwice(place) };
 }

@@ -1,7 +1,7 @@
 // Converts whatever a handler or step throws to a failure of the job API.
 import { inspect } from "node:util";
 import { isError } from "../runtime/realm.js";
-import { codes } from "./codes.js";
+import { type Code, codes } from "./codes.js";
 import { defaultPauseMs, PauseKey, PermanentError, RetryableError, Snooze, StepError } from "./errors.js";
 import type * as wire from "./wire.js";
 
@@ -44,6 +44,11 @@ function readFailure(thrown: unknown, recorded: (path: string) => boolean): wire
     // 0 would select the backoff.
     retry_after_ms: delayed?.afterMs === undefined ? 0 : delayOf(delayed.afterMs),
   };
+}
+
+/** Only a mistake in the handler's code is final. A deploy or an operator can fix the others. */
+export function failureFor(code: Code, message: string): wire.Failure {
+  return { code, message: describe(message), final: code === codes.invalidStep || code === codes.outputRefused };
 }
 
 function delayOf(ms: number): number {

@@ -3,7 +3,8 @@
 import { types } from "node:util";
 import type { Logger } from "../runtime/logger.js";
 import { codes } from "./codes.js";
-import { type Encoded, parse } from "./json.js";
+import { PermanentError } from "./errors.js";
+import { encode, type Encoded, maxLargeBytes, parse } from "./json.js";
 import { isInstance, lossOf } from "./losses.js";
 import { subjectAt, textOf } from "./places.js";
 import { type Schema, validate } from "./schema.js";
@@ -49,6 +50,16 @@ export async function changeThrough(schema: Schema, value: unknown, encoded: Enc
   const confirmed = suspects.filter((suspect) => isConfirmed(suspect, decoded, direct, again));
   const worst = confirmed.find(({ how }) => isWrong(how)) ?? confirmed[0];
   return worst && changeFor(worst);
+}
+
+/** Encodes the result or the next input of a job. */
+export async function encodeResult(what: string, value: unknown, schema: Schema | undefined) {
+  try {
+    const encoded = encode(value, maxLargeBytes);
+    return { encoded, change: schema ? await changeThrough(schema, value, encoded) : changeOf(value) };
+  } catch (cause) {
+    throw new PermanentError(codes.outputRefused, `${what} cannot be stored`, { cause });
+  }
 }
 
 /** Acts on the change of a value outside of a job: it warns once, or throws if a `strict` job would misread it. */

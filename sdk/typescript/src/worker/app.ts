@@ -1,7 +1,7 @@
 import { Client } from "../client/client.js";
-import type { Run } from "../engine/run.js";
 import { type DefinitionOptions, encodeInput, type JobDefinition } from "../jobs/definition.js";
 import { type JobOptions, jobSpec, withDefaults } from "../jobs/options.js";
+import type { Run } from "../jobs/run.js";
 import type { Queryable } from "../sql/database.js";
 import { Outbox } from "../sql/outbox.js";
 import { encode, type Stored, stringify } from "../values/json.js";

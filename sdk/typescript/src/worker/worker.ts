@@ -3,39 +3,39 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { Worker as Thread } from "node:worker_threads";
 import type { Hooks } from "../client/hooks.js";
 import { Attempt } from "../engine/attempt.js";
-import { suspectRenaming } from "../engine/calls.js";
 import { contexts } from "../engine/context.js";
-import { withRecordedDefaults } from "../engine/defaults.js";
 import { type Delays, delaysOf } from "../engine/delays.js";
-import { HungHandlers } from "../engine/hung.js";
-import { Outbox } from "../engine/output.js";
-import { Run } from "../engine/run.js";
-import { Slots } from "../engine/slots.js";
+import { PlainRun } from "../engine/run.js";
 import type { Host } from "../engine/state.js";
 import { Suspensions } from "../engine/suspension.js";
 import { reportTimer } from "../engine/timer-watch.js";
-import { trackTimers } from "../engine/timers.js";
 import { prepareUnwinding } from "../engine/unwinding.js";
 import { heldBytes } from "../engine/yielding.js";
+import { suspectRenaming, withRecordedDefaults } from "../jobs/defaults.js";
 import { Kind } from "../jobs/kind.js";
 import { Observation } from "../jobs/observation.js";
+import { Outbox } from "../jobs/output.js";
 import { displayPath } from "../jobs/path.js";
+import type { Run } from "../jobs/run.js";
+import { Slots } from "../jobs/slots.js";
 import type { Logger } from "../runtime/logger.js";
 import { runtime } from "../runtime/runtime.js";
 import { duration, maxTimerMs, Trust } from "../runtime/time.js";
+import { trackTimers } from "../runtime/timers.js";
 import { defaultCertificates, watchCertificates } from "../transport/certificates.js";
 import { type FromThread, lost, perTurn, type Reply, type ThreadConfig, type ToThread } from "../transport/channel.js";
 import { Receipts } from "../transport/large.js";
 import type { Transport } from "../transport/transport.js";
 import { codes } from "../values/codes.js";
-import { conversionsOf } from "../values/conversions.js";
+import { changeOfNextInput, conversionsOf } from "../values/conversions.js";
 import { HoldfastError, PermanentError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
-import { copyOf, encode, type Encoded, maxLargeBytes, stringify } from "../values/json.js";
-import { changeOf, changeThrough } from "../values/round-trip.js";
+import { copyOf, type Encoded, stringify } from "../values/json.js";
+import { encodeResult } from "../values/round-trip.js";
 import { type Schema, validate } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
 import { chaosReporter } from "./chaos.js";
+import { HungHandlers } from "./hung.js";
 import { Shutdown } from "./shutdown.js";
 import { threadSource } from "./thread-source.js";
 
@@ -298,7 +298,7 @@ export class Worker {
       },
     };
     let attempt = new Attempt(job, trust, host);
-    let run = new Run(attempt);
+    let run = new PlainRun(attempt);
     const runToEnd = async () => {
       for (;;) {
         this.#attempts.set(key, attempt);
@@ -306,7 +306,7 @@ export class Worker {
         const ending = await attempt.run(() => this.#handle(attempt, run));
         if (ending) return ending;
         attempt = new Attempt(job, trust, host, attempt);
-        run = new Run(attempt);
+        run = new PlainRun(attempt);
       }
     };
     const observation = Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(run));
@@ -361,7 +361,8 @@ export class Worker {
     const value = await continuation.run(() => handler(run, decoded as never));
     const [what, schema] = continuation.requested ? ["the next input", input] : ["the handler's result", result];
     const { encoded, change } = await encodeResult(what, value, schema);
-    const twice = continuation.requested && input ? await continuation.changeOf(input, encoded) : undefined;
+    const twice =
+      continuation.requested && input ? await changeOfNextInput(input, encoded, continuation.conversions) : undefined;
     const worst = twice ?? change;
     // A wrong input would be passed on to every later generation, so it fails even a job without a version.
     if (continuation.requested && worst?.kind === "wrong")
@@ -404,13 +405,4 @@ async function decodeInput(attempt: Attempt, schema: Schema, stored: unknown): P
   attempt.continuation.conversions = await attempt.warnings.unlessUnreadable("the input", conversions, []);
   const restored = withRecordedDefaults(attempt, "", schema, stored, decoded);
   return attempt.warnings.unlessUnreadable("the input", restored, decoded);
-}
-
-async function encodeResult(what: string, value: unknown, schema: Schema | undefined) {
-  try {
-    const encoded = encode(value, maxLargeBytes);
-    return { encoded, change: schema ? await changeThrough(schema, value, encoded) : changeOf(value) };
-  } catch (cause) {
-    throw new PermanentError(codes.outputRefused, `${what} cannot be stored`, { cause });
-  }
 }

@@ -2,7 +2,7 @@
 // would reject that race before the timer can win it.
 import { createHook } from "node:async_hooks";
 import nodeTimers from "node:timers";
-import { runtime } from "../runtime/runtime.js";
+import { runtime } from "./runtime.js";
 
 /**
  * Node has no public way to tell an interval from a timeout. That a timer was cleared shows only in a destroy

@@ -1,6 +1,6 @@
+import type { Attempt } from "../engine/attempt.js";
 import type { Observation } from "../jobs/observation.js";
 import type { Logger } from "../runtime/logger.js";
-import type { Attempt } from "./attempt.js";
 
 const reminderMs = 60_000;
 

@@ -1,3 +1,4 @@
+import { Parked, sharedController } from "../runtime/aborts.js";
 import { download, type Upload } from "../transport/large.js";
 import { Refusals } from "../transport/proxies.js";
 import type { Retry } from "../transport/transport.js";
@@ -6,8 +7,7 @@ import { HoldfastError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
 import { copyOf, parse } from "../values/json.js";
 import type * as wire from "../values/wire.js";
-import { Parked, sharedController } from "./context.js";
-import type { AttemptState } from "./state.js";
+import type { LeasedAttempt } from "./attempt.js";
 
 const finalCodes = new Set([
   "InvalidArgument",
@@ -24,7 +24,7 @@ const finalCodes = new Set([
  * lease. One that fails halts the attempt and parks its caller, so that it never looks like a step's failure.
  */
 export class Transfers {
-  readonly #attempt: AttemptState;
+  readonly #attempt: LeasedAttempt;
   #controller: AbortController | undefined;
   /** An upload or download has succeeded. */
   succeeded = false;
@@ -34,7 +34,7 @@ export class Transfers {
   /** The values whose downloads have made the handler restart. */
   readonly #kept: Map<string, unknown>;
 
-  constructor(attempt: AttemptState, previous?: Transfers) {
+  constructor(attempt: LeasedAttempt, previous?: Transfers) {
     this.#attempt = attempt;
     this.#kept = previous ? previous.#kept : new Map<string, unknown>();
   }

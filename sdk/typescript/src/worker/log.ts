@@ -1,8 +1,7 @@
 // Copies what an application logs inside a job to that job's stream "log".
 import { Writable } from "node:stream";
-import { contexts } from "./context.js";
-
-let muted = false;
+import { contexts } from "../engine/context.js";
+import { jobLogMuted } from "../runtime/logger.js";
 
 /**
  * Returns a destination for a logger that all jobs share. What is logged in a handler or step goes to its job's
@@ -32,16 +31,5 @@ export function jobLog(destination?: { write(text: string): unknown }): Writable
 function copyToJob(text: string): void {
   const context = contexts.getStore();
   // The text of a leaked context may be about another job.
-  if (context && !context.leaked && !muted) context.frame.root.log?.(context.frame, text);
-}
-
-/** @internal The SDK's own warnings have whole errors in them, whose properties must not be stored. */
-export function withoutJobLog(log: () => void): void {
-  const before = muted;
-  muted = true;
-  try {
-    log();
-  } finally {
-    muted = before;
-  }
+  if (context && !context.leaked && !jobLogMuted) context.frame.root.log?.(context.frame, text);
 }

@@ -7,8 +7,8 @@ import { Encoded, maxDepth, parse, stringify, unstorable } from "../values/json.
 import { changeOf } from "../values/round-trip.js";
 import { checkedJsonSchemaOf, isSchema, jsonSchemaOf, type Schema } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
-import type { Attempt } from "./attempt.js";
-import type { Step } from "./step.js";
+import type { ValueChecker } from "./attempt.js";
+import type { Step } from "./steps.js";
 
 export interface AskOptions {
   /**
@@ -39,7 +39,7 @@ const maxLevels = maxDepth - 2;
 
 /** @internal Returns the prompt to record with a new question, if it has one. */
 export function promptOf(
-  attempt: Attempt,
+  attempt: ValueChecker,
   path: string,
   options: AskOptions,
   schema: Schema | undefined,
@@ -58,7 +58,7 @@ export function promptOf(
 
 /** @internal Returns the prompt for the round after a rejected answer, since a deploy may have changed its type. */
 export function nextPromptOf(
-  attempt: Attempt,
+  attempt: ValueChecker,
   path: string,
   { jsonSchema, validate }: AskOptions,
   schema: Schema | undefined,
@@ -69,14 +69,14 @@ export function nextPromptOf(
 }
 
 /** @internal Fails the job for a schema that would reject every answer. */
-export function checkSchema(attempt: Attempt, path: string, schema: unknown): void {
+export function checkSchema(attempt: ValueChecker, path: string, schema: unknown): void {
   if (schema === undefined || isSchema(schema)) return;
   const advice = "use one such as z.string(), or pass a JSON Schema as the option jsonSchema";
   attempt.fail(codes.invalidStep, `question "${path}": its schema is neither Boolean nor a validator: ${advice}`);
 }
 
 /** @internal Fails the attempt if a question was asked about something else, because its answer does not apply. */
-export function checkPayload(attempt: Attempt, path: string, payload: unknown): void {
+export function checkPayload(attempt: ValueChecker, path: string, payload: unknown): void {
   const recorded = attempt.journal.get(path)?.payload;
   if (recorded === undefined || payload === undefined) return;
   const text = orInvalid(attempt, path, () => jsonOf("payload", payload).text);
@@ -99,7 +99,7 @@ export function payloadFault(payload: unknown): string | undefined {
   }
 }
 
-function orInvalid<T>(attempt: Attempt, path: string, encode: () => T): T {
+function orInvalid<T>(attempt: ValueChecker, path: string, encode: () => T): T {
   try {
     return encode();
   } catch (error) {

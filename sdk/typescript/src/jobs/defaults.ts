@@ -1,15 +1,15 @@
 // Records what a schema generates, such as a random or time-based default, so that replays get it too. Spec 9.1.
 // What to restore is partly a guess. Only the recorded digests decide whether a replay's value is right.
 import { types } from "node:util";
-import { displayPath } from "../jobs/path.js";
 import { codes } from "../values/codes.js";
-import { copyOf, Encoded, parse, stringify, unstorable } from "../values/json.js";
+import { copyOf, Encoded, stringify, unstorable } from "../values/json.js";
 import { compare, digestsOf, groupBy, hashOf, isDerived, isFlatList, isScalar, type Leaf } from "../values/leaves.js";
 import { isInstance } from "../values/losses.js";
 import { hasParts, leavesOf, partAt, type Place, subjectAt, textOf, withParts } from "../values/places.js";
+import { findRenamed } from "../values/renames.js";
 import { type Schema, validate } from "../values/schema.js";
-import type { Attempt } from "./attempt.js";
-import { handled } from "./context.js";
+import type { ValueChecker } from "./attempt.js";
+import { displayPath } from "./path.js";
 
 /** A generated part of a value, as it is recorded. */
 type Pin = readonly [place: Place, value: unknown, type?: "date"];
@@ -32,7 +32,7 @@ const daySeconds = 86_400;
  * A transform may have derived one part from another, so it restores either all parts or none.
  */
 export async function withRecordedDefaults(
-  attempt: Attempt,
+  attempt: ValueChecker,
   path: string,
   schema: Schema,
   stored: unknown,
@@ -40,7 +40,7 @@ export async function withRecordedDefaults(
 ): Promise<unknown> {
   const { parts, sums, nextPath } = recordedFor(attempt, path);
   // A shuffle may have left a list in its order this time.
-  const guardsOrder = (attempt.rules.strict || !path) && hasList(stored);
+  const guardsOrder = (attempt.job.strict === true || !path) && hasList(stored);
   if (sums.size + parts.length === 0 && !guardsOrder && isUnchanged(stored, decoded)) return decoded;
   const again = await validate(schema, copyOf(stored)).catch(() => decoded);
   const restored = restore(decoded, parts);
@@ -54,7 +54,7 @@ export async function withRecordedDefaults(
     const [field = ""] = fields.size === 1 ? fields : [];
     const problem = "has changed since the job first read it: undo a change of its schema, or compute it in a step";
     const message = `${what} ${subjectAt(field.split(".").slice(1))}${problem}`;
-    if (attempt.rules.strict) attempt.fail(codes.stepChanged, message);
+    if (attempt.job.strict) attempt.fail(codes.stepChanged, message);
     attempt.warnings.add(codes.valueChanged, message);
     // If the items of a list may have moved, a recorded part could go to another item.
     const mayHaveMoved = ({ given }: Leaf) => given !== undefined;
@@ -82,6 +82,18 @@ export async function withRecordedDefaults(
   const problem = `is different each time that its schema reads it, and cannot be recorded${reason}`;
   attempt.accept(what, { kind: "lost", message: `${subjectAt(place)}${problem}: compute it in a step` });
   return again;
+}
+
+/** Only a deploy check does this, because a value may always have had other fields than its schema. */
+export async function suspectRenaming(
+  attempt: ValueChecker,
+  subject: string,
+  schema: Schema,
+  stored: unknown,
+  decoded: unknown,
+): Promise<void> {
+  const found = await findRenamed(schema, stored, decoded);
+  if (found) attempt.journal.renamed = `${subject} ${found}`;
 }
 
 /** Gives the recorded parts to the schema as if they had been sent, so that all it derives from them fits. */
@@ -158,7 +170,7 @@ function pinOf({ place, value }: Leaf): Pin {
 }
 
 /** A value has further records if a deploy has added defaults. */
-function recordedFor({ journal }: Attempt, path: string) {
+function recordedFor({ journal }: ValueChecker, path: string) {
   const sums = new Map<string, string>();
   let parts: Pin[] = [];
   for (let number = 1; ; number++) {
@@ -171,16 +183,9 @@ function recordedFor({ journal }: Attempt, path: string) {
 }
 
 /** Reports whether the cluster can store the record. */
-function record(attempt: Attempt, path: string, recorded: Recorded): boolean {
+function record(attempt: ValueChecker, path: string, recorded: Recorded): boolean {
   const result = new Encoded(stringify(recorded));
   if (!attempt.job.traced || Buffer.byteLength(result.text) > maxRecordBytes || unstorable(result)) return false;
-  if (attempt.recording && !attempt.checking) {
-    const value = parse(result.text);
-    attempt.journal.defaults.set(path, value);
-    // Digests restore nothing, so they can go with the outcome of the next step.
-    const stored = attempt.exchange.defer({ path, result }, { precedesSteps: recorded.parts.length > 0 });
-    // The node does not echo the value, which a restart needs.
-    void handled(stored.then((call) => (call.value ??= value)));
-  }
+  attempt.recordDefaults(path, result, recorded.parts.length > 0);
   return true;
 }
