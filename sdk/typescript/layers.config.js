@@ -6,6 +6,7 @@ const directories = [
   "testing",
   "worker",
   "engine",
+  "workflow",
   "sql",
   "client",
   "leasing",

@@ -20,7 +20,7 @@ var engines = []struct {
 }{
 	{"Go", []string{"work/engine_*.go", "work/deprecated_*.go", "internal/core/journal/trace*.go"}, 8295},
 	{"Python", []string{"sdk/python/src/holdfast_sdk/_engine"}, 5535},
-	{"TypeScript", []string{"sdk/typescript/src/engine"}, 5523},
+	{"TypeScript", []string{"sdk/typescript/src/engine"}, 4445},
 }
 
 // engineSlack is how far an engine may shrink before its number has to follow, so that no room builds up.
@@ -66,8 +66,7 @@ func TestSDKs_HaveTheSameSmallDirectories(t *testing.T) {
 	typeScript := count("sdk/typescript/src")
 	for _, files := range []map[string]int{python, typeScript} {
 		for directory, n := range files {
-			// Only Python has workflows.
-			if python[directory] == 0 || typeScript[directory] == 0 && directory != "workflow" {
+			if python[directory] == 0 || typeScript[directory] == 0 {
 				t.Errorf("only one SDK has the directory %s", directory)
 			}
 			if n > maxFiles && directory != "engine" {

@@ -16,7 +16,7 @@ export type {
 } from "./jobs/options.js";
 export type { AskOptions } from "./jobs/prompt.js";
 export type { Question } from "./jobs/question.js";
-export type { Future, Run } from "./jobs/run.js";
+export type { Future, Run, WorkflowRun } from "./jobs/run.js";
 export type { Step, StepOptions } from "./jobs/steps.js";
 export type { Stream } from "./jobs/streams.js";
 export type { Logger } from "./runtime/logger.js";
@@ -43,3 +43,4 @@ export { Holdfast } from "./worker/app.js";
 export { jobLog } from "./worker/log.js";
 export { quietInReplay } from "./worker/quiet.js";
 export type { WorkerOptions } from "./worker/worker.js";
+export { outsideWorkflow } from "./workflow/workflow.js";

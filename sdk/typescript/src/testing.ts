@@ -27,7 +27,8 @@ export interface TestCluster {
   readonly nodes: readonly string[];
   /**
    * Connects an application to this cluster, whatever the environment says, and starts its worker. The
-   * function that it returns shuts that worker down.
+   * function that it returns shuts that worker down. Each workflow is replayed once more before it completes,
+   * and fails if that differs.
    */
   work(app: Holdfast, options?: Omit<WorkerOptions, "signal">): () => Promise<void>;
   /**
@@ -138,7 +139,12 @@ function clusterOf(child: ChildProcess, nodes: string[], clock: SkippingClock | 
       app.connect({ nodes, env: {} });
       clock?.declare(app.declaredSchedules);
       // If the worker fails, the unhandled rejection fails the test, which would otherwise wait for ever.
-      const worker = app.work({ ...options, drainTimeoutMs: options?.drainTimeoutMs ?? 0, signal: shutdown.signal });
+      const worker = app.work({
+        ...options,
+        drainTimeoutMs: options?.drainTimeoutMs ?? 0,
+        signal: shutdown.signal,
+        verifies: true,
+      });
       const stop = () => {
         workers.delete(stop);
         shutdown.abort();

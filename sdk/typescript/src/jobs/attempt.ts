@@ -6,15 +6,26 @@ import type { Transport } from "../transport/transport.js";
 import type { Code } from "../values/codes.js";
 import type { Encoded } from "../values/json.js";
 import type { Change } from "../values/round-trip.js";
+import type { Schema } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
 import type { Journal } from "./journal.js";
 import type { Kind } from "./kind.js";
 import type { Observation, Submission } from "./observation.js";
 import type { Outbox } from "./output.js";
+import type { WorkflowRun } from "./run.js";
 import type { Slots } from "./slots.js";
 
 const delayMs = 1000;
 const maxDelayMs = 10_000;
+
+/** The handler or workflow of a kind. */
+export interface Registration {
+  handler: (run: WorkflowRun, input: never) => unknown;
+  input?: Schema;
+  result?: Schema;
+  version?: number;
+  checkable?: boolean;
+}
 
 /** What an attempt needs from its worker. */
 export interface WorkerServices {

@@ -1,4 +1,5 @@
 // The text that a worker's jobs have written to their streams, on its way to the cluster.
+import { clearTimeout, setImmediate, setTimeout } from "node:timers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { retryDelay } from "../runtime/time.js";
 import { isOverProxyLimit, Refusals } from "../transport/proxies.js";

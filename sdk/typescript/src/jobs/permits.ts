@@ -29,7 +29,7 @@ export class Permits {
   /** The runs that have asked for a permit or reported usage, and are not settled. */
   readonly open = new Set<Meter>();
   #lastRun = 0;
-  #releases: object[] = [];
+  #releases: wire.JobRecord[] = [];
   /** Is called when there is a release to send. */
   onRelease: (() => void) | undefined;
 
@@ -37,12 +37,12 @@ export class Permits {
     return ++this.#lastRun;
   }
 
-  queue(release: object): void {
+  queue(release: wire.JobRecord): void {
     this.#releases.push(release);
     this.onRelease?.();
   }
 
-  takeReleases(): object[] {
+  takeReleases(): wire.JobRecord[] {
     return this.#releases.splice(0);
   }
 
@@ -137,7 +137,7 @@ export class Meter {
     this.#permits.queue(record);
   }
 
-  releaseRecord(): object {
+  releaseRecord(): wire.JobRecord {
     const run = this.#run || this.#permits.nextRun();
     return this.started ? releaseOf(this.#path, { run, usage: this.#usage }) : unusedRelease(this.#path, run);
   }
@@ -150,10 +150,13 @@ export class Meter {
   }
 }
 
-function releaseOf(path: string, settlement: wire.Settlement): object {
+function releaseOf(path: string, settlement: wire.Settlement): wire.JobRecord {
   return { path, release: {}, settlement };
 }
 
-export function unusedRelease(path: string, run: number): object {
+export function unusedRelease(
+  path: string,
+  run: number,
+): { path: string; release: object; settlement: wire.Settlement } {
   return { path, release: { unused: true }, settlement: { run } };
 }

@@ -9,7 +9,7 @@ import { runtime } from "../runtime/runtime.js";
 import { errorTree } from "../values/failure.js";
 
 /** The promises that have rejected without a handler, and have not got one since, with the SDK's error in each. */
-export type Unhandled = Map<object, Error>;
+export type Unhandled = Map<object, unknown>;
 
 type Emit = (event: string, ...args: unknown[]) => boolean;
 type Excuse = (reason: unknown) => boolean;
@@ -45,6 +45,13 @@ export function filterRejections(): Filter {
   return filter;
 }
 
+const claims = () => shared<(() => Unhandled | undefined)[]>("rejection-claims", () => []);
+
+/** Absorbs the application's own rejections too, whenever `claim` returns where to list them. */
+export function claimRejections(claim: () => Unhandled | undefined): void {
+  claims().push(claim);
+}
+
 /** On Bun and Deno, keeps the rejections that pass a test from ending the process too. */
 export function excuseRejections(excuse: Excuse): void {
   filterRejections().excuses?.push(excuse);
@@ -65,12 +72,13 @@ function listen(owners: Filter["owners"]): Excuse[] {
 
 function absorbs(owners: Filter["owners"], event: string, [first, second]: unknown[]): boolean {
   const ownError = () => errorTree(first).find((error) => owners.has(error as object)) as Error | undefined;
+  const claimant = () => claims().flatMap((claim) => claim() ?? [])[0];
   switch (event) {
     case "unhandledRejection": {
       const error = ownError();
-      if (!error) return false;
-      const unhandled = owners.get(error);
-      unhandled?.set(second as object, error);
+      const unhandled = error ? owners.get(error) : claimant();
+      if (!error && !unhandled) return false;
+      unhandled?.set(second as object, error ?? first);
       owners.set(second as object, unhandled);
       return true;
     }
@@ -80,7 +88,7 @@ function absorbs(owners: Filter["owners"], event: string, [first, second]: unkno
     // With --unhandled-rejections=strict, these come first.
     case "uncaughtExceptionMonitor":
     case "uncaughtException":
-      return second === "unhandledRejection" && ownError() !== undefined;
+      return second === "unhandledRejection" && (ownError() ?? claimant()) !== undefined;
     default:
       return false;
   }

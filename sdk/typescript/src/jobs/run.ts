@@ -3,7 +3,7 @@ import type { Database } from "../sql/database.js";
 import type { Stored } from "../values/json.js";
 import type { Schema } from "../values/schema.js";
 import type { JobDefinition } from "./definition.js";
-import type { SpawnOptions } from "./options.js";
+import type { CallOptions, SpawnOptions } from "./options.js";
 import type { AskOptions } from "./prompt.js";
 import type { Step, StepOptions } from "./steps.js";
 import type { Stream } from "./streams.js";
@@ -32,7 +32,7 @@ export abstract class Future<T> implements PromiseLike<T> {
  * return their outcomes again. A call is identified by its name, which is used once in its scope.
  *
  * When the job is suspended, or the attempt ends in another way, the pending calls of a strict job throw an
- * error with the name `AttemptEnded`, and so do all later ones. Those of other jobs never settle.
+ * error with the name `AttemptEnded`, and so do all later ones. Those of other jobs and of workflows never settle.
  */
 export interface Run<NextInput = unknown> {
   /** The ID of the job. */
@@ -207,4 +207,25 @@ export interface Run<NextInput = unknown> {
 
   /** Stores the job's progress, for `Holdfast.get` to read. Each call is a replicated write, also in a replay. */
   progress(value: unknown): Promise<void>;
+}
+
+/** The run of a workflow. Its steps make no durable calls, and a call that is given up throws the reason for that. */
+export interface WorkflowRun<NextInput = unknown> extends Run<NextInput> {
+  /** Returns the cluster's time of the latest event that woke the workflow. Every replay gets the same times. */
+  now(): Date;
+
+  /**
+   * Runs a function, and gives up the calls that it has left open when it ends, such as the other steps of a failed
+   * `Promise.all`. Aborting `signal` gives them up at once, and makes this throw the reason. Either way, it first
+   * waits for any `cleanup` inside it. Only the workflow's own code may abort the signal.
+   */
+  abortable<T>(fn: () => T | PromiseLike<T>, options?: CallOptions): Promise<T>;
+
+  /** Like `abortable`, with a durable timeout whose error has the name `TimeoutError`. It is free unless it fires. */
+  timeout<T>(name: string, ms: number, fn: () => T | PromiseLike<T>): Promise<T>;
+
+  /** A workflow's question needs a schema, or the answer "no" would pass for an approval. */
+  ask(name: string, options: AskOptions & { schema: BooleanConstructor }): Promise<boolean>;
+  ask<T>(name: string, options: AskOptions & { schema: Schema<unknown, T> }): Promise<T>;
+  ask<T>(name: string, send: AskOptions["send"], options: { withinMs: number; schema: Schema<unknown, T> }): Promise<T>;
 }

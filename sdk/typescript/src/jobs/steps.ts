@@ -17,15 +17,21 @@ export interface StepOptions {
   attempts?: number;
   /** The default is the job's. */
   backoff?: Backoff;
-  /** Shortens each backoff, but no `afterMs`, by a random part of up to a half. It needs nodes newer than 0.4.0. */
+  /**
+   * Shortens each backoff, but no `afterMs`, by a random part of up to a half.
+   * It is the default in workflows, and needs nodes newer than 0.4.0.
+   */
   jitter?: boolean;
   /** Aborts the signal of each run. A run that then throws has failed with `step_timeout`, and is retried. */
   timeoutMs?: number;
   /**
    * Gives the step up, which aborts the signal of its function. Unless that returns all the same, the step fails with
    * the code `interrupted` and is not retried. A function with inner calls is entered once more, to clean up.
+   * In a workflow, the step throws the signal's reason at once.
    */
   signal?: AbortSignal;
+  /** The data that the function uses, as JSON. A workflow records its hash, and stops a replay that passes another. */
+  input?: unknown;
   /** Up to 4 keys whose limits apply to each run. The wait for them does not count against `timeoutMs`. */
   limitKeys?: readonly string[];
   /** What each run is expected to use. It is reserved in the job's budgets, and counts against unit rates. */

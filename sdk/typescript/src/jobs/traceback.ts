@@ -61,7 +61,7 @@ function headingOf({ name, message, constructor }: Error): string {
   return heading.length > maxHeadingLength ? `${heading.slice(0, maxHeadingLength)} …` : heading;
 }
 
-function framesOf({ stack, message }: Error): string[] {
+export function framesOf({ stack, message }: Error): string[] {
   if (typeof stack !== "string") return [];
   // A message can have lines that look like frames.
   const lines = stack.replace(message, "").split("\n");

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from "node:timers/promises";
 import { parentPort, workerData } from "node:worker_threads";
 import type { Logger } from "../runtime/logger.js";
 import { type FromThread, perTurn, type ThreadConfig } from "../transport/channel.js";
@@ -6,6 +7,10 @@ import { HoldfastError } from "../values/errors.js";
 import { describe } from "../values/failure.js";
 
 const repeatWarningMs = 10_000;
+/** How a node of 0.4.0 rejects workflows: in JSON, and in a request that a newer node has forwarded. */
+const workflowsUnknown = /worker\.workflows: unknown field|field 9 of JobWorker/;
+
+type Body = { worker?: ThreadConfig["worker"]; wait_ms?: number };
 
 /** The thread's links to the cluster and to the worker that started it. */
 export class Link implements Logger {
@@ -34,7 +39,7 @@ export class Link implements Logger {
 
   async send<T>(method: string, body: object, timeoutMs: number, signal?: AbortSignal): Promise<T> {
     try {
-      const response = await this.transport.send<T>(method, body, timeoutMs, signal);
+      const response = (await this.#sendWithWorkflows(method, body, timeoutMs, signal)) as T;
       this.#accepted.add(method);
       return response;
     } catch (error) {
@@ -43,6 +48,22 @@ export class Link implements Logger {
         this.traced = false;
       throw error;
     }
+  }
+
+  /** Every request tries them first, so that no job starts as a plain one after the upgrade of a 0.4.0 node. */
+  async #sendWithWorkflows(method: string, body: Body, timeoutMs: number, signal?: AbortSignal): Promise<object> {
+    const send = (fields: Body) => this.transport.send<object>(method, fields, timeoutMs, signal);
+    const { worker, wait_ms } = body;
+    if (!worker?.workflows) return send(body);
+    const response = await send(body).catch((error: unknown) => {
+      if (!workflowsUnknown.test(describe(error))) throw error;
+      // Such a node also rejects a worker without kinds, and can have no jobs for it.
+      if (worker.kinds.length === 0) return sleep(wait_ms, { attempts: [], statuses: [] }, { signal });
+      return send({ ...body, worker: { ...worker, workflows: undefined } });
+    });
+    if (method === "PollJobs" && worker.workflows.length > 0 && !("workflows" in response))
+      this.retrying("starting workflows", "they need storage format 5: upgrade all nodes, and remove --hold-format");
+    return response;
   }
 
   /** Logs the error of a call that will be repeated, but not every time. */

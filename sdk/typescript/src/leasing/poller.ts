@@ -53,10 +53,12 @@ export class Poller {
   get #partial(): object | undefined {
     const { worker } = this.#link.config;
     const { stalledKinds } = this.#lent;
-    if (stalledKinds.size === 0 || stalledKinds.size === worker.kinds.length) return undefined;
+    const kinds = new Set([...worker.kinds, ...(worker.workflows ?? []).map(({ kind }) => kind)]);
+    if (stalledKinds.size === 0 || stalledKinds.size === kinds.size) return undefined;
     return {
       kinds: worker.kinds.filter((kind) => !stalledKinds.has(kind)),
       handler_versions: worker.handler_versions?.filter(({ kind }) => !stalledKinds.has(kind)),
+      workflows: worker.workflows?.filter(({ kind }) => !stalledKinds.has(kind)),
     };
   }
 

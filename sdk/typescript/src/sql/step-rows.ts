@@ -85,12 +85,15 @@ export class SqlStep {
   readonly #db: Database<unknown>;
   readonly #path: string;
   readonly #key: string;
+  /** Identifies the step's input, which only a workflow has. */
+  readonly #ofInput: bigint;
   #fingerprint = "";
   #lastXid: string | undefined;
   /** No run has committed, and none that has started still can. Only then may the step fail or be interrupted. */
   uncommitted = false;
 
-  constructor(attempt: LeasedAttempt, db: Database<unknown>, path: string) {
+  constructor(attempt: LeasedAttempt, db: Database<unknown>, path: string, digest = "0") {
+    this.#ofInput = BigInt(`0x${digest.slice(0, 13)}`);
     this.#attempt = attempt;
     this.#db = db;
     this.#path = path;
@@ -104,10 +107,12 @@ export class SqlStep {
     signal: AbortSignal,
     { once, timeoutMs = 0 }: { once: boolean; timeoutMs: number | undefined },
     produce: (tx: unknown) => Promise<Encoded>,
+    supervisor?: { beforeWrite(): void; beforeCommit(): Promise<void> },
   ): Promise<Encoded> {
     this.uncommitted = false;
     let called = false;
     const write = async (locked: Locked) => {
+      supervisor?.beforeWrite();
       // Only the server can stop a statement of a driver whose connection the SDK cannot close.
       if (timeoutMs > 0 && timeoutMs <= maxStatementMs)
         await locked.query(limitStatements, [String(Math.ceil(timeoutMs))]);
@@ -117,6 +122,7 @@ export class SqlStep {
       const result = await produce(locked.tx).catch((error: unknown) => this.#rethrow(locked, error));
       signal.throwIfAborted();
       await this.#store(locked, result);
+      if (supervisor) await supervisor.beforeCommit();
       return result;
     };
     let conflicts = 0;
@@ -135,6 +141,7 @@ export class SqlStep {
         if (!isFinal(this.#attempt.failureOf(error))) signal.throwIfAborted();
         if (!(error instanceof UnconfirmedLease) && !repeats(error)) throw error;
       }
+      supervisor?.beforeWrite();
       await pause(tries, signal);
     }
   }
@@ -228,7 +235,7 @@ export class SqlStep {
     type Row = Settings & { existed: string; result: string | null; xid: string };
     const { job, journal } = this.#attempt;
     // When the step was called, the job's generated defaults may not have been stored yet.
-    this.#fingerprint = String(BigInt(job.fingerprint ?? 0) ^ journal.fingerprint);
+    this.#fingerprint = String(BigInt(job.fingerprint ?? 0) ^ this.#ofInput ^ journal.fingerprint);
     const values = [this.#key, job.lease.job_id, journal.keyPath(this.#path)];
     const [row] = await select<Row>(query, beginStep, values).catch((error: unknown) =>
       hasState(error, committedWithoutResult) ? this.#leftTransaction() : explainMissingSchema(error),

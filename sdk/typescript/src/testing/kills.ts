@@ -1,4 +1,5 @@
 // Runs a crash test: once plainly, and once for each kill point.
+import { clearTimeout, setTimeout } from "node:timers";
 import { resolveConnection } from "../transport/connection.js";
 import { Transport } from "../transport/transport.js";
 import { describe } from "../values/failure.js";
@@ -107,7 +108,7 @@ export class CrashTest<C extends Cluster> {
     over.addEventListener("abort", stop);
     const injector = new KillInjector(node, point, stop);
     this.#app.connect({ nodes: [await injector.listen()], env: {} });
-    const working = this.#app.work({ drainTimeoutMs: 0, ...this.#options, signal: shutdown.signal });
+    const working = this.#app.work({ drainTimeoutMs: 0, ...this.#options, signal: shutdown.signal, verifies: true });
     // The calls that the test and the handlers make on the application must not die with the worker.
     this.#app.connect({ nodes: node.connection.nodes, env: {} });
     return { injector, exited: working.finally(() => injector.close()) };

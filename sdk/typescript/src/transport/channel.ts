@@ -1,5 +1,6 @@
 // The messages between a worker and its thread. The thread makes all of the worker's calls, so that no
 // handler can delay them by blocking the event loop.
+import { setImmediate } from "node:timers";
 import type { HoldfastError } from "../values/errors.js";
 import type * as wire from "../values/wire.js";
 import type { Connection } from "./connection.js";
@@ -13,6 +14,7 @@ export interface ThreadConfig {
     version: string | undefined;
     slots: number;
     handler_versions: { kind: string; version: number }[] | undefined;
+    workflows?: { kind: string; language: string; version?: number }[];
   };
   leaseMs: number;
   maxHung: number;

@@ -11,11 +11,11 @@ const maxReceipts = 10_000;
 
 /** A large value to be written. In a request, it stands for the reference that `store` has obtained. */
 export class Upload {
-  readonly #value: Encoded;
+  readonly value: Encoded;
   #reference: wire.LargeValue | undefined;
 
   constructor(value: Encoded) {
-    this.#value = value;
+    this.value = value;
   }
 
   /** Returns undefined for a value that is sent inline. */
@@ -24,7 +24,7 @@ export class Upload {
   }
 
   get size(): number {
-    return this.#value.text.length;
+    return this.value.text.length;
   }
 
   toJSON(): wire.LargeValue | undefined {
@@ -38,14 +38,14 @@ export class Upload {
 
   /** Adopts the reference of an earlier upload, if that had the same value. */
   reuse(reference: wire.LargeValue): boolean {
-    const same = reference.sha256 === sha256(Buffer.from(this.#value.text));
+    const same = reference.sha256 === sha256(Buffer.from(this.value.text));
     if (same) this.#reference = reference;
     return same;
   }
 
   async store(transport: Transport, retry: Retry): Promise<void> {
     if (this.#reference) return;
-    const bytes = Buffer.from(this.#value.text);
+    const bytes = Buffer.from(this.value.text);
     const announced = { size: bytes.length, sha256: sha256(bytes) };
     let begun: { upload_id: string } | undefined;
     this.#reference = await transport.retry(retry, async (tries) => {

@@ -38,6 +38,9 @@ export interface Retry {
   persists?: (tries: number, error: HoldfastError) => boolean;
 }
 
+/** A request never settles if this blocks its caller, as it does workflow code. */
+export const requestGuard: { blocks?: () => boolean } = {};
+
 export class Transport {
   readonly connection: Connection;
   readonly positions = new Positions();
@@ -93,6 +96,7 @@ export class Transport {
     signal: AbortSignal | undefined,
     read: (body: Buffer) => T,
   ): Promise<T> {
+    if (requestGuard.blocks?.()) return new Promise(() => undefined);
     signal?.throwIfAborted();
     const { nodes, cluster } = this.connection;
     const index = this.#current;

@@ -83,7 +83,7 @@ export type CallType = "step" | "timer" | "signal" | "question" | "child" | "ver
 
 export interface Call {
   path: string;
-  type?: CallType | "other";
+  type?: CallType | "other" | "cancellation" | "continue";
   sequence: number;
   done: boolean;
   value?: unknown;
@@ -103,10 +103,38 @@ export interface Call {
   ready_ms?: number;
   /** Orders the signals and answers of one millisecond. */
   ready_sequence?: number;
+  digest?: string;
+  turns?: Turns;
   /** The SDK's own mark for an interruption. A child can fail with the same code. */
   interrupted?: boolean;
   /** The SDK's own copy of a large result that it has just recorded, until the handler gets it. */
   recorded?: Encoded;
+}
+
+export interface Turns {
+  write: number;
+  inputs: string[];
+  calls: string[];
+  started_ms?: number;
+  runtime?: string;
+  at_ms?: number;
+  /** The SDK adds that of the entry. */
+  sequence?: number;
+}
+
+/** It declares only the fields that the SDK reads again. */
+export interface JobRecord {
+  [field: string]: unknown;
+  path?: string;
+  result?: Encoded;
+  failure?: { failure: Failure; retries: number };
+  spawn?: { job: { large_input?: unknown } };
+}
+
+export interface WorkflowEnd {
+  canceled?: boolean;
+  discard: number[];
+  obstacle?: string;
 }
 
 export interface Prompt {
@@ -188,6 +216,9 @@ export interface Attempt extends JournalPage {
   budgeted?: boolean;
   traceback_hint?: boolean;
   time_left_ms?: number;
+  workflow?: { now_ms: number; started_ms: number; continued: boolean };
+  /** The worker adds this for a workflow in a deploy check. */
+  checking?: boolean;
   /** The worker adds this: when that time is up, on the boot clock. */
   may_time_out_at?: number;
 }
@@ -197,6 +228,7 @@ export interface Offer {
   member: string;
   offer_id: string;
   value: unknown;
+  valueless?: boolean;
 }
 
 export interface Status {
@@ -212,6 +244,9 @@ export interface Status {
   trace_stored?: boolean;
   granted?: string[];
   stale?: string[];
+  turns?: Turns;
+  now_ms?: number;
+  timer_due?: boolean;
 }
 
 export interface Failure {
@@ -271,4 +306,6 @@ export interface StreamPage {
 
 /** With `continues`, the result is the input of the next generation. */
 export type Outcome =
-  { result: Encoded; unreached: string[]; continues?: true } | { failure: Failure } | { release: true };
+  | { result: Encoded; unreached: string[]; continues?: true }
+  | { failure: Failure; workflow?: WorkflowEnd }
+  | { release: true };

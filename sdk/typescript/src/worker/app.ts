@@ -1,16 +1,19 @@
 import { Client } from "../client/client.js";
+import type { Registration } from "../jobs/attempt.js";
 import { type DefinitionOptions, encodeInput, type JobDefinition } from "../jobs/definition.js";
 import { type JobOptions, jobSpec, withDefaults } from "../jobs/options.js";
-import type { Run } from "../jobs/run.js";
+import type { Run, WorkflowRun } from "../jobs/run.js";
 import type { Queryable } from "../sql/database.js";
 import { Outbox } from "../sql/outbox.js";
 import { encode, type Stored, stringify } from "../values/json.js";
 import { changeOf, reportChange } from "../values/round-trip.js";
 import { type Schema, validate } from "../values/schema.js";
-import { type Registration, Worker, type WorkerOptions } from "./worker.js";
+import { Worker, type WorkerOptions } from "./worker.js";
 
 type Handler<Input, Result> = (run: Run, input: Input) => Result | PromiseLike<Result>;
+type Workflow<Input, Result> = (run: WorkflowRun, input: Input) => Result | PromiseLike<Result>;
 
+type WorkflowOptions = Omit<DefinitionOptions, "input" | "result" | "once">;
 type Defaults = JobOptions & { input?: undefined; result?: undefined };
 
 const maxHandlerVersion = 1000;
@@ -18,6 +21,7 @@ const maxHandlerVersion = 1000;
 /** An application: its kinds of jobs, and its connection to a cluster. */
 export class Holdfast extends Client {
   readonly #handlers = new Map<string, Registration>();
+  readonly #workflows = new Map<string, Registration>();
   readonly #schedules: string[] = [];
 
   /** @internal */
@@ -59,14 +63,58 @@ export class Holdfast extends Client {
     third?: Registration["handler"],
   ): JobDefinition {
     const [options, handler] = typeof second === "function" ? [{}, second] : [second ?? {}, third];
+    return this.#define(this.#handlers, kind, options, handler);
+  }
+
+  /**
+   * Like `job`, for a function that is deterministic between its steps. Its races, timeouts and cancellations replay
+   * exactly. I/O, native timers, clocks and random numbers belong in steps. By default it has version 1, and is
+   * checkable. A kind can have a plain handler too, which finishes the jobs that it has started.
+   */
+  workflow<In, Input, Out, Result>(
+    kind: string,
+    options: WorkflowOptions & { input: Schema<In, Input>; result: Schema<Out, Result> },
+    workflow: Workflow<Input, NoInfer<Out | Result>>,
+  ): JobDefinition<In, Result>;
+  workflow<In, Input, Out>(
+    kind: string,
+    options: WorkflowOptions & { input: Schema<In, Input>; result?: undefined },
+    workflow: Workflow<Input, Out>,
+  ): JobDefinition<In, Stored<Out>>;
+  workflow<Input, Out, Result>(
+    kind: string,
+    options: WorkflowOptions & { input?: undefined; result: Schema<Out, Result> },
+    workflow: Workflow<Input, NoInfer<Out | Result>>,
+  ): JobDefinition<Input, Result>;
+  workflow<Input, Out>(kind: string, workflow: Workflow<Input, Out>): JobDefinition<Input, Stored<Out>>;
+  workflow<Input, Out>(
+    kind: string,
+    options: WorkflowOptions & Defaults,
+    workflow: Workflow<Input, Out>,
+  ): JobDefinition<Input, Stored<Out>>;
+  workflow(kind: string, second: DefinitionOptions | Registration["handler"], third?: Registration["handler"]) {
+    const [options, workflow] = typeof second === "function" ? [{}, second] : [second, third];
+    if (typeof workflow !== "function")
+      throw new TypeError("app.workflow needs a function: to only submit, use app.job");
+    const { version = 1, checkable = true, once } = options;
+    if (once) throw new TypeError("a workflow cannot run at most once: pass once to its steps");
+    return this.#define(this.#workflows, kind, { ...options, version, checkable }, workflow);
+  }
+
+  #define(
+    handlers: Map<string, Registration>,
+    kind: string,
+    options: DefinitionOptions,
+    handler: Registration["handler"] | undefined,
+  ): JobDefinition {
     if (handler) {
-      if (this.#handlers.has(kind)) throw new TypeError(`job kind "${kind}" already has a handler`);
+      if (handlers.has(kind)) throw new TypeError(`job kind "${kind}" already has a handler`);
       const { input, result, version, checkable = false } = options;
       if (typeof checkable !== "boolean") throw new TypeError("checkable must be true or false");
       if (version !== undefined && !(Number.isInteger(version) && version >= 1 && version <= maxHandlerVersion)) {
         throw new RangeError(`version must be an integer from 1 to ${maxHandlerVersion}, got ${version}`);
       }
-      this.#handlers.set(kind, { handler, input, result, version, checkable });
+      handlers.set(kind, { handler, input, result, version, checkable });
     }
     const what = `the input of a "${kind}" job`;
     const checked = (input: unknown) => encodeInput(this.logger, kind, input, options);
@@ -109,14 +157,16 @@ export class Holdfast extends Client {
   async work(options: WorkerOptions = {}): Promise<void> {
     const { transport, logger } = this;
     const handlers = new Map(this.#handlers);
+    const workflows = new Map(this.#workflows);
     if (!transport.connection.checking) {
-      await new Worker(transport, logger, this.hooks, handlers, [...this.#schedules], options).run();
+      await new Worker(transport, logger, this.hooks, handlers, workflows, [...this.#schedules], options).run();
       return;
     }
-    const listed = Array.from(handlers, ([kind, { version, checkable }]) => ({ kind, version, checkable }));
-    await transport.call("BeginCheck", { handlers: listed });
+    const list = (sort: typeof handlers, workflow?: string) =>
+      Array.from(sort, ([kind, { version, checkable }]) => ({ kind, version, checkable, workflow }));
+    await transport.call("BeginCheck", { handlers: [...list(handlers), ...list(workflows, "typescript")] });
     // Hooks would report attempts that have not happened.
-    await new Worker(transport, logger, [], handlers, [], options).run();
+    await new Worker(transport, logger, [], handlers, workflows, [], options).run();
   }
 
   /** @internal Runs a worker for the `holdfast job check` at a URL, until that has its report. */

@@ -1,6 +1,9 @@
 import type { Attempt } from "../engine/attempt.js";
 import type { Observation } from "../jobs/observation.js";
 import type { Logger } from "../runtime/logger.js";
+import type { Host } from "../workflow/host.js";
+
+type Watched = Attempt | Host;
 
 const reminderMs = 60_000;
 
@@ -23,7 +26,7 @@ export class HungHandlers {
   }
 
   /** The worker no longer has the lease of an attempt. */
-  watch(key: number, attempt: Attempt, observation: Observation): void {
+  watch(key: number, attempt: Watched, observation: Observation): void {
     const timer = setTimeout(() => this.#add(key, attempt, observation), attempt.host.delays.graceMs);
     this.#timers.set(key, timer);
   }
@@ -41,7 +44,7 @@ export class HungHandlers {
     this.#hung.clear();
   }
 
-  #add(key: number, attempt: Attempt, observation: Observation): void {
+  #add(key: number, attempt: Watched, observation: Observation): void {
     this.#hung.add(key);
     attempt.warn("handler is hung: it is still running after its attempt has ended; pass its signal on", {
       steps: attempt.runningSteps,

@@ -2,6 +2,7 @@
 import { Writable } from "node:stream";
 import { contexts } from "../engine/context.js";
 import { jobLogMuted } from "../runtime/logger.js";
+import { outsideWorkflow, positions } from "../workflow/workflow.js";
 
 /**
  * Returns a destination for a logger that all jobs share. What is logged in a handler or step goes to its job's
@@ -20,7 +21,7 @@ export function jobLog(destination?: { write(text: string): unknown }): Writable
       const text = chunk.toString();
       try {
         copyToJob(text);
-        destination?.write(text);
+        outsideWorkflow(() => destination?.write(text));
       } finally {
         done();
       }
@@ -29,6 +30,7 @@ export function jobLog(destination?: { write(text: string): unknown }): Writable
 }
 
 function copyToJob(text: string): void {
+  if (!jobLogMuted) positions.getStore()?.workflow.log?.(text);
   const context = contexts.getStore();
   // The text of a leaked context may be about another job.
   if (context && !context.leaked && !jobLogMuted) context.frame.root.log?.(context.frame, text);

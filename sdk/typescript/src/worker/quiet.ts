@@ -1,6 +1,7 @@
 // Keeps a logger from repeating its lines in a replay.
 import { AsyncResource } from "node:async_hooks";
 import { contexts } from "../engine/context.js";
+import { positions } from "../workflow/workflow.js";
 
 /** The methods that log, in console, pino, winston, bunyan and their like. */
 const levels = new Set<PropertyKey>([
@@ -42,6 +43,8 @@ export function quietInReplay<L extends object>(logger: L): L {
 }
 
 function hold(emit: () => unknown): boolean {
+  const position = positions.getStore();
+  if (position) return position.workflow.replaying && !position.step;
   const context = contexts.getStore();
   // The line of a leaked context may be about another job.
   if (!context || context.leaked) return false;

@@ -1,4 +1,5 @@
 import { hostname } from "node:os";
+import { clearTimeout, setTimeout } from "node:timers";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Worker as Thread } from "node:worker_threads";
 import type { Hooks } from "../client/hooks.js";
@@ -11,6 +12,7 @@ import { Suspensions } from "../engine/suspension.js";
 import { reportTimer } from "../engine/timer-watch.js";
 import { prepareUnwinding } from "../engine/unwinding.js";
 import { heldBytes } from "../engine/yielding.js";
+import type { Registration, WorkerServices } from "../jobs/attempt.js";
 import { suspectRenaming, withRecordedDefaults } from "../jobs/defaults.js";
 import { Kind } from "../jobs/kind.js";
 import { Observation } from "../jobs/observation.js";
@@ -34,6 +36,10 @@ import { copyOf, type Encoded, stringify } from "../values/json.js";
 import { encodeResult } from "../values/round-trip.js";
 import { type Schema, validate } from "../values/schema.js";
 import type * as wire from "../values/wire.js";
+import { Attempt as WorkflowAttempt } from "../workflow/attempt.js";
+import { installGuards } from "../workflow/guards.js";
+import { Host as WorkflowHost } from "../workflow/host.js";
+import { runAttempt } from "../workflow/worker-host.js";
 import { chaosReporter } from "./chaos.js";
 import { HungHandlers } from "./hung.js";
 import { Shutdown } from "./shutdown.js";
@@ -76,15 +82,8 @@ export interface WorkerOptions {
   /** Shown by `holdfast worker list`. The default ID is `hostname:pid`. */
   id?: string;
   version?: string;
-}
-
-/** @internal */
-export interface Registration {
-  handler: (run: Run, input: never) => unknown;
-  input?: Schema;
-  result?: Schema;
-  version?: number;
-  checkable?: boolean;
+  /** @internal Replays each workflow once more before it completes. */
+  verifies?: boolean;
 }
 
 /** The boot clock of Bun and Deno has whole seconds. */
@@ -100,6 +99,8 @@ export class Worker {
   readonly #logger: Logger;
   readonly #hooks: readonly Hooks[];
   readonly #handlers: Map<string, Registration>;
+  readonly #workflows: Map<string, Registration>;
+  readonly #verifies: boolean;
   readonly #kinds = new Map<string, Kind>();
   readonly #delays: Delays = delaysOf(process.env);
   readonly #signal: AbortSignal | undefined;
@@ -115,7 +116,7 @@ export class Worker {
   readonly #report: ReturnType<typeof chaosReporter>;
   readonly #thread: Thread;
   readonly #post = perTurn<ToThread>((messages) => this.#thread.postMessage(messages));
-  readonly #attempts = new Map<number, Attempt>();
+  readonly #attempts = new Map<number, Attempt | WorkflowHost>();
   /** By the ID of a job, the key of its latest attempt, until that ends. */
   readonly #latest = new Map<string, number>();
   readonly #replies = new Map<number, (reply: Reply) => void>();
@@ -130,6 +131,7 @@ export class Worker {
     logger: Logger,
     hooks: readonly Hooks[],
     handlers: Map<string, Registration>,
+    workflows: Map<string, Registration>,
     schedules: string[],
     options: WorkerOptions,
   ) {
@@ -137,7 +139,8 @@ export class Worker {
     // Programs use a single slot as a lock.
     const { maxHung = slots === 1 ? 0 : slots } = options;
     const leaseMs = duration("leaseTtlMs", options.leaseTtlMs ?? 30_000);
-    if (handlers.size === 0) throw new TypeError("a worker needs at least one job kind with a handler");
+    if (handlers.size + workflows.size === 0)
+      throw new TypeError("a worker needs at least one job kind with a handler");
     if (!Number.isInteger(slots) || slots < 1) throw new RangeError(`concurrency must be at least 1, got ${slots}`);
     if (leaseMs < minLeaseTtlMs)
       throw new RangeError(`leaseTtlMs must be at least ${minLeaseTtlMs} on ${runtime}, got ${leaseMs}`);
@@ -156,6 +159,8 @@ export class Worker {
     this.#logger = logger;
     this.#hooks = hooks;
     this.#handlers = handlers;
+    this.#workflows = workflows;
+    this.#verifies = options.verifies === true;
     this.#signal = options.signal;
     this.#exit = options.exit;
     this.#hung = new HungHandlers(logger, slots, maxHung, (count) => this.#post({ type: "hung", count }));
@@ -164,6 +169,7 @@ export class Worker {
     this.#suspensions = new Suspensions(transport, logger, this.#delays);
     this.#report = chaosReporter(logger);
 
+    for (const kind of workflows.keys()) this.#kinds.set(kind, new Kind(kind, undefined, logger));
     const declared = [];
     for (const [kind, registration] of handlers) {
       this.#kinds.set(kind, new Kind(kind, registration.version, logger));
@@ -172,6 +178,8 @@ export class Worker {
     // A node of 0.3.0 rejects the field even if it is empty.
     const handler_versions = declared.length > 0 ? declared : undefined;
     const worker = { id, kinds: [...handlers.keys()], host: hostname(), version, slots, handler_versions };
+    const listed = Array.from(workflows, ([kind, each]) => ({ kind, language: "typescript", version: each.version }));
+    if (listed.length > 0) Object.assign(worker, { workflows: listed });
     const { connection } = transport;
     const certificates = defaultCertificates(connection);
     const workerData: ThreadConfig = { connection, worker, leaseMs, maxHung, prefetch, certificates, schedules };
@@ -189,6 +197,7 @@ export class Worker {
       for (const message of messages) this.#receive(message);
     });
     this.#thread.on("error", (error) => (this.#failure ??= error));
+    if (this.#workflows.size > 0) installGuards();
     const strict = [...this.#kinds.values()].some((kind) => kind.version !== undefined);
     if (strict || this.#transport.connection.checking) prepareUnwinding();
     if (strict && runtime !== "Node.js") {
@@ -221,7 +230,8 @@ export class Worker {
   #receive(message: FromThread): void {
     switch (message.type) {
       case "attempt":
-        void this.#attempt(message.key, message.job, new Trust(message.trust));
+        if (message.job.workflow) void this.#runWorkflow(message.key, message.job, new Trust(message.trust));
+        else void this.#attempt(message.key, message.job, new Trust(message.trust));
         break;
       case "reply":
         this.#replies.get(message.key)?.(message.reply);
@@ -231,9 +241,12 @@ export class Worker {
         if (this.#attempts.get(message.key)?.tryYield(message.waitedMs, message.needsStore))
           this.#post({ type: "yielded", key: message.key });
         break;
-      case "cancel":
-        this.#attempts.get(message.key)?.cancellation.request(message.reason);
+      case "cancel": {
+        const attempt = this.#attempts.get(message.key);
+        if (attempt instanceof WorkflowHost) attempt.cancel(message.reason);
+        else attempt?.cancellation.request(message.reason);
         break;
+      }
       case "gone":
         this.#attempts.get(message.key)?.gone(message.status);
         break;
@@ -250,6 +263,49 @@ export class Worker {
     }
   }
 
+  #servicesFor(key: number, job: wire.Attempt, run: () => Run): WorkerServices & { delays: Delays } {
+    return {
+      transport: this.#transport,
+      outbox: this.#outbox,
+      logger: this.#logger,
+      kind: this.#kinds.get(job.kind) as Kind,
+      delays: this.#delays,
+      leaseMs: this.#leaseMs,
+      tracebacks: this.#tracebacks,
+      slots: this.#slots,
+      receipts: this.#receipts,
+      key,
+      draining: () => this.#draining,
+      report: (event, step) => this.#report?.(job.lease, event, step),
+      observeStep: (path) =>
+        Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.step?.(run(), displayPath(path))),
+      observeChild: (child) => Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.submit?.(child)),
+      request: (method, fields) => {
+        if (this.#stopped) return Promise.resolve(lost);
+        this.#post({ type: "request", key, method, body: stringify(fields) });
+        return new Promise((resolve) => this.#replies.set(key, resolve));
+      },
+    };
+  }
+
+  async #runWorkflow(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
+    job.checking = this.#transport.connection.checking;
+    const services = this.#servicesFor(key, job, (): Run => attempt.replay.run);
+    const host = new WorkflowHost(job, trust, services, this.#workflows.get(job.kind) as Registration);
+    const attempt = new WorkflowAttempt(host);
+    host.verifies = this.#verifies;
+    this.#attempts.set(key, host);
+    if (this.#draining) host.halt();
+    const observation = Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.attempt?.(attempt.replay.run));
+    observation.end(await observation.around(() => runAttempt(host, attempt)));
+    if (job.checking) await this.#endReplay(host, true);
+    this.#slots.free(key);
+    if (host.functions.size > 0 && !this.#stopped) this.#hung.watch(key, host, observation);
+    while (host.functions.size > 0) await host.awaitNews(Infinity);
+    this.#hung.remove(key);
+    this.#free(key);
+  }
+
   async #attempt(key: number, job: wire.Attempt, trust: Trust): Promise<void> {
     const beganAt = performance.now();
     let timed = this.#prefetch;
@@ -260,45 +316,30 @@ export class Worker {
     this.#latest.set(job.lease.job_id, key);
     this.#suspensions.forget(job.lease.job_id);
     job.late_call = this.#suspensions.takeLateCall(job);
+    const services = this.#servicesFor(key, job, () => run);
     const host: Host = {
-      transport: this.#transport,
-      outbox: this.#outbox,
-      logger: this.#logger,
-      kind: this.#kinds.get(job.kind) as Kind,
-      delays: this.#delays,
+      ...services,
       lingerMs: this.#suspensions.lingerMs(job),
       disturbed: this.#suspensions.hasDisturbed(job.lease.job_id),
-      leaseMs: this.#leaseMs,
-      tracebacks: this.#tracebacks,
-      slots: this.#slots,
-      receipts: this.#receipts,
-      key,
-      handles: (kind) => this.#handlers.has(kind),
-      draining: () => this.#draining,
+      handles: (kind) => this.#kinds.has(kind),
       wake: (late) => void this.#suspensions.wake(job, late),
       gone: () => {
         this.#slots.free(key);
         this.#hung.watch(key, attempt, observation);
       },
-      report: (event, step) => this.#report?.(job.lease, event, step),
-      observeStep: (path) =>
-        Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.step?.(run, displayPath(path))),
-      observeChild: (child) => Observation.begin(this.#hooks, this.#logger, (hooks) => hooks.submit?.(child)),
       request: (method, fields) => {
-        if (this.#stopped) return Promise.resolve(lost);
-        const body = stringify(fields);
-        this.#post({ type: "request", key, method, body });
-        if (method === "FinishJobs") {
+        const reply = services.request(method, fields);
+        if (method === "FinishJobs" && !this.#stopped) {
           noteRun();
           // A node of 0.3.0 does not say which jobs could not run again after a crash.
           if (this.#prefetch && job.traced && "result" in fields)
-            this.#slots.holdResult(key, job, heldBytes(attempt) + body.length);
+            this.#slots.holdResult(key, job, heldBytes(attempt) + stringify(fields).length);
         }
-        return new Promise((resolve) => this.#replies.set(key, resolve));
+        return reply;
       },
     };
     let attempt = new Attempt(job, trust, host);
-    let run = new PlainRun(attempt);
+    let run: Run = new PlainRun(attempt);
     const runToEnd = async () => {
       for (;;) {
         this.#attempts.set(key, attempt);
@@ -317,7 +358,15 @@ export class Worker {
     const resumed = this.#latest.get(job.lease.job_id) !== key;
     if (!resumed) this.#latest.delete(job.lease.job_id);
     if (attempt.suspended) this.#afterSuspension(attempt, resumed);
-    if (attempt.checking) await this.#endReplay(attempt);
+    if (attempt.checking) {
+      // The handler may hold what the next job needs, such as the slot of a limiter around a step.
+      if (job.strict || job.stop_at_last_call) attempt.unwinding.start();
+      await this.#endReplay(attempt, attempt.checked);
+    }
+    this.#free(key);
+  }
+
+  #free(key: number): void {
     this.#attempts.delete(key);
     this.#slots.free(key);
     this.#post({ type: "free", key });
@@ -325,15 +374,8 @@ export class Worker {
   }
 
   /** Reports to `holdfast job check`, which has seen the rest in the attempt's requests. */
-  async #endReplay({ job, journal, checked, unwinding }: Attempt): Promise<void> {
-    const report = {
-      job_id: job.lease.job_id,
-      unreached: [...journal.unreached],
-      stopped: checked,
-      renamed: journal.renamed,
-    };
-    // The handler may hold what the next job needs, such as the slot of a limiter around a step.
-    if (job.strict || job.stop_at_last_call) unwinding.start();
+  async #endReplay({ job, journal }: Attempt | WorkflowHost, stopped: boolean): Promise<void> {
+    const report = { job_id: job.lease.job_id, unreached: [...journal.unreached], stopped, renamed: journal.renamed };
     try {
       await this.#transport.call("EndReplay", report);
     } catch (error) {
@@ -358,7 +400,7 @@ export class Worker {
     const { handler, input, result } = this.#handlers.get(kind) as Registration;
     const decoded = await (input ? decodeInput(attempt, input, stored) : stored);
     const { continuation } = attempt;
-    const value = await continuation.run(() => handler(run, decoded as never));
+    const value = await continuation.run(() => handler(run as never, decoded as never));
     const [what, schema] = continuation.requested ? ["the next input", input] : ["the handler's result", result];
     const { encoded, change } = await encodeResult(what, value, schema);
     const twice =

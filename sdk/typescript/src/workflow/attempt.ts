@@ -1,0 +1,240 @@
+// One attempt at a workflow: replays its journal, and then chooses and stores each new input.
+import { Parked } from "../runtime/aborts.js";
+import { describe } from "../values/failure.js";
+import type * as wire from "../values/wire.js";
+import { outcomeOf } from "./ending.js";
+import type { Execution } from "./execution.js";
+import type { Host } from "./host.js";
+import { Replay } from "./replay.js";
+import { Steps } from "./steps.js";
+import { Agenda, nextTimeout, rejectionsOf } from "./waits.js";
+import type { Workflow } from "./workflow.js";
+import { fitting, type Question, Writes } from "./writes.js";
+
+const maxInputs = 90;
+/** A shorter wait stays in the worker, which changes no result. */
+const shortWaitMs = 200;
+const keptAdvice = "accept its result with `job release --lenient`, or cancel with --force and continue --from it";
+
+export class Attempt {
+  readonly replay: Replay;
+  readonly #host: Host;
+  readonly #workflow: Workflow;
+  readonly #steps: Steps;
+  readonly #writes: Writes;
+  #continued: boolean;
+  #committing: Execution | undefined;
+  /** The latest question as JSON, until its response is outdated. */
+  #asked = "";
+  #askAt = Infinity;
+  #rejections = new Map<string, object>();
+
+  constructor(host: Host) {
+    this.replay = new Replay(host);
+    this.#host = host;
+    this.#workflow = this.replay.workflow;
+    this.#steps = new Steps(host, this.#workflow);
+    this.#writes = new Writes(host, this.replay, this.#steps);
+    this.#continued = host.job.workflow?.continued === true;
+    // This stops the steps even while a request is in flight.
+    host.onHalt = (why) => {
+      this.#workflow.close();
+      for (const run of this.#steps.running) run.interrupt(why);
+    };
+  }
+
+  /** Resolves when the host has halted, and so has the outcome of the attempt. */
+  async run(): Promise<void> {
+    const host = this.#host;
+    try {
+      host.proceed();
+      await this.replay.start();
+      if (!host.job.checking) await this.#runLive();
+      host.proceed();
+      host.halt(await outcomeOf(host, this.replay, this.#writes));
+    } catch (error) {
+      host.crash(error);
+    }
+    await this.#writes.leave(await this.#steps.windDown()).catch(host.crash);
+  }
+
+  async #runLive(): Promise<void> {
+    const [host, workflow, steps] = [this.#host, this.#workflow, this.#steps];
+    host.proceed();
+    if (host.job.attempt > 1 || host.writes.length > 0 || this.#continued) {
+      steps.inherited = new Set([...workflow.open.values(), ...workflow.givenUp]);
+      await this.#recoverCommits();
+    }
+    // They alternate, so that neither fast steps nor frequent signals starve the others.
+    const duties = [() => this.#storeFinished(), () => this.#ask(), () => this.#proceed(), () => this.#rest()];
+    let next = 0;
+    while (!host.halted && !workflow.retries) {
+      steps.stopGivenUp();
+      if (!workflow.done) await (this.#storeUrgentInput() ?? duties[next++ % duties.length]?.());
+      else if (steps.unwinding.size > 0) await host.awaitNews(steps.nextHungAt);
+      else return;
+    }
+  }
+
+  /** Precedes any other input, which might give up a SQL step that has committed. */
+  async #recoverCommits(): Promise<void> {
+    for (const call of [...this.#workflow.open.values()]) {
+      const run = call.givenUp || this.#workflow.done ? undefined : this.#steps.nextRun(call);
+      const record = await run?.recover();
+      if (run && record) await this.#store([this.#steps.settle(run, record)]);
+    }
+  }
+
+  /** Stores and delivers inputs. */
+  async #store(records: wire.JobRecord[]): Promise<void> {
+    const inputs = records.flatMap((record) => ("sent_within_ms" in record ? [] : (record.path ?? [])));
+    // A settlement may free a permit, and a failure begins a backoff.
+    if (inputs.length < records.length || records.some((each) => each.settlement ?? each.failure)) this.#asked = "";
+    this.#host.changed();
+    await this.#writes.write(records, inputs);
+  }
+
+  /** Stores an input that precedes all new work, or returns undefined if there is none. */
+  #storeUrgentInput(): Promise<void> | undefined {
+    const turn = this.#workflow.turn + 1;
+    if (this.#committing) return this.#awaitCommit(this.#committing);
+    if (this.#workflow.pending.size > 0) return this.#storePending();
+    if (this.#continued || this.replay.withdrawn.size > 0) {
+      this.#continued = false;
+      return this.#store([{ path: `work.continue/${turn}`, continued: [...this.replay.withdrawn] }]);
+    }
+    if (!this.#cancellationIsDue()) return undefined;
+    if (this.#steps.finished.size > 0) return this.#storeFinished(); // the cleanup has to know what is done
+    return this.#store([{ path: `work.cancel/${turn}`, canceled: this.#host.cancelReason }]);
+  }
+
+  #cancellationIsDue(): boolean {
+    return this.#host.cancelReason !== undefined && this.#workflow.cancelReason === undefined;
+  }
+
+  async #awaitCommit(run: Execution): Promise<void> {
+    const record = this.#steps.finished.get(run);
+    if (!record && run.mayCommit) return this.#host.awaitNews(this.#steps.nextHungAt);
+    this.#committing = undefined;
+    this.#host.changed();
+    if (record) await this.#store([this.#steps.settle(run, record)]);
+  }
+
+  /** Lists the oldest outcome that is stored and awaited, but is no input yet. */
+  async #storePending(): Promise<void> {
+    const [call, outcome] = [...this.#workflow.pending].reduce((a, b) => (b[1].sequence < a[1].sequence ? b : a));
+    // A mismatch must not be stored, or no rollback of the deploy could replay the job.
+    this.replay.compareInput(call, keptAdvice);
+    this.replay.compareOutcome(call, outcome);
+    this.#host.proceed();
+    this.#host.changed();
+    await this.#writes.write([], [outcome.path]);
+  }
+
+  async #storeFinished(): Promise<void> {
+    const { finished } = this.#steps;
+    if (finished.size === 0) return;
+    const runs = [...finished].slice(0, Math.max(1, fitting(finished.values(), maxInputs)));
+    await this.#store(runs.map(([run, record]) => this.#steps.settle(run, record)));
+  }
+
+  /** Stores the queued records, and asks the node what is ready or suspends the job. */
+  async #ask(): Promise<void> {
+    const agenda = new Agenda(this.#host, this.#workflow, this.#steps);
+    if (agenda.waits.length === 0 && agenda.timeout.untilMs <= this.#writes.nowMs) return this.#fire(agenda);
+    const question = this.#questionFor(agenda);
+    if (question) {
+      this.#asked = JSON.stringify(question);
+      const waits = agenda.waits.map((wait) => ({ ...wait, ...this.#rejections.get(wait.path) }));
+      const status = await this.#writes.write([], [], { ...question, waits });
+      this.#askAt = this.#host.now() + (status.recheck_ms || 1000);
+      await this.#apply(status, agenda);
+    } else if (this.#writes.due) {
+      await this.#store([]);
+    }
+  }
+
+  async #fire({ timeout }: Agenda): Promise<void> {
+    const { turn } = this.#workflow;
+    // After a restore, even a SQL step that was called just now may have committed.
+    if (timeout.untilMs <= this.#host.leasedMs) await this.#recoverCommits();
+    if (this.#workflow.turn === turn) await this.#store([{ path: timeout.path, fired: true }]);
+  }
+
+  /** Returns undefined if the node can have no news. */
+  #questionFor({ busy, handsBack, waits, timeout }: Agenda): Question | undefined {
+    if (!busy && handsBack) throw new Parked();
+    if (!busy && waits.length === 0 && !timeout.path) this.#reportDeadlock();
+    const now = this.#host.now();
+    const leftMs = this.#writes.localTime(timeout.untilMs) - now;
+    const suspend = !busy && leftMs > shortWaitMs;
+    const question = { waits, until_ms: timeout.path ? timeout.untilMs : undefined, suspend };
+    if (leftMs <= 0) return question;
+    if (waits.length > 0 || suspend || (timeout.path && this.#host.job.time_skipping))
+      return JSON.stringify(question) !== this.#asked || now >= this.#askAt ? question : undefined;
+    this.#asked = "";
+    this.#askAt = Infinity;
+    return undefined;
+  }
+
+  #reportDeadlock(): never {
+    const [error] = this.#workflow.unhandled.values();
+    let advice = "await only calls of the run, and move native timers, I/O and shared limiters into a step";
+    if (error) advice += `. A branch that was never awaited has thrown: ${describe(error)}`;
+    this.#workflow.reject("nothing can wake the workflow", advice, []);
+    throw new Parked();
+  }
+
+  async #apply(status: wire.Status, agenda: Agenda): Promise<void> {
+    const { offers, resolved, granted = [], stale = [], timer_due } = status;
+    for (const entry of resolved) this.#noteResolved(entry);
+    for (const run of granted.flatMap((path) => this.#steps.runAt(path) ?? [])) run.meter.granted = true;
+    for (const path of stale) this.#steps.runAt(path)?.meter.clear();
+    this.#rejections = await rejectionsOf(this.#workflow, offers);
+    if (timer_due || [offers, resolved, granted, stale].some((news) => news.length > 0)) {
+      this.#asked = "";
+      this.#host.changed();
+    }
+    if (this.#cancellationIsDue()) return;
+    if (timer_due) return this.#fire(agenda);
+    if (offers.length === 0 || this.#rejections.size > 0) return;
+    // The signals of a group go alone, since a child's turn may end the wait for them.
+    const valueless = offers.filter((offer) => offer.valueless);
+    const taken = valueless.length > 0 ? valueless : offers;
+    await this.#store(taken.map(({ path, offer_id }) => ({ path, take: offer_id })));
+  }
+
+  #noteResolved(news: wire.Call): void {
+    const entry = this.#host.journal.merge(news);
+    const call = this.#workflow.open.get(entry.path);
+    const run = this.#steps.runAt(entry.path);
+    if (call && entry.done) {
+      this.#workflow.pending.set(call, entry);
+      this.#steps.forget(call);
+    } else if (run) {
+      run.inBackoff = false;
+    }
+  }
+
+  /** Starts the steps that can start, and lets one SQL step commit. */
+  async #proceed(): Promise<void> {
+    const { startable } = new Agenda(this.#host, this.#workflow, this.#steps);
+    if (startable.length > 0) {
+      // A step may depend on a spawn or on generated defaults, as may the row of a SQL step.
+      const hasSql = startable.some((run) => run.call.body?.db);
+      if (this.#writes.due || (hasSql && this.#workflow.records.length > 0)) await this.#store([]);
+      await this.#host.checkTimeout();
+      if (this.#host.halted || this.#cancellationIsDue()) return;
+      for (const run of startable) this.#steps.start(run);
+    }
+    this.#committing = [...this.#steps.running].find((run) => run.allowCommit);
+    if (!this.#committing) return;
+    this.#committing.mayCommit = true;
+    this.#committing.allowCommit?.();
+  }
+
+  #rest(): Promise<void> {
+    const timeoutAt = this.#writes.localTime(nextTimeout(this.#workflow).untilMs);
+    return this.#host.awaitNews(Math.min(this.#askAt, timeoutAt, this.#steps.nextHungAt));
+  }
+}

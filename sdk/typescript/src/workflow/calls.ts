@@ -1,0 +1,86 @@
+// The calls of a workflow, and how a write describes them.
+import type { AsyncResource } from "node:async_hooks";
+import type { Details } from "../jobs/details.js";
+import type { Needs } from "../jobs/permits.js";
+import type { Step, StepOptions } from "../jobs/steps.js";
+import type { Database } from "../sql/database.js";
+import { hashOf } from "../values/leaves.js";
+import type { Schema } from "../values/schema.js";
+import type * as wire from "../values/wire.js";
+import type { Block } from "./blocks.js";
+import type { Item } from "./items.js";
+
+const maxDescribed = 100;
+const maxDescribedBytes = 16 << 10;
+const maxShown = 5;
+
+/** What a step runs. That of a question sends it. */
+export interface Body {
+  /** Only the function of a SQL step gets `tx`. */
+  readonly fn: (step: Step, tx?: unknown) => unknown;
+  readonly db?: Database<unknown>;
+  readonly options: StepOptions;
+  readonly details?: Details;
+  /** The async context and the stack of the call. */
+  readonly context: AsyncResource;
+  readonly site?: Error;
+}
+
+/** A branch that awaits one call, or several. */
+export interface Waiter {
+  remaining: number;
+  /** A failure counts like any other outcome. */
+  readonly settle: boolean;
+  resolve(last: Call): void;
+  reject(reason: unknown): void;
+}
+
+export interface Call {
+  readonly type: wire.CallType;
+  readonly path: string;
+  readonly schema: Schema | undefined;
+  readonly madeMs: number;
+  readonly block: Block;
+  readonly item: Item | undefined;
+  readonly waiters: Set<Waiter>;
+  /** These run when the call gets its outcome, or is given up. */
+  readonly disposers: (() => void)[];
+  digest?: string;
+  needs?: Needs;
+  /** A step whose outcome is stored has none. */
+  body?: Body;
+  question?: { withinMs: number; nextPrompt: () => wire.Prompt | undefined };
+  /** The call was open at a write, so the function of a step may have started. */
+  recorded?: boolean;
+  outcome?: wire.Call;
+  givenUp?: { reason: unknown };
+  /** When it got its outcome, or was given up. */
+  turn?: number;
+}
+
+export interface Timeout {
+  readonly ms: number;
+  readonly startedMs: number;
+  readonly item: Item | undefined;
+  /** The timeout of a signal wait fires only while that is awaited, or it could beat a signal that came in time. */
+  readonly wait?: Call;
+  fire(): void;
+}
+
+/** Returns the `calls` of a write. They are a set, as a library may add an await at any time. */
+export function describeCalls(descriptions: Iterable<string>): string[] {
+  const calls = [...descriptions].sort();
+  let room = maxDescribedBytes;
+  for (const [count, call] of calls.entries()) {
+    room -= Buffer.byteLength(call);
+    if (room >= 0 && count < maxDescribed) continue;
+    const rest = calls.slice(count);
+    return [...calls.slice(0, count), `${rest.length} more with the hash ${hashOf(rest.join("\n"))}`];
+  }
+  return calls;
+}
+
+export function onlyIn(calls: string[], others: string[]): string {
+  const names = calls.filter((call) => !others.includes(call));
+  return names.slice(0, maxShown).join(", ") || "no further call";
+}

@@ -1,0 +1,124 @@
+// Futures, and the ways to wait for several calls.
+import { AsyncResource } from "node:async_hooks";
+import { Future } from "../jobs/run.js";
+import { codes } from "../values/codes.js";
+import { StepError } from "../values/errors.js";
+import type { Call } from "./calls.js";
+import { endsJob, inputsOf, standingFor } from "./causes.js";
+import { type Item, Slots } from "./items.js";
+import { valueOf } from "./values.js";
+import { positions, type Workflow } from "./workflow.js";
+
+/** It has the methods of a promise, because `waitFor` returns one too. */
+export class WorkflowFuture<T = unknown> extends Future<T> implements Promise<T> {
+  readonly [Symbol.toStringTag] = "Future";
+  readonly workflow: Workflow;
+  readonly call: Call;
+  /** The timeout of `waitFor` has given the call up, which then has the value undefined. */
+  timedOut = false;
+  #value: Promise<unknown> | undefined;
+
+  constructor(workflow: Workflow, call: Call) {
+    super();
+    this.workflow = workflow;
+    this.call = call;
+  }
+
+  /** `signal` ends this wait, but not the call. */
+  async wait(signal?: AbortSignal): Promise<T> {
+    try {
+      if (!this.call.outcome) await this.workflow.wait([this.call], 1, false, signal);
+    } catch (error) {
+      if (this.timedOut) return undefined as T;
+      throw error;
+    }
+    this.#value ??= valueOf(this.workflow, this.call);
+    return (await this.#value) as T;
+  }
+
+  then: Promise<T>["then"] = (onFulfilled, onRejected) => this.wait().then(onFulfilled, onRejected);
+  catch: Promise<T>["catch"] = (onRejected) => this.wait().catch(onRejected);
+  finally: Promise<T>["finally"] = (onFinally) => this.wait().finally(onFinally);
+
+  toJSON(): never {
+    throw new TypeError(`the future "${this.call.path}" cannot be stored as JSON: await it`);
+  }
+}
+
+/** Runs `Promise.race` or `Promise.any`, and then stops waiting for the losers, which would take later signals. */
+export function race(members: unknown[], native: (members: unknown[]) => Promise<unknown>): Promise<unknown> {
+  if (!members.some((member) => member instanceof WorkflowFuture)) return native(members);
+  const decided = new AbortController();
+  const waits = members.map((member) => (member instanceof WorkflowFuture ? member.wait(decided.signal) : member));
+  return native(waits).finally(() => decided.abort(null));
+}
+
+function membersOf(workflow: Workflow, futures: readonly unknown[]): WorkflowFuture[] {
+  const isOwn = (future: unknown) => future instanceof WorkflowFuture && future.workflow === workflow;
+  if (futures.every(isOwn)) return [...futures] as WorkflowFuture[];
+  const message = "only the futures of this run can be awaited together: use Promise.all for steps";
+  return workflow.fail(codes.invalidStep, message);
+}
+
+function delivered(members: WorkflowFuture[]): WorkflowFuture[] {
+  return members.filter(({ call }) => call.outcome).sort((a, b) => (a.call.turn ?? 0) - (b.call.turn ?? 0));
+}
+
+export async function select(workflow: Workflow, futures: Record<string, unknown>): Promise<unknown> {
+  const keys = Object.keys(futures);
+  const members = membersOf(workflow, Object.values(futures));
+  if (members.length === 0) workflow.fail(codes.invalidStep, "run.select needs at least one future");
+  const calls = members.map(({ call }) => call);
+  const index = calls.indexOf(delivered(members)[0]?.call ?? (await workflow.wait(calls)));
+  return { key: keys[index], value: await members[index] };
+}
+
+/** Waits for all futures or, unless `settle` is set, for the first failure. */
+export async function join(workflow: Workflow, futures: readonly unknown[], settle: boolean): Promise<unknown> {
+  const members = membersOf(workflow, futures);
+  const missing = [...new Set(members.map(({ call }) => call))].filter((call) => !call.outcome);
+  const failed = () => delivered(members).filter(({ call }) => call.outcome?.error);
+  if (missing.length > 0 && (settle || failed().length === 0)) await workflow.wait(missing, missing.length, settle);
+  if (settle) return Promise.allSettled(members);
+  const paths = failed().map(({ call }) => call.path);
+  await failed()[0]?.catch((error: unknown) => {
+    throw standingFor(error, paths);
+  });
+  return Promise.all(members);
+}
+
+/** Runs `count` items, each when it has a slot. It is called in the map's scope. */
+export async function mapItems<Result>(
+  workflow: Workflow,
+  count: number,
+  limit: number,
+  fn: (index: number) => Promise<Result>,
+): Promise<Result[]> {
+  const { position } = workflow;
+  const context = new AsyncResource("map");
+  const outcomes: Promise<PromiseSettledResult<Result>[]>[] = [];
+  const start = (item: Item) => {
+    if (outcomes.length === count || position.block.signal.aborted) return false;
+    const result = context.runInAsyncScope(() => positions.run({ ...position, item }, fn, outcomes.length));
+    outcomes.push(Promise.allSettled([result.finally(() => item.finish())]));
+    return true;
+  };
+  const slots = new Slots(workflow, limit, position.item, start);
+  workflow.maps.add(slots);
+  slots.fill();
+  const results: Result[] = [];
+  const errors: unknown[] = [];
+  // An item starts its successor before it settles, so this loop sees them all.
+  for (const settled of outcomes) {
+    for (const outcome of await settled) {
+      if (outcome.status === "fulfilled") results.push(outcome.value);
+      else errors.push(outcome.reason);
+    }
+  }
+  workflow.maps.delete(slots);
+  if (position.block.signal.aborted) return workflow.rejectCall(position.block.signal.reason);
+  if (errors.length === 0) return results;
+  // An error that is retried comes first, and then any that a handler of StepError would not hide.
+  const rankOf = (error: unknown) => Number(endsJob(error)) + Number(error instanceof StepError);
+  throw standingFor(errors.toSorted((a, b) => rankOf(a) - rankOf(b))[0], errors.flatMap(inputsOf));
+}

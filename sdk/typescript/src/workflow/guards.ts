@@ -1,0 +1,153 @@
+// Rejects native timers and I/O in workflow code, with their lines. A correct workflow does not depend on these checks.
+// The hooks and wrappers apply to the whole process once it runs a workflow, but act only during a turn.
+import { createHook, executionAsyncResource } from "node:async_hooks";
+import { Socket } from "node:net";
+import { performance } from "node:perf_hooks";
+import { claimRejections, filterRejections } from "../jobs/rejections.js";
+import { promiseHooks, runtime } from "../runtime/runtime.js";
+import { isPending, trackTimers } from "../runtime/timers.js";
+import { requestGuard } from "../transport/transport.js";
+import { codes } from "../values/codes.js";
+import { race } from "./groups.js";
+import { captureStack } from "./lines.js";
+import { guard, never, running } from "./loop.js";
+import { outsideWorkflow, positions, type Workflow } from "./workflow.js";
+
+const blockedMs = 2000;
+const inAStep = "move it into a function, and call that with run.step";
+const orExempt = "If the workflow does not depend on it, as with metrics, call it through outsideWorkflow";
+const resources = new Map([
+  ["FSREQPROMISE", "a file, or a module that is not loaded yet"],
+  ["GETADDRINFOREQWRAP", "a network connection"],
+  ["HTTPCLIENTREQUEST", "an HTTP request"],
+  ["PROCESSWRAP", "a subprocess"],
+  ["WORKER", "a thread"],
+]);
+/** What loggers, exporters and the abort listeners of steps do for their callers cannot influence a workflow. */
+const exemptFrames = [
+  /node_modules[\\/](pino|sonic-boom|thread-stream|winston|@sentry[\\/].*transports|@opentelemetry[\\/].*exporter)/,
+  /(Span|LogRecord)Processor|node:internal[\\/]console|AbortController\.abort/,
+];
+
+type Callable = (...args: unknown[]) => unknown;
+
+/** The timers and promises of this round that are violations if they outlast it. */
+const leftovers = new Map<object, () => void>();
+/** Drivers and pools defer their work to a tick, whose own stack lacks the application's line. */
+const origins = new WeakMap<object, Error[]>();
+const ownPromises = new WeakSet<object>();
+let installed = false;
+
+/** Returns the workflow if the caller is its own code, and not a step. */
+function caller(): Workflow | undefined {
+  const position = running && positions.getStore();
+  return position && position.workflow === running && !position.step ? position.workflow : undefined;
+}
+
+function stacks(): Error[] {
+  const inherited = runtime === "Node.js" ? origins.get(executionAsyncResource()) : undefined;
+  return [captureStack(), ...(inherited?.slice(-2) ?? [])];
+}
+
+/** Reports whether it has stopped the workflow. */
+function forbid(workflow: Workflow, what: string, advice = inAStep, found = stacks()): boolean {
+  const text = found.map(({ stack }) => String(stack)).join("\n");
+  if (exemptFrames.some((frame) => frame.test(text))) return false;
+  workflow.reject(`workflow code cannot use ${what}`, `${advice}. ${orExempt}`, found);
+  return true;
+}
+
+function forbidIfLeft(workflow: Workflow, object: object, isLeft: () => boolean, what: string, advice: string): void {
+  const found = stacks();
+  leftovers.set(object, () => isLeft() && forbid(workflow, what, advice, found));
+}
+
+/** Replaces a function for workflow code. Other callers get the original, with all its properties. */
+function wrap(
+  owner: object,
+  name: string,
+  act: (workflow: Workflow, call: Callable, args: unknown[]) => unknown,
+): void {
+  const apply = (original: Callable, receiver: unknown, args: unknown[]) => {
+    const workflow = caller();
+    const isExempt = !workflow || (receiver instanceof Socket && "fd" in receiver && receiver.fd); // as stdout has
+    return isExempt ? Reflect.apply(original, receiver, args) : act(workflow, original.bind(receiver), args);
+  };
+  Reflect.set(owner, name, new Proxy(Reflect.get(owner, name) as Callable, { apply }));
+}
+
+function wrapFunctions(): void {
+  for (const name of ["race", "any"])
+    wrap(Promise, name, (_, call, [members]) => race([...(members as unknown[])], call as never));
+  // A request that was sent would be repeated by every retry of the job.
+  wrap(globalThis, "fetch", (workflow, call, args) =>
+    forbid(workflow, "fetch") ? never() : outsideWorkflow(() => call(...args)),
+  );
+  requestGuard.blocks = () => {
+    const workflow = caller();
+    return workflow !== undefined && forbid(workflow, "a call to the cluster", `use run.spawn, or ${inAStep}`);
+  };
+  const report = (owner: object, name: string, what: string, advice?: string) =>
+    wrap(owner, name, (workflow, call, args) => {
+      forbid(workflow, what, advice);
+      return outsideWorkflow(() => call(...args));
+    });
+  report(AbortSignal, "timeout", "AbortSignal.timeout", "use run.timeout, or the timeoutMs of a step");
+  // These proceed, because a pool would lose a connection on which a query was dropped.
+  for (const name of ["connect", "write"]) report(Socket.prototype, name, "a database or network connection");
+}
+
+function noteResource(_id: number, type: string, _trigger: number, resource: object): void {
+  const workflow = type === "PROMISE" || type === "Microtask" ? undefined : caller();
+  if (!workflow) return;
+  const what = resources.get(type);
+  if (what) forbid(workflow, what);
+  else if (type === "TickObject") origins.set(resource, stacks());
+  else if (/^(Immediate|[A-Z\d]+)$/.test(type)) workflow.suspect = stacks();
+}
+
+function notePromise(promise: object, parent: object | undefined): void {
+  const workflow = caller();
+  if (!workflow) return;
+  ownPromises.add(promise);
+  if (parent && !ownPromises.has(parent))
+    forbidIfLeft(workflow, promise, () => true, "a pending promise from elsewhere", "await it inside a step");
+}
+
+function watchRound(): () => void {
+  const workflow = running as Workflow;
+  const beganAt = performance.now();
+  filterRejections();
+  // The hooks would slow down every other await of the process, so they exist only during the round.
+  const hooks = { init: notePromise, before: (promise: object) => leftovers.delete(promise) };
+  const removeHooks = (runtime === "Node.js" ? promiseHooks?.createHook(hooks) : undefined) as Callable | undefined;
+  return () => {
+    removeHooks?.();
+    for (const check of leftovers.values()) check();
+    leftovers.clear();
+    if (performance.now() - beganAt < blockedMs) return;
+    const problem = `the workflow has blocked its worker for over ${blockedMs / 1000} s, ${workflow.whereabouts}`;
+    workflow.warnings.add(codes.workflowBlocked, `${problem}: move that work into a step`);
+  };
+}
+
+export function installGuards(): void {
+  if (installed) return;
+  installed = true;
+  Reflect.get(globalThis, "Response"); // Node.js 20 loads it on first use, which would count as the workflow's I/O
+  wrapFunctions();
+  guard.watch = watchRound;
+  const callbacks = { init: noteResource, trackPromises: false };
+  if (runtime === "Node.js") createHook(callbacks).enable();
+  trackTimers((timer) => {
+    const workflow = caller();
+    // Caches and clients unref their background timers.
+    const isLeft = () => isPending(timer) && timer.hasRef();
+    if (workflow) forbidIfLeft(workflow, timer, isLeft, "a native timer", "use run.sleep or run.timeout");
+  });
+  // A branch that fails before it is awaited would end every worker that replays the job. Bun reports it late.
+  claimRejections(() => {
+    const position = positions.getStore();
+    return ((running as Workflow | undefined) ?? (position?.step ? undefined : position?.workflow))?.unhandled;
+  });
+}

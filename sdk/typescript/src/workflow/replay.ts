@@ -1,0 +1,168 @@
+// Delivers the inputs of writes, and compares the calls that follow. Spec 17.2.
+// New writes take the same way as stored ones, so the first run cannot differ from a replay.
+import { displayPath } from "../jobs/path.js";
+import { runtime } from "../runtime/runtime.js";
+import { codes } from "../values/codes.js";
+import { describe } from "../values/failure.js";
+import type * as wire from "../values/wire.js";
+import { type Call, describeCalls, onlyIn } from "./calls.js";
+import type { Host } from "./host.js";
+import { Runner } from "./run.js";
+import { inputOf } from "./values.js";
+import { type Observer, Workflow } from "./workflow.js";
+
+const { bun, deno, node } = process.versions;
+export const runtimeVersion = `${runtime} ${parseInt(bun ?? deno ?? node)}`;
+
+const inputAdvice = "get times and random values from a step, or after a deploy raise the version";
+const unobserved: Observer = { warnings: { add: () => undefined }, fault: () => undefined };
+
+export class Replay {
+  readonly workflow: Workflow;
+  readonly run: Runner;
+  /** The inputs that have reached the workflow, in their order. */
+  readonly delivered = new Set<string>();
+  /** The empty turns whose calls no continue has resumed yet. */
+  readonly withdrawn = new Set<number>();
+  /** The last turn that a write describes. */
+  recordedTurn = -1;
+  /** The first difference from the journal. */
+  mismatch: string | undefined;
+  readonly #host: Host;
+  readonly #without: ReadonlySet<string> | undefined;
+  #runtime = runtimeVersion;
+
+  /** With `without`, this is a rehearsal, which withdraws those inputs and has no effect on the attempt. */
+  constructor(host: Host, without?: ReadonlySet<string>) {
+    this.workflow = new Workflow(host.job, host.journal, host.startedMs, without ? unobserved : host);
+    this.run = new Runner(host, this.workflow);
+    this.#host = host;
+    this.#without = without;
+  }
+
+  /** Replays the stored writes. The turns of the last one are new, as no write follows it. */
+  async start(): Promise<this> {
+    const { workflow } = this;
+    const { writes, registration, job } = this.#host;
+    const live = !this.#without && !job.checking;
+    const stored = await this.#host.input();
+    workflow.replaying = !live || writes.length > 0;
+    await workflow.start(async () => {
+      const input = await inputOf(workflow, registration.input, stored);
+      return await registration.handler(this.run, input as never);
+    });
+    for (const write of writes) {
+      if (workflow.closed) break;
+      workflow.replaying = !live || write !== writes.at(-1);
+      await this.apply(write);
+    }
+    if (this.#without) workflow.close();
+    return this;
+  }
+
+  async apply(write: wire.Turns): Promise<void> {
+    const { workflow } = this;
+    this.#runtime = write.runtime || this.#runtime;
+    this.#compareCalls(write.calls);
+    for (const path of write.inputs) {
+      let outcome = this.#outcomeBefore(write, path);
+      if (outcome?.large_value) outcome = { ...outcome, value: await this.#host.transfers.load(outcome) };
+      if (outcome) this.#host.transfers.delivered(outcome);
+      if (workflow.closed) return;
+      workflow.turn++;
+      workflow.nowMs = Math.max(workflow.nowMs, write.at_ms ?? 0);
+      const action = this.#actionFor(path, outcome);
+      if (action) await workflow.takeTurn(action);
+    }
+  }
+
+  /** Returns undefined if the input has been withdrawn. */
+  #outcomeBefore({ sequence = Infinity }: wire.Turns, path: string): wire.Call | undefined {
+    const outcome = this.workflow.journal.outcome(path);
+    return outcome && outcome.sequence < sequence && !this.#without?.has(path) ? outcome : undefined;
+  }
+
+  #actionFor(path: string, outcome: wire.Call | undefined): (() => void) | undefined {
+    const { workflow } = this;
+    if (!outcome) {
+      this.withdrawn.add(workflow.turn);
+      return () => workflow.withdraw(workflow.callAt(path)?.path ?? path);
+    }
+    if (outcome.type === "continue") {
+      const turns = new Set(outcome.value as number[]);
+      for (const turn of turns) this.withdrawn.delete(turn);
+      return () => workflow.resume(turns);
+    }
+    const delivery = this.#deliveryOf(outcome);
+    if (delivery) this.delivered.add(path);
+    return delivery;
+  }
+
+  #deliveryOf(outcome: wire.Call): (() => void) | undefined {
+    const { workflow } = this;
+    if (outcome.type === "cancellation") return () => workflow.cancel(outcome.value as string);
+    const timeout = workflow.timeouts.get(outcome.path);
+    if (timeout && !workflow.done) return () => timeout.fire();
+    const call = workflow.callAt(outcome.path);
+    if (!call) this.#diverge(`expected the call "${displayPath(outcome.path)}", but found none`);
+    return call && this.#reaches(call, outcome) ? () => workflow.deliver(call, outcome) : undefined;
+  }
+
+  #reaches(call: Call, outcome: wire.Call): boolean {
+    const { workflow } = this;
+    if (workflow.done || call.turn !== undefined) {
+      // An earlier input of the same write may have ended the call.
+      if (call.type !== "child" && (call.turn ?? workflow.ending?.turn ?? 0) <= this.recordedTurn)
+        this.#diverge(`expected a wait for "${call.path}", but that call was given up`);
+      return false;
+    }
+    if (call.type === "signal" && call.waiters.size === 0) {
+      this.#diverge(`expected a wait for "${call.path}", but found none`);
+      return false;
+    }
+    if (call.type === "step") this.compareInput(call);
+    this.compareOutcome(call, outcome);
+    return !workflow.fault;
+  }
+
+  compareOutcome({ path, type }: Call, outcome: wire.Call): void {
+    if (outcome.interrupted) this.#diverge(`expected "${path}" to be given up, but found a wait for it`);
+    else if (outcome.type !== type && outcome.path === path)
+      this.workflow.stop(codes.stepChanged, `"${path}" is a ${type}, but was recorded as a ${String(outcome.type)}`);
+  }
+
+  #compareCalls(recorded: string[]): void {
+    const { unrecorded, turn } = this.workflow;
+    const found = describeCalls(unrecorded.keys());
+    // What has followed a withdrawn input may have been a reaction to that input.
+    if (found.join("\n") !== recorded.join("\n") && this.withdrawn.size === 0)
+      this.#diverge(`expected ${onlyIn(recorded, found)}, but found ${onlyIn(found, recorded)}`);
+    for (const call of unrecorded.values()) {
+      call.recorded = !call.givenUp;
+      if (call.type === "child") this.compareInput(call);
+    }
+    unrecorded.clear();
+    this.recordedTurn = turn;
+  }
+
+  compareInput(call: Call, advice = inputAdvice): void {
+    const [version = "", digest] = this.workflow.journal.get(call.path)?.digest?.split(":") ?? [];
+    if (!digest || !call.digest || digest === call.digest) return;
+    const problem = `${call.type} "${call.path}" was recorded with another input`;
+    if (Number(version) === this.#host.registration.version) this.#diverge(`${problem}: ${advice}`);
+    else this.workflow.warnings.add(codes.replayDiverged, `${problem}, by version ${version}`);
+  }
+
+  #diverge(problem: string): void {
+    const { workflow } = this;
+    this.mismatch ??= problem;
+    if (this.#without || !workflow.job.strict) {
+      workflow.warnings.add(codes.replayDiverged, problem);
+      return;
+    }
+    if (workflow.ending?.how === "threw") problem += `. The workflow has thrown: ${describe(workflow.ending.value)}`;
+    if (this.#runtime !== runtimeVersion)
+      problem += `. It was recorded by ${this.#runtime}, and this worker has ${runtimeVersion}`;
+    workflow.stop(codes.replayDiverged, problem);
+  }
+}

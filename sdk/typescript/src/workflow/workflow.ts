@@ -1,0 +1,388 @@
+// A workflow as a function from its inputs to its open calls. It has no clock, and does no I/O.
+import { AsyncLocalStorage } from "node:async_hooks";
+import type { ValueChecker } from "../jobs/attempt.js";
+import type { Journal } from "../jobs/journal.js";
+import { childPath, displayPath, nameFault, scopesOf } from "../jobs/path.js";
+import type { Meter } from "../jobs/permits.js";
+import { own, type Unhandled } from "../jobs/rejections.js";
+import type { Author } from "../jobs/streams.js";
+import { Parked } from "../runtime/aborts.js";
+import { type Code, codes } from "../values/codes.js";
+import type { Conversion } from "../values/conversions.js";
+import { failureFor } from "../values/failure.js";
+import { type Encoded, parse } from "../values/json.js";
+import type { Change } from "../values/round-trip.js";
+import type { Schema } from "../values/schema.js";
+import type * as wire from "../values/wire.js";
+import { Block, Blocks } from "./blocks.js";
+import type { Call, Timeout, Waiter } from "./calls.js";
+import { endsJob, standingFor, timeoutScope } from "./causes.js";
+import type { Item, Slots } from "./items.js";
+import { captureStack, firstLine } from "./lines.js";
+import { never, running, runRound } from "./loop.js";
+
+/** An aborted loop that catches every error would never end its turn. Its next call does not settle. */
+const maxRejections = 10_000;
+
+export interface RunningStep extends Author {
+  readonly path: string;
+  readonly signal: AbortSignal;
+  readonly meter: Meter;
+  readonly returned: boolean;
+  /** Its function has tried to make a durable call. */
+  madeCall: boolean;
+  /** These are stored beside the result. */
+  hints?: object;
+}
+
+export interface Position {
+  readonly workflow: Workflow;
+  readonly block: Block;
+  readonly scope: string;
+  readonly item?: Item;
+  /** It is undefined in workflow code. */
+  readonly step?: RunningStep;
+}
+
+export const positions = new AsyncLocalStorage<Position | undefined>();
+
+/**
+ * Exempts a function from the rules of workflow code, as for a metrics client that opens its connection on first use.
+ * It runs in every replay, and the workflow must not await or depend on what it does.
+ */
+export function outsideWorkflow<T>(fn: () => T): T {
+  return positions.getStore() ? positions.run(undefined, fn) : fn();
+}
+
+/** What a workflow tells its attempt at once. */
+export interface Observer {
+  readonly warnings: ValueChecker["warnings"];
+  fault(failure: wire.Failure): void;
+}
+
+export class Workflow implements ValueChecker {
+  readonly job: wire.Attempt;
+  readonly journal: Journal;
+  readonly warnings: Observer["warnings"];
+  readonly #observer: Observer;
+  readonly root: Position = { workflow: this, block: new Block(), scope: "" };
+  readonly blocks = new Blocks(() => !this.done && this.#checkTurn("a function has ended, or a signal was aborted,"));
+  turn = 0;
+  nowMs: number;
+  /** When the job was last continued. Open timeouts count from then. */
+  continuedMs = 0;
+  /** An earlier run has had this turn, so it must not log, stream or report anything. */
+  replaying = true;
+  readonly calls = new Map<string, Call>();
+  /** The calls that some branch is awaiting. */
+  readonly open = new Map<string, Call>();
+  readonly timeouts = new Map<string, Timeout>();
+  readonly maps = new Set<Slots>();
+  cancelReason: string | undefined;
+  /** What the input's schema has converted. */
+  conversions: readonly Conversion[] = [];
+  /** Where the workflow has started native work that may be harmless, such as hashing. */
+  suspect: Error[] = [];
+  /** Writes to the job's log. */
+  log: ((text: string) => void) | undefined;
+  readonly #names = new Map<string, "call" | "scope">();
+  #rejections = 0;
+
+  // What the attempt has to act on.
+  /** The calls since the latest write, by their descriptions. */
+  readonly unrecorded = new Map<string, Call>();
+  readonly records: wire.JobRecord[] = [];
+  /** Records of defaults that restore nothing, and so can wait for the next write. */
+  readonly deferred = new WeakSet<wire.JobRecord>();
+  readonly givenUp: Call[] = [];
+  /** The open calls that have a stored outcome. */
+  readonly pending = new Map<Call, wire.Call>();
+
+  // How it has ended.
+  fault: wire.Failure | undefined;
+  closed = false;
+  /** Cleanups may still be running after that turn. With `continued`, the value is the next input. */
+  ending: { how: "returned" | "threw" | "continued"; value: unknown; turn: number } | undefined;
+  /** Its function has thrown an error that ends only the attempt, like a crash. */
+  retries = false;
+  done = false;
+  /** The errors of the branches that nothing has awaited. */
+  readonly unhandled: Unhandled = new Map();
+
+  constructor(job: wire.Attempt, journal: Journal, startedMs: number, observer: Observer) {
+    this.job = job;
+    this.journal = journal;
+    this.nowMs = startedMs;
+    this.warnings = observer.warnings;
+    this.#observer = observer;
+  }
+
+  // Turns.
+
+  start(fn: () => Promise<unknown>): Promise<void> {
+    const main = () =>
+      fn().then(
+        (value) => this.end("returned", value),
+        (error: unknown) => this.end("threw", error),
+      );
+    const finish = () => {
+      this.end("threw", new Error("the workflow awaits a promise that its cancellation does not reject"));
+      this.done = true;
+    };
+    return this.takeTurn(() => void this.blocks.run(this.root.block, [], main).then(finish, finish));
+  }
+
+  end(how: "returned" | "threw" | "continued", value: unknown): void {
+    if (this.ending || !this.#checkTurn("the workflow has ended")) return;
+    this.ending = { how, value, turn: this.turn };
+    this.retries = how === "threw" && this.cancelReason === undefined && !endsJob(value);
+    this.done = this.retries;
+    this.root.block.controller.abort(new DOMException("the workflow has ended", "AbortError"));
+  }
+
+  async takeTurn(first: () => void): Promise<void> {
+    this.#rejections = 0;
+    for (let next: typeof first | undefined = first; next && !this.closed; next = this.blocks.nextRelease()) {
+      const action = next;
+      await runRound(this, () => positions.run(this.root, action));
+    }
+    // A held item may have a lock for which the items with the slots are waiting. Inner maps come first.
+    for (const slots of [...this.maps].reverse()) {
+      for (const item of slots.queued) {
+        if ([...this.open.values()].some((call) => call.item?.runsIn(slots))) break;
+        item.resume();
+      }
+    }
+  }
+
+  /** Drops the workflow. None of its promises settles, so no `catch` or `finally` runs. */
+  close(): void {
+    this.closed = true;
+    this.replaying = true;
+    this.blocks.close();
+  }
+
+  // Inputs. Each of these methods begins a turn.
+
+  deliver(call: Call, outcome: wire.Call): void {
+    call.outcome = outcome;
+    this.#endCall(call);
+    for (const waiter of call.waiters) {
+      waiter.remaining--;
+      if (waiter.remaining === 0 || (outcome.error && !waiter.settle)) waiter.resolve(call);
+    }
+  }
+
+  cancel(reason: string): void {
+    this.cancelReason = reason;
+    this.root.block.controller.abort(new DOMException(`the job was canceled${reason && `: ${reason}`}`, "AbortError"));
+  }
+
+  withdraw(path: string): void {
+    (this.timeouts.get(path) ?? this.open.get(path))?.item?.hold(this.turn);
+  }
+
+  resume(turns: Set<number>): void {
+    this.continuedMs = this.nowMs;
+    for (const slots of this.maps) slots.requeue(turns);
+    for (const slots of this.maps) slots.fill();
+  }
+
+  // Calls.
+
+  /** A queue or emitter may have lost the caller's async context, or have passed on that of another job. */
+  get position(): Position {
+    const position = positions.getStore();
+    return position?.workflow === this ? position : this.root;
+  }
+
+  /** Returns the position of workflow code, and rejects any other caller. */
+  locate(name: string): Position {
+    const { position } = this;
+    if (position.step) {
+      position.step.madeCall = true;
+      // The failure is final, because a retry would repeat the step's effects.
+      const advice = "make the call in the workflow, where run.scope groups calls";
+      this.reject(`"${name}" is called inside a step`, advice, undefined, codes.invalidStep);
+      throw own(new Parked("a step cannot make durable calls"));
+    }
+    this.#checkTurn(`"${name}" is called`);
+    return position;
+  }
+
+  #checkTurn(event: string): boolean {
+    if (running === this) return true;
+    const advice = "await only calls of the run, and move native timers, I/O and shared limiters into a step";
+    this.reject(`${event} after something other than a call had woken the workflow`, advice);
+    return false;
+  }
+
+  /** Returns the path of a new call or scope. */
+  claim(scope: string, name: string, use: "call" | "scope"): string {
+    const fault = nameFault(scope, name);
+    if (fault) this.fail(codes.invalidStep, `the name ${JSON.stringify(name)} ${fault}`);
+    const path = childPath(scope, name);
+    const first = this.#names.get(path);
+    if (first && (first === "call" || use === "call")) {
+      const advice = "in a loop, add the item's ID to the name, or use run.scope";
+      this.stop(codes.invalidStep, `the name "${displayPath(path)}" is used twice: ${advice}`);
+    }
+    this.#names.set(path, use);
+    return path;
+  }
+
+  /** A call that is aborted from the start is returned as given up, and leaves no record. */
+  make(type: wire.CallType, name: string, schema?: Schema, signal?: AbortSignal): Call {
+    const { scope, block, item } = this.locate(name);
+    const aborted = [block.signal, signal].find((each) => each?.aborted);
+    const path = aborted || this.closed ? name : this.claim(scope, name, "call");
+    const call: Call = { type, path, schema, madeMs: this.nowMs, block, item, waiters: new Set(), disposers: [] };
+    if (aborted || this.closed) {
+      call.givenUp = { reason: aborted?.reason };
+      this.#warnIfDropped(call);
+    } else {
+      this.calls.set(path, call);
+      this.unrecorded.set(`${type} '${path}' in turn ${this.turn}`, call);
+    }
+    return call;
+  }
+
+  /** Reports whether the start of a wait or child has yet to be recorded. */
+  isNew(call: Call): boolean {
+    return !call.givenUp && !this.journal.get(call.path);
+  }
+
+  /** Makes a call end with its block. Futures have no such tie, because other code may await them later. */
+  tie(call: Call, signal?: AbortSignal): void {
+    if (call.givenUp) return;
+    call.disposers.push(this.blocks.onAbort([call.block.signal, signal], (reason) => this.giveUp(call, reason)));
+  }
+
+  giveUp(call: Call, reason: unknown): void {
+    call.givenUp = { reason };
+    this.#endCall(call);
+    this.givenUp.push(call);
+    for (const waiter of call.waiters) waiter.reject(reason);
+    this.#warnIfDropped(call);
+  }
+
+  #endCall(call: Call): void {
+    call.turn = this.turn;
+    for (const dispose of call.disposers.splice(0)) dispose();
+    this.#closeCall(call);
+  }
+
+  #closeCall(call: Call): void {
+    this.open.delete(call.path);
+    this.pending.delete(call);
+  }
+
+  #warnIfDropped({ type, path, block, recorded, turn }: Call): void {
+    if (this.replaying || (type !== "step" && type !== "child")) return;
+    const warn = (why: string) => this.warnings.add(codes.stepDropped, `${type} "${displayPath(path)}" ${why}`);
+    if (this.cancelReason !== undefined && !block.cleansUp) {
+      if (turn === undefined) warn("did not start, because the job is canceled: to clean up, use run.cleanup");
+    } else if ((this.ending && this.ending.how !== "threw") || (block.returned && !recorded)) {
+      warn("was given up, because its caller has returned: await it, or put a race inside run.abortable");
+    }
+  }
+
+  /** Resolves with the call with which `count` of them have their outcomes, or one has failed. */
+  wait(calls: Call[], count = 1, settle = false, signal?: AbortSignal): Promise<Call> {
+    const { block } = this.locate(calls[0]?.path ?? "");
+    const obstacle = calls.find((call) => call.givenUp)?.givenUp ?? (block.signal.aborted ? block.signal : undefined);
+    if (obstacle || this.closed) return this.rejectCall(obstacle?.reason);
+    return new Promise((resolve, reject) => {
+      const leave = <T>(end: (result: T) => void, result: T) => {
+        stopListening();
+        for (const call of calls) {
+          call.waiters.delete(waiter);
+          if (call.waiters.size === 0) this.#closeCall(call);
+        }
+        end(result);
+      };
+      const waiter: Waiter = {
+        remaining: count,
+        settle,
+        resolve: (last) => leave(resolve, last),
+        reject: (reason) => leave(reject, reason),
+      };
+      const stopListening = this.blocks.onAbort([block.signal, signal], (reason) => waiter.reject(reason));
+      for (const call of calls) {
+        call.waiters.add(waiter);
+        this.open.set(call.path, call);
+        const stored = this.storedOutcome(call);
+        if (stored) this.pending.set(call, stored);
+      }
+    });
+  }
+
+  async rejectCall(reason: unknown): Promise<never> {
+    if (this.closed || ++this.#rejections > maxRejections) return never();
+    throw reason;
+  }
+
+  /** Returns a function that clears the timeout. Only a timeout that fires is stored. */
+  startTimeout(name: string, ms: number, expire: (error: Error) => void, wait?: Call): () => void {
+    const { scope, item } = this.position;
+    const path = this.claim(timeoutScope, childPath(scope, name), "call");
+    const message = `the timeout "${name}" has elapsed after ${ms} ms`;
+    const fire = () => expire(standingFor(new DOMException(message, "TimeoutError"), [path]));
+    this.timeouts.set(path, { ms, startedMs: this.nowMs, item, wait, fire });
+    return () => this.timeouts.delete(path);
+  }
+
+  /** That of a question may be the failure of the step that sends it. */
+  storedOutcome(call: Call): wire.Call | undefined {
+    const entry = this.journal.get(call.path);
+    if (!entry || entry.done) return entry;
+    const sent = this.journal.outcome(entry.send_path ?? "");
+    return sent?.error ? sent : undefined;
+  }
+
+  /** Returns the call that an outcome belongs to. */
+  callAt(path: string): Call | undefined {
+    if (this.calls.has(path)) return this.calls.get(path);
+    const [scope = ""] = scopesOf(path);
+    const outer = this.calls.get(scope);
+    return outer?.type === "question" ? outer : undefined;
+  }
+
+  recordDefaults(path: string, result: Encoded, restores: boolean): void {
+    const record = { path, result };
+    this.journal.defaults.set(path, parse(result.text));
+    this.records.push(record);
+    if (!restores) this.deferred.add(record);
+  }
+
+  // Problems.
+
+  accept(what: string, change: Change | undefined): void {
+    if (change && this.job.strict) this.fail(codes.outputRefused, `${what} ${change.message}`);
+    if (change) this.warnings.add(codes.valueChanged, `${what} ${change.message}`);
+  }
+
+  /** Ends the attempt, whatever the workflow catches. */
+  stop(code: Code, message: string): void {
+    if (this.fault) return;
+    const fault = failureFor(code, message);
+    this.fault = fault;
+    this.close();
+    outsideWorkflow(() => this.#observer.fault(fault));
+  }
+
+  fail(code: Code, message: string): never {
+    this.stop(code, message);
+    throw own(new Parked(message));
+  }
+
+  reject(violation: string, advice: string, stacks = [captureStack()], code: Code = codes.notDeterministic): void {
+    const line = firstLine([...stacks, ...this.suspect]);
+    this.stop(code, `${violation}, ${line ? `at ${line}` : this.whereabouts}: ${advice}`);
+  }
+
+  get whereabouts(): string {
+    const latest = [...this.calls.keys()].at(-1);
+    return latest ? `after its call "${displayPath(latest)}"` : "before its first call";
+  }
+}
