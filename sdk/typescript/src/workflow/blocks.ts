@@ -3,7 +3,7 @@ import { sharedController } from "../runtime/aborts.js";
 
 export class Block {
   readonly controller = sharedController();
-  readonly signal = this.controller.signal;
+  readonly signal: AbortSignal = this.controller.signal;
   readonly outer: Block | undefined;
   /** The block is a cleanup, or inside one. */
   readonly cleansUp: boolean;

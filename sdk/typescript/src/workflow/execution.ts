@@ -49,7 +49,7 @@ export class Execution implements RunningStep {
   readonly #retries: number;
   readonly #sql: SqlStep | undefined;
   readonly #controller = sharedController();
-  readonly signal = this.#controller.signal;
+  readonly signal: AbortSignal = this.#controller.signal;
   #timedOut = false;
 
   constructor(host: Host, workflow: Workflow, call: Call, body: Body, path: string) {

@@ -55,7 +55,7 @@ export class Host implements LeasedAttempt {
   onHalt: ((why: string) => void) | undefined;
   readonly #trust: Trust;
   readonly #stop = sharedController();
-  readonly cleanupSignal = this.#stop.signal;
+  readonly cleanupSignal: AbortSignal = this.#stop.signal;
   readonly #warned = new Map<Code, Set<string>>();
   #reports = 0;
   #hasNews = false;
